@@ -107,7 +107,7 @@ test-install:
 	REDOUBT_BIN=$$root/bin/redoubt cargo test --workspace --test server package::
 
 LAST_RELEASE := d0082faa
-# The releases of the other PREVIOUS_FORMATS in src/admin/upgrade.rs.
+# The releases of the other PREVIOUS_RELEASE_FORMATS in src/admin/upgrade.rs.
 EARLIER_RELEASES := 0ded7d1c c1547efa
 .PHONY: test-upgrade
 test-upgrade: build

@@ -6,7 +6,7 @@ use std::process::Command;
 const HOT_FUNCTIONS_SCRIPT: &str = "packaging/hot-functions.ld";
 
 fn main() {
-    pass_function_order_script();
+    emit_function_order_linker_script();
     let commit = run_git(&["rev-parse", "--short=12", "HEAD"]);
     println!("cargo::rustc-env=REDOUBT_COMMIT={}", commit.as_deref().unwrap_or("unknown commit"));
     println!("cargo::rerun-if-changed=build.rs");
@@ -24,7 +24,7 @@ fn main() {
 
 /// Passes the linker a script that groups hot functions together. This is done only for the default linker, because
 /// mold and gold do not read such a script.
-fn pass_function_order_script() {
+fn emit_function_order_linker_script() {
     let variable = |name| std::env::var(name).unwrap_or_default();
     let flags = variable("CARGO_ENCODED_RUSTFLAGS");
     let is_default_linker =

@@ -24,7 +24,7 @@ use crate::instance::server::AdminCallbacks;
 pub(crate) const ADMIN_SERVICES: AdminCallbacks = AdminCallbacks {
     handle_console_operation: console::handle_operation,
     connect_to_writer: |directory, socket| crate::cluster::connect_to_socket(directory, None, socket),
-    update_metrics: archiving::update_metrics,
+    update_metrics: archiving::update_archive_metrics,
     evaluate_probe: probes::evaluate_probe,
     check_upgrade: upgrade::check_installed_binary,
 };

@@ -27,7 +27,7 @@ mod stop_reload;
 mod switchover;
 
 use crate::admin::upgrade;
-use crate::datadir::directory::Mode;
+use crate::datadir::directory::ProcessMode;
 use crate::error::Result;
 use crate::signals::{self, SighupBlockGuard};
 use crate::{program, progress};
@@ -138,10 +138,12 @@ pub(crate) fn run(hangups: SighupBlockGuard) -> ExitCode {
         Command::Start(_) | Command::Node(_) | Command::Writer(_) | Command::Reader(_)
     );
     signals::unblock_sighup(hangups, is_member);
-    progress::set_display(output::progress_bar);
-    let (subject, is_status) =
-        (parsing::CommandTarget::from_matches(&matches), matches!(arguments.command, Command::Status(_)));
-    let prepared = subject.as_ref().map_or(Ok(()), parsing::CommandTarget::check_and_switch_user);
+    progress::set_progress_display(output::progress_bar);
+    let (subject, is_status) = (
+        parsing::CommandPathArgument::from_matches(&matches),
+        matches!(arguments.command, Command::Status(_)),
+    );
+    let prepared = subject.as_ref().map_or(Ok(()), parsing::CommandPathArgument::check_and_switch_user);
     prepared.and_then(|()| dispatch(arguments.command)).unwrap_or_else(|error| {
         let text = subject.map_or_else(|| error.to_string(), |subject| subject.explain_error(&error));
         eprintln!("redoubt: {}", escaping::escape_multiline(&text));
@@ -174,12 +176,12 @@ fn dispatch(command: Command) -> Result<ExitCode> {
             output::print(&reference::completions(shell, &parsing::command_definition()))
         }
         Command::Generate(what) => reference::generate(&what, parsing::command_definition()),
-        Command::Formats { all } => output::print_line(upgrade::compatible_formats(all)),
+        Command::Formats { all } => output::print_line(upgrade::compatible_format_versions(all)),
     };
     done.map(|()| ExitCode::SUCCESS)
 }
 
 /// Returns the mode that the `--processes` flag selects.
-fn mode_from_flag(processes: bool) -> Mode {
-    if processes { Mode::Processes } else { Mode::Embedded }
+fn mode_from_flag(processes: bool) -> ProcessMode {
+    if processes { ProcessMode::Processes } else { ProcessMode::Embedded }
 }

@@ -22,9 +22,9 @@ mod wakeup;
 pub(crate) mod writer_services;
 
 pub(crate) use instance::{Options as InstanceOptions, run as run_instance};
-pub(crate) use router::handover::Handover;
+pub(crate) use router::handover::RouterHandoverState;
 pub(crate) use router::{BoundRouter, RouterHandle};
-pub(crate) use wakeup::AwakeGuard;
+pub(crate) use wakeup::KeepAwakeGuard;
 
 use crate::backup::archiving;
 use crate::datadir::joining::Machine;
@@ -87,7 +87,7 @@ impl ClusterOverview {
 
 /// A process that accepts requests, on whichever machine it runs.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(crate) enum Recipient {
+pub(crate) enum RequestRecipient {
     Archiver,
     /// The server that runs `ctl check`: the writer or a standby.
     Checker,
@@ -95,7 +95,7 @@ pub(crate) enum Recipient {
     Owner(Option<u16>),
 }
 
-impl Recipient {
+impl RequestRecipient {
     /// Sends a request to this recipient and returns its response. `dir` may be any member's data directory.
     pub(crate) fn request<A: DeserializeOwned>(
         self,
@@ -104,7 +104,7 @@ impl Recipient {
         limit: Option<Duration>,
     ) -> Result<A> {
         let _awake =
-            (!matches!(self, Self::Owner(_))).then(|| AwakeGuard::acquire(dir, limit)).transpose()?;
+            (!matches!(self, Self::Owner(_))).then(|| KeepAwakeGuard::acquire(dir, limit)).transpose()?;
         Command::Request { to: self, request: serde_json::to_value(request)?, limit }.run(dir)
     }
 
@@ -142,7 +142,7 @@ pub(crate) fn fetch_members(directory: &Path) -> Result<Option<Vec<Member>>> {
 /// does not respond.
 pub(crate) fn settings_pending_restart(directory: &Path) -> Vec<String> {
     let request = crate::instance::checks::Request::PendingRestart;
-    Recipient::Checker
+    RequestRecipient::Checker
         .connect(directory)
         .and_then(|call| call.request(&request, Some(STATUS_TIMEOUT)))
         .unwrap_or_default()

@@ -30,10 +30,10 @@ pub(crate) use reverse_replication::switch_back;
 
 use crate::error::{Context, Error, Result};
 use connection::Connection;
-use journal::{Journal, Phase};
+use journal::{ImportJournal, ImportPhase};
 use redoubt_commands::remote::ConnectionInfo;
-use schema::{Schema, SchemaEntry, Stage};
-use settings::{AcceptedSettings, Settings};
+use schema::{ImportStage, Schema, SchemaEntry};
+use settings::{ServerAcceptedSettings, Settings};
 use std::path::PathBuf;
 use tables::Table;
 
@@ -47,7 +47,7 @@ pub(crate) struct Options {
     pub reverse_connection: ConnectionInfo,
     pub with_reverse_replication: bool,
     /// Whether the source and target are swapped for reverse replication, so that `source` is the Redoubt cluster.
-    pub is_reversed: bool,
+    pub is_reverse_replication: bool,
     pub recopy: bool,
     pub jobs: usize,
     pub exclude: Vec<String>,
@@ -62,7 +62,7 @@ impl Options {
             target: self.source.clone(),
             subscription_connection: self.reverse_connection.clone(),
             reverse_connection: self.subscription_connection.clone(),
-            is_reversed: !self.is_reversed,
+            is_reverse_replication: !self.is_reverse_replication,
             exclude: Vec::new(),
             assumed_objects: Vec::new(),
             pg_dump: self.pg_dump.clone(),
@@ -71,8 +71,8 @@ impl Options {
     }
 
     /// Returns the names that messages use for `source` and `target`.
-    fn side_names(&self) -> [&'static str; 2] {
-        if self.is_reversed { ["target", "source"] } else { ["source", "target"] }
+    fn source_and_target_labels(&self) -> [&'static str; 2] {
+        if self.is_reverse_replication { ["target", "source"] } else { ["source", "target"] }
     }
 }
 
@@ -87,17 +87,17 @@ struct Import<'a> {
     options: &'a Options,
     source: Connection,
     target: Connection,
-    journal: Journal,
+    journal: ImportJournal,
     /// The source database's settings.
     settings: Settings,
     /// The source database's settings, limited to those that the target accepts.
-    target_settings: AcceptedSettings,
+    target_settings: ServerAcceptedSettings,
 }
 
 /// Starts or resumes an import, and returns when the target has caught up with the source.
 pub(crate) fn import_and_catch_up(options: &Options) -> Result<()> {
     let (mut import, schema) = Import::open(options)?;
-    if import.journal.phase() == Phase::Verified {
+    if import.journal.phase() == ImportPhase::Verified {
         return Err("a cutover was interrupted; finish it with --cutover".into());
     }
     import.copy_and_catch_up(&schema).map(drop)
@@ -111,7 +111,7 @@ pub(crate) fn cut_over(options: &Options) -> Result<cutover::VerificationSummary
         return Ok(verified);
     }
     let (mut import, schema) = Import::open(options)?;
-    let compared = if import.journal.phase() == Phase::Verified {
+    let compared = if import.journal.phase() == ImportPhase::Verified {
         import.resume_cutover(&schema)?
     } else {
         let tables = import.copy_and_catch_up(&schema)?;
@@ -123,7 +123,7 @@ pub(crate) fn cut_over(options: &Options) -> Result<cutover::VerificationSummary
     }
     // An event trigger that logs the cleanup would change rows that have already been compared.
     import.source.disable_event_triggers()?;
-    import.clean_up(&schema.pending_entries(&import.journal, Stage::EventTrigger..))?;
+    import.clean_up(&schema.pending_entries(&import.journal, ImportStage::EventTrigger..))?;
     Ok(compared.summary(report))
 }
 
@@ -131,10 +131,10 @@ pub(crate) fn cut_over(options: &Options) -> Result<cutover::VerificationSummary
 /// yet.
 fn add_reverse_replication(options: &Options) -> Result<Option<cutover::VerificationSummary>> {
     let (mut target, exists) = database::connect(options)?;
-    jobs::lock_out_other_runs(&mut target)?;
-    let journal = Journal::read(&mut target)?;
+    jobs::acquire_import_run_lock(&mut target)?;
+    let journal = ImportJournal::read(&mut target)?;
     let is_done = exists
-        && journal.phase() == Phase::New
+        && journal.phase() == ImportPhase::New
         && !target.query_column(check::TARGET_NOT_EMPTY_SQL)?.is_empty();
     let mut import = Import::new(options, Connection::to_source(options)?, target, journal)?;
     import.check_reverse_replication()?;
@@ -142,12 +142,14 @@ fn add_reverse_replication(options: &Options) -> Result<Option<cutover::Verifica
         return import.target.run("SELECT pg_advisory_unlock_all()").map(|()| None);
     }
     let schema = Schema::read(options, &mut import.source, &mut import.target, &import.journal)?;
-    import.verify_again(&schema).context("the target database is neither empty nor the source's copy")?;
+    import
+        .verify_after_cutover(&schema)
+        .context("the target database is neither empty nor the source's copy")?;
     let mut report = import.new_report(&schema);
     report.lines.extend(import.start_reverse_replication(&schema)?);
     // The cluster may be in use, and the slot lacks the changes made before it was created.
     let compared = import
-        .verify_again(&schema)
+        .verify_after_cutover(&schema)
         .context("reverse replication is running, but the source may lack rows until --go-back --recopy; --abort stops it")?;
     Ok(Some(compared.summary(report)))
 }
@@ -155,10 +157,12 @@ fn add_reverse_replication(options: &Options) -> Result<Option<cutover::Verifica
 /// Removes everything that an import or its reverse replication has set up on both servers.
 pub(crate) fn abort(options: &Options) -> Result<AbortedOperation> {
     let (mut source, mut target) = (Connection::to_source(options)?, Connection::to_target(options)?);
-    jobs::lock_out_other_runs(&mut target)?;
-    let (journal, had_way_back) =
-        (Journal::read(&mut target)?, reverse_replication::abort(options, &mut target)?);
-    if journal.phase() == Phase::New {
+    jobs::acquire_import_run_lock(&mut target)?;
+    let (journal, had_way_back) = (
+        ImportJournal::read(&mut target)?,
+        reverse_replication::remove_reverse_replication(options, &mut target)?,
+    );
+    if journal.phase() == ImportPhase::New {
         return if had_way_back {
             Ok(AbortedOperation::ReverseReplication)
         } else {
@@ -174,9 +178,9 @@ impl<'a> Import<'a> {
         options: &'a Options,
         source: Connection,
         mut target: Connection,
-        journal: Journal,
+        journal: ImportJournal,
     ) -> Result<Self> {
-        let settings = Settings::read(options.side_names()[0], &options.source)?;
+        let settings = Settings::read(options.source_and_target_labels()[0], &options.source)?;
         let target_settings = target.with_transaction(|target| settings.accepted_by(target))?;
         Ok(Import { options, source, target, journal, settings, target_settings })
     }
@@ -185,20 +189,20 @@ impl<'a> Import<'a> {
     fn open(options: &'a Options) -> Result<(Self, Schema)> {
         let mut source = Connection::to_source(options)?;
         let (mut target, exists) = database::connect(options)?;
-        jobs::lock_out_other_runs(&mut target)?;
-        let mut journal = Journal::read(&mut target)?;
+        jobs::acquire_import_run_lock(&mut target)?;
+        let mut journal = ImportJournal::read(&mut target)?;
         fail_on_problems(check::check_prerequisites(options, &mut source, &mut target, &journal, exists)?)?;
         let identity = replication::source_database_identity(options, &mut source)?;
         journal.check_source(&identity)?;
         let schema = Schema::read(options, &mut source, &mut target, &journal)?;
-        if journal.phase() == Phase::New {
+        if journal.phase() == ImportPhase::New {
             fail_on_problems(check::check_contents(&mut source, &mut target, &schema, &journal)?)?;
             if !exists {
                 database::create(options, &mut source, &mut target)?;
                 target = Connection::to_target(options)?;
-                jobs::lock_out_other_runs(&mut target)?;
+                jobs::acquire_import_run_lock(&mut target)?;
             }
-            journal = Journal::create(&mut target, &identity)?;
+            journal = ImportJournal::create(&mut target, &identity)?;
         }
         let mut import = Import::new(options, source, target, journal)?;
         import.target.run(&schema.record_options_sql(options))?;
@@ -207,27 +211,27 @@ impl<'a> Import<'a> {
     }
 
     fn reread_journal(&mut self) -> Result<()> {
-        Journal::read(&mut self.target).map(|journal| self.journal = journal)
+        ImportJournal::read(&mut self.target).map(|journal| self.journal = journal)
     }
 
     fn copy_and_catch_up(&mut self, schema: &Schema) -> Result<Vec<Table>> {
-        let mut tables = tables::list(&mut self.source, schema)?;
+        let mut tables = tables::list_tables_to_import(&mut self.source, schema)?;
         let is_subscribed = self.is_subscribed()?;
         if is_subscribed {
-            self.update_replication()?;
-            self.read_publications(&mut tables)?;
+            self.update_publication_and_subscription()?;
+            self.read_replicated_changes(&mut tables)?;
         }
         schema.check_unchanged(&self.journal)?;
-        let is_following = self.journal.phase() == Phase::Following;
+        let is_following = self.journal.phase() == ImportPhase::Following;
         if !is_following {
             tracing::info!("creating roles and the schema");
         }
         // Of the objects added since the import began, those that depend on rows are deferred until the cutover.
-        let last_stage = if is_following { Stage::Definition } else { Stage::Attachment };
-        self.create_entries(&schema.pending_entries(&self.journal, ..=last_stage))?;
+        let last_stage = if is_following { ImportStage::Definition } else { ImportStage::AttachPartitions };
+        self.create_schema_entries(&schema.pending_entries(&self.journal, ..=last_stage))?;
         // A setting may name an object, such as a text search configuration.
         self.target_settings = self.target.with_transaction(|target| self.settings.accepted_by(target))?;
-        self.configure_apply_worker(true)?;
+        self.set_apply_worker_settings(true)?;
         if !is_subscribed {
             self.subscribe(&tables)?;
         }
@@ -243,14 +247,14 @@ impl<'a> Import<'a> {
         if !constraints.is_empty() {
             tracing::info!("creating foreign keys and privileges");
             self.set_subscription_enabled(false)?;
-            let created = self.create_entries(&constraints);
+            let created = self.create_schema_entries(&constraints);
             created.and(self.catch_up(schema, &tables))?;
         }
-        self.target.run(&journal::record_phase_sql(Phase::Following))?;
+        self.target.run(&journal::insert_phase_row_sql(ImportPhase::Following))?;
         self.reread_journal().map(|()| tables)
     }
 
-    fn create_entries(&mut self, entries: &[&SchemaEntry]) -> Result<()> {
+    fn create_schema_entries(&mut self, entries: &[&SchemaEntry]) -> Result<()> {
         entries.iter().try_for_each(|entry| {
             self.target.with_transaction(|target| entry.create(target, &self.target_settings))
         })?;
@@ -274,7 +278,7 @@ impl<'a> Import<'a> {
             self.options,
             "indexing",
             &work,
-            |(table, _)| table.bytes,
+            |(table, _)| table.estimated_bytes,
             |job, (table, entries)| {
                 entries.iter().try_for_each(|entry| {
                     job.target.with_transaction(|target| entry.create(target, environment))
@@ -283,7 +287,7 @@ impl<'a> Import<'a> {
             },
         )?;
         // The indexes of partitioned tables and materialized views have no rows to read.
-        self.create_entries(&indexes.into_values().flatten().collect::<Vec<_>>())
+        self.create_schema_entries(&indexes.into_values().flatten().collect::<Vec<_>>())
     }
 
     /// Removes the replication objects and the journal. The journal is dropped last, so that an interrupted run can be
@@ -292,10 +296,10 @@ impl<'a> Import<'a> {
         if self.is_subscribed()? {
             self.set_subscription_enabled(false)?;
         }
-        self.unpublish()?;
+        self.drop_replication_objects()?;
         self.target.run("BEGIN")?;
         self.unsubscribe()?;
-        self.configure_apply_worker(false)?;
+        self.set_apply_worker_settings(false)?;
         self.target.run(journal::DROP_JOURNAL_SQL)?;
         event_triggers
             .iter()

@@ -10,7 +10,7 @@ pub(crate) mod writer;
 
 use crate::admin;
 use crate::cluster::{self, standby};
-use crate::datadir::directory::Mode;
+use crate::datadir::directory::ProcessMode;
 use crate::datadir::joining::{JoinOptions, MemberKind};
 use crate::datadir::options::ServerOptions;
 use crate::datadir::staging;
@@ -28,7 +28,7 @@ pub(crate) fn start(start: &ServerOptions, joining: &JoinOptions, only: Option<M
         dependencies::wait_for_metadata(joining, &start.directory, MemberKind::Instance)?;
         let directory = DataDirectory::for_start(&start.directory, start.mode)?;
         match (directory.topology(), only) {
-            (Topology::MultiMachine(_), _) if start.mode == Mode::Processes => {
+            (Topology::MultiMachine(_), _) if start.mode == ProcessMode::Processes => {
                 Err("a directory that has joined a cluster is started without --processes".into())
             }
             (Topology::MultiMachine(_), _) => processes::run(start, true),

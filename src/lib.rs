@@ -18,6 +18,6 @@ pub fn run(version: &'static str) -> std::process::ExitCode {
     let hangups = signals::SighupBlockGuard::new();
     program::set_version(version);
     program::raise_open_file_limit();
-    redoubt_extensions::register(&[redoubt_postgis::EXTENSION]);
+    redoubt_extensions::register_extensions(&[redoubt_postgis::EXTENSION]);
     cli::run(hangups)
 }

@@ -55,17 +55,20 @@ pub(crate) fn memory_ulimits() -> [Option<u64>; 2] {
 /// once to change the options.
 pub(crate) fn apply_memory_ulimits() {
     const JEMALLOC_CONF_ENV_VAR: &str = "_RJEM_MALLOC_CONF";
-    const UNMAP_FREED_OPTION: &str = "retain:false";
+    const JEMALLOC_UNMAP_FREED_OPTION: &str = "retain:false";
     let (limits, options) = (memory_ulimits(), std::env::var(JEMALLOC_CONF_ENV_VAR).unwrap_or_default());
-    if options.contains(UNMAP_FREED_OPTION) {
-        redoubt_functions::memory::set_mapping_limits(limits);
+    if options.contains(JEMALLOC_UNMAP_FREED_OPTION) {
+        redoubt_functions::memory::set_address_space_limits(limits);
     } else if limits != [None; 2]
         && let Ok(binary) = binary_path()
     {
         let (mut next_run, mut arguments) = (Command::new(binary), std::env::args_os());
         next_run.arg0(arguments.next().unwrap_or_default()).args(arguments).env("MALLOC_ARENA_MAX", "1");
         let error = next_run
-            .env(JEMALLOC_CONF_ENV_VAR, format!("{options},{UNMAP_FREED_OPTION}").trim_start_matches(','))
+            .env(
+                JEMALLOC_CONF_ENV_VAR,
+                format!("{options},{JEMALLOC_UNMAP_FREED_OPTION}").trim_start_matches(','),
+            )
             .exec();
         tracing::warn!("statements may exceed ulimit -d or -v: could not start again: {error}");
     }
@@ -93,7 +96,7 @@ pub(crate) fn binary_path() -> Result<PathBuf> {
 }
 
 /// Runs `work` on a new thread, or on the calling thread if a new one cannot be created.
-pub(crate) fn spawn_or_run(name: &str, work: impl FnOnce() + Send + 'static) {
+pub(crate) fn spawn_or_run_inline(name: &str, work: impl FnOnce() + Send + 'static) {
     let work = Arc::new(Mutex::new(Some(work)));
     let run = move || work.lock().take().map(|work| work());
     if std::thread::Builder::new().name(name.into()).spawn(run.clone()).is_err() {

@@ -13,7 +13,7 @@ pub(crate) type DisplayFactory = fn(&str) -> Box<dyn FnMut(u64, u64)>;
 static DISPLAY_FACTORY: OnceLock<DisplayFactory> = OnceLock::new();
 
 /// Sets how progress is displayed. Only the first call has an effect.
-pub(crate) fn set_display(display: DisplayFactory) {
+pub(crate) fn set_progress_display(display: DisplayFactory) {
     DISPLAY_FACTORY.get_or_init(|| display);
 }
 
@@ -32,5 +32,5 @@ pub(crate) fn with_progress<T>(label: &str, work: impl FnOnce(&mut dyn FnMut(u64
 /// It does nothing without the Cargo feature `test-hooks`.
 pub(crate) fn mark_step(_name: &str) {
     #[cfg(feature = "test-hooks")]
-    test_hook::record_and_pause(_name);
+    test_hook::record_step_and_maybe_pause(_name);
 }

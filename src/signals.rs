@@ -203,7 +203,7 @@ async fn wait_for_stdin_closed() {
 }
 
 /// Blocks until the process is signalled to stop.
-pub(crate) fn block_until_stop(owned: bool) {
+pub(crate) fn block_until_stop_signal(owned: bool) {
     match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime.block_on(wait_for_stop_signal(owned)),
         Err(error) => tracing::error!(%error, "signals cannot be received; stopping"),

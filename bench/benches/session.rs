@@ -11,7 +11,7 @@ use redoubt_session::settings::Settings;
 use redoubt_session::{
     Client, CopyReadResult, Durability, Format, Instance, OutputColumn, Session, SessionStart,
 };
-use redoubt_wire::{CopyDataSource, Output, ResponseSink};
+use redoubt_wire::{CopyDataSource, ResponseBuffer, ResponseSink};
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ impl CopyDataSource for NullClient {
 }
 
 /// Starts a session on a database that has a table of 1,000 accounts.
-fn start_session(client: &mut Output<NullClient, NullClient>) -> (Arc<Instance>, Session) {
+fn start_session(client: &mut ResponseBuffer<NullClient, NullClient>) -> (Arc<Instance>, Session) {
     let (engine, _volume) = Engine::in_memory().expect("an engine");
     redoubt_catalog::bootstrap(&engine).expect("catalogs");
     let mut settings = Settings::default();
@@ -71,7 +71,7 @@ fn start_session(client: &mut Output<NullClient, NullClient>) -> (Arc<Instance>,
 }
 
 /// Runs a statement that must succeed.
-fn run(session: &mut Session, client: &mut Output<NullClient, NullClient>, statement: &str) {
+fn run(session: &mut Session, client: &mut ResponseBuffer<NullClient, NullClient>, statement: &str) {
     session.simple_query(statement, client).expect("the session goes on");
     consume_output(client, |answer| {
         assert!(answer[0] != b'E', "{statement}: {}", String::from_utf8_lossy(answer));
@@ -79,7 +79,7 @@ fn run(session: &mut Session, client: &mut Output<NullClient, NullClient>, state
 }
 
 /// Passes the output to `inspect`, then empties the buffer for reuse, as sending it to a client would.
-fn consume_output(client: &Output<NullClient, NullClient>, inspect: impl FnOnce(&[u8])) {
+fn consume_output(client: &ResponseBuffer<NullClient, NullClient>, inspect: impl FnOnce(&[u8])) {
     let (mut buffer, drain) = client.take_for_write(1).expect("an answer");
     inspect(&buffer);
     buffer.clear();
@@ -90,7 +90,7 @@ fn consume_output(client: &Output<NullClient, NullClient>, inspect: impl FnOnce(
 /// execution and output.
 #[divan::bench]
 fn statement_cache_hit(bencher: Bencher<'_, '_>) {
-    let mut client = Output::new(NullClient, NullClient);
+    let mut client = ResponseBuffer::new(NullClient, NullClient);
     let (_instance, mut session) = start_session(&mut client);
     let statements: Vec<String> =
         (1..=1000).map(|aid| format!("SELECT abalance FROM accounts WHERE aid = {aid};")).collect();
@@ -104,7 +104,7 @@ fn statement_cache_hit(bencher: Bencher<'_, '_>) {
 /// Measures the same point query when it is planned every time, to show what the statement cache saves.
 #[divan::bench]
 fn statement_cache_miss(bencher: Bencher<'_, '_>) {
-    let mut client = Output::new(NullClient, NullClient);
+    let mut client = ResponseBuffer::new(NullClient, NullClient);
     let (_instance, mut session) = start_session(&mut client);
     let mut at = 0u64;
     bencher.bench_local(|| {
@@ -142,7 +142,7 @@ fn data_row_encode(bencher: Bencher<'_, '_>) {
     ];
     let values = [Datum::Int4(123_456), Datum::Int4(1), Datum::Int4(-4711), Datum::text(" ".repeat(84))];
     let env = PlainEnv::new(Formats::default(), 0);
-    let mut client = Output::new(NullClient, NullClient);
+    let mut client = ResponseBuffer::new(NullClient, NullClient);
     bencher.bench_local(|| {
         client.data_row(&columns, &values, &env).expect("encoded");
         consume_output(&client, |_| ());

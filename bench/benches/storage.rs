@@ -7,9 +7,9 @@ use redoubt_page::{
     RecordRef, VolumeEpoch, apply, decode_record, encode_record,
 };
 use redoubt_protocol::{
-    Address, AppendAck, GroupStart, LSN_ALLOCATION_LIMIT, MIN_UNACKED_BYTES, Member, Membership, Message,
-    NewRecord, NodeId, RequestId, SegmentId, Status, TruncationHistory, VolumeGeometry, WriterCore,
-    WriterEvent, WriterStart, Zone,
+    Address, AppendAck, GroupMember, InitialGroupState, LSN_ALLOCATION_LIMIT, MIN_UNACKED_LIMIT_BYTES,
+    Membership, Message, NewRecord, NodeId, RequestId, SegmentId, Status, TruncationHistory, VolumeGeometry,
+    WriterCore, WriterEvent, WriterStart, Zone,
 };
 use std::sync::Arc;
 
@@ -85,23 +85,24 @@ fn segment_address(segment: u64) -> Address {
 
 /// Returns a writer with one protection group whose six segments are connected and empty.
 fn connected_writer() -> WriterCore {
-    let member = |segment: u64| Member {
+    let member = |segment: u64| GroupMember {
         segment: SegmentId::new(segment),
         node: NodeId::new(segment as u16),
         zone: Zone::new((segment % 3) as u8),
         join_lsn: Lsn::ZERO,
     };
     let members = (1..=6).map(member).collect();
-    let membership = Membership::uniform(MembershipEpoch::new(1), members).expect("six equal members");
+    let membership =
+        Membership::with_default_quorums(MembershipEpoch::new(1), members).expect("six equal members");
     let mut core = WriterCore::open(WriterStart {
         volume_epoch: EPOCH,
         geometry: VolumeGeometry::new(1 << 20).expect("a geometry"),
         history: Arc::new(TruncationHistory::new(EPOCH)),
         vdl: Lsn::ZERO,
         read_floor: Lsn::ZERO,
-        groups: vec![GroupStart { membership: Arc::new(membership), tail_lsn: Lsn::ZERO }],
+        groups: vec![InitialGroupState { membership: Arc::new(membership), tail_lsn: Lsn::ZERO }],
         lsn_allocation_limit: LSN_ALLOCATION_LIMIT,
-        max_unacked_bytes: MIN_UNACKED_BYTES,
+        max_unacked_bytes: MIN_UNACKED_LIMIT_BYTES,
         max_straggler_bytes: 1 << 20,
     });
     for segment in 1..=6 {
@@ -118,7 +119,7 @@ fn connected_writer() -> WriterCore {
             persisted_vdl: Lsn::ZERO,
             coalesced_lsn: Lsn::ZERO,
             read_floor: Lsn::ZERO,
-            has_joined: true,
+            has_caught_up_once: true,
             is_undamaged: true,
         }));
     }
@@ -133,7 +134,8 @@ fn quorum_step(bencher: Bencher<'_, '_>) {
     let mut ops = OpsBuf::new();
     ops.push(&Op::PatchBytes { target: PatchTarget::Slot(1), offset: 0, bytes: &[7; 100] });
     bencher.bench_local(move || {
-        let budget = core.reserve(1, ops.as_bytes().len() as u64).expect("everything is acknowledged");
+        let budget =
+            core.reserve_append_budget(1, ops.as_bytes().len() as u64).expect("everything is acknowledged");
         let record = NewRecord { page: PageId::new(9), prev_page_lsn: Lsn::ZERO, ops: ops.as_bytes() };
         let cpl = core.append(budget, [record].into_iter(), |_, _| {}).cpl;
         let mut moved = 0;

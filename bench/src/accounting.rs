@@ -62,7 +62,7 @@ pub fn resource_usage(roots: &[u32]) -> ResourceUsage {
         let ticks = stats.get(&pid).map_or(0, |stat| stat.cpu_ticks);
         used.cpu_us += ticks * 1_000_000 / TICKS_PER_SECOND;
         let io = fs::read_to_string(format!("/proc/{pid}/io")).unwrap_or_default();
-        used.written_bytes += parse_field(&io, "write_bytes:").unwrap_or(0);
+        used.written_bytes += parse_named_number(&io, "write_bytes:").unwrap_or(0);
     }
     used
 }
@@ -74,8 +74,8 @@ pub fn memory_kb(roots: &[u32]) -> u64 {
     let (mut own, mut shared) = (0, 0);
     for pid in roots.iter().flat_map(|root| process_tree_from_stats(&stats, *root)) {
         let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-        own += parse_field(&status, "RssAnon:").unwrap_or(0);
-        shared = shared.max(parse_field(&status, "RssShmem:").unwrap_or(0));
+        own += parse_named_number(&status, "RssAnon:").unwrap_or(0);
+        shared = shared.max(parse_named_number(&status, "RssShmem:").unwrap_or(0));
     }
     own + shared
 }
@@ -84,11 +84,11 @@ pub fn memory_kb(roots: &[u32]) -> u64 {
 /// as well as among servers.
 pub fn loopback_bytes() -> u64 {
     let text = fs::read_to_string("/proc/net/dev").unwrap_or_default();
-    text.lines().find_map(|line| parse_field(line.trim_start(), "lo:")).unwrap_or(0)
+    text.lines().find_map(|line| parse_named_number(line.trim_start(), "lo:")).unwrap_or(0)
 }
 
 /// Returns the number that follows `name` at the start of a line.
-fn parse_field(text: &str, name: &str) -> Option<u64> {
+fn parse_named_number(text: &str, name: &str) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix(name)?.split_ascii_whitespace().next()?.parse().ok())
 }
 
@@ -114,9 +114,9 @@ mod tests {
         let mut found = process_tree_from_stats(&stats, 2);
         found.sort_unstable();
         assert_eq!(found, [2, 3, 4, 5]);
-        assert_eq!(parse_field("rchar: 5\nwrite_bytes: 4096\n", "write_bytes:"), Some(4096));
-        assert_eq!(parse_field("RssAnon:\t  12 kB\n", "RssAnon:"), Some(12));
-        assert_eq!(parse_field("nothing\n", "RssAnon:"), None);
+        assert_eq!(parse_named_number("rchar: 5\nwrite_bytes: 4096\n", "write_bytes:"), Some(4096));
+        assert_eq!(parse_named_number("RssAnon:\t  12 kB\n", "RssAnon:"), Some(12));
+        assert_eq!(parse_named_number("nothing\n", "RssAnon:"), None);
         // The test's own process must use some memory.
         assert!(memory_kb(&[std::process::id()]) > 0);
     }

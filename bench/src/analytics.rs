@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 const TIMEOUT_SECONDS: u32 = 300;
 /// The end of the error message for a query that is forced onto DataFusion but not supported there. A forced query does
 /// not fall back to the row executor.
-const UNSUPPORTED_SUFFIX: &str = " in DataFusion is not supported yet";
+const NOT_SUPPORTED_ERROR_SUFFIX: &str = " in DataFusion is not supported yet";
 /// The number of times each query is run on each server.
 const ROUNDS: u32 = 3;
 /// The number of times each query is run when it is divided among readers. This is higher than `ROUNDS` because one
@@ -95,11 +95,11 @@ pub fn run(
     if results.has_query_outcomes(&workload.name, &all) {
         return Ok(());
     }
-    let dir = first.home.with_file_name("analytics");
+    let dir = first.data_directory.with_file_name("analytics");
     let explain = |error: std::io::Error| format!("{}: {error}", dir.display());
     std::fs::create_dir_all(&dir).and_then(|()| (workload.generate)(&dir)).map_err(explain)?;
     all.iter().try_for_each(|peer| load_workload(suite, peer, workload, &dir))?;
-    let home = first.home.with_file_name("readers");
+    let home = first.data_directory.with_file_name("readers");
     let mut passes = PassRunner { suite, workload, expected_rows: HashMap::new(), outcomes: Vec::new() };
     for peer in peers.iter_mut().filter(|peer| takes_part(peer)) {
         passes.run_pass(peer, None, ROUNDS);
@@ -166,7 +166,7 @@ impl PassRunner<'_> {
                     let Err(error) = self.run_query(peer, answered) else { continue };
                     let reason =
                         error.lines().find_map(|line| Some(&line[line.find("ERROR:")?..])).unwrap_or(&error);
-                    let noted = if reason.contains(UNSUPPORTED_SUFFIX) {
+                    let noted = if reason.contains(NOT_SUPPORTED_ERROR_SUFFIX) {
                         &mut answered.refused
                     } else {
                         &mut answered.trouble

@@ -20,7 +20,7 @@ const SYSBENCH_LOADS: [&str; 9] = [
 ];
 
 /// The names of the workloads that are defined by scripts in `bench/loads`.
-pub const SCRIPTED_LOADS: [&str; 3] = ["tpcc", "queue", "hot-row"];
+pub const SCRIPTED_WORKLOADS: [&str; 3] = ["tpcc", "queue", "hot-row"];
 
 /// A client count that is run only on Redoubt, because that many PostgreSQL backends would not fit in a small machine's
 /// memory.
@@ -28,30 +28,30 @@ pub const HIGH_CLIENT_COUNT: u32 = 5000;
 
 /// The benchmark cases that `--only headline` selects, over which the geometric mean is taken.
 pub const HEADLINE_CASES: [BenchmarkCase; 8] = [
-    BenchmarkCase::with_prepared_protocol(Load::Tpcb, 1),
-    BenchmarkCase::with_prepared_protocol(Load::Tpcb, 8),
-    BenchmarkCase::with_prepared_protocol(Load::Tpcb, 64),
-    BenchmarkCase::with_prepared_protocol(Load::Tpcb, 500),
-    BenchmarkCase::with_prepared_protocol(Load::Select, 8),
-    BenchmarkCase::with_prepared_protocol(Load::Sysbench("oltp_read_only"), 8),
-    BenchmarkCase::with_prepared_protocol(Load::Sysbench("oltp_read_write"), 8),
-    BenchmarkCase::with_prepared_protocol(Load::Sysbench("oltp_write_only"), 64),
+    BenchmarkCase::with_prepared_protocol(Workload::Tpcb, 1),
+    BenchmarkCase::with_prepared_protocol(Workload::Tpcb, 8),
+    BenchmarkCase::with_prepared_protocol(Workload::Tpcb, 64),
+    BenchmarkCase::with_prepared_protocol(Workload::Tpcb, 500),
+    BenchmarkCase::with_prepared_protocol(Workload::Select, 8),
+    BenchmarkCase::with_prepared_protocol(Workload::Sysbench("oltp_read_only"), 8),
+    BenchmarkCase::with_prepared_protocol(Workload::Sysbench("oltp_read_write"), 8),
+    BenchmarkCase::with_prepared_protocol(Workload::Sysbench("oltp_write_only"), 64),
 ];
 
 /// The benchmark cases that `--only contended` selects. They include TPC-B with 64 clients, as the baseline against
 /// which the case with `HIGH_CLIENT_COUNT` clients is compared.
 const CONTENDED_CASES: [BenchmarkCase; 6] = [
-    BenchmarkCase::with_prepared_protocol(Load::Scripted("tpcc"), 8),
-    BenchmarkCase::with_prepared_protocol(Load::Scripted("queue"), 8),
-    BenchmarkCase::with_prepared_protocol(Load::Scripted("hot-row"), 8),
-    BenchmarkCase::with_prepared_protocol(Load::Scripted("hot-row"), 64),
-    BenchmarkCase::with_prepared_protocol(Load::Tpcb, 64),
-    BenchmarkCase::with_prepared_protocol(Load::Tpcb, HIGH_CLIENT_COUNT),
+    BenchmarkCase::with_prepared_protocol(Workload::Scripted("tpcc"), 8),
+    BenchmarkCase::with_prepared_protocol(Workload::Scripted("queue"), 8),
+    BenchmarkCase::with_prepared_protocol(Workload::Scripted("hot-row"), 8),
+    BenchmarkCase::with_prepared_protocol(Workload::Scripted("hot-row"), 64),
+    BenchmarkCase::with_prepared_protocol(Workload::Tpcb, 64),
+    BenchmarkCase::with_prepared_protocol(Workload::Tpcb, HIGH_CLIENT_COUNT),
 ];
 
 /// A workload: built into pgbench, provided by sysbench, or defined in `bench/loads`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Load {
+pub enum Workload {
     /// pgbench's `tpcb-like` script, which has five statements in a transaction.
     Tpcb,
     /// `simple-update` (`-N`): TPC-B without the updates of the contended teller and branch tables.
@@ -60,28 +60,28 @@ pub enum Load {
     Select,
     /// One of sysbench's scripts.
     Sysbench(&'static str),
-    /// A workload defined by scripts in `bench/loads`, one of [`SCRIPTED_LOADS`].
+    /// A workload defined by scripts in `bench/loads`, one of [`SCRIPTED_WORKLOADS`].
     Scripted(&'static str),
 }
 
-impl Load {
+impl Workload {
     /// Returns the load's name in the results and on the command line.
     pub fn as_str(self) -> &'static str {
         match self {
-            Load::Tpcb => "tpcb",
-            Load::SimpleUpdate => "simple-update",
-            Load::Select => "select",
-            Load::Sysbench(script) | Load::Scripted(script) => script,
+            Workload::Tpcb => "tpcb",
+            Workload::SimpleUpdate => "simple-update",
+            Workload::Select => "select",
+            Workload::Sysbench(script) | Workload::Scripted(script) => script,
         }
     }
 
     /// Returns the name by which pgbench or sysbench knows the script.
     pub fn script(self) -> &'static str {
         match self {
-            Load::Tpcb => "tpcb-like",
-            Load::SimpleUpdate => "simple-update",
-            Load::Select => "select-only",
-            Load::Sysbench(script) | Load::Scripted(script) => script,
+            Workload::Tpcb => "tpcb-like",
+            Workload::SimpleUpdate => "simple-update",
+            Workload::Select => "select-only",
+            Workload::Sysbench(script) | Workload::Scripted(script) => script,
         }
     }
 }
@@ -112,7 +112,7 @@ impl Protocol {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BenchmarkCase {
     /// The load that the clients run.
-    pub load: Load,
+    pub load: Workload,
     /// The query protocol that the clients use.
     pub protocol: Protocol,
     /// The number of active clients.
@@ -122,7 +122,7 @@ pub struct BenchmarkCase {
 }
 
 impl BenchmarkCase {
-    const fn with_prepared_protocol(load: Load, clients: u32) -> BenchmarkCase {
+    const fn with_prepared_protocol(load: Workload, clients: u32) -> BenchmarkCase {
         BenchmarkCase { load, protocol: Protocol::Prepared, clients, idle_sessions: 0 }
     }
 }
@@ -144,7 +144,7 @@ pub struct BenchmarkPlan {
     /// pgbench's scale factor.
     pub scale: u32,
     /// Seconds of load before each kill -9.
-    pub kill_after_seconds: Vec<u32>,
+    pub load_seconds_before_kill: Vec<u32>,
     /// The number of clients in the load that runs when a server is killed.
     pub kill_test_clients: u32,
     is_quick: bool,
@@ -164,7 +164,7 @@ impl BenchmarkPlan {
             seconds: seconds.unwrap_or(default_seconds),
             rounds: rounds.unwrap_or(default_rounds),
             scale: scale.unwrap_or(default_scale),
-            kill_after_seconds: kill_after_seconds.to_vec(),
+            load_seconds_before_kill: kill_after_seconds.to_vec(),
             kill_test_clients: 8,
             is_quick,
         }
@@ -173,11 +173,11 @@ impl BenchmarkPlan {
     /// Returns the benchmark cases to run: those whose names contain one of the words in `only`, or all if there are no
     /// such words. Words that name servers are ignored.
     pub fn selected_cases(&self, only: &[String]) -> Vec<BenchmarkCase> {
-        let (loads, protocols, clients): (&[Load], &[Protocol], &[u32]) = if self.is_quick {
-            (&[Load::Tpcb, Load::Select], &[Protocol::Simple, Protocol::Prepared], &[8, 32])
+        let (loads, protocols, clients): (&[Workload], &[Protocol], &[u32]) = if self.is_quick {
+            (&[Workload::Tpcb, Workload::Select], &[Protocol::Simple, Protocol::Prepared], &[8, 32])
         } else {
             (
-                &[Load::Tpcb, Load::SimpleUpdate, Load::Select],
+                &[Workload::Tpcb, Workload::SimpleUpdate, Workload::Select],
                 &[Protocol::Simple, Protocol::Extended, Protocol::Prepared],
                 &[1, 8, 32, 128],
             )
@@ -198,7 +198,7 @@ impl BenchmarkPlan {
             }
         }
         if !self.is_quick {
-            for load in [Load::Tpcb, Load::Select] {
+            for load in [Workload::Tpcb, Workload::Select] {
                 cells.push(BenchmarkCase {
                     load,
                     protocol: Protocol::Prepared,
@@ -210,7 +210,7 @@ impl BenchmarkPlan {
         let scripts: &[&'static str] = if self.is_quick { &["oltp_read_write"] } else { &SYSBENCH_LOADS };
         for script in scripts {
             // sysbench's driver prepares each statement once.
-            let load = Load::Sysbench(script);
+            let load = Workload::Sysbench(script);
             cells.push(BenchmarkCase { load, protocol: Protocol::Prepared, clients: 8, idle_sessions: 0 });
         }
         for cell in HEADLINE_CASES.into_iter().chain(CONTENDED_CASES) {

@@ -3,7 +3,7 @@
 
 use crate::peer::ServerKind;
 use crate::results::Results;
-use crate::statistics::Spread;
+use crate::statistics::MinMedianMax;
 use std::fmt::Write;
 
 const LABELS_WIDTH: f64 = 230.0;
@@ -19,10 +19,10 @@ type NamedChart = (&'static str, String);
 /// Draws all charts of a run.
 pub fn draw_all_charts(results: &Results) -> Vec<NamedChart> {
     let tps = |cell: &str, peer| results.ratio(cell, peer, ServerKind::PgSingle, |m| m.tps);
-    let cpu = |cell: &str, peer| results.spread(cell, peer, |m| m.cpu_us_per_transaction);
-    let log = |cell: &str, peer| results.spread(cell, peer, |m| m.log_bytes_per_transaction);
-    let wire = |cell: &str, peer| results.spread(cell, peer, |m| m.wire_bytes_per_transaction);
-    let latency = |cell: &str, peer| results.spread(cell, peer, |m| m.latency_ms[2]);
+    let cpu = |cell: &str, peer| results.min_median_max(cell, peer, |m| m.cpu_us_per_transaction);
+    let log = |cell: &str, peer| results.min_median_max(cell, peer, |m| m.log_bytes_per_transaction);
+    let wire = |cell: &str, peer| results.min_median_max(cell, peer, |m| m.wire_bytes_per_transaction);
+    let latency = |cell: &str, peer| results.min_median_max(cell, peer, |m| m.latency_ms[2]);
     vec![
         ("tps", draw_chart(results, "Throughput against PostgreSQL alone, in the same round", "x", 2, &tps)),
         ("cpu", draw_chart(results, "Server processor time per transaction", "us", 0, &cpu)),
@@ -49,9 +49,9 @@ fn draw_chart(
     title: &str,
     unit: &str,
     digits: usize,
-    figure: &dyn Fn(&str, ServerKind) -> Option<Spread>,
+    figure: &dyn Fn(&str, ServerKind) -> Option<MinMedianMax>,
 ) -> String {
-    let rows: Vec<(String, Vec<(ServerKind, Spread)>)> = results
+    let rows: Vec<(String, Vec<(ServerKind, MinMedianMax)>)> = results
         .case_names()
         .into_iter()
         .map(|cell| {
@@ -69,7 +69,7 @@ fn draw_chart(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width}\" height=\"{height}\" viewBox=\"0 0 {width} {height}\" \
          font-family=\"Helvetica, Arial, sans-serif\">\n<rect width=\"100%\" height=\"100%\" fill=\"#ffffff\"/>\n"
     );
-    let (commit, version) = results.versions();
+    let (commit, version) = results.commit_and_postgres_version();
     draw_text(&mut out, 20.0, 32.0, 18.0, "start", title);
     draw_text(
         &mut out,
@@ -105,7 +105,7 @@ fn draw_legend(out: &mut String) {
     }
 }
 
-fn draw_bar(out: &mut String, y: f64, peer: ServerKind, spread: &Spread, most: f64, label: &str) {
+fn draw_bar(out: &mut String, y: f64, peer: ServerKind, spread: &MinMedianMax, most: f64, label: &str) {
     let at = |value: f64| LABELS_WIDTH + BARS_WIDTH * value / most;
     let (width, middle) = (at(spread.median) - LABELS_WIDTH, y + BAR_HEIGHT / 2.0 - 1.0);
     let _written = writeln!(

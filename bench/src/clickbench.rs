@@ -29,7 +29,7 @@ pub fn workload(checkout: &Path) -> Result<Workload, String> {
         tables: vec!["hits".into()],
         indexes: String::new(),
         generate: Box::new(move |dir| generate(&dir.join("hits.csv"), &columns)),
-        queries: read("queries.sql")?.lines().map(query_with_check).collect(),
+        queries: read("queries.sql")?.lines().map(query_with_result_check).collect(),
         write_script: WRITE_SCRIPT.into(),
         is_large: true,
     })
@@ -46,7 +46,7 @@ fn parse_columns(schema: &str) -> Vec<(String, String)> {
 
 /// Builds a query together with a second query that checks its result. Most LIMIT clauses cut through tied rows, so the
 /// returned rows may vary. The check therefore compares a hash of all rows without the LIMIT.
-fn query_with_check(text: &str) -> Query {
+fn query_with_result_check(text: &str) -> Query {
     let check = |(whole, _)| format!("SELECT count(*), sum(hashtext(q::text)) FROM ({whole}) q");
     Query { text: text.into(), check_sql: text.rsplit_once(" LIMIT ").map(check) }
 }

@@ -1,7 +1,7 @@
 //! Compares TPC-B on io_uring and on the portable I/O method. Both servers stay up and are loaded alternately, so that
 //! a change in the machine's speed affects both.
 
-use crate::cell::{BenchmarkCase, Load, Protocol};
+use crate::cell::{BenchmarkCase, Protocol, Workload};
 use crate::measurement::Measurement;
 use crate::peer::{ServerKind, TestedServer};
 use crate::pgbench;
@@ -12,7 +12,7 @@ use std::path::Path;
 
 const METHODS: [&str; 2] = ["io_uring", "portable"];
 const BENCHMARK_CASE: BenchmarkCase =
-    BenchmarkCase { load: Load::Tpcb, protocol: Protocol::Prepared, clients: 8, idle_sessions: 0 };
+    BenchmarkCase { load: Workload::Tpcb, protocol: Protocol::Prepared, clients: 8, idle_sessions: 0 };
 const ROUND_SECONDS: u32 = 5;
 
 /// The throughput of one server configuration under each I/O method.

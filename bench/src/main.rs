@@ -32,7 +32,7 @@ mod tpcds;
 mod tpch;
 mod tpch_queries;
 
-use cell::{BenchmarkCase, BenchmarkPlan, HIGH_CLIENT_COUNT, Load, SCRIPTED_LOADS};
+use cell::{BenchmarkCase, BenchmarkPlan, HIGH_CLIENT_COUNT, SCRIPTED_WORKLOADS, Workload};
 use clap::Parser;
 use measurement::Measurement;
 use peer::{ServerKind, TestedServer};
@@ -129,7 +129,7 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
         .chain(arguments.tpcds.iter().copied().map(tpcds::workload))
         .chain(arguments.clickbench.as_deref().map(clickbench::workload))
         .collect::<Result<_, _>>()?;
-    let has_rounds = !(cells.is_empty() && plan.kill_after_seconds.is_empty() && workloads.is_empty());
+    let has_rounds = !(cells.is_empty() && plan.load_seconds_before_kill.is_empty() && workloads.is_empty());
     let others = arguments.sustained.or(arguments.io_methods).or(arguments.repair);
     if !has_rounds && others.is_none() && scenarios(arguments).next().is_none() {
         return Err(format!("no cell is called {}", arguments.only.join(" or ")));
@@ -175,9 +175,9 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
         }
         let seconds = pgbench::load_tables(&suite, peer, plan.scale)?;
         results.record_load_time(peer, seconds)?;
-        for load in SCRIPTED_LOADS
+        for load in SCRIPTED_WORKLOADS
             .into_iter()
-            .filter(|load| cells.iter().any(|cell| cell.load == Load::Scripted(load)))
+            .filter(|load| cells.iter().any(|cell| cell.load == Workload::Scripted(load)))
         {
             scripted::set_up(&suite, peer, load)?;
         }
@@ -189,7 +189,10 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
     })?;
     println!("{}", report::format_table(&results));
     print!("{}", report::format_summary(&results));
-    results.analytics().iter().for_each(|(name, all)| println!("{}", report::query_table(name, all)));
+    results
+        .analytic_query_outcomes()
+        .iter()
+        .for_each(|(name, all)| println!("{}", report::query_table(name, all)));
     results.write_charts()?;
     println!("results: {}", results.path().display());
     Ok(results.failure_count())
@@ -220,11 +223,11 @@ fn measure_recoveries(
     peers: &mut [TestedServer],
     results: &mut Results,
 ) -> Result<(), String> {
-    for seconds in &plan.kill_after_seconds {
+    for seconds in &plan.load_seconds_before_kill {
         // A primary's crash recovery does not depend on its standbys, so the quorum peer is skipped.
         for peer in peers.iter_mut().filter(|peer| peer.name != ServerKind::PgQuorum) {
             if results
-                .recoveries()
+                .crash_recovery_times()
                 .iter()
                 .any(|(name, after, _)| name == peer.name.as_str() && after == seconds)
             {
@@ -267,7 +270,7 @@ fn fetch_sysbench(
     cells: &mut Vec<BenchmarkCase>,
     results: &mut Results,
 ) -> Result<Option<Sysbench>, String> {
-    let is_its = |cell: &BenchmarkCase| matches!(cell.load, Load::Sysbench(_));
+    let is_its = |cell: &BenchmarkCase| matches!(cell.load, Workload::Sysbench(_));
     if !cells.iter().any(is_its) {
         return Ok(None);
     }

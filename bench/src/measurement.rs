@@ -1,7 +1,7 @@
 //! Measures one round of one benchmark case on one server.
 
 use crate::accounting::{ResourceUsage, loopback_bytes, memory_kb, resource_usage};
-use crate::cell::{BenchmarkCase, Load};
+use crate::cell::{BenchmarkCase, Workload};
 use crate::idle;
 use crate::peer::TestedServer;
 use crate::pgbench;
@@ -89,7 +89,7 @@ impl Measurement {
         let roots = peer.root_pids();
         let idle = idle::open(peer.port(), cell.idle_sessions)?;
         let prepared = match (cell.load, sysbench) {
-            (Load::Sysbench(script), Some(sysbench)) => sysbench.prepare(peer, script, cell.clients),
+            (Workload::Sysbench(script), Some(sysbench)) => sysbench.prepare(peer, script, cell.clients),
             _ => Ok(()),
         };
         let log_before = peer.log_bytes(suite)?;
@@ -104,8 +104,8 @@ impl Measurement {
             peak
         });
         let run = prepared.and_then(|()| match (cell.load, sysbench) {
-            (Load::Sysbench(script), Some(sysbench)) => sysbench.run(peer, script, cell.clients, seconds),
-            (Load::Sysbench(_), None) => Err("sysbench is not there".into()),
+            (Workload::Sysbench(script), Some(sysbench)) => sysbench.run(peer, script, cell.clients, seconds),
+            (Workload::Sysbench(_), None) => Err("sysbench is not there".into()),
             _ => pgbench::run(suite, peer, cell, seconds),
         });
         let after = KernelCounters::now(peer, &roots);
@@ -114,7 +114,7 @@ impl Measurement {
         drop(idle);
         let log_after = peer.log_bytes(suite)?;
         let run = run.and_then(|run| match cell.load {
-            Load::Scripted(load) => crate::scripted::check_consistency(suite, peer, load).map(|()| run),
+            Workload::Scripted(load) => crate::scripted::check_consistency(suite, peer, load).map(|()| run),
             _ => Ok(run),
         });
         let (run, trouble) = match run {
@@ -154,7 +154,7 @@ impl KernelCounters {
         KernelCounters {
             usage: resource_usage(roots),
             loopback_bytes: loopback_bytes(),
-            flushes: device_flushes(&peer.home),
+            flushes: device_flushes(&peer.data_directory),
         }
     }
 }

@@ -73,12 +73,13 @@ pub struct TestedServer {
     /// The server's configuration.
     pub name: ServerKind,
     /// The directory that contains the server's data.
-    pub home: PathBuf,
+    pub data_directory: PathBuf,
     server: Server,
 }
 
 impl TestedServer {
-    /// Initialises a server under `home` and starts it. `extra_settings` override the benchmark's default settings.
+    /// Initialises a server under `data_directory` and starts it. `extra_settings` override the benchmark's default
+    /// settings.
     pub fn start(
         name: ServerKind,
         suite: &Suite,
@@ -96,7 +97,7 @@ impl TestedServer {
             ServerKind::Embedded => Server::Redoubt(Redoubt::start(home, false, extra_settings)?),
             ServerKind::MultiProcess => Server::Redoubt(Redoubt::start(home, true, extra_settings)?),
         };
-        let peer = TestedServer { name, home: home.to_path_buf(), server };
+        let peer = TestedServer { name, data_directory: home.to_path_buf(), server };
         peer.wait_until_ready(suite)?;
         Ok(peer)
     }

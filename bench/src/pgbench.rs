@@ -1,6 +1,6 @@
 //! Runs pgbench and parses its output.
 
-use crate::cell::{BenchmarkCase, HIGH_CLIENT_COUNT, Load};
+use crate::cell::{BenchmarkCase, HIGH_CLIENT_COUNT, Workload};
 use crate::measurement::LoadReport;
 use crate::peer::{TestedServer, command_output};
 use crate::statistics::percentile;
@@ -53,7 +53,7 @@ fn write_accounts(mut out: impl Write, scale: u32) -> io::Result<()> {
     let mut dice = SeededRng::new(0);
     for aid in 1..=ACCOUNTS_PER_BRANCH * u64::from(scale) {
         write!(out, "{aid}\t{}\t0\t", aid.div_ceil(ACCOUNTS_PER_BRANCH))?;
-        (0..7).try_for_each(|_| write!(out, "{:012x}", dice.below(1 << 48)))?;
+        (0..7).try_for_each(|_| write!(out, "{:012x}", dice.next_below(1 << 48)))?;
         writeln!(out)?;
     }
     out.flush()
@@ -67,7 +67,7 @@ pub fn run(
     seconds: u32,
 ) -> Result<LoadReport, String> {
     let script = match cell.load {
-        Load::Scripted(load) => crate::scripted::pgbench_arguments(suite, peer, load)?,
+        Workload::Scripted(load) => crate::scripted::pgbench_arguments(suite, peer, load)?,
         load => ["-b".into(), load.script().into()],
     };
     // pgbench's duration includes connecting, which takes PostgreSQL several seconds with hundreds of clients.

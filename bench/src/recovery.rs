@@ -1,6 +1,6 @@
 //! Measures the time from a server's restart after kill -9 to its first query result.
 
-use crate::cell::{BenchmarkCase, Load, Protocol};
+use crate::cell::{BenchmarkCase, Protocol, Workload};
 use crate::peer::TestedServer;
 use redoubt_conformance::Suite;
 use std::process::Stdio;
@@ -16,7 +16,8 @@ pub fn measure_recovery(
     seconds: u32,
     clients: u32,
 ) -> Result<f64, String> {
-    let cell = BenchmarkCase { load: Load::Tpcb, protocol: Protocol::Prepared, clients, idle_sessions: 0 };
+    let cell =
+        BenchmarkCase { load: Workload::Tpcb, protocol: Protocol::Prepared, clients, idle_sessions: 0 };
     let mut load = suite.program_command("pgbench");
     load.args(["-n", "-b", cell.load.script(), "-M", cell.protocol.as_str(), "-c", &clients.to_string()]);
     // The duration is longer than needed, because the load ends when the server is killed.

@@ -4,7 +4,9 @@ use crate::peer::{ServerKind, TestedServer, command_output};
 use crate::pgbench;
 use crate::processes::{OwnedProcess, command_killed_on_exit};
 use redoubt_conformance::Suite;
-use redoubt_conformance::members::{MemberProcess, cluster_status, is_caught_up, kill_9, segment_numbers};
+use redoubt_conformance::members::{
+    MemberProcess, cluster_status, is_caught_up, kill_with_sigkill, segment_numbers,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::fmt;
@@ -13,7 +15,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// The data size per unit of pgbench's scale factor.
-const MIB_PER_SCALE: u32 = 15;
+const MIB_PER_SCALE_FACTOR: u32 = 15;
 /// The TPC-B rate, chosen to leave spare CPU capacity on two cores.
 const TRANSACTIONS_PER_SECOND: u32 = 500;
 /// The node whose directory is deleted. It stores full segments.
@@ -59,7 +61,7 @@ pub fn measure(suite: &Suite, home: &Path, mib: u32) -> Result<RepairMeasurement
         &[lazy.into(), "restart_after_crash=off".into()],
     )?;
     let dir = home.join("data");
-    pgbench::load_realistic_rows(suite, peer.port(), mib.div_ceil(MIB_PER_SCALE))?;
+    pgbench::load_realistic_rows(suite, peer.port(), mib.div_ceil(MIB_PER_SCALE_FACTOR))?;
     wait_for(&dir, |status| {
         (1..=6).all(|node| is_caught_up(status, node)) && is_log_mostly_coalesced(status)
     })?;
@@ -87,7 +89,7 @@ pub fn measure(suite: &Suite, home: &Path, mib: u32) -> Result<RepairMeasurement
 /// Kills node 1 and deletes its directory. Returns the IDs of its segments.
 pub fn wipe_node(dir: &Path) -> Result<Vec<u64>, String> {
     let (name, lost) = (format!("node-{LOST_NODE_ID}"), segment_numbers(&cluster_status(dir), LOST_NODE_ID));
-    kill_9(dir, &name);
+    kill_with_sigkill(dir, &name);
     std::fs::remove_dir_all(dir.join(&name)).map_err(|error| format!("{name}: {error}"))?;
     command_output(&mut Command::new("sync")).map(|_| lost)
 }

@@ -5,7 +5,7 @@ use crate::cell::HEADLINE_CASES;
 use crate::measurement::Measurement;
 use crate::peer::ServerKind;
 use crate::results::Results;
-use crate::statistics::Spread;
+use crate::statistics::MinMedianMax;
 use std::fmt::Write;
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ pub fn format_progress(done: usize, total: usize, measured_now: usize, elapsed: 
 
 /// Formats the table of all benchmark cases, with throughput ratios and each server's costs per transaction.
 pub fn format_table(results: &Results) -> String {
-    let (commit, version) = results.versions();
+    let (commit, version) = results.commit_and_postgres_version();
     let mut out = format!("commit {commit}, PostgreSQL {version}; medians over rounds, (least-greatest)\n\n");
     // Writing to a String cannot fail, here and below.
     let _written = writeln!(
@@ -50,7 +50,8 @@ pub fn format_table(results: &Results) -> String {
     );
     for cell in results.case_names() {
         for peer in ServerKind::ALL {
-            let figure = |f: fn(&Measurement) -> f64| results.spread(&cell, peer, f).map(|s| s.median);
+            let figure =
+                |f: fn(&Measurement) -> f64| results.min_median_max(&cell, peer, f).map(|s| s.median);
             let Some(tps) = figure(|m| m.tps) else { continue };
             let against = |other| format_ratio(results.ratio(&cell, peer, other, |m| m.tps));
             let shown = |value: Option<f64>, digits: usize| {
@@ -79,7 +80,7 @@ pub fn format_table(results: &Results) -> String {
             let _written = writeln!(out, "pgbench -i            {peer:<18} {:>7.1} s", load.median);
         }
     }
-    for (peer, after, ready) in results.recoveries() {
+    for (peer, after, ready) in results.crash_recovery_times() {
         let _written =
             writeln!(out, "ready after kill -9 at {after:>3} s of load  {peer:<18} {ready:>6.2} s");
     }
@@ -100,7 +101,7 @@ pub fn format_summary(results: &Results) -> String {
     let against = |cell: &str| results.ratio(cell, peers[1], peers[0], |m| m.tps);
     let row = |cell: &String| {
         let both = |figure: fn(&Measurement) -> f64| {
-            peers.map(|peer| results.spread(cell, peer, figure).map_or(0.0, |spread| spread.median))
+            peers.map(|peer| results.min_median_max(cell, peer, figure).map_or(0.0, |spread| spread.median))
         };
         let ([theirs, ours], [their_us, our_us]) = (both(|m| m.tps), both(|m| m.cpu_us_per_transaction));
         let ratio = format_ratio(Some(against(cell)?));
@@ -137,7 +138,8 @@ pub fn query_table(workload: &str, all: &[QueryOutcome]) -> String {
         Some(kind) => format!("{}, {kind}", one.peer),
         None => one.peer.clone(),
     };
-    let median = |one: &QueryOutcome| Spread::from_values(one.seconds.clone()).map(|spread| spread.median);
+    let median =
+        |one: &QueryOutcome| MinMedianMax::from_values(one.seconds.clone()).map(|spread| spread.median);
     let shown = |seconds: Option<f64>| seconds.map_or_else(|| "-".into(), |seconds| format!("{seconds:.3}"));
     let row = |head: &str, cell: &dyn Fn(&[QueryOutcome]) -> String| {
         format!("| {head} | {} |\n", passes.iter().map(|pass| cell(pass)).collect::<Vec<_>>().join(" | "))
@@ -162,7 +164,7 @@ pub fn query_table(workload: &str, all: &[QueryOutcome]) -> String {
     out
 }
 
-fn format_ratio(spread: Option<Spread>) -> String {
+fn format_ratio(spread: Option<MinMedianMax>) -> String {
     spread.map_or_else(|| "-".into(), |s| format!("{:.2} ({:.2}-{:.2})", s.median, s.min, s.max))
 }
 

@@ -8,7 +8,7 @@ use crate::measurement::Measurement;
 use crate::peer::{ServerKind, TestedServer};
 use crate::repair::RepairMeasurement;
 use crate::scenarios::ScenarioResults;
-use crate::statistics::Spread;
+use crate::statistics::MinMedianMax;
 use crate::sustained::SustainedResults;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
@@ -26,7 +26,7 @@ struct ResultsFile {
     settings: Vec<(String, Vec<String>)>,
     /// The server and the duration in seconds of each `pgbench -i`.
     loads: Vec<(String, f64)>,
-    rounds: Vec<Round>,
+    rounds: Vec<RoundResult>,
     /// For each crash test: the server, the seconds of load before the kill, and the seconds until it was ready again.
     recoveries: Vec<(String, u32, f64)>,
     /// The query outcomes of each analytic workload.
@@ -47,7 +47,7 @@ struct ResultsFile {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Round {
+struct RoundResult {
     cell: String,
     round: u32,
     peer: String,
@@ -93,7 +93,7 @@ impl Results {
     }
 
     /// Returns the commit that was measured and PostgreSQL's version.
-    pub fn versions(&self) -> (&str, &str) {
+    pub fn commit_and_postgres_version(&self) -> (&str, &str) {
         (&self.content.commit, &self.content.postgresql)
     }
 
@@ -112,7 +112,7 @@ impl Results {
         measured: Measurement,
     ) -> Result<(), String> {
         let (cell, peer) = (cell.to_string(), peer.as_str().to_string());
-        self.content.rounds.push(Round { cell, round, peer, measured });
+        self.content.rounds.push(RoundResult { cell, round, peer, measured });
         self.save()
     }
 
@@ -126,9 +126,9 @@ impl Results {
     }
 
     /// Returns the minimum, median and maximum duration of `pgbench -i` on a server, in seconds.
-    pub fn load_time(&self, peer: ServerKind) -> Option<Spread> {
+    pub fn load_time(&self, peer: ServerKind) -> Option<MinMedianMax> {
         let of_peer = self.content.loads.iter().filter(|(name, _)| name == peer.as_str());
-        Spread::from_values(of_peer.map(|(_, seconds)| *seconds).collect())
+        MinMedianMax::from_values(of_peer.map(|(_, seconds)| *seconds).collect())
     }
 
     /// Records how long a server took to be ready after kill -9.
@@ -144,7 +144,7 @@ impl Results {
 
     /// Returns, for each crash test, the server, the seconds of load before kill -9, and the seconds until it was ready
     /// again.
-    pub fn recoveries(&self) -> &[(String, u32, f64)] {
+    pub fn crash_recovery_times(&self) -> &[(String, u32, f64)] {
         &self.content.recoveries
     }
 
@@ -192,7 +192,7 @@ impl Results {
 
     /// Returns the benchmark case, the server and the error of each round that failed.
     pub fn errors(&self) -> impl Iterator<Item = (&str, &str, &str)> {
-        let of = |round: &'_ Round| round.measured.trouble.is_some();
+        let of = |round: &'_ RoundResult| round.measured.trouble.is_some();
         self.content
             .rounds
             .iter()
@@ -212,14 +212,14 @@ impl Results {
     }
 
     /// Returns the minimum, median and maximum of one metric over all rounds of a benchmark case on a server.
-    pub fn spread(
+    pub fn min_median_max(
         &self,
         cell: &str,
         peer: ServerKind,
         figure: impl Fn(&Measurement) -> f64,
-    ) -> Option<Spread> {
+    ) -> Option<MinMedianMax> {
         let of_cell = self.content.rounds.iter().filter(|r| r.cell == cell && r.peer == peer.as_str());
-        Spread::from_values(of_cell.map(|round| figure(&round.measured)).collect())
+        MinMedianMax::from_values(of_cell.map(|round| figure(&round.measured)).collect())
     }
 
     /// Returns the minimum, median and maximum of the per-round ratio of one metric between two servers, over all
@@ -230,7 +230,7 @@ impl Results {
         peer: ServerKind,
         against: ServerKind,
         figure: impl Fn(&Measurement) -> f64,
-    ) -> Option<Spread> {
+    ) -> Option<MinMedianMax> {
         let find = |name: ServerKind, number: u32| {
             self.content
                 .rounds
@@ -240,7 +240,7 @@ impl Results {
         };
         let most = self.content.rounds.iter().map(|round| round.round).max()?;
         let ratios = (0..=most).filter_map(|number| Some(find(peer, number)? / find(against, number)?));
-        Spread::from_values(ratios.collect())
+        MinMedianMax::from_values(ratios.collect())
     }
 
     /// Records a workload's query outcomes, replacing any earlier ones.
@@ -263,7 +263,7 @@ impl Results {
     }
 
     /// Returns the query outcomes of each analytic workload.
-    pub fn analytics(&self) -> &[(String, Vec<QueryOutcome>)] {
+    pub fn analytic_query_outcomes(&self) -> &[(String, Vec<QueryOutcome>)] {
         &self.content.analytics
     }
 

@@ -139,7 +139,12 @@ impl ScenarioRun<'_> {
     }
 
     /// Starts a server and fills pgbench's tables.
-    fn start_loaded(&self, kind: ServerKind, name: &str, settings: &[&str]) -> Result<TestedServer, String> {
+    fn start_with_pgbench_tables(
+        &self,
+        kind: ServerKind,
+        name: &str,
+        settings: &[&str],
+    ) -> Result<TestedServer, String> {
         let peer = self.start_server(kind, name, settings)?;
         pgbench::load_tables(self.suite, &peer, self.size.scale).map(|_| peer)
     }
@@ -266,7 +271,9 @@ fn stop(peer: TestedServer) -> Result<(), String> {
 }
 
 fn member_pid(peer: &TestedServer, member: &str) -> Result<u32, String> {
-    members::member_pid(&peer.home.join("data"), member).parse().map_err(|error| format!("{member}: {error}"))
+    members::member_pid(&peer.data_directory.join("data"), member)
+        .parse()
+        .map_err(|error| format!("{member}: {error}"))
 }
 
 fn wait_until(what: &str, interval_ms: u64, mut condition: impl FnMut() -> bool) -> Result<(), String> {

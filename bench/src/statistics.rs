@@ -11,7 +11,7 @@ pub fn percentile(sorted: &[u64], share: f64) -> u64 {
 
 /// The minimum, median and maximum of a set of numbers.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Spread {
+pub struct MinMedianMax {
     /// The smallest of the numbers.
     pub min: f64,
     /// The middle value, or the mean of the two middle values.
@@ -20,9 +20,9 @@ pub struct Spread {
     pub max: f64,
 }
 
-impl Spread {
+impl MinMedianMax {
     /// Computes the spread of the finite values in `numbers`. Returns `None` if there are none.
-    pub fn from_values(mut numbers: Vec<f64>) -> Option<Spread> {
+    pub fn from_values(mut numbers: Vec<f64>) -> Option<MinMedianMax> {
         numbers.retain(|number| number.is_finite());
         numbers.sort_by(f64::total_cmp);
         let (min, max) = (*numbers.first()?, *numbers.last()?);
@@ -32,7 +32,7 @@ impl Spread {
         } else {
             (numbers[middle - 1] + numbers[middle]) / 2.0
         };
-        Some(Spread { min, median, max })
+        Some(MinMedianMax { min, median, max })
     }
 }
 
@@ -52,7 +52,7 @@ mod tests {
     #[test]
     fn spread_has_min_median_and_max() {
         let check = |numbers: &[f64], expect: Option<(f64, f64, f64)>| {
-            let got = Spread::from_values(numbers.to_vec()).map(|s| (s.min, s.median, s.max));
+            let got = MinMedianMax::from_values(numbers.to_vec()).map(|s| (s.min, s.median, s.max));
             assert_eq!(got, expect, "{numbers:?}");
         };
         check(&[3.0, 1.0, 2.0], Some((1.0, 2.0, 3.0)));

@@ -1,7 +1,7 @@
 //! The sustained benchmark, which runs each server alone: writes until the log wraps around, kill -9, then reads with a
 //! tenth of the data cached.
 
-use crate::cell::{BenchmarkCase, Load, Protocol};
+use crate::cell::{BenchmarkCase, Protocol, Workload};
 use crate::measurement::Measurement;
 use crate::peer::{ServerKind, TestedServer, command_output};
 use crate::{pgbench, recovery};
@@ -50,9 +50,9 @@ impl SustainedBenchmark<'_> {
         let mut peer = TestedServer::start(name, self.suite, self.home, &settings)?;
         let mut sustained = SustainedResults { server: name.to_string(), figures: Vec::new() };
         pgbench::load_realistic_rows(self.suite, peer.port(), self.scale)?;
-        self.measure_case(&peer, Load::Tpcb, Protocol::Prepared, CLIENTS, self.seconds / 2)?;
+        self.measure_case(&peer, Workload::Tpcb, Protocol::Prepared, CLIENTS, self.seconds / 2)?;
         let before = device_written_bytes(self.home);
-        let prepared = self.measure_case(&peer, Load::Tpcb, Protocol::Prepared, CLIENTS, self.seconds)?;
+        let prepared = self.measure_case(&peer, Workload::Tpcb, Protocol::Prepared, CLIENTS, self.seconds)?;
         sustained.record("TPC-B prepared, tps", prepared.tps);
         sustained.record("its p99, ms", prepared.latency_ms[2]);
         if let Some((after, before)) = device_written_bytes(self.home).zip(before) {
@@ -77,11 +77,11 @@ impl SustainedBenchmark<'_> {
     ) -> Result<(), String> {
         sustained.record(
             "TPC-B simple, tps",
-            self.measure_case(peer, Load::Tpcb, Protocol::Simple, CLIENTS, self.seconds)?.tps,
+            self.measure_case(peer, Workload::Tpcb, Protocol::Simple, CLIENTS, self.seconds)?.tps,
         );
         sustained.record(
             "TPC-B prepared, one client, tps",
-            self.measure_case(peer, Load::Tpcb, Protocol::Prepared, 1, self.seconds / 6)?.tps,
+            self.measure_case(peer, Workload::Tpcb, Protocol::Prepared, 1, self.seconds / 6)?.tps,
         );
         peer.add_setting(format!("shared_buffers={}kB", SMALL_CACHE_KB_PER_SCALE * self.scale));
         if peer.name.is_redoubt() {
@@ -109,8 +109,9 @@ impl SustainedBenchmark<'_> {
     /// Measures pgbench's select-only load, after a warm-up that is twice as long as the measurement. Also measures the
     /// median time of a table scan, and checks the scan's result.
     fn measure_reads(&self, peer: &TestedServer) -> Result<(Measurement, f64), String> {
-        self.measure_case(peer, Load::Select, Protocol::Prepared, CLIENTS, self.seconds / 3)?;
-        let select = self.measure_case(peer, Load::Select, Protocol::Prepared, CLIENTS, self.seconds / 6)?;
+        self.measure_case(peer, Workload::Select, Protocol::Prepared, CLIENTS, self.seconds / 3)?;
+        let select =
+            self.measure_case(peer, Workload::Select, Protocol::Prepared, CLIENTS, self.seconds / 6)?;
         let expected = peer.run_sql(self.suite, "SELECT sum(delta) FROM pgbench_history")?;
         let mut seconds = Vec::new();
         for _ in 0..SCAN_COUNT {
@@ -128,7 +129,7 @@ impl SustainedBenchmark<'_> {
     fn measure_case(
         &self,
         peer: &TestedServer,
-        load: Load,
+        load: Workload,
         protocol: Protocol,
         clients: u32,
         seconds: u32,

@@ -19,7 +19,7 @@ for table in tables:
 print(json.dumps([tables, column('SELECT sql FROM duckdb_tables()'), column('SELECT query FROM tpcds_queries() ORDER BY query_nr')]))
 ";
 /// The primary keys of the fact tables. Every other table's primary key is its first column.
-const FACT_KEYS: [(&str, &str); 7] = [
+const FACT_TABLE_PRIMARY_KEYS: [(&str, &str); 7] = [
     ("catalog_returns", "cr_item_sk, cr_order_number"),
     ("catalog_sales", "cs_item_sk, cs_order_number"),
     ("inventory", "inv_date_sk, inv_item_sk, inv_warehouse_sk"),
@@ -59,6 +59,6 @@ fn generate_data(dir: &Path, scale_factor: f64) -> Result<String, String> {
 
 fn primary_key(definition: &str) -> Option<String> {
     let (table, columns) = definition.strip_prefix("CREATE TABLE ")?.split_once('(')?;
-    let of_facts = FACT_KEYS.iter().find(|(facts, _)| *facts == table).map(|(_, key)| *key);
+    let of_facts = FACT_TABLE_PRIMARY_KEYS.iter().find(|(facts, _)| *facts == table).map(|(_, key)| *key);
     Some(format!("ALTER TABLE {table} ADD PRIMARY KEY ({});", of_facts.or(columns.split(' ').next())?))
 }

@@ -16,7 +16,7 @@ const TABLES: [&str; 8] =
     ["region", "nation", "part", "supplier", "partsupp", "customer", "orders", "lineitem"];
 /// The pgbench script of the updates that run concurrently with the queries. Order keys are sparse: only a quarter of
 /// the possible values exist.
-const WRITE_SCRIPT: &str = "\\set key 32 * random(0, :orders / 8 - 1) + random(1, 7)
+const CONCURRENT_UPDATE_SCRIPT: &str = "\\set key 32 * random(0, :orders / 8 - 1) + random(1, 7)
 UPDATE orders SET o_clerk = 'another' WHERE o_orderkey = :key;";
 
 /// Creates the tables as defined in clause 1.4 of the TPC-H specification, with the keys that the specification allows.
@@ -61,7 +61,8 @@ pub fn workload(scale_factor: f64) -> Result<Workload, String> {
         indexes: INDEXES_SQL.into(),
         generate: Box::new(move |dir| generate_data(dir, scale_factor)),
         queries: (1..=QUERY_COUNT).map(query).collect::<Result<_, _>>()?,
-        write_script: WRITE_SCRIPT.replace(":orders", &format!("{:.0}", 1_500_000.0 * scale_factor)),
+        write_script: CONCURRENT_UPDATE_SCRIPT
+            .replace(":orders", &format!("{:.0}", 1_500_000.0 * scale_factor)),
         is_large: scale_factor >= 1.0,
     })
 }

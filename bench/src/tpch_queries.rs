@@ -3,7 +3,7 @@
 use tpchgen::q_and_a::queries;
 
 /// The validation values of each query's parameters, ordered by parameter number (TPC-H specification, clause 2.4).
-const PARAMETERS: [&[&str]; 22] = [
+const QUERY_PARAMETER_VALUES: [&[&str]; 22] = [
     &["90"],
     &["15", "BRASS", "EUROPE"],
     &["BUILDING", "1995-03-15"],
@@ -33,7 +33,7 @@ const PARAMETERS: [&[&str]; 22] = [
 pub fn query(number: u32, scale_factor: f64) -> Result<String, String> {
     let unknown = || format!("TPC-H has no query {number}");
     let text = i32::try_from(number).ok().and_then(queries::query).ok_or_else(unknown)?;
-    let parameters = PARAMETERS.get(number as usize - 1).ok_or_else(unknown)?;
+    let parameters = QUERY_PARAMETER_VALUES.get(number as usize - 1).ok_or_else(unknown)?;
     let fraction = format!("{:.10}", 0.0001 / scale_factor);
     // Remove syntax that PostgreSQL does not accept: an interval's day precision and the stream number in a view name.
     let mut filled = text.replace(" day (3)", " day").replace("revenue:s", "revenue_0");

@@ -61,7 +61,7 @@ fn exchange_matches(expected: &ExpectedExchange, ours: &Exchange) -> bool {
     if ours.ended != first.ended && ours.ended != ExchangeEnd::Answered {
         return false;
     }
-    if !matches_reproducible_text(&first.statement, &second.statement, &ours.statement) {
+    if !matches_where_recordings_agree(&first.statement, &second.statement, &ours.statement) {
         return false;
     }
     if first.answer.len() != second.answer.len() {
@@ -74,7 +74,7 @@ fn exchange_matches(expected: &ExpectedExchange, ours: &Exchange) -> bool {
             .iter()
             .zip(&second.answer)
             .zip(&ours.answer)
-            .all(|((a, b), c)| matches_reproducible_text(a, b, c))
+            .all(|((a, b), c)| matches_where_recordings_agree(a, b, c))
 }
 
 /// Returns the kinds of a response's lines, with consecutive duplicates removed.
@@ -90,7 +90,7 @@ fn line_kind(line: &str) -> &str {
 
 /// Whether Redoubt's text `ours` matches PostgreSQL's in all parts where its two recordings, `first` and `second`,
 /// agree.
-fn matches_reproducible_text(first: &str, second: &str, ours: &str) -> bool {
+fn matches_where_recordings_agree(first: &str, second: &str, ours: &str) -> bool {
     if first == second {
         return first == ours;
     }
@@ -124,7 +124,7 @@ fn is_number(word: &str) -> bool {
 
 /// Returns the text by which the statements of two runs are matched up. Long numbers, which may be OIDs, are masked in
 /// it; they are compared after the matching.
-fn alignment_key(statement: &str) -> String {
+fn statement_matching_key(statement: &str) -> String {
     split_at_digits(statement)
         .into_iter()
         .map(|word| if is_number(word) && word.len() >= 4 { "#" } else { word })
@@ -134,8 +134,9 @@ fn alignment_key(statement: &str) -> String {
 /// Aligns two runs by the longest common subsequence of their statements. Returns the index in `right` that matches
 /// each exchange of `left`.
 fn align_exchanges<E: std::borrow::Borrow<Exchange>>(left: &[E], right: &[Exchange]) -> Vec<Option<usize>> {
-    let a: Vec<String> = left.iter().map(|exchange| alignment_key(&exchange.borrow().statement)).collect();
-    let b: Vec<String> = right.iter().map(|exchange| alignment_key(&exchange.statement)).collect();
+    let a: Vec<String> =
+        left.iter().map(|exchange| statement_matching_key(&exchange.borrow().statement)).collect();
+    let b: Vec<String> = right.iter().map(|exchange| statement_matching_key(&exchange.statement)).collect();
     let width = b.len() + 1;
     // lengths[i][j] is the length of the longest common subsequence of a[i..] and b[j..].
     let mut lengths = vec![0u32; (a.len() + 1) * width];

@@ -2,7 +2,7 @@
 
 use crate::compare::{ExpectedExchange, pair_recordings};
 use crate::recording::{load_exchanges, save_exchanges};
-use crate::reference::readable_copy;
+use crate::reference::copy_suite_for_postgres_user;
 use crate::regress::{FileRun, SuiteRun};
 use crate::server::{redoubt_binary, scratch_dir, unused_port};
 use crate::suite::{Suite, read_file};
@@ -52,7 +52,7 @@ pub struct ContribSuite {
     /// The regression files, in the order of the extension's Makefile.
     files: Vec<String>,
     /// The specs for the isolation tester.
-    specs: Vec<String>,
+    isolation_specs: Vec<String>,
 }
 
 impl ContribSuite {
@@ -63,11 +63,11 @@ impl ContribSuite {
             Ok(ContribSuite {
                 name,
                 files: makefile_list(&makefile, "REGRESS = "),
-                specs: makefile_list(&makefile, "ISOLATION = "),
+                isolation_specs: makefile_list(&makefile, "ISOLATION = "),
             })
         };
         let mut all = EXTENSIONS.iter().copied().map(of).collect::<Result<Vec<_>, String>>()?;
-        all.retain(|contrib| !contrib.files.is_empty() || !contrib.specs.is_empty());
+        all.retain(|contrib| !contrib.files.is_empty() || !contrib.isolation_specs.is_empty());
         Ok(all)
     }
 
@@ -84,13 +84,13 @@ impl ContribSuite {
     /// Returns PostgreSQL's responses for each file. They are recorded on first use and then cached.
     pub fn expected_exchanges(&self, suite: &Suite) -> Result<Vec<Vec<ExpectedExchange>>, String> {
         if SUITES_WITHOUT_PROXY.contains(&self.name) {
-            return Ok(self.files.iter().chain(&self.specs).map(|_| Vec::new()).collect());
+            return Ok(self.files.iter().chain(&self.isolation_specs).map(|_| Vec::new()).collect());
         }
         let kept = suite.cache_dir().join(format!("contrib-{}", suite.version)).join(self.name);
         let path = |file: &str| kept.join(format!("{file}.jsonl"));
         if !self.files.iter().all(|file| path(file).exists()) {
             let home = scratch_dir("reference");
-            let copy = readable_copy(suite, &home)?;
+            let copy = copy_suite_for_postgres_user(suite, &home)?;
             let target = TestServer::postgres(&copy, &[], home.join("server"), unused_port());
             let (runs, differences) = self.run_on_target(&copy, target, &home)?;
             fs::remove_dir_all(&home).map_err(|error| format!("{}: {error}", home.display()))?;
@@ -126,7 +126,7 @@ impl ContribSuite {
         }
         let mut runs: Vec<_> =
             self.files.iter().map(|file| run.run_file_in(&directory, file)).collect::<Result<_, _>>()?;
-        for spec in &self.specs {
+        for spec in &self.isolation_specs {
             run.run_sql(&format!("CREATE EXTENSION IF NOT EXISTS {}", self.name))?;
             runs.push(run.run_spec_in(&directory, spec)?);
         }

@@ -26,7 +26,7 @@ pub struct ExecutorMismatch {
     /// The text of the query.
     pub statement: String,
     /// The row executor's result, one line per row.
-    pub row_result: String,
+    pub row_executor_result: String,
     /// DataFusion's result, one line per row.
     pub datafusion_result: String,
 }
@@ -36,21 +36,21 @@ impl std::fmt::Display for ExecutorMismatch {
         write!(
             f,
             "== {}: {}\n-- row\n{}-- datafusion\n{}",
-            self.file, self.statement, self.row_result, self.datafusion_result
+            self.file, self.statement, self.row_executor_result, self.datafusion_result
         )
     }
 }
 
 /// The outcomes of all queries compared so far.
 #[derive(Clone, Debug, Default)]
-pub struct ExecutorTally {
+pub struct ExecutorComparisonCounts {
     /// The number of queries seen.
     pub query_count: usize,
     /// The number of queries that DataFusion ran to completion.
-    pub completed_count: usize,
+    pub datafusion_completed_count: usize,
     /// The number of queries that DataFusion completed and that have no FROM clause. The planner may have evaluated
     /// these without running DataFusion.
-    pub completed_without_from_count: usize,
+    pub completed_fromless_query_count: usize,
     /// The number of queries that failed with the same error in both executors.
     pub failed_in_both_count: usize,
     /// The number of queries that did not run in DataFusion, by reason.
@@ -59,7 +59,7 @@ pub struct ExecutorTally {
     pub mismatches: Vec<ExecutorMismatch>,
 }
 
-impl ExecutorTally {
+impl ExecutorComparisonCounts {
     /// Returns the number of queries that did not run in DataFusion.
     pub fn not_run_count(&self) -> usize {
         self.not_run_reasons.values().sum()
@@ -70,8 +70,8 @@ impl ExecutorTally {
         let mut out = format!(
             "queries {}\n  ran in DataFusion {}, {} of them without FROM\n  failed alike in both executors {}\n  did not run in DataFusion {}\n",
             self.query_count,
-            self.completed_count,
-            self.completed_without_from_count,
+            self.datafusion_completed_count,
+            self.completed_fromless_query_count,
             self.failed_in_both_count,
             self.not_run_count()
         );
@@ -98,14 +98,15 @@ impl ExecutorTally {
                     self.mismatches.push(ExecutorMismatch {
                         file: file.to_string(),
                         statement: statement.to_string(),
-                        row_result: row.to_text(),
+                        row_executor_result: row.to_text(),
                         datafusion_result: datafusion.to_text(),
                     });
                 } else if datafusion.error.is_some() {
                     self.failed_in_both_count += 1;
                 } else {
-                    self.completed_count += 1;
-                    self.completed_without_from_count += usize::from(!statement::has_from_clause(statement));
+                    self.datafusion_completed_count += 1;
+                    self.completed_fromless_query_count +=
+                        usize::from(!statement::has_from_clause(statement));
                 }
             }
         }
@@ -135,7 +136,7 @@ struct SharedProxyState {
 #[derive(Default)]
 struct ComparisonState {
     current_file: String,
-    tally: ExecutorTally,
+    tally: ExecutorComparisonCounts,
 }
 
 impl ExecutorProxy {
@@ -161,7 +162,7 @@ impl ExecutorProxy {
     }
 
     /// Returns the outcomes of all queries so far.
-    pub fn tally(&self) -> ExecutorTally {
+    pub fn tally(&self) -> ExecutorComparisonCounts {
         self.shared.lock().tally.clone()
     }
 }

@@ -34,7 +34,7 @@ use view_definitions::ViewChecker;
 pub use old_tables::OLD_DIRECTORIES;
 pub use replicas::ReplicaPorts;
 pub use schemas::DdlGenerator;
-pub use switches::SWITCHES_QUERY;
+pub use switches::PLANNER_SWITCHES_QUERY;
 
 /// The settings that Redoubt must be started with, so that generators can use logical replication.
 pub const REDOUBT_SETTINGS: &[&str] = &["wal_level=logical"];
@@ -163,7 +163,7 @@ fn run_random_queries(
     tally: &mut ComparisonTally,
 ) -> Result<(), String> {
     let tables = [NESTED_QUERY_TABLES, &["t1", "t2", "t3", "documents", "scratch", "scratch_parts"]].concat();
-    QueryWorkload { set_up_sql: CREATE_TABLES_SQL, tables_to_age: &tables, extract_rows: sorted_rows }.run(
+    QueryWorkload { set_up_sql: CREATE_TABLES_SQL, tables_to_alter: &tables, extract_rows: sorted_rows }.run(
         servers,
         seed,
         RandomQueries::new(seed).take(cases),
@@ -179,7 +179,7 @@ fn run_ordered_queries(
 ) -> Result<(), String> {
     let mut queries = RandomQueries::new(seed);
     let tables = [NESTED_QUERY_TABLES, &["t1", "t2"]].concat();
-    QueryWorkload { set_up_sql: CREATE_TABLES_SQL, tables_to_age: &tables, extract_rows: rows_as_text }.run(
+    QueryWorkload { set_up_sql: CREATE_TABLES_SQL, tables_to_alter: &tables, extract_rows: rows_as_text }.run(
         servers,
         seed,
         (0..cases).map(|_| queries.ordered_query()),
@@ -200,7 +200,7 @@ fn run_view_queries(
     let tables = [NESTED_QUERY_TABLES, &["t1", "t3", "scratch", "entries", "sought"]].concat();
     QueryWorkload {
         set_up_sql: &[CREATE_TABLES_SQL, PUSHDOWN_TABLES_SQL].concat(),
-        tables_to_age: &tables,
+        tables_to_alter: &tables,
         extract_rows: sorted_rows,
     }
     .run(servers, seed, queries, tally)
@@ -210,7 +210,7 @@ fn run_view_queries(
 struct QueryWorkload<'a> {
     set_up_sql: &'a str,
     /// The tables that get random schema changes and maintenance during the run.
-    tables_to_age: &'a [&'a str],
+    tables_to_alter: &'a [&'a str],
     extract_rows: RowExtractor,
 }
 
@@ -236,7 +236,7 @@ impl QueryWorkload<'_> {
         let mut replicas = ReplicaChecker::new(servers, seed)?;
         let mut definitions = ViewChecker::new(servers);
         let mut hints = HintGenerator::new(&mut both.redoubt, seed);
-        ageing.age_each_table(self.tables_to_age, tally)?;
+        ageing.age_each_table(self.tables_to_alter, tally)?;
         for (number, query) in queries.enumerate() {
             if number % QUERIES_PER_SETTINGS_CHANGE == 0 {
                 settings = format!("{}SET ROLE {}; ", switches.random_settings(), ageing.random_role());
@@ -244,11 +244,11 @@ impl QueryWorkload<'_> {
             }
             if number % QUERIES_PER_SCHEMA_CHANGE == 0 {
                 ageing.sessions.execute(REFILL_SCRATCH_SQL)?;
-                replicas.run_round(self.tables_to_age, tally)?;
-                ageing.age_one_table(self.tables_to_age, tally)?;
+                replicas.run_round(self.tables_to_alter, tally)?;
+                ageing.randomly_alter_one_table(self.tables_to_alter, tally)?;
             }
             let case = format!("{settings}{query}");
-            let hinted = hints.maybe_add_hints(&query, self.tables_to_age);
+            let hinted = hints.maybe_add_hints(&query, self.tables_to_alter);
             let [theirs, ours] = both.query_both(&hinted)?;
             let answers = match compare_responses(&theirs, &ours, self.extract_rows) {
                 Comparison::Same => definitions.check(&case, &theirs, self.extract_rows)?,
@@ -257,7 +257,7 @@ impl QueryWorkload<'_> {
             tally.record(&format!("{settings}{hinted}"), answers);
             replicas.record_query(&case, self.extract_rows);
         }
-        replicas.run_round(self.tables_to_age, tally)?;
+        replicas.run_round(self.tables_to_alter, tally)?;
         ageing.unsubscribe(tally)
     }
 }

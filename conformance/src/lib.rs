@@ -46,7 +46,7 @@ pub use compare::{ExpectedExchange, StatementMatch, compare_runs};
 pub use contrib::ContribSuite;
 pub use daemon::Daemon;
 pub use difference::Difference;
-pub use executors::{ExecutorMismatch, ExecutorProxy, ExecutorTally};
+pub use executors::{ExecutorComparisonCounts, ExecutorMismatch, ExecutorProxy};
 pub use integrity::{assert_integrity, check_integrity};
 pub use metrics::read_metrics;
 pub use old_directory::{old_directory, unpack};
@@ -56,7 +56,8 @@ pub use project::project_path;
 pub use random_queries::{CREATE_TABLES_SQL, RandomQueries};
 pub use recording::{Exchange, ExchangeEnd};
 pub use reference::{
-    ReferenceRecordings, copy_postgres_with_modules, copy_with_postgis, readable_copy, start_postgis,
+    ReferenceRecordings, copy_postgres_with_modules, copy_suite_for_postgres_user, copy_with_postgis,
+    start_postgis,
 };
 pub use regress::{FileRun, SpecRun, SuiteRun};
 pub use rng::SeededRng;

@@ -41,7 +41,7 @@ pub fn wait_until_stopped(pid: &str) {
 ///
 /// # Panics
 /// If the member is not running.
-pub fn kill_9(dir: &Path, member: &str) {
+pub fn kill_with_sigkill(dir: &Path, member: &str) {
     let pid = member_pid(dir, member).parse().expect("a process id");
     send_signal(dir, member, "-9");
     while is_running(pid) {

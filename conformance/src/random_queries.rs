@@ -138,7 +138,7 @@ impl Iterator for RandomQueries {
     type Item = String;
 
     fn next(&mut self) -> Option<String> {
-        const RESULTS: &[ValueType] = &[
+        const RESULT_TYPES: &[ValueType] = &[
             ValueType::Int,
             ValueType::Text,
             ValueType::Numeric,
@@ -151,16 +151,16 @@ impl Iterator for RandomQueries {
             ValueType::Float,
         ];
         if self.pending_statements.is_empty() && self.rng.chance(5) {
-            self.pending_statements = self.repeated_statements();
+            self.pending_statements = self.repeated_query_statements();
         }
         if let Some(statement) = self.pending_statements.pop() {
             return Some(statement);
         }
         if self.rng.chance(15) {
-            return Some(self.merged_columns_query());
+            return Some(self.join_using_query());
         }
         if self.rng.chance(30) {
-            return Some(self.document_statement());
+            return Some(self.random_document_statement());
         }
         if self.rng.chance(10) {
             return Some(self.random_join_chain());
@@ -168,7 +168,8 @@ impl Iterator for RandomQueries {
         if self.rng.chance(50) {
             return Some(self.nested_statement());
         }
-        let kinds: Vec<ValueType> = (0..=self.rng.below(4)).map(|_| *self.rng.pick(RESULTS)).collect();
+        let kinds: Vec<ValueType> =
+            (0..=self.rng.next_below(4)).map(|_| *self.rng.pick(RESULT_TYPES)).collect();
         // PostgreSQL accepts the unknown setting as a placeholder.
         let setting = *self.rng.pick(&["", "SET LOCAL redoubt.datafusion_above_cost = 0; "]);
         Some(format!("{setting}{}", self.random_select(&Scope::default(), 0, &kinds)))

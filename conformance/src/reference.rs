@@ -63,7 +63,7 @@ impl ReferenceRecordings {
         }
         fs::create_dir_all(&directory).map_err(|error| format!("{}: {error}", directory.display()))?;
         let home = scratch_dir("reference");
-        let copy = readable_copy(suite, &home)?;
+        let copy = copy_suite_for_postgres_user(suite, &home)?;
         let target = |name: &str| TestServer::postgres(&copy, reset, home.join(name), unused_port());
         let mut failed = Vec::new();
         let mut regression = SuiteRun::start(&copy, target("regress"), home.join("out"), "regression")?;
@@ -117,16 +117,21 @@ impl ReferenceRecordings {
     }
 }
 
-/// Returns a [`readable_copy`] of PostgreSQL 15 that also has Debian's `wal2json` and `pgaudit`.
+/// Returns a [`copy_suite_for_postgres_user`] of PostgreSQL 15 that also has Debian's `wal2json` and `pgaudit`.
 pub fn copy_postgres_with_modules(home: &Path) -> Result<Suite, String> {
-    let (modules, copy) =
-        (crate::suite::fetch_package("modules")?, readable_copy(&Suite::for_major(15)?, home)?);
+    let (modules, copy) = (
+        crate::suite::fetch_package("modules")?,
+        copy_suite_for_postgres_user(&Suite::for_major(15)?, home)?,
+    );
     run_to_success(Command::new("cp").arg("-R").arg(modules.join("usr")).arg(&copy.root)).map(|()| copy)
 }
 
-/// Returns a [`readable_copy`] of PostgreSQL 15's programs with Debian's PostGIS.
+/// Returns a [`copy_suite_for_postgres_user`] of PostgreSQL 15's programs with Debian's PostGIS.
 pub fn copy_with_postgis(home: &Path) -> Result<Suite, String> {
-    readable_copy(&Suite::for_major(15)?.with_root(crate::suite::fetch_package("postgis")?), home)
+    copy_suite_for_postgres_user(
+        &Suite::for_major(15)?.with_root(crate::suite::fetch_package("postgis")?),
+        home,
+    )
 }
 
 /// Starts a new PostgreSQL 15 server in which `CREATE EXTENSION postgis` works.
@@ -140,7 +145,7 @@ pub fn start_postgis() -> Result<TestServer, String> {
 
 /// Copies the suite to a directory that PostgreSQL can read. PostgreSQL may run as another user, who cannot access the
 /// current user's home directory.
-pub fn readable_copy(suite: &Suite, home: &Path) -> Result<Suite, String> {
+pub fn copy_suite_for_postgres_user(suite: &Suite, home: &Path) -> Result<Suite, String> {
     run_to_success(Command::new("chmod").arg("755").arg(home))?;
     run_to_success(Command::new("cp").arg("-R").arg(&suite.root).arg(home.join("suite")))?;
     Ok(suite.with_root(home.join("suite")))

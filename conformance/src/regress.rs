@@ -46,7 +46,7 @@ pub struct SuiteRun {
     /// The port that the recording proxies connect to.
     upstream_port: u16,
     /// One proxy and output directory for each file that can run concurrently. There is always at least one.
-    slots: Vec<RunSlot>,
+    slots: Vec<TestFileWorkspace>,
     bypasses_proxy: bool,
     database: String,
     /// The requested name of the run's first database.
@@ -58,23 +58,23 @@ pub struct SuiteRun {
 }
 
 /// The proxy and output directory for one regression test file. Files that run concurrently each use their own.
-struct RunSlot {
+struct TestFileWorkspace {
     proxy: RecordingProxy,
     /// pg_regress's output directory.
     output_dir: PathBuf,
 }
 
-impl RunSlot {
-    fn open(upstream_port: u16, output_dir: PathBuf) -> Result<RunSlot, String> {
+impl TestFileWorkspace {
+    fn open(upstream_port: u16, output_dir: PathBuf) -> Result<TestFileWorkspace, String> {
         create_shared_dir(&output_dir)?;
         create_shared_dir(&output_dir.join("results"))?;
         let proxy = RecordingProxy::start(upstream_port, HANG_TIMEOUT)
             .map_err(|error| format!("the proxy: {error}"))?;
-        Ok(RunSlot { proxy, output_dir })
+        Ok(TestFileWorkspace { proxy, output_dir })
     }
 
     /// Returns the path of `regression.diffs`, which pg_regress overwrites on each run.
-    fn diffs_path(&self) -> PathBuf {
+    fn regression_diffs_path(&self) -> PathBuf {
         self.output_dir.join("regression.diffs")
     }
 }
@@ -107,7 +107,7 @@ impl SuiteRun {
             suite: suite.clone(),
             target,
             upstream_port,
-            slots: vec![RunSlot::open(upstream_port, output)?],
+            slots: vec![TestFileWorkspace::open(upstream_port, output)?],
             bypasses_proxy: false,
             database,
             first_database,
@@ -164,14 +164,14 @@ impl SuiteRun {
         command.env("PGISOLATIONTIMEOUT", (HANG_TIMEOUT.as_secs() + 10).to_string());
         let run = self.run_single_file(command, name)?;
         if !run.passed {
-            self.switch_database()?;
+            self.switch_to_new_database()?;
         }
         Ok(run)
     }
 
     /// Switches to a new database, so that leftovers of one isolation spec cannot affect the next. A spec that fails
     /// during its set-up is not torn down.
-    fn switch_database(&mut self) -> Result<(), String> {
+    fn switch_to_new_database(&mut self) -> Result<(), String> {
         if !self.target.is_alive() {
             self.restart()?;
         }
@@ -191,7 +191,7 @@ impl SuiteRun {
         }
         for number in self.slots.len()..files.len() {
             let output = self.slots[0].output_dir.join(number.to_string());
-            self.slots.push(RunSlot::open(self.upstream_port, output)?);
+            self.slots.push(TestFileWorkspace::open(self.upstream_port, output)?);
         }
         let run = &*self;
         let mut runs = std::thread::scope(|scope| {
@@ -205,13 +205,13 @@ impl SuiteRun {
         })?;
         for (run, lane) in runs.iter_mut().zip(&self.slots) {
             self.regression_diffs +=
-                &String::from_utf8_lossy(&fs::read(lane.diffs_path()).unwrap_or_default());
+                &String::from_utf8_lossy(&fs::read(lane.regression_diffs_path()).unwrap_or_default());
             run.crashed |= !self.target.is_alive();
             if run.crashed {
                 run.crash_log = self.target.log_tail(12);
             }
         }
-        let diffs = self.slots[0].diffs_path();
+        let diffs = self.slots[0].regression_diffs_path();
         fs::write(&diffs, &self.regression_diffs).map_err(|error| format!("{}: {error}", diffs.display()))?;
         if runs.iter().any(|run| run.hung) {
             // A hung statement may hold locks that the next file needs.
@@ -220,7 +220,12 @@ impl SuiteRun {
         Ok(runs)
     }
 
-    fn run_and_record(&self, lane: &RunSlot, mut command: Command, name: &str) -> Result<FileRun, String> {
+    fn run_and_record(
+        &self,
+        lane: &TestFileWorkspace,
+        mut command: Command,
+        name: &str,
+    ) -> Result<FileRun, String> {
         command.args(["--use-existing", "--host=127.0.0.1", "--user=postgres"]);
         let port = if self.bypasses_proxy { self.target.port } else { lane.proxy.port };
         command.arg(format!("--port={port}")).arg(format!("--dbname={}", self.database));
@@ -306,7 +311,7 @@ impl SuiteRun {
     }
 
     /// Returns this run's directories with the placeholders that replace them in recordings.
-    fn path_placeholders(&self, lane: &RunSlot) -> Vec<(String, &'static str)> {
+    fn path_placeholders(&self, lane: &TestFileWorkspace) -> Vec<(String, &'static str)> {
         vec![
             (path_arg(&lane.output_dir), "@outputdir@"),
             (path_arg(&self.suite.regress_dir()), "@inputdir@"),

@@ -9,13 +9,13 @@ impl SeededRng {
     pub fn new(seed: u64) -> SeededRng {
         let mut rng = SeededRng((seed + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
         for _ in 0..8 {
-            rng.below(2);
+            rng.next_below(2);
         }
         rng
     }
 
     /// Returns a random number in `0..bound`.
-    pub fn below(&mut self, bound: usize) -> usize {
+    pub fn next_below(&mut self, bound: usize) -> usize {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
         self.0 ^= self.0 << 17;
@@ -24,12 +24,12 @@ impl SeededRng {
 
     /// Returns true with a probability of `percent` in 100.
     pub fn chance(&mut self, percent: usize) -> bool {
-        self.below(100) < percent
+        self.next_below(100) < percent
     }
 
     /// Returns a random number from `low` to `high`, inclusive.
     pub fn between(&mut self, low: i32, high: i32) -> i32 {
-        low + self.below((high - low + 1) as usize) as i32
+        low + self.next_below((high - low + 1) as usize) as i32
     }
 
     /// Replaces each `{a|b}` in the text with one random alternative. `||` between spaces is kept as the SQL operator.
@@ -46,6 +46,6 @@ impl SeededRng {
 
     /// Returns a random element of the slice.
     pub fn pick<'a, T>(&mut self, items: &'a [T]) -> &'a T {
-        &items[self.below(items.len())]
+        &items[self.next_below(items.len())]
     }
 }

@@ -46,7 +46,7 @@ pub enum Comparison {
 impl Comparison {
     /// Replaces this comparison with `outcome` if it is still `Same`, so that the first outcome that is not `Same` is
     /// kept.
-    pub(crate) fn keep_first(&mut self, statement: &str, outcome: Comparison) {
+    pub(crate) fn keep_first_mismatch(&mut self, statement: &str, outcome: Comparison) {
         if *self == Comparison::Same {
             *self = match outcome {
                 Comparison::Different(what) => Comparison::Different(format!("{statement}: {what}")),
@@ -73,14 +73,14 @@ pub struct ComparisonTally {
     /// The cases whose results differ, each with a description of the difference.
     pub differences: Vec<(String, String)>,
     /// The number of random schema changes and maintenance steps that have run, by kind.
-    pub ageing_counts: BTreeMap<&'static str, usize>,
+    pub aging_step_counts: BTreeMap<&'static str, usize>,
     /// The number of reader and standby results that matched the writer's, by the state of the concurrent transaction.
     pub replica_match_counts: BTreeMap<&'static str, usize>,
     /// The numbers of requests, waits and cancels in scripts, and of errors and notices by SQLSTATE.
     pub event_counts: BTreeMap<String, usize>,
     /// The random schema changes and maintenance steps applied to the current tables since the last difference between
     /// the servers was reported. Earlier steps were included in that report.
-    pub(crate) ageing_history: Vec<String>,
+    pub(crate) schema_change_history: Vec<String>,
 }
 
 impl ComparisonTally {
@@ -97,7 +97,7 @@ impl ComparisonTally {
             Comparison::RanInDifferentOrder => self.different_order_count += 1,
             Comparison::Different(what) => {
                 let past = String::from_iter(
-                    self.ageing_history.drain(..).map(|step| format!("\n  aged by: {step};")),
+                    self.schema_change_history.drain(..).map(|step| format!("\n  aged by: {step};")),
                 );
                 self.differences.push((format!("{case}{past}"), what));
             }

@@ -2,7 +2,7 @@
 //! Results are not compared, because most depend on times, numbers and row order.
 
 use crate::recording::{Exchange, ExchangeEnd};
-use crate::reference::readable_copy;
+use crate::reference::copy_suite_for_postgres_user;
 use crate::regress::SuiteRun;
 use crate::server::{redoubt_binary, scratch_dir, unused_port};
 use crate::suite::{Suite, fetch_package};
@@ -63,7 +63,7 @@ impl Sqlsmith {
     pub fn start(suite: &Suite) -> Result<Sqlsmith, String> {
         let install_dir = fetch_package("sqlsmith")?;
         let work_dir = scratch_dir("sqlsmith");
-        let copy = readable_copy(suite, &work_dir)?;
+        let copy = copy_suite_for_postgres_user(suite, &work_dir)?;
         let start = |target: TestServer, name: &str, suite: &Suite| -> Result<SuiteRun, String> {
             let mut run =
                 SuiteRun::start(suite, target, work_dir.join(format!("{name}-output")), "regression")?;

@@ -21,7 +21,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// The codes of SSLRequest and GSSENCRequest.
 const ENCRYPTION_REQUEST_CODES: [u32; 2] = [80_877_103, 80_877_104];
 /// SQL fragments that may tie a session to its instance, so that a switchover cannot move it.
-const PINNING_KEYWORDS: [&[u8]; 2] = [b"TEMP ", b"WITH HOLD"];
+const SESSION_PINNING_KEYWORDS: [&[u8]; 2] = [b"TEMP ", b"WITH HOLD"];
 
 /// The proxy that triggers switchovers. It accepts clients until it is dropped.
 pub struct SwitchoverProxy {
@@ -47,7 +47,7 @@ struct SwitchoverState {
     requests_until_switchover: usize,
     sessions: BTreeMap<usize, Session>,
     /// The number of switchovers so far, or the error of one that failed.
-    switchover_count: Result<usize, String>,
+    switchover_count_or_error: Result<usize, String>,
 }
 
 #[derive(Default)]
@@ -74,10 +74,10 @@ impl SwitchoverProxy {
         let (port, mean_request_interval, mut rng) =
             (listener.local_addr()?.port(), interval.max(1), SeededRng::new(seed));
         let state = SwitchoverState {
-            requests_until_switchover: rng.below(2 * mean_request_interval),
+            requests_until_switchover: rng.next_below(2 * mean_request_interval),
             rng,
             sessions: BTreeMap::new(),
-            switchover_count: Ok(0),
+            switchover_count_or_error: Ok(0),
         };
         let (is_closed, state) = (AtomicBool::new(false), Mutex::new(state));
         let shared = Arc::new(SharedProxyState {
@@ -106,7 +106,7 @@ impl SwitchoverProxy {
     /// # Errors
     /// Returns the output of `ctl failover` if a switchover failed.
     pub fn switchover_count(&self) -> Result<usize, String> {
-        self.shared.lock_state().switchover_count.clone()
+        self.shared.lock_state().switchover_count_or_error.clone()
     }
 }
 
@@ -153,9 +153,11 @@ impl SharedProxyState {
             && kind != b'X'
             && state.sessions.values().all(Session::can_hand_over)
         {
-            state.switchover_count =
-                state.switchover_count.clone().and_then(|count| self.switch_over().map(|()| count + 1));
-            state.requests_until_switchover = state.rng.below(2 * self.mean_request_interval);
+            state.switchover_count_or_error = state
+                .switchover_count_or_error
+                .clone()
+                .and_then(|count| self.switch_over().map(|()| count + 1));
+            state.requests_until_switchover = state.rng.next_below(2 * self.mean_request_interval);
         }
         let ends_request = matches!(kind, b'Q' | b'S' | b'F');
         state.requests_until_switchover =
@@ -167,7 +169,7 @@ impl SharedProxyState {
             session.is_mid_request = !ends_request;
         }
         session.is_pinned_to_instance |= matches!(kind, b'Q' | b'P')
-            && PINNING_KEYWORDS
+            && SESSION_PINNING_KEYWORDS
                 .iter()
                 .any(|tie| message.windows(tie.len()).any(|text| text.eq_ignore_ascii_case(tie)));
     }

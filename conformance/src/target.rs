@@ -98,7 +98,7 @@ impl TestServer {
 
     /// Creates a fresh data directory and starts the server on it.
     pub fn start_fresh(&mut self) -> Result<(), String> {
-        let data = self.remove_data()?;
+        let data = self.kill_and_remove_data_dir()?;
         fs::create_dir_all(&self.work_dir)
             .map_err(|error| format!("{}: {error}", self.work_dir.display()))?;
         if let ServerKind::Postgres(reset) = self.kind {
@@ -123,12 +123,12 @@ impl TestServer {
 
     /// Starts the server on a copy of an archived data directory.
     pub fn start_from_archived_dir(&mut self, packed: &Path) -> Result<(), String> {
-        crate::unpack(packed, &self.remove_data()?, &["--strip-components=1"])
+        crate::unpack(packed, &self.kill_and_remove_data_dir()?, &["--strip-components=1"])
             .map_err(|error| format!("{}: {error}", packed.display()))?;
         self.start()
     }
 
-    fn remove_data(&mut self) -> Result<PathBuf, String> {
+    fn kill_and_remove_data_dir(&mut self) -> Result<PathBuf, String> {
         self.kill();
         let data = self.data_dir();
         if data.exists() {

@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
 /// The SQLSTATEs of errors that result from an earlier error, such as a missing object or an aborted transaction.
-const FOLLOW_ON_ERRORS: &[&str] = &["42P01", "42703", "42704", "3F000", "25P02", "34000", "26000", "3B001"];
+const CASCADING_ERROR_SQLSTATES: &[&str] =
+    &["42P01", "42703", "42704", "3F000", "25P02", "34000", "26000", "3B001"];
 
 /// Counts of the error messages that only Redoubt raises.
 #[derive(Default)]
@@ -45,8 +46,10 @@ impl ErrorCounts {
 
     /// Formats the most frequent errors, with the files in which they occur.
     pub fn format_most_frequent(&self, limit: usize) -> String {
-        let (mut own, mut following): (Vec<_>, Vec<_>) =
-            self.counts.iter().partition(|((code, _), _)| !FOLLOW_ON_ERRORS.contains(&code.as_str()));
+        let (mut own, mut following): (Vec<_>, Vec<_>) = self
+            .counts
+            .iter()
+            .partition(|((code, _), _)| !CASCADING_ERROR_SQLSTATES.contains(&code.as_str()));
         let mut out = format!(
             "Errors of ours in statements that PostgreSQL answers otherwise: count, files, SQLSTATE, message.\n\
              {} more statements differ without an error of ours.\n\n",

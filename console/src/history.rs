@@ -12,11 +12,11 @@ mod summary;
 #[cfg(test)]
 mod tests;
 
-pub use events::{EventKind, EventLevel, EventLog, LastWriter, RecentEvents};
+pub use events::{EventKind, EventLevel, EventLog, LastWriterRecord, RecentEvents};
 pub(crate) use report::{Period, TopSqlOptions, ViewerPrivileges};
-pub use store::{HistoryPages, PAGE_BYTES, SLOT_COUNT};
+pub use store::{HistoryPages, PAGE_BYTES, TOTAL_PAGE_SLOTS};
 pub(crate) use summary::Dimension;
-pub use summary::{Metric, StatementKey, StatementStats, Summary};
+pub use summary::{Metric, PeriodSummary, StatementKey, StatementStats};
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -27,7 +27,7 @@ use std::sync::Arc;
 const MEMORY_RETENTION_S: u64 = 7 * 60;
 /// The time after which a sample is assumed to have reached all instances.
 pub const PROPAGATION_DELAY_S: u64 = 2;
-/// The target size of a [`HistoryUpdate`]. No more samples are added once it is reached.
+/// The target size of a [`HistorySyncMessage`]. No more samples are added once it is reached.
 const MAX_UPDATE_BYTES: usize = 256 << 10;
 
 /// Identifies a stored SQL text or plan text. It has the statement's key, and either the hash of one of its plans or
@@ -45,7 +45,7 @@ pub struct ActivitySample {
     /// The instance that took the sample.
     pub source: SampleSource,
     /// The activity during this second.
-    pub summary: Summary,
+    pub summary: PeriodSummary,
     /// The SQL and plan texts of the sample's statements. A text is omitted if a sample from the last minute already
     /// includes it.
     pub texts: Vec<(TextKey, String)>,
@@ -53,7 +53,7 @@ pub struct ActivitySample {
 
 /// The message that a reader and the writer exchange, in both directions, to synchronize their recent history.
 #[derive(Default, Serialize, Deserialize)]
-pub struct HistoryUpdate {
+pub struct HistorySyncMessage {
     /// For each instance, the time of the newest sample that the sender has from that instance.
     known: Vec<(SampleSource, u64)>,
     /// The [`ActivitySample`]s, each encoded as JSON. The recipient skips any that it cannot parse.
@@ -96,7 +96,7 @@ impl LoadHistory {
     }
 
     /// Merges the samples and events that another instance has sent.
-    pub fn merge_update(&self, update: &HistoryUpdate, now_s: u64) {
+    pub fn merge_update(&self, update: &HistorySyncMessage, now_s: u64) {
         self.events.merge_encoded(&update.events);
         let seconds = update.seconds.iter().flat_map(|json| serde_json::from_str::<ActivitySample>(json));
         let seconds = Vec::from_iter(seconds.map(|one| ((one.at_s, one.source.clone()), Arc::new(one))));
@@ -107,7 +107,7 @@ impl LoadHistory {
 
     /// Builds the update to send to another instance, given that instance's own update `theirs`. It has the samples
     /// (oldest first) and events that the other instance lacks.
-    pub fn build_update(&self, theirs: &HistoryUpdate) -> HistoryUpdate {
+    pub fn build_update(&self, theirs: &HistorySyncMessage) -> HistorySyncMessage {
         let digest = self.events.events_digest();
         let lacks_events = theirs.events_digest.is_some_and(|theirs| theirs != digest);
         let events = if lacks_events { self.events.encode_recent() } else { Vec::new() };
@@ -123,7 +123,7 @@ impl LoadHistory {
             }
         }
         let known = known.into_iter().map(|(source, at_s)| (source.clone(), at_s)).collect();
-        HistoryUpdate { known, seconds, events_digest: Some(digest), events }
+        HistorySyncMessage { known, seconds, events_digest: Some(digest), events }
     }
 
     /// Returns the samples in memory, oldest first.

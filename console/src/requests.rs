@@ -5,7 +5,7 @@ use crate::logins::Login;
 use crate::{Console, HttpError, Operation, RequestOutcome};
 use axum::http::StatusCode;
 use redoubt_error::{PgError, code};
-use redoubt_wire::{AuthProof, ClientInfo, DirectSession};
+use redoubt_wire::{AuthProof, ClientInfo, SocketlessSession};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::time::Instant;
@@ -191,7 +191,7 @@ impl Console {
         visitor: &ClientInfo,
         ticket: &str,
         database: Option<&str>,
-    ) -> Result<DirectSession, HttpError> {
+    ) -> Result<SocketlessSession, HttpError> {
         let login = self.logins.find(ticket).ok_or((StatusCode::UNAUTHORIZED, "Please log in.".into()))?;
         let (database, proof) =
             (database.unwrap_or(&login.database), AuthProof::EarlierLogin(login.credential));
@@ -207,7 +207,7 @@ impl Console {
     }
 }
 
-fn query_session_info(session: &mut DirectSession) -> Result<Value, HttpError> {
+fn query_session_info(session: &mut SocketlessSession) -> Result<Value, HttpError> {
     Ok(query_json(session, SESSION_INFO_SQL, &[])?[0].take())
 }
 
@@ -215,12 +215,16 @@ fn require_privilege(about: &Value, (right, who): RequiredPrivilege) -> Result<(
     if about[right] == true { Ok(()) } else { Err((StatusCode::FORBIDDEN, format!("must be {who}"))) }
 }
 
-fn query_viewer_privileges(mut session: DirectSession) -> Result<ViewerPrivileges, HttpError> {
+fn query_viewer_privileges(mut session: SocketlessSession) -> Result<ViewerPrivileges, HttpError> {
     serde_json::from_value(query_json(&mut session, VIEWER_PRIVILEGES_SQL, &[])?[0].take())
         .map_err(|error| (StatusCode::CONFLICT, error.to_string()))
 }
 
-fn query_json(session: &mut DirectSession, query: &str, parameters: &[String]) -> Result<Value, HttpError> {
+fn query_json(
+    session: &mut SocketlessSession,
+    query: &str,
+    parameters: &[String],
+) -> Result<Value, HttpError> {
     session.run_and_sync(|session| session.select_json(query, parameters)).map_err(to_http_error)
 }
 

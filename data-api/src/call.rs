@@ -110,7 +110,7 @@ impl ApiRequest {
     /// Rewrites `:name` parameters to `$n`. The SQL lexer distinguishes a parameter from a cast, a string and a
     /// comment. Inside brackets, `:name` may instead be the upper bound of an array slice. There it is rewritten only
     /// if the request supplies a parameter with that name.
-    pub(crate) fn rewrite_statement(&self) -> Result<Statement, ApiError> {
+    pub(crate) fn rewrite_named_parameters(&self) -> Result<Statement, ApiError> {
         let text =
             self.sql.as_deref().filter(|sql| sql.chars().count() <= MAX_SQL_CHARS && !sql.contains('\0'));
         let text = text.ok_or_else(|| {

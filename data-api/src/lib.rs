@@ -19,7 +19,7 @@ use http_body_util::BodyExt;
 use redoubt_wire::{ClientInfo, ConnectionHost};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use sessions::{Caller, Sessions};
+use sessions::{ApiSessions, Caller};
 use signature::Signature;
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,7 +45,7 @@ type FindAccessKeyFn = dyn Fn(&str) -> Result<Option<AccessKey>, String> + Send 
 
 #[derive(Clone)]
 struct Api {
-    sessions: Arc<Sessions>,
+    sessions: Arc<ApiSessions>,
     find_access_key: Arc<FindAccessKeyFn>,
 }
 
@@ -56,7 +56,7 @@ pub fn routes(
 ) -> Router {
     Router::new()
         .route("/{operation}", post(handle_request))
-        .with_state(Api { sessions: Sessions::new(host), find_access_key: Arc::new(find_key) })
+        .with_state(Api { sessions: ApiSessions::new(host), find_access_key: Arc::new(find_key) })
 }
 
 async fn handle_request(
@@ -83,7 +83,7 @@ async fn handle_request(
             .await
             .map(|()| json!({ "transactionStatus": "Rollback Complete" }))?,
         "/Execute" => {
-            let statement = call.rewrite_statement()?;
+            let statement = call.rewrite_named_parameters()?;
             let parameters = statement.bind(&call.parameters)?;
             let session = sessions.session_for_call(caller, &call).await?;
             session
@@ -93,7 +93,7 @@ async fn handle_request(
                 .await?
         }
         "/BatchExecute" => {
-            let statement = call.rewrite_statement()?;
+            let statement = call.rewrite_named_parameters()?;
             let sets: Vec<_> =
                 call.parameter_sets.iter().map(|set| statement.bind(set)).collect::<Result<_, _>>()?;
             let session = sessions.session_for_call(caller, &call).await?;

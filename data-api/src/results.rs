@@ -8,7 +8,7 @@ use crate::sessions::Deadline;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Env, Oid, io, types};
 use redoubt_session::{OutputColumn, scram::to_base64};
-use redoubt_wire::DirectSession;
+use redoubt_wire::SocketlessSession;
 use serde_json::{Value, json};
 
 const MAX_RESULT_BYTES: usize = 1 << 20;
@@ -24,7 +24,7 @@ const COLUMN_METADATA_SQL: &str = "
     WHERE t.oid = $1";
 
 pub(crate) fn execute(
-    direct: &mut DirectSession,
+    direct: &mut SocketlessSession,
     call: &ApiRequest,
     sql: &str,
     parameters: &BoundParameters,
@@ -73,7 +73,7 @@ pub(crate) fn execute(
 /// Executes a statement once per parameter set. The first RETURNING row of each execution is reported as its generated
 /// fields.
 pub(crate) fn execute_batch(
-    direct: &mut DirectSession,
+    direct: &mut SocketlessSession,
     sql: &str,
     sets: &[BoundParameters],
     deadline: Deadline,
@@ -237,7 +237,7 @@ fn jdbc_type(type_oid: Oid) -> (i32, i32) {
     }
 }
 
-fn column_metadata(direct: &mut DirectSession, column: &OutputColumn) -> PgResult<Value> {
+fn column_metadata(direct: &mut SocketlessSession, column: &OutputColumn) -> PgResult<Value> {
     const JDBC_ARRAY: i32 = 2003;
     let found = direct.select_json(
         COLUMN_METADATA_SQL,

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_session::CancelSecret;
 use redoubt_session::{Instance, settings::Parameter};
-use redoubt_wire::{AuthProof, ClientInfo, ConnectionHost, DirectSession};
+use redoubt_wire::{AuthProof, ClientInfo, ConnectionHost, SocketlessSession};
 use std::collections::HashMap;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
@@ -23,7 +23,7 @@ pub(crate) struct Caller {
     pub role: String,
 }
 
-pub(crate) struct Sessions {
+pub(crate) struct ApiSessions {
     host: ConnectionHost,
     transactions: Mutex<HashMap<String, Arc<ApiSessionHandle>>>,
 }
@@ -40,7 +40,7 @@ pub(crate) struct ApiSessionHandle {
 
 enum Event {
     /// Work to run in the session. It returns whether the session is still usable.
-    Job(Box<dyn FnOnce(&mut DirectSession) -> bool + Send>),
+    Job(Box<dyn FnOnce(&mut SocketlessSession) -> bool + Send>),
     Interrupted,
     HandleDropped,
 }
@@ -67,9 +67,9 @@ fn transaction_not_found() -> ApiError {
     ApiErrorKind::TransactionNotFound.with_message("the transaction is not found: it has ended or expired")
 }
 
-impl Sessions {
+impl ApiSessions {
     pub(crate) fn new(host: ConnectionHost) -> Arc<Self> {
-        Arc::new(Sessions { host, transactions: Mutex::default() })
+        Arc::new(ApiSessions { host, transactions: Mutex::default() })
     }
 
     pub(crate) async fn session_for_call(
@@ -133,7 +133,7 @@ impl Sessions {
                 &client_info,
                 &role,
                 &database,
-                AuthProof::Signature,
+                AuthProof::AccessKeySignature,
                 &[("application_name", "Data API")],
             ) {
                 Ok(direct) => direct,
@@ -164,7 +164,7 @@ impl Sessions {
         Ok(opened.await.map_err(ApiError::internal)??)
     }
 
-    fn run_session(&self, direct: &mut DirectSession, events: &mpsc::Receiver<Event>) {
+    fn run_session(&self, direct: &mut SocketlessSession, events: &mpsc::Receiver<Event>) {
         let (begun, mut used) = (Instant::now(), Instant::now());
         while begun.elapsed() < MAX_TRANSACTION_DURATION && !direct.session.handle().is_terminated() {
             let own = direct.session.idle_timeout_ms().map_or(Duration::MAX, Duration::from_millis);
@@ -176,7 +176,7 @@ impl Sessions {
                     }
                     used = Instant::now();
                 }
-                Ok(Event::Interrupted) if direct.session.check_while_idle().is_ok() => {
+                Ok(Event::Interrupted) if direct.session.handle_idle_interrupts().is_ok() => {
                     direct.session.evict_caches_if_requested();
                 }
                 _ => return,
@@ -196,7 +196,7 @@ impl ApiSessionHandle {
     pub(crate) async fn run<T: Send + 'static>(
         self: Arc<Self>,
         continue_after_timeout: bool,
-        call: impl FnOnce(&mut DirectSession, Deadline) -> PgResult<T> + Send + 'static,
+        call: impl FnOnce(&mut SocketlessSession, Deadline) -> PgResult<T> + Send + 'static,
     ) -> Result<T, ApiError> {
         let turn =
             self.call_permit.clone().try_acquire_owned().map_err(|_| {
@@ -206,7 +206,7 @@ impl ApiSessionHandle {
             Deadline(Instant::now() + duration_setting(&self.instance, Parameter::DataApiCallTimeout)),
             oneshot::channel(),
         );
-        let job = move |direct: &mut DirectSession| {
+        let job = move |direct: &mut SocketlessSession| {
             let result = direct.run_and_sync(|direct| call(direct, deadline));
             let is_fatal = result.as_ref().is_err_and(|error| error.fields().severity >= Severity::Fatal);
             // The permit is sent with the result, so it is released after the last cancel request, or here if nobody is

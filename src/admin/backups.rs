@@ -6,13 +6,14 @@ use crate::admin::status::Status;
 use crate::backup::archiving::{self, ArchiverSocketRequest};
 use crate::backup::cloning::multi_machine;
 use crate::backup::restore_test::RestoreTestSummary;
-use crate::cluster::{Recipient, archive_visibility};
-use crate::datadir::directory::Mode;
+use crate::cluster::{RequestRecipient, archive_visibility};
+use crate::datadir::directory::ProcessMode;
 use crate::error::{Error, Result};
 use crate::instance::reports::{ArchivePoint, ArchiverStatus};
 use crate::progress;
 use redoubt_archive::{
-    Archive, ArchiveRequest, CatalogSource, ObjectKind, ObjectName, PgLsn, RestoreTarget, RestoreWindow, Time,
+    Archive, ArchiveListingSource, ArchiveObjectName, ArchiveRequest, ObjectKind, PgLsn, RestoreTarget,
+    RestoreWindow, Time,
 };
 use redoubt_page::Lsn;
 use serde::{Deserialize, Serialize};
@@ -94,7 +95,7 @@ pub(crate) struct VerificationReport {
 
 /// Makes the running cluster take a base backup. Returns the LSN up to which the log is archived when the backup is
 /// complete.
-pub(crate) fn create(place: &str, is_full: bool) -> Result<PgLsn> {
+pub(crate) fn create_base_backup(place: &str, is_full: bool) -> Result<PgLsn> {
     send_archiver_request(place, if is_full { &ArchiveRequest::FullBase } else { &ArchiveRequest::Base })
         .map(PgLsn)
 }
@@ -108,8 +109,11 @@ pub(crate) fn reclaim_archive_folder(place: &str) -> Result<PgLsn> {
 /// Makes a running writer archive its latest commits (up to a second's worth) before the archive is read. Returns
 /// whether it did. A failure is only logged, because a broken writer is often the reason for a restore.
 pub(crate) fn flush_archiver(place: &str) -> bool {
-    let flushed =
-        Recipient::Archiver.request::<u64>(Path::new(place), &ArchiveRequest::Flush, Some(FLUSH_TIMEOUT));
+    let flushed = RequestRecipient::Archiver.request::<u64>(
+        Path::new(place),
+        &ArchiveRequest::Flush,
+        Some(FLUSH_TIMEOUT),
+    );
     match &flushed {
         Ok(_) | Err(Error::NotRunning { .. }) => {}
         Err(error) => tracing::warn!(%error, "the archive may lack the running server's last commits"),
@@ -119,15 +123,16 @@ pub(crate) fn flush_archiver(place: &str) -> bool {
 
 /// Sends a request to the writer's archiver. Returns an LSN that is restorable once the request is done.
 fn send_archiver_request(place: &str, request: &ArchiveRequest) -> Result<Lsn> {
-    Recipient::Archiver.request(Path::new(place), request, None).map(Lsn::new)
+    RequestRecipient::Archiver.request(Path::new(place), request, None).map(Lsn::new)
 }
 
 /// Runs a restore test: the writer compares the archive with the volume. Also checks that this process can find and
 /// read the same archive.
 pub(crate) fn run_restore_test(place: &str) -> Result<RestoreTestSummary> {
-    let drilled = Recipient::Archiver.request(Path::new(place), &ArchiverSocketRequest::Drill, None)?;
+    let drilled =
+        RequestRecipient::Archiver.request(Path::new(place), &ArchiverSocketRequest::Drill, None)?;
     check_archive_is_current(place)?;
-    let archive = archiving::open(place, CatalogSource::SavedListing)?;
+    let archive = archiving::open(place, ArchiveListingSource::SavedListing)?;
     archive.config_files(&archive.plan(&RestoreTarget::Latest)?)?;
     Ok(drilled)
 }
@@ -140,20 +145,20 @@ pub(crate) fn check_archive_is_current(place: &str) -> Result<()> {
 pub(crate) fn create_snapshot(place: &str, name: &str) -> Result<PgLsn> {
     let lsn = send_archiver_request(place, &ArchiveRequest::Flush)?;
     check_archive_is_current(place)?;
-    archiving::open(place, CatalogSource::FullListing)?.create_snapshot(name, lsn)?;
+    archiving::open(place, ArchiveListingSource::FullListing)?.create_snapshot(name, lsn)?;
     let taken = ArchiverSocketRequest::SnapshotTaken { name: name.into(), lsn: lsn.get() };
     let _only_for_the_console =
-        Recipient::Archiver.request::<()>(Path::new(place), &taken, Some(FLUSH_TIMEOUT));
+        RequestRecipient::Archiver.request::<()>(Path::new(place), &taken, Some(FLUSH_TIMEOUT));
     Ok(PgLsn(lsn))
 }
 
 pub(crate) fn drop_snapshot(place: &str, name: &str) -> Result<()> {
-    Ok(archiving::open(place, CatalogSource::FullListing)?.drop_snapshot(name)?)
+    Ok(archiving::open(place, ArchiveListingSource::FullListing)?.drop_snapshot(name)?)
 }
 
 /// Deletes an archive. Returns whether it existed.
 pub(crate) fn destroy(place: &str) -> Result<bool> {
-    if Mode::detect(Path::new(place)).is_some() {
+    if ProcessMode::detect(Path::new(place)).is_some() {
         return Err(format!(
             "\"{place}\" is a cluster's data directory; specify the archive's location instead"
         )
@@ -168,24 +173,24 @@ pub(crate) fn destroy(place: &str) -> Result<bool> {
 /// Releases the retention hold `id`, which may be on the archive or on one of its snapshots. A retention hold keeps the
 /// objects that a clone needs from expiring.
 pub(crate) fn release_hold(place: &str, id: i64) -> Result<()> {
-    let archive = archiving::open(place, CatalogSource::FullListing)?;
-    let mut is_released = archive.release_hold(Time(id))?;
+    let archive = archiving::open(place, ArchiveListingSource::FullListing)?;
+    let mut is_released = archive.release_retention_hold(Time(id))?;
     for snapshot in archive.snapshot_names()?.iter().flat_map(|name| archive.open_snapshot(name)) {
-        is_released |= snapshot.release_hold(Time(id))?;
+        is_released |= snapshot.release_retention_hold(Time(id))?;
     }
     if is_released { Ok(()) } else { Err(format!("hold {id} does not exist").into()) }
 }
 
 /// Releases what an archive retains for a multi-machine clone: the clone's retention holds, which keep archive objects
 /// from expiring, or the snapshot that was created instead. Returns whether anything was released.
-pub(crate) fn release_clone(place: &str, name: &str) -> Result<bool> {
-    let archive = archiving::open(place, CatalogSource::FullListing)?;
+pub(crate) fn release_clone_holds(place: &str, name: &str) -> Result<bool> {
+    let archive = archiving::open(place, ArchiveListingSource::FullListing)?;
     let release = |archive: &Archive| -> Result<bool> {
         let mut is_released = false;
         for hold in
             archive.retention_holds()?.iter().filter(|hold| hold.clone_location.as_deref() == Some(name))
         {
-            is_released |= archive.release_hold(hold.created_at)?;
+            is_released |= archive.release_retention_hold(hold.created_at)?;
         }
         Ok(is_released)
     };
@@ -204,7 +209,7 @@ pub(crate) fn verify(place: &str) -> Result<VerificationReport> {
     let check = |archive: &Archive| {
         progress::with_progress("verifying", |progress| archive.verify(&std::env::temp_dir(), progress))
     };
-    let archive = archiving::open(place, CatalogSource::FullListing)?;
+    let archive = archiving::open(place, ArchiveListingSource::FullListing)?;
     let (mut found, snapshots) = (check(&archive)?, archive.snapshot_names()?);
     found.damaged.extend(archive_visibility::stale_archive_problem(Path::new(place)));
     for name in &snapshots {
@@ -212,10 +217,10 @@ pub(crate) fn verify(place: &str) -> Result<VerificationReport> {
         match archive.open_snapshot(name).and_then(|snapshot| check(&snapshot)) {
             Ok(own) => {
                 found.damaged.extend(own.damaged.into_iter().map(within));
-                found.unverified.extend(own.unverified.into_iter().map(within));
+                found.unreadable_objects.extend(own.unreadable_objects.into_iter().map(within));
             }
             Err(redoubt_archive::ArchiveError::Unsatisfiable(problem)) => found.damaged.extend([problem]),
-            Err(error) => found.unverified.extend([within(error.to_string())]),
+            Err(error) => found.unreadable_objects.extend([within(error.to_string())]),
         }
     }
     let (objects, snapshots) = (archive.catalog.names().len(), snapshots.len());
@@ -224,24 +229,24 @@ pub(crate) fn verify(place: &str) -> Result<VerificationReport> {
         objects,
         snapshots,
         problems: Vec::from_iter(found.damaged),
-        unverified: Vec::from_iter(found.unverified),
+        unverified: Vec::from_iter(found.unreadable_objects),
         warning: archiving::missing_commits_warning(place, &archive),
     })
 }
 
-pub(crate) fn list(place: &str) -> Result<BackupListing> {
+pub(crate) fn list_backups(place: &str) -> Result<BackupListing> {
     let archiver = Status::query_dir(Path::new(place)).ok().and_then(|status| status.writer?.archiver);
-    let archive = archiving::open(place, CatalogSource::FullListing)?;
+    let archive = archiving::open(place, ArchiveListingSource::FullListing)?;
     let catalog = &archive.catalog;
     let moment = ArchivePoint::from;
     let window =
         |window: RestoreWindow| RecoveryWindow { from: moment(window.earliest), to: moment(window.latest) };
-    let base = |base: &ObjectName| BaseBackup {
+    let base = |base: &ArchiveObjectName| BaseBackup {
         at: moment(base.end_point()),
         bytes: catalog.base_backup_bytes(base),
-        incremental: base.parent.is_some(),
+        incremental: base.parent_backup.is_some(),
     };
-    let point = |point: &ObjectName| RestorePoint {
+    let point = |point: &ArchiveObjectName| RestorePoint {
         at: moment(point.end_point()),
         name: archive.restore_point_name(point).ok(),
     };

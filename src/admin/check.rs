@@ -1,6 +1,6 @@
 //! `redoubt ctl check`: makes the writer or a standby verify indexes and constraints against the table rows.
 
-use crate::cluster::Recipient;
+use crate::cluster::RequestRecipient;
 use crate::datadir::topology::Topology;
 use crate::error::Result;
 use crate::instance::checks::{CheckResponse, Request};
@@ -18,7 +18,7 @@ pub(crate) fn run(dir: &Path, request: check::Request) -> Result<Report> {
     let mut request = Request::Start(request);
     progress::with_progress("checking", |show| {
         loop {
-            match Recipient::Checker.request(dir, &request, Some(PROGRESS_TIMEOUT))? {
+            match RequestRecipient::Checker.request(dir, &request, Some(PROGRESS_TIMEOUT))? {
                 CheckResponse::Running { id, done, total } => {
                     show(done, total.max(1));
                     request = Request::Poll { id };

@@ -2,7 +2,7 @@
 
 use crate::admin::status::Status;
 use crate::backup::cloning::{CloneState, CloneStateStore, POLL_INTERVAL};
-use crate::cluster::AwakeGuard;
+use crate::cluster::KeepAwakeGuard;
 use crate::datadir::topology::DataDirectory;
 use crate::error::{Error, Result};
 use std::path::Path;
@@ -15,7 +15,7 @@ pub(crate) fn detach(dir: &Path) -> Result<()> {
     if Status::query(&directory)?.standby.is_some() {
         return Err("a standby is detached by redoubt ctl promote".into());
     }
-    let _awake = AwakeGuard::acquire(dir, None)?;
+    let _awake = KeepAwakeGuard::acquire(dir, None)?;
     let store = CloneStateStore::open(dir, directory.machine())?;
     if store.get()? != CloneState::Detached {
         store.request_detach()?;

@@ -5,7 +5,7 @@ use crate::admin::status::Status;
 use crate::backup::cloning;
 use crate::backup::restore::RecoveryTarget;
 use crate::cluster;
-use crate::datadir::directory::Mode;
+use crate::datadir::directory::ProcessMode;
 use crate::error::{Context, Error, RemoteError, Result};
 use crate::instance::damage;
 use redoubt_archive::RestoreTarget;
@@ -54,7 +54,7 @@ pub(crate) fn handle_encoded_request(encoded: &str) -> Result<String> {
 
 fn execute(place: &str, request: Request) -> Result<Value> {
     Ok(match request {
-        Request::Backups => to_value(backups::list(place)?)?,
+        Request::Backups => to_value(backups::list_backups(place)?)?,
         Request::Failover { to } => cluster::failover(Path::new(place), Some(to)).map(|_| Value::Null)?,
         Request::Snapshot { name } => {
             json!({ "name": name, "lsn": backups::create_snapshot(place, &name)?.to_string() })
@@ -68,7 +68,7 @@ fn execute(place: &str, request: Request) -> Result<Value> {
                 place,
                 &RecoveryTarget::Log(RestoreTarget::Latest),
                 &directory,
-                Mode::Embedded,
+                ProcessMode::Embedded,
                 None,
                 None,
                 cloning::FetchMode::LinkOrCopyAndVerify,

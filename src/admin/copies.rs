@@ -1,11 +1,11 @@
 //! Compares the storage nodes' copies of pages, and repairs the copies that differ. The writer does the actual work.
 
-use crate::cluster::Recipient;
+use crate::cluster::RequestRecipient;
 use crate::datadir::topology::Topology;
 use crate::error::{Error, Result};
 use crate::instance::checks;
 use crate::instance::copies::{
-    CompareProgress, ComparisonFindings, PageReport, RepairOutcome, RepairSource, Request,
+    CompareProgress, ComparisonFindings, PageCopyRequest, PageReport, RepairOutcome, RepairSource,
 };
 use crate::progress;
 use serde::de::DeserializeOwned;
@@ -24,7 +24,7 @@ pub(crate) fn compare_page_copies(dir: &Path) -> Result<Option<ComparisonFinding
     progress::with_progress("comparing copies", |show| {
         let (mut all, mut from) = (ComparisonFindings::default(), 0);
         loop {
-            let request = Request::Compare { from, slow: all.slow_nodes().collect() };
+            let request = PageCopyRequest::Compare { from, slow: all.slow_nodes().collect() };
             let Some(progress) = send_request::<Option<CompareProgress>>(dir, request)? else {
                 return Ok(None);
             };
@@ -40,10 +40,11 @@ pub(crate) fn compare_page_copies(dir: &Path) -> Result<Option<ComparisonFinding
 
 /// Returns the details of each node's copy of `pages`, which must be sorted.
 pub(crate) fn inspect_pages(dir: &Path, pages: &[u64], with_items: bool) -> Result<Vec<PageReport>> {
-    let mut all: Vec<PageReport> =
-        request_in_batches(dir, "reading copies", pages, |pages| Request::Evidence { pages, with_items })?;
+    let mut all: Vec<PageReport> = request_in_batches(dir, "reading copies", pages, |pages| {
+        PageCopyRequest::Evidence { pages, with_items }
+    })?;
     for batch in all.chunks_mut(RELATION_LOOKUP_BATCH_SIZE) {
-        let request = Request::Owners { pages: batch.iter().map(|evidence| evidence.page).collect() };
+        let request = PageCopyRequest::Owners { pages: batch.iter().map(|evidence| evidence.page).collect() };
         // The catalogs may be among the damaged pages. The details of the copies are still useful in that case.
         let owners = send_request::<Vec<Option<String>>>(dir, request).unwrap_or_else(|error| {
             tracing::warn!(%error, "the tables that the pages belong to are unknown");
@@ -56,14 +57,17 @@ pub(crate) fn inspect_pages(dir: &Path, pages: &[u64], with_items: bool) -> Resu
 
 /// Repairs `pages`. A failure on one page does not stop the repair of the others.
 pub(crate) fn repair(dir: &Path, pages: &[u64], choice: &RepairSource) -> Result<Vec<RepairOutcome>> {
-    request_in_batches(dir, "repairing", pages, |pages| Request::Repair { pages, choice: choice.clone() })
+    request_in_batches(dir, "repairing", pages, |pages| PageCopyRequest::Repair {
+        pages,
+        choice: choice.clone(),
+    })
 }
 
 fn request_in_batches<A: DeserializeOwned>(
     dir: &Path,
     label: &str,
     pages: &[u64],
-    request: impl Fn(Vec<u64>) -> Request,
+    request: impl Fn(Vec<u64>) -> PageCopyRequest,
 ) -> Result<Vec<A>> {
     Topology::detect(dir)?;
     progress::with_progress(label, |show| {
@@ -76,8 +80,8 @@ fn request_in_batches<A: DeserializeOwned>(
     })
 }
 
-fn send_request<A: DeserializeOwned>(dir: &Path, request: Request) -> Result<A> {
-    Recipient::Checker.request(dir, &checks::Request::Copies(request), None).map_err(|error| {
+fn send_request<A: DeserializeOwned>(dir: &Path, request: PageCopyRequest) -> Result<A> {
+    RequestRecipient::Checker.request(dir, &checks::Request::Copies(request), None).map_err(|error| {
         // A server closes the connection without a response when it does not recognise the request.
         if error.to_string().starts_with("the server did not answer") {
             return Error::Unavailable(format!(

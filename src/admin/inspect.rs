@@ -1,6 +1,6 @@
 //! `redoubt ctl inspect`: prints a storage node's on-disk data in readable form. The cluster must not be running.
 
-use crate::datadir::directory::{self, Mode};
+use crate::datadir::directory::{self, ProcessMode};
 use crate::datadir::encryption;
 use crate::datadir::members::MemberLock;
 use crate::datadir::topology::DataDirectory;
@@ -63,7 +63,7 @@ pub(crate) fn run(directory: &Path, id: u16, subject: InspectTarget) -> Result<S
 /// their path.
 fn lock_node_files(directory: &DataDirectory, node: u16) -> Result<(NodeFilesLock, PathBuf)> {
     match directory.topology().mode() {
-        Mode::Embedded => {
+        ProcessMode::Embedded => {
             let files = directory::volume_dir(directory.path());
             let lock = DirectoryLock::acquire(&files).map_err(|error| match error {
                 LockError::Held { .. } => {
@@ -73,7 +73,7 @@ fn lock_node_files(directory: &DataDirectory, node: u16) -> Result<(NodeFilesLoc
             })?;
             Ok((NodeFilesLock::Directory { _lock: lock }, files))
         }
-        Mode::Processes => {
+        ProcessMode::Processes => {
             let member = MemberName::Node(directory.cluster()?.node(node)?.node_id());
             let home = directory.member_dir(member);
             let lock = MemberLock::acquire_exclusive(&home, member)

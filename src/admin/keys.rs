@@ -2,7 +2,7 @@
 
 use crate::backup::{cloning, location};
 use crate::datadir::encryption;
-use crate::datadir::shared_config::{SharedConfig, SyncScope};
+use crate::datadir::shared_config::{ConfigSyncLevel, SharedConfig};
 use crate::datadir::topology::DataDirectory;
 use crate::error::{Context, Result};
 use redoubt_archive::master_key_ids_in_folder;
@@ -46,6 +46,6 @@ impl KeyStatus {
 /// cluster need that master key.
 pub(crate) fn rotate(dir: &Path) -> Result<KeyStatus> {
     encryption::rotate(dir)?;
-    SharedConfig::for_directory(dir)?.synchronise(SyncScope::Receive)?;
+    SharedConfig::for_directory(dir)?.synchronise(ConfigSyncLevel::Receive)?;
     KeyStatus::read(dir)
 }

@@ -7,14 +7,14 @@ use crate::backup::reservation::{self, ReservationPurpose, VolumeReservation};
 use crate::backup::restore::RecoveryTarget;
 use crate::backup::{archiving, branch};
 use crate::cluster::progress_wait::{self, POLL_INTERVAL};
-use crate::cluster::{AwakeGuard, ClusterOverview, Recipient, standby};
+use crate::cluster::{ClusterOverview, KeepAwakeGuard, RequestRecipient, standby};
 use crate::datadir::process_discovery::{self, ProcessKind};
 use crate::datadir::settings;
 use crate::datadir::supervisor_socket::{self, MAINTENANCE_LOCK_FILE, Request, SupervisorInfo};
 use crate::datadir::topology::{DataDirectory, Topology};
 use crate::error::{Context, Error, ErrorClass, Result};
 use crate::progress;
-use redoubt_archive::{CatalogSource, StopReason};
+use redoubt_archive::{ArchiveListingSource, StopReason};
 use redoubt_session::settings::Settings;
 use std::fs::{self, File};
 use std::path::Path;
@@ -32,7 +32,7 @@ pub(crate) fn backtrack(
 ) -> Result<BacktrackReport> {
     let dir = Path::new(place);
     let cluster = MaintenanceTarget::open(dir, overrides)?;
-    archiving::open(place, CatalogSource::SavedListing)?;
+    archiving::open(place, ArchiveListingSource::SavedListing)?;
     let check = || {
         backups::flush_archiver(place);
         backtrack::dry_run(place, target, &cluster.directory)
@@ -58,10 +58,11 @@ impl MaintenanceTarget {
                 "a storage node cannot write to the volume; specify the directory of an instance".into()
             );
         }
-        let running_supervisor = match supervisor_socket::request::<SupervisorInfo>(dir, &Request::Describe) {
-            Err(error @ Error::NoResponse(_)) => return Err(error),
-            answer => answer.ok(),
-        };
+        let running_supervisor =
+            match supervisor_socket::send_supervisor_request::<SupervisorInfo>(dir, &Request::Describe) {
+                Err(error @ Error::NoResponse(_)) => return Err(error),
+                answer => answer.ok(),
+            };
         let given = running_supervisor.as_ref().map_or(&[][..], |running| &running.settings);
         let settings = settings::load_for_node(dir, &[given, overrides].concat())?;
         Ok(Self { directory, running_supervisor, settings })
@@ -86,17 +87,23 @@ impl MaintenanceTarget {
                     check_can_restart(dir, Some(member.id)).context(member.name())?;
                 }
                 check()?;
-                let done = run_with_volume_reserved(&self.directory, purpose, || work(StopReason::Resign))?;
-                let pid = pid.or_else(|| waiting_server_pid(dir));
+                let done = run_with_volume_reserved(&self.directory, purpose, || {
+                    work(StopReason::ShutdownRequested)
+                })?;
+                let pid = pid.or_else(|| pid_of_server_waiting_to_start(dir));
                 if pid.is_none() && instances.is_empty() {
                     done
                 } else {
-                    finish_after_restart(dir, pid, done)
+                    wait_for_restart_then_return(dir, pid, done)
                 }
             }
             (_, Some(_)) => {
                 check_can_restart(dir, None).and_then(|()| check())?;
-                finish_after_restart(dir, pid, run_while_suspended(dir, || work(StopReason::Resign))?)
+                wait_for_restart_then_return(
+                    dir,
+                    pid,
+                    run_while_suspended(dir, || work(StopReason::ShutdownRequested))?,
+                )
             }
             (_, None) => work(StopReason::ClusterShutdown),
         }
@@ -110,7 +117,7 @@ impl MaintenanceTarget {
 
 /// Returns the PID of a server that is still waiting to start because an earlier maintenance command did not finish.
 /// Such a server has no socket, and no instance in the metadata store.
-fn waiting_server_pid(dir: &Path) -> Option<u32> {
+fn pid_of_server_waiting_to_start(dir: &Path) -> Option<u32> {
     let server = process_discovery::list_processes(dir)
         .into_iter()
         .find(|process| process.kind == ProcessKind::Server)?;
@@ -119,7 +126,11 @@ fn waiting_server_pid(dir: &Path) -> Option<u32> {
 
 /// Fails if the server of `instance` (or the only server, for `None`) would be unable to restart.
 fn check_can_restart(dir: &Path, instance: Option<u16>) -> Result<()> {
-    match Recipient::Owner(instance).request(dir, &Request::Rehearse, instance.map(|_| DRY_RUN_TIMEOUT)) {
+    match RequestRecipient::Owner(instance).request(
+        dir,
+        &Request::Rehearse,
+        instance.map(|_| DRY_RUN_TIMEOUT),
+    ) {
         Err(error @ Error::NoResponse(_)) if instance.is_none() => Err(error),
         // A server of an earlier release does not respond to this request.
         Err(error) if error.class() == ErrorClass::Unavailable => {
@@ -132,7 +143,7 @@ fn check_can_restart(dir: &Path, instance: Option<u16>) -> Result<()> {
 
 /// Waits for the cluster to restart, then returns `done`, the result of the maintenance work. Fails if no writer
 /// starts, even if the work succeeded.
-fn finish_after_restart<T>(dir: &Path, pid: Option<u32>, done: Result<T>) -> Result<T> {
+fn wait_for_restart_then_return<T>(dir: &Path, pid: Option<u32>, done: Result<T>) -> Result<T> {
     let restarted = wait_for_writer(dir, pid);
     if let (Err(_), Err(error)) = (&done, &restarted) {
         tracing::error!("{error}");
@@ -180,7 +191,7 @@ pub(crate) fn promote(dir: &Path, allow_data_loss: bool) -> Result<standby::Prom
 fn run_while_suspended<T>(directory: &Path, work: impl FnOnce() -> T) -> Result<T> {
     let lock = File::create(directory.join(MAINTENANCE_LOCK_FILE))?;
     lock.try_lock().map_err(|_| "another backtrack or upgrade is in progress")?;
-    supervisor_socket::request::<()>(directory, &Request::Suspend)?;
+    supervisor_socket::send_supervisor_request::<()>(directory, &Request::Suspend)?;
     progress::mark_step("cluster-stopped");
     Ok(work())
 }
@@ -198,7 +209,7 @@ fn wait_for_writer(directory: &Path, pid: Option<u32>) -> Result<()> {
             !lives(pid)
         }
     };
-    let outcome = || match AwakeGuard::acquire(directory, None).is_ok_and(has_writer) {
+    let outcome = || match KeepAwakeGuard::acquire(directory, None).is_ok_and(has_writer) {
         true => Some(Ok(())),
         false => pid.is_some_and(has_ended).then(|| Err("the server did not restart; see its log".into())),
     };

@@ -4,17 +4,17 @@
 //! has succeeded.
 
 use super::maintenance::MaintenanceTarget;
-use crate::backup::branch::{self, SourceState};
+use crate::backup::branch::{self, SourceClusterState};
 use crate::backup::reservation::ReservationPurpose;
 use crate::backup::{archiving, cloning, location, offline};
-use crate::cluster::AwakeGuard;
+use crate::cluster::KeepAwakeGuard;
 use crate::datadir::directory;
 use crate::error::{Context, Error, Result};
 use crate::instance::catalog_copy::{self, CatalogCopy};
 use crate::instance::dry_run;
 use crate::instance::server::open_engine;
 use crate::progress;
-use redoubt_archive::{ArchiveRequest, CatalogSource, Location, PgLsn, StopReason};
+use redoubt_archive::{ArchiveListingSource, ArchiveRequest, Location, PgLsn, StopReason};
 use redoubt_client::Volume;
 use redoubt_page::Lsn;
 use redoubt_quic::MemberName;
@@ -50,19 +50,19 @@ pub(crate) fn run(
     if cluster
         .running_supervisor
         .as_ref()
-        .is_some_and(|running| running.formats != super::upgrade::current_formats())
+        .is_some_and(|running| running.formats != super::upgrade::current_format_versions())
     {
         return Err("the cluster runs another release of Redoubt; restart it with this one first".into());
     }
     dry_run::check_files(dir, cluster.command_line_settings(), to)
         .context(format!("the cluster could not start as PostgreSQL {to}"))?;
-    let _awake = AwakeGuard::acquire(dir, None)?;
+    let _awake = KeepAwakeGuard::acquire(dir, None)?;
     let copy = match CatalogCopy::fetch(&cluster.directory.member_dir(MemberName::Writer))? {
         None if only_checks => Some(copy_catalogs_offline(&cluster)?),
         copy => copy,
     };
     if let Some(copy) = copy {
-        let instance = Instance::offline(&copy.open()?);
+        let instance = Instance::new_offline(&copy.open_in_memory_engine()?);
         let outcome = try_upgrade(to, &copy.prepared_transactions, || Ok(instance.upgrade_catalogs(to)?))?;
         if only_checks || outcome.old_version == to || !outcome.blockers.is_empty() {
             return Ok(outcome);
@@ -102,7 +102,7 @@ fn has_archive(place: &str, is_archiving_off: bool) -> Result<bool> {
         tracing::warn!("the cluster's archive is gone, so no backtrack can undo the upgrade");
         return Ok(false);
     }
-    let archive = archiving::open(place, CatalogSource::FullListing);
+    let archive = archiving::open(place, ArchiveListingSource::FullListing);
     let archive =
         archive.context("the archive is needed until the cluster has run with archive_mode = off")?;
     Ok(archive.abandonment_reason().is_none())
@@ -115,7 +115,7 @@ fn copy_catalogs_offline(cluster: &MaintenanceTarget) -> Result<CatalogCopy> {
             "no writer is running in this directory; run the check in the writer's directory".into(),
         ));
     }
-    if directory::is_of_older_format(dir) {
+    if directory::has_older_data_format(dir) {
         return Err(
             "reading this directory would convert it to the current format; start the server once first"
                 .into(),
@@ -132,7 +132,7 @@ fn copy_catalogs_offline(cluster: &MaintenanceTarget) -> Result<CatalogCopy> {
 fn upgrade(volume: &Volume, to: PostgresVersion) -> Result<UpgradeOutcome> {
     let outcome = upgrade_catalogs(volume, to)?;
     progress::mark_step("upgrade-committed");
-    branch::open_and_record_branch(volume, SourceState::SameVolume).map(|()| outcome)
+    branch::open_and_record_branch(volume, SourceClusterState::SameVolume).map(|()| outcome)
 }
 
 fn upgrade_catalogs(volume: &Volume, to: PostgresVersion) -> Result<UpgradeOutcome> {
@@ -140,7 +140,7 @@ fn upgrade_catalogs(volume: &Volume, to: PostgresVersion) -> Result<UpgradeOutco
     redoubt_catalog::bootstrap(&engine)?;
     try_upgrade(to, &catalog_copy::prepared_transactions(&engine), || {
         // First do what a normal start would do. Snapshots see a commit only once it is durable.
-        let instance = Instance::offline(&engine);
+        let instance = Instance::new_offline(&engine);
         for step in [Instance::drop_orphaned_temporary_objects, Instance::migrate] {
             step(&instance)?;
             volume.wait_durable_blocking(engine.txns().last_commit_lsn())?;

@@ -5,7 +5,7 @@ use crate::datadir::members::NodeEntry;
 use crate::datadir::registry::Registry;
 use crate::datadir::topology::DataDirectory;
 use crate::error::{Error, Result};
-use redoubt_client::{MirroredMetadata, Placement};
+use redoubt_client::{MirroredMetadata, SegmentPlacement};
 use redoubt_protocol::NodeId;
 use serde::{Deserialize, Serialize};
 use std::time::{Duration, Instant};
@@ -34,7 +34,7 @@ impl RegisteredMember {
     /// this.
     pub(crate) fn list_all(machine: &Machine) -> Result<Vec<Self>> {
         let store = machine.connect()?;
-        let (registry, placement) = (Registry::read(&store)?, Placement::read(&store)?);
+        let (registry, placement) = (Registry::read(&store)?, SegmentPlacement::read(&store)?);
         let nodes = registry.nodes.iter().map(|&NodeEntry { id, zone }| Self::Node {
             id,
             name: registry.member_name(true, id),
@@ -68,7 +68,8 @@ impl NodeManager {
     }
 
     pub(crate) fn list(&self) -> Result<Vec<NodeRow>> {
-        let (registry, placement) = (self.machine.read_registry(&self.store)?, Placement::read(&self.store)?);
+        let (registry, placement) =
+            (self.machine.read_registry(&self.store)?, SegmentPlacement::read(&self.store)?);
         let row = |entry: NodeEntry| NodeRow {
             segments: placement.segment_counts.get(&entry.node_id()).copied().unwrap_or(0),
             state: node_state(entry.id, &placement),
@@ -94,14 +95,14 @@ impl NodeManager {
                 registry.never_added.remove(&id);
                 Ok(())
             })?;
-            Placement::add_node(&self.store, entry.node_id(), entry.protocol_zone())?;
+            SegmentPlacement::add_node(&self.store, entry.node_id(), entry.protocol_zone())?;
         }
         Ok(())
     }
 
     pub(crate) fn begin_drain(&self, id: u16) -> Result<()> {
         if self.find(id)?.state != NodeState::Spare {
-            Placement::drain_node(&self.store, NodeId::new(id))?;
+            SegmentPlacement::drain_node(&self.store, NodeId::new(id))?;
         }
         Ok(())
     }
@@ -111,7 +112,7 @@ impl NodeManager {
     pub(crate) fn drain(&self, id: u16, limit: Duration, report: impl Fn(usize)) -> Result<()> {
         let (node, mut said, mut changed) = (NodeId::new(id), None, Instant::now());
         self.begin_drain(id)?;
-        while let Some(left) = Placement::read(&self.store)?.segment_counts.remove(&node) {
+        while let Some(left) = SegmentPlacement::read(&self.store)?.segment_counts.remove(&node) {
             if said.replace(left) != Some(left) {
                 report(left);
                 changed = Instant::now();
@@ -139,7 +140,7 @@ impl NodeManager {
     }
 }
 
-fn node_state(id: u16, placement: &Placement) -> NodeState {
+fn node_state(id: u16, placement: &SegmentPlacement) -> NodeState {
     let node = NodeId::new(id);
     match (
         placement.active_nodes.iter().any(|(active, _)| *active == node),

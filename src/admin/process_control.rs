@@ -1,7 +1,7 @@
 //! `redoubt stop` and `reload`: sends signals to the processes that run in a data directory.
 
 use crate::admin::status::Status;
-use crate::datadir::directory::{self, DirectoryState, Mode};
+use crate::datadir::directory::{self, DirectoryState, ProcessMode};
 use crate::datadir::options::ServerOptions;
 use crate::datadir::process_discovery::{self, Process, ProcessKind};
 use crate::datadir::settings;
@@ -120,7 +120,7 @@ pub(super) fn load_settings(dir: &Path, status: &Status) -> Result<Option<Settin
 }
 
 fn find_processes(dir: &Path) -> Result<Vec<Process>> {
-    if directory::detect_state(dir, Mode::detect(dir).unwrap_or_default())? == DirectoryState::Empty {
+    if directory::detect_state(dir, ProcessMode::detect(dir).unwrap_or_default())? == DirectoryState::Empty {
         return Err(Error::NoCluster(dir.into()));
     }
     let processes = process_discovery::list_processes(dir);

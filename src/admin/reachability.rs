@@ -1,9 +1,9 @@
 //! Checks which storage nodes are reachable from this machine. This works without a writer.
 
-use crate::datadir::endpoints::Endpoints;
+use crate::datadir::endpoints::NodeAddressRegistry;
 use crate::datadir::topology::DataDirectory;
 use crate::error::Result;
-use redoubt_client::MessageReceiver;
+use redoubt_client::NodeMessageReceiver;
 use redoubt_protocol::NodeId;
 use redoubt_quic::{AddressDirectory, MemberName, NodeAddress, QuicTransport};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -24,8 +24,8 @@ pub(crate) fn unreachable_nodes(directory: &DataDirectory) -> Result<Vec<NodeId>
     let transport = QuicTransport::start(
         &identity,
         &silent,
-        Arc::new(WildcardSourceAddresses(endpoints)),
-        &MessageReceiver::new(),
+        Arc::new(WildcardSourceAddressDirectory(endpoints)),
+        &NodeMessageReceiver::new(),
     )?;
     let begun = Instant::now();
     while !silent.is_empty() && begun.elapsed() < HANDSHAKE_TIMEOUT {
@@ -37,9 +37,9 @@ pub(crate) fn unreachable_nodes(directory: &DataDirectory) -> Result<Vec<NodeId>
 
 /// Resolves storage node addresses, but connects from the wildcard address instead of the member's own address. A
 /// command may run where the member's address is not available, such as outside its container.
-struct WildcardSourceAddresses(Arc<Endpoints>);
+struct WildcardSourceAddressDirectory(Arc<NodeAddressRegistry>);
 
-impl AddressDirectory for WildcardSourceAddresses {
+impl AddressDirectory for WildcardSourceAddressDirectory {
     fn local_address(&self) -> IpAddr {
         if self.0.local_address().is_ipv6() {
             Ipv6Addr::UNSPECIFIED.into()

@@ -29,7 +29,7 @@ pub(crate) struct Status {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) instances: Option<Vec<Member>>,
     pub(crate) nodes: Vec<NodeStatus>,
-    /// The registered members of a multi-machine cluster. See [`Status::with_members`].
+    /// The registered members of a multi-machine cluster. See [`Status::with_registered_members`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) members: Option<Vec<RegisteredMember>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -102,7 +102,7 @@ impl Status {
         let mut status = Self::query(directory)?;
         if status.mode == TopologyKind::Machine {
             status.remote_writer = status.writer.take_if(|writer| {
-                control::query::<WriterStatus>(&directory.member_dir(MemberName::Writer))
+                control::query_member_status::<WriterStatus>(&directory.member_dir(MemberName::Writer))
                     .is_none_or(|own| own.volume_epoch != writer.volume_epoch)
             });
         }
@@ -110,7 +110,7 @@ impl Status {
     }
 
     /// For a multi-machine cluster, adds the members listed in the metadata store, if the store is reachable.
-    pub(crate) fn with_members(self, topology: &Topology) -> Self {
+    pub(crate) fn with_registered_members(self, topology: &Topology) -> Self {
         let members = topology.machine().and_then(|machine| {
             RegisteredMember::list_all(machine)
                 .inspect_err(|error| tracing::warn!(%error, "could not list the members"))
@@ -132,7 +132,9 @@ impl Status {
             }
             Topology::Embedded => {
                 return Ok(Self {
-                    writer: Some(control::query(dir).ok_or_else(|| Error::no_server_running(dir))?),
+                    writer: Some(
+                        control::query_member_status(dir).ok_or_else(|| Error::no_server_running(dir))?,
+                    ),
                     ..Self::default()
                 });
             }
@@ -149,11 +151,13 @@ impl Status {
                     })
                     .inspect_err(|error| tracing::warn!(%error, "could not query the other machines"))
                     .unwrap_or_default(),
-                Vec::from_iter(control::query(&home(MemberName::Node(NodeId::new(machine.id))))),
+                Vec::from_iter(control::query_member_status(&home(MemberName::Node(NodeId::new(
+                    machine.id,
+                ))))),
             ),
             Topology::Processes => {
                 let ask = |entry: &NodeEntry| {
-                    control::query(&home(MemberName::Node(entry.node_id())))
+                    control::query_member_status(&home(MemberName::Node(entry.node_id())))
                         .unwrap_or(NodeStatus::unresponsive(entry.id, entry.zone))
                 };
                 let overview = ClusterOverview::fetch(dir);

@@ -4,10 +4,10 @@
 pub(crate) mod nodes;
 
 use crate::cluster::progress_wait::{
-    POLL_INTERVAL, ProgressMark, cpu_time_progress, heartbeat_progress, poll_while_progressing,
+    POLL_INTERVAL, ProgressMark, cpu_time_progress, poll_while_progressing, progress_mark_from_heartbeat,
     starting_instance_progress, wait_while_progressing,
 };
-use crate::cluster::{AwakeGuard, ClusterOverview, Recipient, manifests, restart, standby};
+use crate::cluster::{ClusterOverview, KeepAwakeGuard, RequestRecipient, manifests, restart, standby};
 use crate::datadir::members::Cluster;
 use crate::datadir::requests::RequestConnection;
 use crate::datadir::supervisor_socket::{Request, SupervisorInfo};
@@ -39,7 +39,7 @@ pub(crate) struct UpgradeReport {
 }
 
 /// A progress event of an upgrade. Each carries the name of a member.
-pub(crate) enum Event<'a> {
+pub(crate) enum UpgradeEvent<'a> {
     Upgraded(&'a str),
     /// How many of the member's sessions were moved. `None` for members of release 0.4.0, which do not count them.
     SessionsMoved(&'a str, Option<HandoverReport>),
@@ -47,12 +47,12 @@ pub(crate) enum Event<'a> {
 
 struct RollingUpgrade<'a> {
     dir: &'a Path,
-    on_event: &'a dyn Fn(Event<'_>) -> Result<()>,
+    on_event: &'a dyn Fn(UpgradeEvent<'_>) -> Result<()>,
 }
 
 /// The format and protocol versions of releases 0.3.0 to 0.5.0. This binary can upgrade clusters of those releases one
 /// member at a time.
-const PREVIOUS_FORMATS: [&str; 3] = [
+const PREVIOUS_RELEASE_FORMATS: [&str; 3] = [
     "directory 4, catalog 3, storage protocol 3, instance protocol 3",
     "directory 5, catalog 4, storage protocol 3, instance protocol 3",
     "directory 6, catalog 5, storage protocol 3, instance protocol 3",
@@ -61,16 +61,16 @@ const PREVIOUS_FORMATS: [&str; 3] = [
 /// Returns the format and protocol versions of the clusters that this binary can join, one set per line. If `all` is
 /// false, returns only the versions of release 0.3.0. That release asks without `--all`, and expects exactly its own
 /// versions.
-pub(crate) fn compatible_formats(all: bool) -> String {
+pub(crate) fn compatible_format_versions(all: bool) -> String {
     if all {
-        format!("{}\n{}", current_formats(), PREVIOUS_FORMATS.join("\n"))
+        format!("{}\n{}", current_format_versions(), PREVIOUS_RELEASE_FORMATS.join("\n"))
     } else {
-        PREVIOUS_FORMATS[0].into()
+        PREVIOUS_RELEASE_FORMATS[0].into()
     }
 }
 
 /// Returns the format and protocol versions that this binary writes.
-pub(crate) fn current_formats() -> String {
+pub(crate) fn current_format_versions() -> String {
     let (directory, catalog) = (directory::FORMAT_VERSION, redoubt_catalog::CATALOG_VERSION);
     let (storage, instances) = (redoubt_protocol::PROTOCOL_VERSION, cluster::PROTOCOL_VERSION);
     format!(
@@ -81,14 +81,14 @@ pub(crate) fn current_formats() -> String {
 /// Checks that this process could restart from its installed binary and stay in its cluster. Returns that binary's
 /// version.
 pub(crate) fn check_installed_binary() -> Result<String> {
-    let version = check_binary_compatible(&program::binary_path()?, &current_formats())?;
+    let version = check_binary_compatible(&program::binary_path()?, &current_format_versions())?;
     dry_run::run().map(|()| version)
 }
 
 /// Upgrades the storage nodes, then the readers, then the writer. Each member is upgraded before its supervisor. Stops
 /// at the first member that does not come back. Members complete a requested restart on their own, so this command can
 /// be killed at any point and repeated.
-pub(crate) fn run(dir: &Path, on_event: &dyn Fn(Event<'_>) -> Result<()>) -> Result<UpgradeReport> {
+pub(crate) fn run(dir: &Path, on_event: &dyn Fn(UpgradeEvent<'_>) -> Result<()>) -> Result<UpgradeReport> {
     let (directory, upgrade) = (DataDirectory::read(dir)?, RollingUpgrade { dir, on_event });
     if directory.is_standby() {
         return upgrade
@@ -119,7 +119,7 @@ pub(crate) fn run(dir: &Path, on_event: &dyn Fn(Event<'_>) -> Result<()>) -> Res
         Some(instances) => upgrade.upgrade_instances(instances, is_machine)?,
         None => upgrade
             .upgrade_server(&directory.member_dir(MemberName::Writer))
-            .and_then(|()| on_event(Event::Upgraded("writer")))?,
+            .and_then(|()| on_event(UpgradeEvent::Upgraded("writer")))?,
     }
     if !is_machine {
         upgrade.upgrade_supervisor(None)?;
@@ -128,13 +128,13 @@ pub(crate) fn run(dir: &Path, on_event: &dyn Fn(Event<'_>) -> Result<()>) -> Res
     wait_while_progressing(
         "a writer to start",
         || upgrade.instance_startup_progress(),
-        || AwakeGuard::acquire(dir, Some(RESPONSE_TIMEOUT)).ok(),
+        || KeepAwakeGuard::acquire(dir, Some(RESPONSE_TIMEOUT)).ok(),
     )?;
     Ok(UpgradeReport { version, unresponsive_instances })
 }
 
 fn fetch_supervisor_info(dir: &Path, instance: Option<u16>) -> Result<SupervisorInfo> {
-    Recipient::Owner(instance).request(dir, &Request::Describe, Some(RESPONSE_TIMEOUT))
+    RequestRecipient::Owner(instance).request(dir, &Request::Describe, Some(RESPONSE_TIMEOUT))
 }
 
 /// Returns the version of the binary installed for an instance. To respond, the instance's supervisor does a startup
@@ -142,7 +142,7 @@ fn fetch_supervisor_info(dir: &Path, instance: Option<u16>) -> Result<Supervisor
 /// without a timeout.
 fn installed_version(dir: &Path, instance: Option<u16>) -> Result<String> {
     fetch_supervisor_info(dir, instance)?;
-    Recipient::Owner(instance).request(dir, &Request::CheckBinary, None)
+    RequestRecipient::Owner(instance).request(dir, &Request::CheckBinary, None)
 }
 
 fn check_binary_compatible(binary: &Path, running: &str) -> Result<String> {
@@ -179,12 +179,13 @@ impl RollingUpgrade<'_> {
             || cpu_time_progress(pid),
             || RequestConnection::open(dir, crate::instance::checks::CHECK_SOCKET).ok(),
         )?;
-        (self.on_event)(Event::SessionsMoved(name, restart::fetch_report(dir))).map(|()| version)
+        (self.on_event)(UpgradeEvent::SessionsMoved(name, restart::fetch_handover_report(dir)))
+            .map(|()| version)
     }
 
     /// Upgrades an embedded server, or a writer without a router.
     fn upgrade_server(&self, home: &Path) -> Result<()> {
-        let (name, status) = ("the writer", || control::query::<WriterStatus>(home));
+        let (name, status) = ("the writer", || control::query_member_status::<WriterStatus>(home));
         // As in `installed_version`: first check that it is running, then wait without a timeout.
         let old = poll_while_progressing(RESPONSE_TIMEOUT, "the writer to answer", || None, status);
         let pid = old.ok_or_else(|| Error::Unavailable("the writer does not answer".into()))?.pid;
@@ -195,7 +196,7 @@ impl RollingUpgrade<'_> {
             || cpu_time_progress(pid),
             || status().filter(|now| now.volume_epoch > epoch),
         )?;
-        (self.on_event)(Event::SessionsMoved(name, restart::fetch_report(home)))
+        (self.on_event)(UpgradeEvent::SessionsMoved(name, restart::fetch_handover_report(home)))
     }
 
     /// Upgrades a `redoubt start` process that supervises other processes, along with its router.
@@ -204,7 +205,7 @@ impl RollingUpgrade<'_> {
             instance.map_or_else(|| "redoubt start".into(), |id| format!("redoubt start of instance-{id}"));
         let current = || Some(fetch_supervisor_info(self.dir, instance).ok()?.run);
         let run = wait_while_progressing(&format!("{name} to answer"), || None, current)?;
-        match Recipient::Owner(instance).request::<()>(self.dir, &Request::Upgrade { run }, None) {
+        match RequestRecipient::Owner(instance).request::<()>(self.dir, &Request::Upgrade { run }, None) {
             // The response may be lost when the router that forwards it restarts.
             Err(error) if error.class() != ErrorClass::Unavailable => Err(error),
             // Its router waits for instances that are starting. A response from the old process does not count as
@@ -257,7 +258,7 @@ impl RollingUpgrade<'_> {
                 || nodes.read_reply(id).filter(|new| new.run != old),
             )?;
             self.wait_for_segments()?;
-            (self.on_event)(Event::Upgraded(&name))?;
+            (self.on_event)(UpgradeEvent::Upgraded(&name))?;
         }
         Ok(())
     }
@@ -302,7 +303,7 @@ impl RollingUpgrade<'_> {
             if have_own_supervisors {
                 self.upgrade_supervisor(Some(old.id))?;
             }
-            (self.on_event)(Event::Upgraded(&old.name()))?;
+            (self.on_event)(UpgradeEvent::Upgraded(&old.name()))?;
         }
         Ok(())
     }
@@ -333,7 +334,7 @@ impl RollingUpgrade<'_> {
         };
         let is_next = |new: &Member| if role == Role::Writer { new.role == role } else { new.id == old.id };
         let next = self.wait_until_started(old, Some(old.run))?.into_iter().find(is_next);
-        (self.on_event)(Event::SessionsMoved(
+        (self.on_event)(UpgradeEvent::SessionsMoved(
             &old.name(),
             next.and_then(|next| manifests::wait_for_report(self.dir, &next)),
         ))
@@ -346,7 +347,9 @@ impl RollingUpgrade<'_> {
         let is_back = |new: &Member| new.id == old.id && Some(new.run) != not && new.role != Role::Starting;
         let is_settled =
             |members: &Vec<Member>| members.is_empty() && not.is_none() || members.iter().any(is_back);
-        let sign = || self.fetch_members()?.iter().find(|member| member.id == old.id).map(heartbeat_progress);
+        let sign = || {
+            self.fetch_members()?.iter().find(|member| member.id == old.id).map(progress_mark_from_heartbeat)
+        };
         let step = if not.is_some() { "hand over its sessions and start again" } else { "serve" };
         wait_while_progressing(&format!("{} to {step}", old.name()), sign, || {
             self.fetch_members().filter(is_settled)

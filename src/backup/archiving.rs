@@ -8,8 +8,8 @@ use crate::error::{Error, Result};
 use crate::instance::reports::ArchiverStatus;
 use metrics::{counter, gauge};
 use redoubt_archive::{
-    Archive, ArchiveError, ArchiveLimits, ArchiveRequest, ArchivedConfigFiles, Archiver, ArchiverHost,
-    CatalogSource, CommitTimeFn, Location, LogPin, PgLsn, StopReason, Time,
+    Archive, ArchiveError, ArchiveLimits, ArchiveListingSource, ArchiveRequest, ArchivedConfigFiles,
+    Archiver, ArchiverHost, ArchiverReadFloorPin, CommitTimeFn, Location, PgLsn, StopReason, Time,
 };
 use redoubt_client::Volume;
 use redoubt_error::{PgError, PgResult, code};
@@ -30,28 +30,28 @@ use std::time::{Duration, Instant};
 pub(crate) const ARCHIVED_CONFIG_FILES: [&str; 4] =
     ["postgresql.conf", config::AUTO_FILE, "pg_hba.conf", "pg_ident.conf"];
 /// The start of the engine's clock, 2000-01-01, in microseconds since the Unix epoch.
-pub(crate) const ENGINE_EPOCH: Time = Time(946_684_800_000_000);
+pub(crate) const ENGINE_CLOCK_ZERO: Time = Time(946_684_800_000_000);
 /// The marker file left by a writer that stopped before everything was archived. It contains the volume's last LSN.
-pub(crate) const ARCHIVE_BEHIND_FILE: &str = "archive_behind";
+pub(crate) const UNARCHIVED_LOG_MARKER_FILE: &str = "archive_behind";
 /// The delay after which a paused cluster whose archive is behind starts a writer to retry archiving.
-const RESUME_FOR_ARCHIVING_AFTER: Duration = Duration::from_secs(15);
+const ARCHIVING_RESUME_DELAY: Duration = Duration::from_secs(15);
 /// Limits how much unarchived log the storage nodes must retain: at most their log size divided by this number. The
 /// divisor is large because six nodes may share one log, and small commits leave its blocks half empty.
-const PINNED_LOG_DIVISOR: usize = 32;
+const MAX_UNARCHIVED_LOG_DIVISOR: usize = 32;
 /// The socket on which commands reach the archiver, whichever process is the writer.
 pub(crate) const ARCHIVER_SOCKET: &str = "archiver";
 /// How often a session that is waiting for the archiver checks for cancellation.
 const CANCEL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// How long an instance's report that it cannot see the archive stays valid. If the report is not repeated in this
 /// time, the instance is assumed to have left the cluster.
-const VISIBILITY_REPORT_TTL: Duration = Duration::from_secs(120);
+const ARCHIVE_UNSEEN_REPORT_TTL: Duration = Duration::from_secs(120);
 
 /// This process's archiver, if any. It is global because a process may become the writer long after it has started
 /// serving `ctl` and `/metrics`.
 static RUNNING_ARCHIVER: Mutex<Option<Arc<RunningArchiver>>> = Mutex::new(None);
 /// The pin that makes the storage nodes retain the log that is not yet archived. It is held from the time the volume is
 /// opened until the process exits, because even a stopping writer tells the nodes which log they may discard.
-static LOG_PIN: Mutex<Option<LogPin>> = Mutex::new(None);
+static UNARCHIVED_LOG_PIN: Mutex<Option<ArchiverReadFloorPin>> = Mutex::new(None);
 
 /// A request to the archiver's socket.
 #[derive(Serialize, Deserialize)]
@@ -90,7 +90,7 @@ impl RunningArchiver {
                 call.respond(self.archiver.submit_and_wait(request).map(Lsn::get).map_err(Error::from))
             }
             ArchiverSocketRequest::Drill => call.respond(self.restore_tests.run(false).and_then(|drilled| {
-                match self.visibility_problems().pop() {
+                match self.archive_visibility_problems().pop() {
                     Some(problem) => Err(problem.into()),
                     None => Ok(drilled),
                 }
@@ -100,7 +100,7 @@ impl RunningArchiver {
                 call.respond(Ok(()));
             }
             ArchiverSocketRequest::NewestObject => {
-                call.respond(Ok(self.archiver.status().last_archived.map(|(name, _)| name)))
+                call.respond(Ok(self.archiver.progress().last_archived.map(|(name, _)| name)))
             }
             ArchiverSocketRequest::View { instance, problem } => {
                 match problem {
@@ -114,9 +114,9 @@ impl RunningArchiver {
         }
     }
 
-    fn visibility_problems(&self) -> Vec<String> {
+    fn archive_visibility_problems(&self) -> Vec<String> {
         let mut unshared = self.visibility_problem_reports.lock();
-        unshared.retain(|_, (_, said)| said.elapsed() < VISIBILITY_REPORT_TTL);
+        unshared.retain(|_, (_, said)| said.elapsed() < ARCHIVE_UNSEEN_REPORT_TTL);
         unshared.iter().map(|(instance, (problem, _))| format!("on {instance}, {problem}")).collect()
     }
 }
@@ -126,11 +126,11 @@ fn log_snapshot_created(name: &str, lsn: Lsn) {
 }
 
 /// Opens the archive that `place` refers to: the archive of a data directory, or an archive given by its own location.
-pub(crate) fn open(place: &str, source: CatalogSource) -> Result<Archive> {
+pub(crate) fn open(place: &str, source: ArchiveListingSource) -> Result<Archive> {
     let directory = Path::new(place);
     let location = match location::last_archive_folder(directory) {
         Some(folder) => Location::parse(&folder, directory),
-        None if directory::Mode::detect(directory).is_some() => {
+        None if directory::ProcessMode::detect(directory).is_some() => {
             return Err(format!(
                 "directory \"{place}\" has no archive; a server keeps one with archive_mode=on"
             )
@@ -143,7 +143,7 @@ pub(crate) fn open(place: &str, source: CatalogSource) -> Result<Archive> {
 
 /// Returns a warning, with the reason, if the archive of `place` is known to be missing some of its cluster's commits.
 pub(crate) fn missing_commits_warning(place: &str, archive: &Archive) -> Option<String> {
-    let last = fs::read_to_string(Path::new(place).join(ARCHIVE_BEHIND_FILE))
+    let last = fs::read_to_string(Path::new(place).join(UNARCHIVED_LOG_MARKER_FILE))
         .ok()
         .and_then(|text| text.parse::<PgLsn>().ok());
     let behind = last.filter(|last| last.0 > archive.catalog.end_lsn()).map(|last| {
@@ -162,26 +162,26 @@ pub(crate) fn missing_commits_warning(place: &str, archive: &Archive) -> Option<
 }
 
 /// Returns whether a paused cluster should start a writer so that the archive can catch up.
-pub(crate) fn needs_writer_to_catch_up(directory: &Path) -> bool {
-    let left = fs::metadata(directory.join(ARCHIVE_BEHIND_FILE)).and_then(|file| file.modified());
-    left.is_ok_and(|left| !left.elapsed().is_ok_and(|since| since < RESUME_FOR_ARCHIVING_AFTER))
+pub(crate) fn needs_writer_for_archiving(directory: &Path) -> bool {
+    let left = fs::metadata(directory.join(UNARCHIVED_LOG_MARKER_FILE)).and_then(|file| file.modified());
+    left.is_ok_and(|left| !left.elapsed().is_ok_and(|since| since < ARCHIVING_RESUME_DELAY))
 }
 
 /// Makes the storage nodes retain the log that earlier writers have not archived. A writer must call this before its
 /// engine raises the read floor, the LSN below which the nodes may discard log.
-pub(crate) fn pin_log(volume: &Volume, settings: &Settings) -> Result<()> {
+pub(crate) fn pin_unarchived_log(volume: &Volume, settings: &Settings) -> Result<()> {
     if settings.text(Parameter::ArchiveMode) != "off" {
-        *LOG_PIN.lock().expect("nothing panics under it") = Some(new_log_pin(volume, settings)?);
+        *UNARCHIVED_LOG_PIN.lock().expect("nothing panics under it") = Some(new_log_pin(volume, settings)?);
     }
     Ok(())
 }
 
-fn new_log_pin(volume: &Volume, settings: &Settings) -> Result<LogPin> {
+fn new_log_pin(volume: &Volume, settings: &Settings) -> Result<ArchiverReadFloorPin> {
     let bytes = |parameter| settings.int(parameter) as usize * 1024;
     // The pinned amount is measured in the archiver's buffers, which never fill completely.
-    let limit_bytes =
-        (bytes(Parameter::ArchiveBuffers) / 8 * 7).min(bytes(Parameter::LogSize) / PINNED_LOG_DIVISOR);
-    LogPin::start(volume, limit_bytes, bytes(Parameter::LogSize)).map_err(Error::ThreadSpawn)
+    let limit_bytes = (bytes(Parameter::ArchiveBuffers) / 8 * 7)
+        .min(bytes(Parameter::LogSize) / MAX_UNARCHIVED_LOG_DIVISOR);
+    ArchiverReadFloorPin::start(volume, limit_bytes, bytes(Parameter::LogSize)).map_err(Error::ThreadSpawn)
 }
 
 /// Starts archiving if the settings enable it. The writer calls this once its volume contains a database.
@@ -192,7 +192,7 @@ pub(crate) fn start(volume: &Volume, instance: &Arc<Instance>, directory: &Path)
         tracing::warn!(%error, "could not tell whether the archive's location has changed");
     }
     let Some(location) = location else {
-        let _absent = fs::remove_file(directory.join(ARCHIVE_BEHIND_FILE));
+        let _absent = fs::remove_file(directory.join(UNARCHIVED_LOG_MARKER_FILE));
         return Ok(());
     };
     if !(settings.text(Parameter::ArchiveCommand).is_empty()
@@ -222,7 +222,7 @@ pub(crate) fn start(volume: &Volume, instance: &Arc<Instance>, directory: &Path)
     if let Err(error) = requests::serve(directory, ARCHIVER_SOCKET, answer) {
         tracing::warn!(%error, "could not open the archiver's socket: ctl cannot make base backups or snapshots");
     }
-    instance.set_archiver(Box::new(SessionArchiver(archiver, directory.into())));
+    instance.set_archiver(Box::new(SessionArchiveControl(archiver, directory.into())));
     *RUNNING_ARCHIVER.lock().expect("nothing panics under it") = Some(running);
     Ok(())
 }
@@ -242,20 +242,21 @@ pub(crate) fn resume_for_stopped_cluster(volume: &Volume, directory: &Path) -> R
 
 /// Archives the last records and stops the archiver. Call this after sessions have ended and before the volume is
 /// closed. Only the first call has an effect.
-pub(crate) fn stop(stop: StopReason) {
+pub(crate) fn stop_archiver(stop: StopReason) {
     let Some(running) = RUNNING_ARCHIVER.lock().expect("nothing panics under it").take() else {
         return;
     };
     let RunningArchiver { archiver, volume, directory, .. } = &*running;
-    let (is_done, status, last) = (archiver.stop(stop), archiver.status(), PgLsn(volume.vdl()));
+    let (is_done, status, last) = (archiver.stop(stop), archiver.progress(), PgLsn(volume.vdl()));
     if stop == StopReason::Handover {
         return;
     }
     if status.archived_up_to.lsn < last.0 || status.restorable_from.is_none() {
         tracing::warn!(%last, "the last records were not archived in time; the next start archives them");
-        if let Err(error) = directory::write_durably(&directory.join(ARCHIVE_BEHIND_FILE), &last.to_string())
+        if let Err(error) =
+            directory::write_durably(&directory.join(UNARCHIVED_LOG_MARKER_FILE), &last.to_string())
         {
-            tracing::warn!(%error, "could not write \"{ARCHIVE_BEHIND_FILE}\"");
+            tracing::warn!(%error, "could not write \"{UNARCHIVED_LOG_MARKER_FILE}\"");
         }
     } else if !is_done {
         tracing::warn!("the archive has every commit, but the server's shutdown is not recorded in it");
@@ -265,8 +266,11 @@ pub(crate) fn stop(stop: StopReason) {
 /// Returns the archiver's status, or `None` if this process is not archiving.
 pub(crate) fn current_status() -> Option<ArchiverStatus> {
     let running = running_archiver()?;
-    let (status, drills, mut warnings) =
-        (running.archiver.status(), running.restore_tests.current_results(), running.visibility_problems());
+    let (status, drills, mut warnings) = (
+        running.archiver.progress(),
+        running.restore_tests.current_results(),
+        running.archive_visibility_problems(),
+    );
     warnings.extend(drills.error.iter().map(|error| format!("the last drill has failed: {error}")));
     warnings.extend(Some(status.unrepaired_count).filter(|count| *count > 0).map(|count| {
         format!("damaged objects that could not be replaced: {count}; redoubt ctl backup verify lists them")
@@ -284,9 +288,9 @@ pub(crate) fn current_status() -> Option<ArchiverStatus> {
 }
 
 /// Updates the archive's metrics.
-pub(crate) fn update_metrics() {
+pub(crate) fn update_archive_metrics() {
     let Some(running) = running_archiver() else { return };
-    let (status, drills) = (running.archiver.status(), running.restore_tests.current_results());
+    let (status, drills) = (running.archiver.progress(), running.restore_tests.current_results());
     let proven = drills.verified_point().unwrap_or_default();
     let lag = Time::now().duration_since(status.archived_up_to.time);
     let window = status
@@ -301,7 +305,7 @@ pub(crate) fn update_metrics() {
         ("redoubt_archive_proven_timestamp_seconds", proven.time.0 as f64 / 1e6),
         ("redoubt_archive_drill_interval_seconds", (running.restore_tests.interval_setting)().as_secs_f64()),
         ("redoubt_archive_drill_failed", drills.error.is_some().into()),
-        ("redoubt_archive_unshared_instances", running.visibility_problems().len() as f64),
+        ("redoubt_archive_unshared_instances", running.archive_visibility_problems().len() as f64),
     ] {
         gauge!(name).set(value);
     }
@@ -324,7 +328,7 @@ fn spawn_archiver(
 ) -> Result<Archiver> {
     let location = Location::parse(settings().text(Parameter::ArchiveLocation), directory)?;
     let buffer_bytes = settings().int(Parameter::ArchiveBuffers) as usize * 1024;
-    let pinned = LOG_PIN.lock().expect("nothing panics under it").clone();
+    let pinned = UNARCHIVED_LOG_PIN.lock().expect("nothing panics under it").clone();
     let (pin, cluster_identity) = (
         pinned.map_or_else(|| new_log_pin(volume, &settings()), Ok)?,
         location::cluster_identity(volume, directory, &location)?,
@@ -369,7 +373,7 @@ impl ArchiverHost for WriterArchiverHost {
         NonZeroU64::new((self.settings)().int(Parameter::ArchiveThrottleRate) as u64 * 1024)
     }
 
-    fn commit_time(&self) -> CommitTimeFn {
+    fn commit_time_extractor(&self) -> CommitTimeFn {
         restore::commit_time
     }
 
@@ -389,11 +393,11 @@ impl ArchiverHost for WriterArchiverHost {
     fn record_folder(&self, folder: &str) -> Result<(), ArchiveError> {
         let location = Location::parse((self.settings)().text(Parameter::ArchiveLocation), Path::new(""));
         let folder = location.expect("the archiver was started with it").join(folder);
-        Ok(location::record_folder(&self.volume, &self.directory, &folder.to_string())?)
+        Ok(location::record_archive_folder(&self.volume, &self.directory, &folder.to_string())?)
     }
 
     fn on_caught_up(&self) {
-        let _absent = fs::remove_file(self.directory.join(ARCHIVE_BEHIND_FILE));
+        let _absent = fs::remove_file(self.directory.join(UNARCHIVED_LOG_MARKER_FILE));
     }
 
     fn cluster_identity(&self) -> ClusterLocation {
@@ -402,9 +406,9 @@ impl ArchiverHost for WriterArchiverHost {
 }
 
 /// The archiver's interface for SQL sessions: the archiver and the path of the data directory.
-struct SessionArchiver(Archiver, PathBuf);
+struct SessionArchiveControl(Archiver, PathBuf);
 
-impl ArchiveControl for SessionArchiver {
+impl ArchiveControl for SessionArchiveControl {
     fn archive_now(&self, point: Option<&str>, check: &dyn Fn() -> PgResult<()>) -> PgResult<Lsn> {
         let answer =
             self.0.submit(point.map_or(ArchiveRequest::Flush, |name| ArchiveRequest::Point(name.into())));
@@ -424,8 +428,8 @@ impl ArchiveControl for SessionArchiver {
 
     fn create_snapshot(&self, name: &str, lsn: Lsn) -> PgResult<()> {
         let failed = |error: &dyn std::error::Error| PgError::new(code::IO_ERROR, error.to_string());
-        let archive =
-            open(&self.1.to_string_lossy(), CatalogSource::FullListing).map_err(|error| failed(&error))?;
+        let archive = open(&self.1.to_string_lossy(), ArchiveListingSource::FullListing)
+            .map_err(|error| failed(&error))?;
         archive.create_snapshot(name, lsn).map_err(|error| match error {
             ArchiveError::Unsatisfiable(reason) => PgError::new(code::INVALID_PARAMETER_VALUE, reason),
             other => failed(&other),
@@ -435,7 +439,7 @@ impl ArchiveControl for SessionArchiver {
     }
 
     fn statistics(&self) -> ArchiverStatistics {
-        let (status, engine_us) = (self.0.status(), |time: Time| time.0 - ENGINE_EPOCH.0);
+        let (status, engine_us) = (self.0.progress(), |time: Time| time.0 - ENGINE_CLOCK_ZERO.0);
         ArchiverStatistics {
             archived_count: status.archived_count,
             last_archived: status.last_archived.map(|(name, time)| (name.to_string(), engine_us(time))),

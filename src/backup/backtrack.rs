@@ -3,7 +3,7 @@
 //! The old images of the pages changed since the target are written as new log records. The log only grows, so the
 //! archive keeps the undone changes, and another backtrack can bring them back.
 
-use crate::backup::branch::{self, SourceState};
+use crate::backup::branch::{self, SourceClusterState};
 use crate::backup::reservation::{ReservationPurpose, VolumeReservation};
 use crate::backup::restore::{self, RecoveryPoint, RecoveryTarget};
 use crate::backup::{archiving, cloning, offline};
@@ -12,7 +12,9 @@ use crate::datadir::disk_space;
 use crate::datadir::topology::DataDirectory;
 use crate::error::{Context, Error, Result};
 use crate::progress;
-use redoubt_archive::{ArchiveRequest, Archiver, Backtrack, CatalogSource, PgLsn, RestoreTarget, StopReason};
+use redoubt_archive::{
+    ArchiveListingSource, ArchiveRequest, Archiver, BacktrackPageImages, PgLsn, RestoreTarget, StopReason,
+};
 use redoubt_buffer::{backtrack_start_lsn, pages_in_use, record_backtrack};
 use redoubt_client::Volume;
 use redoubt_page::{Lsn, PageId};
@@ -28,7 +30,7 @@ pub(crate) struct BacktrackReport {
     pub(crate) page_count: usize,
     pub(crate) reached_point: RecoveryPoint,
     /// The LSN before the backtrack. Backtracking to it undoes this backtrack.
-    pub(crate) undo_lsn: Lsn,
+    pub(crate) lsn_before_backtrack: Lsn,
 }
 
 /// Backtracks a cluster whose instances are stopped. `stop` says why they were stopped, and so whether they will
@@ -65,7 +67,8 @@ pub(crate) fn dry_run(place: &str, target: &RecoveryTarget, directory: &DataDire
     if matches!(lock.try_lock(), Err(std::fs::TryLockError::WouldBlock)) {
         return Err("another backtrack or upgrade is in progress".into());
     }
-    let rehearsed = read_old_images(place, target, directory, None, &scratch, is_resumed).map(drop);
+    let rehearsed =
+        read_page_images_at_target(place, target, directory, None, &scratch, is_resumed).map(drop);
     let _in_vain = std::fs::remove_dir_all(&folder);
     rehearsed
 }
@@ -75,16 +78,16 @@ pub(crate) fn dry_run(place: &str, target: &RecoveryTarget, directory: &DataDire
 ///
 /// Fails if there is not enough disk space to unpack and write them. With `is_resumed` that check is skipped, because
 /// it is only an estimate and must not prevent an interrupted backtrack from making the volume consistent again.
-fn read_old_images(
+fn read_page_images_at_target(
     place: &str,
     target: &RecoveryTarget,
     data: &DataDirectory,
     end: Option<Lsn>,
     scratch: &Path,
     is_resumed: bool,
-) -> Result<Backtrack> {
+) -> Result<BacktrackPageImages> {
     let _left_by_a_kill = std::fs::remove_dir_all(scratch);
-    let archive = archiving::open(place, CatalogSource::SavedListing)?;
+    let archive = archiving::open(place, ArchiveListingSource::SavedListing)?;
     let check_room = |bytes| {
         if is_resumed {
             Ok(())
@@ -98,7 +101,15 @@ fn read_old_images(
     };
     let (plan, end) = (archive.plan(&target)?, end.unwrap_or(archive.catalog.end_lsn()));
     let backtrack = progress::with_progress("reading", |progress| {
-        Backtrack::prepare(&archive, &plan, restore::commit_time, end, scratch, &check_room, progress)
+        BacktrackPageImages::prepare(
+            &archive,
+            &plan,
+            restore::commit_time,
+            end,
+            scratch,
+            &check_room,
+            progress,
+        )
     })?;
     restore::check_openable(
         &backtrack.target_image.manifest(),
@@ -123,7 +134,7 @@ fn write_old_images(
     let (interrupted, touched_pages) = (backtrack_start_lsn(&meanwhile)?, pages_in_use(&meanwhile));
     let scratch = Path::new(place).join(SCRATCH_DIR);
     let backtrack =
-        read_old_images(place, target, data, Some(volume.vdl()), &scratch, interrupted.is_some())?;
+        read_page_images_at_target(place, target, data, Some(volume.vdl()), &scratch, interrupted.is_some())?;
     let mut afterwards = backtrack.target_image.read_page(control)?;
     let origin = interrupted.unwrap_or(present);
     tracing::info!("backtracking from LSN {}", PgLsn(origin));
@@ -139,11 +150,11 @@ fn write_old_images(
     let page_count =
         pages.map_err(|error| Error::BacktrackUnfinished { origin, source: Box::new(error.into()) })?;
     progress::mark_step("backtrack-written");
-    branch::open_and_record_branch(volume, SourceState::SameVolume)
+    branch::open_and_record_branch(volume, SourceClusterState::SameVolume)
         .context(format!("backtracked from LSN {}", PgLsn(origin)))?;
     Ok(BacktrackReport {
         page_count,
         reached_point: cloning::recovery_point_of(&backtrack.target_image),
-        undo_lsn: origin,
+        lsn_before_backtrack: origin,
     })
 }

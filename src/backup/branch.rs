@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 /// The state of the cluster that a volume was copied from.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum SourceState {
+pub(crate) enum SourceClusterState {
     /// The volume is the original, not a restored or cloned copy. If it was backtracked, its control page already
     /// records that.
     SameVolume,
@@ -28,10 +28,10 @@ pub(crate) enum SourceState {
     MayHaveAdvanced,
 }
 
-impl SourceState {
+impl SourceClusterState {
     pub(crate) fn from_archive_at(archive: &Archive, lsn: Lsn) -> Self {
         let last = archive.catalog.names_of_kind(ObjectKind::Log).next_back();
-        let stop = last.filter(|last| last.is_last_before_shutdown() && last.upto == lsn);
+        let stop = last.filter(|last| last.is_last_before_shutdown() && last.upto_lsn == lsn);
         let has_ended = archive.abandonment_reason().is_none()
             && archive.lost_log_end().is_none()
             && stop.zip(archive.owner_epoch()).is_some_and(|(stop, owner)| owner <= stop.epoch);
@@ -41,26 +41,28 @@ impl SourceState {
 
 /// Opens a new or rewound volume as a server start would, and records that its history has branched. All pages must be
 /// in the volume or readable from a clone's origin. This process switches to the volume's PostgreSQL version.
-pub(crate) fn open_and_record_branch(volume: &Volume, source: SourceState) -> Result<()> {
+pub(crate) fn open_and_record_branch(volume: &Volume, source: SourceClusterState) -> Result<()> {
     let open = || -> Result<()> {
         // An engine reads pages as of the VDL. Its records would not apply to a page that has later records.
         wait_for_all_records(volume)?;
         let engine = open_engine(volume, &Settings::default())?;
         redoubt_catalog::bootstrap(&engine)?;
         wait_for_all_records(volume)?;
-        let instance = Instance::offline(&engine);
-        instance.check_logins()?;
+        let instance = Instance::new_offline(&engine);
+        instance.check_login_catalogs_readable()?;
         match source {
-            SourceState::SameVolume => {}
-            SourceState::Replaced(lsn) => engine.txns().mark_slots_source_stopped(lsn)?,
-            SourceState::Stopped(lsn) => {
+            SourceClusterState::SameVolume => {}
+            SourceClusterState::Replaced(lsn) => engine.txns().mark_slots_source_stopped(lsn)?,
+            SourceClusterState::Stopped(lsn) => {
                 engine.txns().mark_slots_source_stopped(lsn)?;
                 instance.suspend_subscriptions()?;
             }
-            SourceState::MayHaveAdvanced => engine.space().set_register(ControlRegister::NewBranch, 1)?,
+            SourceClusterState::MayHaveAdvanced => {
+                engine.space().set_register(ControlRegister::NewTimelineFlag, 1)?
+            }
         }
-        if matches!(source, SourceState::Stopped(_))
-            || engine.space().register_value(ControlRegister::NewBranch) != 0
+        if matches!(source, SourceClusterState::Stopped(_))
+            || engine.space().control_register_value(ControlRegister::NewTimelineFlag) != 0
         {
             for slot in engine.txns().replication_slots() {
                 tracing::warn!(
@@ -81,12 +83,12 @@ pub(crate) fn open_and_record_branch(volume: &Volume, source: SourceState) -> Re
 
 /// If this is the first writer since the volume was restored, cloned or rewound, marks the replication slots as
 /// branched and suspends the subscriptions. Must be called before anything is replicated.
-pub(crate) fn mark_replication_if_new_branch(engine: &Arc<Engine>, instance: &Instance) -> Result<()> {
-    if engine.space().register_value(ControlRegister::NewBranch) != 0 {
+pub(crate) fn mark_replication_slots_if_branched(engine: &Arc<Engine>, instance: &Instance) -> Result<()> {
+    if engine.space().control_register_value(ControlRegister::NewTimelineFlag) != 0 {
         engine.txns().mark_slots_branched()?;
         instance.suspend_subscriptions()?;
-        history::record_new_branch(engine);
-        engine.space().set_register(ControlRegister::NewBranch, 0)?;
+        history::record_first_start_on_branch(engine);
+        engine.space().set_register(ControlRegister::NewTimelineFlag, 0)?;
     }
     Ok(())
 }

@@ -4,25 +4,25 @@
 
 pub(crate) mod multi_machine;
 
-use crate::backup::branch::{self, SourceState};
+use crate::backup::branch::{self, SourceClusterState};
 use crate::backup::offline::{self, NewVolume};
 use crate::backup::reservation::VolumeReservation;
 use crate::backup::restore::{self, RecoveryPoint, RecoveryTarget};
 use crate::datadir::config;
 use crate::datadir::copies;
-use crate::datadir::directory::{self, Mode};
+use crate::datadir::directory::{self, ProcessMode};
 use crate::datadir::joining::{JoinOptions, Machine};
 use crate::datadir::topology::DataDirectory;
 use crate::datadir::{disk_space, shared_config};
 use crate::error::{Error, Result};
 use crate::progress;
 use parking_lot::Mutex;
-use redoubt_archive::{Archive, CachedOrigin, CatalogSource, Origin, RestorePlan};
+use redoubt_archive::{Archive, ArchiveListingSource, CachedOrigin, Origin, RestorePlan};
 use redoubt_buffer::{BufferPool, pages_in_use};
 use redoubt_client::{CloneOrigin, MirroredMetadata, Volume};
 use redoubt_page::{Lsn, PageId};
 use redoubt_protocol::CopyCount;
-use redoubt_session::SystemChange;
+use redoubt_session::AlterSystemChange;
 use redoubt_session::settings::Settings;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
@@ -37,7 +37,7 @@ pub(crate) use crate::datadir::origin::ORIGIN_DIR;
 const DETACH_SIGNAL_FILE: &str = "detach.signal";
 const DETACH_BATCH_PAGES: usize = 64;
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(250);
-const RETRY_AFTER: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// How often a writer checks that the parent's archive still has the objects that the clone needs.
 const PARENT_ARCHIVE_CHECK_INTERVAL: Duration = Duration::from_secs(600);
 /// How many times a clone's writer tries to release its retention hold on the parent's archive. The number is limited
@@ -46,7 +46,7 @@ const MAX_HOLD_RELEASE_ATTEMPTS: u32 = 30;
 
 /// The error of this writer's last attempt to fetch, check or detach from the clone's origin (the data shared with its
 /// parent).
-static LAST_ERROR: Mutex<Option<String>> = Mutex::new(None);
+static LAST_ORIGIN_ERROR: Mutex<Option<String>> = Mutex::new(None);
 
 /// Whether a clone's volume still reads pages from its origin, the data that it shares with its parent.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -108,7 +108,7 @@ impl CloneStateStore {
         for _ in 0..MAX_HOLD_RELEASE_ATTEMPTS {
             let Err(error) = multi_machine::release_hold(store) else { return };
             tracing::warn!("{error}");
-            thread::park_timeout(RETRY_AFTER);
+            thread::park_timeout(RETRY_DELAY);
         }
     }
 }
@@ -128,12 +128,12 @@ pub(crate) fn run(
     from: &str,
     target: &RecoveryTarget,
     directory: &Path,
-    mode: Mode,
+    mode: ProcessMode,
     copies: Option<CopyCount>,
     joining: Option<&JoinOptions>,
     reading: FetchMode,
 ) -> Result<RecoveryPoint> {
-    let source = CatalogSource::SavedListing;
+    let source = ArchiveListingSource::SavedListing;
     restore::create_restored_directory(
         from,
         source,
@@ -144,11 +144,18 @@ pub(crate) fn run(
         |archive, plan, dir| {
             copies::record_copy_count(dir, copies)?;
             let origin = create_origin(archive, plan, reading, dir, disk_space::new_volume_bytes(dir, 0)?)?;
-            if !shared_config::has_declared_config(dir.path())? {
+            if !shared_config::has_declarative_config(dir.path())? {
                 // The clone's first base backup would use up the space that cloning has saved.
-                config::alter_system(dir.path(), &SystemChange::Set("archive_mode", "off"))?;
+                config::alter_system(dir.path(), &AlterSystemChange::Set("archive_mode", "off"))?;
             }
-            finish_clone(archive, target, &origin, dir, CloneState::Attached, SourceState::MayHaveAdvanced)
+            finish_clone(
+                archive,
+                target,
+                &origin,
+                dir,
+                CloneState::Attached,
+                SourceClusterState::MayHaveAdvanced,
+            )
         },
     )
 }
@@ -162,10 +169,10 @@ pub(crate) fn restore_on_demand(
 ) -> Result<RecoveryPoint> {
     let base_bytes = archive.base_backup_bytes(plan);
     let fetched_bytes =
-        if dir.machine().is_some() { 0 } else { origin_disk_bytes(archive, plan, dir.path()) };
+        if dir.machine().is_some() { 0 } else { clone_base_image_disk_bytes(archive, plan, dir.path()) };
     let later_bytes = fetched_bytes + disk_space::new_volume_bytes(dir, base_bytes)?;
     let origin = create_origin(archive, plan, FetchMode::OnDemand, dir, later_bytes)?;
-    let source = SourceState::from_archive_at(archive, origin.lsn());
+    let source = SourceClusterState::from_archive_at(archive, origin.lsn());
     finish_clone(archive, target, &origin, dir, CloneState::Detaching { error: None }, source)
 }
 
@@ -177,7 +184,7 @@ fn finish_clone(
     origin: &Origin,
     dir: &DataDirectory,
     state: CloneState,
-    source: SourceState,
+    source: SourceClusterState,
 ) -> Result<RecoveryPoint> {
     if let Some(machine) = dir.machine() {
         let is_snapshot = matches!(target, RecoveryTarget::Snapshot(_));
@@ -196,7 +203,7 @@ fn finish_clone(
 
 /// Returns the disk space needed in `dir` for a clone's copy of the archive objects. It is zero if they can be
 /// hard-linked.
-fn origin_disk_bytes(archive: &Archive, plan: &RestorePlan, dir: &Path) -> u64 {
+fn clone_base_image_disk_bytes(archive: &Archive, plan: &RestorePlan, dir: &Path) -> u64 {
     let is_linked =
         archive.location().directory().is_some_and(|folder| disk_space::is_same_disk(folder, dir));
     if is_linked { 0 } else { archive.base_backup_bytes(plan) }
@@ -216,13 +223,14 @@ pub(crate) fn create_origin(
     other_bytes: u64,
 ) -> Result<Origin> {
     let dir = data.path();
-    let copied_bytes = if reading == FetchMode::OnDemand { 0 } else { origin_disk_bytes(archive, plan, dir) };
+    let copied_bytes =
+        if reading == FetchMode::OnDemand { 0 } else { clone_base_image_disk_bytes(archive, plan, dir) };
     disk_space::check_free_space(&[(dir, copied_bytes + other_bytes)])?;
     restore::write_config_files(data, &archive.config_files(plan)?)?;
     let origin = progress::with_progress("reading", |progress| {
         let create =
             if reading == FetchMode::LinkOrCopyAndVerify { Origin::create_verified } else { Origin::create };
-        let plan = plan.clone().with_on_demand(reading == FetchMode::OnDemand);
+        let plan = plan.clone().with_on_demand_fetch(reading == FetchMode::OnDemand);
         create(archive, &plan, restore::commit_time, &dir.join(ORIGIN_DIR), progress)
     })?;
     restore::check_openable(&origin.manifest(), &origin.read_page(PageId::new(0))?)?;
@@ -236,7 +244,7 @@ pub(crate) fn create_volume(
     origin: &Origin,
     dir: &DataDirectory,
     settings: &Settings,
-    source: SourceState,
+    source: SourceClusterState,
 ) -> Result<()> {
     let new = NewVolume { segment_pages: origin.manifest().segment_pages, base_lsn: origin.lsn() };
     let page_count = pages_in_use(&origin.read_page(PageId::new(0))?);
@@ -259,7 +267,7 @@ pub(crate) fn origin_opener(dir: &Path) -> impl Fn() -> Result<Arc<dyn CloneOrig
 
 /// Starts the background thread of a clone's writer. The thread fetches the remaining objects from the parent's archive
 /// or periodically checks that they still exist, and detaches the clone on request.
-pub(crate) fn start_origin_maintenance(volume: &Volume, pool: &BufferPool, dir: &Path) -> Result<()> {
+pub(crate) fn start_clone_maintenance_thread(volume: &Volume, pool: &BufferPool, dir: &Path) -> Result<()> {
     let (volume, pool, origin, store) = (
         volume.clone(),
         pool.clone(),
@@ -271,7 +279,9 @@ pub(crate) fn start_origin_maintenance(volume: &Volume, pool: &BufferPool, dir: 
         while volume.terminal_error().is_none() {
             let outcome = match store.get() {
                 Ok(CloneState::Detached) => return store.release_hold(),
-                Ok(CloneState::Attached) if volume.origin_lsn().is_some() && Instant::now() >= check_at => {
+                Ok(CloneState::Attached)
+                    if volume.clone_origin_lsn().is_some() && Instant::now() >= check_at =>
+                {
                     fetch_remaining_objects(&origin)
                         .and_then(|()| Ok(Origin::check_published_objects(&origin)?))
                         .map(|()| check_at = Instant::now() + PARENT_ARCHIVE_CHECK_INTERVAL)
@@ -290,9 +300,9 @@ pub(crate) fn start_origin_maintenance(volume: &Volume, pool: &BufferPool, dir: 
                         let _logged = store.set(&CloneState::Detaching { error: Some(error.to_string()) });
                     }),
             };
-            *LAST_ERROR.lock() = outcome.as_ref().err().map(Error::to_string);
+            *LAST_ORIGIN_ERROR.lock() = outcome.as_ref().err().map(Error::to_string);
             if outcome.is_err() {
-                thread::park_timeout(RETRY_AFTER);
+                thread::park_timeout(RETRY_DELAY);
             }
         }
     };
@@ -301,7 +311,7 @@ pub(crate) fn start_origin_maintenance(volume: &Volume, pool: &BufferPool, dir: 
 
 /// Returns the last error in fetching, checking or detaching from a clone's origin, for the writer's status.
 pub(crate) fn last_error() -> Option<String> {
-    LAST_ERROR.lock().clone()
+    LAST_ORIGIN_ERROR.lock().clone()
 }
 
 fn fetch_remaining_objects(origin: &Path) -> Result<()> {
@@ -313,7 +323,7 @@ fn fetch_remaining_objects(origin: &Path) -> Result<()> {
 }
 
 fn copy_inherited_pages(volume: &Volume, pool: &BufferPool, origin: &Path) -> Result<()> {
-    if volume.origin_lsn().is_some() {
+    if volume.clone_origin_lsn().is_some() {
         fetch_remaining_objects(origin)?;
         let (end, mut last) = (pages_in_use(&pool.pin(PageId::new(0))?.read()), Lsn::ZERO);
         for first in (0..end).step_by(DETACH_BATCH_PAGES) {
@@ -329,7 +339,7 @@ fn copy_inherited_pages(volume: &Volume, pool: &BufferPool, origin: &Path) -> Re
             volume.terminal_error().map_or(Ok(()), Err)?;
             thread::park_timeout(POLL_INTERVAL);
         }
-        volume.set_origin_lsn(None)?;
+        volume.set_clone_origin_lsn(None)?;
         tracing::info!(pages = end, "the volume is detached from its origin");
     }
     Ok(if origin.exists() { fs::remove_dir_all(origin) } else { Ok(()) }?)

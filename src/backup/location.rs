@@ -23,7 +23,7 @@ const LOCATION_KEY: &str = "archive-location";
 const MAX_ABANDON_ATTEMPTS: u32 = 12;
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
-struct LocationRecord {
+struct ArchiveLocationRecord {
     /// The volume's archive folder. A relative path is relative to the data directory.
     folder: Option<String>,
     /// Whether `folder` is abandoned: a later writer has run without archiving to it.
@@ -34,15 +34,15 @@ struct LocationRecord {
 
 /// Returns the folder in which the directory's cluster was last archived.
 pub(crate) fn last_archive_folder(dir: &Path) -> Option<String> {
-    read_if_multi_machine(dir, folder_from_metadata).or_else(|| folder_from_file(dir))
+    read_cluster_metadata_if_shared(dir, folder_from_metadata).or_else(|| folder_from_file(dir))
 }
 
 /// For a multi-machine cluster, returns the epoch of the last writer that archived, on whichever machine it ran.
 pub(super) fn last_archiver_epoch(dir: &Path) -> Option<VolumeEpoch> {
-    read_if_multi_machine(dir, last_archiving_epoch)
+    read_cluster_metadata_if_shared(dir, last_archiving_epoch)
 }
 
-fn read_if_multi_machine<T>(dir: &Path, read: fn(&dyn MetadataStore) -> Option<T>) -> Option<T> {
+fn read_cluster_metadata_if_shared<T>(dir: &Path, read: fn(&dyn MetadataStore) -> Option<T>) -> Option<T> {
     let shared = || read(&*Cluster::read(dir).ok()?.metadata().ok()?);
     // A read may update the member's copy of the metadata, which root must not do in another user's directory.
     let is_own = dir.metadata().is_ok_and(|found| found.uid() == rustix::process::geteuid().as_raw());
@@ -50,7 +50,7 @@ fn read_if_multi_machine<T>(dir: &Path, read: fn(&dyn MetadataStore) -> Option<T
 }
 
 pub(crate) fn folder_from_metadata(metadata: &dyn MetadataStore) -> Option<String> {
-    update(metadata, |_| ()).ok()?.folder
+    update_location_record(metadata, |_| ()).ok()?.folder
 }
 
 /// Returns whether the cluster's last archive folder is abandoned: a later writer has run without archiving to it.
@@ -74,9 +74,9 @@ pub(crate) fn is_archive_deleted(dir: &Path, folder: &Location) -> bool {
 }
 
 /// Records that the writer archives to `folder`.
-pub(super) fn record_folder(volume: &Volume, dir: &Path, folder: &str) -> Result<(), MetadataError> {
+pub(super) fn record_archive_folder(volume: &Volume, dir: &Path, folder: &str) -> Result<(), MetadataError> {
     write_location_file(dir, folder);
-    let change = |noted: &mut LocationRecord| {
+    let change = |noted: &mut ArchiveLocationRecord| {
         (noted.folder, noted.is_left) = (Some(folder.into()), false);
         noted.former.retain(|former| former != folder);
     };
@@ -162,15 +162,15 @@ pub(super) fn folder_from_file(dir: &Path) -> Option<String> {
 /// follower. The follower is dropped at once, because the volume copies every appended record while a follower exists.
 fn update_for_volume(
     volume: &Volume,
-    change: impl Fn(&mut LocationRecord),
-) -> Result<LocationRecord, MetadataError> {
-    update(volume.follow_log(0, || ()).metadata(), change)
+    change: impl Fn(&mut ArchiveLocationRecord),
+) -> Result<ArchiveLocationRecord, MetadataError> {
+    update_location_record(volume.follow_log(0, || ()).metadata(), change)
 }
 
-fn update(
+fn update_location_record(
     metadata: &dyn MetadataStore,
-    change: impl Fn(&mut LocationRecord),
-) -> Result<LocationRecord, MetadataError> {
+    change: impl Fn(&mut ArchiveLocationRecord),
+) -> Result<ArchiveLocationRecord, MetadataError> {
     super::update_json(metadata, LOCATION_KEY, |noted| {
         change(noted);
         Ok(())

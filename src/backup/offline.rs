@@ -2,7 +2,7 @@
 //! this process.
 
 use crate::backup::{archiving, cloning, location};
-use crate::datadir::directory::{self, DirectoryState, Mode};
+use crate::datadir::directory::{self, DirectoryState, ProcessMode};
 use crate::datadir::members::Cluster;
 use crate::datadir::topology::DataDirectory;
 use crate::datadir::{copies, disk_space, encryption, settings};
@@ -39,7 +39,7 @@ pub(crate) fn with_volume<T>(
     let (segment_pages, base_lsn) =
         (new.map(|new| new.segment_pages), new.map_or(Lsn::ZERO, |new| new.base_lsn));
     let dir = data.path();
-    if data.mode() == Mode::Embedded {
+    if data.mode() == ProcessMode::Embedded {
         let options =
             settings::embedded_options(segment_pages, settings, &settings::choose_io_method(settings)?)?;
         let mut options = EmbeddedOptions {
@@ -56,8 +56,11 @@ pub(crate) fn with_volume<T>(
         return Ok(done);
     }
     let has_joined = data.machine().is_some();
-    let _locks =
-        if has_joined { None } else { Some((DirectoryLock::acquire(dir)?, directory::lock_members(dir)?)) };
+    let _locks = if has_joined {
+        None
+    } else {
+        Some((DirectoryLock::acquire(dir)?, directory::lock_member_directories(dir)?))
+    };
     let (cluster, found) = match new {
         Some(_) if !has_joined => (Cluster::create(dir)?, DirectoryState::Unfinished),
         _ => (data.reread_cluster()?, DirectoryState::HasCluster),
@@ -70,7 +73,7 @@ pub(crate) fn with_volume<T>(
     let nodes = nodes.collect::<Result<Vec<_>, _>>()?;
     let storage = NodeConnections::connect(&cluster)?.open(&found, segment_pages, base_lsn, settings)?;
     let done = work(&storage.volume)?;
-    (storage.stop)()?;
+    (storage.stop_callback)()?;
     nodes.into_iter().try_for_each(|node| node.shards.stop())?;
     Ok(done)
 }
@@ -90,7 +93,7 @@ pub(crate) fn check_disk_space(data: &DataDirectory, packed_bytes: u64, is_archi
 /// Records a clean shutdown in the archive. Needed for a cluster that was stopped while paused, when it had no writer
 /// to notify its standbys.
 pub(crate) fn archive_clean_stop(dir: &Path, settings: &Settings) -> Result<()> {
-    with_volume(&DataDirectory::for_start(dir, Mode::Processes)?, None, settings, |volume| {
+    with_volume(&DataDirectory::for_start(dir, ProcessMode::Processes)?, None, settings, |volume| {
         volume.attach_origin(&cloning::origin_opener(dir))?;
         let is_done = archiving::resume_for_stopped_cluster(volume, dir)?.stop(StopReason::ClusterShutdown);
         if is_done { Ok(()) } else { Err("its store did not answer in time".into()) }

@@ -10,7 +10,7 @@ use crate::datadir::registry::Registry;
 use crate::datadir::topology::DataDirectory;
 use crate::error::{Error, Result};
 use redoubt_archive::PgLsn;
-use redoubt_client::{MetadataStore, Placement, Volume};
+use redoubt_client::{MetadataStore, SegmentPlacement, Volume};
 use redoubt_page::Lsn;
 use redoubt_session::settings::Settings;
 use serde::{Deserialize, Serialize};
@@ -61,12 +61,12 @@ impl VolumeReservation {
     /// Returns whether the cluster already has a volume, which a restore must not overwrite.
     pub(crate) fn cluster_has_volume(&self, metadata: &dyn MetadataStore) -> Result<bool> {
         Ok((self.purpose != Some(ReservationPurpose::Restore) || self.source.is_none())
-            && Placement::volume_exists(metadata)?)
+            && SegmentPlacement::volume_exists(metadata)?)
     }
 
     /// Returns the target LSN of an interrupted restore or clone that has left pages on the storage nodes.
-    pub(crate) fn started_restore_lsn(&self, metadata: &dyn MetadataStore) -> Result<Option<Lsn>> {
-        let has_pages = Placement::volume_exists(metadata)?;
+    pub(crate) fn interrupted_restore_target_lsn(&self, metadata: &dyn MetadataStore) -> Result<Option<Lsn>> {
+        let has_pages = SegmentPlacement::volume_exists(metadata)?;
         Ok(self.source.as_ref().filter(|_| has_pages).map(|(_, lsn)| Lsn::new(*lsn)))
     }
 
@@ -172,7 +172,7 @@ pub(crate) fn fill_reserved_volume(
         std::thread::park_timeout(POLL_INTERVAL);
     }
     let reservation = update_json(&*metadata, RESERVATION_KEY, |found: &mut VolumeReservation| {
-        match (&found.source, Placement::volume_exists(&*metadata)?) {
+        match (&found.source, SegmentPlacement::volume_exists(&*metadata)?) {
             (_, false) => found.source = Some(source.clone()),
             (Some((archive, lsn)), true) if found.source.as_ref() != Some(&source) => {
                 let lsn = PgLsn(Lsn::new(*lsn));

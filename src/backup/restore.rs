@@ -1,21 +1,21 @@
 //! `redoubt restore`: creates a new data directory from an archive.
 
-use crate::backup::archiving::{self, ENGINE_EPOCH};
-use crate::backup::branch::{self, SourceState};
+use crate::backup::archiving::{self, ENGINE_CLOCK_ZERO};
+use crate::backup::branch::{self, SourceClusterState};
 use crate::backup::location;
 use crate::backup::offline::{self, NewVolume};
 use crate::backup::reservation::{self, ReservationPurpose, VolumeReservation};
-use crate::datadir::directory::{self, Mode};
+use crate::datadir::directory::{self, ProcessMode};
 use crate::datadir::join_token::JoinToken;
 use crate::datadir::joining::{JoinOptions, Machine, MemberKind};
-use crate::datadir::staging::{self, DOWNLOADS_DIR, Staging};
+use crate::datadir::staging::{self, DOWNLOADS_DIR, StagingDirectory};
 use crate::datadir::topology::DataDirectory;
 use crate::datadir::{disk_space, shared_config};
 use crate::error::{Context, ErrorClass, Result};
 use crate::progress;
 use redoubt_archive::{
-    Archive, ArchivedConfigFiles, CatalogSource, Location, Manifest, PgLsn, RestorePlan, RestoreTarget,
-    RestoredVolume, Time,
+    Archive, ArchiveListingSource, ArchivedConfigFiles, Location, Manifest, PgLsn, RestorePlan,
+    RestoreTarget, RestoredVolume, Time,
 };
 use redoubt_buffer::{backtrack_start_lsn, kinds};
 use redoubt_page::{Lsn, Page, PageId, PageKind, RecordRef};
@@ -60,13 +60,13 @@ impl std::fmt::Display for RecoveryTarget {
 }
 
 impl RecoveryTarget {
-    fn open(&self, place: &str, source: CatalogSource) -> Result<Archive> {
+    fn open_archive(&self, place: &str, source: ArchiveListingSource) -> Result<Archive> {
         let archive = archiving::open(place, source)?;
         Ok(if let Self::Snapshot(name) = self { archive.open_snapshot(name)? } else { archive })
     }
 
-    pub(crate) fn plan(&self, place: &str, source: CatalogSource) -> Result<(Archive, RestorePlan)> {
-        let archive = self.open(place, source)?;
+    pub(crate) fn plan(&self, place: &str, source: ArchiveListingSource) -> Result<(Archive, RestorePlan)> {
+        let archive = self.open_archive(place, source)?;
         let target = if let Self::Log(target) = self { target } else { &RestoreTarget::Latest };
         if let (Self::Log(RestoreTarget::Latest), Some(shortfall)) =
             (self, archiving::missing_commits_warning(place, &archive))
@@ -83,7 +83,7 @@ pub(crate) fn is_archive_of_joined_cluster(from: &str, joining: &JoinOptions) ->
     let own = open_metadata(joining).ok().and_then(|metadata| location::folder_from_metadata(&*metadata));
     let own = own.and_then(|folder| Location::parse(&folder, Path::new(from)).ok());
     own.is_some_and(|own| {
-        archiving::open(from, CatalogSource::SavedListing)
+        archiving::open(from, ArchiveListingSource::SavedListing)
             .is_ok_and(|archive| archive.location().to_absolute() == own.to_absolute())
     })
 }
@@ -92,10 +92,10 @@ pub(crate) fn is_archive_of_joined_cluster(from: &str, joining: &JoinOptions) ->
 /// instance of a multi-machine cluster, whose volume is reserved for it.
 pub(crate) fn create_restored_directory<T>(
     from: &str,
-    source: CatalogSource,
+    source: ArchiveListingSource,
     target: &RecoveryTarget,
     dir: &Path,
-    mode: Mode,
+    mode: ProcessMode,
     joining: Option<&JoinOptions>,
     make: impl FnOnce(&Archive, &RestorePlan, &DataDirectory) -> Result<T>,
 ) -> Result<T> {
@@ -117,18 +117,18 @@ pub(crate) fn create_restored_directory<T>(
 
 /// Returns the recovery target that still has to be restored. If the cluster already has its volume, returns `None` and
 /// leaves `dir` ready for `redoubt start --join`. A command can therefore be retried until the cluster has a volume.
-pub(crate) fn remaining_target(
+pub(crate) fn target_still_to_restore(
     target: RecoveryTarget,
     dir: &Path,
     joining: &JoinOptions,
 ) -> Result<Option<RecoveryTarget>> {
-    if Mode::detect(dir).is_some() && Machine::read(dir)?.is_some() {
+    if ProcessMode::detect(dir).is_some() && Machine::read(dir)?.is_some() {
         return joining.join_if_needed(dir, MemberKind::Instance).map(|_| None);
     }
     let metadata = open_metadata(joining)?;
     let reservation = VolumeReservation::read(&*metadata)?;
     if !reservation.cluster_has_volume(&*metadata)? {
-        return Ok(Some(match (target, reservation.started_restore_lsn(&*metadata)?) {
+        return Ok(Some(match (target, reservation.interrupted_restore_target_lsn(&*metadata)?) {
             // These targets advance with the archive, but the nodes accept only the LSN that the first attempt started
             // with.
             (RecoveryTarget::Log(RestoreTarget::Latest | RestoreTarget::RestorePoint(_)), Some(lsn)) => {
@@ -139,7 +139,7 @@ pub(crate) fn remaining_target(
     }
     // An earlier attempt may have stopped after finishing the volume but before finishing the directory.
     if staging::has_unfinished_attempt(dir) {
-        Staging::lock(dir)?.finish_or_discard()?;
+        StagingDirectory::lock(dir)?.finish_or_discard()?;
         if let Some((archive, lsn)) = reservation.source {
             let lsn = PgLsn(Lsn::new(lsn));
             tracing::warn!(
@@ -156,13 +156,13 @@ pub(crate) fn remaining_target(
 
 /// Returns whether an earlier restore into `dir` completed the cluster's volume, but was interrupted before it
 /// completed the directory.
-pub(crate) fn is_only_directory_unfinished(dir: &Path, joining: &JoinOptions) -> Result<bool> {
+pub(crate) fn is_volume_restored_but_dir_unfinished(dir: &Path, joining: &JoinOptions) -> Result<bool> {
     if !staging::has_unfinished_attempt(dir) {
         return Ok(false);
     }
     let metadata = open_metadata(joining)?;
     let reservation = VolumeReservation::read(&*metadata)?;
-    Ok(reservation.started_restore_lsn(&*metadata)?.is_some()
+    Ok(reservation.interrupted_restore_target_lsn(&*metadata)?.is_some()
         && reservation.cluster_has_volume(&*metadata)?)
 }
 
@@ -177,7 +177,8 @@ pub(crate) fn check_same_source_and_target(
     let is_same_target = reservation.target == Some(target.to_string())
         || matches!(target, RecoveryTarget::Log(RestoreTarget::Lsn(wanted)) if wanted.get() == lsn);
     if is_same_target
-        && target.open(from, CatalogSource::SavedListing)?.location().to_absolute().to_string() == source
+        && target.open_archive(from, ArchiveListingSource::SavedListing)?.location().to_absolute().to_string()
+            == source
     {
         return Ok(());
     }
@@ -191,12 +192,12 @@ pub(crate) fn check_same_source_and_target(
 /// Runs `fill` in a staging subdirectory of the empty `dir`, then moves the result into `dir`.
 pub(crate) fn create_atomically<T>(
     dir: &Path,
-    mode: Mode,
+    mode: ProcessMode,
     joining: Option<&JoinOptions>,
     fill: impl FnOnce(&DataDirectory) -> Result<T>,
 ) -> Result<T> {
     let failed = format!("could not make directory \"{}\"", dir.display());
-    let staging = Staging::lock(dir).context(&failed)?;
+    let staging = StagingDirectory::lock(dir).context(&failed)?;
     let folder = staging.begin()?;
     let report = initialize_directory(&folder, mode, joining)
         .and_then(|unfinished| fill(&unfinished))
@@ -223,7 +224,11 @@ fn open_metadata(joining: &JoinOptions) -> Result<Box<dyn redoubt_client::Metada
     Ok(Box::new(JoinToken::resolve(joining.join_token.as_deref().unwrap_or(""))?.open_store()?))
 }
 
-fn initialize_directory(dir: &Path, mode: Mode, joining: Option<&JoinOptions>) -> Result<DataDirectory> {
+fn initialize_directory(
+    dir: &Path,
+    mode: ProcessMode,
+    joining: Option<&JoinOptions>,
+) -> Result<DataDirectory> {
     let Some(joining) = joining else {
         drop(directory::begin_initialization(dir)?);
         return DataDirectory::for_start(dir, mode);
@@ -248,13 +253,13 @@ pub(crate) fn restore_into(
         archive.base_backup_bytes(plan) + disk_space::new_volume_bytes(dir, 0)?,
     )])?;
     let past = read_pages(archive, plan, dir.path())?;
-    disk_space::check_new_volume(dir, past.estimate_compressed_bytes()?)?;
+    disk_space::check_space_for_new_volume(dir, past.estimate_compressed_bytes()?)?;
     progress::mark_step("pages-read");
     let new = NewVolume { segment_pages: past.manifest.segment_pages, base_lsn: past.lsn };
     let fill = |volume: &redoubt_client::Volume| {
         progress::with_progress("writing", |progress| past.write_to_volume(volume, progress))?;
         progress::mark_step("volume-filled");
-        branch::open_and_record_branch(volume, SourceState::from_archive_at(archive, past.lsn))
+        branch::open_and_record_branch(volume, SourceClusterState::from_archive_at(archive, past.lsn))
     };
     match dir.machine() {
         Some(_) => {
@@ -287,16 +292,16 @@ pub(crate) fn check_openable(manifest: &Manifest, control: &Page) -> Result<()> 
 
 pub(crate) fn commit_time(record: &RecordRef<'_>) -> Option<(PageKind, Time)> {
     let time_us = redoubt_txn::commit_time_us(record)?;
-    Some((kinds::TRANSACTION_STATUS, Time(time_us.saturating_add(ENGINE_EPOCH.0))))
+    Some((kinds::TRANSACTION_STATUS, Time(time_us.saturating_add(ENGINE_CLOCK_ZERO.0))))
 }
 
 pub(crate) fn write_config_files(data: &DataDirectory, files: &ArchivedConfigFiles) -> Result<()> {
     let dir = data.path();
-    if shared_config::has_declared_config(dir)? {
+    if shared_config::has_declarative_config(dir)? {
         return Ok(());
     }
     let mut known =
         files.iter().filter(|(name, _)| archiving::ARCHIVED_CONFIG_FILES.contains(&name.as_str()));
     known.try_for_each(|(name, text)| directory::write_durably(&dir.join(name), text))?;
-    data.machine().map_or(Ok(()), |_| shared_config::publish_unchecked(dir))
+    data.machine().map_or(Ok(()), |_| shared_config::publish_without_validation(dir))
 }

@@ -82,7 +82,7 @@ impl RestoreTester {
         });
         let scheduled = Arc::clone(&drills);
         let thread = thread::Builder::new().name("redoubt-drill".into());
-        thread.spawn(move || scheduled.run_schedule()).map_err(Error::ThreadSpawn)?;
+        thread.spawn(move || scheduled.run_scheduled_tests()).map_err(Error::ThreadSpawn)?;
         Ok(drills)
     }
 
@@ -137,7 +137,7 @@ impl RestoreTester {
             archiver: &self.archiver,
             folder: &folder,
             scratch_directory: &scratch,
-            pages_in_use: redoubt_buffer::pages_in_use,
+            count_used_pages: redoubt_buffer::pages_in_use,
         };
         let mut rested = Instant::now();
         Ok(drill.run(lsn, &mut |_, _| {
@@ -150,7 +150,7 @@ impl RestoreTester {
         })?)
     }
 
-    fn run_schedule(&self) {
+    fn run_scheduled_tests(&self) {
         let (started, turn) = (Instant::now(), self.run_lock.lock());
         let _of_an_interrupted_one = fs::remove_dir_all(self.directory.join(SCRATCH_DIR));
         *self.results.lock() = self.update_results(|_| ()).unwrap_or_default();

@@ -3,12 +3,12 @@
 //!
 //! The result is a separate volume, so the old one can still be opened if more nodes are recovered.
 
-use crate::backup::archiving::{ARCHIVED_CONFIG_FILES, ENGINE_EPOCH};
-use crate::backup::branch::{self, SourceState};
+use crate::backup::archiving::{ARCHIVED_CONFIG_FILES, ENGINE_CLOCK_ZERO};
+use crate::backup::branch::{self, SourceClusterState};
 use crate::backup::cloning::ORIGIN_DIR;
 use crate::backup::offline::{self, NewVolume};
 use crate::backup::restore::{self, RecoveryPoint};
-use crate::datadir::directory::{self, Mode};
+use crate::datadir::directory::{self, ProcessMode};
 use crate::datadir::topology::DataDirectory;
 use crate::datadir::{copies, disk_space, encryption, staging};
 use crate::error::{Context, Error, Result};
@@ -17,7 +17,7 @@ use redoubt_archive::{Manifest, PgLsn, Time, estimate_compressed_bytes, fill_vol
 use redoubt_buffer::pages_in_use;
 use redoubt_io::portable::{PortableOptions, PortableStorage};
 use redoubt_io::{DirectoryLock, PrefixedStorage, block_on};
-use redoubt_node::{Salvage, SalvagedShard, ShardError};
+use redoubt_node::{SalvagedShard, SalvagedVolume, ShardError};
 use redoubt_page::{Page, PageId, PgId};
 use redoubt_protocol::CopyCount;
 use redoubt_session::settings::Settings;
@@ -57,7 +57,7 @@ pub(crate) struct GroupReport {
 pub(crate) fn run(
     sources: &[PathBuf],
     directory: &Path,
-    mode: Mode,
+    mode: ProcessMode,
     copies: Option<CopyCount>,
 ) -> Result<SalvageReport> {
     staging::check_empty(directory)?;
@@ -65,7 +65,7 @@ pub(crate) fn run(
     for source in sources {
         shards.extend(open_nodes(source, &mut locks)?);
     }
-    let salvage = block_on(Salvage::from_shards(&shards)).map_err(|error| error.to_string())?;
+    let salvage = block_on(SalvagedVolume::from_shards(&shards)).map_err(|error| error.to_string())?;
     let control = block_on(salvage.read_page(PageId::new(0))).filter(|page| page.is_initialised()).ok_or(
         "none of these nodes has the volume's first page; a full segment of protection group 0 is required",
     )?;
@@ -85,7 +85,7 @@ pub(crate) fn run(
 
 /// Opens the shards of all storage nodes in a directory. Unreadable ones are skipped.
 fn open_nodes(source: &Path, locks: &mut Vec<DirectoryLock>) -> Result<Vec<SalvagedShard<NodeStorage>>> {
-    let mode = Mode::detect(source).ok_or_else(|| Error::NoCluster(source.into()))?;
+    let mode = ProcessMode::detect(source).ok_or_else(|| Error::NoCluster(source.into()))?;
     directory::detect_state(source, mode)?;
     if source.join(ORIGIN_DIR).exists() {
         return Err(format!("\"{}\" is a clone whose nodes lack its origin's pages", source.display()).into());
@@ -113,7 +113,7 @@ fn open_nodes(source: &Path, locks: &mut Vec<DirectoryLock>) -> Result<Vec<Salva
 }
 
 fn write_volume(
-    salvage: &Salvage<NodeStorage>,
+    salvage: &SalvagedVolume<NodeStorage>,
     page_count: u64,
     dir: &DataDirectory,
 ) -> Result<SalvageReport> {
@@ -121,7 +121,7 @@ fn write_volume(
         Ok(block_on(salvage.read_page(PageId::new(at)))
             .unwrap_or_else(|| Page::never_written(PageId::new(at))))
     };
-    disk_space::check_new_volume(dir, estimate_compressed_bytes(page_count, sample)?)?;
+    disk_space::check_space_for_new_volume(dir, estimate_compressed_bytes(page_count, sample)?)?;
     let (point, last_page) = (salvage.target_lsn, PageId::new(page_count.saturating_sub(1)));
     let describe = |pg: PgId| GroupReport {
         pg: pg.get(),
@@ -150,15 +150,15 @@ fn write_volume(
     };
     offline::with_volume(dir, Some(new), &Settings::default(), |volume| {
         progress::with_progress("writing", |progress| fill_volume(volume, page_count, page, progress))?;
-        volume.reserve_pages(last_page)?;
+        volume.ensure_groups_for_pages(last_page)?;
         progress::mark_step("volume-filled");
-        branch::open_and_record_branch(volume, SourceState::MayHaveAdvanced)
+        branch::open_and_record_branch(volume, SourceClusterState::MayHaveAdvanced)
     })?;
     let groups = groups.into_inner();
     Ok(SalvageReport {
         as_of: RecoveryPoint::new(
             point,
-            last_commit_us.get().map(|us: i64| Time(us.saturating_add(ENGINE_EPOCH.0))),
+            last_commit_us.get().map(|us: i64| Time(us.saturating_add(ENGINE_CLOCK_ZERO.0))),
         ),
         consistent: groups
             .iter()

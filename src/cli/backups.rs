@@ -27,7 +27,7 @@ pub(crate) enum Arguments {
         /// The hold's number, as shown by `list`. Giving a multi-machine clone's name, `clone-ID`, also drops its
         /// snapshot.
         #[arg(value_parser = parse_hold)]
-        id: HoldSelector,
+        id: RetentionHoldSelector,
         #[command(flatten)]
         which: ArchiveArguments,
     },
@@ -43,17 +43,17 @@ pub(crate) enum Arguments {
 
 /// The argument of `release`: a hold's number or a clone's name.
 #[derive(Clone)]
-pub(crate) enum HoldSelector {
+pub(crate) enum RetentionHoldSelector {
     Number(i64),
     CloneName(String),
 }
 
-fn parse_hold(text: &str) -> Result<HoldSelector, &'static str> {
+fn parse_hold(text: &str) -> Result<RetentionHoldSelector, &'static str> {
     if multi_machine::is_clone_snapshot(text) {
-        return Ok(HoldSelector::CloneName(text.into()));
+        return Ok(RetentionHoldSelector::CloneName(text.into()));
     }
     text.parse()
-        .map(HoldSelector::Number)
+        .map(RetentionHoldSelector::Number)
         .map_err(|_| "expected a hold's number, or clone- and 16 hexadecimal digits")
 }
 
@@ -98,7 +98,7 @@ pub(crate) struct NamedSnapshotArguments {
 pub(super) fn run(arguments: Arguments) -> Result<()> {
     match arguments {
         Arguments::List(ArchiveArguments { place, json }) => {
-            let list = backups::list(&place)?;
+            let list = backups::list_backups(&place)?;
             output::print_json_or_text(json, &list, &listing_table(&list))
         }
         Arguments::Claim(ArchiveArguments { place, json }) => {
@@ -110,22 +110,22 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
             )
         }
         Arguments::Create(CreateArguments { which: ArchiveArguments { place, json }, full }) => {
-            let lsn = backups::create(&place, full)?.to_string();
+            let lsn = backups::create_base_backup(&place, full)?.to_string();
             output::print_json_or_text(
                 json,
                 &json!({ "lsn": lsn }),
                 &format!("base backup done; archived up to LSN {lsn}\n"),
             )
         }
-        Arguments::Release { id: HoldSelector::CloneName(name), which } => {
-            let is_released = backups::release_clone(&which.place, &name)?;
+        Arguments::Release { id: RetentionHoldSelector::CloneName(name), which } => {
+            let is_released = backups::release_clone_holds(&which.place, &name)?;
             let text = format!(
                 "the archive {} for {name}\n",
                 if is_released { "has released its hold" } else { "has no hold" }
             );
             output::print_json_or_text(which.json, &json!({ "clone": name, "released": is_released }), &text)
         }
-        Arguments::Release { id: HoldSelector::Number(id), which } => {
+        Arguments::Release { id: RetentionHoldSelector::Number(id), which } => {
             backups::release_hold(&which.place, id)?;
             output::print_json_or_text(which.json, &json!({ "id": id }), &format!("released hold {id}\n"))
         }
@@ -185,7 +185,7 @@ pub(super) fn run_snapshot_command(arguments: SnapshotArguments) -> Result<()> {
             output::print_json_or_text(which.json, &json!({ "name": name, "lsn": lsn }), &text)
         }
         SnapshotArguments::List(ArchiveArguments { place, json }) => {
-            let snapshots = backups::list(&place)?.snapshots;
+            let snapshots = backups::list_backups(&place)?.snapshots;
             output::print_json_or_text(json, &json!({ "snapshots": snapshots }), &snapshot_table(&snapshots))
         }
         SnapshotArguments::Drop(NamedSnapshotArguments { name, which }) => {

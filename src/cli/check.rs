@@ -4,7 +4,7 @@ use crate::admin::{check, copies};
 use crate::cli::{escaping, output, repair};
 use crate::error::{Error, Result};
 use clap::Args;
-use redoubt_session::check::{Counts, Finding, Report, Request};
+use redoubt_session::check::{CheckedObjectCounts, Finding, Report, Request};
 use std::path::{Path, PathBuf};
 
 /// The `kind` of the single finding that represents all pages whose copies differ.
@@ -116,7 +116,7 @@ fn report_text(Report { checked, damaged, unchecked, skipped, unused }: &Report)
         (0, 0) => "no damage".into(),
         (damaged, unchecked) => format!("{damaged} damaged, {unchecked} not checked"),
     };
-    let Counts { tables, indexes, constraints } = checked;
+    let CheckedObjectCounts { tables, indexes, constraints } = checked;
     text + &format!("{verdict} (tables: {tables}, indexes: {indexes}, constraints: {constraints})\n")
 }
 

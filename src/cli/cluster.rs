@@ -5,7 +5,7 @@ use crate::datadir::copies;
 use crate::datadir::joining::{JoinOptions, Machine};
 use crate::datadir::new_cluster::NewCluster;
 use crate::datadir::registry::Registry;
-use crate::datadir::shared_config::DeclaredConfig;
+use crate::datadir::shared_config::ConfigFileContents;
 use crate::datadir::topology::DataDirectory;
 use crate::datadir::{join_token, metadata};
 use crate::error::Result;
@@ -29,7 +29,7 @@ pub(crate) enum Arguments {
         #[arg(long, value_name = "PAGES", value_parser = clap::value_parser!(u64).range(1024..))]
         segment_pages: Option<u64>,
         /// Copies of the volume: 1 (in zone a), 3 (one in each zone) or 6 (two in each). Six by default.
-        #[arg(long, value_name = "N", value_parser = copies::parse)]
+        #[arg(long, value_name = "N", value_parser = copies::parse_copy_count)]
         copies: Option<CopyCount>,
         /// The cluster's major version of PostgreSQL: 15 or 18. 15 by default.
         #[arg(long, value_name = "MAJOR")]
@@ -88,7 +88,8 @@ pub(crate) struct JoinArguments {
     /// Joins a new directory to a cluster, with a token printed by `redoubt cluster init` or `token`.
     #[arg(long, value_name = "TOKEN", env = "REDOUBT_JOIN", hide_env_values = true)]
     join: Option<String>,
-    /// The address or host name at which other machines reach this member; by default the address from which it reaches the metadata store.
+    /// The address or host name at which other machines reach this member; by default the address from which it reaches
+    /// the metadata store.
     #[arg(long, value_name = "HOST")]
     advertise: Option<String>,
 }
@@ -102,7 +103,7 @@ impl From<JoinArguments> for JoinOptions {
 pub(super) fn run(arguments: Arguments) -> Result<()> {
     match arguments {
         Arguments::Init { metadata, segment_pages, copies, postgres_version, config, if_missing, token } => {
-            let configuration = config.as_deref().map(DeclaredConfig::read).transpose()?;
+            let configuration = config.as_deref().map(ConfigFileContents::read).transpose()?;
             let token_lifetime_s = token.lifetime_s;
             let new = NewCluster { segment_pages, copies, postgres_version, configuration, token_lifetime_s };
             match new.create(&metadata)? {
@@ -115,7 +116,7 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
             join_token::revoke_all(&read_member_description(&place)?)?;
             output::print_line("all join tokens are revoked")
         }
-        Arguments::Token { token, join, place, .. } => output::print_line(join_token::issue(
+        Arguments::Token { token, join, place, .. } => output::print_line(join_token::issue_join_token(
             &read_member_description(&place)?,
             join.as_deref(),
             token.lifetime_s,

@@ -1,7 +1,7 @@
 //! `redoubt ctl config`.
 
 use crate::cli::output;
-use crate::datadir::shared_config::{self, DeclaredConfig, SharedConfig};
+use crate::datadir::shared_config::{self, ConfigFileContents, SharedConfig};
 use crate::datadir::topology::Topology;
 use crate::error::{Context, Result};
 use std::path::PathBuf;
@@ -50,7 +50,7 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
         }
         Arguments::Replace { directory } => {
             Topology::detect(&directory)?;
-            let declared: DeclaredConfig =
+            let declared: ConfigFileContents =
                 serde_json::from_reader(std::io::stdin().lock()).context("standard input")?;
             declared.replace(&directory)?;
             output::print_line(
@@ -59,7 +59,7 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
         }
         Arguments::Publish { directory } => {
             Topology::detect(&directory)?;
-            shared_config::publish(&directory)?;
+            shared_config::publish_config_files(&directory)?;
             output::print_line("published this directory's configuration to the cluster")
         }
     }

@@ -21,7 +21,7 @@ pub(crate) struct TokenArguments {
 }
 
 #[derive(Subcommand)]
-pub(crate) enum KeyArguments {
+pub(crate) enum AccessKeyArguments {
     /// Prints a new key for a role, as the environment variables that AWS's SDKs read.
     Create {
         /// The role that the key logs in as.
@@ -51,17 +51,17 @@ pub(super) fn run_token_command(arguments: TokenArguments) -> Result<()> {
     }
 }
 
-pub(super) fn run_access_key_command(arguments: KeyArguments) -> Result<()> {
+pub(super) fn run_access_key_command(arguments: AccessKeyArguments) -> Result<()> {
     match arguments {
-        KeyArguments::Create { role, place } => {
+        AccessKeyArguments::Create { role, place } => {
             let (id, secret) = Credentials::new(&place.directory).create_key(&role)?;
             output::print_line(format!("AWS_ACCESS_KEY_ID={id}\nAWS_SECRET_ACCESS_KEY={secret}"))
         }
-        KeyArguments::List(place) => {
+        AccessKeyArguments::List(place) => {
             let keys = Credentials::new(&place.directory).access_keys()?;
             keys.iter().try_for_each(|(id, key)| output::print_line(format!("{id}  {}", key.role)))
         }
-        KeyArguments::Drop { id, place } => {
+        AccessKeyArguments::Drop { id, place } => {
             Credentials::new(&place.directory).drop_key(&id)?;
             output::print_line(format!("key {id} is dropped"))
         }

@@ -56,7 +56,7 @@ pub(crate) enum Command {
     Token(credentials::TokenArguments),
     /// Manages the access keys of the Data API.
     #[command(subcommand)]
-    AccessKey(credentials::KeyArguments),
+    AccessKey(credentials::AccessKeyArguments),
     /// Prints a page, or a range of a storage node's log, in readable form. The cluster must not be running.
     Inspect(inspect::Arguments),
     /// Manages the master keys for encryption at rest, which come from REDOUBT_KEY_FILE or REDOUBT_KEY_COMMAND.

@@ -39,7 +39,7 @@ pub(super) fn escape_single_line(text: &str) -> String {
 
 /// Escapes text that may span lines, and indents every line after the first so that none can be mistaken for the
 /// program's own output.
-pub(super) fn escape_indented(text: &str) -> String {
+pub(super) fn escape_and_indent(text: &str) -> String {
     escape_multiline(text).replace('\n', "\n  ")
 }
 

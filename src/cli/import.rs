@@ -67,12 +67,12 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
         parse_without_password(&arguments.target, connection::TARGET_PASSWORD_ENV_VAR).context("target")?;
     let (source, target) = connection::apply_defaults(source, target)?;
     let options = Options {
-        subscription_connection: with_overrides(&source, arguments.subscription_connection)
+        subscription_connection: with_conninfo_overrides(&source, arguments.subscription_connection)
             .context("--subscription-connection")?,
-        reverse_connection: with_overrides(&target, arguments.way_back_connection)
+        reverse_connection: with_conninfo_overrides(&target, arguments.way_back_connection)
             .context("--way-back-connection")?,
         with_reverse_replication: arguments.way_back,
-        is_reversed: false,
+        is_reverse_replication: false,
         recopy: arguments.recopy,
         source,
         target,
@@ -107,7 +107,7 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
     }
 }
 
-fn with_overrides(info: &ConnectionInfo, key_words: Option<String>) -> Result<ConnectionInfo> {
+fn with_conninfo_overrides(info: &ConnectionInfo, key_words: Option<String>) -> Result<ConnectionInfo> {
     let overrides = connection::parse(&key_words.unwrap_or_default())?;
     if overrides.get("password").is_some() {
         return Err(
@@ -135,7 +135,7 @@ fn parse_without_password(argument: &str, variable: &str) -> Result<ConnectionIn
 fn print_findings(findings: &[Finding]) -> Result<()> {
     findings
         .iter()
-        .try_for_each(|finding| output::print_line(escaping::escape_indented(&finding.to_string())))?;
+        .try_for_each(|finding| output::print_line(escaping::escape_and_indent(&finding.to_string())))?;
     match findings.iter().filter(|finding| finding.is_problem()).count() {
         0 if findings.iter().any(|finding| matches!(finding, Finding::Warning(_))) => {
             output::print_line("The import would work, but see the warnings above.")

@@ -2,7 +2,7 @@
 
 use super::{Arguments, backups, hints};
 use crate::admin::status::diagnosis::start_advice;
-use crate::datadir::directory::Mode;
+use crate::datadir::directory::ProcessMode;
 use crate::datadir::topology::Topology;
 use crate::datadir::{process_discovery, user};
 use crate::error::{Error, Result};
@@ -20,10 +20,10 @@ pub(super) fn command_definition() -> Command {
 
 /// Parses the command line. Exits on a usage error or a request for help.
 pub(super) fn parse_command_line() -> ArgMatches {
-    let words = insert_implied_ctl(move_command_first(std::env::args_os().collect()));
+    let words = insert_implied_ctl_subcommand(move_command_first(std::env::args_os().collect()));
     let parsed = command_definition().try_get_matches_from(&words).or_else(|error| match error.kind() {
         ErrorKind::ArgumentConflict => {
-            definition_with_clone_from().try_get_matches_from(&words).or(Err(error))
+            command_with_clone_from_option().try_get_matches_from(&words).or(Err(error))
         }
         _ => Err(error),
     });
@@ -31,13 +31,13 @@ pub(super) fn parse_command_line() -> ArgMatches {
 }
 
 /// The directory or archive that `-D` or PGDATA gives to a command.
-pub(super) struct CommandTarget<'a> {
+pub(super) struct CommandPathArgument<'a> {
     command_words: Vec<&'a str>,
     path: &'a Path,
     is_from_environment: bool,
 }
 
-impl<'a> CommandTarget<'a> {
+impl<'a> CommandPathArgument<'a> {
     pub(super) fn from_matches(matches: &'a ArgMatches) -> Option<Self> {
         let (command_words, levels): (Vec<_>, Vec<_>) =
             std::iter::successors(matches.subcommand(), |(_, level)| level.subcommand()).unzip();
@@ -53,7 +53,7 @@ impl<'a> CommandTarget<'a> {
     /// Rejects PostgreSQL data directories. If run by root, switches to the directory's owner, unless the command runs
     /// a member or creates a directory.
     pub(super) fn check_and_switch_user(&self) -> Result<()> {
-        if self.path.join("PG_VERSION").exists() && Mode::detect(self.path).is_none() {
+        if self.path.join("PG_VERSION").exists() && ProcessMode::detect(self.path).is_none() {
             let dir = self.path.display();
             return Err(format!(
                 "directory \"{dir}\" is a PostgreSQL data directory; name another with -D, and move data with redoubt import"
@@ -108,7 +108,7 @@ impl<'a> CommandTarget<'a> {
             }
             _ => error.to_string(),
         };
-        if self.is_from_environment && Mode::detect(self.path).is_none() {
+        if self.is_from_environment && ProcessMode::detect(self.path).is_none() {
             format!("PGDATA: {text}")
         } else {
             text
@@ -130,7 +130,7 @@ fn with_pgdata_default(command: Command) -> Command {
 
 /// Returns the command definition that accepts `ctl clone --from OLD -D NEW`. Without `--from`, `-D` names the clone's
 /// source.
-fn definition_with_clone_from() -> Command {
+fn command_with_clone_from_option() -> Command {
     Arguments::command().mut_subcommand("ctl", |ctl| {
         ctl.mut_subcommand("clone", |clone| {
             clone
@@ -158,7 +158,7 @@ fn move_command_first(mut words: Vec<OsString>) -> Vec<OsString> {
 }
 
 /// Inserts `ctl` before `snapshot`, `clone` and the subcommands of `backup`, which may be given without it.
-fn insert_implied_ctl(mut words: Vec<OsString>) -> Vec<OsString> {
+fn insert_implied_ctl_subcommand(mut words: Vec<OsString>) -> Vec<OsString> {
     let word = |at: usize| words.get(at).and_then(|word| word.to_str());
     let first = 1 + usize::from(word(1) == Some("--detailed-exit-codes"));
     let is_implied = match word(first) {

@@ -98,7 +98,7 @@ fn command_sections(command: &Command, shared: &[[String; 2]]) -> String {
     let about = help_sentence(command.get_long_about().or(command.get_about()));
     let usage = command.clone().render_usage().to_string();
     let usage: Vec<&str> = usage.trim_start_matches("Usage:").lines().map(str::trim).collect();
-    let mut text = format!("\n## {name}\n\n{about}\n\n{}\n", code_list(usage));
+    let mut text = format!("\n## {name}\n\n{about}\n\n{}\n", markdown_code_list(usage));
     let link = |below: &str| format!("[`{below}`](#{}-{below})", name.replace(' ', "-"));
     let commands =
         Vec::from_iter(visible_subcommands(command).map(|below| link(below.get_name()))).join(", ");
@@ -106,7 +106,7 @@ fn command_sections(command: &Command, shared: &[[String; 2]]) -> String {
         visible_arguments(command).partition(|argument| shared.contains(&argument_row(argument)));
     for (label, list) in [
         ("Commands", commands),
-        ("[Shared](#shared-options)", code_list(common.into_iter().map(option_name))),
+        ("[Shared](#shared-options)", markdown_code_list(common.into_iter().map(option_name))),
     ] {
         text.extend((!list.is_empty()).then(|| format!("\n{label}: {list}.\n")));
     }
@@ -119,7 +119,7 @@ fn command_sections(command: &Command, shared: &[[String; 2]]) -> String {
 fn argument_row(argument: &Arg) -> [String; 2] {
     let short = argument.get_long().and(argument.get_short()).map(|letter| format!("-{letter}"));
     let aliases = argument.get_visible_aliases().into_iter().flatten().map(|alias| format!("--{alias}"));
-    let names = code_list(short.into_iter().chain(aliases).chain([argument.to_string()]));
+    let names = markdown_code_list(short.into_iter().chain(aliases).chain([argument.to_string()]));
     let mut meaning = help_sentence(argument.get_long_help().or(argument.get_help()));
     if argument.get_action().takes_values() {
         let values = argument.get_possible_values().into_iter().filter(|value| !value.is_hide_set());
@@ -130,9 +130,12 @@ fn argument_row(argument: &Arg) -> [String; 2] {
                 .map(|value| format!(" `{}`: {}", value.get_name(), help_sentence(value.get_help()))),
         );
         for (label, list) in [
-            ("One of", code_list(bare.iter().map(|value| value.get_name()))),
-            ("Default:", code_list(argument.get_default_values().iter().map(|value| value.display()))),
-            ("Environment:", code_list(argument.get_env().map(|name| name.display()))),
+            ("One of", markdown_code_list(bare.iter().map(|value| value.get_name()))),
+            (
+                "Default:",
+                markdown_code_list(argument.get_default_values().iter().map(|value| value.display())),
+            ),
+            ("Environment:", markdown_code_list(argument.get_env().map(|name| name.display()))),
         ] {
             if !list.is_empty() {
                 meaning += &format!(" {label} {list}.");
@@ -163,7 +166,7 @@ fn metrics_page() -> String {
     let introduction = "Each instance exports these at `/metrics` of `redoubt.metrics_address`, in Prometheus' text format. One that\n\
         does not apply to it is left out. [Monitoring](monitoring.md) covers probes and alerts.";
     let row = |(name, metric_type, help): &Metric| {
-        [code_list([name]), format!("{metric_type:?}").to_lowercase(), help.to_string()]
+        [markdown_code_list([name]), format!("{metric_type:?}").to_lowercase(), help.to_string()]
     };
     let sections = METRICS.iter().map(|(heading, metrics)| {
         format!("\n## {heading}\n{}", markdown_table(["metric", "type", "meaning"], metrics.iter().map(row)))
@@ -176,8 +179,8 @@ fn strict_mode_page() -> String {
         [`redoubt.strict`](sql.md#accepted-although-postgresql-refuses-it) is on.";
     let sections = [
         (LenientVersions::All, "On every version"),
-        (LenientVersions::RefusedOn18, "On 15, and always refused on 18"),
-        (LenientVersions::ValidOn18, "On 15, and valid on 18"),
+        (LenientVersions::Only15RefusedOn18, "On 15, and always refused on 18"),
+        (LenientVersions::Only15ValidOn18, "On 15, and valid on 18"),
     ]
     .map(|(versions, heading)| {
         let listed = Leniency::ALL.iter().filter(|leniency| leniency.versions() == versions);
@@ -193,17 +196,20 @@ fn setting_row(setting: &Definition) -> [String; 5] {
             "[most of the memory](limits.md#memory)".into()
         }
         "" => "empty".into(),
-        text => code_list([value::show(setting, &value::parse(setting, text).expect("a default is valid"))]),
+        text => markdown_code_list([value::show(
+            setting,
+            &value::parse(setting, text).expect("a default is valid"),
+        )]),
     };
     let range = |min: f64, max: f64, unit| {
         let unit = value::unit_name(unit).map(|name| format!(" {name}")).unwrap_or_default();
         if max >= f64::from(i32::MAX) { format!("from {min}{unit}") } else { format!("{min} to {max}{unit}") }
     };
     let values = match setting.kind {
-        ParameterKind::Bool => code_list(["on", "off"]),
+        ParameterKind::Bool => markdown_code_list(["on", "off"]),
         ParameterKind::Int(min, max, unit) => range(min as f64, max as f64, unit),
         ParameterKind::Real(min, max, unit) => range(min, max, unit),
-        ParameterKind::Enum(words) | ParameterKind::RestrictedTo(_, words) => code_list(words),
+        ParameterKind::Enum(words) | ParameterKind::RestrictedTo(_, words) => markdown_code_list(words),
         ParameterKind::Text => "text".into(),
     };
     let changes_at = match setting.context {
@@ -215,7 +221,7 @@ fn setting_row(setting: &Definition) -> [String; 5] {
         Context::Superuser => "SET, by a superuser",
         Context::User => "SET",
     };
-    [code_list([setting.name]), default, values, changes_at.into(), setting.description.into()]
+    [markdown_code_list([setting.name]), default, values, changes_at.into(), setting.description.into()]
 }
 
 /// Formats a Markdown table, preceded by an empty line. Returns an empty string if there are no rows.
@@ -228,7 +234,7 @@ fn markdown_table<const N: usize>(header: [&str; N], rows: impl Iterator<Item = 
     format!("\n| {} |\n|{}\n{}", header.join(" | "), "---|".repeat(N), rows.concat())
 }
 
-fn code_list(items: impl IntoIterator<Item = impl std::fmt::Display>) -> String {
+fn markdown_code_list(items: impl IntoIterator<Item = impl std::fmt::Display>) -> String {
     items.into_iter().map(|item| format!("`{item}`")).collect::<Vec<_>>().join(", ")
 }
 

@@ -10,7 +10,7 @@ use crate::datadir::copies;
 use crate::datadir::joining::JoinOptions;
 use crate::error::{Context, Result};
 use clap::Args;
-use redoubt_archive::{CatalogSource, PgLsn, RestoreTarget, Time};
+use redoubt_archive::{ArchiveListingSource, PgLsn, RestoreTarget, Time};
 use redoubt_protocol::CopyCount;
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -33,7 +33,7 @@ pub(crate) struct Arguments {
     #[arg(long)]
     processes: bool,
     /// Copies of the new volume: 1, 3 or 6. Six by default, regardless of the source.
-    #[arg(long, value_name = "N", value_parser = copies::parse)]
+    #[arg(long, value_name = "N", value_parser = copies::parse_copy_count)]
     copies: Option<CopyCount>,
     /// Creates a standby, which keeps following the archive and serves read-only queries until it is promoted.
     #[arg(long, conflicts_with = "TargetArguments")]
@@ -105,7 +105,7 @@ pub(crate) struct CloneArguments {
     #[arg(long, value_name = "TOKEN", conflicts_with = "processes")]
     join: Option<String>,
     /// Copies of the new volume: 1, 3 or 6. Six by default, regardless of the source.
-    #[arg(long, value_name = "N", value_parser = copies::parse)]
+    #[arg(long, value_name = "N", value_parser = copies::parse_copy_count)]
     copies: Option<CopyCount>,
     /// With --join: the address or host name at which other machines reach this one.
     #[arg(long, value_name = "HOST", requires = "join")]
@@ -166,7 +166,7 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
         Some(_) if processes => return Err("--processes cannot be used with --join".into()),
         joining => joining,
     };
-    let Some(target) = resolve_target_and_flush(
+    let Some(target) = resolve_target_and_flush_archive(
         &from,
         target,
         &directory,
@@ -179,7 +179,7 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
     let make = if standby { standby::create } else { restore::restore_into };
     let at = restore::create_restored_directory(
         &from,
-        if on_demand { CatalogSource::SavedListing } else { CatalogSource::FullListing },
+        if on_demand { ArchiveListingSource::SavedListing } else { ArchiveListingSource::FullListing },
         &target,
         &directory,
         super::mode_from_flag(processes),
@@ -204,7 +204,7 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
 
 /// Resolves the recovery target, and makes the archiver of `from` archive its latest commits before the archive is
 /// read. Returns `None` if the cluster being joined already has its volume and that is not an error.
-fn resolve_target_and_flush(
+fn resolve_target_and_flush_archive(
     from: &str,
     target: TargetArguments,
     dir: &Path,
@@ -214,10 +214,10 @@ fn resolve_target_and_flush(
     redoubt_archive::enable_long_retries();
     let target = RecoveryTarget::from(target);
     let target = match joining {
-        Some(joining) if if_missing => restore::remaining_target(target, dir, joining)?,
-        Some(joining) if restore::is_only_directory_unfinished(dir, joining)? => {
+        Some(joining) if if_missing => restore::target_still_to_restore(target, dir, joining)?,
+        Some(joining) if restore::is_volume_restored_but_dir_unfinished(dir, joining)? => {
             restore::check_same_source_and_target(from, &target, joining)?;
-            restore::remaining_target(target, dir, joining)?
+            restore::target_still_to_restore(target, dir, joining)?
         }
         _ => Some(target),
     };
@@ -241,7 +241,7 @@ pub(super) fn backtrack(
     output::print_line(format!("{} pages backtracked to {}", done.page_count, done.reached_point))?;
     output::print_line(format!(
         "undo it with: redoubt backtrack -D {directory} --lsn {}",
-        PgLsn(done.undo_lsn)
+        PgLsn(done.lsn_before_backtrack)
     ))
 }
 
@@ -260,7 +260,8 @@ pub(super) fn run_clone_command(arguments: CloneArguments) -> Result<()> {
         json,
     } = arguments;
     let joining = join_token.is_some().then_some(JoinOptions { join_token, advertise });
-    let Some(target) = resolve_target_and_flush(&from, target, &directory, joining.as_ref(), if_missing)?
+    let Some(target) =
+        resolve_target_and_flush_archive(&from, target, &directory, joining.as_ref(), if_missing)?
     else {
         return output::print_json_or_text(json, &json!({}), VOLUME_EXISTS_MESSAGE);
     };

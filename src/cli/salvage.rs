@@ -21,7 +21,7 @@ pub(crate) struct Arguments {
     #[arg(long)]
     processes: bool,
     /// Copies of the new volume: 1, 3 or 6. Six by default, regardless of the source.
-    #[arg(long, value_name = "N", value_parser = copies::parse)]
+    #[arg(long, value_name = "N", value_parser = copies::parse_copy_count)]
     copies: Option<CopyCount>,
     /// Prints JSON instead of text.
     #[arg(long)]

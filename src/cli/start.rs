@@ -38,12 +38,13 @@ pub(crate) struct StartArguments {
     #[arg(long, value_name = "PAGES", value_parser = clap::value_parser!(u64).range(1024..))]
     segment_pages: Option<u64>,
     /// Copies of a new volume, each on a storage node: 1, 3 or 6. Six by default.
-    #[arg(long, value_name = "N", value_parser = copies::parse)]
+    #[arg(long, value_name = "N", value_parser = copies::parse_copy_count)]
     copies: Option<CopyCount>,
     /// The major version of PostgreSQL for a new cluster: 15 or 18. 15 by default.
     #[arg(long, value_name = "MAJOR")]
     postgres_version: Option<PostgresVersion>,
-    /// If the directory is new, writes `archive_mode = on` into its postgresql.conf. Not for a member that joins a cluster.
+    /// If the directory is new, writes `archive_mode = on` into its postgresql.conf. Not for a member that joins a
+    /// cluster.
     #[arg(long)]
     init_archive: bool,
     /// Runs the engine and the storage nodes as separate processes, supervised by this one.
@@ -147,7 +148,7 @@ impl StartArguments {
             readers: self.readers.unwrap_or(0),
             has_readers_option: self.readers.is_some(),
             custom_endpoints: self.endpoint.clone(),
-            init_archive: self.init_archive,
+            enables_archiving_at_init: self.init_archive,
             drain_timeout: self.drain_seconds.filter(|seconds| *seconds > 0).map(Duration::from_secs),
         }
     }

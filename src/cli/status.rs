@@ -1,6 +1,6 @@
 //! `redoubt status` and `ctl status`.
 
-use crate::admin::status::diagnosis::{Diagnosis, HealthIssue, Verdict};
+use crate::admin::status::diagnosis::{ClusterHealth, Diagnosis, HealthIssue};
 use crate::admin::status::{Status, TopologyKind};
 use crate::cli::{DirectoryArgument, backups, escaping, output};
 use crate::cluster::standby::StandbyStatus;
@@ -87,16 +87,16 @@ fn diagnosis_text(
     Diagnosis { verdict, troubles, warnings, start_command, status, .. }: &Diagnosis,
 ) -> String {
     let headline = match verdict {
-        Verdict::Healthy if status.standby.is_some() => "healthy: the standby follows its archive",
-        Verdict::Healthy => "healthy: no trouble was found",
-        Verdict::Paused => "paused: the next connection starts a writer",
-        Verdict::Degraded => "degraded: clients are served, but the cluster needs attention",
-        Verdict::Unavailable => "unavailable: the cluster takes no writes",
-        Verdict::Stopped => "stopped",
+        ClusterHealth::Healthy if status.standby.is_some() => "healthy: the standby follows its archive",
+        ClusterHealth::Healthy => "healthy: no trouble was found",
+        ClusterHealth::Paused => "paused: the next connection starts a writer",
+        ClusterHealth::Degraded => "degraded: clients are served, but the cluster needs attention",
+        ClusterHealth::Unavailable => "unavailable: the cluster takes no writes",
+        ClusterHealth::Stopped => "stopped",
     };
     let mut paragraphs = vec![format!("{headline}\n")];
     paragraphs.extend(issue_rows(troubles, warnings));
-    if *verdict != Verdict::Stopped {
+    if *verdict != ClusterHealth::Stopped {
         paragraphs.extend(status.standby.as_ref().map(standby_table));
         paragraphs.extend(status.local_or_remote_writer().map(|writer| format_summary(status, writer)));
         paragraphs.extend(start_command.as_ref().map(|command| format_row("started as", command)));

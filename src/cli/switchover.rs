@@ -2,7 +2,7 @@
 //! report on moved and ended sessions goes to standard error.
 
 use super::{escaping, output};
-use crate::admin::upgrade::Event;
+use crate::admin::upgrade::UpgradeEvent;
 use crate::cluster;
 use crate::error::Result;
 use redoubt_wire::{EndedSessions, HandoverReport};
@@ -16,10 +16,10 @@ pub(super) fn failover(dir: &Path, to: Option<u16>) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn print_upgrade_event(event: Event<'_>) -> Result<()> {
+pub(super) fn print_upgrade_event(event: UpgradeEvent<'_>) -> Result<()> {
     match event {
-        Event::Upgraded(member) => output::print_line(format!("{member} is upgraded"))?,
-        Event::SessionsMoved(member, report) => print_session_report(member, report),
+        UpgradeEvent::Upgraded(member) => output::print_line(format!("{member} is upgraded"))?,
+        UpgradeEvent::SessionsMoved(member, report) => print_session_report(member, report),
     }
     Ok(())
 }

@@ -57,7 +57,7 @@ pub(super) struct ClientEndpoint {
     target: RoutingTarget,
     listeners: Vec<OwnedFd>,
     _files: Vec<SocketFile>,
-    pub(super) waiting: VecDeque<WaitingClient>,
+    pub(super) waiting_clients: VecDeque<WaitingClient>,
     round_robin_counter: usize,
 }
 
@@ -126,7 +126,7 @@ impl ClientEndpoint {
             target: RoutingTarget::Writer,
             listeners,
             _files,
-            waiting,
+            waiting_clients: waiting,
             round_robin_counter,
         })
     }
@@ -143,7 +143,7 @@ impl ClientEndpoint {
             target,
             listeners,
             _files,
-            waiting: VecDeque::new(),
+            waiting_clients: VecDeque::new(),
             round_robin_counter: 0,
         })
     }
@@ -155,33 +155,33 @@ impl ClientEndpoint {
         let found = all.iter().position(|address| address.name == name && address.listeners.is_empty());
         found.unwrap_or_else(|| {
             let (listeners, _files, waiting, round_robin_counter) = Default::default();
-            all.push(Self { name, target, listeners, _files, waiting, round_robin_counter });
+            all.push(Self { name, target, listeners, _files, waiting_clients: waiting, round_robin_counter });
             all.len() - 1
         })
     }
 
     /// Returns whether sessions are waiting at this endpoint for a reader to restart.
     pub(super) fn has_sessions_awaiting_reader(&self) -> bool {
-        self.listeners.is_empty() && !self.waiting.is_empty()
+        self.listeners.is_empty() && !self.waiting_clients.is_empty()
     }
 
     /// Returns the listeners and waiting clients, to be passed on across `exec`. The Unix socket files are not removed.
     pub(super) fn into_sockets(self) -> (Vec<OwnedFd>, VecDeque<WaitingClient>) {
         std::mem::forget(self._files);
-        (self.listeners, self.waiting)
+        (self.listeners, self.waiting_clients)
     }
 
     /// Returns the sockets to accept clients on, or none while the queue is full.
     pub(super) fn active_listeners(&self) -> &[OwnedFd] {
-        if self.waiting.len() < MAX_WAITING_CLIENTS { &self.listeners } else { &[] }
+        if self.waiting_clients.len() < MAX_WAITING_CLIENTS { &self.listeners } else { &[] }
     }
 
     pub(super) fn accept(&mut self, now_ms: u64) {
         for listener in &self.listeners {
-            while self.waiting.len() < MAX_WAITING_CLIENTS
+            while self.waiting_clients.len() < MAX_WAITING_CLIENTS
                 && let Ok(socket) = rustix::net::accept_with(listener, SocketFlags::CLOEXEC)
             {
-                self.waiting.push_back(WaitingClient {
+                self.waiting_clients.push_back(WaitingClient {
                     files: vec![socket],
                     waiting_since_ms: now_ms,
                     assigned_instance: None,
@@ -194,7 +194,7 @@ impl ClientEndpoint {
     pub(super) fn assign_instances(&mut self, serving: &[&Member]) {
         let fitting = self.target.eligible_instances(serving);
         for client in self
-            .waiting
+            .waiting_clients
             .iter_mut()
             .filter(|client| client.assigned_instance.is_none_or(|id| !fitting.contains(&id)))
         {
@@ -205,9 +205,9 @@ impl ClientEndpoint {
     }
 
     /// Rejects the clients that arrived before `came_ms` and still have no instance.
-    pub(super) fn reject_arrived_before(&mut self, came_ms: u64) {
+    pub(super) fn reject_clients_that_arrived_before(&mut self, came_ms: u64) {
         while let Some(client) = self
-            .waiting
+            .waiting_clients
             .pop_front_if(|client| client.waiting_since_ms < came_ms && client.assigned_instance.is_none())
         {
             self.reject(&client.files[0]);
@@ -217,8 +217,8 @@ impl ClientEndpoint {
     /// Rejects the waiting clients that are new connections, and keeps those whose sessions are being moved from
     /// another instance.
     pub(super) fn reject_new_clients(&mut self) {
-        let (new, moving) = self.waiting.drain(..).partition(|client| client.files.len() == 1);
-        self.waiting = moving;
+        let (new, moving) = self.waiting_clients.drain(..).partition(|client| client.files.len() == 1);
+        self.waiting_clients = moving;
         for client in new {
             self.reject(&client.files[0]);
         }

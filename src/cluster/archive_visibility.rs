@@ -4,11 +4,11 @@
 //! The check looks for the writer's newest archive object. Its name contains an LSN, an epoch and a time, so no other
 //! archive has an object of that name.
 
-use super::{Command, Recipient};
+use super::{Command, RequestRecipient};
 use crate::backup::archiving::ArchiverSocketRequest;
 use crate::backup::location;
 use crate::error::{Error, Result};
-use redoubt_archive::{Location, ObjectName, PgLsn, has_object, record_archive_abandoned};
+use redoubt_archive::{ArchiveObjectName, Location, PgLsn, has_object, record_archive_abandoned};
 use std::path::Path;
 use std::thread;
 use std::time::Duration;
@@ -22,19 +22,19 @@ const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// Returns an error message if the archive that this machine sees is not the one that the directory's running cluster
 /// writes to. Returns `None` if they are the same, or if that cannot be determined.
 pub(crate) fn stale_archive_problem(dir: &Path) -> Option<String> {
-    let (folder, newest) = newest_object(dir)?;
+    let (folder, newest) = newest_archive_object(dir)?;
     matches!(has_object(&folder, &newest), Ok(false)).then(|| stale_archive_message(&folder, &newest))
 }
 
 /// Starts a thread that periodically checks whether this instance of a multi-machine cluster sees the writer's archive.
 /// It reports problems to the log and to the writer.
-pub(super) fn start_watcher(dir: &Path, instance: String) -> Result<()> {
+pub(super) fn start_archive_visibility_watcher(dir: &Path, instance: String) -> Result<()> {
     let (dir, mut pause, mut misses) = (dir.to_owned(), MIN_CHECK_INTERVAL, 0_u32);
     let watch = move || {
         loop {
             thread::park_timeout(pause);
             pause = MAX_CHECK_INTERVAL.min(pause * 2);
-            let Some((folder, newest)) = newest_object(&dir) else { continue };
+            let Some((folder, newest)) = newest_archive_object(&dir) else { continue };
             let problem = match has_object(&folder, &newest) {
                 Ok(true) => None,
                 Ok(false) => Some(stale_archive_message(&folder, &newest)),
@@ -66,22 +66,23 @@ fn send_archiver_request<A: serde::de::DeserializeOwned>(
     question: &ArchiverSocketRequest,
 ) -> Result<A> {
     Command::Request {
-        to: Recipient::Archiver,
+        to: RequestRecipient::Archiver,
         request: serde_json::to_value(question)?,
         limit: REQUEST_TIMEOUT,
     }
     .run(dir)
 }
 
-fn newest_object(dir: &Path) -> Option<(Location, ObjectName)> {
+fn newest_archive_object(dir: &Path) -> Option<(Location, ArchiveObjectName)> {
     let newest =
-        send_archiver_request::<Option<ObjectName>>(dir, &ArchiverSocketRequest::NewestObject).ok()??;
+        send_archiver_request::<Option<ArchiveObjectName>>(dir, &ArchiverSocketRequest::NewestObject)
+            .ok()??;
     Some((Location::parse(&location::last_archive_folder(dir)?, dir).ok()?, newest))
 }
 
-fn stale_archive_message(folder: &Location, newest: &ObjectName) -> String {
+fn stale_archive_message(folder: &Location, newest: &ArchiveObjectName) -> String {
     format!(
         "\"{folder}\" is stale: it lacks what the writer has archived at LSN {}; redoubt.archive_location must be shared by all machines",
-        PgLsn(newest.upto)
+        PgLsn(newest.upto_lsn)
     )
 }

@@ -6,10 +6,10 @@
 
 use super::link::{Request, RouterLink};
 use super::state::InstanceState;
-use super::stream::{self, ToReader};
-use crate::instance::caches::{self, ChangedPages, WriterCacheInfo};
+use super::stream::{self, WriterToReaderMessage};
+use crate::instance::caches::{self, ChangedPages, WriterCacheInfoSource};
 use parking_lot::Mutex;
-use redoubt_buffer::{Access, BufferPool};
+use redoubt_buffer::{AccessHint, BufferPool};
 use redoubt_client::Volume;
 use redoubt_page::{Lsn, PageId};
 use std::io::{self, Read, Write};
@@ -35,7 +35,7 @@ pub(super) struct CacheWarmer {
     lineage_id: Mutex<Option<u64>>,
     /// The LSN of a pending request to the writer for the list of pages changed after that LSN. The request is sent
     /// once per process start.
-    pending_changes_request_lsn: Mutex<Option<u64>>,
+    changed_pages_request_lsn: Mutex<Option<u64>>,
     changed_pages_sender: Mutex<Option<mpsc::Sender<ChangedPages>>>,
 }
 
@@ -52,7 +52,7 @@ impl CacheWarmer {
     }
 
     pub(super) fn take_changed_pages_request(&self) -> Option<u64> {
-        self.pending_changes_request_lsn.lock().take()
+        self.changed_pages_request_lsn.lock().take()
     }
 
     pub(super) fn on_changed_pages(&self, encoded: Option<&[u8]>) {
@@ -86,15 +86,15 @@ impl CacheWarmer {
     pub(super) fn warm_cache(&self) {
         let (begun, told) = (Instant::now(), self.request_page_list());
         let Ok((pool, list)) = told.recv_timeout(PAGE_LIST_TIMEOUT) else { return };
-        let pages = caches::decode(&list, pool.capacity_pages());
+        let pages = caches::decode_page_list(&list, pool.capacity_pages());
         for some in pages.chunks(caches::PREWARM_BATCH_PAGES).take_while(|_| begun.elapsed() < WARMUP_TIMEOUT)
         {
-            pool.fetch_ahead(some, Access::Once);
+            pool.fetch_ahead(some, AccessHint::Once);
         }
     }
 }
 
-impl WriterCacheInfo for InstanceState {
+impl WriterCacheInfoSource for InstanceState {
     fn lineage_id(&self) -> Option<u64> {
         *self.cache_warmer.lineage_id.lock()
     }
@@ -102,7 +102,7 @@ impl WriterCacheInfo for InstanceState {
     fn changes_since(&self, after: Lsn) -> Option<ChangedPages> {
         let (tell, told) = mpsc::channel();
         *self.cache_warmer.changed_pages_sender.lock() = Some(tell);
-        *self.cache_warmer.pending_changes_request_lsn.lock() = Some(after.get());
+        *self.cache_warmer.changed_pages_request_lsn.lock() = Some(after.get());
         told.recv_timeout(CHANGED_PAGES_TIMEOUT).ok()
     }
 
@@ -126,7 +126,7 @@ pub(super) fn changed_pages_message(volume: &Volume, after: Lsn) -> Vec<u8> {
     let changes = caches::changes_since(volume, after);
     let numbers = changes.iter().flatten().flat_map(|(page, lsn)| [page.get(), lsn.get()]);
     stream::encode(
-        &ToReader::Changes { are_known: changes.is_some() },
+        &WriterToReaderMessage::Changes { are_known: changes.is_some() },
         &Vec::from_iter(numbers.flat_map(u64::to_le_bytes)),
     )
 }

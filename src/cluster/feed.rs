@@ -5,10 +5,10 @@
 use super::cache_warming;
 use super::link::Request;
 use super::state::InstanceState;
-use super::stream::{self, ToReader, ToWriter};
+use super::stream::{self, ReaderToWriterMessage, WriterToReaderMessage};
 use crate::error::Result;
-use crate::instance::caches::{self, WriterCacheInfo};
-use redoubt_client::{Backpressure, LogFollower, Volume};
+use crate::instance::caches::{self, WriterCacheInfoSource};
+use redoubt_client::{FollowerBackpressure, LogFollower, Volume};
 use redoubt_page::Lsn;
 use redoubt_protocol::{ReaderRegistry, RetentionHorizons};
 use redoubt_session::cluster::{Cluster as _, WaitCondition, WalSenderState, now_us};
@@ -38,22 +38,22 @@ const MAX_LAG_BYTES: u64 = 256 << 20;
 
 /// An event for the thread that streams the log to readers. Each reader is identified by its run ID, a random ID of its
 /// process.
-pub(super) enum Event {
+pub(super) enum LogStreamerEvent {
     LogBecameDurable,
     ReaderConnected(u64, UnixStream),
-    ReaderMessage(u64, ToWriter),
+    ReaderMessage(u64, ReaderToWriterMessage),
     StreamClosed(u64),
     ExpectedReaderGone(u64),
     BarrierLogged,
 }
 
-pub(super) type EventChannel = (mpsc::Sender<Event>, mpsc::Receiver<Event>);
+pub(super) type EventChannel = (mpsc::Sender<LogStreamerEvent>, mpsc::Receiver<LogStreamerEvent>);
 
-struct DurableLsnWaker(mpsc::Sender<Event>);
+struct DurableLsnWaker(mpsc::Sender<LogStreamerEvent>);
 
 impl Wake for DurableLsnWaker {
     fn wake(self: Arc<Self>) {
-        let _ended = self.0.send(Event::LogBecameDurable);
+        let _ended = self.0.send(LogStreamerEvent::LogBecameDurable);
     }
 }
 
@@ -98,7 +98,7 @@ struct ReaderStream {
     /// The reader's pending sync requests, each of which asks for all acknowledged commits to be sent. The key is the
     /// LSN that must be durable before the writer responds. The value is the sequence number of the latest request that
     /// waits for that LSN.
-    pending_syncs: BTreeMap<Lsn, u64>,
+    pending_sync_requests: BTreeMap<Lsn, u64>,
     /// Whether the reader also followed the previous writer. If so, this writer has retained all the log and row
     /// versions that the reader may need.
     followed_previous_writer: bool,
@@ -111,7 +111,7 @@ impl ReaderStream {
             queue,
             unsent_frames: Some(unsent),
             socket: None,
-            pending_syncs: BTreeMap::new(),
+            pending_sync_requests: BTreeMap::new(),
             followed_previous_writer,
         }
     }
@@ -127,13 +127,13 @@ struct LogStreamer {
     state: Arc<InstanceState>,
     log: Arc<LogSource>,
     txns: TxnManager,
-    events: mpsc::Sender<Event>,
+    events: mpsc::Sender<LogStreamerEvent>,
     reader_registry: ReaderRegistry,
     streams: BTreeMap<u64, ReaderStream>,
-    /// The channel on which to request that [`log_barriers`] log a barrier record.
+    /// The channel on which to request that [`write_barrier_records`] log a barrier record.
     barrier_requests: mpsc::Sender<()>,
     /// The read point, snapshot LSN and xmin as of the last frame sent to the readers.
-    last_frame_floors: RetentionHorizons,
+    last_frame_horizons: RetentionHorizons,
     last_sent_at: Instant,
 }
 
@@ -150,9 +150,9 @@ pub(super) fn start(
     txns.start_replica_journal();
     state.cache_warmer.ensure_lineage_id();
     let last_frame_floors = RetentionHorizons {
-        read_point: log.lsn_at_open,
+        oldest_read_point: log.lsn_at_open,
         snapshot_lsn: log.lsn_at_open,
-        xmin: txns.settled_watermark().get(),
+        xmin: txns.advance_settled_xid_watermark().get(),
     };
     let max_lag_bytes = (settings.int(Parameter::LogSize) as u64 * 1024 / 8).min(MAX_LAG_BYTES);
     let mut reader_registry = ReaderRegistry::new(
@@ -160,14 +160,16 @@ pub(super) fn start(
         settings.int(Parameter::ReaderTimeout) as u64 * 1000,
         max_lag_bytes,
     );
-    readers.iter().for_each(|reader| reader_registry.add_existing_reader(*reader, state.now_ms()));
+    readers.iter().for_each(|reader| reader_registry.add_reader_of_previous_writer(*reader, state.now_ms()));
     let sender = WalSenderState { started_us: now_us(), ..WalSenderState::default() };
-    state.update_status(|status| status.senders = readers.iter().map(|reader| (*reader, sender)).collect());
+    state.update_status(|status| {
+        status.wal_senders = readers.iter().map(|reader| (*reader, sender)).collect()
+    });
     let (barrier_requests, requests) = mpsc::channel();
     let (logging, volume, manager, done) =
         (state.clone(), log.volume.clone(), txns.clone(), events.0.clone());
     state.spawn_essential_thread("redoubt-barriers", move || {
-        log_barriers(&logging, &volume, &manager, requests, &done);
+        write_barrier_records(&logging, &volume, &manager, requests, &done);
         Ok(())
     });
     let mut feed = LogStreamer {
@@ -178,10 +180,10 @@ pub(super) fn start(
         events: events.0,
         reader_registry,
         streams: readers.iter().map(|reader| (*reader, ReaderStream::new(true))).collect(),
-        last_frame_floors,
+        last_frame_horizons: last_frame_floors,
         last_sent_at: Instant::now(),
     };
-    feed.update_vacuum_floors();
+    feed.update_vacuum_horizons();
     // If this thread fails, the log must stay retained, because the readers may continue with the next writer.
     std::mem::forget(feed.log.clone());
     state.spawn_essential_thread("redoubt-feed", move || feed.run(&events.1));
@@ -192,12 +194,12 @@ pub(super) fn start(
 ///
 /// This runs on its own thread, because logging blocks while the log is full. The streaming thread must not block,
 /// since it raises the read floor, which lets the storage nodes free log space.
-fn log_barriers(
+fn write_barrier_records(
     state: &InstanceState,
     volume: &Volume,
     txns: &TxnManager,
     requests: mpsc::Receiver<()>,
-    done: &mpsc::Sender<Event>,
+    done: &mpsc::Sender<LogStreamerEvent>,
 ) {
     while !state.wait(WaitCondition::Promoted, MAX_FRAME_INTERVAL) {}
     // Barriers are small, and must not be throttled behind bulk jobs.
@@ -210,19 +212,21 @@ fn log_barriers(
                 Err(_) => std::thread::park_timeout(MAX_FRAME_INTERVAL),
             }
         };
-        txns.space().count_commit_with_locks(&mut mtr);
+        txns.space().increment_commits_with_locks(&mut mtr);
         mtr.commit();
         volume.send_buffered_records();
-        let _ended = done.send(Event::BarrierLogged);
+        let _ended = done.send(LogStreamerEvent::BarrierLogged);
     }
 }
 
 impl LogStreamer {
-    fn run(&mut self, events: &mpsc::Receiver<Event>) -> Result<()> {
+    fn run(&mut self, events: &mpsc::Receiver<LogStreamerEvent>) -> Result<()> {
         let (bell, volume) =
             (Waker::from(Arc::new(DurableLsnWaker(self.events.clone()))), self.log.volume.clone());
         loop {
-            let mut durable = Box::pin(volume.wait_durable_no_send(self.last_frame_floors.read_point.next()));
+            let mut durable = Box::pin(
+                volume.wait_durable_without_sending(self.last_frame_horizons.oldest_read_point.next()),
+            );
             let has_news = durable.as_mut().poll(&mut Context::from_waker(&bell)).is_ready();
             let due = self.last_sent_at + if has_news { MIN_FRAME_INTERVAL } else { MAX_FRAME_INTERVAL };
             let first = events.recv_timeout(due.saturating_duration_since(Instant::now()));
@@ -231,21 +235,22 @@ impl LogStreamer {
                 return Err(error.into());
             }
             let can_answer =
-                |outlet: &ReaderStream| outlet.pending_syncs.range(..=volume.vdl()).next().is_some();
+                |outlet: &ReaderStream| outlet.pending_sync_requests.range(..=volume.vdl()).next().is_some();
             if Instant::now() >= due || self.streams.values().any(can_answer) {
                 self.send_frame()?;
             }
-            self.update_vacuum_floors();
+            self.update_vacuum_horizons();
         }
     }
 
-    fn handle_event(&mut self, event: Event) -> Result<()> {
+    fn handle_event(&mut self, event: LogStreamerEvent) -> Result<()> {
         match event {
-            Event::LogBecameDurable => {}
-            Event::ReaderConnected(reader, socket) => self.on_connected(reader, Arc::new(socket)),
-            Event::ReaderMessage(reader, ToWriter::Hello { applied, catalog_version })
-                if catalog_version < redoubt_catalog::CATALOG_VERSION =>
-            {
+            LogStreamerEvent::LogBecameDurable => {}
+            LogStreamerEvent::ReaderConnected(reader, socket) => self.on_connected(reader, Arc::new(socket)),
+            LogStreamerEvent::ReaderMessage(
+                reader,
+                ReaderToWriterMessage::Hello { applied, catalog_version },
+            ) if catalog_version < redoubt_catalog::CATALOG_VERSION => {
                 tracing::warn!("a reader of an older release cannot follow this writer; upgrade it");
                 // A reader that is serving clients restarts at once, from the installed binary. One that has just
                 // restarted waits for its timeout.
@@ -253,17 +258,27 @@ impl LogStreamer {
                     self.evict_reader(reader);
                 }
             }
-            Event::ReaderMessage(reader, ToWriter::Hello { applied, .. }) => {
+            LogStreamerEvent::ReaderMessage(reader, ReaderToWriterMessage::Hello { applied, .. }) => {
                 self.on_hello(reader, applied.map(Lsn::new))?
             }
-            Event::ReaderMessage(
+            LogStreamerEvent::ReaderMessage(
                 reader,
-                ToWriter::Report { applied, read_point, snapshot, xmin, wants_pages, wants_changes },
+                ReaderToWriterMessage::Report {
+                    applied,
+                    read_point,
+                    snapshot,
+                    xmin,
+                    wants_pages,
+                    wants_changes,
+                },
             ) => {
                 if wants_pages {
                     let pool = self.txns.space().pool().clone();
                     self.respond_in_background(reader, move || {
-                        stream::encode(&ToReader::Pages, caches::cached_page_list(&pool).as_bytes())
+                        stream::encode(
+                            &WriterToReaderMessage::Pages,
+                            caches::cached_page_list(&pool).as_bytes(),
+                        )
                     });
                 }
                 if let Some(after) = wants_changes {
@@ -273,36 +288,36 @@ impl LogStreamer {
                     });
                 }
                 let floors = RetentionHorizons {
-                    read_point: Lsn::new(read_point),
+                    oldest_read_point: Lsn::new(read_point),
                     snapshot_lsn: Lsn::new(snapshot),
                     xmin,
                 };
                 self.reader_registry.on_report(reader, floors, self.state.now_ms());
                 let report = |sender: &mut WalSenderState| {
-                    (sender.applied_lsn, sender.xmin, sender.replied_us) = (applied, xmin, now_us())
+                    (sender.applied_lsn, sender.xmin, sender.last_reply_us) = (applied, xmin, now_us())
                 };
                 self.state
-                    .update_status(|status| status.senders.get_mut(&reader).into_iter().for_each(report));
+                    .update_status(|status| status.wal_senders.get_mut(&reader).into_iter().for_each(report));
             }
-            Event::ReaderMessage(reader, ToWriter::Question(question)) => {
+            LogStreamerEvent::ReaderMessage(reader, ReaderToWriterMessage::Question(question)) => {
                 let needed = self
                     .state
                     .server
                     .get()
-                    .map_or(Lsn::ZERO, |(instance, _)| instance.last_asynchronous_commit());
+                    .map_or(Lsn::ZERO, |(instance, _)| instance.last_asynchronous_commit_lsn());
                 self.log.volume.send_up_to(needed);
                 if let Some(outlet) = self.streams.get_mut(&reader) {
-                    let last = outlet.pending_syncs.entry(needed).or_default();
+                    let last = outlet.pending_sync_requests.entry(needed).or_default();
                     *last = question.max(*last);
                 }
             }
-            Event::StreamClosed(reader) => self.evict_reader(reader),
-            Event::ExpectedReaderGone(reader) => {
+            LogStreamerEvent::StreamClosed(reader) => self.evict_reader(reader),
+            LogStreamerEvent::ExpectedReaderGone(reader) => {
                 if self.streams.get(&reader).is_some_and(|outlet| outlet.socket.is_none()) {
                     self.evict_reader(reader);
                 }
             }
-            Event::BarrierLogged => self.reader_registry.on_barrier_logged(),
+            LogStreamerEvent::BarrierLogged => self.reader_registry.on_barrier_logged(),
         }
         Ok(())
     }
@@ -321,12 +336,12 @@ impl LogStreamer {
         if self.streams.remove(&reader).is_some() {
             self.state.send_to_router(&Request::Evict { reader });
             self.reader_registry.remove(reader);
-            self.state.update_status(|status| status.senders.retain(|run, _| *run != reader));
+            self.state.update_status(|status| status.wal_senders.retain(|run, _| *run != reader));
         }
     }
 
-    fn update_vacuum_floors(&mut self) {
-        while self.reader_registry.take_barrier_request() {
+    fn update_vacuum_horizons(&mut self) {
+        while self.reader_registry.take_eviction_barrier_request() {
             let _stopping = self.barrier_requests.send(());
         }
         let floors = self.reader_registry.vacuum_horizons();
@@ -346,9 +361,11 @@ impl LogStreamer {
         let events = self.events.clone();
         self.state.spawn_essential_thread("redoubt-reports", move || {
             let mut input = BufReader::new(&*socket);
-            let said =
-                std::iter::from_fn(|| Some(Event::ReaderMessage(reader, stream::read(&mut input).ok()?.0)));
-            let _ended = said.chain([Event::StreamClosed(reader)]).try_for_each(|event| events.send(event));
+            let said = std::iter::from_fn(|| {
+                Some(LogStreamerEvent::ReaderMessage(reader, stream::read(&mut input).ok()?.0))
+            });
+            let _ended =
+                said.chain([LogStreamerEvent::StreamClosed(reader)]).try_for_each(|event| events.send(event));
             Ok(())
         });
     }
@@ -366,16 +383,17 @@ impl LogStreamer {
             return Ok(());
         };
         let (log, vdl, lineage) =
-            (self.log.clone(), self.last_frame_floors.read_point, self.state.lineage_id());
+            (self.log.clone(), self.last_frame_horizons.oldest_read_point, self.state.lineage_id());
         let (first, after) = match applied {
-            Some(applied) => (ToReader::Bridge { vdl: log.lsn_at_open.get(), lineage }, applied),
+            Some(applied) => (WriterToReaderMessage::Bridge { vdl: log.lsn_at_open.get(), lineage }, applied),
             None => {
                 queue.try_iter().for_each(drop);
                 let sender = WalSenderState { started_us: now_us(), ..WalSenderState::default() };
-                self.state.update_status(|status| status.senders.extend([(reader, sender)]));
+                self.state.update_status(|status| status.wal_senders.extend([(reader, sender)]));
                 let tails = log.volume.status().groups.iter().map(|group| group.tail_lsn.get()).collect();
-                let outcomes = self.txns.outcomes_for_new_replica(Xid::new(self.last_frame_floors.xmin), vdl);
-                (ToReader::Begin { vdl: vdl.get(), outcomes, tails, lineage }, vdl)
+                let outcomes =
+                    self.txns.outcomes_for_new_replica(Xid::new(self.last_frame_horizons.xmin), vdl);
+                (WriterToReaderMessage::Begin { vdl: vdl.get(), outcomes, tails, lineage }, vdl)
             }
         };
         self.state.spawn_essential_thread("redoubt-sender", move || {
@@ -397,19 +415,20 @@ impl LogStreamer {
     fn send_frame(&mut self) -> Result<()> {
         // A deposed writer may be unaware of some commits, so it must not respond.
         let may_answer = self.state.has_lease();
-        let (settled, vdl, sent_us) = (self.txns.settled_watermark(), self.log.volume.vdl(), now_us());
-        let records = self.log.read_encoded_records(self.last_frame_floors.read_point, vdl)?;
-        let outcomes = self.txns.take_outcomes(settled, vdl);
+        let (settled, vdl, sent_us) =
+            (self.txns.advance_settled_xid_watermark(), self.log.volume.vdl(), now_us());
+        let records = self.log.read_encoded_records(self.last_frame_horizons.oldest_read_point, vdl)?;
+        let outcomes = self.txns.take_unstreamed_outcomes(settled, vdl);
         let horizon = self.txns.horizon().lsn().get();
-        let frame = ToReader::Frame { vdl: vdl.get(), outcomes, sent_us, horizon };
+        let frame = WriterToReaderMessage::Frame { vdl: vdl.get(), outcomes, sent_us, horizon };
         let frame = Arc::new(stream::encode(&frame, &records));
         for outlet in self.streams.values_mut() {
             let answer = outlet
-                .pending_syncs
+                .pending_sync_requests
                 .extract_if(..=vdl, |_, _| may_answer)
                 .map(|(_, question)| question)
                 .max()
-                .map(|question| stream::encode(&ToReader::Answer(question), &[]));
+                .map(|question| stream::encode(&WriterToReaderMessage::Answer(question), &[]));
             let _reader_has_gone = [frame.clone()]
                 .into_iter()
                 .chain(answer.map(Arc::new))
@@ -419,14 +438,18 @@ impl LogStreamer {
             // This process was stalled, so the readers had no frames to reply to.
             self.reader_registry.reset_timeouts(self.state.now_ms());
         }
-        (self.last_frame_floors, self.last_sent_at) =
-            (RetentionHorizons { read_point: vdl, snapshot_lsn: vdl, xmin: settled.get() }, Instant::now());
+        (self.last_frame_horizons, self.last_sent_at) = (
+            RetentionHorizons { oldest_read_point: vdl, snapshot_lsn: vdl, xmin: settled.get() },
+            Instant::now(),
+        );
         self.state.update_status(|status| status.sent_lsn = vdl.get());
-        self.reader_registry.on_streamed(self.last_frame_floors, records.len() as u64);
+        self.reader_registry.on_streamed(self.last_frame_horizons, records.len() as u64);
         self.log.follower.release_up_to(vdl);
-        self.log.follower.pin_read_floor(self.reader_registry.horizons().read_point);
+        self.log.follower.pin_read_floor(self.reader_registry.horizons().oldest_read_point);
         let pressure = self.reader_registry.pressure(self.state.now_ms());
-        self.log.follower.set_backpressure(pressure.map(Backpressure::MeasuredLag), 5 * MAX_FRAME_INTERVAL);
+        self.log
+            .follower
+            .set_backpressure(pressure.map(FollowerBackpressure::MeasuredLag), 5 * MAX_FRAME_INTERVAL);
         for reader in self.reader_registry.readers_to_evict(self.state.now_ms()) {
             tracing::warn!(target: "event::restart", "disconnecting a reader that is unresponsive or too far behind");
             self.evict_reader(reader);

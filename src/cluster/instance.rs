@@ -7,18 +7,18 @@ use super::link::{Request, RouterLink, RouterMessage};
 use super::replay::{self, StreamReplayer};
 use super::router_client::{self, RoleAssignment, WriterAssignment};
 use super::state::{InstanceState, RestartReason};
-use super::volume::LeasedDurability;
+use super::volume::LeaseCheckedDurability;
 use super::writer_services::WriterServices;
 use super::{manifests, restart, stream};
 use crate::backup::{archiving, cloning};
-use crate::datadir::directory::{self, DirectoryState, Mode};
+use crate::datadir::directory::{self, DirectoryState, ProcessMode};
 use crate::datadir::members::{Cluster, MemberLock};
 use crate::datadir::options::ServerOptions;
 use crate::datadir::{metadata, supervisor_socket};
 use crate::error::Result;
 use crate::instance::caches::CacheContext;
 use crate::instance::server::{self, AdminCallbacks, BoundServer, Server};
-use crate::instance::storage::{NodeConnections, Storage};
+use crate::instance::storage::{NodeConnections, RunningStorage};
 use crate::{program, signals};
 use parking_lot::Mutex;
 use redoubt_access::Engine;
@@ -80,13 +80,13 @@ pub(crate) fn run(options: &Options, services: AdminCallbacks) -> Result<()> {
         directory: options.directory.clone(),
         port: Some(own.port),
         readers: state.join_response.readers,
-        mode: if state.join_response.is_alone { Mode::default() } else { Mode::Processes },
+        mode: if state.join_response.is_alone { ProcessMode::default() } else { ProcessMode::Processes },
         listen: state.join_response.listen.clone(),
         postgres_version: state.join_response.postgres_version.and_then(PostgresVersion::from_major),
         settings: [&state.join_response.settings[..], &options.settings].concat(),
         ..ServerOptions::default()
     };
-    let found = directory::detect_state(&server_options.directory, Mode::Processes)?;
+    let found = directory::detect_state(&server_options.directory, ProcessMode::Processes)?;
     let front = BoundServer::bind(
         &server_options,
         &found,
@@ -96,7 +96,7 @@ pub(crate) fn run(options: &Options, services: AdminCallbacks) -> Result<()> {
     )?;
     let cluster = Cluster::read(&server_options.directory)?;
     let nodes = NodeConnections::connect(&cluster)?
-        .for_server(options.is_supervised, Duration::from_millis(state.read_lease_ms()))?;
+        .configure_for_server(options.is_supervised, Duration::from_millis(state.read_lease_ms()))?;
     let run = Arc::new(RunningInstance {
         state,
         server_options,
@@ -107,7 +107,7 @@ pub(crate) fn run(options: &Options, services: AdminCallbacks) -> Result<()> {
     });
     let server = run.start_in_assigned_role(front, &found, assignments)?;
     if run.cluster.machine.is_some() {
-        super::archive_visibility::start_watcher(&options.directory, own.name())?;
+        super::archive_visibility::start_archive_visibility_watcher(&options.directory, own.name())?;
     }
     match run.serve(server, options.is_supervised)? {
         None => return Ok(()),
@@ -131,7 +131,7 @@ fn watch_nodes(
     follow_placement: impl Fn(&Volume) -> Result<()>,
 ) -> Result<()> {
     let mut begun = std::time::Instant::now();
-    while volume.time_since_confirmation().min(begun.elapsed()) < QUORUM_LOSS_TIMEOUT
+    while volume.time_since_lease_confirmation().min(begun.elapsed()) < QUORUM_LOSS_TIMEOUT
         || state.status().members.len() < 2
         || metadata::check_writable(store).is_err()
     {
@@ -184,7 +184,7 @@ impl RunningInstance {
         catalog: Arc<Catalog>,
     ) -> Result<Server> {
         let durability =
-            Box::new(LeasedDurability { state: self.state.clone(), group_commit: OnceLock::new() });
+            Box::new(LeaseCheckedDurability { state: self.state.clone(), group_commit: OnceLock::new() });
         let server = front.assemble(
             &self.server_options,
             &CacheContext {
@@ -205,15 +205,19 @@ impl RunningInstance {
     /// Opens the volume, which fences the previous writer. Before anything is written, confirms that this instance is
     /// still the appointed writer. If another writer was appointed in the meantime, this instance's list of readers may
     /// be out of date.
-    fn open_volume(&self, found: &DirectoryState, settings: &Settings) -> Result<(Storage, LogSource)> {
+    fn open_volume(
+        &self,
+        found: &DirectoryState,
+        settings: &Settings,
+    ) -> Result<(RunningStorage, LogSource)> {
         crate::backup::reservation::check_not_reserved(&self.cluster)?;
         let storage = self.nodes.open(found, self.state.join_response.segment_pages, Lsn::ZERO, settings)?;
-        archiving::pin_log(&storage.volume, settings)?;
+        archiving::pin_unarchived_log(&storage.volume, settings)?;
         storage.volume.attach_origin(&cloning::origin_opener(&self.server_options.directory))?;
         let (log, state, volume) =
             (LogSource::new(&storage.volume), self.state.clone(), storage.volume.clone());
         if state.join_response.is_alone {
-            volume.request_confirmation();
+            volume.request_fencing_check();
             let (store, follower) = (self.cluster.metadata()?, self.nodes.placement_updater(settings));
             self.state.spawn_essential_thread("redoubt-nodes", move || {
                 watch_nodes(&state, &volume, &*store, follower)
@@ -232,9 +236,9 @@ impl RunningInstance {
         let (storage, log) = self.open_volume(found, &front.settings)?;
         self.state.writer_volume.get_or_init(|| storage.volume.clone());
         let engine = server::open_engine(&storage.volume, &front.settings)?;
-        engine.txns().set_min_borrowable_lsn(Lsn::MAX);
+        engine.txns().set_min_remote_snapshot_lsn(Lsn::MAX);
         feed::start(&self.state, log, engine.txns(), &lead.reader_run_ids, lead.events, &front.settings);
-        server::prepare_catalogs(&self.server_options, found, Mode::Processes, &engine)?;
+        server::prepare_catalogs(&self.server_options, found, ProcessMode::Processes, &engine)?;
         let server = self.build_server(front, &engine, Catalog::new())?;
         self.become_writer(storage, &engine, &server.instance)?;
         Ok(server)
@@ -271,13 +275,13 @@ impl RunningInstance {
             &instance.settings(),
         );
         self.state.writer_volume.get_or_init(|| storage.volume.clone());
-        replay.engine.txns().set_min_borrowable_lsn(Lsn::MAX);
+        replay.engine.txns().set_min_remote_snapshot_lsn(Lsn::MAX);
         replay.engine.promote()?;
         // The previous writer may have run an older release.
         server::prepare_catalogs(
             &self.server_options,
             &DirectoryState::HasCluster,
-            Mode::Processes,
+            ProcessMode::Processes,
             &replay.engine,
         )?;
         replay.catalog.invalidate(self.state.vdl());
@@ -286,7 +290,12 @@ impl RunningInstance {
         Ok(())
     }
 
-    fn become_writer(&self, storage: Storage, engine: &Arc<Engine>, instance: &Arc<Instance>) -> Result<()> {
+    fn become_writer(
+        &self,
+        storage: RunningStorage,
+        engine: &Arc<Engine>,
+        instance: &Arc<Instance>,
+    ) -> Result<()> {
         let home = self.cluster.member_dir(MemberName::Writer);
         let lock = MemberLock::acquire_or_share(&home)?;
         manifests::take_manifest(&self.server_options.directory, &self.state, Role::Writer);
@@ -303,9 +312,9 @@ impl RunningInstance {
         let status = self.state.status();
         let has_others = status.members.iter().any(|member| member.id != status.local_member.id);
         match (supervisor_socket::is_listening(&self.server_options.directory), has_others) {
-            (true, false) => StopReason::Pause,
+            (true, false) => StopReason::ClusterPause,
             (false, _) if !has_others || self.cluster.machine.is_none() => StopReason::ClusterShutdown,
-            _ => StopReason::Resign,
+            _ => StopReason::ShutdownRequested,
         }
     }
 
@@ -328,7 +337,8 @@ impl RunningInstance {
                     instance.terminate_snapshot_holders();
                 }
                 Some(RestartReason::StepDown) => {
-                    let HandedOverSessions { sessions, manifest } = restart::take_sessions(&host).await;
+                    let HandedOverSessions { sessions, manifest } =
+                        restart::detach_sessions_for_handover(&host).await;
                     let moved = sessions.into_iter().flat_map(|(socket, session)| {
                         router_client::hand_over_session(&self.state, socket, &session)
                     });
@@ -347,7 +357,11 @@ impl RunningInstance {
                 // Its records and its archive are left to the next writer.
                 Some(RestartReason::Failed(_)) => drop(writing),
                 _ => {
-                    archiving::stop(if end.is_some() { StopReason::Handover } else { self.stop_reason() });
+                    archiving::stop_archiver(if end.is_some() {
+                        StopReason::Handover
+                    } else {
+                        self.stop_reason()
+                    });
                     writing.stop()?;
                 }
             }

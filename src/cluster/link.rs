@@ -26,7 +26,7 @@ use std::time::Duration;
 
 const SOCKET_NAME: &str = "router";
 const MAX_PACKET_BYTES: usize = 32 << 10;
-const MAX_ATTACHED_FILES: usize = 2;
+const MAX_ATTACHED_FDS: usize = 2;
 /// How long a command waits for the router. The router never blocks, but it pauses while an upgrade replaces its
 /// binary.
 const ROUTER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -260,7 +260,7 @@ impl RouterLink {
     pub(super) fn send(&self, message: &impl Serialize, files: &[OwnedFd]) -> io::Result<()> {
         let bytes = serde_json::to_vec(message)?;
         let files: Vec<BorrowedFd<'_>> = files.iter().map(AsFd::as_fd).collect();
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_ATTACHED_FILES))];
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_ATTACHED_FDS))];
         let mut control = SendAncillaryBuffer::new(&mut space);
         if bytes.len() > MAX_PACKET_BYTES || !control.push(SendAncillaryMessage::ScmRights(&files)) {
             return Err(io::Error::other("the message is too long"));
@@ -277,7 +277,7 @@ impl RouterLink {
     /// Receives a message and its attached files. Fails with `BrokenPipe` if and only if the peer has closed the link.
     pub(super) fn receive<T: DeserializeOwned>(&self) -> io::Result<(T, Vec<OwnedFd>)> {
         let mut bytes = [0; MAX_PACKET_BYTES];
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_ATTACHED_FILES))];
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_ATTACHED_FDS))];
         let mut control = RecvAncillaryBuffer::new(&mut space);
         let length = loop {
             match net::recvmsg(

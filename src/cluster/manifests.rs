@@ -1,5 +1,5 @@
-//! An instance that steps down stores a [`HandoverManifest`] of its sessions in the metadata store, where its successor is sure
-//! to find it before serving clients. The successor replaces it with a report for `redoubt ctl`. The sessions
+//! An instance that steps down stores a [`HandoverManifest`] of its sessions in the metadata store, where its successor
+//! is sure to find it before serving clients. The successor replaces it with a report for `redoubt ctl`. The sessions
 //! themselves are transferred through the routers.
 //!
 //! Role changes do not depend on this. Without a manifest there is no report, and sessions that use LISTEN or advisory
@@ -80,7 +80,7 @@ fn try_publish_manifest(dir: &Path, state: &InstanceState, manifest: HandoverMan
     let (key, for_epoch) =
         (manifest_key(own.role, own.id), volume_epoch(&store, state)? + u64::from(own.role == Role::Writer));
     let revision = store.read(&key)?.map(|stored| stored.revision);
-    write(&store, &key, revision, &ManifestEntry::Left { for_epoch, manifest }).map(drop)
+    write_manifest_entry(&store, &key, revision, &ManifestEntry::Left { for_epoch, manifest }).map(drop)
 }
 
 fn try_take_manifest(dir: &Path, state: &Arc<InstanceState>, role: Role) -> Result<()> {
@@ -93,8 +93,8 @@ fn try_take_manifest(dir: &Path, state: &Arc<InstanceState>, role: Role) -> Resu
         return Ok(());
     }
     let (instance, host) = state.server.get().cloned().ok_or("the instance has no server")?;
-    let revision = write(&store, &key, Some(revision), &ManifestEntry::Taken { run })?;
-    host.expect_sessions(&manifest);
+    let revision = write_manifest_entry(&store, &key, Some(revision), &ManifestEntry::Taken { run })?;
+    host.reserve_for_incoming_sessions(&manifest);
     // Wait for the sessions for as long as routers try to deliver them.
     let patience = Duration::from_secs(instance.settings().int(Parameter::FailoverWait) as u64);
     let waiting = state.clone();
@@ -103,7 +103,7 @@ fn try_take_manifest(dir: &Path, state: &Arc<InstanceState>, role: Role) -> Resu
         while role == Role::Writer && !waiting.wait(WaitCondition::Promoted, patience) {}
         let done = ManifestEntry::Done { run, report: host.wait_for_sessions(&manifest, patience) };
         let is_replaced = || read(&store, &key).is_ok_and(|now| now.is_none_or(|(now, _)| now != revision));
-        while write(&store, &key, Some(revision), &done).is_err() && !is_replaced() {
+        while write_manifest_entry(&store, &key, Some(revision), &done).is_err() && !is_replaced() {
             std::thread::park_timeout(RETRY_AFTER);
         }
         Ok(())
@@ -136,6 +136,11 @@ fn read(store: &dyn MetadataStore, key: &str) -> Result<Option<(u64, ManifestEnt
         .and_then(|stored| Some((stored.revision, serde_json::from_slice(&stored.value).ok()?))))
 }
 
-fn write(store: &dyn MetadataStore, key: &str, revision: Option<u64>, entry: &ManifestEntry) -> Result<u64> {
+fn write_manifest_entry(
+    store: &dyn MetadataStore,
+    key: &str,
+    revision: Option<u64>,
+    entry: &ManifestEntry,
+) -> Result<u64> {
     Ok(store.compare_and_set(key, revision, &serde_json::to_vec(entry)?)?)
 }

@@ -24,9 +24,9 @@ pub(crate) type ProgressMark = (u64, u64);
 
 /// The last progress value seen for each run ID.
 #[derive(Default)]
-struct ProgressTracker(BTreeMap<u64, u64>);
+struct LastProgressByRun(BTreeMap<u64, u64>);
 
-impl ProgressTracker {
+impl LastProgressByRun {
     fn record_and_check_progress(&mut self, (run, mark): ProgressMark) -> bool {
         self.0.insert(run, mark).is_some_and(|before| before != mark) && self.0.len() <= MAX_PROCESS_STARTS
     }
@@ -53,7 +53,7 @@ pub(crate) fn poll_while_progressing<T>(
     look: impl Fn() -> Option<T>,
 ) -> Option<T> {
     let ([begun, mut worked, mut looked, mut told], mut signs) =
-        ([Instant::now(); 4], ProgressTracker::default());
+        ([Instant::now(); 4], LastProgressByRun::default());
     loop {
         if let Some(found) = look() {
             return Some(found);
@@ -77,13 +77,13 @@ pub(crate) fn poll_while_progressing<T>(
     }
 }
 
-pub(crate) fn heartbeat_progress(member: &Member) -> ProgressMark {
+pub(crate) fn progress_mark_from_heartbeat(member: &Member) -> ProgressMark {
     (member.run, member.at_us.cast_unsigned())
 }
 
 /// Returns a value that changes while an instance that has no role yet is making progress.
 pub(crate) fn starting_instance_progress(members: &[Member]) -> Option<ProgressMark> {
-    members.iter().find(|member| member.role == Role::Starting).map(heartbeat_progress)
+    members.iter().find(|member| member.role == Role::Starting).map(progress_mark_from_heartbeat)
 }
 
 /// Returns a progress mark that differs from earlier ones, so that a process that has just responded counts as making
@@ -109,7 +109,7 @@ mod tests {
     #[test]
     fn progress_needs_a_changed_mark_within_few_runs() {
         let check = |seen: &[ProgressMark], expect: bool| {
-            let mut signs = ProgressTracker::default();
+            let mut signs = LastProgressByRun::default();
             assert_eq!(
                 seen.iter().fold(false, |_, sign| signs.record_and_check_progress(*sign)),
                 expect,

@@ -2,7 +2,7 @@
 //! and then advances the LSN that snapshots see.
 
 use super::state::InstanceState;
-use super::stream::{self, ToReader, ToWriter};
+use super::stream::{self, ReaderToWriterMessage, WriterToReaderMessage};
 use super::volume::ReaderVolume;
 use redoubt_access::Engine;
 use redoubt_catalog::Catalog;
@@ -12,7 +12,7 @@ use redoubt_page::{Lsn, PgId};
 use redoubt_session::Instance;
 use redoubt_session::cluster::{WalReceiverState, now_us};
 use redoubt_session::settings::Parameter;
-use redoubt_txn::{LockTag, ReplayLocks, TxnOutcomes};
+use redoubt_txn::{LockTag, ReplayLockGuard, TxnOutcomes};
 use std::io::{BufReader, Write};
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
@@ -32,8 +32,10 @@ pub(super) struct StreamReplayer {
 
 /// Sends this reader's applied LSN to a writer. Returns whether the writer is still connected.
 pub(super) fn send_hello(mut stream: &UnixStream, applied: Option<Lsn>) -> bool {
-    let hello =
-        ToWriter::Hello { applied: applied.map(Lsn::get), catalog_version: redoubt_catalog::CATALOG_VERSION };
+    let hello = ReaderToWriterMessage::Hello {
+        applied: applied.map(Lsn::get),
+        catalog_version: redoubt_catalog::CATALOG_VERSION,
+    };
     stream.write_all(&stream::encode(&hello, &[])).is_ok()
 }
 
@@ -41,23 +43,27 @@ impl StreamReplayer {
     /// Opens a reader engine at the LSN given in the writer's first message.
     pub(super) fn open_reader_engine(
         state: &Arc<InstanceState>,
-        first: ToReader,
+        first: WriterToReaderMessage,
         read_only: Arc<ReadOnlyVolume>,
         pages: usize,
     ) -> PgResult<Self> {
-        let ToReader::Begin { vdl, outcomes, tails, lineage } = first else {
+        let WriterToReaderMessage::Begin { vdl, outcomes, tails, lineage } = first else {
             return Err(out_of_order_error());
         };
         state.cache_warmer.set_lineage_id(lineage);
         read_only.advance_group_tails((0..).map(PgId::new).zip(tails.into_iter().map(Lsn::new)));
         state.visible_lsn.store(vdl, Ordering::Release);
-        let volume = Arc::new(ReaderVolume { state: state.clone(), read_only, read_floor: vdl.into() });
+        let volume = Arc::new(ReaderVolume {
+            state: state.clone(),
+            read_only_volume: read_only,
+            read_floor: vdl.into(),
+        });
         let engine = Engine::open_reader(
             crate::instance::damage::with_damage_recording(volume.clone()),
             pages,
             &outcomes,
         )?;
-        engine.txns().set_min_borrowable_lsn(Lsn::new(vdl));
+        engine.txns().set_min_remote_snapshot_lsn(Lsn::new(vdl));
         Ok(Self { state: state.clone(), volume, engine, catalog: Catalog::new() })
     }
 
@@ -65,19 +71,21 @@ impl StreamReplayer {
     pub(super) fn follow_stream(&self, stream: &Arc<UnixStream>, instance: &Instance) -> PgResult<()> {
         let state = &self.state;
         *state.writer_stream.lock() = Some(stream.clone());
-        state.send_to_writer(&ToWriter::Question(state.last_sync_requested.load(Ordering::SeqCst)));
+        state.send_to_writer(&ReaderToWriterMessage::Question(
+            state.last_sync_request_number.load(Ordering::SeqCst),
+        ));
         let (start_lsn, mut input) = (state.vdl().get(), BufReader::with_capacity(64 << 10, &**stream));
         // When replay was first blocked since it last caught up. Measured locally, because the writer's clock may
         // differ from this machine's.
         let mut behind = None;
         while let Ok((message, records)) = stream::read(&mut input) {
             match message {
-                ToReader::Begin { .. } => return Err(out_of_order_error()),
-                ToReader::Bridge { vdl, lineage } => {
+                WriterToReaderMessage::Begin { .. } => return Err(out_of_order_error()),
+                WriterToReaderMessage::Bridge { vdl, lineage } => {
                     self.apply_final_records(&records, Lsn::new(vdl))?;
                     state.cache_warmer.set_lineage_id(lineage);
                 }
-                ToReader::Frame { vdl, outcomes, sent_us, horizon } => {
+                WriterToReaderMessage::Frame { vdl, outcomes, sent_us, horizon } => {
                     let receiver =
                         WalReceiverState { start_lsn, received_lsn: vdl, sent_us, received_us: now_us() };
                     state.update_status(|status| status.receiver = Some(receiver));
@@ -88,7 +96,7 @@ impl StreamReplayer {
                             state.update_status(|status| status.pause_state.set_requested(false));
                         }
                     }
-                    self.engine.txns().set_min_borrowable_lsn(Lsn::new(horizon));
+                    self.engine.txns().set_min_remote_snapshot_lsn(Lsn::new(horizon));
                     self.apply(&records, Lsn::new(vdl))?;
                     let locks =
                         self.acquire_locks(&outcomes.effects.locks, Lsn::new(vdl), &mut behind, instance);
@@ -96,12 +104,12 @@ impl StreamReplayer {
                     drop(locks);
                     self.report_to_writer();
                 }
-                ToReader::Pages => state.cache_warmer.on_page_list(self.engine.pool(), &records),
-                ToReader::Changes { are_known } => {
+                WriterToReaderMessage::Pages => state.cache_warmer.on_page_list(self.engine.pool(), &records),
+                WriterToReaderMessage::Changes { are_known } => {
                     state.cache_warmer.on_changed_pages(are_known.then_some(&records[..]))
                 }
-                ToReader::Answer(question) => {
-                    state.last_sync_completed.fetch_max(question, Ordering::AcqRel);
+                WriterToReaderMessage::Answer(question) => {
+                    state.last_completed_sync_id.fetch_max(question, Ordering::AcqRel);
                     state.update_status(|_| ());
                 }
             }
@@ -118,11 +126,11 @@ impl StreamReplayer {
     pub(super) fn apply_final_records(&self, records: &[u8], vdl: Lsn) -> PgResult<()> {
         // Check before any page changes: records after a barrier may remove row versions that this reader's snapshots
         // can see.
-        if self.engine.space().has_commit_with_locks(records)? {
+        if self.engine.space().has_commit_needing_replay_locks(records)? {
             let message = "this reader missed a lock from the previous writer, or was disconnected by it";
             return Err(PgError::new(code::SNAPSHOT_TOO_OLD, message));
         }
-        self.engine.txns().set_min_borrowable_lsn(vdl);
+        self.engine.txns().set_min_remote_snapshot_lsn(vdl);
         self.apply(records, vdl)?;
         let outcomes = self.engine.txns().read_unsent_outcomes(vdl)?;
         self.make_visible(&outcomes, vdl, now_us())
@@ -132,7 +140,7 @@ impl StreamReplayer {
         let mut changed = Vec::new();
         self.engine.pool().replay(records, vdl, |records| {
             self.volume
-                .read_only
+                .read_only_volume
                 .advance_group_tails(records.iter().map(|record| (record.header().pg, record.lsn())));
             changed.extend(records.iter().map(|record| record.page_id()));
         })?;
@@ -149,7 +157,7 @@ impl StreamReplayer {
         vdl: Lsn,
         behind: &mut Option<Instant>,
         instance: &Instance,
-    ) -> Option<ReplayLocks> {
+    ) -> Option<ReplayLockGuard> {
         tags.first()?;
         let behind = *behind.get_or_insert_with(Instant::now);
         let locks = self.engine.txns().lock_for_replay(tags, vdl, BLOCKED_REPORT_INTERVAL, |holders| {
@@ -180,9 +188,9 @@ impl StreamReplayer {
     /// still connected.
     fn report_to_writer(&self) -> bool {
         self.engine.pool().advance_read_floor();
-        self.engine.txns().settled_watermark();
+        self.engine.txns().advance_settled_xid_watermark();
         let (horizon, applied) = (self.engine.txns().horizon(), self.state.vdl().get());
-        self.state.send_to_writer(&ToWriter::Report {
+        self.state.send_to_writer(&ReaderToWriterMessage::Report {
             applied,
             read_point: self.volume.read_floor.load(Ordering::Acquire).min(applied),
             snapshot: horizon.lsn().get(),

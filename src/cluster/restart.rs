@@ -25,7 +25,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// The number of file descriptors sent in one packet. Linux allows at most 253.
-const FILES_PER_PACKET: usize = 250;
+const FDS_PER_PACKET: usize = 250;
 /// The socket on which a restarted server without a router reports what happened to its sessions.
 const SESSION_REPORT_SOCKET: &str = "sessions";
 
@@ -38,7 +38,7 @@ pub(crate) struct InheritedSessions {
 }
 
 /// Inherited sessions whose advisory locks have been reserved, ready to be resumed.
-pub(crate) struct ReservedSessions(InheritedSessions, ConnectionHost);
+pub(crate) struct SessionsAwaitingResume(InheritedSessions, ConnectionHost);
 
 /// The open files that are passed across `exec`.
 #[derive(Default)]
@@ -47,19 +47,19 @@ pub(crate) struct HandoverFiles(Vec<Option<OwnedFd>>);
 /// The index of one of the [`HandoverFiles`]. It stands for that file in the serialised state that is passed across
 /// `exec`.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct FileIndex(usize);
+pub(crate) struct HandoverFileIndex(usize);
 
 impl HandoverFiles {
-    pub(crate) fn add(&mut self, file: impl Into<OwnedFd>) -> FileIndex {
+    pub(crate) fn add(&mut self, file: impl Into<OwnedFd>) -> HandoverFileIndex {
         self.0.push(Some(file.into()));
-        FileIndex(self.0.len() - 1)
+        HandoverFileIndex(self.0.len() - 1)
     }
 
-    pub(crate) fn add_all(&mut self, files: impl IntoIterator<Item = OwnedFd>) -> Vec<FileIndex> {
+    pub(crate) fn add_all(&mut self, files: impl IntoIterator<Item = OwnedFd>) -> Vec<HandoverFileIndex> {
         files.into_iter().map(|file| self.add(file)).collect()
     }
 
-    pub(crate) fn take(&mut self, number: &FileIndex) -> Result<OwnedFd> {
+    pub(crate) fn take(&mut self, number: &HandoverFileIndex) -> Result<OwnedFd> {
         Ok(self
             .0
             .get_mut(number.0)
@@ -67,7 +67,7 @@ impl HandoverFiles {
             .ok_or("a file from before the restart was not handed over")?)
     }
 
-    pub(crate) fn take_all(&mut self, numbers: &[FileIndex]) -> Result<Vec<OwnedFd>> {
+    pub(crate) fn take_all(&mut self, numbers: &[HandoverFileIndex]) -> Result<Vec<OwnedFd>> {
         numbers.iter().map(|number| self.take(number)).collect()
     }
 
@@ -99,8 +99,8 @@ impl HandoverFiles {
 /// The listeners and sessions that a server without a router passes across `exec`.
 #[derive(Serialize, Deserialize)]
 struct ClientHandover {
-    listeners: Vec<FileIndex>,
-    sessions: Vec<(FileIndex, SecretBytes)>,
+    listeners: Vec<HandoverFileIndex>,
+    sessions: Vec<(HandoverFileIndex, SecretBytes)>,
     manifest: Option<HandoverManifest>,
 }
 
@@ -116,7 +116,7 @@ pub(crate) fn re_exec_with_clients(
 }
 
 /// Receives the listeners and sessions passed by [`re_exec_with_clients`]. Must be called before any port is bound.
-pub(crate) fn inherit_clients(home: &Path) -> Result<InheritedSessions> {
+pub(crate) fn inherit_listeners_and_sessions(home: &Path) -> Result<InheritedSessions> {
     let Some((ClientHandover { listeners, sessions, manifest }, mut files)) = HandoverFiles::inherit()?
     else {
         return Ok(InheritedSessions::default());
@@ -137,13 +137,13 @@ pub(crate) fn inherit_clients(home: &Path) -> Result<InheritedSessions> {
 impl InheritedSessions {
     /// Reserves the sessions' advisory locks. Must be called before any statement runs, including those of scheduled
     /// jobs.
-    pub(crate) fn reserve_locks(self, host: &ConnectionHost) -> ReservedSessions {
-        self.manifest.iter().for_each(|manifest| host.expect_sessions(manifest));
-        ReservedSessions(self, host.clone())
+    pub(crate) fn reserve_advisory_locks(self, host: &ConnectionHost) -> SessionsAwaitingResume {
+        self.manifest.iter().for_each(|manifest| host.reserve_for_incoming_sessions(manifest));
+        SessionsAwaitingResume(self, host.clone())
     }
 }
 
-impl ReservedSessions {
+impl SessionsAwaitingResume {
     /// Resumes the sessions, and closes the inherited listeners that were not reused.
     pub(crate) fn resume(self) {
         let Self(InheritedSessions { sessions, manifest, report }, host) = self;
@@ -159,13 +159,13 @@ impl ReservedSessions {
 
 /// Fetches a restarted server's report on which sessions survived the restart. Returns `None` if it restarted from
 /// release 0.4.0.
-pub(crate) fn fetch_report(home: &Path) -> Option<HandoverReport> {
+pub(crate) fn fetch_handover_report(home: &Path) -> Option<HandoverReport> {
     RequestConnection::open(home, SESSION_REPORT_SOCKET).ok()?.request(&(), None).ok()?
 }
 
 /// Detaches all sessions from a server so that they can be handed over. Each session is detached once its transaction
 /// has ended.
-pub(crate) async fn take_sessions(host: &ConnectionHost) -> HandedOverSessions {
+pub(crate) async fn detach_sessions_for_handover(host: &ConnectionHost) -> HandedOverSessions {
     host.hand_over(Duration::from_millis(host.instance.settings().int(Parameter::SwitchoverWait) as u64))
         .await
 }
@@ -174,8 +174,8 @@ pub(crate) async fn take_sessions(host: &ConnectionHost) -> HandedOverSessions {
 fn send_files<'a>(files: impl Iterator<Item = &'a OwnedFd>) -> io::Result<OwnedFd> {
     let (ours, theirs) =
         net::socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
-    for some in files.map(AsFd::as_fd).collect::<Vec<_>>().chunks(FILES_PER_PACKET) {
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(FILES_PER_PACKET))];
+    for some in files.map(AsFd::as_fd).collect::<Vec<_>>().chunks(FDS_PER_PACKET) {
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(FDS_PER_PACKET))];
         let mut control = SendAncillaryBuffer::new(&mut space);
         control.push(SendAncillaryMessage::ScmRights(some));
         net::sendmsg(&ours, &[IoSlice::new(&[0])], &mut control, SendFlags::DONTWAIT)?;
@@ -186,7 +186,7 @@ fn send_files<'a>(files: impl Iterator<Item = &'a OwnedFd>) -> io::Result<OwnedF
 fn receive_files(socket: impl AsFd) -> io::Result<Vec<OwnedFd>> {
     let mut files = Vec::new();
     loop {
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(FILES_PER_PACKET))];
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(FDS_PER_PACKET))];
         let mut control = RecvAncillaryBuffer::new(&mut space);
         if net::recvmsg(&socket, &mut [IoSliceMut::new(&mut [0])], &mut control, RecvFlags::CMSG_CLOEXEC)?
             .bytes

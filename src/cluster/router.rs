@@ -21,15 +21,15 @@ use crate::datadir::members::Cluster;
 use crate::datadir::options::ServerOptions;
 use crate::datadir::settings;
 use crate::error::{Error, Result};
-use delivery::{FailureRecipient, RouterCall};
+use delivery::{FailureNoticeRecipient, RouterCall};
 use events::{Event, Inbox};
-use handover::Handover;
+use handover::RouterHandoverState;
 use parking_lot::Mutex;
 use peers::Peers;
 use redoubt_protocol::Election;
 use redoubt_session::cluster::Member;
 use redoubt_session::settings::{Parameter, Settings};
-use redoubt_wire::Keepalive;
+use redoubt_wire::KeepaliveSettings;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::net::SocketFlags;
 use std::collections::{BTreeMap, VecDeque};
@@ -39,7 +39,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
-use view::Gossip;
+use view::RouterGossipMessage;
 
 /// How often leases and waiting clients are checked while the router is idle.
 const TICK_INTERVAL: Timespec = Timespec { tv_sec: 0, tv_nsec: 50_000_000 };
@@ -52,7 +52,7 @@ const WRITER_REPLACEMENT_TIMEOUT_MS: u64 = 2000;
 struct LocalConnection {
     link: RouterLink,
     /// The status of the instance on this connection. Set from the time it joins until it is expelled from the cluster.
-    member: Option<Member>,
+    member_status: Option<Member>,
     /// The run ID of the writer whose replication stream the instance was last given.
     followed_writer_run_id: Option<u64>,
     has_pending_client_offer: bool,
@@ -62,8 +62,8 @@ struct LocalConnection {
     /// For a pending switchover requested on this connection: the time of the request, and the run ID of the writer at
     /// that time.
     pending_switchover: Option<(u64, u64)>,
-    is_expelled: bool,
-    prevents_pause: bool,
+    is_instance_expelled: bool,
+    prevents_auto_pause: bool,
     is_drained: bool,
 }
 
@@ -79,13 +79,13 @@ impl LocalConnection {
         ) = Default::default();
         Self {
             link,
-            member,
+            member_status: member,
             followed_writer_run_id,
             has_pending_client_offer,
             session_endpoint_index,
             pending_switchover,
-            is_expelled,
-            prevents_pause: false,
+            is_instance_expelled: is_expelled,
+            prevents_auto_pause: false,
             is_drained: false,
         }
     }
@@ -117,7 +117,7 @@ struct Router {
     /// The local connections, keyed by a random number. For an instance, that number is its run ID.
     connections: BTreeMap<u64, LocalConnection>,
     /// The last gossip from each other router and the time it arrived, by router ID.
-    peer_gossip: BTreeMap<u16, (Gossip, u64)>,
+    peer_gossip: BTreeMap<u16, (RouterGossipMessage, u64)>,
     peers: Option<Arc<Peers>>,
     election: Election,
     store_jobs: mpsc::Sender<store::StoreJob>,
@@ -134,11 +134,11 @@ struct Router {
     store_failed_at_ms: Option<u64>,
     /// The run IDs of the previous writer's readers, which this machine's writer was told to expect when it was
     /// appointed.
-    inherited_readers: Vec<u64>,
+    inherited_reader_run_ids: Vec<u64>,
     /// The run IDs of the readers that this machine's writer has most recently evicted.
     evicted_readers: VecDeque<u64>,
     join_response_template: JoinResponse,
-    keepalive: Keepalive,
+    keepalive: KeepaliveSettings,
     failover_wait_ms: u64,
     started_at: Instant,
     now_ms: u64,
@@ -150,7 +150,7 @@ struct Router {
 pub(crate) struct RouterHandle(Arc<ControlFlags>, Option<JoinHandle<HandoverResult>>);
 
 /// The state that a stopped router passes across `exec`, or `None` if it stopped without a handover.
-type HandoverResult = Option<Result<(Handover, HandoverFiles)>>;
+type HandoverResult = Option<Result<(RouterHandoverState, HandoverFiles)>>;
 
 impl RouterHandle {
     /// Makes this machine's instances reload their configuration.
@@ -165,7 +165,7 @@ impl RouterHandle {
     }
 
     /// Returns the sockets and state that the router passes to a re-executed process, once it has stopped.
-    pub(crate) fn take_handover(&mut self) -> HandoverResult {
+    pub(crate) fn take_handover_state(&mut self) -> HandoverResult {
         self.1.take_if(|thread| thread.is_finished())?.join().ok()?
     }
 
@@ -202,7 +202,7 @@ impl BoundRouter {
         start: &ServerOptions,
         cluster: &Cluster,
         settings: &Settings,
-        left: Option<(Handover, &mut HandoverFiles)>,
+        left: Option<(RouterHandoverState, &mut HandoverFiles)>,
     ) -> Result<RouterHandle> {
         let (Self { endpoints, scaler }, inbox, metadata) = (self, Inbox::new()?, cluster.metadata()?);
         let readers = scaler.as_ref().map_or(start.readers, |scaler| scaler.max_readers);
@@ -217,7 +217,7 @@ impl BoundRouter {
             }
             let (peers, runtime) =
                 Peers::start(cluster, address, join_response_template.lease_ms, inbox.sender())?;
-            store::keep_registered(metadata.clone(), id, &peers).map_err(Error::ThreadSpawn)?;
+            store::start_router_registration(metadata.clone(), id, &peers).map_err(Error::ThreadSpawn)?;
             network = Some((peers, runtime));
         }
         let (peers, runtime) = network.unzip();
@@ -235,10 +235,10 @@ impl BoundRouter {
             is_suspending: false,
             last_drain_sent_ms: None,
             store_failed_at_ms: None,
-            inherited_readers: Vec::new(),
+            inherited_reader_run_ids: Vec::new(),
             evicted_readers: VecDeque::new(),
             join_response_template,
-            keepalive: Keepalive::from_settings(settings),
+            keepalive: KeepaliveSettings::from_settings(settings),
             failover_wait_ms: settings.int(Parameter::FailoverWait) as u64 * 1000,
             started_at: Instant::now(),
             now_ms: 0,
@@ -269,7 +269,7 @@ impl Router {
             self.update_roles();
             self.drain();
             // A session may begin and end between two heartbeats, so count waiting clients before they are handed over.
-            let clients_wait = self.endpoints.iter().any(|address| !address.waiting.is_empty());
+            let clients_wait = self.endpoints.iter().any(|address| !address.waiting_clients.is_empty());
             if !self.is_suspending {
                 self.route_clients();
             }
@@ -342,7 +342,7 @@ impl Router {
     fn on_event(&mut self, event: Event) {
         match event {
             Event::StoreResponse(answer) => self.on_store_response(answer),
-            Event::StoreChecked(key, change, outcome) => {
+            Event::StoreWritabilityChecked(key, change, outcome) => {
                 self.pending_role_change_count -= 1;
                 if let Err(reason) = outcome.and_then(|()| self.begin_role_change(key, change)) {
                     self.send_to(key, &RouterMessage::from_error(reason), &[]);
@@ -352,7 +352,7 @@ impl Router {
             Event::IncomingCall(call, files, answer) => {
                 let _caller_has_gone = answer.send(self.execute_locally(&call, &files));
             }
-            Event::CallUndelivered(parcel) => self.on_undelivered(parcel),
+            Event::CallUndelivered(parcel) => self.on_undelivered_call(parcel),
         }
     }
 
@@ -363,11 +363,11 @@ impl Router {
             }
             Request::Heartbeat(heartbeat) => return self.on_heartbeat(key, heartbeat),
             Request::Ready => return self.hand_over_clients(key),
-            Request::Drained => return self.on_drained(key),
+            Request::Drained => return self.on_connection_drained(key),
             Request::Evict { reader } => return self.evict_reader(key, reader),
             Request::Session => {
                 if let Some(at) = self.connections[&key].session_endpoint_index.filter(|_| files.len() == 2) {
-                    self.endpoints[at].waiting.push_back(WaitingClient {
+                    self.endpoints[at].waiting_clients.push_back(WaitingClient {
                         files,
                         waiting_since_ms: self.now_ms,
                         assigned_instance: None,
@@ -375,9 +375,14 @@ impl Router {
                 }
                 return;
             }
-            Request::Tasks { .. } if self.connections[&key].member.is_none() => return,
+            Request::Tasks { .. } if self.connections[&key].member_status.is_none() => return,
             Request::Tasks { reader } => {
-                return self.deliver(reader, RouterCall::Tasks(reader), files, FailureRecipient::Nobody);
+                return self.deliver(
+                    reader,
+                    RouterCall::Tasks(reader),
+                    files,
+                    FailureNoticeRecipient::Nobody,
+                );
             }
             Request::Cancel { pid, secret } => {
                 for Member { run, .. } in self.members() {
@@ -385,14 +390,14 @@ impl Router {
                         run,
                         RouterCall::Cancel { run, pid, secret },
                         Vec::new(),
-                        FailureRecipient::Nobody,
+                        FailureNoticeRecipient::Nobody,
                     );
                 }
                 return;
             }
             Request::Warm { reader } => {
                 if let Ok(run) = self.choose_successor(reader) {
-                    self.deliver(run, RouterCall::Warm(run), files, FailureRecipient::Nobody);
+                    self.deliver(run, RouterCall::Warm(run), files, FailureNoticeRecipient::Nobody);
                 }
                 return;
             }
@@ -406,7 +411,7 @@ impl Router {
                 self.handle_dial_request(instance, socket, files).unwrap_or_else(RouterMessage::from_error)
             }
             Request::Wake => {
-                self.connections.entry(key).and_modify(|local| local.prevents_pause = true);
+                self.connections.entry(key).and_modify(|local| local.prevents_auto_pause = true);
                 if self.scaler.as_ref().is_none_or(|scaler| scaler.active_writer(&self.members()).is_some()) {
                     return;
                 }
@@ -437,7 +442,7 @@ impl Router {
             return Err(Error::AlreadyRunning { member: member.name(), pid: None });
         }
         self.election.on_instance_started(key, id, self.now_ms);
-        self.connections.entry(key).and_modify(|local| local.member = Some(member));
+        self.connections.entry(key).and_modify(|local| local.member_status = Some(member));
         Ok(JoinResponse {
             id,
             run: key,
@@ -447,12 +452,13 @@ impl Router {
     }
 
     fn on_heartbeat(&mut self, key: u64, said: Heartbeat) {
-        let Some(member) = self.connections.get_mut(&key).and_then(|local| local.member.as_mut()) else {
+        let Some(member) = self.connections.get_mut(&key).and_then(|local| local.member_status.as_mut())
+        else {
             return;
         };
         let has_new_role = member.role != said.member.role;
         *member = Member { id: member.id, run: key, ..said.member };
-        self.keepalive = said.keepalive.map_or(self.keepalive, Keepalive);
+        self.keepalive = said.keepalive.map_or(self.keepalive, KeepaliveSettings);
         if let Some(renewal) =
             self.election.on_heartbeat(key, said.sent_ms, member.lsn, said.epoch, self.now_ms)
         {
@@ -484,7 +490,7 @@ impl Router {
 
     fn run_autoscaler(&mut self, clients_wait: bool) {
         if let Some(mut scaler) = self.scaler.take() {
-            let is_wanted = clients_wait || self.connections.values().any(|local| local.prevents_pause);
+            let is_wanted = clients_wait || self.connections.values().any(|local| local.prevents_auto_pause);
             scaler.update_desired_instances(self.now_ms, &self.members(), is_wanted);
             self.scaler = Some(scaler);
         }

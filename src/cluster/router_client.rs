@@ -1,7 +1,7 @@
 //! The instance's end of its link to the router: sends heartbeats, and dispatches the router's messages to the threads
 //! that handle them.
 
-use super::feed::{Event, EventChannel};
+use super::feed::{EventChannel, LogStreamerEvent};
 use super::link::{Request, RouterMessage};
 use super::state::{InstanceState, RestartReason};
 use crate::error::Result;
@@ -72,7 +72,7 @@ fn dispatch_messages(
 ) -> Result<()> {
     let (feed, events) = mpsc::channel();
     let mut events = Some((feed.clone(), events));
-    let mut followed = CurrentStream(None);
+    let mut followed = CurrentReplicationStream(None);
     // A channel's receiver is gone only when the instance is shutting down.
     loop {
         let (order, mut files) = state.router_link.receive().map_err(|_| "the router has closed its link")?;
@@ -94,8 +94,12 @@ fn dispatch_messages(
                 followed.switch_to(Some(stream.clone()));
                 drop(assign.send(RoleAssignment::Reader(stream)));
             }
-            RouterMessage::Feed { reader } => drop(feed.send(Event::ReaderConnected(reader, stream()?))),
-            RouterMessage::Release { reader } => drop(feed.send(Event::ExpectedReaderGone(reader))),
+            RouterMessage::Feed { reader } => {
+                drop(feed.send(LogStreamerEvent::ReaderConnected(reader, stream()?)))
+            }
+            RouterMessage::Release { reader } => {
+                drop(feed.send(LogStreamerEvent::ExpectedReaderGone(reader)))
+            }
             RouterMessage::Tasks => instance
                 .zip(stream().ok())
                 .into_iter()
@@ -126,16 +130,16 @@ fn dispatch_messages(
 
 /// The current replication stream. Replacing it shuts down the previous one, because a deposed writer may never close
 /// it.
-struct CurrentStream(Option<Arc<UnixStream>>);
+struct CurrentReplicationStream(Option<Arc<UnixStream>>);
 
-impl CurrentStream {
+impl CurrentReplicationStream {
     fn switch_to(&mut self, next: Option<Arc<UnixStream>>) {
         let _closed_already =
             std::mem::replace(&mut self.0, next).map(|stream| stream.shutdown(Shutdown::Both));
     }
 }
 
-impl Drop for CurrentStream {
+impl Drop for CurrentReplicationStream {
     fn drop(&mut self) {
         self.switch_to(None);
     }

@@ -19,7 +19,7 @@ use std::thread::Thread;
 const MIN_DRAIN_MS: u64 = 2000;
 
 /// How long before a scheduled job is due the cluster starts a writer, or keeps its writer running.
-const JOB_LEAD_TIME_US: i64 = 2_000_000;
+const CRON_WAKEUP_LEAD_US: i64 = 2_000_000;
 
 /// The IDs of the instances that should be running.
 pub(crate) type DesiredInstances = Arc<Mutex<BTreeSet<u16>>>;
@@ -32,7 +32,7 @@ pub(super) struct Scaler {
     min_readers: u16,
     pub(super) max_readers: u16,
     connections_per_reader: usize,
-    pause_after_ms: u64,
+    idle_ms_before_pause: u64,
     scale_down_after_ms: u64,
     /// When the cluster last had a client, by the router's clock.
     last_client_seen_ms: u64,
@@ -41,9 +41,9 @@ pub(super) struct Scaler {
     /// When the next scheduled job is due, as last reported by a writer.
     pub(super) next_job_us: Option<i64>,
     /// The wall-clock time at which the scaler last ran.
-    last_step_us: i64,
+    last_run_at_us: i64,
     /// The last time at which there were enough client connections to need every running reader.
-    all_readers_needed_ms: u64,
+    all_readers_last_needed_at_ms: u64,
     /// The ID of the reader that will stop once its clients have left, and the time at which it stopped getting new
     /// clients.
     draining_reader: Option<(u16, u64)>,
@@ -63,13 +63,13 @@ impl Scaler {
             min_readers,
             max_readers: max_readers.max(min_readers),
             connections_per_reader: settings.int(Parameter::ReaderConnections) as usize,
-            pause_after_ms: settings.int(Parameter::PauseAfter) as u64 * 1000,
+            idle_ms_before_pause: settings.int(Parameter::PauseAfter) as u64 * 1000,
             scale_down_after_ms: settings.int(Parameter::ScaleDownAfter) as u64 * 1000,
             last_client_seen_ms: 0,
             last_client_wall_time_us: 0,
             next_job_us: None,
-            last_step_us: 0,
-            all_readers_needed_ms: 0,
+            last_run_at_us: 0,
+            all_readers_last_needed_at_ms: 0,
             draining_reader: None,
         })
     }
@@ -77,7 +77,8 @@ impl Scaler {
     pub(super) fn accepts_clients(&self, member: &Member) -> bool {
         let is_draining =
             member.role == Role::Reader && self.draining_reader.is_some_and(|(id, _)| id == member.id);
-        !self.is_managed(member) || self.desired_instances.lock().contains(&member.id) && !is_draining
+        !self.is_managed_instance(member)
+            || self.desired_instances.lock().contains(&member.id) && !is_draining
     }
 
     /// Returns the writer, unless it is about to stop.
@@ -89,13 +90,13 @@ impl Scaler {
     /// only a writer can recompute the job's time.
     fn handle_clock_set_back(&mut self) {
         let now_us = now_us();
-        if now_us < std::mem::replace(&mut self.last_step_us, now_us) {
+        if now_us < std::mem::replace(&mut self.last_run_at_us, now_us) {
             (self.last_client_wall_time_us, self.next_job_us) = (now_us, self.next_job_us.map(|_| 0));
         }
     }
 
     /// Returns whether the scaler manages this instance. The others were started by hand.
-    fn is_managed(&self, member: &Member) -> bool {
+    fn is_managed_instance(&self, member: &Member) -> bool {
         member.id <= self.max_readers + 1
     }
 
@@ -109,22 +110,24 @@ impl Scaler {
             self.next_job_us = writer.next_job_us;
         }
         let is_used = clients_wait
-            || self.next_job_us.is_some_and(|at_us| at_us <= now_us() + JOB_LEAD_TIME_US)
-            || members.iter().any(|member| member.connections > 0 || !self.is_managed(member));
+            || self.next_job_us.is_some_and(|at_us| at_us <= now_us() + CRON_WAKEUP_LEAD_US)
+            || members.iter().any(|member| member.connections > 0 || !self.is_managed_instance(member));
         if is_used || settled.is_none() {
             (self.last_client_seen_ms, self.last_client_wall_time_us) = (now_ms, now_us());
         }
         match settled.zip(writer) {
             _ if wanted.is_empty() => {
-                let is_needed = is_used || archiving::needs_writer_to_catch_up(&self.directory);
-                wanted
-                    .extend((is_needed && !members.iter().any(|member| self.is_managed(member))).then_some(1))
+                let is_needed = is_used || archiving::needs_writer_for_archiving(&self.directory);
+                wanted.extend(
+                    (is_needed && !members.iter().any(|member| self.is_managed_instance(member)))
+                        .then_some(1),
+                )
             }
             None => {}
             // The writer stops last, or else a reader would be promoted. It must first have reported any jobs that the
             // last client scheduled.
             Some((_, writer))
-                if (1..=now_ms - self.last_client_seen_ms).contains(&self.pause_after_ms)
+                if (1..=now_ms - self.last_client_seen_ms).contains(&self.idle_ms_before_pause)
                     && writer.at_us > self.last_client_wall_time_us =>
             {
                 wanted.retain(|id| *id == writer.id && members.len() > 1)
@@ -147,12 +150,12 @@ impl Scaler {
             .div_ceil(self.connections_per_reader)
             .clamp(self.min_readers.into(), self.max_readers.into());
         let Some(last) = readers.last().filter(|_| needed < readers.len()) else {
-            (self.all_readers_needed_ms, self.draining_reader) = (now_ms, None);
+            (self.all_readers_last_needed_at_ms, self.draining_reader) = (now_ms, None);
             let unused =
                 (1..=self.max_readers + 1).filter(|id| members.iter().all(|member| member.id != *id));
             return wanted.extend(unused.take(needed - readers.len()));
         };
-        if now_ms >= self.all_readers_needed_ms + self.scale_down_after_ms {
+        if now_ms >= self.all_readers_last_needed_at_ms + self.scale_down_after_ms {
             self.draining_reader.take_if(|(id, _)| *id != last.id);
             let (_, since_ms) = *self.draining_reader.get_or_insert((last.id, now_ms));
             if last.connections == 0 && now_ms >= since_ms + MIN_DRAIN_MS {

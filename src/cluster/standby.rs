@@ -6,11 +6,11 @@ mod follower;
 mod replay;
 
 use super::restart;
-use crate::backup::branch::{self, SourceState};
+use crate::backup::branch::{self, SourceClusterState};
 use crate::backup::offline::NewVolume;
 use crate::backup::restore::{self, RecoveryPoint};
 use crate::backup::{cloning, reservation};
-use crate::datadir::directory::{self, Mode};
+use crate::datadir::directory::{self, ProcessMode};
 use crate::datadir::last_start::LastStart;
 use crate::datadir::members::Cluster;
 use crate::datadir::options::ServerOptions;
@@ -140,8 +140,8 @@ fn send_request<A: serde::de::DeserializeOwned>(dir: &Path, request: &Request) -
 pub(crate) fn run(start: &ServerOptions, data: &DataDirectory, services: AdminCallbacks) -> Result<()> {
     let (dir, mode) = (&start.directory, data.mode());
     // An instance without a name would reject the settings meant for the router that it will have after promotion.
-    let name = if mode == Mode::Processes { "instance-1" } else { "" };
-    let sessions = restart::inherit_clients(dir)?;
+    let name = if mode == ProcessMode::Processes { "instance-1" } else { "" };
+    let sessions = restart::inherit_listeners_and_sessions(dir)?;
     let front = BoundServer::bind(start, &directory::detect_state(dir, mode)?, name, 0, services)?;
     let (settings, folder) = (front.settings.clone(), dir.join(cloning::ORIGIN_DIR));
     let _lock = DirectoryLock::acquire(&folder)?;
@@ -173,11 +173,11 @@ pub(crate) fn run(start: &ServerOptions, data: &DataDirectory, services: AdminCa
     following.catch_up_until_consistent()?;
     let (server, replay) = replay::build_server(front, start, &following)?;
     let (host, listeners, mut kept) = (server.host.clone(), server.listeners().duplicate_sockets()?, None);
-    sessions.reserve_locks(&host).resume();
+    sessions.reserve_advisory_locks(&host).resume();
     server.run_and_drain(Arc::default(), None, signals::wait_for_stop_signal(false), async {
         let (host, listeners) = (host, listeners);
         if is_upgraded.load(Ordering::SeqCst) {
-            kept = Some((listeners, restart::take_sessions(&host).await));
+            kept = Some((listeners, restart::detach_sessions_for_handover(&host).await));
         }
         following.request_stop(StopReason::Stop);
     });
@@ -215,15 +215,18 @@ fn become_primary(
     is_verified: bool,
     settings: &Settings,
 ) -> Result<PromotionReport> {
-    let (origin, data) = (&following.origin, &following.read_directory()?);
+    let (origin, data) = (&following.origin, &following.reread_data_directory()?);
     let (dir, mode, has_joined) = (data.path(), data.mode(), data.machine().is_some());
     progress::mark_step("promotion-sessions-ended");
     following.replay_received_log()?;
     restore::check_openable(&origin.manifest(), &origin.read_page(PageId::new(0))?)?;
     origin.save()?;
     progress::mark_step("promotion-origin-saved");
-    let source =
-        if stopped_at.is_some() { SourceState::Replaced(origin.lsn()) } else { SourceState::MayHaveAdvanced };
+    let source = if stopped_at.is_some() {
+        SourceClusterState::Replaced(origin.lsn())
+    } else {
+        SourceClusterState::MayHaveAdvanced
+    };
     if has_joined {
         // Other machines cannot read this machine's origin, so all pages are written to the storage nodes first.
         let new = NewVolume { segment_pages: origin.manifest().segment_pages, base_lsn: origin.lsn() };
@@ -269,10 +272,10 @@ fn become_primary(
 }
 
 /// Removes the partial volume that an unfinished promotion has left.
-fn remove_partial_volume(dir: &Path, mode: Mode) -> Result<()> {
-    let _none_runs = directory::lock_members(dir)?;
+fn remove_partial_volume(dir: &Path, mode: ProcessMode) -> Result<()> {
+    let _none_runs = directory::lock_member_directories(dir)?;
     if directory::volume_dir(dir).exists() {
         fs::remove_dir_all(directory::volume_dir(dir))?;
     }
-    if mode == Mode::Processes { Cluster::remove_members(dir) } else { Ok(()) }
+    if mode == ProcessMode::Processes { Cluster::remove_members(dir) } else { Ok(()) }
 }

@@ -3,18 +3,18 @@
 use super::addresses::MAX_READER_LAG_US;
 use super::cache_warming::CacheWarmer;
 use super::link::{Heartbeat, JoinResponse, Request, RouterLink};
-use super::stream::{self, ToWriter};
+use super::stream::{self, ReaderToWriterMessage};
 use crate::error::Result;
 use parking_lot::{Condvar, Mutex};
 use redoubt_client::Volume;
 use redoubt_page::{Lsn, VolumeEpoch};
-use redoubt_protocol::{LeaseRenewal, Takeover, heartbeat_interval_ms, usable_lease_ms};
+use redoubt_protocol::{LeaseRenewal, WriterTakeover, heartbeat_interval_ms, usable_lease_ms};
 use redoubt_session::CancelSecret;
 use redoubt_session::Instance;
 use redoubt_session::cluster::{
     Cluster, ClusterStatus, Member, ReadReplicaDirectory, Role, WaitCondition, cpu_percent, now_us,
 };
-use redoubt_wire::{ConnectionHost, Keepalive};
+use redoubt_wire::{ConnectionHost, KeepaliveSettings};
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::os::unix::net::UnixStream;
@@ -30,7 +30,7 @@ const READ_LEASE_MS: u64 = 1000;
 /// reader's lag.
 const MAX_STREAM_SILENCE_US: u64 = 1_000_000;
 /// The time allowed for the status of an instance on another machine to arrive by gossip, however short the lease is.
-pub(super) const GOSSIP_ALLOWANCE_MS: u64 = 2000;
+pub(super) const MIN_GOSSIP_WAIT_MS: u64 = 2000;
 
 /// Why an instance ends its sessions and restarts.
 #[derive(Clone, Debug)]
@@ -66,8 +66,8 @@ pub(super) struct InstanceState {
     stream_write_lock: Mutex<()>,
     /// The sequence number of the last sync request, with which a reader asks the writer to send all acknowledged
     /// commits.
-    pub(super) last_sync_requested: AtomicU64,
-    pub(super) last_sync_completed: AtomicU64,
+    pub(super) last_sync_request_number: AtomicU64,
+    pub(super) last_completed_sync_id: AtomicU64,
     pub(super) cache_warmer: CacheWarmer,
     status: Mutex<ClusterStatus>,
     status_changed: Condvar,
@@ -96,8 +96,8 @@ impl InstanceState {
             server: OnceLock::new(),
             writer_stream: Mutex::default(),
             stream_write_lock: Mutex::default(),
-            last_sync_requested: AtomicU64::default(),
-            last_sync_completed: AtomicU64::default(),
+            last_sync_request_number: AtomicU64::default(),
+            last_completed_sync_id: AtomicU64::default(),
             cache_warmer: CacheWarmer::default(),
             status: Mutex::new(ClusterStatus { local_member, ..ClusterStatus::default() }),
             status_changed: Condvar::new(),
@@ -120,7 +120,7 @@ impl InstanceState {
     /// cluster, the storage nodes have recently confirmed its epoch. Neither condition depends on the metadata store.
     pub(super) fn has_lease(&self) -> bool {
         let is_confirmed = |volume: &Volume| {
-            volume.time_since_confirmation() < Duration::from_millis(usable_lease_ms(READ_LEASE_MS))
+            volume.time_since_lease_confirmation() < Duration::from_millis(usable_lease_ms(READ_LEASE_MS))
         };
         self.now_ms()
             < self.lease_renewed_ms.load(Ordering::Acquire) + usable_lease_ms(self.join_response.lease_ms)
@@ -129,7 +129,7 @@ impl InstanceState {
 
     /// Waits until an instance that has just opened the volume may write to it.
     pub(super) fn complete_takeover(&self, epoch: VolumeEpoch) -> Result<()> {
-        let takeover = Takeover::new(epoch, self.now_ms(), self.read_lease_ms());
+        let takeover = WriterTakeover::new(epoch, self.now_ms(), self.read_lease_ms());
         let renewal = || LeaseRenewal {
             heartbeat_sent_ms: self.lease_renewed_ms.load(Ordering::Acquire),
             fenced_epoch: self.fenced_epoch.load(Ordering::Acquire),
@@ -157,7 +157,7 @@ impl InstanceState {
 
     pub(super) fn send_heartbeat(&self) {
         let keepalive =
-            self.server.get().map(|(instance, _)| Keepalive::from_settings(&instance.settings()).0);
+            self.server.get().map(|(instance, _)| KeepaliveSettings::from_settings(&instance.settings()).0);
         // Send under the lock, so that a heartbeat with the old role cannot arrive after one with the new role.
         let status = self.status.lock();
         let (sent_ms, epoch) = (self.now_ms(), self.volume_epoch.load(Ordering::Acquire));
@@ -216,7 +216,11 @@ impl InstanceState {
     /// Waits while replay is paused, for at most `patience`. Returns whether it is still paused.
     pub(super) fn wait_while_paused(&self, patience: Duration) -> bool {
         self.status_changed
-            .wait_while_for(&mut self.status.lock(), |status| status.pause_state.confirm_pause(), patience)
+            .wait_while_for(
+                &mut self.status.lock(),
+                |status| status.pause_state.apply_pause_request(),
+                patience,
+            )
             .timed_out()
     }
 
@@ -226,7 +230,7 @@ impl InstanceState {
     }
 
     /// Sends a message to the writer. Returns whether the stream is still open.
-    pub(super) fn send_to_writer(&self, message: &ToWriter) -> bool {
+    pub(super) fn send_to_writer(&self, message: &ReaderToWriterMessage) -> bool {
         let stream = self.writer_stream.lock().clone();
         let _turn = self.stream_write_lock.lock();
         stream.is_some_and(|stream| (&*stream).write_all(&stream::encode(message, &[])).is_ok())
@@ -276,9 +280,9 @@ impl Cluster for InstanceState {
     }
 
     fn request_catch_up(&self) -> Option<WaitCondition> {
-        let question = self.last_sync_requested.fetch_add(1, Ordering::SeqCst) + 1;
+        let question = self.last_sync_request_number.fetch_add(1, Ordering::SeqCst) + 1;
         // If there is no writer, the request is sent to the next one.
-        self.send_to_writer(&ToWriter::Question(question));
+        self.send_to_writer(&ReaderToWriterMessage::Question(question));
         Some(WaitCondition::CaughtUp(question))
     }
 
@@ -290,11 +294,11 @@ impl Cluster for InstanceState {
         let is_reached = |status: &ClusterStatus| match goal {
             WaitCondition::Visible(lsn) => self.vdl() >= lsn,
             WaitCondition::AppliedByReaders(lsn) => {
-                status.senders.values().all(|sender| sender.applied_lsn >= lsn.get())
+                status.wal_senders.values().all(|sender| sender.applied_lsn >= lsn.get())
             }
             WaitCondition::CaughtUp(question) => {
                 self.writer_volume.get().is_some()
-                    || self.last_sync_completed.load(Ordering::Acquire) >= question
+                    || self.last_completed_sync_id.load(Ordering::Acquire) >= question
             }
             WaitCondition::Promoted => status.local_member.role == Role::Writer,
         };
@@ -313,7 +317,7 @@ impl ReadReplicaDirectory for InstanceState {
     }
 
     fn is_alive(&self, reader: u64) -> bool {
-        let limit_ms = self.join_response.lease_ms.max(GOSSIP_ALLOWANCE_MS);
+        let limit_ms = self.join_response.lease_ms.max(MIN_GOSSIP_WAIT_MS);
         self.last_heartbeats
             .lock()
             .get(&reader)

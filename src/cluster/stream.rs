@@ -9,14 +9,14 @@ use std::io::{self, Read};
 /// A message from the writer to a reader. It may carry log records: those that follow the previous message's records,
 /// up to `vdl`.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum ToReader {
+pub(super) enum WriterToReaderMessage {
     /// Tells a new reader where its stream starts, including the LSN of each protection group's last record.
     Begin {
         vdl: u64,
         outcomes: TxnOutcomes,
         tails: Vec<u64>,
         /// The ID of the log history, within which an LSN always refers to the same record. See
-        /// [`crate::instance::caches::WriterCacheInfo::lineage_id`]. Release 0.4.0 does not send it.
+        /// [`crate::instance::caches::WriterCacheInfoSource::lineage_id`]. Release 0.4.0 does not send it.
         lineage: Option<u64>,
     },
     /// A message that carries the last log records of previous writers, which those writers did not send before they
@@ -42,7 +42,7 @@ pub(super) enum ToReader {
 
 /// A message from a reader to the writer.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum ToWriter {
+pub(super) enum ReaderToWriterMessage {
     /// The reader's first message. `applied` is the LSN up to which it has replayed earlier writers' log, if any.
     Hello {
         applied: Option<u64>,
@@ -55,10 +55,10 @@ pub(super) enum ToWriter {
         read_point: u64,
         snapshot: u64,
         xmin: u64,
-        /// Whether the reader requests the list of the writer's cached pages, [`ToReader::Pages`].
+        /// Whether the reader requests the list of the writer's cached pages, [`WriterToReaderMessage::Pages`].
         #[serde(default)]
         wants_pages: bool,
-        /// If set, the reader requests the list of pages changed after this LSN, [`ToReader::Changes`].
+        /// If set, the reader requests the list of pages changed after this LSN, [`WriterToReaderMessage::Changes`].
         wants_changes: Option<u64>,
     },
     Question(u64),
@@ -89,10 +89,10 @@ mod tests {
 
     #[test]
     fn a_truncated_message_is_an_error() {
-        let bytes = encode(&ToReader::Bridge { vdl: 7, lineage: None }, b"records");
+        let bytes = encode(&WriterToReaderMessage::Bridge { vdl: 7, lineage: None }, b"records");
         assert!(
-            matches!(read(&mut &bytes[..]), Ok((ToReader::Bridge { vdl: 7, .. }, records)) if records == b"records")
+            matches!(read(&mut &bytes[..]), Ok((WriterToReaderMessage::Bridge { vdl: 7, .. }, records)) if records == b"records")
         );
-        assert!((0..bytes.len()).all(|end| read::<ToReader>(&mut &bytes[..end]).is_err()));
+        assert!((0..bytes.len()).all(|end| read::<WriterToReaderMessage>(&mut &bytes[..end]).is_err()));
     }
 }

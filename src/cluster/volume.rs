@@ -3,8 +3,8 @@
 use super::state::InstanceState;
 use crate::instance::group_commit::GroupCommit;
 use redoubt_buffer::{
-    AppendedRange, FilteredScan, LogReservation, PageChange, PageVolume, PendingPages, blocking,
-    pending_pages, report_volume_error,
+    AppendedRange, FilteredScanState, LogReservation, PageChange, PageVolume, WaitForPagesFn,
+    report_volume_error, run_blocking, wrap_started_read,
 };
 use redoubt_client::{ReadOnlyVolume, Volume};
 use redoubt_error::{PgError, PgResult, Severity, code};
@@ -17,7 +17,7 @@ use std::sync::{Arc, OnceLock};
 /// A volume that is read-only while the instance is a reader, and delegates to the writable volume after promotion.
 pub(super) struct ReaderVolume {
     pub(super) state: Arc<InstanceState>,
-    pub(super) read_only: Arc<ReadOnlyVolume>,
+    pub(super) read_only_volume: Arc<ReadOnlyVolume>,
     pub(super) read_floor: AtomicU64,
 }
 
@@ -34,21 +34,21 @@ impl PageVolume for ReaderVolume {
     fn read_page(&self, id: PageId, at: Lsn) -> PgResult<Page> {
         match self.state.writer_volume.get() {
             Some(volume) => PageVolume::read_page(volume, id, at),
-            None => blocking(|| self.read_only.read_page(id, at)).map_err(report_volume_error),
+            None => run_blocking(|| self.read_only_volume.read_page(id, at)).map_err(report_volume_error),
         }
     }
 
-    fn start_read(self: Arc<Self>, ids: &[PageId], at: Lsn) -> PendingPages {
+    fn start_read(self: Arc<Self>, ids: &[PageId], at: Lsn) -> WaitForPagesFn {
         match self.state.writer_volume.get() {
-            Some(volume) => pending_pages(volume.start_read(ids, at)),
-            None => pending_pages(self.read_only.clone().start_read(ids, at)),
+            Some(volume) => wrap_started_read(volume.start_read(ids, at)),
+            None => wrap_started_read(self.read_only_volume.clone().start_read(ids, at)),
         }
     }
 
-    fn read_filtered(&self, ids: &[PageId], at: Lsn, filtering: &FilteredScan) -> Vec<Page> {
+    fn read_filtered(&self, ids: &[PageId], at: Lsn, filtering: &FilteredScanState) -> Vec<Page> {
         match self.state.writer_volume.get() {
             Some(volume) => PageVolume::read_filtered(volume, ids, at, filtering),
-            None => self.read_only.read_filtered(ids, at, filtering).into_iter().flatten().collect(),
+            None => self.read_only_volume.read_filtered(ids, at, filtering).into_iter().flatten().collect(),
         }
     }
 
@@ -60,8 +60,8 @@ impl PageVolume for ReaderVolume {
         self.writable_volume()?.try_reserve(records, bytes)
     }
 
-    fn request_admission(&self) -> Option<redoubt_client::ThrottleWait<'_>> {
-        PageVolume::request_admission(self.state.writer_volume.get()?)
+    fn request_write_admission(&self) -> Option<redoubt_client::ThrottleWait<'_>> {
+        PageVolume::request_write_admission(self.state.writer_volume.get()?)
     }
 
     fn throttle_status(&self) -> Option<redoubt_client::ThrottleStatus> {
@@ -97,12 +97,12 @@ impl PageVolume for ReaderVolume {
 
 /// The [`Durability`] of a cluster instance. On a writer, responses to clients wait until the log is durable, and are
 /// sent only while the writer's lease is valid.
-pub(super) struct LeasedDurability {
+pub(super) struct LeaseCheckedDurability {
     pub(super) state: Arc<InstanceState>,
     pub(super) group_commit: OnceLock<GroupCommit>,
 }
 
-impl LeasedDurability {
+impl LeaseCheckedDurability {
     async fn wait_as_writer(&self, volume: &Volume, lsn: Lsn) -> PgResult<()> {
         if lsn > volume.vdl() {
             self.group_commit.get_or_init(|| GroupCommit::new(volume.clone())).wait(lsn).await?;
@@ -121,7 +121,7 @@ impl LeasedDurability {
     }
 }
 
-impl Durability for LeasedDurability {
+impl Durability for LeaseCheckedDurability {
     fn vdl(&self) -> Lsn {
         self.state.vdl()
     }
@@ -130,7 +130,7 @@ impl Durability for LeasedDurability {
         self.state.writer_volume.get().into_iter().for_each(|volume| volume.send_up_to(lsn));
     }
 
-    fn may_respond(&self) -> bool {
+    fn may_send_responses(&self) -> bool {
         self.state.writer_volume.get().is_none() || self.state.has_lease()
     }
 

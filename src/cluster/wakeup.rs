@@ -9,11 +9,11 @@ use std::path::Path;
 use std::time::Duration;
 
 /// A guard that keeps the cluster from pausing while it lives.
-pub(crate) struct AwakeGuard {
+pub(crate) struct KeepAwakeGuard {
     _link: Option<RouterLink>,
 }
 
-impl AwakeGuard {
+impl KeepAwakeGuard {
     /// Resumes the cluster in `dir` and waits for a writer, if the cluster is running and can pause. Any other cluster
     /// is left as it is. Without a `limit`, waits for as long as an instance is starting.
     pub(crate) fn acquire(dir: &Path, limit: Option<Duration>) -> Result<Self> {
@@ -25,7 +25,7 @@ impl AwakeGuard {
                 progress_wait::starting_instance_progress(&super::fetch_members(dir).ok()??)
             }
         };
-        let awake = || match link.as_ref().map(request_wake_and_check) {
+        let awake = || match link.as_ref().map(request_wake_and_is_waking) {
             Some(Ok(true)) => None,
             Some(Err(error)) if requests::is_timeout(&error) => Some(Err(Error::NoResponse("the router"))),
             _ => Some(Ok(())),
@@ -46,7 +46,7 @@ impl AwakeGuard {
 /// Asks the router to resume a paused cluster, and returns whether the cluster is still resuming. `Wake` is followed by
 /// `Status`, which always gets a response. The router does not respond to `Wake` if there is nothing to wait for, or if
 /// the router is of an earlier release.
-fn request_wake_and_check(link: &RouterLink) -> io::Result<bool> {
+fn request_wake_and_is_waking(link: &RouterLink) -> io::Result<bool> {
     [Request::Wake, Request::Status].iter().try_for_each(|request| link.send(request, &[]))?;
     match link.receive::<RouterMessage>()?.0 {
         RouterMessage::Waking => link.receive::<RouterMessage>().map(|_| true),

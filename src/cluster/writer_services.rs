@@ -4,11 +4,11 @@ use crate::backup::{archiving, branch, cloning};
 use crate::datadir::control::ControlSocket;
 use crate::datadir::options::ServerOptions;
 use crate::error::{Context, Error, Result};
-use crate::instance::copies::CopyChecker;
-use crate::instance::reclaimer::Reclaimer;
+use crate::instance::copies::PageCopyChecker;
+use crate::instance::reclaimer::SpaceReclaimerHandle;
 use crate::instance::reload;
-use crate::instance::reports::{EmbeddedNodes, WriterStatus};
-use crate::instance::storage::Storage;
+use crate::instance::reports::{EmbeddedNodeDamage, WriterStatus};
+use crate::instance::storage::RunningStorage;
 use redoubt_access::Engine;
 use redoubt_session::Instance;
 use redoubt_session::settings::Parameter;
@@ -17,27 +17,27 @@ use std::sync::Arc;
 
 /// The running services of a writer.
 pub(crate) struct WriterServices {
-    storage: Storage,
+    storage: RunningStorage,
     control_socket: ControlSocket,
-    reclaimer: Reclaimer,
-    copy_checker: Arc<CopyChecker>,
+    reclaimer: SpaceReclaimerHandle,
+    copy_checker: Arc<PageCopyChecker>,
 }
 
 impl WriterServices {
     /// Cleans up after the previous writer and starts the services. No session may be writing yet.
     pub(crate) fn start(
-        storage: Storage,
+        storage: RunningStorage,
         engine: &Arc<Engine>,
         instance: &Arc<Instance>,
         start: &ServerOptions,
         home: &Path,
     ) -> Result<Self> {
         let (volume, zones, io_method) =
-            (storage.volume.clone(), storage.zones.clone(), storage.io_method.clone());
+            (storage.volume.clone(), storage.node_zones.clone(), storage.io_method.clone());
         let patience_s = instance.settings().int(Parameter::DiskFullNotice) as u64;
         volume.set_disk_full_timeout(std::time::Duration::from_secs(patience_s));
         apply_commit_timestamp_setting(engine, instance)?;
-        branch::mark_replication_if_new_branch(engine, instance)?;
+        branch::mark_replication_slots_if_branched(engine, instance)?;
         if let Err(error) = instance.recover_sequences() {
             tracing::warn!(error = error.message(), "sequences were not advanced past their reserved values");
         }
@@ -57,21 +57,21 @@ impl WriterServices {
         instance.start_subscriptions().map_err(Error::ThreadSpawn)?;
         instance.start_cron().map_err(Error::ThreadSpawn)?;
         if instance.cluster().is_some() {
-            reload::adopt_archive_settings(start, instance);
+            reload::reload_archive_settings(start, instance);
         }
         archiving::start(&volume, instance, &start.directory)?;
-        cloning::start_origin_maintenance(&volume, engine.pool(), &start.directory)?;
-        crate::instance::catalog_copy::serve(home, engine);
-        let copy_checker = CopyChecker::start(&volume, engine.pool(), instance, &start.directory)?;
-        crate::instance::checks::serve(start, instance, Some(Arc::downgrade(&copy_checker)));
+        cloning::start_clone_maintenance_thread(&volume, engine.pool(), &start.directory)?;
+        crate::instance::catalog_copy::serve_catalog_copy_requests(home, engine);
+        let copy_checker = PageCopyChecker::start(&volume, engine.pool(), instance, &start.directory)?;
+        crate::instance::checks::serve_request_socket(start, instance, Some(Arc::downgrade(&copy_checker)));
         let (port, nodes) = (instance.settings().int(Parameter::Port), storage.embedded_shards.clone());
         Ok(Self {
             storage,
             copy_checker,
-            reclaimer: Reclaimer::start(engine.clone()).map_err(Error::ThreadSpawn)?,
+            reclaimer: SpaceReclaimerHandle::start(engine.clone()).map_err(Error::ThreadSpawn)?,
             control_socket: ControlSocket::serve(home, move || WriterStatus {
                 io_method: io_method.clone(),
-                embedded_nodes: nodes.as_deref().map(EmbeddedNodes::collect),
+                embedded_nodes: nodes.as_deref().map(EmbeddedNodeDamage::collect),
                 origin_error: cloning::last_error(),
                 ..WriterStatus::collect(&volume, &zones, port as u16, archiving::current_status())
             }),
@@ -85,8 +85,8 @@ impl WriterServices {
         self.reclaimer.stop();
         // A clean stop must flush the asynchronous commits to the log.
         self.storage.volume.send_buffered_records();
-        archiving::stop(redoubt_archive::StopReason::ClusterShutdown);
-        (self.storage.stop)()
+        archiving::stop_archiver(redoubt_archive::StopReason::ClusterShutdown);
+        (self.storage.stop_callback)()
     }
 }
 
@@ -95,7 +95,7 @@ fn apply_commit_timestamp_setting(engine: &Engine, instance: &Instance) -> Resul
     let settings = instance.settings();
     let is_on = settings.bool(Parameter::TrackCommitTimestamp);
     let kept_xids = is_on.then(|| settings.int(Parameter::AutovacuumFreezeMaxAge) as u64);
-    match engine.txns().track_commit_timestamps(kept_xids) {
+    match engine.txns().configure_commit_timestamps(kept_xids) {
         Err(error) if !is_on => {
             tracing::warn!(error = error.message(), "old commit timestamps were not discarded");
             Ok(())

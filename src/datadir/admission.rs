@@ -79,9 +79,9 @@ struct MembershipWatch {
     remote_store: ClusterStore,
     /// The remote metadata store, wrapped so that it is mirrored to this member's local copy.
     mirrored_store: MirroredMetadata,
-    grant_ages: TokenFirstSeenTimes,
+    token_first_seen_times: TokenFirstSeenTimes,
     /// Identifies the latest write to the metadata store that this member's local copy is known to include.
-    last_copied_write: Option<u64>,
+    last_mirrored_write_id: Option<u64>,
 }
 
 impl MembershipWatch {
@@ -93,8 +93,8 @@ impl MembershipWatch {
             identity,
             remote_store,
             mirrored_store,
-            grant_ages: TokenFirstSeenTimes::default(),
-            last_copied_write: None,
+            token_first_seen_times: TokenFirstSeenTimes::default(),
+            last_mirrored_write_id: None,
         })
     }
 
@@ -102,13 +102,13 @@ impl MembershipWatch {
     /// certificate fingerprints of all members.
     fn refresh(&mut self) -> Result<BTreeSet<String>> {
         let registry = Registry::update(&self.mirrored_store, |registry| {
-            self.grant_ages.remove_expired(registry);
+            self.token_first_seen_times.remove_expired(registry);
             ensure_certificate_entry(registry, &self.machine, &self.identity).map(drop)
         })?;
-        let seen = self.remote_store.write_version();
-        if seen.is_none() || seen != self.last_copied_write {
+        let seen = self.remote_store.store_change_version();
+        if seen.is_none() || seen != self.last_mirrored_write_id {
             self.mirrored_store.synchronize()?;
-            self.last_copied_write =
+            self.last_mirrored_write_id =
                 seen.filter(|_| self.mirrored_store.read_local_copy(REGISTRY_KEY).is_ok());
         }
         Ok(registry.fingerprints())
@@ -127,7 +127,7 @@ pub(super) fn ensure_certificate_entry<'a>(
         return Err(Error::Unavailable(format!("{name} is not in the cluster's registry")));
     }
     let at = registry.certificates.iter().position(|listed| (listed.is_node, listed.id) == (is_node, id));
-    if registry.has_removed(is_node, id)
+    if registry.is_member_removed(is_node, id)
         || at.is_some_and(|at| registry.certificates[at].fingerprint != fingerprint)
     {
         return Err(Error::MemberRemoved(name));

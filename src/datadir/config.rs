@@ -2,7 +2,7 @@
 //! (documentation, "Parameter Interaction via the Configuration File").
 
 use crate::datadir::directory::write_durably;
-use redoubt_session::SystemChange;
+use redoubt_session::AlterSystemChange;
 pub use redoubt_session::settings::file::Assignment;
 use redoubt_session::settings::file::{self, parse_line};
 use std::fs;
@@ -40,18 +40,18 @@ pub fn parse_argument(argument: &str) -> Result<Assignment, String> {
 }
 
 /// Rewrites [`AUTO_FILE`] with a change applied. A crash leaves either the old file or the new one.
-pub fn alter_system(directory: &Path, change: &SystemChange<'_>) -> Result<(), String> {
+pub fn alter_system(directory: &Path, change: &AlterSystemChange<'_>) -> Result<(), String> {
     let path = directory.join(AUTO_FILE);
     let failed = |error: String| format!("could not change \"{}\": {error}", path.display());
     let mut text = "# ALTER SYSTEM writes this file.\n".to_string();
-    if path.exists() && !matches!(change, SystemChange::ResetAll) {
+    if path.exists() && !matches!(change, AlterSystemChange::ResetAll) {
         text = fs::read_to_string(&path).map_err(|error| failed(error.to_string()))?;
         parse(&text).map_err(failed)?;
     }
     let changed = match *change {
-        SystemChange::Set(name, value) => text_with_setting(&text, name, Some(value)),
-        SystemChange::Reset(name) => text_with_setting(&text, name, None),
-        SystemChange::ResetAll => Ok(text),
+        AlterSystemChange::Set(name, value) => text_with_setting(&text, name, Some(value)),
+        AlterSystemChange::Reset(name) => text_with_setting(&text, name, None),
+        AlterSystemChange::ResetAll => Ok(text),
     };
     write_durably(&path, &changed.map_err(failed)?).map_err(|error| failed(error.to_string()))
 }

@@ -67,7 +67,7 @@ fn write_status(mut stream: UnixStream, document: &impl Serialize) -> io::Result
 }
 
 /// Queries the status of the member in `directory`. Returns `None` if it is not running.
-pub(crate) fn query<T: DeserializeOwned>(directory: &Path) -> Option<T> {
+pub(crate) fn query_member_status<T: DeserializeOwned>(directory: &Path) -> Option<T> {
     let mut stream = requests::connect_to(&directory.join(SOCKET_NAME)).ok()?;
     stream.set_read_timeout(Some(SOCKET_TIMEOUT)).ok()?;
     let mut text = String::new();
@@ -77,5 +77,5 @@ pub(crate) fn query<T: DeserializeOwned>(directory: &Path) -> Option<T> {
 
 /// Returns whether a member is listening on its control socket, which it does once it is ready.
 pub(crate) fn is_listening(directory: &Path) -> bool {
-    requests::shows_listener(requests::connect_to(&directory.join(SOCKET_NAME)))
+    requests::indicates_process_is_listening(requests::connect_to(&directory.join(SOCKET_NAME)))
 }

@@ -12,7 +12,7 @@ use std::{fs, io};
 
 const COPIES_FILE: &str = "copies";
 
-pub(crate) fn parse(text: &str) -> Result<CopyCount> {
+pub(crate) fn parse_copy_count(text: &str) -> Result<CopyCount> {
     Ok(text.parse().ok().and_then(CopyCount::new).ok_or("expected 1, 3 or 6")?)
 }
 
@@ -36,7 +36,7 @@ pub(crate) fn configured_copies(dir: &Path, machine: Option<&Machine>) -> Result
     }
     match fs::read_to_string(dir.join(COPIES_FILE)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(CopyCount::default()),
-        text => parse(text?.trim()).context(format!("\"{}\"", dir.join(COPIES_FILE).display())),
+        text => parse_copy_count(text?.trim()).context(format!("\"{}\"", dir.join(COPIES_FILE).display())),
     }
 }
 

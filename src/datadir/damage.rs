@@ -48,7 +48,7 @@ pub(crate) struct DifferingPages {
     more_within: Option<Range<u64>>,
 }
 
-pub(crate) enum DamageRecord {
+pub(crate) enum DamageRecordLocation {
     Directory(PathBuf),
     Metadata(ClusterStore),
 }
@@ -80,7 +80,7 @@ impl Damage {
 impl DifferingPages {
     /// Updates the entry in `list` that records the pages whose copies differ. The entry exists only while there are
     /// such pages, and comes first because it may explain the other damage.
-    pub(crate) fn update_entry(list: &mut Vec<Damage>, change: impl FnOnce(&mut Self)) {
+    pub(crate) fn update_damage_entry(list: &mut Vec<Damage>, change: impl FnOnce(&mut Self)) {
         let entry = list.iter().position(|damage| damage.copies.is_some());
         let mut differing = entry.and_then(|index| list.remove(index).copies).unwrap_or_default();
         change(&mut differing);
@@ -118,7 +118,7 @@ impl DifferingPages {
 
     /// Removes the pages in the range `equal`, whose copies were found to be equal. Pages are compared in ascending
     /// order, so the range that covers the differing pages beyond the list's limit shrinks from its low end.
-    pub(crate) fn remove(&mut self, equal: &Range<u64>) {
+    pub(crate) fn remove_equal_pages(&mut self, equal: &Range<u64>) {
         self.pages.retain(|page| !equal.contains(page));
         if let Some(more) = self.more_within.take_if(|more| equal.contains(&more.start)) {
             self.more_within = (equal.end < more.end).then_some(equal.end..more.end);
@@ -126,7 +126,7 @@ impl DifferingPages {
     }
 }
 
-impl DamageRecord {
+impl DamageRecordLocation {
     pub(crate) fn open(dir: &Path, topology: &Topology) -> Result<Self> {
         Ok(match topology {
             Topology::MultiMachine(machine) => Self::Metadata(machine.connect()?),
@@ -205,10 +205,10 @@ mod tests {
     #[test]
     fn differing_pages_stay_on_record_until_all_were_found_equal() {
         let mut list = vec![Damage::without_location("other")];
-        DifferingPages::update_entry(&mut list, |pages| (0..3000).for_each(|page| pages.insert(page)));
+        DifferingPages::update_damage_entry(&mut list, |pages| (0..3000).for_each(|page| pages.insert(page)));
         assert!(list[0].problem.ends_with(": at least 1001"));
         for (equal, entries) in [(0..1500, 2), (2000..3000, 2), (1500..2000, 2), (2000..4000, 1)] {
-            DifferingPages::update_entry(&mut list, |pages| pages.remove(&equal));
+            DifferingPages::update_damage_entry(&mut list, |pages| pages.remove_equal_pages(&equal));
             assert_eq!(list.len(), entries, "{equal:?}");
         }
     }
@@ -216,7 +216,7 @@ mod tests {
     #[test]
     fn the_record_is_bounded_and_still_reports_all_damage() -> Result<()> {
         let dir = tempfile::tempdir()?;
-        let record = DamageRecord::open(dir.path(), &Topology::Embedded)?;
+        let record = DamageRecordLocation::open(dir.path(), &Topology::Embedded)?;
         assert_eq!(record.update(|_| ())?, []);
         assert_eq!(fs::read_dir(dir.path())?.count(), 0);
         record.update(|list| {

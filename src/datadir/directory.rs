@@ -47,7 +47,7 @@ pub(crate) const DEFAULT_CONFIGURATION: &str = "\
 
 /// Whether a cluster runs as one process or several. Fixed when its directory is created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Mode {
+pub enum ProcessMode {
     /// The engine and the storage nodes run in one process.
     #[default]
     Embedded,
@@ -55,7 +55,7 @@ pub enum Mode {
     Processes,
 }
 
-impl Mode {
+impl ProcessMode {
     fn name(self) -> &'static str {
         match self {
             Self::Embedded => "embedded",
@@ -83,7 +83,7 @@ pub enum DirectoryState {
 }
 
 /// Determines the state of a directory without modifying it.
-pub fn detect_state(dir: &Path, mode: Mode) -> Result<DirectoryState> {
+pub fn detect_state(dir: &Path, mode: ProcessMode) -> Result<DirectoryState> {
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(DirectoryState::Empty),
@@ -99,7 +99,7 @@ pub fn detect_state(dir: &Path, mode: Mode) -> Result<DirectoryState> {
     let version = match fs::read_to_string(dir.join(VERSION_FILE)) {
         Ok(version) => version,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            let ours = names.iter().any(|name| name == UNFINISHED_FILE);
+            let ours = names.iter().any(|name| name == INIT_IN_PROGRESS_FILE);
             return if ours {
                 Ok(DirectoryState::Unfinished)
             } else {
@@ -117,9 +117,9 @@ pub fn detect_state(dir: &Path, mode: Mode) -> Result<DirectoryState> {
     check_version(dir, &version, mode).map(|()| DirectoryState::HasCluster)
 }
 
-fn check_version(dir: &Path, text: &str, wanted: Mode) -> Result<()> {
+fn check_version(dir: &Path, text: &str, wanted: ProcessMode) -> Result<()> {
     let mut words = text.split_whitespace();
-    let (version, mode) = (words.next().unwrap_or(""), words.next().unwrap_or(Mode::Embedded.name()));
+    let (version, mode) = (words.next().unwrap_or(""), words.next().unwrap_or(ProcessMode::Embedded.name()));
     if !version.parse().is_ok_and(|version| (OLDEST_FORMAT_VERSION..=FORMAT_VERSION).contains(&version)) {
         return Err(format!(
             "directory \"{}\" has format version {version}, but this server reads versions {OLDEST_FORMAT_VERSION} to {FORMAT_VERSION}",
@@ -127,7 +127,7 @@ fn check_version(dir: &Path, text: &str, wanted: Mode) -> Result<()> {
         ).into());
     }
     if mode != wanted.name() {
-        let with = if mode == Mode::Processes.name() { "with" } else { "without" };
+        let with = if mode == ProcessMode::Processes.name() { "with" } else { "without" };
         return Err(format!(
             "directory \"{}\" was made in {mode} mode; start it {with} --processes",
             dir.display()
@@ -138,7 +138,7 @@ fn check_version(dir: &Path, text: &str, wanted: Mode) -> Result<()> {
 }
 
 /// The marker file that exists from the very start of an initialisation until its end.
-const UNFINISHED_FILE: &str = "REDOUBT_UNFINISHED";
+const INIT_IN_PROGRESS_FILE: &str = "REDOUBT_UNFINISHED";
 
 /// Locks `folder`, which is the data directory `dir` or one of its subdirectories.
 pub(crate) fn lock(dir: &Path, folder: &Path) -> Result<DirectoryLock> {
@@ -149,7 +149,7 @@ pub(crate) fn lock(dir: &Path, folder: &Path) -> Result<DirectoryLock> {
 }
 
 /// Locks the subdirectory of every member that has ever run in `dir`, so that none can start.
-pub(crate) fn lock_members(dir: &Path) -> Result<Vec<DirectoryLock>> {
+pub(crate) fn lock_member_directories(dir: &Path) -> Result<Vec<DirectoryLock>> {
     let mut locks = Vec::new();
     for entry in fs::read_dir(dir)? {
         let name = entry?.file_name();
@@ -178,10 +178,10 @@ pub fn begin_initialization(dir: &Path) -> Result<DirectoryLock> {
     }
     // The caller's own sockets may exist by now. Check in this order, because `finish` renames the first file to the
     // second.
-    if !dir.join(UNFINISHED_FILE).exists() && !is_finished() {
-        File::create(dir.join(UNFINISHED_FILE)).and_then(|_| making.sync_all()).context(&failed)?;
+    if !dir.join(INIT_IN_PROGRESS_FILE).exists() && !is_finished() {
+        File::create(dir.join(INIT_IN_PROGRESS_FILE)).and_then(|_| making.sync_all()).context(&failed)?;
     }
-    let (lock, _members) = (lock(dir, dir)?, lock_members(dir)?);
+    let (lock, _members) = (lock(dir, dir)?, lock_member_directories(dir)?);
     if is_finished() {
         return Err(Error::InUse(dir.into()));
     }
@@ -198,7 +198,7 @@ fn write_initial_files(dir: &Path) -> io::Result<()> {
             parent.sync_all()?;
         }
     }
-    write_durably(&dir.join(UNFINISHED_FILE), "This directory is being made.\n")?;
+    write_durably(&dir.join(INIT_IN_PROGRESS_FILE), "This directory is being made.\n")?;
     let volume = volume_dir(dir);
     if volume.exists() {
         fs::remove_dir_all(&volume)?;
@@ -211,9 +211,9 @@ fn write_initial_files(dir: &Path) -> io::Result<()> {
 const ARCHIVE_MODE_ON_LINE: &str = "archive_mode = on\n";
 
 /// Like [`begin_initialization`], for a server that creates its own directory.
-pub(crate) fn begin_server_initialization(start: &ServerOptions, mode: Mode) -> Result<DirectoryLock> {
+pub(crate) fn begin_server_initialization(start: &ServerOptions, mode: ProcessMode) -> Result<DirectoryLock> {
     let lock = begin_initialization(&start.directory)?;
-    if start.init_archive {
+    if start.enables_archiving_at_init {
         write_durably(
             &start.directory.join("postgresql.conf"),
             &[DEFAULT_CONFIGURATION, ARCHIVE_MODE_ON_LINE].concat(),
@@ -221,10 +221,10 @@ pub(crate) fn begin_server_initialization(start: &ServerOptions, mode: Mode) -> 
     }
     let directory = DataDirectory::for_start(&start.directory, mode)?;
     copies::record_copy_count(&directory, start.copies)?;
-    if mode == Mode::Processes {
+    if mode == ProcessMode::Processes {
         Cluster::remove_members(&start.directory)?;
     }
-    disk_space::check_new_volume(&directory, 0)?;
+    disk_space::check_space_for_new_volume(&directory, 0)?;
     progress::mark_step("directory-configured");
     Ok(lock)
 }
@@ -232,7 +232,7 @@ pub(crate) fn begin_server_initialization(start: &ServerOptions, mode: Mode) -> 
 /// Returns whether a directory that is still being initialised will have archiving enabled. Another process may have
 /// started creating it.
 pub(crate) fn starts_with_archiving(start: &ServerOptions) -> bool {
-    start.init_archive
+    start.enables_archiving_at_init
         || fs::read_to_string(start.directory.join("postgresql.conf"))
             .is_ok_and(|text| text.ends_with(ARCHIVE_MODE_ON_LINE))
 }
@@ -240,17 +240,17 @@ pub(crate) fn starts_with_archiving(start: &ServerOptions) -> bool {
 /// Marks the directory as fully initialised, by renaming the `REDOUBT_UNFINISHED` marker to the version file. A rename
 /// ensures that the two never coexist. If the marker were left behind and the version file were later lost, the next
 /// start would delete the volume.
-pub fn finish_initialization(dir: &Path, mode: Mode) -> io::Result<()> {
+pub fn finish_initialization(dir: &Path, mode: ProcessMode) -> io::Result<()> {
     progress::mark_step("directory-filled");
-    write_durably(&dir.join(UNFINISHED_FILE), &version_text(mode))?;
-    fs::rename(dir.join(UNFINISHED_FILE), dir.join(VERSION_FILE))?;
+    write_durably(&dir.join(INIT_IN_PROGRESS_FILE), &version_text(mode))?;
+    fs::rename(dir.join(INIT_IN_PROGRESS_FILE), dir.join(VERSION_FILE))?;
     File::open(dir)?.sync_all()
 }
 
 /// Updates the version file of an older-format cluster to the current format. This must precede any write that an older
 /// server would overlook. Files of older formats are valid in the current one without conversion.
 pub fn upgrade_version_file(dir: &Path) -> Result<()> {
-    let Some(mode) = Mode::detect(dir) else { return Ok(()) };
+    let Some(mode) = ProcessMode::detect(dir) else { return Ok(()) };
     let path = dir.join(VERSION_FILE);
     let mark = || -> io::Result<()> {
         // The members of a multi-process cluster start concurrently.
@@ -277,11 +277,11 @@ pub fn upgrade_version_file(dir: &Path) -> Result<()> {
 }
 
 /// Returns whether the directory's version file records an older format than the current one.
-pub(crate) fn is_of_older_format(dir: &Path) -> bool {
-    fs::read_to_string(dir.join(VERSION_FILE)).ok() != Mode::detect(dir).map(version_text)
+pub(crate) fn has_older_data_format(dir: &Path) -> bool {
+    fs::read_to_string(dir.join(VERSION_FILE)).ok() != ProcessMode::detect(dir).map(version_text)
 }
 
-fn version_text(mode: Mode) -> String {
+fn version_text(mode: ProcessMode) -> String {
     format!("{FORMAT_VERSION}\n{}\n", mode.name())
 }
 
@@ -320,33 +320,33 @@ mod tests {
     #[test]
     fn a_directory_is_created_locked_and_checked_for_version_and_mode() {
         let dir = scratch_dir("made");
-        assert_eq!(detect_state(&dir, Mode::Embedded).ok(), Some(DirectoryState::Empty));
+        assert_eq!(detect_state(&dir, ProcessMode::Embedded).ok(), Some(DirectoryState::Empty));
         let first = begin_initialization(&dir).expect("made");
-        assert_eq!(detect_state(&dir, Mode::Embedded).ok(), Some(DirectoryState::Unfinished));
+        assert_eq!(detect_state(&dir, ProcessMode::Embedded).ok(), Some(DirectoryState::Unfinished));
         fs::create_dir(volume_dir(&dir)).expect("made");
         assert!(matches!(begin_initialization(&dir), Err(Error::InUse(_))) && volume_dir(&dir).exists());
         drop(first);
         begin_initialization(&dir).expect("made again");
         assert!(!volume_dir(&dir).exists(), "remains of an unfinished start are removed");
-        finish_initialization(&dir, Mode::Embedded).expect("finished");
+        finish_initialization(&dir, ProcessMode::Embedded).expect("finished");
         assert!(matches!(begin_initialization(&dir), Err(Error::InUse(_))));
-        assert_eq!(detect_state(&dir, Mode::Embedded).ok(), Some(DirectoryState::HasCluster));
+        assert_eq!(detect_state(&dir, ProcessMode::Embedded).ok(), Some(DirectoryState::HasCluster));
         fs::write(dir.join(VERSION_FILE), "1\n").expect("written");
         assert!(
-            detect_state(&dir, Mode::Embedded)
+            detect_state(&dir, ProcessMode::Embedded)
                 .expect_err("another version")
                 .to_string()
                 .contains("format version 1")
         );
         fs::write(dir.join(VERSION_FILE), "2\nprocesses\n").expect("written");
         assert!(
-            detect_state(&dir, Mode::Embedded)
+            detect_state(&dir, ProcessMode::Embedded)
                 .expect_err("another mode")
                 .to_string()
                 .contains("processes mode")
         );
-        assert_eq!(detect_state(&dir, Mode::Processes).ok(), Some(DirectoryState::HasCluster));
-        assert_eq!(Mode::detect(&dir), Some(Mode::Processes));
+        assert_eq!(detect_state(&dir, ProcessMode::Processes).ok(), Some(DirectoryState::HasCluster));
+        assert_eq!(ProcessMode::detect(&dir), Some(ProcessMode::Processes));
         fs::remove_dir_all(&dir).expect("removed");
     }
 }

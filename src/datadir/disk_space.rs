@@ -2,7 +2,7 @@
 //! the space in the meantime, so the operation must still handle a full disk.
 
 use crate::datadir::copies;
-use crate::datadir::directory::Mode;
+use crate::datadir::directory::ProcessMode;
 use crate::datadir::topology::DataDirectory;
 use crate::error::Result;
 use redoubt_node::ShardOptions;
@@ -22,7 +22,9 @@ pub(crate) fn check_free_space(needs: &[(&Path, u64)]) -> Result<()> {
         let on_its_disk = needs.iter().filter(|(other, _)| is_same_disk(dir, other));
         let needed_bytes: u64 = on_its_disk.map(|(_, bytes)| bytes).sum();
         // If the file system does not report its free space, proceed.
-        let Ok(missing_bytes @ 1..) = redoubt_archive::bytes_to_free(dir, needed_bytes) else { continue };
+        let Ok(missing_bytes @ 1..) = redoubt_archive::missing_free_space_bytes(dir, needed_bytes) else {
+            continue;
+        };
         let (dir, missing_mb) = (dir.display(), missing_bytes.div_ceil(1 << 20));
         let lack = format!("not enough space on the disk of \"{dir}\": free at least {missing_mb} MB more");
         if std::env::var_os(SPACE_CHECK_ENV_VAR).is_none_or(|value| value != "off") {
@@ -50,7 +52,7 @@ pub(crate) fn disk_bytes_for_page_writes(dir: &DataDirectory, packed_bytes: u64)
 }
 
 /// Fails unless there is enough free disk space for a new volume whose pages compress to `packed_bytes`.
-pub(crate) fn check_new_volume(dir: &DataDirectory, packed_bytes: u64) -> Result<()> {
+pub(crate) fn check_space_for_new_volume(dir: &DataDirectory, packed_bytes: u64) -> Result<()> {
     check_free_space(&[(dir.path(), new_volume_bytes(dir, packed_bytes)?)])
 }
 
@@ -61,7 +63,7 @@ fn local_node_disk_bytes(dir: &DataDirectory, packed_bytes: u64, logged_bytes: u
         return Ok(0);
     }
     let copies = copies::configured_copies(dir.path(), None)?;
-    let logs = if dir.mode() == Mode::Processes { copies.count() as u64 } else { 1 };
+    let logs = if dir.mode() == ProcessMode::Processes { copies.count() as u64 } else { 1 };
     let most_bytes = logs * MIN_LOG_FILES * ShardOptions::default().chunk_bytes as u64;
     Ok(packed_bytes * copies.zone_count() as u64
         + logged_bytes.saturating_mul(copies.count() as u64).min(most_bytes))

@@ -45,7 +45,7 @@ pub(crate) fn create_data_key(dir: &Path) -> io::Result<()> {
     if folder.exists() {
         fs::remove_dir_all(&folder)?;
     }
-    if redoubt_crypto::is_enabled() {
+    if redoubt_crypto::is_encryption_enabled() {
         let key = MasterKeys::get()
             .map_err(io::Error::other)?
             .encrypt(DATA_KEY_NAME.as_bytes(), &random_bytes::<KEY_BYTES>()?);
@@ -63,7 +63,7 @@ pub(crate) fn is_encrypted(dir: &Path) -> bool {
 /// Returns a directory's cipher, or `None` if it is not encrypted. Fails if it is encrypted and its master key is
 /// missing, or if it is not encrypted and master keys are configured.
 pub(crate) fn cipher_of(dir: &Path) -> Result<Option<Cipher>> {
-    if !redoubt_crypto::is_enabled() && !is_encrypted(dir) {
+    if !redoubt_crypto::is_encryption_enabled() && !is_encrypted(dir) {
         return Ok(None);
     }
     with_directory_context(dir, || {
@@ -74,7 +74,7 @@ pub(crate) fn cipher_of(dir: &Path) -> Result<Option<Cipher>> {
 
 /// Reloads the master keys from their source.
 pub(crate) fn reload_master_keys() {
-    match redoubt_crypto::is_enabled().then(MasterKeys::reload) {
+    match redoubt_crypto::is_encryption_enabled().then(MasterKeys::reload) {
         Some(Ok(keys)) => tracing::info!(current = %keys.current_key_id(), "reloaded the master keys"),
         Some(Err(error)) => {
             tracing::error!(%error, "could not reload the master keys; keeping the current ones")

@@ -8,7 +8,7 @@
 use crate::datadir::members::Cluster;
 use crate::datadir::metadata::STORE_FOLDER;
 use crate::error::{Error, Result};
-use redoubt_client::{MessageReceiver, MetadataError, MetadataStore, ValueWithRevision};
+use redoubt_client::{MetadataError, MetadataStore, NodeMessageReceiver, ValueWithRevision};
 use redoubt_protocol::NodeId;
 use redoubt_quic::{AddressDirectory, MemberName, NodeAddress, QuicTransport};
 use std::fs;
@@ -20,14 +20,14 @@ use std::time::{Duration, Instant};
 
 /// The metadata key whose value identifies the data directory in which the node addresses were published. A
 /// single-machine cluster uses it to detect that its directory has been copied.
-const PUBLISHING_DIR_KEY: &str = "endpoints-home";
+const PUBLISHED_FROM_DIR_KEY: &str = "endpoints-home";
 /// How often a storage node checks that the metadata store still has its address.
 const REPUBLISH_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a member waits for a response from its previously published address before it replaces that address.
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Publishes and looks up the storage nodes' addresses in the metadata store.
-pub struct Endpoints {
+pub struct NodeAddressRegistry {
     pub(crate) store: Arc<dyn MetadataStore>,
     cluster: Cluster,
     /// Whether the metadata store is known to contain no node addresses that were published in another data directory.
@@ -36,13 +36,13 @@ pub struct Endpoints {
 
 /// A storage node's permission to overwrite its address in the metadata store, obtained by checking that no other
 /// process is running as that node.
-pub(crate) struct AddressClaim {
+pub(crate) struct AddressOverwritePermit {
     node: NodeId,
     /// The address that the metadata store had for the node at startup. No process responded at that address.
     stale_address: Option<NodeAddress>,
 }
 
-impl Endpoints {
+impl NodeAddressRegistry {
     pub(super) fn open(cluster: &Cluster) -> Result<Self> {
         Ok(Self {
             store: cluster.metadata()?,
@@ -53,10 +53,10 @@ impl Endpoints {
 
     /// Checks that no other process is running as this storage node, and returns the permission to publish its address.
     /// Call it after the node has locked its directory and before it opens anything.
-    pub(crate) fn claim_address(&self, node: NodeId) -> Result<AddressClaim> {
+    pub(crate) fn claim_address(&self, node: NodeId) -> Result<AddressOverwritePermit> {
         let stale_address = self.address(node);
         stale_address.iter().try_for_each(|address| self.check_address_unused(node, address))?;
-        Ok(AddressClaim { node, stale_address })
+        Ok(AddressOverwritePermit { node, stale_address })
     }
 
     /// Publishes a storage node's address in the metadata store. Until `self` is dropped, a thread publishes it again
@@ -64,7 +64,11 @@ impl Endpoints {
     ///
     /// The process exits if another process with the same node ID has published its own address while this one was
     /// unresponsive.
-    pub(crate) fn publish(self: &Arc<Self>, mut claim: AddressClaim, address: NodeAddress) -> Result<()> {
+    pub(crate) fn publish(
+        self: &Arc<Self>,
+        mut claim: AddressOverwritePermit,
+        address: NodeAddress,
+    ) -> Result<()> {
         match self.ensure_published(&mut claim, &address) {
             Err(error @ Error::DuplicateMember { .. }) => return Err(error),
             Err(error) => tracing::warn!(%error, "the node's address is not published yet"),
@@ -88,7 +92,7 @@ impl Endpoints {
             .map_err(Error::ThreadSpawn)
     }
 
-    fn ensure_published(&self, claim: &mut AddressClaim, own: &NodeAddress) -> Result<()> {
+    fn ensure_published(&self, claim: &mut AddressOverwritePermit, own: &NodeAddress) -> Result<()> {
         let (abandoned, stored) = (claim.stale_address.take(), self.read(claim.node)?);
         match stored.as_ref().and_then(parse_address) {
             Some(found) if found == *own => return Ok(()),
@@ -101,7 +105,7 @@ impl Endpoints {
             _ => {}
         }
         let revision = stored.map(|stored| stored.revision);
-        self.store.compare_and_set(&address_key(claim.node), revision, own.to_string().as_bytes())?;
+        self.store.compare_and_set(&node_address_key(claim.node), revision, own.to_string().as_bytes())?;
         Ok(())
     }
 
@@ -114,8 +118,12 @@ impl Endpoints {
         let Some(first) = address.shards.first().copied().filter(is_suspect) else { return Ok(()) };
         let (member, only) =
             (MemberName::Node(node), Arc::new(SingleAddressDirectory(address.clone(), self.local_address())));
-        let transport =
-            QuicTransport::start(&self.cluster.identity(member)?, &[node], only, &MessageReceiver::new())?;
+        let transport = QuicTransport::start(
+            &self.cluster.identity(member)?,
+            &[node],
+            only,
+            &NodeMessageReceiver::new(),
+        )?;
         let (begun, mut answers) = (Instant::now(), false);
         while !answers && begun.elapsed() < PROBE_TIMEOUT {
             std::thread::park_timeout(PROBE_TIMEOUT / 200);
@@ -131,15 +139,15 @@ impl Endpoints {
 
     fn read(&self, node: NodeId) -> Result<Option<ValueWithRevision>> {
         if !self.are_foreign_addresses_erased.load(Ordering::Acquire) {
-            self.erase_foreign_addresses()?;
+            self.erase_copied_node_addresses()?;
             self.are_foreign_addresses_erased.store(true, Ordering::Release);
         }
-        Ok(self.store.read(&address_key(node))?)
+        Ok(self.store.read(&node_address_key(node))?)
     }
 
     /// If this data directory is a copy of another, erases the node addresses that were published in the original from
     /// the metadata store. Any node that runs in this directory will publish its address again.
-    fn erase_foreign_addresses(&self) -> Result<()> {
+    fn erase_copied_node_addresses(&self) -> Result<()> {
         let folder = self.cluster.directory.join(STORE_FOLDER).metadata()?;
         // A copy of a whole machine has the same device and inode, so include the boot ID. A chroot may have no /proc.
         let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
@@ -147,17 +155,19 @@ impl Endpoints {
         // Members do this concurrently. Reading the revisions before the home key ensures that addresses published in
         // the meantime are not erased.
         let mut writes = Vec::new();
-        for key in self.cluster.node_ids().into_iter().map(address_key) {
+        for key in self.cluster.node_ids().into_iter().map(node_address_key) {
             match self.store.read(&key) {
                 // No one can connect to a damaged entry, and it must not block access to the other nodes.
                 Err(MetadataError::Damaged(_)) => {}
                 stored => writes.extend(stored?.map(|stored| (key, Some(stored.revision), "none"))),
             }
         }
-        match self.store.read(PUBLISHING_DIR_KEY) {
+        match self.store.read(PUBLISHED_FROM_DIR_KEY) {
             Ok(Some(stored)) if stored.value == home.as_bytes() => return Ok(()),
             Err(MetadataError::Damaged(_)) => {}
-            stored => writes.push((PUBLISHING_DIR_KEY.into(), stored?.map(|stored| stored.revision), &home)),
+            stored => {
+                writes.push((PUBLISHED_FROM_DIR_KEY.into(), stored?.map(|stored| stored.revision), &home))
+            }
         }
         for (key, revision, value) in writes {
             match self.store.compare_and_set(&key, revision, value.as_bytes()) {
@@ -169,7 +179,7 @@ impl Endpoints {
     }
 }
 
-impl AddressDirectory for Endpoints {
+impl AddressDirectory for NodeAddressRegistry {
     fn local_address(&self) -> IpAddr {
         self.cluster.machine.as_ref().map_or(Ipv4Addr::UNSPECIFIED.into(), |machine| machine.address)
     }
@@ -192,7 +202,7 @@ impl AddressDirectory for SingleAddressDirectory {
     }
 }
 
-fn address_key(node: NodeId) -> String {
+fn node_address_key(node: NodeId) -> String {
     format!("endpoint-{}", node.get())
 }
 

@@ -58,7 +58,7 @@ pub(super) struct EncryptedCaKey(String);
 
 /// Issues a join token. The first time that a member which joined under an earlier release issues one, it must supply
 /// an existing token as `earlier`.
-pub(crate) fn issue(machine: &Machine, earlier: Option<&str>, lifetime_s: u64) -> Result<String> {
+pub(crate) fn issue_join_token(machine: &Machine, earlier: Option<&str>, lifetime_s: u64) -> Result<String> {
     let (identity, mut text) = (machine.identity()?, String::new());
     Registry::update(&machine.open_store()?, |registry| {
         let earlier = earlier
@@ -69,11 +69,11 @@ pub(crate) fn issue(machine: &Machine, earlier: Option<&str>, lifetime_s: u64) -
             TokenCredential::Secret { .. } | TokenCredential::Access => token.authority_key(registry).ok(),
         });
         let own = &mut admission::ensure_certificate_entry(registry, machine, &identity)?.authority_key;
-        let key = own.as_ref().and_then(|sealed| sealed.decrypt(identity.derived_key())).or(given);
+        let key = own.as_ref().and_then(|sealed| sealed.decrypt(identity.derived_symmetric_key())).or(given);
         let key = key.ok_or(
             "this member joined under an earlier release: give the cluster's token once, with --join",
         )?;
-        *own = Some(EncryptedCaKey::new(&key, identity.derived_key()));
+        *own = Some(EncryptedCaKey::new(&key, identity.derived_symmetric_key()));
         text = JoinToken::add_to_registry(registry, &machine.metadata, &key, lifetime_s)?;
         Ok(())
     })?;

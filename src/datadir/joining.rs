@@ -5,10 +5,10 @@
 //! DIR/tls/           this member's certificate and key, and the CA certificate; not the CA key
 //! ```
 
-use crate::datadir::directory::{self, DirectoryState, Mode};
+use crate::datadir::directory::{self, DirectoryState, ProcessMode};
 use crate::datadir::join_token::{EncryptedCaKey, JoinToken};
 use crate::datadir::members::NodeEntry;
-use crate::datadir::metadata::{self, COPY_FOLDER, ClusterStore};
+use crate::datadir::metadata::{self, ClusterStore, LOCAL_COPY_FOLDER};
 use crate::datadir::registry::{Certificate, Registry, ZONES};
 use crate::datadir::shared_config;
 use crate::error::{Context, Error, Result};
@@ -104,8 +104,9 @@ impl Machine {
             && let Some(stored) = Self::read_stored(&self.directory)?
         {
             // Take the locks first, because the member may still be running at its current address.
-            let lock =
-                |dir| directory::lock(dir, dir).and_then(|own| Ok((own, directory::lock_members(dir)?)));
+            let lock = |dir| {
+                directory::lock(dir, dir).and_then(|own| Ok((own, directory::lock_member_directories(dir)?)))
+            };
             let _locks = (!crate::program::is_restarted()).then(|| lock(&self.directory)).transpose()?;
             tracing::info!(before = %self.address, %address, "the member's address has changed");
             Self { address, advertise: advertise.clone(), ..stored }.write()?;
@@ -149,9 +150,9 @@ impl Machine {
         *last_id = last_id.checked_add(1).ok_or("the cluster has run out of member IDs")?;
         self.id = *last_id;
         let _no_earlier_attempt = fs::remove_dir_all(self.directory.join("tls"));
-        tls::issue_with_key(&self.directory.join("tls"), &key, &[self.certificate_name()])?;
+        tls::issue_certificates_with_ca_key(&self.directory.join("tls"), &key, &[self.certificate_name()])?;
         let (id, identity) = (self.id, self.identity()?);
-        let authority_key = Some(EncryptedCaKey::new(&key, identity.derived_key()));
+        let authority_key = Some(EncryptedCaKey::new(&key, identity.derived_symmetric_key()));
         registry.certificates.push(Certificate {
             is_node,
             id,
@@ -178,8 +179,11 @@ impl JoinOptions {
     pub(crate) fn join_if_needed(&self, dir: &Path, part: MemberKind) -> Result<Option<Machine>> {
         // Skip resolving a URL that names the member's own store, which may have to be rebuilt from this very
         // directory.
-        let joined =
-            Mode::detect(dir).map(|_| Machine::read(dir)).transpose()?.flatten().map(|own| own.metadata);
+        let joined = ProcessMode::detect(dir)
+            .map(|_| Machine::read(dir))
+            .transpose()?
+            .flatten()
+            .map(|own| own.metadata);
         let token = self
             .join_token
             .as_deref()
@@ -187,8 +191,8 @@ impl JoinOptions {
             .map(JoinToken::resolve)
             .transpose()?;
         if let Some(token) = &token
-            && Mode::detect(dir).is_none()
-            && directory::detect_state(dir, Mode::Processes)? != DirectoryState::HasCluster
+            && ProcessMode::detect(dir).is_none()
+            && directory::detect_state(dir, ProcessMode::Processes)? != DirectoryState::HasCluster
         {
             self.join_as(dir, token, part).context("could not join")?;
         }
@@ -237,11 +241,11 @@ impl JoinOptions {
         };
         shared_config::check_new_member_encryption(&token.open_store()?)?;
         let _lock = directory::begin_initialization(dir)?;
-        shared_config::deny_access(dir)?;
-        let _no_earlier_attempt = fs::remove_dir_all(dir.join(COPY_FOLDER));
+        shared_config::write_reject_all_hba_file(dir)?;
+        let _no_earlier_attempt = fs::remove_dir_all(dir.join(LOCAL_COPY_FOLDER));
         Registry::update(&machine.open_store()?, |registry| machine.register(registry, token, zone))?;
         machine.write()?;
-        Ok(directory::finish_initialization(dir, Mode::Processes)?)
+        Ok(directory::finish_initialization(dir, ProcessMode::Processes)?)
     }
 }
 

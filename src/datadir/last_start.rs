@@ -124,7 +124,7 @@ impl LastStart {
 
 impl StartOption {
     /// Returns whether the cluster would lose its failover or its backups without this option.
-    pub(crate) fn enables_failover_or_backups(&self) -> bool {
+    pub(crate) fn is_needed_for_failover_or_backups(&self) -> bool {
         match self.name.as_str() {
             READERS_FLAG | "redoubt.archive_location" => true,
             "archive_mode" => {

@@ -14,9 +14,9 @@
 use crate::datadir::admission;
 use crate::datadir::copies;
 use crate::datadir::directory;
-use crate::datadir::endpoints::Endpoints;
+use crate::datadir::endpoints::NodeAddressRegistry;
 use crate::datadir::joining::Machine;
-use crate::datadir::metadata::{self, COPY_FOLDER, STORE_FOLDER};
+use crate::datadir::metadata::{self, LOCAL_COPY_FOLDER, STORE_FOLDER};
 use crate::datadir::registry::Registry;
 use crate::error::{Context, Error, Result};
 use redoubt_client::MetadataStore;
@@ -92,7 +92,7 @@ impl Cluster {
 
     /// Removes the files that [`Cluster::create`] and the members have put into a directory.
     pub(crate) fn remove_members(directory: &Path) -> Result<()> {
-        let left = ["tls".into(), STORE_FOLDER.into(), COPY_FOLDER.into(), "writer".into()];
+        let left = ["tls".into(), STORE_FOLDER.into(), LOCAL_COPY_FOLDER.into(), "writer".into()];
         for name in left
             .into_iter()
             .chain(node_entries_for_copies(CopyCount::Six).iter().map(|node| format!("node-{}", node.id)))
@@ -150,7 +150,7 @@ impl Cluster {
 
     /// Loads the TLS identity of a member that accepts connections. In a multi-machine cluster, its list of accepted
     /// peers is kept in sync with the registry of members.
-    pub fn serving_identity(&self, member: MemberName) -> Result<Identity> {
+    pub fn server_identity(&self, member: MemberName) -> Result<Identity> {
         self.machine.as_ref().map_or_else(|| self.identity(member), admission::start_membership_watch)
     }
 
@@ -166,8 +166,8 @@ impl Cluster {
     }
 
     /// Returns the lookup service for the storage nodes' addresses.
-    pub fn endpoints(&self) -> Result<Arc<Endpoints>> {
-        Endpoints::open(self).map(Arc::new)
+    pub fn endpoints(&self) -> Result<Arc<NodeAddressRegistry>> {
+        NodeAddressRegistry::open(self).map(Arc::new)
     }
 
     /// Opens the metadata store.

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 pub(crate) const STORE_FOLDER: &str = "meta";
-pub(crate) const COPY_FOLDER: &str = "meta-copy";
+pub(crate) const LOCAL_COPY_FOLDER: &str = "meta-copy";
 /// How often to check again that the metadata store contains this cluster's registry of members. Once this time has
 /// passed, the next access to any other key repeats the check.
 const REGISTRY_CHECK_TTL: Duration = Duration::from_millis(500);
@@ -45,7 +45,7 @@ pub(crate) fn check_writable(store: &dyn MetadataStore) -> Result<()> {
 }
 
 pub(super) fn with_local_copy(dir: &Path, store: impl MetadataStore + 'static) -> Result<MirroredMetadata> {
-    let folder = dir.join(COPY_FOLDER);
+    let folder = dir.join(LOCAL_COPY_FOLDER);
     let copy = open_file_store(&folder)?;
     for key in MIRRORED_KEYS.iter().filter(|key| matches!(copy.read(key), Err(MetadataError::Damaged(_)))) {
         // The next read of this key copies it again.
@@ -88,7 +88,7 @@ fn restore_registry(ClusterStore { remote, url, cluster_id, .. }: &ClusterStore,
             // The store is empty or damaged, or someone has run `cluster init` on it first.
             _ => {}
         }
-        let copied = open_file_store(&dir.join(COPY_FOLDER))?.read(REGISTRY_KEY)?;
+        let copied = open_file_store(&dir.join(LOCAL_COPY_FOLDER))?.read(REGISTRY_KEY)?;
         let copied =
             copied.ok_or("this member has no copy of the metadata; use another member's directory")?;
         match remote.compare_and_set(REGISTRY_KEY, stored.map(|stored| stored.revision), &copied.value) {
@@ -125,7 +125,7 @@ impl ClusterStore {
 
     /// Returns a number that changes whenever any key in the metadata store changes. Returns `None` for etcd, for which
     /// it is not available.
-    pub(super) fn write_version(&self) -> Option<u64> {
+    pub(super) fn store_change_version(&self) -> Option<u64> {
         match &*self.remote {
             RemoteStore::Kubernetes(kubernetes) => kubernetes.last_seen_write_id(),
             RemoteStore::Etcd(_) => None,

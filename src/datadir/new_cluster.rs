@@ -2,7 +2,7 @@
 
 use crate::datadir::join_token::JoinToken;
 use crate::datadir::registry::{REGISTRY_KEY, Registry};
-use crate::datadir::shared_config::{self, DeclaredConfig};
+use crate::datadir::shared_config::{self, ConfigFileContents};
 use crate::error::Result;
 use redoubt_client::{MemoryMetadata, MetadataError, MetadataStore, MirroredMetadata};
 use redoubt_metadata::{EtcdCredentials, KubernetesStore, RemoteStore};
@@ -15,7 +15,7 @@ pub(crate) struct NewCluster {
     pub(crate) segment_pages: Option<u64>,
     pub(crate) copies: Option<CopyCount>,
     pub(crate) postgres_version: Option<PostgresVersion>,
-    pub(crate) configuration: Option<DeclaredConfig>,
+    pub(crate) configuration: Option<ConfigFileContents>,
     pub(crate) token_lifetime_s: u64,
 }
 
@@ -30,7 +30,7 @@ impl NewCluster {
         if stored.is_some_and(|stored| !Registry::decode(&stored).is_ok_and(|old| old.is_abandoned())) {
             return Ok(None);
         }
-        redoubt_crypto::is_enabled().then(redoubt_crypto::MasterKeys::get).transpose()?;
+        redoubt_crypto::is_encryption_enabled().then(redoubt_crypto::MasterKeys::get).transpose()?;
         let mut registry = Registry {
             cluster: getrandom::u64()?,
             segment_pages: self.segment_pages,
@@ -56,7 +56,7 @@ impl NewCluster {
             Err(MetadataError::Conflict) => return Ok(None),
             written => written?,
         };
-        if redoubt_crypto::is_enabled() {
+        if redoubt_crypto::is_encryption_enabled() {
             shared_config::check_new_member_encryption(&JoinToken::resolve(&token)?.open_store()?)?;
         }
         Ok(Some(token))

@@ -1,6 +1,6 @@
 //! The options that a server is started with.
 
-use crate::datadir::directory::Mode;
+use crate::datadir::directory::ProcessMode;
 use crate::error::{Error, Result};
 use redoubt_protocol::CopyCount;
 use redoubt_version::PostgresVersion;
@@ -25,13 +25,13 @@ pub(crate) struct ServerOptions {
     /// The PostgreSQL version of a new volume. For an existing volume, it must match.
     pub(crate) postgres_version: Option<PostgresVersion>,
     /// Whether the cluster is to run as one process or several.
-    pub(crate) mode: Mode,
+    pub(crate) mode: ProcessMode,
     pub(crate) readers: u16,
     /// Whether `--readers` was given, which distinguishes `--readers 0` from an omitted option.
     pub(crate) has_readers_option: bool,
     pub(crate) custom_endpoints: Vec<CustomEndpoint>,
     /// Whether a newly created directory gets `archive_mode = on`.
-    pub(crate) init_archive: bool,
+    pub(crate) enables_archiving_at_init: bool,
     /// In a multi-machine cluster: how long a shutdown waits for sessions to end between transactions.
     pub(crate) drain_timeout: Option<Duration>,
 }

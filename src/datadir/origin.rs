@@ -8,8 +8,8 @@ pub(crate) const ORIGIN_DIR: &str = "origin";
 
 /// Releases any retention hold that an unfinished clone or standby has on its parent's archive. Called before its
 /// directory is removed.
-pub(super) fn release_hold_of_unfinished(dir: &Path) {
-    if let Err(error) = Origin::abandon(&dir.join(ORIGIN_DIR)) {
+pub(super) fn release_unfinished_clone_hold(dir: &Path) {
+    if let Err(error) = Origin::release_hold_of_abandoned_image(&dir.join(ORIGIN_DIR)) {
         tracing::warn!(%error, "could not release the hold of an unfinished clone; redoubt ctl backup list shows it");
     }
 }

@@ -18,7 +18,7 @@ const LOCK_FILE: &str = ".lock";
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ProcessKind {
     /// A writer or reader that was started by hand.
-    Engine,
+    ManuallyStartedInstance,
     /// The `redoubt start` process.
     Server,
     /// A member that `redoubt start` supervises, and that stops with it.
@@ -60,7 +60,7 @@ pub(crate) fn is_running(dir: &Path) -> bool {
     let listens = |folder: PathBuf| {
         ["owner", "control", "standby"]
             .iter()
-            .any(|socket| requests::shows_listener(requests::connect(&folder, socket)))
+            .any(|socket| requests::indicates_process_is_listening(requests::connect(&folder, socket)))
     };
     member_dirs(dir).any(listens) || !list_processes(dir).is_empty()
 }
@@ -93,7 +93,8 @@ impl Process {
     /// Returns whether the process was started by hand with `redoubt reader`. It may be the writer by now.
     pub(crate) fn is_manually_added_instance(&self) -> bool {
         let command = self.arguments.iter().find(|word| !word.starts_with('-'));
-        self.kind == ProcessKind::Engine && command.is_some_and(|command| command == "reader")
+        self.kind == ProcessKind::ManuallyStartedInstance
+            && command.is_some_and(|command| command == "reader")
     }
 
     /// Returns the settings given with `-c` on the process's command line.
@@ -117,9 +118,9 @@ impl Process {
         let kind = match arguments.iter().find(|word| !word.starts_with('-'))?.as_str() {
             "node" | "writer" | "reader" if has("--owned") => ProcessKind::Supervised,
             "node" => ProcessKind::Node,
-            "writer" | "reader" => ProcessKind::Engine,
+            "writer" | "reader" => ProcessKind::ManuallyStartedInstance,
             "start" if has("--node") => ProcessKind::Node,
-            "start" if has("--writer") => ProcessKind::Engine,
+            "start" if has("--writer") => ProcessKind::ManuallyStartedInstance,
             "start" => ProcessKind::Server,
             _ => return None,
         };

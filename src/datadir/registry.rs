@@ -3,7 +3,7 @@
 use crate::datadir::join_token::{EncryptedCaKey, TokenGrant};
 use crate::datadir::members::NodeEntry;
 use crate::error::Result;
-use redoubt_client::{MetadataError, MetadataStore, without_version};
+use redoubt_client::{MetadataError, MetadataStore, strip_version_trailer};
 use redoubt_protocol::CopyCount;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -73,7 +73,8 @@ impl Registry {
             let before = serde_json::to_vec(&registry)?;
             change(&mut registry)?;
             let listed = std::mem::take(&mut registry.certificates).into_iter();
-            registry.certificates = listed.filter(|of| !registry.has_removed(of.is_node, of.id)).collect();
+            registry.certificates =
+                listed.filter(|of| !registry.is_member_removed(of.is_node, of.id)).collect();
             let changed = Some(serde_json::to_vec(&registry)?).filter(|after| *after != before);
             match changed.map(|after| store.compare_and_set(REGISTRY_KEY, Some(stored.revision), &after)) {
                 None | Some(Ok(_)) => return Ok(registry),
@@ -84,7 +85,7 @@ impl Registry {
     }
 
     pub(super) fn decode(stored: &[u8]) -> Result<Self> {
-        Ok(serde_json::from_slice(without_version(stored))?)
+        Ok(serde_json::from_slice(strip_version_trailer(stored))?)
     }
 
     /// Returns the IDs of the instances that have joined and have not been removed.
@@ -142,7 +143,7 @@ impl Registry {
         if is_node { &mut self.last_node } else { &mut self.last_instance }
     }
 
-    pub(super) fn has_removed(&self, is_node: bool, id: u16) -> bool {
+    pub(super) fn is_member_removed(&self, is_node: bool, id: u16) -> bool {
         match is_node {
             true => id <= self.last_node && self.nodes.iter().all(|node| node.id != id),
             false => self.removed_instances.contains(&id),

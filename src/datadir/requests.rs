@@ -47,7 +47,7 @@ pub(crate) fn serve<R: DeserializeOwned>(
     let accept = move || {
         for call in listener.incoming().flatten().map(RequestConnection::from) {
             let handle = handle.clone();
-            crate::program::spawn_or_run("redoubt-request", move || {
+            crate::program::spawn_or_run_inline("redoubt-request", move || {
                 if let Ok(request) = call.read(Some(SOCKET_TIMEOUT), MAX_REQUEST_BYTES) {
                     handle(request, call);
                 }
@@ -83,7 +83,7 @@ pub(crate) fn connect_with_timeout(
 }
 
 /// Returns whether the result of a connection attempt shows that a process is listening, even a hung one.
-pub(crate) fn shows_listener<T>(connected: io::Result<T>) -> bool {
+pub(crate) fn indicates_process_is_listening<T>(connected: io::Result<T>) -> bool {
     connected.err().is_none_or(|error| is_timeout(&error))
 }
 

@@ -11,12 +11,12 @@ use std::path::{Path, PathBuf};
 
 pub(crate) const SAVED_PAGES_FOLDER: &str = "saved_pages";
 
-pub(crate) struct SavedPages {
+pub(crate) struct SavedPageFiles {
     directory: PathBuf,
     cipher: Option<Cipher>,
 }
 
-impl SavedPages {
+impl SavedPageFiles {
     pub(crate) fn open(directory: &Path) -> Result<Self> {
         Ok(Self { directory: directory.into(), cipher: encryption::cipher_of(directory)? })
     }
@@ -93,7 +93,7 @@ mod tests {
         // The second round finds the first round's damaged file, and leaves it in place.
         let rounds = [(None, "page-7-node-3-5"), (Some(Cipher::random()), "page-7-node-3-5-2")];
         for (cipher, expected_name) in rounds {
-            let folder = SavedPages { directory: dir.path().into(), cipher };
+            let folder = SavedPageFiles { directory: dir.path().into(), cipher };
             let name = folder.save(3, &image)?;
             assert_eq!(name, expected_name);
             assert_eq!(folder.save(3, &image)?, name);

@@ -1,7 +1,7 @@
 //! Loads a server's settings, and derives the storage options from them.
 
 use crate::datadir::config::{self, Assignment};
-use crate::datadir::directory::{self, DirectoryState, Mode};
+use crate::datadir::directory::{self, DirectoryState, ProcessMode};
 use crate::datadir::options::ServerOptions;
 use crate::datadir::topology::{DataDirectory, Topology};
 use crate::datadir::{cgroup, credentials, encryption, permissions, shared_config};
@@ -82,7 +82,7 @@ pub(crate) fn load_settings(start: &ServerOptions, made: bool) -> Result<Setting
     // The remainder is for memory allocated between two measurements, and for storage nodes that run as separate
     // processes.
     let limit_kib =
-        (share_kib * if start.mode == Mode::Processes { 65 } else { 80 } / 100).min(i32::MAX as u64);
+        (share_kib * if start.mode == ProcessMode::Processes { 65 } else { 80 } / 100).min(i32::MAX as u64);
     apply_setting(&mut settings, "redoubt.memory_limit", &limit_kib.to_string(), SettingSource::Default, "")?;
     if made {
         load_file(&mut settings, &start.directory)?;
@@ -278,7 +278,7 @@ pub(crate) fn describe_files(directory: &Path, ident_file: &str) -> Configuratio
         }
     }
     let ident_file = directory.join(ident_file);
-    let mappings = IdentMaps::describe(&text(&ident_file), &ident_file.with_file_name(""));
+    let mappings = IdentMaps::describe_lines(&text(&ident_file), &ident_file.with_file_name(""));
     ConfigurationFiles {
         settings,
         mappings,

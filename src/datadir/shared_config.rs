@@ -9,7 +9,7 @@ mod files;
 mod record;
 mod tls;
 
-pub(crate) use declared::{DeclaredConfig, has_declared_config};
+pub(crate) use declared::{ConfigFileContents, has_declarative_config};
 
 use crate::datadir::config::{self, AUTO_FILE};
 use crate::datadir::joining::Machine;
@@ -17,11 +17,14 @@ use crate::datadir::options::ServerOptions;
 use crate::datadir::{directory, encryption, settings};
 use crate::error::{Context, Error, Result};
 use files::{HBA_FILE, MAIN_FILE, SharedFile};
-use record::{ChangeAuthor, ConfigRecord, DEFAULT_TIMESTAMP, PREEXISTING_TIMESTAMP, Replica, SyncAction};
-use redoubt_client::{MetadataError, MetadataStore, Placement};
+use record::{
+    BEFORE_SHARING_TIMESTAMP, ChangeAuthor, ConfigRecord, DEFAULT_VALUE_TIMESTAMP, LocalConfigState,
+    SyncAction,
+};
+use redoubt_client::{MetadataError, MetadataStore, SegmentPlacement};
 use redoubt_crypto::MasterKeys;
 use redoubt_io::DirectoryLock;
-use redoubt_session::SystemChange;
+use redoubt_session::AlterSystemChange;
 use redoubt_session::settings::Parameter;
 use redoubt_wire::DEFAULT_HBA_FILE;
 use serde::Serialize;
@@ -48,17 +51,17 @@ pub(crate) const ARCHIVE_SETTINGS: [Parameter; 11] = [
 ];
 
 const CONFIG_STORE_KEY: &str = "configuration";
-const REPLICA_FILE: &str = "configuration.json";
+const LOCAL_CONFIG_COPY_FILE: &str = "configuration.json";
 /// The maximum size of the shared configuration record in the metadata store. It is well below etcd's limit for one
 /// request.
 const MAX_RECORD_BYTES: usize = 512 << 10;
 /// The prefix of the shared configuration's keys that record reloads. The rest of the key is the ID of the member that
 /// reloaded. Each member has its own key, so that a later reload does not hide a reload made while the metadata store
 /// was unreachable.
-const RELOAD_PREFIX: &str = "reload/";
+const RELOAD_KEY_PREFIX: &str = "reload/";
 /// The key in the shared configuration whose value is the ID of the cluster's master key, or [`ENCRYPTION_OFF`] if it
 /// is not encrypted.
-const ENCRYPTION_KEY: &str = "encryption";
+const MASTER_KEY_ID_CONFIG_KEY: &str = "encryption";
 /// The prefix of the shared configuration's keys for settings given on a command line. The name of one of
 /// [`ARCHIVE_SETTINGS`] follows it.
 const COMMAND_LINE_PREFIX: &str = "command line/";
@@ -73,7 +76,7 @@ host all all all reject
 /// How much a synchronisation of the local configuration files with the cluster's configuration does. Each level
 /// includes the previous ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum SyncScope {
+pub(crate) enum ConfigSyncLevel {
     /// Writes other members' configuration changes to the local files.
     Receive,
     /// Receives other members' changes, and publishes edits of the local files. If there are any edits, all instances
@@ -86,7 +89,7 @@ pub(crate) enum SyncScope {
 
 /// A value that increases with each reload in the cluster.
 #[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct ReloadVersion(u128);
+pub(crate) struct ReloadGeneration(u128);
 
 /// A configuration item whose value in a directory differs from the cluster's.
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -115,14 +118,14 @@ pub(crate) struct SharedConfig {
 /// cluster's encryption, and also stores the default access rules.
 pub(crate) fn check_new_member_encryption(store: &dyn MetadataStore) -> Result<()> {
     let own = new_dir_encryption_value()?;
-    let is_new = !Placement::volume_exists(store)?;
+    let is_new = !SegmentPlacement::volume_exists(store)?;
     let record = update_record(store, |record| {
         if is_new && record.0.is_empty() {
-            record.set_unless_newer(ENCRYPTION_KEY, &own, DEFAULT_TIMESTAMP);
-            record.set_unless_newer(HBA_FILE, DEFAULT_HBA_FILE, DEFAULT_TIMESTAMP);
+            record.set_unless_newer(MASTER_KEY_ID_CONFIG_KEY, &own, DEFAULT_VALUE_TIMESTAMP);
+            record.set_unless_newer(HBA_FILE, DEFAULT_HBA_FILE, DEFAULT_VALUE_TIMESTAMP);
         }
     })?;
-    match record.value(ENCRYPTION_KEY) {
+    match record.value(MASTER_KEY_ID_CONFIG_KEY) {
         Some(key) if key == own => Ok(()),
         Some(ENCRYPTION_OFF) => Err(Error::UnexpectedMasterKey),
         Some(key) => Err(Error::WrongMasterKey(key.into())),
@@ -134,24 +137,24 @@ pub(crate) fn check_new_member_encryption(store: &dyn MetadataStore) -> Result<(
 }
 
 /// Makes a joining directory reject all clients until it has received the cluster's access rules.
-pub(crate) fn deny_access(dir: &Path) -> Result<()> {
+pub(crate) fn write_reject_all_hba_file(dir: &Path) -> Result<()> {
     Ok(directory::write_durably(&dir.join(HBA_FILE), REJECT_ALL_RULES)?)
 }
 
 /// Publishes everything in an instance's files, edited or not, as the cluster's configuration, and makes all instances
 /// reload.
-pub(crate) fn publish(dir: &Path) -> Result<()> {
+pub(crate) fn publish_config_files(dir: &Path) -> Result<()> {
     let shared = SharedConfig::for_directory(dir)?;
     if shared.member.as_ref().is_none_or(|(machine, _)| machine.is_node) {
         return Err("only an instance of a cluster on several machines has files to publish".into());
     }
     settings::load_rules(dir, &settings::load_settings(&shared.server_options, true)?, None, true)?;
-    publish_unchecked(dir)
+    publish_without_validation(dir)
 }
 
-/// Like [`publish`], but without validation. Used for restored configuration files, which may name certificates that
-/// have not been copied into the directory yet.
-pub(crate) fn publish_unchecked(dir: &Path) -> Result<()> {
+/// Like [`publish_config_files`], but without validation. Used for restored configuration files, which may name
+/// certificates that have not been copied into the directory yet.
+pub(crate) fn publish_without_validation(dir: &Path) -> Result<()> {
     let files = SharedFile::read_all(dir)?;
     SharedConfig::for_directory(dir)?.apply_change(|record, author| {
         for file in &files {
@@ -166,7 +169,7 @@ pub(crate) fn publish_unchecked(dir: &Path) -> Result<()> {
 
 /// Returns the archive settings that some instance of the cluster has on its command line.
 pub(crate) fn archive_arguments(dir: &Path) -> Result<Vec<(String, String)>> {
-    let entries = read_replica(dir)?.unwrap_or_default().record.0.into_iter();
+    let entries = read_local_config_copy(dir)?.unwrap_or_default().record.0.into_iter();
     Ok(entries
         .filter_map(|(key, entry)| Some((key.strip_prefix(COMMAND_LINE_PREFIX)?.into(), entry.value?)))
         .collect())
@@ -187,14 +190,14 @@ impl SharedConfig {
         Self::open(&ServerOptions { directory: dir.into(), ..ServerOptions::default() })
     }
 
-    pub(crate) fn spans_machines(&self) -> bool {
+    pub(crate) fn is_multi_machine(&self) -> bool {
         self.member.is_some()
     }
 
     /// Synchronises the local configuration files with the cluster's configuration in the metadata store. If the store
     /// is unreachable, edits take effect locally and are kept in the local replica to be published later.
-    pub(crate) fn synchronise(&self, scope: SyncScope) -> Result<ReloadVersion> {
-        if !self.spans_machines() && scope < SyncScope::Reload {
+    pub(crate) fn synchronise(&self, scope: ConfigSyncLevel) -> Result<ReloadGeneration> {
+        if !self.is_multi_machine() && scope < ConfigSyncLevel::Reload {
             return self.poll();
         }
         let stored = self.merge_into_store(|_| ());
@@ -209,29 +212,29 @@ impl SharedConfig {
 
     /// Receives other members' configuration changes, and publishes any local changes that the metadata store lacks. If
     /// there are none of either, this costs one read of the store.
-    pub(crate) fn poll(&self) -> Result<ReloadVersion> {
-        let known = read_replica(&self.server_options.directory)?.unwrap_or_default().record;
+    pub(crate) fn poll(&self) -> Result<ReloadGeneration> {
+        let known = read_local_config_copy(&self.server_options.directory)?.unwrap_or_default().record;
         match &self.member {
             Some((_, store)) if read_record(&**store)?.1 != known => Ok(reload_version(
-                &self.reconcile(Some(&self.merge_into_store(|_| ())?), SyncScope::Receive)?,
+                &self.reconcile(Some(&self.merge_into_store(|_| ())?), ConfigSyncLevel::Receive)?,
             )),
             _ => Ok(reload_version(&known)),
         }
     }
 
     /// Applies an ALTER SYSTEM change. A cluster-wide setting is written to the metadata store before this returns.
-    pub(crate) fn alter_system(&self, change: &SystemChange<'_>) -> Result<()> {
-        let shared_key = |name: &str| files::setting_key(AUTO_FILE, name).filter(|_| self.spans_machines());
+    pub(crate) fn alter_system(&self, change: &AlterSystemChange<'_>) -> Result<()> {
+        let shared_key = |name: &str| files::setting_key(AUTO_FILE, name).filter(|_| self.is_multi_machine());
         match *change {
-            SystemChange::Set(name, value) if let Some(key) = shared_key(name) => {
+            AlterSystemChange::Set(name, value) if let Some(key) = shared_key(name) => {
                 config::text_with_setting("", name, Some(value))?;
                 self.apply_change(|record, author| record.set(&key, Some(value), author))
             }
-            SystemChange::Reset(name) if let Some(key) = shared_key(name) => {
+            AlterSystemChange::Reset(name) if let Some(key) = shared_key(name) => {
                 self.apply_change(|record, author| record.set(&key, None, author))
             }
             _ => {
-                if self.spans_machines() && matches!(change, SystemChange::ResetAll) {
+                if self.is_multi_machine() && matches!(change, AlterSystemChange::ResetAll) {
                     self.apply_change(|record, author| {
                         let keys =
                             Vec::from_iter(record.0.keys().filter(|key| key.starts_with(AUTO_FILE)).cloned());
@@ -258,8 +261,8 @@ impl SharedConfig {
 
     fn compute_differences(&self, stored: Option<ConfigRecord>) -> Result<Vec<Difference>> {
         let Some((machine, _)) = &self.member else { return Ok(Vec::new()) };
-        let Replica { record, arguments, .. } =
-            read_replica(&self.server_options.directory)?.unwrap_or_default();
+        let LocalConfigState { record, arguments, .. } =
+            read_local_config_copy(&self.server_options.directory)?.unwrap_or_default();
         let (record, mut found) = (stored.unwrap_or(record), Vec::new());
         let mut compare =
             |what: &str, here: Option<&String>, cluster: Option<&str>, shown: fn(&str) -> String| {
@@ -272,9 +275,9 @@ impl SharedConfig {
                 }
             };
         compare(
-            ENCRYPTION_KEY,
+            MASTER_KEY_ID_CONFIG_KEY,
             Some(&self.local_encryption_value()?),
-            record.value(ENCRYPTION_KEY),
+            record.value(MASTER_KEY_ID_CONFIG_KEY),
             str::to_owned,
         );
         for file in SharedFile::read_all(&self.server_options.directory)?.iter().filter(|_| !machine.is_node)
@@ -312,13 +315,13 @@ impl SharedConfig {
         let stored = self
             .merge_into_store(|record| change(record, self.change_author()))
             .context("could not change the cluster's configuration")?;
-        self.reconcile(Some(&stored), SyncScope::Receive).map(drop)
+        self.reconcile(Some(&stored), ConfigSyncLevel::Receive).map(drop)
     }
 
     /// Merges this directory's copy of the configuration into the metadata store, and applies `change` to the result.
     /// No lock is held meanwhile, because the store may hang.
     fn merge_into_store(&self, change: impl Fn(&mut ConfigRecord)) -> Result<ConfigRecord> {
-        let known = read_replica(&self.server_options.directory)?.unwrap_or_default().record;
+        let known = read_local_config_copy(&self.server_options.directory)?.unwrap_or_default().record;
         let Some((_, store)) = &self.member else { return Ok(known) };
         update_record(&**store, |record| {
             record.merge(&known);
@@ -329,9 +332,9 @@ impl SharedConfig {
     /// Reconciles the local configuration files with the cluster's configuration. The files are saved first, and then
     /// the directory's copy of the cluster's configuration. After a crash between the two, the same changes are
     /// received again, and the files already match them.
-    fn reconcile(&self, stored: Option<&ConfigRecord>, scope: SyncScope) -> Result<ConfigRecord> {
+    fn reconcile(&self, stored: Option<&ConfigRecord>, scope: ConfigSyncLevel) -> Result<ConfigRecord> {
         let (dir, _lock) = (&self.server_options.directory, self.lock()?);
-        let before = read_replica(dir)?;
+        let before = read_local_config_copy(dir)?;
         let mut replica = before.clone().unwrap_or_default();
         stored.into_iter().for_each(|stored| replica.record.merge(stored));
         let received = replica.record.clone();
@@ -345,11 +348,11 @@ impl SharedConfig {
                     .map(drop)
             };
             if before.is_none() {
-                initialise_replica(&mut replica, &files, |file| {
+                initialize_config_replica(&mut replica, &files, |file| {
                     !machine.is_node && file.is_valid(settings_load.is_ok())
                 });
             }
-            self.record_encryption(&mut replica)?;
+            self.record_encryption_status(&mut replica)?;
             // A joining instance takes all settings, and does not start without the certificates that its cluster's
             // settings name.
             let has_served =
@@ -361,28 +364,31 @@ impl SharedConfig {
                 let edited_us = file.is_valid(settings_load.is_ok()).then_some(file.modified_us);
                 self.reconcile_file(&mut replica, file, edited_us, scope, keeps_tls)?;
             }
-            if scope >= SyncScope::PublishEdits && settings_load.is_ok() {
+            if scope >= ConfigSyncLevel::PublishEdits && settings_load.is_ok() {
                 self.record_archive_arguments(&mut replica);
             }
         }
         // The values that an older directory contributes are new to the other members, just like an edit.
-        let publishes = scope == SyncScope::PublishEdits || before.is_none();
-        if scope == SyncScope::Reload || (publishes && replica.record != received) {
+        let publishes = scope == ConfigSyncLevel::PublishEdits || before.is_none();
+        if scope == ConfigSyncLevel::Reload || (publishes && replica.record != received) {
             record_reload(&mut replica.record, self.change_author());
         }
         if before.as_ref() != Some(&replica) {
             encode(&replica.record)?;
-            directory::write_durably(&dir.join(REPLICA_FILE), &serde_json::to_string_pretty(&replica)?)?;
+            directory::write_durably(
+                &dir.join(LOCAL_CONFIG_COPY_FILE),
+                &serde_json::to_string_pretty(&replica)?,
+            )?;
         }
         Ok(replica.record)
     }
 
     fn reconcile_file(
         &self,
-        replica: &mut Replica,
+        replica: &mut LocalConfigState,
         mut file: SharedFile,
         edited_us: Option<u64>,
-        scope: SyncScope,
+        scope: ConfigSyncLevel,
         keeps_tls: bool,
     ) -> Result<()> {
         let (values, mut is_changed) = (file.values(), false);
@@ -390,11 +396,11 @@ impl SharedConfig {
             let local = values.get(&key).map(String::as_str);
             match replica.sync_action(&key, local, edited_us) {
                 SyncAction::InSync => {}
-                SyncAction::Publish if scope >= SyncScope::PublishEdits => {
+                SyncAction::PublishLocalEdit if scope >= ConfigSyncLevel::PublishEdits => {
                     replica.record.set(&key, local, self.change_author());
                     tracing::info!("{key} is changed for the whole cluster");
                 }
-                SyncAction::Publish | SyncAction::Keep => continue,
+                SyncAction::PublishLocalEdit | SyncAction::LeaveDifferent => continue,
                 SyncAction::Write { .. } if keeps_tls && tls::is_tls_key(&key) => continue,
                 SyncAction::Write { overwrites_local } => {
                     if overwrites_local && local != Some(REJECT_ALL_RULES) {
@@ -416,26 +422,26 @@ impl SharedConfig {
     /// Records in the shared configuration whether this member is encrypted, and with which master key. The cluster
     /// counts as encrypted if any member is. The cluster's master key is the one that any member most recently rotated
     /// to.
-    fn record_encryption(&self, replica: &mut Replica) -> Result<()> {
+    fn record_encryption_status(&self, replica: &mut LocalConfigState) -> Result<()> {
         let own = self.local_encryption_value()?;
         replica.record.set_unless_newer(
-            ENCRYPTION_KEY,
+            MASTER_KEY_ID_CONFIG_KEY,
             &own,
-            if own == ENCRYPTION_OFF { DEFAULT_TIMESTAMP } else { PREEXISTING_TIMESTAMP },
+            if own == ENCRYPTION_OFF { DEFAULT_VALUE_TIMESTAMP } else { BEFORE_SHARING_TIMESTAMP },
         );
         if replica
             .seen
-            .insert(ENCRYPTION_KEY.into(), own.clone())
+            .insert(MASTER_KEY_ID_CONFIG_KEY.into(), own.clone())
             .is_some_and(|before| before != own && own != ENCRYPTION_OFF)
         {
-            replica.record.set(ENCRYPTION_KEY, Some(&own), self.change_author());
+            replica.record.set(MASTER_KEY_ID_CONFIG_KEY, Some(&own), self.change_author());
         }
         Ok(())
     }
 
     /// Records the archive settings given on this instance's command line. The first instance to give a setting shares
     /// it with the cluster, and only that instance can change or withdraw it.
-    fn record_archive_arguments(&self, replica: &mut Replica) {
+    fn record_archive_arguments(&self, replica: &mut LocalConfigState) {
         let (names, author) =
             (ARCHIVE_SETTINGS.map(|parameter| parameter.definition().name), self.change_author());
         let given = self.server_options.settings.iter().flat_map(|argument| config::parse_argument(argument));
@@ -475,7 +481,11 @@ impl SharedConfig {
 /// Initialises a directory's local replica of the cluster's configuration. A directory created before the configuration
 /// was shared keeps the values in its files. The cluster adopts those values for settings that it has not set yet, or
 /// has set only to a default.
-fn initialise_replica(replica: &mut Replica, files: &[SharedFile], offers: impl Fn(&SharedFile) -> bool) {
+fn initialize_config_replica(
+    replica: &mut LocalConfigState,
+    files: &[SharedFile],
+    offers: impl Fn(&SharedFile) -> bool,
+) {
     replica.seen = files.iter().flat_map(SharedFile::values).collect();
     replica.keeps_own = replica.seen.get(HBA_FILE).is_none_or(|rules| rules != REJECT_ALL_RULES);
     if !replica.keeps_own {
@@ -487,7 +497,7 @@ fn initialise_replica(replica: &mut Replica, files: &[SharedFile], offers: impl 
         replica.record.set_unless_newer(
             &key,
             &value,
-            if is_default { DEFAULT_TIMESTAMP } else { PREEXISTING_TIMESTAMP },
+            if is_default { DEFAULT_VALUE_TIMESTAMP } else { BEFORE_SHARING_TIMESTAMP },
         );
     }
 }
@@ -496,9 +506,9 @@ fn author_at_current_time(id: u16) -> ChangeAuthor {
     ChangeAuthor { id, now_us: UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64 }
 }
 
-/// Returns the value of [`ENCRYPTION_KEY`] for a directory that this process would create.
+/// Returns the value of [`MASTER_KEY_ID_CONFIG_KEY`] for a directory that this process would create.
 fn new_dir_encryption_value() -> Result<String> {
-    Ok(if redoubt_crypto::is_enabled() {
+    Ok(if redoubt_crypto::is_encryption_enabled() {
         MasterKeys::get()?.current_key_id().to_string()
     } else {
         ENCRYPTION_OFF.into()
@@ -513,24 +523,24 @@ fn keys_for_file(
     values.keys().chain(record.0.keys().filter(|key| file.stores_key(key))).cloned().collect()
 }
 
-fn reload_version(record: &ConfigRecord) -> ReloadVersion {
-    ReloadVersion(
+fn reload_version(record: &ConfigRecord) -> ReloadGeneration {
+    ReloadGeneration(
         record
             .0
             .iter()
-            .filter(|(key, _)| key.starts_with(RELOAD_PREFIX))
+            .filter(|(key, _)| key.starts_with(RELOAD_KEY_PREFIX))
             .map(|(_, entry)| u128::from(entry.stamp))
             .sum(),
     )
 }
 
 fn record_reload(record: &mut ConfigRecord, author: ChangeAuthor) {
-    record.set(&format!("{RELOAD_PREFIX}{}", author.id), None, author);
+    record.set(&format!("{RELOAD_KEY_PREFIX}{}", author.id), None, author);
 }
 
-fn read_replica(dir: &Path) -> Result<Option<Replica>> {
-    let path = dir.join(REPLICA_FILE);
-    let read = || -> Result<Replica> { Ok(serde_json::from_slice(&fs::read(&path)?)?) };
+fn read_local_config_copy(dir: &Path) -> Result<Option<LocalConfigState>> {
+    let path = dir.join(LOCAL_CONFIG_COPY_FILE);
+    let read = || -> Result<LocalConfigState> { Ok(serde_json::from_slice(&fs::read(&path)?)?) };
     path.exists().then(read).transpose().context(path.display())
 }
 

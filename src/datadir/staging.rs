@@ -10,7 +10,7 @@
 //! The version file is moved last. Until then, the next attempt removes everything that this one has created, and
 //! nothing else.
 
-use crate::datadir::directory::{self, Mode, VERSION_FILE};
+use crate::datadir::directory::{self, ProcessMode, VERSION_FILE};
 use crate::datadir::permissions;
 use crate::error::{Context, Result};
 use crate::progress;
@@ -47,7 +47,7 @@ pub(crate) fn check_empty(dir: &Path) -> Result<()> {
     let is_left_over = |name: &OsString| name == STAGING_DIR || name == DOWNLOADS_DIR || moved.contains(name);
     match list_entry_names(dir) {
         Ok(names) if !names.iter().all(is_left_over) => {
-            let what = if Mode::detect(dir).is_some() { ": it holds a cluster" } else { "" };
+            let what = if ProcessMode::detect(dir).is_some() { ": it holds a cluster" } else { "" };
             Err(format!("directory \"{}\" is not empty{what}", dir.display()).into())
         }
         _ => Ok(()),
@@ -74,7 +74,7 @@ fn list_entry_names(dir: &Path) -> io::Result<Vec<OsString>> {
 }
 
 /// A target directory that this process has locked, with its staging subdirectory.
-pub(crate) struct Staging {
+pub(crate) struct StagingDirectory {
     dir: PathBuf,
     staging_dir: PathBuf,
     handle: File,
@@ -82,7 +82,7 @@ pub(crate) struct Staging {
     is_locked: bool,
 }
 
-impl Staging {
+impl StagingDirectory {
     /// Locks the target directory, creating it if it is missing.
     pub(crate) fn lock(dir: &Path) -> Result<Self> {
         let handle = permissions::create_private_dir(dir).and_then(|()| File::open(dir))?;
@@ -116,7 +116,7 @@ impl Staging {
         if fs::remove_file(self.staging_dir.join(MOVE_LIST_FILE)).is_ok() {
             File::open(&self.staging_dir)?.sync_all()?;
         }
-        super::origin::release_hold_of_unfinished(&self.staging_dir);
+        super::origin::release_unfinished_clone_hold(&self.staging_dir);
         if self.staging_dir.exists() { fs::remove_dir_all(&self.staging_dir) } else { Ok(()) }
     }
 
@@ -125,7 +125,7 @@ impl Staging {
     pub(crate) fn finish_or_discard(&self) -> io::Result<()> {
         // Releases up to 0.4.0 did not write the list.
         let was_moving = self.staging_dir.join(MOVE_LIST_FILE).exists() || check_empty(&self.dir).is_err();
-        if was_moving && Mode::detect(&self.staging_dir).is_some() {
+        if was_moving && ProcessMode::detect(&self.staging_dir).is_some() {
             self.move_into_place()
         } else {
             self.discard()

@@ -45,11 +45,14 @@ pub(crate) struct SupervisorInfo {
 
 /// Returns whether a `redoubt start` is running in a directory and is not stopping.
 pub(crate) fn is_listening(directory: &Path) -> bool {
-    requests::shows_listener(requests::connect(directory, SUPERVISOR_SOCKET))
+    requests::indicates_process_is_listening(requests::connect(directory, SUPERVISOR_SOCKET))
 }
 
 /// Sends a request to the `redoubt start` that is running in a directory.
-pub(crate) fn request<A: serde::de::DeserializeOwned>(directory: &Path, request: &Request) -> Result<A> {
+pub(crate) fn send_supervisor_request<A: serde::de::DeserializeOwned>(
+    directory: &Path,
+    request: &Request,
+) -> Result<A> {
     let call = RequestConnection::open(directory, SUPERVISOR_SOCKET)
         .map_err(|error| Error::connect_failed("server", directory, error))?;
     call.request(request, matches!(request, Request::Describe).then_some(requests::RESPONSE_TIMEOUT))

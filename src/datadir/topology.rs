@@ -1,7 +1,7 @@
 //! The topology of the cluster that a directory belongs to. Commands use this module instead of looking for the marker
 //! files themselves.
 
-use crate::datadir::directory::{self, DirectoryState, Mode};
+use crate::datadir::directory::{self, DirectoryState, ProcessMode};
 use crate::datadir::joining::Machine;
 use crate::datadir::members::Cluster;
 use crate::datadir::metadata;
@@ -26,9 +26,9 @@ pub(crate) enum Topology {
     Processes,
     /// The directory is one member of a multi-machine cluster.
     MultiMachine(Machine),
-    /// The directory is a standby that follows an archive. `Mode` is the mode of the volume that a promotion will
-    /// create. `Machine` is set if the standby has joined a multi-machine cluster in which to create that volume.
-    Standby(Mode, Option<Machine>),
+    /// The directory is a standby that follows an archive. `ProcessMode` is the mode of the volume that a promotion
+    /// will create. `Machine` is set if the standby has joined a multi-machine cluster in which to create that volume.
+    Standby(ProcessMode, Option<Machine>),
 }
 
 /// A cluster's data directory. A command reads it once and passes it on, so that all its steps see the same members.
@@ -47,7 +47,7 @@ impl DataDirectory {
     }
 
     /// Reads a data directory that may still be unfinished, like [`Topology::for_start`].
-    pub(crate) fn for_start(path: &Path, mode: Mode) -> Result<Self> {
+    pub(crate) fn for_start(path: &Path, mode: ProcessMode) -> Result<Self> {
         Ok(Self { path: path.into(), topology: Topology::for_start(path, mode)?, cluster: OnceLock::new() })
     }
 
@@ -60,8 +60,8 @@ impl DataDirectory {
     }
 
     /// Returns the mode that determines the directory's file layout.
-    pub(crate) fn mode(&self) -> Mode {
-        if self.machine().is_some() { Mode::Processes } else { self.topology.mode() }
+    pub(crate) fn mode(&self) -> ProcessMode {
+        if self.machine().is_some() { ProcessMode::Processes } else { self.topology.mode() }
     }
 
     /// Returns the directory's membership details from `machine.json`, if it has joined a multi-machine cluster. Unlike
@@ -121,7 +121,7 @@ impl DataDirectory {
 impl Topology {
     /// Determines a directory's topology. Fails unless it contains a cluster in a format that this binary can read.
     pub(crate) fn detect(dir: &Path) -> Result<Self> {
-        let mode = Mode::detect(dir).unwrap_or_default();
+        let mode = ProcessMode::detect(dir).unwrap_or_default();
         match directory::detect_state(dir, mode)? {
             DirectoryState::HasCluster => Self::for_start(dir, mode),
             DirectoryState::Empty | DirectoryState::Unfinished => Err(Error::NoCluster(dir.into())),
@@ -129,12 +129,12 @@ impl Topology {
     }
 
     /// Returns the topology that a start in `mode` would run. The directory need not exist yet.
-    pub(crate) fn for_start(dir: &Path, mode: Mode) -> Result<Self> {
+    pub(crate) fn for_start(dir: &Path, mode: ProcessMode) -> Result<Self> {
         Ok(match (Machine::read(dir)?, mode) {
             (machine, _) if dir.join(PRIMARY_ARCHIVE_FILE).exists() => Self::Standby(mode, machine),
             (Some(machine), _) => Self::MultiMachine(machine),
-            (None, Mode::Embedded) => Self::Embedded,
-            (None, Mode::Processes) => Self::Processes,
+            (None, ProcessMode::Embedded) => Self::Embedded,
+            (None, ProcessMode::Processes) => Self::Processes,
         })
     }
 
@@ -148,10 +148,10 @@ impl Topology {
     }
 
     /// Returns the mode that determines the directory's file layout.
-    pub(crate) fn mode(&self) -> Mode {
+    pub(crate) fn mode(&self) -> ProcessMode {
         match self {
-            Self::Embedded => Mode::Embedded,
-            Self::Processes | Self::MultiMachine(_) => Mode::Processes,
+            Self::Embedded => ProcessMode::Embedded,
+            Self::Processes | Self::MultiMachine(_) => ProcessMode::Processes,
             Self::Standby(mode, _) => *mode,
         }
     }

@@ -19,7 +19,7 @@ pub(crate) fn switch_to_dir_owner(dir: &Path) -> Result<()> {
         return Ok(());
     }
     // Load the master keys first, because only root may be able to read them.
-    let _reported_when_needed = redoubt_crypto::is_enabled().then(redoubt_crypto::MasterKeys::get);
+    let _reported_when_needed = redoubt_crypto::is_encryption_enabled().then(redoubt_crypto::MasterKeys::get);
     let (user, groups) = (Uid::from_raw(found.uid()), groups_of(found.uid()));
     let group = groups.first().copied().unwrap_or(Gid::from_raw(found.gid()));
     set_thread_groups(&groups)

@@ -61,7 +61,7 @@ impl Import<'_> {
                 self.copy_tables(&[table])?;
             } else {
                 self.unsubscribe()?;
-                let tables = tables::list(&mut self.source, schema)?;
+                let tables = tables::list_tables_to_import(&mut self.source, schema)?;
                 self.subscribe(&tables)?;
                 self.copy_pending_tables(&tables)?;
                 may_copy = false;

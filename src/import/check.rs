@@ -2,7 +2,7 @@
 
 use super::connection::Connection;
 use super::database::{self, Locale};
-use super::journal::{Journal, NAME_PREFIX, Phase};
+use super::journal::{ImportJournal, ImportPhase, NAME_PREFIX};
 use super::schema::{self, Schema};
 use super::tables;
 use super::{Import, Options, collation, dry_run, dump, replication, roles};
@@ -75,22 +75,22 @@ pub(crate) fn check(options: &Options) -> Result<Vec<Finding>> {
     let mut source = Connection::to_source(options)?;
     let (mut target, exists) = database::connect(options)?;
     if exists {
-        super::jobs::lock_out_other_runs(&mut target)?;
+        super::jobs::acquire_import_run_lock(&mut target)?;
     }
-    let journal = Journal::read(&mut target)?;
+    let journal = ImportJournal::read(&mut target)?;
     match journal.phase() {
-        Phase::New => {}
-        Phase::Following => {
+        ImportPhase::New => {}
+        ImportPhase::Following => {
             journal.check_source(&replication::source_database_identity(options, &mut source)?)?
         }
-        Phase::Copying | Phase::Verified => {
+        ImportPhase::Copying | ImportPhase::Verified => {
             return Err(
                 "an import into this database was interrupted; run the command without --check".into()
             );
         }
     }
     let mut findings = check_prerequisites(options, &mut source, &mut target, &journal, exists)?;
-    if journal.phase() == Phase::New {
+    if journal.phase() == ImportPhase::New {
         findings.extend(collation::compare_sort_orders(&mut source, &mut target, exists)?);
     }
     match Schema::read(options, &mut source, &mut target, &journal) {
@@ -114,7 +114,7 @@ pub(super) fn check_prerequisites(
     options: &Options,
     source: &mut Connection,
     target: &mut Connection,
-    journal: &Journal,
+    journal: &ImportJournal,
     exists: bool,
 ) -> Result<Vec<Finding>> {
     let (version, newest) = (source.major_version(), dump::NEWEST_POSTGRES_VERSION);
@@ -124,7 +124,8 @@ pub(super) fn check_prerequisites(
         )
         .into());
     }
-    let (excluded, mut problems, mut notes) = (schema::exclusions(options, journal), Vec::new(), Vec::new());
+    let (excluded, mut problems, mut notes) =
+        (schema::excluded_objects(options, journal), Vec::new(), Vec::new());
     for [name, _] in
         source.query_rows(UNREADABLE_RELATIONS_SQL)?.iter().filter(|[name, _]| !excluded.contains(name))
     {
@@ -132,7 +133,7 @@ pub(super) fn check_prerequisites(
             "{name}: the role cannot read all of it; it needs USAGE on the schema, SELECT, or BYPASSRLS"
         ));
     }
-    match Connection::to_source_for_replication(options) {
+    match Connection::connect_to_source_for_replication(options) {
         Err(error) => problems.push(format!("no replication connection: {error}")),
         Ok(_) => {
             target.run("BEGIN")?;
@@ -145,7 +146,7 @@ pub(super) fn check_prerequisites(
             target.run("ROLLBACK")?;
         }
     }
-    if journal.phase() == Phase::New {
+    if journal.phase() == ImportPhase::New {
         problems.extend(source.query_column(SOURCE_PROBLEMS_SQL)?);
         problems.extend(target.query_column(TARGET_PROBLEMS_SQL)?);
         if exists {
@@ -198,7 +199,7 @@ pub(super) fn check_contents(
     source: &mut Connection,
     target: &mut Connection,
     schema: &Schema,
-    journal: &Journal,
+    journal: &ImportJournal,
 ) -> Result<Vec<Finding>> {
     let mut notes = source.query_column(SOURCE_NOTES_SQL)?;
     if !roles::can_read_passwords(source)? {
@@ -207,16 +208,19 @@ pub(super) fn check_contents(
     notes.extend(super::rds::rds_notes(source)?);
     notes.extend(roles::existing_role_notes(source, target, schema, journal)?);
     notes.extend(
-        schema.excluded.iter().map(|name| format!("{name} is left out{}", schema.exclusion_reason(name))),
+        schema
+            .excluded_object_names
+            .iter()
+            .map(|name| format!("{name} is left out{}", schema.exclusion_reason(name))),
     );
     let mut probes = vec!["SELECT count(lo_get(oid, 0, 0)) FROM pg_largeobject_metadata".to_owned()];
-    for table in tables::list(source, schema)? {
+    for table in tables::list_tables_to_import(source, schema)? {
         probes.extend(table.is_extension_config.then(|| format!("SELECT * FROM {} LIMIT 0", table.name)));
         let Some(how) = table.replicated_changes.describe_limitation() else { continue };
         notes.push(format!(
             "{} {how}; the cutover copies it ({} kB) if it differs",
             table.name,
-            table.bytes >> 10
+            table.estimated_bytes >> 10
         ));
     }
     let problems = probes

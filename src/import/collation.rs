@@ -39,7 +39,7 @@ pub(super) fn detect_glibc_version(server: &mut Connection) -> Result<Option<Col
 }
 
 /// Makes the databases and collations that this target session creates use the source's collation version.
-pub(super) fn adopt_source_version(source: &mut Connection, target: &mut Connection) -> Result<()> {
+pub(super) fn adopt_source_collation_version(source: &mut Connection, target: &mut Connection) -> Result<()> {
     let Some(version) = detect_glibc_version(source)? else { return Ok(()) };
     target.run(&format!(
         "SELECT set_config(name, '{}', false) FROM pg_settings WHERE name = 'redoubt.collation_version'",
@@ -55,7 +55,7 @@ pub(super) fn compare_sort_orders(
     exists: bool,
 ) -> Result<Vec<Finding>> {
     if !exists {
-        adopt_source_version(source, target)?;
+        adopt_source_collation_version(source, target)?;
     }
     // For each collation: its OID and name on the source, and the SQL that creates it and its name on the target.
     let mut collations = Vec::new();

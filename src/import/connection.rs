@@ -113,19 +113,19 @@ pub(super) fn sqlstate_of(error: &Error) -> Option<SqlState> {
 
 impl Connection {
     pub(super) fn to_source(options: &Options) -> Result<Self> {
-        Self::open(options.side_names()[0], &options.source, &[])
+        Self::open(options.source_and_target_labels()[0], &options.source, &[])
     }
 
     /// Opens a connection to the source that also accepts replication protocol commands.
-    pub(super) fn to_source_for_replication(options: &Options) -> Result<Self> {
-        Self::open(options.side_names()[0], &options.source, &[("replication", "database")])
+    pub(super) fn connect_to_source_for_replication(options: &Options) -> Result<Self> {
+        Self::open(options.source_and_target_labels()[0], &options.source, &[("replication", "database")])
     }
 
     pub(super) fn to_target(options: &Options) -> Result<Self> {
-        if !options.is_reversed {
+        if !options.is_reverse_replication {
             return Self::open_target(&options.target);
         }
-        let mut postgres = Self::open(options.side_names()[1], &options.target, &[])?;
+        let mut postgres = Self::open(options.source_and_target_labels()[1], &options.target, &[])?;
         postgres.run_if_permitted(DISABLE_LOGGING_SQL)?;
         postgres.run(TARGET_SESSION_SETUP_SQL).map(|()| postgres)
     }

@@ -2,11 +2,11 @@
 //! have the same contents.
 
 use super::connection::{Connection, sqlstate_of};
-use super::journal::{self, Phase};
+use super::journal::{self, ImportPhase};
 use super::large_objects::{self, LargeObjects};
 use super::replication::POLL_INTERVAL;
 use super::report::ComparisonReport;
-use super::schema::{Schema, SchemaEntry, Stage};
+use super::schema::{ImportStage, Schema, SchemaEntry};
 use super::tables::{self, Checksum, ReplicatedChanges, Table};
 use super::{Import, check, error_with_list, jobs, roles};
 use crate::error::{Context, Error, Result};
@@ -34,7 +34,7 @@ const PARTITIONED_FOREIGN_KEYS_SQL: &str = "
 
 /// A summary of the data that was read from both servers and found to be identical.
 pub(crate) struct VerificationSummary {
-    tables: usize,
+    table_count: usize,
     rows: u64,
     sequences: usize,
     large_objects: usize,
@@ -45,7 +45,7 @@ pub(crate) struct VerificationSummary {
 pub(super) struct VerifiedContents {
     /// The source's snapshot from before the comparison. If the source still reports the same snapshot, no transaction
     /// has committed since.
-    snapshot: Option<[String; 1]>,
+    source_snapshot: Option<[String; 1]>,
     checksums: Vec<Checksum>,
     large_objects: LargeObjects,
     /// Each sequence's name, `last_value` and `is_called`.
@@ -55,7 +55,7 @@ pub(super) struct VerifiedContents {
 impl VerifiedContents {
     pub(super) fn summary(&self, report: ComparisonReport) -> VerificationSummary {
         VerificationSummary {
-            tables: self.checksums.len(),
+            table_count: self.checksums.len(),
             rows: self.checksums.iter().map(|checksum| checksum.rows).sum(),
             sequences: self.sequences.len(),
             large_objects: self.large_objects.len(),
@@ -66,13 +66,13 @@ impl VerifiedContents {
 
 impl std::fmt::Display for VerificationSummary {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let VerificationSummary { tables, rows, sequences, large_objects, report } = self;
+        let VerificationSummary { table_count: tables, rows, sequences, large_objects, report } = self;
         write!(
             f,
             "Compared and equal: {tables} tables with {rows} rows, {sequences} sequences, {large_objects} large objects."
         )?;
         let others: Vec<_> =
-            report.equal_counts.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
+            report.equal_counts_by_kind.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
         if !others.is_empty() {
             write!(f, "\nAlso equal: {}.", others.join(", "))?;
         }
@@ -100,8 +100,9 @@ impl Import<'_> {
     /// busy source too.
     pub(super) fn wait_for_writers(&mut self) -> Result<()> {
         let open: Vec<[String; 2]> = self.source.query_rows(OPEN_WRITE_TRANSACTIONS_SQL)?;
-        open.iter()
-            .for_each(|[_, who]| tracing::info!("waiting for the {}'s {who}", self.options.side_names()[0]));
+        open.iter().for_each(|[_, who]| {
+            tracing::info!("waiting for the {}'s {who}", self.options.source_and_target_labels()[0])
+        });
         while self.source.query_rows(OPEN_WRITE_TRANSACTIONS_SQL)?.iter().any(|writer| open.contains(writer))
         {
             std::thread::park_timeout(POLL_INTERVAL);
@@ -111,25 +112,29 @@ impl Import<'_> {
 
     pub(super) fn verify(&mut self, schema: &Schema, tables: &[&Table]) -> Result<VerifiedContents> {
         let compared = VerifiedContents {
-            snapshot: Some(self.source.query_row(CURRENT_SNAPSHOT_SQL)?),
+            source_snapshot: Some(self.source.query_row(CURRENT_SNAPSHOT_SQL)?),
             checksums: self.synchronize_tables(tables)?,
             large_objects: self.synchronize_large_objects()?,
             sequences: self.synchronize_sequences(schema)?,
         };
         self.target.run("BEGIN")?;
-        if !self.options.is_reversed {
+        if !self.options.is_reverse_replication {
             self.create_remaining_objects(schema)?;
             roles::clear_unfinished_marker(&mut self.source, &mut self.target)?;
-            self.target.run(&journal::record_phase_sql(Phase::Verified))?;
+            self.target.run(&journal::insert_phase_row_sql(ImportPhase::Verified))?;
         }
         if let Some((view, error)) = self.refresh_views(schema)?.into_iter().next() {
             return Err(error).context(format!("could not refresh {view}"));
         }
         if let Some(change) = self.describe_source_change(&compared, schema, tables)? {
-            return Err(format!("the {} is still in use: {change}", self.options.side_names()[0]).into());
+            return Err(format!(
+                "the {} is still in use: {change}",
+                self.options.source_and_target_labels()[0]
+            )
+            .into());
         }
         self.target.run("COMMIT")?;
-        if !self.options.is_reversed {
+        if !self.options.is_reverse_replication {
             self.reread_journal()?;
         }
         Ok(compared)
@@ -137,10 +142,10 @@ impl Import<'_> {
 
     fn create_remaining_objects(&mut self, schema: &Schema) -> Result<()> {
         tracing::info!("creating the remaining objects");
-        let mut entries = schema.pending_entries(&self.journal, ..Stage::EventTrigger);
+        let mut entries = schema.pending_entries(&self.journal, ..ImportStage::EventTrigger);
         sort_indexes_first(&mut entries);
         for stage in entries.chunk_by(|one, next| one.stage == next.stage) {
-            if stage[0].stage == Stage::Attachment {
+            if stage[0].stage == ImportStage::AttachPartitions {
                 self.attach_partitions(stage.to_vec())?;
             } else {
                 stage.iter().try_for_each(|entry| entry.create(&mut self.target, &self.target_settings))?;
@@ -156,7 +161,7 @@ impl Import<'_> {
             let mut postponed = Vec::new();
             for entry in &entries {
                 match self.try_run_with_source_settings(&entry.sql)? {
-                    Ok(()) => self.target.run(&entry.journal_sql())?,
+                    Ok(()) => self.target.run(&entry.journal_insert_sql())?,
                     Err(error) if sqlstate_of(&error) == Some(code::FOREIGN_KEY_VIOLATION) => {
                         postponed.push(*entry)
                     }
@@ -183,9 +188,9 @@ impl Import<'_> {
     /// Resumes a cutover that was interrupted during cleanup.
     pub(super) fn resume_cutover(&mut self, schema: &Schema) -> Result<VerifiedContents> {
         schema.check_unchanged(&self.journal)?;
-        let compared = match schema.pending_entries(&self.journal, ..Stage::EventTrigger).first() {
+        let compared = match schema.pending_entries(&self.journal, ..ImportStage::EventTrigger).first() {
             Some(entry) => Err(format!("{} is new", entry.name).into()),
-            None => self.verify_again(schema),
+            None => self.verify_after_cutover(schema),
         };
         compared.map_err(|error| {
             format!("a cutover was interrupted, and {error}; --abort leaves both as they are").into()
@@ -194,20 +199,20 @@ impl Import<'_> {
 
     /// Compares both databases again, after the cutover. Nothing is copied, because either database may have been
     /// written to since then.
-    pub(super) fn verify_again(&mut self, schema: &Schema) -> Result<VerifiedContents> {
-        let tables = tables::list(&mut self.source, schema)?;
+    pub(super) fn verify_after_cutover(&mut self, schema: &Schema) -> Result<VerifiedContents> {
+        let tables = tables::list_tables_to_import(&mut self.source, schema)?;
         let tables = Vec::from_iter(&tables);
         let checksums = jobs::run_parallel(
             self.options,
             "reading the target",
             &tables,
-            |table| table.bytes,
+            |table| table.estimated_bytes,
             |job, table| table.compute_checksum(&mut job.target),
         )?;
         let compared = VerifiedContents {
-            snapshot: None,
+            source_snapshot: None,
             checksums,
-            large_objects: large_objects::list(&mut self.target)?,
+            large_objects: large_objects::read_fingerprints(&mut self.target)?,
             sequences: read_sequences(&mut self.target, &sequence_names(&mut self.source, schema)?)?,
         };
         match self.describe_source_change(&compared, schema, &tables)? {
@@ -219,7 +224,7 @@ impl Import<'_> {
     /// Compares the tables, re-copying those that differ where that is allowed. Returns the checksums, which then match
     /// on both servers.
     fn synchronize_tables(&mut self, tables: &[&Table]) -> Result<Vec<Checksum>> {
-        let (recopies, [from, to]) = (self.options.recopy, self.options.side_names());
+        let (recopies, [from, to]) = (self.options.recopy, self.options.source_and_target_labels());
         let mut pairs = self.checksum_on_both_servers(tables)?;
         let differing: Vec<usize> = (0..tables.len()).filter(|at| pairs[*at][0] != pairs[*at][1]).collect();
         let stale: Vec<&Table> = differing.iter().map(|at| tables[*at]).collect();
@@ -262,7 +267,7 @@ impl Import<'_> {
             self.options,
             "comparing",
             tables,
-            |table| table.bytes,
+            |table| table.estimated_bytes,
             |job, table| {
                 std::thread::scope(|scope| {
                     let of_source = scope.spawn(|| table.compute_checksum(&mut job.source));
@@ -278,15 +283,15 @@ impl Import<'_> {
             self.options,
             label,
             tables,
-            |table| table.bytes,
+            |table| table.estimated_bytes,
             |job, table| table.compute_checksum(&mut job.source),
         )
     }
 
     fn synchronize_large_objects(&mut self) -> Result<LargeObjects> {
-        let wanted = large_objects::list(&mut self.source)?;
-        if large_objects::synchronize(self.options, &wanted)?
-            && large_objects::list(&mut self.target)? != wanted
+        let wanted = large_objects::read_fingerprints(&mut self.source)?;
+        if large_objects::sync_large_objects(self.options, &wanted)?
+            && large_objects::read_fingerprints(&mut self.target)? != wanted
         {
             return Err("large objects differ after a new copy; the source may still be in use".into());
         }
@@ -323,7 +328,7 @@ impl Import<'_> {
             );
         }
         self.target.run("SET LOCAL row_security = on")?;
-        if self.options.is_reversed {
+        if self.options.is_reverse_replication {
             // Empty all views first, so that none is filled from the stale rows of another.
             for [view, _] in &views {
                 self.target_settings.run_with_user_settings(
@@ -362,13 +367,13 @@ impl Import<'_> {
         schema: &Schema,
         tables: &[&Table],
     ) -> Result<Option<String>> {
-        let mut seen = compared.snapshot.clone();
+        let mut seen = compared.source_snapshot.clone();
         for rereads in 0..=MAX_SOURCE_REREADS {
             let current = Schema::read(self.options, &mut self.source, &mut self.target, &self.journal)?;
             // The dump omits the relations that the role cannot read.
             let unreadable = self.source.query_rows(check::UNREADABLE_RELATIONS_SQL)?;
             if current.definitions_with_oids() != schema.definitions_with_oids()
-                || unreadable.iter().any(|[name, _]| !schema.excluded.contains(name))
+                || unreadable.iter().any(|[name, _]| !schema.excluded_object_names.contains(name))
             {
                 return Ok(Some("its schema has changed".into()));
             }
@@ -391,7 +396,7 @@ impl Import<'_> {
             if let Some(at) = (0..tables.len()).find(|at| now[*at] != compared.checksums[*at]) {
                 return Ok(Some(format!("{} has changed", tables[at].name)));
             }
-            if large_objects::list(&mut self.source)? != compared.large_objects {
+            if large_objects::read_fingerprints(&mut self.source)? != compared.large_objects {
                 return Ok(Some("a large object has changed".into()));
             }
         }
@@ -404,7 +409,7 @@ impl Import<'_> {
 /// Sorts the entries so that indexes come first. A new partition's indexes must exist before it is attached, because
 /// attaching it would otherwise create them implicitly.
 pub(super) fn sort_indexes_first(entries: &mut [&SchemaEntry]) {
-    entries.sort_by_key(|entry| entry.stage != Stage::Index);
+    entries.sort_by_key(|entry| entry.stage != ImportStage::Index);
 }
 
 pub(super) fn sequence_names(source: &mut Connection, schema: &Schema) -> Result<Vec<String>> {

@@ -34,7 +34,7 @@ pub(super) fn target_database_name(options: &Options) -> &str {
 }
 
 pub(super) fn create(options: &Options, source: &mut Connection, target: &mut Connection) -> Result<()> {
-    super::collation::adopt_source_version(source, target)?;
+    super::collation::adopt_source_collation_version(source, target)?;
     let sql = format!(
         "CREATE DATABASE {} TEMPLATE template0 {}",
         quote_remote_name(target_database_name(options)),

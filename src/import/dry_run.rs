@@ -6,8 +6,8 @@
 use super::check::Finding;
 use super::connection::{Connection, sqlstate_of};
 use super::database::{self, Locale};
-use super::journal::{Phase, RowKind};
-use super::schema::{self, Schema, SchemaEntry, Stage};
+use super::journal::{ImportPhase, JournalRowKind};
+use super::schema::{self, ImportStage, Schema, SchemaEntry};
 use super::tables::{self, ReplicatedChanges, Table};
 use super::{Import, cutover, dump, stub_functions};
 use crate::error::{Error, Result};
@@ -26,12 +26,12 @@ struct DryRun<'r, 'a> {
     findings: Vec<Finding>,
     /// The IDs of the schema entries that could not be created.
     failed_entry_ids: BTreeSet<i64>,
-    skipped_count: usize,
+    skipped_entry_count: usize,
     /// Whether the rows that the target has during the dry run differ from those that it will have at the cutover.
-    has_incomplete_rows: bool,
+    has_rows_differing_from_cutover: bool,
     /// Whether the dry run lacks the linguistic collation that the imported database will have. That happens when the
     /// target database does not exist yet, so the dry run runs in another database.
-    lacks_collation: bool,
+    lacks_linguistic_collation: bool,
 }
 
 /// Performs the dry run and returns its findings. `exists` is whether the target database exists, so that the target
@@ -43,9 +43,9 @@ pub(super) fn run(import: &mut Import<'_>, schema: &Schema, exists: bool) -> Res
         schema,
         findings,
         failed_entry_ids,
-        skipped_count: 0,
-        has_incomplete_rows: false,
-        lacks_collation: false,
+        skipped_entry_count: 0,
+        has_rows_differing_from_cutover: false,
+        lacks_linguistic_collation: false,
     };
     rehearsal.run(exists).map(|()| rehearsal.findings)
 }
@@ -53,12 +53,15 @@ pub(super) fn run(import: &mut Import<'_>, schema: &Schema, exists: bool) -> Res
 impl DryRun<'_, '_> {
     fn run(&mut self, exists: bool) -> Result<()> {
         let (schema, options) = (self.schema, self.import.options);
-        let mut tables = tables::list(&mut self.import.source, schema)?;
+        let mut tables = tables::list_tables_to_import(&mut self.import.source, schema)?;
         let mut report = self.import.new_report(schema);
         // The content checks have already listed the excluded objects.
         report.lines.clear();
         let mut assuming = self.import.journal.clone();
-        options.assumed_objects.iter().for_each(|name| assuming.remove_in_memory(RowKind::Created, name));
+        options
+            .assumed_objects
+            .iter()
+            .for_each(|name| assuming.remove_in_memory(JournalRowKind::Created, name));
         let outcomes = [
             self.import.check_can_publish(),
             if options.with_reverse_replication { self.import.check_reverse_replication() } else { Ok(()) },
@@ -67,8 +70,8 @@ impl DryRun<'_, '_> {
                 .and_then(|names| cutover::read_sequences(&mut self.import.source, &names).map(drop)),
         ];
         outcomes.into_iter().filter_map(Result::err).for_each(|error| self.add_problem(error));
-        if self.import.journal.phase() == Phase::Following {
-            self.import.read_publications(&mut tables)?;
+        if self.import.journal.phase() == ImportPhase::Following {
+            self.import.read_replicated_changes(&mut tables)?;
             self.compare_copied_tables(&tables).unwrap_or_else(|error| self.add_problem(error));
             self.import.compare_definitions(schema, &mut report);
             self.import.compare_properties(schema, &mut report)?;
@@ -85,7 +88,7 @@ impl DryRun<'_, '_> {
         if !exists && let Some(error) = self.import.target.try_run(&locale.test_collation_sql())? {
             self.add_problem(format!("{error}; create the target database yourself"));
         }
-        self.lacks_collation = !exists && locale.is_linguistic();
+        self.lacks_linguistic_collation = !exists && locale.is_linguistic();
         self.load_schema_and_samples(&tables)?;
         self.import.compare_objects_not_in_dump(schema, &mut report)?;
         self.check_routines()?;
@@ -106,7 +109,7 @@ impl DryRun<'_, '_> {
         let is_about_rows = sqlstate_of(error).is_some_and(|state| {
             ["21", "22", "23", "P0"].iter().any(|class| state.as_str().starts_with(class))
         });
-        self.findings.push(match self.has_incomplete_rows && is_about_rows {
+        self.findings.push(match self.has_rows_differing_from_cutover && is_about_rows {
             true => {
                 Finding::Note(format!("{what}: {error}; that may be because the dry run lacks some rows"))
             }
@@ -118,7 +121,8 @@ impl DryRun<'_, '_> {
     /// true. Check constraints and partition bounds may hold only under the right sort order.
     fn note_if_collation_error(&mut self, what: &str, error: &Error) -> bool {
         let states = [code::CHECK_VIOLATION, code::INVALID_OBJECT_DEFINITION];
-        let may_be = self.lacks_collation && sqlstate_of(error).is_some_and(|state| states.contains(&state));
+        let may_be = self.lacks_linguistic_collation
+            && sqlstate_of(error).is_some_and(|state| states.contains(&state));
         self.findings.extend(may_be.then(|| {
             Finding::Note(format!(
                 "{what}: {error}; that may be because the dry run lacks the source's locale; create the target database to try it"
@@ -131,9 +135,11 @@ impl DryRun<'_, '_> {
     /// identical on the target.
     fn compare_copied_tables(&mut self, tables: &[Table]) -> Result<()> {
         let import = &mut *self.import;
-        let copied: Vec<_> =
-            tables.iter().filter(|table| import.journal.contains(RowKind::Copied, &table.name)).collect();
-        self.has_incomplete_rows = true;
+        let copied: Vec<_> = tables
+            .iter()
+            .filter(|table| import.journal.contains(JournalRowKind::Copied, &table.name))
+            .collect();
+        self.has_rows_differing_from_cutover = true;
         let slot = import.journal.slot_name();
         if !import
             .target
@@ -149,13 +155,13 @@ impl DryRun<'_, '_> {
             import.checksum_on_both_servers(&copied)?,
             import.source_checksums("reading the source again", &copied)?,
         );
-        self.has_incomplete_rows = pairs.iter().any(|[source, target]| source != target);
+        self.has_rows_differing_from_cutover = pairs.iter().any(|[source, target]| source != target);
         for (at, [source, target]) in
             pairs.iter().enumerate().filter(|(_, [source, target])| source != target)
         {
             let name = &copied[at].name;
             self.findings.push(if copied[at].replicated_changes != ReplicatedChanges::All {
-                Finding::Note(format!("{name} ({} kB) will be copied by the cutover", copied[at].bytes >> 10))
+                Finding::Note(format!("{name} ({} kB) will be copied by the cutover", copied[at].estimated_bytes >> 10))
             } else if before[at] != *source || after[at] != *source {
                 Finding::Note(format!("{name} is being written, and was not compared"))
             } else {
@@ -171,32 +177,33 @@ impl DryRun<'_, '_> {
     /// Creates the objects that the target lacks, loads sample rows, and refreshes the materialized views.
     fn load_schema_and_samples(&mut self, tables: &[Table]) -> Result<()> {
         let schema = self.schema;
-        self.create_entries(schema.pending_entries(&self.import.journal, ..=Stage::Definition))?;
+        self.create_entries(schema.pending_entries(&self.import.journal, ..=ImportStage::Definition))?;
         self.import.target_settings = self.import.settings.accepted_by(&mut self.import.target)?;
-        let mut entries = schema.pending_entries(&self.import.journal, Stage::Attachment..=Stage::Privilege);
-        if self.import.journal.phase() == Phase::Following {
+        let mut entries = schema
+            .pending_entries(&self.import.journal, ImportStage::AttachPartitions..=ImportStage::Privilege);
+        if self.import.journal.phase() == ImportPhase::Following {
             cutover::sort_indexes_first(&mut entries);
         }
         self.create_entries(entries)?;
         for table in tables {
-            let is_due = !self.import.journal.contains(RowKind::Copied, &table.name);
+            let is_due = !self.import.journal.contains(JournalRowKind::Copied, &table.name);
             if is_due && self.relation_exists(&table.name)? {
                 self.copy_sample(table)?;
             }
         }
         self.create_entries(
-            schema.pending_entries(&self.import.journal, Stage::Cutover..Stage::EventTrigger),
+            schema.pending_entries(&self.import.journal, ImportStage::Cutover..ImportStage::EventTrigger),
         )?;
         for (view, error) in self.import.refresh_views(schema)? {
             if self.relation_exists(&view)? {
                 self.add_failure(&format!("could not refresh {view}"), &error);
             }
         }
-        self.create_entries(schema.pending_entries(&self.import.journal, Stage::EventTrigger..))?;
-        if self.skipped_count > 0 {
+        self.create_entries(schema.pending_entries(&self.import.journal, ImportStage::EventTrigger..))?;
+        if self.skipped_entry_count > 0 {
             self.findings.push(Finding::Note(format!(
                 "{} objects that depend on failed ones were not tried",
-                self.skipped_count
+                self.skipped_entry_count
             )));
         }
         Ok(())
@@ -216,7 +223,7 @@ impl DryRun<'_, '_> {
                 (&mut *self.import, entry.statements().replace(&planned, &here));
             if entry.depends_on(&self.failed_entry_ids) {
                 self.failed_entry_ids.insert(entry.id);
-                self.skipped_count += 1;
+                self.skipped_entry_count += 1;
             } else if let Err(error) =
                 target.with_savepoint(|target| entry.run_sql(&sql, target, target_settings))?
             {
@@ -233,7 +240,7 @@ impl DryRun<'_, '_> {
             .with_savepoint(|target| table.copy_sample(SAMPLE_ROWS, source, target, target_settings))?
         {
             Ok([old, new]) => {
-                self.has_incomplete_rows |= old.rows == SAMPLE_ROWS;
+                self.has_rows_differing_from_cutover |= old.rows == SAMPLE_ROWS;
                 if old != new {
                     self.add_problem(format!(
                         "{}: the target computes or prints its values differently",
@@ -244,7 +251,7 @@ impl DryRun<'_, '_> {
             Err(error) => {
                 // Reconnect, because the source may be in the middle of a COPY.
                 *source = Connection::to_source(options)?;
-                self.has_incomplete_rows = true;
+                self.has_rows_differing_from_cutover = true;
                 let what = format!("could not copy {}", table.name);
                 if !self.note_if_collation_error(&what, &error) {
                     self.add_problem(format!("{what}: {error}"));
@@ -260,7 +267,7 @@ impl DryRun<'_, '_> {
         let mut missing = &BTreeSet::from_iter(self.import.source.query_column(BUILT_IN_NAMES_SQL)?)
             - &BTreeSet::from_iter(self.import.target.query_column(BUILT_IN_NAMES_SQL)?);
         let unbuilt = stub_functions::stub_function_names(&mut self.import.target)?;
-        self.findings.extend(stub_functions::stub_findings(&mut self.import.target, &unbuilt)?);
+        self.findings.extend(stub_functions::stub_function_findings(&mut self.import.target, &unbuilt)?);
         missing.extend(unbuilt);
         self.import.target.run("SET LOCAL check_function_bodies = on")?;
         for entry in

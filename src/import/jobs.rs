@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// The key of the advisory lock that a run of the import holds exclusively on the target. The run's worker sessions
 /// hold a second lock in shared mode, whose key is the next number.
-const RUN_LOCK_KEY: &str = "1919183988, 1";
+const IMPORT_ADVISORY_LOCK_KEY: &str = "1919183988, 1";
 const JOB_LOCK_KEY: &str = "1919183988, 2";
 const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -25,24 +25,24 @@ pub(super) struct Worker<'a> {
 pub(super) struct Progress<'a> {
     done_weight: &'a AtomicU64,
     /// How far the current work item may still advance the progress bar.
-    remaining_weight: u64,
+    current_item_remaining_weight: u64,
 }
 
 impl Progress<'_> {
     /// Advances the progress bar, at most to the end of the current item.
     pub(super) fn advance(&mut self, weight: u64) {
-        let step = weight.min(self.remaining_weight);
-        self.remaining_weight -= step;
+        let step = weight.min(self.current_item_remaining_weight);
+        self.current_item_remaining_weight -= step;
         self.done_weight.fetch_add(step, Ordering::Relaxed);
     }
 }
 
 /// Takes the advisory lock that excludes other runs of the import. Also waits for the worker sessions of a killed run
 /// to end, because one of them may still be committing.
-pub(super) fn lock_out_other_runs(target: &mut Connection) -> Result<()> {
-    if !target.is_true(&format!("pg_try_advisory_lock({RUN_LOCK_KEY})"))? {
+pub(super) fn acquire_import_run_lock(target: &mut Connection) -> Result<()> {
+    if !target.is_true(&format!("pg_try_advisory_lock({IMPORT_ADVISORY_LOCK_KEY})"))? {
         tracing::info!("waiting for another run of this command");
-        target.run(&format!("SELECT pg_advisory_lock({RUN_LOCK_KEY})"))?;
+        target.run(&format!("SELECT pg_advisory_lock({IMPORT_ADVISORY_LOCK_KEY})"))?;
     }
     target.run(&format!("SELECT pg_advisory_xact_lock({JOB_LOCK_KEY})"))
 }
@@ -64,14 +64,18 @@ pub(super) fn run_parallel<I: Sync, T: Send>(
     let take_items = &|| -> Result<Vec<(usize, T)>> {
         let (source, target) = (Connection::to_source(options)?, Connection::to_target(options)?);
         let (mut job, mut results) = (
-            Worker { source, target, progress: Progress { done_weight: &done, remaining_weight: 0 } },
+            Worker {
+                source,
+                target,
+                progress: Progress { done_weight: &done, current_item_remaining_weight: 0 },
+            },
             Vec::new(),
         );
         job.target.run(&format!("SELECT pg_advisory_lock_shared({JOB_LOCK_KEY})"))?;
         loop {
             let at = next.fetch_add(1, Ordering::Relaxed);
             let Some(item) = items.get(at) else { return Ok(results) };
-            job.progress.remaining_weight = weight(item);
+            job.progress.current_item_remaining_weight = weight(item);
             results.push((at, work(&mut job, item)?));
             job.progress.advance(u64::MAX);
         }

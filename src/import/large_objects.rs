@@ -21,7 +21,7 @@ pub(super) struct LargeObjectFingerprint {
 pub(super) type LargeObjects = BTreeMap<u32, LargeObjectFingerprint>;
 
 /// Returns the fingerprints of all large objects, read in one snapshot.
-pub(super) fn list(server: &mut Connection) -> Result<LargeObjects> {
+pub(super) fn read_fingerprints(server: &mut Connection) -> Result<LargeObjects> {
     let chunk = |oid: &str, index: usize| {
         let (start, end) = (index * CHUNK_BYTES, (index + 1) * CHUNK_BYTES);
         format!("sha256(lo_get({oid}, {start}, {CHUNK_BYTES})), lo_get({oid}, {end}, 1) <> ''")
@@ -50,12 +50,12 @@ pub(super) fn list(server: &mut Connection) -> Result<LargeObjects> {
 
 /// Copies the large objects while the source is still in use, so that less is left for the cutover.
 pub(super) fn copy_before_cutover(options: &Options, source: &mut Connection) -> Result<()> {
-    synchronize(options, &list(source)?).map(drop)
+    sync_large_objects(options, &read_fingerprints(source)?).map(drop)
 }
 
 /// Replaces the target's large objects that differ from the source's, given in `wanted`. Returns whether any differed.
-pub(super) fn synchronize(options: &Options, wanted: &LargeObjects) -> Result<bool> {
-    let present = list(&mut Connection::to_target(options)?)?;
+pub(super) fn sync_large_objects(options: &Options, wanted: &LargeObjects) -> Result<bool> {
+    let present = read_fingerprints(&mut Connection::to_target(options)?)?;
     let all = wanted.keys().chain(present.keys().filter(|oid| !wanted.contains_key(oid)));
     let differing: Vec<u32> = all.copied().filter(|oid| wanted.get(oid) != present.get(oid)).collect();
     let batches: Vec<&[u32]> = differing.chunks(OBJECTS_PER_COMMIT).collect();

@@ -5,23 +5,23 @@ use super::connection::Connection;
 use crate::error::Result;
 
 /// A query for the types whose text form contains a `char(n)` value.
-const PADDED_TYPES_SQL: &str = "
+const TYPES_CONTAINING_BPCHAR_SQL: &str = "
     WITH RECURSIVE padded (oid) AS (SELECT 'bpchar'::regtype::oid UNION SELECT whole FROM padded JOIN (
         SELECT oid, unnest(ARRAY[typbasetype, typelem]) FROM pg_type
         UNION ALL SELECT reltype, atttypid FROM pg_attribute JOIN pg_class ON oid = attrelid WHERE reltype <> 0
     ) parts (whole, part) ON part = padded.oid) TABLE padded";
 
 /// The OIDs of the types that contain a `char(n)`, on one server.
-pub(super) struct PaddedTypes(Vec<String>);
+pub(super) struct TypesWithCharPadding(Vec<String>);
 
-impl PaddedTypes {
+impl TypesWithCharPadding {
     pub(super) fn read(server: &mut Connection) -> Result<Self> {
-        server.query_column(PADDED_TYPES_SQL).map(Self)
+        server.query_column(TYPES_CONTAINING_BPCHAR_SQL).map(Self)
     }
 
     /// Returns a SQL expression for each of a relation's columns, with `prefix` before the column name. The expressions
     /// strip the padding of `char(n)` values and change nothing else.
-    pub(super) fn unpadded_columns(
+    pub(super) fn unpadded_column_exprs_sql(
         &self,
         server: &mut Connection,
         relation: &str,
@@ -50,7 +50,7 @@ impl PaddedTypes {
             ["0", "0", relation] => {
                 format!(
                     "ROW(pg_catalog.num_nulls({value}), {})::text",
-                    self.unpadded_columns(server, relation, &format!("({value})."))?
+                    self.unpadded_column_exprs_sql(server, relation, &format!("({value})."))?
                 )
             }
             ["0", element, _] => format!(

@@ -1,7 +1,7 @@
 //! The publications and slots on the source, and the subscription on the target.
 
 use super::connection::{Connection, parse_number, sqlstate_of};
-use super::journal::{NAME_PREFIX, RowKind};
+use super::journal::{JournalRowKind, NAME_PREFIX};
 use super::tables::{HAS_REPLICA_IDENTITY_SQL, ReplicatedChanges, Table};
 use super::{Import, Options};
 use crate::error::{Context, Result};
@@ -25,7 +25,7 @@ pub(super) struct Snapshot {
 /// Returns a string that uniquely identifies the source database, whatever address it is reached at.
 pub(super) fn source_database_identity(options: &Options, source: &mut Connection) -> Result<String> {
     let [system, _timeline, _lsn, _name] =
-        Connection::to_source_for_replication(options)?.query_row("IDENTIFY_SYSTEM")?;
+        Connection::connect_to_source_for_replication(options)?.query_row("IDENTIFY_SYSTEM")?;
     let [database] = source.query_row("SELECT oid FROM pg_database WHERE datname = current_database()")?;
     Ok(format!("{system} {database}"))
 }
@@ -35,7 +35,8 @@ pub(super) fn create_subscription_sql(options: &Options, target: &Connection, sl
     // The tables' owners get their privileges only later, and may be subject to row-level security.
     let role =
         if target.has_behavior(Behavior::UnprivilegedSubscriptions) { ", run_as_owner = true" } else { "" };
-    let back = if options.is_reversed { ", copy_data = false, synchronous_commit = local" } else { "" };
+    let back =
+        if options.is_reverse_replication { ", copy_data = false, synchronous_commit = local" } else { "" };
     format!(
         "CREATE SUBSCRIPTION {slot} CONNECTION {} PUBLICATION {slot}, {slot}_inserts WITH (create_slot = false, enabled = false{role}{back})",
         quote_literal(&options.subscription_connection.to_text())
@@ -46,7 +47,7 @@ impl Snapshot {
     pub(super) fn export(options: &Options) -> Result<Snapshot> {
         tracing::info!("taking a snapshot, which waits for the source's open transactions");
         let (mut holder, slot) = (
-            Connection::to_source_for_replication(options)?,
+            Connection::connect_to_source_for_replication(options)?,
             format!("{NAME_PREFIX}copy_{:x}", getrandom::u64()?),
         );
         let [_slot, lsn, name, _plugin] = holder.query_row(&format!(
@@ -62,7 +63,7 @@ impl Snapshot {
     }
 
     /// Drops the temporary slot. Closing the connection would drop it too, but slightly later.
-    pub(super) fn release(self) -> Result<()> {
+    pub(super) fn drop_temporary_slot(self) -> Result<()> {
         self.exporting_connection.lock().run(&format!("DROP_REPLICATION_SLOT {}", self.slot))
     }
 }
@@ -76,15 +77,16 @@ impl Import<'_> {
     /// Creates the publications, the slot and a disabled subscription. The publications list their tables, because FOR
     /// ALL TABLES would include new tables that have no replica identity.
     pub(super) fn subscribe(&mut self, tables: &[Table]) -> Result<()> {
-        self.unpublish()?;
+        self.drop_replication_objects()?;
         let slot = self.journal.slot_name();
         tracing::info!(
             "creating slot {slot}, which retains the {}'s WAL until the import is finished or aborted",
-            self.options.side_names()[0]
+            self.options.source_and_target_labels()[0]
         );
-        let excluded = serde_json::to_string(&Vec::from_iter(self.journal.names(RowKind::Excluded)))?;
-        let is_guarded =
-            self.run_ddl_on_source("COMMIT", |source, path| publish(source, &slot, tables, &excluded, path))?;
+        let excluded = serde_json::to_string(&Vec::from_iter(self.journal.names(JournalRowKind::Excluded)))?;
+        let is_guarded = self.run_ddl_on_source("COMMIT", |source, path| {
+            create_publications(source, &slot, tables, &excluded, path)
+        })?;
         if !is_guarded {
             tracing::warn!(
                 "the role may not create event triggers, so do not drop a primary key or replica identity before the cutover"
@@ -100,7 +102,8 @@ impl Import<'_> {
     pub(super) fn check_can_publish(&mut self) -> Result<()> {
         let name = format!("{NAME_PREFIX}{:016x}", getrandom::u64()?);
         self.run_ddl_on_source("ROLLBACK", |source, path| {
-            publish(source, &name, &[], "", path).and_then(|_| source.run(&drop_publications_sql(&name)))
+            create_publications(source, &name, &[], "", path)
+                .and_then(|_| source.run(&drop_publications_sql(&name)))
         })
         .context("could not create and drop a publication")
     }
@@ -124,7 +127,7 @@ impl Import<'_> {
     }
 
     /// Drops the slot, the publications and the event trigger, if they exist.
-    pub(super) fn unpublish(&mut self) -> Result<()> {
+    pub(super) fn drop_replication_objects(&mut self) -> Result<()> {
         self.drop_slot()?;
         let slot = self.journal.slot_name();
         let exists = format!(
@@ -139,7 +142,7 @@ impl Import<'_> {
 
     pub(super) fn drop_slot(&mut self) -> Result<()> {
         let slot = self.journal.slot_name();
-        match Connection::to_source_for_replication(self.options)?
+        match Connection::connect_to_source_for_replication(self.options)?
             .run(&format!("DROP_REPLICATION_SLOT {slot} WAIT"))
         {
             Err(error) if sqlstate_of(&error) == Some(code::UNDEFINED_OBJECT) => Ok(()),
@@ -160,7 +163,7 @@ impl Import<'_> {
 
     /// Makes the subscription's next apply worker use the source database's settings, or clears them if `is_wanted` is
     /// false. Other subscriptions' settings are kept.
-    pub(super) fn configure_apply_worker(&mut self, is_wanted: bool) -> Result<()> {
+    pub(super) fn set_apply_worker_settings(&mut self, is_wanted: bool) -> Result<()> {
         const SUBSCRIPTION_SETTINGS_GUC: &str = "redoubt.subscription_settings";
         if !self.target.has_subscription_error_reporting()? {
             if is_wanted {
@@ -192,7 +195,8 @@ impl Import<'_> {
     }
 
     fn unpublish_tables_lacking_identity(&mut self) -> Result<()> {
-        let [statement] = self.source.query_row(&unpublish_query(&self.journal.slot_name()))?;
+        let [statement] =
+            self.source.query_row(&unpublish_keyless_tables_query(&self.journal.slot_name()))?;
         if statement.is_empty() {
             Ok(())
         } else {
@@ -201,7 +205,7 @@ impl Import<'_> {
     }
 
     /// Reads from the publications how each table is actually replicated.
-    pub(super) fn read_publications(&mut self, tables: &mut [Table]) -> Result<()> {
+    pub(super) fn read_replicated_changes(&mut self, tables: &mut [Table]) -> Result<()> {
         let (slot, mut published) = (self.journal.slot_name(), BTreeMap::<u32, ReplicatedChanges>::new());
         for [oid, publication] in self.source.query_rows(&format!(
             "SELECT prrelid, pubname FROM pg_publication p, pg_publication_rel
@@ -221,7 +225,7 @@ impl Import<'_> {
 
     /// Updates the publication and the subscription. Since the last run, a table may have lost its replica identity,
     /// and a password or an address may have changed.
-    pub(super) fn update_replication(&mut self) -> Result<()> {
+    pub(super) fn update_publication_and_subscription(&mut self) -> Result<()> {
         self.unpublish_tables_lacking_identity()?;
         let slot = self.journal.slot_name();
         let connection = quote_literal(&self.options.subscription_connection.to_text());
@@ -244,7 +248,7 @@ impl Import<'_> {
 
 /// Creates the publications. If the role may create event triggers, also installs one that unpublishes a table when DDL
 /// removes its replica identity. Returns whether that trigger was installed.
-fn publish(
+fn create_publications(
     source: &mut Connection,
     name: &str,
     tables: &[Table],
@@ -268,7 +272,7 @@ fn publish(
         "DECLARE command text; BEGIN IF tg_tag ~ '^(ALTER|DROP)' THEN
             command := ({}); PERFORM set_config('search_path', {}, true); EXECUTE command;
          END IF; END",
-        unpublish_query(name),
+        unpublish_keyless_tables_query(name),
         quote_literal(&format!("{search_path}, pg_temp"))
     );
     let failure = source.try_run(&format!(
@@ -291,7 +295,7 @@ fn drop_publications_sql(name: &str) -> String {
 
 /// Returns a query that builds the statement to unpublish the tables without a replica identity. Its result is empty if
 /// there are none.
-fn unpublish_query(publication: &str) -> String {
+fn unpublish_keyless_tables_query(publication: &str) -> String {
     format!(
         "SELECT coalesce('ALTER PUBLICATION {publication} DROP TABLE ' || string_agg('ONLY ' || c.oid::regclass, ', '), '')
          FROM pg_publication p, pg_publication_rel, pg_class c

@@ -4,7 +4,7 @@
 //! to stop writes. So a difference is only reported, and is not an error.
 
 use super::connection::Connection;
-use super::journal::Journal;
+use super::journal::ImportJournal;
 use super::schema::Schema;
 use super::settings::Settings;
 use super::{Import, equivalence, roles, tables};
@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A query for the objects that are never migrated: those that belong to the server as a whole, and those that pg_dump
 /// silently skips.
-const NEVER_MIGRATED_SQL: &str = "
+const UNMIGRATED_OBJECTS_SQL: &str = "
     SELECT format('subscription %I', subname) FROM pg_subscription, pg_database d
     WHERE subdbid = d.oid AND datname = current_database() AND subname !~ '^redoubt_import_';
     SELECT 'replication slot ' || slot_name FROM pg_replication_slots
@@ -80,7 +80,7 @@ const CONFIGURED_SETTINGS_SQL: &str = "
 #[derive(Default)]
 pub(super) struct ComparisonReport {
     /// The number of objects found equal, by kind.
-    pub equal_counts: BTreeMap<&'static str, usize>,
+    pub equal_counts_by_kind: BTreeMap<&'static str, usize>,
     pub lines: Vec<String>,
     /// The names that messages use for the two servers: first the one being copied from, then the one being copied to.
     server_labels: [&'static str; 2],
@@ -90,7 +90,7 @@ impl ComparisonReport {
     fn compare(&mut self, kind: &'static str, name: &str, [old, new]: [Option<&String>; 2]) {
         let [source, target] = self.server_labels;
         let line = match (old, new) {
-            _ if old == new => return *self.equal_counts.entry(kind).or_default() += 1,
+            _ if old == new => return *self.equal_counts_by_kind.entry(kind).or_default() += 1,
             (_, None) => format!("Not moved: {name}"),
             (None, _) => format!("Only on the {target}: {name}"),
             _ if may_be_secret(name) => format!("Differs: {name}"),
@@ -129,18 +129,23 @@ impl Import<'_> {
 
     pub(super) fn new_report(&self, schema: &Schema) -> ComparisonReport {
         let lines = schema
-            .excluded
+            .excluded_object_names
             .iter()
             .map(|name| format!("Left out: {name}{}", schema.exclusion_reason(name)))
             .collect();
-        ComparisonReport { equal_counts: BTreeMap::new(), lines, server_labels: self.options.side_names() }
+        ComparisonReport {
+            equal_counts_by_kind: BTreeMap::new(),
+            lines,
+            server_labels: self.options.source_and_target_labels(),
+        }
     }
 
     /// Compares the schemas by dumping both servers with the same pg_dump. Objects that have yet to be created are
     /// skipped.
     pub(super) fn compare_definitions(&mut self, schema: &Schema, report: &mut ComparisonReport) {
         let version = self.source.major_version().max(self.target.major_version());
-        let (journal, reversed) = (Journal::in_memory("", &schema.excluded), self.options.reversed());
+        let (journal, reversed) =
+            (ImportJournal::in_memory("", &schema.excluded_object_names), self.options.reversed());
         let (source, target) = (&mut self.source, &mut self.target);
         let dumps = Schema::read_with_pg_dump_version(version, self.options, source, target, &self.journal)
             .and_then(|old| {
@@ -150,7 +155,7 @@ impl Import<'_> {
             Ok(dumps) => dumps.map(|dump| dump.statements_by_name()),
             Err(error) => return report.lines.push(format!("Not compared: the schemas: {error}")),
         };
-        if !self.options.is_reversed {
+        if !self.options.is_reverse_replication {
             for entry in schema.pending_entries(&self.journal, ..) {
                 texts.iter_mut().for_each(|texts| drop(texts.remove(&entry.name)));
             }
@@ -188,7 +193,7 @@ impl Import<'_> {
             let mut rows = server.query_rows(&query)?;
             rows.retain(|[role, name, _]| {
                 roles.contains(role)
-                    && !schema.excluded.contains(
+                    && !schema.excluded_object_names.contains(
                         name.trim_start_matches("the version of ").trim_start_matches("the owner of "),
                     )
             });
@@ -211,7 +216,7 @@ impl Import<'_> {
         let ([source, target], mut info) = (report.server_labels, self.options.target.clone());
         // A check may run in another database. PostgreSQL's results would be garbled if its databases have different
         // encodings.
-        if !self.options.is_reversed {
+        if !self.options.is_reverse_replication {
             info.set("dbname", &self.target.query_row::<1>("SELECT current_database()")?[0]);
         }
         let present = Settings::read(target, &info)?;
@@ -256,7 +261,7 @@ impl Import<'_> {
         report: &mut ComparisonReport,
     ) -> Result<()> {
         report.lines.extend(
-            self.source.query_column(NEVER_MIGRATED_SQL)?.iter().map(|what| format!("Not moved: {what}")),
+            self.source.query_column(UNMIGRATED_OBJECTS_SQL)?.iter().map(|what| format!("Not moved: {what}")),
         );
         let undumped = self.source.query_rows(OBJECTS_NOT_IN_DUMP_SQL)?;
         if undumped.is_empty() {
@@ -268,7 +273,7 @@ impl Import<'_> {
             if extension.is_empty() {
                 report.lines.push(format!("Not moved: {object}, which is in a system schema"));
             } else if object.starts_with("table ") && !schema.unused_extensions.contains(&name)
-                || !schema.excluded.contains(&name)
+                || !schema.excluded_object_names.contains(&name)
             {
                 report.lines.push(format!("Not moved: {object}, which belongs to extension {extension}"));
             }
@@ -323,11 +328,11 @@ fn may_be_secret(name: &str) -> bool {
 /// Returns the first few lines of `text` that are not in `other`.
 fn lines_only_in(side: &str, text: &str, other: &str) -> String {
     const MAX_SHOWN_LINES: usize = 4;
-    fn lines(text: &str) -> impl Iterator<Item = &str> {
+    fn trimmed_lines(text: &str) -> impl Iterator<Item = &str> {
         text.lines().map(|line| line.trim().trim_end_matches(','))
     }
-    let shared: BTreeSet<_> = lines(other).collect();
-    let own = lines(text).filter(|line| !shared.contains(line)).take(MAX_SHOWN_LINES);
+    let shared: BTreeSet<_> = trimmed_lines(other).collect();
+    let own = trimmed_lines(text).filter(|line| !shared.contains(line)).take(MAX_SHOWN_LINES);
     own.flat_map(|line| ["\n  ", side, ": ", line]).collect()
 }
 

@@ -6,7 +6,7 @@
 
 use super::connection::Connection;
 use super::cutover::VerificationSummary;
-use super::journal::{Journal, NAME_PREFIX};
+use super::journal::{ImportJournal, NAME_PREFIX};
 use super::schema::Schema;
 use super::tables::{self, ReplicatedChanges, Table};
 use super::{Import, Options, dump, error_with_list, replication};
@@ -47,7 +47,7 @@ const RUNS_USER_CODE_SQL: &str = "
 pub(crate) fn switch_back(options: &Options) -> Result<VerificationSummary> {
     let reversed = options.reversed();
     let mut back = Import::for_reverse_direction(&reversed)?;
-    super::jobs::lock_out_other_runs(&mut back.source)?;
+    super::jobs::acquire_import_run_lock(&mut back.source)?;
     let mut excluded = back
         .recorded_exclusions()?
         .ok_or("there is no reverse replication from this target to this source")?;
@@ -60,8 +60,8 @@ pub(crate) fn switch_back(options: &Options) -> Result<VerificationSummary> {
             missing,
         ));
     }
-    let mut tables = tables::list(&mut back.source, &schema)?;
-    back.read_publications(&mut tables)?;
+    let mut tables = tables::list_tables_to_import(&mut back.source, &schema)?;
+    back.read_replicated_changes(&mut tables)?;
     back.wait_for_writers()?;
     if back.is_subscribed()? {
         back.set_subscription_enabled(true)?;
@@ -79,7 +79,7 @@ pub(crate) fn switch_back(options: &Options) -> Result<VerificationSummary> {
 }
 
 /// Removes the reverse replication. Returns whether there was any.
-pub(super) fn abort(options: &Options, target: &mut Connection) -> Result<bool> {
+pub(super) fn remove_reverse_replication(options: &Options, target: &mut Connection) -> Result<bool> {
     if !target.is_true(&format!("EXISTS (SELECT FROM pg_publication WHERE pubname ~ '^{NAME_PREFIX}')"))? {
         return Ok(false);
     }
@@ -119,8 +119,8 @@ impl<'a> Import<'a> {
     pub(super) fn start_reverse_replication(&self, schema: &Schema) -> Result<Vec<String>> {
         let reversed = self.options.reversed();
         let mut back = Import::for_reverse_direction(&reversed)?;
-        let of_cluster = back.read_cluster_schema(&schema.excluded)?;
-        let mut tables = tables::list(&mut back.source, &of_cluster)?;
+        let of_cluster = back.read_cluster_schema(&schema.excluded_object_names)?;
+        let mut tables = tables::list_tables_to_import(&mut back.source, &of_cluster)?;
         tables.iter_mut().try_for_each(|table| restrict_replicated_changes(&mut back.target, table))?;
         back.unsubscribe()?;
         back.subscribe(&tables)?;
@@ -154,12 +154,12 @@ impl<'a> Import<'a> {
             reversed,
             cluster,
             postgres,
-            Journal::in_memory(&format!("{number:016x}"), &BTreeSet::new()),
+            ImportJournal::in_memory(&format!("{number:016x}"), &BTreeSet::new()),
         )
     }
 
     fn read_cluster_schema(&mut self, excluded: &BTreeSet<String>) -> Result<Schema> {
-        self.journal = Journal::in_memory(&self.journal.slot_name()[NAME_PREFIX.len()..], excluded);
+        self.journal = ImportJournal::in_memory(&self.journal.slot_name()[NAME_PREFIX.len()..], excluded);
         Schema::read(self.options, &mut self.source, &mut self.target, &self.journal)
     }
 
@@ -193,7 +193,7 @@ impl<'a> Import<'a> {
     }
 
     fn remove_replication(&mut self) -> Result<()> {
-        self.unsubscribe().and_then(|()| self.unpublish())
+        self.unsubscribe().and_then(|()| self.drop_replication_objects())
     }
 }
 

@@ -7,9 +7,9 @@
 //! PostgreSQL 15 does not track.
 
 use super::connection::Connection;
-use super::journal::{Journal, NAME_PREFIX, Phase, RowKind};
+use super::journal::{ImportJournal, ImportPhase, JournalRowKind, NAME_PREFIX};
 use super::rds::{IS_RDS_SQL, service_roles};
-use super::schema::{Schema, SchemaEntry, Stage};
+use super::schema::{ImportStage, Schema, SchemaEntry};
 use crate::error::Result;
 use redoubt_catalog::RdsRole;
 use redoubt_commands::ddl::UNFINISHED_IMPORT_SETTING as UNFINISHED;
@@ -41,7 +41,7 @@ pub(super) fn read_role_entries(
     database: &str,
     source: &mut Connection,
     target: &mut Connection,
-    journal: &Journal,
+    journal: &ImportJournal,
 ) -> Result<Vec<SchemaEntry>> {
     let existing = target.query_column("SELECT rolname FROM pg_roles")?;
     let (definitions, by_grantor) =
@@ -49,8 +49,8 @@ pub(super) fn read_role_entries(
     let is_rds = source.is_true(IS_RDS_SQL)?;
     // In later phases, the source's roles may have been locked to stop writes.
     let abandoned = match journal.phase() {
-        Phase::New | Phase::Copying => abandoned_roles(target, &definitions)?,
-        Phase::Following | Phase::Verified => BTreeMap::new(),
+        ImportPhase::New | ImportPhase::Copying => roles_left_by_abandoned_import(target, &definitions)?,
+        ImportPhase::Following | ImportPhase::Verified => BTreeMap::new(),
     };
     let (mut entries, mut ids) = (Vec::new(), BTreeMap::new());
     let mut add = |kind: &str, name: &str, stage, sql, override_sql, dependencies| {
@@ -63,7 +63,7 @@ pub(super) fn read_role_entries(
         let (name, clearing) = (quote_remote_name(&role), abandoned.get(&role));
         if !existing.contains(&role)
             || clearing.is_some()
-            || journal.contains(RowKind::Created, &format!("ROLE {role}"))
+            || journal.contains(JournalRowKind::Created, &format!("ROLE {role}"))
         {
             let sql = format!("CREATE ROLE {name} {attributes}");
             let making = clearing.map_or_else(
@@ -75,7 +75,7 @@ pub(super) fn read_role_entries(
             if is_rds && RdsRole::from_name(&role).is_some() {
                 variant += &format!("; ALTER ROLE {name} SET {} TO on", RdsRole::MARKER_SETTING);
             }
-            let id = add("ROLE", &role, Stage::Definition, sql, Some(variant), Vec::new());
+            let id = add("ROLE", &role, ImportStage::Definition, sql, Some(variant), Vec::new());
             ids.insert(role, id);
         }
     }
@@ -83,7 +83,7 @@ pub(super) fn read_role_entries(
         let setting = setting.split_once('=').filter(|(name, _)| *name != UNFINISHED);
         let Some((id, (name, value))) = ids.get(&role).zip(setting) else { continue };
         let sql = set_statement(&role, name, value);
-        add("ROLE SETTING", &format!("{role} {name}"), Stage::Privilege, sql, None, vec![*id]);
+        add("ROLE SETTING", &format!("{role} {name}"), ImportStage::Privilege, sql, None, vec![*id]);
     }
     let mut memberships = memberships(source, by_grantor)?;
     memberships.retain(|[role, member, _, _]| ids.contains_key(role) || ids.contains_key(member));
@@ -105,7 +105,7 @@ pub(super) fn read_role_entries(
         }
         let dependencies =
             [&role, &member].iter().filter_map(|name| ids.get(*name).copied()).chain(needed).collect();
-        let id = add("ROLE MEMBERSHIP", &name, Stage::Definition, sql, None, dependencies);
+        let id = add("ROLE MEMBERSHIP", &name, ImportStage::Definition, sql, None, dependencies);
         if options.starts_with("ADMIN") {
             admins.entry((role, member)).or_insert(id);
         }
@@ -123,12 +123,12 @@ pub(super) fn existing_role_notes(
     source: &mut Connection,
     target: &mut Connection,
     schema: &Schema,
-    journal: &Journal,
+    journal: &ImportJournal,
 ) -> Result<Vec<String>> {
     let (existing, mut notes) = (target.query_column("SELECT rolname FROM pg_roles")?, Vec::new());
     for [role, ..] in role_definitions(source)?.iter().filter(|[role, ..]| existing.contains(role)) {
         let name = format!("ROLE {role}");
-        if schema.excluded.contains(&name) || journal.contains(RowKind::Created, &name) {
+        if schema.excluded_object_names.contains(&name) || journal.contains(JournalRowKind::Created, &name) {
             continue;
         }
         notes.push(if schema.entries.iter().any(|entry| entry.name == name) {
@@ -157,7 +157,10 @@ pub(super) fn clear_unfinished_marker(source: &mut Connection, target: &mut Conn
 /// Returns the target's roles that were created by an abandoned import: one that is unfinished and no longer
 /// replicating. With each role come the statements that clear its settings, its expiry, and its memberships among the
 /// source's roles.
-fn abandoned_roles(target: &mut Connection, of_source: &[[String; 3]]) -> Result<BTreeMap<String, String>> {
+fn roles_left_by_abandoned_import(
+    target: &mut Connection,
+    of_source: &[[String; 3]],
+) -> Result<BTreeMap<String, String>> {
     let names = Vec::from_iter(of_source.iter().map(|[name, ..]| quote_literal(name))).join(", ");
     let grantor = match target.has_behavior(Behavior::MembershipsByGrantor) {
         true => "format('GRANTED BY %I CASCADE', pg_get_userbyid(grantor))",

@@ -2,8 +2,8 @@
 
 use super::connection::{Connection, parse_number, sqlstate_of};
 use super::dump::{self, TocEntry};
-use super::journal::{self, Journal, Phase, RowKind};
-use super::settings::{AcceptedSettings, Settings};
+use super::journal::{self, ImportJournal, ImportPhase, JournalRowKind};
+use super::settings::{ServerAcceptedSettings, Settings};
 use super::tables::{ReplicatedChanges, Table};
 use super::{Options, check, database, error_with_list, roles, unused_extensions};
 use crate::error::{Error, Result};
@@ -15,17 +15,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeBounds;
 
 /// The kinds of object that have an owner of their own, and that are named in the same way in DROP and in ALTER.
-const KINDS_WITH_OWNER: &str = "AGGREGATE,COLLATION,CONVERSION,DOMAIN,EVENT TRIGGER,FOREIGN DATA WRAPPER,FOREIGN TABLE,FUNCTION,\
+const OBJECT_KINDS_WITH_OWNER: &str = "AGGREGATE,COLLATION,CONVERSION,DOMAIN,EVENT TRIGGER,FOREIGN DATA WRAPPER,FOREIGN TABLE,FUNCTION,\
     MATERIALIZED VIEW,OPERATOR,OPERATOR CLASS,OPERATOR FAMILY,PROCEDURAL LANGUAGE,PROCEDURE,PUBLICATION,SEQUENCE,SERVER,\
     STATISTICS,TABLE,TEXT SEARCH CONFIGURATION,TEXT SEARCH DICTIONARY,TYPE,VIEW";
 
 /// The stage of the import at which an object is created. An object's stage is never earlier than the stages of the
 /// objects that it depends on.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Stage {
+pub(super) enum ImportStage {
     Definition,
     /// The stage that attaches partitions. It is the last before the data is copied.
-    Attachment,
+    AttachPartitions,
     Index,
     Constraint,
     Privilege,
@@ -46,7 +46,7 @@ pub(super) struct SchemaEntry {
     pub kind: String,
     /// The name used in messages and options: kind, schema and name, as `pg_restore --list` shows them.
     pub name: String,
-    pub stage: Stage,
+    pub stage: ImportStage,
     pub sql: String,
     /// Statements to run instead of `sql`. They depend on the target, and so are not part of the digest that detects
     /// changes to the source's definition.
@@ -59,20 +59,20 @@ pub(super) struct Schema {
     /// The objects, each listed after those that it depends on.
     pub entries: Vec<SchemaEntry>,
     /// The names of the excluded objects.
-    pub excluded: BTreeSet<String>,
-    /// The names in `excluded` that were excluded automatically: extensions that the target lacks and that nothing
-    /// uses.
+    pub excluded_object_names: BTreeSet<String>,
+    /// The names in `excluded_object_names` that were excluded automatically: extensions that the target lacks and that
+    /// nothing uses.
     pub unused_extensions: BTreeSet<String>,
     /// Whether comparisons ignore the padding of `char(n)`, because one server counts its length in bytes and so pads
     /// it differently.
-    pub ignores_padding: bool,
+    pub ignores_char_padding: bool,
     /// The statement that sets the search path for reading tables. See [`Settings::search_path_sql`].
     pub search_path_sql: String,
 }
 
 /// Returns the objects excluded by this run and by earlier ones.
-pub(super) fn exclusions(options: &Options, journal: &Journal) -> BTreeSet<String> {
-    options.exclude.iter().chain(journal.names(RowKind::Excluded)).cloned().collect()
+pub(super) fn excluded_objects(options: &Options, journal: &ImportJournal) -> BTreeSet<String> {
+    options.exclude.iter().chain(journal.names(JournalRowKind::Excluded)).cloned().collect()
 }
 
 impl Schema {
@@ -80,7 +80,7 @@ impl Schema {
         options: &Options,
         source: &mut Connection,
         target: &mut Connection,
-        journal: &Journal,
+        journal: &ImportJournal,
     ) -> Result<Schema> {
         Schema::read_with_pg_dump_version(source.major_version(), options, source, target, journal)
     }
@@ -91,7 +91,7 @@ impl Schema {
         options: &Options,
         source: &mut Connection,
         target: &mut Connection,
-        journal: &Journal,
+        journal: &ImportJournal,
     ) -> Result<Schema> {
         let (unreadable, omitted): (Vec<_>, Vec<_>) =
             source.query_rows::<2>(check::UNREADABLE_RELATIONS_SQL)?.into_iter().map(<(_, _)>::from).unzip();
@@ -106,55 +106,60 @@ impl Schema {
         let mut all =
             roles::read_role_entries(database::target_database_name(options), source, target, journal)?;
         all.extend(dumped.iter().filter_map(|entry| SchemaEntry::from_toc_entry(entry, &renaming)));
-        super::reference_systems::add_entries(source, &mut all)?;
-        let known =
-            || all.iter().map(|entry| &entry.name).chain(&unreadable).chain(journal.names(RowKind::Created));
+        super::reference_systems::add_reference_system_entries(source, &mut all)?;
+        let known = || {
+            all.iter()
+                .map(|entry| &entry.name)
+                .chain(&unreadable)
+                .chain(journal.names(JournalRowKind::Created))
+        };
         let is_unknown = |name: &&String| {
             known().all(|known| known != *name)
-                && !journal.contains(RowKind::Excluded, name)
-                && !journal.contains(RowKind::Assumed, name)
+                && !journal.contains(JournalRowKind::Excluded, name)
+                && !journal.contains(JournalRowKind::Assumed, name)
         };
         if let Some(name) = options.exclude.iter().chain(&options.assumed_objects).find(is_unknown) {
             return Err(
                 format!("there is no object \"{name}\"; a name looks like \"TABLE public orders\"").into()
             );
         }
-        let mut wanted_out = exclusions(options, journal);
+        let mut wanted_out = excluded_objects(options, journal);
         let is_substituted = |name: &String| {
-            options.assumed_objects.contains(name) || journal.contains(RowKind::Created, name)
+            options.assumed_objects.contains(name) || journal.contains(JournalRowKind::Created, name)
         };
         let unused_extensions =
             unused_extensions::find_unused(source, target, &all, &wanted_out, is_substituted)?;
         wanted_out.extend(unused_extensions.iter().cloned());
         let counts_bytes = "current_setting('server_encoding') = 'SQL_ASCII'";
         let ignores_padding = source.is_true(counts_bytes)? || target.is_true(counts_bytes)?;
-        let search_path_sql = Settings::read(options.side_names()[0], &options.source)?.search_path_sql();
+        let search_path_sql =
+            Settings::read(options.source_and_target_labels()[0], &options.source)?.search_path_sql();
         let mut schema = Schema {
             entries: Vec::new(),
-            excluded: wanted_out.clone(),
+            excluded_object_names: wanted_out.clone(),
             unused_extensions,
-            ignores_padding,
+            ignores_char_padding: ignores_padding,
             search_path_sql,
         };
         let (mut stages, mut left_out, mut own) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
         for mut entry in all {
             let is_own = |kind: &str| entry.name.strip_prefix(kind).is_some_and(journal::is_generated_name);
-            let is_journal = options.is_reversed && entry.name == "SCHEMA redoubt_import";
+            let is_journal = options.is_reverse_replication && entry.name == "SCHEMA redoubt_import";
             if is_journal || is_own("PUBLICATION ") || is_own("SCHEMA ") || entry.depends_on(&own) {
                 own.insert(entry.id);
             } else if wanted_out.contains(&entry.name) || entry.depends_on(&left_out) {
                 left_out.insert(entry.id);
-                schema.excluded.insert(entry.name);
+                schema.excluded_object_names.insert(entry.name);
             } else {
                 let latest = entry
                     .dependencies
                     .iter()
                     .filter_map(|id| stages.get(id).copied())
-                    .fold(entry.stage, Stage::max);
+                    .fold(entry.stage, ImportStage::max);
                 // Indexes are built in parallel, so any other object that depends on an index waits for all of them. A
                 // partition's key needs its parent's only when the two are attached.
-                let waits = latest == Stage::Index && entry.stage != Stage::Index;
-                entry.stage = if waits { Stage::Constraint } else { latest };
+                let waits = latest == ImportStage::Index && entry.stage != ImportStage::Index;
+                entry.stage = if waits { ImportStage::Constraint } else { latest };
                 stages.insert(entry.id, entry.stage);
                 schema.entries.push(entry);
             }
@@ -164,12 +169,14 @@ impl Schema {
 
     /// Returns the statements that record `--exclude` and `--assume` in the journal.
     pub(super) fn record_options_sql(&self, options: &Options) -> String {
-        let excluded = options.exclude.iter().map(|name| journal::insert_sql(RowKind::Excluded, name, ""));
+        let excluded =
+            options.exclude.iter().map(|name| journal::insert_sql(JournalRowKind::Excluded, name, ""));
         let outdated = options.assumed_objects.iter().map(|name| {
-            journal::delete_sql(RowKind::Created, name) + &journal::insert_sql(RowKind::Assumed, name, "")
+            journal::delete_sql(JournalRowKind::Created, name)
+                + &journal::insert_sql(JournalRowKind::Assumed, name, "")
         });
         let assumed = self.entries.iter().filter(|entry| options.assumed_objects.contains(&entry.name));
-        excluded.chain(outdated).chain(assumed.map(SchemaEntry::journal_sql)).collect()
+        excluded.chain(outdated).chain(assumed.map(SchemaEntry::journal_insert_sql)).collect()
     }
 
     /// Returns the text that follows "left out" in the message about an excluded object.
@@ -195,11 +202,13 @@ impl Schema {
     /// Returns the entries of these stages that have not been created yet, in creation order.
     pub(super) fn pending_entries(
         &self,
-        journal: &Journal,
-        stages: impl RangeBounds<Stage>,
+        journal: &ImportJournal,
+        stages: impl RangeBounds<ImportStage>,
     ) -> Vec<&SchemaEntry> {
         let is_due = |entry: &&SchemaEntry| {
-            stages.contains(&entry.stage) && !entry.is_created(journal) && !entry.is_too_late_to_copy(journal)
+            stages.contains(&entry.stage)
+                && !entry.is_created(journal)
+                && !entry.should_skip_global_entry(journal)
         };
         let mut entries: Vec<_> = self.entries.iter().filter(is_due).collect();
         entries.sort_by_key(|entry| entry.stage);
@@ -207,11 +216,11 @@ impl Schema {
     }
 
     /// Returns the indexes that have not been created yet, by the OID of their table.
-    pub(super) fn pending_indexes(&self, journal: &Journal) -> BTreeMap<u32, Vec<&SchemaEntry>> {
+    pub(super) fn pending_indexes(&self, journal: &ImportJournal) -> BTreeMap<u32, Vec<&SchemaEntry>> {
         let tables = self.entries.iter().filter(|entry| entry.kind == "TABLE");
         let tables: BTreeMap<i64, u32> = tables.map(|table| (table.id, table.oid)).collect();
         let mut indexes = BTreeMap::<u32, Vec<&SchemaEntry>>::new();
-        for index in self.pending_entries(journal, Stage::Index..=Stage::Index) {
+        for index in self.pending_entries(journal, ImportStage::Index..=ImportStage::Index) {
             let table = index.dependencies.iter().find_map(|id| tables.get(id).copied());
             indexes.entry(table.unwrap_or(0)).or_default().push(index);
         }
@@ -223,7 +232,7 @@ impl Schema {
     pub(super) fn constraints_before_cutover(
         &self,
         source: &mut Connection,
-        journal: &Journal,
+        journal: &ImportJournal,
         tables: &[Table],
     ) -> Result<Vec<&SchemaEntry>> {
         let stale = tables.iter().filter(|table| table.replicated_changes != ReplicatedChanges::All);
@@ -235,8 +244,10 @@ impl Schema {
             stale.join(",")
         ))?;
         let late: BTreeSet<u32> = late.iter().map(|oid| parse_number(oid)).collect::<Result<_>>()?;
-        let (mut entries, mut postponed) =
-            (self.pending_entries(journal, Stage::Constraint..=Stage::Privilege), BTreeSet::new());
+        let (mut entries, mut postponed) = (
+            self.pending_entries(journal, ImportStage::Constraint..=ImportStage::Privilege),
+            BTreeSet::new(),
+        );
         entries.retain(|entry| {
             let waits =
                 entry.kind == "FK CONSTRAINT" && late.contains(&entry.oid) || entry.depends_on(&postponed);
@@ -247,19 +258,21 @@ impl Schema {
     }
 
     /// Fails if an object that was already created on the target has since been changed or dropped on the source.
-    pub(super) fn check_unchanged(&self, journal: &Journal) -> Result<()> {
+    pub(super) fn check_unchanged(&self, journal: &ImportJournal) -> Result<()> {
         let present: BTreeSet<_> = self.entries.iter().map(|entry| (&entry.name, entry.digest())).collect();
         let has_changed = |name: &&String| {
-            let mut digests = journal.digests(RowKind::Created, name).iter();
-            !self.excluded.contains(*name)
+            let mut digests = journal.digests(JournalRowKind::Created, name).iter();
+            !self.excluded_object_names.contains(*name)
                 && digests.any(|digest| !present.contains(&(*name, digest.clone())))
         };
-        let (mut global, changed): (BTreeSet<_>, _) =
-            journal.names(RowKind::Created).filter(has_changed).partition(|name| is_global(name));
+        let (mut global, changed): (BTreeSet<_>, _) = journal
+            .names(JournalRowKind::Created)
+            .filter(has_changed)
+            .partition(|name| is_role_or_database_entry(name));
         let passed_over = self
             .entries
             .iter()
-            .filter(|entry| entry.is_too_late_to_copy(journal) && !entry.is_created(journal));
+            .filter(|entry| entry.should_skip_global_entry(journal) && !entry.is_created(journal));
         global.extend(passed_over.map(|entry| &entry.name));
         global
             .iter()
@@ -274,7 +287,7 @@ impl Schema {
     /// Returns the statements for each object name, excluding roles and the database's own properties.
     pub(super) fn statements_by_name(&self) -> BTreeMap<String, String> {
         let mut texts = BTreeMap::<String, BTreeSet<&str>>::new();
-        for entry in self.entries.iter().filter(|entry| !is_global(&entry.name)) {
+        for entry in self.entries.iter().filter(|entry| !is_role_or_database_entry(&entry.name)) {
             texts.entry(entry.name.clone()).or_default().insert(&entry.sql);
         }
         texts.into_iter().map(|(name, all)| (name, Vec::from_iter(all).join("\n"))).collect()
@@ -285,7 +298,7 @@ impl Schema {
     pub(super) fn definitions_with_oids(&self) -> BTreeSet<(u32, &String)> {
         self.entries
             .iter()
-            .filter(|entry| !is_global(&entry.name))
+            .filter(|entry| !is_role_or_database_entry(&entry.name))
             .map(|entry| (entry.oid, &entry.sql))
             .collect()
     }
@@ -296,17 +309,17 @@ impl SchemaEntry {
         let kind = dumped.kind.as_str();
         let stage = match kind {
             "ENCODING" | "STDSTRINGS" | "SEARCHPATH" => return None,
-            "TABLE ATTACH" => Stage::Attachment,
+            "TABLE ATTACH" => ImportStage::AttachPartitions,
             "CHECK CONSTRAINT" | "CONSTRAINT" if dumped.create_sql.trim_end().ends_with(" NOT VALID;") => {
-                Stage::Cutover
+                ImportStage::Cutover
             }
-            "INDEX" | "CONSTRAINT" => Stage::Index,
-            "ACL" | "DATABASE PROPERTIES" => Stage::Privilege,
-            "TRIGGER" | "RULE" | "PUBLICATION" => Stage::Cutover,
-            "DEFAULT ACL" => Stage::DefaultPrivilege,
-            "EVENT TRIGGER" => Stage::EventTrigger,
-            _ if dumped.is_post_data => Stage::Constraint,
-            _ => Stage::Definition,
+            "INDEX" | "CONSTRAINT" => ImportStage::Index,
+            "ACL" | "DATABASE PROPERTIES" => ImportStage::Privilege,
+            "TRIGGER" | "RULE" | "PUBLICATION" => ImportStage::Cutover,
+            "DEFAULT ACL" => ImportStage::DefaultPrivilege,
+            "EVENT TRIGGER" => ImportStage::EventTrigger,
+            _ if dumped.is_post_data => ImportStage::Constraint,
+            _ => ImportStage::Definition,
         };
         let words: Vec<&str> =
             [kind, &dumped.schema, &dumped.tag].into_iter().filter(|word| !word.is_empty()).collect();
@@ -314,13 +327,13 @@ impl SchemaEntry {
         let (mut sql, owned) = match kind {
             "DATABASE" => (String::new(), Some(new_database.clone())),
             "SCHEMA" => (create, Some(format!("SCHEMA {}", quote_remote_name(&dumped.tag)))),
-            _ if dumped.schema.is_empty() && is_global(&name) => {
+            _ if dumped.schema.is_empty() && is_role_or_database_entry(&name) => {
                 (create.replace(old_database, new_database), None)
             }
             _ => (
                 create,
                 object_in_drop_statement(dumped)
-                    .filter(|_| KINDS_WITH_OWNER.split(',').any(|owned| owned == kind)),
+                    .filter(|_| OBJECT_KINDS_WITH_OWNER.split(',').any(|owned| owned == kind)),
             ),
         };
         if let Some(object) = owned.filter(|_| !dumped.owner.is_empty()) {
@@ -348,14 +361,14 @@ impl SchemaEntry {
     }
 
     /// Runs the entry's statements and records it in the journal, in the caller's transaction.
-    pub(super) fn create(&self, target: &mut Connection, environment: &AcceptedSettings) -> Result<()> {
-        self.run_statements(target, environment).and_then(|()| target.run(&self.journal_sql()))
+    pub(super) fn create(&self, target: &mut Connection, environment: &ServerAcceptedSettings) -> Result<()> {
+        self.run_statements(target, environment).and_then(|()| target.run(&self.journal_insert_sql()))
     }
 
     pub(super) fn run_statements(
         &self,
         target: &mut Connection,
-        environment: &AcceptedSettings,
+        environment: &ServerAcceptedSettings,
     ) -> Result<()> {
         self.run_sql(self.statements(), target, environment).map_err(|error| self.creation_error(error))
     }
@@ -367,7 +380,7 @@ impl SchemaEntry {
         &self,
         sql: &str,
         target: &mut Connection,
-        environment: &AcceptedSettings,
+        environment: &ServerAcceptedSettings,
     ) -> Result<()> {
         let reads_rows = matches!(
             &*self.kind,
@@ -393,22 +406,24 @@ impl SchemaEntry {
         BASE64_STANDARD.encode(Sha256::digest(&self.sql))
     }
 
-    pub(super) fn journal_sql(&self) -> String {
-        journal::insert_sql(RowKind::Created, &self.name, &self.digest())
+    pub(super) fn journal_insert_sql(&self) -> String {
+        journal::insert_sql(JournalRowKind::Created, &self.name, &self.digest())
     }
 
-    fn is_created(&self, journal: &Journal) -> bool {
-        journal.digests(RowKind::Created, &self.name).contains(&self.digest())
+    fn is_created(&self, journal: &ImportJournal) -> bool {
+        journal.digests(JournalRowKind::Created, &self.name).contains(&self.digest())
     }
 
     /// Returns whether it is too late to copy this role or database property to the target. Near the cutover, users
     /// stop writes to the source with NOLOGIN, REVOKE CONNECT or a read-only default, and those changes must not be
     /// copied.
-    fn is_too_late_to_copy(&self, journal: &Journal) -> bool {
+    fn should_skip_global_entry(&self, journal: &ImportJournal) -> bool {
         let is_late = || {
-            self.stage == Stage::Privilege && matches!(journal.phase(), Phase::Following | Phase::Verified)
+            self.stage == ImportStage::Privilege
+                && matches!(journal.phase(), ImportPhase::Following | ImportPhase::Verified)
         };
-        is_global(&self.name) && (journal.contains(RowKind::Created, &self.name) || is_late())
+        is_role_or_database_entry(&self.name)
+            && (journal.contains(JournalRowKind::Created, &self.name) || is_late())
     }
 }
 
@@ -418,7 +433,7 @@ pub(super) fn database_reference_sql(name: &str) -> String {
 }
 
 /// Returns whether an entry concerns a role or the database itself.
-fn is_global(name: &str) -> bool {
+fn is_role_or_database_entry(name: &str) -> bool {
     ["ROLE ", "DATABASE ", "ACL DATABASE ", "COMMENT DATABASE "].iter().any(|start| name.starts_with(start))
 }
 

@@ -45,7 +45,7 @@ pub(super) struct Settings {
 
 /// The subset of [`Settings`] that a server accepts.
 #[derive(Default)]
-pub(super) struct AcceptedSettings {
+pub(super) struct ServerAcceptedSettings {
     values: BTreeMap<String, String>,
     /// The values that the import's session normally has for these settings.
     session_values: BTreeMap<String, String>,
@@ -101,9 +101,9 @@ impl Settings {
 
     /// Tries each setting on `server`, in the caller's transaction, and returns the settings that it accepts. The
     /// cutover's report lists the settings that the target lacks.
-    pub(super) fn accepted_by(&self, server: &mut Connection) -> Result<AcceptedSettings> {
+    pub(super) fn accepted_by(&self, server: &mut Connection) -> Result<ServerAcceptedSettings> {
         let privileged = server.query_column(PRIVILEGED_SETTINGS_SQL)?;
-        let mut environment = AcceptedSettings::default();
+        let mut environment = ServerAcceptedSettings::default();
         for (name, value) in self.values.iter().filter(|(name, _)| !privileged.contains(name)) {
             let [own] =
                 server.query_row(&format!("SELECT current_setting({}, true)", quote_literal(name)))?;
@@ -116,7 +116,7 @@ impl Settings {
     }
 }
 
-impl AcceptedSettings {
+impl ServerAcceptedSettings {
     /// Returns the settings for a session that loads a dump's statements or rows. A dump omits the `pg_catalog`
     /// qualifier, so that schema must come first in the search path.
     pub(super) fn values_for_loading(&self) -> BTreeMap<String, String> {

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 /// Returns a SQL condition on `pg_proc` that selects stub functions, which are declared but only raise "feature not
 /// supported".
-fn is_stub_sql() -> String {
+fn stub_function_condition_sql() -> String {
     let symbols = Vec::from_iter(
         Extension::all().flat_map(Extension::unsupported_symbols).map(|symbol| quote_literal(&symbol)),
     );
@@ -22,19 +22,22 @@ fn is_stub_sql() -> String {
 pub(super) fn stub_function_names(target: &mut Connection) -> Result<BTreeSet<String>> {
     let sql = format!(
         "SELECT proname FROM pg_proc WHERE 'internal'::regtype <> ALL (proargtypes) GROUP BY 1 HAVING bool_and({})",
-        is_stub_sql()
+        stub_function_condition_sql()
     );
     target.query_column(&sql).map(BTreeSet::from_iter)
 }
 
 /// Returns notes that list the objects which call an unimplemented stub function, and the names of the stub functions,
 /// so that the user can search the application for them.
-pub(super) fn stub_findings(target: &mut Connection, names: &BTreeSet<String>) -> Result<Vec<Finding>> {
+pub(super) fn stub_function_findings(
+    target: &mut Connection,
+    names: &BTreeSet<String>,
+) -> Result<Vec<Finding>> {
     let mut notes = target.query_column(&format!(
         "SELECT DISTINCT format('%s calls %s, which is not built', pg_describe_object(d.classid, d.objid, 0), p.oid::regprocedure)
          FROM pg_depend d JOIN pg_proc p ON d.refclassid = p.tableoid AND d.refobjid = p.oid WHERE {}
            AND NOT EXISTS (SELECT FROM pg_depend e WHERE (e.classid, e.objid, e.deptype) = (d.classid, d.objid, 'e')) ORDER BY 1",
-        is_stub_sql()
+        stub_function_condition_sql()
     ))?;
     if !names.is_empty() {
         let list = Vec::from_iter(names.iter().map(String::as_str)).join(", ");

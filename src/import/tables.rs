@@ -3,11 +3,11 @@
 use super::Import;
 use super::connection::{Connection, parse_number};
 use super::jobs::{self, Worker};
-use super::journal::{self, Phase, RowKind};
-use super::padding::PaddedTypes;
+use super::journal::{self, ImportPhase, JournalRowKind};
+use super::padding::TypesWithCharPadding;
 use super::replication::Snapshot;
 use super::schema::Schema;
-use super::settings::AcceptedSettings;
+use super::settings::ServerAcceptedSettings;
 use crate::error::{Context, Result};
 use redoubt_commands::remote::RemoteConnection;
 use redoubt_functions::quote_literal;
@@ -33,7 +33,7 @@ pub(super) const IS_DATA_COLUMN_SQL: &str =
     "attrelid = c.oid AND attnum > 0 AND NOT attisdropped AND (relkind <> 'S' OR attname <> 'log_cnt')";
 /// A query that generates two sets of statements for copying the table `$table`. The first disables or drops the
 /// triggers, rules and constraints that would act on copied rows or reject them. The second restores them.
-const DISABLE_AND_RESTORE_SQL: &str = "
+const DISABLE_AND_RESTORE_TRIGGERS_SQL: &str = "
     SELECT format('ALTER TABLE ONLY %s DISABLE TRIGGER %I;', tgrelid::regclass, tgname),
         format('ALTER TABLE ONLY %s ENABLE %s TRIGGER %I;', tgrelid::regclass, CASE tgenabled WHEN 'A' THEN 'ALWAYS' ELSE 'REPLICA' END, tgname)
     FROM pg_trigger WHERE tgrelid = $table::regclass AND tgenabled IN ('A', 'R');
@@ -79,7 +79,7 @@ pub(super) struct Table {
     /// The schema-qualified name, quoted as needed.
     pub name: String,
     /// The estimated size, at least 1.
-    pub bytes: u64,
+    pub estimated_bytes: u64,
     pub replicated_changes: ReplicatedChanges,
     /// Whether this is an extension's configuration table. Its rows may start jobs, so they are copied only at the
     /// cutover.
@@ -88,9 +88,9 @@ pub(super) struct Table {
     /// extension's own rows.
     where_clause: String,
     /// The column expressions with which the table's rows are compared between the servers.
-    compared_columns: String,
+    compared_columns_sql: String,
     /// The columns that are copied, which excludes generated columns.
-    copied_columns: String,
+    copied_column_list: String,
     /// The statement that sets the search path before each query of the table's rows. Those queries schema-qualify
     /// their functions, so that no user-defined overload is picked.
     search_path_sql: String,
@@ -121,14 +121,14 @@ pub(super) fn imported_relations_sql(schema: &Schema, kind: &str, relkind: char)
 }
 
 /// Lists the tables to import, largest first, so that no parallel worker finishes long after the others.
-pub(super) fn list(source: &mut Connection, schema: &Schema) -> Result<Vec<Table>> {
+pub(super) fn list_tables_to_import(source: &mut Connection, schema: &Schema) -> Result<Vec<Table>> {
     read_tables(source, schema, &imported_relations_sql(schema, "TABLE", 'r'))
 }
 
 /// Describes the tables selected by `relations`. That is a FROM clause which must provide a `pg_class` row named `c`
 /// and a column named `condition`.
 pub(super) fn read_tables(source: &mut Connection, schema: &Schema, relations: &str) -> Result<Vec<Table>> {
-    let padded = schema.ignores_padding.then(|| PaddedTypes::read(source)).transpose()?;
+    let padded = schema.ignores_char_padding.then(|| TypesWithCharPadding::read(source)).transpose()?;
     let columns = format!(
         "SELECT string_agg(quote_ident(attname), ', ' ORDER BY attnum) FROM pg_attribute WHERE {IS_DATA_COLUMN_SQL}"
     );
@@ -153,14 +153,14 @@ pub(super) fn read_tables(source: &mut Connection, schema: &Schema, relations: &
         Ok(Table {
             oid: parse_number(&oid)?,
             name,
-            bytes: parse_number(&bytes)?,
+            estimated_bytes: parse_number(&bytes)?,
             replicated_changes,
             is_extension_config,
             where_clause,
-            compared_columns: padded
+            compared_columns_sql: padded
                 .as_ref()
-                .map_or(Ok(columns), |padded| padded.unpadded_columns(source, &oid, ""))?,
-            copied_columns,
+                .map_or(Ok(columns), |padded| padded.unpadded_column_exprs_sql(source, &oid, ""))?,
+            copied_column_list: copied_columns,
             search_path_sql: schema.search_path_sql.clone(),
         })
     };
@@ -182,12 +182,12 @@ impl Import<'_> {
         let waiting = BTreeSet::from_iter(
             self.target.query_column(&format!("SELECT name {subscribed} AND srsubstate = 'i'"))?,
         );
-        let is_first = self.journal.phase() == Phase::Copying;
+        let is_first = self.journal.phase() == ImportPhase::Copying;
         let is_due = |table: &&Table| {
             waiting.contains(&table.name)
                 || is_first
                     && !table.is_extension_config
-                    && !self.journal.contains(RowKind::Copied, &table.name)
+                    && !self.journal.contains(JournalRowKind::Copied, &table.name)
         };
         let due: Vec<&Table> = tables.iter().filter(is_due).collect();
         let excluded =
@@ -206,7 +206,7 @@ impl Import<'_> {
         if tables.is_empty() {
             return Ok(());
         }
-        if self.options.is_reversed {
+        if self.options.is_reverse_replication {
             // PostgreSQL has no way to skip the changes that a copy already includes.
             self.unsubscribe().and_then(|()| self.drop_slot())?;
         } else {
@@ -214,26 +214,26 @@ impl Import<'_> {
             self.set_subscription_enabled(false)?;
         }
         let (snapshot, environment) = (Snapshot::export(self.options)?, &self.target_settings);
-        let slot = (!self.options.is_reversed).then(|| self.journal.slot_name());
+        let slot = (!self.options.is_reverse_replication).then(|| self.journal.slot_name());
         let label = format!("copying {} tables", tables.len());
         jobs::run_parallel(
             self.options,
             &label,
             tables,
-            |table| table.bytes,
+            |table| table.estimated_bytes,
             |job, table| {
                 table
                     .copy(job, &snapshot, slot.as_deref(), environment)
                     .context(format!("could not copy {}", table.name))
             },
         )?;
-        snapshot.release()
+        snapshot.drop_temporary_slot()
     }
 }
 
 impl Table {
     pub(super) fn compute_checksum(&self, server: &mut Connection) -> Result<Checksum> {
-        let Table { name, compared_columns, where_clause, search_path_sql, .. } = self;
+        let Table { name, compared_columns_sql: compared_columns, where_clause, search_path_sql, .. } = self;
         let digest =
             format!("pg_catalog.sha256(pg_catalog.convert_to(ROW({compared_columns})::text, 'UTF8'))");
         let number_of_row = format!(
@@ -248,7 +248,11 @@ impl Table {
     }
 
     /// Runs ANALYZE on the table. It needs the database's settings, because ANALYZE evaluates index expressions.
-    pub(super) fn analyze(&self, target: &mut Connection, environment: &AcceptedSettings) -> Result<()> {
+    pub(super) fn analyze(
+        &self,
+        target: &mut Connection,
+        environment: &ServerAcceptedSettings,
+    ) -> Result<()> {
         target.with_transaction(|target| {
             environment.run_with_user_settings(target, &format!("ANALYZE {}", self.name))
         })
@@ -261,7 +265,7 @@ impl Table {
         rows: u64,
         source: &mut Connection,
         target: &mut Connection,
-        environment: &AcceptedSettings,
+        environment: &ServerAcceptedSettings,
     ) -> Result<[Checksum; 2]> {
         let Table { name, where_clause, search_path_sql, .. } = self;
         source.run("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ")?;
@@ -285,7 +289,7 @@ impl Table {
         job: &mut Worker<'_>,
         snapshot: &Snapshot,
         subscription: Option<&str>,
-        environment: &AcceptedSettings,
+        environment: &ServerAcceptedSettings,
     ) -> Result<()> {
         let (Table { name, where_clause, .. }, Worker { source, target, progress }) = (self, job);
         let literal = quote_literal(name);
@@ -297,7 +301,7 @@ impl Table {
             "DELETE FROM"
         };
         let (before, after): (String, String) = target
-            .query_rows::<2>(&DISABLE_AND_RESTORE_SQL.replace("$table", &literal))?
+            .query_rows::<2>(&DISABLE_AND_RESTORE_TRIGGERS_SQL.replace("$table", &literal))?
             .into_iter()
             .map(<(_, _)>::from)
             .unzip();
@@ -311,7 +315,7 @@ impl Table {
         source.run("COMMIT")?;
         if let Some(subscription) = subscription {
             let (lsn, record) =
-                (quote_literal(&snapshot.lsn), journal::insert_sql(RowKind::Copied, name, ""));
+                (quote_literal(&snapshot.lsn), journal::insert_sql(JournalRowKind::Copied, name, ""));
             target.run(&format!(
                 "SELECT redoubt_mark_table_copied('{subscription}', {literal}, {lsn}); {record}"
             ))?;
@@ -327,7 +331,7 @@ impl Table {
         target: &mut Connection,
         advance: &mut dyn FnMut(u64),
     ) -> Result<()> {
-        let Table { name, copied_columns, where_clause, search_path_sql, .. } = self;
+        let Table { name, copied_column_list: copied_columns, where_clause, search_path_sql, .. } = self;
         let list = if copied_columns.is_empty() { String::new() } else { format!("({copied_columns})") };
         source.run(&format!(
             "{search_path_sql}; COPY (SELECT {copied_columns} FROM ONLY {name} {where_clause}) TO STDOUT"

@@ -24,7 +24,7 @@ const USER_ROW_CHECKS_SQL: &str = "
     WHERE e.oid = $extension AND c.oid = relid AND relkind = 'r'";
 /// A query for the names whose appearance in SQL text shows that an extension is used: the extension's schema, if it
 /// has its own, and the function names that only the extension defines.
-const IDENTIFYING_NAMES_SQL: &str = "
+const EXTENSION_IDENTIFYING_NAMES_SQL: &str = "
     SELECT nspname || '.' FROM pg_extension e, pg_namespace n
     WHERE e.oid = $extension AND n.oid = extnamespace AND nspname IN ('topology', 'tiger');
     SELECT lower(proname) || '(' FROM pg_proc p
@@ -64,7 +64,7 @@ pub(super) fn find_unused(
             continue;
         }
         let others = entries.iter().filter(|entry| !left_out.contains(&entry.id));
-        if !is_used(source, extension, others)? {
+        if !is_extension_used(source, extension, others)? {
             left_out.insert(extension.id);
             unused.insert(extension.name.clone());
         }
@@ -72,13 +72,13 @@ pub(super) fn find_unused(
     Ok(unused)
 }
 
-fn is_used<'a>(
+fn is_extension_used<'a>(
     source: &mut Connection,
     extension: &SchemaEntry,
     others: impl Iterator<Item = &'a SchemaEntry>,
 ) -> Result<bool> {
     let about = |query: &str| query.replace("$extension", &extension.oid.to_string());
-    let names = source.query_column(&about(IDENTIFYING_NAMES_SQL))?;
+    let names = source.query_column(&about(EXTENSION_IDENTIFYING_NAMES_SQL))?;
     for entry in others.filter(|entry| !matches!(&*entry.kind, "COMMENT" | "ACL")) {
         let is_routine = matches!(&*entry.kind, "FUNCTION" | "PROCEDURE");
         if entry.dependencies.contains(&extension.id) || is_routine && mentions(&entry.sql, &names) {

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 const TICKS_PER_S: u32 = 4;
 /// The number of page evictions or queued statements in one tick above which the instance needs more capacity.
-const SCALE_UP_THRESHOLD: u64 = 16;
+const SCALE_UP_EVENTS_PER_TICK: u64 = 16;
 
 /// Starts the thread that scales the capacity, which runs until the result is dropped.
 pub(crate) fn start(
@@ -33,7 +33,7 @@ pub(crate) fn start(
         host: host.clone(),
         min_units,
         max_units,
-        current_units: 0.0,
+        current_capacity_units: 0.0,
         cores,
         scale_down_ticks,
     };
@@ -49,7 +49,7 @@ struct CapacityScaler {
     host: ConnectionHost,
     min_units: f64,
     max_units: f64,
-    current_units: f64,
+    current_capacity_units: f64,
     cores: usize,
     scale_down_ticks: usize,
 }
@@ -58,19 +58,19 @@ impl CapacityScaler {
     fn run(&mut self, stop: &mpsc::Receiver<()>) {
         let (mut dropped, mut ticks, mut has_queued) = (self.pool.stats().pages_evicted, 0, false);
         while stop.recv_timeout(Duration::from_secs(1) / TICKS_PER_S) == Err(RecvTimeoutError::Timeout) {
-            let queues = self.host.take_contended_run_count() > SCALE_UP_THRESHOLD;
+            let queues = self.host.take_contended_run_count() > SCALE_UP_EVENTS_PER_TICK;
             (ticks, has_queued) = (ticks + 1, has_queued || queues);
-            if self.pool.stats().pages_evicted > dropped + SCALE_UP_THRESHOLD
+            if self.pool.stats().pages_evicted > dropped + SCALE_UP_EVENTS_PER_TICK
                 || queues && self.worker_count() < self.cores
             {
-                self.set_units(self.current_units * 2.0);
+                self.set_units(self.current_capacity_units * 2.0);
                 ticks = 0;
             } else if ticks >= self.scale_down_ticks {
                 let for_pages =
                     2.0 * self.pool.take_accessed_page_count() as f64 / pool_pages_for_capacity(1.0) as f64;
                 let for_workers =
                     if std::mem::take(&mut has_queued) { self.worker_count() as f64 } else { 0.0 };
-                self.set_units(for_pages.max(for_workers).min(self.current_units));
+                self.set_units(for_pages.max(for_workers).min(self.current_capacity_units));
                 ticks = 0;
             }
             dropped = self.pool.stats().pages_evicted;
@@ -79,12 +79,12 @@ impl CapacityScaler {
 
     /// Returns the number of workers: one per capacity unit, up to the number of cores.
     fn worker_count(&self) -> usize {
-        (self.current_units.ceil() as usize).min(self.cores)
+        (self.current_capacity_units.ceil() as usize).min(self.cores)
     }
 
     fn set_units(&mut self, units: f64) {
         let units = units.clamp(self.min_units, self.max_units);
-        if std::mem::replace(&mut self.current_units, units) != units {
+        if std::mem::replace(&mut self.current_capacity_units, units) != units {
             self.pool.resize(pool_pages_for_capacity(units));
             self.host.set_worker_count(self.worker_count());
             metrics::gauge!("redoubt_capacity_units").set(units);

@@ -31,7 +31,7 @@ impl CatalogCopy {
     }
 
     /// Opens an engine on an in-memory volume that contains these catalogs.
-    pub(crate) fn open(&self) -> Result<Arc<Engine>> {
+    pub(crate) fn open_in_memory_engine(&self) -> Result<Arc<Engine>> {
         let bytes = BASE64_STANDARD.decode(&self.catalogs).map_err(|error| error.to_string())?;
         let (engine, _) = Engine::in_memory()?;
         redoubt_catalog::import_catalogs(&engine, &bytes)?;
@@ -46,7 +46,7 @@ pub(crate) fn prepared_transactions(engine: &Engine) -> Vec<String> {
 }
 
 /// Serves the requests of [`CatalogCopy::fetch`].
-pub(crate) fn serve(home: &Path, engine: &Arc<Engine>) {
+pub(crate) fn serve_catalog_copy_requests(home: &Path, engine: &Arc<Engine>) {
     let engine = Arc::downgrade(engine);
     let handle = move |(), call: RequestConnection| match engine.upgrade() {
         Some(engine) => call.respond(CatalogCopy::export(&engine)),

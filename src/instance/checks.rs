@@ -8,7 +8,7 @@ use crate::datadir::options::ServerOptions;
 use crate::datadir::requests::{self, RequestConnection};
 use crate::datadir::settings;
 use crate::error::{Error, Result};
-use crate::instance::copies::{self, CopyChecker};
+use crate::instance::copies::{self, PageCopyChecker};
 use crate::instance::damage;
 use parking_lot::Mutex;
 use redoubt_session::Instance;
@@ -23,7 +23,7 @@ pub(crate) const CHECK_SOCKET: &str = "check";
 /// How long a poll request from `ctl check` waits for the check to finish before it returns the progress instead.
 const POLL_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a check keeps running after `ctl check` has stopped polling it.
-const ABANDON_TIMEOUT: Duration = Duration::from_secs(30);
+const ABANDONED_CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Request {
@@ -35,7 +35,7 @@ pub(crate) enum Request {
     /// respond.
     PendingRestart,
     /// A request to compare or repair the storage nodes' copies of pages. Releases before 0.6.0 do not respond.
-    Copies(copies::Request),
+    Copies(copies::PageCopyRequest),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -48,7 +48,11 @@ pub(crate) enum CheckResponse {
 type RunningChecks = Mutex<HashMap<u64, Sender<RequestConnection>>>;
 
 /// Serves the request socket in the cluster's directory, on the writer or a standby.
-pub(crate) fn serve(start: &ServerOptions, instance: &Arc<Instance>, copies: Option<Weak<CopyChecker>>) {
+pub(crate) fn serve_request_socket(
+    start: &ServerOptions,
+    instance: &Arc<Instance>,
+    copies: Option<Weak<PageCopyChecker>>,
+) {
     let (directory, start) = (&start.directory, start.clone());
     let (instance, running) = (Arc::downgrade(instance), Arc::<RunningChecks>::default());
     let handle = move |request, call: RequestConnection| match request {
@@ -91,7 +95,7 @@ impl RunningCheck {
         let ((ended, report), handle) = (mpsc::channel(), Arc::<CheckHandle>::default());
         let started = Self { id: getrandom::u64()?, handle: handle.clone(), report };
         let work = move || {
-            let before = damage::damage_before_check();
+            let before = damage::known_damage_before_check();
             let outcome = check::run(&instance, &request, &handle);
             if let Ok(report) = &outcome {
                 damage::update_after_check(&before, &request, &handle.visited_tables(), report);
@@ -107,12 +111,12 @@ impl RunningCheck {
     fn serve_polls(self, first: RequestConnection, running: &RunningChecks) {
         let (sender, polls) = mpsc::channel();
         running.lock().insert(self.id, sender);
-        for call in
-            std::iter::once(first).chain(std::iter::from_fn(|| polls.recv_timeout(ABANDON_TIMEOUT).ok()))
+        for call in std::iter::once(first)
+            .chain(std::iter::from_fn(|| polls.recv_timeout(ABANDONED_CHECK_TIMEOUT).ok()))
         {
             match self.report.recv_timeout(POLL_TIMEOUT) {
                 Err(RecvTimeoutError::Timeout) => {
-                    let (done, total) = self.handle.progress();
+                    let (done, total) = self.handle.done_and_total_pages();
                     if call.try_respond(Ok(CheckResponse::Running { id: self.id, done, total })).is_ok() {
                         continue;
                     }

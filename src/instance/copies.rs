@@ -12,7 +12,7 @@ use crate::datadir::damage::{Damage, DifferingPages};
 use crate::error::{Error, Result};
 use crate::instance::damage;
 use redoubt_buffer::BufferPool;
-use redoubt_client::{Comparison, NotComparedReason, Volume};
+use redoubt_client::{NotComparedReason, PageCopyComparison, Volume};
 use redoubt_page::PageId;
 use redoubt_protocol::NodeId;
 use redoubt_session::Instance;
@@ -28,7 +28,7 @@ use std::time::{Duration, Instant};
 const COMPARE_TIME_SLICE: Duration = Duration::from_millis(500);
 
 #[derive(Serialize, Deserialize)]
-pub(crate) enum Request {
+pub(crate) enum PageCopyRequest {
     /// Compares the storage nodes' copies of the pages starting at `from`. `slow` lists the nodes that timed out
     /// earlier, which are not waited for again. The response is a [`CompareProgress`], or null from a standby.
     Compare { from: u64, slow: Vec<u16> },
@@ -66,7 +66,7 @@ pub(crate) struct CompareProgress {
 
 /// Compares and repairs the storage nodes' copies of pages. It exists while the instance is the writer, and dropping it
 /// stops the background comparison.
-pub(crate) struct CopyChecker {
+pub(crate) struct PageCopyChecker {
     volume: Volume,
     pool: BufferPool,
     instance: Weak<Instance>,
@@ -91,7 +91,7 @@ impl ComparisonFindings {
         self.uncompared.iter().filter(|node| node.is_slow).map(|node| node.node)
     }
 
-    fn from_comparison(comparison: &Comparison) -> Self {
+    fn from_comparison(comparison: &PageCopyComparison) -> Self {
         let exists = |page: &&redoubt_client::ComparedPage| {
             page.copies.len() > 1 && page.copies.iter().any(|(_, copy)| copy.lsn.get() > 0)
         };
@@ -110,25 +110,28 @@ impl ComparisonFindings {
 }
 
 /// Executes a request to compare or repair the storage nodes' copies of pages. `copies` is `None` on a standby.
-pub(super) fn handle_request(copies: Option<&Weak<CopyChecker>>, request: Request) -> Result<Value> {
+pub(super) fn handle_request(
+    copies: Option<&Weak<PageCopyChecker>>,
+    request: PageCopyRequest,
+) -> Result<Value> {
     let Some(copies) = copies else {
         return match request {
-            Request::Compare { .. } => Ok(Value::Null),
+            PageCopyRequest::Compare { .. } => Ok(Value::Null),
             _ => Err("a standby has no storage nodes".into()),
         };
     };
     let copies = copies.upgrade().ok_or_else(stopping_error)?;
     Ok(match request {
-        Request::Compare { from, slow } => to_value(copies.compare(from, &slow)?),
-        Request::Evidence { pages, with_items } => {
+        PageCopyRequest::Compare { from, slow } => to_value(copies.compare_page_copies(from, &slow)?),
+        PageCopyRequest::Evidence { pages, with_items } => {
             to_value(copies.inspect_pages(&page_ids(&pages)?, with_items)?)
         }
-        Request::Owners { pages } => to_value(copies.page_owners(page_ids(&pages)?)?),
-        Request::Repair { pages, choice } => to_value(copies.repair(&page_ids(&pages)?, &choice)),
+        PageCopyRequest::Owners { pages } => to_value(copies.page_owners(page_ids(&pages)?)?),
+        PageCopyRequest::Repair { pages, choice } => to_value(copies.repair(&page_ids(&pages)?, &choice)),
     }?)
 }
 
-impl CopyChecker {
+impl PageCopyChecker {
     /// Creates the checker, and starts the background comparison of page copies.
     pub(crate) fn start(
         volume: &Volume,
@@ -153,7 +156,7 @@ impl CopyChecker {
         Ok(copies)
     }
 
-    fn compare(&self, from: u64, slow: &[u16]) -> Result<CompareProgress> {
+    fn compare_page_copies(&self, from: u64, slow: &[u16]) -> Result<CompareProgress> {
         let (begun, volume_pages) = (Instant::now(), self.volume.page_count());
         let (mut findings, mut next_page, mut covered) = (ComparisonFindings::default(), from, Vec::new());
         while next_page < volume_pages && begun.elapsed() < COMPARE_TIME_SLICE {
@@ -213,8 +216,8 @@ fn update_damage_record(covered: &[Range<u64>], differing: &[u64]) -> Result<()>
         tracing::error!(target: "event::repair", page, "the storage nodes' copies of a page differ; see redoubt ctl repair");
     }
     damage::update_record(|list: &mut Vec<Damage>| {
-        DifferingPages::update_entry(list, |pages| {
-            covered.iter().for_each(|range| pages.remove(range));
+        DifferingPages::update_damage_entry(list, |pages| {
+            covered.iter().for_each(|range| pages.remove_equal_pages(range));
             differing.iter().for_each(|page| pages.insert(*page));
         });
     })

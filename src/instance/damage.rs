@@ -3,12 +3,14 @@
 //! An unreadable page is retried in the background. Differing copies are resolved by a repair, or by a comparison that
 //! finds them equal. All other damage is resolved by a `ctl check` that covers it.
 
-use crate::datadir::damage::{Damage, DamageRecord, DifferingPages};
-use crate::datadir::directory::Mode;
+use crate::datadir::damage::{Damage, DamageRecordLocation, DifferingPages};
+use crate::datadir::directory::ProcessMode;
 use crate::datadir::topology::Topology;
 use crate::error::{Error, Result};
 use parking_lot::Mutex;
-use redoubt_buffer::{AppendedRange, FilteredScan, LogReservation, PageChange, PageVolume, PendingPages};
+use redoubt_buffer::{
+    AppendedRange, FilteredScanState, LogReservation, PageChange, PageVolume, WaitForPagesFn,
+};
 use redoubt_client::{ThrottleStatus, ThrottleWait};
 use redoubt_error::{PgResult, code};
 use redoubt_page::{Lsn, Page, PageId};
@@ -27,13 +29,14 @@ static KNOWN_DAMAGE: Mutex<Vec<Damage>> = Mutex::new(Vec::new());
 /// record to be read or written.
 static UNSAVED_DAMAGE: Mutex<Vec<Damage>> = Mutex::new(Vec::new());
 /// The stored damage record. Locked during an update.
-static DAMAGE_RECORD: Mutex<Option<DamageRecord>> = Mutex::new(None);
+static DAMAGE_RECORD: Mutex<Option<DamageRecordLocation>> = Mutex::new(None);
 static WATCHED_VOLUME: Mutex<Option<Weak<dyn PageVolume>>> = Mutex::new(None);
 static WATCHER_THREAD: OnceLock<Thread> = OnceLock::new();
 
 /// Starts the thread that keeps the damage record up to date for the life of the process.
-pub(super) fn start(dir: &Path) -> Result<()> {
-    *DAMAGE_RECORD.lock() = Some(DamageRecord::open(dir, &Topology::for_start(dir, Mode::default())?)?);
+pub(super) fn start_damage_recording(dir: &Path) -> Result<()> {
+    *DAMAGE_RECORD.lock() =
+        Some(DamageRecordLocation::open(dir, &Topology::for_start(dir, ProcessMode::default())?)?);
     redoubt_session::corruption::set_observer(|error, database| {
         record_damage(|| Damage {
             problem: error.message().into(),
@@ -43,7 +46,7 @@ pub(super) fn start(dir: &Path) -> Result<()> {
     });
     let watcher = thread::Builder::new()
         .name("redoubt-damage".into())
-        .spawn(run_watcher)
+        .spawn(run_damage_watcher)
         .map_err(Error::ThreadSpawn)?;
     WATCHER_THREAD.get_or_init(|| watcher.thread().clone());
     Ok(())
@@ -52,7 +55,7 @@ pub(super) fn start(dir: &Path) -> Result<()> {
 /// Wraps an engine's volume so that every read of a lost page is recorded as damage, whoever issues it.
 pub(crate) fn with_damage_recording(volume: Arc<dyn PageVolume>) -> Arc<dyn PageVolume> {
     *WATCHED_VOLUME.lock() = Some(Arc::downgrade(&volume));
-    Arc::new(WatchedVolume(volume))
+    Arc::new(DamageRecordingVolume(volume))
 }
 
 /// Returns the cluster's unresolved damage. Damage found by other instances may take a few seconds to appear.
@@ -66,7 +69,7 @@ pub(crate) fn differing_pages() -> DifferingPages {
 }
 
 /// Returns the damage that is known when a check starts. The check can mark only this damage as resolved.
-pub(super) fn damage_before_check() -> Vec<Damage> {
+pub(super) fn known_damage_before_check() -> Vec<Damage> {
     let _reported_by_the_watcher = update_record(|_| ());
     unresolved_damage()
 }
@@ -123,7 +126,7 @@ fn is_covered_by_check(
 }
 
 fn record_damage(damage: impl FnOnce() -> Damage) {
-    redoubt_functions::memory::without_charging(|| {
+    redoubt_functions::memory::without_memory_accounting(|| {
         let damage = damage();
         damage.clone().add_if_absent(&mut UNSAVED_DAMAGE.lock());
         let is_new = damage.clone().add_if_absent(&mut KNOWN_DAMAGE.lock());
@@ -155,7 +158,7 @@ pub(super) fn update_record(change: impl Fn(&mut Vec<Damage>)) -> Result<()> {
     Ok(())
 }
 
-fn run_watcher() {
+fn run_damage_watcher() {
     let (mut readable, mut was_failing) = (Vec::new(), false);
     for round in 0.. {
         let updated = update_record(|list| {
@@ -172,13 +175,13 @@ fn run_watcher() {
         thread::park_timeout(REFRESH_INTERVAL);
         // A read may take long, and must not delay saving new damage.
         let has_unsaved = !UNSAVED_DAMAGE.lock().is_empty();
-        readable = if has_unsaved { Vec::new() } else { retry_lost_pages(round) };
+        readable = if has_unsaved { Vec::new() } else { retry_unreadable_pages(round) };
     }
 }
 
 /// Retries the pages that are recorded as unreadable, stopping at the first read that fails. Returns the pages that
 /// could be read. `round` selects the page to start with, so that each round starts with a different one.
-fn retry_lost_pages(round: usize) -> Vec<u64> {
+fn retry_unreadable_pages(round: usize) -> Vec<u64> {
     let mut pages =
         Vec::from_iter(unresolved_damage().iter().filter_map(|damage| PageId::try_new(damage.page?)));
     let volume = WATCHED_VOLUME.lock().as_ref().and_then(Weak::upgrade);
@@ -188,7 +191,7 @@ fn retry_lost_pages(round: usize) -> Vec<u64> {
     pages.into_iter().take_while(is_readable).map(|page| page.get()).collect()
 }
 
-fn record_if_lost(id: PageId, read: &PgResult<Page>) {
+fn record_if_corrupted(id: PageId, read: &PgResult<Page>) {
     if let Err(error) = read
         && error.code() == code::DATA_CORRUPTED
     {
@@ -200,28 +203,28 @@ fn record_if_lost(id: PageId, read: &PgResult<Page>) {
     }
 }
 
-struct WatchedVolume(Arc<dyn PageVolume>);
+struct DamageRecordingVolume(Arc<dyn PageVolume>);
 
 #[deny(clippy::missing_trait_methods)]
-impl PageVolume for WatchedVolume {
+impl PageVolume for DamageRecordingVolume {
     fn read_page(&self, id: PageId, at: Lsn) -> PgResult<Page> {
         let read = self.0.read_page(id, at);
-        record_if_lost(id, &read);
+        record_if_corrupted(id, &read);
         read
     }
 
-    fn start_read(self: Arc<Self>, ids: &[PageId], at: Lsn) -> PendingPages {
+    fn start_read(self: Arc<Self>, ids: &[PageId], at: Lsn) -> WaitForPagesFn {
         let (pending, ids) = (self.0.clone().start_read(ids, at), ids.to_vec());
         Box::new(move || {
             let reads = pending();
-            ids.into_iter().zip(&reads).for_each(|(id, read)| record_if_lost(id, read));
+            ids.into_iter().zip(&reads).for_each(|(id, read)| record_if_corrupted(id, read));
             reads
         })
     }
 
     /// Reads pages with a filter. Failures are not recorded as damage here, because a page whose read fails is read
     /// again without the filter.
-    fn read_filtered(&self, ids: &[PageId], at: Lsn, filtering: &FilteredScan) -> Vec<Page> {
+    fn read_filtered(&self, ids: &[PageId], at: Lsn, filtering: &FilteredScanState) -> Vec<Page> {
         self.0.read_filtered(ids, at, filtering)
     }
 
@@ -233,8 +236,8 @@ impl PageVolume for WatchedVolume {
         self.0.try_reserve(records, bytes)
     }
 
-    fn request_admission(&self) -> Option<ThrottleWait<'_>> {
-        self.0.request_admission()
+    fn request_write_admission(&self) -> Option<ThrottleWait<'_>> {
+        self.0.request_write_admission()
     }
 
     fn throttle_status(&self) -> Option<ThrottleStatus> {

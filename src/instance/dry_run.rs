@@ -2,7 +2,7 @@
 //! keeps its current settings when a reload fails. So the check runs a new process from the installed binary, with the
 //! same command line and environment, which does everything that a start does before touching the volume.
 
-use crate::datadir::directory::{DirectoryState, Mode};
+use crate::datadir::directory::{DirectoryState, ProcessMode};
 use crate::datadir::options::ServerOptions;
 use crate::datadir::topology::Topology;
 use crate::datadir::{encryption, settings};
@@ -18,15 +18,17 @@ use std::sync::OnceLock;
 
 /// The ports that this process was started with. A dry run of the next start will find them in use, which is not an
 /// error.
-static PORTS_IN_USE: OnceLock<Vec<u16>> = OnceLock::new();
+static OWN_LISTENING_PORTS: OnceLock<Vec<u16>> = OnceLock::new();
 
-pub(crate) fn record_ports(settings: &Settings) {
-    PORTS_IN_USE.get_or_init(|| listen_sockets(settings).iter().flatten().map(SocketAddr::port).collect());
+pub(crate) fn record_ports_in_use(settings: &Settings) {
+    OWN_LISTENING_PORTS
+        .get_or_init(|| listen_socket_addresses(settings).iter().flatten().map(SocketAddr::port).collect());
 }
 
 /// Checks whether this process could start again, by doing a dry run of its startup in a child process.
 pub(crate) fn run() -> Result<()> {
-    let ports = PORTS_IN_USE.get().into_iter().flatten().chain(&[0]).map(|port| format!("--rehearse={port}"));
+    let ports =
+        OWN_LISTENING_PORTS.get().into_iter().flatten().chain(&[0]).map(|port| format!("--rehearse={port}"));
     let output = Command::new(program::binary_path()?).args(std::env::args_os().skip(1)).args(ports).output();
     let output = output.context("it could not start again")?;
     if output.status.success() {
@@ -45,11 +47,11 @@ pub(crate) fn run_checks(start: &ServerOptions, own_ports: &[u16]) -> Result<()>
     settings::choose_io_method(&settings)?;
     if !matches!(
         Topology::detect(&start.directory)?,
-        Topology::Processes | Topology::Standby(Mode::Processes, _)
+        Topology::Processes | Topology::Standby(ProcessMode::Processes, _)
     ) {
         settings::check_autoscaling_disabled(&settings)?;
     }
-    for socket in listen_sockets(&settings)? {
+    for socket in listen_socket_addresses(&settings)? {
         let port = if own_ports.contains(&socket.port()) { 0 } else { socket.port() };
         TcpListener::bind((socket.ip(), port)).context(format!("could not bind {socket}"))?;
     }
@@ -78,7 +80,7 @@ pub(crate) fn check_files(dir: &Path, arguments: &[String], version: PostgresVer
     loaded.map(drop)
 }
 
-fn listen_sockets(settings: &Settings) -> Result<Vec<SocketAddr>> {
+fn listen_socket_addresses(settings: &Settings) -> Result<Vec<SocketAddr>> {
     let (ports, mut sockets) = ([Parameter::Port, Parameter::DataApiPort], Vec::new());
     // For `*`, a start succeeds even without IPv6.
     for address in

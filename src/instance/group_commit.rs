@@ -15,14 +15,14 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// How long the first commit of a group waits for the others. The timer rounds this up to the next millisecond.
-const GROUP_DELAY: Duration = Duration::from_millis(1);
+const GROUP_COMMIT_DELAY: Duration = Duration::from_millis(1);
 /// The weight of the newest sample in the moving average of the number of waiting commits.
 const MOVING_AVERAGE_WEIGHT: f32 = 1.0 / 16.0;
 
 /// The [`Durability`] of a writer: sessions wait here, in groups, until their commits are durable.
 pub(crate) struct GroupCommit {
     volume: Volume,
-    groups: Mutex<GroupState>,
+    group_state: Mutex<GroupState>,
 }
 
 #[derive(Default)]
@@ -30,7 +30,7 @@ struct GroupState {
     /// The number of commits that are not durable yet, whether sent or still delayed.
     waiting_commits: u32,
     /// A moving average of the number of waiting commits, sampled whenever a commit arrives and including that commit.
-    average_waiting: f32,
+    average_waiting_commits: f32,
     /// The sequence number of the commit group that is currently filling. `current_group_size` and `highest_lsn`
     /// describe that group.
     current_group_id: u64,
@@ -42,10 +42,11 @@ impl GroupState {
     /// Adds a commit to the current group. Returns whether the group is now full.
     fn add_commit(&mut self, lsn: Lsn) -> bool {
         self.waiting_commits += 1;
-        self.average_waiting += (self.waiting_commits as f32 - self.average_waiting) * MOVING_AVERAGE_WEIGHT;
+        self.average_waiting_commits +=
+            (self.waiting_commits as f32 - self.average_waiting_commits) * MOVING_AVERAGE_WEIGHT;
         (self.current_group_size, self.highest_lsn) =
             (self.current_group_size + 1, self.highest_lsn.max(lsn));
-        self.current_group_size >= self.average_waiting as u32
+        self.current_group_size >= self.average_waiting_commits as u32
     }
 
     /// Closes a commit group, unless it is already closed. Returns the LSN up to which the log must be sent to make the
@@ -61,25 +62,25 @@ impl GroupState {
 /// A commit that is waiting in a group. Dropping it closes the group, however the wait ended. Otherwise the group could
 /// be left with no commit to run its timer.
 struct WaitingCommit<'a> {
-    commits: &'a GroupCommit,
+    group_commit_state: &'a GroupCommit,
     group_id: u64,
 }
 
 impl WaitingCommit<'_> {
     fn close_group(&self) {
-        self.close_group_locked(self.commits.lock_state());
+        self.close_group_locked(self.group_commit_state.lock_state());
     }
 
     fn close_group_locked(&self, mut groups: MutexGuard<'_, GroupState>) {
         let highest = groups.close_group(self.group_id);
         drop(groups);
-        highest.into_iter().for_each(|lsn| self.commits.volume.send_up_to(lsn));
+        highest.into_iter().for_each(|lsn| self.group_commit_state.volume.send_up_to(lsn));
     }
 }
 
 impl Drop for WaitingCommit<'_> {
     fn drop(&mut self) {
-        let mut groups = self.commits.lock_state();
+        let mut groups = self.group_commit_state.lock_state();
         groups.waiting_commits -= 1;
         self.close_group_locked(groups);
     }
@@ -87,12 +88,12 @@ impl Drop for WaitingCommit<'_> {
 
 impl GroupCommit {
     pub(crate) fn new(volume: Volume) -> Self {
-        Self { volume, groups: Mutex::default() }
+        Self { volume, group_state: Mutex::default() }
     }
 
     fn lock_state(&self) -> MutexGuard<'_, GroupState> {
         // The lock is held only for arithmetic, so poisoning is harmless.
-        self.groups.lock().unwrap_or_else(PoisonError::into_inner)
+        self.group_state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn wait_in_group(&self, lsn: Lsn) -> PgResult<()> {
@@ -101,20 +102,22 @@ impl GroupCommit {
             (
                 groups.add_commit(lsn),
                 groups.current_group_size == 1,
-                WaitingCommit { commits: self, group_id: groups.current_group_id },
+                WaitingCommit { group_commit_state: self, group_id: groups.current_group_id },
             )
         };
         if is_full && redoubt_wire::is_only_active_connection() {
             // Embedded storage nodes then write the log on this thread.
-            redoubt_io::lend_thread(|| member.close_group());
+            redoubt_io::wake_and_poll_inline(|| member.close_group());
         } else if is_full
             || self.volume.is_high_latency()
             || is_first
-                && tokio::time::timeout(GROUP_DELAY, self.volume.wait_durable_no_send(lsn)).await.is_err()
+                && tokio::time::timeout(GROUP_COMMIT_DELAY, self.volume.wait_durable_without_sending(lsn))
+                    .await
+                    .is_err()
         {
             member.close_group();
         }
-        self.volume.wait_commit_no_send(lsn).await.map_err(redoubt_buffer::report_volume_error)
+        self.volume.wait_commit_without_sending(lsn).await.map_err(redoubt_buffer::report_volume_error)
     }
 }
 

@@ -60,7 +60,7 @@ impl WriterStatus {
 
 /// A load balancer's health probe.
 #[derive(Clone, Copy)]
-pub(crate) enum Probe {
+pub(crate) enum HealthProbe {
     Ready,
     Primary,
     Replica { max_lag_ms: u64 },
@@ -92,7 +92,7 @@ impl InstanceStatus {
             writer: written.map(|volume| WriterStatus::collect(volume, &[], 0, None)),
             is_volume_closed: written.is_some_and(|volume| volume.terminal_error().is_some()),
             can_read: written.is_some() || read.is_none_or(ReadOnlyVolume::is_readable),
-            has_lease: instance.may_respond(),
+            has_lease: instance.may_respond_to_clients(),
         }
     }
 }

@@ -13,10 +13,11 @@ use crate::error::Result;
 use crate::instance::events;
 use pages::VolumePages;
 use redoubt_access::Engine;
-use redoubt_buffer::{EVENT_LOG_NODE, HISTORY_NODE};
+use redoubt_buffer::{EVENT_LOG_NODE, LOAD_HISTORY_NODE};
 use redoubt_client::Volume;
 use redoubt_console::history::{
-    EventKind, EventLevel, EventLog, HistoryUpdate, LastWriter, LoadHistory, PROPAGATION_DELAY_S, now_s,
+    EventKind, EventLevel, EventLog, HistorySyncMessage, LastWriterRecord, LoadHistory, PROPAGATION_DELAY_S,
+    now_s,
 };
 use redoubt_error::PgResult;
 use redoubt_session::Instance;
@@ -60,7 +61,7 @@ struct HistoryPersister {
     directory: PathBuf,
     connect_to_writer: ConnectToWriterFn,
     /// The writer's last response when this reader exchanged console history with it.
-    last_writer_response: HistoryUpdate,
+    last_writer_response: HistorySyncMessage,
     /// When the history was last saved. Set once this instance is the writer.
     last_saved_at: Option<Instant>,
     is_save_failing: bool,
@@ -68,7 +69,7 @@ struct HistoryPersister {
     started_as_reader: bool,
     /// Whether this instance has checked if the previous writer crashed. This keeps a retried save from reporting the
     /// crash twice.
-    has_checked_previous_writer: bool,
+    has_checked_for_writer_crash: bool,
     /// Whether the volume records this instance as the last writer.
     is_recorded_as_writer: bool,
 }
@@ -76,12 +77,14 @@ struct HistoryPersister {
 /// Records in the event log that a writer has started on a copied or rewound volume for the first time. Without this
 /// event, the previous writer named in the volume would be reported as crashed, although it was simply running at the
 /// time of the copy.
-pub(crate) fn record_new_branch(engine: &Arc<Engine>) {
+pub(crate) fn record_first_start_on_branch(engine: &Arc<Engine>) {
     let message = "first start after a clone, a restore, a backtrack or a standby's promotion";
     events::record(EventKind::Backup, EventLevel::Info, message, "");
     let log = EventLog::new(Arc::default(), Box::new(VolumePages::new(engine, EVENT_LOG_NODE)));
     let outcome = log.last_writer().and_then(|last| match last {
-        Some(last) if !last.has_stopped => log.set_last_writer(&LastWriter { has_stopped: true, ..last }),
+        Some(last) if !last.has_stopped => {
+            log.set_last_writer(&LastWriterRecord { has_stopped: true, ..last })
+        }
         _ => Ok(()),
     });
     if let Err(error) = outcome {
@@ -98,10 +101,10 @@ impl HistoryRecording {
         connect_to_writer: ConnectToWriterFn,
     ) -> io::Result<Self> {
         let instance_name = recorder::instance_name(instance, directory);
-        events::RECENT_EVENTS.set_instance(&instance_name);
+        events::RECENT_EVENTS.set_instance_name(&instance_name);
         let log =
             EventLog::new(events::RECENT_EVENTS.clone(), Box::new(VolumePages::new(engine, EVENT_LOG_NODE)));
-        let history = Arc::new(LoadHistory::new(Box::new(VolumePages::new(engine, HISTORY_NODE)), log));
+        let history = Arc::new(LoadHistory::new(Box::new(VolumePages::new(engine, LOAD_HISTORY_NODE)), log));
         instance.start_sampling(Some(recorder::start(
             instance,
             engine.pool(),
@@ -115,11 +118,11 @@ impl HistoryRecording {
             instance_name,
             directory: directory.into(),
             connect_to_writer,
-            last_writer_response: HistoryUpdate::default(),
+            last_writer_response: HistorySyncMessage::default(),
             last_saved_at: None,
             is_save_failing: false,
             started_as_reader: false,
-            has_checked_previous_writer: false,
+            has_checked_for_writer_crash: false,
             is_recorded_as_writer: false,
         };
         Ok(Self { history, persister })
@@ -176,10 +179,10 @@ impl HistoryPersister {
             return;
         }
         if self.last_saved_at.is_none() && instance.cluster().is_some() {
-            self.serve_readers();
+            self.serve_history_to_readers();
         }
         let is_due = self.last_saved_at.get_or_insert_with(Instant::now).elapsed() >= SAVE_INTERVAL;
-        if !instance.may_respond() {
+        if !instance.may_respond_to_clients() {
             return;
         }
         // After a failure, saving events also waits for the next interval.
@@ -204,8 +207,8 @@ impl HistoryPersister {
     /// also records an event for that crash.
     fn save_events(&mut self, is_last: bool) -> PgResult<bool> {
         let (log, is_first) = (&self.history.events, !self.is_recorded_as_writer);
-        let previous = if self.has_checked_previous_writer { None } else { log.last_writer()? };
-        self.has_checked_previous_writer = true;
+        let previous = if self.has_checked_for_writer_crash { None } else { log.last_writer()? };
+        self.has_checked_for_writer_crash = true;
         if let Some(before) = previous.filter(|before| !before.has_stopped) {
             let is_failover = self.started_as_reader || before.instance != self.instance_name;
             events::record(
@@ -216,10 +219,13 @@ impl HistoryPersister {
             );
         }
         if is_first || is_last {
-            log.set_last_writer(&LastWriter { instance: self.instance_name.clone(), has_stopped: is_last })?;
+            log.set_last_writer(&LastWriterRecord {
+                instance: self.instance_name.clone(),
+                has_stopped: is_last,
+            })?;
             self.is_recorded_as_writer = true;
         }
-        Ok(log.save_unsaved()? || is_first || is_last)
+        Ok(log.save_unsaved_events()? || is_first || is_last)
     }
 
     fn exchange_history_with_writer(&mut self) -> Result<()> {
@@ -231,9 +237,9 @@ impl HistoryPersister {
         Ok(())
     }
 
-    fn serve_readers(&self) {
+    fn serve_history_to_readers(&self) {
         let history = Arc::downgrade(&self.history);
-        let answer = move |news: HistoryUpdate, call: RequestConnection| {
+        let answer = move |news: HistorySyncMessage, call: RequestConnection| {
             let Some(history) = history.upgrade() else { return };
             history.merge_update(&news, now_s());
             call.respond(Ok(history.build_update(&news)));

@@ -6,7 +6,7 @@
 pub(crate) mod list;
 
 use crate::error::{Context, Error, Result};
-use crate::instance::health::{FaultTolerance, InstanceStatus, Probe};
+use crate::instance::health::{FaultTolerance, HealthProbe, InstanceStatus};
 use crate::instance::reports::WriterStatus;
 use crate::instance::server::AdminCallbacks;
 use http_body_util::Full;
@@ -32,7 +32,7 @@ use tokio::net::TcpListener;
 const COMMIT_WAIT_BUCKETS_S: [f64; 13] =
     [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 5.0];
 /// How often histogram samples are aggregated, so that their memory stays small when nothing scrapes them.
-const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
+const HISTOGRAM_UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The Prometheus metrics recorder, and the listener on which the metrics are scraped.
 pub(crate) struct MetricsServer {
@@ -85,12 +85,12 @@ impl MetricsServer {
         embedded_shards: Option<Vec<ShardHandle>>,
         engine: Arc<Engine>,
         instance: Arc<Instance>,
-    ) -> ReadinessGuard {
+    ) -> NotReadyOnDropGuard {
         let MetricsServer { prometheus, listener, admin_callbacks } = self;
         let upkeep = prometheus.clone();
         tokio::spawn(async move {
             loop {
-                tokio::time::sleep(UPKEEP_INTERVAL).await;
+                tokio::time::sleep(HISTOGRAM_UPKEEP_INTERVAL).await;
                 upkeep.run_upkeep();
             }
         });
@@ -119,14 +119,14 @@ impl MetricsServer {
                 }
             }
         });
-        ReadinessGuard(sources)
+        NotReadyOnDropGuard(sources)
     }
 }
 
 /// A guard that, when dropped, makes `/readyz` report that the server is stopping.
-pub(crate) struct ReadinessGuard(Arc<MetricSources>);
+pub(crate) struct NotReadyOnDropGuard(Arc<MetricSources>);
 
-impl Drop for ReadinessGuard {
+impl Drop for NotReadyOnDropGuard {
     fn drop(&mut self) {
         self.0.is_stopping.store(true, Ordering::Relaxed);
     }
@@ -137,7 +137,7 @@ async fn serve_connection(stream: TokioIo<tokio::net::TcpStream>, sources: Arc<M
         let sources = sources.clone();
         let (tell, told) = tokio::sync::oneshot::channel();
         // If a probe had to wait for a thread, the server would be considered dead.
-        crate::program::spawn_or_run("redoubt-metrics", move || {
+        crate::program::spawn_or_run_inline("redoubt-metrics", move || {
             drop(tell.send(handle_request(&request, &sources)))
         });
         told
@@ -158,10 +158,10 @@ fn handle_request(request: &Request<Incoming>, sources: &MetricSources) -> Respo
         {
             (StatusCode::SERVICE_UNAVAILABLE, "stopping\n".to_string())
         }
-        (&Method::GET, "/readyz") => sources.probe(Probe::Ready),
-        (&Method::GET, "/primary") => sources.probe(Probe::Primary),
+        (&Method::GET, "/readyz") => sources.respond_to_health_probe(HealthProbe::Ready),
+        (&Method::GET, "/primary") => sources.respond_to_health_probe(HealthProbe::Primary),
         (&Method::GET, "/replica") => match request.uri().query().map_or(Some(u64::MAX), parse_lag_ms) {
-            Some(max_lag_ms) => sources.probe(Probe::Replica { max_lag_ms }),
+            Some(max_lag_ms) => sources.respond_to_health_probe(HealthProbe::Replica { max_lag_ms }),
             None => (StatusCode::BAD_REQUEST, "expected lag=MILLISECONDS\n".to_string()),
         },
         (&Method::GET, _) => {
@@ -181,13 +181,13 @@ fn parse_lag_ms(query: &str) -> Option<u64> {
 }
 
 impl MetricSources {
-    fn probe(&self, probe: Probe) -> (StatusCode, String) {
+    fn respond_to_health_probe(&self, probe: HealthProbe) -> (StatusCode, String) {
         let status =
             InstanceStatus::collect(&self.instance, self.volume.get(), self.read_only_volume.as_deref());
         let answer = (self.admin_callbacks.evaluate_probe)(&status, probe);
         let text = match (probe, answer) {
-            (Probe::Ready, Ok(())) => "ready".into(),
-            (Probe::Ready, Err(obstacle)) => obstacle.to_string(),
+            (HealthProbe::Ready, Ok(())) => "ready".into(),
+            (HealthProbe::Ready, Err(obstacle)) => obstacle.to_string(),
             _ => format!("{:?}", status.role).to_lowercase(),
         };
         (if answer.is_ok() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, text + "\n")
@@ -201,7 +201,7 @@ impl MetricSources {
         counter!("redoubt_mtrs_total").absolute(pool.mtr_count);
         counter!("redoubt_buffer_hits_total").absolute(pool.hits);
         counter!("redoubt_page_reads_total").absolute(pool.pages_fetched);
-        counter!("redoubt_page_read_round_trips_total").absolute(pool.round_trips);
+        counter!("redoubt_page_read_round_trips_total").absolute(pool.sequential_round_trips);
         gauge!("redoubt_buffer_pages").set(pool.cached_pages as f64);
         counter!("redoubt_file_cache_hits_total").absolute(pool.file_cache_hits);
         gauge!("redoubt_file_cache_pages").set(pool.file_cache_pages as f64);
@@ -244,7 +244,9 @@ impl MetricSources {
         gauge!("redoubt_unacked_bytes").set(status.unacked_bytes as f64);
         let throttle = self.volume.get().map(Volume::throttle_status).unwrap_or_default();
         gauge!("redoubt_write_backlog_seconds").set(throttle.backlog_us as f64 / 1e6);
-        for (cause, waited_us) in redoubt_client::ThrottleCause::ALL.into_iter().zip(throttle.waited_us) {
+        for (cause, waited_us) in
+            redoubt_client::ThrottleCause::ALL.into_iter().zip(throttle.waited_us_by_cause)
+        {
             counter!("redoubt_write_throttled_milliseconds_total", "cause" => cause.name())
                 .absolute(waited_us / 1000);
         }
@@ -253,7 +255,11 @@ impl MetricSources {
                 let labels = [("pg", group.pg.get().to_string()), ("node", segment.node.get().to_string())];
                 let lag = group.pgcl.get().saturating_sub(segment.view.scl.get());
                 gauge!("redoubt_quorum_lag_records", &labels).set(lag as f64);
-                gauge!("redoubt_segment_ready", &labels).set(if segment.view.is_ready { 1.0 } else { 0.0 });
+                gauge!("redoubt_segment_ready", &labels).set(if segment.view.is_connected_and_current {
+                    1.0
+                } else {
+                    0.0
+                });
             }
         }
         (self.admin_callbacks.update_metrics)();

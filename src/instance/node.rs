@@ -3,7 +3,7 @@
 use crate::datadir::members::{Cluster, NodeEntry};
 use crate::datadir::{encryption, settings};
 use crate::error::{Context, Result};
-use redoubt_embedded::{ConnectOutbound, Shards, ShardsConfig};
+use redoubt_embedded::{OpenOutboundFn, RunningShards, ShardsConfig};
 use redoubt_io::portable::PortableOptions;
 use redoubt_io::{DiskStorage, block_on};
 use redoubt_node::{ShardError, ShardIdentity};
@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 /// A running storage node, with the details that are logged at its start.
 pub(crate) struct RunningNode {
-    pub(crate) shards: Shards,
+    pub(crate) shards: RunningShards,
     pub(crate) listen_address: SocketAddr,
     pub(crate) is_new: bool,
     pub(crate) executor_count: usize,
@@ -50,7 +50,7 @@ pub(crate) fn start(
     // The node is new, or its disk was lost. Either way it has no segments now, and will be given new ones.
     let is_new = block_on(ShardIdentity::read(&storage)).context(&name)?.is_none();
     let mut server = NodeServer::new(
-        cluster.serving_identity(member)?,
+        cluster.server_identity(member)?,
         listen,
         &cluster.node_ids(),
         Arc::clone(&endpoints) as _,
@@ -58,8 +58,9 @@ pub(crate) fn start(
     .context(&name)?;
     let plan = ShardsConfig { nodes: vec![node], executor_count, pins_threads_to_cores: is_alone, options };
     let mut connect =
-        |shard| Ok(Box::new(server.add_shard(shard).map_err(std::io::Error::other)?) as ConnectOutbound);
-    let shards = Shards::start_on_disk(&storage, &plan, &mut connect, exit_on_failure).context(&name)?;
+        |shard| Ok(Box::new(server.add_shard(shard).map_err(std::io::Error::other)?) as OpenOutboundFn);
+    let shards =
+        RunningShards::start_on_disk(&storage, &plan, &mut connect, exit_on_failure).context(&name)?;
     let address = server.into_address(shards.placement());
     endpoints.publish(claim, address.clone())?;
     Ok(RunningNode {

@@ -16,13 +16,13 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A handle to the thread that reclaims space.
-pub(crate) struct Reclaimer {
+pub(crate) struct SpaceReclaimerHandle {
     /// Stops the thread. The message is a second sender, which the thread drops when it exits so that the caller can
     /// wait for that.
     stop: mpsc::Sender<mpsc::Sender<()>>,
 }
 
-impl Reclaimer {
+impl SpaceReclaimerHandle {
     pub(crate) fn start(engine: Arc<Engine>) -> io::Result<Self> {
         let (stop, stopping) = mpsc::channel();
         let run = move || {
@@ -32,7 +32,7 @@ impl Reclaimer {
                 if !matches!(stopping.recv_timeout(pause), Err(RecvTimeoutError::Timeout)) {
                     return;
                 }
-                let outcome = reclaim_once(&engine);
+                let outcome = run_space_reclaim_round(&engine);
                 if let (Ok(_), Err(error)) = (&last, &outcome) {
                     tracing::warn!(error = error.message(), "could not reclaim space; retrying");
                 }
@@ -52,9 +52,9 @@ impl Reclaimer {
 }
 
 /// Runs one round of reclaiming. Returns whether more work is left.
-fn reclaim_once(engine: &Engine) -> PgResult<bool> {
+fn run_space_reclaim_round(engine: &Engine) -> PgResult<bool> {
     let freeing = FreeingSpaceGuard::begin();
-    engine.sweep_storage()?;
+    engine.free_dead_storage()?;
     if engine.space().discard_free_extents()? {
         return Ok(true);
     }

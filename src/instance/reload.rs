@@ -1,12 +1,12 @@
 //! Applies reloads and ALTER SYSTEM changes, whichever instance of the cluster they were requested on.
 
 use crate::datadir::options::ServerOptions;
-use crate::datadir::shared_config::{ARCHIVE_SETTINGS, ReloadVersion, SharedConfig, SyncScope};
+use crate::datadir::shared_config::{ARCHIVE_SETTINGS, ConfigSyncLevel, ReloadGeneration, SharedConfig};
 use crate::datadir::{encryption, settings};
 use crate::error::{Error, Result};
 use parking_lot::Mutex;
 use redoubt_session::settings::Parameter;
-use redoubt_session::{Instance, blocking};
+use redoubt_session::{Instance, run_blocking};
 use redoubt_wire::AuthManager;
 use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -19,7 +19,7 @@ struct Reloader {
     authenticator: Arc<AuthManager>,
     shared_config: SharedConfig,
     /// The last cluster-wide reload that this instance has applied. Locked during a reload.
-    last_applied_reload: Mutex<ReloadVersion>,
+    last_applied_reload: Mutex<ReloadGeneration>,
 }
 
 /// Keeps an instance in sync with the cluster's configuration until the result is dropped. The instance must not be
@@ -40,16 +40,16 @@ pub(crate) fn start(
     let (asked, altered, scope) = (
         reloader.clone(),
         reloader.clone(),
-        if has_peers { SyncScope::Reload } else { SyncScope::PublishEdits },
+        if has_peers { ConfigSyncLevel::Reload } else { ConfigSyncLevel::PublishEdits },
     );
-    instance.on_reload(move |instance| blocking(|| asked.reload(instance, scope)));
-    instance.on_alter_system(move |change| {
-        blocking(|| altered.shared_config.alter_system(change)).map_err(|error| error.to_string())
+    instance.on_reload(move |instance| run_blocking(|| asked.reload(instance, scope)));
+    instance.set_alter_system_callback(move |change| {
+        run_blocking(|| altered.shared_config.alter_system(change)).map_err(|error| error.to_string())
     });
     let (running, stopped) = mpsc::channel();
     if has_peers {
         // The instance may have waited a long time for its role since it read the access rules.
-        reloader.load(instance, SyncScope::PublishEdits);
+        reloader.load_and_apply(instance, ConfigSyncLevel::PublishEdits);
         let (instance, thread) =
             (instance.clone(), std::thread::Builder::new().name("redoubt-config".into()));
         thread.spawn(move || reloader.poll_for_reloads(&instance, &stopped)).map_err(Error::ThreadSpawn)?;
@@ -59,7 +59,7 @@ pub(crate) fn start(
 
 /// Makes a reader that was promoted to writer use the cluster's current archive settings, rather than those from when
 /// the reader started.
-pub(crate) fn adopt_archive_settings(start: &ServerOptions, instance: &Instance) {
+pub(crate) fn reload_archive_settings(start: &ServerOptions, instance: &Instance) {
     match settings::load_settings(start, true) {
         Ok(settings) => instance.apply_restart_settings(&settings, &ARCHIVE_SETTINGS),
         Err(error) => {
@@ -75,7 +75,7 @@ impl Reloader {
             let polled = self.shared_config.poll();
             match &polled {
                 Ok(mark) if *mark > *self.last_applied_reload.lock() => {
-                    self.reload(instance, SyncScope::PublishEdits)
+                    self.reload(instance, ConfigSyncLevel::PublishEdits)
                 }
                 Err(error) if !is_failing => {
                     tracing::warn!(%error, "could not receive changes to the cluster's configuration")
@@ -89,9 +89,9 @@ impl Reloader {
         }
     }
 
-    fn reload(&self, instance: &Instance, scope: SyncScope) {
+    fn reload(&self, instance: &Instance, scope: ConfigSyncLevel) {
         encryption::reload_master_keys();
-        if self.load(instance, scope) {
+        if self.load_and_apply(instance, scope) {
             settings::warn_about_unknown_settings(&instance.settings());
             tracing::info!("reloaded the configuration");
         }
@@ -99,7 +99,7 @@ impl Reloader {
 
     /// Loads and applies the configuration files. Returns false if they could not be loaded, in which case the settings
     /// are unchanged.
-    fn load(&self, instance: &Instance, scope: SyncScope) -> bool {
+    fn load_and_apply(&self, instance: &Instance, scope: ConfigSyncLevel) -> bool {
         let mut done = self.last_applied_reload.lock();
         match self.shared_config.synchronise(scope) {
             Ok(mark) => *done = mark,
@@ -119,7 +119,7 @@ impl Reloader {
             tracing::error!(%error, "could not reload the configuration");
             // A mistake in one machine's settings must not leave it open to clients that the other machines reject.
             let (dir, tls) = (&self.server_options.directory, self.authenticator.rules().tls.clone());
-            if self.shared_config.spans_machines()
+            if self.shared_config.is_multi_machine()
                 && let Ok(rules) = settings::load_rules(dir, &instance.settings(), tls, true)
             {
                 self.authenticator.replace_rules(rules);

@@ -37,7 +37,7 @@ pub(crate) struct WriterStatus {
     pub(crate) damaged_reads: u64,
     /// The damage counters of the storage nodes, if they run in the writer's process.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) embedded_nodes: Option<EmbeddedNodes>,
+    pub(crate) embedded_nodes: Option<EmbeddedNodeDamage>,
     pub(crate) origin_lsn: Option<u64>,
     /// The last error in reading or detaching from the data that a clone shares with its parent.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -56,18 +56,19 @@ pub(crate) struct WriterStatus {
 /// The damage counters of an embedded server's storage nodes, like those in [`NodeProcess`].
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct EmbeddedNodes {
+pub(crate) struct EmbeddedNodeDamage {
     pub(crate) damage_found: u64,
     pub(crate) damage_repaired: u64,
     pub(crate) unrepaired_segments: usize,
 }
 
-impl EmbeddedNodes {
+impl EmbeddedNodeDamage {
     pub(crate) fn collect(shards: &[ShardHandle]) -> Self {
         let ShardCounters { damage_found_count, damage_repaired, .. } =
             shards.iter().map(ShardHandle::counters).sum::<ShardCounters>();
         let segments = shards.iter().flat_map(ShardHandle::statuses);
-        let unrepaired_segments = segments.filter(|status| status.has_joined && !status.is_undamaged).count();
+        let unrepaired_segments =
+            segments.filter(|status| status.has_caught_up_once && !status.is_undamaged).count();
         Self { damage_found: damage_found_count, damage_repaired, unrepaired_segments }
     }
 }
@@ -190,13 +191,13 @@ pub(crate) struct NodeSegmentStatus {
     pub(crate) membership_epoch: u64,
     pub(crate) joined: bool,
     pub(crate) clean: bool,
-    pub(crate) images: Option<ImageProgress>,
+    pub(crate) images: Option<ImageTransferProgress>,
 }
 
 /// A segment's progress in receiving page images from a peer.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct ImageProgress {
+pub(crate) struct ImageTransferProgress {
     pub(crate) source: u64,
     pub(crate) at: u64,
     pub(crate) next_page: Option<u64>,
@@ -216,14 +217,14 @@ impl WriterStatus {
                 zone: zones.iter().find(|(node, _)| *node == segment.node).map(|(_, zone)| *zone),
                 segment: segment.view.segment.get(),
                 scl: segment.view.scl.get(),
-                ready: segment.view.is_ready,
-                full: segment.is_full,
+                ready: segment.view.is_connected_and_current,
+                full: segment.is_full_segment,
                 failed: segment.failure_reason.clone(),
             });
-            let change = group.change.map(|change| MembershipChangeStatus {
+            let change = group.membership_change.map(|change| MembershipChangeStatus {
                 leaving: change.leaving_segment.get(),
                 joining: change.joining_segment.get(),
-                join_point: change.join_lsn.get(),
+                join_point: change.durable_lsn_at_start.get(),
                 step: change_step_name(change.step).into(),
             });
             GroupStatus {
@@ -257,7 +258,7 @@ impl WriterStatus {
             hedged_reads: status.hedged_reads,
             damaged_reads: status.damaged_reads,
             embedded_nodes: None,
-            origin_lsn: volume.origin_lsn().map(|lsn| lsn.get()),
+            origin_lsn: volume.clone_origin_lsn().map(|lsn| lsn.get()),
             origin_error: None,
             archiver,
             copies: Some(status.copies.count()),
@@ -290,7 +291,7 @@ impl NodeStatus {
         statuses.sort_by_key(|(_, status)| status.from.segment);
         let segments = statuses.iter().map(|(shard, status)| {
             let taken = taking.iter().find(|(segment, _)| *segment == status.from.segment);
-            let images = taken.map(|(_, progress)| ImageProgress {
+            let images = taken.map(|(_, progress)| ImageTransferProgress {
                 source: progress.first_donor.get(),
                 at: progress.read_point.get(),
                 next_page: progress.next_page.map(|page| page.get()),
@@ -307,7 +308,7 @@ impl NodeStatus {
                 volume_epoch: status.volume_epoch.get(),
                 history_epoch: status.history_epoch.get(),
                 membership_epoch: status.membership_epoch.get(),
-                joined: status.has_joined,
+                joined: status.has_caught_up_once,
                 clean: status.is_undamaged,
                 images,
             }

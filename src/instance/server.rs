@@ -3,13 +3,13 @@
 //! Nothing is modified until the directory, the settings and the port have been found usable. Every startup error is
 //! one line.
 
-use crate::datadir::directory::{self, DirectoryState, Mode};
+use crate::datadir::directory::{self, DirectoryState, ProcessMode};
 use crate::datadir::joining::Machine;
 use crate::datadir::options::ServerOptions;
 use crate::datadir::settings;
-use crate::datadir::shared_config::{SharedConfig, SyncScope};
+use crate::datadir::shared_config::{ConfigSyncLevel, SharedConfig};
 use crate::error::{Context, Error, Result};
-use crate::instance::health::{InstanceStatus, Probe, ProbeFailure};
+use crate::instance::health::{HealthProbe, InstanceStatus, ProbeFailure};
 use crate::instance::history::{ConnectToWriterFn, HistoryRecording};
 use crate::instance::metrics::MetricsServer;
 use crate::instance::{caches, capacity, dry_run, metadata_watch, reload, web};
@@ -31,8 +31,8 @@ use tokio::runtime::Runtime;
 
 /// Checks that a server could start with these options and the cluster's configuration. It only synchronises the
 /// configuration files, and changes nothing else.
-pub(crate) fn check_start(start: &ServerOptions, found: &DirectoryState) -> Result<Settings> {
-    SharedConfig::open(start)?.synchronise(SyncScope::Receive)?;
+pub(crate) fn check_can_start(start: &ServerOptions, found: &DirectoryState) -> Result<Settings> {
+    SharedConfig::open(start)?.synchronise(ConfigSyncLevel::Receive)?;
     let (settings, _) = settings::load(start, found)?;
     settings::shard_options(&settings)?;
     settings::choose_io_method(&settings)?;
@@ -53,7 +53,7 @@ pub(crate) struct AdminCallbacks {
     /// Updates the metrics that this module cannot compute itself because higher layers maintain them, such as the
     /// archiver's.
     pub(crate) update_metrics: fn(),
-    pub(crate) evaluate_probe: fn(&InstanceStatus, Probe) -> Result<(), ProbeFailure>,
+    pub(crate) evaluate_probe: fn(&InstanceStatus, HealthProbe) -> Result<(), ProbeFailure>,
     /// Checks that the server could restart, and returns the version that it would restart as.
     pub(crate) check_upgrade: fn() -> Result<String>,
 }
@@ -82,7 +82,7 @@ pub(crate) struct Server {
     engine: Arc<Engine>,
     bound_server: BoundServer,
     history_recording: Option<HistoryRecording>,
-    _caches: caches::CacheThreads,
+    _caches: caches::CacheSaverThreads,
     _capacity_thread_guard: Option<std::sync::mpsc::Sender<()>>,
 }
 
@@ -97,11 +97,11 @@ impl BoundServer {
         admin_callbacks: AdminCallbacks,
     ) -> Result<Self> {
         let started = Instant::now();
-        SharedConfig::open(start)?.synchronise(SyncScope::PublishEdits)?;
+        SharedConfig::open(start)?.synchronise(ConfigSyncLevel::PublishEdits)?;
         let (mut settings, rules) = settings::load(start, found)?;
         settings.set_internal(Parameter::InstanceName, name);
         settings::warn_about_unknown_settings(&settings);
-        dry_run::record_ports(&settings);
+        dry_run::record_ports_in_use(&settings);
         if name.is_empty() {
             settings::check_autoscaling_disabled(&settings)?;
         }
@@ -123,7 +123,7 @@ impl BoundServer {
             }
         };
         metadata_watch::start(&start.directory)?;
-        super::damage::start(&start.directory)?;
+        super::damage::start_damage_recording(&start.directory)?;
         let authenticator = AuthManager::new(rules, settings.int(Parameter::MaxConnections) as usize);
         Ok(Self { settings, started, authenticator, listeners, metrics, web_ports, admin_callbacks, runtime })
     }
@@ -146,8 +146,9 @@ impl BoundServer {
             self.settings = settings;
         }
         redoubt_functions::memory::set_machine_limit(settings::max_memory_bytes(start));
-        engine.pool().set_checks_redo(is_redo_check_enabled(&self.settings));
-        let _caches = caches::start(engine.pool(), caches, &self.settings).map_err(Error::ThreadSpawn)?;
+        engine.pool().set_redo_check_enabled(is_redo_check_enabled(&self.settings));
+        let _caches =
+            caches::start_cache_threads(engine.pool(), caches, &self.settings).map_err(Error::ThreadSpawn)?;
         let instance = Instance::new(engine.clone(), catalog, self.settings.clone(), durability);
         instance.open_log_files()?;
         let recording = if self.web_ports.has_console() {
@@ -168,7 +169,7 @@ impl BoundServer {
         let directory = start.directory.clone();
         let ident_file = self.settings.text(Parameter::IdentFile).to_owned();
         instance.set_configuration_reader(move || settings::describe_files(&directory, &ident_file));
-        let mut host = self.listeners.create_host(instance.clone(), self.authenticator.clone());
+        let mut host = self.listeners.create_connection_host(instance.clone(), self.authenticator.clone());
         self.runtime.block_on(async {
             self.web_ports.serve(&mut host, &start.directory, self.admin_callbacks, history)
         });
@@ -238,7 +239,7 @@ impl Server {
 pub(crate) fn prepare_catalogs(
     start: &ServerOptions,
     found: &DirectoryState,
-    mode: Mode,
+    mode: ProcessMode,
     engine: &Engine,
 ) -> Result<()> {
     adopt_postgres_version(start, engine)?;
@@ -316,6 +317,6 @@ pub(crate) fn open_engine(volume: &Volume, settings: &Settings) -> Result<Arc<En
     let volume: Arc<dyn PageVolume> = Arc::new(volume.clone());
     let engine =
         Engine::open(super::damage::with_damage_recording(volume), pages, u64::from_le_bytes(bytes))?;
-    engine.pool().set_checks_redo(is_redo_check_enabled(settings));
+    engine.pool().set_redo_check_enabled(is_redo_check_enabled(settings));
     Ok(engine)
 }

@@ -1,14 +1,14 @@
 //! Opens an instance's volume, on storage nodes in this process or on nodes that are reached over QUIC.
 
-use crate::datadir::directory::{self, DirectoryState, Mode};
+use crate::datadir::directory::{self, DirectoryState, ProcessMode};
 use crate::datadir::members::Cluster;
 use crate::datadir::options::ServerOptions;
 use crate::datadir::registry::Registry;
 use crate::datadir::{copies, encryption, settings};
 use crate::error::{Context, Error, Result};
 use redoubt_client::{
-    MessageReceiver, MetadataStore, OpenOptions, Placement, ReadOnlyVolume, Volume, VolumeParameters,
-    WriterOptions,
+    MetadataStore, NodeMessageReceiver, OpenOptions, ReadOnlyVolume, SegmentPlacement, Volume,
+    VolumeParameters, WriterOptions,
 };
 use redoubt_embedded::{EmbeddedCluster, random_bytes};
 use redoubt_node::ShardHandle;
@@ -24,29 +24,29 @@ use std::time::{Duration, Instant};
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A volume, and the resources that keep it running.
-pub(crate) struct Storage {
+pub(crate) struct RunningStorage {
     pub(crate) volume: Volume,
     /// The storage nodes and their zones, for status reports.
-    pub(crate) zones: Vec<(NodeId, char)>,
+    pub(crate) node_zones: Vec<(NodeId, char)>,
     /// Handles to the storage nodes' shards, for their statistics, if the nodes run in this process.
     pub(crate) embedded_shards: Option<Vec<ShardHandle>>,
     /// The I/O method of the storage nodes, if they run in this process.
     pub(crate) io_method: Option<String>,
     /// Stops the storage components in this process. Call it after the engine has stopped.
-    pub(crate) stop: Box<dyn FnOnce() -> Result<()> + Send>,
+    pub(crate) stop_callback: Box<dyn FnOnce() -> Result<()> + Send>,
 }
 
 pub(crate) fn open_embedded(
     start: &ServerOptions,
     found: &DirectoryState,
     settings: &Settings,
-) -> Result<Storage> {
+) -> Result<RunningStorage> {
     let dir = &start.directory;
     let device = settings::choose_io_method(settings)?;
     let mut options = settings::embedded_options(start.segment_pages, settings, &device)?;
     let volume = directory::volume_dir(dir);
     let lock = (*found != DirectoryState::HasCluster)
-        .then(|| directory::begin_server_initialization(start, Mode::Embedded))
+        .then(|| directory::begin_server_initialization(start, ProcessMode::Embedded))
         .transpose()?;
     if *found == DirectoryState::HasCluster {
         let _stopped = directory::lock(dir, &volume)?;
@@ -69,7 +69,13 @@ pub(crate) fn open_embedded(
         .collect();
     let embedded_shards = Some(cluster.shards());
     let stop = Box::new(|| cluster.shutdown().context("storage nodes"));
-    Ok(Storage { volume, zones, embedded_shards, io_method: Some(device.to_string()), stop })
+    Ok(RunningStorage {
+        volume,
+        node_zones: zones,
+        embedded_shards,
+        io_method: Some(device.to_string()),
+        stop_callback: stop,
+    })
 }
 
 /// An instance's connections to the storage nodes.
@@ -77,31 +83,31 @@ pub(crate) struct NodeConnections {
     cluster: Cluster,
     metadata: Arc<dyn MetadataStore>,
     transport: Arc<QuicTransport>,
-    receiver: MessageReceiver,
+    receiver: NodeMessageReceiver,
     /// If set, opening the volume returns as soon as pages can be read, while recovery continues. The duration is the
     /// previous writer's read lease. See [`OpenOptions::early_read_lease`].
-    early_read_lease: Option<Duration>,
+    early_open_read_lease: Option<Duration>,
 }
 
 impl NodeConnections {
     /// Connects to the storage nodes. Every instance uses the writer's certificate, because any of them may become the
     /// writer.
     pub(crate) fn connect(cluster: &Cluster) -> Result<Self> {
-        let (addresses, receiver) = (cluster.endpoints()?, MessageReceiver::new());
+        let (addresses, receiver) = (cluster.endpoints()?, NodeMessageReceiver::new());
         let metadata = addresses.store.clone();
         let identity = cluster.client_identity(MemberName::Writer, &metadata)?;
         let transport = QuicTransport::start(&identity, &cluster.node_ids(), addresses, &receiver)?;
-        Ok(Self { cluster: cluster.clone(), metadata, transport, receiver, early_read_lease: None })
+        Ok(Self { cluster: cluster.clone(), metadata, transport, receiver, early_open_read_lease: None })
     }
 
     /// Configures the connections for a server, so that it can serve queries while volume recovery is still waiting for
     /// a write quorum. If `owned`, the process is supervised, and recovery is cancelled when the supervisor stops.
-    pub(crate) fn for_server(self, owned: bool, read_lease: Duration) -> Result<Self> {
+    pub(crate) fn configure_for_server(self, owned: bool, read_lease: Duration) -> Result<Self> {
         if owned {
             let receiver = self.receiver.clone();
             crate::signals::on_stdin_closed(move || receiver.cancel_open()).map_err(Error::ThreadSpawn)?;
         }
-        Ok(Self { early_read_lease: Some(read_lease), ..self })
+        Ok(Self { early_open_read_lease: Some(read_lease), ..self })
     }
 
     /// Returns a function for the writer of a multi-machine cluster. Each call updates the volume with the current
@@ -134,7 +140,7 @@ impl NodeConnections {
         segment_pages: Option<u64>,
         base_lsn: Lsn,
         settings: &Settings,
-    ) -> Result<Storage> {
+    ) -> Result<RunningStorage> {
         let Self { cluster, receiver, .. } = self;
         let (metadata, transport) = (self.metadata.clone(), self.transport.clone());
         let (mut found, mut nodes) = (found, cluster.nodes.clone());
@@ -144,8 +150,8 @@ impl NodeConnections {
             nodes = registry.nodes;
             // With a single copy, any unresponsive node might hold a whole group. The layout lists the nodes that the
             // volume was created on.
-            if Placement::volume_exists(&*metadata)? {
-                let placement = Placement::read(&*metadata)?;
+            if SegmentPlacement::volume_exists(&*metadata)? {
+                let placement = SegmentPlacement::read(&*metadata)?;
                 unused = registry.never_added;
                 unused.retain(|id| {
                     placement.segment_counts.get(&NodeId::new(*id)).is_none_or(|count| *count == 0)
@@ -161,14 +167,17 @@ impl NodeConnections {
             Volume::verify_layout(&known, &*metadata, &*transport, receiver)?;
         }
         // A joined directory does not show whether another member has already created the volume.
-        if cluster.machine.is_some() && !Placement::volume_exists(&*metadata)? {
+        if cluster.machine.is_some() && !SegmentPlacement::volume_exists(&*metadata)? {
             found = &DirectoryState::Unfinished;
         }
         let options = WriterOptions::default();
         let volume = match found {
             DirectoryState::HasCluster => {
-                let options =
-                    OpenOptions { writer: options, nodes: known, early_read_lease: self.early_read_lease };
+                let options = OpenOptions {
+                    writer: options,
+                    nodes: known,
+                    early_read_lease: self.early_open_read_lease,
+                };
                 Volume::open(options, metadata, Arc::clone(&transport) as _, receiver)
             }
             DirectoryState::Empty | DirectoryState::Unfinished => {
@@ -204,6 +213,12 @@ impl NodeConnections {
             transport.stop();
             Ok(())
         });
-        Ok(Storage { volume, zones, embedded_shards: None, io_method: None, stop })
+        Ok(RunningStorage {
+            volume,
+            node_zones: zones,
+            embedded_shards: None,
+            io_method: None,
+            stop_callback: stop,
+        })
     }
 }

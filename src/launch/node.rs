@@ -5,7 +5,7 @@ use crate::datadir::control::ControlSocket;
 use crate::datadir::joining::{JoinOptions, MemberKind};
 use crate::datadir::last_start::LastStart;
 use crate::datadir::members::{Cluster, MemberLock};
-use crate::datadir::shared_config::{SharedConfig, SyncScope};
+use crate::datadir::shared_config::{ConfigSyncLevel, SharedConfig};
 use crate::datadir::{directory, permissions, settings};
 use crate::error::{Context, Result};
 use crate::instance::node::{RunningNode, start};
@@ -40,7 +40,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         &options.directory,
         MemberKind::Node { zone: options.zone },
     )?;
-    directory::detect_state(&options.directory, directory::Mode::Processes)?;
+    directory::detect_state(&options.directory, directory::ProcessMode::Processes)?;
     let cluster = Cluster::read(&options.directory)?;
     let id = match (machine, options.id) {
         (Some(machine), Some(id)) if id != machine.id => {
@@ -54,7 +54,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     }
     permissions::restrict_permissions(&options.directory);
     let shared = SharedConfig::for_directory(&options.directory)?;
-    shared.synchronise(SyncScope::Receive)?;
+    shared.synchronise(ConfigSyncLevel::Receive)?;
     shared.differences_from_replica()?.iter().for_each(|difference| tracing::warn!("{difference}"));
     let settings = settings::load_for_node(&options.directory, &options.settings)?;
     let (device, member) = (settings::choose_io_method(&settings)?, MemberName::Node(entry.node_id()));
@@ -77,8 +77,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let _control =
         ControlSocket::serve(&home, move || NodeStatus::collect(id, zone, listen_address, &chosen, &shown));
     tracing::info!(node = id, %zone, listen = %listen_address, is_new, shards = executor_count, reader = bulk_reader_description, %device, "storage node is ready");
-    let is_upgraded = upgrade::nodes::watch_requests(metadata.clone(), id)?;
-    signals::block_until_stop(options.is_supervised);
+    let is_upgraded = upgrade::nodes::watch_upgrade_requests(metadata.clone(), id)?;
+    signals::block_until_stop_signal(options.is_supervised);
     upgrade::nodes::with_heartbeat(metadata, id, || shards.stop()).context(format!("node {id}"))?;
     if is_upgraded.load(Ordering::SeqCst) { program::re_exec() } else { Ok(()) }
 }

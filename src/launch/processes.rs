@@ -13,7 +13,7 @@ use crate::backup::reservation::VolumeReservation;
 use crate::cluster::restart::HandoverFiles;
 use crate::cluster::scaling::DesiredInstances;
 use crate::cluster::{BoundRouter, RouterHandle};
-use crate::datadir::directory::{self, DirectoryState, Mode};
+use crate::datadir::directory::{self, DirectoryState, ProcessMode};
 use crate::datadir::members::{Cluster, NodeEntry};
 use crate::datadir::options::ServerOptions;
 use crate::datadir::{control, process_discovery, settings};
@@ -57,12 +57,12 @@ pub(crate) fn run(server_options: &ServerOptions, has_other_machines: bool) -> R
     if has_other_machines {
         reservation = reservation_watch::wait_for_release_and_watch(&server_options.directory, reservation)?;
     }
-    let found = directory::detect_state(&server_options.directory, Mode::Processes)?;
+    let found = directory::detect_state(&server_options.directory, ProcessMode::Processes)?;
     let settings = kept.as_ref().map_or_else(
-        || server::check_start(server_options, &found),
+        || server::check_can_start(server_options, &found),
         |kept| kept.load_settings(server_options),
     )?;
-    dry_run::record_ports(&settings);
+    dry_run::record_ports_in_use(&settings);
     if has_other_machines {
         settings::check_autoscaling_disabled(&settings)?;
     }
@@ -74,7 +74,7 @@ pub(crate) fn run(server_options: &ServerOptions, has_other_machines: bool) -> R
     let (cluster, lock) = lock_and_initialize(server_options, &found)?;
     directory::upgrade_version_file(&server_options.directory)?;
     if has_other_machines {
-        dependencies::wait_for_origin(&cluster)?;
+        dependencies::wait_for_clone_origin(&cluster)?;
     }
     let router = router
         .map(|router| router.spawn(server_options, &cluster, &settings, handover.zip(Some(&mut files))))
@@ -116,7 +116,7 @@ fn lock_and_initialize(start: &ServerOptions, found: &DirectoryState) -> Result<
     let lock = match found {
         DirectoryState::HasCluster => directory::lock(directory, directory)?,
         DirectoryState::Empty | DirectoryState::Unfinished => {
-            directory::begin_server_initialization(start, Mode::Processes)?
+            directory::begin_server_initialization(start, ProcessMode::Processes)?
         }
     };
     let cluster = match found {
@@ -222,7 +222,7 @@ impl Supervisor<'_> {
                         if status.success() && !self.was_writer_ready =>
                     {
                         // Without a volume, no other instance could serve.
-                        if directory::detect_state(&self.server_options.directory, Mode::Processes)?
+                        if directory::detect_state(&self.server_options.directory, ProcessMode::Processes)?
                             != DirectoryState::HasCluster
                         {
                             tracing::info!(

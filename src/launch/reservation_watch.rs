@@ -20,7 +20,7 @@ pub(super) fn wait_for_release_and_watch(
     dir: &Path,
     known: Option<VolumeReservation>,
 ) -> Result<Option<VolumeReservation>> {
-    let mut watch = ReservationWatch { dir: dir.into(), metadata: None };
+    let mut watch = VolumeReservationWatcher { dir: dir.into(), metadata: None };
     let mut seen = known.or_else(|| watch.read_reservation());
     if let Some(purpose) = seen.as_ref().and_then(|seen| seen.purpose) {
         tracing::info!("waiting for {purpose} to end; if it was interrupted, run it again");
@@ -36,7 +36,8 @@ pub(super) fn wait_for_release_and_watch(
             if let Some(now) = watch.read_reservation()
                 && (now.serial > seen.get_or_insert(now.clone()).serial || now.purpose.is_some())
             {
-                let _tried_again = supervisor_socket::request::<()>(&watch.dir, &Request::Suspend);
+                let _tried_again =
+                    supervisor_socket::send_supervisor_request::<()>(&watch.dir, &Request::Suspend);
             }
         }
     };
@@ -47,12 +48,12 @@ pub(super) fn wait_for_release_and_watch(
         .map_err(Error::ThreadSpawn)
 }
 
-struct ReservationWatch {
+struct VolumeReservationWatcher {
     dir: PathBuf,
     metadata: Option<Arc<dyn MetadataStore>>,
 }
 
-impl ReservationWatch {
+impl VolumeReservationWatcher {
     /// Reads the volume's reservation from the metadata store. Returns `None` while the store is failing; the router
     /// logs that failure. Also writes the archive's location to the data directory, so that a restore can find it if
     /// the metadata is lost.

@@ -29,7 +29,7 @@ impl SupervisorSocket {
     /// autoscaled.
     pub(crate) fn serve(start: &ServerOptions, wanted: Option<DesiredInstances>) -> Result<Self> {
         LastStart::record_server(start);
-        let (pid, formats) = (std::process::id(), upgrade::current_formats());
+        let (pid, formats) = (std::process::id(), upgrade::current_format_versions());
         let description = SupervisorInfo {
             pid,
             run: program::run_id(),

@@ -5,7 +5,7 @@ use crate::admin::upgrade;
 use crate::backup::{archiving, cloning};
 use crate::cluster::restart;
 use crate::cluster::writer_services::WriterServices;
-use crate::datadir::directory::{self, DirectoryState, Mode};
+use crate::datadir::directory::{self, DirectoryState, ProcessMode};
 use crate::datadir::members::{Cluster, MemberLock};
 use crate::datadir::options::ServerOptions;
 use crate::datadir::requests::{self, RequestConnection};
@@ -14,7 +14,7 @@ use crate::error::Result;
 use crate::instance::caches::CacheContext;
 use crate::instance::group_commit::GroupCommit;
 use crate::instance::server::{BoundServer, open_engine, prepare_catalogs};
-use crate::instance::storage::{NodeConnections, Storage, open_embedded};
+use crate::instance::storage::{NodeConnections, RunningStorage, open_embedded};
 use crate::launch::supervisor_requests::SupervisorSocket;
 use crate::{admin, program, progress, signals};
 use redoubt_catalog::Catalog;
@@ -28,9 +28,9 @@ use tokio::sync::Notify;
 
 /// Runs an embedded server until it is signalled to stop.
 pub(crate) fn run_embedded(start: &ServerOptions) -> Result<()> {
-    let found = directory::detect_state(&start.directory, Mode::Embedded)?;
+    let found = directory::detect_state(&start.directory, ProcessMode::Embedded)?;
     let home = start.directory.clone();
-    serve(start, &found, Mode::Embedded, false, &home, |found, settings| {
+    serve(start, &found, ProcessMode::Embedded, false, &home, |found, settings| {
         open_embedded(start, found, settings)
     })
 }
@@ -38,7 +38,7 @@ pub(crate) fn run_embedded(start: &ServerOptions) -> Result<()> {
 /// Runs a writer until it is signalled to stop or a newer writer fences it.
 pub(crate) fn run(start: &ServerOptions, exclusive: bool, owned: bool) -> Result<()> {
     signals::exit_on_stop_during_startup();
-    let found = directory::detect_state(&start.directory, Mode::Processes)?;
+    let found = directory::detect_state(&start.directory, ProcessMode::Processes)?;
     if found == DirectoryState::Empty {
         let dir = start.directory.display();
         return Err(
@@ -46,7 +46,7 @@ pub(crate) fn run(start: &ServerOptions, exclusive: bool, owned: bool) -> Result
         );
     }
     if crate::cluster::fetch_members(&start.directory)?.is_some()
-        || matches!(Topology::for_start(&start.directory, Mode::Processes)?, Topology::MultiMachine(_))
+        || matches!(Topology::for_start(&start.directory, ProcessMode::Processes)?, Topology::MultiMachine(_))
     {
         return Err(
             "this cluster runs with readers and chooses its writer itself; see redoubt ctl failover".into()
@@ -56,7 +56,7 @@ pub(crate) fn run(start: &ServerOptions, exclusive: bool, owned: bool) -> Result
     let is_repeated = found == DirectoryState::HasCluster && (owned || program::is_restarted());
     let start = &ServerOptions {
         segment_pages: start.segment_pages.filter(|_| !is_repeated),
-        mode: Mode::Processes,
+        mode: ProcessMode::Processes,
         ..start.clone()
     };
     let cluster = Cluster::read(&start.directory)?;
@@ -65,8 +65,9 @@ pub(crate) fn run(start: &ServerOptions, exclusive: bool, owned: bool) -> Result
         true => MemberLock::acquire_exclusive(&home, MemberName::Writer)?,
         false => MemberLock::acquire_or_share(&home)?,
     };
-    serve(start, &found, Mode::Processes, owned, &home, |found, settings| {
-        let nodes = NodeConnections::connect(&cluster)?.for_server(owned, std::time::Duration::ZERO)?;
+    serve(start, &found, ProcessMode::Processes, owned, &home, |found, settings| {
+        let nodes =
+            NodeConnections::connect(&cluster)?.configure_for_server(owned, std::time::Duration::ZERO)?;
         let open = || nodes.open(found, start.segment_pages, Lsn::ZERO, settings);
         // A supervised writer does not wait for the nodes, because its supervisor restarts it.
         if owned || *found != DirectoryState::HasCluster {
@@ -99,20 +100,20 @@ fn serve_restart_socket(home: &Path, epoch: u64) -> Arc<Notify> {
 fn serve(
     start: &ServerOptions,
     found: &DirectoryState,
-    mode: Mode,
+    mode: ProcessMode,
     owned: bool,
     home: &Path,
-    open: impl FnOnce(&DirectoryState, &Settings) -> Result<Storage>,
+    open: impl FnOnce(&DirectoryState, &Settings) -> Result<RunningStorage>,
 ) -> Result<()> {
     program::binary_path()?;
-    let sessions = restart::inherit_clients(home)?;
+    let sessions = restart::inherit_listeners_and_sessions(home)?;
     let front = BoundServer::bind(start, found, "", 0, admin::ADMIN_SERVICES)?;
     let storage = open(found, &front.settings)?;
     if *found != DirectoryState::HasCluster {
         progress::mark_step("volume-made");
     }
-    let _owner = (mode == Mode::Embedded).then(|| SupervisorSocket::serve(start, None)).transpose()?;
-    crate::backup::archiving::pin_log(&storage.volume, &front.settings)?;
+    let _owner = (mode == ProcessMode::Embedded).then(|| SupervisorSocket::serve(start, None)).transpose()?;
+    crate::backup::archiving::pin_unarchived_log(&storage.volume, &front.settings)?;
     storage.volume.attach_origin(&cloning::origin_opener(&start.directory))?;
     let (volume, nodes) = (storage.volume.clone(), storage.embedded_shards.clone());
     let engine = open_engine(&volume, &front.settings)?;
@@ -121,7 +122,7 @@ fn serve(
     let writer_volume = Arc::new(volume.clone().into());
     let caches = CacheContext { directory: &start.directory, writer_volume, writer_info: None };
     let server = front.assemble(start, &caches, &engine, Catalog::new(), durability)?;
-    let sessions = sessions.reserve_locks(&server.host);
+    let sessions = sessions.reserve_advisory_locks(&server.host);
     let writing = WriterServices::start(storage, &engine, &server.instance, start, home)?;
     let (host, upgrades) = (server.host.clone(), serve_restart_socket(home, volume.volume_epoch().get()));
     sessions.resume();
@@ -132,19 +133,19 @@ fn serve(
             () = signals::wait_for_stop_signal(owned) => tracing::info!("stopping"),
             () = upgrades.notified() => is_upgraded.set(true),
             // `Lsn::MAX` is never reached, so this completes only when the volume is closed.
-            Err(error) = volume.wait_durable_no_send(Lsn::MAX) => tracing::error!(%error, "stopping"),
+            Err(error) = volume.wait_durable_without_sending(Lsn::MAX) => tracing::error!(%error, "stopping"),
         }
         fenced = volume.terminal_error();
     };
     server.run_and_drain(Arc::new(volume.clone().into()), nodes, ended, async {
         let (host, listeners) = (host, listeners);
         if is_upgraded.get() {
-            kept = Some((listeners, restart::take_sessions(&host).await));
+            kept = Some((listeners, restart::detach_sessions_for_handover(&host).await));
         }
     });
     if let Some(((listeners, _socket_files), departure)) = kept {
         tracing::info!(sessions_kept = departure.sessions.len(), "starting again");
-        archiving::stop(redoubt_archive::StopReason::Handover);
+        archiving::stop_archiver(redoubt_archive::StopReason::Handover);
         writing.stop()?;
         return restart::re_exec_with_clients(listeners, departure);
     }

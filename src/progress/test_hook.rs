@@ -10,7 +10,7 @@ const STEPS_VARIABLE: &str = "REDOUBT_TEST_STEPS";
 
 /// Appends a step's name to the file `passed` in the test's directory. If a file with the step's name exists, it is
 /// renamed to `waiting`, and this thread waits until it is removed.
-pub(super) fn record_and_pause(name: &str) {
+pub(super) fn record_step_and_maybe_pause(name: &str) {
     let Some(dir) = std::env::var_os(STEPS_VARIABLE).map(PathBuf::from) else { return };
     let (passed, waiting) =
         (File::options().create(true).append(true).open(dir.join("passed")), dir.join("waiting"));

@@ -24,13 +24,13 @@ pub struct AuthRules {
 /// Holds a server's current authentication rules, and limits the number of clients that have not authenticated yet.
 pub struct AuthManager {
     rules: RwLock<Arc<AuthRules>>,
-    pending_clients: Mutex<PendingClients>,
+    pending_clients: Mutex<UnauthenticatedClients>,
     max_pending_clients: usize,
 }
 
 /// The clients that have connected but not authenticated yet, oldest first.
 #[derive(Default)]
-struct PendingClients {
+struct UnauthenticatedClients {
     waiting: VecDeque<(u64, Arc<Notify>)>,
     next_client_id: u64,
 }

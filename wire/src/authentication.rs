@@ -105,7 +105,7 @@ async fn establish_session(
     // This buffer holds the first byte so that it can be peeked at. All later reads bypass it.
     let mut stream = BufReader::with_capacity(1, stream);
     let is_direct =
-        Behavior::ExtendedHandshake.is_on() && stream.fill_buf().await.ok()? == [HANDSHAKE_RECORD_TYPE];
+        Behavior::ExtendedHandshake.is_enabled() && stream.fill_buf().await.ok()? == [HANDSHAKE_RECORD_TYPE];
     let opening = if is_direct {
         Ok(InitialRequest::StartTls)
     } else {

@@ -26,10 +26,14 @@ impl Drop for SocketFile {
     }
 }
 
-type Sockets = (Vec<TcpListener>, Vec<(UnixListener, SocketFile)>);
+type ListeningSockets = (Vec<TcpListener>, Vec<(UnixListener, SocketFile)>);
 
 /// Binds every address, and `.s.PGSQL.<port>` in every directory. The sockets are non-blocking.
-pub fn bind_sockets(addresses: &[IpAddr], directories: &[PathBuf], port: u16) -> io::Result<Sockets> {
+pub fn bind_sockets(
+    addresses: &[IpAddr],
+    directories: &[PathBuf],
+    port: u16,
+) -> io::Result<ListeningSockets> {
     let refused = |place: &dyn std::fmt::Display, error: io::Error| {
         io::Error::new(error.kind(), format!("cannot listen on {place}: {error}"))
     };

@@ -8,7 +8,7 @@
 mod handover;
 mod notifications;
 
-use crate::encode::{Output, ResponseSink};
+use crate::encode::{ResponseBuffer, ResponseSink};
 use crate::frame::{Message, next_frame, parse_function_call, protocol_violation, read_message};
 use crate::handover::{HandoverHandle, Transport};
 use crate::incoming::ClientInput;
@@ -79,7 +79,7 @@ impl<S: AsyncWrite> ResponseWriter<S> {
         if self.durability_barrier.may_hold_row_locks() {
             self.instance.request_flush(hold);
         }
-        if !self.instance.may_respond_up_to(hold) {
+        if !self.instance.can_acknowledge_up_to(hold) {
             self.instance.wait_durable(hold, &self.session_handle).await?;
         }
         self.send(buffer).await
@@ -146,7 +146,7 @@ fn can_skip_durability_wait(mut responses: &[u8]) -> bool {
 
 /// One client's connection.
 pub struct Connection<S> {
-    output: Output<ResponseWriter<S>, ClientInput<S>>,
+    output: ResponseBuffer<ResponseWriter<S>, ClientInput<S>>,
     session: Session,
     instance: Arc<Instance>,
     /// Whether messages are being skipped until the next Sync, as they are after an error in the extended protocol.
@@ -168,7 +168,7 @@ fn begins_statement(kind: u8) -> bool {
 }
 
 /// The event that ends a wait for client input.
-enum ReadEvent {
+enum InputWaitOutcome {
     Read(std::io::Result<usize>),
     Interrupt,
     Timeout,
@@ -208,7 +208,7 @@ impl<S: Transport> Connection<S> {
         };
         let incoming = ClientInput::new(reader, input, woken);
         Connection {
-            output: Output::new(outgoing, incoming),
+            output: ResponseBuffer::new(outgoing, incoming),
             session,
             instance,
             is_skipping_to_sync: false,
@@ -224,7 +224,7 @@ impl<S: Transport> Connection<S> {
         loop {
             let result = {
                 let mut round = pin!(self.process_input());
-                poll_fn(|context| account.run_charged(|| round.as_mut().poll(context))).await
+                poll_fn(|context| account.run_with_memory_accounting(|| round.as_mut().poll(context))).await
             };
             match result {
                 Ok(NextAction::Continue | NextAction::Flush) => {}
@@ -246,7 +246,7 @@ impl<S: Transport> Connection<S> {
     /// Whether the connection must stop now, to be handed over or closed. A Sync that has already arrived is handled
     /// first. libpq blocks until that Sync is answered, which would stall the client's other connections too.
     fn must_stop_for_handover(&mut self) -> bool {
-        self.handover.must_stop(&self.session)
+        self.handover.must_stop_for_handover(&self.session)
             && !self.is_skipping_to_sync
             && self.session.is_between_transactions()
             && self.output.input().bytes.first() != Some(&b'S')
@@ -260,7 +260,7 @@ impl<S: Transport> Connection<S> {
             let kind = frame[0];
             if begins_statement(kind)
                 && let Some(lsn) = self.session.pending_commit_lsn()
-                && !self.instance.may_respond_up_to(lsn)
+                && !self.instance.can_acknowledge_up_to(lsn)
             {
                 let lifeline = self.session.handle();
                 self.instance.wait_durable(lsn, &lifeline).await?;
@@ -349,10 +349,10 @@ impl<S: Transport> Connection<S> {
         else {
             return Ok(());
         };
-        self.session.check_while_idle()?;
+        self.session.handle_idle_interrupts()?;
         let (lifeline, woken) = (self.session.handle(), self.output.input().wakeup.clone());
-        let _shown = lifeline.wait_state().publish(WaitEvent::Admission);
-        let mut admitted = Box::pin(admission.wait(|| instance.short_lock_wait_count()));
+        let _shown = lifeline.wait_state().publish(WaitEvent::TransactionAdmission);
+        let mut admitted = Box::pin(admission.wait_for_admission(|| instance.short_lock_wait_count()));
         loop {
             tokio::select! {
                 () = &mut admitted => return self.session.check_for_interrupts(),
@@ -382,23 +382,23 @@ impl<S: Transport> Connection<S> {
             let ClientInput { read_half, bytes, wakeup, .. } = self.output.input();
             let event = poll_fn(|context| {
                 if std::mem::take(&mut is_first) && wakeup.take() {
-                    Poll::Ready(ReadEvent::Interrupt)
+                    Poll::Ready(InputWaitOutcome::Interrupt)
                 } else if let Poll::Ready(read) = pin!(read_half.read_buf(bytes)).poll(context) {
-                    Poll::Ready(ReadEvent::Read(read))
+                    Poll::Ready(InputWaitOutcome::Read(read))
                 } else if timeout.as_mut().is_some_and(|timeout| timeout.as_mut().poll(context).is_ready()) {
-                    Poll::Ready(ReadEvent::Timeout)
+                    Poll::Ready(InputWaitOutcome::Timeout)
                 } else {
-                    wakeup.poll(context).map(|()| ReadEvent::Interrupt)
+                    wakeup.poll(context).map(|()| InputWaitOutcome::Interrupt)
                 }
             });
             match event.await {
-                ReadEvent::Read(Ok(0)) => {
+                InputWaitOutcome::Read(Ok(0)) => {
                     return Err(connection_lost(std::io::ErrorKind::UnexpectedEof.into()));
                 }
-                ReadEvent::Read(read) => return read.map(drop).map_err(connection_lost),
-                ReadEvent::Timeout => return Err(self.session.idle_timeout_error()),
-                ReadEvent::Interrupt if self.must_stop_for_handover() => return Ok(()),
-                ReadEvent::Interrupt => self.session.check_while_idle()?,
+                InputWaitOutcome::Read(read) => return read.map(drop).map_err(connection_lost),
+                InputWaitOutcome::Timeout => return Err(self.session.idle_timeout_error()),
+                InputWaitOutcome::Interrupt if self.must_stop_for_handover() => return Ok(()),
+                InputWaitOutcome::Interrupt => self.session.handle_idle_interrupts()?,
             }
             self.session.evict_caches_if_requested();
             // If part of a message has arrived, the client is not idle, so notifications wait.

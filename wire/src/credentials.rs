@@ -31,7 +31,7 @@ pub enum AuthProof<'a> {
     /// Instead of a password, the client presents the credential that it got from an earlier successful login.
     EarlierLogin(Credential),
     /// The client signed its request with an access key of the role, which replaces any password.
-    Signature,
+    AccessKeySignature,
 }
 
 /// A record of how a login was authenticated. It can open further sessions only while the role, and its password or the
@@ -50,7 +50,7 @@ impl ClientInfo {
     }
 
     /// Describes a client that has completed the TLS handshake.
-    pub fn encrypted(mut source: ConnectionSource, connection: &ServerConnection) -> ClientInfo {
+    pub fn from_tls_connection(mut source: ConnectionSource, connection: &ServerConnection) -> ClientInfo {
         if let ConnectionSource::Host { uses_tls, .. } = &mut source {
             *uses_tls = true;
         }
@@ -87,7 +87,7 @@ impl ClientInfo {
     /// The operating system's name of the user behind a Unix-domain socket.
     fn peer_os_user(&self) -> Option<String> {
         let account =
-            self.peer_uid.and_then(|uid| redoubt_session::blocking(|| uzers::get_user_by_uid(uid)))?;
+            self.peer_uid.and_then(|uid| redoubt_session::run_blocking(|| uzers::get_user_by_uid(uid)))?;
         account.name().to_str().map(String::from)
     }
 
@@ -162,7 +162,7 @@ impl AuthRules {
                 Err(authorization_error(format!("token authentication requires SSL for {whom}")))
             }
             Method::Peer => self.check_peer_user(client_info, &rule.certificate_rule, claimed).map(|()| rule),
-            _ if rule.certificate_rule.is_required => {
+            _ if rule.certificate_rule.is_certificate_required => {
                 self.check_certificate(client_info, &rule.certificate_rule, claimed).map(|()| rule)
             }
             _ => Ok(rule),
@@ -270,7 +270,7 @@ impl AuthRules {
             AuthProof::EarlierLogin(_) | AuthProof::Password(_) if !method.needs_password_or_token() => {
                 return Ok(credential);
             }
-            AuthProof::EarlierLogin(_) | AuthProof::Signature => {}
+            AuthProof::EarlierLogin(_) | AuthProof::AccessKeySignature => {}
             AuthProof::Password(given) if method == Method::Token => {
                 token::verify_token(token_secret.as_deref(), user, given)
                     .map_err(|cause| refusal("token authentication", cause))?;
@@ -284,7 +284,7 @@ impl AuthRules {
                 None => check_password(&found, method, user, given)?,
             },
         }
-        if found.has_expired && (method != Method::Ldap || matches!(proof, AuthProof::Signature)) {
+        if found.has_expired && (method != Method::Ldap || matches!(proof, AuthProof::AccessKeySignature)) {
             Err(refusal("authentication", "the role's VALID UNTIL has passed"))
         } else {
             Ok(credential)
@@ -292,7 +292,7 @@ impl AuthRules {
     }
 
     fn look_up_token_secret(&self) -> Option<String> {
-        self.token_secret.as_ref().and_then(redoubt_session::blocking)
+        self.token_secret.as_ref().and_then(redoubt_session::run_blocking)
     }
 }
 

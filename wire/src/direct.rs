@@ -14,7 +14,7 @@ const MAX_NAME_BYTES: usize = 63;
 pub type RowCallback<'a> = &'a mut dyn FnMut(&[OutputColumn], &[Datum], &dyn Env) -> PgResult<()>;
 
 /// A SQL session that is driven by function calls instead of a socket. It serves HTTP clients.
-pub struct DirectSession {
+pub struct SocketlessSession {
     /// The underlying SQL session.
     pub session: Session,
     /// The credential with which the client authenticated.
@@ -43,7 +43,7 @@ impl ConnectionHost {
         database: &str,
         proof: AuthProof<'_>,
         settings: &[(&str, &str)],
-    ) -> PgResult<DirectSession> {
+    ) -> PgResult<SocketlessSession> {
         // The rules must be applied to the database that the session will actually use.
         let database = if database.is_empty() { user } else { database };
         let start = || {
@@ -64,13 +64,13 @@ impl ConnectionHost {
                 visitor.session_start_info(parameters.collect(), visitor.system_user(rule.method, user));
             let mut session = Session::start(&self.instance, start)?;
             session.fire_login_triggers()?;
-            Ok(DirectSession { session, credential, instance: self.instance.clone() })
+            Ok(SocketlessSession { session, credential, instance: self.instance.clone() })
         };
         start().inspect_err(|error| self.instance.log(None, visitor.source.client_address(), error))
     }
 }
 
-impl DirectSession {
+impl SocketlessSession {
     /// Runs the statements in `run`, followed by a Sync. Outside a transaction block they commit or fail together.
     /// Returns once everything that their results depend on is durable.
     ///
@@ -89,8 +89,8 @@ impl DirectSession {
         synced.and(result)
     }
 
-    /// Runs one statement inside [`DirectSession::run_and_sync`]. Each parameter is a type OID (0 for unknown) and a
-    /// text value.
+    /// Runs one statement inside [`SocketlessSession::run_and_sync`]. Each parameter is a type OID (0 for unknown) and
+    /// a text value.
     ///
     /// # Errors
     /// Returns the statement's error, which the closure of `run_and_sync` must return.
@@ -112,10 +112,10 @@ impl DirectSession {
     }
 
     /// Runs a query and returns its rows as a JSON array of objects. It must be called inside
-    /// [`DirectSession::run_and_sync`].
+    /// [`SocketlessSession::run_and_sync`].
     ///
     /// # Errors
-    /// See [`DirectSession::execute`].
+    /// See [`SocketlessSession::execute`].
     pub fn select_json(&mut self, query: &str, parameters: &[String]) -> PgResult<serde_json::Value> {
         let sql = format!(
             "SELECT coalesce(pg_catalog.json_agg(found)::pg_catalog.text, '[]') FROM ({query}) found"
@@ -152,7 +152,7 @@ struct ResultCollector<'a> {
     error: Option<PgError>,
 }
 
-fn copy_unsupported<T>() -> PgResult<T> {
+fn copy_unsupported_error<T>() -> PgResult<T> {
     Err(PgError::unsupported("COPY over HTTP"))
 }
 
@@ -172,13 +172,13 @@ impl Client for ResultCollector<'_> {
         }
     }
     fn copy_in(&mut self, _: Format, _: usize) -> PgResult<()> {
-        copy_unsupported()
+        copy_unsupported_error()
     }
-    fn read_copy(&mut self, _: &mut Vec<u8>) -> PgResult<CopyReadResult> {
-        copy_unsupported()
+    fn read_copy_data(&mut self, _: &mut Vec<u8>) -> PgResult<CopyReadResult> {
+        copy_unsupported_error()
     }
     fn copy_data(&mut self, _: &[u8]) -> PgResult<()> {
-        copy_unsupported()
+        copy_unsupported_error()
     }
     fn copy_out(&mut self, _: Format, _: usize) {}
     fn copy_done(&mut self) {}

@@ -46,7 +46,7 @@ struct PendingOutput<D> {
     buffer: BytesMut,
     /// The sink, or `None` while a write is in progress.
     sink: Option<D>,
-    /// A copy of [`Output`]'s encoding, used for notices.
+    /// A copy of [`ResponseBuffer`]'s encoding, used for notices.
     encoding: Encoding,
 }
 
@@ -60,7 +60,7 @@ impl<D: ResponseSink> PendingOutput<D> {
 /// The response buffer of one connection. The session's notices are inserted through a separate callback
 /// (`notice_callback`), which is why the pending output is behind a lock. The lock is never contended, because the same
 /// task writes both responses and notices.
-pub struct Output<D, R> {
+pub struct ResponseBuffer<D, R> {
     pending: Arc<Mutex<PendingOutput<D>>>,
     /// The row being encoded. It has its own buffer because a type's output function may raise notices meanwhile.
     row_buffer: Vec<u8>,
@@ -70,12 +70,12 @@ pub struct Output<D, R> {
     encoding: Encoding,
 }
 
-impl<D: ResponseSink, R: CopyDataSource> Output<D, R> {
+impl<D: ResponseSink, R: CopyDataSource> ResponseBuffer<D, R> {
     /// Creates an empty response buffer. When it gets full, it is written to the sink `drain`.
     pub fn new(drain: D, input: R) -> Self {
         let buffer = BytesMut::with_capacity(8192);
         let pending = PendingOutput { buffer, sink: Some(drain), encoding: Encoding::UTF8 };
-        Output {
+        ResponseBuffer {
             pending: Arc::new(Mutex::new(pending)),
             row_buffer: Vec::new(),
             cached_descriptions: Vec::new(),
@@ -127,7 +127,7 @@ impl<D: ResponseSink, R: CopyDataSource> Output<D, R> {
     }
 
     /// Returns the sink and the input, once the session has ended.
-    pub fn into_parts(self) -> (D, R) {
+    pub fn into_sink_and_input(self) -> (D, R) {
         (self.pending.lock().sink.take().expect("no answers are being written"), self.input)
     }
 
@@ -190,7 +190,7 @@ impl<D: ResponseSink, R: CopyDataSource> Output<D, R> {
                 }
                 _ => put_value(&mut self.row_buffer, column, value, env, self.encoding)?,
             }
-            if self.row_buffer.len() >= memory::MEASUREMENT_STEP_BYTES {
+            if self.row_buffer.len() >= memory::MEMORY_MEASUREMENT_INTERVAL_BYTES {
                 self.reserve_memory_for_large_row()?;
             }
         }
@@ -301,7 +301,7 @@ fn character_position(statement: &str, offset: usize) -> usize {
     statement.char_indices().take_while(|(at, _)| *at < offset).count() + 1
 }
 
-impl<D: ResponseSink, R: CopyDataSource> Client for Output<D, R> {
+impl<D: ResponseSink, R: CopyDataSource> Client for ResponseBuffer<D, R> {
     fn set_encoding(&mut self, encoding: Encoding) {
         if encoding != self.encoding {
             self.encoding = encoding;
@@ -327,7 +327,7 @@ impl<D: ResponseSink, R: CopyDataSource> Client for Output<D, R> {
         });
     }
 
-    fn cacheable_row_description(&mut self, columns: &Arc<[OutputColumn]>) {
+    fn send_reusable_row_description(&mut self, columns: &Arc<[OutputColumn]>) {
         if let Some(known) =
             self.cached_descriptions.iter().rfind(|known| Arc::ptr_eq(&known.columns, columns))
         {
@@ -423,7 +423,7 @@ impl<D: ResponseSink, R: CopyDataSource> Client for Output<D, R> {
         self.pending.lock().drain()
     }
 
-    fn read_copy(&mut self, data: &mut Vec<u8>) -> PgResult<CopyReadResult> {
+    fn read_copy_data(&mut self, data: &mut Vec<u8>) -> PgResult<CopyReadResult> {
         self.input.receive(data, None)
     }
 
@@ -433,12 +433,16 @@ impl<D: ResponseSink, R: CopyDataSource> Client for Output<D, R> {
         Ok(())
     }
 
-    fn flush_and_read_copy(&mut self, data: &mut Vec<u8>, patience: Duration) -> PgResult<CopyReadResult> {
+    fn flush_and_read_copy_data(
+        &mut self,
+        data: &mut Vec<u8>,
+        patience: Duration,
+    ) -> PgResult<CopyReadResult> {
         self.pending.lock().drain()?;
         self.input.receive(data, Some(patience))
     }
 
-    fn read_buffered_copy(&mut self, data: &mut Vec<u8>) {
+    fn read_buffered_copy_data(&mut self, data: &mut Vec<u8>) {
         // The limit guards against a client that never stops sending.
         while data.len() < FLUSH_THRESHOLD_BYTES
             && matches!(self.input.receive(data, Some(Duration::ZERO)), Ok(CopyReadResult::Received))
@@ -451,12 +455,12 @@ impl<D: ResponseSink, R: CopyDataSource> Client for Output<D, R> {
     }
 
     fn copy_data(&mut self, data: &[u8]) -> PgResult<()> {
-        const MAX_BYTES: usize = 0x3fff_ffff;
-        if data.len() > MAX_BYTES {
+        const MAX_MESSAGE_BYTES: usize = 0x3fff_ffff;
+        if data.len() > MAX_MESSAGE_BYTES {
             let message = "a row of COPY data is too large";
             return Err(PgError::new(redoubt_error::code::PROGRAM_LIMIT_EXCEEDED, message));
         }
-        if data.len() >= memory::MEASUREMENT_STEP_BYTES {
+        if data.len() >= memory::MEMORY_MEASUREMENT_INTERVAL_BYTES {
             memory::check_allocation(data.len())?;
         }
         let mut pending = self.pending.lock();

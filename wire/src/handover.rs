@@ -10,14 +10,14 @@ pub use receiver::{EndedSessions, HandoverManifest, HandoverReport};
 
 use crate::SecretBytes;
 use crate::socket::Socket;
-use crate::tls::MovedTls;
+use crate::tls::SerializedTlsState;
 use parking_lot::Mutex;
 use receiver::HandoverReceiver;
 use redoubt_error::{PgError, code};
 use redoubt_page::Lsn;
 use redoubt_session::settings::Parameter;
 use redoubt_session::{Instance, MovedSession, Session};
-use route::Route;
+use route::ForwardingRoute;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
@@ -43,11 +43,11 @@ pub(crate) trait Transport: AsyncRead + AsyncWrite + Unpin + Send + 'static {
     }
 
     /// Consumes the stream and returns what another process needs to take it over.
-    fn detach(self) -> io::Result<(OwnedFd, Option<MovedTls>)>;
+    fn detach(self) -> io::Result<(OwnedFd, Option<SerializedTlsState>)>;
 }
 
 impl Transport for Socket {
-    fn detach(self) -> io::Result<(OwnedFd, Option<MovedTls>)> {
+    fn detach(self) -> io::Result<(OwnedFd, Option<SerializedTlsState>)> {
         Ok((self.duplicate_fd()?, None))
     }
 }
@@ -57,7 +57,8 @@ pub struct HandedOverSessions {
     /// Each session's socket and serialized state, in the order in which to resume them. The state may contain TLS
     /// keys, so it must never be written to disk, and must reach at most one instance.
     pub sessions: Vec<(OwnedFd, SecretBytes)>,
-    /// The summary of the handover, to pass to [`crate::ConnectionHost::expect_sessions`] on the next instance.
+    /// The summary of the handover, to pass to [`crate::ConnectionHost::reserve_for_incoming_sessions`] on the next
+    /// instance.
     pub manifest: HandoverManifest,
 }
 
@@ -73,13 +74,13 @@ pub(crate) struct Handover {
     has_begun: AtomicBool,
     /// Whether sessions that hold advisory locks must now stop for the handover too. They stop later than other
     /// sessions, so that sessions waiting for a briefly held lock can finish.
-    must_stop_lock_holders: AtomicBool,
+    must_stop_advisory_lock_holders: AtomicBool,
     /// For each process ID, the session's name and the reason to report if the session cannot be handed over.
     failure_reasons: Mutex<BTreeMap<i32, (String, &'static str)>>,
     connection_count: AtomicUsize,
     /// For each connection, the routers that its traffic passes through. The key is the route's memory address.
-    routes: Mutex<BTreeMap<usize, Arc<Route>>>,
-    stopped_count: AtomicUsize,
+    routes: Mutex<BTreeMap<usize, Arc<ForwardingRoute>>>,
+    stopped_connection_count: AtomicUsize,
     /// The LSN up to which the log must be durable before the stopped sessions may move to the next instance.
     required_durable_lsn: AtomicU64,
     /// The process IDs of the sessions that had already been signalled to terminate before the instance began to shut
@@ -87,19 +88,19 @@ pub(crate) struct Handover {
     terminated_pids: Mutex<Vec<i32>>,
     /// Whether the notification queue is complete, because no more notifications can commit on this instance.
     is_notification_queue_complete: AtomicBool,
-    may_detach: watch::Sender<bool>,
+    may_detach_sessions: watch::Sender<bool>,
     detached_connections: Mutex<Vec<(OwnedFd, MovedConnection)>>,
     /// Notified when a connection stops, detaches or ends, or when a session ends.
     state_changed: Arc<Notify>,
 }
 
 /// One connection's registration with the handover state. It exists from the time its socket is accepted.
-pub(crate) struct HandoverHandle(Arc<Handover>, Arc<Route>);
+pub(crate) struct HandoverHandle(Arc<Handover>, Arc<ForwardingRoute>);
 
 impl Handover {
     pub(crate) fn register_connection(self: &Arc<Self>, routers: BTreeSet<u16>) -> HandoverHandle {
         self.connection_count.fetch_add(1, Ordering::SeqCst);
-        let route = Arc::new(Route { routers, must_drain: AtomicBool::new(false) });
+        let route = Arc::new(ForwardingRoute { routers, must_drain: AtomicBool::new(false) });
         self.routes.lock().insert(Arc::as_ptr(&route).addr(), route.clone());
         HandoverHandle(self.clone(), route)
     }
@@ -107,8 +108,10 @@ impl Handover {
     /// Runs the handover, giving running transactions up to `timeout` to end. Returns the sessions that can move, with
     /// those that LISTEN first. All other sessions have ended by then.
     pub(crate) async fn run(&self, instance: &Instance, timeout: Duration) -> HandedOverSessions {
-        let all_stopped =
-            || self.stopped_count.load(Ordering::SeqCst) >= self.connection_count.load(Ordering::SeqCst);
+        let all_stopped = || {
+            self.stopped_connection_count.load(Ordering::SeqCst)
+                >= self.connection_count.load(Ordering::SeqCst)
+        };
         let changed = self.state_changed.clone();
         instance.on_session_end(move || changed.notify_one());
         self.has_begun.store(true, Ordering::SeqCst);
@@ -120,11 +123,11 @@ impl Handover {
             let running = self
                 .connection_count
                 .load(Ordering::SeqCst)
-                .saturating_sub(self.stopped_count.load(Ordering::SeqCst));
-            instance.uncontended_advisory_holders().is_some_and(|holders| holders >= running)
+                .saturating_sub(self.stopped_connection_count.load(Ordering::SeqCst));
+            instance.advisory_holder_count_if_no_waiters().is_some_and(|holders| holders >= running)
         };
         self.wait_until(timeout / 2, || all_stopped() || only_holders_run()).await;
-        self.must_stop_lock_holders.store(true, Ordering::SeqCst);
+        self.must_stop_advisory_lock_holders.store(true, Ordering::SeqCst);
         instance.wake_all();
         self.wait_until(timeout.saturating_sub(begun.elapsed()).max(timeout / 2), all_stopped).await;
         self.receiver.set_expected_manifest(instance, None);
@@ -132,19 +135,19 @@ impl Handover {
             instance.client_sessions(false),
             "still in a transaction after redoubt.switchover_wait_ms",
         );
-        *self.terminated_pids.lock() = instance.terminated_sessions();
+        *self.terminated_pids.lock() = instance.terminating_session_pids();
         instance.shut_down();
         self.wait_until(SESSION_EXIT_TIMEOUT, || {
-            instance.session_count() <= self.stopped_count.load(Ordering::SeqCst)
+            instance.session_count() <= self.stopped_connection_count.load(Ordering::SeqCst)
         })
         .await;
         let has_all_notifications =
             self.wait_until(SESSION_EXIT_TIMEOUT, || !instance.is_committing_notifications()).await;
         self.is_notification_queue_complete.store(has_all_notifications, Ordering::SeqCst);
         self.wait_for_durable_log(instance).await;
-        self.may_detach.send_replace(true);
+        self.may_detach_sessions.send_replace(true);
         self.wait_until(SESSION_EXIT_TIMEOUT, || {
-            self.detached_connections.lock().len() >= self.stopped_count.load(Ordering::SeqCst)
+            self.detached_connections.lock().len() >= self.stopped_connection_count.load(Ordering::SeqCst)
         })
         .await;
         self.take_detached_sessions()
@@ -155,7 +158,7 @@ impl Handover {
     /// commit until storage responds either.
     async fn wait_for_durable_log(&self, instance: &Instance) {
         let position = Lsn::new(self.required_durable_lsn.load(Ordering::SeqCst))
-            .max(instance.last_asynchronous_commit());
+            .max(instance.last_asynchronous_commit_lsn());
         let limit = Duration::from_secs(instance.settings().int(Parameter::FailoverWait) as u64);
         let _checked_below = tokio::time::timeout(limit, instance.flush_log(position)).await;
         if instance.durable_lsn() < position {
@@ -189,7 +192,7 @@ impl Handover {
             manifest.lock_holders += usize::from(luggage.session.holds_locks());
             reasons.remove(&luggage.session.process_id());
         }
-        reasons.into_values().for_each(|(name, reason)| manifest.report.record_ended(name, reason));
+        reasons.into_values().for_each(|(name, reason)| manifest.report.record_ended_session(name, reason));
         HandedOverSessions {
             sessions: left.into_iter().map(|(socket, luggage)| (socket, luggage.encode())).collect(),
             manifest,
@@ -210,15 +213,15 @@ impl Handover {
 impl HandoverHandle {
     /// Whether the connection must stop for a handover before it begins its next transaction.
     #[inline]
-    pub(crate) fn must_stop(&self, session: &Session) -> bool {
+    pub(crate) fn must_stop_for_handover(&self, session: &Session) -> bool {
         self.0.has_begun.load(Ordering::SeqCst)
-            && (self.0.must_stop_lock_holders.load(Ordering::SeqCst) || !session.has_session_locks())
+            && (self.0.must_stop_advisory_lock_holders.load(Ordering::SeqCst) || !session.has_session_locks())
             || self.must_drain()
     }
 
     /// Records the reason to report if the session cannot be handed over to the next instance.
     pub(crate) fn record_failure_reason(&self, session: &Session, reason: &'static str) {
-        self.0.failure_reasons.lock().insert(session.process_id(), (session.name(), reason));
+        self.0.failure_reasons.lock().insert(session.process_id(), (session.display_name(), reason));
     }
 
     /// Marks this connection as stopped for the handover, then waits for all other connections to stop and for the log
@@ -231,9 +234,10 @@ impl HandoverHandle {
         position: Lsn,
     ) -> Result<(), &'static str> {
         self.0.required_durable_lsn.fetch_max(position.get(), Ordering::SeqCst);
-        self.0.stopped_count.fetch_add(1, Ordering::SeqCst);
+        self.0.stopped_connection_count.fetch_add(1, Ordering::SeqCst);
         self.0.state_changed.notify_one();
-        let _sender_is_ours = self.0.may_detach.subscribe().wait_for(|may_leave| *may_leave).await.is_ok();
+        let _sender_is_ours =
+            self.0.may_detach_sessions.subscribe().wait_for(|may_leave| *may_leave).await.is_ok();
         if self.0.terminated_pids.lock().contains(&session.process_id()) {
             Err("it was being terminated")
         } else if instance.durable_lsn() < position {
@@ -248,7 +252,7 @@ impl HandoverHandle {
     /// Adds the detached connection to the handover. Pass `None` if it cannot move, for example because the client has
     /// disconnected.
     pub(crate) fn submit_connection(&self, moved: Option<(OwnedFd, MovedConnection)>) {
-        self.0.stopped_count.fetch_sub(usize::from(moved.is_none()), Ordering::SeqCst);
+        self.0.stopped_connection_count.fetch_sub(usize::from(moved.is_none()), Ordering::SeqCst);
         self.0.detached_connections.lock().extend(moved);
         self.0.state_changed.notify_one();
     }

@@ -109,7 +109,7 @@ impl Method {
 /// A rule's requirements on the client's certificate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CertificateRule {
-    pub is_required: bool,
+    pub is_certificate_required: bool,
     /// Whether the certificate's name must equal the role's name, or be mapped to it.
     pub must_match_role: bool,
     /// Whether the client certificate's whole subject, rather than its common name, is compared with the role name.
@@ -122,13 +122,14 @@ pub(crate) struct CertificateRule {
 impl CertificateRule {
     fn parse(kind: ConnectionType, method: Method, options: &[String]) -> Result<Self, String> {
         let is_cert = method == Method::Cert;
-        let mut rule = CertificateRule { is_required: is_cert, must_match_role: is_cert, ..Self::default() };
+        let mut rule =
+            CertificateRule { is_certificate_required: is_cert, must_match_role: is_cert, ..Self::default() };
         for option in options {
             match option.split_once('=') {
                 Some(("clientcert", "verify-full")) => {
-                    (rule.is_required, rule.must_match_role) = (true, true)
+                    (rule.is_certificate_required, rule.must_match_role) = (true, true)
                 }
-                Some(("clientcert", "verify-ca")) if !is_cert => rule.is_required = true,
+                Some(("clientcert", "verify-ca")) if !is_cert => rule.is_certificate_required = true,
                 Some(("clientname", name @ ("CN" | "DN"))) => rule.uses_full_subject = name == "DN",
                 Some(("map", map)) if is_cert || method == Method::Peer => rule.ident_map = Some(map.into()),
                 Some(("clientcert" | "clientname" | "map", _)) => {
@@ -347,7 +348,7 @@ impl Rule {
 fn parse_rules(text: &str, directory: &Path) -> impl Iterator<Item = (LineLocation, Result<Rule, String>)> {
     crate::includes::read_records(text, directory, fields::tokenize_records).into_iter().map(
         move |(place, fields)| {
-            let directory = place.included.as_deref().and_then(Path::parent).unwrap_or(directory);
+            let directory = place.included_file.as_deref().and_then(Path::parent).unwrap_or(directory);
             let rule = fields.and_then(|fields| Rule::parse(fields, directory));
             (place, rule)
         },

@@ -70,7 +70,7 @@ impl HttpService {
             return Ok((ClientInfo::without_tls(source), Box::new(stream)));
         };
         let stream = tls.accept(stream).await?;
-        Ok((ClientInfo::encrypted(source, stream.get_ref().1), Box::new(stream)))
+        Ok((ClientInfo::from_tls_connection(source, stream.get_ref().1), Box::new(stream)))
     }
 
     async fn serve(&self, socket: OwnedFd, ends: ConnectionAddresses) -> io::Result<()> {

@@ -13,7 +13,7 @@ pub struct IdentMaps(Vec<Mapping>);
 
 struct Mapping {
     /// The map name, the external user name, and the role.
-    map_user_and_role: [Token; 3],
+    map_name_user_and_role: [Token; 3],
     /// The external user name as a regular expression, if that name begins with a slash.
     system_user_pattern: Option<Regex>,
     /// The role as a regular expression, if it begins with a slash.
@@ -35,16 +35,16 @@ impl IdentMaps {
     }
 
     /// Describes each line, for `pg_ident_file_mappings`.
-    pub fn describe(text: &str, directory: &Path) -> Vec<(LineLocation, Result<[String; 3], String>)> {
+    pub fn describe_lines(text: &str, directory: &Path) -> Vec<(LineLocation, Result<[String; 3], String>)> {
         parse_mappings(text, directory)
             .map(|(place, mapping)| {
-                (place, mapping.map(|mapping| mapping.map_user_and_role.map(|word| word.text)))
+                (place, mapping.map(|mapping| mapping.map_name_user_and_role.map(|word| word.text)))
             })
             .collect()
     }
 
     pub(crate) fn allows(&self, map: &str, name: &str, role: &RequestedRole<'_>) -> PgResult<bool> {
-        let mut mappings = self.0.iter().filter(|mapping| mapping.map_user_and_role[0].text == map);
+        let mut mappings = self.0.iter().filter(|mapping| mapping.map_name_user_and_role[0].text == map);
         mappings.try_fold(false, |found, mapping| Ok(found || mapping.allows(name, role)?))
     }
 }
@@ -56,7 +56,7 @@ impl Mapping {
         Ok(Mapping {
             system_user_pattern: map_user_and_role[1].compile_regex()?,
             role_pattern: map_user_and_role[2].compile_regex()?,
-            map_user_and_role,
+            map_name_user_and_role: map_user_and_role,
         })
     }
 
@@ -64,8 +64,8 @@ impl Mapping {
     /// treated as a keyword, a group or a pattern.
     fn allows(&self, name: &str, requested: &RequestedRole<'_>) -> PgResult<bool> {
         let Some(role) = self.mapped_role(name) else { return Ok(false) };
-        let has_sets = Behavior::IdentMapRoleSets.is_on();
-        match (&self.role_pattern, self.map_user_and_role[2].as_keyword()) {
+        let has_sets = Behavior::IdentMapRoleSets.is_enabled();
+        match (&self.role_pattern, self.map_name_user_and_role[2].as_keyword()) {
             (Some(pattern), _) if has_sets => Ok(pattern.is_match(requested.name)),
             (_, Some("all")) if has_sets => Ok(true),
             (_, Some(group)) if has_sets && group.starts_with('+') => (requested.is_member_of)(&group[1..]),
@@ -74,7 +74,7 @@ impl Mapping {
     }
 
     fn mapped_role(&self, name: &str) -> Option<String> {
-        let [_, outside, role] = self.map_user_and_role.each_ref().map(|word| &word.text);
+        let [_, outside, role] = self.map_name_user_and_role.each_ref().map(|word| &word.text);
         let Some(pattern) = &self.system_user_pattern else { return (outside == name).then(|| role.clone()) };
         let found = pattern.captures_iter(name).next()?;
         Some(match role.split_once("\\1") {

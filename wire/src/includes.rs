@@ -26,7 +26,7 @@ struct AuthFileReader {
 impl AuthFileReader {
     fn read(&mut self, text: &str, directory: &Path) {
         for (line, fields) in (self.lexer)(text) {
-            let place = LineLocation { included: self.include_stack.last().cloned(), line };
+            let place = LineLocation { included_file: self.include_stack.last().cloned(), line };
             let words: Vec<&str> = fields.iter().flatten().map(|token| &*token.text).collect();
             let included = match words[..] {
                 ["include_if_exists", name] if matches!(directory.join(name).try_exists(), Ok(false)) => {

@@ -38,7 +38,7 @@ impl<S> ClientInput<S> {
     #[inline]
     pub(crate) fn reserve_for_partial_message(&mut self) -> PgResult<()> {
         let arrived = self.bytes.len();
-        if arrived < self.bytes_at_last_reservation + memory::MEASUREMENT_STEP_BYTES {
+        if arrived < self.bytes_at_last_reservation + memory::MEMORY_MEASUREMENT_INTERVAL_BYTES {
             self.bytes_at_last_reservation = self.bytes_at_last_reservation.min(arrived);
             return Ok(());
         }

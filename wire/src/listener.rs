@@ -73,7 +73,11 @@ impl Listeners {
     }
 
     /// Creates the [`ConnectionHost`] that serves connections, including those accepted by another process.
-    pub fn create_host(&self, instance: Arc<Instance>, auth_manager: Arc<AuthManager>) -> ConnectionHost {
+    pub fn create_connection_host(
+        &self,
+        instance: Arc<Instance>,
+        auth_manager: Arc<AuthManager>,
+    ) -> ConnectionHost {
         ConnectionHost {
             instance,
             auth_manager,
@@ -162,7 +166,7 @@ impl ConnectionHost {
 
     /// Preserves the advisory locks and notifications of the sessions that are being handed over. Call it before this
     /// instance runs a statement in its new role, and call [`ConnectionHost::wait_for_sessions`] afterwards.
-    pub fn expect_sessions(&self, manifest: &HandoverManifest) {
+    pub fn reserve_for_incoming_sessions(&self, manifest: &HandoverManifest) {
         self.handover.receiver.set_expected_manifest(&self.instance, Some(manifest.clone()));
     }
 
@@ -225,7 +229,8 @@ impl ConnectionHost {
         accepted: io::Result<OwnedFd>,
         forwarded: Option<ConnectionAddresses>,
     ) {
-        if let Some(socket) = accepted.as_ref().ok().filter(|socket| is_reserved_descriptor(socket)) {
+        if let Some(socket) = accepted.as_ref().ok().filter(|socket| is_in_reserved_descriptor_range(socket))
+        {
             return reject_connection(socket);
         }
         if !self.port_handlers.is_empty()
@@ -264,7 +269,7 @@ impl ConnectionHost {
 
 /// Whether the socket's descriptor is among the highest numbers, which are reserved for storage. The kernel always
 /// assigns the lowest free number, so such a descriptor shows that few are left, without any counting.
-fn is_reserved_descriptor(socket: &OwnedFd) -> bool {
+fn is_in_reserved_descriptor_range(socket: &OwnedFd) -> bool {
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     socket.as_raw_fd() as u64 >= limit - MAX_RESERVED_DESCRIPTORS.min(limit / 4)
 }

@@ -23,7 +23,7 @@ const BASE_INTEREST: EventFlags = EventFlags::IN.union(EventFlags::RDHUP).union(
 const INTERRUPT_EPOLL_TOKEN: u64 = u64::MAX;
 
 /// The value of [`Reactor::sleeper_state`] while no thread is blocked in epoll.
-const NO_SLEEPER: u8 = 0;
+const NO_THREAD_IN_EPOLL: u8 = 0;
 const SLEEPER_WAITING: u8 = 1;
 const SLEEPER_INTERRUPTED: u8 = 2;
 
@@ -43,7 +43,7 @@ pub(crate) struct Reactor {
 pub(crate) struct Events(Vec<Event>);
 
 /// A socket that the reactor watches. Dropping this closes it.
-pub(crate) struct Registration {
+pub(crate) struct SocketRegistration {
     reactor: Arc<Reactor>,
     source: Arc<WatchedSocket>,
 }
@@ -80,14 +80,14 @@ impl Reactor {
         Ok(Reactor {
             epoll,
             interrupt_fd,
-            sleeper_state: NO_SLEEPER.into(),
+            sleeper_state: NO_THREAD_IN_EPOLL.into(),
             sources: RwLock::default(),
             registration_count: 0.into(),
         })
     }
 
     /// Starts watching a non-blocking socket.
-    pub(crate) fn register(self: &Arc<Self>, socket: OwnedFd) -> io::Result<Registration> {
+    pub(crate) fn register(self: &Arc<Self>, socket: OwnedFd) -> io::Result<SocketRegistration> {
         let epoll_token =
             u64::from(self.registration_count.fetch_add(1, Relaxed)) << 32 | socket.as_raw_fd() as u64;
         let readiness = Mutex::new(Readiness {
@@ -104,7 +104,7 @@ impl Reactor {
         }
         sources[token_to_descriptor(epoll_token)] = Some(source.clone());
         drop(sources);
-        let registration = Registration { reactor: self.clone(), source };
+        let registration = SocketRegistration { reactor: self.clone(), source };
         epoll::add(&self.epoll, &registration, EventData::new_u64(epoll_token), BASE_INTEREST)?;
         Ok(registration)
     }
@@ -118,7 +118,7 @@ impl Reactor {
     /// before blocking, at a point from which any interrupt will end the wait. If `may_sleep` returns false, this only
     /// polls.
     pub(crate) fn wait_for_events(&self, events: &mut Events, may_sleep: impl FnOnce() -> bool) -> bool {
-        if self.sleeper_state.compare_exchange(NO_SLEEPER, SLEEPER_WAITING, SeqCst, SeqCst).is_err() {
+        if self.sleeper_state.compare_exchange(NO_THREAD_IN_EPOLL, SLEEPER_WAITING, SeqCst, SeqCst).is_err() {
             return false;
         }
         if may_sleep() {
@@ -126,12 +126,12 @@ impl Reactor {
         } else {
             self.poll(events);
         }
-        self.sleeper_state.store(NO_SLEEPER, SeqCst);
+        self.sleeper_state.store(NO_THREAD_IN_EPOLL, SeqCst);
         true
     }
 
-    pub(crate) fn has_sleeper(&self) -> bool {
-        self.sleeper_state.load(SeqCst) != NO_SLEEPER
+    pub(crate) fn has_thread_blocked_in_epoll(&self) -> bool {
+        self.sleeper_state.load(SeqCst) != NO_THREAD_IN_EPOLL
     }
 
     /// Wakes the thread that is blocked in epoll, if there is one.
@@ -146,7 +146,9 @@ impl Reactor {
         let sources = self.sources.read();
         for &Event { flags, data } in &events.0 {
             match sources.get(token_to_descriptor(data.u64())) {
-                Some(Some(source)) if source.epoll_token == data.u64() => self.notify(source, flags),
+                Some(Some(source)) if source.epoll_token == data.u64() => {
+                    self.record_socket_readiness(source, flags)
+                }
                 // This thread consumed the interrupt meant for the sleeper, so send it again.
                 _ if data.u64() == INTERRUPT_EPOLL_TOKEN
                     && self.sleeper_state.load(SeqCst) == SLEEPER_INTERRUPTED =>
@@ -159,7 +161,7 @@ impl Reactor {
         events.0.clear();
     }
 
-    fn notify(&self, source: &WatchedSocket, flags: EventFlags) {
+    fn record_socket_readiness(&self, source: &WatchedSocket, flags: EventFlags) {
         let mut readiness = source.readiness.lock();
         if flags != EventFlags::OUT {
             readiness.is_readable = true;
@@ -192,7 +194,7 @@ impl Reactor {
     }
 }
 
-impl Registration {
+impl SocketRegistration {
     /// Returns ready if there may be data to read. The readable flag is cleared before the read, so that no event
     /// during the read is lost. A caller that may have left data unread must call [`Registration::mark_readable`].
     pub(crate) fn poll_take_readable(&self, context: &Context<'_>) -> Poll<()> {
@@ -225,13 +227,13 @@ impl Registration {
     }
 }
 
-impl AsFd for Registration {
+impl AsFd for SocketRegistration {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.source.socket.as_fd()
     }
 }
 
-impl Drop for Registration {
+impl Drop for SocketRegistration {
     fn drop(&mut self) {
         // Closing the descriptor does not remove it from epoll if the session is being handed over, because its socket
         // has a second descriptor.
@@ -274,6 +276,6 @@ mod tests {
             }
             true
         });
-        assert!(!reactor.has_sleeper());
+        assert!(!reactor.has_thread_blocked_in_epoll());
     }
 }

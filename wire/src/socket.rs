@@ -1,6 +1,6 @@
 //! A client's socket, which another thread can check for disconnection while a statement runs.
 
-use crate::reactor::{Reactor, Registration};
+use crate::reactor::{Reactor, SocketRegistration};
 use crate::workers::TaskMonitor;
 use redoubt_session::settings::{Parameter, Settings};
 use redoubt_session::{Session, SessionHandle};
@@ -26,9 +26,9 @@ thread_local! {
 
 /// The values of `tcp_keepalives_idle`, `tcp_keepalives_interval`, `tcp_keepalives_count` and `tcp_user_timeout`.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Keepalive(pub [u32; 4]);
+pub struct KeepaliveSettings(pub [u32; 4]);
 
-impl Keepalive {
+impl KeepaliveSettings {
     /// Reads the keepalive parameters from the settings.
     pub fn from_settings(settings: &Settings) -> Self {
         use Parameter::{TcpKeepalivesCount, TcpKeepalivesIdle, TcpKeepalivesInterval, TcpUserTimeout};
@@ -62,7 +62,7 @@ pub(crate) struct Socket(Arc<SocketState>);
 
 struct SocketState {
     session: OnceLock<SessionHandle>,
-    registration: Registration,
+    registration: SocketRegistration,
     is_tcp: bool,
 }
 
@@ -85,7 +85,8 @@ impl Socket {
     pub(crate) fn attach_session(&self, session: &Session) {
         self.0.session.get_or_init(|| session.handle());
         if self.0.is_tcp
-            && let Err(error) = Keepalive::from_settings(&session.settings()).apply(&self.0.registration)
+            && let Err(error) =
+                KeepaliveSettings::from_settings(&session.settings()).apply(&self.0.registration)
         {
             tracing::warn!(%error, "could not enable TCP keepalives");
         }
@@ -130,7 +131,7 @@ impl Socket {
 
 impl TaskMonitor for Weak<SocketState> {
     /// Called while a statement has been running for a long time. Notifies the session if its client has disconnected.
-    fn on_long_run(&self, running_for: Duration) {
+    fn on_long_poll(&self, running_for: Duration) {
         let Some(shared) = self.upgrade() else { return };
         if let Some(session) = shared.session.get()
             && shared.registration.is_read_closed()

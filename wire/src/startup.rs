@@ -169,7 +169,7 @@ fn parse_cancel_request(body: &[u8]) -> PgResult<InitialRequest> {
 }
 
 fn newest_minor_version() -> u16 {
-    Behavior::ExtendedHandshake.choose(LONG_CANCEL_KEY_MINOR_VERSION, 0)
+    Behavior::ExtendedHandshake.select_if_enabled(LONG_CANCEL_KEY_MINOR_VERSION, 0)
 }
 
 fn parse_startup(version: u32, mut body: &[u8]) -> PgResult<StartupPacket> {
@@ -234,7 +234,7 @@ mod tests {
         (result, answer)
     }
 
-    fn packet(code: u32, body: &[u8]) -> Vec<u8> {
+    fn encode_startup_packet(code: u32, body: &[u8]) -> Vec<u8> {
         let mut bytes = (body.len() as u32 + 8).to_be_bytes().to_vec();
         bytes.extend(code.to_be_bytes());
         bytes.extend(body);
@@ -243,7 +243,7 @@ mod tests {
 
     #[tokio::test]
     async fn initial_requests_are_parsed() {
-        let startup = packet(196_608, b"user\0bob\0database\0d\0\0");
+        let startup = encode_startup_packet(196_608, b"user\0bob\0database\0d\0\0");
         let (opening, answer) = read_request(&startup).await;
         let Ok(InitialRequest::Start(start)) = opening else { panic!("{opening:?}") };
         assert_eq!(
@@ -252,22 +252,22 @@ mod tests {
         );
         assert_eq!(answer, b"");
 
-        let cancel = packet(CANCEL_REQUEST_CODE, &[0, 0, 0, 7, 0, 0, 0, 9]);
+        let cancel = encode_startup_packet(CANCEL_REQUEST_CODE, &[0, 0, 0, 7, 0, 0, 0, 9]);
         assert_eq!(
             read_request(&cancel).await.0,
             Ok(InitialRequest::Cancel { pid: 7, secret: CancelSecret::Short(9) })
         );
         assert_eq!(read_request(b"").await.0, Ok(InitialRequest::Disconnected));
         assert_eq!(
-            read_request(&packet(SSL_REQUEST_CODE, b"")).await,
+            read_request(&encode_startup_packet(SSL_REQUEST_CODE, b"")).await,
             (Ok(InitialRequest::Disconnected), b"N".to_vec())
         );
     }
 
     #[tokio::test]
     async fn plaintext_after_ssl_request_is_rejected() {
-        let mut bytes = packet(SSL_REQUEST_CODE, b"");
-        bytes.extend(packet(196_608, b"user\0bob\0\0"));
+        let mut bytes = encode_startup_packet(SSL_REQUEST_CODE, b"");
+        bytes.extend(encode_startup_packet(196_608, b"user\0bob\0\0"));
         for encryption in [TlsAvailability::Refused, TlsAvailability::Offered] {
             let (opening, answer) = read_request_with_tls(&bytes, encryption).await;
             assert_eq!(opening, Err("received unencrypted data after SSL request".to_string()));
@@ -277,7 +277,7 @@ mod tests {
 
     #[tokio::test]
     async fn ssl_request_is_accepted_only_once() {
-        let request = packet(SSL_REQUEST_CODE, b"");
+        let request = encode_startup_packet(SSL_REQUEST_CODE, b"");
         assert_eq!(
             read_request_with_tls(&request, TlsAvailability::Offered).await,
             (Ok(InitialRequest::StartTls), b"S".to_vec())
@@ -296,13 +296,20 @@ mod tests {
         check(b"GET / HTTP/1.1\r\n\r\n".to_vec(), "invalid length of startup packet").await;
         check(vec![0, 0], "incomplete startup packet").await;
         check(
-            packet(196_608, b"user\0bob"),
+            encode_startup_packet(196_608, b"user\0bob"),
             "invalid startup packet layout: expected terminator as last byte",
         )
         .await;
-        check(packet(196_608, b"\0x"), "invalid startup packet layout: expected terminator as last byte")
-            .await;
-        check(packet(131_072, b"\0"), "unsupported frontend protocol 2.0: server supports 3.0 to 3.0").await;
+        check(
+            encode_startup_packet(196_608, b"\0x"),
+            "invalid startup packet layout: expected terminator as last byte",
+        )
+        .await;
+        check(
+            encode_startup_packet(131_072, b"\0"),
+            "unsupported frontend protocol 2.0: server supports 3.0 to 3.0",
+        )
+        .await;
         check(vec![0, 0, 0x27, 0x11, 0, 3, 0, 0], "invalid length of startup packet").await;
     }
 }

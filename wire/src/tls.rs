@@ -7,7 +7,7 @@ mod movable;
 mod records;
 mod socket;
 
-pub(crate) use records::MovedTls;
+pub(crate) use records::SerializedTlsState;
 pub(crate) use socket::TlsSocket;
 
 use crate::credentials::ClientInfo;
@@ -66,7 +66,7 @@ impl Tls {
         supports_handover: bool,
     ) -> Result<Tls, String> {
         let chain: Vec<CertificateDer<'_>> = read_pem(certificate, "server certificate")?;
-        let channel_binding_hash = end_point_hash(&chain[0]);
+        let channel_binding_hash = tls_server_end_point_hash(&chain[0]);
         check_key_file(key)?;
         let private = PrivateKeyDer::from_pem_file(key)
             .map_err(|error| format!("could not load private key file \"{}\": {error}", key.display()))?;
@@ -119,7 +119,7 @@ impl Tls {
         is_direct: bool,
     ) -> std::io::Result<(ClientInfo, TlsSocket)> {
         let describe = move |connection: &ServerConnection| {
-            (ClientInfo::encrypted(origin, connection), connection.alpn_protocol().is_some())
+            (ClientInfo::from_tls_connection(origin, connection), connection.alpn_protocol().is_some())
         };
         let ((visitor, has_alpn), socket) = if self.supports_handover {
             let handshake = Handshake::run(ServerConfig::clone(self.config()), &mut stream).await?;
@@ -138,7 +138,7 @@ impl Tls {
     }
 
     fn config(&self) -> &Arc<ServerConfig> {
-        if Behavior::ExtendedHandshake.is_on() { &self.alpn_config } else { &self.config }
+        if Behavior::ExtendedHandshake.is_enabled() { &self.alpn_config } else { &self.config }
     }
 }
 
@@ -219,7 +219,7 @@ fn check_key_file(path: &Path) -> Result<(), String> {
 
 /// Computes the certificate hash for `tls-server-end-point`. It uses the hash function of the certificate's own
 /// signature, or SHA-256 if that function is weaker.
-fn end_point_hash(certificate: &[u8]) -> Option<Vec<u8>> {
+fn tls_server_end_point_hash(certificate: &[u8]) -> Option<Vec<u8>> {
     let parsed = crate::certificate::parse(certificate)?;
     let signature = parsed.signature_algorithm();
     Some(match signature.oid.as_bytes() {

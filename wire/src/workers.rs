@@ -17,11 +17,11 @@ mod shortage;
 mod slots;
 mod watcher;
 
-use crate::admission::AdmissionQueue;
+use crate::admission::TransactionAdmissionQueue;
 use crate::reactor::{Events, Reactor};
 use async_task::{ScheduleInfo, WithInfo};
 use parking_lot::{Condvar, Mutex, MutexGuard};
-use queues::Queues;
+use queues::WorkerRunQueues;
 use rustix::time::{ClockId, clock_gettime};
 use std::cell::{Cell, OnceCell};
 use std::collections::HashMap;
@@ -34,14 +34,14 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::Thread;
 use std::time::{Duration, Instant};
 use tokio::runtime::{EnterGuard, Runtime};
-use watcher::{CheckRate, PoolActivity};
+use watcher::{MonitorCheckRate, PoolActivity};
 
 /// One poll of a connection's task counts as slow if it takes this long. When a slow task runs again, another thread is
 /// woken to poll the sockets meanwhile.
-const SLOW_RUN_US: u64 = 100;
+const SLOW_TASK_POLL_US: u64 = 100;
 /// The number of task executions after which a worker polls the sockets and checks the run queues that no worker is
 /// serving, even if its own queue never empties.
-const RUNS_BETWEEN_POLLS: u64 = 256;
+const TASK_RUNS_BETWEEN_SOCKET_POLLS: u64 = 256;
 /// How long a stopping server waits for running statements.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The stack size of worker threads, which lets statements nest as deeply as in PostgreSQL.
@@ -52,10 +52,10 @@ type Runnable = async_task::Runnable<Arc<TaskMetadata>>;
 /// A task's metadata, which other threads can read.
 struct TaskMetadata {
     id: u64,
-    /// Whether the task's last poll took [`SLOW_RUN_US`] or longer.
+    /// Whether the task's last poll took [`SLOW_TASK_POLL_US`] or longer.
     was_last_run_slow: AtomicBool,
     /// The worker slot (one per core, each with a run queue) in which the task last ran.
-    last_slot: AtomicUsize,
+    last_worker_slot: AtomicUsize,
     monitor: Box<dyn TaskMonitor>,
 }
 
@@ -63,7 +63,7 @@ struct TaskMetadata {
 pub(crate) trait TaskMonitor: Send + Sync + 'static {
     /// Called periodically while one poll of the task is taking a long time. The argument is the poll's duration so
     /// far.
-    fn on_long_run(&self, _running_for: Duration) {}
+    fn on_long_poll(&self, _running_for: Duration) {}
 
     fn session(&self) -> Option<redoubt_session::SessionHandle> {
         None
@@ -78,7 +78,7 @@ pub struct Workers(Arc<WorkerPool>);
 pub(crate) struct Spawner(Arc<WorkerPool>);
 
 struct WorkerPool {
-    queues: Queues,
+    queues: WorkerRunQueues,
     reactor: Arc<Reactor>,
     activity: PoolActivity,
     state: Mutex<PoolState>,
@@ -90,12 +90,12 @@ struct WorkerPool {
     /// Whether the pool is stopping, in which case the stopping thread is waiting on [`WorkerPool::worker_idle`].
     is_stopping: AtomicBool,
     is_stopped: AtomicBool,
-    admission: Arc<AdmissionQueue>,
+    admission: Arc<TransactionAdmissionQueue>,
     /// A one-thread runtime for timers and for sockets to LDAP servers. It is `None` only while the pool is being
     /// dropped.
     timer_runtime: Option<Runtime>,
     /// The condition variable on which the monitoring thread sleeps between its checks.
-    check_rate_changed: Condvar,
+    monitor_wakeup: Condvar,
     /// Notified when a thread runs out of work.
     worker_idle: Condvar,
 }
@@ -114,7 +114,7 @@ struct PoolState {
     free_slots: Vec<usize>,
     /// The maximum number of slots that may be held at once.
     slot_limit: usize,
-    check_rate: CheckRate,
+    check_rate: MonitorCheckRate,
     thread_shortage: shortage::ThreadShortage,
 }
 
@@ -140,7 +140,7 @@ thread_local! {
     static DISPATCH_TARGET_SLOT: Cell<Option<usize>> = const { Cell::new(None) };
     /// Whether this thread may still hold its worker slot. It becomes false once the running task is known to have lost
     /// the slot.
-    static MAY_HOLD_SLOT: Cell<bool> = const { Cell::new(false) };
+    static MAY_HOLD_WORKER_SLOT: Cell<bool> = const { Cell::new(false) };
     /// Whether this thread is running the only recently active connection. See [`is_only_active_connection`].
     static IS_ONLY_ACTIVE_CONNECTION: Cell<bool> = const { Cell::new(false) };
 }
@@ -154,7 +154,7 @@ impl Workers {
         let mut timers = tokio::runtime::Builder::new_multi_thread();
         let (slot_holders, free_slots) = (vec![None; slots], (0..slots).rev().collect());
         let pool = Arc::new(WorkerPool {
-            queues: Queues::new(slots),
+            queues: WorkerRunQueues::new(slots),
             reactor,
             activity: PoolActivity::default(),
             state: Mutex::new(PoolState {
@@ -169,7 +169,7 @@ impl Workers {
             is_stopped: false.into(),
             admission: Arc::default(),
             timer_runtime: Some(timers.worker_threads(1).thread_name("redoubt-timers").enable_all().build()?),
-            check_rate_changed: Condvar::new(),
+            monitor_wakeup: Condvar::new(),
             worker_idle: Condvar::new(),
         });
         pool.admission.set_worker_slots(slots);
@@ -190,7 +190,8 @@ impl Drop for Workers {
         let deadline = Instant::now() + STOP_TIMEOUT;
         let is_busy = |state: &mut PoolState| {
             self.0.queues.has_work()
-                || state.workers.len() > state.idle_workers.len() + usize::from(self.0.reactor.has_sleeper())
+                || state.workers.len()
+                    > state.idle_workers.len() + usize::from(self.0.reactor.has_thread_blocked_in_epoll())
         };
         self.0.is_stopping.store(true, SeqCst);
         let mut state = self.0.state.lock();
@@ -202,7 +203,7 @@ impl Drop for Workers {
         self.0.is_stopped.store(true, SeqCst);
         state.idle_workers.iter().for_each(|(_, thread)| thread.unpark());
         self.0.reactor.interrupt();
-        self.0.check_rate_changed.notify_one();
+        self.0.monitor_wakeup.notify_one();
     }
 }
 
@@ -238,7 +239,7 @@ impl Spawner {
         let job = Arc::new(TaskMetadata {
             id,
             was_last_run_slow: false.into(),
-            last_slot: 0.into(),
+            last_worker_slot: 0.into(),
             monitor: Box::new(monitor),
         });
         let future = Box::pin(future);
@@ -268,7 +269,7 @@ impl Drop for TaskEntryGuard {
 }
 
 impl PoolState {
-    fn current_runs(&self) -> impl Iterator<Item = TaskRun> {
+    fn running_tasks(&self) -> impl Iterator<Item = TaskRun> {
         self.workers.iter().filter_map(|worker| worker.current_run.lock().clone())
     }
 }
@@ -276,8 +277,10 @@ impl PoolState {
 impl WorkerPool {
     fn schedule(self: &Arc<Self>, runnable: Runnable, info: ScheduleInfo) {
         let dispatching_to = DISPATCH_TARGET_SLOT.get();
-        self.queues
-            .push(dispatching_to.unwrap_or_else(|| runnable.metadata().last_slot.load(Relaxed)), runnable);
+        self.queues.push(
+            dispatching_to.unwrap_or_else(|| runnable.metadata().last_worker_slot.load(Relaxed)),
+            runnable,
+        );
         // A thread that is dispatching events, or has just run the task, checks the queues next, so no other thread
         // needs waking.
         if dispatching_to.is_none() && !info.woken_while_running {
@@ -315,7 +318,7 @@ impl WorkerPool {
     /// Runs tasks until the queues are empty, the thread loses its worker slot, or it is time to poll the sockets.
     fn run_tasks(self: &Arc<Self>, worker: &Worker, slot: usize, events: &mut Events) {
         let mut time_us = now_us();
-        while self.queues.runs_since_socket_poll(slot) < RUNS_BETWEEN_POLLS {
+        while self.queues.runs_since_socket_poll(slot) < TASK_RUNS_BETWEEN_SOCKET_POLLS {
             let Some(runnable) = self.queues.pop(slot) else { return };
             time_us = self.run_task(worker, slot, runnable, time_us);
             if self.slot_if_within_limit(worker).is_none() {
@@ -331,7 +334,7 @@ impl WorkerPool {
     /// Runs one task, and returns the time at which the run ended.
     fn run_task(self: &Arc<Self>, worker: &Worker, slot: usize, runnable: Runnable, started_us: u64) -> u64 {
         let job = runnable.metadata();
-        job.last_slot.store(slot, Relaxed);
+        job.last_worker_slot.store(slot, Relaxed);
         *worker.current_run.lock() = Some(TaskRun { task: job.clone(), started_us });
         self.activity.record_run_start(job.id, started_us);
         self.raise_check_rate(self.activity.needed_check_rate(started_us));
@@ -343,14 +346,14 @@ impl WorkerPool {
             self.wake_worker_if_needed(for_sockets);
         }
         IS_ONLY_ACTIVE_CONNECTION.set(!others_wait && !is_crowded);
-        MAY_HOLD_SLOT.set(true);
+        MAY_HOLD_WORKER_SLOT.set(true);
         if catch_unwind(AssertUnwindSafe(|| runnable.run())).is_err() {
             tracing::error!("a connection has ended in a panic");
         }
         let (turn, end_us) = (worker.current_run.lock().take(), now_us());
         let took_us = end_us.saturating_sub(started_us);
         if let Some(turn) = turn {
-            turn.task.was_last_run_slow.store(took_us >= SLOW_RUN_US, Relaxed);
+            turn.task.was_last_run_slow.store(took_us >= SLOW_TASK_POLL_US, Relaxed);
         }
         self.activity.record_run_end(took_us, end_us);
         end_us
@@ -401,7 +404,7 @@ impl Drop for WorkerPool {
 /// tasks), releases the slot. Otherwise keeps the slot and wakes no thread; the monitoring thread then takes the slot
 /// away if the wait is long.
 fn release_slot_before_blocking(waits_for_socket: bool) {
-    if !MAY_HOLD_SLOT.get() {
+    if !MAY_HOLD_WORKER_SLOT.get() {
         return;
     }
     CURRENT_WORKER.with(|worker| {
@@ -409,9 +412,9 @@ fn release_slot_before_blocking(waits_for_socket: bool) {
         let is_wanted =
             waits_for_socket || pool.queues.has_work() || pool.activity.has_concurrent_connections(now_us());
         if worker.slot().is_none() {
-            MAY_HOLD_SLOT.set(false);
-        } else if is_wanted || pool.reactor.has_sleeper() {
-            MAY_HOLD_SLOT.set(false);
+            MAY_HOLD_WORKER_SLOT.set(false);
+        } else if is_wanted || pool.reactor.has_thread_blocked_in_epoll() {
+            MAY_HOLD_WORKER_SLOT.set(false);
             pool.release_slot(&mut pool.state.lock(), worker);
             pool.wake_worker_if_needed(true);
         }
@@ -430,7 +433,7 @@ pub fn is_only_active_connection() -> bool {
 }
 
 /// Returns the admission queue of the pool that this thread belongs to.
-pub(crate) fn current_admission_queue() -> Option<Arc<AdmissionQueue>> {
+pub(crate) fn current_admission_queue() -> Option<Arc<TransactionAdmissionQueue>> {
     CURRENT_WORKER.with(|worker| Some(worker.get()?.0.admission.clone()))
 }
 

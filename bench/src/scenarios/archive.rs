@@ -14,7 +14,7 @@ pub const SCENARIO: Scenario =
 
 fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
     measure_throughput(run)?;
-    let primary = run.start_loaded(ServerKind::Embedded, "primary", &["archive_mode=on"])?;
+    let primary = run.start_with_pgbench_tables(ServerKind::Embedded, "primary", &["archive_mode=on"])?;
     run.record_duration("base backup", |run| run.run_redoubt("ctl backup create -D primary/data"))?;
     let before = primary.run_sql(run.suite, "SELECT pg_current_wal_lsn()")?;
     let load = run.start_background_load(primary.port())?;
@@ -50,7 +50,11 @@ fn measure_throughput(run: &mut ScenarioRun<'_>) -> Result<(), String> {
     let (mut off, mut on) = (Vec::new(), Vec::new());
     for _ in 0..run.size.rounds {
         for (mode, rates) in [("off", &mut off), ("on", &mut on)] {
-            let peer = run.start_loaded(ServerKind::Embedded, mode, &[&format!("archive_mode={mode}")])?;
+            let peer = run.start_with_pgbench_tables(
+                ServerKind::Embedded,
+                mode,
+                &[&format!("archive_mode={mode}")],
+            )?;
             if mode == "on" {
                 run.run_redoubt("ctl backup create -D on/data")?;
             }

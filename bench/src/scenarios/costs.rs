@@ -23,7 +23,7 @@ fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
     let mut peers = Vec::new();
     for (name, settings) in variants {
         let settings = [settings, &["shared_preload_libraries=pg_stat_statements"]].concat();
-        let peer = run.start_loaded(ServerKind::Embedded, name, &settings)?;
+        let peer = run.start_with_pgbench_tables(ServerKind::Embedded, name, &settings)?;
         peer.run_sql(run.suite, "CREATE EXTENSION pg_stat_statements")?;
         if name == "cached" {
             peer.run_sql(run.suite, "SELECT redoubt_prewarm('pgbench_accounts')")?;

@@ -15,7 +15,7 @@ const CHECK_QUERY: &str = "SELECT count(*), sum(aid), (SELECT count(*) FROM pg_i
 
 fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
     let root = command_output(Command::new(project_path("tools/fetch-postgresql")).arg("pgcopydb"))?;
-    let source = run.start_loaded(ServerKind::PgSingle, "source", &["wal_level=logical"])?;
+    let source = run.start_with_pgbench_tables(ServerKind::PgSingle, "source", &["wal_level=logical"])?;
     let (pair, expected) = (ServerPair::start(run, &[])?, run.run_sql(source.port(), CHECK_QUERY)?);
     let uri = |port: u16, database: &str| format!("postgres://postgres@127.0.0.1:{port}/{database}");
     let (from, ours) = (uri(source.port(), "postgres"), pair.0[1].port());

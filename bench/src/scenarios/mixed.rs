@@ -56,7 +56,7 @@ fn measure_server(
     remark: &str,
     settings: &[&str],
 ) -> Result<(), String> {
-    let peer = run.start_loaded(name, name.as_str(), settings)?;
+    let peer = run.start_with_pgbench_tables(name, name.as_str(), settings)?;
     let rows = (run.size.scale * ROWS_PER_SCALE).to_string();
     for _ in 0..run.size.rounds {
         run.run_sql(peer.port(), SETUP_SQL)?;
@@ -66,7 +66,7 @@ fn measure_server(
             run.record_percentiles(&format!("{name}{remark}, TPC-B beside {job}"), latencies_us);
         }
     }
-    let home = peer.home.clone();
+    let home = peer.data_directory.clone();
     drop(peer);
     remove_dir(&home)
 }

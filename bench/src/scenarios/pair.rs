@@ -3,7 +3,7 @@
 
 use super::ScenarioRun;
 use crate::peer::{ServerKind, TestedServer, command_output};
-use crate::statistics::Spread;
+use crate::statistics::MinMedianMax;
 
 pub(super) struct ServerPair(pub(super) [TestedServer; 2]);
 
@@ -43,7 +43,7 @@ impl ServerPair {
 impl ScenarioRun<'_> {
     /// Records each server's median and the spread of the per-round ratios.
     pub(super) fn record_comparison(&mut self, name: &str, unit: &str, rounds: &[[f64; 2]]) {
-        let spread = |of: fn(&[f64; 2]) -> f64| Spread::from_values(rounds.iter().map(of).collect());
+        let spread = |of: fn(&[f64; 2]) -> f64| MinMedianMax::from_values(rounds.iter().map(of).collect());
         let spreads =
             [spread(|both| both[0]), spread(|both| both[1]), spread(|both| 100.0 * both[1] / both[0])];
         let [Some(theirs), Some(ours), Some(ratio)] = spreads else { return };

@@ -38,7 +38,7 @@ const SEARCH_QUERIES: [(&str, &str); 5] = [
 ];
 /// The benchmark's jobs, as (name, SQL). Each returns one number, rounded to the precision at which both servers must
 /// agree.
-const JOBS: [(&str, &str); 3] = [
+const NAMED_QUERIES: [(&str, &str); 3] = [
     ("points in polygons", "SELECT count(*) FROM areas a JOIN points p ON ST_Contains(a.geom, p.geom)"),
     ("union", "SELECT round(ST_Area(ST_Union(geom)) / 1e6) FROM discs"),
     (
@@ -72,7 +72,7 @@ fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
             pair.measure_each(round, |port| run.measure_tps(port, &["-f", &script]))
         })?;
     }
-    JOBS.into_iter().try_for_each(|(name, sql)| {
+    NAMED_QUERIES.into_iter().try_for_each(|(name, sql)| {
         check_same_result(run, &pair, sql)?;
         run_rounds(run, name, "ms", |run, round| {
             pair.time_ms(run, round, &format!("SELECT WHERE ({sql}) < 0"))

@@ -16,7 +16,7 @@ const UPDATE_SCRIPT: &str = "\\set aid random(1, 100000 * :scale)\n\
     UPDATE pgbench_accounts SET abalance = abalance + 1 WHERE aid = :aid;\n";
 
 fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
-    let cluster = run.start_loaded(ServerKind::MultiProcess, "cluster", &["--readers=2"])?;
+    let cluster = run.start_with_pgbench_tables(ServerKind::MultiProcess, "cluster", &["--readers=2"])?;
     wait_until("both readers follow", 100, || {
         cluster.run_sql(run.suite, "SELECT count(*) FROM pg_stat_replication").is_ok_and(|count| count == "2")
     })?;
@@ -44,7 +44,7 @@ fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
     run.record_replica_lag("a reader", writer, reader, &load)?;
 
     let mut command = command_killed_on_exit();
-    command.arg(redoubt_binary()).args(["reader", "-D"]).arg(cluster.home.join("data"));
+    command.arg(redoubt_binary()).args(["reader", "-D"]).arg(cluster.data_directory.join("data"));
     let _reader = run.record_duration("one more reader, to its first answer", |run| {
         let reader = OwnedProcess::start(command, &run.home.join("reader.log"))?;
         wait_until("the new reader answers", 0, || run.run_sql(added, POINT_QUERY).is_ok()).map(|()| reader)
@@ -53,7 +53,7 @@ fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
 }
 
 fn measure_writer_overhead(run: &mut ScenarioRun<'_>, cluster: &TestedServer) -> Result<(), String> {
-    let alone = run.start_loaded(ServerKind::MultiProcess, "alone", &[])?;
+    let alone = run.start_with_pgbench_tables(ServerKind::MultiProcess, "alone", &[])?;
     let (mut without, mut with) = (Vec::new(), Vec::new());
     for _ in 0..=run.size.rounds {
         without.push(run.measure_tps(alone.port(), &[TPCB_OPTION])?);

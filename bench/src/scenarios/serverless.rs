@@ -22,11 +22,14 @@ const LOAD_INTERVALS: u32 = 5;
 const IDLE_INTERVALS: u32 = 20;
 
 fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
-    let mut peer = run.start_loaded(ServerKind::MultiProcess, "cluster", &["redoubt.pause_after_s=1"])?;
+    let mut peer =
+        run.start_with_pgbench_tables(ServerKind::MultiProcess, "cluster", &["redoubt.pause_after_s=1"])?;
     let mut answers_us = Vec::new();
     for _ in 0..run.size.rounds {
         wait_until("the cluster has paused", 300, || {
-            cluster_status(&peer.home.join("data"))["instances"].as_array().is_some_and(Vec::is_empty)
+            cluster_status(&peer.data_directory.join("data"))["instances"]
+                .as_array()
+                .is_some_and(Vec::is_empty)
         })?;
         let started = Instant::now();
         peer.run_sql(run.suite, POINT_QUERY)?;

@@ -165,10 +165,14 @@ fn measure_costs<T>(
     work: impl FnOnce() -> Result<T, String>,
 ) -> Result<(T, [f64; 4]), String> {
     let counts = || {
-        command_output(Command::new("sync").arg("-f").arg(&peer.home))?;
-        let ((reads, read_bytes), written_bytes) =
-            device_read_counts(&peer.home).zip(device_written_bytes(&peer.home)).ok_or_else(|| {
-                format!("{} is on no disk that the kernel counts for; set TMPDIR", peer.home.display())
+        command_output(Command::new("sync").arg("-f").arg(&peer.data_directory))?;
+        let ((reads, read_bytes), written_bytes) = device_read_counts(&peer.data_directory)
+            .zip(device_written_bytes(&peer.data_directory))
+            .ok_or_else(|| {
+                format!(
+                    "{} is on no disk that the kernel counts for; set TMPDIR",
+                    peer.data_directory.display()
+                )
             })?;
         Ok::<_, String>([
             reads,
@@ -182,7 +186,7 @@ fn measure_costs<T>(
 }
 
 fn record_sizes(run: &mut ScenarioRun<'_>, peer: &TestedServer, when: &str) {
-    let sizes = disk_usage_mb(&peer.home);
+    let sizes = disk_usage_mb(&peer.data_directory);
     run.record_metric(&format!("{}: directory {when}, MB", peer.name), &[sizes.values().sum()]);
     let (parts, values): (Vec<_>, Vec<_>) = sizes.into_iter().unzip();
     run.record_metric(&format!("{}: {} {when}, MB", peer.name, parts.join("; ")), &values);

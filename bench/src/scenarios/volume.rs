@@ -5,7 +5,7 @@ use super::{Scenario, ScenarioRun, ScenarioSize, member_pid};
 use crate::accounting::memory_kb;
 use crate::peer::{ServerKind, TestedServer, command_output};
 use crate::{recovery, repair};
-use redoubt_conformance::members::kill_9;
+use redoubt_conformance::members::kill_with_sigkill;
 
 pub const SCENARIO: Scenario =
     Scenario { name: "volume", default_size: ScenarioSize { seconds: 5, rounds: 8, scale: 50 }, measure };
@@ -41,12 +41,12 @@ fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
         run.record_metric(&format!("{data_gb} GB: from kill -9 to an answer, s"), &[ready_s]);
         record_memory(run, &peer, &format!("{data_gb} GB, started"))?;
     }
-    let dir = peer.home.join("data");
+    let dir = peer.data_directory.join("data");
     let lost = repair::wipe_node(&dir)?;
     let _node = run.record_duration("repair of node 1", |_| repair::refill_node(&dir, &lost, &[]))?;
     // These nodes have the only other images of the repaired node's pages.
-    kill_9(&dir, "node-3");
-    kill_9(&dir, "node-5");
+    kill_with_sigkill(&dir, "node-3");
+    kill_with_sigkill(&dir, "node-5");
     run.record_duration("a scan of all rows", |run| check_rows(run, &peer, rounds * scale))
 }
 

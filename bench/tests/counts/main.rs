@@ -48,7 +48,7 @@ const CASES: [(&str, &str); 7] = [
 
 /// The contents of `bench/ceilings.json`.
 #[derive(Serialize, Deserialize)]
-struct RecordedLimits {
+struct RecordedCostLimits {
     /// The limits on storage round trips and bytes, which `conformance/tests/server/round_trips.rs` uses.
     #[serde(flatten)]
     storage: serde_json::Map<String, serde_json::Value>,
@@ -70,7 +70,7 @@ struct TransactionCost {
 
 impl TransactionCost {
     /// Returns each count's name, its value, and the relative and absolute margins by which it may exceed its limit.
-    fn counts_with_margins(&self) -> [(&'static str, f64, f64, f64); 6] {
+    fn counts_with_tolerances(&self) -> [(&'static str, f64, f64, f64); 6] {
         // The counts of write loads depend on timing. A thread may already be asleep when its work arrives, which costs
         // two futex calls. Records that precede a commit may or may not be flushed with the next ones, and each flush
         // allocates its own buffers. Read-only loads are repeatable to within 1 %.
@@ -225,7 +225,7 @@ impl MeasuredServers {
             protocol: protocol.into(),
             syscalls: calls.total_calls(),
             // Flushes submitted through io_uring do not appear as system calls.
-            flushes: calls.flushes().max(each(long.log_writes, short.log_writes)),
+            flushes: calls.flush_count().max(each(long.log_writes, short.log_writes)),
             parses: each(long.parses, short.parses),
             plans: each(long.plans, short.plans),
             allocations: each(long.allocations, short.allocations),
@@ -237,7 +237,7 @@ impl MeasuredServers {
 
 impl MeasuredServers {
     /// Returns the limits to record: for each count, the maximum over several attempts.
-    fn measure_limits(&self) -> Vec<TransactionCost> {
+    fn measure_cost_limits(&self) -> Vec<TransactionCost> {
         let of_case = |(load, protocol)| {
             let counts = (0..MAX_ATTEMPTS).map(|_| self.transaction_cost(load, protocol).0);
             counts.reduce(|a, b| a.max_of_each_count(&b)).expect("there are attempts")
@@ -254,7 +254,7 @@ fn limits_path() -> PathBuf {
 fn describe_excess(cost: &TransactionCost, ceiling: &TransactionCost) -> String {
     let mut out = String::new();
     for ((name, count, ..), (_, most, share, absolute)) in
-        cost.counts_with_margins().into_iter().zip(ceiling.counts_with_margins())
+        cost.counts_with_tolerances().into_iter().zip(ceiling.counts_with_tolerances())
     {
         if count > most * (1.0 + share) + absolute {
             // Writing to a String cannot fail.
@@ -273,10 +273,11 @@ fn transactions_cost_no_more_than_recorded() {
     let counted = MeasuredServers::start();
     let accept = std::env::var_os("ACCEPT").is_some();
     let text = std::fs::read_to_string(limits_path()).expect("bench/ceilings.json exists");
-    let mut recorded: RecordedLimits = serde_json::from_str(&text).expect("bench/ceilings.json can be read");
+    let mut recorded: RecordedCostLimits =
+        serde_json::from_str(&text).expect("bench/ceilings.json can be read");
     if accept {
         assert!(counted.tracer.is_some(), "what cannot be counted here cannot be recorded here");
-        recorded.transactions = counted.measure_limits();
+        recorded.transactions = counted.measure_cost_limits();
         let text = serde_json::to_string_pretty(&recorded).expect("numbers can be written");
         std::fs::write(limits_path(), text + "\n").expect("bench/ceilings.json can be written");
         return;

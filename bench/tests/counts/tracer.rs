@@ -59,7 +59,7 @@ impl SyscallCounts {
     }
 
     /// Returns the number of `fsync` and `fdatasync` calls.
-    pub fn flushes(&self) -> f64 {
+    pub fn flush_count(&self) -> f64 {
         let of = |number: libc::c_long| self.0.get(&(number as usize)).copied().unwrap_or_default();
         of(libc::SYS_fsync) + of(libc::SYS_fdatasync)
     }

@@ -43,7 +43,7 @@ pub struct Case {
 const ROW_EXISTS_SQL: &str = "EXISTS (SELECT FROM t WHERE id = #)";
 const BEGIN_AND_INSERT_SQL: &str = "BEGIN / INSERT INTO t VALUES (#)";
 const ASYNC_COMMIT_SQL: &str = "SET synchronous_commit = off";
-const ALL_PROTOCOLS: &[Protocol] = &[Simple, Extended, Pipeline, Direct];
+const ALL_PROTOCOLS: &[Protocol] = &[Simple, Extended, Pipeline, Socketless];
 const SOCKET_PROTOCOLS: &[Protocol] = &[Simple, Extended, Pipeline];
 
 /// A template for a `ClientScript`: the allowed protocols, the setup, the request and the commit marker.
@@ -170,7 +170,7 @@ pub const DEPENDENT_UPDATE: &str = "UPDATE hot SET n = n + 1 WHERE id = #";
 
 /// The statements that a transaction runs once it depends on another transaction's commit, while that commit is not
 /// durable yet. Each statement's response would be different without that commit.
-const DEPENDENT_SCRIPTS: &[ScriptTemplate] = &[
+const COMMIT_DEPENDENT_SCRIPTS: &[ScriptTemplate] = &[
     (ALL_PROTOCOLS, "", "COMMIT", "COMMIT"),
     (ALL_PROTOCOLS, "", "INSERT INTO history VALUES (#) / COMMIT", "COMMIT"),
     (ALL_PROTOCOLS, "", "SELECT 'told' FROM t WHERE id = #", "told"),
@@ -192,7 +192,7 @@ const DEPENDENT_SCRIPTS: &[ScriptTemplate] = &[
     (ALL_PROTOCOLS, "", "SELECT 1/(id - #) FROM t WHERE id = #", "by zero"),
 ];
 
-/// Like `DEPENDENT_SCRIPTS`, but each script is the first statement of a transaction. That statement's snapshot
+/// Like `COMMIT_DEPENDENT_SCRIPTS`, but each script is the first statement of a transaction. That statement's snapshot
 /// contains only durable commits.
 const DEPENDENT_FIRST_STATEMENTS: &[ScriptTemplate] = &[
     (SOCKET_PROTOCOLS, "BEGIN", "DELETE FROM marks WHERE id IN (#, -#)", "DELETE 1"),
@@ -206,7 +206,7 @@ const DEPENDENT_FIRST_STATEMENTS: &[ScriptTemplate] = &[
 
 /// Returns a case with one commit, up to two more that each depend on the previous one, and a transaction that depends
 /// on the last.
-fn dependent_case(dice: &mut SeededRng) -> Case {
+fn dependent_commits_case(dice: &mut SeededRng) -> Case {
     let mut clients =
         vec![pick_script(dice, &[(ALL_PROTOCOLS, PREDECESSOR_TRANSACTION, "COMMIT", "COMMIT")])];
     let dependent = |dice: &mut SeededRng, ways: &[ScriptTemplate]| {
@@ -217,13 +217,13 @@ fn dependent_case(dice: &mut SeededRng) -> Case {
             ..part
         }
     };
-    for _ in 0..dice.below(3) {
+    for _ in 0..dice.next_below(3) {
         clients.push(dependent(dice, &[(&[Simple, Extended], "", "COMMIT", "COMMIT")]));
     }
     clients.push(if dice.chance(15) {
         pick_script(dice, DEPENDENT_FIRST_STATEMENTS)
     } else {
-        dependent(dice, DEPENDENT_SCRIPTS)
+        dependent(dice, COMMIT_DEPENDENT_SCRIPTS)
     });
     Case { clients, durable_condition: ROW_EXISTS_SQL }
 }
@@ -232,8 +232,8 @@ fn dependent_case(dice: &mut SeededRng) -> Case {
 /// set, which means that the seed's run is nearly over. Such an observation makes all commits synchronous for a while,
 /// which would hide bugs in later cases.
 pub fn random_case(dice: &mut SeededRng, is_late: bool) -> Case {
-    match dice.below(14) {
-        10.. => dependent_case(dice),
+    match dice.next_below(14) {
+        10.. => dependent_commits_case(dice),
         0..3 => Case { clients: vec![pick_script(dice, COMMIT_SCRIPTS)], durable_condition: ROW_EXISTS_SQL },
         3..5 => {
             let mut part = pick_script(dice, AFTER_COMMIT_SCRIPTS);

@@ -1,7 +1,7 @@
 //! A non-blocking test client that can be polled for the responses received so far.
 
 use redoubt_conformance::raw_client::{RawClient, encode_message, encode_startup};
-use redoubt_wire::{AuthProof, ClientInfo, ConnectionHost, ConnectionSource, DirectSession};
+use redoubt_wire::{AuthProof, ClientInfo, ConnectionHost, ConnectionSource, SocketlessSession};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::thread::JoinHandle;
@@ -16,7 +16,7 @@ pub enum Protocol {
     Pipeline,
     Replication,
     /// A session without a socket, as used by the Data API and the console.
-    Direct,
+    Socketless,
 }
 
 pub struct PollingClient {
@@ -29,7 +29,7 @@ pub struct PollingClient {
 
 enum ClientConnection {
     Socket(TcpStream, Protocol),
-    DirectIdle(Box<DirectSession>),
+    DirectIdle(Box<SocketlessSession>),
     DirectRunning(JoinHandle<Vec<u8>>),
     Ended,
 }
@@ -37,10 +37,10 @@ enum ClientConnection {
 impl PollingClient {
     /// Connects and runs statements that must succeed.
     pub fn connect(host: &ConnectionHost, port: u16, protocol: Protocol, setup: &[String]) -> PollingClient {
-        if protocol == Protocol::Direct {
+        if protocol == Protocol::Socketless {
             let visitor = ClientInfo::without_tls(ConnectionSource::Local);
             let mut direct =
-                host.log_in(&visitor, "postgres", "", AuthProof::Signature, &[]).expect("a session");
+                host.log_in(&visitor, "postgres", "", AuthProof::AccessKeySignature, &[]).expect("a session");
             setup.iter().for_each(|sql| drop(execute_direct(&mut direct, sql).expect(sql)));
             return PollingClient::new(
                 direct.session.process_id(),
@@ -149,7 +149,7 @@ pub fn query_value(client: &mut RawClient, sql: &str) -> String {
 }
 
 /// Runs a statement in a direct session. Returns the rows and the command tag, or the error.
-fn execute_direct(direct: &mut DirectSession, sql: &str) -> Result<String, String> {
+fn execute_direct(direct: &mut SocketlessSession, sql: &str) -> Result<String, String> {
     let mut rows = String::new();
     let done = direct.run_and_sync(|direct| {
         direct.execute(sql, &[], &mut |_, row, _| {

@@ -155,7 +155,7 @@ fn run(home: &Path, seed: u64) -> Vec<String> {
     query_value(&mut machine.client, "SELECT pg_create_logical_replication_slot('stream', 'test_decoding')");
     let (mut faults, mut promises) = (Vec::new(), Vec::new());
     for number in 10..10 + CASE_COUNT {
-        let kill = dice.chance(2).then(|| dice.below(1 << 30) as u64);
+        let kill = dice.chance(2).then(|| dice.next_below(1 << 30) as u64);
         let is_feedback = kill.is_none() && dice.chance(2);
         let promise = match is_feedback {
             true => Some(machine.run_subscriber_feedback_case(&mut publisher, number, &mut faults)),

@@ -16,7 +16,7 @@ use redoubt_crash_sim::CrashSimStorage;
 use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions, FailureAction};
 use redoubt_node::ShardOptions;
 
-const CLIENTS: u64 = 6;
+const CLIENT_COUNT: u64 = 6;
 const ROUNDS: u64 = 20;
 /// The number of transactions acknowledged to all clients together before the machine is killed. Each round adds a few,
 /// so that the kill interrupts different operations.
@@ -42,7 +42,7 @@ fn acknowledged_rows_survive_the_loss_of_unflushed_writes() {
     running.server.psql(CREATE_ACKED_TABLE_SQL);
     let mut noted = Vec::new();
     for round in 0..ROUNDS {
-        let clients = WriteClients::start(&running.server, CLIENTS, round * 1_000_000);
+        let clients = WriteClients::start(&running.server, CLIENT_COUNT, round * 1_000_000);
         clients.wait_for_acks(COMMITS_BEFORE_KILL + round * 7, &running.server);
         storage.kill(round);
         noted.extend(clients.finish());

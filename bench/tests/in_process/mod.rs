@@ -53,18 +53,18 @@ impl InProcessServer {
         let pages = settings.int(Parameter::SharedBuffers) as usize;
         let shared: Arc<dyn PageVolume> = Arc::new(volume.clone());
         let engine = Engine::open(shared, pages, 1).expect("an engine");
-        engine.pool().set_checks_redo(false);
+        engine.pool().set_redo_check_enabled(false);
         if is_new {
             redoubt_catalog::bootstrap(&engine).expect("catalogs");
             volume.wait_durable_blocking(engine.txns().last_commit_lsn()).expect("durable catalogs");
         }
-        engine.sweep_storage().expect("storage is freed");
+        engine.free_dead_storage().expect("storage is freed");
         let hba = HbaRules::parse(DEFAULT_HBA_FILE, ".".as_ref()).expect("the default rules are valid");
         let door = AuthManager::new(AuthRules { hba, ..AuthRules::default() }, 10);
         let instance = Instance::new(engine, Catalog::new(), settings, Box::new(VolumeDurability(volume)));
         let (port, here) = (unused_port(), IpAddr::V4(Ipv4Addr::LOCALHOST));
         let listeners = runtime.block_on(Listeners::bind(&[here], &[], port)).expect("the port is free");
-        let host = listeners.create_host(instance, door);
+        let host = listeners.create_connection_host(instance, door);
         runtime.spawn(listeners.serve(host.clone(), std::future::pending()));
         let server = Server::in_this_process(&home.join("volume"), port);
         InProcessServer { server, host, runtime: Some(runtime), _nodes: nodes }

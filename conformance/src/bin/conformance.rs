@@ -14,7 +14,8 @@
 use redoubt_conformance::{
     BLOCK_COUNT_SETTINGS, ContribSuite, Difference, ErrorCounts, ExecutorProxy, ExpectedExchange, FileRun,
     PostgisSuite, ReferenceRecordings, Score, StatementMatch, Suite, SuiteRun, TestServer, block_read_report,
-    draw_chart, project_path, readable_copy, redoubt_binary, score_file, scratch_dir, unused_port,
+    copy_suite_for_postgres_user, draw_chart, project_path, redoubt_binary, score_file, scratch_dir,
+    unused_port,
 };
 use std::io::{IsTerminal, Write};
 use std::path::Path;
@@ -384,7 +385,7 @@ fn diff_lines(theirs: &str, ours: &str) -> String {
 /// Runs the suite on both servers, and compares the numbers of blocks that they read.
 fn compare_block_reads() -> Result<(), String> {
     let home = scratch_dir("work");
-    let suite = readable_copy(&Suite::fetch()?, &home)?;
+    let suite = copy_suite_for_postgres_user(&Suite::fetch()?, &home)?;
     let run = |mut target: TestServer, name: &str| {
         target.settings = BLOCK_COUNT_SETTINGS;
         let mut run = SuiteRun::start(&suite, target, home.join(format!("{name}-output")), "regression")?;

@@ -19,7 +19,7 @@ use redoubt_conformance::generators::{
 };
 use redoubt_conformance::{
     BLOCK_COUNT_SETTINGS, ComparisonTally, ExecutorProxy, Suite, SwitchoverProxy, TestServer,
-    block_read_report, old_directory, readable_copy, redoubt_binary, scratch_dir, unused_port,
+    block_read_report, copy_suite_for_postgres_user, old_directory, redoubt_binary, scratch_dir, unused_port,
     unused_port_range,
 };
 use std::collections::BTreeMap;
@@ -134,8 +134,12 @@ fn parse_options() -> Result<Options, String> {
 fn run(options: &Options) -> Result<bool, String> {
     let suite = Suite::fetch()?;
     let home = scratch_dir("differential");
-    let mut theirs =
-        TestServer::postgres(&readable_copy(&suite, &home)?, &[], home.join("postgresql"), unused_port());
+    let mut theirs = TestServer::postgres(
+        &copy_suite_for_postgres_user(&suite, &home)?,
+        &[],
+        home.join("postgresql"),
+        unused_port(),
+    );
     let mut ours = TestServer::redoubt(
         &suite,
         redoubt_binary(),
@@ -270,7 +274,7 @@ fn print_tally(name: &str, tally: &ComparisonTally) -> bool {
         tally.different_order_count,
         tally.differences.len()
     );
-    print_counts("ageing", &tally.ageing_counts);
+    print_counts("ageing", &tally.aging_step_counts);
     print_counts("replicas", &tally.replica_match_counts);
     print_counts("scripts", &tally.event_counts);
     tally.differences.is_empty()

@@ -11,7 +11,7 @@ use std::net::{Ipv4Addr, TcpStream};
 /// The protocol number of a CancelRequest, which gets no response.
 const CANCEL_REQUEST_CODE: u32 = 80_877_102;
 /// The name of the savepoint that the proxy uses to undo each trial run of a query.
-const SAVEPOINT_NAME: &str = "both_executors";
+const TRIAL_SAVEPOINT_NAME: &str = "both_executors";
 
 /// The buffered messages from one side of the connection: the client or the server.
 struct MessageStream {
@@ -155,10 +155,10 @@ impl Connection<'_> {
         if !in_block {
             self.run_command("BEGIN")?;
         }
-        self.run_command(&format!("SAVEPOINT {SAVEPOINT_NAME}"))?;
+        self.run_command(&format!("SAVEPOINT {TRIAL_SAVEPOINT_NAME}"))?;
         self.run_command("SET LOCAL redoubt.executor = datafusion")?;
         let datafusion = self.run_query(text)?;
-        self.run_command(&format!("ROLLBACK TO SAVEPOINT {SAVEPOINT_NAME}"))?;
+        self.run_command(&format!("ROLLBACK TO SAVEPOINT {TRIAL_SAVEPOINT_NAME}"))?;
         let refusal =
             datafusion.error.as_ref().and_then(|(_, message)| message.split_once(UNSUPPORTED_SUFFIX));
         let found = match refusal {
@@ -171,8 +171,8 @@ impl Connection<'_> {
         };
         match in_block {
             true => {
-                self.run_command(&format!("ROLLBACK TO SAVEPOINT {SAVEPOINT_NAME}"))?;
-                self.run_command(&format!("RELEASE SAVEPOINT {SAVEPOINT_NAME}"))?;
+                self.run_command(&format!("ROLLBACK TO SAVEPOINT {TRIAL_SAVEPOINT_NAME}"))?;
+                self.run_command(&format!("RELEASE SAVEPOINT {TRIAL_SAVEPOINT_NAME}"))?;
             }
             false => self.run_command("ROLLBACK")?,
         }

@@ -17,7 +17,7 @@ use crate::rng::SeededRng;
 use crate::side_by_side::{
     Comparison, ComparisonTally, SessionPair, compare_responses, first_error, rows_and_tags, sorted_rows,
 };
-use steps::{Effect, StepKind};
+use steps::{StepEffect, StepKind};
 use subscriber::Subscriber;
 use table::Table;
 
@@ -30,7 +30,7 @@ pub(super) const DISCARD_PLANS_SQL: &str = "DISCARD PLANS";
 
 /// The number of random table changes (steps) before a logical replication subscription is first created. The delay
 /// lets most steps run without a subscription, because a server with a replication slot writes rows differently.
-const FIRST_SUBSCRIPTION_STEP: usize = 20;
+const STEPS_BEFORE_FIRST_SUBSCRIPTION: usize = 20;
 const SUBSCRIPTION_LENGTH_STEPS: usize = 40;
 const SUBSCRIPTION_PERIOD_STEPS: usize = 120;
 /// The maximum number of attempts to find a random step that applies to the table.
@@ -46,11 +46,11 @@ pub(super) struct TableAger {
     step_count: usize,
     subscriber: Option<Subscriber>,
     /// The step number at which the next logical replication subscription begins, or at which the current one began.
-    subscription_step: usize,
+    subscription_start_step: usize,
 }
 
 /// One random change to a table that has been run on PostgreSQL, with PostgreSQL's response.
-struct Step {
+struct ExecutedStep {
     kind: &'static StepKind,
     sql: String,
     response: Vec<Message>,
@@ -76,7 +76,11 @@ impl TableAger {
             step_count: 0,
             subscriber: None,
             // A subscription is tied to one instance's port.
-            subscription_step: if servers.has_switchovers { usize::MAX / 2 } else { FIRST_SUBSCRIPTION_STEP },
+            subscription_start_step: if servers.has_switchovers {
+                usize::MAX / 2
+            } else {
+                STEPS_BEFORE_FIRST_SUBSCRIPTION
+            },
         })
     }
 
@@ -94,13 +98,13 @@ impl TableAger {
         steps: usize,
         tally: &mut ComparisonTally,
     ) -> Result<(), String> {
-        if self.step_count >= self.subscription_step + SUBSCRIPTION_LENGTH_STEPS {
+        if self.step_count >= self.subscription_start_step + SUBSCRIPTION_LENGTH_STEPS {
             self.unsubscribe(tally)?;
         }
-        if self.subscriber.is_none() && self.step_count >= self.subscription_step {
-            tally.ageing_history.push(format!("-- {table} gets a subscriber"));
+        if self.subscriber.is_none() && self.step_count >= self.subscription_start_step {
+            tally.schema_change_history.push(format!("-- {table} gets a subscriber"));
             self.subscriber = Some(Subscriber::start(&mut self.sessions, table)?);
-            self.subscription_step = self.step_count;
+            self.subscription_start_step = self.step_count;
         }
         self.sessions.execute("DELETE FROM ageing.log")?;
         for kind in std::iter::repeat_n(None, steps).chain([Some(&steps::UPDATE_STEPS)]) {
@@ -118,14 +122,14 @@ impl TableAger {
         tally: &mut ComparisonTally,
     ) -> Result<(), String> {
         tables.iter().try_for_each(|table| {
-            let steps = 1 + self.rng.below(8);
+            let steps = 1 + self.rng.next_below(8);
             self.age_table(table, steps, tally)
         })
     }
 
     /// Applies a few random schema changes or maintenance steps to one of these tables, preferring the one that has a
     /// logical replication subscriber.
-    pub(super) fn age_one_table(
+    pub(super) fn randomly_alter_one_table(
         &mut self,
         tables: &[&str],
         tally: &mut ComparisonTally,
@@ -133,7 +137,7 @@ impl TableAger {
         let published =
             tables.iter().find(|table| self.subscriber.as_ref().is_some_and(|it| it.table == **table));
         let table = published.filter(|_| self.rng.chance(50)).unwrap_or_else(|| self.rng.pick(tables));
-        let steps = 1 + self.rng.below(4);
+        let steps = 1 + self.rng.next_below(4);
         self.age_table(table, steps, tally)
     }
 
@@ -155,7 +159,7 @@ impl TableAger {
 
     /// Applies random schema changes and maintenance to a table in PostgreSQL only. Returns the statements that can be
     /// included in a replayable script.
-    pub(super) fn age_in_postgres_only(
+    pub(super) fn alter_randomly_in_postgres_only(
         &mut self,
         table: &str,
         steps: usize,
@@ -165,7 +169,7 @@ impl TableAger {
         for _ in 0..steps {
             let step = self.random_step(table, None)?.filter(|step| first_error(&step.response).is_none());
             if let Some(step) = step.filter(|step| !step.sql.starts_with("VACUUM")) {
-                *tally.ageing_counts.entry(step.kind.name).or_default() += 1;
+                *tally.aging_step_counts.entry(step.kind.name).or_default() += 1;
                 script.push(step.sql);
             }
         }
@@ -176,14 +180,18 @@ impl TableAger {
     /// generator calls this before it commits any DDL itself, and when it finishes.
     pub(super) fn unsubscribe(&mut self, tally: &mut ComparisonTally) -> Result<(), String> {
         let Some(subscriber) = self.subscriber.take() else { return Ok(()) };
-        self.subscription_step += SUBSCRIPTION_PERIOD_STEPS;
-        *tally.ageing_counts.entry("subscriber").or_default() +=
+        self.subscription_start_step += SUBSCRIPTION_PERIOD_STEPS;
+        *tally.aging_step_counts.entry("subscriber").or_default() +=
             subscriber.finish_and_compare(&mut self.sessions.redoubt)?;
-        tally.ageing_history.push("-- the subscription ends".into());
+        tally.schema_change_history.push("-- the subscription ends".into());
         Ok(())
     }
 
-    fn random_step(&mut self, table: &str, kind: Option<&'static StepKind>) -> Result<Option<Step>, String> {
+    fn random_step(
+        &mut self,
+        table: &str,
+        kind: Option<&'static StepKind>,
+    ) -> Result<Option<ExecutedStep>, String> {
         let table = Table::read(&mut self.sessions.postgres, table)?;
         for _ in 0..MAX_ATTEMPTS {
             let kind = kind.unwrap_or_else(|| *self.rng.pick(&self.step_kinds));
@@ -202,39 +210,43 @@ impl TableAger {
         table: &Table,
         kind: &'static StepKind,
         template: &str,
-    ) -> Result<Option<Step>, String> {
-        if kind.effect == Effect::Unpublished && self.subscriber.is_some() {
+    ) -> Result<Option<ExecutedStep>, String> {
+        if kind.effect == StepEffect::MayNotReplicate && self.subscriber.is_some() {
             return Ok(None);
         }
-        let is_bound = kind.effect == Effect::Rows && table.has_row_security && self.rng.chance(75);
+        let is_bound = kind.effect == StepEffect::Rows && table.has_row_security && self.rng.chance(75);
         let template = String::from(if is_bound { "SET LOCAL ROLE bound; " } else { "" })
-            + &self.rng.expand_alternatives(template).replace('#', &self.rng.below(1_000_000).to_string());
+            + &self
+                .rng
+                .expand_alternatives(template)
+                .replace('#', &self.rng.next_below(1_000_000).to_string());
         let Some(sql) = table.fill_template(&template, &mut self.rng, &mut self.sessions.postgres)? else {
             return Ok(None);
         };
         self.step_count += 1;
         let response = run_statement(&mut self.sessions.postgres, &sql);
-        if kind.effect != Effect::Rows {
+        if kind.effect != StepEffect::Rows {
             self.sessions.postgres.query(DISCARD_PLANS_SQL);
         }
-        let fits = first_error(&response)
-            .is_none_or(|error| kind.effect == Effect::Rows && !error.starts_with(PROGRAM_LIMIT_EXCEEDED));
-        Ok(fits.then_some(Step { kind, sql, response }))
+        let fits = first_error(&response).is_none_or(|error| {
+            kind.effect == StepEffect::Rows && !error.starts_with(PROGRAM_LIMIT_EXCEEDED)
+        });
+        Ok(fits.then_some(ExecutedStep { kind, sql, response }))
     }
 
     /// Runs a step on Redoubt after it has run on PostgreSQL, and compares the responses.
-    fn run_on_redoubt(&mut self, step: Step, tally: &mut ComparisonTally) -> Result<(), String> {
+    fn run_on_redoubt(&mut self, step: ExecutedStep, tally: &mut ComparisonTally) -> Result<(), String> {
         let answer = run_statement(&mut self.sessions.redoubt, &step.sql);
-        tally.ageing_history.push(step.sql.clone());
+        tally.schema_change_history.push(step.sql.clone());
         if !are_both_violation_errors(&step.response, &answer) {
             match compare_responses(&step.response, &answer, rows_and_tags) {
-                Comparison::Same => *tally.ageing_counts.entry(step.kind.name).or_default() += 1,
+                Comparison::Same => *tally.aging_step_counts.entry(step.kind.name).or_default() += 1,
                 Comparison::BothFailed => {}
                 other => return Err(format!("{}: {other:?}", step.sql)),
             }
         }
         match &mut self.subscriber {
-            Some(subscriber) if step.kind.effect == Effect::Columns => {
+            Some(subscriber) if step.kind.effect == StepEffect::AddsOrDropsColumn => {
                 subscriber.mirror_column_changes(&mut self.sessions)
             }
             _ => Ok(()),

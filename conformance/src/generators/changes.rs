@@ -14,7 +14,7 @@ use crate::side_by_side::{
 pub const GENERATOR: Generator = Generator { name: "changes", default_cases: 1000, run };
 
 /// The number of statements after which the tables are refilled.
-const STATEMENTS_PER_REFILL: usize = 10;
+const STATEMENTS_PER_TABLE_REFILL: usize = 10;
 const STATEMENTS_PER_SCHEMA_CHANGE: usize = 5;
 /// The target tables. Referenced tables come first.
 const TABLES: &[&str] = &[
@@ -32,7 +32,8 @@ const TABLES: &[&str] = &[
 ];
 const VIEWS: &[&str] = &["filtered", "checked", "barrier", "instead"];
 /// The targets in which `k` is unique.
-const KEYED_TARGETS: &[&str] = &["plain", "parted", "triggered", "spelled", "filtered", "checked", "barrier"];
+const TARGETS_WITH_UNIQUE_KEY: &[&str] =
+    &["plain", "parted", "triggered", "spelled", "filtered", "checked", "barrier"];
 const MERGE_TARGETS: &[&str] =
     &["plain", "parted", "listed", "base", "ONLY base", "triggered", "spelled", "cascading"];
 /// Deletes the audit entries that cannot be compared: PostgreSQL 15 omits or repeats rows in UPDATE's transition tables
@@ -43,7 +44,7 @@ const DELETE_MOVED_ROW_AUDITS_SQL: &str =
 /// inserts into a parent that has statement triggers for UPDATE.
 const PARENT_GENERATED_COLUMNS_SQL: &str =
     "SELECT attname FROM pg_attribute WHERE attrelid = 'base'::regclass AND attgenerated <> ''";
-const PLAN_METHODS: &[&str] = &["seqscan", "hashjoin", "nestloop", "hashagg", "indexscan"];
+const PLANNER_METHOD_NAMES: &[&str] = &["seqscan", "hashjoin", "nestloop", "hashagg", "indexscan"];
 
 fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) -> Result<(), String> {
     let mut both = SessionPair::new(servers, include_str!("changes/tables.sql"))?;
@@ -61,11 +62,12 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) 
         both.execute(&switches.reset_sql())?;
         both.execute(&history)?;
         changes.aged_table = *changes.rng.pick(TABLES);
-        for step in 0..STATEMENTS_PER_REFILL {
+        for step in 0..STATEMENTS_PER_TABLE_REFILL {
             if step % STATEMENTS_PER_SCHEMA_CHANGE == 0 {
-                let known = tally.ageing_history.len();
+                let known = tally.schema_change_history.len();
                 ageing.age_each_table(&[changes.aged_table], tally)?;
-                history.extend(tally.ageing_history[known..].iter().map(|step| format!(";\n  {step}")));
+                history
+                    .extend(tally.schema_change_history[known..].iter().map(|step| format!(";\n  {step}")));
                 both.postgres.query(DISCARD_PLANS_SQL);
             }
             changes.unused_key_offset = 100 << step;
@@ -144,7 +146,7 @@ impl ChangeGenerator {
     }
 
     fn random_transaction(&mut self) -> String {
-        let statement = match self.rng.below(6) {
+        let statement = match self.rng.next_below(6) {
             0 => self.random_merge(),
             1 => format!(
                 "WITH c AS ({} RETURNING x.k, x.a) INSERT INTO audit SELECT concat(c, s) FROM c LEFT JOIN source s USING (k)",
@@ -154,20 +156,20 @@ impl ChangeGenerator {
             3 => format!("{} RETURNING x.*, x", self.random_change()),
             _ => format!("{} RETURNING x.k, {}", self.random_change(), self.random_number_expr(&["x"])),
         };
-        match self.rng.below(3) {
-            0 => format!("SET LOCAL enable_{} = off; {statement}", self.rng.pick(PLAN_METHODS)),
+        match self.rng.next_below(3) {
+            0 => format!("SET LOCAL enable_{} = off; {statement}", self.rng.pick(PLANNER_METHOD_NAMES)),
             _ => statement,
         }
     }
 
     fn random_change(&mut self) -> String {
-        let target = match self.rng.below(3) {
+        let target = match self.rng.next_below(3) {
             0 => *self.rng.pick(VIEWS),
             1 => self.aged_table,
             _ => *self.rng.pick(TABLES),
         };
         let (own, joined) = (&["x"], &["x", "s"]);
-        match self.rng.below(9) {
+        match self.rng.next_below(9) {
             0 => self.random_insert(
                 target,
                 if target.ends_with("ing") || target == "grandchild" { 0 } else { self.unused_key_offset },
@@ -181,14 +183,14 @@ impl ChangeGenerator {
             5 | 6 => format!(
                 "UPDATE {target} x SET {} FROM {} WHERE {} AND {}",
                 self.random_assignments(joined),
-                self.random_source(),
+                self.random_from_item(),
                 self.random_join_condition(),
                 self.random_condition(joined)
             ),
             7 => format!("DELETE FROM {target} x WHERE {}", self.random_filter(target)),
             _ => format!(
                 "DELETE FROM {target} x USING {} WHERE {} AND {}",
-                self.random_source(),
+                self.random_from_item(),
                 self.random_join_condition(),
                 self.random_condition(joined)
             ),
@@ -199,19 +201,19 @@ impl ChangeGenerator {
         if among.contains(&self.aged_table) && self.rng.chance(50) {
             self.aged_table
         } else {
-            among[self.rng.below(among.len())]
+            among[self.rng.next_below(among.len())]
         }
     }
 
     fn random_insert(&mut self, target: &str, shift: u32) -> String {
         let (k, a) = (self.rng.between(0, 28), self.rng.between(0, 7));
-        let rows = match self.rng.below(4) {
+        let rows = match self.rng.next_below(4) {
             0 => format!("(k, a) VALUES ({k} + {shift}, {a})"),
             1 => format!("(t, k, a) VALUES (DEFAULT, {k} + {shift}, {a}), ('b', {k} + 1 + {shift}, DEFAULT)"),
             _ => format!(
                 "(k, a, t) SELECT s.k + {shift}, {}, s.t FROM {} WHERE {}",
                 self.random_number_expr(&["s"]),
-                self.random_source(),
+                self.random_from_item(),
                 self.random_condition(&["s"])
             ),
         };
@@ -219,8 +221,8 @@ impl ChangeGenerator {
     }
 
     fn random_upsert(&mut self) -> String {
-        let (target, rows) = (self.random_target(KEYED_TARGETS), &["x", "excluded"]);
-        let action = match self.rng.below(4) {
+        let (target, rows) = (self.random_target(TARGETS_WITH_UNIQUE_KEY), &["x", "excluded"]);
+        let action = match self.rng.next_below(4) {
             0 => "DO NOTHING".into(),
             1 => format!("(k) DO UPDATE SET {}", self.random_assignments(rows)),
             _ => format!(
@@ -234,9 +236,9 @@ impl ChangeGenerator {
 
     fn random_merge(&mut self) -> String {
         let (target, rows) = (self.random_target(MERGE_TARGETS), &["x", "s"]);
-        let mut text = format!("MERGE INTO {target} x USING {} ON s.k = x.k", self.random_source());
-        for _ in 0..=self.rng.below(4) {
-            text += &match self.rng.below(6) {
+        let mut text = format!("MERGE INTO {target} x USING {} ON s.k = x.k", self.random_from_item());
+        for _ in 0..=self.rng.next_below(4) {
+            text += &match self.rng.next_below(6) {
                 0 => format!(" WHEN MATCHED AND {} THEN DELETE", self.random_condition(rows)),
                 1 => format!(" WHEN MATCHED AND {} THEN DO NOTHING", self.random_condition(rows)),
                 2 | 3 => format!(
@@ -257,9 +259,9 @@ impl ChangeGenerator {
     }
 
     /// Returns a random FROM item with the alias `s`, whose column `k` is unique.
-    fn random_source(&mut self) -> String {
-        match self.rng.below(7) {
-            0 | 1 => format!("{} s", self.rng.pick(KEYED_TARGETS)),
+    fn random_from_item(&mut self) -> String {
+        match self.rng.next_below(7) {
+            0 | 1 => format!("{} s", self.rng.pick(TARGETS_WITH_UNIQUE_KEY)),
             2 => format!(
                 "(SELECT k, max(a) a, min(t) t FROM {} WHERE k > 0 GROUP BY k) s",
                 self.rng.pick(TABLES)
@@ -283,7 +285,7 @@ impl ChangeGenerator {
 
     fn random_assignments(&mut self, rows: &[&str]) -> String {
         let row = *self.rng.pick(rows);
-        match self.rng.below(8) {
+        match self.rng.next_below(8) {
             0 => format!("k = x.k + {}", self.unused_key_offset),
             1 => format!("k = x.k, t = {row}.t || 'u'"),
             2 => "a = DEFAULT, t = DEFAULT".into(),
@@ -295,7 +297,7 @@ impl ChangeGenerator {
 
     /// Returns a condition that may read the target table again, in its state before the statement.
     fn random_filter(&mut self, target: &str) -> String {
-        match self.rng.below(6) {
+        match self.rng.next_below(6) {
             0 => format!("x.k IN (SELECT i.a FROM {target} i WHERE {})", self.random_condition(&["i"])),
             1 => format!("x.a < (SELECT avg(i.a) FROM {target} i WHERE i.t = x.t)"),
             2 => format!("NOT EXISTS (SELECT FROM {target} i WHERE i.k = x.k - 1)"),
@@ -305,7 +307,7 @@ impl ChangeGenerator {
 
     fn random_condition(&mut self, rows: &[&str]) -> String {
         let (row, n) = (*self.rng.pick(rows), self.rng.between(0, 7));
-        match self.rng.below(13) {
+        match self.rng.next_below(13) {
             0 => format!("{row}.k = {}", n * 3),
             1 => format!("{row}.k BETWEEN {n} AND {}", n * 4),
             2 => format!("{row}.a IS NULL"),
@@ -327,7 +329,7 @@ impl ChangeGenerator {
 
     fn random_number_expr(&mut self, rows: &[&str]) -> String {
         let (row, n) = (*self.rng.pick(rows), self.rng.between(0, 7));
-        match self.rng.below(6) {
+        match self.rng.next_below(6) {
             0 => n.to_string(),
             1 => format!("{row}.a + 1"),
             2 => format!("{row}.k % 7"),

@@ -41,7 +41,7 @@ impl HintGenerator {
 
     /// Adds hints to the statement with a probability of one in three.
     pub(super) fn maybe_add_hints(&mut self, text: &str, tables: &[&str]) -> String {
-        if self.0.below(3) == 0 { self.add_hints(text, tables) } else { text.into() }
+        if self.0.next_below(3) == 0 { self.add_hints(text, tables) } else { text.into() }
     }
 
     /// Prefixes the statement with a comment of hints for its aliases and for those of `tables` that it mentions.
@@ -49,7 +49,7 @@ impl HintGenerator {
         let names = relation_names_in(text, tables);
         // A name may be ambiguous, and the message about that must not become part of the response.
         let mut hints = vec!["Set(pg_hint_plan.parse_messages debug1)".to_string()];
-        for _ in 0..self.0.below(8) + 1 {
+        for _ in 0..self.0.next_below(8) + 1 {
             hints.extend(self.random_hint(&names));
         }
         format!("/*+ {} */ {text}", hints.join(" "))
@@ -58,13 +58,13 @@ impl HintGenerator {
     fn random_hint(&mut self, names: &[&str]) -> Option<String> {
         let rng = &mut self.0;
         // Names that are close together in the text usually belong to the same join.
-        let start = rng.below(names.len().max(1));
-        let mut near = Vec::from_iter(names.iter().skip(start).take(2 + rng.below(3)).copied());
+        let start = rng.next_below(names.len().max(1));
+        let mut near = Vec::from_iter(names.iter().skip(start).take(2 + rng.next_below(3)).copied());
         for at in 1..near.len() {
-            near.swap(at, rng.below(at + 1));
+            near.swap(at, rng.next_below(at + 1));
         }
         let (first, all) = (*near.first()?, near.join(" "));
-        Some(match rng.below(if near.len() > 1 { 20 } else { 8 }) {
+        Some(match rng.next_below(if near.len() > 1 { 20 } else { 8 }) {
             0..5 => format!("{}({first})", rng.pick(SCAN_HINTS)),
             5 => format!(
                 "{}Regexp({first} {})",
@@ -86,7 +86,7 @@ fn random_join_order(rng: &mut SeededRng, names: &[&str]) -> String {
     if let [name] = names {
         return (*name).into();
     }
-    let (outer, inner) = names.split_at(1 + rng.below(names.len() - 1));
+    let (outer, inner) = names.split_at(1 + rng.next_below(names.len() - 1));
     format!("({} {})", random_join_order(rng, outer), random_join_order(rng, inner))
 }
 

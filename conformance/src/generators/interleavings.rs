@@ -21,7 +21,7 @@ pub const GENERATOR: Generator = Generator { name: "interleavings", default_case
 const TABLES_SQL: &str = include_str!("interleavings/tables.sql");
 const ISOLATION_LEVELS: &[&str] =
     &["READ COMMITTED", "READ COMMITTED", "READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"];
-const PLAN_METHODS: &[&str] =
+const PLANNER_METHOD_NAMES: &[&str] =
     &["seqscan", "indexscan", "bitmapscan", "nestloop", "hashjoin", "mergejoin", "hashagg"];
 
 struct InterleavingRun {
@@ -61,7 +61,7 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) 
             ours.wait_for_response()?;
         }
         run.script.extend((!settings.is_empty()).then(|| format!("both: {settings}")));
-        run.run_case(&mut SeededRng::new(seeds.below(usize::MAX) as u64), &mut ageing, tally)?;
+        run.run_case(&mut SeededRng::new(seeds.next_below(usize::MAX) as u64), &mut ageing, tally)?;
         let script = std::mem::take(&mut run.script).join("\n");
         tally.record(&script, std::mem::replace(&mut run.first_mismatch, Comparison::Same));
     }
@@ -78,7 +78,7 @@ impl InterleavingRun {
         let (subject, level) = (CaseTables::choose(rng), *rng.pick(ISOLATION_LEVELS));
         self.observer.execute(&format!("{}; {DRAIN_TRIGGER_LOG_SQL}", subject.reset_sql()))?;
         if rng.chance(25) {
-            ageing.age_each_table(&subject.tables(), tally)?;
+            ageing.age_each_table(&subject.table_names(), tally)?;
         }
         let mut is_open = [false; 2];
         let mut who = 0;
@@ -104,7 +104,7 @@ impl InterleavingRun {
         }
         let contents = format!("{}; {DRAIN_TRIGGER_LOG_SQL}", subject.contents_query());
         let tables = self.observer.compare_query(&contents, sorted_rows)?;
-        self.first_mismatch.keep_first(&contents, tables);
+        self.first_mismatch.keep_first_mismatch(&contents, tables);
         self.replicas.check_now(
             &subject.contents_query(),
             "after interleaved transactions",
@@ -133,7 +133,8 @@ impl InterleavingRun {
         // Whether a statement fails before or after it waits depends on the order of its rows.
         if self.compare_responses(who, statement)? && waits[0] != waits[1] {
             let name = if waits[0] { "PostgreSQL" } else { "Redoubt" };
-            self.first_mismatch.keep_first(statement, Comparison::Different(format!("only {name} waits")));
+            self.first_mismatch
+                .keep_first_mismatch(statement, Comparison::Different(format!("only {name} waits")));
         }
         Ok(has_waited)
     }
@@ -152,13 +153,13 @@ impl InterleavingRun {
             }
             _ => compare_responses(&theirs, &ours, rows_and_tags),
         };
-        self.first_mismatch.keep_first(statement, outcome);
+        self.first_mismatch.keep_first_mismatch(statement, outcome);
         Ok(states == [None, None])
     }
 }
 
 fn random_begin_sql(rng: &mut SeededRng, level: &str, role: &str) -> String {
-    let disabled = PLAN_METHODS.iter().filter(|_| rng.chance(20));
+    let disabled = PLANNER_METHOD_NAMES.iter().filter(|_| rng.chance(20));
     let settings: String = disabled.map(|method| format!("; SET LOCAL enable_{method} = off")).collect();
     format!("BEGIN ISOLATION LEVEL {level}; SET LOCAL ROLE {role}{settings}")
 }

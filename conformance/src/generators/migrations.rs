@@ -19,7 +19,7 @@ use crate::side_by_side::{Comparison, ComparisonTally, query_rows};
 use player::CaseRunner;
 use script::{SessionRole, Step};
 
-pub(super) use player::NEW_SCHEMA;
+pub(super) use player::RECREATE_SCHEMA_SQL;
 
 pub const GENERATOR: Generator = Generator { name: "migrations", default_cases: 40, run };
 
@@ -70,15 +70,16 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) 
         tally.record(&script, verdict);
         if number % 4 == 3
             && are_alike
-            && probes::tables(&mut ageing.sessions.postgres)?.contains(&format!("app.{}", case.command_table))
+            && probes::list_tables(&mut ageing.sessions.postgres)?
+                .contains(&format!("app.{}", case.command_table))
         {
             // Whether a case is compared to its end can depend on timing. Restore the RNG afterwards, so that later
             // cases do not.
             let before = ageing.rng.clone();
-            tally.ageing_history.push(script);
+            tally.schema_change_history.push(script);
             ageing.age_table(case.command_table, AGEING_STEP_COUNT, tally)?;
             ageing.unsubscribe(tally)?;
-            tally.ageing_history.clear();
+            tally.schema_change_history.clear();
             ageing.rng = before;
         }
     }
@@ -94,8 +95,8 @@ fn with_ageing_steps(
     tally: &mut ComparisonTally,
 ) -> Result<Vec<Step>, String> {
     let tables = Vec::from_iter(steps.iter().map(|step| step.sql.as_str())).join("; ");
-    query_rows(&mut ageing.sessions.postgres, &format!("{NEW_SCHEMA}; {tables}"))?;
-    let past = ageing.age_in_postgres_only(table, AGEING_STEP_COUNT, tally)?;
+    query_rows(&mut ageing.sessions.postgres, &format!("{RECREATE_SCHEMA_SQL}; {tables}"))?;
+    let past = ageing.alter_randomly_in_postgres_only(table, AGEING_STEP_COUNT, tally)?;
     steps.push(Step::new(SessionRole::Setup, "COMMIT"));
     steps.extend(past.iter().map(|sql| Step::new(SessionRole::Setup, &format!("{sql}; COMMIT"))));
     Ok(steps)

@@ -47,7 +47,7 @@ pub(super) fn write_to_existing_tables(
     for statement in query_rows(&mut ours, GENERATE_CLEANUP_SQL)? {
         query_rows(&mut ours, &statement)?;
     }
-    copy_to_postgres(servers)?;
+    copy_tables_to_postgres(servers)?;
     let mut ageing =
         TableAger::new(servers, seed, &[&OTHER_WRITE_STEPS, &STRICT_POLICY_STEPS, &INTEGER_WIDENING_STEPS])?;
     for (table, turn) in tables.iter().zip(seed..) {
@@ -72,13 +72,13 @@ pub(super) fn write_to_existing_tables(
     ageing.sessions.execute(&format!(
         "DROP SCHEMA {schemas} CASCADE; DROP ROLE bound; CREATE SCHEMA public; GRANT USAGE ON SCHEMA public TO PUBLIC"
     ))?;
-    tally.ageing_history.clear();
+    tally.schema_change_history.clear();
     Ok(())
 }
 
 /// Copies Redoubt's tables to PostgreSQL. Extensions and constraints that PostgreSQL cannot restore are dropped in
 /// Redoubt too.
-fn copy_to_postgres(servers: &Servers) -> Result<(), String> {
+fn copy_tables_to_postgres(servers: &Servers) -> Result<(), String> {
     let [mut theirs, mut ours] = [servers.postgres_port, servers.redoubt_port].map(RawClient::open_session);
     let available = query_rows(&mut theirs, "SELECT name FROM pg_available_extensions")?;
     for name in query_rows(&mut ours, "SELECT extname FROM pg_extension")?

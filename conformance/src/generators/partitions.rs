@@ -13,7 +13,7 @@ use crate::side_by_side::{Comparison, SessionPair, compare_responses, rows_as_te
 pub(super) const GENERATOR: Generator = Generator { name: "partitions", default_cases: 600, run };
 
 const QUERIES_PER_SCHEMA: usize = 40;
-const QUERIES_PER_AGEING: usize = 10;
+const QUERIES_PER_SCHEMA_CHANGE: usize = 10;
 const TABLE_NAMES: [&str; 3] = ["p", "q", "r"];
 /// The exclusive upper bound of key values.
 const KEY_VALUE_LIMIT: usize = 12;
@@ -38,7 +38,7 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) 
     let mut hints = HintGenerator::new(&mut ours, seed);
     let mut definitions = ViewChecker::new(servers);
     for number in 0..cases {
-        if number % QUERIES_PER_AGEING == 0 {
+        if number % QUERIES_PER_SCHEMA_CHANGE == 0 {
             replicas.run_round(&TABLE_NAMES, tally)?;
         }
         if number % QUERIES_PER_SCHEMA == 0 {
@@ -50,11 +50,11 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) 
                 .map(|name| recreate_table_sql(dice, name, strategy, key, key_type, is_pair))
                 .concat();
             ageing.unsubscribe(tally)?;
-            tally.ageing_history.clear();
+            tally.schema_change_history.clear();
             both.execute(&schema)?;
             ageing.age_each_table(&TABLE_NAMES, tally)?;
-        } else if number % QUERIES_PER_AGEING == 0 {
-            ageing.age_one_table(&TABLE_NAMES, tally)?;
+        } else if number % QUERIES_PER_SCHEMA_CHANGE == 0 {
+            ageing.randomly_alter_one_table(&TABLE_NAMES, tally)?;
         }
         let drawn = WEIGHTED_SETTINGS.iter().filter(|(_, percent)| dice.chance(*percent));
         let settings = String::from_iter(drawn.map(|(setting, _)| format!("SET LOCAL {setting}; ")))
@@ -88,7 +88,7 @@ fn recreate_table_sql(
     );
     for (at, bound) in random_bounds(rng, strategy, is_pair).iter().enumerate() {
         let own = format!("{name}{at}");
-        text += &match rng.below(8) {
+        text += &match rng.next_below(8) {
             0 => continue,
             1 => format!(
                 "CREATE TABLE {own} (c int, b int, a {key_type}); ALTER TABLE {name} ATTACH PARTITION {own} {bound}; "
@@ -100,7 +100,7 @@ fn recreate_table_sql(
             _ => format!("CREATE TABLE {own} PARTITION OF {name} {bound}; "),
         };
     }
-    let (salt, indexed) = (rng.below(1000), rng.pick(&["a", "a, b", "c"]));
+    let (salt, indexed) = (rng.next_below(1000), rng.pick(&["a", "a, b", "c"]));
     text + &format!(
         "DO $$BEGIN FOR i IN 1..30 LOOP BEGIN \
          INSERT INTO {name} VALUES (round(nullif(abs(hashint4(i + {salt})) % ({KEY_VALUE_LIMIT} + 1), {KEY_VALUE_LIMIT}), i % 3), nullif(i % 4, 3), i); \
@@ -114,7 +114,7 @@ fn random_bounds(rng: &mut SeededRng, strategy: &str, is_pair: bool) -> Vec<Stri
         return (0..step).map(|at| format!("FOR VALUES WITH (MODULUS {step}, REMAINDER {at})")).collect();
     }
     let second = if is_pair { *rng.pick(&[", 1", ", 1", ", MINVALUE", ", MAXVALUE"]) } else { "" };
-    let with_null = rng.below(KEY_VALUE_LIMIT / 2) * step;
+    let with_null = rng.next_below(KEY_VALUE_LIMIT / 2) * step;
     let bounded = (0..KEY_VALUE_LIMIT).step_by(step).map(|from| {
         if strategy == "RANGE" {
             return format!("FOR VALUES FROM ({from}{second}) TO ({}{second})", from + step);
@@ -140,14 +140,14 @@ fn random_statement(rng: &mut SeededRng, key: &str) -> String {
     }
     let [one, other, third] = [(); 3].map(|()| *rng.pick(&names));
     let (table, to_table) = (*rng.pick(&TABLE_NAMES), random_join_condition(rng, key, third, "t"));
-    let condition = match rng.below(8) {
+    let condition = match rng.next_below(8) {
         0 => format!("EXISTS (SELECT FROM {table} t WHERE {to_table})"),
         1 => format!("NOT EXISTS (SELECT FROM {table} t WHERE {to_table})"),
         2..5 => random_filter(rng, third),
         _ => "true".into(),
     };
     let (from, key) = (format!("{from} WHERE {condition}"), key.replace('@', &format!("{one}.")));
-    match rng.below(10) {
+    match rng.next_below(10) {
         0 | 1 => format!("SELECT {key}, count(*), sum({other}.c) FROM {from} GROUP BY 1 ORDER BY 1"),
         2 => format!(
             "SELECT {key}, {one}.b, count(DISTINCT {other}.c) FROM {from} GROUP BY 2, 1 HAVING min({other}.c) > (SELECT 3) ORDER BY 1 DESC, 2"
@@ -166,9 +166,9 @@ fn random_statement(rng: &mut SeededRng, key: &str) -> String {
 
 fn random_from_item(rng: &mut SeededRng) -> String {
     let table = *rng.pick(&TABLE_NAMES);
-    match rng.below(16) {
+    match rng.next_below(16) {
         0..4 => format!("(SELECT a, b, coalesce(c, 0) c FROM {table} WHERE {})", random_filter(rng, table)),
-        4 => format!("(SELECT * FROM (VALUES ({}, 1, 5)) v(a, b, c))", rng.below(KEY_VALUE_LIMIT)),
+        4 => format!("(SELECT * FROM (VALUES ({}, 1, 5)) v(a, b, c))", rng.next_below(KEY_VALUE_LIMIT)),
         5 | 6 => format!(
             "(SELECT a, b, c FROM {table} WHERE {} UNION ALL SELECT a, b, 1 FROM p)",
             random_filter(rng, table)
@@ -180,7 +180,7 @@ fn random_from_item(rng: &mut SeededRng) -> String {
 
 fn random_join_condition(rng: &mut SeededRng, key: &str, one: &str, other: &str) -> String {
     let keys = [one, other].map(|name| key.replace('@', &format!("{name}."))).join(" = ");
-    match rng.below(10) {
+    match rng.next_below(10) {
         0 => format!("{one}.a = {other}.b"),
         1..5 => format!("{keys} AND {one}.b = {other}.b"),
         5 => format!("{keys} AND {}", random_filter(rng, other)),
@@ -207,5 +207,7 @@ fn random_filter(rng: &mut SeededRng, name: &str) -> String {
         "(@a > #) = false",
         "# > 5",
     ];
-    rng.pick(&forms).replace('@', &format!("{name}.")).replace('#', &rng.below(KEY_VALUE_LIMIT).to_string())
+    rng.pick(&forms)
+        .replace('@', &format!("{name}."))
+        .replace('#', &rng.next_below(KEY_VALUE_LIMIT).to_string())
 }

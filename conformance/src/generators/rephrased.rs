@@ -9,11 +9,11 @@ use crate::side_by_side::{Comparison, ComparisonTally, SessionPair, compare_resp
 
 pub const GENERATOR: Generator = Generator { name: "rephrased", default_cases: 200, run };
 
-const CASES_PER_AGEING: usize = 5;
+const CASES_PER_SCHEMA_CHANGE: usize = 5;
 const HINTED_FORM_COUNT: usize = 4;
 
 /// The planner methods that can be switched off with an `enable_*` setting.
-const PLAN_METHODS: &[&str] = &[
+const PLANNER_METHOD_NAMES: &[&str] = &[
     "bitmapscan",
     "hashagg",
     "hashjoin",
@@ -50,7 +50,7 @@ type ParamValues = [&'static str; 3];
 /// One way of running the query under test, such as with different settings or through a view. It runs in a transaction
 /// that is rolled back.
 struct QueryForm {
-    set_up: String,
+    setup_sql: String,
     /// One statement for each set of parameter values. Some ways of running the query cover only the first few sets.
     statements: Vec<String>,
 }
@@ -65,9 +65,9 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) 
     let mut definitions = ViewChecker::new(servers);
     ageing.age_each_table(NESTED_QUERY_TABLES, tally)?;
     for number in 0..cases {
-        if number % CASES_PER_AGEING == 0 {
+        if number % CASES_PER_SCHEMA_CHANGE == 0 {
             replicas.run_round(NESTED_QUERY_TABLES, tally)?;
-            ageing.age_one_table(NESTED_QUERY_TABLES, tally)?;
+            ageing.randomly_alter_one_table(NESTED_QUERY_TABLES, tally)?;
         }
         let role = format!("SET ROLE {}", ageing.random_role());
         both.execute(&role)?;
@@ -77,7 +77,7 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) 
         replicas.record_query(&format!("{role}; {prepared}"), sorted_rows);
         let mut phrasings = query_forms(&query, &values, &mut switches, &mut dice);
         phrasings.extend((0..HINTED_FORM_COUNT).map(|_| QueryForm {
-            set_up: String::new(),
+            setup_sql: String::new(),
             statements: vec![hints.add_hints(&substitute_params(&query, &values[0]), NESTED_QUERY_TABLES)],
         }));
         // PostgreSQL 15 wrongly assumes that `(x = ANY ('{}')) IS FALSE` rejects NULLs. It does not look into a
@@ -92,7 +92,7 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) 
             if answers != Comparison::Same {
                 case = format!(
                     "{role}; BEGIN; {}; {}; ROLLBACK",
-                    phrasing.set_up,
+                    phrasing.setup_sql,
                     phrasing.statements.join("; ")
                 );
                 break;
@@ -125,9 +125,10 @@ fn query_forms(
     rng: &mut SeededRng,
 ) -> Vec<QueryForm> {
     let plain = Vec::from_iter(values.iter().map(|values| substitute_params(query, values)));
-    let once = |set_up: String, statement: &str| QueryForm { set_up, statements: vec![statement.into()] };
+    let once =
+        |set_up: String, statement: &str| QueryForm { setup_sql: set_up, statements: vec![statement.into()] };
     let called = |set_up: String, call: &str| QueryForm {
-        set_up,
+        setup_sql: set_up,
         statements: values.iter().map(|values| format!("{call}({})", values.join(", "))).collect(),
     };
     let view = format!("CREATE VIEW v (x, y) AS {}", plain[0]);
@@ -137,7 +138,7 @@ fn query_forms(
         format!("DECLARE v1 int = $1; v2 int = $2; v3 int[] = $3; BEGIN RETURN QUERY {variables}; END");
     let mode = rng.pick(&["auto", "force_generic_plan", "force_generic_plan"]);
     let mut all = vec![
-        QueryForm { set_up: String::new(), statements: plain.clone() },
+        QueryForm { setup_sql: String::new(), statements: plain.clone() },
         called(
             format!("SET LOCAL plan_cache_mode = {mode}; PREPARE p(int, int, int[]) AS {query}"),
             "EXECUTE p",
@@ -148,7 +149,9 @@ fn query_forms(
         once("SET LOCAL constraint_exclusion = on".into(), &plain[0]),
         once("SET LOCAL redoubt.datafusion_above_cost = 0".into(), &plain[0]),
     ];
-    all.extend(PLAN_METHODS.iter().map(|method| once(format!("SET LOCAL enable_{method} = off"), &plain[0])));
+    all.extend(
+        PLANNER_METHOD_NAMES.iter().map(|method| once(format!("SET LOCAL enable_{method} = off"), &plain[0])),
+    );
     all.extend(switches.names.iter().map(|name| once(format!("SET LOCAL {name} = off"), &plain[0])));
     all.push(once(switches.random_settings(), &plain[0]));
     all.push(once(view.clone(), "TABLE v"));
@@ -160,7 +163,7 @@ impl QueryForm {
     /// Runs this form's statements, and compares their responses with `expected`. Returns the first comparison that is
     /// not `Same`, or else `Same`.
     fn check(&self, client: &mut RawClient, expected: &[Vec<Message>]) -> Result<Comparison, String> {
-        let set_up = run_query(client, &format!("BEGIN; {}", self.set_up))?;
+        let set_up = run_query(client, &format!("BEGIN; {}", self.setup_sql))?;
         let has_failed = set_up.iter().any(|message| message.kind == b'E');
         let mut answers = Comparison::Same;
         for (statement, expected) in self.statements.iter().zip(expected) {

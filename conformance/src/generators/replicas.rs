@@ -151,7 +151,7 @@ impl ReplicaSessions {
     fn run_round(&mut self, names: &[&str], tally: &mut ComparisonTally) -> Result<(), String> {
         let (mut names, mut tables) = (names.to_vec(), Vec::new());
         while tables.len() < TABLES_PER_ROUND && !names.is_empty() {
-            let name = names.swap_remove(self.rng.below(names.len()));
+            let name = names.swap_remove(self.rng.next_below(names.len()));
             tables.push(Table::copy_some_rows(&mut self.transaction_sessions, name, &mut self.rng)?);
         }
         self.table_scans = tables
@@ -183,7 +183,7 @@ impl ReplicaSessions {
             let most = tally.replica_match_counts.entry(name).or_default();
             *most = hits.parse::<usize>().map_err(|error| format!("{name}: {error}"))?.max(*most);
         }
-        tally.ageing_history.push(std::mem::take(&mut self.script));
+        tally.schema_change_history.push(std::mem::take(&mut self.script));
         (self.recorded_queries, self.sync_point_count) = (Vec::new(), 0);
         self.transaction_sessions.execute(&String::from_iter(tables.iter().map(Table::drop_copy_sql)))
     }

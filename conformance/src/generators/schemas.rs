@@ -9,7 +9,7 @@ use crate::side_by_side::{Comparison, SessionPair, compare_responses, sorted_row
 
 pub const GENERATOR: Generator = Generator { name: "schemas", default_cases: 12, run };
 
-const STEPS_PER_AGEING: usize = 10;
+const STEPS_PER_TABLE_ALTERATION: usize = 10;
 
 const CLEAR_SCHEMAS_SQL: &str =
     "RESET ALL; SET client_min_messages = error; DISCARD TEMP; DROP SCHEMA IF EXISTS app, lib CASCADE";
@@ -47,7 +47,7 @@ const EXPRESSIONS: &[&str] = &[
 
 /// Templates of object definitions. Each entry has the integer operand to use inside its expressions, the definition,
 /// and a statement that uses the defined object.
-const DEFINITIONS: &[[&str; 3]] = &[
+const DEFINITION_TEMPLATES: &[[&str; 3]] = &[
     ["<n>", "CREATE VIEW d# AS SELECT ? AS x, feels::text FROM <one> WHERE ? > 1", "TABLE d#"],
     ["<n>", "CREATE VIEW d# AS SELECT ? AS x, other FROM <one> FULL JOIN two USING (<word>)", "TABLE d#"],
     ["j.<n>", "CREATE VIEW d# AS SELECT ? AS x, j.other FROM (<one> CROSS JOIN two) j", "TABLE d#"],
@@ -133,7 +133,7 @@ const CHANGES: &[&str] = &[
     "DISCARD TEMP",
 ];
 
-const RENAMINGS: &[[&str; 2]] = &[
+const RENAME_SQL_BY_OBJECT: &[[&str; 2]] = &[
     ["one", "ALTER TABLE <one> RENAME TO one_#"],
     ["n", "ALTER TABLE <one> RENAME <n> TO n_#"],
     ["word", "ALTER TABLE <one> RENAME <word> TO word_#; ALTER TABLE two RENAME <word> TO word_#"],
@@ -162,7 +162,7 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) 
     let mut history = DdlRunner {
         sessions: SessionPair::new(servers, "CREATE EXTENSION IF NOT EXISTS citext")?,
         switches: PlannerSwitches::new(servers, seed),
-        ageing: TableAger::new(servers, seed, &[])?,
+        table_ager: TableAger::new(servers, seed, &[])?,
         tally,
         script: String::new(),
     };
@@ -176,7 +176,7 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) 
 /// Generates sequences of random DDL statements, for a database that has `citext`.
 pub struct DdlGenerator {
     rng: SeededRng,
-    /// For each entry of [`RENAMINGS`], the step that gave the object its current name.
+    /// For each entry of [`RENAME_SQL_BY_OBJECT`], the step that gave the object its current name.
     last_rename_steps: Vec<usize>,
     /// For each defined object, a statement that uses it and the number of the step that created it.
     usage_statements: Vec<(&'static str, usize)>,
@@ -198,7 +198,7 @@ impl DdlGenerator {
 
     /// Starts a new sequence of random DDL, and returns its first statements.
     pub fn begin_case(&mut self) -> String {
-        (self.last_rename_steps, self.usage_statements) = (vec![0; RENAMINGS.len()], Vec::new());
+        (self.last_rename_steps, self.usage_statements) = (vec![0; RENAME_SQL_BY_OBJECT.len()], Vec::new());
         self.fill_template(SETUP_TEMPLATE, 0)
     }
 
@@ -209,11 +209,11 @@ impl DdlGenerator {
         step: usize,
         run: impl FnOnce(&str) -> Result<bool, String>,
     ) -> Result<bool, String> {
-        if self.rng.below(Self::STEPS_PER_CASE) >= step {
-            let [innermost, definition, used] = *self.rng.pick(DEFINITIONS);
+        if self.rng.next_below(Self::STEPS_PER_CASE) >= step {
+            let [innermost, definition, used] = *self.rng.pick(DEFINITION_TEMPLATES);
             let mut text = definition.to_owned();
             while text.contains('?') {
-                let nested = (0..=self.rng.below(2))
+                let nested = (0..=self.rng.next_below(2))
                     .fold(innermost.to_owned(), |inner, _| self.rng.pick(EXPRESSIONS).replace('?', &inner));
                 text = text.replacen('?', &nested, 1);
             }
@@ -222,17 +222,17 @@ impl DdlGenerator {
             }
             return Ok(false);
         }
-        let at = self.rng.below(RENAMINGS.len() + CHANGES.len());
-        if let Some(change) = at.checked_sub(RENAMINGS.len()) {
+        let at = self.rng.next_below(RENAME_SQL_BY_OBJECT.len() + CHANGES.len());
+        if let Some(change) = at.checked_sub(RENAME_SQL_BY_OBJECT.len()) {
             run(&self.fill_template(CHANGES[change], step))?;
-        } else if run(&self.fill_template(RENAMINGS[at][1], step))? {
+        } else if run(&self.fill_template(RENAME_SQL_BY_OBJECT[at][1], step))? {
             self.last_rename_steps[at] = step;
         }
         Ok(true)
     }
 
     fn fill_template(&self, template: &str, step: usize) -> String {
-        let names = RENAMINGS.iter().zip(&self.last_rename_steps);
+        let names = RENAME_SQL_BY_OBJECT.iter().zip(&self.last_rename_steps);
         names.fold(template.replace('#', &step.to_string()), |text, ([name, _], at)| {
             text.replace(&format!("<{name}>"), &format!("{name}_{at}"))
         })
@@ -242,7 +242,7 @@ impl DdlGenerator {
 struct DdlRunner<'a> {
     sessions: SessionPair,
     switches: PlannerSwitches,
-    ageing: TableAger,
+    table_ager: TableAger,
     tally: &'a mut ComparisonTally,
     /// The DDL statements run so far.
     script: String,
@@ -256,11 +256,11 @@ impl DdlRunner<'_> {
         self.sessions.execute(&self.script)?;
         let differences = self.tally.differences.len();
         for step in 1..=DdlGenerator::STEPS_PER_CASE {
-            if step % STEPS_PER_AGEING == 1 {
+            if step % STEPS_PER_TABLE_ALTERATION == 1 {
                 self.age_tables(ddl)?;
             }
             if ddl.run_step(step, |text| self.apply_ddl(text))? {
-                self.use_all_definitions(ddl)?;
+                self.run_usage_statements(ddl)?;
             }
             if self.tally.differences.len() > differences {
                 return Ok(());
@@ -281,16 +281,16 @@ impl DdlRunner<'_> {
         let is_there = restored == Comparison::Same;
         self.tally.record(&self.script, restored);
         self.sessions.execute("RESET ALL; SET search_path = app, lib, public")?;
-        if is_there { self.use_all_definitions(ddl) } else { Ok(()) }
+        if is_there { self.run_usage_statements(ddl) } else { Ok(()) }
     }
 
     fn age_tables(&mut self, ddl: &DdlGenerator) -> Result<(), String> {
         let tables = [&ddl.fill_template("app.<one>", 0), "app.two"];
         let aged = self
-            .ageing
+            .table_ager
             .age_each_table(&tables, self.tally)
-            .and_then(|()| self.ageing.unsubscribe(self.tally));
-        self.script.extend(self.tally.ageing_history.drain(..).map(|step| format!(";\n{step}")));
+            .and_then(|()| self.table_ager.unsubscribe(self.tally));
+        self.script.extend(self.tally.schema_change_history.drain(..).map(|step| format!(";\n{step}")));
         aged.map_err(|error| format!("{error}\n{}", self.script))
     }
 
@@ -300,9 +300,9 @@ impl DdlRunner<'_> {
         Ok(is_done)
     }
 
-    fn use_all_definitions(&mut self, ddl: &mut DdlGenerator) -> Result<(), String> {
+    fn run_usage_statements(&mut self, ddl: &mut DdlGenerator) -> Result<(), String> {
         for (template, step) in ddl.usage_statements.clone() {
-            let (setting, role) = (*ddl.rng.pick(SETTINGS), self.ageing.random_role());
+            let (setting, role) = (*ddl.rng.pick(SETTINGS), self.table_ager.random_role());
             self.run_and_compare(&format!(
                 "BEGIN; SET ROLE {role}; SET {setting}; {}",
                 ddl.fill_template(template, step)

@@ -10,7 +10,7 @@ mod responses;
 mod script;
 mod server;
 
-use super::migrations::{NEW_SCHEMA, probes};
+use super::migrations::{RECREATE_SCHEMA_SQL, probes};
 use super::{Generator, PlannerSwitches, Servers, TableAger};
 use crate::rng::SeededRng;
 use crate::side_by_side::{ComparisonTally, query_rows};
@@ -38,7 +38,7 @@ pub const ROW_LOCKS_GENERATOR: Generator = Generator {
 
 /// Once in this many test cases, a table gets random schema changes and maintenance. `ctl check` runs after such a
 /// case.
-const CASES_PER_AGEING: usize = 10;
+const CASES_PER_SCHEMA_CHANGE: usize = 10;
 const AGEING_STEP_COUNT: usize = 6;
 /// The prefix of the first line of a printed case.
 const CASE_HEADING: &str = "-- case";
@@ -79,14 +79,14 @@ fn run(
     for number in 0..cases {
         let lines = grammar
             .generate(&mut dice, &[("version", &version), ("switches", &switches.random_settings())])?;
-        let is_aged = number % CASES_PER_AGEING == 0;
+        let is_aged = number % CASES_PER_SCHEMA_CHANGE == 0;
         let steps = expand_ageing_steps(script::parse(&lines)?, is_aged.then_some(&mut ageing), tally)?;
         let outcome =
             player.run_script(&steps).map_err(|error| format!("case {number}: {error}\n{lines}"))?;
         let script = format!("{CASE_HEADING} {number}\n  {}", outcome.script());
         tally.record(&script, outcome.verdict());
         if is_aged && outcome.failure.is_none() {
-            let tables = probes::tables(&mut ageing.sessions.redoubt)?;
+            let tables = probes::list_tables(&mut ageing.sessions.redoubt)?;
             servers.check_and_record_corruption(
                 tally,
                 &script,
@@ -110,14 +110,14 @@ fn expand_ageing_steps(
     let mut steps: Vec<Step> = Vec::new();
     for step in drawn {
         match (&step.action, &mut ageing) {
-            (Action::AgeTable(table), Some(ageing)) => {
+            (Action::RandomlyAlterTable(table), Some(ageing)) => {
                 let so_far = String::from_iter(steps.iter().map(|step| format!("; {}", step.text)));
-                query_rows(&mut ageing.sessions.postgres, &format!("{NEW_SCHEMA}{so_far}"))?;
-                for sql in ageing.age_in_postgres_only(table, AGEING_STEP_COUNT, tally)? {
+                query_rows(&mut ageing.sessions.postgres, &format!("{RECREATE_SCHEMA_SQL}{so_far}"))?;
+                for sql in ageing.alter_randomly_in_postgres_only(table, AGEING_STEP_COUNT, tally)? {
                     steps.push(Step::new(SCHEMA_SESSION, &sql)?);
                 }
             }
-            (Action::AgeTable(_), None) => {}
+            (Action::RandomlyAlterTable(_), None) => {}
             _ => steps.push(step),
         }
     }

@@ -71,19 +71,19 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) 
     TableAger::new(servers, seed, &[])?.age_each_table(&["visits"], tally)?;
     let mut sessions = [log_in(servers)?, log_in(servers)?, log_in(servers)?];
     for _ in 0..cases {
-        let number = dice.below(sessions.len());
+        let number = dice.next_below(sessions.len());
         if dice.chance(10) {
             let change = *dice.pick(ROLE_CHANGES);
             let change = dice.expand_alternatives(change);
             owner.execute(&change)?;
-            tally.ageing_history.push(change);
+            tally.schema_change_history.push(change);
         }
         if dice.chance(5) {
             // Release the locks explicitly: the server would release them only some time after the connection has
             // closed.
             sessions[number].execute("SELECT pg_advisory_unlock_all()")?;
             sessions[number] = log_in(servers)?;
-            tally.ageing_history.push(format!("-- session {number} logs in again"));
+            tally.schema_change_history.push(format!("-- session {number} logs in again"));
         }
         let step = *dice.pick(STEP_TEMPLATES);
         let step = dice.expand_alternatives(step);
@@ -91,7 +91,7 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) 
             let answers = sessions[number].compare_query(text, rows_and_notifications)?;
             tally.record(&format!("session {number}: {text}"), answers);
         }
-        tally.ageing_history.push(format!("session {number}: {step}"));
+        tally.schema_change_history.push(format!("session {number}: {step}"));
     }
     Ok(())
 }

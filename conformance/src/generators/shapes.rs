@@ -16,8 +16,8 @@ use random::{CoordinateSpace, random_dimension_suffix, random_shape};
 pub const GENERATOR: Generator = Generator { name: "shapes", default_cases: 200, run };
 
 /// A new shape is chosen as the argument of index searches once in this many cases.
-const CASES_PER_SEARCH_SHAPE: usize = 10;
-const CASES_PER_AGEING: usize = 5;
+const CASES_PER_SEARCH_GEOMETRY: usize = 10;
+const CASES_PER_SCHEMA_CHANGE: usize = 5;
 
 fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) -> Result<(), String> {
     let home = scratch_dir("postgis");
@@ -34,8 +34,8 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) 
     let mut run = ShapeRun { sessions, rng: SeededRng::new(seed), tally };
     let mut ageing = TableAger::new(servers, seed, &[])?;
     for number in 0..cases {
-        if number % CASES_PER_AGEING == 0 {
-            ageing.age_one_table(&["plane", "globe"], run.tally)?;
+        if number % CASES_PER_SCHEMA_CHANGE == 0 {
+            ageing.randomly_alter_one_table(&["plane", "globe"], run.tally)?;
         }
         let space = CoordinateSpace::random(&mut run.rng);
         let (dims, depth) = (random_dimension_suffix(&mut run.rng), *run.rng.pick(&[0, 0, 2]));
@@ -56,7 +56,7 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) 
         run.sessions
             .execute(&format!("SET LOCAL ROLE {role}; INSERT INTO {table} (a) VALUES ({a}), ({b})"))?;
     }
-    for _ in 0..cases / CASES_PER_SEARCH_SHAPE {
+    for _ in 0..cases / CASES_PER_SEARCH_GEOMETRY {
         run.compare_index_searches()?;
     }
     ageing.unsubscribe(run.tally)?;
@@ -103,7 +103,7 @@ impl ShapeRun<'_> {
             ) == ["f"]
             {
                 self.compare_expressions(
-                    &[(Tolerance::PointSet(1e-9), &[expressions::STRUCTURED_REPAIR_SQL])],
+                    &[(Tolerance::ShapeDistance(1e-9), &[expressions::STRUCTURED_REPAIR_SQL])],
                     &from,
                 );
             }
@@ -145,7 +145,7 @@ impl ShapeRun<'_> {
             (Tolerance::Number(tolerance), Ok(theirs), Ok(ours)) => {
                 (theirs - ours).abs() <= tolerance * theirs.abs().max(1.0)
             }
-            (Tolerance::PointSet(tolerance), ..) => {
+            (Tolerance::ShapeDistance(tolerance), ..) => {
                 let same = format!("SELECT same_points(filled('{theirs}'), filled('{ours}'), {tolerance})");
                 // A comparison that timed out would count as a difference.
                 rows_as_text(
@@ -160,7 +160,7 @@ impl ShapeRun<'_> {
     /// enabled.
     fn compare_index_searches(&mut self) -> Result<(), String> {
         let space = CoordinateSpace::random(&mut self.rng);
-        let (dims, depth) = (random_dimension_suffix(&mut self.rng), self.rng.below(3));
+        let (dims, depth) = (random_dimension_suffix(&mut self.rng), self.rng.next_below(3));
         let (probe, table) = (self.generate_valid_shape(space, dims, depth)?, space.table_name());
         let conditions = if let CoordinateSpace::Globe { .. } = space {
             expressions::GEODETIC_SEARCHES

@@ -6,7 +6,7 @@ use crate::side_by_side::{query_rows, rows_as_text};
 
 /// A query that lists the settings that enable planner rewrites. The list comes from the server, so a new setting is
 /// tested automatically.
-pub const SWITCHES_QUERY: &str = "SELECT name FROM pg_settings WHERE name LIKE 'redoubt.enable%' AND category LIKE 'Query Tuning%' ORDER BY 1";
+pub const PLANNER_SWITCHES_QUERY: &str = "SELECT name FROM pg_settings WHERE name LIKE 'redoubt.enable%' AND category LIKE 'Query Tuning%' ORDER BY 1";
 
 /// Planner settings that are off by default. The test switches them on in the runs in which it may switch other planner
 /// settings off.
@@ -39,7 +39,7 @@ pub(super) struct PlannerSwitches {
 impl PlannerSwitches {
     pub(super) fn new(servers: &super::Servers, seed: u64) -> PlannerSwitches {
         PlannerSwitches {
-            names: rows_as_text(&RawClient::open_session(servers.redoubt_port).query(SWITCHES_QUERY)),
+            names: rows_as_text(&RawClient::open_session(servers.redoubt_port).query(PLANNER_SWITCHES_QUERY)),
             rng: SeededRng::new(seed),
         }
     }

@@ -22,14 +22,14 @@ pub const GENERATOR: Generator =
 
 /// The number of statements that run on the same tables.
 const CASES_PER_ROUND: usize = 40;
-const CASES_PER_AGEING: usize = 20;
+const CASES_PER_SCHEMA_CHANGE: usize = 20;
 /// The names of the test tables. Every statement reads the first one.
 const TABLE_NAMES: [&str; 3] = ["a", "b", "c"];
 /// SQL that disables Memoize and partition pruning in PostgreSQL, which loses rows when it prunes partitions below a
 /// Memoize node.
 const POSTGRES_WORKAROUND_SQL: &str = "SET enable_memoize = off; SET enable_partition_pruning = off";
 /// The plan methods that may be switched off in Redoubt.
-const PLAN_METHODS: [&str; 8] =
+const PLANNER_METHOD_NAMES: [&str; 8] =
     ["hashjoin", "mergejoin", "nestloop", "hashagg", "sort", "seqscan", "indexscan", "bitmapscan"];
 
 fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) -> Result<(), String> {
@@ -45,8 +45,8 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) 
         both.execute(&tables)?;
         ageing.age_each_table(&TABLE_NAMES[..1], tally)?;
         for number in first..cases.min(first + CASES_PER_ROUND) {
-            if number % CASES_PER_AGEING == 0 {
-                ageing.age_one_table(&TABLE_NAMES, tally)?;
+            if number % CASES_PER_SCHEMA_CHANGE == 0 {
+                ageing.randomly_alter_one_table(&TABLE_NAMES, tally)?;
             }
             let role = format!("SET ROLE {}; ", ageing.random_role());
             let (statement, settings) =
@@ -59,14 +59,14 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) 
         replicas.run_round(&TABLE_NAMES, tally)?;
         ageing.unsubscribe(tally)?;
         servers.check_and_record_corruption(tally, &tables, &TABLE_NAMES);
-        tally.ageing_history.clear();
+        tally.schema_change_history.clear();
         both.execute("DROP TABLE a, b, c")?;
     }
     Ok(())
 }
 
 fn random_settings(rng: &mut SeededRng) -> String {
-    let off = PLAN_METHODS.iter().filter(|_| rng.chance(40));
+    let off = PLANNER_METHOD_NAMES.iter().filter(|_| rng.chance(40));
     off.map(|method| format!("SET enable_{method} = off; ")).collect()
 }
 

@@ -14,7 +14,7 @@ const INVALID_TABLE_DEFINITION: &str = "42P16";
 pub(super) struct ViewChecker {
     client: RawClient,
     /// Whether the definition is pretty-printed. This alternates between checks.
-    is_pretty: bool,
+    is_pretty_printed: bool,
     /// Whether the view definition checks are disabled, because the temporary views that they create would prevent
     /// every switchover.
     is_disabled: bool,
@@ -24,7 +24,7 @@ impl ViewChecker {
     pub(super) fn new(servers: &Servers) -> ViewChecker {
         let mut client = RawClient::open_session(servers.redoubt_port);
         client.query(SESSION_SETTINGS_SQL);
-        ViewChecker { client, is_pretty: false, is_disabled: servers.has_switchovers }
+        ViewChecker { client, is_pretty_printed: false, is_disabled: servers.has_switchovers }
     }
 
     /// Checks that the view's definition returns PostgreSQL's rows, `expected`, with the column types of the view.
@@ -39,7 +39,7 @@ impl ViewChecker {
         let Some((settings, query)) = split_settings_and_query(text).filter(|_| !self.is_disabled) else {
             return Ok(Comparison::Same);
         };
-        self.is_pretty = !self.is_pretty;
+        self.is_pretty_printed = !self.is_pretty_printed;
         let answers = self.run_definition(settings, query, expected, rows);
         self.run_query("ROLLBACK")?;
         answers
@@ -58,7 +58,7 @@ impl ViewChecker {
         let shown = self.run_query(&format!(
             "BEGIN; {settings} SET LOCAL redoubt.executor = row; CREATE TEMP VIEW generated_view {names} AS {query}; \
              SELECT pg_get_viewdef('generated_view', {})",
-            self.is_pretty
+            self.is_pretty_printed
         ))?;
         match first_error(&shown) {
             Some(error) if error.starts_with(INVALID_TABLE_DEFINITION) => return Ok(Comparison::Same),

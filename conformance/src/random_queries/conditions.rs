@@ -9,7 +9,7 @@ const OPTIONAL_NOT: &[&str] = &["", "NOT "];
 impl RandomQueries {
     /// Returns a random condition, which may be true, false or NULL.
     pub(super) fn random_condition(&mut self, scope: &Scope, depth: usize) -> String {
-        let roll = self.rng.below(100);
+        let roll = self.rng.next_below(100);
         let deeper = depth + 1;
         let not = *self.rng.pick(OPTIONAL_NOT);
         match roll {
@@ -98,7 +98,7 @@ impl RandomQueries {
         let numbers = [ValueType::Int, ValueType::Numeric];
         let of = if numbers.contains(&kind) { *self.rng.pick(&numbers) } else { kind };
         let query = self.random_select(scope, depth, &[of]);
-        match self.rng.below(3) {
+        match self.rng.next_below(3) {
             0 => {
                 let operator = *self.rng.pick(&["<", "=", ">=", "<>"]);
                 format!("{value} {operator} {} ({query})", self.rng.pick(&["ANY", "ALL"]))

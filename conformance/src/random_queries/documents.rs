@@ -122,7 +122,7 @@ const GRAMMAR: &[(char, &str)] = &[
 ];
 
 impl RandomQueries {
-    pub(super) fn document_statement(&mut self) -> String {
+    pub(super) fn random_document_statement(&mut self) -> String {
         self.expand_grammar("$S")
     }
 
@@ -135,7 +135,7 @@ impl RandomQueries {
             let symbol = part.chars().next();
             let sides = [('d', 7), ('m', 20), ('n', 40)].into_iter().find(|(name, _)| Some(*name) == symbol);
             if let Some((_, sides)) = sides {
-                text += &(self.rng.below(sides).to_string() + &part[1..]);
+                text += &(self.rng.next_below(sides).to_string() + &part[1..]);
             } else if let Some((_, lines)) = GRAMMAR.iter().find(|(name, _)| Some(*name) == symbol) {
                 let line = *self.rng.pick(&lines.lines().map(str::trim).collect::<Vec<_>>());
                 text += &(self.expand_grammar(line) + &part[1..]);

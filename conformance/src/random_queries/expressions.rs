@@ -31,7 +31,7 @@ impl RandomQueries {
 
     /// Returns a random expression of a type. The greater `depth` is, the simpler the expression.
     pub(super) fn random_value(&mut self, kind: ValueType, scope: &Scope, depth: usize) -> String {
-        let roll = self.rng.below(100);
+        let roll = self.rng.next_below(100);
         let deeper = depth + 1;
         if depth > 2 || roll < 35 {
             let fitting: &[ValueType] = match kind {
@@ -75,13 +75,13 @@ impl RandomQueries {
             ValueType::Bool => format!("({})", self.random_condition(scope, depth)),
             ValueType::Bigint => {
                 let a = self.random_value(ValueType::Int, scope, depth);
-                match self.rng.below(2) {
+                match self.rng.next_below(2) {
                     0 => format!("({} + {a})", self.random_value(ValueType::Bigint, scope, depth)),
                     _ => format!("({a})::bigint"),
                 }
             }
             ValueType::Numeric => self.random_numeric_call(scope, depth),
-            ValueType::Float => match self.rng.below(3) {
+            ValueType::Float => match self.rng.next_below(3) {
                 0 => {
                     let (a, b) = (
                         self.random_value(ValueType::Float, scope, depth),
@@ -92,7 +92,7 @@ impl RandomQueries {
                 1 => format!("({})::float8", self.random_value(ValueType::Int, scope, depth)),
                 _ => format!("floor({})", self.random_value(ValueType::Float, scope, depth)),
             },
-            ValueType::Date => match self.rng.below(2) {
+            ValueType::Date => match self.rng.next_below(2) {
                 0 => {
                     format!(
                         "({} + {})",
@@ -102,7 +102,7 @@ impl RandomQueries {
                 }
                 _ => format!("({})::date", self.random_value(ValueType::Timestamp, scope, depth)),
             },
-            ValueType::Timestamp => match self.rng.below(3) {
+            ValueType::Timestamp => match self.rng.next_below(3) {
                 0 => {
                     format!("({} + interval '1 day')", self.random_value(ValueType::Timestamp, scope, depth))
                 }
@@ -117,7 +117,7 @@ impl RandomQueries {
             },
             ValueType::IntArray => {
                 let a = self.random_value(ValueType::IntArray, scope, depth);
-                match self.rng.below(4) {
+                match self.rng.next_below(4) {
                     0 => format!("({a} || {})", self.rng.between(0, 3)),
                     1 => {
                         let (b, c) = (
@@ -132,7 +132,7 @@ impl RandomQueries {
                     _ => format!("array_remove({a}, {})", self.rng.between(0, 3)),
                 }
             }
-            ValueType::Json => match self.rng.below(2) {
+            ValueType::Json => match self.rng.next_below(2) {
                 0 => {
                     let kind = *self.rng.pick(&[
                         ValueType::Int,
@@ -149,7 +149,7 @@ impl RandomQueries {
 
     fn random_numeric_call(&mut self, scope: &Scope, depth: usize) -> String {
         let a = self.random_value(ValueType::Numeric, scope, depth);
-        match self.rng.below(5) {
+        match self.rng.next_below(5) {
             0 => {
                 let operator = *self.rng.pick(&["+", "-", "*"]);
                 format!("({a} {operator} {})", self.random_value(ValueType::Numeric, scope, depth))
@@ -163,7 +163,7 @@ impl RandomQueries {
 
     fn random_int_call(&mut self, scope: &Scope, depth: usize) -> String {
         let a = self.random_value(ValueType::Int, scope, depth);
-        match self.rng.below(11) {
+        match self.rng.next_below(11) {
             0 => format!("({a} {} {})", self.rng.pick(&["+", "-"]), self.rng.between(0, 9)),
             1 => format!("({a} * {})", self.rng.between(-3, 4)),
             2 => format!("({a} % {})", self.rng.pick(&["3", "7", "-4"])),
@@ -190,7 +190,7 @@ impl RandomQueries {
 
     fn random_text_call(&mut self, scope: &Scope, depth: usize) -> String {
         let a = self.random_value(ValueType::Text, scope, depth);
-        match self.rng.below(9) {
+        match self.rng.next_below(9) {
             0 => format!("({a} || {})", self.random_value(ValueType::Text, scope, depth)),
             1 => format!("upper({a})"),
             2 => format!("substr({a}, {})", self.rng.between(-1, 3)),

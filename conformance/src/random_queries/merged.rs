@@ -59,7 +59,7 @@ fn occurs_once(columns: &[String], name: &str) -> bool {
 
 impl RandomQueries {
     /// Returns a query on columns merged by JOIN ... USING, whose rows may be in any order.
-    pub(super) fn merged_columns_query(&mut self) -> String {
+    pub(super) fn join_using_query(&mut self) -> String {
         let template = *self.rng.pick(QUERY_TEMPLATES);
         self.fill_merged_query_template(template)
     }
@@ -157,7 +157,7 @@ impl RandomQueries {
         let number = self.rng.between(1, 6);
         let mut columns = Vec::from(SHARED_COLUMNS.map(String::from));
         let text = if self.rng.chance(35) {
-            columns.remove(self.rng.below(SHARED_COLUMNS.len()));
+            columns.remove(self.rng.next_below(SHARED_COLUMNS.len()));
             format!("(SELECT {} FROM m{number})", columns.join(", "))
         } else {
             columns.push(format!("own{number}"));

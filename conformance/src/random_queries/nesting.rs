@@ -27,7 +27,7 @@ impl RandomQueries {
     /// Returns a statement with nested subqueries, preceded by SET LOCAL commands.
     pub(super) fn nested_statement(&mut self) -> String {
         let settings = self.rng.pick(SETTINGS).replace("SET", "SET LOCAL");
-        let statement = match self.rng.below(20) {
+        let statement = match self.rng.next_below(20) {
             0..3 => self.random_modification(),
             // A view is stored as text, which must have the same meaning as the query.
             3 | 4 => {
@@ -50,7 +50,7 @@ impl RandomQueries {
         let (value, alone) = (self.random_term(&own, &[], 0), self.random_predicate(&own, &[], 0));
         let link = format!("{} = {}", self.rng.pick(&own), self.rng.pick(&others));
         let joined = format!("{link} AND {}", self.random_predicate(&[&own[..], &others].concat(), &[], 1));
-        let change = match self.rng.below(6) {
+        let change = match self.rng.next_below(6) {
             0 => format!("UPDATE {table} {name} SET a = {value} WHERE {alone}"),
             1 => format!("UPDATE {table} {name} SET a = {value}, b = {name}.a FROM {from} WHERE {joined}"),
             2 => format!("DELETE FROM {table} {name} WHERE {alone}"),
@@ -75,7 +75,7 @@ impl RandomQueries {
     pub(super) fn random_two_column_query(&mut self, outer: &[String], depth: usize) -> String {
         let (from, own) = self.random_join_tree(outer, depth);
         let mut rows = format!("FROM {from}");
-        for word in ["WHERE", "AND"].into_iter().take(self.rng.below(3)) {
+        for word in ["WHERE", "AND"].into_iter().take(self.rng.next_below(3)) {
             rows += &format!(" {word} {}", self.random_predicate(&own, outer, depth));
         }
         let (a, b) = (self.rng.pick(&own).clone(), self.random_term(&own, outer, depth));
@@ -84,7 +84,7 @@ impl RandomQueries {
         if self.uses_extra_constructs && self.rng.chance(25) {
             return self.select_with_extra_construct(&own, outer, &rows);
         }
-        match self.rng.below(36) {
+        match self.rng.next_below(36) {
             0 => format!("SELECT DISTINCT {a}, {b} {rows}"),
             1 => format!("SELECT {a}, count({other})::int {rows} GROUP BY 1"),
             2 => format!("SELECT min({a}), count(*)::int {rows}"),
@@ -133,7 +133,7 @@ impl RandomQueries {
     /// Returns a random join tree and its columns.
     fn random_join_tree(&mut self, outer: &[String], depth: usize) -> (String, Vec<String>) {
         let (mut text, mut own) = self.random_relation(outer, &[], depth);
-        for _ in 0..self.rng.below(MAX_DEPTH - depth.min(2)) {
+        for _ in 0..self.rng.next_below(MAX_DEPTH - depth.min(2)) {
             let join = *self.rng.pick(&["JOIN", "JOIN", "LEFT JOIN", "LEFT JOIN", "RIGHT JOIN", "FULL JOIN"]);
             let beside = if join.starts_with(['J', 'L']) { own.clone() } else { Vec::new() };
             let (item, brought) = match self.rng.chance(12) && depth < MAX_DEPTH {
@@ -145,7 +145,7 @@ impl RandomQueries {
                 equality += &format!(" + {}", self.random_operand(outer));
             }
             own.extend(brought);
-            let condition = match self.rng.below(6) {
+            let condition = match self.rng.next_below(6) {
                 _ if join == "FULL JOIN" => equality,
                 0 => "true".into(),
                 1 => self.random_predicate(&own, outer, depth + 1),
@@ -164,7 +164,7 @@ impl RandomQueries {
         depth: usize,
     ) -> (String, Vec<String>) {
         let (name, visible) = (self.next_alias(), [outer, lateral].concat());
-        let item = match self.rng.below(24) {
+        let item = match self.rng.next_below(24) {
             0..7 if depth < MAX_DEPTH => {
                 format!("LATERAL ({})", self.random_two_column_query(&visible, depth + 1))
             }
@@ -212,7 +212,7 @@ impl RandomQueries {
 
     fn random_term(&mut self, own: &[String], outer: &[String], depth: usize) -> String {
         let columns = if outer.is_empty() || self.rng.chance(50) { own } else { outer };
-        match self.rng.below(18) {
+        match self.rng.next_below(18) {
             0 => format!("coalesce({}, {})", self.random_operand(own), self.random_operand(columns)),
             1 => format!("({} + 1)", self.random_operand(columns)),
             2 if depth < MAX_DEPTH => {
@@ -242,7 +242,7 @@ impl RandomQueries {
         }
         let (column, operator) = (self.rng.pick(own).clone(), *self.rng.pick(OPERATORS));
         let (not, quantifier) = (*self.rng.pick(&["", "", "NOT "]), *self.rng.pick(&["ANY", "ANY", "ALL"]));
-        let roll = self.rng.below(if depth < MAX_DEPTH { 20 } else { 10 });
+        let roll = self.rng.next_below(if depth < MAX_DEPTH { 20 } else { 10 });
         // Often the subquery does not refer to this level, so that it can become a join.
         let visible = if self.rng.chance(50) { [own, outer].concat() } else { outer.to_vec() };
         match roll {

@@ -28,10 +28,10 @@ impl RandomQueries {
             .map(|key| format!("{key}{}", self.random_sort_direction()))
             .collect::<Vec<_>>()
             .join(", ");
-        let by = self.rng.below(keys.len());
+        let by = self.rng.next_below(keys.len());
         keys.rotate_left(by);
         let keys = keys.join(", ");
-        let query = match self.rng.below(8) {
+        let query = match self.rng.next_below(8) {
             0 => format!("SELECT {keys} FROM {from} ORDER BY {order}"),
             1 => format!("SELECT DISTINCT {keys} FROM {from} ORDER BY {order}"),
             2 => format!(
@@ -61,7 +61,7 @@ impl RandomQueries {
     fn random_from_and_where(&mut self) -> (String, Vec<String>) {
         let (mut from, mut columns) = self.random_sorted_input();
         let mut conditions = vec!["true".to_string()];
-        for _ in 0..self.rng.below(3) {
+        for _ in 0..self.rng.next_below(3) {
             let (input, own) = self.random_sorted_input();
             let (left, right) = (self.rng.pick(&columns).clone(), self.rng.pick(&own).clone());
             let link = format!("{left} {} {right}", self.rng.pick(&["=", "=", "<"]));
@@ -85,7 +85,7 @@ impl RandomQueries {
             (*self.rng.pick(TABLE_NAMES), self.next_alias(), self.random_sort_direction());
         let (first, second) = *self.rng.pick(&[("a", "b"), ("b", "a")]);
         let sorted = format!("a, b FROM {table} ORDER BY {first}{direction}, {second}");
-        let input = match self.rng.below(7) {
+        let input = match self.rng.next_below(7) {
             0 | 1 => format!("(SELECT {sorted})"),
             2 => format!("(SELECT {sorted} LIMIT 20)"),
             3 => format!("(SELECT DISTINCT ON ({first}) {sorted})"),
@@ -95,6 +95,6 @@ impl RandomQueries {
     }
 
     fn random_sort_direction(&mut self) -> &'static str {
-        ["", "", "", " DESC", " NULLS FIRST"][self.rng.below(5)]
+        ["", "", "", " DESC", " NULLS FIRST"][self.rng.next_below(5)]
     }
 }

@@ -48,11 +48,11 @@ impl RandomQueries {
         let settings = if self.rng.chance(50) { FAVOUR_LOOKUPS_SQL } else { *self.rng.pick(SETTINGS) };
         let [one, other] = [(); 2]
             .map(|()| self.rng.pick(SUBQUERY_TEMPLATES).replace("<numbers>", NUMERIC_ENTRIES_TEMPLATE));
-        let subquery = match self.rng.below(6) {
+        let subquery = match self.rng.next_below(6) {
             0 => format!("(({one}) UNION ALL ({other})) s (key, given, n)"),
             _ => format!("({one}) s (key, given, n)"),
         };
-        let query = match self.rng.below(6) {
+        let query = match self.rng.next_below(6) {
             0 => format!(
                 "SELECT w.class, s.given, s.n FROM sought w LEFT JOIN {subquery} ON {EQUAL_KEY_TEMPLATE}{CAST_CONDITION_TEMPLATE}"
             ),

@@ -27,7 +27,7 @@ impl RandomQueries {
             false => String::new(),
         };
         let rows = format!("{from}{condition}");
-        match self.rng.below(100) {
+        match self.rng.next_below(100) {
             0..25 if depth < 3 => self.random_grouped_select(&rows, &scope, kinds),
             25..37 if depth == 0 => self.random_window_select(&rows, &scope, kinds),
             roll => {
@@ -80,7 +80,7 @@ impl RandomQueries {
         let groupable: Vec<_> =
             scope.local_columns.iter().filter(|(_, kind)| *kind != ValueType::Json).cloned().collect();
         let mut keys: Vec<(String, ValueType)> = Vec::new();
-        for _ in 0..self.rng.below(3) {
+        for _ in 0..self.rng.next_below(3) {
             let key = self.rng.pick(&groupable).clone();
             if !keys.contains(&key) {
                 keys.push(key);
@@ -97,7 +97,7 @@ impl RandomQueries {
         }
         let names = keys.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ");
         query += " GROUP BY ";
-        query += &match self.rng.below(5) {
+        query += &match self.rng.next_below(5) {
             0 => format!("ROLLUP ({names})"),
             1 => format!("CUBE ({names})"),
             2 => format!("GROUPING SETS (({names}), ())"),
@@ -140,7 +140,7 @@ impl RandomQueries {
     /// Returns a random FROM clause and the scope of its columns.
     pub(super) fn random_from_clause(&mut self, outer: &Scope, depth: usize) -> (String, Scope) {
         let (mut text, mut columns) = self.random_from_item(depth);
-        for joins in 0..self.rng.below(if depth < 2 { 3 } else { 2 }) {
+        for joins in 0..self.rng.next_below(if depth < 2 { 3 } else { 2 }) {
             if depth < 2 && self.rng.chance(12) {
                 let (item, brought) = self.random_lateral_item(&outer.nested(columns.clone()), depth);
                 text = format!("{text} {item}");
@@ -220,7 +220,7 @@ impl RandomQueries {
                 format!("(SELECT * FROM ({query}) z ORDER BY 1 LIMIT {limit}) {name}(c0)")
             }
         };
-        let join = match self.rng.below(2) {
+        let join = match self.rng.next_below(2) {
             0 => format!("CROSS JOIN LATERAL {item}"),
             _ => format!("LEFT JOIN LATERAL {item} ON true"),
         };
@@ -230,12 +230,12 @@ impl RandomQueries {
     /// Returns a random FROM item and its columns: a table, a subquery, a function or a VALUES list.
     fn random_from_item(&mut self, depth: usize) -> (String, Vec<(String, ValueType)>) {
         let name = self.next_alias();
-        match self.rng.below(100) {
+        match self.rng.next_below(100) {
             0..18 if depth < 2 => {
                 const RESULT_TYPES: &[ValueType] =
                     &[ValueType::Int, ValueType::Text, ValueType::Numeric, ValueType::Date, ValueType::Bool];
                 let kinds: Vec<ValueType> =
-                    (0..=self.rng.below(3)).map(|_| *self.rng.pick(RESULT_TYPES)).collect();
+                    (0..=self.rng.next_below(3)).map(|_| *self.rng.pick(RESULT_TYPES)).collect();
                 let query = self.random_select(&Scope::default(), depth + 1, &kinds);
                 let names: Vec<String> = (0..kinds.len()).map(|at| format!("c{at}")).collect();
                 let columns = names.iter().map(|column| format!("{name}.{column}")).zip(kinds).collect();

@@ -11,7 +11,7 @@ const EXECUTIONS_PER_STATEMENT: usize = 3;
 
 impl RandomQueries {
     /// Returns statements that run one query repeatedly with different values. They are in reverse order of execution.
-    pub(super) fn repeated_statements(&mut self) -> Vec<String> {
+    pub(super) fn repeated_query_statements(&mut self) -> Vec<String> {
         let query = self.query_with_parameters();
         let prepared = self.rng.chance(50).then(|| self.next_alias());
         let mut statements = Vec::new();
@@ -32,7 +32,7 @@ impl RandomQueries {
         let compared = *self.rng.pick(COMPARISON_TYPES);
         let [x, y] =
             [(); 2].map(|()| format!("({})::{compared}", self.random_value(ValueType::Int, &scope, 9)));
-        let condition = match self.rng.below(5) {
+        let condition = match self.rng.next_below(5) {
             0 => format!("{x} = $1 AND {x} = $2"),
             1 => format!("{x} = {y} AND {y} = $1"),
             2 => format!("{x} IN ($1, $2)"),

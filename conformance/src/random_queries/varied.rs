@@ -8,7 +8,7 @@ impl RandomQueries {
     /// Returns a SELECT of two integers. It may use the integer parameters `$1` and `$2` and the array `$3`.
     pub fn parameterized_query(&mut self) -> String {
         self.uses_extra_constructs = true;
-        let depth = 1 + self.rng.below(2);
+        let depth = 1 + self.rng.next_below(2);
         let query = self.random_two_column_query(&[], depth);
         self.uses_extra_constructs = false;
         query
@@ -25,7 +25,7 @@ impl RandomQueries {
         let (a, b, far) = (self.rng.pick(own), self.rng.pick(own), self.random_operand(outer));
         let table = self.rng.pick(TABLE_NAMES);
         let window = self.rng.pick(&["count(*)", "rank()", "dense_rank()", "sum(1)"]);
-        match self.rng.below(8) {
+        match self.rng.next_below(8) {
             0 => format!(
                 "SELECT {window} OVER (ORDER BY {a})::int, \
                  (SELECT {window} OVER (ORDER BY y.a)::int FROM {table} y WHERE y.b <> {b} ORDER BY 1 DESC LIMIT 1) {rows}"
@@ -74,7 +74,7 @@ impl RandomQueries {
             "IS NOT NULL",
             "= false",
         ]);
-        match self.rng.below(if depth < 2 { 14 } else { 6 }) {
+        match self.rng.next_below(if depth < 2 { 14 } else { 6 }) {
             0..3 => format!("{column} {operator} {quantifier} ($3)"),
             3 => format!("{column} {operator} {quantifier} (array_remove(ARRAY[{other}], NULL))"),
             4 => format!("({column}, {other}) {operator} (1, 2)"),

@@ -14,7 +14,7 @@ impl RandomQueries {
     /// Returns a statement over view-like subqueries, preceded by SET LOCAL commands.
     pub fn view_statement(&mut self) -> String {
         if self.rng.chance(20) {
-            return self.merged_columns_query();
+            return self.join_using_query();
         }
         let settings = if self.rng.chance(40) { FAVOUR_LOOKUPS_SQL } else { *self.rng.pick(SETTINGS) };
         let (from, own) = self.random_view_join(0);
@@ -24,7 +24,7 @@ impl RandomQueries {
             self.random_view_filter(&own),
         );
         let row = self.rng.pick(&own).trim_end_matches(['.', 'a', 'b']);
-        let statement = match self.rng.below(12) {
+        let statement = match self.rng.next_below(12) {
             0 => format!("SELECT {a}, count({b}) FROM {from} WHERE {condition} GROUP BY 1"),
             1 => format!("SELECT DISTINCT {a} FROM {from} WHERE {condition}"),
             2 => format!("SELECT {a}, {b} FROM {from} WHERE {condition} ORDER BY 1, 2 LIMIT 3"),
@@ -46,12 +46,12 @@ impl RandomQueries {
     /// Returns a join of view-like subqueries, and its columns.
     fn random_view_join(&mut self, depth: usize) -> (String, Vec<String>) {
         let (mut text, mut own) = self.random_view(&[], depth);
-        for _ in 0..self.rng.below(2) + usize::from(depth == 0) {
+        for _ in 0..self.rng.next_below(2) + usize::from(depth == 0) {
             let join = *self.rng.pick(&["LEFT", "LEFT", "LEFT", "INNER", "INNER", "RIGHT", "FULL"]);
             let is_lateral = matches!(join, "LEFT" | "INNER") && self.rng.chance(25);
             let (item, brought) = self.random_view(if is_lateral { &own } else { &[] }, depth);
             let (near, far, other) = (self.rng.pick(&own), self.rng.pick(&brought), self.rng.pick(&brought));
-            let condition = match self.rng.below(if join == "FULL" { 1 } else { 9 }) {
+            let condition = match self.rng.next_below(if join == "FULL" { 1 } else { 9 }) {
                 1 => format!("{far} = {near} OR {other} = {near} + 1"),
                 2 => format!("{far} BETWEEN {near} AND {near} + 1"),
                 3 => format!("{far} = ANY (ARRAY[{near}, 2])"),
@@ -66,7 +66,7 @@ impl RandomQueries {
     }
 
     fn random_view(&mut self, lateral: &[String], depth: usize) -> (String, Vec<String>) {
-        let item = match self.rng.below(8) {
+        let item = match self.rng.next_below(8) {
             0..4 if depth < MAX_DEPTH => format!("LATERAL ({})", self.random_view_query(lateral, depth + 1)),
             4 if depth < MAX_DEPTH => {
                 let [first, second] = [(); 2].map(|()| self.random_view_query(lateral, MAX_DEPTH));
@@ -94,7 +94,7 @@ impl RandomQueries {
 
     fn random_computed_column(&mut self, columns: &[String]) -> String {
         let (column, other) = (self.rng.pick(columns), self.random_operand(columns));
-        match self.rng.below(12) {
+        match self.rng.next_below(12) {
             0 | 1 => format!("coalesce({column}, {other})"),
             2 => format!("({column} + 1)"),
             3 => format!("({column} IS NULL)::int"),
@@ -106,7 +106,7 @@ impl RandomQueries {
 
     fn random_view_filter(&mut self, columns: &[String]) -> String {
         let (value, other) = (self.random_computed_column(columns), self.random_operand(columns));
-        match self.rng.below(16) {
+        match self.rng.next_below(16) {
             0 => format!("{value} IS NULL"),
             1 => format!("{value} = {other}"),
             2 => format!("{value} = 1"),

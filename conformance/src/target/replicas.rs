@@ -20,7 +20,7 @@ impl TestServer {
     pub fn start_with_switchovers(&mut self, seed: u64, interval: usize) -> Result<SwitchoverProxy, String> {
         let ServerKind::Redoubt(binary) = &self.kind else { return Err("only Redoubt switches over".into()) };
         let binary = binary.clone();
-        let data = self.remove_data()?;
+        let data = self.kill_and_remove_data_dir()?;
         std::fs::create_dir_all(&self.work_dir)
             .map_err(|error| format!("{}: {error}", self.work_dir.display()))?;
         self.has_member_processes = true;
@@ -34,7 +34,7 @@ impl TestServer {
     pub fn start_with_replicas(&mut self) -> Result<(TestServer, ReplicaPorts), String> {
         let ServerKind::Redoubt(binary) = &self.kind else { return Err("only Redoubt gets replicas".into()) };
         let (binary, home) = (binary.clone(), self.work_dir.join("standby"));
-        self.remove_data()?;
+        self.kill_and_remove_data_dir()?;
         std::fs::create_dir_all(&home).map_err(|error| format!("{}: {error}", home.display()))?;
         self.has_member_processes = true;
         self.start_with(WRITER_ARGUMENTS)?;
@@ -48,7 +48,7 @@ impl TestServer {
                 .args(["restore", "--standby", "--from"])
                 .arg(self.data_dir())
                 .arg("-D")
-                .arg(standby.remove_data()?),
+                .arg(standby.kill_and_remove_data_dir()?),
         )?;
         standby.start()?;
 

@@ -4,7 +4,7 @@ use crate::{
     DataDir, archive_folder, count_backup_entries, list_backups, query_restored, restore_error, start,
     verify_archive, wait_until,
 };
-use redoubt_conformance::members::{cluster_status, kill_9};
+use redoubt_conformance::members::{cluster_status, kill_with_sigkill};
 use redoubt_conformance::{Server, read_metrics, unused_port};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -121,7 +121,7 @@ fn records_that_reached_no_quorum_are_never_restored() {
     server.psql("CREATE TABLE t AS SELECT 1 n; SELECT pg_switch_wal()");
     // After this insert, every page that the next one needs is cached.
     server.psql("INSERT INTO t VALUES (2)");
-    (1..=6).for_each(|n| kill_9(&home.0, &format!("node-{n}")));
+    (1..=6).for_each(|n| kill_with_sigkill(&home.0, &format!("node-{n}")));
     let mut command = server.psql_command();
     let mut doomed =
         command.args(["-c", "INSERT INTO t VALUES (4)"]).stderr(Stdio::null()).spawn().expect("psql runs");
@@ -133,7 +133,7 @@ fn records_that_reached_no_quorum_are_never_restored() {
             .as_u64()
             .is_none_or(|lag_ms| lag_ms < since_ms)
     });
-    kill_9(&home.0, "writer");
+    kill_with_sigkill(&home.0, "writer");
     doomed.wait().expect("psql ends");
     server.stop();
     let server = start(&home.0, &["--processes"]);
@@ -175,7 +175,7 @@ fn a_writer_that_reads_with_three_nodes_archives_only_when_it_has_four() {
         (1..=3).for_each(|n| redoubt_conformance::members::send_signal(&home.0, &format!("node-{n}"), name))
     };
     signal("-STOP");
-    kill_9(&home.0, "writer");
+    kill_with_sigkill(&home.0, "writer");
     wait_until("the next one answers", || server.try_psql("SELECT 1").is_ok());
     let switched = server.try_psql("SET statement_timeout = '1s'; SELECT pg_switch_wal()");
     let archived = server.psql("SELECT archived_count FROM pg_stat_archiver");

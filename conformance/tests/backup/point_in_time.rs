@@ -5,7 +5,7 @@ use crate::{
     DataDir, archive_folder, count_backup_entries, create_clone, query_clone, query_restored, restore,
     run_redoubt, start, verify_archive, wait_until,
 };
-use redoubt_conformance::members::{is_running, kill_9, member_pid};
+use redoubt_conformance::members::{is_running, kill_with_sigkill, member_pid};
 use redoubt_conformance::{Server, pgbench_path};
 use std::process::{Command, Stdio};
 
@@ -59,7 +59,7 @@ fn kill_writer(server: Server, is_embedded: bool) {
         let nodes: Vec<u32> = (1..=6)
             .map(|n| member_pid(&server.dir, &format!("node-{n}")).parse().expect("a number"))
             .collect();
-        kill_9(&server.dir, "writer");
+        kill_with_sigkill(&server.dir, "writer");
         server.stop();
         wait_until("the nodes end", || !nodes.iter().any(|pid| is_running(*pid)));
     }

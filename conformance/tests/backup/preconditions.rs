@@ -34,7 +34,7 @@ fn wait_until_paused(dir: &Path) {
 }
 
 /// Damages an object near the end of the volume, which contains rows but no catalogs.
-fn damage_rows(folder: &Path) {
+fn damage_object_with_rows(folder: &Path) {
     let listed = fs::read_dir(folder.join("images")).expect("a folder");
     let mut objects: Vec<_> = listed.map(|entry| entry.expect("listed").path()).collect();
     objects.sort_by_key(|path: &PathBuf| path.file_name()?.to_str()?.split('-').nth(4)?.parse::<u32>().ok());
@@ -106,7 +106,7 @@ fn a_damaged_base_backup_is_skipped_or_reported_as_unverified() {
     // This standby shares its objects with the archive.
     let (_early_home, early) = start_standby(&home.0, &[ONE_COPY_ARG]);
     assert_eq!(server.stop(), Some(0));
-    damage_rows(&archive_folder(&home.0));
+    damage_object_with_rows(&archive_folder(&home.0));
     assert_rejected_without_stop(&early, &["ctl", "promote"], "is missing pages");
 
     let (_late_home, late) = start_standby(&home.0, &[ONE_COPY_ARG]);

@@ -9,7 +9,7 @@ use crate::{
 use std::fs;
 use std::path::{Path, PathBuf};
 
-fn only_file(folder: &Path) -> PathBuf {
+fn only_file_in_folder(folder: &Path) -> PathBuf {
     fs::read_dir(folder).expect("a folder").flatten().next().expect("a file").path()
 }
 
@@ -19,10 +19,10 @@ fn only_the_hold_of_an_unfinished_clone_expires() {
     let server = start(&home.0, &["autovacuum=off"]);
     server.psql("SELECT pg_switch_wal()");
     let (_child, archive) = (create_clone(&home.0, &["--on-demand"]), archive_folder(&home.0));
-    let images = only_file(&archive.join("images"));
+    let images = only_file_in_folder(&archive.join("images"));
     // Backdate the clone's hold to 1970, and add an equally old hold without a clone. A third hold stands for a clone
     // that is still being created.
-    let [hold, confirmation] = ["holds", "clones"].map(|kind| only_file(&archive.join(kind)));
+    let [hold, confirmation] = ["holds", "clones"].map(|kind| only_file_in_folder(&archive.join(kind)));
     let at =
         |path: &Path, time| format!("{}-{time}", path.to_string_lossy().rsplit_once('-').expect("a name").0);
     fs::rename(&confirmation, at(&confirmation, 1)).expect("moved");

@@ -34,15 +34,15 @@ fn the_archive_works_on_seaweedfs() {
     std::thread::scope(|scope| {
         for test in [
             all_archive_features_work,
-            a_clone_fetches_on_demand,
+            check_clone_fetches_on_demand,
             a_failing_store_neither_blocks_nor_loses_writes,
             a_region_is_lost,
-            a_region_takes_over,
+            standby_in_other_region_is_promoted,
             outages::rejected_deletes_do_not_stop_log_archiving,
-            outages::a_base_backup_resumes,
-            outages::a_bulk_load_does_not_outrun_a_slow_store,
+            outages::check_base_backup_resumes,
+            outages::check_bulk_load_waits_for_slow_store,
             outages::a_store_without_conditional_writes_works,
-            outages::a_late_conditional_write_fails,
+            outages::check_late_conditional_write_fails,
         ] {
             scope.spawn(move || test(store));
         }
@@ -86,7 +86,7 @@ fn all_archive_features_work(store: &S3Server) {
     );
 }
 
-fn a_clone_fetches_on_demand(store: &S3Server) {
+fn check_clone_fetches_on_demand(store: &S3Server) {
     let (home, (url, link)) = (DataDir::new("demand"), store.proxied_url("demand"));
     let parent = start(&home.0, &[&location_setting(&url), "redoubt.archive_head_lag=1MB", "autovacuum=off"]);
     parent.psql(
@@ -194,7 +194,7 @@ fn a_region_is_lost(store: &S3Server) {
 
 /// Checks the promotion of a standby in another region. The standby is disconnected during the last commits, and
 /// fetches them when it is promoted.
-fn a_region_takes_over(store: &S3Server) {
+fn standby_in_other_region_is_promoted(store: &S3Server) {
     let (home, region, (near, _link)) =
         (DataDir::new("planned"), Region::new("planned"), store.proxied_url("planned"));
     let (far, link) = store.proxied_url_on_listener(region.run(bind_listener), "planned");

@@ -56,7 +56,7 @@ fn restored_sum(dir: &Path) -> String {
 fn a_hanging_store_delays_neither_a_switchover_nor_a_pause() {
     let cluster = Cluster::start(1, &["archive_mode=on", "redoubt.pause_after_s=2"]);
     let (dir, mut client) =
-        (&cluster.server.dir, cluster.connect_writer().after_running("CREATE TABLE t (n int)"));
+        (&cluster.server.dir, cluster.connect_writer().with_setup_sql("CREATE TABLE t (n int)"));
     client.run("SELECT pg_switch_wal()");
     let folder = dir.join(fs::read_to_string(dir.join("archive_location")).expect("a file").trim());
     let (new, hanging) = (dir.with_file_name("new"), dir.join("hanging"));
@@ -71,7 +71,7 @@ fn a_hanging_store_delays_neither_a_switchover_nor_a_pause() {
     cluster.wait_for_readers();
     assert!(cluster.run("ctl failover").ends_with("is the writer"));
     assert!(!Server::read_log(dir).contains("not archived in time"), "it has waited");
-    drop(client.after_running("INSERT INTO t VALUES (2)"));
+    drop(client.with_setup_sql("INSERT INTO t VALUES (2)"));
     let is_paused = || members::cluster_status(dir)["instances"] == serde_json::json!([]);
     wait("it pauses", || is_paused() && dir.join("archive_behind").exists());
     swap(&hanging);

@@ -18,7 +18,7 @@ fn every_instance_reports_the_topology_to_any_role_before_and_after_a_failover()
     cluster.connect_writer().run("SET synchronous_commit = remote_apply; CREATE ROLE app");
     let check = |topology, names: [&str; 2]| {
         for (id, name) in (1..).zip(names) {
-            let mut client = cluster.connect_instance(id).after_running("SET ROLE app");
+            let mut client = cluster.connect_instance(id).with_setup_sql("SET ROLE app");
             client.assert_result(IS_AURORA_QUERY, "t");
             wait(topology, || client.run(TOPOLOGY_QUERY) == topology);
             client.assert_result(WRITER_NAME_QUERY, name);

@@ -11,7 +11,7 @@ fn commit_timestamps_are_visible_on_readers_and_after_a_failover() {
     let arguments =
         ["--copies=1", "-ctrack_commit_timestamp=on", "-cmax_prepared_transactions=1", "-cautovacuum=off"];
     let cluster = Cluster::start_with(1, |_| arguments.map(String::from).into());
-    let mut writer = cluster.connect_writer().after_running("CREATE TABLE t (n int)");
+    let mut writer = cluster.connect_writer().with_setup_sql("CREATE TABLE t (n int)");
     writer.run(
         "BEGIN; INSERT INTO t VALUES (1); SAVEPOINT s; INSERT INTO t VALUES (2); PREPARE TRANSACTION 'p'",
     );

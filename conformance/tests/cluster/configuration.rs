@@ -285,7 +285,7 @@ fn a_reload_reaches_all_instances_of_one_machine() {
     let cluster = Cluster::start(1, &[]);
     cluster
         .connect_writer()
-        .after_running("ALTER SYSTEM SET work_mem = '7MB'")
+        .with_setup_sql("ALTER SYSTEM SET work_mem = '7MB'")
         .run("SELECT pg_reload_conf()");
     wait("the reader has it", || cluster.connect_instance(2).run("SHOW work_mem") == "7MB");
 }

@@ -8,14 +8,14 @@ use redoubt_conformance::{Server, scratch_dir};
 fn a_readers_old_snapshot_keeps_its_rows() {
     let cluster = Cluster::start(1, &[]);
     let mut writer =
-        cluster.connect_writer().after_running("SET synchronous_commit = remote_apply").after_running(
+        cluster.connect_writer().with_setup_sql("SET synchronous_commit = remote_apply").with_setup_sql(
             "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 1), (2, 2);
          CREATE TABLE retyped AS TABLE t; CREATE MATERIALIZED VIEW m AS SELECT 1; CREATE SEQUENCE s",
         );
     let mut reader = cluster
         .connect_reader()
-        .after_running("SET enable_seqscan = off")
-        .after_running("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT");
+        .with_setup_sql("SET enable_seqscan = off")
+        .with_setup_sql("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT");
     for change in [
         "UPDATE t SET n = 10 WHERE id = 1; DELETE FROM t WHERE id = 2; DELETE FROM retyped",
         "CREATE INDEX CONCURRENTLY ON t (n)",
@@ -28,20 +28,20 @@ fn a_readers_old_snapshot_keeps_its_rows() {
     reader.assert_result("SELECT n FROM t WHERE id = 2", "2");
     assert!(reader.run("EXPLAIN SELECT n FROM t WHERE id = 2").contains("t_pkey"));
     reader.assert_result("SELECT count(*) FROM retyped; TABLE m; SELECT last_value FROM s", "2\n1\n5");
-    assert!(reader.after_running("COMMIT").run("EXPLAIN SELECT id FROM t WHERE n = 1").contains("t_n_idx"));
+    assert!(reader.with_setup_sql("COMMIT").run("EXPLAIN SELECT id FROM t WHERE n = 1").contains("t_n_idx"));
 }
 
 /// Runs `work` during REINDEX CONCURRENTLY of the index `i` on the table `t`, while writers maintain both the old and
 /// the new index.
 fn during_reindex(setup: &str, work: impl FnOnce(&mut Client)) {
     let server = Server::start(&scratch_dir("beside-reindex").join("data"));
-    let mut client = Client::connect(server.port).after_running(setup);
-    let holder = Client::connect(server.port).after_running("BEGIN; TABLE t");
+    let mut client = Client::connect(server.port).with_setup_sql(setup);
+    let holder = Client::connect(server.port).with_setup_sql("BEGIN; TABLE t");
     let mut reindex = Client::connect(server.port);
     reindex.send_query("REINDEX INDEX CONCURRENTLY i");
     wait("it waits", || client.run("SELECT count(*) FROM pg_locks WHERE NOT granted") == "1");
     work(&mut client);
-    holder.after_running("COMMIT");
+    holder.with_setup_sql("COMMIT");
     reindex.read_result().expect("the index is rebuilt");
     server.assert_integrity();
 }

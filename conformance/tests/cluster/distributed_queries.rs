@@ -34,7 +34,7 @@ impl Cluster {
         let cluster = Self::start(3, settings);
         cluster
             .connect_writer()
-            .after_running("SET synchronous_commit = remote_apply")
+            .with_setup_sql("SET synchronous_commit = remote_apply")
             .run(CREATE_TABLES_SQL);
         cluster
     }
@@ -116,10 +116,12 @@ fn queries() -> Vec<String> {
 fn distributed_queries_match_the_row_executor() {
     const SET_TIME_ZONE_SQL: &str = "SET TimeZone = 'Asia/Kolkata'";
     let cluster = Cluster::with_tables(&[]);
-    let mut by_rows =
-        cluster.connect_writer().after_running("SET redoubt.executor = row").after_running(SET_TIME_ZONE_SQL);
+    let mut by_rows = cluster
+        .connect_writer()
+        .with_setup_sql("SET redoubt.executor = row")
+        .with_setup_sql(SET_TIME_ZONE_SQL);
     let mut clients = [cluster.connect_writer(), cluster.connect_instance(3)]
-        .map(|client| cluster.enable_distribution(client).after_running(SET_TIME_ZONE_SQL));
+        .map(|client| cluster.enable_distribution(client).with_setup_sql(SET_TIME_ZONE_SQL));
     for query in queries() {
         let expected = by_rows.sorted_rows(&query);
         for client in &mut clients {
@@ -162,12 +164,12 @@ fn distributed_queries_match_the_row_executor() {
 #[test]
 fn readers_can_evaluate_enums_and_policies_but_not_session_state() {
     let cluster = Cluster::with_tables(&[]);
-    cluster.connect_writer().after_running("SET synchronous_commit = remote_apply").run(
+    cluster.connect_writer().with_setup_sql("SET synchronous_commit = remote_apply").run(
         "CREATE TYPE size AS ENUM ('small', 'large'); ALTER TABLE a ADD size size DEFAULT 'small';
          UPDATE a SET size = 'large' WHERE id % 100 = 0; CREATE ROLE r; GRANT SELECT ON a TO r;
          ALTER TABLE a ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON a USING (id <= 30000)",
     );
-    let mut client = cluster.enable_distribution(cluster.connect_writer()).after_running("SET ROLE r");
+    let mut client = cluster.enable_distribution(cluster.connect_writer()).with_setup_sql("SET ROLE r");
     let mut check = |condition: &str, readers: usize| {
         let query = format!("SELECT size, count(*) FROM a WHERE {condition} GROUP BY size");
         assert_eq!(
@@ -197,7 +199,7 @@ fn distributed_queries_match_postgresql_over_a_million_rows() {
     let settings = format!(
         "{ENABLE_DISTRIBUTION_SQL}; SET min_parallel_table_scan_size = 0; SET redoubt.executor = datafusion"
     );
-    let mut client = cluster.connect_writer().after_running(&settings);
+    let mut client = cluster.connect_writer().with_setup_sql(&settings);
     wait("three readers take part", || client.reader_count("SELECT count(*) FROM dims") == 3);
     let expected = std::fs::read_to_string(scripts.join("queries.out")).expect("PostgreSQL's answers");
     let answers = run(&settings, "queries.sql");

@@ -29,7 +29,7 @@ fn an_extension_from_files_works_on_a_reader_and_is_updated_there_after_a_failov
 #[test]
 fn a_job_run_takes_effect_once_even_if_the_writer_dies() {
     let cluster = Cluster::start(1, &[PRELOAD_CRON_SETTING]);
-    let mut gate = cluster.connect_writer().after_running("SELECT pg_advisory_lock(1), pg_advisory_lock(2)");
+    let mut gate = cluster.connect_writer().with_setup_sql("SELECT pg_advisory_lock(1), pg_advisory_lock(2)");
     gate.run("CREATE EXTENSION pg_cron; CREATE TABLE t (job int)");
     // The schedule is half a year away, and its last run is made to look interrupted.
     gate.run(
@@ -64,9 +64,9 @@ fn a_job_run_takes_effect_once_even_if_the_writer_dies() {
 #[test]
 fn a_paused_cluster_wakes_for_a_job() {
     let cluster = Cluster::start(0, &[PRELOAD_CRON_SETTING, "redoubt.pause_after_s=1"]);
-    let client = cluster.connect_writer().after_running("CREATE EXTENSION pg_cron");
+    let client = cluster.connect_writer().with_setup_sql("CREATE EXTENSION pg_cron");
     let before = Server::read_log(&cluster.server.dir).len();
-    drop(client.after_running("SELECT cron.schedule('7 seconds', 'SELECT')"));
+    drop(client.with_setup_sql("SELECT cron.schedule('7 seconds', 'SELECT')"));
     wait("a job starts after a pause", || {
         let log = Server::read_log(&cluster.server.dir);
         log[before..].split_once("pausing").is_some_and(|(_, after)| after.contains("cron job starting"))

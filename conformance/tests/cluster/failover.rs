@@ -9,9 +9,9 @@ fn a_reader_takes_over_with_its_sessions() {
     let cluster = Cluster::start(1, &[]);
     let mut writer = cluster
         .connect_writer()
-        .after_running("CREATE TABLE t (id serial PRIMARY KEY, pad text); CREATE TEMP TABLE left_over ()");
-    let _open = cluster.connect_writer().after_running("BEGIN; INSERT INTO t VALUES (-1)");
-    let mut stays = cluster.connect_reader().after_running("SELECT FROM t WHERE id = 1");
+        .with_setup_sql("CREATE TABLE t (id serial PRIMARY KEY, pad text); CREATE TEMP TABLE left_over ()");
+    let _open = cluster.connect_writer().with_setup_sql("BEGIN; INSERT INTO t VALUES (-1)");
+    let mut stays = cluster.connect_reader().with_setup_sql("SELECT FROM t WHERE id = 1");
     // This is more log than a reader's stream buffers, so the rest has to be read from the nodes.
     let paused = cluster.pause("instance-2");
     writer.run("INSERT INTO t (pad) SELECT repeat('x', 500) FROM generate_series(1, 3000)");
@@ -37,8 +37,9 @@ fn a_reader_takes_over_with_its_sessions() {
 #[test]
 fn a_reader_that_has_missed_a_lock_restarts() {
     let cluster = Cluster::start(1, &[]);
-    let mut writer = cluster.connect_writer().after_running("CREATE TABLE t AS SELECT 'old' AS a");
-    let mut holder = cluster.connect_reader().after_running("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t");
+    let mut writer = cluster.connect_writer().with_setup_sql("CREATE TABLE t AS SELECT 'old' AS a");
+    let mut holder =
+        cluster.connect_reader().with_setup_sql("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t");
     let paused = cluster.pause("instance-2");
     writer.run("INSERT INTO t SELECT repeat('x', 500) FROM generate_series(1, 3000)");
     writer.run("TRUNCATE t; INSERT INTO t VALUES ('new')");
@@ -53,7 +54,7 @@ fn a_reader_that_has_missed_a_lock_restarts() {
 fn a_deposed_writer_serves_no_queries() {
     let cluster = Cluster::start(1, &["redoubt.writer_lease_ms=5s"]);
     cluster.connect_writer().run("CREATE TABLE t AS SELECT 1 AS n");
-    let mut stale: Vec<_> = (0..20).map(|_| cluster.connect_writer().after_running("TABLE t")).collect();
+    let mut stale: Vec<_> = (0..20).map(|_| cluster.connect_writer().with_setup_sql("TABLE t")).collect();
     let paused = cluster.pause("instance-1");
     wait("its lease runs out", || cluster.connect_instance(2).run(INSTANCE_AND_ROLE_QUERY) == "instance-2|f");
     cluster.connect_writer().run("UPDATE t SET n = 2");
@@ -90,7 +91,7 @@ fn the_next_writer_has_the_cached_pages_of_the_previous_one() {
 #[test]
 fn sessions_move_in_a_switchover() {
     let cluster = Cluster::start(1, &[]);
-    let mut moving = cluster.connect_writer().after_running(
+    let mut moving = cluster.connect_writer().with_setup_sql(
         "CREATE SEQUENCE s; CREATE ROLE app; GRANT ALL ON s TO app; SELECT nextval('s'); LISTEN news; SET ROLE app;
          SET timezone = 'Asia/Tokyo'; SET my.own = 'it''s'; PREPARE one AS SELECT 1; PREPARE twice (int) AS SELECT $1 * 2",
     );
@@ -98,9 +99,9 @@ fn sessions_move_in_a_switchover() {
     let facts = "SELECT pg_backend_pid(), current_user, session_user, lastval(), current_setting('my.own'), to_timestamp(0)";
     let before = moving.run(facts);
     let ties = ["CREATE TEMP TABLE t ()", "DECLARE c CURSOR WITH HOLD FOR SELECT 1"];
-    let tied = ties.map(|tie| cluster.connect_writer().after_running(tie));
-    let mut busy = cluster.connect_writer().after_running("BEGIN; NOTIFY news, 'before'");
-    let mut extended = cluster.connect_writer().after_running("BEGIN");
+    let tied = ties.map(|tie| cluster.connect_writer().with_setup_sql(tie));
+    let mut busy = cluster.connect_writer().with_setup_sql("BEGIN; NOTIFY news, 'before'");
+    let mut extended = cluster.connect_writer().with_setup_sql("BEGIN");
     std::thread::scope(|scope| {
         let switchover = scope.spawn(|| cluster.run("ctl failover"));
         for mut client in tied {
@@ -142,7 +143,7 @@ fn sessions_move_in_a_switchover() {
 #[test]
 fn a_switchover_does_not_wait_for_ever() {
     let cluster = Cluster::start(1, &["redoubt.switchover_wait_ms=10"]);
-    let mut open = cluster.connect_writer().after_running("BEGIN; CREATE TABLE t ()");
+    let mut open = cluster.connect_writer().with_setup_sql("BEGIN; CREATE TABLE t ()");
     assert_eq!(cluster.run("ctl failover --to instance-1"), "redoubt: instance-1 is not a running reader");
     assert!(cluster.run("writer").contains("chooses its writer itself"));
     assert_eq!(cluster.run("ctl failover --to instance-2"), "instance-2 is the writer");

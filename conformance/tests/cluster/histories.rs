@@ -152,10 +152,10 @@ impl History {
             for at in (0..rounds).flat_map(|_| 0..faults.len()) {
                 wait("vacuum", || cluster.server.try_psql("VACUUM lists, register").is_ok());
                 self.wait_for_progress();
-                self.take_longest_gap();
+                self.take_longest_commit_gap();
                 faults[at].1(cluster);
                 self.wait_for_progress();
-                silences[at].1.push(self.take_longest_gap());
+                silences[at].1.push(self.take_longest_commit_gap());
                 cluster.wait_for_readers();
             }
         });
@@ -190,7 +190,7 @@ impl History {
         assert!(!self.is_stopped.load(SeqCst), "a client has failed");
     }
 
-    pub fn take_longest_gap(&self) -> Duration {
+    pub fn take_longest_commit_gap(&self) -> Duration {
         std::mem::take(&mut self.last_commit_and_longest_gap.lock().expect("no panic").1)
     }
 }
@@ -223,7 +223,7 @@ fn all_clients_see_the_same_history() {
     let defaults = ["redoubt.writer_lease_ms=1500", "redoubt.switchover_wait_ms=250"];
     let cluster =
         Cluster::start(2, &[&defaults[..], &["shared_buffers=1MB", "redoubt.file_cache_size=1MB"]].concat());
-    cluster.connect_writer().after_running("SET synchronous_commit = remote_apply").run(SCHEMA_SQL);
+    cluster.connect_writer().with_setup_sql("SET synchronous_commit = remote_apply").run(SCHEMA_SQL);
     History::default().run_with_faults(&cluster, &FAULTS);
     cluster.server.assert_integrity();
 }

@@ -98,7 +98,7 @@ impl Servers {
             std::os::unix::fs::chown(data.join(name), Some(data.metadata().expect("it exists").uid()), None)
                 .expect("given");
         }
-        self.postgres.connect().after_running("ALTER SYSTEM SET ssl = on").run("SELECT pg_reload_conf()");
+        self.postgres.connect().with_setup_sql("ALTER SYSTEM SET ssl = on").run("SELECT pg_reload_conf()");
         wait("TLS is on", || self.postgres.connect().run("SHOW ssl") == "on");
         data.join("server.crt").display().to_string()
     }

@@ -25,32 +25,32 @@ fn a_readers_snapshot_keeps_its_entries() {
     let cluster = Cluster::start(1, &[]);
     let mut writer = cluster
         .connect_writer()
-        .after_running(FORCE_INDEX_SCAN_SQL)
-        .after_running("SET synchronous_commit = remote_apply")
-        .after_running(
+        .with_setup_sql(FORCE_INDEX_SCAN_SQL)
+        .with_setup_sql("SET synchronous_commit = remote_apply")
+        .with_setup_sql(
             "CREATE TABLE t (id int PRIMARY KEY, n int); CREATE INDEX ON t (n);
          INSERT INTO t SELECT generate_series(1, 1000), 0",
         );
     let both = "SELECT count(*), sum(n) FROM t WHERE id > 0; SELECT count(*), sum(n) FROM t WHERE n >= 0";
     let mut reader = cluster
         .connect_reader()
-        .after_running(FORCE_INDEX_SCAN_SQL)
-        .after_running("BEGIN ISOLATION LEVEL REPEATABLE READ")
-        .after_running(both);
+        .with_setup_sql(FORCE_INDEX_SCAN_SQL)
+        .with_setup_sql("BEGIN ISOLATION LEVEL REPEATABLE READ")
+        .with_setup_sql(both);
     for round in 1..=5 {
         writer.run("UPDATE t SET n = n + 1");
         writer.assert_result(both, &format!("1000|{round}000\n1000|{round}000"));
         reader.assert_result(both, "1000|0\n1000|0");
     }
-    reader.after_running("COMMIT").assert_result(both, "1000|5000\n1000|5000");
+    reader.with_setup_sql("COMMIT").assert_result(both, "1000|5000\n1000|5000");
 }
 
 #[test]
 fn a_waiting_unique_check_sees_a_conflicting_row_that_reuses_a_dead_tid() {
     let (server, client) = start(&["-cautovacuum=off"]);
     let mut client =
-        client.after_running("CREATE TABLE t (k int UNIQUE); INSERT INTO t VALUES (1); DELETE FROM t");
-    let mut first = Client::connect(server.port).after_running("BEGIN; INSERT INTO t VALUES (1)");
+        client.with_setup_sql("CREATE TABLE t (k int UNIQUE); INSERT INTO t VALUES (1); DELETE FROM t");
+    let mut first = Client::connect(server.port).with_setup_sql("BEGIN; INSERT INTO t VALUES (1)");
     let mut second = Client::connect(server.port);
     second.send_query("INSERT INTO t VALUES (1)");
     wait("it waits", || client.run("SELECT count(*) FROM pg_locks WHERE NOT granted") == "1");
@@ -63,8 +63,8 @@ fn a_waiting_unique_check_sees_a_conflicting_row_that_reuses_a_dead_tid() {
 fn counters_survive_a_stop_and_exclude_pruned_versions() {
     let (server, client) = start(&["-cautovacuum=off"]);
     let mut client = client
-        .after_running(TABLE_WITH_DEAD_ROWS_SQL)
-        .after_running("CREATE TABLE hot AS SELECT 0 AS n, repeat('x', 900)");
+        .with_setup_sql(TABLE_WITH_DEAD_ROWS_SQL)
+        .with_setup_sql("CREATE TABLE hot AS SELECT 0 AS n, repeat('x', 900)");
     for _ in 0..100 {
         client.run("UPDATE hot SET n = n + 1");
     }
@@ -88,11 +88,11 @@ fn table_statistics_survive_a_cluster_pause() {
 fn write_skew_is_found_in_a_range_whose_entries_were_deleted() {
     let (server, client) = start(&["-cautovacuum=off", "-cenable_seqscan=off", "-cenable_bitmapscan=off"]);
     let _client = client
-        .after_running("CREATE TABLE t (k int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 2000)")
-        .after_running("DELETE FROM t");
+        .with_setup_sql("CREATE TABLE t (k int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 2000)")
+        .with_setup_sql("DELETE FROM t");
     let [mut low, mut high] = ["k <= 1000", "k > 1000"].map(|range| {
-        let client = Client::connect(server.port).after_running("BEGIN ISOLATION LEVEL SERIALIZABLE");
-        client.after_running(&format!("SELECT FROM t WHERE {range}"))
+        let client = Client::connect(server.port).with_setup_sql("BEGIN ISOLATION LEVEL SERIALIZABLE");
+        client.with_setup_sql(&format!("SELECT FROM t WHERE {range}"))
     });
     low.run("INSERT INTO t SELECT generate_series(1001, 2000)");
     high.run("INSERT INTO t SELECT generate_series(1, 1000)");
@@ -103,8 +103,10 @@ fn write_skew_is_found_in_a_range_whose_entries_were_deleted() {
 #[test]
 fn a_slow_table_delays_no_other_and_counters_survive_a_failover() {
     let cluster = Cluster::start(1, &["autovacuum_naptime=1"]);
-    let mut writer =
-        cluster.connect_writer().after_running(TABLE_WITH_DEAD_ROWS_SQL).after_running(SLOW_VACUUM_TABLE_SQL);
+    let mut writer = cluster
+        .connect_writer()
+        .with_setup_sql(TABLE_WITH_DEAD_ROWS_SQL)
+        .with_setup_sql(SLOW_VACUUM_TABLE_SQL);
     let slow = "SELECT count(*) FROM pg_stat_progress_vacuum WHERE relid = 'slow'::regclass";
     wait("a worker is busy", || writer.run(slow) == "1");
     writer.run("CREATE TABLE other AS SELECT generate_series(1, 1500)");
@@ -118,10 +120,10 @@ fn a_slow_table_delays_no_other_and_counters_survive_a_failover() {
 #[test]
 fn workers_and_clients_do_not_take_each_others_connections() {
     let (server, client) = start(&["-cautovacuum_naptime=1", "-cmax_connections=5"]);
-    let mut client = client.after_running(SLOW_VACUUM_TABLE_SQL);
+    let mut client = client.with_setup_sql(SLOW_VACUUM_TABLE_SQL);
     let slow = "SELECT count(*) FROM pg_stat_progress_vacuum WHERE relid = 'slow'::regclass";
     wait("a worker is busy", || client.run(slow) == "1");
-    let _others = [(); 4].map(|()| Client::connect(server.port).after_running("SELECT 1"));
+    let _others = [(); 4].map(|()| Client::connect(server.port).with_setup_sql("SELECT 1"));
     client.run("CREATE TABLE other AS SELECT generate_series(1, 1500)");
     wait("another works", || client.run("SELECT pg_stat_get_autovacuum_count('other'::regclass)") == "1");
 }
@@ -145,7 +147,7 @@ fn autovacuum_is_logged_for_tables_that_enable_logging() {
 fn index_sizes_reflect_deduplicate_items_and_builds_larger_than_memory_are_complete() {
     let (_server, client) =
         start(&["-cautovacuum=off", "-cmaintenance_work_mem=1MB", "-cenable_seqscan=off"]);
-    let mut client = client.after_running(
+    let mut client = client.with_setup_sql(
         "CREATE TABLE t (n int, tags int[]);
          CREATE INDEX grown ON t (n); CREATE INDEX grown_off ON t (n) WITH (deduplicate_items = off);
          INSERT INTO t SELECT i % 3, array[-1, i % 7, i + 10] FROM generate_series(1, 21000) i;
@@ -162,7 +164,7 @@ fn index_sizes_reflect_deduplicate_items_and_builds_larger_than_memory_are_compl
                   SELECT count(*) FROM generate_series(11, 21010, 100) i, t WHERE tags @> array[-1, i]";
     client.assert_result(counts, "3000\n7000\n210");
     client.run("DELETE FROM t WHERE tags[3] > 10510");
-    client.after_running("VACUUM (PARALLEL 2) t").assert_result(counts, "1500\n3500\n105");
+    client.with_setup_sql("VACUUM (PARALLEL 2) t").assert_result(counts, "1500\n3500\n105");
 }
 
 #[test]
@@ -171,7 +173,7 @@ fn a_vector_graph_larger_than_memory_is_complete_and_vacuum_frees_its_nodes() {
         start(&["-cautovacuum=off", "-cmaintenance_work_mem=1MB", "-cenable_seqscan=off"]);
     let fill =
         |from| format!("INSERT INTO t SELECT i, point_at(i) FROM generate_series({from}, {from} + 139) i");
-    let mut client = client.after_running(
+    let mut client = client.with_setup_sql(
         "CREATE EXTENSION vector; CREATE TABLE t (n int, v vector(1960));
          CREATE FUNCTION point_at(int) RETURNS vector IMMUTABLE RETURN array_fill($1, '{1960}')::vector",
     );
@@ -196,9 +198,9 @@ fn a_graph_search_finds_vectors_where_they_were_or_have_moved() {
         format!("INSERT INTO t SELECT i, array_fill(i, '{{600}}') FROM generate_series({from}, 120, 2) i")
     };
     let mut client = client
-        .after_running("CREATE EXTENSION vector; CREATE TABLE t (n int, v vector(600))")
-        .after_running(&fill(0))
-        .after_running("CREATE INDEX ON t USING hnsw (v vector_l2_ops) WITH (m = 4, ef_construction = 8)");
+        .with_setup_sql("CREATE EXTENSION vector; CREATE TABLE t (n int, v vector(600))")
+        .with_setup_sql(&fill(0))
+        .with_setup_sql("CREATE INDEX ON t USING hnsw (v vector_l2_ops) WITH (m = 4, ef_construction = 8)");
     let search = "SELECT n FROM t ORDER BY v <-> array_fill(50.2, '{600}')::vector LIMIT 3";
     let [first, second] = [(); 2].map(|()| {
         let plan = client.run(&format!("EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) {search}"));
@@ -207,5 +209,5 @@ fn a_graph_search_finds_vectors_where_they_were_or_have_moved() {
     });
     assert!(second + 50 < first, "{first} pages, then {second}");
     client.assert_result(search, "50\n52\n48");
-    client.after_running(&fill(1)).assert_result(search, "50\n51\n49");
+    client.with_setup_sql(&fill(1)).assert_result(search, "50\n51\n49");
 }

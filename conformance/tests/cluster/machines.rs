@@ -113,7 +113,7 @@ impl MachineCluster {
                 format!("host all all {}/128 trust", host_address(CLIENT_MACHINE)),
             )
             .expect("written");
-            members::kill_9(
+            members::kill_with_sigkill(
                 &self.root_dir.join(format!("instance{machine}")),
                 &format!("instance-{machine}"),
             );
@@ -174,7 +174,10 @@ const FAULTS: [NamedFault; 4] = [
         });
     }),
     ("writer killed", |network, _, own, other| {
-        members::kill_9(&network.root_dir.join(format!("instance{own}")), &format!("instance-{own}"));
+        members::kill_with_sigkill(
+            &network.root_dir.join(format!("instance{own}")),
+            &format!("instance-{own}"),
+        );
         wait_for_writer(other, 0, 0);
     }),
     ("writer's machine cut off", |_, history, own, other| {
@@ -263,10 +266,10 @@ fn run_faults(mut network: MachineCluster) {
         for (name, accident) in (0..failover_rounds().div_ceil(10)).flat_map(|_| FAULTS) {
             history.wait_for_progress();
             let own = wait_for_writer(1, 0, 2);
-            history.take_longest_gap();
+            history.take_longest_commit_gap();
             accident(&mut network, &history, own, own % 3 + 1);
             history.wait_for_progress();
-            println!("{name}: {} ms without a commit", history.take_longest_gap().as_millis());
+            println!("{name}: {} ms without a commit", history.take_longest_commit_gap().as_millis());
         }
         replace_nodes(&mut network, &history);
     });

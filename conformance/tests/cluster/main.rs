@@ -127,7 +127,7 @@ impl Cluster {
 
     /// Opens a session at the reader address. Each of its transactions sees every commit made before it began.
     fn connect_reader(&self) -> Client {
-        Client::connect(self.server.port + 1).after_running("SET redoubt.read_consistency = session")
+        Client::connect(self.server.port + 1).with_setup_sql("SET redoubt.read_consistency = session")
     }
 
     fn connect_instance(&self, id: u16) -> Client {
@@ -152,7 +152,7 @@ impl Cluster {
     }
 
     fn kill(&self, member: &str) {
-        members::kill_9(&self.server.dir, member);
+        members::kill_with_sigkill(&self.server.dir, member);
     }
 
     /// Suspends the process of a cluster member until the returned guard is dropped.
@@ -170,11 +170,11 @@ impl Cluster {
 
     /// Returns the output of `redoubt WORDS -D DIR`, without the lines about moved or ended sessions.
     fn run(&self, words: &str) -> String {
-        Vec::from_iter(self.run_unfiltered(words).lines().filter(|line| !line.starts_with("session")))
+        Vec::from_iter(self.run_and_capture_output(words).lines().filter(|line| !line.starts_with("session")))
             .join("\n")
     }
 
-    fn run_unfiltered(&self, words: &str) -> String {
+    fn run_and_capture_output(&self, words: &str) -> String {
         let output = self.command(words).output().expect("the binary starts");
         String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).trim().to_owned()
     }
@@ -244,7 +244,7 @@ impl Client {
     }
 
     #[track_caller]
-    fn after_running(mut self, sql: &str) -> Self {
+    fn with_setup_sql(mut self, sql: &str) -> Self {
         self.run(sql);
         self
     }

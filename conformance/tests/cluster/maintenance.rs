@@ -32,10 +32,10 @@ fn parent_pid(pid: &str) -> String {
 /// session.
 pub fn upgrade_under_load(writers: u16, readers: u16, upgrade: impl FnOnce() -> String) -> Client {
     let mut writer = Client::connect(writers)
-        .after_running("CREATE TABLE t (n int); PREPARE put AS INSERT INTO t VALUES (1)");
-    let reader = Client::connect(readers).after_running("SET redoubt.read_consistency = session");
+        .with_setup_sql("CREATE TABLE t (n int); PREPARE put AS INSERT INTO t VALUES (1)");
+    let reader = Client::connect(readers).with_setup_sql("SET redoubt.read_consistency = session");
     let (mut reader, is_done) =
-        (reader.after_running("PREPARE rows AS SELECT count(*) FROM t"), AtomicBool::new(false));
+        (reader.with_setup_sql("PREPARE rows AS SELECT count(*) FROM t"), AtomicBool::new(false));
     let said = std::thread::scope(|scope| {
         scope.spawn(|| {
             for rows in (1..).take_while(|_| !is_done.load(Ordering::Relaxed)) {
@@ -132,11 +132,11 @@ fn an_upgrade_is_killed_after_each_member_and_repeated() {
 #[test]
 fn replay_is_paused_and_resumed() {
     let cluster = Cluster::start(1, &[]);
-    let mut writer = cluster.connect_writer().after_running("CREATE TABLE t AS SELECT 1 n");
+    let mut writer = cluster.connect_writer().with_setup_sql("CREATE TABLE t AS SELECT 1 n");
     writer.assert_result("SELECT pg_wal_replay_pause()", "55000 recovery is not in progress");
     cluster.connect_reader().run("SELECT");
     let state = "SELECT pg_is_wal_replay_paused(), pg_get_wal_replay_pause_state()";
-    let mut reader = cluster.connect_instance(2).after_running("SELECT pg_wal_replay_pause()");
+    let mut reader = cluster.connect_instance(2).with_setup_sql("SELECT pg_wal_replay_pause()");
     wait("it pauses", || reader.run(state) == "t|paused");
     writer.run("UPDATE t SET n = 2");
     writer.run("VACUUM t");
@@ -191,13 +191,13 @@ fn a_paused_primary_is_not_treated_as_stopped() {
     run(&["restore", "--standby", "--from", primary.server.dir.to_str().expect("UTF-8")]);
     let standby =
         Server::start_with(&dir, redoubt_conformance::unused_port(), &["-credoubt.switchover_wait_ms=60s"]);
-    let mut kept = Client::connect(standby.port).after_running("PREPARE one AS SELECT 1");
+    let mut kept = Client::connect(standby.port).with_setup_sql("PREPARE one AS SELECT 1");
     assert!(run(&["ctl", "upgrade"]).status.success());
     kept.assert_result("EXECUTE one", "1");
     assert_eq!(run(&["--detailed-exit-codes", "ctl", "promote"]).status.code(), Some(15));
     wait("it pauses", || primary.instances_with_role("writer").is_empty());
     assert!(String::from_utf8_lossy(&run(&["ctl", "promote"]).stderr).contains("not been stopped"));
-    let _keeps_it_awake = primary.connect_writer().after_running("CREATE TABLE t AS SELECT 1");
+    let _keeps_it_awake = primary.connect_writer().with_setup_sql("CREATE TABLE t AS SELECT 1");
     drop(primary);
     assert!(run(&["ctl", "promote"]).status.success());
     assert_eq!(standby.psql("TABLE t"), "1");

@@ -46,7 +46,7 @@ const INVARIANTS: &[(&str, &str)] = &[
 /// A function that runs the statements of one transaction at the given isolation level.
 type Workload = fn(&mut Client, &mut SeededRng, &str) -> Result<(), String>;
 
-struct LoadState {
+struct WorkloadState {
     /// The number of transactions that each client has committed.
     commit_counts: Vec<AtomicUsize>,
     completed_migrations: AtomicUsize,
@@ -54,7 +54,7 @@ struct LoadState {
 }
 
 /// A guard that stops the other clients when one exits.
-struct StopGuard<'a>(&'a LoadState);
+struct StopGuard<'a>(&'a WorkloadState);
 
 impl Drop for StopGuard<'_> {
     fn drop(&mut self) {
@@ -68,7 +68,7 @@ fn invariants_hold_through_migrations_and_failovers() {
     let cluster = Cluster::start(1, &["redoubt.switchover_wait_ms=250", "deadlock_timeout=100ms"]);
     cluster
         .connect_writer()
-        .after_running("SET synchronous_commit = remote_apply")
+        .with_setup_sql("SET synchronous_commit = remote_apply")
         .run(include_str!("migrations/shop.sql"));
     let port = cluster.server.port;
     let on_writer = ISOLATION_LEVELS.iter().flat_map(|level| {
@@ -78,7 +78,7 @@ fn invariants_hold_through_migrations_and_failovers() {
         ISOLATION_LEVELS[..2].iter().map(|level| (port + 1, *level, check_random_invariant as Workload));
     let clients: Vec<(u16, &str, Workload)> = on_writer.chain(on_reader).collect();
     let commit_counts = clients.iter().map(|_| AtomicUsize::new(0)).collect();
-    let load = &LoadState {
+    let load = &WorkloadState {
         commit_counts,
         completed_migrations: AtomicUsize::new(0),
         is_stopped: AtomicBool::new(false),
@@ -114,7 +114,7 @@ fn invariants_hold_through_migrations_and_failovers() {
     );
 }
 
-impl LoadState {
+impl WorkloadState {
     fn is_stopped(&self) -> bool {
         self.is_stopped.load(SeqCst)
     }
@@ -195,7 +195,7 @@ fn transfer(client: &mut Client, rng: &mut SeededRng, level: &str) -> Result<(),
         } else {
             run_sql(client, &format!("SELECT balance_of({id})"))?
         };
-        let moved = rng.below(2);
+        let moved = rng.next_below(2);
         let update = format!(
             "UPDATE account SET balance = {old} + {amount}, branch = branch + {moved} WHERE id = {id} RETURNING id"
         );
@@ -206,7 +206,7 @@ fn transfer(client: &mut Client, rng: &mut SeededRng, level: &str) -> Result<(),
 
 /// Deletes a customer with all rows that reference it, or recreates it. Each isolation level has its own customers.
 fn delete_or_recreate_customer(client: &mut Client, rng: &mut SeededRng, level: &str) -> Result<(), String> {
-    let id = rng.below(10) * ISOLATION_LEVELS.len()
+    let id = rng.next_below(10) * ISOLATION_LEVELS.len()
         + ISOLATION_LEVELS.iter().position(|other| *other == level).expect("a level");
     if run_sql(client, &format!("DELETE FROM customer WHERE id = {id} RETURNING id"))?.is_empty() {
         let [a, b] = [(); 2].map(|()| rng.between(1, 50));

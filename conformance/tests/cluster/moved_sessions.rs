@@ -16,9 +16,9 @@ fn start(settings: &[&str]) -> Cluster {
 
 /// Runs `during` while the writer steps down. Returns the output of `ctl failover`.
 fn switch_over(cluster: &Cluster, during: impl FnOnce()) -> String {
-    let mut tied = cluster.connect_writer().after_running("DECLARE c CURSOR WITH HOLD FOR SELECT");
+    let mut tied = cluster.connect_writer().with_setup_sql("DECLARE c CURSOR WITH HOLD FOR SELECT");
     std::thread::scope(|scope| {
-        let switchover = scope.spawn(|| cluster.run_unfiltered("ctl failover"));
+        let switchover = scope.spawn(|| cluster.run_and_capture_output("ctl failover"));
         assert_eq!(tied.read_result(), Err(SWITCHOVER_ERROR.into()));
         during();
         switchover.join().expect("no panic")
@@ -36,11 +36,11 @@ fn next_payload(listener: &mut Client) -> String {
 fn listeners_receive_notifications_sent_while_they_are_being_moved() {
     let cluster = start(&[]);
     let mut listeners =
-        Vec::from_iter((0..40).map(|_| cluster.connect_writer().after_running("LISTEN news")));
+        Vec::from_iter((0..40).map(|_| cluster.connect_writer().with_setup_sql("LISTEN news")));
     let mut peer = cluster
         .connect_writer()
-        .after_running("LISTEN news")
-        .after_running("BEGIN; NOTIFY news, 'old writer'");
+        .with_setup_sql("LISTEN news")
+        .with_setup_sql("BEGIN; NOTIFY news, 'old writer'");
     let (mut sender, mut sent) = (cluster.connect_instance(2), vec!["old writer".to_owned()]);
     let said = switch_over(&cluster, || {
         peer.run("COMMIT");
@@ -67,7 +67,7 @@ fn a_listening_session_is_closed_if_its_state_cannot_be_stored() {
     std::fs::create_dir_all(cluster.server.dir.join("meta/metadata/instances/sessions-writer"))
         .expect("made");
     let (mut listener, mut other) =
-        (cluster.connect_writer().after_running("LISTEN news"), cluster.connect_writer());
+        (cluster.connect_writer().with_setup_sql("LISTEN news"), cluster.connect_writer());
     cluster.run("ctl failover");
     assert_eq!(listener.read_result(), Err(SWITCHOVER_ERROR.into()));
     other.assert_result(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
@@ -80,9 +80,9 @@ fn an_asynchronous_commit_is_kept_or_its_session_is_closed() {
         let cluster = start(&[limit, "autovacuum=off"]);
         let mut session = cluster
             .connect_writer()
-            .after_running("CREATE TABLE t (n int)")
-            .after_running("INSERT INTO t VALUES (1)");
-        let mut open = cluster.connect_writer().after_running("BEGIN");
+            .with_setup_sql("CREATE TABLE t (n int)")
+            .with_setup_sql("INSERT INTO t VALUES (1)");
+        let mut open = cluster.connect_writer().with_setup_sql("BEGIN");
         switch_over(&cluster, || {
             // The writer waits for this transaction.
             open.run("SET synchronous_commit = off; INSERT INTO t VALUES (2)");
@@ -109,7 +109,7 @@ fn settings_keep_their_sources_and_follow_reloads() {
     let configure = |value: &str| {
         cluster
             .connect_writer()
-            .after_running(&format!("ALTER SYSTEM SET synchronous_commit = {value}"))
+            .with_setup_sql(&format!("ALTER SYSTEM SET synchronous_commit = {value}"))
             .run("SELECT pg_reload_conf()");
         for id in [1, 2] {
             wait("it is reloaded", || cluster.connect_instance(id).run("SHOW synchronous_commit") == value);
@@ -117,7 +117,7 @@ fn settings_keep_their_sources_and_follow_reloads() {
     };
     configure("off");
     cluster.connect_writer().run("ALTER ROLE postgres SET work_mem = '1MB'");
-    let mut session = cluster.connect_writer().after_running("SET work_mem = '2MB'");
+    let mut session = cluster.connect_writer().with_setup_sql("SET work_mem = '2MB'");
     cluster
         .connect_writer()
         .run("ALTER ROLE postgres SET work_mem = '3MB'; ALTER ROLE postgres SET lock_timeout = '1h'");
@@ -134,7 +134,7 @@ fn session_state_is_moved_but_a_terminated_session_is_not() {
     const UNCHANGED_STATE_SQL: &str = "EXECUTE moment; EXECUTE midnight;
         SELECT backend_start, application_name FROM pg_stat_activity WHERE pid = pg_backend_pid()";
     let cluster = start(&[]);
-    let mut session = cluster.connect_writer().after_running("CREATE SEQUENCE s CACHE 10").after_running(
+    let mut session = cluster.connect_writer().with_setup_sql("CREATE SEQUENCE s CACHE 10").with_setup_sql(
         "SET TimeZone = 'Asia/Tokyo'; PREPARE midnight AS SELECT '2020-01-01'::timestamptz; SET TimeZone = 'UTC';
          PREPARE moment AS SELECT 'now'::timestamptz; SET application_name = mover; SELECT nextval('s')",
     );
@@ -142,11 +142,11 @@ fn session_state_is_moved_but_a_terminated_session_is_not() {
         (session.run(UNCHANGED_STATE_SQL), session.run("SELECT setseed(0.5); SELECT random()"));
     session.run("SELECT setseed(0.5)");
     session.run("PREPARE unused AS SELECT '2020-01-01'::timestamptz");
-    let mut stale = cluster.connect_writer().after_running("CREATE TABLE dropped ()");
+    let mut stale = cluster.connect_writer().with_setup_sql("CREATE TABLE dropped ()");
     stale.run("PREPARE p AS SELECT 'now'::timestamptz FROM dropped");
     let mut victim = cluster.connect_writer();
     let pid = victim.run("SELECT pg_backend_pid()");
-    let mut open = cluster.connect_writer().after_running("BEGIN");
+    let mut open = cluster.connect_writer().with_setup_sql("BEGIN");
     switch_over(&cluster, || {
         open.assert_result(&format!("SELECT pg_terminate_backend({pid}); DROP TABLE dropped; COMMIT"), "t")
     });

@@ -15,7 +15,7 @@ use redoubt_io::portable::{PortableOptions, PortableStorage};
 use redoubt_io::{Storage, block_on};
 use redoubt_node::pages::staging::{PageUpdate, StagedUpdates};
 use redoubt_node::pages::store::{PageStore, StoreOptions};
-use redoubt_page::{Lsn, Op, Page, apply_op, finish_record};
+use redoubt_page::{Lsn, Op, Page, apply_op, set_lsn_after_record};
 use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -46,7 +46,7 @@ struct DataDir {
 
 /// The damage to apply to a node's copy of a table's only page.
 #[derive(Clone, Copy)]
-enum Fault {
+enum PageCopyFault {
     /// The page is reverted to its state before the last insert.
     OlderVersion,
     /// The page loses the last row, but keeps its LSN.
@@ -97,7 +97,7 @@ impl DataDir {
 
     /// Starts the server and waits until the old log chunks are recycled. Each start begins a new chunk, and a node
     /// keeps only the last two.
-    fn start_and_coalesce(&self) -> Server {
+    fn start_and_wait_for_log_recycling(&self) -> Server {
         let server = self.start();
         wait("old chunks are recycled", || match self.is_embedded {
             true => (1.0..=2.0).contains(&self.read_metric("redoubt_log_chunks")),
@@ -111,7 +111,7 @@ impl DataDir {
     fn restart_and_coalesce(&self, server: Server) -> Server {
         assert_eq!(server.stop(), Some(0));
         assert_eq!(self.start().stop(), Some(0));
-        self.start_and_coalesce()
+        self.start_and_wait_for_log_recycling()
     }
 
     fn read_metric(&self, name: &str) -> f64 {
@@ -123,7 +123,7 @@ impl DataDir {
     }
 
     fn kill_node(&self, node: u64) {
-        members::kill_9(&self.dir, &format!("node-{node}"));
+        members::kill_with_sigkill(&self.dir, &format!("node-{node}"));
     }
 
     /// Restarts a node, and waits until it has caught up.
@@ -167,7 +167,7 @@ impl DataDir {
     }
 
     /// Modifies the page store of a stopped node through the store's own interface, so that all checksums stay valid.
-    fn damage_pages(&self, node: u16, faults: &[(&str, Fault)]) {
+    fn damage_pages(&self, node: u16, faults: &[(&str, PageCopyFault)]) {
         let files =
             self.dir.join(if self.is_embedded { "volume".into() } else { format!("node-{node}/data") });
         let storage = PortableStorage::open(&files, PortableOptions::default()).expect("the node's files");
@@ -180,7 +180,7 @@ impl DataDir {
             let device = storage.open_pages(&format!("{prefix}{id}")).await.expect("opened");
             let id = u64::from_str_radix(id, 16).expect("its identity");
             let store = PageStore::open(device, id, options).await.expect("a store");
-            store.find_free_space().await.expect("its index");
+            store.scan_index_for_free_space().await.expect("its index");
             let mut updates = Vec::new();
             for id in store.page_ids().await.expect("its index") {
                 let page = store.read(id).await.expect("readable").expect("stored");
@@ -199,7 +199,7 @@ impl DataDir {
     }
 }
 
-impl Fault {
+impl PageCopyFault {
     fn apply(self, page: &Page) -> PageUpdate {
         let id = page.page_id();
         let lsn = match self {
@@ -211,9 +211,9 @@ impl Fault {
         for op in [Op::FullImage { bytes: page.bytes() }, Op::DeleteItem { slot: 1, shifts_slots: false }] {
             apply_op(&mut image, &op).expect("the page has two rows");
         }
-        finish_record(&mut image, lsn);
+        set_lsn_after_record(&mut image, lsn);
         image.set_checksum(id);
-        PageUpdate::image(&image)
+        PageUpdate::from_full_image(&image)
     }
 }
 
@@ -246,12 +246,12 @@ fn an_encrypted_embedded_server_repairs_only_the_requested_pages() {
     home.damage_pages(
         1,
         &[
-            ("outdated", Fault::OlderVersion),
-            ("lacking", Fault::Missing),
-            ("diverged", Fault::AlteredContents),
+            ("outdated", PageCopyFault::OlderVersion),
+            ("lacking", PageCopyFault::Missing),
+            ("diverged", PageCopyFault::AlteredContents),
         ],
     );
-    let server = home.start_and_coalesce();
+    let server = home.start_and_wait_for_log_recycling();
     home.assert_ctl_output("check --copies", EXIT_DAMAGED, ", 3 differ");
     assert_eq!((home.recorded_page_count(), home.read_metric("redoubt_differing_pages")), (3, 3.0));
     // A check of the tables alone does not clear the recorded differences.
@@ -301,8 +301,8 @@ fn an_encrypted_embedded_server_repairs_only_the_requested_pages() {
 #[test]
 fn a_copy_that_coalescing_overwrites_can_be_restored() {
     let home = DataDir::with_tables(true);
-    home.damage_pages(0, &[("diverged", Fault::AlteredContents)]);
-    let server = home.start_and_coalesce();
+    home.damage_pages(0, &[("diverged", PageCopyFault::AlteredContents)]);
+    let server = home.start_and_wait_for_log_recycling();
     let document = home.run_ctl_json("repair", EXIT_DAMAGED);
     let diverged = page_report(&document, "diverged");
     let (page, lsns) = (&diverged["page"], field_of_each_copy(diverged, "lsn"));
@@ -325,9 +325,12 @@ fn a_copy_that_coalescing_overwrites_can_be_restored() {
 #[test]
 fn diverged_nodes_are_repaired_from_the_minority() {
     let home = DataDir::with_tables(false);
-    home.damage_pages(3, &[("diverged", Fault::OlderVersion), ("lacking", Fault::Missing)]);
-    home.damage_pages(5, &[("diverged", Fault::OlderVersion), ("outdated", Fault::OlderVersion)]);
-    let server = home.start_and_coalesce();
+    home.damage_pages(3, &[("diverged", PageCopyFault::OlderVersion), ("lacking", PageCopyFault::Missing)]);
+    home.damage_pages(
+        5,
+        &[("diverged", PageCopyFault::OlderVersion), ("outdated", PageCopyFault::OlderVersion)],
+    );
+    let server = home.start_and_wait_for_log_recycling();
     home.kill_node(1);
     server.psql("INSERT INTO diverged VALUES ('third')");
     assert_eq!(table_contents(&server, "diverged"), "first third");
@@ -350,7 +353,7 @@ fn diverged_nodes_are_repaired_from_the_minority() {
     assert_eq!(server.stop(), Some(0));
     drop(node);
     assert_eq!(home.start().stop(), Some(0));
-    let server = home.start_and_coalesce();
+    let server = home.start_and_wait_for_log_recycling();
     home.assert_ctl_output("check --copies", 0, ", 0 differ");
     assert_eq!(home.recorded_page_count(), 0);
     home.kill_node(3);
@@ -361,8 +364,8 @@ fn diverged_nodes_are_repaired_from_the_minority() {
 #[test]
 fn the_scrub_reports_a_difference_without_repairing_it() {
     let home = DataDir::with_tables(true);
-    home.damage_pages(2, &[("lacking", Fault::Missing)]);
-    let server = home.start_and_coalesce();
+    home.damage_pages(2, &[("lacking", PageCopyFault::Missing)]);
+    let server = home.start_and_wait_for_log_recycling();
     // The scrub begins after a minute, and compares 64 pages per second.
     let begun = std::time::Instant::now();
     while home.read_metric("redoubt_differing_pages") < 1.0 {
@@ -370,7 +373,7 @@ fn the_scrub_reports_a_difference_without_repairing_it() {
         std::thread::park_timeout(std::time::Duration::from_millis(200));
     }
     assert_eq!(server.stop(), Some(0));
-    let _server = home.start_and_coalesce();
+    let _server = home.start_and_wait_for_log_recycling();
     assert_eq!(home.recorded_page_count(), 1);
     home.assert_ctl_output("check --copies", EXIT_DAMAGED, ", 1 differ");
 }

@@ -76,7 +76,7 @@ impl Certificates {
             (session, identity)
         });
         let mut watcher =
-            Client::connect(port).after_running("CREATE TABLE load AS SELECT 0 AS n, '0' AS ending");
+            Client::connect(port).with_setup_sql("CREATE TABLE load AS SELECT 0 AS n, '0' AS ending");
         fs::write(self.0.join("load.sql"), PGBENCH_SCRIPT).expect("written");
         let mut load = self.client(&pgbench_path(), port, options);
         load.args("-n -M prepared -c 2 -R 50 -T 1200 -f load.sql".split(' '));
@@ -125,7 +125,7 @@ fn check_cluster(switchovers: usize, upgrades: usize) {
     });
     let run = |words| {
         wait("there is a reader", || cluster.instances_with_role("reader").len() == 1);
-        let said = cluster.run_unfiltered(words);
+        let said = cluster.run_and_capture_output(words);
         assert!(said.contains(": 5 moved, 0 ended"), "{said}");
     };
     let (switchover, upgrade): (&dyn Fn(), &dyn Fn()) = (&|| run("ctl failover"), &|| run("ctl upgrade"));
@@ -156,7 +156,7 @@ fn partial_tls_records_and_key_updates_survive_an_upgrade_with_every_cipher() {
     let mut clients = redoubt_conformance::CIPHER_SUITES.map(|cipher| OpensslClient::connect(port, cipher));
     clients[..3].iter_mut().for_each(OpensslClient::update_keys);
     clients.iter_mut().for_each(OpensslClient::send_half_of_query);
-    let _holder = Client::connect(port).after_running("SELECT pg_advisory_lock(1, 2)");
+    let _holder = Client::connect(port).with_setup_sql("SELECT pg_advisory_lock(1, 2)");
     let said =
         Command::new(redoubt_binary()).args(["ctl", "upgrade", "-D"]).arg(&dir).output().expect("it starts");
     assert!(said.stderr.ends_with(b"sessions of the writer: 7 moved, 0 ended\n"), "{said:?}");
@@ -174,7 +174,7 @@ fn sessions_using_rustls_are_closed_cleanly_in_a_switchover() {
     cluster.server.psql("SELECT pg_reload_conf()");
     let mut later = OpensslClient::connect(cluster.server.port, "-tls1_3");
     later.update_keys();
-    let said = cluster.run_unfiltered("ctl failover");
+    let said = cluster.run_and_capture_output("ctl failover");
     assert!(said.contains(": 1 moved, 1 ended") && said.contains("redoubt.movable_tls off"), "{said}");
     later.expect_output("57P01");
     later.expect_output("warning close_notify");
@@ -186,9 +186,10 @@ fn locks_of_moving_sessions_cannot_be_taken_and_ended_sessions_are_reported() {
     let cluster =
         Cluster::start_with(1, |_| vec!["--copies=1".into(), "-credoubt.switchover_wait_ms=2s".into()]);
     // Listeners are moved first, which delays the move of the lock's holder.
-    let _listeners: Vec<_> = (0..40).map(|_| cluster.connect_writer().after_running("LISTEN news")).collect();
-    let mut holder = cluster.connect_writer().after_running("SELECT pg_advisory_lock(1)");
-    let mut rival = cluster.connect_instance(2).after_running("SELECT pg_advisory_lock(2)");
+    let _listeners: Vec<_> =
+        (0..40).map(|_| cluster.connect_writer().with_setup_sql("LISTEN news")).collect();
+    let mut holder = cluster.connect_writer().with_setup_sql("SELECT pg_advisory_lock(1)");
+    let mut rival = cluster.connect_instance(2).with_setup_sql("SELECT pg_advisory_lock(2)");
     let ended = [
         ("SELECT pg_advisory_lock(2)", "advisory lock held by a session of the next instance"),
         ("CREATE TEMP TABLE t ()", "temporary objects"),
@@ -196,12 +197,12 @@ fn locks_of_moving_sessions_cannot_be_taken_and_ended_sessions_are_reported() {
     ];
     let ended = ended.map(|(sql, reason)| {
         let mut client =
-            cluster.connect_writer().after_running("SET application_name = jobs").after_running(sql);
+            cluster.connect_writer().with_setup_sql("SET application_name = jobs").with_setup_sql(sql);
         let pid = client.run("SELECT pg_backend_pid()");
         (client, format!("session ended: pid {pid} \"jobs\" from 127.0.0.1: {reason}"))
     });
     let said = std::thread::scope(|scope| {
-        let switchover = scope.spawn(|| cluster.run_unfiltered("ctl failover"));
+        let switchover = scope.spawn(|| cluster.run_and_capture_output("ctl failover"));
         while !switchover.is_finished() {
             rival.assert_result(
                 "SELECT CASE WHEN pg_is_in_recovery() THEN false ELSE pg_try_advisory_xact_lock(1) END",
@@ -223,8 +224,8 @@ fn locks_of_moving_sessions_cannot_be_taken_and_ended_sessions_are_reported() {
 fn a_lock_is_kept_when_the_successor_dies_in_a_switchover() {
     let cluster = Cluster::start_with(1, |_| vec!["--copies=1".into()]);
     let mut holder =
-        cluster.connect_writer().after_running("SELECT pg_advisory_lock(1)").after_running("BEGIN");
-    let mut tied = cluster.connect_writer().after_running("CREATE TEMP TABLE t ()");
+        cluster.connect_writer().with_setup_sql("SELECT pg_advisory_lock(1)").with_setup_sql("BEGIN");
+    let mut tied = cluster.connect_writer().with_setup_sql("CREATE TEMP TABLE t ()");
     std::thread::scope(|scope| {
         scope.spawn(|| cluster.run("ctl failover"));
         assert!(tied.read_result().is_err(), "the writer has begun to step down");
@@ -244,8 +245,8 @@ fn an_unconsumed_session_manifest_does_not_affect_a_later_writer() {
         Cluster::start_with(1, |_| vec!["--copies=1".into(), "-credoubt.failover_wait_s=600".into()]);
     let stored = cluster.server.dir.join("meta/metadata/instances/sessions-writer");
     let mut holder =
-        cluster.connect_writer().after_running("SELECT pg_advisory_lock(1)").after_running("BEGIN");
-    let mut tied = cluster.connect_writer().after_running("CREATE TEMP TABLE t ()");
+        cluster.connect_writer().with_setup_sql("SELECT pg_advisory_lock(1)").with_setup_sql("BEGIN");
+    let mut tied = cluster.connect_writer().with_setup_sql("CREATE TEMP TABLE t ()");
     let untaken = std::thread::scope(|scope| {
         scope.spawn(|| cluster.run("ctl failover"));
         assert!(tied.read_result().is_err(), "the writer has begun to step down");
@@ -261,15 +262,15 @@ fn an_unconsumed_session_manifest_does_not_affect_a_later_writer() {
     cluster.kill("instance-2");
     cluster
         .connect_writer()
-        .after_running("SET statement_timeout = '30s'")
+        .with_setup_sql("SET statement_timeout = '30s'")
         .assert_result("SELECT pg_try_advisory_lock(1)", "t");
 }
 
 #[test]
 fn a_readers_session_keeps_its_lock_in_an_upgrade() {
     let cluster = Cluster::start_with(1, |_| vec!["--copies=1".into()]);
-    let mut holder = cluster.connect_reader().after_running("SELECT pg_advisory_lock(1)");
-    let said = cluster.run_unfiltered("ctl upgrade");
+    let mut holder = cluster.connect_reader().with_setup_sql("SELECT pg_advisory_lock(1)");
+    let said = cluster.run_and_capture_output("ctl upgrade");
     assert!(said.contains("sessions of instance-2: 1 moved, 0 ended"), "{said}");
     holder.assert_result("SELECT pg_advisory_unlock(1)", "t");
 }
@@ -277,7 +278,7 @@ fn a_readers_session_keeps_its_lock_in_an_upgrade() {
 #[test]
 fn an_upgrade_waits_for_a_writer_that_takes_minutes() {
     let cluster = Cluster::start(1, &["redoubt.switchover_wait_ms=600s"]);
-    let mut open = cluster.connect_writer().after_running("BEGIN");
+    let mut open = cluster.connect_writer().with_setup_sql("BEGIN");
     let mut upgrade = cluster.command("ctl upgrade").stderr(Stdio::piped()).spawn().expect("it starts");
     let notes = BufReader::new(upgrade.stderr.take().expect("piped")).lines().map_while(Result::ok);
     // The command prints this message every 30 s.

@@ -60,7 +60,7 @@ fn sums_agree_after_kills_and_switchovers() {
     let cluster = Cluster::start(2, &["redoubt.switchover_wait_ms=250"]);
     let (history, port) = (&History::default(), cluster.server.port);
     run_pgbench(port, "-i -q -s 4");
-    cluster.connect_writer().after_running("SET synchronous_commit = remote_apply").run(SCHEMA_SQL);
+    cluster.connect_writer().with_setup_sql("SET synchronous_commit = remote_apply").run(SCHEMA_SQL);
     let (silences, acknowledged) = std::thread::scope(|scope| {
         let run = move || (!history.is_stopped()).then(|| run_pgbench(port, "-n -M prepared -c 4 -T 2"));
         let load = scope.spawn(move || std::iter::from_fn(run).sum::<i64>());
@@ -73,7 +73,7 @@ fn sums_agree_after_kills_and_switchovers() {
     for id in 1..=3 {
         cluster
             .connect_instance(id)
-            .after_running("SET redoubt.read_consistency = session")
+            .with_setup_sql("SET redoubt.read_consistency = session")
             .assert_result(BALANCE_SUMS_QUERY, &sums);
     }
     println!("{acknowledged} transactions of pgbench");

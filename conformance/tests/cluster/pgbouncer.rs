@@ -42,7 +42,7 @@ fn pooled_clients_survive_a_switchover_and_a_failover() {
     all_write_at("instance-2|f");
     cluster.wait_for_readers();
 
-    let mut open = connect("shop").after_running("BEGIN; INSERT INTO t VALUES (1000)");
+    let mut open = connect("shop").with_setup_sql("BEGIN; INSERT INTO t VALUES (1000)");
     cluster.kill("writer");
     assert!(open.read_result().is_err(), "a client in a transaction is disconnected");
     cluster.connect_writer().assert_result(INSTANCE_AND_ROLE_QUERY, "instance-1|f");

@@ -26,7 +26,7 @@ fn a_reader_audits_its_sessions_and_shows_its_buffers() {
 fn a_reader_is_a_hot_standby() {
     let cluster = Cluster::start(1, &[]);
     let mut writer =
-        cluster.connect_writer().after_running("CREATE TABLE t (id serial); INSERT INTO t DEFAULT VALUES");
+        cluster.connect_writer().with_setup_sql("CREATE TABLE t (id serial); INSERT INTO t DEFAULT VALUES");
     let mut reader = cluster.connect_reader();
     let read_write = "0A000 cannot set transaction read-write mode during recovery";
     for (sql, expect) in [
@@ -88,8 +88,8 @@ fn a_reader_sees_the_changes_of_the_writer() {
     let prepare = "PREPARE whole AS SELECT count(*), md5(string_agg(t::text, '' ORDER BY id)) FROM t;
                    PREPARE part AS SELECT sum(id) FROM t WHERE id BETWEEN 3900 AND 4100";
     let (mut writer, mut reader) = (
-        cluster.connect_writer().after_running(CREATE_TABLE_SQL).after_running(prepare),
-        cluster.connect_reader().after_running(prepare),
+        cluster.connect_writer().with_setup_sql(CREATE_TABLE_SQL).with_setup_sql(prepare),
+        cluster.connect_reader().with_setup_sql(prepare),
     );
     for change in [
         "UPDATE t SET n = id WHERE id % 3 = 0",
@@ -120,7 +120,7 @@ fn a_reader_sees_the_changes_of_the_writer() {
 #[test]
 fn indexes_of_every_kind_grow_under_a_reader_and_after_its_promotion() {
     let cluster = Cluster::start(1, &["enable_seqscan=off"]);
-    let mut writer = cluster.connect_writer().after_running(
+    let mut writer = cluster.connect_writer().with_setup_sql(
         "CREATE TABLE t (b int, r int, a int[], p point); CREATE INDEX ON t (b); CREATE INDEX ON t USING brin (r);
          CREATE INDEX ON t USING gin (a); CREATE INDEX ON t USING gist (p)",
     );
@@ -145,9 +145,9 @@ fn indexes_of_every_kind_grow_under_a_reader_and_after_its_promotion() {
 #[test]
 fn vacuum_waits_for_readers_under_every_writer() {
     let cluster = Cluster::start(2, &["redoubt.read_consistency=session"]);
-    let mut writer = cluster.connect_writer().after_running(CREATE_TABLE_SQL);
+    let mut writer = cluster.connect_writer().with_setup_sql(CREATE_TABLE_SQL);
     let mut old =
-        cluster.connect_instance(3).after_running("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1");
+        cluster.connect_instance(3).with_setup_sql("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1");
     for next in [2, 1] {
         writer.run("UPDATE t SET n = n + 1");
         assert_eq!(
@@ -167,13 +167,13 @@ fn vacuum_waits_for_readers_under_every_writer() {
 #[test]
 fn a_reader_that_attaches_late_sees_which_transactions_had_committed() {
     let cluster = Cluster::start(1, &[]);
-    let mut writer = cluster.connect_writer().after_running("CREATE TABLE t (id int)");
-    let mut slow = cluster.connect_writer().after_running("BEGIN; INSERT INTO t VALUES (1)");
+    let mut writer = cluster.connect_writer().with_setup_sql("CREATE TABLE t (id int)");
+    let mut slow = cluster.connect_writer().with_setup_sql("BEGIN; INSERT INTO t VALUES (1)");
     writer.run("INSERT INTO t VALUES (10)");
     cluster.kill("instance-2");
     wait("it is back", || cluster.connect_reader().run(INSTANCE_AND_ROLE_QUERY) == "instance-2|t");
     let mut reader =
-        cluster.connect_reader().after_running("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1");
+        cluster.connect_reader().with_setup_sql("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1");
     slow.run("COMMIT");
     cluster.connect_reader().assert_result("SELECT sum(id) FROM t", "11");
     reader.assert_result("SELECT sum(id) FROM t", "10");
@@ -183,13 +183,15 @@ fn a_reader_that_attaches_late_sees_which_transactions_had_committed() {
 fn exclusive_locks_wait_for_reader_sessions_and_then_terminate_them() {
     let cluster = Cluster::start(1, &[]);
     let mut writer =
-        cluster.connect_writer().after_running(CREATE_TABLE_SQL).after_running("CREATE DATABASE other");
-    let mut holder = cluster.connect_reader().after_running("BEGIN; SELECT FROM t LIMIT 1");
+        cluster.connect_writer().with_setup_sql(CREATE_TABLE_SQL).with_setup_sql("CREATE DATABASE other");
+    let mut holder = cluster.connect_reader().with_setup_sql("BEGIN; SELECT FROM t LIMIT 1");
     let mut observer = cluster.connect_instance(2);
     writer.run("TRUNCATE t");
     wait("replay waits", || observer.run("SELECT count(*) FROM pg_locks WHERE NOT granted") == "1");
     holder.assert_result("SELECT count(*) FROM t", "4000");
-    observer.after_running("ALTER SYSTEM SET max_standby_streaming_delay = 0").run("SELECT pg_reload_conf()");
+    observer
+        .with_setup_sql("ALTER SYSTEM SET max_standby_streaming_delay = 0")
+        .run("SELECT pg_reload_conf()");
     assert_eq!(holder.read_result(), Err(RECOVERY_CONFLICT_ERROR.into()));
     cluster.connect_reader().assert_result("SELECT count(*) FROM t", "0");
     let mut inside =
@@ -202,8 +204,8 @@ fn exclusive_locks_wait_for_reader_sessions_and_then_terminate_them() {
 fn dropping_an_index_concurrently_terminates_its_readers_and_counts_a_conflict() {
     let cluster = Cluster::start(1, &["max_standby_streaming_delay=0"]);
     let mut writer =
-        cluster.connect_writer().after_running("CREATE TABLE t (n int); CREATE INDEX i ON t (n)");
-    let mut holder = cluster.connect_reader().after_running("BEGIN; SELECT FROM t WHERE n = 1");
+        cluster.connect_writer().with_setup_sql("CREATE TABLE t (n int); CREATE INDEX i ON t (n)");
+    let mut holder = cluster.connect_reader().with_setup_sql("BEGIN; SELECT FROM t WHERE n = 1");
     writer.run("DROP INDEX CONCURRENTLY i");
     assert_eq!(holder.read_result(), Err(RECOVERY_CONFLICT_ERROR.into()));
     let mut observer = cluster.connect_reader();
@@ -213,10 +215,12 @@ fn dropping_an_index_concurrently_terminates_its_readers_and_counts_a_conflict()
 #[test]
 fn vacuum_truncates_a_table_under_a_reader_s_scan() {
     let cluster = Cluster::start(1, &["max_standby_streaming_delay=0", "autovacuum=off"]);
-    let mut writer =
-        cluster.connect_writer().after_running(CREATE_TABLE_SQL).after_running("DELETE FROM t WHERE id > 2");
+    let mut writer = cluster
+        .connect_writer()
+        .with_setup_sql(CREATE_TABLE_SQL)
+        .with_setup_sql("DELETE FROM t WHERE id > 2");
     let mut scanning =
-        cluster.connect_reader().after_running("BEGIN; DECLARE c CURSOR FOR SELECT id FROM t; FETCH c");
+        cluster.connect_reader().with_setup_sql("BEGIN; DECLARE c CURSOR FOR SELECT id FROM t; FETCH c");
     wait("the table is cut", || {
         writer.run("VACUUM t") + &writer.run("SELECT pg_relation_size('t')") == "8192"
     });
@@ -228,8 +232,8 @@ fn vacuum_truncates_a_table_under_a_reader_s_scan() {
 #[test]
 fn an_unresponsive_reader_expires_and_rejoins() {
     let cluster = Cluster::start(1, &["redoubt.reader_timeout_s=5"]);
-    let mut writer = cluster.connect_writer().after_running(CREATE_TABLE_SQL);
-    let mut old = cluster.connect_reader().after_running("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1");
+    let mut writer = cluster.connect_writer().with_setup_sql(CREATE_TABLE_SQL);
+    let mut old = cluster.connect_reader().with_setup_sql("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1");
     let paused = cluster.pause("instance-2");
     writer.run("DELETE FROM t");
     wait("the rows go", || writer.run("VACUUM t") + &writer.run("SELECT pg_relation_size('t')") == "0");
@@ -244,8 +248,8 @@ fn an_unresponsive_reader_expires_and_rejoins() {
 fn a_reader_s_column_cache_follows_the_writer() {
     // The buffer pool holds only part of the table, so changes to the other pages must be noticed too.
     let cluster = Cluster::start(1, &["shared_buffers=1MB", "redoubt.column_cache=64MB"]);
-    let mut writer = cluster.connect_writer().after_running(CREATE_TABLE_SQL);
-    let mut reader = cluster.connect_reader().after_running("SET redoubt.executor = datafusion");
+    let mut writer = cluster.connect_writer().with_setup_sql(CREATE_TABLE_SQL);
+    let mut reader = cluster.connect_reader().with_setup_sql("SET redoubt.executor = datafusion");
     for round in 0..10 {
         writer.assert_result(&format!("BEGIN; UPDATE t SET n = 2 WHERE id % 1000 = {round}"), "");
         reader.assert_result("SELECT sum(n) FROM t", &(4000 + 4 * round).to_string());
@@ -259,8 +263,8 @@ fn session_consistency_includes_asynchronous_commits() {
     let cluster = Cluster::start(1, &[]);
     let mut writer = cluster
         .connect_writer()
-        .after_running("CREATE TABLE t (n int)")
-        .after_running("SET synchronous_commit = off");
+        .with_setup_sql("CREATE TABLE t (n int)")
+        .with_setup_sql("SET synchronous_commit = off");
     let mut reader = cluster.connect_reader();
     for n in 1..=50 {
         writer.run(&format!("INSERT INTO t VALUES ({n})"));

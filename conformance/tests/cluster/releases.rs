@@ -115,13 +115,13 @@ fn sessions_move_from_the_last_release() {
     let binary = home.join("redoubt");
     install_binary(&old, &binary);
     let cluster = Cluster::start_at(&binary, home.join("data"), 1, |_| Vec::new());
-    let mut listener = cluster.connect_writer().after_running("LISTEN news");
-    let mut session = cluster.connect_writer().after_running(
+    let mut listener = cluster.connect_writer().with_setup_sql("LISTEN news");
+    let mut session = cluster.connect_writer().with_setup_sql(
         "CREATE SEQUENCE s; SELECT nextval('s'); SET work_mem = '2MB'; SET my.own = 'x'; PREPARE one AS SELECT 1",
     );
     cluster
         .connect_writer()
-        .after_running("ALTER SYSTEM SET lock_timeout = '1h'")
+        .with_setup_sql("ALTER SYSTEM SET lock_timeout = '1h'")
         .run("SELECT pg_reload_conf()");
     install_binary(&redoubt_binary(), &binary);
     cluster.run("ctl upgrade");
@@ -172,7 +172,7 @@ fn an_old_reader_follows_a_new_writer_only_in_its_format() {
     // The cluster's nodes and its router still run the old release.
     cluster
         .connect_writer()
-        .after_running("UPDATE d SET j = j")
+        .with_setup_sql("UPDATE d SET j = j")
         .assert_result(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
     check_documents(upgrade_under_load(cluster.server.port, cluster.server.port + 1, || {
         cluster.run("ctl upgrade")
@@ -247,7 +247,7 @@ fn nodes_of_both_releases_transfer_pages_to_each_other() {
         // These nodes have the full segments. The first of them only has peers of the other release.
         for node in [1, 3, 5] {
             let name = format!("node-{node}");
-            members::kill_9(&dir, &name);
+            members::kill_with_sigkill(&dir, &name);
             fs::remove_dir_all(dir.join(name)).expect("removed");
             // Simulate a node on a separate machine that has not been upgraded yet.
             fs::write(dir.join("REDOUBT_VERSION"), format!("{} processes\n", storage_format(&old)))

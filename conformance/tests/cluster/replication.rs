@@ -1,7 +1,7 @@
 //! Tests logical replication and `postgres_fdw` with a real PostgreSQL server at the other end.
 
 use crate::{Client, Cluster, loopback_address, wait};
-use redoubt_conformance::{Suite, TestServer, readable_copy, scratch_dir, unused_port};
+use redoubt_conformance::{Suite, TestServer, copy_suite_for_postgres_user, scratch_dir, unused_port};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 /// SQL that creates the replicated tables. `history` has no key, so a change that is applied twice is visible. Every
@@ -43,7 +43,7 @@ impl Postgres {
     }
 
     fn start_in(suite: &Suite, home: std::path::PathBuf, has_locales: bool) -> Postgres {
-        let suite = readable_copy(suite, &home).expect("a copy");
+        let suite = copy_suite_for_postgres_user(suite, &home).expect("a copy");
         let mut target = TestServer::postgres(&suite, &[], home.join("server"), unused_port());
         target.settings = SETTINGS;
         target.locale_dir = has_locales.then(|| home.clone());
@@ -111,8 +111,8 @@ fn check_same_contents(publisher: &mut Client, subscriber: &mut Client) {
 #[test]
 fn postgresql_follows_through_failover_and_switchover() {
     let (cluster, postgres) = (Cluster::start(1, SETTINGS), Postgres::start());
-    cluster.connect_writer().after_running(SCHEMA_SQL).run(CREATE_PUBLICATION_SQL);
-    let mut subscriber = postgres.connect().after_running(SCHEMA_SQL);
+    cluster.connect_writer().with_setup_sql(SCHEMA_SQL).run(CREATE_PUBLICATION_SQL);
+    let mut subscriber = postgres.connect().with_setup_sql(SCHEMA_SQL);
     run_under_load(cluster.server.port, |go_on| {
         subscriber.run(&create_subscription_sql(cluster.server.port));
         wait_for(&mut subscriber, IS_INITIAL_COPY_DONE_QUERY, "t");
@@ -122,7 +122,7 @@ fn postgresql_follows_through_failover_and_switchover() {
         cluster.kill("writer");
         go_on();
         cluster.wait_for_readers();
-        cluster.connect_writer().after_running("COMMIT PREPARED 'kept'").run("ROLLBACK PREPARED 'undone'");
+        cluster.connect_writer().with_setup_sql("COMMIT PREPARED 'kept'").run("ROLLBACK PREPARED 'undone'");
         cluster.run("ctl failover");
         go_on();
     });
@@ -140,13 +140,13 @@ fn postgresql_follows_through_failover_and_switchover() {
 #[test]
 fn a_subscription_follows_postgresql_through_failover() {
     let (cluster, postgres) = (Cluster::start(1, SETTINGS), Postgres::start());
-    let mut publisher = postgres.connect().after_running(SCHEMA_SQL).after_running(CREATE_PUBLICATION_SQL);
+    let mut publisher = postgres.connect().with_setup_sql(SCHEMA_SQL).with_setup_sql(CREATE_PUBLICATION_SQL);
     run_under_load(postgres.target.port, |go_on| {
         // The stream contains commits that are also in the initial copy.
         let mut subscriber = cluster
             .connect_writer()
-            .after_running(SCHEMA_SQL)
-            .after_running(&(create_subscription_sql(postgres.target.port) + " WITH (enabled = false)"));
+            .with_setup_sql(SCHEMA_SQL)
+            .with_setup_sql(&(create_subscription_sql(postgres.target.port) + " WITH (enabled = false)"));
         go_on();
         postgres.connect().run("SELECT pg_copy_logical_replication_slot('s', 'stale')");
         subscriber.run("ALTER SUBSCRIPTION s ENABLE");
@@ -192,7 +192,7 @@ fn a_subscription_follows_postgresql_through_failover() {
 }
 
 fn foreign_tables_log_in_by_password(postgres: &Postgres, mut here: Client) {
-    let mut there = postgres.connect().after_running(
+    let mut there = postgres.connect().with_setup_sql(
         "CREATE USER scram SUPERUSER PASSWORD 'secret'; CREATE USER clear SUPERUSER PASSWORD 'secret';
          SET password_encryption = md5; CREATE USER md5 SUPERUSER PASSWORD 'secret'",
     );
@@ -226,18 +226,18 @@ fn a_subscription_rejects_a_publisher_that_was_rewound() {
     let (cluster, [later, earlier]) = (Cluster::start(0, SETTINGS), [(); 2].map(|()| Postgres::start()));
     let mut publisher = later
         .connect()
-        .after_running(SCHEMA_SQL)
-        .after_running(CREATE_PUBLICATION_SQL)
-        .after_running("SELECT pg_switch_wal()");
+        .with_setup_sql(SCHEMA_SQL)
+        .with_setup_sql(CREATE_PUBLICATION_SQL)
+        .with_setup_sql("SELECT pg_switch_wal()");
     earlier
         .connect()
-        .after_running(SCHEMA_SQL)
-        .after_running(CREATE_PUBLICATION_SQL)
+        .with_setup_sql(SCHEMA_SQL)
+        .with_setup_sql(CREATE_PUBLICATION_SQL)
         .run("SELECT pg_create_logical_replication_slot('s', 'pgoutput')");
     let mut subscriber = cluster
         .connect_writer()
-        .after_running(SCHEMA_SQL)
-        .after_running(&create_subscription_sql(later.target.port));
+        .with_setup_sql(SCHEMA_SQL)
+        .with_setup_sql(&create_subscription_sql(later.target.port));
     wait_for(&mut subscriber, IS_INITIAL_COPY_DONE_QUERY, "t");
     publisher.run("UPDATE counter SET n = 1");
     wait_for(&mut subscriber, "SELECT n FROM counter", "1");

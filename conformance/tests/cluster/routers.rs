@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
 const CREATE_TABLE_SQL: &str = "CREATE TABLE t AS SELECT generate_series(1, 2000) n";
-const LONG_TIMEOUTS: &str =
+const LONG_TIMEOUT_SETTINGS: &str =
     "-credoubt.writer_lease_ms=60s -credoubt.reader_timeout_s=120 -credoubt.switchover_wait_ms=60s";
 
 struct Machines {
@@ -55,7 +55,7 @@ impl Machines {
         all.start_etcd();
         wait("there is a writer", || Client::connect_at(loopback_address(all.port(1)), "postgres").is_ok());
         all.start_instance(2, settings);
-        all.wait_for(all.port(1) + 1, "instance-2|t");
+        all.wait_for_instance_and_role(all.port(1) + 1, "instance-2|t");
         all
     }
 
@@ -63,7 +63,7 @@ impl Machines {
         self.first_port + 5 * id
     }
 
-    fn wait_for(&self, port: u16, who: &str) {
+    fn wait_for_instance_and_role(&self, port: u16, who: &str) {
         wait(who, || {
             Client::connect_at(loopback_address(port), "postgres")
                 .and_then(|mut to| to.try_run(INSTANCE_AND_ROLE_QUERY))
@@ -102,7 +102,7 @@ impl Machines {
 
     fn start_instance(&mut self, id: u16, settings: &str) {
         let small = "-cunix_socket_directories= -credoubt.file_cache_size=0";
-        let words = format!("start -D i{id} -p {} {small} {LONG_TIMEOUTS} {settings}", self.port(id));
+        let words = format!("start -D i{id} -p {} {small} {LONG_TIMEOUT_SETTINGS} {settings}", self.port(id));
         self.spawn(&format!("i{id}"), self.command(&words));
     }
 
@@ -149,11 +149,11 @@ fn has_keepalive(port: u16, seconds: u64) -> bool {
 #[test]
 fn a_reader_is_evicted_while_etcd_is_down() {
     let mut all = Machines::start("-ctcp_keepalives_idle=50");
-    let _carried = Client::connect(all.port(2)).after_running(CREATE_TABLE_SQL);
+    let _carried = Client::connect(all.port(2)).with_setup_sql(CREATE_TABLE_SQL);
     wait("the carried connection has its timer", || has_keepalive(all.port(2), 50));
     all.kill("etcd");
     assert!(all.run("ctl failover -D i2").is_err_and(|error| error.contains("the metadata store failed")));
-    members::kill_9(&all.home.join("i2"), "instance-2");
+    members::kill_with_sigkill(&all.home.join("i2"), "instance-2");
     all.kill("i2");
     let mut writer = Client::connect(all.port(1));
     delete_and_wait_for_vacuum(&mut writer);
@@ -163,7 +163,7 @@ fn a_reader_is_evicted_while_etcd_is_down() {
     wait("the log is let go", || position("read_floor") >= vdl);
     all.start_instance(2, "");
     all.start_etcd();
-    all.wait_for(all.port(1) + 1, "instance-2|t");
+    all.wait_for_instance_and_role(all.port(1) + 1, "instance-2|t");
     writer.assert_result(INSTANCE_AND_ROLE_QUERY, "instance-1|f");
 }
 
@@ -175,15 +175,15 @@ fn a_reader_evicted_while_paused_does_not_keep_its_snapshots() {
     let mut all =
         Machines::start(&format!("-credoubt.writer_lease_ms=4s -credoubt.reader_timeout_s=5 {lazy_archive}"));
     let mut writer = Client::connect(all.port(1))
-        .after_running("SET synchronous_commit = remote_apply")
-        .after_running(CREATE_TABLE_SQL);
+        .with_setup_sql("SET synchronous_commit = remote_apply")
+        .with_setup_sql(CREATE_TABLE_SQL);
     let mut old =
-        Client::connect(all.port(2) + 2).after_running("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t");
+        Client::connect(all.port(2) + 2).with_setup_sql("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t");
     let paused = all.pause("i2");
     delete_and_wait_for_vacuum(&mut writer);
     all.kill("i1");
     drop(paused);
-    all.wait_for(all.port(2), "instance-2|f");
+    all.wait_for_instance_and_role(all.port(2), "instance-2|f");
     old.assert_result("SELECT count(*) FROM t", "72000 snapshot too old");
     Client::connect(all.port(2)).assert_result("SELECT count(*) FROM t", "0");
 }
@@ -210,7 +210,7 @@ fn encrypted_sessions_move_between_machines() {
             "{said:?}"
         );
         for id in [1, 2] {
-            all.wait_for(all.port(id) + 1, reader);
+            all.wait_for_instance_and_role(all.port(id) + 1, reader);
         }
     };
     let (there, back) =

@@ -21,13 +21,14 @@ struct QueueTest {
 impl QueueTest {
     fn start(arguments: &[&str]) -> Self {
         let server = Server::start_with(&scratch_dir("row-queues").join("data"), unused_port(), arguments);
-        let observer = Client::connect(server.port)
-            .after_running("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0)");
+        let observer = Client::connect(server.port).with_setup_sql(
+            "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0)",
+        );
         Self { server, observer }
     }
 
     fn begin_and_run(&self, sql: &str) -> Client {
-        Client::connect(self.server.port).after_running("BEGIN").after_running(sql)
+        Client::connect(self.server.port).with_setup_sql("BEGIN").with_setup_sql(sql)
     }
 
     /// Starts a new transaction that blocks on a lock in `sql`.
@@ -123,7 +124,7 @@ fn a_moved_waiter_checks_for_a_deadlock_again() {
         format!("SELECT {} = ANY (pg_blocking_pids({}))", backend_pid(&first), backend_pid(&second));
     wait("the next waits", || rows.observer.run(&is_behind) == "t");
     first
-        .after_running("SET deadlock_timeout = 1")
+        .with_setup_sql("SET deadlock_timeout = 1")
         .assert_result(UPDATE_ROW_2_SQL, "40P01 deadlock detected");
 }
 
@@ -138,7 +139,7 @@ fn a_transaction_that_waits_for_admission_can_be_canceled() {
     let crowd = Vec::from_iter((0..crowd).map(|number| {
         // Sessions with a timeout bypass the admission queue, and keep it slow for the others.
         let timeout = format!("SET lock_timeout = '{}h'", u8::from(number >= 20));
-        let (mut client, is_over) = (Client::connect(port).after_running(&timeout), is_over.clone());
+        let (mut client, is_over) = (Client::connect(port).with_setup_sql(&timeout), is_over.clone());
         move || {
             while !is_over.load(Ordering::Relaxed) {
                 client.run("SELECT pg_advisory_xact_lock(1), pg_sleep(0.002)");

@@ -14,13 +14,13 @@ fn an_idle_cluster_pauses_and_the_next_client_is_served() {
     let api_port = unused_port();
     let cluster =
         Cluster::start(1, &["redoubt.pause_after_s=2", &format!("redoubt.data_api_port={api_port}")]);
-    let mut client = cluster.connect_writer().after_running("CREATE TABLE t (v int)");
+    let mut client = cluster.connect_writer().with_setup_sql("CREATE TABLE t (v int)");
     client.run("SELECT pg_sleep(3)");
     cluster.wait_for_readers();
     assert_eq!(cluster.run("ctl failover"), "instance-2 is the writer");
     let pauses = || Server::read_log(&cluster.server.dir).matches("pausing").count();
     let before = pauses();
-    drop(client.after_running("SET synchronous_commit = off").after_running("INSERT INTO t VALUES (1)"));
+    drop(client.with_setup_sql("SET synchronous_commit = off").with_setup_sql("INSERT INTO t VALUES (1)"));
 
     // These connections arrive while the writer is stopping.
     wait("it pauses", || pauses() > before);
@@ -79,7 +79,7 @@ fn the_buffer_pool_grows_with_the_load_and_shrinks_again() {
         ],
     );
     let size = || read_metrics(port, ["redoubt_capacity_units", "redoubt_buffer_pages"]).expect("metrics");
-    let mut client = cluster.connect_writer().after_running(
+    let mut client = cluster.connect_writer().with_setup_sql(
         "CREATE TABLE t WITH (fillfactor = 10) AS SELECT repeat('x', 900) FROM generate_series(1, 3000)",
     );
     // Use the row executor, because the column cache would serve the query without reading pages.

@@ -5,13 +5,13 @@ use crate::{Cluster, INSTANCE_AND_ROLE_QUERY, wait};
 #[test]
 fn a_lagging_reader_keeps_dropped_rows_and_old_commit_statuses() {
     let cluster = Cluster::start(1, &["autovacuum=off"]);
-    let mut writer = cluster.connect_writer().after_running(
+    let mut writer = cluster.connect_writer().with_setup_sql(
         "CREATE TABLE t (n int); CREATE TABLE doomed AS SELECT repeat('x', 1000) FROM generate_series(1, 2000)",
     );
     let mut reader = cluster
         .connect_reader()
-        .after_running("TABLE t")
-        .after_running("RESET redoubt.read_consistency; SELECT pg_wal_replay_pause()");
+        .with_setup_sql("TABLE t")
+        .with_setup_sql("RESET redoubt.read_consistency; SELECT pg_wal_replay_pause()");
     wait("it pauses", || reader.run("SELECT pg_get_wal_replay_pause_state()") == "paused");
     writer.run("DROP TABLE doomed");
     writer.run(

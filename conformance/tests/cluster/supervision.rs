@@ -16,7 +16,7 @@ fn killed_members_are_restarted_and_stopped_ones_are_not() {
     wait_for_log(&cluster, "node-6 has ended: exit code 0; not restarting it");
     ["node-1", "node-3", "node-5", "writer"].iter().for_each(|member| cluster.kill(member));
     cluster.wait_for_readers();
-    let mut writer = cluster.connect_writer().after_running("INSERT INTO t VALUES (2)");
+    let mut writer = cluster.connect_writer().with_setup_sql("INSERT INTO t VALUES (2)");
     writer.assert_result("SELECT sum(n) FROM t", "3");
     writer.run("ALTER SYSTEM SET restart_after_crash = off");
     cluster.kill("node-2");

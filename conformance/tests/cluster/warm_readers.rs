@@ -32,7 +32,7 @@ fn scan_and_count_reads(cluster: &Cluster, id: u16, sum: &str) -> f64 {
     wait("it serves", || {
         Client::connect_at(loopback_address(cluster.server.port + 1 + id), "postgres").is_ok()
     });
-    let mut session = cluster.connect_instance(id).after_running("SET redoubt.read_consistency = session");
+    let mut session = cluster.connect_instance(id).with_setup_sql("SET redoubt.read_consistency = session");
     let before = read_metric(cluster, id, "redoubt_page_reads_total");
     session.assert_result("SELECT sum(n) FROM t", sum);
     read_metric(cluster, id, "redoubt_page_reads_total") - before

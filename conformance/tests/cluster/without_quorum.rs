@@ -18,12 +18,12 @@ fn reserved_values_are_skipped_only_after_a_crash() {
     let cluster = Cluster::start(1, &["autovacuum=off"]);
     let mut client = cluster
         .connect_writer()
-        .after_running("CREATE SEQUENCE s INCREMENT -5 START -5; CREATE SEQUENCE dropped");
+        .with_setup_sql("CREATE SEQUENCE s INCREMENT -5 START -5; CREATE SEQUENCE dropped");
     check_next_values(&mut client, 1..=10);
     assert_eq!(cluster.run("ctl failover"), "instance-2 is the writer");
     cluster.wait_for_readers();
     check_next_values(&mut client, 11..=34);
-    client = client.after_running("SELECT nextval('dropped')").after_running("DROP SEQUENCE dropped");
+    client = client.with_setup_sql("SELECT nextval('dropped')").with_setup_sql("DROP SEQUENCE dropped");
     client.assert_result("SELECT last_value FROM s", "-170");
     check_next_values(&mut client, 35..=35);
     let paused = pause_nodes(&cluster);
@@ -45,7 +45,7 @@ fn a_reader_that_received_nextval_still_skips_reserved_values_when_promoted() {
     let cluster = Cluster::start(1, &["autovacuum=off"]);
     let mut client = cluster
         .connect_writer()
-        .after_running("CREATE SEQUENCE s INCREMENT -5 START -5; CREATE TEMP SEQUENCE own");
+        .with_setup_sql("CREATE SEQUENCE s INCREMENT -5 START -5; CREATE TEMP SEQUENCE own");
     // Only a temporary sequence gets past the check for read-only transactions.
     let own = client.run("SELECT 'own'::regclass::oid");
     cluster.connect_reader().try_run(&format!("SELECT nextval({own})")).expect_err("it is a reader");
@@ -59,7 +59,7 @@ fn an_imported_snapshot_has_the_importer_s_temporary_rows() {
     const BEGIN_SQL: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ";
     let cluster = Cluster::start(1, &["autovacuum=off"]);
     let (mut client, mut exporter) =
-        (cluster.connect_writer().after_running("CREATE TEMP TABLE t (n int)"), cluster.connect_writer());
+        (cluster.connect_writer().with_setup_sql("CREATE TEMP TABLE t (n int)"), cluster.connect_writer());
     let mut check = |rows| {
         client.run("INSERT INTO t VALUES (1)");
         let name = exporter.run(&format!("{BEGIN_SQL}; SELECT pg_export_snapshot()"));
@@ -82,7 +82,7 @@ fn only_commits_of_temporary_tables_do_not_wait() {
     let cluster = Cluster::start(0, &["autovacuum=off"]);
     let mut client = cluster
         .connect_writer()
-        .after_running("CREATE TABLE kept (n int); CREATE TEMP TABLE t (id serial, k int UNIQUE, n int)");
+        .with_setup_sql("CREATE TABLE kept (n int); CREATE TEMP TABLE t (id serial, k int UNIQUE, n int)");
     let mut work = || {
         for (statement, sum) in [
             ("INSERT INTO t (k, n) SELECT g, 1 FROM generate_series(1, 10) g", "10"),

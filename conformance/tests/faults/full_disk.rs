@@ -1,6 +1,6 @@
 //! Tests a full disk: writes fail or can be cancelled, reads continue, and freeing space is enough to recover.
 
-use crate::{CREATE_NOISE_SQL, TestFileSystem, wait_until};
+use crate::{CREATE_INCOMPRESSIBLE_DATA_SQL, TestFileSystem, wait_until};
 use redoubt_conformance::{PsqlSession, Server, members, read_metrics, unused_port};
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -31,12 +31,12 @@ fn check_writes_fail_and_resume(disk: &TestFileSystem, mode: &[&str]) {
             .expect("an answer");
         answer
     };
-    server.psql(CREATE_NOISE_SQL);
+    server.psql(CREATE_INCOMPRESSIBLE_DATA_SQL);
     server.psql("CREATE TABLE t (n int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 500)");
     server.psql("DELETE FROM t WHERE n < 500");
     let (mut early, mut session) = (PsqlSession::start(&server), PsqlSession::start(&server));
     assert_eq!(early.run("BEGIN; INSERT INTO t VALUES (1000);"), "00000");
-    let filling = disk.fill(80 << 20);
+    let filling = disk.fill_leaving_free(80 << 20);
     assert!(members::cluster_status(&disk.0)["troubles"].to_string().contains("nearly full"));
     assert_eq!(session.run(FILL_DISK_SQL), "53100");
     assert_eq!(early.run("COMMIT;"), "53100");
@@ -73,8 +73,8 @@ fn writes_fail_and_resume_in_separate_processes() {
 fn a_blocked_write_can_be_interrupted() {
     let Some(disk) = TestFileSystem::with_size("1G") else { return };
     let server = start(&disk, 100, &[]);
-    server.psql(CREATE_NOISE_SQL);
-    let (_filling, mut session) = (disk.fill(0), PsqlSession::start(&server));
+    server.psql(CREATE_INCOMPRESSIBLE_DATA_SQL);
+    let (_filling, mut session) = (disk.fill_leaving_free(0), PsqlSession::start(&server));
     std::thread::scope(|scope| {
         scope.spawn(|| assert_eq!(session.run(FILL_DISK_SQL), "57014"));
         wait_until("the disk is full", || {
@@ -95,11 +95,11 @@ fn writes_are_blocked(server: &Server) -> bool {
 fn a_commit_in_doubt_is_not_acknowledged_and_the_server_starts_on_a_full_disk() {
     let Some(disk) = TestFileSystem::with_size("1G") else { return };
     let server = start(&disk, 1, &[]);
-    server.psql(CREATE_NOISE_SQL);
+    server.psql(CREATE_INCOMPRESSIBLE_DATA_SQL);
     // Use a sequence, so that the next start has reserved values to skip.
     server.psql("CREATE SEQUENCE s");
     server.psql("DO $$ BEGIN FOR i IN 1..5 LOOP PERFORM nextval('s'); COMMIT; END LOOP; END $$");
-    let (filling, mut acknowledged) = (disk.fill(0), 0);
+    let (filling, mut acknowledged) = (disk.fill_leaving_free(0), 0);
     // This writes too little log for any of it to be sent before the commit.
     let insert = "INSERT INTO ballast SELECT bytes FROM noise LIMIT 50";
     let error = loop {
@@ -121,13 +121,13 @@ fn a_commit_in_doubt_is_not_acknowledged_and_the_server_starts_on_a_full_disk() 
 
 fn check_freeing_space_resumes_writes(disk: &TestFileSystem, mode: &[&str], freeing: &str) {
     let server = start(disk, 1, mode);
-    server.psql(CREATE_NOISE_SQL);
+    server.psql(CREATE_INCOMPRESSIBLE_DATA_SQL);
     let insert = "INSERT INTO ballast SELECT bytes FROM noise, generate_series(1, 10)";
-    let _filling = disk.fill(500 << 20);
+    let _filling = disk.fill_leaving_free(500 << 20);
     while server.try_psql(insert).is_ok() {}
     assert!(Server::read_log(&disk.0).contains("the disk is full; writes wait"));
     // Leave less free space than one log chunk.
-    let _reserve = disk.fill(12 << 20);
+    let _reserve = disk.fill_leaving_free(12 << 20);
     server.psql(freeing);
     let refill = "SELECT pg_sleep(0.2); CREATE TABLE IF NOT EXISTS again AS SELECT bytes FROM noise, generate_series(1, 20)";
     wait_until("writes resume", || server.try_psql(refill).is_ok());

@@ -56,7 +56,7 @@ impl TestFileSystem {
     }
 
     /// Fills the disk, leaving about `but_bytes` free. The space is released when the returned file is dropped.
-    fn fill(&self, but_bytes: u64) -> File {
+    fn fill_leaving_free(&self, but_bytes: u64) -> File {
         let path = self.0.join("filling");
         let file =
             File::create(&path).and_then(|file| fs::remove_file(&path).map(|()| file)).expect("a file");
@@ -84,5 +84,5 @@ fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
 
 /// Creates the table `noise` with a megabyte of incompressible data, and an empty table `ballast` for tests to copy it
 /// into.
-const CREATE_NOISE_SQL: &str = "CREATE TABLE noise AS SELECT string_agg(sha512(n::text::bytea), '') bytes FROM generate_series(1, 16000) n
+const CREATE_INCOMPRESSIBLE_DATA_SQL: &str = "CREATE TABLE noise AS SELECT string_agg(sha512(n::text::bytea), '') bytes FROM generate_series(1, 16000) n
     GROUP BY n / 16; CREATE TABLE ballast (LIKE noise)";

@@ -12,7 +12,7 @@ mod rows;
 mod site;
 
 use crate::network::{self, CLIENT_MACHINE, MACHINES, command_output, machine_address};
-use crate::{CREATE_NOISE_SQL, TIMEOUT, TestFileSystem};
+use crate::{CREATE_INCOMPRESSIBLE_DATA_SQL, TIMEOUT, TestFileSystem};
 use archive::Archive;
 use redoubt_conformance::{SeededRng, ShiftedClock, etcd_path, members, project_path};
 use rows::{AckedRowNumbers, RowWriters};
@@ -43,7 +43,7 @@ enum Fault {
     StoreLosesResponses,
     StoreThrottles,
     /// A log object in the archive is damaged. It is one that a restore to the latest state needs.
-    ObjectDamaged,
+    ArchivedLogDamaged,
     /// An instance's clock jumps by between a day and a month in either direction, and later jumps back.
     ClockJumps,
 }
@@ -67,13 +67,13 @@ const FAULTS: [Fault; 17] = {
         StoreHangs,
         StoreLosesResponses,
         StoreThrottles,
-        ObjectDamaged,
+        ArchivedLogDamaged,
         ClockJumps,
     ]
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Activity {
+enum BackgroundActivity {
     Failover,
     Growth,
     Restore,
@@ -84,24 +84,30 @@ enum Activity {
 /// One round of the fault test: the activity and the two faults that a seed selects. Machines are numbered relative to
 /// the writer's machine.
 #[derive(Debug)]
-struct Round {
-    activity: Activity,
+struct FaultTestRound {
+    activity: BackgroundActivity,
     faults_with_machines: [(Fault, usize); 2],
 }
 
-impl Round {
+impl FaultTestRound {
     fn random(rng: &mut SeededRng) -> Self {
         let mut left = FAULTS.to_vec();
-        let faults_with_machines = [(); 2].map(|()| (left.remove(rng.below(left.len())), rng.below(3)));
-        let activities =
-            [Activity::Failover, Activity::Growth, Activity::Restore, Activity::Snapshot, Activity::Upgrade];
+        let faults_with_machines =
+            [(); 2].map(|()| (left.remove(rng.next_below(left.len())), rng.next_below(3)));
+        let activities = [
+            BackgroundActivity::Failover,
+            BackgroundActivity::Growth,
+            BackgroundActivity::Restore,
+            BackgroundActivity::Snapshot,
+            BackgroundActivity::Upgrade,
+        ];
         Self { faults_with_machines, activity: *rng.pick(&activities) }
     }
 
     /// Whether this round loses both the writer's machine and a disk on another machine. Keeping six copies is designed
     /// to survive this case.
     fn is_machine_and_disk_loss(&self) -> bool {
-        self.activity == Activity::Failover
+        self.activity == BackgroundActivity::Failover
             && self.faults_with_machines == [(Fault::MachineLost, 0), (Fault::NodeLost, 1)]
     }
 
@@ -139,39 +145,39 @@ fn run_sql(text: &str) -> String {
 impl FaultTest {
     fn run(&mut self, seed: u64) {
         let (mut dice, begun) = (SeededRng::new(seed), Instant::now());
-        let (round, directory) = (Round::random(&mut dice), run_sql("SHOW data_directory"));
+        let (round, directory) = (FaultTestRound::random(&mut dice), run_sql("SHOW data_directory"));
         let writer =
             MACHINES.iter().position(|at| directory.ends_with(&instance_dir(*at))).expect(&directory);
         eprintln!("seed {seed}: {round:?}, with the writer in {directory}");
         if dice.chance(20) {
             self.cluster.back_up_etcd();
         }
-        if round.has_fault(Fault::ObjectDamaged) {
+        if round.has_fault(Fault::ArchivedLogDamaged) {
             self.choose_object_to_damage();
         }
         let (before, snapshot) = (self.row_writers.acked_numbers(), format!("round-{seed}"));
         let activity = self.begin_activity(round.activity, self.cluster.random_member(&mut dice), &snapshot);
         // These delays only vary the timing of the faults. No check depends on them.
         for (accident, from_writer) in round.faults_with_machines {
-            thread::park_timeout(Duration::from_millis(1 << dice.below(11)));
+            thread::park_timeout(Duration::from_millis(1 << dice.next_below(11)));
             self.inject(accident, MACHINES[(writer + from_writer) % 3], &mut dice);
         }
-        thread::park_timeout(Duration::from_millis(100 << dice.below(8)));
+        thread::park_timeout(Duration::from_millis(100 << dice.next_below(8)));
         self.undo_faults_and_repair(&round);
         // A fault may interrupt the activity. If it reports success, its result must be valid.
         let outcome = activity.join().expect("no panic");
-        if round.activity == Activity::Restore && outcome.is_ok() {
+        if round.activity == BackgroundActivity::Restore && outcome.is_ok() {
             self.cluster.check_restored("meanwhile", self.archived_rows);
         }
         self.check_cluster(*dice.pick(&MACHINES));
-        if round.activity == Activity::Snapshot && outcome.is_ok() {
+        if round.activity == BackgroundActivity::Snapshot && outcome.is_ok() {
             let restore = format!("{} --snapshot {snapshot}", self.restore_command("snapshot"));
             command_output(&mut self.cluster.redoubt_command(CLIENT_MACHINE, &restore)).expect("a restore");
             self.cluster.check_restored("snapshot", before);
-        } else if round.activity == Activity::Snapshot {
+        } else if round.activity == BackgroundActivity::Snapshot {
             self.drop_interrupted_snapshot(&snapshot);
         }
-        if round.activity == Activity::Upgrade {
+        if round.activity == BackgroundActivity::Upgrade {
             let (at, directory) = self.cluster.random_member(&mut dice);
             if !outcome.as_ref().is_ok_and(|said| said.contains("all members run")) {
                 self.cluster
@@ -201,8 +207,8 @@ impl FaultTest {
         self.archive.choose_object_to_damage(format!("{folder}/{name}"));
     }
 
-    fn check_archive(&mut self, round: &Round) {
-        if round.has_fault(Fault::ObjectDamaged) {
+    fn check_archive(&mut self, round: &FaultTestRound) {
+        if round.has_fault(Fault::ArchivedLogDamaged) {
             self.run_restore_test(true);
         }
         let mut restore = self.cluster.redoubt_command(CLIENT_MACHINE, &self.restore_command("restored"));
@@ -247,7 +253,7 @@ impl FaultTest {
 
     fn begin_activity(
         &self,
-        activity: Activity,
+        activity: BackgroundActivity,
         (machine, directory): (usize, String),
         snapshot: &str,
     ) -> JoinHandle<Result<String, String>> {
@@ -255,20 +261,20 @@ impl FaultTest {
             self.cluster.redoubt_command(machine, &manual::documented_command(name, &[("-D", &directory)]))
         };
         let mut command = match activity {
-            Activity::Failover => ctl("ctl failover"),
-            Activity::Upgrade => {
+            BackgroundActivity::Failover => ctl("ctl failover"),
+            BackgroundActivity::Upgrade => {
                 self.cluster.install_binary();
                 ctl("ctl upgrade")
             }
-            Activity::Snapshot => {
+            BackgroundActivity::Snapshot => {
                 let words = manual::documented_command("ctl snapshot create may", &[("-D", &directory)]);
                 self.cluster.redoubt_command(machine, &words.replace("may", snapshot))
             }
-            Activity::Restore => {
+            BackgroundActivity::Restore => {
                 self.cluster.run_shell("rm -rf meanwhile");
                 self.cluster.redoubt_command(CLIENT_MACHINE, &self.restore_command("meanwhile"))
             }
-            Activity::Growth => {
+            BackgroundActivity::Growth => {
                 // Insert one row per page, which adds one protection group.
                 let grow = "INSERT INTO sparse SELECT substr(bytes, 1, 900) FROM (TABLE noise LIMIT 512) n, generate_series(1, 4)";
                 return thread::spawn(move || rows::query_once(machine_address(machine, 5432), grow));
@@ -283,7 +289,7 @@ impl FaultTest {
             Fault::DiskEmptied | Fault::NodeLost => {
                 // Pick a node on that machine, unless the machine has just been lost.
                 let drawn =
-                    site.machine_by_node.iter().min_by_key(|(_, at)| (**at != machine, rng.below(100)));
+                    site.machine_by_node.iter().min_by_key(|(_, at)| (**at != machine, rng.next_below(100)));
                 let id = *drawn.expect("a node").0;
                 let name = site.node_dir(id);
                 site.kill(&name);
@@ -304,17 +310,17 @@ impl FaultTest {
             Fault::ClockJumps => {
                 site.clocks[machine - 1].shift(rng.pick(&[-86_400, 86_400]) * i64::from(rng.between(1, 30)))
             }
-            Fault::ObjectDamaged => self.archive.damage_object(),
+            Fault::ArchivedLogDamaged => self.archive.damage_object(),
             Fault::StoreDown
             | Fault::StoreThrottles
             | Fault::StoreFull
             | Fault::StoreHangs
-            | Fault::StoreLosesResponses => self.archive.inject(accident),
+            | Fault::StoreLosesResponses => self.archive.inject_store_fault(accident),
         }
     }
 
     /// Undoes every injected fault that can be undone, and then follows the manual's repair procedure.
-    fn undo_faults_and_repair(&mut self, round: &Round) {
+    fn undo_faults_and_repair(&mut self, round: &FaultTestRound) {
         MACHINES.into_iter().for_each(|machine| network::set_partitioned(machine, false));
         self.archive.clear_faults();
         self.cluster.clocks.iter().for_each(|clock| clock.shift(0));
@@ -343,7 +349,7 @@ impl FaultTest {
     }
 
     fn check_cluster(&self, asked: usize) {
-        self.row_writers.wait_for_commits_everywhere();
+        self.row_writers.wait_for_commits_on_every_machine();
         self.cluster.wait_until_healthy(asked);
         let (id, at) = self.cluster.machine_by_node.last_key_value().expect("a node");
         let members =
@@ -421,7 +427,7 @@ fn three_machines_survive_pairs_of_faults() {
     cluster.wait_until_healthy(1);
     cluster.back_up_etcd();
     run_sql(&format!(
-        "{}; {CREATE_NOISE_SQL}; CREATE TABLE sparse (LIKE noise) WITH (fillfactor = 10)",
+        "{}; {CREATE_INCOMPRESSIBLE_DATA_SQL}; CREATE TABLE sparse (LIKE noise) WITH (fillfactor = 10)",
         rows::CREATE_TABLE_SQL
     ));
     let row_writers = Arc::new(RowWriters::default());
@@ -429,12 +435,14 @@ fn three_machines_survive_pairs_of_faults() {
         let rows = row_writers.clone();
         thread::spawn(move || rows.insert_through_machine(machine))
     });
-    row_writers.wait_for_commits_everywhere();
+    row_writers.wait_for_commits_on_every_machine();
     let mut campaign =
         FaultTest { cluster, archive, row_writers, archived_rows: [0; 3], lost_nodes: Vec::new() };
     campaign.flush_archive();
-    let default =
-        || (0..u64::MAX).find(|seed| Round::random(&mut SeededRng::new(*seed)).is_machine_and_disk_loss());
+    let default = || {
+        (0..u64::MAX)
+            .find(|seed| FaultTestRound::random(&mut SeededRng::new(*seed)).is_machine_and_disk_loss())
+    };
     let first = number("FAULT_SEED").or_else(default).expect("a seed");
     (first..).take_while(|seed| *seed == first || Instant::now() < end).for_each(|seed| campaign.run(seed));
     campaign.row_writers.is_stopped.store(true, SeqCst);

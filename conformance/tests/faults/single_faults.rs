@@ -1,12 +1,12 @@
 //! Injects every kind of fault once under load, or at random for `FAULT_MINUTES` (`make faults`). No acknowledged write
 //! may be lost, and the cluster must recover fully on its own.
 
-use crate::{CREATE_NOISE_SQL, TIMEOUT, TestFileSystem, wait_until};
+use crate::{CREATE_INCOMPRESSIBLE_DATA_SQL, TIMEOUT, TestFileSystem, wait_until};
 use redoubt_conformance::acked_writes::{
     AckedWrite, CREATE_ACKED_TABLE_SQL, WriteClients, assert_acked_writes_exist,
 };
 use redoubt_conformance::members::{
-    MemberProcess, cluster_status, is_caught_up, kill_9, segment_numbers, send_signal,
+    MemberProcess, cluster_status, is_caught_up, kill_with_sigkill, segment_numbers, send_signal,
 };
 use redoubt_conformance::zones::{Network, host_address};
 use redoubt_conformance::{Server, unused_port};
@@ -27,7 +27,7 @@ type InjectFault = fn(&mut Cluster, &WriteClients, [u64; 2]);
 const FAULTS: [(&str, InjectFault); 11] = [
     ("two nodes are killed", Cluster::kill_nodes),
     ("two nodes pause", Cluster::pause_nodes),
-    ("two nodes are cut off", Cluster::cut_off_nodes),
+    ("two nodes are cut off", Cluster::drop_node_packets_one_way),
     ("the disk is full", Cluster::fill_disk),
     ("the writer is killed", Cluster::kill_writer),
     ("the writer pauses", Cluster::pause_writer),
@@ -81,7 +81,7 @@ impl Cluster {
     }
 
     fn kill_nodes(&mut self, clients: &WriteClients, nodes: [u64; 2]) {
-        nodes.iter().for_each(|id| kill_9(&self.disk.0, &node_name(*id)));
+        nodes.iter().for_each(|id| kill_with_sigkill(&self.disk.0, &node_name(*id)));
         self.check_progress(clients);
         nodes.iter().for_each(|id| self.restart(&node_name(*id)));
     }
@@ -110,7 +110,7 @@ impl Cluster {
     }
 
     /// Drops the incoming packets of one node and the outgoing packets of another.
-    fn cut_off_nodes(&mut self, clients: &WriteClients, [deaf, mute]: [u64; 2]) {
+    fn drop_node_packets_one_way(&mut self, clients: &WriteClients, [deaf, mute]: [u64; 2]) {
         self.with_packets_dropped(&[(deaf, "dport"), (mute, "sport")], || self.check_progress(clients));
     }
 
@@ -137,7 +137,7 @@ impl Cluster {
     fn fill_disk(&mut self, _: &WriteClients, _: [u64; 2]) {
         // The volume never shrinks, so this insert eventually fills the disk. Later rounds reuse the space that the
         // first one allocated.
-        let _filling = self.disk.fill(0);
+        let _filling = self.disk.fill_leaving_free(0);
         if let Err(error) =
             self.server.try_psql("INSERT INTO ballast SELECT bytes FROM noise, generate_series(1, 150)")
         {
@@ -146,7 +146,7 @@ impl Cluster {
     }
 
     fn kill_writer(&mut self, _: &WriteClients, _: [u64; 2]) {
-        kill_9(&self.disk.0, "writer");
+        kill_with_sigkill(&self.disk.0, "writer");
         self.restart("writer");
     }
 
@@ -179,7 +179,7 @@ impl Cluster {
     fn damage_index(&mut self, clients: &WriteClients, [id, _]: [u64; 2]) {
         let segments = |cluster: &Self| segment_numbers(&cluster_status(&cluster.disk.0), id);
         let before = segments(self);
-        kill_9(&self.disk.0, &node_name(id));
+        kill_with_sigkill(&self.disk.0, &node_name(id));
         for entry in
             fs::read_dir(self.disk.0.join(node_name(id)).join("data/pages")).expect("a folder").flatten()
         {
@@ -192,7 +192,7 @@ impl Cluster {
     }
 
     fn delete_node(&mut self, clients: &WriteClients, [id, _]: [u64; 2]) {
-        kill_9(&self.disk.0, &node_name(id));
+        kill_with_sigkill(&self.disk.0, &node_name(id));
         fs::remove_dir_all(self.disk.0.join(node_name(id))).expect("it is there");
         self.restart(&node_name(id));
         self.check_progress(clients);
@@ -204,7 +204,7 @@ impl Cluster {
 
     fn restart_all(&mut self) {
         let all: Vec<_> = (1..=6).map(node_name).chain(["writer".into()]).collect();
-        all.iter().for_each(|member| kill_9(&self.disk.0, member));
+        all.iter().for_each(|member| kill_with_sigkill(&self.disk.0, member));
         all.iter().for_each(|member| self.restart(member));
     }
 
@@ -250,7 +250,7 @@ fn run_faults(disk: TestFileSystem, is_across_zones: bool) {
     let arguments =
         [&["--processes", "-crestart_after_crash=off", "--segment-pages", "4096"], &SETTINGS[..]].concat();
     let server = Server::start_with(&disk.0, unused_port(), &arguments);
-    server.psql(&format!("{CREATE_ACKED_TABLE_SQL}; {CREATE_NOISE_SQL}"));
+    server.psql(&format!("{CREATE_ACKED_TABLE_SQL}; {CREATE_INCOMPRESSIBLE_DATA_SQL}"));
     let mut cluster =
         Cluster { disk, server, members: BTreeMap::new(), rng_state: number("FAULT_SEED"), is_across_zones };
     if is_across_zones {

@@ -48,7 +48,7 @@ const RESTORE_OPERATION: Operation = Operation {
     insufficient_space_mb: 4,
     runs_in_server: false,
     prepare: |_| (),
-    recover: repeat_creation,
+    recover: retry_cluster_creation,
 };
 
 const BACKTRACK_OPERATION: Operation = Operation {
@@ -69,7 +69,7 @@ const OPERATIONS: [Operation; 9] = [
         command: "start -D TARGET LAYOUT SERVING",
         step_lists: ["directory-marked directory-configured volume-made directory-filled", ""],
         runs_in_server: true,
-        recover: start_again,
+        recover: restart_and_check_target,
         ..RESTORE_OPERATION
     },
     RESTORE_OPERATION,
@@ -123,16 +123,16 @@ const OPERATIONS: [Operation; 9] = [
 
 /// A query that summarizes the test table, to distinguish its current state from its state at the restore point.
 const ROWS_QUERY: &str = "SELECT count(*), sum(n), sum(length(bytes)) FROM t";
-const CURRENT_RESULT: &str = "2500|6250000|4480000";
-const RESTORE_POINT_RESULT: &str = "5000|12502500|8960000";
+const CURRENT_QUERY_RESULT: &str = "2500|6250000|4480000";
+const RESTORE_POINT_QUERY_RESULT: &str = "5000|12502500|8960000";
 
-fn start_again(stage: &mut Fixture, _: &Operation) {
+fn restart_and_check_target(stage: &mut Fixture, _: &Operation) {
     stage.kill_all_in_target();
     assert_eq!(stage.server().psql("CREATE TABLE t AS SELECT 1; TABLE t"), "1");
     assert!(!stage.target_dir.join("REDOUBT_UNFINISHED").exists());
 }
 
-fn repeat_creation(stage: &mut Fixture, work: &Operation) {
+fn retry_cluster_creation(stage: &mut Fixture, work: &Operation) {
     if !stage.target_dir.join("REDOUBT_VERSION").exists() {
         if stage.target_dir.read_dir().expect("a directory").next().is_some() {
             let said = stage.run("start -D TARGET LAYOUT SERVING").expect_err("half of a cluster");
@@ -141,18 +141,18 @@ fn repeat_creation(stage: &mut Fixture, work: &Operation) {
         stage.run(work.command).expect("repeated");
         assert!(!stage.target_dir.join("unfinished-restore").exists());
     }
-    assert_eq!(stage.server().psql(ROWS_QUERY), CURRENT_RESULT);
+    assert_eq!(stage.server().psql(ROWS_QUERY), CURRENT_QUERY_RESULT);
 }
 
 fn finish_backtrack(stage: &mut Fixture, work: &Operation) {
-    run_backtrack_and_check(stage, work.command, RESTORE_POINT_RESULT);
+    run_backtrack_and_check(stage, work.command, RESTORE_POINT_QUERY_RESULT);
 }
 
 fn undo_backtrack(stage: &mut Fixture, _: &Operation) {
     run_backtrack_and_check(
         stage,
-        &format!("backtrack -D TARGET --lsn {}", stage.lsn_before),
-        CURRENT_RESULT,
+        &format!("backtrack -D TARGET --lsn {}", stage.lsn_before_operation),
+        CURRENT_QUERY_RESULT,
     );
 }
 
@@ -162,7 +162,7 @@ fn run_backtrack_and_check(stage: &mut Fixture, command: &str, expected: &str) {
         stage.server_if_alive().map(|server| server.psql(ROWS_QUERY)),
     ];
     assert!(
-        shown.iter().flatten().all(|rows| rows == CURRENT_RESULT || rows == RESTORE_POINT_RESULT),
+        shown.iter().flatten().all(|rows| rows == CURRENT_QUERY_RESULT || rows == RESTORE_POINT_QUERY_RESULT),
         "{shown:?}"
     );
     stage.run(command).expect("backtracked");
@@ -170,11 +170,11 @@ fn run_backtrack_and_check(stage: &mut Fixture, command: &str, expected: &str) {
 }
 
 fn finish_upgrade(stage: &mut Fixture, work: &Operation) {
-    assert_eq!(stage.server().psql(ROWS_QUERY), CURRENT_RESULT);
+    assert_eq!(stage.server().psql(ROWS_QUERY), CURRENT_QUERY_RESULT);
     stage.run(work.command).expect("upgraded");
     let answers =
         stage.query_both(&format!("{ROWS_QUERY}; SELECT left(current_setting('server_version'), 2)"));
-    assert_eq!(answers, [(); 2].map(|()| format!("{CURRENT_RESULT}\n18")));
+    assert_eq!(answers, [(); 2].map(|()| format!("{CURRENT_QUERY_RESULT}\n18")));
 }
 
 fn finish_promotion(stage: &mut Fixture, work: &Operation) {
@@ -182,7 +182,7 @@ fn finish_promotion(stage: &mut Fixture, work: &Operation) {
         assert!(stage.run(work.command).expect("promoted").contains("nothing is lost"));
     }
     stage.run("ctl detach -D TARGET").expect("detached");
-    assert_eq!(stage.server().psql(&format!("CREATE TABLE more (); {ROWS_QUERY}")), CURRENT_RESULT);
+    assert_eq!(stage.server().psql(&format!("CREATE TABLE more (); {ROWS_QUERY}")), CURRENT_QUERY_RESULT);
 }
 
 impl Operation {
@@ -208,7 +208,7 @@ impl Operation {
     fn check_fault_at_step(&self, setup: &SharedSetup, step: &str, accident: Fault) {
         let mut stage = setup.fixture(self.prepare);
         let mut running = stage.run_until_step(self.command, step);
-        let filling = (accident != Kill).then(|| setup.disk.fill(0));
+        let filling = (accident != Kill).then(|| setup.disk.fill_leaving_free(0));
         if filling.is_some() {
             stage.resume_until_blocked(&mut running);
         }
@@ -261,7 +261,7 @@ fn a_few_selected_cases_pass() {
 #[test]
 fn the_free_space_estimate_can_be_overridden() {
     let Some(disk) = TestFileSystem::with_size("5G") else { return };
-    let (_filling, port, arguments) = (disk.fill(270 << 20), unused_port(), ["--copies=1"]);
+    let (_filling, port, arguments) = (disk.fill_leaving_free(270 << 20), unused_port(), ["--copies=1"]);
     let said = Server::start_expecting_failure(&disk.0, port, &arguments).stderr;
     assert!(said.contains("REDOUBT_ROOM_CHECK=off"), "{said}");
     let mut command = Server::command(&disk.0, port, &arguments);

@@ -45,7 +45,7 @@ impl DataApiClient {
     }
 }
 
-fn set_up(arguments: &[&str]) -> (Server, DataApiClient) {
+fn start_server_and_client(arguments: &[&str]) -> (Server, DataApiClient) {
     let port = format!("-credoubt.data_api_port={}", unused_port());
     let server = Server::start_with(
         &scratch_dir("data-api").join("data"),
@@ -59,8 +59,11 @@ fn set_up(arguments: &[&str]) -> (Server, DataApiClient) {
 
 #[test]
 fn calls_are_audited() {
-    let (server, app) =
-        set_up(&["-cshared_preload_libraries=pgaudit", "-cpgaudit.log=write", "-cpgaudit.log_parameter=on"]);
+    let (server, app) = start_server_and_client(&[
+        "-cshared_preload_libraries=pgaudit",
+        "-cpgaudit.log=write",
+        "-cpgaudit.log_parameter=on",
+    ]);
     let (sql, set) =
         ("INSERT INTO t VALUES (:v)", |value| json!([{ "name": "v", "value": { "stringValue": value } }]));
     app.call("Execute", &json!({ "sql": sql, "parameters": set("a") })).unwrap();
@@ -73,7 +76,7 @@ fn calls_are_audited() {
 
 #[test]
 fn errors_name_their_cause() {
-    let (server, app) = set_up(&[]);
+    let (server, app) = start_server_and_client(&[]);
     assert_eq!(app.execute("SELECT current_user").unwrap()["records"], json!([[{ "stringValue": "app" }]]));
     let wrong = DataApiClient { url: app.url.clone(), access_key: app.access_key.clone() + "0" };
     assert_contains(&wrong.execute("SELECT 1").unwrap_err(), "403 InvalidSignatureException");
@@ -117,7 +120,7 @@ fn errors_name_their_cause() {
 
 #[test]
 fn transactions_commit_fail_and_expire() {
-    let (server, app) = set_up(&[]);
+    let (server, app) = start_server_and_client(&[]);
     let kept = app.begin("INSERT INTO t VALUES ('kept')");
     assert_contains(
         &DataApiClient::new(&server, "postgres").call("CommitTransaction", &kept).unwrap_err(),
@@ -163,7 +166,7 @@ fn transactions_commit_fail_and_expire() {
 
 #[test]
 fn no_response_is_sent_before_its_commit_is_durable() {
-    let (server, app) = set_up(&["--processes", "-cautovacuum=off"]);
+    let (server, app) = start_server_and_client(&["--processes", "-cautovacuum=off"]);
     app.execute("INSERT INTO t VALUES ('a')").unwrap();
     let signal =
         |name| ["node-1", "node-2", "node-3"].map(|node| members::send_signal(&server.dir, node, name));

@@ -12,7 +12,7 @@ use std::net::TcpListener;
 const AUTH_FAILED_MESSAGE: &str = "LDAP authentication failed for user";
 const SIMPLE_BIND_OPTIONS: &str = r#"ldapprefix="uid=" ldapsuffix=",ou=staff,o=shop""#;
 const SEARCH_BIND_OPTIONS: &str = r#"ldapbasedn="o=shop" ldapbinddn="cn=reader,o=shop" ldapbindpasswd=reads"#;
-const ANN_IDENTITY: &str = "ldap:uid=ann,ou=staff,o=shop";
+const USER_ANN_IDENTITY: &str = "ldap:uid=ann,ou=staff,o=shop";
 /// The name of each entry below `o=shop`, and its `uid`.
 const DIRECTORY_ENTRIES: [[&str; 2]; 5] = [
     ["uid=ann,ou=staff", "ann"],
@@ -116,16 +116,16 @@ fn a_directory_checks_passwords() {
     let servers = Servers::start();
     let url = |rest: &str| url_options(&servers, rest);
     for (options, user, password, expected) in [
-        (SIMPLE_BIND_OPTIONS, "ann", "sesame", ANN_IDENTITY),
+        (SIMPLE_BIND_OPTIONS, "ann", "sesame", USER_ANN_IDENTITY),
         (SIMPLE_BIND_OPTIONS, "ann", "local", AUTH_FAILED_MESSAGE),
         (SIMPLE_BIND_OPTIONS, "Doe, J (hr)", "sesame", "ldap:uid=Doe"),
         (SIMPLE_BIND_OPTIONS, "twin,ou=guests", "sesame", AUTH_FAILED_MESSAGE),
         ("ldapsuffix=@shop", "ann+db", "sesame", AUTH_FAILED_MESSAGE),
-        (r#"ldapprefix="""#, "uid=ann,ou=staff,o=shop", "sesame", ANN_IDENTITY),
+        (r#"ldapprefix="""#, "uid=ann,ou=staff,o=shop", "sesame", USER_ANN_IDENTITY),
         (r#"ldapsuffix=",ou=staff,o=shop""#, "uid=twin,ou=guests", "sesame", AUTH_FAILED_MESSAGE),
         (r#"ldapsuffix=",ou=staff,o=shop""#, "uid=Doe, J (hr)", "sesame", "does not exist"),
         (SIMPLE_BIND_OPTIONS, "roleless", "sesame", "role \"roleless\" does not exist"),
-        (SEARCH_BIND_OPTIONS, "ann", "sesame", ANN_IDENTITY),
+        (SEARCH_BIND_OPTIONS, "ann", "sesame", USER_ANN_IDENTITY),
         (SEARCH_BIND_OPTIONS, "ann", "reads", AUTH_FAILED_MESSAGE),
         (SEARCH_BIND_OPTIONS, "Doe, J (hr)", "sesame", "ldap:uid=Doe"),
         (SEARCH_BIND_OPTIONS, "an*", "sesame", AUTH_FAILED_MESSAGE),
@@ -136,7 +136,7 @@ fn a_directory_checks_passwords() {
             &search_filter_options(r"(&(seeAlso=cn=db users,o=shop)(cn=*)(|(cn=x)(sn=\6ff*$username)))"),
             "ann",
             "sesame",
-            ANN_IDENTITY,
+            USER_ANN_IDENTITY,
         ),
         (
             &search_filter_options("(&(uid=$username)(!(ou:dn:=guests)))"),
@@ -144,12 +144,12 @@ fn a_directory_checks_passwords() {
             "sesame",
             "ldap:uid=twin,ou=staff",
         ),
-        (&url("o=shop?cn?sub"), "ann", "sesame", ANN_IDENTITY),
-        (&url("o=shop?cn?SUB??x-optional"), "ann", "sesame", ANN_IDENTITY),
-        (&url("ou=staff,o=shop?cn?children"), "ann", "sesame", ANN_IDENTITY),
-        (&search_filter_options(r"(&(uid=$username)(!(cn=\(\*\))))"), "ann", "sesame", ANN_IDENTITY),
+        (&url("o=shop?cn?sub"), "ann", "sesame", USER_ANN_IDENTITY),
+        (&url("o=shop?cn?SUB??x-optional"), "ann", "sesame", USER_ANN_IDENTITY),
+        (&url("ou=staff,o=shop?cn?children"), "ann", "sesame", USER_ANN_IDENTITY),
+        (&search_filter_options(r"(&(uid=$username)(!(cn=\(\*\))))"), "ann", "sesame", USER_ANN_IDENTITY),
         (&url("o=shop?cn?one"), "ann", "sesame", AUTH_FAILED_MESSAGE),
-        (&url("ou=staff,o=shop??one?(sn=of%20$username)"), "ann", "sesame", ANN_IDENTITY),
+        (&url("ou=staff,o=shop??one?(sn=of%20$username)"), "ann", "sesame", USER_ANN_IDENTITY),
     ] {
         servers.set_options(options);
         assert_contains(&format!("{options}: {}", servers.log_in(user, password)), expected);
@@ -234,7 +234,7 @@ fn certificates_are_verified_and_broken_servers_are_skipped() {
     };
     let encryptions = ["ldaptls=1".into(), format!("ldapscheme=ldaps ldapport={}", servers.tls_port)];
     for options in &encryptions {
-        assert_eq!(with(options), ANN_IDENTITY);
+        assert_eq!(with(options), USER_ANN_IDENTITY);
         assert_contains(&with(&format!("{options} ldapserver=localhost")), AUTH_FAILED_MESSAGE);
     }
     fs::write(servers.redoubt.dir.join("root.crt"), create_authority().pem()).unwrap();
@@ -249,12 +249,12 @@ fn certificates_are_verified_and_broken_servers_are_skipped() {
                 let (mut socket, _) = broken.accept().unwrap();
                 socket.read(&mut [0; 256]).and_then(|_| socket.write_all(answer)).unwrap();
             });
-            assert_eq!(with(&both), ANN_IDENTITY);
+            assert_eq!(with(&both), USER_ANN_IDENTITY);
         });
     }
     // Now the broken server hangs.
     servers.redoubt.psql("ALTER SYSTEM SET authentication_timeout = 15");
-    assert_eq!(with(&both), ANN_IDENTITY);
+    assert_eq!(with(&both), USER_ANN_IDENTITY);
 }
 
 #[test]

@@ -5,7 +5,7 @@ mod pushdown;
 mod tails;
 
 use redoubt_conformance::acked_writes::{CREATE_ACKED_TABLE_SQL, WriteClients, assert_acked_writes_exist};
-use redoubt_conformance::members::{MemberProcess, cluster_status, kill_9};
+use redoubt_conformance::members::{MemberProcess, cluster_status, kill_with_sigkill};
 use redoubt_conformance::{Server, redoubt_binary, scratch_dir};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -42,8 +42,8 @@ fn the_cluster_survives_losing_a_zone_and_a_third_node() {
     assert!(!refused.status.success(), "a second node 4 was started beside a living one");
 
     // Zone a is lost, and clients are unaffected.
-    kill_9(&dir, "node-1");
-    kill_9(&dir, "node-2");
+    kill_with_sigkill(&dir, "node-1");
+    kill_with_sigkill(&dir, "node-2");
     let before = clients.acked_count();
     clients.wait_for_acks(before + 200, &server);
     let noted = clients.finish();
@@ -51,7 +51,7 @@ fn the_cluster_survives_losing_a_zone_and_a_third_node() {
     assert_eq!(noted.iter().map(|(client, _)| client).collect::<std::collections::BTreeSet<_>>().len(), 4);
 
     // A third node is lost: writes block, and reads continue.
-    kill_9(&dir, "node-3");
+    kill_with_sigkill(&dir, "node-3");
     let mut write = server
         .psql_command()
         .args(["-c", "INSERT INTO kept VALUES (9, 9, 'a'), (9, 9, 'b')"])

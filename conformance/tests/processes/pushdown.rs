@@ -63,7 +63,7 @@ fn start_with_cold_caches(dir: &Path, rows: &[&str], memory: &str) -> Server {
     Server::start_with(dir, unused_port(), &settings)
 }
 
-fn queries() -> Vec<String> {
+fn generate_filter_queries() -> Vec<String> {
     let mut conditions =
         Vec::from_iter(CONDITIONS.iter().flat_map(|c| [c.to_string(), format!("NOT ({c})")]));
     for (column, values) in OPERANDS {
@@ -97,7 +97,7 @@ fn pushdown_gives_the_same_results() {
     ];
     let (server, queries) = (
         start_with_cold_caches(&scratch_dir("pushdown").join("data"), &rows, "-cshared_buffers=64MB"),
-        queries(),
+        generate_filter_queries(),
     );
     let is_pushed = |begin: &str| {
         let explain = "EXPLAIN ANALYZE SELECT k FROM child WHERE i = 1";

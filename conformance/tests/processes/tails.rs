@@ -1,7 +1,7 @@
 //! Tests tail segments: only three nodes store page images, unless the directory was created without tail segments.
 
 use crate::{WAIT_TIMEOUT, node_counters};
-use redoubt_conformance::members::{cluster_status, kill_9, protection_groups};
+use redoubt_conformance::members::{cluster_status, kill_with_sigkill, protection_groups};
 use redoubt_conformance::{Server, scratch_dir, unused_port};
 use std::path::Path;
 use std::time::Instant;
@@ -44,12 +44,14 @@ fn tail_segments_stand_in_for_unavailable_full_segments() {
     assert_eq!(nodes_with_full_segments(&dir), [[1, 3, 5]]);
     server.psql("CREATE TABLE t (v text)");
     run_load_until(&server, "chunks_recycled", |nodes| nodes.iter().all(|chunks| *chunks > 0));
-    ["node-1", "node-3"].iter().for_each(|node| kill_9(&dir, node));
+    ["node-1", "node-3"].iter().for_each(|node| kill_with_sigkill(&dir, node));
     run_load_until(&server, "peer_images", |nodes| nodes.iter().filter(|pages| **pages > 0).count() >= 3);
     let digest = "SELECT count(*), sum(hashtext(v)) FROM t";
     let expected = server.psql(digest);
     // Everything written since then now exists only in the tail segments.
-    ["writer", "node-2", "node-4", "node-5", "node-6"].iter().for_each(|member| kill_9(&dir, member));
+    ["writer", "node-2", "node-4", "node-5", "node-6"]
+        .iter()
+        .for_each(|member| kill_with_sigkill(&dir, member));
     server.kill();
     std::fs::remove_dir_all(dir.join("node-5")).expect("it is there");
     assert_eq!(start(&dir, &[]).psql(digest), expected);

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 /// A lower bound on the table's size in pages. `shared_buffers` holds about a quarter of this.
 const MIN_TABLE_PAGES: f64 = 2000.0;
 /// The size of a page patch in the file cache, in the 512-byte blocks that `stat` counts.
-const BLOCKS_PER_PATCH: u64 = 2;
+const STAT_BLOCKS_PER_PAGE_PATCH: u64 = 2;
 const CREATE_TABLE_SQL: &str = "CREATE TABLE t AS SELECT g AS k, 1 AS n, rpad('secret', 900, 'x') AS filler FROM generate_series(1, 20000) g";
 
 fn start(dir: &Path, setting: &str) -> (Server, u16) {
@@ -90,7 +90,7 @@ fn pages_are_read_from_the_file_cache_and_prewarmed_after_a_restart() {
 }
 
 /// Starts a server that reuses the file cache of the previous run.
-fn start_warm(dir: &Path) -> (Server, u16) {
+fn start_with_warm_file_cache(dir: &Path) -> (Server, u16) {
     let _absent = fs::remove_file(dir.join("prewarm"));
     let running = start(dir, "archive_mode=on");
     // The old cache index has been deleted by now, and the new one is written after the cache is verified.
@@ -119,14 +119,14 @@ fn the_file_cache_survives_a_stop_and_a_power_loss() {
         // Change a page that stays in memory, so that the file cache has an outdated version of it.
         running.0.psql("DELETE FROM t WHERE ctid = '(5,1)'");
         assert_eq!(running.0.stop(), Some(0));
-        let running = start_warm(&dir);
+        let running = start_with_warm_file_cache(&dir);
         // Save the cache index, to simulate a power loss in which the next change never reaches the cache on disk.
         fs::copy(cache.join("index"), dir.with_file_name("index")).expect("copied");
         check_scan(&running, "19999", false, "after a stop");
         running.0.psql("DELETE FROM t WHERE ctid = '(900,1)'");
         running.0.kill();
         fs::rename(dir.with_file_name("index"), cache.join("index")).expect("moved");
-        let running = start_warm(&dir);
+        let running = start_with_warm_file_cache(&dir);
         check_scan(&running, "19998", false, "after a power loss");
         running.0.kill();
         let found = Command::new("grep").args(["-rq", "secretx"]).arg(&cache).status().expect("grep runs");
@@ -176,7 +176,7 @@ fn dropped_tables_are_removed_from_the_file_cache() {
     // patches.
     wait_until("most pages have a patch", || {
         server.psql("SELECT max(prosrc) FROM pg_proc; BEGIN; DELETE FROM t WHERE k % 8 = 0; ROLLBACK");
-        blocks("patches") > MIN_TABLE_PAGES as u64 * BLOCKS_PER_PATCH
+        blocks("patches") > MIN_TABLE_PAGES as u64 * STAT_BLOCKS_PER_PAGE_PATCH
     });
     let before = ["pages", "patches"].map(|file| (file, blocks(file)));
     server.psql("DROP TABLE t");

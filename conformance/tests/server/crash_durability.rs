@@ -1,7 +1,7 @@
 //! Tests that repeated `kill -9` under load loses no acknowledged transaction, and exposes no partial one.
 
 use redoubt_conformance::acked_writes::{CREATE_ACKED_TABLE_SQL, WriteClients, assert_acked_writes_exist};
-use redoubt_conformance::members::kill_9;
+use redoubt_conformance::members::kill_with_sigkill;
 use redoubt_conformance::{Server, report_skipped, scratch_dir, unused_port};
 use std::process::Command;
 
@@ -59,8 +59,8 @@ fn kill(server: Server) {
                 .expect("kill runs")
                 .success()
         );
-        (1..=6).for_each(|node| kill_9(&server.dir, &format!("node-{node}")));
-        kill_9(&server.dir, "writer");
+        (1..=6).for_each(|node| kill_with_sigkill(&server.dir, &format!("node-{node}")));
+        kill_with_sigkill(&server.dir, "writer");
     }
     server.kill();
 }

@@ -38,7 +38,7 @@ fn spawn_pgbench(server: &Server, arguments: &[&str]) -> Child {
 
 /// Runs TPC-B until the log uses at least `chunks` chunks, and has grown by at least one chunk during this call. Then
 /// kills the server under load.
-fn load_and_kill((server, metrics_port): (Server, u16), chunks: u64) {
+fn run_load_then_kill_server((server, metrics_port): (Server, u16), chunks: u64) {
     let in_use = || -> u64 {
         let [in_use] = read_metrics(metrics_port, ["redoubt_log_chunks"]).expect("the server counts");
         in_use as u64
@@ -67,7 +67,7 @@ fn the_log_is_not_replayed() {
     assert!(filled.success(), "pgbench -i\n{}", running.0.log_tail());
     let mut ready_after = Vec::new();
     for _ in 0..if full.is_some() { 5 } else { 1 } {
-        load_and_kill(running, chunks);
+        run_load_then_kill_server(running, chunks);
         running = start(&dir, log_mib);
         let (server, metrics_port) = &running;
         assert_eq!(server.psql(HOT_TABLES_QUERY), "t");

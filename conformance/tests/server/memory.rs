@@ -30,7 +30,7 @@ const QUERIES: &[&str] = &[
     "SELECT n, t, grouping(n, t), count(*) FROM wide GROUP BY GROUPING SETS ((n), (t), ()) ORDER BY 1, 2, 3",
 ];
 
-fn prepare(server: &Server) {
+fn create_test_tables(server: &Server) {
     server.psql(
         "CREATE TABLE wide (k int, n int, t text);
          INSERT INTO wide SELECT i, CASE WHEN i % 97 = 0 THEN NULL ELSE (i * 7919) % 1009 END,
@@ -56,7 +56,7 @@ fn open_temp_file_count(server: &Server) -> usize {
 fn results_do_not_depend_on_work_mem() {
     let dir = scratch_dir("memory").join("data");
     let server = Server::start(&dir);
-    prepare(&server);
+    create_test_tables(&server);
     for query in QUERIES {
         let ample = server.psql(&format!("SET work_mem = '64MB'; {query}"));
         for forced in ["", "SET enable_hashagg = off; SET enable_hashjoin = off; ", "SET enable_sort = off; "]

@@ -70,7 +70,7 @@ fn open_session_with_statements(server: &Server, statements: usize) -> RawClient
     client
 }
 
-fn check_pool(name: &str, limit_mb: usize, sessions: usize, statements: usize) {
+fn check_connection_pool_memory(name: &str, limit_mb: usize, sessions: usize, statements: usize) {
     let server = start(name, limit_mb);
     server.psql(CREATE_TABLE_SQL);
     let mut pool = Vec::from_iter((0..sessions).map(|_| open_session_with_statements(&server, statements)));
@@ -88,16 +88,16 @@ fn check_pool(name: &str, limit_mb: usize, sessions: usize, statements: usize) {
 
 #[test]
 fn a_pool_whose_plans_exceed_the_limit_works() {
-    check_pool("small_pool", 100, 20, 250);
+    check_connection_pool_memory("small_pool", 100, 20, 250);
 }
 
 #[test]
 fn five_hundred_sessions_with_250_statements_each_fit_400_mb() {
-    check_pool("large_pool", 400, 500, 250);
+    check_connection_pool_memory("large_pool", 400, 500, 250);
 }
 
 /// Opens a session whose role can call `counted()` only because its query was planned under another role.
-fn session_with_borrowed_plan(server: &Server) -> RawClient {
+fn session_with_plan_from_other_role(server: &Server) -> RawClient {
     server.psql(
         "CREATE ROLE guest; CREATE SCHEMA closed CREATE TABLE t (a int); GRANT SELECT ON closed.t TO guest;
          CREATE FUNCTION counted() RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT count(*) FROM closed.t); END';
@@ -120,7 +120,7 @@ fn idle_sessions_evict_their_plans_before_a_statement_fails() {
     let [mut idle, mut in_transaction] = [(); 2].map(|()| open_session_with_statements(&server, 250));
     let mut caller = RawClient::open_session(server.port);
     assert_eq!(error_or_value(&caller.query("SELECT f()")), "1");
-    let mut guest = session_with_borrowed_plan(&server);
+    let mut guest = session_with_plan_from_other_role(&server);
     in_transaction.query("BEGIN ISOLATION LEVEL REPEATABLE READ; DECLARE c CURSOR FOR SELECT 5");
     // This session's portal is bound before the eviction, and executed after it.
     let s8 = encode_bind_execute("s8");

@@ -1,6 +1,6 @@
 //! Tests a cluster's PostgreSQL major version, and changing it with `redoubt upgrade-postgres`.
 
-use crate::upgrade::{fixture_path, unpack};
+use crate::upgrade::{fixture_path, unpack_old_directory};
 use redoubt_conformance::{Server, redoubt_binary, scratch_dir, unused_port};
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -157,8 +157,9 @@ fn older_formats_are_upgraded_completely_despite_kills() {
     const CONTENT_QUERY: &str =
         "SELECT md5(string_agg(s::text, '' ORDER BY s::text)), count(*) FROM shop.spending s";
     for (name, mode) in [("format-2-embedded", &[][..]), ("format-3-processes", &["--processes"])] {
-        let expected = Server::start_with(&unpack(name), unused_port(), mode).psql(CONTENT_QUERY);
-        let (dir, mut life) = (unpack(name), Duration::from_millis(40));
+        let expected =
+            Server::start_with(&unpack_old_directory(name), unused_port(), mode).psql(CONTENT_QUERY);
+        let (dir, mut life) = (unpack_old_directory(name), Duration::from_millis(40));
         // Each attempt is killed later than the previous one, until one finishes.
         loop {
             let mut attempt = command(&dir, UPGRADE_ARGS).stdout(Stdio::null()).spawn().expect("it starts");

@@ -138,7 +138,7 @@ fn a_supervisor_survives_the_exit_of_a_writer_that_it_never_saw_ready() {
         Server::read_log(&server.dir).contains("writer has ended")
     });
 
-    members::kill_9(&server.dir, "node-1");
+    members::kill_with_sigkill(&server.dir, "node-1");
     server.wait_until("the node is restarted", |server| {
         Server::read_log(&server.dir).matches("node-1: ").count() >= 2
     });

@@ -13,7 +13,7 @@ use std::time::Instant;
 
 /// The memory that the server may use in addition to `shared_buffers`. It covers the page caches and log indexes of six
 /// storage nodes, and also plans and sessions.
-const EXTRA_MEMORY_BYTES: u64 = 256 << 20;
+const NON_BUFFER_MEMORY_BYTES: u64 = 256 << 20;
 /// The number of copies of each log record: one per storage node.
 const LOG_COPIES: u64 = 6;
 const PAGE_COPIES: u64 = 3;
@@ -166,7 +166,7 @@ fn memory_use_and_directory_size_level_off() {
             look
         })
         .collect();
-    let bound = plan.shared_buffers_bytes + EXTRA_MEMORY_BYTES;
+    let bound = plan.shared_buffers_bytes + NON_BUFFER_MEMORY_BYTES;
     let most = looks.iter().map(|look| look.memory_bytes).max().expect("there were looks");
     assert!(most <= bound, "{} MiB of memory, more than {}", to_mib(most), to_mib(bound));
     // The directory's size shows whether space is reused only if the log has wrapped around.

@@ -40,9 +40,9 @@ fn a_sample_of_the_functions_handles_large_arguments() {
 /// that are slow in Redoubt but fast in PostgreSQL.
 fn call_all_functions(pattern: &str, stride: u32, mut reference: Option<ReferenceServer>) {
     let dir = scratch_dir("sweep").join("data");
-    let cases = prepare_calls(&dir, pattern, stride);
+    let cases = prepare_function_call_statements(&dir, pattern, stride);
     assert!(!cases.is_empty(), "no function matches");
-    let mut subject = SweepServer::start_with_headroom(dir);
+    let mut subject = SweepServer::start_with_memory_headroom(dir);
     let mut faults = BTreeSet::new();
     let count = cases.len();
     for (done, (function, statement)) in cases.into_iter().enumerate() {
@@ -53,7 +53,7 @@ fn call_all_functions(pattern: &str, stride: u32, mut reference: Option<Referenc
             continue;
         }
         let outcome = match stride {
-            1 => run_at_all_sizes(&mut subject, &statement),
+            1 => run_at_all_argument_sizes(&mut subject, &statement),
             // The additional runs would take minutes even for a sample of the functions.
             _ => run_once(&mut subject, &statement, ARGUMENT_SIZES[1], CANCEL_DELAYS[0]),
         };
@@ -78,7 +78,7 @@ fn call_all_functions(pattern: &str, stride: u32, mut reference: Option<Referenc
 
 /// Runs a statement at each argument size that applies to it. Returns the measurements of its longest run at the medium
 /// size.
-fn run_at_all_sizes(subject: &mut SweepServer, statement: &str) -> Result<RunStats, String> {
+fn run_at_all_argument_sizes(subject: &mut SweepServer, statement: &str) -> Result<RunStats, String> {
     let mut run = |size, cancel_after| run_once(subject, statement, size, cancel_after);
     let mut longest = run(ARGUMENT_SIZES[1], CANCEL_DELAYS[0])?;
     if longest.is_cancelled && longest.cpu_time >= CANCEL_DELAYS[0] {
@@ -111,7 +111,7 @@ fn statement_at_size(statement: &str, size: u32) -> String {
 }
 
 /// Creates the test arguments, and returns pairs of a function name and a statement that calls the function with them.
-fn prepare_calls(dir: &Path, pattern: &str, stride: u32) -> Vec<(String, String)> {
+fn prepare_function_call_statements(dir: &Path, pattern: &str, stride: u32) -> Vec<(String, String)> {
     let server = Server::start_with(dir, unused_port(), &SETTINGS);
     for script in ["objects.sql", "arguments.sql", "statements.sql"] {
         let text =

@@ -9,7 +9,7 @@ pub(crate) fn fixture_path(name: &str) -> PathBuf {
     redoubt_conformance::project_path("conformance/upgrade").join(name)
 }
 
-pub(crate) fn unpack(name: &str) -> PathBuf {
+pub(crate) fn unpack_old_directory(name: &str) -> PathBuf {
     let home = scratch_dir(name);
     redoubt_conformance::unpack(&old_directory(name), &home, &[]).expect("it unpacks");
     home.join("data")
@@ -31,7 +31,7 @@ fn dump_with(server: &Server, options: &[&str]) -> String {
 }
 
 fn check_old_directory(name: &str, arguments: &[&str]) {
-    let dir = unpack(name);
+    let dir = unpack_old_directory(name);
     let server = Server::start_with(&dir, unused_port(), arguments);
     assert_eq!(
         dump(&server),
@@ -86,7 +86,7 @@ fn format_6_directories_open() {
 
 #[test]
 fn views_of_format_6_keep_their_rows_when_they_are_restored() {
-    let server = Server::start(&unpack("format-6-views"));
+    let server = Server::start(&unpack_old_directory("format-6-views"));
     let restored = Server::start(&scratch_dir("restored-views").join("data"));
     restored.psql(&dump_with(&server, &["--inserts"]));
     for server in [server, restored] {
@@ -109,7 +109,7 @@ pub(crate) fn kill_while_starting(command: impl Fn() -> Command) {
 #[test]
 fn a_repeatedly_killed_migration_loses_nothing() {
     for name in ["format-2-embedded", "format-3-embedded"] {
-        let dir = unpack(name);
+        let dir = unpack_old_directory(name);
         kill_while_starting(|| Server::command(&dir, unused_port(), &[]));
         let expected = fs::read_to_string(fixture_path(&format!("{name}.dump"))).expect("it is committed");
         assert_eq!(dump(&Server::start(&dir)), expected);
@@ -119,7 +119,7 @@ fn a_repeatedly_killed_migration_loses_nothing() {
 #[test]
 fn format_2_is_archived_and_restored() {
     for (name, mode) in [("format-2-embedded", &[][..]), ("format-2-processes", &["--processes"])] {
-        let dir = unpack(name);
+        let dir = unpack_old_directory(name);
         let server = Server::start_with(&dir, unused_port(), &[mode, &["-c", "archive_mode=on"]].concat());
         server.psql("SELECT pg_create_restore_point('p'); DROP SCHEMA shop CASCADE");
         assert_eq!(server.stop(), Some(0));
@@ -134,7 +134,7 @@ fn format_2_is_archived_and_restored() {
 
 #[test]
 fn definitions_of_format_3_are_bound_in_its_directory_and_from_its_archive() {
-    let dir = unpack("format-3-definitions");
+    let dir = unpack_old_directory("format-3-definitions");
     let (new, mut restore) = (dir.with_file_name("new"), Command::new(redoubt_conformance::redoubt_binary()));
     restore.args(["restore", "--name", "made", "--from"]).arg(&dir).arg("-D").arg(&new);
     assert!(restore.status().expect("the binary starts").success());
@@ -177,7 +177,7 @@ fn definitions_of_format_3_are_bound_in_its_directory_and_from_its_archive() {
 
 #[test]
 fn format_3_index_keys_lose_their_padding_and_allow_long_adjacent_keys() {
-    let dir = unpack("format-3-padded");
+    let dir = unpack_old_directory("format-3-padded");
     let is_duplicate = |server: &Server, rows: &str| {
         server.try_psql(&format!("INSERT INTO {rows}")).is_err_and(|error| error.contains("duplicate key"))
     };
@@ -198,7 +198,7 @@ fn format_3_index_keys_lose_their_padding_and_allow_long_adjacent_keys() {
 
 #[test]
 fn a_format_3_standby_updates_its_version_file_and_reads_unbound_definitions() {
-    let dir = unpack("format-3-definitions");
+    let dir = unpack_old_directory("format-3-definitions");
     let (new, mut restore) = (dir.with_file_name("new"), Command::new(redoubt_conformance::redoubt_binary()));
     restore.args(["restore", "--standby", "--from"]).arg(&dir).arg("-D").arg(&new);
     assert!(restore.status().expect("the binary starts").success());

@@ -1,6 +1,6 @@
 //! Tests that text, `citext` and `jsonb` keep the sort order that they had in format 6 (`upgrade/orders.sql`).
 
-use crate::upgrade::unpack;
+use crate::upgrade::unpack_old_directory;
 use redoubt_conformance::{Server, project_path, scratch_dir};
 
 const ICU_ORDER: &str = "_zone,de Wit,Dean,émile,Zoe";
@@ -37,7 +37,7 @@ fn assert_old_orders(server: &Server, database: &str) {
 
 #[test]
 fn old_sort_orders_are_kept_in_a_directory_and_in_copies_of_its_databases() {
-    let server = Server::start(&unpack("format-6-orders"));
+    let server = Server::start(&unpack_old_directory("format-6-orders"));
     let refresh = "SET client_min_messages = warning; ALTER DATABASE english REFRESH COLLATION VERSION;
         ALTER COLLATION german REFRESH VERSION";
     assert_eq!(psql_output(&server, "english", refresh), "");

@@ -2,7 +2,7 @@
 //! data.
 
 use crate::caches::wait_until;
-use crate::upgrade::{kill_while_starting, unpack};
+use crate::upgrade::{kill_while_starting, unpack_old_directory};
 use redoubt_conformance::{Server, redoubt_binary, unused_port};
 use std::fs;
 use std::path::PathBuf;
@@ -15,7 +15,7 @@ struct CopiesFixture(PathBuf);
 
 impl CopiesFixture {
     fn from_fixture(fixture: &str) -> CopiesFixture {
-        CopiesFixture(unpack(fixture).parent().expect("a scratch directory").into())
+        CopiesFixture(unpack_old_directory(fixture).parent().expect("a scratch directory").into())
     }
 
     fn with_key_file(&self, mut command: Command) -> Command {

@@ -1,6 +1,6 @@
 //! Tests that lookups find all rows in indexes and hash partitions written in format 4 (`upgrade/keys.sql`).
 
-use crate::upgrade::unpack;
+use crate::upgrade::unpack_old_directory;
 use redoubt_conformance::{Server, project_path, redoubt_binary, scratch_dir};
 use std::process::Command;
 
@@ -37,7 +37,7 @@ fn assert_all_rows_found(server: &Server) {
 
 #[test]
 fn rows_are_found_after_the_migration_and_after_restoring_a_dump() {
-    let dir = unpack("format-4-keys");
+    let dir = unpack_old_directory("format-4-keys");
     let server = Server::start(&dir);
     assert_all_rows_found(&server);
     assert_eq!(server.psql("INSERT INTO plain TABLE docs ON CONFLICT DO NOTHING RETURNING k"), "");
@@ -94,7 +94,7 @@ fn rows_are_found_after_restoring_a_format_4_dump() {
 
 #[test]
 fn rows_are_found_on_a_standby_whose_primary_is_not_upgraded() {
-    let dir = unpack("format-4-keys");
+    let dir = unpack_old_directory("format-4-keys");
     let (new, mut restore) = (dir.with_file_name("new"), Command::new(redoubt_binary()));
     restore.args(["restore", "--standby", "--from"]).arg(&dir).arg("-D").arg(&new);
     assert!(restore.status().expect("the binary starts").success());

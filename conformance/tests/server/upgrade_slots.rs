@@ -1,11 +1,12 @@
 //! Tests upgrading from storage format 4 when replication slots still have unconsumed changes (`upgrade/slots.sql`).
 
-use crate::upgrade::unpack;
+use crate::upgrade::unpack_old_directory;
 use redoubt_conformance::{Server, unused_port};
 
 #[test]
 fn old_changes_are_decoded_as_before_and_new_ones_follow() {
-    let server = Server::start_with(&unpack("format-4-slots"), unused_port(), &["-cwal_level=logical"]);
+    let server =
+        Server::start_with(&unpack_old_directory("format-4-slots"), unused_port(), &["-cwal_level=logical"]);
     let rows_of = |view| server.psql(&format!("TABLE {view} ORDER BY reading, ordinality"));
     assert_eq!(rows_of("unread"), rows_of("decoded_by_release"));
 

@@ -3,7 +3,8 @@
 
 use redoubt_conformance::acked_writes::{CREATE_ACKED_TABLE_SQL, WriteClients, assert_acked_writes_exist};
 use redoubt_conformance::members::{
-    MemberProcess, cluster_status, is_caught_up, kill_9, protection_groups, segment_numbers, send_signal,
+    MemberProcess, cluster_status, is_caught_up, kill_with_sigkill, protection_groups, segment_numbers,
+    send_signal,
 };
 use redoubt_conformance::{Server, pgbench_path, scratch_dir, unused_port};
 use serde_json::Value;
@@ -67,7 +68,7 @@ fn wiping_a_node_while_two_others_lag_loses_nothing() {
     let seen = clients.acked_count();
     clients.wait_for_acks(seen + COMMITS_PER_PHASE, &server);
     // One of those four loses its data, which leaves three nodes of the write quorum.
-    kill_9(&dir, "node-6");
+    kill_with_sigkill(&dir, "node-6");
     std::fs::remove_dir_all(dir.join("node-6")).expect("it is there");
     let back = MemberProcess::start(
         &dir,
@@ -96,8 +97,8 @@ fn wiping_a_node_while_two_others_lag_loses_nothing() {
     }
 
     // Zone a is lost. Four of the six nodes remain, including the one with the new segments.
-    kill_9(&dir, "node-1");
-    kill_9(&dir, "node-2");
+    kill_with_sigkill(&dir, "node-1");
+    kill_with_sigkill(&dir, "node-2");
     let seen = clients.acked_count();
     clients.wait_for_acks(seen + COMMITS_PER_PHASE, &server);
     let noted = clients.finish();
@@ -113,7 +114,7 @@ fn wiping_a_node_while_two_others_lag_loses_nothing() {
     check_balances("after zone a was lost");
 
     // A new writer must recover the volume from these four nodes.
-    kill_9(&dir, "writer");
+    kill_with_sigkill(&dir, "writer");
     let port = server.port.to_string();
     let writer = MemberProcess::start(&dir, &["--writer", "-p", &port]);
     let deadline = Instant::now() + TIMEOUT;

@@ -17,7 +17,7 @@ fn start(name: &str, arguments: &[&str]) -> Server {
 }
 
 /// Returns the server's peak resident memory, in bytes.
-fn peak_bytes(server: &Server) -> u64 {
+fn peak_memory_bytes(server: &Server) -> u64 {
     let status = fs::read_to_string(format!("/proc/{}/status", server.pid())).expect("the server runs");
     let line = status.lines().find(|line| line.starts_with("VmHWM:")).expect("Linux tells the peak");
     let kib: u64 = line.split_whitespace().nth(1).and_then(|word| word.parse().ok()).expect("a number");
@@ -135,7 +135,7 @@ fn plaintext_after_an_encryption_request_is_rejected() {
 #[test]
 fn a_flood_of_silent_connections_does_not_block_other_clients() {
     let server = start("flood", &["-c", "max_connections=20", "-c", "authentication_timeout=1"]);
-    let before = peak_bytes(&server);
+    let before = peak_memory_bytes(&server);
     let mut flood: Vec<RawClient> = (0..400).map(|_| RawClient::connect(server.port)).collect();
     // Half of them stop in the middle of a packet.
     for client in flood.iter_mut().step_by(2) {
@@ -146,7 +146,7 @@ fn a_flood_of_silent_connections_does_not_block_other_clients() {
         let messages = client.read_until_closed();
         assert!(messages.is_empty(), "a client that never spoke is told nothing: {messages:?}");
     }
-    let grown = peak_bytes(&server).saturating_sub(before);
+    let grown = peak_memory_bytes(&server).saturating_sub(before);
     assert!(grown < 64 * MIB, "the flood took {grown} bytes");
     wait_for_sessions_to_end(&server);
 }
@@ -167,7 +167,7 @@ fn sessions_beyond_the_limit_are_rejected_with_an_error() {
 #[test]
 fn garbage_inside_a_session_ends_only_that_session() {
     let server = start("garbage-inside", &[]);
-    let before = peak_bytes(&server);
+    let before = peak_memory_bytes(&server);
     let table: &[(&[u8], &str)] = &[
         (b"?\0\0\0\x04", "08P01 invalid frontend message type 63"),
         (b"Q\0\0\0\x03", "08P01 invalid message length"),
@@ -204,7 +204,7 @@ fn garbage_inside_a_session_ends_only_that_session() {
         client.shut_down_writes();
         client.read_until_closed();
     }
-    let grown = peak_bytes(&server).saturating_sub(before);
+    let grown = peak_memory_bytes(&server).saturating_sub(before);
     assert!(grown < 64 * MIB, "garbage took {grown} bytes");
     wait_for_sessions_to_end(&server);
 }
@@ -287,7 +287,7 @@ fn statements_that_nest_too_deeply_are_refused() {
         }
         check_still_serving(&server);
     }
-    assert!(peak_bytes(&server) < 2048 * MIB, "{} bytes", peak_bytes(&server));
+    assert!(peak_memory_bytes(&server) < 2048 * MIB, "{} bytes", peak_memory_bytes(&server));
 }
 
 fn first_value(answer: &[Message]) -> Vec<u8> {
@@ -340,7 +340,7 @@ fn a_value_of_100_mb_can_be_sent_and_received() {
     const VALUE_BYTES: usize = 100_000_000;
     let server = start("large", &[]);
     server.psql("CREATE TABLE t (id int, x text, y bytea)");
-    let before = peak_bytes(&server);
+    let before = peak_memory_bytes(&server);
     let mut client = RawClient::open_session(server.port);
     let value: Vec<u8> = (0..VALUE_BYTES).map(|at| b'a' + (at % 23) as u8).collect();
     let text = std::str::from_utf8(&value).expect("letters");
@@ -364,7 +364,7 @@ fn a_value_of_100_mb_can_be_sent_and_received() {
         assert!(first_value(&answer) == value, "type {type_oid}, format {format}");
     }
     check_still_serving(&server);
-    let grown = peak_bytes(&server).saturating_sub(before);
+    let grown = peak_memory_bytes(&server).saturating_sub(before);
     eprintln!("a value of {VALUE_BYTES} bytes took {grown} bytes of memory");
     assert!(grown < 12 * VALUE_BYTES as u64, "{grown} bytes");
 }

@@ -150,7 +150,7 @@ fn resident_bytes(server: &Server) -> usize {
 fn idle_statements_of_a_thousand_sessions_stay_small() {
     const SESSION_COUNT: usize = 1000;
     const STATEMENT_COUNT: usize = 100;
-    const MAX_BYTES: usize = 24 << 10;
+    const MAX_BYTES_PER_IDLE_STATEMENT: usize = 24 << 10;
     let (server, _client) = start_with_prepared("idle-statements", RANGE_QUERY);
     let before = resident_bytes(&server);
     let mut clients = Vec::from_iter((0..SESSION_COUNT).map(|_| RawClient::open_session(server.port)));
@@ -166,7 +166,7 @@ fn idle_statements_of_a_thousand_sessions_stay_small() {
     }
     let each_bytes = resident_bytes(&server).saturating_sub(before) / (SESSION_COUNT * STATEMENT_COUNT);
     println!("{each_bytes} bytes for each idle statement");
-    assert!(each_bytes < MAX_BYTES, "{each_bytes} bytes for each idle statement");
+    assert!(each_bytes < MAX_BYTES_PER_IDLE_STATEMENT, "{each_bytes} bytes for each idle statement");
 }
 
 #[test]

@@ -9,7 +9,7 @@ const CALLS_SQL: &str = include_str!("catalog_functions/calls.sql");
 const EXPECTED_INTERNAL_ERRORS: &str =
     "typmod: |abbreviation: |weight: |6-element|cache lookup failed for type 1$";
 /// A pattern for the features that the manual lists as missing from otherwise working functions.
-const MISSING_FEATURES: &str = "two_phase|TOAST table";
+const MISSING_FEATURES_PATTERN: &str = "two_phase|TOAST table";
 
 #[test]
 fn every_function_works_or_is_listed_in_the_manual() {
@@ -23,7 +23,7 @@ fn every_function_works_or_is_listed_in_the_manual() {
     let printed = server.psql(&format!(
         "{CALLS_SQL}
          CREATE TEMP TABLE failed AS SELECT * FROM calls, pg_temp.answers(sql)
-         WHERE state = 'XX000' AND said !~ '{EXPECTED_INTERNAL_ERRORS}' OR state = '0A000' AND said ~ 'not supported yet' AND said !~ '{MISSING_FEATURES}';
+         WHERE state = 'XX000' AND said !~ '{EXPECTED_INTERNAL_ERRORS}' OR state = '0A000' AND said ~ 'not supported yet' AND said !~ '{MISSING_FEATURES_PATTERN}';
          SELECT DISTINCT coalesce(sql || ': ' || said, 'listed, but works: ' || pattern)
          FROM (SELECT * FROM failed LEFT JOIN unnest('{{{0}}}'::text[]) pattern ON proname LIKE pattern) f
               FULL JOIN unnest('{{{0}}}'::text[]) pattern USING (pattern)

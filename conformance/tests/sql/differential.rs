@@ -4,8 +4,8 @@
 
 use redoubt_conformance::generators::{self, OLD_DIRECTORIES, REDOUBT_SETTINGS, Servers};
 use redoubt_conformance::{
-    ComparisonTally, Suite, TestServer, old_directory, readable_copy, redoubt_binary, scratch_dir,
-    unused_port, unused_port_range,
+    ComparisonTally, Suite, TestServer, copy_suite_for_postgres_user, old_directory, redoubt_binary,
+    scratch_dir, unused_port, unused_port_range,
 };
 
 const SEED: u64 = 7;
@@ -42,7 +42,7 @@ fn changes() {
     // A step that PostgreSQL rejects is skipped, so without this check a mistake in a template would go unnoticed.
     let kinds = "added column, dropped column, dropped policy, dropped trigger, generated column, index, long values, policy, \
         replaced column, retyped column, storage, strict policy, subscriber, trigger, update, upkeep, wider integer";
-    assert_eq!(Vec::from_iter(tally.ageing_counts.into_keys()).join(", "), kinds);
+    assert_eq!(Vec::from_iter(tally.aging_step_counts.into_keys()).join(", "), kinds);
 }
 
 #[test]
@@ -128,9 +128,9 @@ fn old_directories_accept_every_kind_of_write() {
     for directory in OLD_DIRECTORIES {
         let tally = pair.check_generator("changes", 10, Some(directory));
         assert!(
-            tally.ageing_counts["other write"] > 20 && tally.ageing_counts["rebuild"] > 0,
+            tally.aging_step_counts["other write"] > 20 && tally.aging_step_counts["rebuild"] > 0,
             "{directory}: {:?}",
-            tally.ageing_counts
+            tally.aging_step_counts
         );
     }
 }
@@ -197,7 +197,7 @@ impl ServerPair {
     fn for_major(major: u32) -> Option<ServerPair> {
         let suite = Suite::for_major_or_skip(major, "generators beside PostgreSQL")?;
         let home = scratch_dir("differential");
-        let copy = readable_copy(&suite, &home).expect("a copy of the suite");
+        let copy = copy_suite_for_postgres_user(&suite, &home).expect("a copy of the suite");
         let postgres = TestServer::postgres(&copy, &[], home.join("postgresql"), unused_port());
         let mut redoubt = TestServer::redoubt(
             &suite,
@@ -258,7 +258,7 @@ impl ServerPair {
                 "{name} had no switchover"
             );
         }
-        assert!(!tally.ageing_counts.is_empty(), "{name} has aged no table");
+        assert!(!tally.aging_step_counts.is_empty(), "{name} has aged no table");
         tally
     }
 }

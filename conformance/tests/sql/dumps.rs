@@ -1,7 +1,8 @@
 //! Tests dumps between PostgreSQL and a Redoubt cluster of the same version, using PostgreSQL's programs.
 
 use redoubt_conformance::{
-    Suite, TestServer, path_arg, project_path, readable_copy, redoubt_binary, scratch_dir, unused_port,
+    Suite, TestServer, copy_suite_for_postgres_user, path_arg, project_path, redoubt_binary, scratch_dir,
+    unused_port,
 };
 
 const SERVER_SPECIFIC_LINES: [&str; 2] = ["-- Dumped from", "COMMENT ON EXTENSION"];
@@ -18,7 +19,7 @@ fn run(suite: &Suite, server: &TestServer, program: &str, arguments: &[&str]) ->
 /// equal. Returns the PostgreSQL server, then the Redoubt server.
 fn check_round_trip(suite: &Suite, name: &str) -> [TestServer; 2] {
     let home = scratch_dir(name);
-    let copy = readable_copy(suite, &home).expect("a copy of the suite");
+    let copy = copy_suite_for_postgres_user(suite, &home).expect("a copy of the suite");
     let mut theirs = TestServer::postgres(&copy, &[], home.join("postgresql"), unused_port());
     let mut ours = TestServer::redoubt(suite, redoubt_binary(), home.join("redoubt"), unused_port());
     theirs.start_fresh().expect("PostgreSQL starts");

@@ -50,7 +50,7 @@ fn the_executors_agree_about_the_suite() {
     }
     assert!(tally.mismatches.is_empty(), "{}", tally.summary(20));
     assert!(
-        tally.completed_count > 150,
+        tally.datafusion_completed_count > 150,
         "too little has run in DataFusion to say anything:\n{}",
         tally.summary(20)
     );

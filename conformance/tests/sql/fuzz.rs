@@ -15,7 +15,7 @@ const MUTATIONS_PER_SAMPLE: usize = 40;
 /// A space-separated list of tokens that often trip up parsers.
 const TEXT_PIECES: &str = "0 -1 2147483647 -2147483648 4294967296 9223372036854775807 -9223372036854775808 \
     99999999999999999999 1e308 1e-400 NaN infinity NULL é 😀 \\ \\u \\x \" ' ( ) [ ] { } , . : ; - + * / $ % \n \r \t";
-const BINARY_PIECES: [i32; 8] = [0, 1, -1, -2, i32::MAX, i32::MIN, 0x7FFF, 0x1000_0000];
+const BOUNDARY_INTEGERS: [i32; 8] = [0, 1, -1, -2, i32::MAX, i32::MIN, 0x7FFF, 0x1000_0000];
 
 struct Fuzzer {
     server: Server,
@@ -92,7 +92,7 @@ impl Fuzzer {
     }
 
     fn mutate_bytes(&mut self, sample: &[u8]) -> Vec<u8> {
-        let mut pieces = BINARY_PIECES.map(|number| number.to_be_bytes().to_vec()).to_vec();
+        let mut pieces = BOUNDARY_INTEGERS.map(|number| number.to_be_bytes().to_vec()).to_vec();
         pieces.extend((0..8).map(|_| vec![self.random_below(256) as u8]));
         self.mutate(sample, &pieces)
     }

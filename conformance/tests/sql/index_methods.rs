@@ -23,7 +23,7 @@ const SETUP_SQL: &str = "
         ASSERT same AND plan LIKE '%Bitmap Index Scan%' AND plan LIKE '%Seq Scan%';
     END $$";
 
-fn check_statements(round: usize) -> [String; 2] {
+fn index_check_statements(round: usize) -> [String; 2] {
     [
         format!("CALL agree('tags @> array[-1, {}]')", round % 7),
         format!("CALL agree('id BETWEEN {0} AND {0} + 40')", round * 50),
@@ -53,13 +53,13 @@ fn index_scans_match_table_scans() {
     std::thread::scope(|scope| {
         let server = &server;
         for writer in 0..WRITER_COUNT {
-            let rounds =
-                (0..ROUNDS).flat_map(move |round| [write_statements(writer, round), check_statements(round)]);
+            let rounds = (0..ROUNDS)
+                .flat_map(move |round| [write_statements(writer, round), index_check_statements(round)]);
             scope.spawn(move || run(server, rounds.flatten()));
         }
         let upkeep = ["VACUUM t", "REINDEX TABLE CONCURRENTLY t"];
         run(server, upkeep.repeat(4).into_iter().map(String::from));
     });
     let server = Server::start(&server.kill());
-    run(&server, (0..2 * ROUNDS).flat_map(check_statements));
+    run(&server, (0..2 * ROUNDS).flat_map(index_check_statements));
 }

@@ -3,14 +3,14 @@
 //! A comment `-- switch: SETTING` means that turning the setting off must change the plan, but not the rows.
 //! `UPDATE_EXPECT=1` rewrites the expected plans.
 
-use redoubt_conformance::generators::SWITCHES_QUERY;
+use redoubt_conformance::generators::PLANNER_SWITCHES_QUERY;
 use redoubt_conformance::{Server, project_path, scratch_dir, unused_port};
 use std::fs;
 
 const CASE_FILES: [&str; 3] = ["scans", "joins", "subqueries"];
 /// The name of the setting that defers reading column values. Its effect is not visible in plans, because EXPLAIN does
 /// not show when a value is read.
-const LATE_VALUES_SETTING: &str = "redoubt.enable_late_values";
+const DEFERRED_COLUMN_READS_SETTING: &str = "redoubt.enable_late_values";
 
 #[test]
 fn queries_get_the_expected_plans_and_each_rewrite_can_be_disabled() {
@@ -19,7 +19,7 @@ fn queries_get_the_expected_plans_and_each_rewrite_can_be_disabled() {
     server.psql(&fs::read_to_string(dir.join("tables.sql")).unwrap());
     server.psql("VACUUM ANALYZE people, sales, visits, notes");
     let (mut untested, mut faults) =
-        (Vec::from_iter(server.psql(SWITCHES_QUERY).lines().map(String::from)), Vec::new());
+        (Vec::from_iter(server.psql(PLANNER_SWITCHES_QUERY).lines().map(String::from)), Vec::new());
     for path in CASE_FILES.map(|name| dir.join(name).with_extension("plans")) {
         let mut cases = Vec::new();
         for case in fs::read_to_string(&path).unwrap().split("\n\n") {
@@ -44,11 +44,11 @@ fn queries_get_the_expected_plans_and_each_rewrite_can_be_disabled() {
         }
     }
     assert!(faults.is_empty(), "{}", faults.join("\n\n"));
-    assert_eq!(untested, [LATE_VALUES_SETTING], "each switch needs a case");
+    assert_eq!(untested, [DEFERRED_COLUMN_READS_SETTING], "each switch needs a case");
     let [late, early] = ["on", "off"].map(|value| {
         blocks_accessed(
             &server,
-            &format!("SET {LATE_VALUES_SETTING} = {value};"),
+            &format!("SET {DEFERRED_COLUMN_READS_SETTING} = {value};"),
             "SELECT * FROM notes ORDER BY id LIMIT 1",
         )
     });

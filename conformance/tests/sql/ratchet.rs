@@ -83,15 +83,15 @@ fn check_suites(major: u32) {
 
 #[test]
 fn passing_extension_tests_still_pass() {
-    check_extensions(15);
+    check_extension_suites(15);
 }
 
 #[test]
 fn passing_extension_tests_still_pass_on_18() {
-    check_extensions(18);
+    check_extension_suites(18);
 }
 
-fn check_extensions(major: u32) {
+fn check_extension_suites(major: u32) {
     let Some(suite) = Suite::for_major_or_skip(major, "the ratchet of the extensions' suites") else {
         return;
     };

@@ -55,13 +55,13 @@ macro_rules! parts {
         const PARTS: &[&str] = &[$(stringify!($name)),*];
         $(#[test]
         fn $name() {
-            check_part(stringify!($name));
+            check_script_group(stringify!($name));
         })*
     };
 }
 parts!(part_1 part_2 part_3 part_4 part_5 part_6 part_7 part_8);
 
-fn check_part(name: &str) {
+fn check_script_group(name: &str) {
     let dealt = script_paths().into_iter().zip(PARTS.iter().cycle());
     check_scripts(dealt.filter(|(_, part)| **part == name).map(|(script, _)| script).collect(), &[]);
 }

@@ -10,9 +10,9 @@ use std::path::Path;
 const GOLDEN_FILE: &str = "conformance/stored_names.txt";
 
 /// Enums whose variants are stored or displayed through `Debug`, as pairs of a file and an enum name.
-const SHOWN_BY_DEBUG: &[(&str, &str)] = &[
-    ("src/import/journal.rs", "RowKind"),
-    ("src/import/journal.rs", "Phase"),
+const ENUMS_NAMED_VIA_DEBUG: &[(&str, &str)] = &[
+    ("src/import/journal.rs", "JournalRowKind"),
+    ("src/import/journal.rs", "ImportPhase"),
     ("src/admin/nodes.rs", "NodeState"),
     ("src/instance/metrics/list.rs", "MetricType"),
     ("engine/session/src/cluster.rs", "Role"),
@@ -81,7 +81,7 @@ fn stored_names() -> BTreeSet<String> {
         for (index, line) in lines.iter().enumerate() {
             let is_serialized = line.trim().starts_with("#[derive(")
                 && words(line).any(|word| word == "Serialize" || word == "Deserialize");
-            let is_shown = SHOWN_BY_DEBUG
+            let is_shown = ENUMS_NAMED_VIA_DEBUG
                 .iter()
                 .any(|(file, type_name)| *file == name && line.ends_with(&format!("enum {type_name} {{")));
             if is_serialized || is_shown {

@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// How many events of each kind stay in memory.
 const MAX_RECENT_EVENTS_PER_KIND: usize = 32;
 const PAGES_PER_KIND: u64 = 8;
-/// The history page that stores the [`LastWriter`]. The rings of event pages come after it.
+/// The history page that stores the [`LastWriterRecord`]. The rings of event pages come after it.
 const LAST_WRITER_SLOT: u64 = 0;
 /// If an instance repeats a message within this time, the existing event's count is increased instead of adding a new
 /// event.
@@ -88,7 +88,7 @@ struct RecentEventsInner {
 
 /// The writer that most recently saved events.
 #[derive(Serialize, Deserialize)]
-pub struct LastWriter {
+pub struct LastWriterRecord {
     /// The writer's instance name.
     pub instance: String,
     /// Whether the writer recorded that it stopped.
@@ -124,7 +124,7 @@ impl EventKind {
 
 impl RecentEvents {
     /// Sets this process's instance name, and fills it in on events that were recorded earlier.
-    pub fn set_instance(&self, name: &str) {
+    pub fn set_instance_name(&self, name: &str) {
         let mut recent = self.0.lock();
         recent.instance_name = name.into();
         for event in recent.events.iter_mut().filter(|event| event.instance.is_empty()) {
@@ -204,7 +204,7 @@ impl EventLog {
     ///
     /// # Errors
     /// Fails if a history page cannot be read or written.
-    pub fn save_unsaved(&self) -> PgResult<bool> {
+    pub fn save_unsaved_events(&self) -> PgResult<bool> {
         let unsaved =
             Vec::from_iter(self.recent.0.lock().events.iter().filter(|event| !event.is_saved).cloned());
         for kind in EventKind::ALL {
@@ -223,7 +223,7 @@ impl EventLog {
     ///
     /// # Errors
     /// Fails if the history page cannot be read.
-    pub fn last_writer(&self) -> PgResult<Option<LastWriter>> {
+    pub fn last_writer(&self) -> PgResult<Option<LastWriterRecord>> {
         Ok(serde_json::from_slice(&self.pages.read_slot(LAST_WRITER_SLOT)?).ok())
     }
 
@@ -231,7 +231,7 @@ impl EventLog {
     ///
     /// # Errors
     /// Fails if the history page cannot be written.
-    pub fn set_last_writer(&self, writer: &LastWriter) -> PgResult<()> {
+    pub fn set_last_writer(&self, writer: &LastWriterRecord) -> PgResult<()> {
         self.pages.write_slot(LAST_WRITER_SLOT, to_json(writer).as_bytes())
     }
 

@@ -1,7 +1,7 @@
 //! Builds the report on a period of the history, limited to what the requesting role may see.
 
 use super::store::{IntervalSummary, TIERS, TextPageCache, WEEK_S};
-use super::summary::{Dimension, Metric, StatementKey, StatementStats, Summary, add_saturating};
+use super::summary::{Dimension, Metric, PeriodSummary, StatementKey, StatementStats, add_saturating};
 use super::{ActivitySample, LoadHistory, PROPAGATION_DELAY_S, TextKey, collect_texts};
 use redoubt_error::PgResult;
 use serde::Deserialize;
@@ -84,7 +84,7 @@ struct ChartBars {
     from_s: u64,
     to_s: u64,
     bar_width_s: u64,
-    summaries: Vec<Summary>,
+    summaries: Vec<PeriodSummary>,
 }
 
 /// One layer of the stacked load chart.
@@ -127,7 +127,7 @@ impl LoadHistory {
         now_s: u64,
     ) -> PgResult<Value> {
         let recent = self.recent_samples();
-        let mut bars = self.build_bars(&recent, period, now_s.saturating_sub(PROPAGATION_DELAY_S))?;
+        let mut bars = self.build_chart_bars(&recent, period, now_s.saturating_sub(PROPAGATION_DELAY_S))?;
         for summary in &mut bars.summaries {
             summary.statements.retain(|key, _| viewer.can_see_role(key.0));
             summary.load.retain(|key, _| key.0 == by && viewer.can_see_role(key.1));
@@ -170,7 +170,12 @@ impl LoadHistory {
         recent.get(&key).map_or_else(|| self.saved_text(key, read), |text| Ok(Some(text.to_string())))
     }
 
-    fn build_bars(&self, recent: &[Arc<ActivitySample>], period: &Period, now_s: u64) -> PgResult<ChartBars> {
+    fn build_chart_bars(
+        &self,
+        recent: &[Arc<ActivitySample>],
+        period: &Period,
+        now_s: u64,
+    ) -> PgResult<ChartBars> {
         let oldest_s = now_s.saturating_sub(WEEK_S);
         let to_s = period.to_s.unwrap_or(now_s).min(now_s).max(oldest_s + 1);
         let from_s = to_s.saturating_sub(period.window_s.max(1)).max(oldest_s);
@@ -188,7 +193,7 @@ impl LoadHistory {
         let mut is_in_memory = bar_s < TIERS[0].interval_s && tier.interval_s == TIERS[0].interval_s;
         for at_s in (bars.from_s..bars.to_s).step_by(tier.interval_s as usize) {
             let (mut step, seconds) = (self.read_interval(tier, at_s)?, within(at_s, at_s + tier.interval_s));
-            is_in_memory = is_in_memory && contains_only_samples(&step, seconds);
+            is_in_memory = is_in_memory && are_all_samples_in_memory(&step, seconds);
             for second in seconds.iter().filter(|second| second.at_s < now_s) {
                 step.add(second);
             }
@@ -203,7 +208,7 @@ impl LoadHistory {
 }
 
 /// Whether every sample included in a saved interval summary is still among the in-memory samples in `seconds`.
-fn contains_only_samples(step: &IntervalSummary, seconds: &[Arc<ActivitySample>]) -> bool {
+fn are_all_samples_in_memory(step: &IntervalSummary, seconds: &[Arc<ActivitySample>]) -> bool {
     step.summary.measures.keys().all(|instance| {
         let own = seconds.iter().filter(|second| second.source.0 == *instance);
         step.summary.metric_total(instance, Metric::SampleCount)
@@ -218,11 +223,11 @@ impl ChartBars {
             from_s,
             to_s,
             bar_width_s,
-            summaries: vec![Summary::default(); (to_s - from_s).div_ceil(bar_width_s) as usize],
+            summaries: vec![PeriodSummary::default(); (to_s - from_s).div_ceil(bar_width_s) as usize],
         }
     }
 
-    fn add(&mut self, at_s: u64, summary: &Summary) {
+    fn add(&mut self, at_s: u64, summary: &PeriodSummary) {
         self.summaries[((at_s - self.from_s) / self.bar_width_s) as usize].add(summary);
     }
 

@@ -2,7 +2,7 @@
 //! text's slot by its key, so there is no index and nothing to clean up. Each page is self-contained: a save may be
 //! interrupted at any point, and the next save completes it.
 
-use super::summary::{MAX_SUMMARY_ROWS, StatementKey, Summary};
+use super::summary::{MAX_SUMMARY_ROWS, PeriodSummary, StatementKey};
 use super::{ActivitySample, LoadHistory, TextKey, collect_texts, to_json};
 use redoubt_error::PgResult;
 use serde::{Deserialize, Serialize};
@@ -13,7 +13,7 @@ use std::collections::btree_map::Entry;
 /// The capacity of one page of the stored history.
 pub const PAGE_BYTES: usize = 8000;
 /// The total number of pages in the stored history.
-pub const SLOT_COUNT: u64 = FIRST_TEXT_SLOT + 2 * TEXT_SLOT_COUNT;
+pub const TOTAL_PAGE_SLOTS: u64 = FIRST_TEXT_SLOT + 2 * TEXT_SLOT_COUNT;
 
 pub(super) const WEEK_S: u64 = 7 * 86_400;
 /// The resolutions at which summaries are stored, finest first. Each resolution has two more pages than its retention
@@ -49,7 +49,7 @@ pub(super) struct IntervalSummary {
     pub from_s: u64,
     /// For each instance, the time of the last sample included in the summary.
     through_s: BTreeMap<String, u64>,
-    pub summary: Summary,
+    pub summary: PeriodSummary,
 }
 
 /// A stored SQL or plan text. The fields are its key, its expiry time (until which some summary refers to it), and the

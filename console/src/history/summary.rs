@@ -108,7 +108,7 @@ pub struct StatementStats {
 /// The statements, load, metrics and latencies of one time interval.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Summary {
+pub struct PeriodSummary {
     /// The statements that caused the most load.
     #[serde(serialize_with = "serialize_as_pairs", deserialize_with = "from_pairs")]
     pub statements: BTreeMap<StatementKey, StatementStats>,
@@ -146,7 +146,7 @@ impl StatementStats {
     }
 }
 
-impl Summary {
+impl PeriodSummary {
     /// Adds one sample of an active session.
     pub fn add_sample(
         &mut self,
@@ -186,7 +186,7 @@ impl Summary {
     }
 
     /// Keeps the statements and dimension values with the most load, and merges the rest into a remainder entry.
-    pub fn trim(&mut self) {
+    pub fn keep_top_entries(&mut self) {
         self.trim_to_rows(MAX_SUMMARY_ROWS);
     }
 
@@ -194,7 +194,7 @@ impl Summary {
         self.measures.get(instance).and_then(|sums| sums.get(measure as usize)).copied().unwrap_or(0)
     }
 
-    pub(super) fn add(&mut self, later: &Summary) {
+    pub(super) fn add(&mut self, later: &PeriodSummary) {
         for (key, figures) in &later.statements {
             self.statements.entry(*key).or_default().add(figures);
         }

@@ -18,7 +18,7 @@ impl HistoryPages for Arc<Mutex<MemoryPages>> {
     }
 
     fn write_slot(&self, slot: u64, content: &[u8]) -> PgResult<()> {
-        assert!(slot < SLOT_COUNT && content.len() <= PAGE_BYTES);
+        assert!(slot < TOTAL_PAGE_SLOTS && content.len() <= PAGE_BYTES);
         let mut memory = self.lock();
         if let Some(left) = &mut memory.writes_left {
             *left = left.checked_sub(1).ok_or_else(|| PgError::internal("fenced"))?;
@@ -39,7 +39,7 @@ fn open_history(memory: &Arc<Mutex<MemoryPages>>) -> LoadHistory {
 /// distinct role, names and statement.
 fn sample(instance: &str, at_s: u64, others: u32) -> ActivitySample {
     let (mut summary, mut texts) =
-        (Summary::default(), vec![((BUSIEST_STATEMENT, None), "heavy".to_string())]);
+        (PeriodSummary::default(), vec![((BUSIEST_STATEMENT, None), "heavy".to_string())]);
     summary.add_metric(instance, Metric::SampleCount, 1);
     (0..2).for_each(|_| summary.add_sample(BUSIEST_STATEMENT, "CPU", "shop", "local", instance));
     for other in 0..others {
@@ -116,10 +116,10 @@ fn many_distinct_names_are_trimmed_without_changing_totals() {
 #[test]
 fn the_next_writer_completes_a_save_and_counts_nothing_twice() {
     for writes in 0..7 {
-        let slots = (0..SLOT_COUNT).map(|slot| (slot, b"[\xff".to_vec())).collect();
+        let slots = (0..TOTAL_PAGE_SLOTS).map(|slot| (slot, b"[\xff".to_vec())).collect();
         let memory = Arc::new(Mutex::new(MemoryPages { slots, writes_left: Some(writes) }));
         let (writer, reader, mut answer) =
-            (open_history(&memory), open_history(&memory), HistoryUpdate::default());
+            (open_history(&memory), open_history(&memory), HistorySyncMessage::default());
         for at_s in START_S..START_S + 30 {
             writer.record_sample(sample("a", at_s, 0));
             reader.record_sample(sample("b", at_s, 0));
@@ -188,7 +188,7 @@ fn sorting_and_search_include_statements_outside_the_top_list() {
 /// Creates a load history for the instance `name`, whose events are saved in `memory`.
 fn history_with_events(name: &str, memory: &Arc<Mutex<MemoryPages>>) -> (Arc<RecentEvents>, LoadHistory) {
     let recent = Arc::<RecentEvents>::default();
-    recent.set_instance(name);
+    recent.set_instance_name(name);
     let events = EventLog::new(recent.clone(), Box::new(memory.clone()));
     (recent, LoadHistory::new(Box::new(Arc::<Mutex<MemoryPages>>::default()), events))
 }
@@ -211,9 +211,9 @@ fn many_events_of_one_kind_are_bounded_and_do_not_evict_other_kinds() {
         let detail = if at_ms % 9 == 0 { "\u{1}é".repeat(5000) } else { "x".repeat(300) };
         recent.record(at_ms, EventKind::Backup, EventLevel::Info, &format!("number {at_ms}"), &detail);
         recent.record(at_ms, EventKind::Repair, EventLevel::Warning, "repeated", "");
-        assert!(writer.events.save_unsaved().unwrap());
+        assert!(writer.events.save_unsaved_events().unwrap());
     }
-    assert!(!writer.events.save_unsaved().unwrap());
+    assert!(!writer.events.save_unsaved_events().unwrap());
     let saved = list_events(&history_with_events("b", &memory).1);
     assert!(list_events(&writer).iter().all(|event| saved.contains(event)));
     assert!((60..200).contains(&saved.len()), "{}", saved.len());
@@ -233,7 +233,7 @@ fn new_writer_saves_the_previous_writers_events_exactly_once() {
         of_writer.record(1, EventKind::Restart, EventLevel::Info, "first", "");
         of_reader.record(2, EventKind::Restart, EventLevel::Info, "second", "");
         // Release 0.5.0 sends only these fields.
-        let mut answer: HistoryUpdate = serde_json::from_str(r#"{"known": [], "seconds": []}"#).unwrap();
+        let mut answer: HistorySyncMessage = serde_json::from_str(r#"{"known": [], "seconds": []}"#).unwrap();
         for sent in [(0, 1), (2, 0), (0, 0)] {
             let news = reader.build_update(&answer);
             writer.merge_update(&news, START_S);
@@ -241,9 +241,9 @@ fn new_writer_saves_the_previous_writers_events_exactly_once() {
             reader.merge_update(&answer, START_S);
             assert_eq!((news.events.len(), answer.events.len()), sent);
         }
-        writer.events.save_unsaved().unwrap_err();
+        writer.events.save_unsaved_events().unwrap_err();
         memory.lock().writes_left = None;
-        reader.events.save_unsaved().unwrap();
+        reader.events.save_unsaved_events().unwrap();
         assert_eq!(
             list_events(&history_with_events("c", &memory).1),
             [("second".into(), 1), ("first".into(), 1)]

@@ -124,7 +124,8 @@ impl Table {
                 }
                 TmResult::Updated { .. } => {
                     let mode = RowLockMode::NoKeyUpdate;
-                    tid = self.heap.lock_latest(txn, tid, mode, LockWait::Block, &mut scratch.buf)?.tid;
+                    tid =
+                        self.heap.lock_latest_version(txn, tid, mode, LockWait::Block, &mut scratch.buf)?.tid;
                 }
                 other => panic!("{other:?}"),
             }

@@ -24,7 +24,7 @@ pub struct Brin {
     pub layout: Arc<BrinLayout>,
 }
 
-struct SummaryEntry {
+struct RangeSummaryEntry {
     key: Vec<u8>,
     /// The summary of the range's rows. An empty summary matches every search.
     summary: Vec<u8>,
@@ -46,7 +46,7 @@ impl BrinSummaries {
     /// that row alone. Blocks must be passed in ascending order.
     ///
     /// # Errors
-    /// Same as [`Brin::add`].
+    /// Same as [`Brin::add_row_to_summary`].
     pub fn covers_row(&mut self, block: BlockNo, row: &[u8]) -> PgResult<bool> {
         while self.current_summaries.last().is_none_or(|(blocks, _)| blocks.start <= block)
             && let Some(scan) = &mut self.scan
@@ -70,7 +70,7 @@ impl BrinSummaries {
 
 impl Brin {
     /// Starts a pass over all summaries, to check the index against its table.
-    pub fn summaries(self) -> BrinSummaries {
+    pub fn scan_summaries(self) -> BrinSummaries {
         let scan = Some(BTreeScan::new(self.tree, KeyRange::all()));
         BrinSummaries { layout: self.layout, scan, current_summaries: Vec::new() }
     }
@@ -85,7 +85,7 @@ impl Brin {
     ///
     /// # Errors
     /// Any B-tree error, or `XX002` for a corrupt entry.
-    pub fn add(&self, row: Tid, summary: &[u8]) -> PgResult<()> {
+    pub fn add_row_to_summary(&self, row: Tid, summary: &[u8]) -> PgResult<()> {
         let blocks = self.range_for_block(row.block);
         let (mut entries, version) = self.range_entries(&blocks)?;
         entries.retain(|entry| !entry.summary.is_empty());
@@ -104,7 +104,7 @@ impl Brin {
     /// called. The caller must prevent concurrent calls of this function or `set_summary`.
     ///
     /// # Errors
-    /// Same as [`Brin::add`].
+    /// Same as [`Brin::add_row_to_summary`].
     pub fn desummarize(&self, blocks: &Range<BlockNo>) -> PgResult<()> {
         let (entries, version) = self.range_entries(blocks)?;
         if entries.is_empty() {
@@ -118,7 +118,7 @@ impl Brin {
     /// desummarized.
     ///
     /// # Errors
-    /// Same as [`Brin::add`].
+    /// Same as [`Brin::add_row_to_summary`].
     pub fn set_summary(&self, blocks: &Range<BlockNo>, summary: &[u8]) -> PgResult<()> {
         let (entries, version) = self.range_entries(blocks)?;
         let mut known = entries.iter().filter(|entry| !entry.summary.is_empty());
@@ -131,8 +131,8 @@ impl Brin {
     /// Returns the ranges that were desummarized, or that were summarized only by insertions and not by a scan.
     ///
     /// # Errors
-    /// Same as [`Brin::add`].
-    pub fn provisional_ranges(&self) -> PgResult<Vec<Range<BlockNo>>> {
+    /// Same as [`Brin::add_row_to_summary`].
+    pub fn ranges_needing_summarization(&self) -> PgResult<Vec<Range<BlockNo>>> {
         let (mut scan, mut found) = (BTreeScan::new(self.tree.clone(), KeyRange::all()), Vec::new());
         while let Some(entry) = scan.next(Direction::Forward)? {
             found.extend((entry.key.len() > KEY_BYTES).then_some(decode_key(entry.key)?.0));
@@ -144,7 +144,7 @@ impl Brin {
     /// Calls `found` for each range that may contain a row that passes all `tests`.
     ///
     /// # Errors
-    /// Same as [`Brin::add`], or an error from `found`.
+    /// Same as [`Brin::add_row_to_summary`], or an error from `found`.
     pub fn search(
         &self,
         tests: &[(usize, BrinTest)],
@@ -161,18 +161,18 @@ impl Brin {
 
     /// Returns the index entries of a block range, and the version number to use for the range's next entry, which is
     /// higher than that of any existing entry.
-    fn range_entries(&self, blocks: &Range<BlockNo>) -> PgResult<(Vec<SummaryEntry>, u32)> {
+    fn range_entries(&self, blocks: &Range<BlockNo>) -> PgResult<(Vec<RangeSummaryEntry>, u32)> {
         let prefix = [blocks.start, blocks.end].map(u32::to_be_bytes);
         let mut scan = BTreeScan::new(self.tree.clone(), KeyRange::prefix(prefix.as_flattened()));
         let (mut entries, mut version) = (Vec::new(), 0);
         while let Some(entry) = scan.next(Direction::Forward)? {
             version = decode_key(entry.key)?.1.checked_add(1).ok_or_else(corrupt_entry_error)?;
-            entries.push(SummaryEntry { key: entry.key.to_vec(), summary: entry.payload.to_vec() });
+            entries.push(RangeSummaryEntry { key: entry.key.to_vec(), summary: entry.payload.to_vec() });
         }
         Ok((entries, version))
     }
 
-    fn replace_entries(&self, old: &[SummaryEntry], key: &[u8], summary: &[u8]) -> PgResult<()> {
+    fn replace_entries(&self, old: &[RangeSummaryEntry], key: &[u8], summary: &[u8]) -> PgResult<()> {
         self.tree.insert(key, DUMMY_TID, summary)?;
         old.iter().try_for_each(|entry| self.tree.remove(&entry.key, DUMMY_TID))
     }

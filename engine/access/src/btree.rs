@@ -25,9 +25,9 @@ pub use build::BulkBuilder;
 pub use insert::{IndexInsertResult, NewEntry};
 pub use leaf_hint::LeafHint;
 pub use long_keys::LongKey;
-pub(crate) use lookup_hints::LookupHints;
+pub(crate) use lookup_hints::EntryPositionHints;
 pub use read_ahead::IndexPrefetcher;
-pub use scan::{BTreeScan, ColumnEnd, ColumnFilter, IndexEntry, KeyRange, ScanMark, SkipAction};
+pub use scan::{BTreeScan, ColumnFilter, ColumnLengthSource, IndexEntry, KeyRange, ScanMark, SkipAction};
 pub use unique::UniqueCheckMode;
 pub use vacuum::IndexVacuumStats;
 
@@ -62,16 +62,16 @@ pub struct BTree {
     main_fork: Arc<Relation>,
     /// The cached block number and level of the root. A stale root is still a valid starting point for a search, just
     /// at a lower level.
-    root: AtomicU64,
+    cached_root_block_and_level: AtomicU64,
     free_blocks: FreeBlocks,
     is_deduplication_on: AtomicBool,
     /// The number of completed vacuum passes; see [`cleanup::VacuumCycle`].
-    vacuum_cycles: AtomicU64,
+    completed_vacuum_cycles: AtomicU64,
     /// Held while a leaf is being unlinked from the tree.
     leaf_deletion_lock: parking_lot::Mutex<()>,
     /// The locks of the HNSW graph, if this tree stores one.
-    pub(crate) graph_locks: crate::nearest::GraphLocks,
-    lookup_hints: parking_lot::Mutex<LookupHints>,
+    pub(crate) hnsw_graph_locks: crate::nearest::GraphLocks,
+    lookup_hints: parking_lot::Mutex<EntryPositionHints>,
 }
 
 impl BTree {
@@ -106,12 +106,12 @@ impl BTree {
             space,
             txns,
             main_fork,
-            root: AtomicU64::new(0),
+            cached_root_block_and_level: AtomicU64::new(0),
             free_blocks: FreeBlocks::default(),
             is_deduplication_on: true.into(),
-            vacuum_cycles: 0.into(),
+            completed_vacuum_cycles: 0.into(),
             leaf_deletion_lock: ().into(),
-            graph_locks: Default::default(),
+            hnsw_graph_locks: Default::default(),
             lookup_hints: Default::default(),
         };
         tree.reload_root()?;
@@ -151,12 +151,12 @@ impl BTree {
     /// Returns the cached block number and level of the root.
     #[inline]
     fn cached_root(&self) -> (BlockNo, u16) {
-        let word = self.root.load(Ordering::Acquire);
+        let word = self.cached_root_block_and_level.load(Ordering::Acquire);
         ((word >> 16) as BlockNo, word as u16)
     }
 
     fn set_cached_root(&self, block: BlockNo, level: u16) {
-        self.root.store(u64::from(block) << 16 | u64::from(level), Ordering::Release);
+        self.cached_root_block_and_level.store(u64::from(block) << 16 | u64::from(level), Ordering::Release);
     }
 
     /// Reads the root's block number and level from the meta page, and caches them.
@@ -175,7 +175,7 @@ impl BTree {
             return Ok((block, self.pin(block)?));
         }
         // Vacuum may see the block before it is used. Make it look as if it had just been deleted.
-        let special = node::encode_free_special(self.txns.next_xid());
+        let special = node::encode_free_block_special_area(self.txns.next_xid());
         let (block, pin) = self.space.extend(&self.main_fork, kinds::BTREE_NODE, &special)?;
         self.free_blocks.mark_allocated(block);
         Ok((block, pin))
@@ -183,7 +183,7 @@ impl BTree {
 
     /// Records that an allocated block is now a node of the tree.
     fn mark_block_used(&self, block: BlockNo) {
-        self.free_blocks.mark_used(block);
+        self.free_blocks.mark_linked_into_tree(block);
     }
 
     /// Returns an allocated block that was not needed to the free list.

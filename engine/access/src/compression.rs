@@ -9,7 +9,7 @@
 mod reuse;
 
 pub use reuse::CompressionReuseGuard;
-pub(crate) use reuse::{find_cached, without_caching};
+pub(crate) use reuse::{find_cached_compressed_value, without_caching};
 
 use redoubt_buffer::fields::u32_at;
 use redoubt_error::{PgError, PgResult};
@@ -51,7 +51,7 @@ pub(crate) fn decompress_if_needed(stored: Cow<'_, [u8]>) -> PgResult<Vec<u8>> {
 }
 
 /// Whether `stored`, after decompression if necessary, equals `value`.
-pub(crate) fn stored_equals(stored: &[u8], value: &[u8]) -> PgResult<bool> {
+pub(crate) fn decompressed_equals(stored: &[u8], value: &[u8]) -> PgResult<bool> {
     if method_name(stored).is_none() {
         return Ok(stored == value);
     }
@@ -88,14 +88,14 @@ const MAX_MATCH_LEN: usize = LONG_MATCH_LEN + 0xff;
 
 /// Compresses in the pglz format. Returns `None` if the start of the input has no repetition or does not get shorter.
 pub fn pglz_compress(input: &[u8]) -> Option<Vec<u8>> {
-    const FIRST_MATCH_WITHIN_BYTES: usize = 2048;
-    const MUST_SHRINK_WITHIN_BYTES: usize = 16 * 1024;
+    const MAX_BYTES_WITHOUT_MATCH: usize = 2048;
+    const MAX_BYTES_WITHOUT_SHRINKING: usize = 16 * 1024;
     const HASH_BITS: u32 = 12;
     let (mut latest, mut out, mut at) = ([0_u32; 1 << HASH_BITS], Vec::with_capacity(input.len() / 2), 0);
     while at < input.len() {
         let flags = out.len();
         let is_all_literals = flags == at / 8 * 9;
-        if at > FIRST_MATCH_WITHIN_BYTES && is_all_literals || at > MUST_SHRINK_WITHIN_BYTES && flags > at {
+        if at > MAX_BYTES_WITHOUT_MATCH && is_all_literals || at > MAX_BYTES_WITHOUT_SHRINKING && flags > at {
             return None;
         }
         out.push(0);
@@ -131,9 +131,9 @@ pub fn pglz_compress(input: &[u8]) -> Option<Vec<u8>> {
 pub fn pglz_decompress(input: &[u8], len: usize, whole: bool) -> Option<Vec<u8>> {
     /// The number of bytes copied for a short back-reference, regardless of its actual length. A copy of fixed size
     /// avoids a `memmove` call.
-    const FIXED_COPY_BYTES: usize = 16;
+    const FIXED_MATCH_COPY_BYTES: usize = 16;
     let most = len.min(input.len() * MAX_COMPRESSION_RATIO);
-    let (mut out, mut at) = (vec![0; most + FIXED_COPY_BYTES], 0);
+    let (mut out, mut at) = (vec![0; most + FIXED_MATCH_COPY_BYTES], 0);
     let mut input = input.iter().map(|byte| usize::from(*byte));
     while at < most
         && let Some(flags) = input.next()
@@ -152,8 +152,8 @@ pub fn pglz_decompress(input: &[u8], len: usize, whole: bool) -> Option<Vec<u8>>
             let short = (first & 0xf) + MIN_MATCH_LEN;
             let end = most.min(at + short + if short == LONG_MATCH_LEN { input.next()? } else { 0 });
             let from = at.checked_sub(distance).filter(|_| distance > 0)?;
-            if end - at <= FIXED_COPY_BYTES.min(distance) {
-                out.copy_within(from..from + FIXED_COPY_BYTES, at);
+            if end - at <= FIXED_MATCH_COPY_BYTES.min(distance) {
+                out.copy_within(from..from + FIXED_MATCH_COPY_BYTES, at);
                 at = end;
             }
             while at < end {

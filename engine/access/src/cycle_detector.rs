@@ -6,7 +6,7 @@ use redoubt_page::Page;
 
 /// How many more steps a traversal may take than the index has blocks. On a read replica, replay can reuse a block
 /// during a traversal, so the same block may be visited again.
-const EXTRA_STEPS_ALLOWED: BlockNo = 64;
+const MAX_STEPS_BEYOND_BLOCK_COUNT: BlockNo = 64;
 
 /// Counts the nodes that a traversal has visited, to detect link cycles. In a valid index, no node is visited twice.
 #[derive(Default)]
@@ -17,7 +17,7 @@ impl CycleDetector {
     #[inline]
     pub(crate) fn count_step(&mut self, index: &Relation, page: &Page) -> PgResult<()> {
         self.0 += 1;
-        if self.0 > EXTRA_STEPS_ALLOWED && self.0 - EXTRA_STEPS_ALLOWED > index.nblocks() {
+        if self.0 > MAX_STEPS_BEYOND_BLOCK_COUNT && self.0 - MAX_STEPS_BEYOND_BLOCK_COUNT > index.nblocks() {
             let message = format!("index page {} is damaged: links form a cycle", page.page_id());
             return Err(PgError::index_corrupted(message));
         }

@@ -72,7 +72,7 @@ impl Engine {
     /// # Errors
     /// Returns any error from the volume.
     pub fn refresh_after_replay(&self, changed: &[PageId]) -> PgResult<()> {
-        let added = self.space.after_replay(changed)?;
+        let added = self.space.refresh_after_replay(changed)?;
         self.close_freed_relations();
         for key in added.into_iter().filter(|key| key.fork == Fork::Visibility) {
             let heap = self.heaps.read().get(&key.node).cloned();
@@ -96,7 +96,7 @@ impl Engine {
     }
 
     fn recover_prepared_transactions(&self) -> PgResult<()> {
-        self.txns.recover_prepared(self.version_reader())
+        self.txns.recover_prepared(self.row_version_reader())
     }
 
     /// Implements PREPARE TRANSACTION; see [`Txn::prepare`].
@@ -104,11 +104,11 @@ impl Engine {
     /// # Errors
     /// Same as [`Txn::prepare`].
     pub fn prepare(&self, txn: &Txn, info: PreparedInfo, limit: usize) -> PgResult<Lsn> {
-        txn.prepare(info, limit, self.version_reader())
+        txn.prepare(info, limit, self.row_version_reader())
     }
 
     /// Returns a function that reads the header of a row version in any table.
-    fn version_reader(&self) -> impl FnMut(RowKey) -> PgResult<Option<RowVersion>> {
+    fn row_version_reader(&self) -> impl FnMut(RowKey) -> PgResult<Option<RowVersion>> {
         // During recovery the catalogs are not open yet, so these handles have no table ID and are not shared.
         let table = TableId { database: 0, relation: 0 };
         let mut heaps = FxHashMap::default();
@@ -271,19 +271,19 @@ impl Engine {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn sweep_storage(&self) -> PgResult<usize> {
+    pub fn free_dead_storage(&self) -> PgResult<usize> {
         let freed = self.txns.free_dead_relations();
         self.close_freed_relations();
         freed
     }
 
-    /// Like [`Engine::sweep_storage`], but cheaper, for use after a transaction that created or dropped a relation. It
+    /// Like [`Engine::free_dead_storage`], but cheaper, for use after a transaction that created or dropped a relation. It
     /// examines the oldest creations and drops first, and stops after several whose outcome is not final yet. A
     /// long-lived snapshot lets those pile up, and examining all of them would slow down each such transaction.
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn sweep_oldest_storage(&self) -> PgResult<usize> {
+    pub fn free_oldest_dead_storage(&self) -> PgResult<usize> {
         let freed = self.txns.free_oldest_dead_relations();
         self.close_freed_relations();
         freed

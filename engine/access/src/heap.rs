@@ -37,7 +37,7 @@ pub use insert_buffer::InsertBuffer;
 pub use liveness::Liveness;
 pub use lock::RowLockResult;
 pub use lockers::Locker;
-pub use modify::{RowQueueEntry, TmResult};
+pub use modify::{RowLockQueueEntry, TmResult};
 pub use pushdown::{Pushdown, PushdownCondition};
 pub use redoubt_txn::TableId;
 pub use rewrite::HeapRewrite;
@@ -53,7 +53,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use parking_lot::Mutex;
 use redoubt_buffer::{
-    Access, BlockNo, BufferPool, Fork, PinnedPage, RelKey, RelNode, Relation, Space, kinds,
+    AccessHint, BlockNo, BufferPool, Fork, PinnedPage, RelKey, RelNode, Relation, Space, kinds,
 };
 use redoubt_error::PgResult;
 use redoubt_txn::{StatusPageMissing, Txn, TxnManager, Xid};
@@ -80,10 +80,10 @@ pub struct Heap {
     /// The overflow fork, which stores out-of-line TOAST values, once the table has one.
     overflow_fork: Mutex<Option<Arc<Heap>>>,
     /// Whether this heap is the overflow fork of a table, which stores out-of-line TOAST values.
-    is_overflow: bool,
+    is_overflow_fork: bool,
     is_temporary: AtomicBool,
     pub(crate) is_freed: AtomicBool,
-    insert_targets: [AtomicU32; INSERT_TARGET_COUNT],
+    insert_target_blocks: [AtomicU32; INSERT_TARGET_COUNT],
     /// The number of blocks that storage nodes have filtered for scans.
     pushdown_block_count: AtomicU32,
     /// The read-ahead state for TOAST chunks, which records the blocks last prefetched. Used only if this heap is an
@@ -119,10 +119,10 @@ impl Heap {
             visibility_map,
             free_space,
             overflow_fork,
-            is_overflow,
+            is_overflow_fork: is_overflow,
             is_temporary: false.into(),
             is_freed: AtomicBool::new(false),
-            insert_targets,
+            insert_target_blocks: insert_targets,
             pushdown_block_count: 0.into(),
             chunk_read_ahead: Mutex::default(),
             pruned_version_count: 0.into(),
@@ -143,7 +143,7 @@ impl Heap {
     /// the change to the row already makes the commit wait if necessary.
     #[inline]
     fn xid_for_write(&self, txn: &Txn) -> PgResult<Xid> {
-        if self.is_temporary() || self.is_overflow { txn.xid_for_temporary_work() } else { txn.xid() }
+        if self.is_temporary() || self.is_overflow_fork { txn.xid_for_temporary_work() } else { txn.xid() }
     }
 
     /// Returns the relation file number of the table.
@@ -189,7 +189,7 @@ impl Heap {
         self.space.pin(&self.main_fork, block)
     }
 
-    fn pin_with_access(&self, block: BlockNo, access: Access) -> PgResult<PinnedPage> {
+    fn pin_with_access(&self, block: BlockNo, access: AccessHint) -> PgResult<PinnedPage> {
         self.space.pin_with_hint(&self.main_fork, block, access)
     }
 
@@ -199,14 +199,14 @@ impl Heap {
     }
 
     fn insert_target(&self, backend: u32) -> Option<BlockNo> {
-        let block = self.insert_targets[backend as usize % INSERT_TARGET_COUNT].load(Ordering::Relaxed);
+        let block = self.insert_target_blocks[backend as usize % INSERT_TARGET_COUNT].load(Ordering::Relaxed);
         (block < self.nblocks()).then_some(block)
     }
 
     fn set_insert_target(&self, backend: u32, block: BlockNo) {
         // All targets share a cache line. Skip the store if the block is unchanged, to avoid invalidating the line on
         // other cores.
-        let target = &self.insert_targets[backend as usize % INSERT_TARGET_COUNT];
+        let target = &self.insert_target_blocks[backend as usize % INSERT_TARGET_COUNT];
         if target.load(Ordering::Relaxed) != block {
             target.store(block, Ordering::Relaxed);
         }
@@ -222,7 +222,7 @@ impl Heap {
         loop {
             match attempt() {
                 Ok(value) => return Ok(value),
-                Err(missing) => self.txns.load_status(missing)?,
+                Err(missing) => self.txns.load_status_page(missing)?,
             }
         }
     }

@@ -12,7 +12,7 @@
 //! | use B-trees | [`Engine::create_btree`], [`Engine::btree`] → [`BTree`]: `insert_row`, `insert_unique`, `find_conflict`; [`BulkBuilder`] |
 //! | use GiST indexes | [`Engine::create_gist`], [`Engine::gist`] → [`Gist`]: `insert`; [`GistSearch`] with [`GistCondition`]s |
 //! | search a B-tree | [`BTreeScan::new`] over a [`KeyRange`] of `redoubt_functions::key` bytes; [`Heap::fetch_from_index`] for each entry's row |
-//! | drop a relation | [`Engine::drop_storage`], then [`Engine::sweep_oldest_storage`] after the transaction, and [`Engine::sweep_storage`] periodically |
+//! | drop a relation | [`Engine::drop_storage`], then [`Engine::free_oldest_dead_storage`] after the transaction, and [`Engine::free_dead_storage`] periodically |
 //!
 //! Index entries point to the root of a row's HOT chain. If [`Heap::update`] returns `is_hot`, the indexes need no
 //! change; otherwise each needs an entry for the new TID. A statement must hold its snapshot for as long as it uses
@@ -43,9 +43,9 @@ pub use access_method::{AccessMethod, IndexKind};
 pub use brin::{Brin, BrinSummaries};
 pub use btree::check::TreeCheckOptions;
 pub use btree::{
-    BTree, BTreeScan, BulkBuilder, ColumnEnd, ColumnFilter, IndexEntry, IndexInsertResult, IndexPrefetcher,
-    IndexVacuumStats, KeyRange, LeafHint, LongKey, MAX_ENTRY_BYTES, NewEntry, ScanMark, SkipAction,
-    UniqueCheckMode,
+    BTree, BTreeScan, BulkBuilder, ColumnFilter, ColumnLengthSource, IndexEntry, IndexInsertResult,
+    IndexPrefetcher, IndexVacuumStats, KeyRange, LeafHint, LongKey, MAX_ENTRY_BYTES, NewEntry, ScanMark,
+    SkipAction, UniqueCheckMode,
 };
 pub use engine::Engine;
 pub use gin::{GinSearch, encode_gin_keys, split_gin_keys, visit_gin_key_ranges};
@@ -54,15 +54,17 @@ pub use gist::{
     build_gist_key, gist_curve_position, gist_distance_rank, is_coarser_gist_key,
 };
 pub use heap::block_rows::BlockRows;
-pub use heap::partial::{Detoasted, MaybeToasted, PartialTuple, StoredValue};
+pub use heap::partial::{DetoastedRow, MaybeToastedRow, MaybeToastedTuple, StoredValue};
 pub use heap::{
     Direction, FetchBuf, Heap, HeapCheckOptions, HeapCorruption, HeapRewrite, HeapScan, HeapUpdateResult,
     InsertBuffer, InsertOptions, Liveness, Locker, MAX_TUPLE_BYTES, Pushdown, PushdownCondition,
-    RowLockResult, RowQueueEntry, RowVersionScan, RowWithVersions, TableId, TmResult, ToastOptions,
+    RowLockQueueEntry, RowLockResult, RowVersionScan, RowWithVersions, TableId, TmResult, ToastOptions,
     UpdateOptions, VacuumOptions, VacuumStats, VisibilityMapPin,
 };
 pub use nearest::{GraphBuilder, NearestSearch, VectorIndex};
 pub use page_stats::{ItemTotals, RelationPageStats, visit_blocks};
 pub use saved_counters::{CounterRecord, SavedCounters};
-pub use tuple::{HEADER_BYTES, MAX_COLUMNS, Tid, TupleRef, begin_tuple, deform, deform_needed, form_tuple};
+pub use tuple::{
+    HEADER_BYTES, MAX_COLUMNS, Tid, TupleRef, begin_tuple, deform, deform_needed_columns, form_tuple,
+};
 pub use workers::WorkerCount;

@@ -6,11 +6,11 @@ mod ivfflat;
 pub use hnsw::GraphBuilder;
 pub(crate) use hnsw::GraphLocks;
 
-use crate::btree::{BTree, BTreeScan, KeyRange, LookupHints};
+use crate::btree::{BTree, BTreeScan, EntryPositionHints, KeyRange};
 use crate::heap::Direction;
 use crate::tuple::Tid;
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::extension::{VectorClass, VectorIndexMethod};
+use redoubt_functions::extension::{VectorIndexMethod, VectorOperatorClass};
 use redoubt_functions::{Datum, interrupts};
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
@@ -21,39 +21,39 @@ const DUMMY_TID: Tid = Tid { block: u32::MAX, slot: 0 };
 const VECTOR_CHUNK_BYTES: usize = 1960;
 /// The factor by which the number of HNSW candidates or IVFFlat lists to examine grows each time that a search is
 /// repeated to find more rows.
-const WIDTH_GROWTH_FACTOR: usize = 4;
+const SEARCH_WIDTH_GROWTH_FACTOR: usize = 4;
 /// The minimum and maximum for the number of rows that one round of a nearest-neighbour search may keep. The search
 /// runs another round whenever it needs more rows.
-const ROWS_PER_ROUND_LIMITS: (usize, usize) = (40, 1 << 18);
+const ROWS_PER_SEARCH_ROUND_RANGE: (usize, usize) = (40, 1 << 18);
 
 /// An open HNSW or IVFFlat index.
 pub struct VectorIndex {
     tree: Arc<BTree>,
     method: VectorIndexMethod,
-    class: &'static VectorClass,
+    class: &'static VectorOperatorClass,
     /// A cache of the vectors of graph nodes. A node's vector never changes.
     vector_cache: FxHashMap<u64, Arc<[u8]>>,
     cache_bytes: usize,
     /// Hints for the positions of the vectors in the B-tree.
-    lookup_hints: Option<LookupHints>,
+    lookup_hints: Option<EntryPositionHints>,
     buffer: Vec<u8>,
     /// The HNSW nodes that vacuum was removing when this handle last modified the graph.
-    nodes_being_removed: Arc<hnsw::RemovalSet>,
+    nodes_being_removed: Arc<hnsw::NodesToRemove>,
     /// The centres of the IVFFlat lists, cached after the first read.
     list_centres: Option<Vec<Vec<u8>>>,
 }
 
 /// A distance, encoded so that it sorts like a `float8`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Distance(i64);
+struct SortableDistance(i64);
 
-impl Distance {
+impl SortableDistance {
     /// Computes the distance between `vector` and `query`. An empty `query` represents NULL, which is equally far from
     /// everything.
-    fn between(class: &VectorClass, vector: &[u8], query: &[u8]) -> PgResult<Distance> {
+    fn between(class: &VectorOperatorClass, vector: &[u8], query: &[u8]) -> PgResult<SortableDistance> {
         let distance = if query.is_empty() { f64::NAN } else { (class.distance)(query, vector)? };
         let size = distance.abs().to_bits().cast_signed();
-        Ok(Distance(if distance < 0.0 { -size } else { size }))
+        Ok(SortableDistance(if distance < 0.0 { -size } else { size }))
     }
 }
 
@@ -62,7 +62,7 @@ impl VectorIndex {
     pub fn new(
         tree: Arc<BTree>,
         method: VectorIndexMethod,
-        class: &'static VectorClass,
+        class: &'static VectorOperatorClass,
         cache_bytes: usize,
     ) -> Self {
         VectorIndex {
@@ -83,7 +83,7 @@ impl VectorIndex {
     ///
     /// # Errors
     /// `XX000` for a value of the wrong type, `54000` for one that is too large.
-    pub fn encode_key(class: &VectorClass, value: &Datum, out: &mut Vec<u8>) -> PgResult<bool> {
+    pub fn encode_key(class: &VectorOperatorClass, value: &Datum, out: &mut Vec<u8>) -> PgResult<bool> {
         if value.is_null() {
             return Ok(false);
         }
@@ -164,29 +164,29 @@ pub struct NearestSearch {
     /// The number of HNSW candidates or IVFFlat lists that the next round of the search examines.
     search_width: usize,
     max_search_width: usize,
-    round: SearchRound,
+    round: NearestSearchRound,
     is_last_round: bool,
 }
 
 /// The nearest rows found by one round of a nearest-neighbour search. Includes only rows that sort after the last row
 /// returned by earlier rounds.
-struct SearchRound {
-    last_returned: Option<(Distance, Tid)>,
+struct NearestSearchRound {
+    last_returned_neighbor: Option<(SortableDistance, Tid)>,
     max_rows: usize,
-    nearest_rows: Vec<(Distance, Tid)>,
+    nearest_rows: Vec<(SortableDistance, Tid)>,
 }
 
-impl SearchRound {
-    fn add_candidate(&mut self, distance: Distance, row: Tid) {
-        if Some((distance, row)) > self.last_returned {
+impl NearestSearchRound {
+    fn add_candidate(&mut self, distance: SortableDistance, row: Tid) {
+        if Some((distance, row)) > self.last_returned_neighbor {
             self.nearest_rows.push((distance, row));
             if self.nearest_rows.len() >= 2 * self.max_rows {
-                self.keep_nearest();
+                self.truncate_to_nearest_rows();
             }
         }
     }
 
-    fn keep_nearest(&mut self) {
+    fn truncate_to_nearest_rows(&mut self) {
         self.nearest_rows.sort_unstable();
         self.nearest_rows.dedup();
         self.nearest_rows.truncate(self.max_rows);
@@ -206,9 +206,9 @@ impl NearestSearch {
         max_search_width: usize,
     ) -> PgResult<Self> {
         let query = if value.is_null() { Vec::new() } else { (index.class.format.encode)(value)? };
-        let round = SearchRound {
-            last_returned: None,
-            max_rows: search_width.max(ROWS_PER_ROUND_LIMITS.0),
+        let round = NearestSearchRound {
+            last_returned_neighbor: None,
+            max_rows: search_width.max(ROWS_PER_SEARCH_ROUND_RANGE.0),
             nearest_rows: Vec::new(),
         };
         Ok(NearestSearch {
@@ -236,19 +236,19 @@ impl NearestSearch {
                     self.index.scan_nearest_lists(&self.query, self.search_width, round)?
                 }
             };
-            round.keep_nearest();
+            round.truncate_to_nearest_rows();
             round.nearest_rows.reverse();
             self.is_last_round = (saw_all || self.search_width >= self.max_search_width)
                 && round.nearest_rows.len() < round.max_rows;
             self.search_width = if saw_all {
                 usize::MAX
             } else {
-                self.max_search_width.min(self.search_width * WIDTH_GROWTH_FACTOR)
+                self.max_search_width.min(self.search_width * SEARCH_WIDTH_GROWTH_FACTOR)
             };
-            round.max_rows = (round.max_rows * WIDTH_GROWTH_FACTOR).min(ROWS_PER_ROUND_LIMITS.1);
+            round.max_rows = (round.max_rows * SEARCH_WIDTH_GROWTH_FACTOR).min(ROWS_PER_SEARCH_ROUND_RANGE.1);
         }
-        round.last_returned = round.nearest_rows.pop();
-        Ok(round.last_returned.map(|(_, row)| row))
+        round.last_returned_neighbor = round.nearest_rows.pop();
+        Ok(round.last_returned_neighbor.map(|(_, row)| row))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use redoubt_buffer::{Access, BlockNo, Relation, Space};
+use redoubt_buffer::{AccessHint, BlockNo, Relation, Space};
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
 use redoubt_page::{Page, PageId};
@@ -11,7 +11,7 @@ use redoubt_page::{Page, PageId};
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RelationPageStats {
     /// The total number of blocks.
-    pub blocks: BlockNo,
+    pub block_count: BlockNo,
     /// The count and size of a table's live row versions, or of an index's items.
     pub live_items: ItemTotals,
     /// The count and size of the row versions that were deleted or never committed.
@@ -38,13 +38,13 @@ pub struct ItemTotals {
     /// The number of items.
     pub count: u64,
     /// The total size of the items.
-    pub bytes: u64,
+    pub total_bytes: u64,
 }
 
 impl ItemTotals {
     pub(crate) fn add(&mut self, item: &[u8]) {
         self.count += 1;
-        self.bytes += item.len() as u64;
+        self.total_bytes += item.len() as u64;
     }
 }
 
@@ -64,7 +64,7 @@ pub fn visit_blocks(
     space: &Space,
     relation: &Relation,
     blocks: Range<BlockNo>,
-    access: Access,
+    access: AccessHint,
     mut visit: impl FnMut(BlockNo, &Page) -> PgResult<()>,
 ) -> PgResult<()> {
     let (ahead, mut page) =

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use redoubt_buffer::fields::u64_at;
-use redoubt_buffer::{Access, RelKey, Relation, Space, TABLE_COUNTERS_NODE, kinds};
+use redoubt_buffer::{AccessHint, RelKey, Relation, Space, TABLE_COUNTERS_NODE, kinds};
 use redoubt_error::{PgError, PgResult};
 use redoubt_page::{Lsn, Op, PatchTarget};
 use rustc_hash::FxHashMap;
@@ -44,7 +44,7 @@ impl SavedCounters {
         let ahead = redoubt_buffer::ReadAhead::max_window(space.pool());
         for block in 0..relation.nblocks() {
             if (block as usize).is_multiple_of(ahead) {
-                space.read_ahead(&relation, (block..relation.nblocks()).take(ahead), Access::Normal);
+                space.read_ahead(&relation, (block..relation.nblocks()).take(ahead), AccessHint::Normal);
             }
             let pin = space.pin(&relation, block)?;
             let page = pin.read();

@@ -13,7 +13,7 @@
 use redoubt_buffer::fields::{u16_at, u32_at, u64_at};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Datum, TupleDesc};
-use redoubt_txn::{CommandId, MvccHeader, RowCommand, Xid};
+use redoubt_txn::{CommandId, MvccHeader, RowCommandId, Xid};
 
 use crate::value::{self, ValueReader};
 
@@ -77,7 +77,7 @@ pub(crate) mod mask {
     pub(crate) const COMBO_CID: u16 = 32;
     /// The transaction that created this version had locked the row's previous version. This only affects the system
     /// column `xmax`.
-    pub(crate) const LOCKED_BY_UPDATER: u16 = 64;
+    pub(crate) const PRIOR_VERSION_LOCKED_BY_UPDATER: u16 = 64;
 }
 
 /// A row version in memory.
@@ -107,7 +107,7 @@ impl<'a> TupleRef<'a> {
     /// if the transaction that created this version had locked the previous one. Clients rely on that second case to
     /// detect the rows that ON CONFLICT updated.
     pub fn reported_xmax(self) -> Xid {
-        if !self.xmax().is_valid() && self.has_flag(mask::LOCKED_BY_UPDATER) {
+        if !self.xmax().is_valid() && self.has_flag(mask::PRIOR_VERSION_LOCKED_BY_UPDATER) {
             self.xmin()
         } else {
             self.xmax()
@@ -124,7 +124,7 @@ impl<'a> TupleRef<'a> {
     #[inline]
     pub fn mvcc_header(self) -> MvccHeader {
         let command =
-            RowCommand { number: u32_at(self.0, COMMAND_OFFSET), is_combo: self.has_flag(mask::COMBO_CID) };
+            RowCommandId { number: u32_at(self.0, COMMAND_OFFSET), is_combo: self.has_flag(mask::COMBO_CID) };
         MvccHeader { xmin: self.xmin(), xmax: self.xmax(), command }
     }
 
@@ -221,7 +221,7 @@ pub fn deform(tuple: TupleRef<'_>, desc: &TupleDesc, upto: usize, out: &mut Vec<
 ///
 /// # Errors
 /// `XX001` if the data is corrupt.
-pub fn deform_needed(
+pub fn deform_needed_columns(
     tuple: TupleRef<'_>,
     desc: &TupleDesc,
     needed: &[bool],
@@ -271,7 +271,7 @@ pub(crate) fn copy_header(from: TupleRef<'_>, tuple: &mut [u8]) {
 /// Removes a row version from its update chain, so that it can be copied to other storage with its MVCC header. The
 /// copy is the root of a new chain. If the version was updated, the copy looks deleted until it is linked to its
 /// successor.
-pub(crate) fn detach_from_chain(tuple: &mut [u8]) {
+pub(crate) fn detach_from_update_chain(tuple: &mut [u8]) {
     tuple[CTID_OFFSET..INFOMASK_OFFSET].fill(0);
     let ended = if u64_at(tuple, XMAX_OFFSET.into()) == 0 { 0 } else { mask::KEYS_UPDATED };
     let infomask = u16_at(tuple, INFOMASK_OFFSET) & (mask::UPDATED | mask::COMBO_CID) | ended;
@@ -279,7 +279,7 @@ pub(crate) fn detach_from_chain(tuple: &mut [u8]) {
 }
 
 /// Encodes the header fields from xmax to infomask, which a delete or update overwrites.
-pub(crate) fn encode_xmax_fields(xmax: Xid, command: RowCommand, ctid: Tid, infomask: u16) -> [u8; 20] {
+pub(crate) fn encode_xmax_fields(xmax: Xid, command: RowCommandId, ctid: Tid, infomask: u16) -> [u8; 20] {
     let infomask = infomask & !mask::COMBO_CID | if command.is_combo { mask::COMBO_CID } else { 0 };
     let mut bytes = [0; 20];
     bytes[..8].copy_from_slice(&xmax.get().to_le_bytes());

@@ -81,9 +81,9 @@ const TAG_TSQUERY: u8 = 0x4a;
 const TAG_RANGE: u8 = 0x4b;
 const TAG_MULTIRANGE: u8 = 0x4c;
 const TAG_EXTENSION: u8 = 0x4d;
-/// The tag of an inline compressed value. These occur only in a [`crate::PartialTuple`].
+/// The tag of an inline compressed value. These occur only in a [`crate::MaybeToastedTuple`].
 pub(crate) const TAG_COMPRESSED: u8 = 0x4e;
-/// The tag of a 10-byte pointer to an out-of-line value. These occur only in a [`crate::PartialTuple`].
+/// The tag of a 10-byte pointer to an out-of-line value. These occur only in a [`crate::MaybeToastedTuple`].
 pub(crate) const TAG_EXTERNAL: u8 = 0x50;
 const TAG_SHORT_TEXT: u8 = 0x80;
 
@@ -193,7 +193,7 @@ impl<'a> ValueReader<'a> {
             TAG_JSONPATH => {
                 let text = std::str::from_utf8(self.read_length_prefixed()?)
                     .map_err(|_| corrupt_value_error("a jsonpath"))?;
-                let path = redoubt_error::propagate_transient(JsonPath::parse(text))?;
+                let path = redoubt_error::propagate_transient_error(JsonPath::parse(text))?;
                 Datum::JsonPath(Arc::new(path.map_err(|_| corrupt_value_error("a jsonpath"))?))
             }
             TAG_GEOMETRY => decode_geometry(self.read_length_prefixed()?)?,
@@ -207,7 +207,7 @@ impl<'a> ValueReader<'a> {
             },
             TAG_EXTENSION => self
                 .nested_reader()
-                .and_then(|mut body| Datum::extension(body.read_length_prefixed()?, body.rest))?,
+                .and_then(|mut body| Datum::from_extension_bytes(body.read_length_prefixed()?, body.rest))?,
             TAG_ARRAY => self.nested_reader()?.read_array()?,
             TAG_RECORD => self.nested_reader()?.read_record()?,
             TAG_RANGE => Datum::Range(Arc::new(range::decode(self.nested_reader()?)?)),

@@ -88,11 +88,11 @@ impl WorkerCount {
     ) -> PgResult<()> {
         /// The minimum and maximum number of items that one worker sorts as one task. Fewer items are not worth a
         /// thread, and more would delay the handling of interrupts.
-        const PART_SIZE_LIMITS: (usize, usize) = (1 << 13, 1 << 19);
+        const SORT_TASK_ITEM_LIMITS: (usize, usize) = (1 << 13, 1 << 19);
         if items.is_sorted_by(|a, b| order(a, b).is_le()) {
             return Ok(());
         }
-        let most = items.len().div_ceil(self.0 + 1).clamp(PART_SIZE_LIMITS.0, PART_SIZE_LIMITS.1);
+        let most = items.len().div_ceil(self.0 + 1).clamp(SORT_TASK_ITEM_LIMITS.0, SORT_TASK_ITEM_LIMITS.1);
         let mut parts = vec![items];
         while parts[0].len() > most {
             let halves = self.parallel_map(parts.into_iter(), |part| {
@@ -126,7 +126,7 @@ impl Interruptible for SharedFailure {
     fn check(&self) -> PgResult<()> {
         match self.has_failed.load(Ordering::Acquire) {
             true => Err(PgError::new(code::QUERY_CANCELED, "another worker has failed")),
-            false => interrupts::memory::check(),
+            false => interrupts::memory::check_memory_limit(),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The analyzer's state: its catalog and session access, and the stack of query levels.
 
-use crate::clauses::join::legacy_rules::UsingRules;
+use crate::clauses::join::legacy_rules::JoinUsingRules;
 use crate::expressions::params::Params;
 use crate::names::scope::Scope;
 use crate::query::{Cte, RangeTblEntry, WindowClause};
@@ -53,7 +53,7 @@ pub enum ParseExprKind {
     /// A VALUES list.
     Values,
     /// An expression in an INSERT ... VALUES that has a single row. Such a row is treated like a target list.
-    SingleValues,
+    ValuesSingleRow,
     /// The condition of a CHECK constraint.
     CheckConstraint,
     /// The DEFAULT expression of a column.
@@ -126,9 +126,9 @@ pub struct Analyzer<'a> {
     pub(crate) depth: NestingDepth,
     /// The old and new type of a composite type's field. Set if a stored row constructor needed a cast because the
     /// field's type has changed since it was stored.
-    pub(crate) field_type_change: Option<[Oid; 2]>,
+    pub(crate) old_and_new_field_types: Option<[Oid; 2]>,
     /// Whether columns merged by JOIN ... USING follow PostgreSQL's rules or those of earlier releases.
-    pub(crate) using_rules: UsingRules,
+    pub(crate) join_using_rules: JoinUsingRules,
 }
 
 /// Tracks the nesting depth of query levels, including those from views and CTEs. All later stages recurse over these

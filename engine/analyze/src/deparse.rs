@@ -18,7 +18,7 @@ mod rule;
 mod sql_syntax;
 mod xml;
 
-use crate::expressions::ddl_expr::TableShape;
+use crate::expressions::ddl_expr::ExpressionTableInfo;
 use crate::query::{Expr, Query};
 use names::DeparseScope;
 use redoubt_catalog::CatalogView;
@@ -46,7 +46,7 @@ pub use definition::deparse_key;
 /// Fails if a catalog lookup or a constant's output function fails.
 pub fn deparse_expr(
     expr: &Expr,
-    table: Option<&TableShape>,
+    table: Option<&ExpressionTableInfo>,
     context: DeparseContext<'_>,
 ) -> PgResult<String> {
     let mut printer = Printer::new(context);

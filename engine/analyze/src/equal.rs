@@ -257,9 +257,10 @@ impl PartialEq for RteKind {
                 Function { functions: b, with_ordinality: y },
             ) => (a, x) == (b, y),
             (Values(a), Values(b)) => a == b,
-            (Cte { index: a, levels_up: x, outer: p, .. }, Cte { index: b, levels_up: y, outer: q, .. }) => {
-                (a, x, p) == (b, y, q)
-            }
+            (
+                Cte { index: a, levels_up: x, outer_references: p, .. },
+                Cte { index: b, levels_up: y, outer_references: q, .. },
+            ) => (a, x, p) == (b, y, q),
             (Returned(a), Returned(b)) => a == b,
             (Join, Join) | (Excluded, Excluded) => true,
             _ => false,

@@ -31,12 +31,12 @@ pub use clauses::returning::null_unless_row_present;
 pub use clauses::target::index_column_name;
 pub use deparse::{DeparseContext, deparse_expr, deparse_key, deparse_query, deparse_with_row_params};
 pub use expressions::ddl_expr::{
-    TableShape, analyze_check, analyze_column_conversion, analyze_column_default, analyze_condition,
+    ExpressionTableInfo, analyze_check, analyze_column_conversion, analyze_column_default, analyze_condition,
     analyze_default, analyze_default_as_type, analyze_expression, analyze_generated,
     analyze_index_expression, analyze_index_predicate, analyze_partition_value, analyze_type_default,
     find_field_type_change, is_mutable_only_by_final_cast,
 };
-pub use expressions::domain::domain_value_table;
+pub use expressions::domain::domain_value_pseudo_table;
 pub use expressions::expr_row::row_comparison_error;
 pub use expressions::params::Params;
 pub use names::scope::SYSTEM_COLUMNS;

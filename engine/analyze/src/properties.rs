@@ -6,7 +6,7 @@
 //! | compute it more often, or less often | not [`is_volatile`] |
 //! | keep its value beyond the statement | [`is_immutable`] |
 //! | rely on the value that it had when a row was stored | [`is_reproducible`] |
-//! | compute it for rows that the query filters out | not [`can_fail`] |
+//! | compute it for rows that the query filters out | not [`node_can_fail`] |
 //! | compute it for rows that a policy hides | [`is_leakproof`] |
 //! | test it before equal rows are grouped or deduplicated | [`is_same_for_equal_keys`] |
 //! | compute it before the statement's earlier rows are stored | not [`may_see_statement_changes`] |
@@ -19,7 +19,7 @@ use crate::visit;
 pub use redoubt_catalog::function_properties::{FailureMode, FunctionEffect, FunctionProperties, Volatility};
 use redoubt_functions::{Datum, Env, Oid, collation, types};
 use redoubt_version::is_built_in;
-use text_casts::IoStep;
+use text_casts::IoCastStep;
 pub use text_casts::{
     has_mutable_text_cast, is_immutable_cast, is_reproducible, is_valid_in_new_definition,
     is_valid_stored_expr, types_cast_to_text,
@@ -27,7 +27,7 @@ pub use text_casts::{
 
 /// The maximum number of `numeric` operands, each with a declared precision, that arithmetic can combine without risk
 /// of overflow.
-const MAX_NUMERIC_OPERANDS: usize = 32;
+const MAX_OVERFLOW_SAFE_NUMERIC_OPERANDS: usize = 32;
 
 impl Call {
     /// Whether the call can be evaluated ahead of execution, for example for an estimate, with any error ignored. The
@@ -53,13 +53,13 @@ pub fn is_volatile_query(query: &Query) -> bool {
 
 /// Whether this node itself calls a volatile function, ignoring its arguments.
 pub fn calls_volatile(node: &Expr) -> bool {
-    visit::direct_calls(node).any(|call| call.properties.is_volatile())
+    visit::calls_made_by_node(node).any(|call| call.properties.is_volatile())
 }
 
 /// Whether the expression may see changes made so far by its own statement, as queries in a volatile function do.
 pub fn may_see_statement_changes(expr: &Expr) -> bool {
     visit::any_node(expr, &mut |node, _| {
-        visit::direct_calls(node).filter(|call| call.properties.is_volatile()).any(|call| {
+        visit::calls_made_by_node(node).filter(|call| call.properties.is_volatile()).any(|call| {
             match call.properties.effect {
                 FunctionEffect::RunsQueries => true,
                 // Some of the extensions' functions read tables.
@@ -79,20 +79,20 @@ pub fn is_immutable(expr: &Expr) -> bool {
 
 /// Whether an expression is immutable. The callback `is_fixed` decides whether a given type's text input or output
 /// function counts as immutable.
-fn is_immutable_with_io_check(expr: &Expr, is_fixed: &dyn Fn(Oid, IoStep) -> bool) -> bool {
+fn is_immutable_with_io_check(expr: &Expr, is_fixed: &dyn Fn(Oid, IoCastStep) -> bool) -> bool {
     /// The function OIDs of `text || anynonarray` and `anynonarray || text`. They are declared stable only because some
     /// types have stable output functions.
     const ANY_TEXT_CONCAT_OIDS: [Oid; 2] = [2003, 2004];
-    let prints_alike = |arg: &Expr| is_fixed(arg.ty().type_oid, IoStep::Output);
+    let prints_alike = |arg: &Expr| is_fixed(arg.ty().type_oid, IoCastStep::Output);
     let is_fixed_call = |call: &Call| {
         call.properties.is_immutable()
             || ANY_TEXT_CONCAT_OIDS.contains(&call.proc_oid)
                 && call.args.iter().all(|arg| is_built_in(arg.ty().type_oid) && prints_alike(arg))
     };
     !visit::any_node(expr, &mut |node, _| match node {
-        Expr::CoerceViaIo { arg, ty, .. } => !(prints_alike(arg) && is_fixed(ty.type_oid, IoStep::Input)),
+        Expr::CoerceViaIo { arg, ty, .. } => !(prints_alike(arg) && is_fixed(ty.type_oid, IoCastStep::Input)),
         Expr::SqlValue { .. } => true,
-        _ => !visit::direct_calls(node).all(is_fixed_call),
+        _ => !visit::calls_made_by_node(node).all(is_fixed_call),
     })
 }
 
@@ -119,7 +119,7 @@ pub fn is_leakproof(expr: &Expr, is_unconstrained: &dyn Fn(Oid) -> bool) -> bool
 }
 
 /// Whether this node itself, ignoring its arguments, may raise an error for some row.
-pub fn can_fail(node: &Expr) -> bool {
+pub fn node_can_fail(node: &Expr) -> bool {
     match node {
         Expr::Var(_)
         | Expr::Const { .. }
@@ -144,7 +144,7 @@ pub fn can_fail(node: &Expr) -> bool {
         | Expr::ScalarArrayOp { .. }
         | Expr::Distinct { .. }
         | Expr::NullIf { .. }
-        | Expr::RowCompare { .. } => visit::direct_calls(node).any(call_can_fail),
+        | Expr::RowCompare { .. } => visit::calls_made_by_node(node).any(call_can_fail),
         Expr::Aggregate(call) => aggregate_can_fail(call),
         Expr::ArrayCoerce { .. }
         | Expr::MinMax { .. }
@@ -162,10 +162,9 @@ pub fn can_fail(node: &Expr) -> bool {
 
 fn call_can_fail(call: &Call) -> bool {
     match call.properties.failure_mode {
-        FailureMode::Never => call.input_collation == collation::INDETERMINATE_OID,
-        FailureMode::NumericOverflow => {
-            count_bounded_numeric_operands(&call.args).is_none_or(|count| count > MAX_NUMERIC_OPERANDS)
-        }
+        FailureMode::Never => call.input_collation == collation::INDETERMINATE_COLLATION_OID,
+        FailureMode::NumericOverflow => count_bounded_numeric_operands(&call.args)
+            .is_none_or(|count| count > MAX_OVERFLOW_SAFE_NUMERIC_OPERANDS),
         // Some collations do not allow LIKE at all.
         FailureMode::TrailingEscape => {
             !collation::is_known_without_catalog(call.input_collation)
@@ -203,14 +202,14 @@ fn aggregate_can_fail(call: &Aggregate) -> bool {
 
 /// Whether equal values of a type are indistinguishable to any function. Counterexamples are `1.0` and `1.00`, or `'1
 /// day'` and `'24 hours'`.
-pub fn equal_means_identical(ty: ColumnType, env: &dyn Env) -> bool {
+pub fn equal_values_are_identical(ty: ColumnType, env: &dyn Env) -> bool {
     use types::*;
     match ty.type_oid {
         BOOL | CHAR | INT2 | INT4 | INT8 | OID | DATE | TIME | TIMESTAMP | TIMESTAMPTZ | UUID | BYTEA => true,
         TEXT | VARCHAR | NAME => matches!(collation::equality_collator(env, ty.collation), Ok(None)),
         other => match env.type_info(other) {
             Ok(Some(info)) if info.typtype == 'd' => {
-                equal_means_identical(ColumnType { type_oid: info.basetype, ..ty }, env)
+                equal_values_are_identical(ColumnType { type_oid: info.basetype, ..ty }, env)
             }
             Ok(Some(info)) => info.typtype == 'e',
             _ => false,

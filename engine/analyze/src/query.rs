@@ -10,7 +10,7 @@ use std::sync::Arc;
 pub use crate::clauses::conflict::ConflictTarget;
 pub use crate::clauses::group_by::OriginalGroupBy;
 pub use crate::clauses::returning::ReturningRelation;
-pub use crate::clauses::search_cycle::OriginalCte;
+pub use crate::clauses::search_cycle::UnexpandedCte;
 pub use crate::names::attribute_kind::AttributeKind;
 pub use crate::query_expr::*;
 pub use crate::query_window::*;
@@ -66,7 +66,7 @@ pub struct Query {
     /// MERGE's WHEN clauses.
     pub merge: Vec<MergeWhenClause>,
     /// WITH CHECK OPTION conditions on new rows, in the order in which they are checked.
-    pub view_checks: Vec<ViewCheck>,
+    pub view_check_options: Vec<ViewCheck>,
     /// Row security checks on written rows, in the order in which they are applied.
     pub policy_checks: Vec<PolicyCheck<Expr>>,
     /// The GROUP BY keys, each of which refers to a target entry. Grouping sets are flattened into this one list.
@@ -106,7 +106,7 @@ pub struct Query {
     /// INSERT's OVERRIDING SYSTEM VALUE (true) or OVERRIDING USER VALUE (false).
     pub overriding_system: Option<bool>,
     /// The additional queries that rewrite rules (CREATE RULE) produced from the statement.
-    pub rewritten: Option<Box<RuleQueries<Query>>>,
+    pub rule_queries: Option<Box<RuleQueries<Query>>>,
     /// The statement's hint comment. Subqueries and stored trees have none.
     pub hints: Option<Arc<redoubt_sql::HintComment>>,
 }
@@ -188,7 +188,7 @@ pub struct RangeTblEntry {
     pub check_as_user: Oid,
     /// Whether the entry is inside a `security_invoker` view. If so, the current user's privileges apply to it, even if
     /// that view is nested in another view.
-    pub for_invoker: bool,
+    pub is_in_security_invoker_view: bool,
     /// The table's TABLESAMPLE clause.
     pub sample: Option<Box<TableSample>>,
     /// Whether ONLY was specified, which excludes the rows of child tables.
@@ -277,7 +277,7 @@ pub enum RteKind {
         self_reference: bool,
         /// The values of outer queries that the CTE's query refers to. The planner fills this in when it removes the
         /// CTE's definition from the query tree. The CTE reference then still shows that it depends on the outer row.
-        outer: Vec<Expr>,
+        outer_references: Vec<Expr>,
     },
     /// The `excluded` row of ON CONFLICT DO UPDATE.
     Excluded,
@@ -455,7 +455,7 @@ pub struct Cte {
     /// Column types, parallel to `column_names`.
     pub columns: Vec<ColumnType>,
     /// The CTE as written, if it has SEARCH or CYCLE. `query` holds the expanded form.
-    pub written: Option<Box<OriginalCte>>,
+    pub written: Option<Box<UnexpandedCte>>,
     /// Whether a column list was written after the CTE's name.
     pub has_column_list: bool,
 }

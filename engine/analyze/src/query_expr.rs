@@ -190,7 +190,7 @@ pub enum Expr {
         ty: ColumnType,
     },
     /// A value with one part replaced: the result of assigning to an element or field of a column.
-    Store(Box<PartialAssignment>),
+    Store(Box<FieldOrElementAssignment>),
     /// An aggregate call. Its argument expressions are evaluated on the input rows, before they are grouped.
     Aggregate(Box<Aggregate>),
     /// A `GROUPING(...)` call.
@@ -227,7 +227,7 @@ pub enum Expr {
 
 /// A value with one part of it replaced (PostgreSQL's FieldStore and assigning SubscriptingRef).
 #[derive(Clone, Debug, PartialEq)]
-pub struct PartialAssignment {
+pub struct FieldOrElementAssignment {
     /// The value before the assignment.
     pub old: Expr,
     /// The part being replaced.

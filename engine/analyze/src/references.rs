@@ -149,7 +149,7 @@ fn collect_node_references(node: &mut Expr, found: &mut Vec<ObjectAddress>) {
         *node = Expr::Relabel { arg: Box::new(row.clone()), ty: node.ty(), explicit: true };
     }
     let node = &*node;
-    found.extend(visit::direct_calls(node).map(|call| called_object(&call.form, call.proc_oid)));
+    found.extend(visit::calls_made_by_node(node).map(|call| called_object(&call.form, call.proc_oid)));
     match node {
         Expr::Aggregate(aggregate) => {
             found.push(ObjectAddress::new(class::PROC, aggregate.proc_oid));

@@ -27,9 +27,9 @@ pub struct RuleQueries<T> {
     /// The original statement's command type.
     pub command: CommandType,
     /// The queries that rules add besides the main query, whose rows the client receives. They are in execution order.
-    pub other_queries: Vec<T>,
-    /// The number of `other_queries` that run before the main query, which is the one that this struct is attached to.
-    /// `None` if the main query is only a placeholder.
+    pub additional_queries: Vec<T>,
+    /// The number of `additional_queries` that run before the main query, which is the one that this struct is attached
+    /// to. `None` if the main query is only a placeholder.
     pub main_query_index: Option<usize>,
     /// The index, among all executed queries, of the query whose row count is reported in the statement's command tag.
     pub command_tag_index: Option<usize>,
@@ -51,7 +51,7 @@ type RewrittenQueries = Vec<(Query, QuerySource)>;
 
 /// The result of firing one relation's rules for one query.
 #[derive(Default)]
-struct FiredRules {
+struct RuleFiringResult {
     actions: RewrittenQueries,
     /// Whether an unconditional INSTEAD rule has replaced the query.
     is_replaced_by_instead_rule: bool,
@@ -96,9 +96,9 @@ impl Analyzer<'_> {
             products.iter().position(|(query, _)| !query.returning.is_empty()).or(command_tag_index);
         let mut main = main_query_index.map_or_else(empty_result_query, |index| products.remove(index).0);
         let other_queries = products.into_iter().map(|(query, _)| query).collect();
-        main.rewritten = Some(Box::new(RuleQueries {
+        main.rule_queries = Some(Box::new(RuleQueries {
             command,
-            other_queries,
+            additional_queries: other_queries,
             main_query_index,
             command_tag_index,
             rule_kind,
@@ -245,9 +245,9 @@ impl Analyzer<'_> {
         query: &Query,
         relation: &Relation,
         state: &mut RewriteState,
-    ) -> PgResult<FiredRules> {
+    ) -> PgResult<RuleFiringResult> {
         const REPLICATION_ROLE_REPLICA: f64 = 1.0;
-        let mut fired = FiredRules::default();
+        let mut fired = RuleFiringResult::default();
         for row in relation.rules.iter().filter(|row| row.ev_type == rule_event_code(query.command)) {
             let is_replica = self.env.real_parameter("session_replication_role")? == REPLICATION_ROLE_REPLICA;
             if row.ev_enabled != 'A' && row.ev_enabled != if is_replica { 'R' } else { 'O' } {
@@ -367,7 +367,7 @@ fn check_merge_has_no_rules(relation: &Relation) -> PgResult<()> {
 fn check_fired_rules(
     query: &Query,
     relation: &Relation,
-    fired: &FiredRules,
+    fired: &RuleFiringResult,
     passes_down: bool,
 ) -> PgResult<()> {
     if passes_down {

@@ -123,7 +123,7 @@ impl Analyzer<'_> {
                 && var.levels_up >= depth
                 && result.is_ok()
             {
-                result = self.bind_column(var, stored.copied_from);
+                result = self.bind_column(var, stored.source_table_oid);
             }
             true
         });
@@ -138,11 +138,11 @@ impl Analyzer<'_> {
         stored: &ast::StoredExpr,
         expr: &Expr,
     ) -> PgResult<Option<String>> {
-        let Some(source) = stored.copied_from else { return Ok(None) };
+        let Some(source) = stored.source_table_oid else { return Ok(None) };
         let source = self.require_relation(source)?;
         let is_namesake = self.current_level().rtable.first().is_some_and(|entry| entry.alias == source.name);
         if !is_namesake
-            || self.env.rejects_leniency(Leniency::NamesakeWholeRow)
+            || self.env.strict_mode_rejects(Leniency::NamesakeWholeRow)
             || !crate::expr_references(expr).columns.contains(&0)
         {
             return Ok(None);

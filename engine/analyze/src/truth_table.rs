@@ -90,7 +90,7 @@ impl<'e> TruthTable<'e> {
     }
 
     fn from_bool_comparison(call: &'e Call) -> Option<Self> {
-        let compare = bool_comparison(call.proc_oid)?;
+        let compare = bool_comparison_fn(call.proc_oid)?;
         match &call.args[..] {
             [left, Expr::Const { value: Datum::Bool(right), .. }] => {
                 Some(Self::from_condition(left).map_results(|left| Some(compare(&left?, right))))
@@ -104,7 +104,7 @@ impl<'e> TruthTable<'e> {
 }
 
 /// The Rust equivalent of a boolean comparison function such as `booleq`.
-fn bool_comparison(function: Oid) -> Option<fn(&bool, &bool) -> bool> {
+fn bool_comparison_fn(function: Oid) -> Option<fn(&bool, &bool) -> bool> {
     Some(match function {
         60 => bool::eq,
         84 => bool::ne,

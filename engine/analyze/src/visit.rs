@@ -75,7 +75,7 @@ macro_rules! walkers {
                     }
                 }
                 Expr::Store(store) => {
-                    let PartialAssignment { old, part, new, .. } = $($r)+ **store;
+                    let FieldOrElementAssignment { old, part, new, .. } = $($r)+ **store;
                     $expr(old, depth, f);
                     if let AssignedPart::Subscript { indexes, .. } = part {
                         for (lower, upper) in indexes {
@@ -132,7 +132,7 @@ macro_rules! walkers {
                     RteKind::Values(rows) => {
                         rows.$iter().for_each(|row| row.$iter().for_each(|value| $expr(value, depth, f)))
                     }
-                    RteKind::Cte { outer, .. } => outer.$iter().for_each(|column| $expr(column, depth, f)),
+                    RteKind::Cte { outer_references: outer, .. } => outer.$iter().for_each(|column| $expr(column, depth, f)),
                     RteKind::Relation { .. } | RteKind::Join | RteKind::Excluded | RteKind::Returned(_) => {}
                 }
                 entry.security_quals.$iter().for_each(|qual| $expr(qual, depth, f));
@@ -140,8 +140,8 @@ macro_rules! walkers {
                     sample.args.$iter().for_each(|arg| $expr(arg, depth, f));
                 }
             }
-            if let Some(rewritten) = query.rewritten.$as_option() {
-                rewritten.other_queries.$iter().for_each(|other| $query(other, depth, f));
+            if let Some(rewritten) = query.rule_queries.$as_option() {
+                rewritten.additional_queries.$iter().for_each(|other| $query(other, depth, f));
             }
             for cte in query.ctes.$iter() {
                 $query($($r)+ cte.query, depth + 1, f);
@@ -152,7 +152,7 @@ macro_rules! walkers {
                 step.condition.$iter().for_each(|condition| $expr(condition, depth, f));
                 step.assigned.$iter().for_each(|entry| $expr($($r)+ entry.expr, depth, f));
             }
-            query.view_checks.$iter().for_each(|check| $expr($($r)+ check.condition, depth, f));
+            query.view_check_options.$iter().for_each(|check| $expr($($r)+ check.condition, depth, f));
             query.policy_checks.$iter().for_each(|check| $expr($($r)+ check.condition, depth, f));
             query.jointree.items.$iter().for_each(|item| $from_item(item, depth, f));
             for expr in [
@@ -235,7 +235,7 @@ pub fn for_each_child_mut(expr: &mut Expr, f: &mut dyn FnMut(&mut Expr)) {
 
 /// Returns the function calls that this node itself makes, such as its comparison operators. Most of these calls are
 /// not `Expr` nodes, so a tree walk would visit only their arguments.
-pub fn direct_calls(node: &Expr) -> impl Iterator<Item = &Call> {
+pub fn calls_made_by_node(node: &Expr) -> impl Iterator<Item = &Call> {
     let (calls, equalities, tests): (&[Call], &[Call], &[SubLinkTest]) = match node {
         Expr::Call(call)
         | Expr::Distinct { equality: call, .. }
@@ -294,7 +294,7 @@ fn for_each_rtable_and_cte_query(query: &mut Query, depth: usize, f: &mut dyn Fn
             for_each_rtable_and_cte_query(inner, depth + 1, f);
         }
     }
-    for other in query.rewritten.iter_mut().flat_map(|rewritten| &mut rewritten.other_queries) {
+    for other in query.rule_queries.iter_mut().flat_map(|rewritten| &mut rewritten.additional_queries) {
         for_each_rtable_and_cte_query(other, depth, f);
     }
     for cte in &mut query.ctes {

@@ -13,7 +13,7 @@ pub type BlockingHook = fn();
 static BLOCKING_HOOK: OnceLock<BlockingHook> = OnceLock::new();
 
 /// Installs the function that is called before a thread blocks. Only the first call takes effect and returns `true`.
-/// Without a hook, [`blocking`] just runs its closure.
+/// Without a hook, [`run_blocking`] just runs its closure.
 pub fn set_blocking_hook(hook: BlockingHook) -> bool {
     BLOCKING_HOOK.set(hook).is_ok()
 }
@@ -22,7 +22,7 @@ pub fn set_blocking_hook(hook: BlockingHook) -> bool {
 ///
 /// # Panics
 /// In debug builds, if the calling thread holds a page latch: waiting under a latch is forbidden (README, rule 2).
-pub fn blocking<R>(wait: impl FnOnce() -> R) -> R {
+pub fn run_blocking<R>(wait: impl FnOnce() -> R) -> R {
     crate::latch::assert_no_latch_held("a blocking wait");
     redoubt_interrupts::memory::mark_reservation_idle();
     if let Some(hook) = BLOCKING_HOOK.get() {

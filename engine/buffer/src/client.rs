@@ -2,30 +2,30 @@
 
 use std::sync::Arc;
 
-use redoubt_client::{FilteredScan, StartedRead, ThrottleStatus, ThrottleWait, Volume, VolumeError};
+use redoubt_client::{FilteredScanState, InFlightRead, ThrottleStatus, ThrottleWait, Volume, VolumeError};
 use redoubt_error::{PgError, PgResult, Severity, code};
-use redoubt_interrupts::memory::without_charging;
+use redoubt_interrupts::memory::without_memory_accounting;
 use redoubt_page::{Lsn, Page, PageId};
 
-use crate::blocking::blocking;
-use crate::volume::{AppendedRange, LogReservation, PageChange, PageVolume, PendingPages};
+use crate::blocking::run_blocking;
+use crate::volume::{AppendedRange, LogReservation, PageChange, PageVolume, WaitForPagesFn};
 
 impl PageVolume for Volume {
     fn read_page(&self, id: PageId, at: Lsn) -> PgResult<Page> {
-        blocking(|| Volume::read_page(self, id, at)).map_err(to_pg_error)
+        run_blocking(|| Volume::read_page(self, id, at)).map_err(to_pg_error)
     }
 
-    fn start_read(self: Arc<Self>, ids: &[PageId], at: Lsn) -> PendingPages {
-        pending_pages(Volume::start_read(&self, ids, at))
+    fn start_read(self: Arc<Self>, ids: &[PageId], at: Lsn) -> WaitForPagesFn {
+        wrap_started_read(Volume::start_read(&self, ids, at))
     }
 
-    fn read_filtered(&self, ids: &[PageId], at: Lsn, filtering: &FilteredScan) -> Vec<Page> {
+    fn read_filtered(&self, ids: &[PageId], at: Lsn, filtering: &FilteredScanState) -> Vec<Page> {
         Volume::read_filtered(self, ids, at, filtering).into_iter().flatten().collect()
     }
 
     fn reserve(&self, max_records: u32, max_bytes: u32) -> PgResult<LogReservation> {
         loop {
-            match without_charging(|| self.reserve_unless_stalled(max_records, max_bytes))
+            match without_memory_accounting(|| self.reserve_unless_stalled(max_records, max_bytes))
                 .map_err(to_pg_error)?
             {
                 None => redoubt_interrupts::check()?,
@@ -43,8 +43,8 @@ impl PageVolume for Volume {
         }))
     }
 
-    fn request_admission(&self) -> Option<ThrottleWait<'_>> {
-        without_charging(|| Volume::request_admission(self))
+    fn request_write_admission(&self) -> Option<ThrottleWait<'_>> {
+        without_memory_accounting(|| Volume::request_admission(self))
     }
 
     fn throttle_status(&self) -> Option<ThrottleStatus> {
@@ -58,8 +58,8 @@ impl PageVolume for Volume {
         stamp: &mut dyn FnMut(usize, Lsn),
     ) -> AppendedRange {
         let reservation = budget.reservation.expect("the budget was reserved from this volume");
-        let appended = without_charging(|| Volume::append(self, reservation, changes, stamp));
-        AppendedRange { first: appended.first_lsn, consistency_point: appended.cpl }
+        let appended = without_memory_accounting(|| Volume::append(self, reservation, changes, stamp));
+        AppendedRange { first_lsn: appended.first_lsn, consistency_point: appended.cpl }
     }
 
     fn vdl(&self) -> Lsn {
@@ -71,16 +71,16 @@ impl PageVolume for Volume {
     }
 
     fn set_read_floor(&self, lsn: Lsn) {
-        without_charging(|| Volume::set_read_floor(self, lsn));
+        without_memory_accounting(|| Volume::set_read_floor(self, lsn));
     }
 
     fn reserve_pages(&self, up_to: PageId) -> PgResult<()> {
-        Volume::reserve_pages(self, up_to).map_err(to_pg_error)
+        Volume::ensure_groups_for_pages(self, up_to).map_err(to_pg_error)
     }
 }
 
 /// Wraps a started read from storage nodes, converting its errors to SQL errors.
-pub fn pending_pages(read: impl StartedRead + 'static) -> PendingPages {
+pub fn wrap_started_read(read: impl InFlightRead + 'static) -> WaitForPagesFn {
     Box::new(|| read().into_iter().map(|page| page.map_err(to_pg_error)).collect())
 }
 

@@ -30,7 +30,7 @@ const SHARD_COUNT: usize = 31;
 const MIN_BLOCKS_FOR_SHARDING: usize = 2048;
 /// How many times a cached page may be read in patched form (an older version plus a stored difference) before the page
 /// is rewritten in full.
-const MAX_PATCHED_READS: u8 = 4;
+const MAX_PATCHED_READS_BEFORE_REWRITE: u8 = 4;
 
 /// A version of a page, and the slot of the file cache that holds it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,9 +98,9 @@ impl FileCache {
         let has_changed = std::mem::replace(&mut entry.lsn, page.lsn()) != page.lsn();
         entry.is_unverified = false;
         let may_patch = !self.exceeds_ram();
-        let max_patched_reads = if may_patch { MAX_PATCHED_READS } else { 1 };
-        (has_changed || entry.slot.is_none() || entry.patched_reads >= max_patched_reads).then(|| {
-            entry.patched_reads = 0;
+        let max_patched_reads = if may_patch { MAX_PATCHED_READS_BEFORE_REWRITE } else { 1 };
+        (has_changed || entry.slot.is_none() || entry.patched_read_count >= max_patched_reads).then(|| {
+            entry.patched_read_count = 0;
             UnwrittenPage { page, older_version_slot: entry.slot.filter(|_| has_changed && may_patch) }
         })
     }
@@ -134,7 +134,7 @@ impl FileCache {
             return None;
         };
         if is_patched && let Some(entry) = self.shard(id).index.lock().entries.get_mut(&id) {
-            entry.patched_reads = entry.patched_reads.saturating_add(1);
+            entry.patched_read_count = entry.patched_read_count.saturating_add(1);
         }
         self.shard(id).hits.fetch_add(1, Ordering::Relaxed);
         if self.exceeds_ram() {

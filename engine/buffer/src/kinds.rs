@@ -46,4 +46,4 @@ pub const TABLE_COUNTERS: PageKind = PageKind::new(33);
 /// A page that lists the sequences whose values are logged in advance.
 pub const PRELOGGED_SEQUENCES: PageKind = PageKind::new(34);
 /// A page of the console's history (a summary, texts or events), or a directory of such pages.
-pub const HISTORY: PageKind = PageKind::new(35);
+pub const CONSOLE_HISTORY: PageKind = PageKind::new(35);

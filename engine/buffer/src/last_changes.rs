@@ -12,17 +12,17 @@ const BITS_PER_LEVEL: u32 = 12;
 const FANOUT: usize = 1 << BITS_PER_LEVEL;
 /// The maximum number of radix tree leaves that have one entry per page. That many leaves use 128 MiB of memory and
 /// cover 128 GiB of the volume.
-const MAX_EXACT_LEAVES: usize = 4096;
-/// The number of entries in a coarse leaf of the radix tree. New leaves are coarse once `MAX_EXACT_LEAVES` leaves
+const MAX_PAGE_LEVEL_LEAVES: usize = 4096;
+/// The number of entries in a coarse leaf of the radix tree. New leaves are coarse once `MAX_PAGE_LEVEL_LEAVES` leaves
 /// exist. In a coarse leaf, 64 adjacent pages share an entry, so a change to one looks like a change to all.
 const COARSE_LEAF_ENTRIES: usize = FANOUT / 64;
 
-type Level<T> = OnceLock<Box<[T]>>;
+type LazyRadixNode<T> = OnceLock<Box<[T]>>;
 
 /// The last-change LSN of each page. Changes are recorded only for page ranges that have been looked up.
 #[derive(Default)]
 pub struct LastChangeLsns {
-    root: Level<Level<Level<Level<AtomicU64>>>>,
+    root: LazyRadixNode<LazyRadixNode<LazyRadixNode<LazyRadixNode<AtomicU64>>>>,
     leaf_count: AtomicUsize,
 }
 
@@ -37,7 +37,7 @@ impl LastChangeLsns {
             1,
         )
         .get_or_init(|| {
-            let is_exact = self.leaf_count.fetch_add(1, Ordering::Relaxed) < MAX_EXACT_LEAVES;
+            let is_exact = self.leaf_count.fetch_add(1, Ordering::Relaxed) < MAX_PAGE_LEVEL_LEAVES;
             new_empty_level(if is_exact { FANOUT } else { COARSE_LEAF_ENTRIES })
         });
         Lsn::new(child_for_page(leaf, page, 0).load(Ordering::Acquire))
@@ -56,7 +56,7 @@ impl LastChangeLsns {
     }
 }
 
-fn get_or_create_child<T: Default>(level: &Level<T>, page: PageId, height: u32) -> &T {
+fn get_or_create_child<T: Default>(level: &LazyRadixNode<T>, page: PageId, height: u32) -> &T {
     child_for_page(level.get_or_init(|| new_empty_level(FANOUT)), page, height)
 }
 
@@ -74,7 +74,7 @@ mod tests {
 
     #[test]
     fn distant_pages_are_tracked_separately() {
-        for (leaves, first_bit) in [(0, 0), (MAX_EXACT_LEAVES, 6)] {
+        for (leaves, first_bit) in [(0, 0), (MAX_PAGE_LEVEL_LEAVES, 6)] {
             let changes = LastChangeLsns { leaf_count: leaves.into(), ..LastChangeLsns::default() };
             for page in (first_bit..48).map(|bit| PageId::new(1 << bit)) {
                 assert_eq!(changes.get(page), Lsn::ZERO);

@@ -9,7 +9,7 @@
 //! | read ahead | [`ReadAhead`] sizes the window, [`Space::read_ahead`] starts the fetch |
 //! | change pages | [`BufferPool::begin_mtr`] → [`Mtr`]: [`Mtr::latch`], [`Mtr::change`], [`Mtr::commit`] |
 //! | create, find, extend, drop relations | [`Space`]: `create_relation`, `relation`, `extend`, `pin`, `nblocks`, `drop_relation`, `sweep` |
-//! | reserve IDs durably | [`Space::raise_reserved_limit`] with a [`ReservedLimit`] |
+//! | reserve IDs durably | [`Space::raise_reserved_limit`] with a [`ReservedIdKind`] |
 //! | wait | [`blocking`], around everything that may wait for long |
 //! | test without storage nodes | [`MemVolume`], which keeps the log and rebuilds pages from it |
 //!
@@ -35,26 +35,26 @@ mod volume;
 mod wait;
 mod wait_totals;
 
-pub use blocking::{BlockingHook, blocking, set_blocking_hook};
-pub use client::{pending_pages, to_pg_error as report_volume_error};
+pub use blocking::{BlockingHook, run_blocking, set_blocking_hook};
+pub use client::{to_pg_error as report_volume_error, wrap_started_read};
 pub use file_cache::{CacheFiles, CacheSlot, CachedPage};
 pub use last_changes::LastChangeLsns;
 pub use latch::{PinnedPage, ReadGuard};
 pub use memory::MemVolume;
 pub use mtr::{LatchHandle, Mtr, last_appended_lsn};
-pub use pool::{Access, BufferPool, BufferState, PoolStats};
+pub use pool::{AccessHint, BufferPool, BufferState, PoolStats};
 pub use read_ahead::{ColdReadCount, ReadAhead};
 pub use space::{
     BlockNo, CHANGE_LOG_NODE, COMMIT_TIMESTAMPS_NODE, ControlRegister, EVENT_LOG_NODE, EXTENT_PAGES,
-    FIRST_DYNAMIC_REL_NODE, Fork, HISTORY_NODE, PRELOGGED_SEQUENCES_NODE, PREPARED_TRANSACTIONS_NODE,
-    REPLICATION_STATE_NODE, RelKey, RelNode, Relation, ReservedLimit, Space, TABLE_COUNTERS_NODE,
+    FIRST_DYNAMIC_REL_NODE, Fork, LOAD_HISTORY_NODE, PRELOGGED_SEQUENCES_NODE, PREPARED_TRANSACTIONS_NODE,
+    REPLICATION_STATE_NODE, RelKey, RelNode, Relation, ReservedIdKind, Space, TABLE_COUNTERS_NODE,
     TRANSACTION_STATUS_NODE, TransactionOutcome, backtrack_start_lsn, pages_in_use, record_backtrack,
-    time_mark_us,
+    timestamp_record_time_us,
 };
 pub use usage::{RelationReadStats, Usage, UsageCounter};
-pub use volume::{AppendedRange, LogReservation, PageChange, PageVolume, PendingPages};
+pub use volume::{AppendedRange, LogReservation, PageChange, PageVolume, WaitForPagesFn};
 pub use wait::{WaitEvent, WaitEventSlot};
 pub use wait_totals::WaitTotals;
 
-pub use redoubt_client::{DeferThrottleGuard, FilteredScan, FreeingSpaceGuard, SessionWrites};
+pub use redoubt_client::{DeferThrottleGuard, FilteredScanState, FreeingSpaceGuard, SessionWriteCounters};
 pub use redoubt_page::{Lsn, PageId};

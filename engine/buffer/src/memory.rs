@@ -32,7 +32,7 @@ struct MemVolumeState {
     /// Encoded records, one after the other.
     log: Vec<u8>,
     /// The end offset of each record in `log`, in LSN order: record `lsn` is at index `lsn - 1`.
-    record_ends: Vec<usize>,
+    record_end_offsets: Vec<usize>,
     consistency_points: Vec<Lsn>,
     pages: FxHashMap<PageId, PageHistory>,
     vdl: Lsn,
@@ -52,13 +52,13 @@ struct PageHistory {
 
 impl MemVolumeState {
     fn last_lsn(&self) -> Lsn {
-        Lsn::new(self.record_ends.len() as u64)
+        Lsn::new(self.record_end_offsets.len() as u64)
     }
 
     fn record_at(&self, lsn: Lsn) -> RecordRef<'_> {
         let index = usize::try_from(lsn.get() - 1).expect("the log fits into memory");
-        let start = if index == 0 { 0 } else { self.record_ends[index - 1] };
-        decode_record(&self.log[start..self.record_ends[index]]).expect("what was encoded decodes")
+        let start = if index == 0 { 0 } else { self.record_end_offsets[index - 1] };
+        decode_record(&self.log[start..self.record_end_offsets[index]]).expect("what was encoded decodes")
     }
 
     /// Builds a page as of `at` by applying its records. Starts from the cached image of the page, unless that image is
@@ -164,10 +164,10 @@ impl MemVolume {
             "{cpl} is no consistency point"
         );
         let records = usize::try_from(cpl.get()).expect("the log fits into memory");
-        let bytes = if records == 0 { 0 } else { state.record_ends[records - 1] };
+        let bytes = if records == 0 { 0 } else { state.record_end_offsets[records - 1] };
         let mut left = MemVolumeState {
             log: state.log[..bytes].to_vec(),
-            record_ends: state.record_ends[..records].to_vec(),
+            record_end_offsets: state.record_end_offsets[..records].to_vec(),
             consistency_points: state
                 .consistency_points
                 .iter()
@@ -250,7 +250,7 @@ impl PageVolume for MemVolume {
                 flags: if is_last { RecordFlags::CPL } else { RecordFlags::NONE },
             };
             encode_record(&header, change.ops.as_bytes(), &mut state.log);
-            state.record_ends.push(state.log.len());
+            state.record_end_offsets.push(state.log.len());
             stamp(i, lsn);
         }
         let consistency_point = state.last_lsn();
@@ -259,7 +259,7 @@ impl PageVolume for MemVolume {
             state.vdl = consistency_point;
             self.inner.vdl_advanced.notify_all();
         }
-        AppendedRange { first, consistency_point }
+        AppendedRange { first_lsn: first, consistency_point }
     }
 
     fn vdl(&self) -> Lsn {

@@ -7,9 +7,11 @@
 use std::cell::{Cell, RefCell};
 use std::mem;
 
-use redoubt_client::is_admission_overdue;
+use redoubt_client::must_wait_for_throttle;
 use redoubt_error::PgResult;
-use redoubt_page::{Lsn, MAX_MTR_BYTES, MAX_MTR_PAGES, Op, Page, apply_op, encode_delta, finish_record};
+use redoubt_page::{
+    Lsn, MAX_MTR_BYTES, MAX_MTR_PAGES, Op, Page, apply_op, encode_delta, set_lsn_after_record,
+};
 
 use crate::latch::{PinnedPage, WriteLatch};
 use crate::pool::BufferPool;
@@ -32,7 +34,7 @@ pub struct Mtr<'p> {
     pool: &'p BufferPool,
     log_reservation: Option<LogReservation>,
     reserved_bytes: usize,
-    reserved_records: usize,
+    reserved_record_count: usize,
     operation_bytes: usize,
     pages: Vec<LatchedPage>,
     /// The changes of each page. The first `change_count` entries belong to this MTR. The rest are kept so that the
@@ -67,7 +69,7 @@ thread_local! {
 /// Reserves log space for a mini-transaction that has to wait for the throttle or for free log space.
 #[cold]
 fn wait_for_log_reservation(pool: &BufferPool, records: u32, bytes: u32) -> PgResult<LogReservation> {
-    if is_admission_overdue() {
+    if must_wait_for_throttle() {
         pool.wait_for_admission()?;
         if let Some(budget) = pool.volume().try_reserve(records, bytes)? {
             return Ok(budget);
@@ -93,7 +95,7 @@ impl<'p> Mtr<'p> {
             pool,
             log_reservation: Some(budget),
             reserved_bytes: max_bytes,
-            reserved_records: max_records,
+            reserved_record_count: max_records,
             operation_bytes: 0,
             pages,
             changes,
@@ -153,7 +155,7 @@ impl<'p> Mtr<'p> {
             Some(change) => change,
             None => {
                 assert!(
-                    self.change_count < self.reserved_records,
+                    self.change_count < self.reserved_record_count,
                     "the MTR changes more pages than it reserved"
                 );
                 if self.change_count == self.changes.len() {
@@ -236,8 +238,8 @@ impl<'p> Mtr<'p> {
                 .find(|page| page.change_index == Some(index))
                 .expect("each change has a page");
             let page = &mut latched.latch.as_mut().expect("a changed page is latched").guard;
-            finish_record(page, lsn);
-            self.pool.last_changes().record(page.page_id(), lsn);
+            set_lsn_after_record(page, lsn);
+            self.pool.last_change_lsns().record(page.page_id(), lsn);
             if index + 1 == used {
                 on_cpl.take().expect("the last record is stamped once")(lsn);
             }
@@ -246,7 +248,7 @@ impl<'p> Mtr<'p> {
         if self.is_redo_check_enabled {
             self.check_against_redo();
         }
-        self.pool.count_mtr();
+        self.pool.count_mtr_and_advance_floor();
         UsageCounter::RedoRecords.record(self.change_count as u64);
         UsageCounter::RedoBytes.record(self.operation_bytes as u64);
         self.clear_changes();

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 use redoubt_error::PgResult;
-use redoubt_interrupts::memory::without_charging;
+use redoubt_interrupts::memory::without_memory_accounting;
 use redoubt_page::{Lsn, Page, PageId};
 use rustc_hash::FxHashMap;
 
@@ -45,12 +45,12 @@ const MAX_SHARDS: usize = 128;
 /// to that ring.
 const SCAN_RING_DIVISOR: usize = 8;
 /// The index of the hit count in [`PoolInner::counters`].
-const HITS_COUNTER: usize = 0;
-const MTRS_COUNTER: usize = 1;
+const HIT_COUNTER_INDEX: usize = 0;
+const MTR_COUNTER_INDEX: usize = 1;
 
 /// A hint on whether a page is likely to be accessed again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Access {
+pub enum AccessHint {
     /// Normal access: the more often a page is used, the longer it stays in the pool.
     Normal,
     /// A single access by a scan larger than the pool: the page is evicted first.
@@ -76,11 +76,11 @@ pub(crate) struct PoolInner {
     counters: StripedCounters,
     is_redo_check_enabled: AtomicBool,
     round_trips: AtomicU64,
-    completion_thread: fetch_ahead::CompletionThread,
+    completion_thread: fetch_ahead::CompletionThreadSender,
     file_cache: OnceLock<FileCache>,
-    written_page_limit: AtomicU64,
+    possibly_written_page_limit: AtomicU64,
     replay: replay::ReplayState,
-    last_changes: LastChangeLsns,
+    last_change_lsns: LastChangeLsns,
 }
 
 /// The read points of the fetches in progress, and the read floor last reported to the volume.
@@ -148,7 +148,7 @@ pub struct PoolStats {
     pub pages_fetched: u64,
     /// The number of sequential round trips to storage: the longest chain of fetches in which each began after the
     /// previous one had ended.
-    pub round_trips: u64,
+    pub sequential_round_trips: u64,
     /// Pages in the file cache now.
     pub file_cache_pages: usize,
     /// Pages read from the file cache.
@@ -161,8 +161,8 @@ pub struct PoolStats {
 
 impl BufferPool {
     /// Returns the table of each page's last-change LSN.
-    pub fn last_changes(&self) -> &LastChangeLsns {
-        &self.inner.last_changes
+    pub fn last_change_lsns(&self) -> &LastChangeLsns {
+        &self.inner.last_change_lsns
     }
 
     /// Creates a pool that keeps about `shared_buffers_pages` pages of `volume`. It grows beyond that instead of
@@ -178,7 +178,7 @@ impl BufferPool {
                 volume,
                 shards,
                 pool_id: NEXT_POOL_ID.fetch_add(1, Ordering::Relaxed),
-                last_changes: LastChangeLsns::default(),
+                last_change_lsns: LastChangeLsns::default(),
                 shard_capacity: AtomicUsize::new(capacity),
                 read_points: Mutex::default(),
                 pages_fetched: AtomicU64::new(0),
@@ -188,7 +188,7 @@ impl BufferPool {
                 round_trips: AtomicU64::new(0),
                 completion_thread: OnceLock::new(),
                 file_cache: OnceLock::new(),
-                written_page_limit: AtomicU64::new(0),
+                possibly_written_page_limit: AtomicU64::new(0),
                 replay: replay::ReplayState::default(),
             }),
         }
@@ -202,7 +202,7 @@ impl BufferPool {
     /// Turns the redo check on or off; it is on initially. With the check, every mini-transaction applies its records
     /// to the pages' before-images and compares the result with the changed pages byte by byte. This costs two copies
     /// of each changed page.
-    pub fn set_checks_redo(&self, checks_redo: bool) {
+    pub fn set_redo_check_enabled(&self, checks_redo: bool) {
         self.inner.is_redo_check_enabled.store(checks_redo, Ordering::Relaxed);
     }
 
@@ -230,8 +230,9 @@ impl BufferPool {
         if self.vdl() >= lsn {
             return Ok(());
         }
-        WaitEvent::QuorumCommit
-            .report_while_blocking(|| without_charging(|| self.inner.volume.wait_durable_blocking(lsn)))
+        WaitEvent::QuorumCommit.report_while_blocking(|| {
+            without_memory_accounting(|| self.inner.volume.wait_durable_blocking(lsn))
+        })
     }
 
     /// Pins a page, fetching it if it is not in the pool. May block, so no latch may be held unless the page is known
@@ -241,7 +242,7 @@ impl BufferPool {
     /// Fails if the volume cannot supply the page.
     #[inline]
     pub fn pin(&self, id: PageId) -> PgResult<PinnedPage> {
-        self.pin_with_hint(id, Access::Normal)
+        self.pin_with_hint(id, AccessHint::Normal)
     }
 
     /// Like [`BufferPool::pin`], with a hint on how the page will be used.
@@ -249,20 +250,20 @@ impl BufferPool {
     /// # Errors
     /// Fails if the volume cannot supply the page.
     #[inline]
-    pub fn pin_with_hint(&self, id: PageId, access: Access) -> PgResult<PinnedPage> {
+    pub fn pin_with_hint(&self, id: PageId, access: AccessHint) -> PgResult<PinnedPage> {
         match self.pin_cached(id, access) {
             Some(page) => Ok(page),
-            None => without_charging(|| self.pin_after_miss(id, access)),
+            None => without_memory_accounting(|| self.pin_after_miss(id, access)),
         }
     }
 
     /// Pins a page if it is in the pool. Never blocks.
     #[inline]
-    pub fn pin_cached(&self, id: PageId, access: Access) -> Option<PinnedPage> {
+    pub fn pin_cached(&self, id: PageId, access: AccessHint) -> Option<PinnedPage> {
         let table = self.shard(id).table.read();
         let slot = &table.slots[*table.slot_by_page.get(&id)?];
-        slot.touch(access);
-        self.inner.counters.add(HITS_COUNTER, 1);
+        slot.mark_accessed(access);
+        self.inner.counters.add(HIT_COUNTER_INDEX, 1);
         Some(slot.pin())
     }
 
@@ -274,8 +275,8 @@ impl BufferPool {
 
     /// Declares that any page number below `pages` may have been written before. This is needed after the volume was
     /// rewound in place (a backtrack), because the rewound space allocator no longer knows which pages were written.
-    pub(crate) fn set_written_page_limit(&self, pages: u64) {
-        self.inner.written_page_limit.store(pages, Ordering::Relaxed);
+    pub(crate) fn assume_pages_written_below(&self, pages: u64) {
+        self.inner.possibly_written_page_limit.store(pages, Ordering::Relaxed);
     }
 
     /// Pins a page that has never been written, without fetching it from the volume. The space allocator tracks which
@@ -283,23 +284,23 @@ impl BufferPool {
     pub(crate) fn pin_never_written(&self, id: PageId) -> PgResult<PinnedPage> {
         let shard = self.shard(id);
         let table = shard.table.write();
-        let is_doubtful = id.get() < self.inner.written_page_limit.load(Ordering::Relaxed);
+        let is_doubtful = id.get() < self.inner.possibly_written_page_limit.load(Ordering::Relaxed);
         if is_doubtful || table.slot_by_page.contains_key(&id) || table.fetches_in_flight.contains_key(&id) {
             // Another thread may be reading ahead. If a page were installed while it is being fetched, it could be
             // changed, made durable and evicted before the fetch installs its old version.
             drop(table);
             return self.pin(id);
         }
-        Ok(self.install_empty_page(table, id, Access::Normal))
+        Ok(self.install_empty_page(table, id, AccessHint::Normal))
     }
 
     fn install_empty_page(
         &self,
         table: RwLockWriteGuard<'_, PageTable>,
         id: PageId,
-        access: Access,
+        access: AccessHint,
     ) -> PinnedPage {
-        without_charging(|| {
+        without_memory_accounting(|| {
             let frame = new_frame(Page::never_written(id));
             self.install_page(table, id, frame.clone(), access, false);
             PinnedPage::new(id, frame)
@@ -320,13 +321,13 @@ impl BufferPool {
     pub fn stats(&self) -> PoolStats {
         PoolStats {
             cached_pages: self.inner.shards.iter().map(|shard| shard.table.read().slots.len()).sum(),
-            hits: self.inner.counters.stripe_values(HITS_COUNTER).sum(),
+            hits: self.inner.counters.stripe_values(HIT_COUNTER_INDEX).sum(),
             pages_fetched: self.inner.pages_fetched.load(Ordering::Relaxed),
-            round_trips: self.inner.round_trips.load(Ordering::Relaxed),
+            sequential_round_trips: self.inner.round_trips.load(Ordering::Relaxed),
             file_cache_pages: self.inner.file_cache.get().map_or(0, FileCache::page_count),
             file_cache_hits: self.inner.file_cache.get().map_or(0, FileCache::hit_count),
             pages_evicted: self.inner.pages_evicted.load(Ordering::Relaxed),
-            mtr_count: self.inner.counters.stripe_values(MTRS_COUNTER).sum(),
+            mtr_count: self.inner.counters.stripe_values(MTR_COUNTER_INDEX).sum(),
         }
     }
 
@@ -368,9 +369,9 @@ impl BufferPool {
         }
     }
 
-    pub(crate) fn count_mtr(&self) {
+    pub(crate) fn count_mtr_and_advance_floor(&self) {
         // The floor has to move even when everything is in memory and nothing is ever fetched.
-        if self.inner.counters.add(MTRS_COUNTER, 1) % 1024 == 1023 {
+        if self.inner.counters.add(MTR_COUNTER_INDEX, 1) % 1024 == 1023 {
             self.advance_read_floor();
         }
     }
@@ -381,7 +382,7 @@ impl BufferPool {
     }
 
     #[cold]
-    fn pin_after_miss(&self, id: PageId, access: Access) -> PgResult<PinnedPage> {
+    fn pin_after_miss(&self, id: PageId, access: AccessHint) -> PgResult<PinnedPage> {
         loop {
             let mut table = self.shard(id).table.write();
             if let Some(&place) = table.slot_by_page.get(&id) {
@@ -401,13 +402,13 @@ impl BufferPool {
 
     /// Fetches a page from the file cache or the volume. The caller must have registered the fetch in
     /// `fetches_in_flight`.
-    fn fetch(&self, id: PageId, access: Access) -> PgResult<PinnedPage> {
+    fn fetch(&self, id: PageId, access: AccessHint) -> PgResult<PinnedPage> {
         assert_no_latch_held("fetching a page");
         UsageCounter::BlocksRead.record(1);
         let fetching = FetchRegistrationGuard {
             pool: self,
             id,
-            is_buffering_records: self.start_buffering_records(id),
+            is_buffering_records: self.start_buffering_replay_records(id),
             is_prefetch: false,
         };
         if let Some(page) = self
@@ -420,7 +421,7 @@ impl BufferPool {
         }
         // The read point is taken after the entry was created, so no other thread can have fetched the page, changed it
         // and evicted it in between.
-        let point = self.begin_read();
+        let point = self.register_read_point();
         ColdReadCount::increment();
         let fetched = WaitEvent::PageFetch.report_during(|| self.inner.volume.read_page(id, point.lsn));
         self.end_read(point, usize::from(fetched.is_ok()));
@@ -429,7 +430,7 @@ impl BufferPool {
 
     /// On a reader, makes replay buffer the records of a page that is about to be fetched. Returns whether this is a
     /// reader.
-    fn start_buffering_records(&self, id: PageId) -> bool {
+    fn start_buffering_replay_records(&self, id: PageId) -> bool {
         self.inner.replay.lock().map(|mut core| core.begin_fetch(id)).is_some()
     }
 
@@ -438,7 +439,7 @@ impl BufferPool {
         &self,
         mut fetching: FetchRegistrationGuard<'_>,
         mut page: Page,
-        access: Access,
+        access: AccessHint,
     ) -> PgResult<Frame> {
         let (shard, id) = (self.shard(fetching.id), fetching.id);
         let mut core = std::mem::take(&mut fetching.is_buffering_records)
@@ -459,7 +460,7 @@ impl BufferPool {
         self.inner.round_trips.load(Ordering::Relaxed) + 1
     }
 
-    fn begin_read(&self) -> ReadPoint {
+    fn register_read_point(&self) -> ReadPoint {
         let mut points = self.inner.read_points.lock();
         let lsn = self.vdl().max(self.inner.replay.applied_lsn());
         *points.in_flight.entry(lsn).or_insert(0) += 1;
@@ -485,7 +486,7 @@ impl BufferPool {
         mut table: RwLockWriteGuard<'_, PageTable>,
         id: PageId,
         frame: Frame,
-        access: Access,
+        access: AccessHint,
         is_ahead: bool,
     ) {
         let slot = PoolEntry {
@@ -496,7 +497,7 @@ impl BufferPool {
             was_accessed: AtomicBool::new(false),
         };
         let capacity = self.inner.shard_capacity.load(Ordering::Relaxed);
-        slot.touch(access);
+        slot.mark_accessed(access);
         let vdl = self.vdl();
         let mut leaving = Vec::new();
         while table.slots.len() > capacity
@@ -506,7 +507,7 @@ impl BufferPool {
         }
         let victim = if table.slots.len() < capacity {
             None
-        } else if access == Access::Once {
+        } else if access == AccessHint::Once {
             table.scan_ring.push_back(id);
             let room = (capacity / SCAN_RING_DIVISOR).max(4);
             table.find_scan_victim(vdl, room).or_else(|| table.find_victim(vdl))

@@ -5,14 +5,14 @@ use std::cell::Cell;
 
 use crate::BufferPool;
 
-const FIRST_WINDOW: usize = 4;
+const INITIAL_WINDOW_PAGES: usize = 4;
 const MAX_READ_AHEAD_WINDOW: usize = 256;
 /// A read-ahead window is at most the pool's capacity divided by this number, because prefetched pages must stay in the
 /// pool until they are read.
-const POOL_FRACTION_DIVISOR: usize = 64;
+const MAX_WINDOW_POOL_DIVISOR: usize = 64;
 
 thread_local! {
-    static COLD_READS: Cell<u32> = const { Cell::new(0) };
+    static COLD_READ_COUNT: Cell<u32> = const { Cell::new(0) };
 }
 
 /// A reading of this thread's counter of cold reads. A cold read is the first use of a page after it was fetched from
@@ -23,25 +23,25 @@ pub struct ColdReadCount(u32);
 impl ColdReadCount {
     /// Returns the current count.
     #[inline]
-    pub fn now() -> Self {
-        Self(COLD_READS.get())
+    pub fn current() -> Self {
+        Self(COLD_READ_COUNT.get())
     }
 
     /// Whether, since this count was taken, the current thread has used a page that had just been fetched from storage.
     #[inline]
     pub fn has_increased(self) -> bool {
-        self != Self::now()
+        self != Self::current()
     }
 
     pub(crate) fn increment() {
-        COLD_READS.set(COLD_READS.get().wrapping_add(1));
+        COLD_READ_COUNT.set(COLD_READ_COUNT.get().wrapping_add(1));
     }
 }
 
 /// The read-ahead state of one pass over blocks, keys or rows. Its window grows with each cache miss.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ReadAhead {
-    next_window: u16,
+    next_window_size: u16,
     /// The number of items in the last read-ahead window that the scan has not reached yet.
     remaining_in_window: u16,
     cold_reads_at_last_step: Option<ColdReadCount>,
@@ -50,14 +50,14 @@ pub struct ReadAhead {
 impl ReadAhead {
     /// Returns the largest read-ahead window, for a scan that is certain to read to its end.
     pub fn max_window(pool: &BufferPool) -> usize {
-        (pool.capacity_pages() / POOL_FRACTION_DIVISOR).clamp(1, MAX_READ_AHEAD_WINDOW)
+        (pool.capacity_pages() / MAX_WINDOW_POOL_DIVISOR).clamp(1, MAX_READ_AHEAD_WINDOW)
     }
 
     /// Grows the read-ahead window after a cache miss, and returns how many of the next items to prefetch. The first
     /// call returns zero, because the caller may need only one item.
     pub fn grow_window(&mut self, pool: &BufferPool) -> usize {
-        let window = usize::from(self.next_window);
-        self.next_window = (window * 2).max(FIRST_WINDOW).min(Self::max_window(pool)) as u16;
+        let window = usize::from(self.next_window_size);
+        self.next_window_size = (window * 2).max(INITIAL_WINDOW_PAGES).min(Self::max_window(pool)) as u16;
         window
     }
 
@@ -69,7 +69,7 @@ impl ReadAhead {
         if self.remaining_in_window > 0
             || !self
                 .cold_reads_at_last_step
-                .replace(ColdReadCount::now())
+                .replace(ColdReadCount::current())
                 .is_some_and(ColdReadCount::has_increased)
         {
             return 0;

@@ -25,7 +25,7 @@ mod replay;
 mod sweep;
 
 pub use backtrack::{backtrack_start_lsn, record_backtrack};
-pub use control::{ControlRegister, ReservedLimit, pages_in_use, time_mark_us};
+pub use control::{ControlRegister, ReservedIdKind, pages_in_use, timestamp_record_time_us};
 pub use relation::Relation;
 pub use sweep::TransactionOutcome;
 
@@ -37,7 +37,7 @@ use redoubt_page::{Op, PageId, PageKind, PatchTarget};
 
 use crate::latch::PinnedPage;
 use crate::mtr::Mtr;
-use crate::pool::{Access, BufferPool};
+use crate::pool::{AccessHint, BufferPool};
 use control::Control;
 use directory::Directory;
 use extents::Allocator;
@@ -101,7 +101,7 @@ pub const TABLE_COUNTERS_NODE: RelNode = RelNode(7);
 /// The storage number of the list of sequences whose values are logged in advance.
 pub const PRELOGGED_SEQUENCES_NODE: RelNode = RelNode(8);
 /// The storage number of the console's load history.
-pub const HISTORY_NODE: RelNode = RelNode(9);
+pub const LOAD_HISTORY_NODE: RelNode = RelNode(9);
 /// The storage number of the console's event log.
 pub const EVENT_LOG_NODE: RelNode = RelNode(10);
 /// The storage number of the relation with the commit timestamps.
@@ -161,7 +161,7 @@ impl Space {
 
     /// Returns the reserved limit for this kind of ID. IDs below it may already have been used, and may be assigned
     /// without a new reservation.
-    pub fn reserved_limit(&self, which: ReservedLimit) -> u64 {
+    pub fn reserved_id_limit(&self, which: ReservedIdKind) -> u64 {
         self.control.reserved_limit(which)
     }
 
@@ -170,13 +170,13 @@ impl Space {
     ///
     /// # Errors
     /// Fails if the volume cannot be written.
-    pub fn raise_reserved_limit(&self, which: ReservedLimit, to: u64) -> PgResult<u64> {
+    pub fn raise_reserved_limit(&self, which: ReservedIdKind, to: u64) -> PgResult<u64> {
         self.control.raise_reserved_limit(&self.pool, which, to)
     }
 
     /// Returns the value of a [`ControlRegister`], a field of the control page such as the catalog version. It is 0
     /// until set.
-    pub fn register_value(&self, which: ControlRegister) -> u64 {
+    pub fn control_register_value(&self, which: ControlRegister) -> u64 {
         self.control.register_value(which)
     }
 
@@ -192,20 +192,20 @@ impl Space {
     ///
     /// # Errors
     /// Fails if the volume cannot be written.
-    pub fn log_time_mark(&self, time_us: i64) -> PgResult<()> {
-        self.control.log_time_mark(&self.pool, time_us)
+    pub fn log_timestamp_record(&self, time_us: i64) -> PgResult<()> {
+        self.control.log_timestamp_record(&self.pool, time_us)
     }
 
-    /// Returns the time in the last timestamp record that this instance logged with [`Space::log_time_mark`], or 0 if
+    /// Returns the time in the last timestamp record that this instance logged with [`Space::log_timestamp_record`], or 0 if
     /// there is none.
-    pub fn last_time_mark_us(&self) -> i64 {
-        self.control.last_time_mark_us()
+    pub fn last_logged_timestamp_us(&self) -> i64 {
+        self.control.last_logged_timestamp_us()
     }
 
     /// Increments a counter on the control page, which tells reader instances that they must take locks to replay this
     /// commit. This must be the first change of the commit's mini-transaction.
-    pub fn count_commit_with_locks(&self, mtr: &mut Mtr<'_>) {
-        self.control.count_commit_with_locks(mtr);
+    pub fn increment_commits_with_locks(&self, mtr: &mut Mtr<'_>) {
+        self.control.increment_commits_with_locks(mtr);
     }
 
     /// Whether `records` contain a commit that reader instances may replay only after taking locks. `records` must be
@@ -213,7 +213,7 @@ impl Space {
     ///
     /// # Errors
     /// Fails if the records cannot be applied to the control page.
-    pub fn has_commit_with_locks(&self, records: &[u8]) -> PgResult<bool> {
+    pub fn has_commit_needing_replay_locks(&self, records: &[u8]) -> PgResult<bool> {
         self.control.has_commit_with_locks(records)
     }
 
@@ -321,7 +321,7 @@ impl Space {
 
     /// Pins a block if neither it nor its extent map page has to be fetched. Never blocks.
     pub fn pin_cached(&self, relation: &Relation, block: BlockNo) -> Option<PinnedPage> {
-        self.pool.pin_cached(relation.cached_block_page_id(block)?, Access::Normal)
+        self.pool.pin_cached(relation.cached_block_page_id(block)?, AccessHint::Normal)
     }
 
     /// Pins a block.
@@ -330,7 +330,7 @@ impl Space {
     /// Fails if the block does not exist or cannot be read.
     #[inline]
     pub fn pin(&self, relation: &Relation, block: BlockNo) -> PgResult<PinnedPage> {
-        self.pin_with_hint(relation, block, Access::Normal)
+        self.pin_with_hint(relation, block, AccessHint::Normal)
     }
 
     /// Pins a block, with a hint on how it will be used.
@@ -338,9 +338,14 @@ impl Space {
     /// # Errors
     /// Fails if the block does not exist or cannot be read.
     #[inline]
-    pub fn pin_with_hint(&self, relation: &Relation, block: BlockNo, access: Access) -> PgResult<PinnedPage> {
+    pub fn pin_with_hint(
+        &self,
+        relation: &Relation,
+        block: BlockNo,
+        access: AccessHint,
+    ) -> PgResult<PinnedPage> {
         let page = self.block_page_id(relation, block)?;
-        relation.read_stats.count_pin(|| self.pool.pin_with_hint(page, access))
+        relation.read_stats.count_block_hit_or_read(|| self.pool.pin_with_hint(page, access))
     }
 
     /// Appends an empty block, initialised with `kind` and `special`, and pins it.
@@ -363,7 +368,7 @@ impl Space {
         let root = self.pool.pin(relation.root())?;
         let mut mtr = self.pool.begin_mtr(2, 128 + special.len())?;
         let is_reused = untouched.is_none();
-        let page = untouched.unwrap_or_else(|| self.pool.pin_without_fetch(&mtr, id, Access::Normal));
+        let page = untouched.unwrap_or_else(|| self.pool.pin_without_fetch(&mtr, id, AccessHint::Normal));
         let root = mtr.latch(&root);
         let latched = if is_reused { mtr.discard(&page) } else { mtr.latch(&page) };
         let length = relation.encode_length(block + 1);

@@ -26,14 +26,14 @@ impl BufferPool {
     ///
     /// # Errors
     /// See [`BufferPool::throttle`].
-    pub fn throttle_then_defer(&self) -> PgResult<DeferThrottleGuard> {
+    pub fn throttle_now_then_exempt(&self) -> PgResult<DeferThrottleGuard> {
         self.throttle()?;
         Ok(DeferThrottleGuard::begin())
     }
 
     /// Whether [`BufferPool::throttle`] would wait. It lets callers skip optional writes.
     pub fn is_throttled(&self) -> bool {
-        needs_throttle_admission() && self.volume().request_admission().is_some()
+        needs_throttle_admission() && self.volume().request_write_admission().is_some()
     }
 
     /// Waits for the throttle at the end of a transaction, when the session holds no row locks and must not fail. A
@@ -45,9 +45,9 @@ impl BufferPool {
 
     #[cold]
     pub(crate) fn wait_for_admission(&self) -> PgResult<()> {
-        let Some(mut wait) = self.volume().request_admission() else { return Ok(()) };
+        let Some(mut wait) = self.volume().request_write_admission() else { return Ok(()) };
         WaitEvent::WriteThrottle.report_while_blocking(|| {
-            while !wait.wait_briefly() {
+            while !wait.wait_briefly_for_admission() {
                 redoubt_interrupts::check()?;
             }
             Ok(())
@@ -56,9 +56,9 @@ impl BufferPool {
 
     #[cold]
     fn wait_for_admission_unless(&self, should_stop: &dyn Fn() -> bool) {
-        if let Some(mut wait) = self.volume().request_admission() {
+        if let Some(mut wait) = self.volume().request_write_admission() {
             WaitEvent::WriteThrottle
-                .report_while_blocking(|| while !wait.wait_briefly() && !should_stop() {});
+                .report_while_blocking(|| while !wait.wait_briefly_for_admission() && !should_stop() {});
         }
     }
 }

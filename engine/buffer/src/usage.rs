@@ -70,7 +70,7 @@ pub enum UsageCounter {
 const NUM_COUNTERS: usize = UsageCounter::SessionUs as usize + 1;
 const NUM_RELATION_COUNTERS: usize = UsageCounter::RowsFetched as usize + 1;
 /// The index at which [`RelationReadStats`] stores the time of the last scan, after the counters.
-const LAST_SCAN_INDEX: usize = NUM_RELATION_COUNTERS;
+const LAST_SCAN_TIME_INDEX: usize = NUM_RELATION_COUNTERS;
 
 thread_local! {
     static THREAD_TOTALS: Cell<[u64; NUM_COUNTERS]> = const { Cell::new([0; NUM_COUNTERS]) };
@@ -157,17 +157,17 @@ impl RelationReadStats {
     #[inline]
     pub fn record(&self, count: UsageCounter, amount: u64) {
         count.record(amount);
-        self.add_to_relation_only(count, amount);
+        self.add_to_relation_counter(count, amount);
     }
 
     /// Runs `pin` and, if it succeeds, counts the block: as a read if the pool recorded a read meanwhile, otherwise as
     /// a hit.
     #[inline]
-    pub fn count_pin<T, E>(&self, pin: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
+    pub fn count_block_hit_or_read<T, E>(&self, pin: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
         let before = UsageCounter::BlocksRead.thread_total();
         pin().inspect(|_| match UsageCounter::BlocksRead.thread_total() == before {
             true => self.record(UsageCounter::BlocksHit, 1),
-            false => self.add_to_relation_only(UsageCounter::BlocksRead, 1),
+            false => self.add_to_relation_counter(UsageCounter::BlocksRead, 1),
         })
     }
 
@@ -179,22 +179,22 @@ impl RelationReadStats {
     /// Records the time of a scan.
     #[inline]
     pub fn record_scan_time(&self, time_us: i64) {
-        self.0.thread_counter(LAST_SCAN_INDEX).store(time_us.cast_unsigned(), Ordering::Relaxed);
+        self.0.thread_counter(LAST_SCAN_TIME_INDEX).store(time_us.cast_unsigned(), Ordering::Relaxed);
     }
 
     /// Returns the time of the latest scan.
     pub fn last_scan_at_us(&self) -> Option<i64> {
-        self.0.stripe_values(LAST_SCAN_INDEX).map(u64::cast_signed).max().filter(|time_us| *time_us != 0)
+        self.0.stripe_values(LAST_SCAN_TIME_INDEX).map(u64::cast_signed).max().filter(|time_us| *time_us != 0)
     }
 
     /// Replaces these statistics with those of `other`.
     pub fn copy_from(&self, other: &RelationReadStats) {
         (0..NUM_RELATION_COUNTERS).for_each(|index| self.0.set(index, other.0.stripe_values(index).sum()));
-        self.0.set(LAST_SCAN_INDEX, other.last_scan_at_us().unwrap_or(0).cast_unsigned());
+        self.0.set(LAST_SCAN_TIME_INDEX, other.last_scan_at_us().unwrap_or(0).cast_unsigned());
     }
 
     #[inline]
-    fn add_to_relation_only(&self, count: UsageCounter, amount: u64) {
+    fn add_to_relation_counter(&self, count: UsageCounter, amount: u64) {
         self.0.add(count as usize, amount);
     }
 }

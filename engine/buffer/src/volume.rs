@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use redoubt_client::{FilteredScan, ThrottleStatus, ThrottleWait};
+use redoubt_client::{FilteredScanState, ThrottleStatus, ThrottleWait};
 use redoubt_error::PgResult;
 use redoubt_page::{Lsn, Page, PageId};
 
@@ -27,13 +27,13 @@ pub struct LogReservation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendedRange {
     /// The LSN of the mini-transaction's first record.
-    pub first: Lsn,
+    pub first_lsn: Lsn,
     /// The LSN of the mini-transaction's last record, which is its consistency point.
     pub consistency_point: Lsn,
 }
 
 /// A closure that waits for requested pages and returns them in request order.
-pub type PendingPages = Box<dyn FnOnce() -> Vec<PgResult<Page>> + Send>;
+pub type WaitForPagesFn = Box<dyn FnOnce() -> Vec<PgResult<Page>> + Send>;
 
 /// The volume interface used by the pool. It is implemented by `redoubt_client::Volume` and [`crate::MemVolume`].
 pub trait PageVolume: Send + Sync + 'static {
@@ -45,14 +45,14 @@ pub trait PageVolume: Send + Sync + 'static {
     fn read_page(&self, id: PageId, at: Lsn) -> PgResult<Page>;
 
     /// Starts reading several pages, each as by [`PageVolume::read_page`]. Never blocks.
-    fn start_read(self: Arc<Self>, ids: &[PageId], at: Lsn) -> PendingPages {
+    fn start_read(self: Arc<Self>, ids: &[PageId], at: Lsn) -> WaitForPagesFn {
         let ids = ids.to_vec();
         Box::new(move || ids.iter().map(|id| self.read_page(*id, at)).collect())
     }
 
     /// Reads several pages through a row filter, so a returned page may lack the rows that fail the filter. A page that
     /// cannot be read is omitted. May block.
-    fn read_filtered(&self, ids: &[PageId], at: Lsn, _filtering: &FilteredScan) -> Vec<Page> {
+    fn read_filtered(&self, ids: &[PageId], at: Lsn, _filtering: &FilteredScanState) -> Vec<Page> {
         ids.iter().flat_map(|id| self.read_page(*id, at)).collect()
     }
 
@@ -72,7 +72,7 @@ pub trait PageVolume: Send + Sync + 'static {
 
     /// Requests admission from the throttle for this thread's session. Returns `None` if the session may continue
     /// immediately.
-    fn request_admission(&self) -> Option<ThrottleWait<'_>> {
+    fn request_write_admission(&self) -> Option<ThrottleWait<'_>> {
         None
     }
 

@@ -25,7 +25,7 @@ pub enum WaitEvent {
     /// Waiting for another instance of the cluster.
     SyncRep,
     /// Waiting for admission to begin a transaction, while many sessions are waiting for locks.
-    Admission,
+    TransactionAdmission,
     /// Sleeping in `pg_sleep`.
     PgSleep,
     /// Waiting for data from the client.
@@ -37,7 +37,7 @@ pub enum WaitEvent {
 }
 
 thread_local! {
-    static CURRENT_SLOT: RefCell<Option<WaitEventSlot>> = const { RefCell::new(None) };
+    static CURRENT_WAIT_EVENT_SLOT: RefCell<Option<WaitEventSlot>> = const { RefCell::new(None) };
 }
 
 impl WaitEvent {
@@ -51,7 +51,7 @@ impl WaitEvent {
         (WaitEvent::BufFileRead, "a read from a temporary file"),
         (WaitEvent::BufFileWrite, "a write to a temporary file"),
         (WaitEvent::SyncRep, "another instance of the cluster"),
-        (WaitEvent::Admission, "admission to begin a transaction"),
+        (WaitEvent::TransactionAdmission, "admission to begin a transaction"),
         (WaitEvent::PgSleep, "the end of pg_sleep"),
         (WaitEvent::ClientRead, "bytes from the client"),
         (WaitEvent::ClientWrite, "the client to accept more output"),
@@ -69,7 +69,7 @@ impl WaitEvent {
             WaitEvent::BufFileRead => ("IO", "BufFileRead"),
             WaitEvent::BufFileWrite => ("IO", "BufFileWrite"),
             WaitEvent::SyncRep => ("IPC", "SyncRep"),
-            WaitEvent::Admission => ("IPC", "Admission"),
+            WaitEvent::TransactionAdmission => ("IPC", "Admission"),
             WaitEvent::PgSleep => ("Timeout", "PgSleep"),
             WaitEvent::ClientRead => ("Client", "ClientRead"),
             WaitEvent::ClientWrite => ("Client", "ClientWrite"),
@@ -80,18 +80,21 @@ impl WaitEvent {
     /// Returns the process-wide totals for this wait event. Returns `None` for the events that occur even in short
     /// statements, because those waits are not timed.
     pub fn totals(self) -> Option<&'static WaitTotals> {
-        static TOTALS: [WaitTotals; WaitEvent::ALL.len()] =
+        static WAIT_TOTALS: [WaitTotals; WaitEvent::ALL.len()] =
             [const { WaitTotals::new() }; WaitEvent::ALL.len()];
         let is_timed = !matches!(
             self,
-            WaitEvent::QuorumCommit | WaitEvent::Admission | WaitEvent::ClientRead | WaitEvent::ClientWrite
+            WaitEvent::QuorumCommit
+                | WaitEvent::TransactionAdmission
+                | WaitEvent::ClientRead
+                | WaitEvent::ClientWrite
         );
-        is_timed.then(|| &TOTALS[self as usize])
+        is_timed.then(|| &WAIT_TOTALS[self as usize])
     }
 
     /// Reports this event for the thread's current session, if any, while `wait` runs.
     pub fn report_during<R>(self, wait: impl FnOnce() -> R) -> R {
-        let sign = CURRENT_SLOT.with_borrow(Clone::clone);
+        let sign = CURRENT_WAIT_EVENT_SLOT.with_borrow(Clone::clone);
         let _shown = sign.as_ref().map(|sign| sign.publish(self));
         let timed = self.totals().map(|totals| (totals, std::time::Instant::now()));
         let result = wait();
@@ -107,7 +110,7 @@ impl WaitEvent {
 
     /// Like [`WaitEvent::report_during`], but also notifies the runtime through [`blocking`](crate::blocking).
     pub fn report_while_blocking<R>(self, wait: impl FnOnce() -> R) -> R {
-        self.report_during(|| crate::blocking(wait))
+        self.report_during(|| crate::run_blocking(wait))
     }
 }
 
@@ -131,9 +134,9 @@ impl WaitEventSlot {
 
     /// Publishes this thread's wait events in this slot while `run` runs.
     pub fn publish_waits_during<T>(&self, run: impl FnOnce() -> T) -> T {
-        let outer = CURRENT_SLOT.replace(Some(self.clone()));
+        let outer = CURRENT_WAIT_EVENT_SLOT.replace(Some(self.clone()));
         let result = run();
-        CURRENT_SLOT.set(outer);
+        CURRENT_WAIT_EVENT_SLOT.set(outer);
         result
     }
 }

@@ -90,7 +90,7 @@ impl Privileges {
 const PRIVILEGE_LETTERS: &[u8; 15] = b"arwdDxtXUCTcsAm";
 
 /// The bootstrap superuser, who counts as the owner of configuration parameters.
-pub const PARAMETER_OWNER: Oid = 10;
+pub const PARAMETER_OWNER_OID: Oid = 10;
 
 /// Privileges that one role granted to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -236,7 +236,7 @@ impl AclObjectKind {
     /// Returns the privileges that apply to this kind of object in the cluster's PostgreSQL version.
     pub fn all_privileges(self) -> Privileges {
         match self {
-            AclObjectKind::Table if Behavior::MaintainPrivilege.is_on() => {
+            AclObjectKind::Table if Behavior::MaintainPrivilege.is_enabled() => {
                 Privileges::ALL_TABLE.union(Privileges::MAINTAIN)
             }
             AclObjectKind::Table => Privileges::ALL_TABLE,

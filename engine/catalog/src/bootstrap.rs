@@ -31,22 +31,22 @@ pub(crate) const OLDEST_CATALOG_VERSION: u64 = 3;
 /// `XX001` if the catalogs have an unsupported version. Also fails if a page cannot be read or written.
 pub fn bootstrap(engine: &Engine) -> PgResult<()> {
     if (OLDEST_CATALOG_VERSION..CATALOG_VERSION)
-        .contains(&engine.space().register_value(ControlRegister::CatalogVersion))
+        .contains(&engine.space().control_register_value(ControlRegister::CatalogVersion))
     {
         engine.space().set_register(ControlRegister::CatalogVersion, CATALOG_VERSION)?;
     }
     crate::version::sync_postgres_version(engine)?;
-    match engine.space().register_value(ControlRegister::CatalogVersion) {
+    match engine.space().control_register_value(ControlRegister::CatalogVersion) {
         CATALOG_VERSION
-            if engine.space().register_value(ControlRegister::BootstrapChecksum)
-                == initial_data::checksum() =>
+            if engine.space().control_register_value(ControlRegister::BootstrapChecksum)
+                == initial_data::initial_data_checksum() =>
         {
             return Ok(());
         }
         CATALOG_VERSION => return write_initial_data(engine, crate::upgrade::upgrade),
         _ => {}
     }
-    engine.sweep_storage()?;
+    engine.free_dead_storage()?;
     // The sweep has just removed anything that an unfinished bootstrap created. If `pg_class` exists, the catalogs are
     // complete and only the version remains to be written.
     let pg_class = RelKey::main(system_rel_node(TEMPLATE1, 1259));
@@ -59,7 +59,7 @@ pub fn bootstrap(engine: &Engine) -> PgResult<()> {
 /// Runs `write` as one transaction, then records that the catalogs match this binary's initial data.
 fn write_initial_data(engine: &Engine, write: fn(&Engine, &Txn) -> PgResult<()>) -> PgResult<()> {
     run_in_transaction(engine, |txn| write(engine, txn).and_then(|()| txn.record_catalog_change()))?;
-    engine.space().set_register(ControlRegister::BootstrapChecksum, initial_data::checksum())
+    engine.space().set_register(ControlRegister::BootstrapChecksum, initial_data::initial_data_checksum())
 }
 
 /// Runs `work` as one transaction without a session.

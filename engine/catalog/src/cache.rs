@@ -13,8 +13,8 @@
 //! 5. A result read from pages is cached only if the key is not pending and its last change is not after the lookup's
 //!    snapshot. The LSN of that change becomes the entry's `valid_from`.
 //!
-//! Last-change LSNs are discarded one shard at a time. The shard's `default_last_change` then serves as the last change
-//! of every key that has no recorded LSN, and is never lower than the real one.
+//! Last-change LSNs are discarded one shard at a time. The shard's `default_last_change_lsn` then serves as the last
+//! change of every key that has no recorded LSN, and is never lower than the real one.
 
 use hashbrown::{Equivalent, HashMap};
 use parking_lot::RwLock;
@@ -79,10 +79,10 @@ pub enum LookupKind {
     MembershipOptions,
     /// A pseudo-key that represents all per-database objects that cached plans do not track individually. It is never
     /// looked up. It is invalidated together with any per-database key that is not [`LookupKind::is_tracked_by_plans`].
-    OtherObjects,
+    AllUntrackedObjects,
     /// A pseudo-key that represents all objects in the shared catalogs that cached plans do not track individually. It
     /// is never looked up, only invalidated.
-    OtherSharedObjects,
+    UntrackedSharedObjects,
 }
 
 impl LookupKind {
@@ -114,7 +114,7 @@ impl LookupKind {
                 | LookupKind::DatabaseByName
                 | LookupKind::TablespaceByOid
                 | LookupKind::TablespaceByName
-                | LookupKind::OtherSharedObjects
+                | LookupKind::UntrackedSharedObjects
         )
     }
 }
@@ -187,7 +187,7 @@ impl Key {
     }
 
     /// Returns the kind of lookup.
-    pub fn lookup(&self) -> LookupKind {
+    pub fn lookup_kind(&self) -> LookupKind {
         self.lookup
     }
 }
@@ -237,18 +237,18 @@ struct Entry {
 #[derive(Debug, Default)]
 struct Shard {
     entries: HashMap<Key, Entry, FxBuildHasher>,
-    /// The LSN of each key's last change. Keys not in the map last changed at or before `default_last_change`.
-    last_changes: HashMap<Key, Lsn, FxBuildHasher>,
+    /// The LSN of each key's last change. Keys not in the map last changed at or before `default_last_change_lsn`.
+    last_change_lsns: HashMap<Key, Lsn, FxBuildHasher>,
     /// For each key, the number of transactions that changed it and are now committing.
     pending_change_counts: HashMap<Key, u32, FxBuildHasher>,
-    default_last_change: Lsn,
+    default_last_change_lsn: Lsn,
 }
 
 impl Shard {
     fn last_change_lsn(&self, key: &KeyRef<'_>) -> Lsn {
-        self.last_changes
+        self.last_change_lsns
             .get(key)
-            .map_or(self.default_last_change, |lsn| (*lsn).max(self.default_last_change))
+            .map_or(self.default_last_change_lsn, |lsn| (*lsn).max(self.default_last_change_lsn))
     }
 }
 
@@ -260,7 +260,7 @@ const MAX_SHARD_ENTRIES: usize = 16 * 1024;
 /// and clearing takes time proportional to capacity, used or not.
 pub(crate) const RETAINED_CAPACITY: usize = 256;
 /// The maximum number of keys for which a cache shard stores the LSN of the last change. At this limit the LSNs are
-/// discarded, and the shard's `default_last_change` is raised to at least the highest of them.
+/// discarded, and the shard's `default_last_change_lsn` is raised to at least the highest of them.
 const MAX_LAST_CHANGE_LSNS: usize = 4 * 1024;
 
 /// The catalog cache of one database. The cache of database 0 serves the shared catalogs.
@@ -270,7 +270,7 @@ pub struct DatabaseCache {
     /// The highest LSN of a commit that changed the catalogs.
     last_change_lsn: AtomicU64,
     /// The number of catalog-changing commits in progress.
-    commits_in_progress: AtomicU64,
+    catalog_commits_in_progress: AtomicU64,
 }
 
 impl DatabaseCache {
@@ -315,7 +315,7 @@ impl DatabaseCache {
 
     /// Clears the key's pending mark and, on commit, records the LSN of the change (rule 3 in the module
     /// documentation).
-    fn end_change(&self, key: &Key, committed: Option<Lsn>) {
+    fn finish_pending_change(&self, key: &Key, committed: Option<Lsn>) {
         let mut shard = self.shard(&key.as_ref()).write();
         let count = shard.pending_change_counts.get_mut(key).expect("an ending key is pending");
         *count -= 1;
@@ -323,12 +323,12 @@ impl DatabaseCache {
             shard.pending_change_counts.remove(key);
         }
         let Some(lsn) = committed else { return };
-        if shard.last_changes.len() >= MAX_LAST_CHANGE_LSNS {
-            let highest = shard.last_changes.values().copied().max().unwrap_or(Lsn::ZERO);
-            shard.default_last_change = shard.default_last_change.max(highest);
-            shard.last_changes.clear();
+        if shard.last_change_lsns.len() >= MAX_LAST_CHANGE_LSNS {
+            let highest = shard.last_change_lsns.values().copied().max().unwrap_or(Lsn::ZERO);
+            shard.default_last_change_lsn = shard.default_last_change_lsn.max(highest);
+            shard.last_change_lsns.clear();
         }
-        let last = shard.last_changes.entry(key.clone()).or_insert(lsn);
+        let last = shard.last_change_lsns.entry(key.clone()).or_insert(lsn);
         *last = (*last).max(lsn);
     }
 
@@ -338,7 +338,7 @@ impl DatabaseCache {
     pub fn visible_catalog_version(&self, snapshot: Lsn) -> Option<Lsn> {
         // The order of the loads matters: if no commit is in progress, `last_change_lsn` covers every commit that a
         // snapshot can include (rule 2).
-        if self.commits_in_progress.load(Ordering::Acquire) != 0 {
+        if self.catalog_commits_in_progress.load(Ordering::Acquire) != 0 {
             return None;
         }
         let last = Lsn::new(self.last_change_lsn.load(Ordering::Acquire));
@@ -351,7 +351,7 @@ impl DatabaseCache {
         self.last_change_lsn.fetch_max(lsn.get(), Ordering::AcqRel);
         for shard in &self.shards {
             let mut shard = shard.write();
-            shard.default_last_change = shard.default_last_change.max(lsn);
+            shard.default_last_change_lsn = shard.default_last_change_lsn.max(lsn);
             shard.entries.clear();
             shard.entries.shrink_to(RETAINED_CAPACITY);
         }
@@ -391,8 +391,8 @@ impl PendingInvalidations {
         shared_cache: Arc<DatabaseCache>,
     ) -> PendingInvalidations {
         let pending = PendingInvalidations { keys, database_cache, shared_cache, commit_lsn: None };
-        pending.shared_cache.commits_in_progress.fetch_add(1, Ordering::AcqRel);
-        pending.database_cache.commits_in_progress.fetch_add(1, Ordering::AcqRel);
+        pending.shared_cache.catalog_commits_in_progress.fetch_add(1, Ordering::AcqRel);
+        pending.database_cache.catalog_commits_in_progress.fetch_add(1, Ordering::AcqRel);
         for key in &pending.keys {
             pending.cache_for_key(key).begin_change(key);
         }
@@ -412,7 +412,7 @@ impl PendingInvalidations {
 impl Drop for PendingInvalidations {
     fn drop(&mut self) {
         for key in &self.keys {
-            self.cache_for_key(key).end_change(key, self.commit_lsn);
+            self.cache_for_key(key).finish_pending_change(key, self.commit_lsn);
         }
         let touched = |shared| self.keys.iter().any(|key| key.lookup.is_shared() == shared);
         for (cache, touched) in [(&self.shared_cache, touched(true)), (&self.database_cache, touched(false))]
@@ -420,7 +420,7 @@ impl Drop for PendingInvalidations {
             if let Some(lsn) = self.commit_lsn.filter(|_| touched) {
                 cache.last_change_lsn.fetch_max(lsn.get(), Ordering::AcqRel);
             }
-            cache.commits_in_progress.fetch_sub(1, Ordering::AcqRel);
+            cache.catalog_commits_in_progress.fetch_sub(1, Ordering::AcqRel);
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::storage_numbers::{
 };
 use crate::store::{WriteStore, catalog_for_row_type};
 use redoubt_access::{Engine, visit_blocks};
-use redoubt_buffer::{Access, PinnedPage, RelKey, RelNode};
+use redoubt_buffer::{AccessHint, PinnedPage, RelKey, RelNode};
 use redoubt_error::PgResult;
 use redoubt_functions::Oid;
 use redoubt_page::{Op, Page};
@@ -199,7 +199,7 @@ fn copy_relation(engine: &Engine, txn: &Txn, from: RelNode, to: RelNode) -> PgRe
     for key in space.relation_forks(from) {
         let source = space.existing_relation(key)?;
         let target = space.create_relation(RelKey { node: to, fork: key.fork }, txn.xid()?.get())?;
-        visit_blocks(space, &source, 0..source.nblocks(), Access::Once, |block, page| {
+        visit_blocks(space, &source, 0..source.nblocks(), AccessHint::Once, |block, page| {
             space.pool().throttle()?;
             let (at, pin) = space.extend(&target, page.kind(), page.special())?;
             assert_eq!(at, block, "nobody else extends a new relation");

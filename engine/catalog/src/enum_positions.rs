@@ -65,7 +65,7 @@ pub(crate) fn sort_position_between(neighbours: [Option<f32>; 2]) -> Option<f32>
 /// Returns candidate (sort position, OID) pairs, best first, for a new enum label that goes between `low` and `high`
 /// when no sort position is free between them. Labels tend to be added in series, so room is left for the next one:
 /// `ascends` means that it is expected to sort after the new label.
-pub(crate) fn candidate_values_between(
+pub(crate) fn candidate_enum_values_between(
     low: EnumValue,
     high: EnumValue,
     ascends: bool,

@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 
 /// The names and columns of the `information_schema` tables that describe SQL conformance. A column is listed with the
 /// base type of its domain.
-pub(crate) static CONFORMANCE_TABLES: [CatalogColumns; 4] = [
+pub(crate) static SQL_CONFORMANCE_TABLES: [CatalogColumns; 4] = [
     CatalogColumns {
         oid: 13391,
         name: "sql_features",
@@ -55,7 +55,7 @@ pub(crate) static CONFORMANCE_TABLES: [CatalogColumns; 4] = [
 /// Returns the `information_schema` tables that describe SQL conformance, with their tuple descriptors, as bootstrap
 /// creates them.
 pub(crate) fn feature_tables() -> &'static [SystemCatalog] {
-    static TABLES: LazyLock<Vec<SystemCatalog>> = LazyLock::new(|| {
+    static FEATURE_TABLES: LazyLock<Vec<SystemCatalog>> = LazyLock::new(|| {
         let attributes: Vec<PgAttribute> = initial_data::typed_rows();
         let table = |columns: &'static CatalogColumns| SystemCatalog {
             oid: columns.oid,
@@ -65,9 +65,9 @@ pub(crate) fn feature_tables() -> &'static [SystemCatalog] {
             columns: *columns,
             indexes: Vec::new(),
         };
-        CONFORMANCE_TABLES.iter().map(table).collect()
+        SQL_CONFORMANCE_TABLES.iter().map(table).collect()
     });
-    &TABLES
+    &FEATURE_TABLES
 }
 
 #[cfg(test)]

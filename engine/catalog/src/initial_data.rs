@@ -43,7 +43,7 @@ pub(crate) fn extension_member_oids(extension: Oid) -> Vec<Oid> {
 }
 
 /// Returns a nonzero checksum of the initial data and of the bodies of system views and functions.
-pub(crate) fn checksum() -> u64 {
+pub(crate) fn initial_data_checksum() -> u64 {
     let (facts, views): (Vec<_>, Vec<_>) =
         (files::current_version_files().collect(), crate::system_views::current_sql_files().collect());
     FxBuildHasher.hash_one((facts, views, crate::sql_bodies::FUNCTION_BODIES)).max(1)
@@ -79,18 +79,18 @@ fn parse_data_file(catalog: &CatalogColumns) -> PgResult<Vec<Vec<Datum>>> {
 /// Fills in Redoubt's own body for a built-in SQL-language function.
 fn fill_function_body(row: &mut [Datum]) {
     const PROLANG_POSITION: usize = 4;
-    const PROSRC: usize = 25;
-    assert_eq!(PgProc::CATALOG.columns[PROSRC].0, "prosrc");
+    const PROSRC_COLUMN_INDEX: usize = 25;
+    assert_eq!(PgProc::CATALOG.columns[PROSRC_COLUMN_INDEX].0, "prosrc");
     if let (Datum::Oid(oid), Datum::Oid(SQL_LANGUAGE)) = (&row[0], &row[PROLANG_POSITION]) {
-        row[PROSRC] = Datum::text(sql_body(*oid).expect("every SQL function has a body"));
+        row[PROSRC_COLUMN_INDEX] = Datum::text(sql_body(*oid).expect("every SQL function has a body"));
     }
 }
 
 /// Fills in the query of a system view's `pg_rewrite` row, using Redoubt's own definition of the view.
 fn fill_view_query(row: &mut [Datum]) -> PgResult<()> {
-    const EV_CLASS: usize = 2;
-    const EV_ACTION: usize = 7;
-    assert_eq!(PgRewrite::CATALOG.columns[EV_ACTION].0, "ev_action");
+    const EV_CLASS_POSITION: usize = 2;
+    const EV_ACTION_POSITION: usize = 7;
+    assert_eq!(PgRewrite::CATALOG.columns[EV_ACTION_POSITION].0, "ev_action");
     // An UPDATE of `pg_settings` acts as SET.
     let rule = match row[1].as_str()? {
         "pg_settings_u" => Some(("new.name = old.name", "SELECT set_config(old.name, new.setting, false)")),
@@ -98,12 +98,13 @@ fn fill_view_query(row: &mut [Datum]) -> PgResult<()> {
         _ => None,
     };
     if let Some((condition, action)) = rule {
-        (row[EV_ACTION - 1], row[EV_ACTION]) = (Datum::text(condition), Datum::text(action));
+        (row[EV_ACTION_POSITION - 1], row[EV_ACTION_POSITION]) =
+            (Datum::text(condition), Datum::text(action));
         return Ok(());
     }
-    let view = relation_name(row[EV_CLASS].as_oid()?);
+    let view = relation_name(row[EV_CLASS_POSITION].as_oid()?);
     let body = view.and_then(crate::system_views::view_query);
-    row[EV_ACTION] = Datum::text(body.ok_or_else(|| PgError::internal("a view has no query"))?);
+    row[EV_ACTION_POSITION] = Datum::text(body.ok_or_else(|| PgError::internal("a view has no query"))?);
     Ok(())
 }
 
@@ -215,7 +216,7 @@ mod tests {
         }
         assert!(count > 10_000, "{count}");
         let mut all =
-            CATALOGS.iter().chain(&crate::feature_tables::CONFORMANCE_TABLES).map(|catalog| catalog.name);
+            CATALOGS.iter().chain(&crate::feature_tables::SQL_CONFORMANCE_TABLES).map(|catalog| catalog.name);
         assert!(
             files::current_version_files().all(|(name, _)| all.any(|catalog| catalog == *name)),
             "they are in order of name"

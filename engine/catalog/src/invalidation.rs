@@ -19,9 +19,13 @@ pub fn keys_of_row(catalog: Oid, row: &[Datum]) -> PgResult<Vec<Key>> {
     {
         keys.add_named_object_keys(catalog, row)?;
     }
-    if let Some(other) = keys.0.iter().map(Key::lookup).find(|lookup| !lookup.is_tracked_by_plans()) {
+    if let Some(other) = keys.0.iter().map(Key::lookup_kind).find(|lookup| !lookup.is_tracked_by_plans()) {
         keys.add_oid(
-            if other.is_shared() { LookupKind::OtherSharedObjects } else { LookupKind::OtherObjects },
+            if other.is_shared() {
+                LookupKind::UntrackedSharedObjects
+            } else {
+                LookupKind::AllUntrackedObjects
+            },
             0,
         );
     }

@@ -60,15 +60,15 @@ pub use memory::MemoryCatalog;
 pub use page_store::PageStore;
 pub use redoubt_access::value as stored_value;
 pub use relation::{
-    ColumnDefault, Index, IndexColumn, Relation, has_storage, join_expressions, missing_value,
+    ColumnDefault, Index, IndexColumn, Relation, has_storage, join_expressions, make_attmissingval,
     split_expressions,
 };
 pub use storage_numbers::{POSTGRES, TEMPLATE0, TEMPLATE1};
-pub use store::{RowId, RowVisitor, Store, StoreSnapshot, WriteStore};
+pub use store::{CatalogSnapshotChoice, RowId, RowVisitor, Store, WriteStore};
 pub use system::{SystemCatalog, SystemIndex, is_system_relation, system_catalog, system_catalogs};
 pub use trigger::{TriggerEvent, TriggerTiming};
 pub use version::postgres_version;
 pub use view::{
-    BTREE, Catalog, CatalogState, CatalogView, Dependencies, DependencyRecording, DerivedOrder, GIST, HASH,
-    RdsRole, SPGIST, SessionCatalog, SortOperators, Type,
+    BTREE, Catalog, CatalogDependencies, CatalogState, CatalogView, DependencyRecording, GIST, HASH,
+    OrderFromBuiltinOperators, RdsRole, SPGIST, SessionCatalog, SortOperators, Type,
 };

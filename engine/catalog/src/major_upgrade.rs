@@ -19,7 +19,7 @@ use crate::page_store::PageStore;
 use crate::store::{RowId, Store};
 use crate::system::SystemCatalog;
 use built_in::CatalogDiff;
-use changes::BuiltInChanges;
+use changes::BuiltInObjectChanges;
 use redoubt_access::Engine;
 use redoubt_buffer::ControlRegister;
 use redoubt_error::PgResult;
@@ -32,7 +32,7 @@ pub struct MajorUpgrade {
     old_version: PostgresVersion,
     new_version: PostgresVersion,
     catalog_diffs: Vec<CatalogDiff>,
-    built_in_changes: BuiltInChanges,
+    built_in_changes: BuiltInObjectChanges,
 }
 
 impl MajorUpgrade {
@@ -43,14 +43,14 @@ impl MajorUpgrade {
     pub fn begin(engine: &Engine, txn: &Txn, new_version: PostgresVersion) -> PgResult<Self> {
         let old_version = PostgresVersion::current();
         // An earlier attempt that was killed may have left behind the storage of the new indexes.
-        engine.sweep_storage()?;
+        engine.free_dead_storage()?;
         crate::version::record_pending_upgrade(engine, new_version, txn.xid()?)?;
         new_version.make_current();
         Ok(Self {
             old_version,
             new_version,
             catalog_diffs: built_in::diff_initial_data(old_version)?,
-            built_in_changes: BuiltInChanges::since_version(old_version),
+            built_in_changes: BuiltInObjectChanges::since_version(old_version),
         })
     }
 
@@ -104,7 +104,9 @@ impl MajorUpgrade {
     /// Fails if a page cannot be written.
     pub fn end(self, engine: &Engine) -> PgResult<()> {
         crate::version::sync_postgres_version(engine)?;
-        engine.space().set_register(ControlRegister::BootstrapChecksum, crate::initial_data::checksum())
+        engine
+            .space()
+            .set_register(ControlRegister::BootstrapChecksum, crate::initial_data::initial_data_checksum())
     }
 
     /// Whether `behavior` is enabled in the new PostgreSQL version but not in the old one.

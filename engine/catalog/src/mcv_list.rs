@@ -50,7 +50,9 @@ impl McvList {
         let mut list = Self::default();
         let Datum::Bytea(bytes) = stored else { return Ok(list) };
         let mut values = ValueReader::new(bytes);
-        let Datum::Array(types) = values.read()? else { return Err(stored.mismatch("pg_mcv_list")) };
+        let Datum::Array(types) = values.read()? else {
+            return Err(stored.type_mismatch_error("pg_mcv_list"));
+        };
         list.types = types.elems.iter().map(Datum::as_oid).collect::<PgResult<_>>()?;
         while !values.is_empty() {
             list.items.push(McvItem {

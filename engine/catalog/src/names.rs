@@ -121,7 +121,7 @@ impl CatalogView<'_> {
     pub fn function_signature(&self, row: &crate::rows::PgProc, path: &[Oid]) -> PgResult<String> {
         let mut visible = false;
         for schema in self.path_without_temp_schema(path) {
-            let procs = self.procs_for_path(&row.proname, path)?;
+            let procs = self.procs_by_name_with_overrides(&row.proname, path)?;
             let same = procs.iter().find(|p| p.pronamespace == schema && p.proargtypes == row.proargtypes);
             if let Some(found) = same {
                 visible = found.oid == row.oid;

@@ -13,7 +13,7 @@ use crate::store::scan_rows;
 use crate::system::system_catalogs;
 use parking_lot::Mutex;
 use redoubt_access::{BTreeScan, Direction, KeyRange, sequence_list};
-use redoubt_buffer::{ReservedLimit, Space};
+use redoubt_buffer::{ReservedIdKind, Space};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid, interrupts};
 use redoubt_version::FIRST_NORMAL_OID;
@@ -51,7 +51,7 @@ impl OidAllocator {
                 *reserved = ReservedOids::reserve_next_range(store.engine().space())?;
             }
             let first = reserved.oids.start;
-            let Some(taken) = reserved.last_used_oid(store, first..first + count)? else {
+            let Some(taken) = reserved.last_used_oid_in_range(store, first..first + count)? else {
                 reserved.oids.start += count;
                 return Ok(first);
             };
@@ -63,13 +63,13 @@ impl OidAllocator {
 
 impl ReservedOids {
     fn reserve_next_range(space: &Space) -> PgResult<Self> {
-        let ceiling = space.reserved_limit(ReservedLimit::Oid);
+        let ceiling = space.reserved_id_limit(ReservedIdKind::Oid);
         let (mut wraps, mut first) = (ceiling >> Oid::BITS, FIRST_NORMAL_OID.max(ceiling as Oid));
         if first.checked_add(OIDS_PER_RESERVATION).is_none() {
             (wraps, first) = (wraps + 1, FIRST_NORMAL_OID);
         }
         space.raise_reserved_limit(
-            ReservedLimit::Oid,
+            ReservedIdKind::Oid,
             wraps << Oid::BITS | u64::from(first + OIDS_PER_RESERVATION),
         )?;
         Ok(Self {
@@ -79,7 +79,7 @@ impl ReservedOids {
         })
     }
 
-    fn last_used_oid(&mut self, store: &PageStore<'_>, wanted: Range<Oid>) -> PgResult<Option<Oid>> {
+    fn last_used_oid_in_range(&mut self, store: &PageStore<'_>, wanted: Range<Oid>) -> PgResult<Option<Oid>> {
         if !self.has_counter_wrapped {
             return Ok(None);
         }

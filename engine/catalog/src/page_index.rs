@@ -25,7 +25,7 @@ pub(crate) fn open_index(
 }
 
 /// Visits, in index order, the visible rows whose leading index columns equal `key`.
-pub(crate) fn probe(
+pub(crate) fn visit_rows_matching_key(
     store: &PageStore<'_>,
     catalog: &'static SystemCatalog,
     index: &SystemIndex,
@@ -102,7 +102,7 @@ pub(crate) fn insert_index_entries(
 }
 
 /// Whether an update changes the key of any index of the catalog, and so needs new index entries.
-pub(crate) fn keys_differ(catalog: &SystemCatalog, old: &[Datum], new: &[Datum]) -> PgResult<bool> {
+pub(crate) fn index_keys_differ(catalog: &SystemCatalog, old: &[Datum], new: &[Datum]) -> PgResult<bool> {
     for index in &catalog.indexes {
         if index_key(catalog, index, old)? != index_key(catalog, index, new)? {
             return Ok(true);

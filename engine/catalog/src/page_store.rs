@@ -5,7 +5,7 @@ use crate::invalidation::keys_of_row;
 use crate::relation::Index;
 use crate::rows::{PgAttrdef, PgClass, PgIndex, PgPolicy, PgRewrite, PgTrigger};
 use crate::storage_numbers::{STORAGE_NUMBERS_PER_DATABASE, system_rel_node};
-use crate::store::{RowId, RowVisitor, Store, StoreSnapshot, WriteStore, probe_one};
+use crate::store::{CatalogSnapshotChoice, RowId, RowVisitor, Store, WriteStore, probe_one};
 use crate::system::{SystemCatalog, SystemIndex, system_catalog};
 use crate::view::{Catalog, CatalogView, SessionCatalog};
 use crate::{index_oids as index, page_index};
@@ -38,7 +38,7 @@ pub struct PageStore<'a> {
 
 struct SnapshotRefresh {
     /// The value of [`Txn::relation_lock_count`] at the last check for catalog changes.
-    seen_lock_count: Cell<u32>,
+    last_seen_relation_lock_count: Cell<u32>,
     /// The newer snapshot that has replaced the store's initial one after a lock was acquired, if any.
     newer_snapshot: RefCell<Option<Snapshot>>,
 }
@@ -73,7 +73,7 @@ impl<'a> PageStore<'a> {
     #[inline]
     pub fn with_refresh_on_lock(&self) -> Self {
         let following = SnapshotRefresh {
-            seen_lock_count: Cell::new(self.txn.relation_lock_count()),
+            last_seen_relation_lock_count: Cell::new(self.txn.relation_lock_count()),
             newer_snapshot: RefCell::default(),
         };
         PageStore { snapshot_refresh: Some(following), ..self.at_snapshot(self.snapshot()) }
@@ -86,7 +86,9 @@ impl<'a> PageStore<'a> {
 
     #[inline]
     fn with_snapshot<T>(&self, read: impl FnOnce(&Snapshot) -> T) -> T {
-        let Some(SnapshotRefresh { seen_lock_count, newer_snapshot }) = &self.snapshot_refresh else {
+        let Some(SnapshotRefresh { last_seen_relation_lock_count: seen_lock_count, newer_snapshot }) =
+            &self.snapshot_refresh
+        else {
             return read(&self.initial_snapshot);
         };
         let (later, granted) = (&mut *newer_snapshot.borrow_mut(), self.txn.relation_lock_count());
@@ -106,7 +108,7 @@ impl<'a> PageStore<'a> {
     #[inline(always)]
     pub fn snapshot_lsn(&self) -> Lsn {
         match &self.snapshot_refresh {
-            Some(SnapshotRefresh { seen_lock_count, newer_snapshot })
+            Some(SnapshotRefresh { last_seen_relation_lock_count: seen_lock_count, newer_snapshot })
                 if seen_lock_count.get() != self.txn.relation_lock_count()
                     || newer_snapshot.borrow().is_some() =>
             {
@@ -201,7 +203,7 @@ impl<'a> PageStore<'a> {
             return Ok(None);
         }
         let default =
-            view.relation_by_oid(table)?.and_then(|table| Some(table.partitioned.as_ref()?.partdefid));
+            view.relation_by_oid(table)?.and_then(|table| Some(table.partition_key_row.as_ref()?.partdefid));
         Ok(default.filter(|oid| *oid != 0))
     }
 
@@ -225,7 +227,7 @@ impl<'a> PageStore<'a> {
 
     /// Records the invalidations for these changed rows, and advances the command counter so that later reads see the
     /// change.
-    fn finish_change(&self, catalog: &SystemCatalog, rows: &[&[Datum]]) -> PgResult<()> {
+    fn invalidate_and_advance_command(&self, catalog: &SystemCatalog, rows: &[&[Datum]]) -> PgResult<()> {
         rows.iter().try_for_each(|row| self.invalidate(catalog, row))?;
         self.txn.advance_command()?;
         if let [_, new] = rows {
@@ -256,12 +258,12 @@ impl<'a> PageStore<'a> {
     /// # Errors
     /// Fails if a catalog page cannot be written.
     pub fn overwrite(&self, catalog: &'static SystemCatalog, id: RowId, row: &[Datum]) -> PgResult<bool> {
-        self.overwrite_version(catalog, id, None, row)
+        self.overwrite_if_xmin_matches(catalog, id, None, row)
     }
 
     /// Like [`PageStore::overwrite`]. If `xmin` is given, overwrites the row only if that transaction created the
     /// version at this TID.
-    fn overwrite_version(
+    fn overwrite_if_xmin_matches(
         &self,
         catalog: &'static SystemCatalog,
         id: RowId,
@@ -271,7 +273,7 @@ impl<'a> PageStore<'a> {
         let mut tuple = Vec::new();
         form_tuple(&catalog.desc, row, &mut tuple)?;
         self.txn.record_catalog_change()?;
-        let pending = self.session.begin_overwrite(keys_of_row(catalog.oid, row)?);
+        let pending = self.session.begin_in_place_invalidation(keys_of_row(catalog.oid, row)?);
         if !self.heap(catalog)?.update_in_place(Tid::new(id.block, id.slot), xmin, &tuple)? {
             return Ok(false);
         }
@@ -314,7 +316,7 @@ impl<'a> PageStore<'a> {
                     *value = new[at].clone();
                 }
             }
-            self.overwrite_version(catalog, row_id(next), Some(updater), &row)?;
+            self.overwrite_if_xmin_matches(catalog, row_id(next), Some(updater), &row)?;
             tid = next;
         }
     }
@@ -380,7 +382,7 @@ impl Store for PageStore<'_> {
 
     fn probe(&self, index: &'static SystemIndex, key: &[Datum], visit: &mut RowVisitor<'_>) -> PgResult<()> {
         let catalog = system_catalog(index.catalog).expect("an index has its catalog");
-        page_index::probe(self, catalog, index, key, visit)
+        page_index::visit_rows_matching_key(self, catalog, index, key, visit)
     }
 }
 
@@ -399,7 +401,7 @@ impl WriteStore for PageStore<'_> {
         if let Some(script) = &mut *self.session.extension_script().lock() {
             script.record_inserted_row(catalog.oid, row);
         }
-        self.finish_change(catalog, &[row])?;
+        self.invalidate_and_advance_command(catalog, &[row])?;
         Ok(row_id(tid))
     }
 
@@ -412,7 +414,7 @@ impl WriteStore for PageStore<'_> {
     ) -> PgResult<RowId> {
         let mut tuple = Vec::new();
         form_tuple(&catalog.desc, new, &mut tuple)?;
-        let indexed_column_changed = page_index::keys_differ(catalog, old, new)?;
+        let indexed_column_changed = page_index::index_keys_differ(catalog, old, new)?;
         let options = UpdateOptions {
             key_changed: true,
             indexed_column_changed,
@@ -425,7 +427,7 @@ impl WriteStore for PageStore<'_> {
         if !updated.is_hot {
             page_index::insert_index_entries(self, catalog, &heap, new, updated.tid)?;
         }
-        self.finish_change(catalog, &[old, new])?;
+        self.invalidate_and_advance_command(catalog, &[old, new])?;
         let id = row_id(updated.tid);
         match with_concurrent_relhasindex(catalog, &heap, tid, old, new)? {
             Some(indexed) => self.update(catalog, id, new, &indexed),
@@ -458,9 +460,9 @@ impl WriteStore for PageStore<'_> {
             }
             // Dropping a table counts as a write to all of its rows.
             let table = TableId { database: self.session.database(), relation: row.oid };
-            self.txn.record_serializable_write(table, redoubt_txn::WriteTarget::Table)?;
+            self.txn.record_serializable_write(table, redoubt_txn::PredicateCheckTarget::Table)?;
         }
-        self.finish_change(catalog, &[old])
+        self.invalidate_and_advance_command(catalog, &[old])
     }
 
     fn allocate_oid(&self) -> PgResult<Oid> {
@@ -511,9 +513,9 @@ impl WriteStore for PageStore<'_> {
         Ok((now.lsn() != self.initial_snapshot.lsn()).then(|| Box::new(self.at_snapshot(now)) as _))
     }
 
-    fn at_fixed_snapshot(&self, moment: StoreSnapshot) -> Option<Box<dyn WriteStore + '_>> {
+    fn at_fixed_snapshot(&self, moment: CatalogSnapshotChoice) -> Option<Box<dyn WriteStore + '_>> {
         self.snapshot_refresh.as_ref()?;
-        Some(Box::new(self.at_snapshot(if moment == StoreSnapshot::Initial {
+        Some(Box::new(self.at_snapshot(if moment == CatalogSnapshotChoice::Initial {
             self.initial_snapshot.clone()
         } else {
             self.snapshot()

@@ -139,7 +139,7 @@ impl CatalogView<'_> {
         let has_arguments = matches!(kind, RegKind::Procedure | RegKind::Type);
         let name = text.split_once('(').filter(|_| has_arguments).map_or(text, |(name, _)| name);
         let parts = split_name(name).unwrap_or_default();
-        if Behavior::SoftRegInput.choose(kind == RegKind::Type, kind != RegKind::Operator)
+        if Behavior::SoftRegInput.select_if_enabled(kind == RegKind::Type, kind != RegKind::Operator)
             && let [.., schema, _] = &parts[..]
             && let Ok(None) = self.namespace_by_name(schema)
         {
@@ -245,7 +245,7 @@ impl CatalogView<'_> {
         path: &[Oid],
     ) -> PgResult<Vec<Arc<PgProc>>> {
         let schemas = self.routine_search_schemas(schema, path);
-        let all = self.procs_for_path(name, &schemas)?;
+        let all = self.procs_by_name_with_overrides(name, &schemas)?;
         let mut found: Vec<Arc<PgProc>> = Vec::new();
         for schema in schemas {
             for row in all.iter().filter(|row| row.pronamespace == schema) {

@@ -40,7 +40,7 @@ pub struct Relation {
     /// The `pg_attribute` row of each column, in the same order as `desc`.
     pub attributes: Vec<PgAttribute>,
     /// `attstorage` and `attcompression` of each column.
-    pub column_storage: Arc<[(char, char)]>,
+    pub storage_and_compression_by_column: Arc<[(char, char)]>,
     /// The OIDs of the relation's indexes, in ascending order. Use the catalog view to look each one up.
     pub indexes: Vec<Oid>,
     /// The OID of the index that enforces the primary key, if there is one.
@@ -58,7 +58,7 @@ pub struct Relation {
     /// A sequence's parameters.
     pub sequence: Option<PgSequence>,
     /// The partitioning strategy and key, for a partitioned table.
-    pub partitioned: Option<PgPartitionedTable>,
+    pub partition_key_row: Option<PgPartitionedTable>,
     /// The parent tables, in inheritance order. A partition has exactly one.
     pub parents: Vec<Oid>,
     /// The `pg_class` row itself.
@@ -132,7 +132,10 @@ impl Relation {
             node: rel_node_for_class(&class, database),
             persistence: class.relpersistence,
             desc: table_descriptor(store, database, &attributes)?,
-            column_storage: attributes.iter().map(|row| (row.attstorage, row.attcompression)).collect(),
+            storage_and_compression_by_column: attributes
+                .iter()
+                .map(|row| (row.attstorage, row.attcompression))
+                .collect(),
             attributes,
             primary_key: indexes.iter().find(|row| row.indisprimary).map(|row| row.indexrelid),
             indexes: indexes.iter().map(|row| row.indexrelid).collect(),
@@ -142,7 +145,7 @@ impl Relation {
             rules: Vec::new(),
             policies: Vec::new(),
             sequence: None,
-            partitioned: None,
+            partition_key_row: None,
             parents: Vec::new(),
             class,
         };
@@ -177,7 +180,7 @@ impl Relation {
         self.parents = parents.iter().map(|row| row.inhparent).collect();
         match self.kind {
             'S' => self.sequence = probe_one(store, index::SEQUENCE_SEQRELID, key)?,
-            'p' => self.partitioned = probe_one(store, index::PARTITIONED_PARTRELID, key)?,
+            'p' => self.partition_key_row = probe_one(store, index::PARTITIONED_PARTRELID, key)?,
             _ => {}
         }
         Ok(())
@@ -210,7 +213,11 @@ impl Relation {
 
     /// Returns this table's constraint that corresponds to an ancestor's. A CHECK is matched by name, and a NOT NULL by
     /// column.
-    pub fn matching_constraint(&self, ancestor: &Relation, row: &PgConstraint) -> Option<&Arc<PgConstraint>> {
+    pub fn constraint_matching_ancestor(
+        &self,
+        ancestor: &Relation,
+        row: &PgConstraint,
+    ) -> Option<&Arc<PgConstraint>> {
         match ancestor.not_null_column(row) {
             Some(column) => self.not_null_constraint(&column.attname),
             None => self.check_constraints().find(|own| own.conname == row.conname),
@@ -354,7 +361,7 @@ fn column_descriptor(row: &PgAttribute) -> Attribute {
 }
 
 /// Builds the `attmissingval` for a value: a one-element array of the column's type.
-pub fn missing_value(type_oid: Oid, value: Datum) -> Datum {
+pub fn make_attmissingval(type_oid: Oid, value: Datum) -> Datum {
     Datum::Array(Arc::new(ArrayValue::from_elems(type_oid, vec![value])))
 }
 

@@ -12,7 +12,7 @@ pub fn sql_body(function: Oid) -> Option<&'static str> {
 
 /// The body of `timetz + date`, `interval + time` and similar operators, which call the same operator with swapped
 /// operands.
-const SWAPPED_ADDITION_SQL: &str = "SELECT $2 + $1";
+const SWAPPED_OPERANDS_ADDITION_SQL: &str = "SELECT $2 + $1";
 const OVERLAPS_INTERVAL_INTERVAL_SQL: &str = "SELECT ($1, $1 + $2) OVERLAPS ($3, $3 + $4)";
 const OVERLAPS_END_INTERVAL_SQL: &str = "SELECT ($1, $2) OVERLAPS ($3, $3 + $4)";
 const OVERLAPS_INTERVAL_END_SQL: &str = "SELECT ($1, $1 + $2) OVERLAPS ($3, $4)";
@@ -30,8 +30,8 @@ pub(crate) static FUNCTION_BODIES: &[(Oid, &str)] = &[
     (1216, "SELECT description FROM pg_description WHERE objoid = $1 AND classoid = 1259 AND objsubid = $2"),
     (1285, "SELECT quote_literal(CAST($1 AS text))"),
     (1290, "SELECT quote_nullable(CAST($1 AS text))"),
-    (1296, SWAPPED_ADDITION_SQL),
-    (1298, SWAPPED_ADDITION_SQL),
+    (1296, SWAPPED_OPERANDS_ADDITION_SQL),
+    (1298, SWAPPED_OPERANDS_ADDITION_SQL),
     (1305, OVERLAPS_INTERVAL_INTERVAL_SQL),
     (1306, OVERLAPS_END_INTERVAL_SQL),
     (1307, OVERLAPS_INTERVAL_END_SQL),
@@ -50,7 +50,7 @@ pub(crate) static FUNCTION_BODIES: &[(Oid, &str)] = &[
     (1810, "SELECT 8 * octet_length($1)"),
     (1811, "SELECT 8 * octet_length($1)"),
     (1812, "SELECT length($1)"),
-    (1848, SWAPPED_ADDITION_SQL),
+    (1848, SWAPPED_OPERANDS_ADDITION_SQL),
     (
         1993,
         "SELECT d.description FROM pg_shdescription d JOIN pg_class c ON c.oid = d.classoid \
@@ -64,17 +64,17 @@ pub(crate) static FUNCTION_BODIES: &[(Oid, &str)] = &[
     (2059, "SELECT age(CAST(current_date AS timestamp), $1)"),
     (2074, "SELECT \"substring\"($1, similar_to_escape($2, $3))"),
     (2325, "SELECT pg_relation_size($1, 'main')"),
-    (2546, SWAPPED_ADDITION_SQL),
-    (2547, SWAPPED_ADDITION_SQL),
-    (2548, SWAPPED_ADDITION_SQL),
-    (2549, SWAPPED_ADDITION_SQL),
-    (2550, SWAPPED_ADDITION_SQL),
-    (2631, SWAPPED_ADDITION_SQL),
+    (2546, SWAPPED_OPERANDS_ADDITION_SQL),
+    (2547, SWAPPED_OPERANDS_ADDITION_SQL),
+    (2548, SWAPPED_OPERANDS_ADDITION_SQL),
+    (2549, SWAPPED_OPERANDS_ADDITION_SQL),
+    (2550, SWAPPED_OPERANDS_ADDITION_SQL),
+    (2631, SWAPPED_OPERANDS_ADDITION_SQL),
     (2932, "SELECT xpath($1, $2, CAST('{}' AS text[]))"),
     (3050, "SELECT xpath_exists($1, $2, CAST('{}' AS text[]))"),
     (3935, "SELECT pg_sleep(CAST(extract(epoch FROM $1 + clock_timestamp() - clock_timestamp()) AS float8))"),
     (3936, "SELECT pg_sleep(CAST(extract(epoch FROM $1) - extract(epoch FROM clock_timestamp()) AS float8))"),
-    (5023, SWAPPED_ADDITION_SQL),
+    (5023, SWAPPED_OPERANDS_ADDITION_SQL),
     (6183, TS_DEBUG_SQL),
     (6184, "SELECT * FROM ts_debug(get_current_ts_config(), $1)"),
     // Aurora compatibility functions, starting with `aurora_version`. Values that are not measured are NULL

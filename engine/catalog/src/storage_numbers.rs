@@ -5,7 +5,7 @@
 //! before any catalog can be read, so their numbers are computed: `template1` and the shared catalogs use the
 //! relfilenodes directly, and every other database has its own block of numbers.
 
-use crate::feature_tables::CONFORMANCE_TABLES;
+use crate::feature_tables::SQL_CONFORMANCE_TABLES;
 use crate::index_oids;
 use crate::rows::PgClass;
 use crate::system::system_catalogs;
@@ -29,7 +29,8 @@ pub(crate) const STORAGE_NUMBERS_PER_DATABASE: u32 = 512;
 const BOOTSTRAP_STORAGE_NUMBERS: Range<u32> = 8192..8192 + 2 * STORAGE_NUMBERS_PER_DATABASE;
 /// The shared relations that later PostgreSQL versions added. They are not given a position in a database's range of
 /// storage numbers, so that an upgrade does not renumber other relations.
-const LATER_SHARED_RELATIONS: [Oid; 2] = [index_oids::AUTH_MEMBERS_GRANTOR, index_oids::AUTH_MEMBERS_OID];
+const SHARED_RELATIONS_ADDED_LATER: [Oid; 2] =
+    [index_oids::AUTH_MEMBERS_GRANTOR, index_oids::AUTH_MEMBERS_OID];
 
 /// The sorted OIDs of the system catalogs, their indexes and the prepopulated `information_schema` tables. A relation's
 /// position in this list determines its offset in the range of storage numbers reserved for each database.
@@ -39,7 +40,7 @@ static SYSTEM_RELATIONS: PerVersion<Vec<Oid>> = PerVersion::new(|| {
         oids.push(catalog.oid);
         oids.extend(catalog.indexes.iter().map(|index| index.oid));
     }
-    oids.extend(CONFORMANCE_TABLES.iter().map(|table| table.oid));
+    oids.extend(SQL_CONFORMANCE_TABLES.iter().map(|table| table.oid));
     oids.sort_unstable();
     assert!(oids.len() <= STORAGE_NUMBERS_PER_DATABASE as usize, "a block has room for the system relations");
     assert!(
@@ -56,7 +57,10 @@ static SYSTEM_RELATIONS: PerVersion<Vec<Oid>> = PerVersion::new(|| {
 pub(crate) fn system_rel_node(database: Oid, relation: Oid) -> RelNode {
     let at = SYSTEM_RELATIONS.binary_search(&relation).expect("a system relation");
     let place = at
-        - LATER_SHARED_RELATIONS.iter().filter(|oid| **oid < relation && is_system_filenode(**oid)).count();
+        - SHARED_RELATIONS_ADDED_LATER
+            .iter()
+            .filter(|oid| **oid < relation && is_system_filenode(**oid))
+            .count();
     let block = match database {
         0 | TEMPLATE1 => return RelNode(relation),
         TEMPLATE0 => BOOTSTRAP_STORAGE_NUMBERS.start,
@@ -96,7 +100,7 @@ pub(crate) fn unshared_system_relations() -> impl Iterator<Item = Oid> {
     let unshared = system_catalogs().iter().filter(|catalog| !catalog.shared);
     unshared
         .flat_map(|catalog| std::iter::once(catalog.oid).chain(catalog.indexes.iter().map(|index| index.oid)))
-        .chain(CONFORMANCE_TABLES.iter().map(|table| table.oid))
+        .chain(SQL_CONFORMANCE_TABLES.iter().map(|table| table.oid))
 }
 
 #[cfg(test)]

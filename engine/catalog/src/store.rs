@@ -145,14 +145,14 @@ pub trait WriteStore: Store {
 
     /// If this store refreshes its snapshot after relation locks, returns a store that stays at one snapshot: the
     /// initial or the current one, as the argument selects. Otherwise returns `None`.
-    fn at_fixed_snapshot(&self, _moment: StoreSnapshot) -> Option<Box<dyn WriteStore + '_>> {
+    fn at_fixed_snapshot(&self, _moment: CatalogSnapshotChoice) -> Option<Box<dyn WriteStore + '_>> {
         None
     }
 }
 
 /// Selects which snapshot to read with, in a catalog store that takes a new snapshot after acquiring locks.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum StoreSnapshot {
+pub enum CatalogSnapshotChoice {
     /// The snapshot that the store was created with.
     Initial,
     /// The store's current snapshot, which has been refreshed after each lock acquired so far.

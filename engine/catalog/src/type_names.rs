@@ -184,8 +184,8 @@ fn resolve_time_type(oid: Oid, name: &str, zone: &str, modifiers: &[i32]) -> PgR
 }
 
 fn resolve_interval_type(fields: &[&str], modifiers: &[i32]) -> PgResult<Option<(Oid, i32)>> {
-    const FULL_RANGE: i32 = 0x7fff;
-    const FULL_PRECISION: i32 = 0xffff;
+    const INTERVAL_FULL_RANGE: i32 = 0x7fff;
+    const INTERVAL_FULL_PRECISION: i32 = 0xffff;
     let bit = |field: &str| match field {
         "month" => Some(1 << 1),
         "year" => Some(1 << 2),
@@ -196,7 +196,7 @@ fn resolve_interval_type(fields: &[&str], modifiers: &[i32]) -> PgResult<Option<
         _ => None,
     };
     let range = match fields {
-        [] => FULL_RANGE,
+        [] => INTERVAL_FULL_RANGE,
         [one] => match bit(one) {
             Some(bit) => bit,
             None => return Ok(None),
@@ -212,7 +212,7 @@ fn resolve_interval_type(fields: &[&str], modifiers: &[i32]) -> PgResult<Option<
     };
     let precision = match *modifiers {
         [] if fields.is_empty() => return Ok(Some((t::INTERVAL, -1))),
-        [] => FULL_PRECISION,
+        [] => INTERVAL_FULL_PRECISION,
         [precision] if precision >= 0 => precision.min(MAX_TIME_PRECISION),
         [precision] => {
             return Err(out_of_range_error(format!("INTERVAL({precision}) precision must not be negative")));

@@ -66,7 +66,7 @@ pub(crate) fn upgrade(engine: &Engine, txn: &Txn) -> PgResult<()> {
         let mut upgrade = DatabaseUpgrade {
             store,
             added_objects: FxHashSet::default(),
-            absent_objects: FxHashSet::default(),
+            missing_built_in_objects: FxHashSet::default(),
         };
         upgrade.find_dropped_schemas()?;
         upgrade.find_dropped_extensions()?;
@@ -86,14 +86,14 @@ struct DatabaseUpgrade<'a> {
     added_objects: FxHashSet<(Oid, Oid)>,
     /// The built-in objects that this database will still lack after the update. Objects that refer to them are not
     /// added either.
-    absent_objects: FxHashSet<Oid>,
+    missing_built_in_objects: FxHashSet<Oid>,
 }
 
 impl DatabaseUpgrade<'_> {
     fn find_dropped_schemas(&mut self) -> PgResult<()> {
         for schema in initial_data::typed_rows::<PgNamespace>() {
             if self.store.view().namespace_by_oid(schema.oid)?.is_none() {
-                self.absent_objects.insert(schema.oid);
+                self.missing_built_in_objects.insert(schema.oid);
             }
         }
         Ok(())
@@ -103,7 +103,7 @@ impl DatabaseUpgrade<'_> {
         let present = self.store.view().scan::<PgExtension>()?;
         for extension in initial_data::typed_rows::<PgExtension>() {
             if present.iter().all(|row| row.oid != extension.oid) {
-                self.absent_objects.extend(initial_data::extension_member_oids(extension.oid));
+                self.missing_built_in_objects.extend(initial_data::extension_member_oids(extension.oid));
             }
         }
         Ok(())
@@ -134,7 +134,7 @@ impl DatabaseUpgrade<'_> {
         {
             // Casts and operator family members are excluded: nothing refers to them by OID, and other objects may have
             // the same OIDs.
-            self.absent_objects.insert(oid);
+            self.missing_built_in_objects.insert(oid);
         }
         Ok(())
     }
@@ -142,7 +142,9 @@ impl DatabaseUpgrade<'_> {
     /// Whether a row of the initial data can be added. It cannot if it conflicts with a user's object, refers to a
     /// dropped schema or other absent object, or describes a dropped table, whose storage no longer exists.
     fn can_add_row(&self, catalog: &'static SystemCatalog, fact: &[Datum]) -> PgResult<bool> {
-        if fact.iter().any(|value| matches!(value, Datum::Oid(oid) if self.absent_objects.contains(oid)))
+        if fact
+            .iter()
+            .any(|value| matches!(value, Datum::Oid(oid) if self.missing_built_in_objects.contains(oid)))
             || catalog.oid == class::RELATION && PgClass::from_datums(fact)?.has_storage()
         {
             return Ok(false);

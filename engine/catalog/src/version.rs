@@ -14,7 +14,7 @@ use redoubt_version::PostgresVersion;
 /// A flag that is set in the stored PostgreSQL major version from volume format 5 on. Its purpose is to stop a standby
 /// that runs release 0.3.0, which does not recognize the flagged version. Such a standby ignores the catalog version,
 /// and would otherwise misread the newer indexes.
-const FORMAT_5_FLAG: u8 = 0x80;
+const VOLUME_FORMAT_5_FLAG: u8 = 0x80;
 
 /// Returns a volume's PostgreSQL version, or `None` if it has no catalogs yet. Every instance calls this at startup,
 /// and a standby after each replay.
@@ -23,18 +23,19 @@ const FORMAT_5_FLAG: u8 = 0x80;
 /// `0A000` for an unsupported PostgreSQL version, `XX001` for an unsupported catalog version. Also fails if a page
 /// cannot be read.
 pub fn postgres_version(engine: &Engine) -> PgResult<Option<PostgresVersion>> {
-    let catalogs = engine.space().register_value(ControlRegister::CatalogVersion);
+    let catalogs = engine.space().control_register_value(ControlRegister::CatalogVersion);
     if catalogs != 0 && !(OLDEST_CATALOG_VERSION..=CATALOG_VERSION).contains(&catalogs) {
         let message = format!("the catalogs are of version {catalogs}, this program needs {CATALOG_VERSION}");
         return Err(PgError::data_corrupted(message));
     }
-    let register = engine.space().register_value(ControlRegister::PostgresVersion);
+    let register = engine.space().control_register_value(ControlRegister::PostgresVersion);
     if register == 0 {
         return Ok((catalogs != 0).then(PostgresVersion::default));
     }
     let [before, after, ..] = register.to_le_bytes();
     let upgrade = engine.txns().xid_state_blocking(Xid::new(register >> 16))?;
-    let major = if matches!(upgrade, XidState::Committed(_)) { after } else { before & !FORMAT_5_FLAG };
+    let major =
+        if matches!(upgrade, XidState::Committed(_)) { after } else { before & !VOLUME_FORMAT_5_FLAG };
     PostgresVersion::from_major(major.into()).map(Some).ok_or_else(|| {
         let message = format!("the cluster is at PostgreSQL {major}, which this program does not support");
         PgError::new(code::FEATURE_NOT_SUPPORTED, message)
@@ -43,7 +44,7 @@ pub fn postgres_version(engine: &Engine) -> PgResult<Option<PostgresVersion>> {
 
 /// Records that the volume will have PostgreSQL version `to` once transaction `xid` commits.
 pub(crate) fn record_pending_upgrade(engine: &Engine, to: PostgresVersion, xid: Xid) -> PgResult<()> {
-    let versions = PostgresVersion::current().major() | u32::from(FORMAT_5_FLAG) | to.major() << 8;
+    let versions = PostgresVersion::current().major() | u32::from(VOLUME_FORMAT_5_FLAG) | to.major() << 8;
     engine.space().set_register(ControlRegister::PostgresVersion, xid.get() << 16 | u64::from(versions))
 }
 
@@ -52,8 +53,8 @@ pub(crate) fn record_pending_upgrade(engine: &Engine, to: PostgresVersion, xid: 
 pub(crate) fn sync_postgres_version(engine: &Engine) -> PgResult<()> {
     let version = postgres_version(engine)?.unwrap_or_else(PostgresVersion::current);
     version.make_current();
-    let settled = u64::from(version.major()) | u64::from(FORMAT_5_FLAG);
-    if engine.space().register_value(ControlRegister::PostgresVersion) == settled {
+    let settled = u64::from(version.major()) | u64::from(VOLUME_FORMAT_5_FLAG);
+    if engine.space().control_register_value(ControlRegister::PostgresVersion) == settled {
         return Ok(());
     }
     engine.space().set_register(ControlRegister::PostgresVersion, settled)

@@ -16,8 +16,8 @@ mod text_search;
 mod types;
 
 pub use access::{BTREE, GIST, HASH, SPGIST, SortOperators};
-pub use class_order::DerivedOrder;
-pub use dependencies::{Dependencies, DependencyRecording};
+pub use class_order::OrderFromBuiltinOperators;
+pub use dependencies::{CatalogDependencies, DependencyRecording};
 pub use rds_roles::RdsRole;
 pub use types::Type;
 
@@ -67,7 +67,7 @@ impl Catalog {
             database,
             database_cache,
             shared_cache: self.shared_cache.clone(),
-            local: LocalCatalog::default(),
+            local: TransactionLocalCatalog::default(),
             dependency_recorder: Default::default(),
         }
     }
@@ -102,7 +102,7 @@ pub struct SessionCatalog {
     database: Oid,
     database_cache: Arc<DatabaseCache>,
     shared_cache: Arc<DatabaseCache>,
-    local: LocalCatalog,
+    local: TransactionLocalCatalog,
     dependency_recorder: dependencies::DependencyRecorder,
 }
 
@@ -138,8 +138,8 @@ impl SessionCatalog {
     /// transaction now sees a different set of its own changes.
     pub fn record_change(&self, keys: impl IntoIterator<Item = Key>) {
         let mut local = self.local.state.lock();
-        self.local.generation.fetch_add(1, Ordering::Relaxed);
-        local.clear_results();
+        self.local.uncommitted_change_generation.fetch_add(1, Ordering::Relaxed);
+        local.clear_lookup_results();
         local.changed_keys.extend(keys);
         self.local.has_changes.store(!local.changed_keys.is_empty(), Ordering::Release);
     }
@@ -190,7 +190,7 @@ impl SessionCatalog {
 
     /// Marks the cache entries for `keys` as about to change, before a catalog row is overwritten in place
     /// (non-transactionally). Use the result in the same way as that of [`SessionCatalog::begin_commit`].
-    pub(crate) fn begin_overwrite(&self, keys: Vec<Key>) -> PendingInvalidations {
+    pub(crate) fn begin_in_place_invalidation(&self, keys: Vec<Key>) -> PendingInvalidations {
         PendingInvalidations::begin(keys, self.database_cache.clone(), self.shared_cache.clone())
     }
 
@@ -202,7 +202,7 @@ impl SessionCatalog {
             local.changed_keys.shrink_to(RETAINED_CAPACITY);
             local.new_enum_labels.clear();
             local.new_enums.clear();
-            local.clear_results();
+            local.clear_lookup_results();
             self.local.has_changes.store(false, Ordering::Release);
         }
     }
@@ -220,13 +220,13 @@ pub struct CatalogState {
 /// Transaction-local catalog state: the lookup keys that must bypass the shared caches because this transaction changed
 /// them, and the results read for those keys.
 #[derive(Debug, Default)]
-struct LocalCatalog {
+struct TransactionLocalCatalog {
     journal: parking_lot::Mutex<Option<crate::ddl::DdlJournal>>,
     extension_script: parking_lot::Mutex<Option<crate::ddl::ExtensionScript>>,
     has_changes: AtomicBool,
     /// A counter that is incremented whenever the set of uncommitted catalog changes visible to this session's
     /// transaction changes.
-    generation: AtomicU64,
+    uncommitted_change_generation: AtomicU64,
     state: Mutex<TransactionCatalogState>,
 }
 
@@ -236,22 +236,22 @@ struct TransactionCatalogState {
     /// The lookup results that are cached only for this transaction, each with the LSN of the snapshot it was read
     /// with. The LSN is needed because other transactions may change the same object; for example, two can create
     /// indexes on a table concurrently.
-    results: HashMap<Key, (Lsn, LookupResult), FxBuildHasher>,
+    lookup_results: HashMap<Key, (Lsn, LookupResult), FxBuildHasher>,
     /// The labels that the transaction has added to enum types.
     new_enum_labels: Vec<Oid>,
     new_enums: Vec<Oid>,
 }
 
 impl TransactionCatalogState {
-    fn clear_results(&mut self) {
-        self.results.clear();
-        if self.results.capacity() > 2 * RETAINED_CAPACITY {
-            self.results.shrink_to(RETAINED_CAPACITY);
+    fn clear_lookup_results(&mut self) {
+        self.lookup_results.clear();
+        if self.lookup_results.capacity() > 2 * RETAINED_CAPACITY {
+            self.lookup_results.shrink_to(RETAINED_CAPACITY);
         }
     }
 }
 
-impl LocalCatalog {
+impl TransactionLocalCatalog {
     #[inline]
     fn is_modified(&self) -> bool {
         self.has_changes.load(Ordering::Acquire)
@@ -292,7 +292,7 @@ impl<'a> CatalogView<'a> {
     pub fn state(&self) -> Option<CatalogState> {
         let local = &self.session.local;
         let local_change_generation =
-            if local.is_modified() { local.generation.load(Ordering::Relaxed) } else { 0 };
+            if local.is_modified() { local.uncommitted_change_generation.load(Ordering::Relaxed) } else { 0 };
         let version = self.session.database_cache.visible_catalog_version(self.snapshot_lsn)?;
         Some(CatalogState {
             version: version.max(self.session.shared_cache.visible_catalog_version(self.snapshot_lsn)?),
@@ -344,14 +344,14 @@ impl<'a> CatalogView<'a> {
         if local.is_modified() {
             let state = local.state.lock();
             if state.changed_keys.contains(&key) {
-                if let Some((read_at, answer)) = state.results.get(&key)
+                if let Some((read_at, answer)) = state.lookup_results.get(&key)
                     && (self.snapshot_lsn <= *read_at || cache.is_unchanged(&key, *read_at))
                 {
                     return Ok(answer.clone());
                 }
                 drop(state);
                 let answer = load(self.store)?;
-                local.state.lock().results.insert(key.to_key(), (self.snapshot_lsn, answer.clone()));
+                local.state.lock().lookup_results.insert(key.to_key(), (self.snapshot_lsn, answer.clone()));
                 return Ok(answer);
             }
         }

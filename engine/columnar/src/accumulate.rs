@@ -3,7 +3,7 @@
 //! Each accumulator has one state per group. `update_batch` may be called without arrays, just to create the groups.
 
 use crate::error::to_datafusion;
-use crate::repr::{ColumnBuilder, ColumnReader, Repr, widen_to_int64};
+use crate::repr::{ArrowRepr, ColumnBuilder, ColumnReader, widen_to_int64};
 use crate::{batch_sums, decimal};
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Decimal128Array, Int64Array};
 use arrow::datatypes::Int64Type;
@@ -11,7 +11,7 @@ use datafusion_common::Result;
 use datafusion_expr::{EmitTo, GroupsAccumulator};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::numeric::Numeric;
-use redoubt_functions::{CallContext, Datum, PlainEnv, builtin};
+use redoubt_functions::{CallContext, Datum, PlainEnv, find_builtin_by_prosrc};
 use redoubt_functions::{compare, types};
 use std::sync::{Arc, LazyLock};
 
@@ -134,12 +134,12 @@ pub(crate) fn partial_state_per_row(
 /// The accumulator for `sum` of integers. Sums are exact in 128 bits, which no number of rows can overflow.
 pub(crate) struct IntegerSumAccumulator {
     /// The result type: int8 or numeric.
-    result_repr: Repr,
+    result_repr: ArrowRepr,
     sums: Vec<Option<i128>>,
 }
 
 impl IntegerSumAccumulator {
-    pub(crate) fn new(result_repr: Repr) -> Self {
+    pub(crate) fn new(result_repr: ArrowRepr) -> Self {
         IntegerSumAccumulator { result_repr, sums: Vec::new() }
     }
 
@@ -151,7 +151,7 @@ impl IntegerSumAccumulator {
     /// Converts a sum to the result type. A sum of int4 needs at least 2^32 rows to overflow int8.
     fn sum_to_datum(&self, sum: Option<i128>) -> PgResult<Datum> {
         let Some(sum) = sum else { return Ok(Datum::Null) };
-        if self.result_repr == Repr::Int8 {
+        if self.result_repr == ArrowRepr::Int8 {
             return to_bigint(sum);
         }
         Ok(Datum::numeric(Numeric::from(sum)))
@@ -238,7 +238,7 @@ impl IntegerAvgAccumulator {
 
 /// Computes an average by numeric division, as PostgreSQL does.
 pub(crate) fn numeric_average(sum: Numeric, count: i64) -> PgResult<Datum> {
-    let divide = builtin("numeric_div").expect("numeric division is built in");
+    let divide = find_builtin_by_prosrc("numeric_div").expect("numeric division is built in");
     let context =
         CallContext::new(&*DEFAULT_ENV).with_types(&[types::NUMERIC, types::NUMERIC], types::NUMERIC);
     divide(&context, &[Datum::numeric(sum), Datum::numeric(Numeric::from(count))])
@@ -274,7 +274,7 @@ impl GroupsAccumulator for IntegerAvgAccumulator {
 
     fn evaluate(&mut self, to: EmitTo) -> Result<ArrayRef> {
         let groups = take_states(&mut self.groups, to);
-        let mut builder = ColumnBuilder::new(Repr::Numeric, groups.len());
+        let mut builder = ColumnBuilder::new(ArrowRepr::Numeric, groups.len());
         for group in groups {
             if let (ColumnBuilder::Numeric(to, _), Some(units)) =
                 (&mut builder, decimal::divide_by_count((group.1, 0), group.0))
@@ -305,14 +305,14 @@ impl GroupsAccumulator for IntegerAvgAccumulator {
 
 /// The accumulator for `min` and `max` of types that can be compared without calling a comparison function.
 pub(crate) struct MinMaxAccumulator {
-    repr: Repr,
+    repr: ArrowRepr,
     is_max: bool,
     extreme_values: Vec<Datum>,
     text_bytes: usize,
 }
 
 impl MinMaxAccumulator {
-    pub(crate) fn new(repr: Repr, is_max: bool) -> Self {
+    pub(crate) fn new(repr: ArrowRepr, is_max: bool) -> Self {
         MinMaxAccumulator { repr, is_max, extreme_values: Vec::new(), text_bytes: 0 }
     }
 
@@ -346,7 +346,7 @@ impl MinMaxAccumulator {
         if self.extreme_values.len() == 1
             && filter.is_none()
             && array.null_count() == 0
-            && self.repr != Repr::Oid
+            && self.repr != ArrowRepr::Oid
         {
             let numbers = widen_to_int64(array);
             let all = numbers.values().iter().copied();
@@ -414,13 +414,13 @@ fn text_byte_len(value: &Datum) -> usize {
 
 /// An accumulator that returns the value in each group's first row.
 pub(crate) struct FirstValueAccumulator {
-    repr: Repr,
+    repr: ArrowRepr,
     values: Vec<Option<Datum>>,
     bytes: usize,
 }
 
 impl FirstValueAccumulator {
-    pub(crate) fn new(repr: Repr) -> Self {
+    pub(crate) fn new(repr: ArrowRepr) -> Self {
         FirstValueAccumulator { repr, values: Vec::new(), bytes: 0 }
     }
 

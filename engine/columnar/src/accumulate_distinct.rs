@@ -35,7 +35,7 @@ impl DistinctCounts {
     }
 
     /// Resets the accumulator and returns the (group number, value) pairs that it had counted, for spilling.
-    pub(crate) fn take_seen_pairs(&mut self) -> impl Iterator<Item = RecordBatch> + use<> {
+    pub(crate) fn take_group_value_pairs(&mut self) -> impl Iterator<Item = RecordBatch> + use<> {
         let empty = DistinctCounts { counts: vec![0; self.counts.len()], ..DistinctCounts::default() };
         let DistinctCounts { seen_pairs, text_ids: numbers, .. } = std::mem::replace(self, empty);
         let mut texts = vec![Box::default(); numbers.len()];

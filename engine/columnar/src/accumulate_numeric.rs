@@ -10,7 +10,7 @@ use crate::accumulate::{
 };
 use crate::error::to_datafusion;
 use crate::numeric_kernels::align_scales;
-use crate::repr::{ColumnBuilder, Repr};
+use crate::repr::{ArrowRepr, ColumnBuilder};
 use crate::{batch_sums, decimal};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, BooleanArray, Int32Array, Int64Array};
 use arrow::datatypes::{Int32Type, Int64Type};
@@ -95,7 +95,7 @@ impl NumericSum {
 
     fn add_overflow(&mut self, value: &Numeric) -> PgResult<()> {
         let sum = match &self.overflow_sum {
-            Some(rest) => rest.plus(value)?,
+            Some(rest) => rest.add(value)?,
             None => value.clone(),
         };
         self.overflow_sum = Some(Box::new(sum));
@@ -110,7 +110,7 @@ impl NumericSum {
     fn total_sum(&self) -> PgResult<Numeric> {
         match &self.overflow_sum {
             None => self.scaled_sum_as_numeric(),
-            Some(rest) => self.scaled_sum_as_numeric()?.plus(rest),
+            Some(rest) => self.scaled_sum_as_numeric()?.add(rest),
         }
     }
 
@@ -126,7 +126,7 @@ impl NumericSum {
 fn into_numeric(datum: Datum) -> PgResult<Numeric> {
     match datum {
         Datum::Numeric(value) => Ok(Numeric::clone(&value)),
-        other => Err(other.mismatch("numeric")),
+        other => Err(other.type_mismatch_error("numeric")),
     }
 }
 
@@ -189,7 +189,7 @@ impl NumericSumAccumulator {
         let sums = take_states(&mut self.sums, to);
         let counts = Int64Array::from_iter_values(sums.iter().map(|sum| sum.count));
         let scales = Int32Array::from_iter_values(sums.iter().map(|sum| sum.scale as i32));
-        let mut rests = ColumnBuilder::new(Repr::Encoded, sums.len());
+        let mut rests = ColumnBuilder::new(ArrowRepr::Encoded, sums.len());
         for sum in &sums {
             match &sum.overflow_sum {
                 Some(rest) => rests.push(&Datum::numeric((**rest).clone())).map_err(to_datafusion)?,
@@ -223,7 +223,7 @@ impl GroupsAccumulator for NumericSumAccumulator {
 
     fn evaluate(&mut self, to: EmitTo) -> Result<ArrayRef> {
         let sums = take_states(&mut self.sums, to);
-        let mut builder = ColumnBuilder::new(Repr::Numeric, sums.len());
+        let mut builder = ColumnBuilder::new(ArrowRepr::Numeric, sums.len());
         sums.iter()
             .try_for_each(|sum| sum.push_result(self.is_average, &mut builder))
             .map_err(to_datafusion)?;
@@ -250,7 +250,7 @@ mod tests {
     use redoubt_functions::{io, types};
 
     fn numeric_array(texts: &[&str]) -> ArrayRef {
-        let mut builder = ColumnBuilder::new(Repr::Numeric, texts.len());
+        let mut builder = ColumnBuilder::new(ArrowRepr::Numeric, texts.len());
         for text in texts {
             builder.push(&io::input(types::NUMERIC, -1, text, &*DEFAULT_ENV).unwrap()).unwrap();
         }

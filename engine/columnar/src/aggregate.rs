@@ -12,7 +12,7 @@ use crate::accumulate_distinct::DistinctCounts;
 use crate::accumulate_numeric::NumericSumAccumulator;
 use crate::error::to_datafusion;
 use crate::evaluate::EvalContext;
-use crate::repr::Repr;
+use crate::repr::ArrowRepr;
 use crate::transition::TransitionAccumulator;
 use arrow::array::ArrayRef;
 use arrow::datatypes::{ArrowPrimitiveType, DataType, Decimal128Type, Field, FieldRef};
@@ -63,36 +63,37 @@ impl AggregateKind {
     pub(crate) fn for_call(
         call: &AggCall,
         proc_oid: Oid,
-        arg: Option<Repr>,
+        arg: Option<ArrowRepr>,
         node: NodeId,
         at: usize,
     ) -> AggregateKind {
         const COUNT_STAR_OID: Oid = 2803;
         const COUNT_ANY_OID: Oid = 2147;
-        let plain = call.distinct.is_none() && call.order.is_empty();
-        let is_by_bytes =
-            matches!(call.distinct.as_deref(), Some([equality]) if equality.type_oid != types::BPCHAR);
+        let plain = call.distinct_equalities.is_none() && call.order.is_empty();
+        let is_by_bytes = matches!(call.distinct_equalities.as_deref(), Some([equality]) if equality.type_oid != types::BPCHAR);
         match (proc_oid, arg) {
             (COUNT_STAR_OID, _) if plain => AggregateKind::CountRows,
             (COUNT_ANY_OID, Some(_)) if plain => AggregateKind::CountValues,
-            (COUNT_ANY_OID, Some(repr)) if is_by_bytes && (repr.is_integer() || repr == Repr::Text) => {
+            (COUNT_ANY_OID, Some(repr)) if is_by_bytes && (repr.is_integer() || repr == ArrowRepr::Text) => {
                 AggregateKind::CountDistinct
             }
-            (2108, Some(Repr::Int4)) | (2109, Some(Repr::Int2)) if plain => AggregateKind::SumInt8,
-            (2107, Some(Repr::Int8)) if plain => AggregateKind::SumNumeric,
-            (2100, Some(Repr::Int8)) | (2101, Some(Repr::Int4)) | (2102, Some(Repr::Int2)) if plain => {
+            (2108, Some(ArrowRepr::Int4)) | (2109, Some(ArrowRepr::Int2)) if plain => AggregateKind::SumInt8,
+            (2107, Some(ArrowRepr::Int8)) if plain => AggregateKind::SumNumeric,
+            (2100, Some(ArrowRepr::Int8)) | (2101, Some(ArrowRepr::Int4)) | (2102, Some(ArrowRepr::Int2))
+                if plain =>
+            {
                 AggregateKind::Average
             }
-            (2114, Some(Repr::Numeric)) if plain => AggregateKind::SumExact,
-            (2103, Some(Repr::Numeric)) if plain => AggregateKind::AverageExact,
+            (2114, Some(ArrowRepr::Numeric)) if plain => AggregateKind::SumExact,
+            (2103, Some(ArrowRepr::Numeric)) if plain => AggregateKind::AverageExact,
             // DISTINCT does not affect `min` and `max`.
             (oid, Some(repr))
-                if MIN_PROC_OIDS.contains(&oid) && has_native_order(repr) && !call.uses_collation =>
+                if MIN_AGGREGATE_OIDS.contains(&oid) && has_native_order(repr) && !call.uses_collation =>
             {
                 AggregateKind::Min
             }
             (oid, Some(repr))
-                if MAX_PROC_OIDS.contains(&oid) && has_native_order(repr) && !call.uses_collation =>
+                if MAX_AGGREGATE_OIDS.contains(&oid) && has_native_order(repr) && !call.uses_collation =>
             {
                 AggregateKind::Max
             }
@@ -107,19 +108,19 @@ impl AggregateKind {
 }
 
 /// The OIDs of `min` for int8, int4, int2, oid, date, timestamp, timestamptz and text.
-const MIN_PROC_OIDS: [Oid; 8] = [2131, 2132, 2133, 2134, 2138, 2142, 2143, 2145];
+const MIN_AGGREGATE_OIDS: [Oid; 8] = [2131, 2132, 2133, 2134, 2138, 2142, 2143, 2145];
 /// The OIDs of `max` for int8, int4, int2, oid, date, timestamp, timestamptz and text.
-const MAX_PROC_OIDS: [Oid; 8] = [2115, 2116, 2117, 2118, 2122, 2126, 2127, 2129];
+const MAX_AGGREGATE_OIDS: [Oid; 8] = [2115, 2116, 2117, 2118, 2122, 2126, 2127, 2129];
 
-fn has_native_order(repr: Repr) -> bool {
-    repr.is_natively_comparable() && !matches!(repr, Repr::Bool | Repr::Uuid | Repr::Bytea)
+fn has_native_order(repr: ArrowRepr) -> bool {
+    repr.is_natively_comparable() && !matches!(repr, ArrowRepr::Bool | ArrowRepr::Uuid | ArrowRepr::Bytea)
 }
 
 /// An aggregate function, with the Arrow layouts of its arguments and result.
 pub(crate) struct PgAggregate {
     pub kind: AggregateKind,
-    pub arg_reprs: Vec<Repr>,
-    pub result_repr: Repr,
+    pub arg_reprs: Vec<ArrowRepr>,
+    pub result_repr: ArrowRepr,
     pub eval_context: Arc<EvalContext>,
     signature: Signature,
 }
@@ -127,8 +128,8 @@ pub(crate) struct PgAggregate {
 impl PgAggregate {
     pub(crate) fn new(
         kind: AggregateKind,
-        arg_reprs: Vec<Repr>,
-        result_repr: Repr,
+        arg_reprs: Vec<ArrowRepr>,
+        result_repr: ArrowRepr,
         eval_context: Arc<EvalContext>,
     ) -> Self {
         PgAggregate {
@@ -151,7 +152,7 @@ impl PgAggregate {
             AggregateKind::Average => vec![count, sum],
             // The row count, the scaled-integer sum, its scale, and the sum of the values that are not scaled integers.
             AggregateKind::SumExact | AggregateKind::AverageExact => {
-                vec![count, sum, DataType::Int32, Repr::Encoded.data_type()]
+                vec![count, sum, DataType::Int32, ArrowRepr::Encoded.data_type()]
             }
             AggregateKind::Min | AggregateKind::Max | AggregateKind::Call(..) => vec![value],
             // The value, and a flag for whether it has been set, since the value itself may be NULL.
@@ -164,8 +165,8 @@ impl PgAggregate {
             AggregateKind::CountRows => Box::new(CountAccumulator::new(false)),
             AggregateKind::CountValues => Box::new(CountAccumulator::new(true)),
             AggregateKind::CountDistinct => Box::new(DistinctCounts::default()),
-            AggregateKind::SumInt8 => Box::new(IntegerSumAccumulator::new(Repr::Int8)),
-            AggregateKind::SumNumeric => Box::new(IntegerSumAccumulator::new(Repr::Numeric)),
+            AggregateKind::SumInt8 => Box::new(IntegerSumAccumulator::new(ArrowRepr::Int8)),
+            AggregateKind::SumNumeric => Box::new(IntegerSumAccumulator::new(ArrowRepr::Numeric)),
             AggregateKind::Average => Box::new(IntegerAvgAccumulator::new()),
             AggregateKind::SumExact => Box::new(NumericSumAccumulator::new(false)),
             AggregateKind::AverageExact => Box::new(NumericSumAccumulator::new(true)),

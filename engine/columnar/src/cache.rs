@@ -1,9 +1,9 @@
 //! The column cache: decoded columns, keyed by table, row group (a range of blocks) and column. The crate's README
 //! describes the caching rules.
 
-use crate::cache_file::{self, FileColumn};
+use crate::cache_file::{self, FileCachedColumn};
 use crate::packed::PackedColumn;
-use crate::repr::Repr;
+use crate::repr::ArrowRepr;
 use crate::row_group_version::{RowGroupVersion, ScanBlockValidity};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
@@ -22,7 +22,7 @@ const EVICT_AFTER_IDLE: Duration = Duration::from_secs(60);
 /// How long after a table's last scan its cached columns are still refreshed in idle time.
 const REFRESH_WINDOW_AFTER_SCAN: Duration = Duration::from_secs(3600);
 /// The cache file is considered full when it has less free space than this.
-const FILE_FULL_BELOW_FREE_BYTES: usize = 1 << 20;
+const CACHE_FILE_MIN_FREE_BYTES: usize = 1 << 20;
 const EVICTION_SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The process-wide column cache. Tables are identified by their heap handles, so two engines never share entries.
@@ -33,7 +33,7 @@ pub(crate) static CACHE: LazyLock<Mutex<Cache>> = LazyLock::new(Mutex::default);
 pub(crate) struct ColumnId {
     /// The 0-based attribute index. For a dropped column it is `usize::MAX`, past the end of every row.
     pub attribute: usize,
-    pub repr: Repr,
+    pub repr: ArrowRepr,
     /// The encoded value to use for rows written before the column was added (`attmissingval`).
     pub missing_value: Arc<[u8]>,
 }
@@ -48,11 +48,11 @@ pub(crate) struct RowGroup {
     pub columns: HashMap<ColumnId, Vec<PackedColumn>>,
     /// The columns kept in the cache file because memory was full. In the cache, a column is in memory or in the file,
     /// never both.
-    pub file_columns: HashMap<ColumnId, Arc<FileColumn>>,
+    pub file_columns: HashMap<ColumnId, Arc<FileCachedColumn>>,
 }
 
 impl RowGroup {
-    pub(crate) fn batch_columns(&self, requested: &[ColumnId], batch: usize) -> Vec<PackedColumn> {
+    pub(crate) fn columns_of_batch(&self, requested: &[ColumnId], batch: usize) -> Vec<PackedColumn> {
         requested.iter().map(|id| self.columns[id][batch].clone()).collect()
     }
 
@@ -106,7 +106,7 @@ impl RowGroup {
         versions.dedup_by_key(|edition| Arc::as_ptr(edition));
         size_of::<RowGroup>()
             + versions.iter().map(|edition| size_of_val(&edition.blocks[..])).sum::<usize>()
-            + self.columns.values().flatten().map(PackedColumn::bytes).sum::<usize>()
+            + self.columns.values().flatten().map(PackedColumn::memory_bytes).sum::<usize>()
             + self
                 .file_columns
                 .values()
@@ -134,7 +134,7 @@ impl RowGroup {
     fn move_to_file(&self) -> Option<RowGroup> {
         let mut row_group = RowGroup { columns: HashMap::new(), ..self.clone() };
         for (id, batches) in self.columns.iter().filter(|(id, _)| !self.file_columns.contains_key(*id)) {
-            row_group.file_columns.insert(id.clone(), Arc::new(FileColumn::write(batches)?));
+            row_group.file_columns.insert(id.clone(), Arc::new(FileCachedColumn::write(batches)?));
         }
         Some(row_group)
     }
@@ -142,7 +142,7 @@ impl RowGroup {
 
 /// The cache tier that has free space for more columns.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum AvailableTier {
+pub(crate) enum CacheTierWithSpace {
     Memory,
     File,
     None,
@@ -151,7 +151,11 @@ pub(crate) enum AvailableTier {
 /// Returns the memory available for column data. While the cache file has free space, an eighth of the limit is
 /// reserved for the metadata of columns in the file.
 fn column_memory_limit(limit_bytes: usize) -> usize {
-    if cache_file::free_bytes() < FILE_FULL_BELOW_FREE_BYTES { limit_bytes } else { limit_bytes / 8 * 7 }
+    if cache_file::cache_file_free_bytes() < CACHE_FILE_MIN_FREE_BYTES {
+        limit_bytes
+    } else {
+        limit_bytes / 8 * 7
+    }
 }
 
 /// Inserts or replaces a row group in the cache. It is admitted as long as the cache is below `limit_bytes`, so the
@@ -175,8 +179,8 @@ pub(crate) fn store_row_group(
             row_group: Arc::new(row_group),
             last_read_time: Instant::now(),
         };
-        let bytes = cache.bytes + entry.bytes;
-        cache.set_bytes(bytes);
+        let bytes = cache.memory_bytes_used + entry.bytes;
+        cache.set_size_bytes(bytes);
         cache.table_entry(heap).row_groups.insert(first_block, entry);
     }
 }
@@ -203,7 +207,7 @@ pub(crate) struct Cache {
     /// The cached tables, keyed by the address of their heap handle. The entry's weak reference prevents that address
     /// from being reused.
     tables: HashMap<usize, TableEntry>,
-    bytes: usize,
+    memory_bytes_used: usize,
     last_sweep_time: Option<Instant>,
 }
 
@@ -230,16 +234,20 @@ impl Cache {
         heap: &Arc<Heap>,
         first_block: BlockNo,
         limit_bytes: usize,
-    ) -> (Option<Arc<RowGroup>>, AvailableTier) {
+    ) -> (Option<Arc<RowGroup>>, CacheTierWithSpace) {
         let found = self.table_entry(heap).row_groups.get_mut(&first_block).map(|entry| {
             entry.last_read_time = Instant::now();
             entry.row_group.clone()
         });
         if self.last_sweep_time.is_none_or(|at| at.elapsed() >= EVICTION_SWEEP_INTERVAL) {
             let is_in_memory = found.as_ref().is_some_and(|row_group| !row_group.columns.is_empty());
-            self.sweep(if is_in_memory { AvailableTier::Memory } else { self.available_tier(limit_bytes) });
+            self.evict_idle_and_dropped(if is_in_memory {
+                CacheTierWithSpace::Memory
+            } else {
+                self.tier_with_free_space(limit_bytes)
+            });
         }
-        (found, self.available_tier(limit_bytes))
+        (found, self.tier_with_free_space(limit_bytes))
     }
 
     /// Like `get`, but does not mark the row group as read or evict anything.
@@ -248,23 +256,25 @@ impl Cache {
         heap: &Arc<Heap>,
         first_block: BlockNo,
         limit_bytes: usize,
-    ) -> (Option<Arc<RowGroup>>, AvailableTier) {
+    ) -> (Option<Arc<RowGroup>>, CacheTierWithSpace) {
         (
             self.table_entry(heap).row_groups.get(&first_block).map(|entry| entry.row_group.clone()),
-            self.available_tier(limit_bytes),
+            self.tier_with_free_space(limit_bytes),
         )
     }
 
     /// Returns the cache tier (memory or file) that has free space. While the file has space, memory is chosen only if
     /// it is less than three quarters full. Without that margin, every read of a row group from the file would make
     /// another attempt to move it into nearly full memory.
-    fn available_tier(&self, limit_bytes: usize) -> AvailableTier {
-        if self.bytes >= limit_bytes {
-            AvailableTier::None
-        } else if self.bytes < limit_bytes / 4 * 3 || column_memory_limit(limit_bytes) == limit_bytes {
-            AvailableTier::Memory
+    fn tier_with_free_space(&self, limit_bytes: usize) -> CacheTierWithSpace {
+        if self.memory_bytes_used >= limit_bytes {
+            CacheTierWithSpace::None
+        } else if self.memory_bytes_used < limit_bytes / 4 * 3
+            || column_memory_limit(limit_bytes) == limit_bytes
+        {
+            CacheTierWithSpace::Memory
         } else {
-            AvailableTier::File
+            CacheTierWithSpace::File
         }
     }
 
@@ -278,15 +288,15 @@ impl Cache {
     /// Removes a row group from the cache, and returns the bytes of memory that the cache still uses.
     fn remove(&mut self, heap: &Arc<Heap>, first_block: BlockNo) -> usize {
         let removed_bytes = self.table_entry(heap).row_groups.remove(&first_block).map_or(0, |old| old.bytes);
-        self.set_bytes(self.bytes - removed_bytes);
-        self.bytes
+        self.set_size_bytes(self.memory_bytes_used - removed_bytes);
+        self.memory_bytes_used
     }
 
     /// Sets the cache's size. The memory allocated or freed for the change is taken out of the session's memory
     /// accounting, since cached data is not charged to sessions.
-    fn set_bytes(&mut self, bytes: usize) {
-        redoubt_functions::memory::adjust_charge(
-            std::mem::replace(&mut self.bytes, bytes) as i64 - bytes as i64,
+    fn set_size_bytes(&mut self, bytes: usize) {
+        redoubt_functions::memory::adjust_session_memory_charge(
+            std::mem::replace(&mut self.memory_bytes_used, bytes) as i64 - bytes as i64,
         );
     }
 
@@ -296,18 +306,18 @@ impl Cache {
     }
 
     /// Removes dropped tables, and evicts idle row groups from the tiers that are full.
-    fn sweep(&mut self, available: AvailableTier) {
+    fn evict_idle_and_dropped(&mut self, available: CacheTierWithSpace) {
         let now = *self.last_sweep_time.insert(Instant::now());
         self.tables.retain(|_, table| {
             table.row_groups.retain(|_, entry| {
-                let has_room = available == AvailableTier::Memory
-                    || available == AvailableTier::File && entry.row_group.columns.is_empty();
+                let has_room = available == CacheTierWithSpace::Memory
+                    || available == CacheTierWithSpace::File && entry.row_group.columns.is_empty();
                 has_room || now - entry.last_read_time < EVICT_AFTER_IDLE
             });
             table.heap.upgrade().is_some_and(|heap| !heap.is_freed())
         });
         let row_groups = self.tables.values().flat_map(|table| table.row_groups.values());
-        self.set_bytes(row_groups.map(|row_group| row_group.bytes).sum());
+        self.set_size_bytes(row_groups.map(|row_group| row_group.bytes).sum());
     }
 }
 
@@ -330,7 +340,7 @@ pub fn cached_tables() -> Vec<CachedTable> {
         })
     };
     let mut cache = CACHE.lock();
-    cache.sweep(AvailableTier::Memory);
+    cache.evict_idle_and_dropped(CacheTierWithSpace::Memory);
     cache.tables.values().filter_map(describe).collect()
 }
 

@@ -2,7 +2,7 @@
 //! exits.
 
 use crate::packed::{PackedColumn, PackedEncoding, PackedOffsets};
-use crate::repr::Repr;
+use crate::repr::ArrowRepr;
 use arrow::array::{ArrayData, ArrayRef, make_array};
 use arrow::buffer::{BooleanBuffer, Buffer, MutableBuffer, NullBuffer};
 use parking_lot::Mutex;
@@ -39,7 +39,7 @@ pub fn enable_cache_file(directory: PathBuf, limit_bytes: u64) {
 }
 
 /// Returns the free space in the cache file, in bytes.
-pub(crate) fn free_bytes() -> usize {
+pub(crate) fn cache_file_free_bytes() -> usize {
     CACHE_FILE.get().map_or(0, |file| file.allocator.lock().free_block_count() * BLOCK_BYTES)
 }
 
@@ -60,20 +60,20 @@ impl BlockAllocator {
 }
 
 /// One column of a row group, stored in the cache file. Its blocks are freed on drop.
-pub(crate) struct FileColumn {
+pub(crate) struct FileCachedColumn {
     blocks: Vec<u32>,
     checksum: u32,
 }
 
-impl FileColumn {
+impl FileCachedColumn {
     /// Writes a column's batches to the file. Returns `None` if the file is full. After a write error, such as a full
     /// disk, the file stops growing.
-    pub(crate) fn write(batches: &[PackedColumn]) -> Option<FileColumn> {
+    pub(crate) fn write(batches: &[PackedColumn]) -> Option<FileCachedColumn> {
         let cache = CACHE_FILE.get()?;
-        let mut bytes = encode(batches);
+        let mut bytes = encode_packed_columns(batches);
         bytes.resize(bytes.len().next_multiple_of(BLOCK_BYTES), 0);
         let blocks = cache.allocator.lock().allocate(bytes.len() / BLOCK_BYTES)?;
-        let mut file_column = FileColumn { blocks, checksum: crc32c::crc32c(&bytes) };
+        let mut file_column = FileCachedColumn { blocks, checksum: crc32c::crc32c(&bytes) };
         let make = || {
             WorkLimits::with_defaults(&WorkSpace::new(cache.directory.clone(), 0)).make_file(BLOCK_BYTES).ok()
         };
@@ -90,7 +90,7 @@ impl FileColumn {
     }
 
     /// Reads the column back. Returns `None` if it is corrupt or unreadable.
-    pub(crate) fn read(&self, repr: Repr) -> Option<Vec<PackedColumn>> {
+    pub(crate) fn read(&self, repr: ArrowRepr) -> Option<Vec<PackedColumn>> {
         let file = CACHE_FILE.get()?.file.get()?.as_ref()?;
         let mut bytes = MutableBuffer::from_len_zeroed(self.bytes());
         for (block, part) in self.blocks.iter().zip(bytes.chunks_mut(BLOCK_BYTES)) {
@@ -104,11 +104,11 @@ impl FileColumn {
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        size_of::<FileColumn>() + size_of_val(&self.blocks[..])
+        size_of::<FileCachedColumn>() + size_of_val(&self.blocks[..])
     }
 }
 
-impl Drop for FileColumn {
+impl Drop for FileCachedColumn {
     fn drop(&mut self) {
         CACHE_FILE
             .get()
@@ -120,7 +120,7 @@ impl Drop for FileColumn {
 /// Serialises columns as 64-bit integers and length-prefixed buffers in their in-memory layout.
 struct ColumnSerializer(Vec<u8>);
 
-fn encode(batches: &[PackedColumn]) -> Vec<u8> {
+fn encode_packed_columns(batches: &[PackedColumn]) -> Vec<u8> {
     let mut out = ColumnSerializer(Vec::new());
     out.put_usize(batches.len());
     for batch in batches {
@@ -180,7 +180,7 @@ struct ColumnDeserializer {
     offset: usize,
 }
 
-fn decode(repr: Repr, bytes: Buffer) -> Option<Vec<PackedColumn>> {
+fn decode(repr: ArrowRepr, bytes: Buffer) -> Option<Vec<PackedColumn>> {
     let mut input = ColumnDeserializer { bytes, offset: 0 };
     (0..input.read_usize()?)
         .map(|_| Some(PackedColumn { repr, encoding: input.read_encoding(repr)? }))
@@ -211,7 +211,7 @@ impl ColumnDeserializer {
         })
     }
 
-    fn read_array(&mut self, repr: Repr) -> Option<ArrayRef> {
+    fn read_array(&mut self, repr: ArrowRepr) -> Option<ArrayRef> {
         let data = ArrayData::builder(repr.data_type())
             .len(self.read_usize()?)
             .offset(self.read_usize()?)
@@ -220,7 +220,7 @@ impl ColumnDeserializer {
         data.buffers(buffers).build().ok().map(make_array)
     }
 
-    fn read_encoding(&mut self, repr: Repr) -> Option<PackedEncoding> {
+    fn read_encoding(&mut self, repr: ArrowRepr) -> Option<PackedEncoding> {
         let offsets = match self.read_usize()? {
             0 => return self.read_array(repr).map(PackedEncoding::Plain),
             1 => {

@@ -6,10 +6,10 @@ use crate::run::DataFusionExecutor;
 use crate::subquery::can_stop_early;
 use crate::transition::{has_growing_state, sort_keys};
 use crate::translate::{
-    Translator, Untranslatable, cannot_fail_after_first_row, depends_on_order, is_supplied_by_row_executor,
+    TranslateError, Translator, cannot_fail_after_first_row, depends_on_order, is_supplied_by_row_executor,
     is_uncorrelated,
 };
-use crate::user_types::base_type;
+use crate::user_types::arrow_layout_type;
 use redoubt_analyze::query::Expr;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::PlainEnv;
@@ -30,7 +30,7 @@ const CACHED_COST_FACTOR: f64 = 0.05;
 const UNCACHED_COST_FACTOR: f64 = 0.5;
 /// The factor applied to the estimated cost of index lookups when comparing them with scans. The estimate assumes disk
 /// reads, but the pages are likely to be in memory.
-pub const INDEX_COST_FACTOR: f64 = 0.025;
+pub const INDEX_LOOKUP_COST_FACTOR: f64 = 0.025;
 /// The approximate column cache space needed per unit of scan cost.
 const CACHE_BYTES_PER_COST_UNIT: f64 = 1000.0;
 /// The cost of passing one row to the row executor.
@@ -40,16 +40,16 @@ const ROW_TRANSFER_COST: f64 = 0.02;
 ///
 /// # Errors
 /// `0A000`, naming the feature that cannot be translated.
-pub fn offload_all(plan: Plan) -> PgResult<Plan> {
+pub fn offload_whole_plan(plan: Plan) -> PgResult<Plan> {
     let plan = Arc::new(plan);
     let roots: Vec<_> = plan.ctes.iter().flatten().map(|cte| cte.root).chain([plan.root]).collect();
     for root in &roots {
-        check_translatable(&plan, *root).map_err(|Untranslatable(what)| unsupported_error(&what))?;
+        check_translatable(&plan, *root).map_err(|TranslateError(what)| unsupported_error(&what))?;
     }
     if !plan.rule_plans().is_empty() {
         return Err(unsupported_error("statements that rules rewrite"));
     }
-    let mut plan = unwrap_plan(plan);
+    let mut plan = unwrap_plan_arc(plan);
     roots.into_iter().for_each(|root| plan.offload(root, EXECUTOR_NAME));
     Ok(plan)
 }
@@ -72,8 +72,12 @@ pub fn offload_subtrees(
     let scanned_bytes = scans.map(|scan| scan.estimate.total_cost * CACHE_BYTES_PER_COST_UNIT).sum::<f64>();
     let cached = (executor.column_cache_limit_bytes as f64 / scanned_bytes.max(1.0)).min(1.0);
     let cost_factor = cached * CACHED_COST_FACTOR + (1.0 - cached) * UNCACHED_COST_FACTOR;
-    let limits =
-        OffloadCriteria { min_cost, memory_bytes: executor.memory_bytes as f64, cost_factor, uses_indexes };
+    let limits = OffloadCriteria {
+        min_cost,
+        memory_limit_bytes: executor.memory_bytes as f64,
+        cost_factor,
+        uses_indexes,
+    };
     let saved = single_execution_roots(&plan)
         .map(|(root, is_whole)| {
             let first = chosen.len();
@@ -82,7 +86,7 @@ pub fn offload_subtrees(
             saved.min(plan.nodes[root.index()].estimate.total_cost * (1.0 - cost_factor))
         })
         .sum();
-    let mut plan = unwrap_plan(plan);
+    let mut plan = unwrap_plan_arc(plan);
     for node in &chosen {
         plan.offload(*node, EXECUTOR_NAME);
     }
@@ -122,7 +126,7 @@ pub fn runs_subqueries_once(plan: &Plan) -> bool {
 pub struct RescanCosts {
     /// The cost of the subqueries that use no index.
     pub seq_scan_cost: f64,
-    /// The cost of rerunning the correlated subqueries that use an index, multiplied by [`INDEX_COST_FACTOR`].
+    /// The cost of rerunning the correlated subqueries that use an index, multiplied by [`INDEX_LOOKUP_COST_FACTOR`].
     pub index_lookup_cost: f64,
 }
 
@@ -146,7 +150,7 @@ impl RescanCosts {
             let read = if can_stop_early(&subplan.kind) { 1.0 / rows.max(1.0) } else { 1.0 };
             let cost = calls * (startup_cost + (total_cost - startup_cost) * read);
             if subtree_uses_index(plan, subplan.root) {
-                rescans.index_lookup_cost += cost * INDEX_COST_FACTOR;
+                rescans.index_lookup_cost += cost * INDEX_LOOKUP_COST_FACTOR;
             } else {
                 rescans.seq_scan_cost += cost;
             }
@@ -163,7 +167,7 @@ fn calls_or_feeds_subplan(node: &PlanNode, at: usize, subplan: &SubPlan) -> bool
     subplan
         .external_slots
         .iter()
-        .any(|slot| node.live_slots.contains(&slot) && !node.external_slots.contains(slot))
+        .any(|slot| node.live_slots.contains(&slot) && !node.slots_read_from_outside.contains(slot))
         || calls(&node.projection_program)
         || node.filter.as_ref().is_some_and(|filter| calls(&filter.program))
 }
@@ -251,7 +255,7 @@ fn init_plans(plan: &Plan, node: NodeId) -> impl Iterator<Item = NodeId> {
 }
 
 /// Takes the plan back out of its `Arc`. No other reference may remain.
-fn unwrap_plan(plan: Arc<Plan>) -> Plan {
+fn unwrap_plan_arc(plan: Arc<Plan>) -> Plan {
     Arc::try_unwrap(plan).expect("what examined the plan is gone")
 }
 
@@ -263,7 +267,7 @@ pub(crate) fn unsupported_error(what: &str) -> PgError {
 /// The cost and memory thresholds for offloading a subtree.
 struct OffloadCriteria {
     min_cost: f64,
-    memory_bytes: f64,
+    memory_limit_bytes: f64,
     cost_factor: f64,
     uses_indexes: bool,
 }
@@ -295,7 +299,7 @@ fn needs_row_processing(plan: &Plan, node: NodeId) -> bool {
         && let RangeKind::Relation { desc, .. } = &plan.ranges[scan.rt_index].kind
     {
         let mut types = scan.columns.iter().map(|(attno, _)| desc.attrs[*attno as usize - 1].type_oid);
-        return types.any(|type_oid| lacks_vector_kernels(base_type(&plan.base_types, type_oid)));
+        return types.any(|type_oid| lacks_vector_kernels(arrow_layout_type(&plan.base_types, type_oid)));
     }
     is_supplied_by_row_executor(kind)
         || children(kind).into_iter().any(|child| needs_row_processing(plan, child))
@@ -314,7 +318,7 @@ fn choose_subtrees(
     if here.estimate.total_cost < limits.min_cost {
         return;
     }
-    let fits = unspillable_bytes(plan, node) <= limits.memory_bytes;
+    let fits = unspillable_bytes(plan, node) <= limits.memory_limit_bytes;
     // These nodes cannot be the root of an offloaded subtree: a hash join expects its input directly below its Hash
     // node.
     let is_part = matches!(here.kind, NodeKind::Hash(_) | NodeKind::Material(_));
@@ -393,7 +397,7 @@ fn unspillable_bytes(plan: &Plan, node: NodeId) -> f64 {
     /// The overhead per buffered row, in addition to its columns.
     const ROW_OVERHEAD_BYTES: f64 = 32.0;
     /// The assumed ratio of a window's largest partition to its mean partition size.
-    const WINDOW_PARTITION_SKEW: f64 = 8.0;
+    const LARGEST_TO_MEAN_PARTITION_RATIO: f64 = 8.0;
     /// The assumed size of an aggregate state, per group and call.
     const AGGREGATE_STATE_BYTES: f64 = 240.0;
     let table = |inner: NodeId| {
@@ -405,12 +409,14 @@ fn unspillable_bytes(plan: &Plan, node: NodeId) -> f64 {
         NodeKind::NestedLoop(join) => table(join.inner),
         NodeKind::Window(window) => {
             let all = 2.0 * table(window.child) + plan.nodes[node.index()].estimate.rows * ROW_OVERHEAD_BYTES;
-            all * (WINDOW_PARTITION_SKEW / window.estimated_partitions).min(1.0)
+            all * (LARGEST_TO_MEAN_PARTITION_RATIO / window.estimated_partitions).min(1.0)
         }
         NodeKind::Aggregate(aggregation) if depends_on_order(plan, node, aggregation) => {
             let sorting = aggregation.calls.iter().filter(|call| !sort_keys(call).is_empty()).count();
-            let growing =
-                aggregation.calls.iter().filter(|call| has_growing_state(call) || call.distinct.is_some());
+            let growing = aggregation
+                .calls
+                .iter()
+                .filter(|call| has_growing_state(call) || call.distinct_equalities.is_some());
             aggregation.estimated_groups.max(1.0) * growing.count() as f64 * AGGREGATE_STATE_BYTES
                 + 2.0 * sorting as f64 * table(aggregation.child)
         }
@@ -422,9 +428,9 @@ fn unspillable_bytes(plan: &Plan, node: NodeId) -> f64 {
 
 /// Checks whether a subtree can be translated, by a trial translation without open tables and with the values known at
 /// plan time.
-fn check_translatable(plan: &Arc<Plan>, node: NodeId) -> Result<(), Untranslatable> {
+fn check_translatable(plan: &Arc<Plan>, node: NodeId) -> Result<(), TranslateError> {
     let env = PlainEnv::default();
-    let eval_context = Arc::new(EvalContext::new(plan, &plan.frame, env));
+    let eval_context = Arc::new(EvalContext::new(plan, &plan.initial_frame_values, env));
     let mut translator = Translator::new(&eval_context, None, None, 1);
     match translator.translate(node) {
         Ok(_) => Ok(()),

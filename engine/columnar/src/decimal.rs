@@ -23,7 +23,7 @@ const INLINE_HEADER: u64 = 12;
 const INLINE_SCALE_BIT_OFFSET: u32 = 40;
 
 #[inline]
-pub(crate) fn inline_view(units: i64, scale: u32) -> u128 {
+pub(crate) fn inline_binary_view(units: i64, scale: u32) -> u128 {
     u128::from(units as u64) << 64 | u128::from(u64::from(scale) << INLINE_SCALE_BIT_OFFSET | INLINE_HEADER)
 }
 
@@ -56,7 +56,7 @@ pub(crate) fn array_from_scaled_ints(
     scale: u32,
     nulls: Option<NullBuffer>,
 ) -> BinaryViewArray {
-    BinaryViewArray::new(units.map(|units| inline_view(units, scale)).collect(), Vec::new(), nulls)
+    BinaryViewArray::new(units.map(|units| inline_binary_view(units, scale)).collect(), Vec::new(), nulls)
 }
 
 /// Returns the number in a row as a scaled integer, or `None` for NaN, infinities and very large or long numbers.
@@ -92,7 +92,7 @@ pub(crate) fn datum_at(array: &BinaryViewArray, row: usize) -> PgResult<Datum> {
 pub(crate) fn push_scaled_int(to: &mut BinaryViewBuilder, (units, scale): ScaledInt) {
     match i64::try_from(units) {
         Ok(units) if scale <= MAX_INLINE_SCALE => {
-            to.append_value(&inline_view(units, scale).to_le_bytes()[4..])
+            to.append_value(&inline_binary_view(units, scale).to_le_bytes()[4..])
         }
         _ => {
             let mut stored = Vec::with_capacity(32);

@@ -1,12 +1,12 @@
 //! Decodes heap blocks into Arrow arrays. The row executor's heap scan decides visibility.
 
 use crate::cache::ColumnId;
-use crate::repr::{ColumnBuilder, Repr};
+use crate::repr::{ArrowRepr, ColumnBuilder};
 use crate::run::BATCH_ROWS;
-use crate::user_types::{BaseTypes, base_type, base_types};
+use crate::user_types::{BaseTypes, arrow_layout_type, base_types};
 use arrow::array::ArrayRef;
 use redoubt_access::value::{ValueReader, encode};
-use redoubt_access::{Direction, Heap, HeapScan, PartialTuple, Pushdown, StoredValue};
+use redoubt_access::{Direction, Heap, HeapScan, MaybeToastedTuple, Pushdown, StoredValue};
 use redoubt_buffer::BlockNo;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Env, TupleDesc};
@@ -34,9 +34,9 @@ impl ColumnId {
         encode(attr.missing_value.as_ref().filter(|_| !attr.dropped).unwrap_or(&Datum::Null), &mut missing)
             .ok()?;
         let (attribute, repr) = if attr.dropped {
-            (usize::MAX, Repr::Encoded)
+            (usize::MAX, ArrowRepr::Encoded)
         } else {
-            (attribute, Repr::for_type(base_type(bases, attr.type_oid))?)
+            (attribute, ArrowRepr::for_type(arrow_layout_type(bases, attr.type_oid))?)
         };
         Some(ColumnId { attribute, repr, missing_value: missing.into() })
     }
@@ -135,7 +135,7 @@ impl BlockDecoder {
                 builder.push_heap_encoded(&mut values)?;
             }
         }
-        redoubt_functions::memory::check()?;
+        redoubt_functions::memory::check_memory_limit()?;
         Ok((rows, builders.into_iter().map(ColumnBuilder::finish).collect()))
     }
 }
@@ -144,7 +144,7 @@ impl BlockDecoder {
 /// other columns.
 fn append_toasted_row(
     heap: &Heap,
-    row: PartialTuple<'_>,
+    row: MaybeToastedTuple<'_>,
     columns: &[ColumnId],
     builders: &mut [ColumnBuilder],
 ) -> PgResult<(usize, usize)> {
@@ -153,7 +153,7 @@ fn append_toasted_row(
         StoredValue::Compressed(form) => redoubt_access::compression::uncompressed_len(form),
         StoredValue::OutOfLine(unread) => unread.stored_bytes as usize * ASSUMED_COMPRESSION_RATIO,
     };
-    let values = heap.stored_values(row)?;
+    let values = heap.stored_column_values(row)?;
     let (mut read_bytes, mut other_bytes) = (0, values.iter().map(size).sum::<usize>());
     for (builder, id) in builders.iter_mut().zip(columns) {
         let stored = values.get(id.attribute);

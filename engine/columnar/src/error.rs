@@ -6,7 +6,7 @@ use redoubt_error::{PgError, SqlState, code};
 use serde::{Deserialize, Serialize};
 
 /// The marker that precedes a [`SerializedError`] in the text of an error received from a read replica.
-const SENT_ERROR_MARKER: &str = "redoubt error: ";
+const SERIALIZED_ERROR_MARKER: &str = "redoubt error: ";
 
 /// The fields of an error that are sent between instances.
 #[derive(Serialize, Deserialize)]
@@ -40,13 +40,13 @@ impl SerializedError {
 pub(crate) fn encode_for_coordinator(error: &DataFusionError) -> DataFusionError {
     let sent = serde_json::to_string(&SerializedError::from_error(&from_datafusion(error)))
         .expect("errors are JSON");
-    DataFusionError::Execution(format!("{SENT_ERROR_MARKER}{sent}"))
+    DataFusionError::Execution(format!("{SERIALIZED_ERROR_MARKER}{sent}"))
 }
 
 /// Converts a library error to an internal error, unless its text contains an error sent by a read replica.
 fn from_library_error(library: &str, error: &dyn std::fmt::Display) -> PgError {
     let text = error.to_string();
-    let sent = text.split_once(SENT_ERROR_MARKER).and_then(|(_, json)| {
+    let sent = text.split_once(SERIALIZED_ERROR_MARKER).and_then(|(_, json)| {
         SerializedError::deserialize(&mut serde_json::Deserializer::from_str(json)).ok()
     });
     sent.map_or_else(|| PgError::internal(format!("{library}: {text}")), SerializedError::into_error)

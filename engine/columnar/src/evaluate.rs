@@ -4,9 +4,9 @@
 //! suspends rows until its target step, so AND, OR, CASE and COALESCE evaluate their operands for exactly the same rows
 //! as the row executor, and raise errors for no others. The steps themselves are computed in `steps`.
 
-use crate::flow::{BatchFlow, Selection};
+use crate::flow::{BatchControlFlow, RowSelection};
 use crate::packed::{PackedColumn, PackedEncoding};
-use crate::repr::{Repr, repeat_value};
+use crate::repr::{ArrowRepr, repeat_value};
 use crate::session_values::SessionValues;
 use crate::steps;
 use crate::subquery::SubqueryResult;
@@ -27,7 +27,7 @@ use std::sync::{Arc, OnceLock};
 pub(crate) struct EvalContext {
     /// The statement's plan, or `None` on a reader that runs part of another instance's statement.
     pub plan: Option<Arc<Plan>>,
-    pub program_metadata: ProgramMetadata,
+    pub program_metadata: ProgramPlanInfo,
     /// A copy of the row executor's frame (its array of current values), taken when the offloaded subtree started. It
     /// includes the subtree's constants, parameters and outer values.
     pub frame: Vec<Datum>,
@@ -35,7 +35,7 @@ pub(crate) struct EvalContext {
     pub env: PlainEnv,
     /// A cache for each `= ANY (array)` expression: the first array that was constant for a whole batch, and the hash
     /// set of its elements.
-    pub element_sets: Vec<OnceLock<(Datum, Option<ElementSet>)>>,
+    pub any_array_element_sets: Vec<OnceLock<(Datum, Option<ElementSet>)>>,
     /// The subqueries' results, set before the subtree starts.
     pub subquery_results: Vec<OnceLock<PgResult<SubqueryResult>>>,
     /// The values obtained from the session before the subtree starts.
@@ -44,7 +44,7 @@ pub(crate) struct EvalContext {
 
 /// The parts of the plan that program steps refer to.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct ProgramMetadata {
+pub(crate) struct ProgramPlanInfo {
     pub call_sites: Vec<CallSite>,
     /// For each subquery, the program that computes the left-hand side of its comparison, and the slots that program
     /// writes. Empty for subqueries without a comparison.
@@ -69,7 +69,7 @@ impl EvalContext {
         for type_oid in call_sites.iter_mut().flat_map(|site| &mut site.arg_types) {
             *type_oid = strip_domains(&plan.base_types, *type_oid);
         }
-        let code = ProgramMetadata {
+        let code = ProgramPlanInfo {
             call_sites,
             look_ups: look_ups.collect(),
             array_caches,
@@ -78,7 +78,7 @@ impl EvalContext {
         EvalContext { plan: Some(plan.clone()), ..Self::without_plan(code, frame.to_vec(), env) }
     }
 
-    pub(crate) fn without_plan(program_metadata: ProgramMetadata, frame: Vec<Datum>, env: PlainEnv) -> Self {
+    pub(crate) fn without_plan(program_metadata: ProgramPlanInfo, frame: Vec<Datum>, env: PlainEnv) -> Self {
         let element_sets = (0..program_metadata.array_caches).map(|_| OnceLock::new()).collect();
         let subquery_results = program_metadata.look_ups.iter().map(|_| OnceLock::new()).collect();
         EvalContext {
@@ -86,7 +86,7 @@ impl EvalContext {
             program_metadata,
             frame,
             env,
-            element_sets,
+            any_array_element_sets: element_sets,
             subquery_results,
             session_values: OnceLock::new(),
         }
@@ -99,19 +99,19 @@ pub(crate) enum Column {
     /// The same value for all rows.
     Constant(Datum),
     /// One value per row.
-    PerRow(Repr, ArrayRef),
+    PerRow(ArrowRepr, ArrayRef),
 }
 
 impl Column {
     /// Returns the layout, or `None` for a constant NULL.
-    pub(crate) fn repr(&self) -> Option<Repr> {
+    pub(crate) fn repr(&self) -> Option<ArrowRepr> {
         match self {
-            Column::Constant(datum) => Repr::for_datum(datum),
+            Column::Constant(datum) => ArrowRepr::for_datum(datum),
             Column::PerRow(repr, _) => Some(*repr),
         }
     }
 
-    pub(crate) fn into_array(self, repr: Repr, rows: usize) -> PgResult<ArrayRef> {
+    pub(crate) fn into_array(self, repr: ArrowRepr, rows: usize) -> PgResult<ArrayRef> {
         match self {
             Column::Constant(datum) => repeat_value(repr, &datum, rows),
             Column::PerRow(held, array) if held == repr => Ok(array),
@@ -125,7 +125,7 @@ impl Column {
 
 /// The values that one step wrote to a slot.
 #[derive(Clone)]
-enum SlotValues {
+enum StepResultValues {
     /// Values for only the rows that executed the step.
     Dense(Column),
     /// Values for all rows of the batch. Only those of the rows that executed the step are meaningful.
@@ -137,46 +137,51 @@ pub(crate) struct BatchSlots<'s> {
     eval_context: &'s EvalContext,
     /// For each slot (a variable of the compiled program), the writes to that slot in order: the rows written and their
     /// values. Several writes are merged into one column only when a read needs rows from more than one.
-    slots: Vec<Vec<(Selection, SlotValues)>>,
-    rows: usize,
+    slots: Vec<Vec<(RowSelection, StepResultValues)>>,
+    row_count: usize,
 }
 
 impl<'s> BatchSlots<'s> {
     pub(crate) fn new(eval_context: &'s EvalContext, rows: usize) -> Self {
-        BatchSlots { eval_context, slots: vec![Vec::new(); eval_context.frame.len()], rows }
+        BatchSlots { eval_context, slots: vec![Vec::new(); eval_context.frame.len()], row_count: rows }
     }
 
     pub(crate) fn rows(&self) -> usize {
-        self.rows
+        self.row_count
     }
 
     /// Sets a slot for all rows.
     pub(crate) fn set(&mut self, slot: Slot, column: PackedColumn) {
-        self.write_slot(slot, &Selection::All, SlotValues::FullBatch(column));
+        self.write_slot(slot, &RowSelection::All, StepResultValues::FullBatch(column));
     }
 
     pub(crate) fn set_constant(&mut self, slot: Slot, value: Datum) {
-        self.write_slot(slot, &Selection::All, SlotValues::Dense(Column::Constant(value)));
+        self.write_slot(slot, &RowSelection::All, StepResultValues::Dense(Column::Constant(value)));
     }
 
     /// Returns a slot's values for the given rows, with NULL for rows that were not written.
-    pub(crate) fn get_column(&self, slot: Slot, rows: &Selection) -> PgResult<Column> {
+    pub(crate) fn get_column(&self, slot: Slot, rows: &RowSelection) -> PgResult<Column> {
         self.read_slot(slot, rows).map(|written| written.into_column(rows))
     }
 
     /// Returns a slot's values for the given rows, as an array with the layout `repr`.
-    pub(crate) fn get_array(&self, slot: Slot, repr: Repr, rows: &Selection) -> PgResult<ArrayRef> {
-        self.get_column(slot, rows)?.into_array(repr, rows.len(self.rows))
+    pub(crate) fn get_array(&self, slot: Slot, repr: ArrowRepr, rows: &RowSelection) -> PgResult<ArrayRef> {
+        self.get_column(slot, rows)?.into_array(repr, rows.len(self.row_count))
     }
 
     /// Returns a mask of the rows whose boolean slot equals `value`.
-    pub(crate) fn equals_mask(&self, slot: Slot, rows: &Selection, value: bool) -> PgResult<BooleanBuffer> {
+    pub(crate) fn equals_mask(
+        &self,
+        slot: Slot,
+        rows: &RowSelection,
+        value: bool,
+    ) -> PgResult<BooleanBuffer> {
         match self.get_column(slot, rows)? {
             Column::Constant(datum) => {
-                Ok(self.uniform_mask(rows, matches!(datum, Datum::Bool(held) if held == value)))
+                Ok(self.constant_mask(rows, matches!(datum, Datum::Bool(held) if held == value)))
             }
             column => {
-                let array = column.into_array(Repr::Bool, rows.len(self.rows))?;
+                let array = column.into_array(ArrowRepr::Bool, rows.len(self.row_count))?;
                 let truths = array.as_boolean().values();
                 let bits = if value { truths.clone() } else { !truths };
                 Ok(array.nulls().map(|nulls| &bits & nulls.inner()).unwrap_or(bits))
@@ -184,25 +189,25 @@ impl<'s> BatchSlots<'s> {
         }
     }
 
-    fn not_null_mask(&self, slot: Slot, rows: &Selection) -> PgResult<BooleanBuffer> {
+    fn not_null_mask(&self, slot: Slot, rows: &RowSelection) -> PgResult<BooleanBuffer> {
         Ok(match self.get_column(slot, rows)? {
-            Column::Constant(datum) => self.uniform_mask(rows, !datum.is_null()),
+            Column::Constant(datum) => self.constant_mask(rows, !datum.is_null()),
             Column::PerRow(_, array) => {
-                array.nulls().map_or_else(|| self.uniform_mask(rows, true), |nulls| nulls.inner().clone())
+                array.nulls().map_or_else(|| self.constant_mask(rows, true), |nulls| nulls.inner().clone())
             }
         })
     }
 
-    fn uniform_mask(&self, rows: &Selection, value: bool) -> BooleanBuffer {
-        (if value { BooleanBuffer::new_set } else { BooleanBuffer::new_unset })(rows.len(self.rows))
+    fn constant_mask(&self, rows: &RowSelection, value: bool) -> BooleanBuffer {
+        (if value { BooleanBuffer::new_set } else { BooleanBuffer::new_unset })(rows.len(self.row_count))
     }
 
     /// Runs a program for the given rows of the batch, and returns those that pass all of its filter conditions.
-    pub(crate) fn run(&mut self, program: &Program, rows: Selection) -> PgResult<Selection> {
-        let mut flow = BatchFlow::new(rows, self.rows);
+    pub(crate) fn run(&mut self, program: &Program, rows: RowSelection) -> PgResult<RowSelection> {
+        let mut flow = BatchControlFlow::new(rows, self.row_count);
         for (at, step) in program.steps.iter().enumerate() {
             flow.resume_at_step(at as u32);
-            if !flow.active_rows.is_empty(self.rows) {
+            if !flow.active_rows.is_empty(self.row_count) {
                 self.execute_step(step, &mut flow)?;
             }
         }
@@ -210,16 +215,20 @@ impl<'s> BatchSlots<'s> {
         Ok(flow.finish())
     }
 
-    fn execute_step(&mut self, step: &Step, flow: &mut BatchFlow) -> PgResult<()> {
+    fn execute_step(&mut self, step: &Step, flow: &mut BatchControlFlow) -> PgResult<()> {
         let rows = &flow.active_rows.clone();
         match *step {
             Step::Copy { from, to } => self.write_slot(to, rows, self.read_slot(from, rows)?),
             Step::Require(condition) => {
                 flow.active_rows = rows.filter(&self.equals_mask(condition, rows, true)?)
             }
-            Step::Jump(to) => flow.jump(to, &self.uniform_mask(rows, true)),
-            Step::JumpUnless { condition, to } => flow.jump(to, &!&self.equals_mask(condition, rows, true)?),
-            Step::JumpIfNotNull { value, to } => flow.jump(to, &self.not_null_mask(value, rows)?),
+            Step::Jump(to) => flow.jump_rows_to_step(to, &self.constant_mask(rows, true)),
+            Step::JumpUnless { condition, to } => {
+                flow.jump_rows_to_step(to, &!&self.equals_mask(condition, rows, true)?)
+            }
+            Step::JumpIfNotNull { value, to } => {
+                flow.jump_rows_to_step(to, &self.not_null_mask(value, rows)?)
+            }
             Step::And { arg, out, first, end } | Step::Or { arg, out, first, end } => {
                 // FALSE short-circuits an AND, and TRUE an OR.
                 let deciding = matches!(step, Step::Or { .. });
@@ -228,21 +237,21 @@ impl<'s> BatchSlots<'s> {
                     self.write_slot(out, rows, self.read_slot(arg, rows)?);
                 } else {
                     let unknown = rows.filter(&!&self.not_null_mask(arg, rows)?);
-                    self.write_slot(out, &unknown, SlotValues::Dense(Column::Constant(Datum::Null)));
+                    self.write_slot(out, &unknown, StepResultValues::Dense(Column::Constant(Datum::Null)));
                     self.write_slot(
                         out,
                         &rows.filter(&decided),
-                        SlotValues::Dense(Column::Constant(Datum::Bool(deciding))),
+                        StepResultValues::Dense(Column::Constant(Datum::Bool(deciding))),
                     );
                 }
-                flow.jump(end, &decided);
+                flow.jump_rows_to_step(end, &decided);
             }
             _ => self.compute_step(step, rows)?,
         }
         Ok(())
     }
 
-    fn compute_step(&mut self, step: &Step, rows: &Selection) -> PgResult<()> {
+    fn compute_step(&mut self, step: &Step, rows: &RowSelection) -> PgResult<()> {
         let eval_context = self.eval_context;
         if let Step::SubPlan { id, .. } = step {
             self.run(&eval_context.program_metadata.look_ups[id.index()].0, rows.clone())?;
@@ -254,7 +263,12 @@ impl<'s> BatchSlots<'s> {
             None => {
                 let operands: Vec<_> =
                     operands.into_iter().map(|operand| operand.into_column(rows)).collect();
-                SlotValues::Dense(steps::compute_step(eval_context, step, &operands, rows.len(self.rows))?)
+                StepResultValues::Dense(steps::compute_step(
+                    eval_context,
+                    step,
+                    &operands,
+                    rows.len(self.row_count),
+                )?)
             }
         };
         self.write_slot(out.expect("what was computed has a slot"), rows, result);
@@ -269,24 +283,25 @@ impl<'s> BatchSlots<'s> {
     fn compute_step_on_packed(
         &self,
         step: &Step,
-        operands: &[SlotValues],
-        rows: &Selection,
-    ) -> Option<SlotValues> {
+        operands: &[StepResultValues],
+        rows: &RowSelection,
+    ) -> Option<StepResultValues> {
         // A function's run time could leak information about rows hidden by row-level security.
         if self.eval_context.program_metadata.has_policies
             && !steps::is_simple_operator(&self.eval_context.program_metadata, step)
         {
             return None;
         }
-        let mut varying =
-            operands.iter().filter(|operand| !matches!(operand, SlotValues::Dense(Column::Constant(_))));
-        let (Some(SlotValues::FullBatch(packed)), None) = (varying.next(), varying.next()) else {
+        let mut varying = operands
+            .iter()
+            .filter(|operand| !matches!(operand, StepResultValues::Dense(Column::Constant(_))));
+        let (Some(StepResultValues::FullBatch(packed)), None) = (varying.next(), varying.next()) else {
             return None;
         };
         let over = |values: &ArrayRef| {
-            let operand = |operand: &SlotValues| match operand {
-                SlotValues::Dense(constant) => constant.clone(),
-                SlotValues::FullBatch(_) => Column::PerRow(packed.repr, values.clone()),
+            let operand = |operand: &StepResultValues| match operand {
+                StepResultValues::Dense(constant) => constant.clone(),
+                StepResultValues::FullBatch(_) => Column::PerRow(packed.repr, values.clone()),
             };
             match steps::compute_step(
                 self.eval_context,
@@ -299,9 +314,9 @@ impl<'s> BatchSlots<'s> {
             }
         };
         match &packed.encoding {
-            PackedEncoding::Dictionary { values, keys } if values.len() * 2 <= rows.len(self.rows) => {
+            PackedEncoding::Dictionary { values, keys } if values.len() * 2 <= rows.len(self.row_count) => {
                 let (repr, values) = over(values)?;
-                Some(SlotValues::FullBatch(PackedColumn {
+                Some(StepResultValues::FullBatch(PackedColumn {
                     repr,
                     encoding: PackedEncoding::Dictionary { values, keys: keys.clone() },
                 }))
@@ -310,52 +325,60 @@ impl<'s> BatchSlots<'s> {
                 let (_, ends) = over(&packed.min_and_max()?)?;
                 let mut ends = ends.as_boolean().iter();
                 let (least, greatest) = (ends.next()??, ends.next()??);
-                (least == greatest).then_some(SlotValues::Dense(Column::Constant(Datum::Bool(least))))
+                (least == greatest).then_some(StepResultValues::Dense(Column::Constant(Datum::Bool(least))))
             }
             _ => None,
         }
     }
 
-    fn write_slot(&mut self, slot: Slot, rows: &Selection, written: SlotValues) {
+    fn write_slot(&mut self, slot: Slot, rows: &RowSelection, written: StepResultValues) {
         let writes = &mut self.slots[slot.index()];
         match (rows, written) {
-            (Selection::All, SlotValues::Dense(Column::PerRow(repr, array))) => {
-                *writes = vec![(Selection::All, SlotValues::FullBatch(PackedColumn::plain(repr, array)))]
+            (RowSelection::All, StepResultValues::Dense(Column::PerRow(repr, array))) => {
+                *writes =
+                    vec![(RowSelection::All, StepResultValues::FullBatch(PackedColumn::plain(repr, array)))]
             }
-            (Selection::All, written) => *writes = vec![(Selection::All, written)],
-            (_, written) => writes.extend((!rows.is_empty(self.rows)).then(|| (rows.clone(), written))),
+            (RowSelection::All, written) => *writes = vec![(RowSelection::All, written)],
+            (_, written) => writes.extend((!rows.is_empty(self.row_count)).then(|| (rows.clone(), written))),
         }
     }
 
-    fn read_slot(&self, slot: Slot, rows: &Selection) -> PgResult<SlotValues> {
+    fn read_slot(&self, slot: Slot, rows: &RowSelection) -> PgResult<StepResultValues> {
         match self.slots[slot.index()].as_slice() {
-            [] => Ok(SlotValues::Dense(Column::Constant(self.eval_context.frame[slot.index()].clone()))),
+            [] => {
+                Ok(StepResultValues::Dense(Column::Constant(self.eval_context.frame[slot.index()].clone())))
+            }
             [.., (written_for, written)]
-                if matches!(written_for, Selection::All) || written_for.ptr_eq(rows) =>
+                if matches!(written_for, RowSelection::All) || written_for.ptr_eq(rows) =>
             {
                 Ok(written.clone())
             }
-            writes => self.merge_slot_writes(writes, rows).map(SlotValues::Dense),
+            writes => self.merge_slot_writes(writes, rows).map(StepResultValues::Dense),
         }
     }
 
     /// Returns, for each of the rows, the last value written for it.
-    fn merge_slot_writes(&self, writes: &[(Selection, SlotValues)], rows: &Selection) -> PgResult<Column> {
+    fn merge_slot_writes(
+        &self,
+        writes: &[(RowSelection, StepResultValues)],
+        rows: &RowSelection,
+    ) -> PgResult<Column> {
         let columns: Vec<Column> =
             writes.iter().map(|(rows, written)| written.clone().into_column(rows)).collect();
         let has_values = |column: &&Column| !matches!(column, Column::PerRow(_, array) if array.null_count() == array.len());
         let Some(repr) = columns.iter().rev().filter(has_values).find_map(Column::repr) else {
             return Ok(Column::Constant(Datum::Null));
         };
-        let (mut arrays, mut picks) = (vec![repeat_value(repr, &Datum::Null, 1)?], vec![(0, 0); self.rows]);
+        let (mut arrays, mut picks) =
+            (vec![repeat_value(repr, &Datum::Null, 1)?], vec![(0, 0); self.row_count]);
         for ((rows, _), column) in writes.iter().zip(columns) {
             let (source, is_each) = (arrays.len(), matches!(column, Column::PerRow(..)));
-            rows.iter(self.rows)
+            rows.iter(self.row_count)
                 .enumerate()
                 .for_each(|(at, row)| picks[row] = (source, if is_each { at } else { 0 }));
-            arrays.push(column.into_array(repr, if is_each { rows.len(self.rows) } else { 1 })?);
+            arrays.push(column.into_array(repr, if is_each { rows.len(self.row_count) } else { 1 })?);
         }
-        if let Selection::Some(rows) = rows {
+        if let RowSelection::Some(rows) = rows {
             picks = rows.iter().map(|row| picks[*row as usize]).collect();
         }
         let arrays: Vec<&dyn Array> = arrays.iter().map(|array| &**array).collect();
@@ -366,13 +389,13 @@ impl<'s> BatchSlots<'s> {
     }
 }
 
-impl SlotValues {
+impl StepResultValues {
     /// Returns the values for `rows`, which must be the same selection of rows that the values were written or read
     /// for.
-    fn into_column(self, rows: &Selection) -> Column {
+    fn into_column(self, rows: &RowSelection) -> Column {
         match self {
-            SlotValues::Dense(column) => column,
-            SlotValues::FullBatch(packed) => Column::PerRow(packed.repr, packed.unpack(rows)),
+            StepResultValues::Dense(column) => column,
+            StepResultValues::FullBatch(packed) => Column::PerRow(packed.repr, packed.unpack(rows)),
         }
     }
 }
@@ -403,11 +426,11 @@ mod tests {
             name: "tell".into(),
         };
         let code =
-            ProgramMetadata { call_sites: vec![site], look_ups: Vec::new(), array_caches: 0, has_policies };
+            ProgramPlanInfo { call_sites: vec![site], look_ups: Vec::new(), array_caches: 0, has_policies };
         let eval_context = EvalContext::without_plan(code, vec![Datum::Null; 2], PlainEnv::default());
         let (mut batch, texts) =
             (BatchSlots::new(&eval_context, 5), StringViewArray::from(vec!["a", "a", "a", "a", "hidden"]));
-        batch.set(Slot(0), PackedColumn::new(Repr::Text, Arc::new(texts)));
+        batch.set(Slot(0), PackedColumn::new(ArrowRepr::Text, Arc::new(texts)));
         let call = Step::Call {
             function: emit_argument_as_notice,
             args: Slot(0),
@@ -416,7 +439,7 @@ mod tests {
             out: Slot(1),
             site: CallSiteId(0),
         };
-        batch.compute_step(&call, &Selection::from_indices(vec![0, 1, 2, 3], 5)).expect("nothing fails");
+        batch.compute_step(&call, &RowSelection::from_indices(vec![0, 1, 2, 3], 5)).expect("nothing fails");
         assert_eq!(eval_context.env.take_notices().iter().map(PgError::message).collect::<Vec<_>>(), expect);
     }
 

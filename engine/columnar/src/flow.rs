@@ -6,48 +6,48 @@ use arrow::compute::take;
 
 /// A selection of rows from a batch.
 #[derive(Clone, Debug)]
-pub(crate) enum Selection {
+pub(crate) enum RowSelection {
     /// All rows of the batch.
     All,
     /// The rows with these indices, in ascending order.
     Some(ScalarBuffer<u32>),
 }
 
-impl Selection {
+impl RowSelection {
     /// Creates a selection from row indices in a batch of `batch_rows` rows.
-    pub(crate) fn from_indices(rows: Vec<u32>, batch_rows: usize) -> Selection {
-        if rows.len() == batch_rows { Selection::All } else { Selection::Some(rows.into()) }
+    pub(crate) fn from_indices(rows: Vec<u32>, batch_rows: usize) -> RowSelection {
+        if rows.len() == batch_rows { RowSelection::All } else { RowSelection::Some(rows.into()) }
     }
 
     pub(crate) fn is_empty(&self, batch_rows: usize) -> bool {
         match self {
-            Selection::All => batch_rows == 0,
-            Selection::Some(rows) => rows.is_empty(),
+            RowSelection::All => batch_rows == 0,
+            RowSelection::Some(rows) => rows.is_empty(),
         }
     }
 
     pub(crate) fn len(&self, batch_rows: usize) -> usize {
         match self {
-            Selection::All => batch_rows,
-            Selection::Some(rows) => rows.len(),
+            RowSelection::All => batch_rows,
+            RowSelection::Some(rows) => rows.len(),
         }
     }
 
     pub(crate) fn iter(&self, batch_rows: usize) -> impl Iterator<Item = usize> {
         let (all, some) = match self {
-            Selection::All => (0..batch_rows, &[][..]),
-            Selection::Some(rows) => (0..0, &rows[..]),
+            RowSelection::All => (0..batch_rows, &[][..]),
+            RowSelection::Some(rows) => (0..0, &rows[..]),
         };
         all.chain(some.iter().map(|row| *row as usize))
     }
 
     /// Whether both selections share the same index buffer.
-    pub(crate) fn ptr_eq(&self, other: &Selection) -> bool {
-        matches!((self, other), (Selection::Some(one), Selection::Some(other)) if one.ptr_eq(other))
+    pub(crate) fn ptr_eq(&self, other: &RowSelection) -> bool {
+        matches!((self, other), (RowSelection::Some(one), RowSelection::Some(other)) if one.ptr_eq(other))
     }
 
     /// Returns the selected rows whose bits are set. `bits` has one bit per selected row.
-    pub(crate) fn filter(&self, bits: &BooleanBuffer) -> Selection {
+    pub(crate) fn filter(&self, bits: &BooleanBuffer) -> RowSelection {
         let count = bits.count_set_bits();
         if count == bits.len() {
             return self.clone();
@@ -62,17 +62,17 @@ impl Selection {
                 word &= word.wrapping_sub(1);
             }
         }
-        if let Selection::Some(rows) = self {
+        if let RowSelection::Some(rows) = self {
             places.iter_mut().for_each(|place| *place = rows[*place as usize]);
         }
-        Selection::Some(places.into())
+        RowSelection::Some(places.into())
     }
 
     /// Returns the values of the selected rows from `array`.
     pub(crate) fn take_from(&self, array: &ArrayRef) -> ArrayRef {
         match self {
-            Selection::All => array.clone(),
-            Selection::Some(rows) => {
+            RowSelection::All => array.clone(),
+            RowSelection::Some(rows) => {
                 take(array, &UInt32Array::new(rows.clone(), None), None).expect("rows are in their batch")
             }
         }
@@ -87,49 +87,49 @@ impl Selection {
 }
 
 /// Tracks the program step that each row of a batch has reached.
-pub(crate) struct BatchFlow {
-    pub active_rows: Selection,
+pub(crate) struct BatchControlFlow {
+    pub active_rows: RowSelection,
     /// The number of rows in the batch.
     batch_rows: usize,
     /// The rows that have jumped, each list with the step at which it resumes.
-    suspended_rows: Vec<(u32, Vec<u32>)>,
+    rows_by_resume_step: Vec<(u32, Vec<u32>)>,
 }
 
-impl BatchFlow {
+impl BatchControlFlow {
     /// Starts tracking a batch, with `active_rows` at the first step of the program.
-    pub(crate) fn new(active_rows: Selection, batch_rows: usize) -> BatchFlow {
-        BatchFlow { active_rows, batch_rows, suspended_rows: Vec::new() }
+    pub(crate) fn new(active_rows: RowSelection, batch_rows: usize) -> BatchControlFlow {
+        BatchControlFlow { active_rows, batch_rows, rows_by_resume_step: Vec::new() }
     }
 
     /// Returns the rows that reached the end of the program.
-    pub(crate) fn finish(self) -> Selection {
-        assert!(self.suspended_rows.is_empty(), "jumps end within the program or right behind it");
+    pub(crate) fn finish(self) -> RowSelection {
+        assert!(self.rows_by_resume_step.is_empty(), "jumps end within the program or right behind it");
         self.active_rows
     }
 
     /// Makes the active rows whose bits are set jump to the later step `to`.
-    pub(crate) fn jump(&mut self, to: u32, jumping: &BooleanBuffer) {
-        self.suspend(to, self.active_rows.filter(jumping));
+    pub(crate) fn jump_rows_to_step(&mut self, to: u32, jumping: &BooleanBuffer) {
+        self.suspend_rows_until(to, self.active_rows.filter(jumping));
         self.active_rows = self.active_rows.filter(&!jumping);
     }
 
     /// Suspends rows until step `to`.
-    fn suspend(&mut self, to: u32, rows: Selection) {
+    fn suspend_rows_until(&mut self, to: u32, rows: RowSelection) {
         if !rows.is_empty(self.batch_rows) {
-            self.suspended_rows.push((to, rows.iter(self.batch_rows).map(|row| row as u32).collect()));
+            self.rows_by_resume_step.push((to, rows.iter(self.batch_rows).map(|row| row as u32).collect()));
         }
     }
 
     /// Resumes the rows that jumped to step `at`.
     pub(crate) fn resume_at_step(&mut self, at: u32) {
-        if self.suspended_rows.iter().all(|(to, _)| *to != at) {
+        if self.rows_by_resume_step.iter().all(|(to, _)| *to != at) {
             return;
         }
-        let mut here = match std::mem::replace(&mut self.active_rows, Selection::Some(Vec::new().into())) {
-            Selection::All => unreachable!("no row waits while all are active"),
-            Selection::Some(rows) => rows.to_vec(),
+        let mut here = match std::mem::replace(&mut self.active_rows, RowSelection::Some(Vec::new().into())) {
+            RowSelection::All => unreachable!("no row waits while all are active"),
+            RowSelection::Some(rows) => rows.to_vec(),
         };
-        self.suspended_rows.retain_mut(|(to, rows)| {
+        self.rows_by_resume_step.retain_mut(|(to, rows)| {
             let stays = *to != at;
             if !stays {
                 here.append(rows);
@@ -137,7 +137,7 @@ impl BatchFlow {
             stays
         });
         here.sort();
-        self.active_rows = Selection::from_indices(here, self.batch_rows);
+        self.active_rows = RowSelection::from_indices(here, self.batch_rows);
     }
 }
 
@@ -145,42 +145,42 @@ impl BatchFlow {
 mod tests {
     use super::*;
 
-    fn rows(flow: &BatchFlow) -> Vec<usize> {
+    fn active_row_indexes(flow: &BatchControlFlow) -> Vec<usize> {
         flow.active_rows.iter(flow.batch_rows).collect()
     }
 
     #[test]
     fn suspended_rows_resume_at_their_target_step() {
-        let mut flow = BatchFlow::new(Selection::All, 5);
+        let mut flow = BatchControlFlow::new(RowSelection::All, 5);
         // Rows 1 and 3 jump to step 4 and row 0 to step 2. Rows 2 and 4 continue.
-        flow.active_rows = Selection::Some(vec![2, 4].into());
-        flow.suspend(4, Selection::Some(vec![1, 3].into()));
-        flow.suspend(2, Selection::Some(vec![0].into()));
+        flow.active_rows = RowSelection::Some(vec![2, 4].into());
+        flow.suspend_rows_until(4, RowSelection::Some(vec![1, 3].into()));
+        flow.suspend_rows_until(2, RowSelection::Some(vec![0].into()));
         flow.resume_at_step(1);
-        assert_eq!(rows(&flow), [2, 4]);
+        assert_eq!(active_row_indexes(&flow), [2, 4]);
         flow.resume_at_step(2);
-        assert_eq!(rows(&flow), [0, 2, 4]);
+        assert_eq!(active_row_indexes(&flow), [0, 2, 4]);
         flow.resume_at_step(4);
-        assert!(matches!(flow.active_rows, Selection::All), "all have come together");
-        assert_eq!(rows(&flow), [0, 1, 2, 3, 4]);
-        assert!(matches!(flow.finish(), Selection::All));
+        assert!(matches!(flow.active_rows, RowSelection::All), "all have come together");
+        assert_eq!(active_row_indexes(&flow), [0, 1, 2, 3, 4]);
+        assert!(matches!(flow.finish(), RowSelection::All));
     }
 
     #[test]
     fn filtered_rows_are_not_resumed() {
-        let mut flow = BatchFlow::new(Selection::All, 3);
-        flow.active_rows = Selection::Some(vec![1].into());
-        flow.suspend(3, Selection::Some(Vec::new().into()));
+        let mut flow = BatchControlFlow::new(RowSelection::All, 3);
+        flow.active_rows = RowSelection::Some(vec![1].into());
+        flow.suspend_rows_until(3, RowSelection::Some(Vec::new().into()));
         flow.resume_at_step(3);
-        assert_eq!(rows(&flow), [1]);
+        assert_eq!(active_row_indexes(&flow), [1]);
         assert_eq!(flow.finish().len(3), 1);
     }
 
     #[test]
     #[should_panic(expected = "jumps end within the program")]
     fn finish_panics_if_rows_are_still_suspended() {
-        let mut flow = BatchFlow::new(Selection::Some(vec![0].into()), 2);
-        flow.suspend(7, Selection::Some(vec![1].into()));
+        let mut flow = BatchControlFlow::new(RowSelection::Some(vec![0].into()), 2);
+        flow.suspend_rows_until(7, RowSelection::Some(vec![1].into()));
         flow.finish();
     }
 }

@@ -7,7 +7,7 @@ use crate::error::to_datafusion;
 use crate::evaluate::BatchSlots;
 use crate::program_exec::BatchProcessor;
 use crate::row_group_reader::{RowGroupReader, ScanBatch};
-use crate::work_stealing::{PartitionRange, ScanRanges, split_range};
+use crate::work_stealing::{PartitionRowGroupRange, UnreadRowGroupRanges, split_range};
 use arrow::array::RecordBatch;
 use datafusion_common::Result;
 use datafusion_common::tree_node::TreeNodeRecursion;
@@ -44,7 +44,7 @@ pub(crate) struct ScanSource {
     pub pushdown: Option<Pushdown>,
     /// Registers this scan as a user of the snapshot. It is declared after `snapshot`, so that it is dropped after the
     /// snapshot.
-    pub guard: SnapshotGuard,
+    pub snapshot_guard: SnapshotUserGuard,
 }
 
 /// Counts the users of the statement's snapshot. DataFusion's tasks end on their own threads, some time after being
@@ -59,12 +59,12 @@ pub(crate) struct SnapshotUsers {
 
 impl SnapshotUsers {
     /// Adds the scans' resource usage so far to the calling thread's counters.
-    pub(crate) fn collect_usage(&self) {
+    pub(crate) fn collect_resource_usage(&self) {
         std::mem::take(&mut *self.pending_resource_usage.lock()).add_to_thread_totals();
     }
 
     /// Waits until all users have released the snapshot.
-    pub(crate) fn wait(&self) {
+    pub(crate) fn wait_until_released(&self) {
         let mut count = self.count.lock();
         while *count > 0 {
             self.released.wait(&mut count);
@@ -73,22 +73,22 @@ impl SnapshotUsers {
 }
 
 /// Registers one user of the statement's snapshot until it is dropped.
-pub(crate) struct SnapshotGuard(Arc<SnapshotUsers>);
+pub(crate) struct SnapshotUserGuard(Arc<SnapshotUsers>);
 
-impl SnapshotGuard {
-    pub(crate) fn new(snapshot_users: &Arc<SnapshotUsers>) -> SnapshotGuard {
+impl SnapshotUserGuard {
+    pub(crate) fn new(snapshot_users: &Arc<SnapshotUsers>) -> SnapshotUserGuard {
         *snapshot_users.count.lock() += 1;
-        SnapshotGuard(snapshot_users.clone())
+        SnapshotUserGuard(snapshot_users.clone())
     }
 }
 
-impl Clone for SnapshotGuard {
-    fn clone(&self) -> SnapshotGuard {
-        SnapshotGuard::new(&self.0)
+impl Clone for SnapshotUserGuard {
+    fn clone(&self) -> SnapshotUserGuard {
+        SnapshotUserGuard::new(&self.0)
     }
 }
 
-impl Drop for SnapshotGuard {
+impl Drop for SnapshotUserGuard {
     fn drop(&mut self) {
         *self.0.count.lock() -= 1;
         self.0.released.notify_all();
@@ -103,7 +103,7 @@ pub(crate) struct TaskTableShare {
 }
 
 impl TaskTableShare {
-    pub(crate) const ALL: TaskTableShare = TaskTableShare { task_index: 0, task_count: 1 };
+    pub(crate) const WHOLE_TABLE: TaskTableShare = TaskTableShare { task_index: 0, task_count: 1 };
 }
 
 /// A scan of a whole table, or of one task's share of it.
@@ -117,8 +117,8 @@ pub(crate) struct HeapScanExec {
     pub slots: Vec<Slot>,
     pub processor: BatchProcessor,
     pub partition_count: usize,
-    pub share: TaskTableShare,
-    ranges: ScanRanges,
+    pub table_share: TaskTableShare,
+    ranges: UnreadRowGroupRanges,
     preserves_order: bool,
     /// The table's length in blocks when the scan was created, so that all partitions split the same length.
     pub table_blocks: u32,
@@ -149,8 +149,8 @@ impl HeapScanExec {
             processor,
             columns: columns.into(),
             partition_count,
-            share: TaskTableShare::ALL,
-            ranges: ScanRanges::default(),
+            table_share: TaskTableShare::WHOLE_TABLE,
+            ranges: UnreadRowGroupRanges::default(),
             preserves_order,
             properties: Arc::new(properties),
             metrics: ExecutionPlanMetricsSet::new(),
@@ -160,7 +160,7 @@ impl HeapScanExec {
     /// Returns a copy of the scan split among `task_count` tasks. Each task determines its share when it receives the
     /// plan.
     pub(crate) fn split_among_tasks(&self, task_count: usize) -> Self {
-        HeapScanExec { share: TaskTableShare { task_index: 0, task_count }, ..self.clone() }
+        HeapScanExec { table_share: TaskTableShare { task_index: 0, task_count }, ..self.clone() }
     }
 }
 
@@ -209,7 +209,7 @@ impl ExecutionPlan for HeapScanExec {
     }
 
     fn reset_state(self: Arc<Self>) -> Result<Arc<dyn ExecutionPlan>> {
-        Ok(Arc::new(HeapScanExec { ranges: ScanRanges::default(), ..(*self).clone() }))
+        Ok(Arc::new(HeapScanExec { ranges: UnreadRowGroupRanges::default(), ..(*self).clone() }))
     }
 
     fn execute(&self, partition: usize, _: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
@@ -218,8 +218,8 @@ impl ExecutionPlan for HeapScanExec {
         };
         let own = split_range(
             &(0..self.table_blocks.div_ceil(ROW_GROUP_BLOCKS)),
-            self.share.task_index,
-            self.share.task_count,
+            self.table_share.task_index,
+            self.table_share.task_count,
         );
         let Some(range) = self.ranges.start_partition(&own, partition, self.partition_count) else {
             return Err(to_datafusion(PgError::internal("a scan is run twice")));
@@ -232,7 +232,7 @@ impl ExecutionPlan for HeapScanExec {
             metrics: BaselineMetrics::new(&self.metrics, partition),
             is_done: false,
             scan: self.clone(),
-            guard: source.guard.clone(),
+            snapshot_guard: source.snapshot_guard.clone(),
         };
         let stream = RecordBatchStreamAdapter::new(self.schema(), yield_after_time_slices(batches));
         Ok(Box::pin(stream))
@@ -260,18 +260,18 @@ fn yield_after_time_slices(mut batches: PartitionScan) -> impl Stream<Item = Res
 /// An iterator over the batches of one scan partition.
 struct PartitionScan {
     reader: Option<RowGroupReader>,
-    range: PartitionRange,
+    range: PartitionRowGroupRange,
     scan: HeapScanExec,
     metrics: BaselineMetrics,
     is_done: bool,
     /// Registers this partition as a user of the snapshot. It is declared after `scan`, so that it is dropped after the
     /// snapshot that `scan` holds.
-    guard: SnapshotGuard,
+    snapshot_guard: SnapshotUserGuard,
 }
 
 impl PartitionScan {
     fn next_batch(&mut self) -> PgResult<Option<RecordBatch>> {
-        let ScanBatch { len, selected_rows, columns } = loop {
+        let ScanBatch { row_count: len, selected_rows, columns } = loop {
             if let Some(piece) = self.reader.as_mut().map_or(Ok(None), RowGroupReader::next)? {
                 break piece;
             }
@@ -314,7 +314,7 @@ impl Iterator for PartitionScan {
         let timer = time.timer();
         let before = Usage::thread_totals();
         let batch = self.next_batch();
-        *self.guard.0.pending_resource_usage.lock() += Usage::thread_totals() - before;
+        *self.snapshot_guard.0.pending_resource_usage.lock() += Usage::thread_totals() - before;
         drop(timer);
         match batch {
             Ok(Some(batch)) => {

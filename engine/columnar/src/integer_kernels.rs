@@ -2,7 +2,7 @@
 //! scalar function.
 
 use crate::evaluate::Column;
-use crate::repr::{Repr, widen_to_int64};
+use crate::repr::{ArrowRepr, widen_to_int64};
 use arrow::array::{Array, ArrayRef, AsArray, Int32Array, PrimitiveArray};
 use arrow::buffer::NullBuffer;
 use arrow::datatypes::{ArrowPrimitiveType, Int16Type, Int32Type, Int64Type};
@@ -13,10 +13,10 @@ use std::sync::Arc;
 pub(crate) fn apply_operator(op: FastOp, left: &Column, right: &Column) -> Option<Column> {
     match op {
         FastOp::Int4Add => match (left, right) {
-            (Column::PerRow(Repr::Int2, array), Column::Constant(Datum::Int4(more))) => {
+            (Column::PerRow(ArrowRepr::Int2, array), Column::Constant(Datum::Int4(more))) => {
                 add_constant(array.as_primitive::<Int16Type>(), *more)
             }
-            (Column::PerRow(Repr::Int4, array), Column::Constant(Datum::Int4(more))) => {
+            (Column::PerRow(ArrowRepr::Int4, array), Column::Constant(Datum::Int4(more))) => {
                 add_constant(array.as_primitive::<Int32Type>(), *more)
             }
             _ => int4_op(left, right, |left, right| Some(left.wrapping_add(right))),
@@ -58,16 +58,16 @@ fn add_constant<T: ArrowPrimitiveType<Native: Into<i32>>>(
     let (least, greatest) = (i32::MIN.saturating_sub(more), i32::MAX.saturating_sub(more));
     let all_fit = values.clone().fold(true, |all, value: i32| all & (value >= least) & (value <= greatest));
     let sums = values.map(|value: i32| value.wrapping_add(more)).collect();
-    all_fit.then(|| Column::PerRow(Repr::Int4, Arc::new(Int32Array::new(sums, array.nulls().cloned()))))
+    all_fit.then(|| Column::PerRow(ArrowRepr::Int4, Arc::new(Int32Array::new(sums, array.nulls().cloned()))))
 }
 
 fn int4_op(left: &Column, right: &Column, compute: impl Fn(i64, i64) -> Option<i64>) -> Option<Column> {
     let narrow = move |left, right| i32::try_from(compute(left, right)?).ok();
-    Some(Column::PerRow(Repr::Int4, map_pairs::<Int32Type>(left, right, narrow)?))
+    Some(Column::PerRow(ArrowRepr::Int4, map_pairs::<Int32Type>(left, right, narrow)?))
 }
 
 fn int8_op(left: &Column, right: &Column, compute: impl Fn(i64, i64) -> Option<i64>) -> Option<Column> {
-    Some(Column::PerRow(Repr::Int8, map_pairs::<Int64Type>(left, right, compute)?))
+    Some(Column::PerRow(ArrowRepr::Int8, map_pairs::<Int64Type>(left, right, compute)?))
 }
 
 fn map_pairs<T: ArrowPrimitiveType>(

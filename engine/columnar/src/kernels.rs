@@ -2,7 +2,7 @@
 //! call per row. Everything else is computed by the row executor's functions.
 
 use crate::evaluate::Column;
-use crate::repr::{Repr, repeat_value, widen_to_int64};
+use crate::repr::{ArrowRepr, repeat_value, widen_to_int64};
 use crate::time_kernels::DAY_US;
 use crate::{integer_kernels, numeric_kernels, steps, text_kernels, time_kernels};
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Datum as ArrowDatum, Float64Array};
@@ -37,24 +37,30 @@ pub(crate) fn apply_operator(op: FastOp, left: &Column, right: &Column, rows: us
         return Ok(Column::Constant(Datum::Null));
     }
     match op {
-        FastOp::Int(comparison) if left.repr() == Some(Repr::Int4) && right.repr() == Some(Repr::Int4) => {
-            compare_natively(op, comparison, Repr::Int4, left, right, rows)
+        FastOp::Int(comparison)
+            if left.repr() == Some(ArrowRepr::Int4) && right.repr() == Some(ArrowRepr::Int4) =>
+        {
+            compare_natively(op, comparison, ArrowRepr::Int4, left, right, rows)
         }
         FastOp::Int(comparison) => match (as_int64_operand(left)?, as_int64_operand(right)?) {
             (Some(left), Some(right)) => arrow_compare(comparison, &left, &right),
             _ => apply_row_by_row(op, left, right, rows),
         },
-        FastOp::Text(comparison) => compare_natively(op, comparison, Repr::Text, left, right, rows),
-        FastOp::Oid(comparison) => compare_natively(op, comparison, Repr::Oid, left, right, rows),
-        FastOp::Date(comparison) => compare_natively(op, comparison, Repr::Date, left, right, rows),
-        FastOp::Bool(comparison) => compare_natively(op, comparison, Repr::Bool, left, right, rows),
+        FastOp::Text(comparison) => compare_natively(op, comparison, ArrowRepr::Text, left, right, rows),
+        FastOp::Oid(comparison) => compare_natively(op, comparison, ArrowRepr::Oid, left, right, rows),
+        FastOp::Date(comparison) => compare_natively(op, comparison, ArrowRepr::Date, left, right, rows),
+        FastOp::Bool(comparison) => compare_natively(op, comparison, ArrowRepr::Bool, left, right, rows),
         FastOp::Timestamp(comparison) => {
-            let repr = if left.repr() == Some(Repr::Timestamp) { Repr::Timestamp } else { Repr::TimestampTz };
+            let repr = if left.repr() == Some(ArrowRepr::Timestamp) {
+                ArrowRepr::Timestamp
+            } else {
+                ArrowRepr::TimestampTz
+            };
             compare_natively(op, comparison, repr, left, right, rows)
         }
         FastOp::Float(comparison) => compare_floats(comparison, left, right, rows).map_or_else(
             || apply_row_by_row(op, left, right, rows),
-            |array| Ok(Column::PerRow(Repr::Bool, array)),
+            |array| Ok(Column::PerRow(ArrowRepr::Bool, array)),
         ),
         _ => integer_kernels::apply_operator(op, left, right)
             .map_or_else(|| apply_row_by_row(op, left, right, rows), Ok),
@@ -76,10 +82,10 @@ pub(crate) fn call_function(proc_oid: Oid, operands: &[Column], rows: usize) -> 
         }
         (3508..=3513, [left, right]) if left.repr() == right.repr() => comparison_for_function(proc_oid)
             .map(|comparison| {
-                compare_natively(FastOp::Int(comparison), comparison, Repr::Enum, left, right, rows)
+                compare_natively(FastOp::Int(comparison), comparison, ArrowRepr::Enum, left, right, rows)
             })
             .transpose()?,
-        _ => numeric_kernels::call_function(proc_oid, operands, rows)
+        _ => numeric_kernels::try_call_kernel(proc_oid, operands, rows)
             .or_else(|| text_kernels::call_function(proc_oid, operands))
             .or_else(|| time_kernels::call_function(proc_oid, operands))
             .or_else(|| integer_kernels::call_function(proc_oid, operands)),
@@ -95,7 +101,7 @@ pub(crate) fn scalar_array_op(
 ) -> PgResult<Option<Column>> {
     const MAX_ARRAY_ELEMENTS: usize = 12;
     let (Some(op), [values @ Column::PerRow(_, array), Column::Constant(Datum::Array(list))]) =
-        (FastOp::from_function(proc_oid), operands)
+        (FastOp::for_function_oid(proc_oid), operands)
     else {
         return Ok(None);
     };
@@ -107,11 +113,13 @@ pub(crate) fn scalar_array_op(
     let mut all: Option<BooleanBuffer> = None;
     for element in list.elems.iter() {
         let truths = apply_operator(op, values, &Column::Constant(element.clone()), rows)?
-            .into_array(Repr::Bool, rows)?;
+            .into_array(ArrowRepr::Bool, rows)?;
         let bits = truths.as_boolean().values();
         all = Some(all.map_or_else(|| bits.clone(), |all| if is_any { &all | bits } else { &all & bits }));
     }
-    Ok(all.map(|bits| Column::PerRow(Repr::Bool, Arc::new(BooleanArray::new(bits, array.nulls().cloned())))))
+    Ok(all.map(|bits| {
+        Column::PerRow(ArrowRepr::Bool, Arc::new(BooleanArray::new(bits, array.nulls().cloned())))
+    }))
 }
 
 pub(crate) fn null_test(column: &Column, negated: bool) -> Column {
@@ -119,7 +127,7 @@ pub(crate) fn null_test(column: &Column, negated: bool) -> Column {
         Column::Constant(datum) => Column::Constant(Datum::Bool(datum.is_null() != negated)),
         Column::PerRow(_, array) => array.nulls().map_or(Column::Constant(Datum::Bool(negated)), |nulls| {
             let bits = if negated { nulls.inner().clone() } else { !nulls.inner() };
-            Column::PerRow(Repr::Bool, Arc::new(BooleanArray::from(bits)))
+            Column::PerRow(ArrowRepr::Bool, Arc::new(BooleanArray::from(bits)))
         }),
     }
 }
@@ -182,10 +190,10 @@ fn float_arithmetic(proc_oid: Oid, operands: &[Column], rows: usize) -> Option<C
             _ => None,
         });
     }
-    Some(Column::PerRow(Repr::Float8, Arc::new(Float64Array::from(values))))
+    Some(Column::PerRow(ArrowRepr::Float8, Arc::new(Float64Array::from(values))))
 }
 
-fn to_operand(column: &Column, repr: Repr) -> PgResult<Operand> {
+fn to_operand(column: &Column, repr: ArrowRepr) -> PgResult<Operand> {
     Ok(match column {
         Column::Constant(datum) => Operand { array: repeat_value(repr, datum, 1)?, is_scalar: true },
         Column::PerRow(_, array) => Operand { array: array.clone(), is_scalar: false },
@@ -195,11 +203,11 @@ fn to_operand(column: &Column, repr: Repr) -> PgResult<Operand> {
 /// Widens an operand to 64-bit integers. Returns `None` if it is not of an integer type.
 fn as_int64_operand(column: &Column) -> PgResult<Option<Operand>> {
     let repr = match column.repr() {
-        Some(repr @ (Repr::Int2 | Repr::Int4 | Repr::Int8)) => repr,
+        Some(repr @ (ArrowRepr::Int2 | ArrowRepr::Int4 | ArrowRepr::Int8)) => repr,
         _ => return Ok(None),
     };
     let mut operand = to_operand(column, repr)?;
-    if repr != Repr::Int8 {
+    if repr != ArrowRepr::Int8 {
         operand.array = Arc::new(widen_to_int64(&operand.array));
     }
     Ok(Some(operand))
@@ -209,7 +217,7 @@ fn as_int64_operand(column: &Column) -> PgResult<Option<Operand>> {
 fn compare_natively(
     op: FastOp,
     comparison: Comparison,
-    repr: Repr,
+    repr: ArrowRepr,
     left: &Column,
     right: &Column,
     rows: usize,
@@ -229,7 +237,7 @@ fn arrow_compare(comparison: Comparison, left: &Operand, right: &Operand) -> PgR
         Comparison::Gt => cmp::gt(left, right),
         Comparison::Ge => cmp::gt_eq(left, right),
     };
-    Ok(Column::PerRow(Repr::Bool, Arc::new(result.map_err(arrow_error)?)))
+    Ok(Column::PerRow(ArrowRepr::Bool, Arc::new(result.map_err(arrow_error)?)))
 }
 
 enum Float8Operand<'a> {
@@ -250,7 +258,7 @@ impl Float8Operand<'_> {
 fn as_float8_operand(column: &Column) -> Option<Float8Operand<'_>> {
     match column {
         Column::Constant(Datum::Float8(value)) => Some(Float8Operand::Constant(*value)),
-        Column::PerRow(Repr::Float8, array) => array.as_any().downcast_ref().map(Float8Operand::PerRow),
+        Column::PerRow(ArrowRepr::Float8, array) => array.as_any().downcast_ref().map(Float8Operand::PerRow),
         _ => None,
     }
 }
@@ -266,9 +274,9 @@ fn compare_floats(comparison: Comparison, left: &Column, right: &Column, rows: u
 /// Applies an operator one row at a time, using the row executor's code.
 fn apply_row_by_row(op: FastOp, left: &Column, right: &Column, rows: usize) -> PgResult<Column> {
     let repr = match op {
-        FastOp::Int4Add | FastOp::Int4Sub | FastOp::Int4Mul => Repr::Int4,
-        FastOp::Int8Add | FastOp::Int8Sub | FastOp::Int8Mul => Repr::Int8,
-        _ => Repr::Bool,
+        FastOp::Int4Add | FastOp::Int4Sub | FastOp::Int4Mul => ArrowRepr::Int4,
+        FastOp::Int8Add | FastOp::Int8Sub | FastOp::Int8Mul => ArrowRepr::Int8,
+        _ => ArrowRepr::Bool,
     };
     steps::compute_row_by_row(repr, &[left.clone(), right.clone()], rows, |pair| {
         redoubt_exec::apply_fast(op, &pair[0], &pair[1])
@@ -285,7 +293,7 @@ mod tests {
     use crate::repr::{ColumnBuilder, ColumnReader};
     use std::slice;
 
-    fn make_column(repr: Repr, values: &[Datum]) -> Column {
+    fn make_column(repr: ArrowRepr, values: &[Datum]) -> Column {
         let mut builder = ColumnBuilder::new(repr, values.len());
         values.iter().for_each(|value| builder.push(value).unwrap());
         Column::PerRow(repr, builder.finish())
@@ -298,28 +306,28 @@ mod tests {
         }
     }
 
-    fn sample_values(repr: Repr) -> Vec<Datum> {
+    fn sample_values(repr: ArrowRepr) -> Vec<Datum> {
         let mut values = match repr {
-            Repr::Bool => [false, true].map(Datum::Bool).to_vec(),
-            Repr::Int2 => [i16::MIN, -1, 0, 7, i16::MAX].map(Datum::Int2).to_vec(),
-            Repr::Int4 => [i32::MIN, -1, 0, 7, 65_536, i32::MAX].map(Datum::Int4).to_vec(),
-            Repr::Int8 => [i64::MIN, -1, 0, 7, 1 << 40, i64::MAX].map(Datum::Int8).to_vec(),
-            Repr::Float8 => {
+            ArrowRepr::Bool => [false, true].map(Datum::Bool).to_vec(),
+            ArrowRepr::Int2 => [i16::MIN, -1, 0, 7, i16::MAX].map(Datum::Int2).to_vec(),
+            ArrowRepr::Int4 => [i32::MIN, -1, 0, 7, 65_536, i32::MAX].map(Datum::Int4).to_vec(),
+            ArrowRepr::Int8 => [i64::MIN, -1, 0, 7, 1 << 40, i64::MAX].map(Datum::Int8).to_vec(),
+            ArrowRepr::Float8 => {
                 [f64::NEG_INFINITY, -1.5, -0.0, 0.0, 5e-324, f64::MAX, f64::INFINITY, f64::NAN, -f64::NAN]
                     .map(Datum::Float8)
                     .to_vec()
             }
-            Repr::Oid => [0, 1, u32::MAX].map(Datum::Oid).to_vec(),
-            Repr::Date => [i32::MIN, -1, 0, i32::MAX].map(Datum::Date).to_vec(),
-            Repr::Timestamp => [i64::MIN, 0, i64::MAX].map(Datum::Timestamp).to_vec(),
-            Repr::TimestampTz => [i64::MIN, 0, i64::MAX].map(Datum::TimestampTz).to_vec(),
+            ArrowRepr::Oid => [0, 1, u32::MAX].map(Datum::Oid).to_vec(),
+            ArrowRepr::Date => [i32::MIN, -1, 0, i32::MAX].map(Datum::Date).to_vec(),
+            ArrowRepr::Timestamp => [i64::MIN, 0, i64::MAX].map(Datum::Timestamp).to_vec(),
+            ArrowRepr::TimestampTz => [i64::MIN, 0, i64::MAX].map(Datum::TimestampTz).to_vec(),
             _ => ["", " ", "A", "a", "a ", "é", "\u{10ffff}"].map(Datum::text).to_vec(),
         };
         values.push(Datum::Null);
         values
     }
 
-    fn check_matches_row_executor(op: FastOp, left: Repr, right: Repr) {
+    fn check_matches_row_executor(op: FastOp, left: ArrowRepr, right: ArrowRepr) {
         for one in sample_values(left) {
             for other in sample_values(right) {
                 let expected = redoubt_exec::apply_fast(op, &one, &other);
@@ -344,26 +352,34 @@ mod tests {
     #[test]
     fn kernels_match_the_row_executor() {
         for comparison in COMPARISONS {
-            for left in [Repr::Int2, Repr::Int4, Repr::Int8] {
-                for right in [Repr::Int2, Repr::Int4, Repr::Int8] {
+            for left in [ArrowRepr::Int2, ArrowRepr::Int4, ArrowRepr::Int8] {
+                for right in [ArrowRepr::Int2, ArrowRepr::Int4, ArrowRepr::Int8] {
                     check_matches_row_executor(FastOp::Int(comparison), left, right);
                 }
             }
-            check_matches_row_executor(FastOp::Float(comparison), Repr::Float8, Repr::Float8);
-            check_matches_row_executor(FastOp::Text(comparison), Repr::Text, Repr::Text);
-            check_matches_row_executor(FastOp::Oid(comparison), Repr::Oid, Repr::Oid);
-            check_matches_row_executor(FastOp::Date(comparison), Repr::Date, Repr::Date);
-            check_matches_row_executor(FastOp::Timestamp(comparison), Repr::Timestamp, Repr::Timestamp);
-            check_matches_row_executor(FastOp::Timestamp(comparison), Repr::TimestampTz, Repr::TimestampTz);
-            check_matches_row_executor(FastOp::Bool(comparison), Repr::Bool, Repr::Bool);
+            check_matches_row_executor(FastOp::Float(comparison), ArrowRepr::Float8, ArrowRepr::Float8);
+            check_matches_row_executor(FastOp::Text(comparison), ArrowRepr::Text, ArrowRepr::Text);
+            check_matches_row_executor(FastOp::Oid(comparison), ArrowRepr::Oid, ArrowRepr::Oid);
+            check_matches_row_executor(FastOp::Date(comparison), ArrowRepr::Date, ArrowRepr::Date);
+            check_matches_row_executor(
+                FastOp::Timestamp(comparison),
+                ArrowRepr::Timestamp,
+                ArrowRepr::Timestamp,
+            );
+            check_matches_row_executor(
+                FastOp::Timestamp(comparison),
+                ArrowRepr::TimestampTz,
+                ArrowRepr::TimestampTz,
+            );
+            check_matches_row_executor(FastOp::Bool(comparison), ArrowRepr::Bool, ArrowRepr::Bool);
         }
         for op in [FastOp::Int4Add, FastOp::Int4Sub, FastOp::Int4Mul] {
-            check_matches_row_executor(op, Repr::Int4, Repr::Int4);
+            check_matches_row_executor(op, ArrowRepr::Int4, ArrowRepr::Int4);
         }
         for op in [FastOp::Int8Add, FastOp::Int8Sub, FastOp::Int8Mul] {
-            check_matches_row_executor(op, Repr::Int8, Repr::Int8);
-            check_matches_row_executor(op, Repr::Int8, Repr::Int4);
-            check_matches_row_executor(op, Repr::Int4, Repr::Int8);
+            check_matches_row_executor(op, ArrowRepr::Int8, ArrowRepr::Int8);
+            check_matches_row_executor(op, ArrowRepr::Int8, ArrowRepr::Int4);
+            check_matches_row_executor(op, ArrowRepr::Int4, ArrowRepr::Int8);
         }
     }
 
@@ -371,8 +387,8 @@ mod tests {
     fn float_kernels_fall_back_to_scalar_functions_on_errors() {
         let both = |left: f64, right: f64| {
             [
-                make_column(Repr::Float8, &[Datum::Float8(left)]),
-                make_column(Repr::Float8, &[Datum::Float8(right)]),
+                make_column(ArrowRepr::Float8, &[Datum::Float8(left)]),
+                make_column(ArrowRepr::Float8, &[Datum::Float8(right)]),
             ]
         };
         let got = |oid, left, right| {

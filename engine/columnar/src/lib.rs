@@ -1,7 +1,7 @@
 //! DataFusion as a second executor, for aggregates and joins over many rows.
 //!
 //! This is the only crate that depends on DataFusion and Arrow. The planner's plan still defines what a statement
-//! computes. [`offload_subtrees`] and [`offload_all`] insert a node above the subtrees that run here, and
+//! computes. [`offload_subtrees`] and [`offload_whole_plan`] insert a node above the subtrees that run here, and
 //! [`DataFusionExecutor`] runs them when the row executor reaches that node. See `README.md`.
 
 mod accumulate;
@@ -56,8 +56,8 @@ mod work_stealing;
 pub use cache::{CachedTable, cached_tables, recently_scanned_tables};
 pub use cache_file::enable_cache_file;
 pub use choose::{
-    EXECUTOR_NAME, INDEX_COST_FACTOR, RescanCosts, index_savings_if_cached, offload_all, offload_subtrees,
-    runs_subqueries_once, total_cost, uses_indexes,
+    EXECUTOR_NAME, INDEX_LOOKUP_COST_FACTOR, RescanCosts, index_savings_if_cached, offload_subtrees,
+    offload_whole_plan, runs_subqueries_once, total_cost, uses_indexes,
 };
 pub use distributed::{DistributionOptions, PeerConnections, ReadReplicaDirectory};
 pub use row_group_reader::{prewarm, refresh_cached_columns};

@@ -29,9 +29,9 @@ pub(crate) fn pool_limit_bytes(pool: &dyn MemoryPool) -> usize {
 
 /// The amount of free memory below which each operator is limited to its fair share, so that every operator still has
 /// enough memory to spill.
-const FAIR_SHARE_BYTES: usize = 56 << 20;
-/// The part of `FAIR_SHARE_BYTES` reserved for operators that cannot spill. At most a quarter of the memory limit is
-/// reserved.
+const FAIR_SHARE_THRESHOLD_BYTES: usize = 56 << 20;
+/// The part of `FAIR_SHARE_THRESHOLD_BYTES` reserved for operators that cannot spill. At most a quarter of the memory
+/// limit is reserved.
 const UNSPILLABLE_RESERVE_BYTES: usize = 8 << 20;
 
 /// Returns how many of the requested bytes to charge to the pool. The node that merges the per-thread sorts is charged
@@ -74,8 +74,12 @@ impl MemoryPool for SubtreeMemoryPool {
         let free_bytes = self.limit_bytes.checked_sub(self.reserved() + bytes);
         let may_grow = match (reservation.consumer().can_spill(), free_bytes) {
             (false, free_bytes) => free_bytes.is_some(),
-            (true, Some(FAIR_SHARE_BYTES..)) => true,
-            (true, None | Some(..UNSPILLABLE_RESERVE_BYTES)) if self.limit_bytes > FAIR_SHARE_BYTES => false,
+            (true, Some(FAIR_SHARE_THRESHOLD_BYTES..)) => true,
+            (true, None | Some(..UNSPILLABLE_RESERVE_BYTES))
+                if self.limit_bytes > FAIR_SHARE_THRESHOLD_BYTES =>
+            {
+                false
+            }
             (true, _) => return self.fair_pool.try_grow(reservation, bytes),
         };
         if !may_grow {

@@ -7,7 +7,7 @@
 use crate::decimal::{self, ScaledInt};
 use crate::evaluate::Column;
 use crate::kernels::{comparison_for_function, satisfies};
-use crate::repr::{Repr, widen_to_int64};
+use crate::repr::{ArrowRepr, widen_to_int64};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, BinaryViewBuilder, BooleanArray};
 use arrow::buffer::NullBuffer;
 use redoubt_functions::{Datum, Oid};
@@ -29,7 +29,7 @@ impl<'a> Operand<'a> {
             Column::Constant(datum @ Datum::Numeric(_)) => {
                 decimal::scaled_int_from_datum(datum).map(Operand::Constant)
             }
-            Column::PerRow(Repr::Numeric, array) => Some(Operand::PerRow(array.as_binary_view())),
+            Column::PerRow(ArrowRepr::Numeric, array) => Some(Operand::PerRow(array.as_binary_view())),
             _ => None,
         }
     }
@@ -58,7 +58,7 @@ impl<'a> Operand<'a> {
 
 /// Evaluates a function call with a kernel. Returns `None` if there is no kernel, or if a row needs the scalar function
 /// (NaN, infinities, very large or long numbers).
-pub(crate) fn call_function(proc_oid: Oid, operands: &[Column], rows: usize) -> Option<Column> {
+pub(crate) fn try_call_kernel(proc_oid: Oid, operands: &[Column], rows: usize) -> Option<Column> {
     let (left, right) = match (proc_oid, operands) {
         // Casts from integers.
         (1740 | 1781 | 1782, [Column::PerRow(repr, array)]) if repr.is_integer() => {
@@ -67,7 +67,7 @@ pub(crate) fn call_function(proc_oid: Oid, operands: &[Column], rows: usize) -> 
                 0,
                 array.nulls().cloned(),
             );
-            return Some(Column::PerRow(Repr::Numeric, Arc::new(numbers)));
+            return Some(Column::PerRow(ArrowRepr::Numeric, Arc::new(numbers)));
         }
         (1718..=NUMERIC_MUL_OID, [left, right]) => {
             (Operand::from_column(left)?, Operand::from_column(right)?)
@@ -82,10 +82,10 @@ pub(crate) fn call_function(proc_oid: Oid, operands: &[Column], rows: usize) -> 
             let (left, right, _) = align_scales(left.get(row)?, right.get(row)?)?;
             truths[row] = satisfies(comparison, left.cmp(&right));
         }
-        return Some(Column::PerRow(Repr::Bool, Arc::new(BooleanArray::new(truths.into(), nulls))));
+        return Some(Column::PerRow(ArrowRepr::Bool, Arc::new(BooleanArray::new(truths.into(), nulls))));
     }
     if let Some(numbers) = arithmetic_i64(proc_oid, left, right, nulls.clone()) {
-        return Some(Column::PerRow(Repr::Numeric, numbers));
+        return Some(Column::PerRow(ArrowRepr::Numeric, numbers));
     }
     let mut numbers = BinaryViewBuilder::with_capacity(rows);
     for row in 0..rows {
@@ -97,7 +97,7 @@ pub(crate) fn call_function(proc_oid: Oid, operands: &[Column], rows: usize) -> 
             false => numbers.append_null(),
         }
     }
-    Some(Column::PerRow(Repr::Numeric, Arc::new(numbers.finish())))
+    Some(Column::PerRow(ArrowRepr::Numeric, Arc::new(numbers.finish())))
 }
 
 fn arithmetic_i128(proc_oid: Oid, left: ScaledInt, right: ScaledInt) -> Option<ScaledInt> {
@@ -184,7 +184,7 @@ pub(crate) fn align_scales(left: ScaledInt, right: ScaledInt) -> Option<(i128, i
 mod tests {
     use super::*;
     use crate::repr::{ColumnBuilder, ColumnReader};
-    use redoubt_functions::{CallContext, PlainEnv, builtin, io, types};
+    use redoubt_functions::{CallContext, PlainEnv, find_builtin_by_prosrc, io, types};
 
     const TESTED_FUNCTIONS: [(Oid, &str); 9] = [
         (1718, "numeric_eq"),
@@ -203,9 +203,9 @@ mod tests {
     }
 
     fn single_value_column(value: &Datum) -> Column {
-        let mut builder = ColumnBuilder::new(Repr::Numeric, 1);
+        let mut builder = ColumnBuilder::new(ArrowRepr::Numeric, 1);
         builder.push(value).unwrap();
-        Column::PerRow(Repr::Numeric, builder.finish())
+        Column::PerRow(ArrowRepr::Numeric, builder.finish())
     }
 
     /// Tests every function on every pair of values, with each operand once as a column and once as a constant.
@@ -225,7 +225,7 @@ mod tests {
         ];
         let env = PlainEnv::default();
         for (oid, name) in TESTED_FUNCTIONS {
-            let function = builtin(name).expect("the library has it");
+            let function = find_builtin_by_prosrc(name).expect("the library has it");
             for (left, right) in
                 texts.iter().flat_map(|left| texts.map(|right| (parse_numeric(left), parse_numeric(right))))
             {
@@ -236,7 +236,7 @@ mod tests {
                     [single_value_column(&left), Column::Constant(right.clone())],
                 ] {
                     // A product that overflows 128 bits is left to the scalar function.
-                    let Some(Column::PerRow(repr, array)) = call_function(oid, &operands, 1) else {
+                    let Some(Column::PerRow(repr, array)) = try_call_kernel(oid, &operands, 1) else {
                         continue;
                     };
                     let got = ColumnReader::new(repr, &array).get(0).unwrap();
@@ -249,7 +249,7 @@ mod tests {
     #[test]
     fn special_and_huge_values_fall_back_to_scalar_functions() {
         let got = |left: &str, right: &str| {
-            call_function(
+            try_call_kernel(
                 1726,
                 &[single_value_column(&parse_numeric(left)), single_value_column(&parse_numeric(right))],
                 1,
@@ -260,11 +260,11 @@ mod tests {
         assert!(got("Infinity", "1").is_none());
         assert!(got("1e30", "1").is_none());
         assert!(got("99999999999999999999.5", "99999999999999999999.5").is_none(), "128 bits are too few");
-        let null = call_function(
+        let null = try_call_kernel(
             1724,
             &[single_value_column(&Datum::Null), single_value_column(&parse_numeric("1"))],
             1,
         );
-        assert!(matches!(null, Some(Column::PerRow(Repr::Numeric, array)) if array.is_null(0)));
+        assert!(matches!(null, Some(Column::PerRow(ArrowRepr::Numeric, array)) if array.is_null(0)));
     }
 }

@@ -5,7 +5,7 @@ use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 
 #[derive(Default)]
-pub(crate) struct OrderedInput {
+pub(crate) struct OrderedAggregateInput {
     /// For each row, its sort keys followed by its arguments in the heap encoding.
     bytes: Vec<u8>,
     rows: Vec<BufferedRow>,
@@ -19,7 +19,7 @@ struct BufferedRow {
     args_offset: usize,
 }
 
-impl OrderedInput {
+impl OrderedAggregateInput {
     pub(crate) fn push(&mut self, group: usize, keys: &[u8], args: &[Datum]) -> PgResult<()> {
         let key_prefix = u64::from_be_bytes(std::array::from_fn(|at| keys.get(at).copied().unwrap_or(0)));
         let keys_offset = self.bytes.len();
@@ -34,7 +34,7 @@ impl OrderedInput {
         2 * self.bytes.len() + size_of_val(&*self.rows)
     }
 
-    /// Sorts the rows for [`OrderedInput::pop`]: by group, then by keys, with ties in arrival order.
+    /// Sorts the rows for [`OrderedAggregateInput::pop`]: by group, then by keys, with ties in arrival order.
     pub(crate) fn sort(&mut self) {
         let keys = |row: &BufferedRow| (&self.bytes[row.keys_offset..row.args_offset], row.keys_offset);
         self.rows.sort_unstable_by(|a, b| {

@@ -1,8 +1,8 @@
 //! The compressed form in which the cache stores one column of a batch. It is unpacked only for the selected rows.
 
 use crate::decimal;
-use crate::flow::Selection;
-use crate::repr::{Repr, widen_to_int64};
+use crate::flow::RowSelection;
+use crate::repr::{ArrowRepr, widen_to_int64};
 use arrow::array::{
     Array, ArrayRef, AsArray, BooleanArray, GenericByteViewArray, Int32Array, Int64Array, UInt8Array,
     UInt32Array,
@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 #[derive(Clone, Debug)]
 pub(crate) struct PackedColumn {
-    pub repr: Repr,
+    pub repr: ArrowRepr,
     pub encoding: PackedEncoding,
 }
 
@@ -46,26 +46,29 @@ pub(crate) enum PackedOffsets {
 }
 
 impl PackedColumn {
-    pub(crate) fn plain(repr: Repr, array: ArrayRef) -> PackedColumn {
+    pub(crate) fn plain(repr: ArrowRepr, array: ArrayRef) -> PackedColumn {
         PackedColumn { repr, encoding: PackedEncoding::Plain(array) }
     }
 
     /// Packs an array in the most compact encoding that applies.
-    pub(crate) fn new(repr: Repr, mut array: ArrayRef) -> PackedColumn {
+    pub(crate) fn new(repr: ArrowRepr, mut array: ArrayRef) -> PackedColumn {
         let form = match repr {
-            Repr::Text => encode_dictionary(array.as_string_view())
+            ArrowRepr::Text => encode_dictionary(array.as_string_view())
                 .or_else(|| Some(PackedEncoding::Plain(Arc::new(array.as_string_view().gc())))),
-            Repr::Numeric => encode_dictionary(array.as_binary_view()).or_else(|| {
+            ArrowRepr::Numeric => encode_dictionary(array.as_binary_view()).or_else(|| {
                 let numbers = array.as_binary_view();
                 let units = numbers.views().iter().map(|view| decimal::inline_scaled_value(*view)).collect();
                 let units = Int64Array::new(units, array.nulls().cloned());
-                let packed = decimal::common_scale(numbers).and_then(|scale| encode_offsets(&units, scale));
+                let packed =
+                    decimal::common_scale(numbers).and_then(|scale| encode_frame_of_reference(&units, scale));
                 packed.or_else(|| Some(PackedEncoding::Plain(Arc::new(numbers.gc()))))
             }),
-            Repr::Int4 | Repr::Date | Repr::Int8 | Repr::Timestamp | Repr::TimestampTz => {
-                encode_offsets(&widen_to_int64(&array), 0)
-            }
-            Repr::Enum => build_dictionary(&array, widen_to_int64(&array).iter())
+            ArrowRepr::Int4
+            | ArrowRepr::Date
+            | ArrowRepr::Int8
+            | ArrowRepr::Timestamp
+            | ArrowRepr::TimestampTz => encode_frame_of_reference(&widen_to_int64(&array), 0),
+            ArrowRepr::Enum => build_dictionary(&array, widen_to_int64(&array).iter())
                 .map(|(values, keys)| PackedEncoding::Dictionary { values, keys }),
             _ => None,
         };
@@ -73,7 +76,7 @@ impl PackedColumn {
         PackedColumn { repr, encoding: form.unwrap_or(PackedEncoding::Plain(array)) }
     }
 
-    pub(crate) fn bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         let contents = match &self.encoding {
             PackedEncoding::Plain(array) => array.get_array_memory_size(),
             PackedEncoding::Dictionary { values, keys } => values.get_array_memory_size() + keys.len(),
@@ -97,20 +100,22 @@ impl PackedColumn {
         Some(self.to_array([min, max].into_iter(), scale, None))
     }
 
-    pub(crate) fn unpack(&self, rows: &Selection) -> ArrayRef {
+    pub(crate) fn unpack(&self, rows: &RowSelection) -> ArrayRef {
         match &self.encoding {
             PackedEncoding::Plain(array) => rows.take_from(array),
             PackedEncoding::Dictionary { values, keys } => {
                 let keys = match rows {
-                    Selection::All => keys.clone(),
-                    Selection::Some(rows) => rows.iter().map(|row| keys[*row as usize]).collect(),
+                    RowSelection::All => keys.clone(),
+                    RowSelection::Some(rows) => rows.iter().map(|row| keys[*row as usize]).collect(),
                 };
                 unpack_dictionary(values, keys)
             }
             PackedEncoding::FrameOfReference { min, scale, offsets, nulls, .. } => {
                 let nulls = nulls.as_ref().map(|nulls| match rows {
-                    Selection::All => nulls.clone(),
-                    Selection::Some(rows) => rows.iter().map(|row| nulls.is_valid(*row as usize)).collect(),
+                    RowSelection::All => nulls.clone(),
+                    RowSelection::Some(rows) => {
+                        rows.iter().map(|row| nulls.is_valid(*row as usize)).collect()
+                    }
                 });
                 match offsets {
                     PackedOffsets::U16(all) => self.unpack_offsets(*min, all, rows, *scale, nulls),
@@ -125,14 +130,14 @@ impl PackedColumn {
         &self,
         min: i64,
         all: &[T],
-        rows: &Selection,
+        rows: &RowSelection,
         scale: u32,
         nulls: Option<NullBuffer>,
     ) -> ArrayRef {
         let number = move |distance: T| min.wrapping_add_unsigned(distance.into());
         match rows {
-            Selection::All => self.to_array(all.iter().copied().map(number), scale, nulls),
-            Selection::Some(rows) => {
+            RowSelection::All => self.to_array(all.iter().copied().map(number), scale, nulls),
+            RowSelection::Some(rows) => {
                 self.to_array(rows.iter().map(|row| number(all[*row as usize])), scale, nulls)
             }
         }
@@ -145,8 +150,8 @@ impl PackedColumn {
         nulls: Option<NullBuffer>,
     ) -> ArrayRef {
         match self.repr {
-            Repr::Numeric => Arc::new(decimal::array_from_scaled_ints(numbers, scale, nulls)),
-            Repr::Int4 | Repr::Date => {
+            ArrowRepr::Numeric => Arc::new(decimal::array_from_scaled_ints(numbers, scale, nulls)),
+            ArrowRepr::Int4 | ArrowRepr::Date => {
                 Arc::new(Int32Array::new(numbers.map(|number| number as i32).collect(), nulls))
             }
             _ => Arc::new(Int64Array::new(numbers.collect(), nulls)),
@@ -188,7 +193,7 @@ fn build_dictionary<V: Hash + Eq>(
     Some((take(array, &UInt32Array::from(firsts), None).ok()?, keys.into()))
 }
 
-fn encode_offsets(numbers: &Int64Array, scale: u32) -> Option<PackedEncoding> {
+fn encode_frame_of_reference(numbers: &Int64Array, scale: u32) -> Option<PackedEncoding> {
     let (min, max) = (numbers.iter().flatten().min()?, numbers.iter().flatten().max()?);
     let all = numbers.values().iter().map(|number| number.wrapping_sub(min) as u64);
     let offsets = match max.abs_diff(min) {

@@ -2,10 +2,10 @@
 
 use crate::error::to_datafusion;
 use crate::evaluate::EvalContext;
-use crate::flow::Selection;
+use crate::flow::RowSelection;
 use crate::heap_scan::check_task_interrupts;
 use crate::program_exec::load_batch;
-use crate::repr::Repr;
+use crate::repr::ArrowRepr;
 use arrow::array::RecordBatch;
 use arrow::datatypes::{DataType, Schema};
 use datafusion_common::Result;
@@ -26,7 +26,7 @@ pub(crate) struct Predicate {
     pub backend: Option<Arc<Backend>>,
     pub program: Program,
     /// The slots of the batch's columns.
-    pub column_slots: Vec<Option<(Slot, Repr)>>,
+    pub column_slots: Vec<Option<(Slot, ArrowRepr)>>,
 }
 
 impl fmt::Debug for Predicate {
@@ -68,7 +68,7 @@ impl PhysicalExpr for Predicate {
     fn evaluate(&self, input: &RecordBatch) -> Result<ColumnarValue> {
         self.backend.as_deref().map_or(Ok(()), check_task_interrupts).map_err(to_datafusion)?;
         let mut batch = load_batch(&self.eval_context, &self.column_slots, input);
-        let passing = batch.run(&self.program, Selection::All).map_err(to_datafusion)?;
+        let passing = batch.run(&self.program, RowSelection::All).map_err(to_datafusion)?;
         Ok(ColumnarValue::Array(Arc::new(passing.to_mask(input.num_rows()))))
     }
 

@@ -3,11 +3,11 @@
 
 use crate::error::to_datafusion;
 use crate::evaluate::{BatchSlots, Column, EvalContext};
-use crate::flow::Selection;
+use crate::flow::RowSelection;
 use crate::heap_scan::check_task_interrupts;
 use crate::key_filter::JoinKeyFilter;
 use crate::packed::PackedColumn;
-use crate::repr::{ColumnReader, Repr, widen_to_int64};
+use crate::repr::{ArrowRepr, ColumnReader, widen_to_int64};
 use crate::views::compact_if_wasteful;
 use arrow::array::{Array, ArrayRef, LargeBinaryBuilder, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
@@ -55,14 +55,14 @@ pub(crate) enum BatchOp {
     /// Runs a program that computes slots.
     Compute(Program),
     /// Computes an aggregate call's arguments for the rows that pass its FILTER.
-    Arguments { filter: Option<CompiledValue>, program: Program, args: Vec<(Slot, Repr)> },
+    Arguments { filter: Option<CompiledValue>, program: Program, args: Vec<(Slot, ArrowRepr)> },
 }
 
 /// A column of the result.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum OutputColumn {
     /// The value of a slot.
-    Slot(Slot, Repr),
+    Slot(Slot, ArrowRepr),
     /// An integer slot of any width, widened to 64 bits for use as a join key.
     Wide(Slot),
     /// The normalised sort and comparison key of a slot (`redoubt_functions::key`).
@@ -76,7 +76,7 @@ impl OutputColumn {
     pub(crate) fn equality_key(slot: Slot, type_oid: Oid, keep_null: bool) -> OutputColumn {
         OutputColumn::Key {
             slot,
-            order: ValueOrder::code_point(type_oid),
+            order: ValueOrder::by_code_point(type_oid),
             descending: false,
             nulls_first: false,
             keep_null,
@@ -91,7 +91,7 @@ pub(crate) struct ProgramExec {
     input: Arc<dyn ExecutionPlan>,
     /// For each input column, the slot (program variable) that it is loaded into, and its layout. `None` for columns
     /// that are not needed.
-    pub input_slots: Vec<Option<(Slot, Repr)>>,
+    pub input_slots: Vec<Option<(Slot, ArrowRepr)>>,
     pub ops: Vec<BatchOp>,
     pub outputs: Vec<OutputColumn>,
     properties: Arc<PlanProperties>,
@@ -103,7 +103,7 @@ impl ProgramExec {
         eval_context: Arc<EvalContext>,
         backend: Option<Arc<Backend>>,
         input: Arc<dyn ExecutionPlan>,
-        input_slots: Vec<Option<(Slot, Repr)>>,
+        input_slots: Vec<Option<(Slot, ArrowRepr)>>,
         ops: Vec<BatchOp>,
         outputs: Vec<OutputColumn>,
     ) -> Self {
@@ -129,7 +129,7 @@ impl ProgramExec {
     /// Evaluates the node's [`BatchOp::Once`] condition. Returns true if there is none.
     fn passes_one_time_filter(&self) -> PgResult<bool> {
         let Some(BatchOp::Once(condition)) = self.ops.first() else { return Ok(true) };
-        Ok(!BatchSlots::new(&self.eval_context, 1).run(condition, Selection::All)?.is_empty(1))
+        Ok(!BatchSlots::new(&self.eval_context, 1).run(condition, RowSelection::All)?.is_empty(1))
     }
 }
 
@@ -159,7 +159,7 @@ pub(crate) fn output_schema(outputs: &[OutputColumn], ops: &[BatchOp]) -> Schema
 }
 
 /// Returns the FILTER and the arguments of the aggregate call with index `call`.
-fn aggregate_call_arguments(ops: &[BatchOp], call: usize) -> (Option<&CompiledValue>, &[(Slot, Repr)]) {
+fn aggregate_call_arguments(ops: &[BatchOp], call: usize) -> (Option<&CompiledValue>, &[(Slot, ArrowRepr)]) {
     let mut calls = ops.iter().filter_map(|work| match work {
         BatchOp::Arguments { filter, args, .. } => Some((filter.as_ref(), args.as_slice())),
         _ => None,
@@ -255,7 +255,7 @@ impl ExecutionPlan for ProgramExec {
         let stream = input.map(move |batch| {
             let _timer = metrics.elapsed_compute().timer();
             let batch = runner
-                .run(load_batch(&runner.eval_context, &columns, &batch?), Selection::All)
+                .run(load_batch(&runner.eval_context, &columns, &batch?), RowSelection::All)
                 .map_err(to_datafusion)?;
             metrics.record_output(batch.num_rows());
             Ok(batch)
@@ -292,7 +292,7 @@ pub(crate) struct BatchProcessor {
 }
 
 impl BatchProcessor {
-    pub(crate) fn run(&self, mut batch: BatchSlots<'_>, mut rows: Selection) -> PgResult<RecordBatch> {
+    pub(crate) fn run(&self, mut batch: BatchSlots<'_>, mut rows: RowSelection) -> PgResult<RecordBatch> {
         if let Some(backend) = &self.backend {
             check_task_interrupts(backend)?;
         }
@@ -308,7 +308,7 @@ impl BatchProcessor {
                 BatchOp::Set(slot, value) => batch.set_constant(*slot, value.clone()),
                 BatchOp::Compute(program) => drop(batch.run(program, rows.clone())?),
                 BatchOp::Arguments { filter, program, args } => {
-                    assert!(matches!(rows, Selection::All), "rows are filtered in a node before");
+                    assert!(matches!(rows, RowSelection::All), "rows are filtered in a node before");
                     calls.push(compute_aggregate_arguments(&mut batch, filter.as_ref(), program, args)?);
                 }
             }
@@ -343,7 +343,7 @@ impl BatchProcessor {
 /// Creates a batch with the input's columns loaded into their slots.
 pub(crate) fn load_batch<'s>(
     eval_context: &'s EvalContext,
-    columns: &[Option<(Slot, Repr)>],
+    columns: &[Option<(Slot, ArrowRepr)>],
     input: &RecordBatch,
 ) -> BatchSlots<'s> {
     let mut batch = BatchSlots::new(eval_context, input.num_rows());
@@ -360,19 +360,19 @@ fn compute_aggregate_arguments(
     batch: &mut BatchSlots<'_>,
     filter: Option<&CompiledValue>,
     program: &Program,
-    args: &[(Slot, Repr)],
+    args: &[(Slot, ArrowRepr)],
 ) -> PgResult<Vec<ArrayRef>> {
     let passing = match filter {
-        None => Selection::All,
+        None => RowSelection::All,
         Some(filter) => {
-            batch.run(&filter.program, Selection::All)?;
-            Selection::All.filter(&batch.equals_mask(filter.slot, &Selection::All, true)?)
+            batch.run(&filter.program, RowSelection::All)?;
+            RowSelection::All.filter(&batch.equals_mask(filter.slot, &RowSelection::All, true)?)
         }
     };
     batch.run(program, passing.clone())?;
     let mut arrays = Vec::with_capacity(args.len() + 1);
     for (slot, repr) in args {
-        arrays.push(batch.get_array(*slot, *repr, &Selection::All)?);
+        arrays.push(batch.get_array(*slot, *repr, &RowSelection::All)?);
     }
     if filter.is_some() {
         arrays.push(Arc::new(passing.to_mask(batch.rows())));
@@ -380,10 +380,10 @@ fn compute_aggregate_arguments(
     Ok(arrays)
 }
 
-fn slot_as_int64(batch: &BatchSlots<'_>, slot: Slot, rows: &Selection) -> PgResult<ArrayRef> {
+fn slot_as_int64(batch: &BatchSlots<'_>, slot: Slot, rows: &RowSelection) -> PgResult<ArrayRef> {
     let column = batch.get_column(slot, rows)?;
     // A constant NULL has no layout of its own.
-    let repr = column.repr().filter(|repr| repr.is_integer()).unwrap_or(Repr::Int8);
+    let repr = column.repr().filter(|repr| repr.is_integer()).unwrap_or(ArrowRepr::Int8);
     Ok(Arc::new(widen_to_int64(&column.into_array(repr, rows.len(batch.rows()))?)))
 }
 
@@ -395,7 +395,7 @@ fn encode_keys(
     nulls_first: bool,
     keep_null: bool,
 ) -> PgResult<ArrayRef> {
-    let repr = column.repr().unwrap_or(Repr::Encoded);
+    let repr = column.repr().unwrap_or(ArrowRepr::Encoded);
     let array = column.into_array(repr, rows)?;
     let reader = ColumnReader::new(repr, &array);
     let mut builder = LargeBinaryBuilder::with_capacity(rows, rows * 12);
@@ -408,7 +408,7 @@ fn encode_keys(
         bytes.clear();
         key::encode(
             order.type_oid,
-            &order.collated_form(&reader.get(row)?),
+            &order.to_sort_key_form(&reader.get(row)?),
             descending,
             nulls_first,
             &mut bytes,

@@ -23,7 +23,10 @@ pub(crate) struct RepeatExec {
     pub is_intersect: bool,
 }
 
-fn repeat_groups(groups: RecordBatch, is_intersect: bool) -> impl Iterator<Item = Result<RecordBatch>> {
+fn repeat_rows_for_set_op(
+    groups: RecordBatch,
+    is_intersect: bool,
+) -> impl Iterator<Item = Result<RecordBatch>> {
     let [all, right] =
         [2, 1].map(|back| groups.column(groups.num_columns() - back).as_primitive::<Int64Type>().clone());
     let mut rows = (0..groups.num_rows()).flat_map(move |row| {
@@ -74,8 +77,9 @@ impl ExecutionPlan for RepeatExec {
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let (groups, intersects) = (self.input.execute(partition, context)?, self.is_intersect);
-        let batches =
-            groups.map_ok(move |groups| stream::iter(repeat_groups(groups, intersects))).try_flatten();
+        let batches = groups
+            .map_ok(move |groups| stream::iter(repeat_rows_for_set_op(groups, intersects)))
+            .try_flatten();
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches)))
     }
 }

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 /// The physical layout of a column in Arrow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
-pub(crate) enum Repr {
+pub(crate) enum ArrowRepr {
     Bool,
     Int2,
     Int4,
@@ -36,52 +36,52 @@ pub(crate) enum Repr {
     Encoded,
 }
 
-impl Repr {
+impl ArrowRepr {
     /// Returns the Arrow layout for a type, or `None` if only the row executor supports the type.
-    pub(crate) fn for_type(type_oid: Oid) -> Option<Repr> {
+    pub(crate) fn for_type(type_oid: Oid) -> Option<ArrowRepr> {
         Some(match type_oid {
-            types::BOOL => Repr::Bool,
-            types::INT2 => Repr::Int2,
-            types::INT4 => Repr::Int4,
-            types::INT8 => Repr::Int8,
-            types::FLOAT4 => Repr::Float4,
-            types::FLOAT8 => Repr::Float8,
-            types::OID => Repr::Oid,
-            types::DATE => Repr::Date,
-            types::TIMESTAMP => Repr::Timestamp,
-            types::TIMESTAMPTZ => Repr::TimestampTz,
-            types::UUID => Repr::Uuid,
-            types::TEXT | types::VARCHAR | types::BPCHAR | types::NAME => Repr::Text,
-            types::BYTEA => Repr::Bytea,
-            types::NUMERIC => Repr::Numeric,
-            types::INTERVAL | types::TIME | types::TIMETZ | types::CHAR => Repr::Encoded,
-            types::ANYENUM => Repr::Enum,
-            types::JSON => Repr::Text,
-            _ if lacks_vector_kernels(type_oid) => Repr::Encoded,
+            types::BOOL => ArrowRepr::Bool,
+            types::INT2 => ArrowRepr::Int2,
+            types::INT4 => ArrowRepr::Int4,
+            types::INT8 => ArrowRepr::Int8,
+            types::FLOAT4 => ArrowRepr::Float4,
+            types::FLOAT8 => ArrowRepr::Float8,
+            types::OID => ArrowRepr::Oid,
+            types::DATE => ArrowRepr::Date,
+            types::TIMESTAMP => ArrowRepr::Timestamp,
+            types::TIMESTAMPTZ => ArrowRepr::TimestampTz,
+            types::UUID => ArrowRepr::Uuid,
+            types::TEXT | types::VARCHAR | types::BPCHAR | types::NAME => ArrowRepr::Text,
+            types::BYTEA => ArrowRepr::Bytea,
+            types::NUMERIC => ArrowRepr::Numeric,
+            types::INTERVAL | types::TIME | types::TIMETZ | types::CHAR => ArrowRepr::Encoded,
+            types::ANYENUM => ArrowRepr::Enum,
+            types::JSON => ArrowRepr::Text,
+            _ if lacks_vector_kernels(type_oid) => ArrowRepr::Encoded,
             _ => return None,
         })
     }
 
     /// Returns the Arrow layout for a value, or `None` for NULL, which fits every layout.
-    pub(crate) fn for_datum(datum: &Datum) -> Option<Repr> {
+    pub(crate) fn for_datum(datum: &Datum) -> Option<ArrowRepr> {
         Some(match datum {
             Datum::Null => return None,
-            Datum::Bool(_) => Repr::Bool,
-            Datum::Int2(_) => Repr::Int2,
-            Datum::Int4(_) => Repr::Int4,
-            Datum::Int8(_) => Repr::Int8,
-            Datum::Float4(_) => Repr::Float4,
-            Datum::Float8(_) => Repr::Float8,
-            Datum::Oid(_) => Repr::Oid,
-            Datum::Date(_) => Repr::Date,
-            Datum::Timestamp(_) => Repr::Timestamp,
-            Datum::TimestampTz(_) => Repr::TimestampTz,
-            Datum::Uuid(_) => Repr::Uuid,
-            Datum::Text(_) => Repr::Text,
-            Datum::Bytea(_) => Repr::Bytea,
-            Datum::Numeric(_) => Repr::Numeric,
-            Datum::Enum(_) => Repr::Enum,
-            _ => Repr::Encoded,
+            Datum::Bool(_) => ArrowRepr::Bool,
+            Datum::Int2(_) => ArrowRepr::Int2,
+            Datum::Int4(_) => ArrowRepr::Int4,
+            Datum::Int8(_) => ArrowRepr::Int8,
+            Datum::Float4(_) => ArrowRepr::Float4,
+            Datum::Float8(_) => ArrowRepr::Float8,
+            Datum::Oid(_) => ArrowRepr::Oid,
+            Datum::Date(_) => ArrowRepr::Date,
+            Datum::Timestamp(_) => ArrowRepr::Timestamp,
+            Datum::TimestampTz(_) => ArrowRepr::TimestampTz,
+            Datum::Uuid(_) => ArrowRepr::Uuid,
+            Datum::Text(_) => ArrowRepr::Text,
+            Datum::Bytea(_) => ArrowRepr::Bytea,
+            Datum::Numeric(_) => ArrowRepr::Numeric,
+            Datum::Enum(_) => ArrowRepr::Enum,
+            _ => ArrowRepr::Encoded,
         })
     }
 
@@ -89,28 +89,30 @@ impl Repr {
     /// them.
     pub(crate) fn data_type(self) -> DataType {
         match self {
-            Repr::Bool => DataType::Boolean,
-            Repr::Int2 => DataType::Int16,
-            Repr::Int4 | Repr::Date => DataType::Int32,
-            Repr::Int8 | Repr::Timestamp | Repr::TimestampTz | Repr::Enum => DataType::Int64,
-            Repr::Float4 => DataType::Float32,
-            Repr::Float8 => DataType::Float64,
-            Repr::Oid => DataType::UInt32,
-            Repr::Uuid => DataType::FixedSizeBinary(16),
-            Repr::Text => DataType::Utf8View,
-            Repr::Numeric => DataType::BinaryView,
-            Repr::Bytea | Repr::Encoded => DataType::LargeBinary,
+            ArrowRepr::Bool => DataType::Boolean,
+            ArrowRepr::Int2 => DataType::Int16,
+            ArrowRepr::Int4 | ArrowRepr::Date => DataType::Int32,
+            ArrowRepr::Int8 | ArrowRepr::Timestamp | ArrowRepr::TimestampTz | ArrowRepr::Enum => {
+                DataType::Int64
+            }
+            ArrowRepr::Float4 => DataType::Float32,
+            ArrowRepr::Float8 => DataType::Float64,
+            ArrowRepr::Oid => DataType::UInt32,
+            ArrowRepr::Uuid => DataType::FixedSizeBinary(16),
+            ArrowRepr::Text => DataType::Utf8View,
+            ArrowRepr::Numeric => DataType::BinaryView,
+            ArrowRepr::Bytea | ArrowRepr::Encoded => DataType::LargeBinary,
         }
     }
 
     pub(crate) fn is_integer(self) -> bool {
-        matches!(self, Repr::Int2 | Repr::Int4 | Repr::Int8)
+        matches!(self, ArrowRepr::Int2 | ArrowRepr::Int4 | ArrowRepr::Int8)
     }
 
     /// Whether equal values always have equal bytes and Arrow's order is PostgreSQL's, so that Arrow can group, join
     /// and sort by itself. False for floats (zeros, NaN), `numeric` and heap encodings.
     pub(crate) fn is_natively_comparable(self) -> bool {
-        !matches!(self, Repr::Float4 | Repr::Float8 | Repr::Numeric | Repr::Encoded)
+        !matches!(self, ArrowRepr::Float4 | ArrowRepr::Float8 | ArrowRepr::Numeric | ArrowRepr::Encoded)
     }
 }
 
@@ -123,7 +125,7 @@ pub(crate) fn lacks_vector_kernels(type_oid: Oid) -> bool {
     matches!(type_oid, JSON | JSONB | JSONPATH | INET | CIDR | MACADDR | MACADDR8 | BIT | VARBIT | PG_LSN)
         || matches!(type_oid, POINT | LSEG | PATH | BOX | POLYGON | LINE | CIRCLE)
         || builtin_type(type_oid).is_some_and(|info| {
-            matches!(info.typtype, 'r' | 'm') || is_array(info) && Repr::for_type(info.elem).is_some()
+            matches!(info.typtype, 'r' | 'm') || is_array(info) && ArrowRepr::for_type(info.elem).is_some()
         })
 }
 
@@ -144,22 +146,22 @@ pub(crate) enum ColumnBuilder {
 }
 
 impl ColumnBuilder {
-    pub(crate) fn new(repr: Repr, rows: usize) -> ColumnBuilder {
+    pub(crate) fn new(repr: ArrowRepr, rows: usize) -> ColumnBuilder {
         match repr {
-            Repr::Bool => ColumnBuilder::Bool(BooleanBuilder::with_capacity(rows)),
-            Repr::Int2 => ColumnBuilder::Int2(Int16Builder::with_capacity(rows)),
-            Repr::Int4 | Repr::Date => ColumnBuilder::Int4(Int32Builder::with_capacity(rows)),
-            Repr::Int8 | Repr::Timestamp | Repr::TimestampTz | Repr::Enum => {
+            ArrowRepr::Bool => ColumnBuilder::Bool(BooleanBuilder::with_capacity(rows)),
+            ArrowRepr::Int2 => ColumnBuilder::Int2(Int16Builder::with_capacity(rows)),
+            ArrowRepr::Int4 | ArrowRepr::Date => ColumnBuilder::Int4(Int32Builder::with_capacity(rows)),
+            ArrowRepr::Int8 | ArrowRepr::Timestamp | ArrowRepr::TimestampTz | ArrowRepr::Enum => {
                 ColumnBuilder::Int8(Int64Builder::with_capacity(rows))
             }
-            Repr::Float4 => ColumnBuilder::Float4(Float32Builder::with_capacity(rows)),
-            Repr::Float8 => ColumnBuilder::Float8(Float64Builder::with_capacity(rows)),
-            Repr::Oid => ColumnBuilder::Oid(UInt32Builder::with_capacity(rows)),
-            Repr::Uuid => ColumnBuilder::Uuid(FixedSizeBinaryBuilder::with_capacity(rows, 16)),
-            Repr::Text => ColumnBuilder::Text(StringViewBuilder::with_capacity(rows)),
-            Repr::Numeric => ColumnBuilder::Numeric(BinaryViewBuilder::with_capacity(rows), Vec::new()),
-            Repr::Bytea => ColumnBuilder::Bytea(LargeBinaryBuilder::with_capacity(rows, rows * 8)),
-            Repr::Encoded => {
+            ArrowRepr::Float4 => ColumnBuilder::Float4(Float32Builder::with_capacity(rows)),
+            ArrowRepr::Float8 => ColumnBuilder::Float8(Float64Builder::with_capacity(rows)),
+            ArrowRepr::Oid => ColumnBuilder::Oid(UInt32Builder::with_capacity(rows)),
+            ArrowRepr::Uuid => ColumnBuilder::Uuid(FixedSizeBinaryBuilder::with_capacity(rows, 16)),
+            ArrowRepr::Text => ColumnBuilder::Text(StringViewBuilder::with_capacity(rows)),
+            ArrowRepr::Numeric => ColumnBuilder::Numeric(BinaryViewBuilder::with_capacity(rows), Vec::new()),
+            ArrowRepr::Bytea => ColumnBuilder::Bytea(LargeBinaryBuilder::with_capacity(rows, rows * 8)),
+            ArrowRepr::Encoded => {
                 ColumnBuilder::Encoded(LargeBinaryBuilder::with_capacity(rows, rows * 8), Vec::new())
             }
         }
@@ -198,7 +200,7 @@ impl ColumnBuilder {
                 value::encode(datum, scratch)?;
                 to.append_value(&scratch);
             }
-            (_, other) => return Err(other.mismatch("its column's type")),
+            (_, other) => return Err(other.type_mismatch_error("its column's type")),
         }
         Ok(())
     }
@@ -279,24 +281,24 @@ fn downcast_array<A: Array + 'static>(array: &dyn Array) -> &A {
 }
 
 impl<'a> ColumnReader<'a> {
-    pub(crate) fn new(repr: Repr, array: &'a dyn Array) -> ColumnReader<'a> {
+    pub(crate) fn new(repr: ArrowRepr, array: &'a dyn Array) -> ColumnReader<'a> {
         match repr {
-            Repr::Bool => ColumnReader::Bool(downcast_array(array)),
-            Repr::Int2 => ColumnReader::Int2(downcast_array(array)),
-            Repr::Int4 => ColumnReader::Int4(downcast_array(array)),
-            Repr::Int8 => ColumnReader::Int8(downcast_array(array)),
-            Repr::Float4 => ColumnReader::Float4(downcast_array(array)),
-            Repr::Float8 => ColumnReader::Float8(downcast_array(array)),
-            Repr::Oid => ColumnReader::Oid(downcast_array(array)),
-            Repr::Date => ColumnReader::Date(downcast_array(array)),
-            Repr::Timestamp => ColumnReader::Timestamp(downcast_array(array)),
-            Repr::TimestampTz => ColumnReader::TimestampTz(downcast_array(array)),
-            Repr::Enum => ColumnReader::Enum(downcast_array(array)),
-            Repr::Uuid => ColumnReader::Uuid(downcast_array(array)),
-            Repr::Text => ColumnReader::Text(downcast_array(array)),
-            Repr::Numeric => ColumnReader::Numeric(downcast_array(array)),
-            Repr::Bytea => ColumnReader::Bytea(downcast_array(array)),
-            Repr::Encoded => ColumnReader::Encoded(downcast_array(array)),
+            ArrowRepr::Bool => ColumnReader::Bool(downcast_array(array)),
+            ArrowRepr::Int2 => ColumnReader::Int2(downcast_array(array)),
+            ArrowRepr::Int4 => ColumnReader::Int4(downcast_array(array)),
+            ArrowRepr::Int8 => ColumnReader::Int8(downcast_array(array)),
+            ArrowRepr::Float4 => ColumnReader::Float4(downcast_array(array)),
+            ArrowRepr::Float8 => ColumnReader::Float8(downcast_array(array)),
+            ArrowRepr::Oid => ColumnReader::Oid(downcast_array(array)),
+            ArrowRepr::Date => ColumnReader::Date(downcast_array(array)),
+            ArrowRepr::Timestamp => ColumnReader::Timestamp(downcast_array(array)),
+            ArrowRepr::TimestampTz => ColumnReader::TimestampTz(downcast_array(array)),
+            ArrowRepr::Enum => ColumnReader::Enum(downcast_array(array)),
+            ArrowRepr::Uuid => ColumnReader::Uuid(downcast_array(array)),
+            ArrowRepr::Text => ColumnReader::Text(downcast_array(array)),
+            ArrowRepr::Numeric => ColumnReader::Numeric(downcast_array(array)),
+            ArrowRepr::Bytea => ColumnReader::Bytea(downcast_array(array)),
+            ArrowRepr::Encoded => ColumnReader::Encoded(downcast_array(array)),
         }
     }
 
@@ -341,7 +343,7 @@ impl<'a> ColumnReader<'a> {
 }
 
 /// Returns an array that repeats one value `rows` times.
-pub(crate) fn repeat_value(repr: Repr, datum: &Datum, rows: usize) -> PgResult<ArrayRef> {
+pub(crate) fn repeat_value(repr: ArrowRepr, datum: &Datum, rows: usize) -> PgResult<ArrayRef> {
     if datum.is_null() {
         return Ok(new_null_array(&repr.data_type(), rows));
     }

@@ -1,13 +1,15 @@
 //! Reads a table's columns one row group at a time, from the cache or else from heap pages, filling the cache.
 
-use crate::cache::{self, AvailableTier, CACHE, ColumnId, MAX_ROW_GROUP_BYTES, ROW_GROUP_BLOCKS, RowGroup};
+use crate::cache::{
+    self, CACHE, CacheTierWithSpace, ColumnId, MAX_ROW_GROUP_BYTES, ROW_GROUP_BLOCKS, RowGroup,
+};
 use crate::decode::BlockDecoder;
-use crate::flow::Selection;
+use crate::flow::RowSelection;
 use crate::heap_scan::check_task_interrupts;
 use crate::packed::PackedColumn;
 use crate::row_group_version::{RowGroupVersion, ScanBlockValidity};
-use crate::splice::{row_mismatch_error, splice_changed_blocks};
-use crate::work_stealing::PartitionRange;
+use crate::splice::{refresh_changed_blocks, row_mismatch_error};
+use crate::work_stealing::PartitionRowGroupRange;
 use redoubt_access::{Heap, Pushdown};
 use redoubt_buffer::{BlockNo, Lsn, UsageCounter};
 use redoubt_error::PgResult;
@@ -20,9 +22,9 @@ use std::sync::Arc;
 /// A batch of columns read from a table.
 pub(crate) struct ScanBatch {
     /// The number of rows in each column, including those that are not selected.
-    pub len: usize,
+    pub row_count: usize,
     /// The rows of the batch that the scan returns.
-    pub selected_rows: Selection,
+    pub selected_rows: RowSelection,
     pub columns: Vec<PackedColumn>,
 }
 
@@ -45,23 +47,23 @@ pub(crate) struct RowGroupReader {
     /// Whether rows must be returned in table order.
     pub preserves_order: bool,
     /// The scan partition's range of row groups, if other partitions may steal work from its end.
-    pub range: Option<PartitionRange>,
+    pub range: Option<PartitionRowGroupRange>,
     /// Whether a cached row group is refreshed as soon as one of its blocks has changed, instead of reading the changed
     /// blocks from heap pages for a while.
-    always_refresh: bool,
+    refreshes_on_any_change: bool,
     /// The filter that storage nodes apply to row groups that bypass the cache, and the session's backend. The backend
     /// is needed to check for interrupts while the filter is rejecting every row.
     pub pushdown: Option<(Pushdown, Arc<Backend>)>,
     /// The sources of the current row group's remaining rows, to be read after the blocks that the decoder is working
     /// on.
     pending_sources: VecDeque<RowSource>,
-    cache_fill: Option<CacheFill>,
+    cache_fill: Option<RowGroupCacheFill>,
 }
 
 /// The state of a row group that is being decoded into the cache.
-struct CacheFill {
+struct RowGroupCacheFill {
     first_block: BlockNo,
-    view: ScanBlockValidity,
+    block_validity: ScanBlockValidity,
     /// The row group being built. It starts with the cached columns that are not being decoded.
     row_group: RowGroup,
     /// The cached version of the row group that the new columns are added to, or `None` if a block has changed since
@@ -82,7 +84,7 @@ impl RowGroupReader {
         // A serializable transaction must examine every row version, so it bypasses the cache.
         let column_cache_limit_bytes =
             if snapshot.serializable_reader(heap.table_id()).is_some() { 0 } else { cache_bytes };
-        snapshot.depend_on_included_commits();
+        snapshot.delay_responses_until_durable();
         let (decoder, snapshot_lsn) = (BlockDecoder::new(&heap, snapshot, &remaining_blocks), snapshot.lsn());
         RowGroupReader {
             heap,
@@ -94,7 +96,7 @@ impl RowGroupReader {
             preserves_order: false,
             range: None,
             pushdown: None,
-            always_refresh: false,
+            refreshes_on_any_change: false,
             pending_sources: VecDeque::new(),
             cache_fill: None,
         }
@@ -111,7 +113,9 @@ impl RowGroupReader {
                         continue;
                     }
                     None if self.remaining_blocks.is_empty() => return Ok(None),
-                    None if self.range.as_ref().is_some_and(|run| !run.reserve_next()) => return Ok(None),
+                    None if self.range.as_ref().is_some_and(|run| !run.reserve_next_row_group()) => {
+                        return Ok(None);
+                    }
                     None => {
                         self.begin_row_group()?;
                         continue;
@@ -120,7 +124,7 @@ impl RowGroupReader {
             };
             self.heap
                 .read_stats()
-                .record(UsageCounter::RowsReturned, piece.selected_rows.len(piece.len) as u64);
+                .record(UsageCounter::RowsReturned, piece.selected_rows.len(piece.row_count) as u64);
             return Ok(Some(piece));
         }
     }
@@ -152,7 +156,7 @@ impl RowGroupReader {
         };
         let (held, room) = CACHE.lock().get(&self.heap, first_block, self.column_cache_limit_bytes);
         let held = held.unwrap_or_default().load_from_file(&self.requested_columns);
-        if room == AvailableTier::Memory
+        if room == CacheTierWithSpace::Memory
             && self.requested_columns.iter().any(|id| held.file_columns.contains_key(id))
         {
             cache::store_row_group(&self.heap, first_block, (*held).clone(), self.column_cache_limit_bytes);
@@ -166,7 +170,9 @@ impl RowGroupReader {
                     .extend(cached_batches(&held, version, &self.requested_columns, |_| true));
                 return Ok(Some(blocks.len()));
             }
-            if !self.always_refresh && version.should_defer_refresh(changed, self.requested_columns.len()) {
+            if !self.refreshes_on_any_change
+                && version.should_defer_refresh(changed, self.requested_columns.len())
+            {
                 let hit = (0..blocks.len()).filter(|at| version.is_block_valid(*at, &view)).count();
                 if hit > 0 {
                     self.queue_partly_cached_read(&held, version, blocks, |at| {
@@ -177,7 +183,7 @@ impl RowGroupReader {
             }
         }
         if has_columns
-            && let Some((stretch, hit)) = splice_changed_blocks(
+            && let Some((stretch, hit)) = refresh_changed_blocks(
                 &held,
                 &self.requested_columns,
                 (first_block, &view),
@@ -195,12 +201,12 @@ impl RowGroupReader {
             }
             return Ok(Some(hit));
         }
-        if room != AvailableTier::None && !has_columns {
+        if room != CacheTierWithSpace::None && !has_columns {
             let (existing_version, columns) = held.stale_columns(&self.requested_columns, &view);
             let row_group = held.without_columns(&columns, &view);
-            self.cache_fill = Some(CacheFill {
+            self.cache_fill = Some(RowGroupCacheFill {
                 first_block,
-                view,
+                block_validity: view,
                 row_group,
                 existing_version,
                 columns,
@@ -241,12 +247,19 @@ impl RowGroupReader {
                 .zip(arrays)
                 .map(|(id, array)| PackedColumn::plain(id.repr, array))
                 .collect();
-            return Ok((len > 0).then_some(ScanBatch { len, selected_rows: Selection::All, columns }));
+            return Ok((len > 0).then_some(ScanBatch {
+                row_count: len,
+                selected_rows: RowSelection::All,
+                columns,
+            }));
         };
-        let CacheFill { row_group, existing_version, columns, batch_rows, view, .. } = &mut filling;
+        let RowGroupCacheFill {
+            row_group, existing_version, columns, batch_rows, block_validity: view, ..
+        } = &mut filling;
         let batch = batch_rows.len();
-        let known_rows =
-            existing_version.as_ref().map(|current| current.batch_rows.get(batch).copied().unwrap_or(0));
+        let known_rows = existing_version
+            .as_ref()
+            .map(|current| current.row_count_by_batch.get(batch).copied().unwrap_or(0));
         let (len, arrays) = self.decoder.next_batch(columns, known_rows)?;
         if known_rows.is_some_and(|known| known != len) {
             return Err(row_mismatch_error());
@@ -274,9 +287,9 @@ impl RowGroupReader {
             row_group.columns.entry(id.clone()).or_default().push(PackedColumn::new(id.repr, array));
         }
         let piece = ScanBatch {
-            len,
-            selected_rows: Selection::All,
-            columns: row_group.batch_columns(&self.requested_columns, batch),
+            row_count: len,
+            selected_rows: RowSelection::All,
+            columns: row_group.columns_of_batch(&self.requested_columns, batch),
         };
         self.cache_fill = (row_group.bytes() <= MAX_ROW_GROUP_BYTES).then_some(filling);
         Ok(Some(piece))
@@ -293,7 +306,11 @@ fn cached_batches(
 ) -> Vec<RowSource> {
     let chosen = (!(0..version.blocks.len()).all(&is_chosen)).then(|| {
         let mut bits = arrow::array::BooleanBufferBuilder::new(0);
-        version.blocks.iter().enumerate().for_each(|(at, block)| bits.append_n(block.rows, is_chosen(at)));
+        version
+            .blocks
+            .iter()
+            .enumerate()
+            .for_each(|(at, block)| bits.append_n(block.row_count, is_chosen(at)));
         bits.finish()
     });
     let mut end = 0;
@@ -301,16 +318,16 @@ fn cached_batches(
         end += len;
         let selected_rows = chosen
             .as_ref()
-            .map_or(Selection::All, |chosen| Selection::All.filter(&chosen.slice(end - len, len)));
+            .map_or(RowSelection::All, |chosen| RowSelection::All.filter(&chosen.slice(end - len, len)));
         (selected_rows.len(len) > 0).then(|| {
             RowSource::Cached(ScanBatch {
-                len,
+                row_count: len,
                 selected_rows,
-                columns: row_group.batch_columns(requested, batch),
+                columns: row_group.columns_of_batch(requested, batch),
             })
         })
     };
-    version.batch_rows.iter().enumerate().filter_map(piece).collect()
+    version.row_count_by_batch.iter().enumerate().filter_map(piece).collect()
 }
 
 /// Loads all of a table's columns that have an Arrow layout into the column cache, as far as space allows. Returns the
@@ -327,7 +344,7 @@ pub fn prewarm(
     let requested = ColumnId::for_supported_columns(desc, env)?.into();
     let blocks = heap.nblocks();
     let mut reader = RowGroupReader::new(heap, snapshot, requested, 0..blocks, cache_bytes);
-    reader.always_refresh = true;
+    reader.refreshes_on_any_change = true;
     while reader.next()?.is_some() {
         redoubt_functions::interrupts::check()?;
     }
@@ -350,7 +367,7 @@ pub fn refresh_cached_columns(
     let (all, end, mut last_wanted) = (ColumnId::for_supported_columns(desc, env)?, heap.nblocks(), None);
     for first in (0..end).step_by(ROW_GROUP_BLOCKS as usize).filter(|_| is_idle()) {
         redoubt_functions::interrupts::check()?;
-        let (held, AvailableTier::Memory) = CACHE.lock().peek(heap, first, cache_bytes) else { break };
+        let (held, CacheTierWithSpace::Memory) = CACHE.lock().peek(heap, first, cache_bytes) else { break };
         if let Some(held) = &held {
             last_wanted =
                 Some(all.iter().filter(|id| held.columns.contains_key(*id)).cloned().collect::<Arc<[_]>>());
@@ -368,7 +385,7 @@ pub fn refresh_cached_columns(
         }
         let mut row_group =
             RowGroupReader::new(heap.clone(), snapshot, requested, blocks.clone(), cache_bytes);
-        row_group.always_refresh = true;
+        row_group.refreshes_on_any_change = true;
         row_group.queue_reads_from_cache(blocks.clone())?;
         row_group.decoder.start(blocks.collect(), None);
         while row_group.cache_fill.is_some() {

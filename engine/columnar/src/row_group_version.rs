@@ -18,10 +18,10 @@ pub(crate) struct ScanBlockValidity {
 /// The state of one block in a row group version.
 #[derive(Clone, Copy)]
 pub(crate) struct CachedBlock {
-    pub rows: usize,
+    pub row_count: usize,
     /// The LSN of the block's last change, as of when the block was decoded. `None` if a later snapshot might see
     /// different rows in the block, in which case the cached rows cannot be reused.
-    decoded_change_lsn: Option<Lsn>,
+    last_change_lsn_at_decode: Option<Lsn>,
     /// The lowest snapshot LSN that sees exactly the cached rows of the block. Later snapshots see the same rows as
     /// long as the block is unchanged.
     min_snapshot_lsn: Lsn,
@@ -32,14 +32,14 @@ pub(crate) struct CachedBlock {
 #[derive(Default)]
 pub(crate) struct RowGroupVersion {
     pub blocks: Vec<CachedBlock>,
-    pub batch_rows: Vec<usize>,
+    pub row_count_by_batch: Vec<usize>,
     /// The number of changed blocks that scans of this version have had to read from heap pages.
     changed_blocks_read: AtomicUsize,
 }
 
 impl CachedBlock {
     fn is_valid_for_scan(&self, changed_at: Lsn, snapshot: Lsn) -> bool {
-        self.decoded_change_lsn == Some(changed_at) && self.min_snapshot_lsn <= snapshot
+        self.last_change_lsn_at_decode == Some(changed_at) && self.min_snapshot_lsn <= snapshot
     }
 }
 
@@ -48,8 +48,8 @@ impl ScanBlockValidity {
     /// [`redoubt_access::HeapScan::seek_to_block`] for it.
     pub(crate) fn describe_decoded_block(&self, at: usize, (rows, is_settled): (usize, bool)) -> CachedBlock {
         CachedBlock {
-            rows,
-            decoded_change_lsn: is_settled.then_some(self.block_change_lsns[at]),
+            row_count: rows,
+            last_change_lsn_at_decode: is_settled.then_some(self.block_change_lsns[at]),
             min_snapshot_lsn: self.snapshot_lsn,
         }
     }
@@ -57,7 +57,7 @@ impl ScanBlockValidity {
 
 impl RowGroupVersion {
     pub(crate) fn new(blocks: Vec<CachedBlock>, batch_rows: Vec<usize>) -> RowGroupVersion {
-        RowGroupVersion { blocks, batch_rows, changed_blocks_read: AtomicUsize::new(0) }
+        RowGroupVersion { blocks, row_count_by_batch: batch_rows, changed_blocks_read: AtomicUsize::new(0) }
     }
 
     /// Whether this version has exactly the rows that the scan would see in block `at`.
@@ -71,7 +71,7 @@ impl RowGroupVersion {
         self.blocks
             .iter()
             .zip(&view.block_change_lsns)
-            .any(|(block, now)| block.decoded_change_lsn == Some(*now))
+            .any(|(block, now)| block.last_change_lsn_at_decode == Some(*now))
     }
 
     /// Returns the number of cached blocks that the scan cannot use, because they have changed.

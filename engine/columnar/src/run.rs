@@ -7,13 +7,13 @@
 use crate::distributed::{ChosenReaders, DistributionOptions};
 use crate::error::from_datafusion;
 use crate::evaluate::EvalContext;
-use crate::heap_scan::{ScanSource, SnapshotGuard, SnapshotUsers};
+use crate::heap_scan::{ScanSource, SnapshotUserGuard, SnapshotUsers};
 use crate::memory::SubtreeMemoryPool;
-use crate::repr::{ColumnReader, Repr};
+use crate::repr::{ArrowRepr, ColumnReader};
 use crate::spill::SpillFileFactory;
 use crate::subquery::{SubqueryReader, SubqueryResult, can_stop_early};
 use crate::tasks;
-use crate::translate::{Translator, Untranslatable};
+use crate::translate::{TranslateError, Translator};
 use arrow::array::RecordBatch;
 use datafusion_common::DataFusionError;
 use datafusion_common::config::ConfigNonZeroUsize;
@@ -64,7 +64,7 @@ pub struct DataFusionExecutor {
     /// Provides the temporary files to spill to.
     pub work_limits: WorkLimits,
     /// Whether falling back to the row executor is forbidden. If so, running out of memory fails the statement.
-    pub is_forced: bool,
+    pub forbids_row_executor_fallback: bool,
     /// The settings for distributed queries, if the cluster has read replicas.
     pub distribution: Option<DistributionOptions>,
 }
@@ -133,7 +133,7 @@ impl DataFusionExecutor {
     }
 
     /// Translates a subtree, runs its subqueries, and starts it.
-    fn launch(
+    fn start_subtree(
         &self,
         (plan, node): (&Arc<Plan>, NodeId),
         ctx: &ExecContext<'_>,
@@ -145,17 +145,18 @@ impl DataFusionExecutor {
         let snapshot_users = Arc::new(SnapshotUsers::default());
         let pushdowns = RefCell::new(HashMap::new());
         let open = |id, relid| {
-            let table = ctx.storage.relations.open(relid)?;
+            let table = ctx.storage.session_interface.open(relid)?;
             let snapshot = ctx.storage.snapshot.clone();
             let pushdown = pushdown_for_scan(ctx, plan, id, &eval_context.frame, &table.heap);
             pushdowns.borrow_mut().extend(pushdown.clone().map(|pushdown| (id, pushdown)));
-            let is_forced = pushdown.is_some() && ctx.storage.relations.pushdown_mode() == PushdownMode::On;
+            let is_forced =
+                pushdown.is_some() && ctx.storage.session_interface.pushdown_mode() == PushdownMode::On;
             Ok(ScanSource {
                 heap: table.heap,
                 snapshot,
                 cache_limit_bytes: if is_forced { 0 } else { self.column_cache_limit_bytes },
                 pushdown,
-                guard: SnapshotGuard::new(&snapshot_users),
+                snapshot_guard: SnapshotUserGuard::new(&snapshot_users),
             })
         };
         // A plan shows where rows must be merged only if it has several partitions.
@@ -164,20 +165,20 @@ impl DataFusionExecutor {
         translator.reader_set = reader_set;
         let built = match translator.translate(node) {
             Ok(built) => built,
-            Err(Untranslatable(what)) => {
+            Err(TranslateError(what)) => {
                 return Err(translator
                     .open_error
                     .take()
                     .unwrap_or_else(|| crate::choose::unsupported_error(&what)));
             }
         };
-        let of_session = translator.session_requests.evaluate(ctx.env, eval_context)?;
+        let of_session = translator.values_needed_from_session.evaluate(ctx.env, eval_context)?;
         eval_context.session_values.get_or_init(|| of_session);
         let subquery_stats = self.run_subqueries(plan, &translator.subqueries, ctx, eval_context)?;
         let cut = translator.reader_set.map_or(Ok(None), |team| team.split_into_stages(&built.exec));
         let cut = reader_set.zip(cut.map_err(|error| from_datafusion(&error))?);
         let ((sender, batches), context) = (mpsc::channel(MAX_QUEUED_BATCHES), self.task_context()?);
-        translator.row_executor_inputs.values().try_for_each(|rows| rows.fill(supplier, &context))?;
+        translator.row_executor_inputs.values().try_for_each(|rows| rows.fetch_rows(supplier, &context))?;
         let interrupts = tasks::SubtreeInterrupts::new(backend.clone());
         let delegation = redoubt_functions::interrupts::WorkerContext::new(interrupts.clone());
         let task = match &cut {
@@ -185,8 +186,9 @@ impl DataFusionExecutor {
                 delegation.wrap_future(execute_plan(ready(Ok((built.exec, Arc::new(context)))), sender)),
             ),
             Some((team, exec)) => {
-                let snapshot = (ctx.storage.snapshot.clone(), SnapshotGuard::new(&snapshot_users));
-                let prepared = team.prepare((exec.clone(), &context), self, eval_context, snapshot);
+                let snapshot = (ctx.storage.snapshot.clone(), SnapshotUserGuard::new(&snapshot_users));
+                let prepared =
+                    team.prepare_staged_plan((exec.clone(), &context), self, eval_context, snapshot);
                 runtime()?.spawn(delegation.wrap_future(execute_plan(prepared, sender)))
             }
         };
@@ -270,14 +272,15 @@ impl Offload for DataFusionExecutor {
         let eval_context = Arc::new(EvalContext::new(plan, frame, env));
         let reader_set =
             self.distribution.as_ref().and_then(|distribution| ChosenReaders::choose(distribution, ctx));
-        let mut running = self.launch((plan, node), ctx, &eval_context, reader_set.as_ref(), supplier)?;
-        if let Some(error) = running.check_readers_until_first_row() {
+        let mut running =
+            self.start_subtree((plan, node), ctx, &eval_context, reader_set.as_ref(), supplier)?;
+        if let Some(error) = running.wait_for_first_distributed_row() {
             tracing::warn!(cause = error.fields().detail, "retrying a query without the readers");
             metrics::counter!("redoubt_datafusion_retries_total").increment(1);
             drop(running);
-            running = self.launch((plan, node), ctx, &eval_context, None, supplier)?;
+            running = self.start_subtree((plan, node), ctx, &eval_context, None, supplier)?;
         }
-        if running.may_compute_unneeded_values && !self.is_forced {
+        if running.may_compute_unneeded_values && !self.forbids_row_executor_fallback {
             running.pending_error = running.ensure_row_available().err();
             if let Some(error) =
                 running.pending_error.take_if(|error| error.class() == ErrorClass::DataException)
@@ -293,7 +296,8 @@ impl Offload for DataFusionExecutor {
     /// because sizes were only estimated and the row executor can spill. The other is an unsupported subquery, because
     /// that may become apparent only from the subquery's rows.
     fn allows_fallback(&self, error: &PgError) -> bool {
-        !self.is_forced && [code::OUT_OF_MEMORY, code::FEATURE_NOT_SUPPORTED].contains(&error.code())
+        !self.forbids_row_executor_fallback
+            && [code::OUT_OF_MEMORY, code::FEATURE_NOT_SUPPORTED].contains(&error.code())
     }
 }
 
@@ -322,7 +326,7 @@ async fn execute_plan(
 
 /// An offloaded subtree that is running.
 struct RunningSubtree {
-    columns: Vec<Option<(Slot, Repr)>>,
+    columns: Vec<Option<(Slot, ArrowRepr)>>,
     /// The DataFusion node for each plan node, for collecting statistics.
     nodes: Vec<(NodeId, Arc<dyn ExecutionPlan>)>,
     subquery_stats: Vec<(NodeId, NodeStats)>,
@@ -351,7 +355,7 @@ impl Drop for RunningSubtree {
         // Queued batches and the plan itself also hold the snapshot.
         self.batches.close();
         self.nodes.clear();
-        redoubt_buffer::blocking(|| self.snapshot_users.wait());
+        redoubt_buffer::run_blocking(|| self.snapshot_users.wait_until_released());
     }
 }
 
@@ -363,7 +367,7 @@ fn reader_failure_error(cause: &str) -> PgError {
 impl RunningSubtree {
     /// Waits for the first row of a distributed subtree. Returns the error if the read replicas fail before producing
     /// it.
-    fn check_readers_until_first_row(&mut self) -> Option<PgError> {
+    fn wait_for_first_distributed_row(&mut self) -> Option<PgError> {
         self.reader_set.as_ref()?;
         self.pending_error = self.ensure_row_available().err();
         self.pending_error.take_if(|error| error.code() == code::T_R_SERIALIZATION_FAILURE)
@@ -385,11 +389,11 @@ impl RunningSubtree {
         loop {
             self.backend.check_for_interrupts()?;
             let (batches, handle) = (&mut self.batches, runtime()?.handle());
-            let waited = redoubt_buffer::blocking(|| {
+            let waited = redoubt_buffer::run_blocking(|| {
                 handle
                     .block_on(async { tokio::time::timeout(INTERRUPT_CHECK_INTERVAL, batches.recv()).await })
             });
-            self.snapshot_users.collect_usage();
+            self.snapshot_users.collect_resource_usage();
             match waited {
                 Err(_) if self.reader_set.as_ref().is_none_or(ChosenReaders::all_alive) => continue,
                 Err(_) => return Err(reader_failure_error("A reader has stopped or does not answer.")),
@@ -423,7 +427,7 @@ impl RunningSubtree {
     /// Joins the task after its channel has closed, which means that the plan has finished or the task has panicked.
     fn join_task(&mut self) -> PgResult<Option<RecordBatch>> {
         let (Some(task), handle) = (self.task.take(), runtime()?.handle()) else { return Ok(None) };
-        match redoubt_buffer::blocking(|| handle.block_on(task)) {
+        match redoubt_buffer::run_blocking(|| handle.block_on(task)) {
             Ok(()) => Ok(None),
             Err(error) => Err(PgError::internal(format!("DataFusion stopped: {error}"))),
         }

@@ -15,9 +15,9 @@ use std::sync::Arc;
 /// The values that an offloaded subtree needs from the session, such as settings and enum labels. They are fetched
 /// before the subtree starts.
 #[derive(Default)]
-pub(crate) struct SessionRequests {
+pub(crate) struct RequiredSessionValues {
     /// Calls of strict functions, each with the slots of its arguments, which are constants or parameters.
-    pub calls: Vec<(ScalarFn, CallSiteId, Vec<Slot>)>,
+    pub strict_function_calls: Vec<(ScalarFn, CallSiteId, Vec<Slot>)>,
     /// The enum types that are cast to or from text.
     pub enum_types: BTreeSet<Oid>,
 }
@@ -36,10 +36,10 @@ struct EnumLabels {
     values_by_label: HashMap<Arc<str>, PgResult<Datum>>,
 }
 
-impl SessionRequests {
+impl RequiredSessionValues {
     pub(crate) fn evaluate(&self, env: &dyn Env, eval_context: &EvalContext) -> PgResult<SessionValues> {
         let mut values = SessionValues::default();
-        for (function, site, args) in &self.calls {
+        for (function, site, args) in &self.strict_function_calls {
             let args: Vec<_> = args.iter().map(|slot| eval_context.frame[slot.index()].clone()).collect();
             let proc_oid = eval_context.program_metadata.call_sites[site.0 as usize].proc_oid;
             let context = CallContext { env, function_oid: proc_oid, ..eval_context.call_context(*site) };

@@ -24,7 +24,7 @@ pub(crate) struct SpillFileFactory(Arc<SpillBlockStore>);
 struct SpillBlockStore {
     work_limits: WorkLimits,
     /// The file and its number of blocks. It is created when the first block is allocated.
-    file: RwLock<Option<(TempFile, u64)>>,
+    file_and_block_count: RwLock<Option<(TempFile, u64)>>,
     free_blocks: Mutex<Vec<u64>>,
 }
 
@@ -36,7 +36,7 @@ struct SpillFileBlocks {
     store: Arc<SpillBlockStore>,
     block_numbers: Vec<u64>,
     /// The bytes after the last written block, buffered until the block is full or the file is finished.
-    tail: Vec<u8>,
+    unwritten_bytes: Vec<u8>,
     total_bytes: usize,
 }
 
@@ -44,7 +44,7 @@ impl SpillFileFactory {
     pub(crate) fn new(work_limits: WorkLimits) -> SpillFileFactory {
         SpillFileFactory(Arc::new(SpillBlockStore {
             work_limits,
-            file: RwLock::default(),
+            file_and_block_count: RwLock::default(),
             free_blocks: Mutex::default(),
         }))
     }
@@ -55,7 +55,7 @@ impl TempFileFactory for SpillFileFactory {
         let blocks = SpillFileBlocks {
             store: self.0.clone(),
             block_numbers: Vec::new(),
-            tail: Vec::new(),
+            unwritten_bytes: Vec::new(),
             total_bytes: 0,
         };
         Ok(Arc::new(SpillFileHandle(Arc::new(Mutex::new(blocks)))))
@@ -96,7 +96,7 @@ impl SpillWriter for SpillFileHandle {
     fn finish(&mut self) -> Result<()> {
         let mut blocks = self.0.lock();
         blocks.write_tail().map_err(to_datafusion)?;
-        blocks.tail = Vec::new();
+        blocks.unwritten_bytes = Vec::new();
         Ok(())
     }
 }
@@ -106,7 +106,7 @@ impl SpillBlockStore {
         if let Some(number) = self.free_blocks.lock().pop() {
             return Ok(number);
         }
-        let mut file = self.file.write();
+        let mut file = self.file_and_block_count.write();
         let (file, count) = match &mut *file {
             Some(file) => file,
             none => none.insert((self.work_limits.make_file(BLOCK_BYTES)?, 0)),
@@ -117,28 +117,28 @@ impl SpillBlockStore {
     }
 
     fn with_file(&self, action: impl FnOnce(&TempFile) -> PgResult<()>) -> PgResult<()> {
-        action(&self.file.read().as_ref().expect("a block has been allocated").0)
+        action(&self.file_and_block_count.read().as_ref().expect("a block has been allocated").0)
     }
 }
 
 impl SpillFileBlocks {
     /// Appends as many bytes as fit in the current block, and returns their number.
     fn append(&mut self, bytes: &[u8]) -> PgResult<usize> {
-        if self.tail.len() == BLOCK_BYTES {
+        if self.unwritten_bytes.len() == BLOCK_BYTES {
             self.write_tail()?;
         }
-        let taken = bytes.len().min(BLOCK_BYTES - self.tail.len());
-        self.tail.extend_from_slice(&bytes[..taken]);
+        let taken = bytes.len().min(BLOCK_BYTES - self.unwritten_bytes.len());
+        self.unwritten_bytes.extend_from_slice(&bytes[..taken]);
         self.total_bytes += taken;
         Ok(taken)
     }
 
     fn write_tail(&mut self) -> PgResult<()> {
-        if !self.tail.is_empty() {
+        if !self.unwritten_bytes.is_empty() {
             let number = self.store.allocate()?;
-            self.store.with_file(|file| file.write(number, &self.tail))?;
+            self.store.with_file(|file| file.write(number, &self.unwritten_bytes))?;
             self.block_numbers.push(number);
-            self.tail.clear();
+            self.unwritten_bytes.clear();
         }
         Ok(())
     }
@@ -146,7 +146,9 @@ impl SpillFileBlocks {
     fn read_to_block_end(&self, at: usize) -> PgResult<Bytes> {
         let (start, within) = (at - at % BLOCK_BYTES, at % BLOCK_BYTES);
         let Some(&number) = self.block_numbers.get(at / BLOCK_BYTES) else {
-            return Ok(Bytes::copy_from_slice(&self.tail[at - self.block_numbers.len() * BLOCK_BYTES..]));
+            return Ok(Bytes::copy_from_slice(
+                &self.unwritten_bytes[at - self.block_numbers.len() * BLOCK_BYTES..],
+            ));
         };
         let mut block = vec![0; BLOCK_BYTES.min(self.total_bytes - start)];
         self.store.with_file(|file| file.read(number, &mut block))?;

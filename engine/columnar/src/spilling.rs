@@ -89,7 +89,7 @@ impl SpillingNodeContext {
     }
 
     /// Returns the size in bytes up to which a hash table stays in memory even if memory is short.
-    fn small_hash_table_limit(&self) -> usize {
+    fn always_in_memory_table_bytes(&self) -> usize {
         self.limit_bytes() / 32
     }
 
@@ -97,7 +97,7 @@ impl SpillingNodeContext {
     /// spilling joins, aggregations and sorts.
     fn try_reserve_hash_table(&self, memory: &MemoryReservation, bytes: usize) -> bool {
         let of_others = self.context.memory_pool().reserved().saturating_sub(memory.size());
-        (bytes <= self.small_hash_table_limit() || of_others + bytes <= self.limit_bytes() / 2)
+        (bytes <= self.always_in_memory_table_bytes() || of_others + bytes <= self.limit_bytes() / 2)
             && memory.try_resize(bytes).is_ok()
     }
 
@@ -141,20 +141,20 @@ pub(crate) fn with_reservation(batches: BatchStream, memory: Arc<MemoryReservati
 
 /// Creates a leaf node from streams that are already running.
 fn stream_source(schema: SchemaRef, partitions: Vec<BatchStream>) -> Result<ExecPlanRef> {
-    let started = |batches| Arc::new(RunningStream(schema.clone(), Mutex::new(Some(batches)))) as _;
+    let started = |batches| Arc::new(StartedBatchStream(schema.clone(), Mutex::new(Some(batches)))) as _;
     let partitions = partitions.into_iter().map(started).collect();
     Ok(Arc::new(StreamingTableExec::try_new(schema, partitions, None, [], false, None)?))
 }
 
-struct RunningStream(SchemaRef, Mutex<Option<BatchStream>>);
+struct StartedBatchStream(SchemaRef, Mutex<Option<BatchStream>>);
 
-impl fmt::Debug for RunningStream {
+impl fmt::Debug for StartedBatchStream {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Started")
     }
 }
 
-impl PartitionStream for RunningStream {
+impl PartitionStream for StartedBatchStream {
     fn schema(&self) -> &SchemaRef {
         &self.0
     }

@@ -2,7 +2,7 @@
 
 use crate::cache::{ColumnId, MAX_ROW_GROUP_BYTES, RowGroup};
 use crate::decode::BlockDecoder;
-use crate::flow::Selection;
+use crate::flow::RowSelection;
 use crate::packed::PackedColumn;
 use crate::row_group_version::{CachedBlock, RowGroupVersion, ScanBlockValidity};
 use crate::run::BATCH_ROWS;
@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 /// Refreshes the requested columns, which must be cached, to match what the scan's snapshot sees. Returns the new row
 /// group and the number of blocks that did not have to be read, or `None` if the new rows are too large to cache.
-pub(crate) fn splice_changed_blocks(
+pub(crate) fn refresh_changed_blocks(
     cached: &RowGroup,
     requested: &[ColumnId],
     (first, view): (BlockNo, &ScanBlockValidity),
@@ -30,7 +30,7 @@ pub(crate) fn splice_changed_blocks(
     let stay: Vec<bool> = (0..view.block_change_lsns.len()).map(stays).collect();
     let changed = stay.iter().zip(first..).filter(|(stays, _)| !**stays).map(|(_, block)| block);
     decoder.start(changed.collect(), None);
-    let Some(fresh) = decode_all(decoder, &stale)? else { return Ok(None) };
+    let Some(fresh) = decode_remaining_rows(decoder, &stale)? else { return Ok(None) };
     let mut met = decoder.visited_block_visibility().iter();
     let block = |(at, stays): (usize, &bool)| match stays {
         true => old.blocks[at],
@@ -38,17 +38,19 @@ pub(crate) fn splice_changed_blocks(
     };
     let blocks: Vec<CachedBlock> = stay.iter().enumerate().map(block).collect();
     let version = match current {
-        Some(current) if current.blocks.iter().zip(&blocks).all(|(one, other)| one.rows == other.rows) => {
+        Some(current)
+            if current.blocks.iter().zip(&blocks).all(|(one, other)| one.row_count == other.row_count) =>
+        {
             current
         }
         Some(_) => return Err(row_mismatch_error()),
-        None => Arc::new(new_version(blocks, old)),
+        None => Arc::new(new_row_group_version(blocks, old)),
     };
     let mut row_group = cached.without_columns(&stale, view);
     for (id, fresh) in stale.iter().zip(fresh) {
         let picks = interleave_indices(&cached.column_versions[id], &version, &stay);
         let batches =
-            splice_column(id, [unpack_all(&cached.columns[id]), fresh], &picks, &version.batch_rows);
+            splice_column(id, [unpack_all(&cached.columns[id]), fresh], &picks, &version.row_count_by_batch);
         row_group.columns.insert(id.clone(), batches.map_err(|error| PgError::internal(error.to_string()))?);
     }
     row_group.set_column_versions(&stale, version);
@@ -61,7 +63,10 @@ pub(crate) fn row_mismatch_error() -> PgError {
 
 /// Decodes all remaining rows and returns the batches of each column, or `None` if the decoded data is too large to
 /// cache.
-fn decode_all(decoder: &mut BlockDecoder, columns: &[ColumnId]) -> PgResult<Option<Vec<Vec<ArrayRef>>>> {
+fn decode_remaining_rows(
+    decoder: &mut BlockDecoder,
+    columns: &[ColumnId],
+) -> PgResult<Option<Vec<Vec<ArrayRef>>>> {
     let (mut all, mut bytes) = (vec![Vec::new(); columns.len()], 0);
     while bytes <= MAX_ROW_GROUP_BYTES {
         let (1.., arrays) = decoder.next_batch(columns, None)? else { return Ok(Some(all)) };
@@ -73,9 +78,9 @@ fn decode_all(decoder: &mut BlockDecoder, columns: &[ColumnId]) -> PgResult<Opti
 
 /// Creates a row group version that describes `blocks`. It keeps the number of rows per batch of the old version, which
 /// may be lower than usual because the rows are wide.
-fn new_version(blocks: Vec<CachedBlock>, old: &RowGroupVersion) -> RowGroupVersion {
-    let most = if let [first, _, ..] = old.batch_rows[..] { first } else { BATCH_ROWS };
-    let rows: usize = blocks.iter().map(|block| block.rows).sum();
+fn new_row_group_version(blocks: Vec<CachedBlock>, old: &RowGroupVersion) -> RowGroupVersion {
+    let most = if let [first, _, ..] = old.row_count_by_batch[..] { first } else { BATCH_ROWS };
+    let rows: usize = blocks.iter().map(|block| block.row_count).sum();
     RowGroupVersion::new(blocks, (0..rows).step_by(most).map(|done| most.min(rows - done)).collect())
 }
 
@@ -85,18 +90,18 @@ fn interleave_indices(
     new: &RowGroupVersion,
     is_unchanged: &[bool],
 ) -> Vec<(usize, usize)> {
-    let (mut picks, mut next) = (Vec::with_capacity(new.batch_rows.iter().sum()), [0, 0]);
+    let (mut picks, mut next) = (Vec::with_capacity(new.row_count_by_batch.iter().sum()), [0, 0]);
     for (at, block) in new.blocks.iter().enumerate() {
         let source = usize::from(!is_unchanged[at]);
-        picks.extend((next[source]..next[source] + block.rows).map(|row| (source, row)));
-        next[0] += old.blocks.get(at).map_or(0, |block| block.rows);
-        next[1] += source * block.rows;
+        picks.extend((next[source]..next[source] + block.row_count).map(|row| (source, row)));
+        next[0] += old.blocks.get(at).map_or(0, |block| block.row_count);
+        next[1] += source * block.row_count;
     }
     picks
 }
 
 fn unpack_all(batches: &[PackedColumn]) -> Vec<ArrayRef> {
-    batches.iter().map(|packed| packed.unpack(&Selection::All)).collect()
+    batches.iter().map(|packed| packed.unpack(&RowSelection::All)).collect()
 }
 
 fn splice_column(

@@ -1,9 +1,9 @@
 //! Computes the steps of a program from their operands, either with a kernel that is tested against the row executor's
 //! function, or with that function, row by row.
 
-use crate::evaluate::{Column, EvalContext, ProgramMetadata};
+use crate::evaluate::{Column, EvalContext, ProgramPlanInfo};
 use crate::kernels;
-use crate::repr::{ColumnBuilder, ColumnReader, Repr};
+use crate::repr::{ArrowRepr, ColumnBuilder, ColumnReader};
 use redoubt_analyze::equal::datums_identical;
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::{ElementSet, compare_with_elements, eval_subscript, make_array};
@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 /// Returns the slots that a step reads and the slot that it writes. Returns no slots for a step that cannot be
 /// translated.
-pub(crate) fn input_output_slots(metadata: &ProgramMetadata, step: &Step) -> (Vec<Slot>, Option<Slot>) {
+pub(crate) fn input_output_slots(metadata: &ProgramPlanInfo, step: &Step) -> (Vec<Slot>, Option<Slot>) {
     let run = |first: Slot, count: u16| (0..usize::from(count)).map(|at| first.plus(at)).collect();
     match *step {
         Step::Require(slot)
@@ -46,7 +46,7 @@ pub(crate) fn input_output_slots(metadata: &ProgramMetadata, step: &Step) -> (Ve
 }
 
 /// Adds the slots that a program reads to `reads`.
-pub(crate) fn collect_read_slots(metadata: &ProgramMetadata, program: &Program, reads: &mut SlotSet) {
+pub(crate) fn collect_read_slots(metadata: &ProgramPlanInfo, program: &Program, reads: &mut SlotSet) {
     for step in &program.steps {
         reads.extend(input_output_slots(metadata, step).0);
         if let Step::SubPlan { id, .. } = step {
@@ -57,7 +57,7 @@ pub(crate) fn collect_read_slots(metadata: &ProgramMetadata, program: &Program, 
 
 /// Whether a step is `<`, `<=`, `>` or `>=`. If such a comparison with a constant gives the same result for two values,
 /// it gives that result for all values between them.
-pub(crate) fn is_ordering_comparison(metadata: &ProgramMetadata, step: &Step) -> bool {
+pub(crate) fn is_ordering_comparison(metadata: &ProgramPlanInfo, step: &Step) -> bool {
     let comparison = match *step {
         Step::Fast { op: FastOp::Int(how) | FastOp::Date(how) | FastOp::Timestamp(how), .. } => Some(how),
         Step::Call { site, .. } => {
@@ -69,14 +69,14 @@ pub(crate) fn is_ordering_comparison(metadata: &ProgramMetadata, step: &Step) ->
 }
 
 /// Whether a step only compares values or does simple arithmetic.
-pub(crate) fn is_simple_operator(metadata: &ProgramMetadata, step: &Step) -> bool {
+pub(crate) fn is_simple_operator(metadata: &ProgramPlanInfo, step: &Step) -> bool {
     let site = match step {
         Step::Call { site, .. } => site,
         Step::ArrayOp(op) => &op.site,
         _ => return matches!(step, Step::Fast { .. } | Step::IsNull { .. } | Step::Not { .. }),
     };
     let proc_oid = metadata.call_sites[site.0 as usize].proc_oid;
-    FastOp::from_function(proc_oid).is_some() || kernels::comparison_for_function(proc_oid).is_some()
+    FastOp::for_function_oid(proc_oid).is_some() || kernels::comparison_for_function(proc_oid).is_some()
 }
 
 /// Computes a step's result for operands of `rows` rows each.
@@ -87,7 +87,7 @@ pub(crate) fn compute_step(
     rows: usize,
 ) -> PgResult<Column> {
     let truths =
-        |of: &dyn Fn(&[Datum]) -> PgResult<Datum>| compute_row_by_row(Repr::Bool, operands, rows, of);
+        |of: &dyn Fn(&[Datum]) -> PgResult<Datum>| compute_row_by_row(ArrowRepr::Bool, operands, rows, of);
     let known = |datum: &Datum| if let Datum::Bool(value) = datum { Some(*value) } else { None };
     match *step {
         Step::Fast { op, .. } => kernels::apply_operator(op, &operands[0], &operands[1], rows),
@@ -111,7 +111,7 @@ pub(crate) fn compute_step(
             truths(&|pair| Ok(Datum::Bool(eval_context.are_not_distinct(function, pair, site)? == negated)))
         }
         Step::NullIf { function, site, .. } => {
-            compute_row_by_row(operands[0].repr().unwrap_or(Repr::Encoded), operands, rows, |pair| {
+            compute_row_by_row(operands[0].repr().unwrap_or(ArrowRepr::Encoded), operands, rows, |pair| {
                 Ok(if eval_context.are_not_distinct(function, pair, site)? {
                     Datum::Null
                 } else {
@@ -120,26 +120,26 @@ pub(crate) fn compute_step(
             })
         }
         Step::MinMax { greatest, type_oid, .. } => {
-            compute_row_by_row(result_layout(type_oid)?, operands, rows, |values| {
+            compute_row_by_row(result_repr(type_oid)?, operands, rows, |values| {
                 Ok(greatest_or_least(values, type_oid, greatest))
             })
         }
         Step::ViaText { from, to, typmod, .. } => {
-            let repr = if eval_context.is_enum(to) { Repr::Enum } else { result_layout(to)? };
+            let repr = if eval_context.is_enum(to) { ArrowRepr::Enum } else { result_repr(to)? };
             compute_row_by_row(repr, operands, rows, |values| {
                 eval_context.cast_via_text(&values[0], from, (to, typmod))
             })
         }
         Step::ArrayOp(ref op) => compute_array_op(eval_context, op, operands, rows),
         Step::MakeArray { element_type, multidim, .. } => {
-            compute_row_by_row(Repr::Encoded, operands, rows, |elements| {
+            compute_row_by_row(ArrowRepr::Encoded, operands, rows, |elements| {
                 make_array(elements, element_type, multidim)
             })
         }
         Step::Subscript(ref op) => {
             let (read, _) = input_output_slots(&eval_context.program_metadata, step);
             let place = |slot| read.iter().position(|own| *own == slot).expect("it is an operand");
-            compute_row_by_row(result_layout(op.result_type)?, operands, rows, |values| {
+            compute_row_by_row(result_repr(op.result_type)?, operands, rows, |values| {
                 eval_subscript(op, |slot| &values[place(slot)])
             })
         }
@@ -165,7 +165,7 @@ fn compute_call(
     if let Some(column) = kernels::call_function(site.proc_oid, operands, rows)? {
         return Ok(column);
     }
-    compute_row_by_row(result_layout(site.result_type)?, operands, rows, |values| {
+    compute_row_by_row(result_repr(site.result_type)?, operands, rows, |values| {
         if strict && values.iter().any(Datum::is_null) { Ok(Datum::Null) } else { function(&context, values) }
     })
 }
@@ -196,7 +196,7 @@ fn compute_array_op(
     }
     let set = match (op.hashed, &operands[1]) {
         (Some((type_oid, cache)), Column::Constant(value @ Datum::Array(array))) => {
-            let (hashed, set) = eval_context.element_sets[cache as usize]
+            let (hashed, set) = eval_context.any_array_element_sets[cache as usize]
                 .get_or_init(|| (value.clone(), ElementSet::new(type_oid, array)));
             // A CASE may choose another array for the next batch.
             let is_shared = matches!(hashed, Datum::Array(hashed) if Arc::ptr_eq(hashed, array));
@@ -205,14 +205,14 @@ fn compute_array_op(
         _ => None,
     };
     let context = eval_context.call_context(op.site);
-    compute_row_by_row(Repr::Bool, operands, rows, |pair| {
+    compute_row_by_row(ArrowRepr::Bool, operands, rows, |pair| {
         compare_with_elements(op, &context, &pair[0], &pair[1], set)
     })
 }
 
 /// Evaluates `compute` for each row, or just once if all operands are constants.
 pub(crate) fn compute_row_by_row(
-    repr: Repr,
+    repr: ArrowRepr,
     operands: &[Column],
     rows: usize,
     mut compute: impl FnMut(&[Datum]) -> PgResult<Datum>,
@@ -257,8 +257,8 @@ impl EvalContext {
     }
 }
 
-fn result_layout(type_oid: Oid) -> PgResult<Repr> {
-    Repr::for_type(type_oid).ok_or_else(|| unsupported_step_error("a result of this type"))
+fn result_repr(type_oid: Oid) -> PgResult<ArrowRepr> {
+    ArrowRepr::for_type(type_oid).ok_or_else(|| unsupported_step_error("a result of this type"))
 }
 
 /// Returns the error for a program step that cannot be computed over Arrow batches, although translation accepted it.

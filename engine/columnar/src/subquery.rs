@@ -9,7 +9,7 @@ mod set;
 pub(crate) use set::MAX_KEY_COLUMNS;
 
 use crate::evaluate::{Column, EvalContext};
-use crate::repr::Repr;
+use crate::repr::ArrowRepr;
 use crate::steps::compute_row_by_row;
 use quantified::QuantifiedComparison;
 use redoubt_error::{PgError, PgResult, code};
@@ -124,7 +124,7 @@ impl SubqueryResult {
             SubqueryResult::Value(value) => Ok(Column::Constant(value.clone())),
             SubqueryResult::Set(set) => {
                 let mut scratch = Vec::new();
-                compute_row_by_row(Repr::Bool, left_operands, rows, |values| {
+                compute_row_by_row(ArrowRepr::Bool, left_operands, rows, |values| {
                     set.contains(values, &mut scratch)
                 })
             }

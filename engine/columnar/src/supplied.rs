@@ -3,7 +3,7 @@
 
 use crate::error::from_datafusion;
 use crate::program_exec::schema_of_types;
-use crate::repr::{ColumnBuilder, Repr};
+use crate::repr::{ArrowRepr, ColumnBuilder};
 use crate::run::BATCH_ROWS;
 use arrow::array::{RecordBatch, RecordBatchOptions};
 use arrow::datatypes::SchemaRef;
@@ -24,29 +24,29 @@ const MAX_BATCH_BYTES: usize = 1 << 20;
 #[derive(Debug)]
 pub(crate) struct RowExecutorInput {
     node: NodeId,
-    columns: Vec<(Slot, Repr)>,
+    columns: Vec<(Slot, ArrowRepr)>,
     schema: SchemaRef,
     batches: OnceLock<(Vec<RecordBatch>, MemoryReservation)>,
 }
 
 impl RowExecutorInput {
-    pub(crate) fn new(node: NodeId, columns: Vec<(Slot, Repr)>) -> RowExecutorInput {
+    pub(crate) fn new(node: NodeId, columns: Vec<(Slot, ArrowRepr)>) -> RowExecutorInput {
         let schema = schema_of_types(columns.iter().map(|(_, repr)| repr.data_type()));
         RowExecutorInput { node, columns, schema, batches: OnceLock::new() }
     }
 
     /// Fetches the rows from the row executor, and charges them to the subtree's memory pool.
-    pub(crate) fn fill(&self, supplier: RowSupplier<'_>, context: &TaskContext) -> PgResult<()> {
+    pub(crate) fn fetch_rows(&self, supplier: RowSupplier<'_>, context: &TaskContext) -> PgResult<()> {
         let memory = MemoryConsumer::new("supplied rows").register(context.memory_pool());
         let (mut batches, mut open) = (Vec::new(), self.new_batch());
         let mut close = |open: BatchInProgress| {
             let arrays = open.builders.into_iter().map(ColumnBuilder::finish).collect();
-            let options = RecordBatchOptions::new().with_row_count(Some(open.rows));
+            let options = RecordBatchOptions::new().with_row_count(Some(open.row_count));
             let batch = RecordBatch::try_new_with_options(self.schema.clone(), arrays, &options)
                 .map_err(|error| PgError::internal(format!("Arrow: {error}")))?;
             // Charge at least a byte per row, so that rows without columns are limited too.
             memory
-                .try_grow(batch.get_array_memory_size() + open.rows)
+                .try_grow(batch.get_array_memory_size() + open.row_count)
                 .map_err(|error| from_datafusion(&error))?;
             batches.push(batch);
             PgResult::Ok(())
@@ -56,8 +56,8 @@ impl RowExecutorInput {
                 builder.push(&frame[slot.index()])?;
                 open.bytes += frame[slot.index()].payload_bytes();
             }
-            open.rows += 1;
-            let is_full = open.rows == BATCH_ROWS || open.bytes >= MAX_BATCH_BYTES;
+            open.row_count += 1;
+            let is_full = open.row_count == BATCH_ROWS || open.bytes >= MAX_BATCH_BYTES;
             if is_full { close(std::mem::replace(&mut open, self.new_batch())) } else { Ok(()) }
         })?;
         close(open)?;
@@ -67,13 +67,13 @@ impl RowExecutorInput {
 
     fn new_batch(&self) -> BatchInProgress {
         let builders = self.columns.iter().map(|(_, repr)| ColumnBuilder::new(*repr, 0)).collect();
-        BatchInProgress { builders, rows: 0, bytes: 0 }
+        BatchInProgress { builders, row_count: 0, bytes: 0 }
     }
 }
 
 struct BatchInProgress {
     builders: Vec<ColumnBuilder>,
-    rows: usize,
+    row_count: usize,
     bytes: usize,
 }
 

@@ -57,7 +57,7 @@ impl Interruptible for SubtreeInterrupts {
 /// Fails if the session has a pending interrupt. The interrupt is not cleared; the session's own thread reports it.
 pub(crate) fn check_session_interrupts(backend: &Backend) -> PgResult<()> {
     if !backend.interrupts().is_pending() {
-        return redoubt_functions::memory::check();
+        return redoubt_functions::memory::check_memory_limit();
     }
     Err(match backend.interrupts().is_raised(Interrupt::OutOfMemory) {
         true => redoubt_functions::memory::out_of_memory(),
@@ -73,14 +73,14 @@ struct SessionContextTracer;
 
 impl JoinSetTracer for SessionContextTracer {
     fn trace_future(&self, future: BoxFuture<'static, TaskOutput>) -> BoxFuture<'static, TaskOutput> {
-        Box::pin(WorkerContext::inherit().wrap_future(future))
+        Box::pin(WorkerContext::from_current_thread().wrap_future(future))
     }
 
     fn trace_block(
         &self,
         work: Box<dyn FnOnce() -> TaskOutput + Send>,
     ) -> Box<dyn FnOnce() -> TaskOutput + Send> {
-        let delegation = WorkerContext::inherit();
+        let delegation = WorkerContext::from_current_thread();
         Box::new(move || delegation.run(work))
     }
 }

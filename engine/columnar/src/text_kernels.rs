@@ -2,7 +2,7 @@
 
 use crate::evaluate::Column;
 use crate::kernels::{comparison_for_function, satisfies};
-use crate::repr::Repr;
+use crate::repr::ArrowRepr;
 use arrow::array::{AsArray, BooleanArray, Int32Array, StringViewArray};
 use memchr::memmem::Finder;
 use redoubt_functions::{Datum, Oid};
@@ -10,13 +10,13 @@ use std::sync::Arc;
 
 /// Evaluates a function call with a kernel. Returns `None` if there is no kernel for it.
 pub(crate) fn call_function(proc_oid: Oid, operands: &[Column]) -> Option<Column> {
-    let [Column::PerRow(Repr::Text, texts), others @ ..] = operands else { return None };
+    let [Column::PerRow(ArrowRepr::Text, texts), others @ ..] = operands else { return None };
     let texts = texts.as_string_view();
     let truths = match (proc_oid, others) {
         // length
         (1257 | 1317 | 1381, []) => {
             return Some(Column::PerRow(
-                Repr::Int4,
+                ArrowRepr::Int4,
                 Arc::new(Int32Array::from_unary(texts, |text| text.chars().count() as i32)),
             ));
         }
@@ -31,13 +31,13 @@ pub(crate) fn call_function(proc_oid: Oid, operands: &[Column]) -> Option<Column
             let rests = texts.iter().map(|text| text.map(|text| &text[offset(text, from - 1)..]));
             let parts: StringViewArray =
                 rests.map(|rest| rest.map(|rest| &rest[..offset(rest, count)])).collect();
-            return Some(Column::PerRow(Repr::Text, Arc::new(parts)));
+            return Some(Column::PerRow(ArrowRepr::Text, Arc::new(parts)));
         }
         // cast from char(n) to text
         (401, []) => {
             let trimmed: StringViewArray =
                 texts.iter().map(|text| text.map(|text| text.trim_end_matches(' '))).collect();
-            return Some(Column::PerRow(Repr::Text, Arc::new(trimmed)));
+            return Some(Column::PerRow(ArrowRepr::Text, Arc::new(trimmed)));
         }
         // LIKE and NOT LIKE, of text and of char(n)
         (850 | 851 | 1631 | 1632, [Column::Constant(Datum::Text(pattern))]) => {
@@ -53,7 +53,7 @@ pub(crate) fn call_function(proc_oid: Oid, operands: &[Column]) -> Option<Column
         }
         _ => return None,
     };
-    Some(Column::PerRow(Repr::Bool, Arc::new(truths)))
+    Some(Column::PerRow(ArrowRepr::Bool, Arc::new(truths)))
 }
 
 /// A LIKE pattern whose only special character is `%`.

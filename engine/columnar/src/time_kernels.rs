@@ -3,7 +3,7 @@
 
 use crate::decimal;
 use crate::evaluate::Column;
-use crate::repr::{Repr, widen_to_int64};
+use crate::repr::{ArrowRepr, widen_to_int64};
 use redoubt_functions::timestamp::year_month_day;
 use redoubt_functions::{Datum, Oid};
 use std::sync::Arc;
@@ -37,7 +37,7 @@ pub(crate) fn call_function(proc_oid: Oid, operands: &[Column]) -> Option<Column
         _ => return None,
     };
     Some(Column::PerRow(
-        Repr::Numeric,
+        ArrowRepr::Numeric,
         Arc::new(decimal::array_from_scaled_ints(fields.into_iter(), 0, array.nulls().cloned())),
     ))
 }

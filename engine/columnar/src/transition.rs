@@ -11,9 +11,9 @@ pub(crate) use moving::MovingAggregate;
 use crate::accumulate::passes_filter;
 use crate::error::to_datafusion;
 use crate::evaluate::{BatchSlots, Column, EvalContext};
-use crate::flow::Selection;
-use crate::ordered_input::OrderedInput;
-use crate::repr::{ColumnBuilder, ColumnReader, Repr, lacks_vector_kernels};
+use crate::flow::RowSelection;
+use crate::ordered_input::OrderedAggregateInput;
+use crate::repr::{ArrowRepr, ColumnBuilder, ColumnReader, lacks_vector_kernels};
 use arrow::array::{ArrayRef, BooleanArray};
 use datafusion_common::Result;
 use datafusion_expr::{EmitTo, GroupsAccumulator};
@@ -22,7 +22,7 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::aggregate::AggState;
 use redoubt_functions::collation::ValueOrder;
 use redoubt_functions::{CallContext, Datum, Oid, key, types};
-use redoubt_plan::aggregate::{AggCall, FinalFunction, Transition};
+use redoubt_plan::aggregate::{AggCall, FinalFunction, TransitionFunction};
 use redoubt_plan::node::SortKey;
 use redoubt_plan::window::WindowFunction;
 use redoubt_plan::{NodeId, NodeKind};
@@ -30,12 +30,13 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 /// The OIDs of aggregates that do not depend on input order: `count`, and `sum` and `avg` of exact numbers.
-pub(crate) const ORDER_INSENSITIVE_OIDS: [Oid; 9] = [2147, 2100, 2101, 2102, 2103, 2107, 2108, 2109, 2114];
+pub(crate) const ORDER_INSENSITIVE_AGGREGATE_OIDS: [Oid; 9] =
+    [2147, 2100, 2101, 2102, 2103, 2107, 2108, 2109, 2114];
 
 /// Returns the keys by which an aggregate call's input is sorted. The key columns come after the argument columns.
 pub(crate) fn sort_keys(call: &AggCall) -> &[SortKey] {
     match &call.expr {
-        Expr::Aggregate(aggregate) if ORDER_INSENSITIVE_OIDS.contains(&aggregate.proc_oid) => &[],
+        Expr::Aggregate(aggregate) if ORDER_INSENSITIVE_AGGREGATE_OIDS.contains(&aggregate.proc_oid) => &[],
         _ => &call.order,
     }
 }
@@ -43,7 +44,8 @@ pub(crate) fn sort_keys(call: &AggCall) -> &[SortKey] {
 /// Whether a call's state grows with its input, as those of `array_agg` and `string_agg` do.
 pub(crate) fn has_growing_state(call: &AggCall) -> bool {
     let is_string = matches!(call.result_type, types::TEXT | types::BYTEA);
-    lacks_vector_kernels(call.result_type) || is_string && matches!(call.transition, Transition::State(_))
+    lacks_vector_kernels(call.result_type)
+        || is_string && matches!(call.transition, TransitionFunction::State(_))
 }
 
 /// The state of one aggregate call for one group.
@@ -70,10 +72,10 @@ pub(crate) struct TransitionAccumulator {
     eval_context: Arc<EvalContext>,
     node: NodeId,
     call_index: usize,
-    arg_reprs: Vec<Repr>,
-    result_repr: Repr,
+    arg_reprs: Vec<ArrowRepr>,
+    result_repr: ArrowRepr,
     states: Vec<GroupState>,
-    ordered_input: OrderedInput,
+    ordered_input: OrderedAggregateInput,
     /// The approximate heap memory that the states own.
     state_heap_bytes: usize,
 }
@@ -86,8 +88,8 @@ impl TransitionAccumulator {
         eval_context: Arc<EvalContext>,
         node: NodeId,
         call_index: usize,
-        arg_reprs: Vec<Repr>,
-        result_repr: Repr,
+        arg_reprs: Vec<ArrowRepr>,
+        result_repr: ArrowRepr,
     ) -> PgResult<Self> {
         let transitions = TransitionAccumulator {
             eval_context,
@@ -96,7 +98,7 @@ impl TransitionAccumulator {
             arg_reprs,
             result_repr,
             states: Vec::new(),
-            ordered_input: OrderedInput::default(),
+            ordered_input: OrderedAggregateInput::default(),
             state_heap_bytes: 0,
         };
         transitions.agg_call()?;
@@ -142,7 +144,7 @@ impl TransitionAccumulator {
                 continue;
             }
             let state = &mut self.states[group];
-            if let Some(distinct) = &call.distinct {
+            if let Some(distinct) = &call.distinct_equalities {
                 scratch.clear();
                 for (equality, arg) in distinct.iter().zip(&args[1..]) {
                     key::encode(equality.type_oid, arg, false, false, &mut scratch)?;
@@ -160,7 +162,7 @@ impl TransitionAccumulator {
                         (ValueOrder { type_oid: by.type_oid, collator: by.collator }, reader.get(row)?);
                     key::encode(
                         by.type_oid,
-                        &order.collated_form(&value),
+                        &order.to_sort_key_form(&value),
                         by.descending,
                         by.nulls_first,
                         &mut scratch,
@@ -236,14 +238,14 @@ fn advance_state(
 }
 
 fn call_transition_function(
-    transition: Transition,
+    transition: TransitionFunction,
     context: &CallContext<'_>,
     state: &mut GroupState,
     args: &mut [Datum],
 ) -> PgResult<()> {
     match transition {
-        Transition::State(function) => function(context, &mut state.state, &args[1..]),
-        Transition::Scalar(function) => {
+        TransitionFunction::State(function) => function(context, &mut state.state, &args[1..]),
+        TransitionFunction::Scalar(function) => {
             let AggState::Value(value) = &mut state.state else {
                 return Err(PgError::internal("an ordinary transition function got an internal state"));
             };
@@ -258,8 +260,8 @@ fn call_transition_function(
 fn direct_arguments(eval_context: &EvalContext, call: &AggCall) -> PgResult<Vec<Datum>> {
     let Some(finalizer) = &call.finalizer else { return Ok(Vec::new()) };
     let mut batch = BatchSlots::new(eval_context, 1);
-    batch.run(&finalizer.direct_args_program, Selection::All)?;
-    let value = |at| match batch.get_column(finalizer.state_slot.plus(at), &Selection::All)? {
+    batch.run(&finalizer.direct_args_program, RowSelection::All)?;
+    let value = |at| match batch.get_column(finalizer.state_slot.plus(at), &RowSelection::All)? {
         Column::Constant(value) => Ok(value),
         Column::PerRow(repr, array) => ColumnReader::new(repr, &array).get(0),
     };
@@ -285,7 +287,7 @@ fn finalize(
     }
     let context = eval_context.call_context(finalizer.site);
     match finalizer.function {
-        FinalFunction::State(function) => function(&context, state, direct),
+        FinalFunction::FromInternalState(function) => function(&context, state, direct),
         FinalFunction::Scalar(function) => {
             let AggState::Value(value) = state else {
                 return Err(PgError::internal("an ordinary final function got an internal state"));

@@ -26,8 +26,8 @@ use crate::distributed::{ChosenReaders, NodeStatsExec};
 use crate::evaluate::EvalContext;
 use crate::heap_scan::{HeapScanExec, ScanSource};
 use crate::program_exec::{BatchOp, BatchProcessor, OutputColumn, ProgramExec, output_schema};
-use crate::repr::Repr;
-use crate::session_values::SessionRequests;
+use crate::repr::ArrowRepr;
+use crate::session_values::RequiredSessionValues;
 use crate::supplied::RowExecutorInput;
 use datafusion_common::DataFusionError;
 use datafusion_physical_plan::coalesce_partitions::CoalescePartitionsExec;
@@ -47,17 +47,17 @@ use std::sync::Arc;
 
 /// The reason why a subtree stays with the row executor: the feature that cannot be translated.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Untranslatable(pub String);
+pub(crate) struct TranslateError(pub String);
 
-pub(crate) type TranslateResult<T> = Result<T, Untranslatable>;
+pub(crate) type TranslateResult<T> = Result<T, TranslateError>;
 
 pub(crate) fn untranslatable<T>(what: impl Into<String>) -> TranslateResult<T> {
-    Err(Untranslatable(what.into()))
+    Err(TranslateError(what.into()))
 }
 
-impl From<DataFusionError> for Untranslatable {
+impl From<DataFusionError> for TranslateError {
     fn from(error: DataFusionError) -> Self {
-        Untranslatable(format!("a plan that DataFusion refuses: {error}"))
+        TranslateError(format!("a plan that DataFusion refuses: {error}"))
     }
 }
 
@@ -68,7 +68,7 @@ pub(crate) type OpenScanSourceFn<'a> = &'a dyn Fn(NodeId, Oid) -> PgResult<ScanS
 pub(crate) struct TranslatedNode {
     pub exec: Arc<dyn ExecutionPlan>,
     /// The slot and layout of each output column, or `None` for a column that no parent node reads, such as a key.
-    pub columns: Vec<Option<(Slot, Repr)>>,
+    pub columns: Vec<Option<(Slot, ArrowRepr)>>,
 }
 
 /// Translates one subtree.
@@ -94,11 +94,11 @@ pub(crate) struct Translator<'a> {
     /// The subqueries that must run before the subtree starts.
     pub subqueries: Vec<SubPlanId>,
     /// The values to fetch from the session before the subtree starts.
-    pub session_requests: SessionRequests,
+    pub values_needed_from_session: RequiredSessionValues,
     /// The rows that the row executor must supply before the subtree starts, by node ID.
     pub row_executor_inputs: BTreeMap<u32, Arc<RowExecutorInput>>,
     /// The layouts of slots written in the subtree.
-    slot_layouts: HashMap<Slot, Repr>,
+    slot_layouts: HashMap<Slot, ArrowRepr>,
     /// The DataFusion node for each plan node.
     pub translated_nodes: Vec<(NodeId, Arc<dyn ExecutionPlan>)>,
     /// An error from opening a table, to be reported instead of the translation failure.
@@ -124,7 +124,7 @@ impl<'a> Translator<'a> {
             grouping_set_count: 0,
             pending_key_filters: HashMap::new(),
             subqueries: Vec::new(),
-            session_requests: SessionRequests::default(),
+            values_needed_from_session: RequiredSessionValues::default(),
             row_executor_inputs: BTreeMap::new(),
             slot_layouts: HashMap::new(),
             translated_nodes: Vec::new(),
@@ -244,7 +244,7 @@ impl<'a> Translator<'a> {
         };
         let blocks = source.as_ref().map_or(0, |source| source.heap.nblocks());
         let partitions = match self.reader_set {
-            Some(reader_set) if blocks >= reader_set.min_split_blocks => self.partition_count,
+            Some(reader_set) if blocks >= reader_set.min_blocks_to_split_scan => self.partition_count,
             _ => self.partition_count.min((blocks / ROW_GROUP_BLOCKS) as usize).max(1),
         };
         let (node, probes) = (self.plan_node(id), self.pending_key_filters.remove(&id).unwrap_or_default());
@@ -280,7 +280,7 @@ impl<'a> Translator<'a> {
     }
 
     /// Returns the slots that a node's parents need, with their Arrow layouts.
-    fn live_columns(&self, node: &PlanNode) -> Vec<(Slot, Repr)> {
+    fn live_columns(&self, node: &PlanNode) -> Vec<(Slot, ArrowRepr)> {
         node.live_slots.iter().map(|slot| (*slot, self.layout_or_encoded(*slot))).collect()
     }
 
@@ -324,12 +324,12 @@ impl<'a> Translator<'a> {
     /// Translates an Append: all rows of each child in turn. Every child writes the same slots.
     fn translate_append(&mut self, children: &[NodeId]) -> TranslateResult<TranslatedNode> {
         let mut inputs: Vec<Arc<dyn ExecutionPlan>> = Vec::with_capacity(children.len());
-        let mut columns: Option<Vec<Option<(Slot, Repr)>>> = None;
+        let mut columns: Option<Vec<Option<(Slot, ArrowRepr)>>> = None;
         for child in children {
             let built = self.translate_node(*child)?;
             let wanted = self.live_columns(self.plan_node(*child));
             let outputs = wanted.iter().map(|&(slot, repr)| OutputColumn::Slot(slot, repr)).collect();
-            let these: Vec<Option<(Slot, Repr)>> = wanted.into_iter().map(Some).collect();
+            let these: Vec<Option<(Slot, ArrowRepr)>> = wanted.into_iter().map(Some).collect();
             if columns.as_ref().is_some_and(|columns| *columns != these) {
                 return untranslatable("UNION ALL of columns that lie differently");
             }

@@ -38,7 +38,7 @@ pub(crate) fn base_types(type_oids: impl Iterator<Item = Oid>, env: &dyn Env) ->
 }
 
 /// Returns the type that determines a type's Arrow layout: a domain's base type, or `anyenum` for an enum.
-pub(crate) fn base_type(bases: &BaseTypes, type_oid: Oid) -> Oid {
+pub(crate) fn arrow_layout_type(bases: &BaseTypes, type_oid: Oid) -> Oid {
     let type_oid = strip_domains(bases, type_oid);
     bases.get(&type_oid).copied().unwrap_or(type_oid)
 }

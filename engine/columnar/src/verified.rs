@@ -9,7 +9,7 @@ use redoubt_functions::Oid;
 /// The OIDs, ascending, of immutable built-in functions in language `internal` that are implemented in
 /// `redoubt_functions`, and whose argument and result types are all polymorphic or have an Arrow layout.
 #[rustfmt::skip]
-const IMMUTABLE_OIDS: &[Oid] = &[
+const IMMUTABLE_FUNCTION_OIDS: &[Oid] = &[
     56, 57, 60, 61, 62, 63, 64, 65, 66, 67, 70, 72, 73, 74, 77, 78, 79, 84, 115, 116, 125, 126, 127, 128,
     129, 130, 131, 132, 133, 134, 135, 136, 137, 138, 141, 144, 145, 146, 147, 148, 149, 150, 151, 152, 153,
     154, 155, 156, 157, 158, 159, 160, 161, 162, 163, 164, 165, 166, 167, 168, 169, 170, 171, 172, 173, 176,
@@ -94,7 +94,7 @@ const IMMUTABLE_OIDS: &[Oid] = &[
 /// between date, timestamp and timestamptz, `extract`, `date_part`, `date_trunc`, `to_char` and its inverses,
 /// `make_timestamptz` and `now`.
 #[rustfmt::skip]
-const SETTINGS_DEPENDENT_OIDS: &[Oid] = &[
+const SETTINGS_DEPENDENT_FUNCTION_OIDS: &[Oid] = &[
     1171, 1174, 1178, 1189, 1190, 1217, 1284, 1299, 1388, 1768, 1770, 1772, 1773, 1774, 1775, 1776, 1777, 1778,
     1780, 2019, 2027, 2028, 2047, 2049, 2351, 2352, 2353, 2354, 2355, 2356, 2377, 2378, 2379, 2380, 2381,
     2382, 2520, 2521, 2522, 2523, 2524, 2525, 2527, 2528, 2529, 2530, 2531, 2532, 3462, 3463, 6203,
@@ -104,7 +104,7 @@ const SETTINGS_DEPENDENT_OIDS: &[Oid] = &[
 /// Stable functions that output values of any type as text or JSON. For types with an Arrow layout they depend only on
 /// settings: `array_to_string`, `concat`, `concat_ws`, `format`, `to_json`, `json_build_object` and similar.
 #[rustfmt::skip]
-const TEXT_OUTPUT_OIDS: &[Oid] = &[
+const TEXT_OUTPUT_FUNCTION_OIDS: &[Oid] = &[
     384, 395, 3058, 3059, 3153, 3154, 3176, 3198, 3199, 3200, 3201, 3271, 3272, 3273, 3274, 3539, 3540, 3787,
 ];
 
@@ -114,13 +114,19 @@ pub(crate) const ENUM_COMPARISON_OIDS: &[Oid] = &[3508, 3509, 3510, 3511, 3512, 
 /// Stable, strict functions that the session evaluates once in advance, if their arguments are constant:
 /// `current_user`, `session_user`, `current_database`, `current_schema`, `current_setting`, `transaction_timestamp`,
 /// `statement_timestamp` and `pg_has_role`.
-pub(crate) const SESSION_EVALUATED_OIDS: &[Oid] = &[745, 746, 861, 1402, 2077, 2647, 2648, 2709, 2710, 3294];
+pub(crate) const SESSION_EVALUATED_FUNCTION_OIDS: &[Oid] =
+    &[745, 746, 861, 1402, 2077, 2647, 2648, 2709, 2710, 3294];
 
 /// Whether the function with this `pg_proc.oid` may run outside a session.
 pub(crate) fn can_run_without_session(proc_oid: Oid) -> bool {
-    [IMMUTABLE_OIDS, SETTINGS_DEPENDENT_OIDS, TEXT_OUTPUT_OIDS, ENUM_COMPARISON_OIDS]
-        .iter()
-        .any(|list| list.binary_search(&proc_oid).is_ok())
+    [
+        IMMUTABLE_FUNCTION_OIDS,
+        SETTINGS_DEPENDENT_FUNCTION_OIDS,
+        TEXT_OUTPUT_FUNCTION_OIDS,
+        ENUM_COMPARISON_OIDS,
+    ]
+    .iter()
+    .any(|list| list.binary_search(&proc_oid).is_ok())
 }
 
 #[cfg(test)]
@@ -136,14 +142,17 @@ mod tests {
         let names = rows.filter_map(|mut row| {
             can_run_without_session(row.next()?.parse().ok()?).then(|| row.nth(source - 1))?
         });
-        let missing: Vec<_> = names.filter(|name| redoubt_functions::builtin(name).is_none()).collect();
+        let missing: Vec<_> =
+            names.filter(|name| redoubt_functions::find_builtin_by_prosrc(name).is_none()).collect();
         assert_eq!(missing, [""; 0]);
     }
 
     #[test]
     fn lists_are_sorted() {
         assert!(
-            IMMUTABLE_OIDS.is_sorted() && SETTINGS_DEPENDENT_OIDS.is_sorted() && TEXT_OUTPUT_OIDS.is_sorted()
+            IMMUTABLE_FUNCTION_OIDS.is_sorted()
+                && SETTINGS_DEPENDENT_FUNCTION_OIDS.is_sorted()
+                && TEXT_OUTPUT_FUNCTION_OIDS.is_sorted()
         );
         // int4pl, random, nextval.
         assert!(

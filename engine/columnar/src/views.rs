@@ -9,7 +9,7 @@ use std::sync::Arc;
 const MAX_UNCOMPACTED_BUFFERS: usize = 8;
 
 /// Copies the values of a view array into a new buffer that only it uses.
-pub(crate) fn copy_view_buffers(array: ArrayRef) -> ArrayRef {
+pub(crate) fn compact_view_array(array: ArrayRef) -> ArrayRef {
     match (array.as_string_view_opt(), array.as_binary_view_opt()) {
         (Some(views), _) if !views.data_buffers().is_empty() => Arc::new(views.gc()),
         (_, Some(views)) if !views.data_buffers().is_empty() => Arc::new(views.gc()),
@@ -17,7 +17,7 @@ pub(crate) fn copy_view_buffers(array: ArrayRef) -> ArrayRef {
     }
 }
 
-/// Like `copy_view_buffers`, but only if the array has many buffers or uses little of them.
+/// Like `compact_view_array`, but only if the array has many buffers or uses little of them.
 pub(crate) fn compact_if_wasteful(array: ArrayRef) -> ArrayRef {
     let is_sparse = |buffers: usize, used_bytes: &dyn Fn() -> usize| {
         let held_bytes = array.get_buffer_memory_size().saturating_sub(array.len() * 16);
@@ -28,5 +28,5 @@ pub(crate) fn compact_if_wasteful(array: ArrayRef) -> ArrayRef {
         (_, Some(views)) => is_sparse(views.data_buffers().len(), &|| views.total_buffer_bytes_used()),
         _ => false,
     };
-    if is_copied { copy_view_buffers(array) } else { array }
+    if is_copied { compact_view_array(array) } else { array }
 }

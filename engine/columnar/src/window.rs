@@ -32,7 +32,7 @@ use datafusion_physical_plan::execution_plan::{Boundedness, EmissionType, Replac
 use datafusion_physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet, Time};
 use datafusion_physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion_physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
-use frame::{Frames, PeerGroups};
+use frame::{FrameCalculator, PeerGroups};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use redoubt_error::PgResult;
 use redoubt_txn::Backend;
@@ -46,7 +46,7 @@ const ROW_OVERHEAD_BYTES: usize = 64;
 /// The definition of a window and its functions. Input columns are referenced by position.
 pub(crate) struct WindowSpec {
     /// The number of leading input columns that are passed through. The function results follow them.
-    pub passthrough_columns: usize,
+    pub passthrough_column_count: usize,
     /// The columns to sort by. Empty if the input is already sorted.
     pub sort_columns: Vec<(usize, SortOptions)>,
     /// The key columns: those of PARTITION BY, then those of ORDER BY.
@@ -108,7 +108,7 @@ impl WindowSpec {
             _ => Ok(Vec::new()),
         };
         let range_bounds = [reached(&self.frame.start, true)?, reached(&self.frame.end, false)?];
-        let frames = Frames { frame: &self.frame, peers: &peers, range_bounds };
+        let frames = FrameCalculator { frame: &self.frame, peers: &peers, range_bounds };
         let mut results = Vec::with_capacity(self.functions.len());
         for function in &self.functions {
             self.check_interrupts().map_err(to_datafusion)?;
@@ -140,7 +140,7 @@ pub(crate) struct WindowExec {
 impl WindowExec {
     pub(crate) fn new(input: Arc<dyn ExecutionPlan>, window: Arc<WindowSpec>) -> Self {
         let fields = input.schema().fields().clone();
-        let passed = fields[..window.passthrough_columns].iter().map(|field| field.data_type().clone());
+        let passed = fields[..window.passthrough_column_count].iter().map(|field| field.data_type().clone());
         let schema =
             schema_of_types(passed.chain(window.functions.iter().map(|one| one.result_repr.data_type())));
         let properties = PlanProperties::new(
@@ -171,7 +171,7 @@ struct WindowExecution {
     schema: SchemaRef,
     context: Arc<TaskContext>,
     metrics: ExecutionPlanMetricsSet,
-    time: Time,
+    compute_time: Time,
     memory: MemoryReservation,
 }
 
@@ -197,12 +197,12 @@ impl WindowExecution {
         batches: Vec<RecordBatch>,
         order: fn(&WindowSpec, &RecordBatch) -> Result<UInt32Array>,
     ) -> Result<BatchStream> {
-        let (_timer, all) = (self.time.timer(), concat_batches(&self.input_schema, &batches)?);
+        let (_timer, all) = (self.compute_time.timer(), concat_batches(&self.input_schema, &batches)?);
         drop(batches);
         let order = order(&self.window, &all)?;
         let (results, count) = (self.window.compute(&all, &order)?, order.len());
         let (passed, schema, time) =
-            (self.window.passthrough_columns, self.schema.clone(), self.time.clone());
+            (self.window.passthrough_column_count, self.schema.clone(), self.compute_time.clone());
         let batch_at = move |start: usize| {
             let (_timer, rows) = (time.timer(), order.slice(start, BATCH_ROWS.min(count - start)));
             let passed = all.columns()[..passed].iter().map(|column| take(column, &rows, None));
@@ -270,7 +270,7 @@ impl ExecutionPlan for WindowExec {
             memory: MemoryConsumer::new("a window").register(context.memory_pool()),
             context,
             metrics: self.metrics.clone(),
-            time: metrics.elapsed_compute().clone(),
+            compute_time: metrics.elapsed_compute().clone(),
         };
         let batches = stream::once(run.compute_results(input)).try_flatten();
         let batches = batches.inspect_ok(move |batch| metrics.record_output(batch.num_rows()));

@@ -9,15 +9,15 @@ use std::sync::Arc;
 /// The range of row groups that each scan partition has not yet started to read. Initialised when the first partition
 /// starts.
 #[derive(Clone, Default)]
-pub(crate) struct ScanRanges {
-    remaining: Arc<Mutex<Vec<Range<u32>>>>,
+pub(crate) struct UnreadRowGroupRanges {
+    remaining_row_groups: Arc<Mutex<Vec<Range<u32>>>>,
     started_partitions: Arc<Mutex<Vec<usize>>>,
 }
 
 /// One partition's handle to its range of row groups.
 #[derive(Clone)]
-pub(crate) struct PartitionRange {
-    ranges: ScanRanges,
+pub(crate) struct PartitionRowGroupRange {
+    ranges: UnreadRowGroupRanges,
     partition: usize,
 }
 
@@ -27,15 +27,15 @@ pub(crate) fn split_range(all: &Range<u32>, part: usize, parts: usize) -> Range<
     bound(part)..bound(part + 1)
 }
 
-impl ScanRanges {
+impl UnreadRowGroupRanges {
     /// Returns a partition's range, or `None` if that partition has already been started.
     pub(crate) fn start_partition(
         &self,
         all: &Range<u32>,
         partition: usize,
         partitions: usize,
-    ) -> Option<PartitionRange> {
-        let (mut runs, mut started) = (self.remaining.lock(), self.started_partitions.lock());
+    ) -> Option<PartitionRowGroupRange> {
+        let (mut runs, mut started) = (self.remaining_row_groups.lock(), self.started_partitions.lock());
         if started.contains(&partition) {
             return None;
         }
@@ -43,15 +43,15 @@ impl ScanRanges {
         if runs.is_empty() {
             runs.extend((0..partitions).map(|part| split_range(all, part, partitions)));
         }
-        Some(PartitionRange { ranges: self.clone(), partition })
+        Some(PartitionRowGroupRange { ranges: self.clone(), partition })
     }
 }
 
-impl PartitionRange {
+impl PartitionRowGroupRange {
     /// Returns the rest of this partition's range or, if it is empty, a range stolen from another. Returns `None` at
     /// the end.
     pub(crate) fn remaining_or_steal(&self) -> Option<Range<u32>> {
-        let mut runs = self.ranges.remaining.lock();
+        let mut runs = self.ranges.remaining_row_groups.lock();
         if runs[self.partition].is_empty() {
             let longest = runs.iter_mut().max_by_key(|run| run.len())?;
             let taken = longest.end - longest.len() as u32 / 2..longest.end;
@@ -62,8 +62,8 @@ impl PartitionRange {
     }
 
     /// Reserves the next row group of the range. Returns false if there is none.
-    pub(crate) fn reserve_next(&self) -> bool {
-        self.ranges.remaining.lock()[self.partition].next().is_some()
+    pub(crate) fn reserve_next_row_group(&self) -> bool {
+        self.ranges.remaining_row_groups.lock()[self.partition].next().is_some()
     }
 }
 
@@ -74,14 +74,14 @@ mod tests {
     /// Lets the partitions each read one row group, in the order listed in `turns`, and checks which row groups they
     /// get. A partition that has ended gets no more.
     fn check_read_order(all: Range<u32>, partitions: usize, turns: &str, expect: &str) {
-        let shares = ScanRanges::default();
-        let runs: Vec<PartitionRange> =
+        let shares = UnreadRowGroupRanges::default();
+        let runs: Vec<PartitionRowGroupRange> =
             (0..partitions).map(|at| shares.start_partition(&all, at, partitions).unwrap()).collect();
         assert!(shares.start_partition(&all, 0, partitions).is_none(), "a second run would have no rows");
         let next = |turn: char| {
             let run = &runs[turn.to_digit(10).unwrap() as usize];
             run.remaining_or_steal()
-                .filter(|_| run.reserve_next())
+                .filter(|_| run.reserve_next_row_group())
                 .map_or("-".into(), |rest| rest.start.to_string())
         };
         assert_eq!(turns.chars().map(next).collect::<Vec<_>>().join(" "), expect);

@@ -75,7 +75,7 @@ pub enum Finding {
     /// The item was skipped because it makes no guarantee that could be checked. The value is the reason.
     Skipped(&'static str),
     /// The checked item, such as an index, is not used by queries. The value is the reason.
-    Unused(&'static str),
+    NotUsedByQueries(&'static str),
 }
 
 /// Returns the named tables with their partitions and children, or all tables of the database if none is named, in OID
@@ -84,7 +84,7 @@ pub enum Finding {
 /// # Errors
 /// `42P01` or `42809` if a name does not refer to a table.
 pub fn list_tables(tx: Transaction<'_>, names: &[String]) -> PgResult<Vec<TableToCheck>> {
-    let scope = StatementScope::latest(tx)?;
+    let scope = StatementScope::with_latest_snapshot(tx)?;
     let (catalog, mut oids, mut tables) = (scope.catalog(), Vec::new(), Vec::new());
     let is_table = |kind| matches!(kind, 'r' | 'm' | 'p' | 'f');
     for name in names {
@@ -117,7 +117,7 @@ pub fn list_tables(tx: Transaction<'_>, names: &[String]) -> PgResult<Vec<TableT
 /// # Errors
 /// Fails if the catalogs cannot be read.
 pub fn list_targets(tx: Transaction<'_>, table: Oid, chosen: &[TableToCheck]) -> PgResult<Vec<CheckTarget>> {
-    let scope = StatementScope::latest(tx)?;
+    let scope = StatementScope::with_latest_snapshot(tx)?;
     let whole = |kind, check_kind| CheckTarget { kind, name: String::new(), check_kind };
     let skipped = |reason| Ok(vec![whole("table", CheckKind::Skip(reason))]);
     let table = match scope.catalog().relation_by_oid(table)? {
@@ -137,10 +137,12 @@ pub fn list_targets(tx: Transaction<'_>, table: Oid, chosen: &[TableToCheck]) ->
         all.extend(
             table
                 .check_constraints()
-                .map(|row| constraint_target("check constraint", row, CheckKind::Check(row.oid))),
+                .map(|row| check_target_for_constraint("check constraint", row, CheckKind::Check(row.oid))),
         );
         let not_valid = table.constraints.iter().filter(|row| row.contype == 'n' && !row.convalidated);
-        all.extend(not_valid.map(|row| constraint_target("not-null constraints", row, CheckKind::NotNull)));
+        all.extend(
+            not_valid.map(|row| check_target_for_constraint("not-null constraints", row, CheckKind::NotNull)),
+        );
         for index in scope.catalog().relation_indexes(&table)? {
             let name = quote_identifier(&index.name);
             all.push(CheckTarget { kind: "index", name, check_kind: CheckKind::Index(index.oid) });
@@ -152,7 +154,8 @@ pub fn list_targets(tx: Transaction<'_>, table: Oid, chosen: &[TableToCheck]) ->
             parent.convalidated && chosen.binary_search_by_key(&parent.conrelid, |table| table.oid).is_ok()
         });
         all.extend(
-            (!is_covered).then(|| constraint_target("foreign key", key, CheckKind::ForeignKey(key.oid))),
+            (!is_covered)
+                .then(|| check_target_for_constraint("foreign key", key, CheckKind::ForeignKey(key.oid))),
         );
     }
     Ok(all)
@@ -191,7 +194,7 @@ pub fn check_target(
             tx.setting_nesting_level(),
             true,
         )?;
-        let scope = StatementScope::latest(tx)?;
+        let scope = StatementScope::with_latest_snapshot(tx)?;
         let heap = scope.open_heap(&scope.open_relation(table.oid, LockMode::AccessShare)?)?;
         // Reload the table, because a constraint validated after the snapshot need not hold for the rows that the
         // snapshot sees.
@@ -217,7 +220,7 @@ fn estimate_pages_to_read(scope: &StatementScope<'_>, table: Oid) -> PgResult<u6
     Ok(u64::from(pages) * (1 + table.indexes.len() + table.constraints.len()) as u64)
 }
 
-fn constraint_target(kind: &'static str, row: &PgConstraint, task: CheckKind) -> CheckTarget {
+fn check_target_for_constraint(kind: &'static str, row: &PgConstraint, task: CheckKind) -> CheckTarget {
     let check_kind = if row.convalidated { task } else { CheckKind::Skip(REASON_NOT_VALID) };
     CheckTarget { kind, name: quote_identifier(&row.conname), check_kind }
 }
@@ -228,12 +231,12 @@ fn constraint_target(kind: &'static str, row: &PgConstraint, task: CheckKind) ->
 fn lock_for_check(tx: Transaction<'_>, table: Oid, task: CheckKind) -> PgResult<Option<StatementScope<'_>>> {
     let (mode, mut held) = (LockMode::AccessShare, Vec::new());
     loop {
-        let scope = StatementScope::latest(tx)?;
+        let scope = StatementScope::with_latest_snapshot(tx)?;
         let Some(table) = scope.catalog().relation_by_oid(table)? else { return Ok(None) };
         let mut needed = vec![table.oid];
         match task {
             CheckKind::Index(index) => needed.push(index),
-            CheckKind::ForeignKey(key) => needed.extend(foreign_key::joined_tables(&scope, key)?),
+            CheckKind::ForeignKey(key) => needed.extend(foreign_key::tables_read_by_check(&scope, key)?),
             _ => {}
         }
         let (database, held_before, mut busy) = (table.table_id().database, held.len(), None);
@@ -296,7 +299,7 @@ struct FaultyRows {
 }
 
 impl FaultyRows {
-    fn add(&mut self, root: Tid) {
+    fn add_row(&mut self, root: Tid) {
         self.count += 1;
         if self.first_tids.len() < MAX_REPAIRED_ROWS {
             self.first_tids.push(root);

@@ -40,7 +40,7 @@ use to::copy_to;
 pub fn copy(tx: Transaction<'_>, copy: &Copy, client: &mut dyn Client) -> PgResult<String> {
     tx.ensure_transaction()?;
     // COPY may run for a long time and waits for the client.
-    let rows = redoubt_buffer::blocking(|| {
+    let rows = redoubt_buffer::run_blocking(|| {
         let options = CopyOptions::read(&copy.options, copy.is_from)?;
         match &copy.source {
             CopySource::Relation { name, columns } if copy.is_from => {
@@ -73,7 +73,7 @@ impl CopyTarget {
         columns: &[Ident],
         mode: LockMode,
     ) -> PgResult<CopyTarget> {
-        scope.lock_listed_relations(mode, || Ok(vec![find_relation(scope, name)?.oid]))?;
+        scope.lock_relations_until_list_stable(mode, || Ok(vec![find_relation(scope, name)?.oid]))?;
         let relation = find_relation(scope, name)?;
         let schema = scope.catalog().namespace_by_oid(relation.namespace)?;
         let schema = schema.map_or_else(|| "".into(), |row| row.nspname.clone());
@@ -154,10 +154,10 @@ impl CopyTarget {
         let what = match self.relation.kind {
             'r' => return Ok(()),
             'v' => "view",
-            'm' if Behavior::CopyMaterializedViews.is_on() && self.relation.class.relispopulated => {
+            'm' if Behavior::CopyMaterializedViews.is_enabled() && self.relation.class.relispopulated => {
                 return Ok(());
             }
-            'm' if Behavior::CopyMaterializedViews.is_on() => {
+            'm' if Behavior::CopyMaterializedViews.is_enabled() => {
                 let message = format!("cannot copy from unpopulated materialized view \"{name}\"");
                 return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message)
                     .hint("Use the REFRESH MATERIALIZED VIEW command."));

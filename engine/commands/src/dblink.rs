@@ -121,7 +121,7 @@ impl<'a> DblinkCall<'a> {
 
     /// Declares a cursor, starting a transaction if none is open. As in PostgreSQL, the cursor's name is inserted into
     /// the SQL unquoted.
-    pub fn open(&self) -> PgResult<Datum> {
+    pub fn open_cursor(&self) -> PgResult<Datum> {
         let (cursor, query) = (self.args[0].as_str()?, self.args[1].as_str()?);
         let doing = format!("opening cursor \"{cursor}\"");
         self.with_connection(|link| {
@@ -143,7 +143,7 @@ impl<'a> DblinkCall<'a> {
         self.with_connection(|link| Ok(DblinkResult::new(self.run(link, &sql, &doing)?, link)))
     }
 
-    /// Closes a cursor. Closing the last one commits the transaction if [`DblinkCall::open`] started it.
+    /// Closes a cursor. Closing the last one commits the transaction if [`DblinkCall::open_cursor`] started it.
     pub fn close(&self) -> PgResult<Datum> {
         let cursor = self.args[0].as_str()?;
         let doing = format!("closing cursor \"{cursor}\"");
@@ -300,14 +300,14 @@ impl DblinkResult {
         let differs = |(name, value): &(&str, &str)| {
             !value.is_empty() && env.tx.settings.show(name).is_ok_and(|own| own != *value)
         };
-        env.tx.settings.with_values(&Vec::from_iter(styles.filter(differs)), || {
+        env.tx.settings.with_temporary_values(&Vec::from_iter(styles.filter(differs)), || {
             let mut rows = StoreWriter::new(env.tx.work_limits());
             for at in 0..texts.len() {
                 env.session_info.backend.check_for_interrupts()?;
                 let values =
                     texts.row(at)?.iter().zip(desc.attrs.iter()).map(|(value, column)| match value {
                         Datum::Text(text) => io::input(column.type_oid, column.typmod, text, env),
-                        _ => io::null_input(column.type_oid, env),
+                        _ => io::domain_checked_null(column.type_oid, env),
                     });
                 rows.push(values.collect::<PgResult<Vec<_>>>()?)?;
             }

@@ -32,7 +32,7 @@ pub use databases::database::{
 pub use databases::database_settings::{UNFINISHED_IMPORT_SETTING, alter_database_set, alter_role_set};
 pub use databases::schema::create_schema;
 pub use extension::{
-    ControlParameters, ExtensionPackage, RunUtility, Versions, alter_extension, create_extension,
+    ControlParameters, ExtensionPackage, RunUtilityFn, VersionGraph, alter_extension, create_extension,
     mark_configuration_table,
 };
 pub use indexes::access_method::check_default_table_method;
@@ -142,7 +142,11 @@ pub(crate) fn is_domain(scope: &StatementScope<'_>, type_oid: Oid) -> PgResult<b
 
 /// Removes an error's position in the statement text, unless [`Behavior::DefinitionErrorPositions`] is on.
 fn strip_position_unless_enabled(error: PgError) -> PgError {
-    if Behavior::DefinitionErrorPositions.is_on() { error } else { redoubt_analyze::without_position(error) }
+    if Behavior::DefinitionErrorPositions.is_enabled() {
+        error
+    } else {
+        redoubt_analyze::without_position(error)
+    }
 }
 
 /// Resolves the schema and persistence of a new relation like [`creation_target`], but with the error messages for a

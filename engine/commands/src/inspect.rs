@@ -42,7 +42,7 @@ fn with_locked_relation<T>(
             acquired.push(tag);
         }
     }
-    let result = redoubt_buffer::blocking(|| work(&InspectedRelation::open(tx, oid)?))?;
+    let result = redoubt_buffer::run_blocking(|| work(&InspectedRelation::open(tx, oid)?))?;
     acquired.into_iter().for_each(|tag| {
         tx.session_info.shared.engine.locks().release_before_txn_end(&tx.session_info.backend, tag, mode)
     });
@@ -51,7 +51,7 @@ fn with_locked_relation<T>(
 
 impl<'a> InspectedRelation<'a> {
     fn open(tx: Transaction<'a>, oid: Oid) -> PgResult<Self> {
-        let scope = StatementScope::latest(tx)?;
+        let scope = StatementScope::with_latest_snapshot(tx)?;
         let relation = scope.relation(oid)?;
         let table = match scope.catalog().owner_of_toast(&relation)? {
             Some(owner) => Some(owner.oid),

@@ -48,7 +48,7 @@ pub fn setting_text(tx: Transaction<'_>, name: &str, values: &[SetValue]) -> PgR
 fn interval_to_zone_offset(tx: Transaction<'_>, type_name: &TypeName, text: &str) -> PgResult<String> {
     const MICROSECONDS_PER_HOUR: f64 = 3600e6;
     tx.ensure_transaction()?;
-    let scope = StatementScope::latest(tx)?;
+    let scope = StatementScope::with_latest_snapshot(tx)?;
     let env = scope.env();
     let (type_oid, typmod) =
         resolve_type_name(type_name, redoubt_statement::scope::analyze_context(&scope, &env))?;
@@ -71,7 +71,7 @@ pub fn check_fdw_option_names(options: &[&str], known: &str, code: redoubt_error
     let mut names = options.iter().filter_map(|option| option.split('=').next());
     let Some(name) = names.find(|name| known.split(", ").all(|known| known != *name)) else { return Ok(()) };
     let error = PgError::new(code, format!("invalid option \"{name}\""));
-    if !known.is_empty() && redoubt_version::Behavior::NearestOptionHint.is_on() {
+    if !known.is_empty() && redoubt_version::Behavior::NearestOptionHint.is_enabled() {
         const MAX_EDIT_DISTANCE: usize = 4;
         let near = known.split(", ").map(|known| (strsim::levenshtein(name, known), known));
         return Err(

@@ -12,11 +12,11 @@ use redoubt_analyze::query::CommandType;
 use redoubt_catalog::Relation;
 use redoubt_catalog::rows::PgForeignServer;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{ForeignChange, ForeignRead, ForeignScanProgress};
+use redoubt_exec::{ForeignChange, ForeignScanProgress, ForeignScanRequest};
 use redoubt_functions::{Datum, Oid, io, parse_bool, quote_literal, types};
 use redoubt_plan::foreign::{RemoteStatement, RemoteTable};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::canonical_env;
+use redoubt_statement::stored_text::canonical_output_env;
 use std::sync::Arc;
 
 const DEFAULT_FETCH_SIZE: usize = 100;
@@ -36,7 +36,7 @@ struct OpenForeignTable<'a> {
 /// remote cursor.
 pub fn fetch_rows(
     scope: &StatementScope<'_>,
-    read: &ForeignRead<'_>,
+    read: &ForeignScanRequest<'_>,
     cursor: &mut Option<u64>,
     emit: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
 ) -> PgResult<ForeignScanProgress> {
@@ -54,7 +54,7 @@ pub fn fetch_rows(
         }
         // Do not use a cursor inside a savepoint: a rollback would close it, whereas a local sort or join would keep
         // its rows.
-        if !statement.is_plain_scan && scope.tx.subtransaction_depth() > 0 {
+        if !statement.is_unordered_single_table_scan && scope.tx.subtransaction_depth() > 0 {
             return table.run_without_cursor(&text, None, &mut each);
         }
         let connections = RemoteConnections::for_transaction(scope.tx);
@@ -71,7 +71,7 @@ pub fn fetch_rows(
         .unwrap_or(DEFAULT_FETCH_SIZE);
     table.query(&format!("{sql}FETCH {fetch_size} FROM c{number}"), Some(&mut each))?;
     if count == fetch_size {
-        return Ok(ForeignScanProgress::More);
+        return Ok(ForeignScanProgress::MayHaveMoreRows);
     }
     *cursor = None;
     table.query(&format!("CLOSE c{number}"), None).map(|_| ForeignScanProgress::Done)
@@ -226,7 +226,7 @@ impl<'a> OpenForeignTable<'a> {
             let column = &self.relation.desc.attrs[*at];
             let value = match text {
                 Some(text) => io::input(column.type_oid, column.typmod, text, &env),
-                None => io::null_input(column.type_oid, &env),
+                None => io::domain_checked_null(column.type_oid, &env),
             };
             row[*at] = value.map_err(|error| {
                 error.context(format!(
@@ -265,6 +265,6 @@ fn format_literal(scope: &StatementScope<'_>, value: &Datum, type_oid: Oid) -> P
     Ok(if value.is_null() {
         "NULL".into()
     } else {
-        quote_literal(&io::output_string(value, type_oid, &canonical_env(scope))?)
+        quote_literal(&io::output_string(value, type_oid, &canonical_output_env(scope))?)
     })
 }

@@ -73,7 +73,7 @@ impl RemoteConnection {
         info: &ConnectionInfo,
         parameters: &[(&str, &str)],
     ) -> PgResult<RemoteConnection> {
-        RemoteConnection::open(&RemoteConnection::with_defaults(tx, info), parameters)
+        RemoteConnection::open(&RemoteConnection::connection_info_with_defaults(tx, info), parameters)
     }
 
     /// Connects and authenticates for running a user's own statements. Unlike [`RemoteConnection::connect`], it leaves
@@ -82,13 +82,16 @@ impl RemoteConnection {
         tx: Transaction<'_>,
         info: &ConnectionInfo,
     ) -> PgResult<RemoteConnection> {
-        let mut remote =
-            RemoteConnection::connect_and_log_in(&RemoteConnection::with_defaults(tx, info), &[], None)?;
+        let mut remote = RemoteConnection::connect_and_log_in(
+            &RemoteConnection::connection_info_with_defaults(tx, info),
+            &[],
+            None,
+        )?;
         remote.server_status.notifications = Some(Vec::new());
         Ok(remote)
     }
 
-    fn with_defaults(tx: Transaction<'_>, info: &ConnectionInfo) -> ConnectionInfo {
+    fn connection_info_with_defaults(tx: Transaction<'_>, info: &ConnectionInfo) -> ConnectionInfo {
         let mut info = info.clone();
         info.set_default("user", &tx.session_info.current_user());
         // Without a host, use this server's own socket directory and, by default, its port.
@@ -421,7 +424,7 @@ pub(crate) fn is_interrupt(error: &PgError) -> bool {
 
 /// Makes one call on a socket that has short timeouts. Returns `None` if the call must be retried.
 fn try_io<T>(deadline: Option<Instant>, call: impl FnOnce() -> io::Result<T>) -> PgResult<Option<T>> {
-    match redoubt_buffer::blocking(call) {
+    match redoubt_buffer::run_blocking(call) {
         Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {
             check_deadline(deadline).map(|()| None)
         }

@@ -93,7 +93,7 @@ pub fn reserve_values(row: SequenceRow, of: &PgSequence, name: &str) -> PgResult
         logged = wanted;
     }
     while wanted > 0 {
-        next = match next_in_bounds(next, of) {
+        next = match next_value_in_bounds(next, of) {
             Some(value) => value,
             None if taken > 0 => break,
             None if of.seqcycle => {
@@ -103,7 +103,7 @@ pub fn reserve_values(row: SequenceRow, of: &PgSequence, name: &str) -> PgResult
                     of.seqmax
                 }
             }
-            None => return Err(exhausted_error(of, name)),
+            None => return Err(sequence_exhausted_error(of, name)),
         };
         wanted -= 1;
         if taken < of.seqcache {
@@ -120,11 +120,11 @@ pub fn reserve_values(row: SequenceRow, of: &PgSequence, name: &str) -> PgResult
 }
 
 /// Returns the value after this one, or `None` if that is out of bounds.
-fn next_in_bounds(value: i64, of: &PgSequence) -> Option<i64> {
+fn next_value_in_bounds(value: i64, of: &PgSequence) -> Option<i64> {
     value.checked_add(of.seqincrement).filter(|next| (of.seqmin..=of.seqmax).contains(next))
 }
 
-fn exhausted_error(of: &PgSequence, name: &str) -> PgError {
+fn sequence_exhausted_error(of: &PgSequence, name: &str) -> PgError {
     let (bound, value) = if of.seqincrement > 0 { ("maximum", of.seqmax) } else { ("minimum", of.seqmin) };
     PgError::new(
         code::SEQUENCE_GENERATOR_LIMIT_EXCEEDED,
@@ -134,9 +134,9 @@ fn exhausted_error(of: &PgSequence, name: &str) -> PgError {
 
 /// The session's cached state for one sequence.
 #[derive(Clone, Copy, Debug)]
-pub struct UsedSequence {
+pub struct CachedSequenceState {
     /// The relation file of the sequence from which the cached values were reserved.
-    pub storage: RelNode,
+    pub rel_node: RelNode,
     /// The value that `nextval` last returned in this session, if any.
     pub current_value: Option<i64>,
     /// The reserved value that the session used most recently.
@@ -150,7 +150,7 @@ pub struct UsedSequence {
 /// The sequences that the session has used, for `currval`, `lastval` and CACHE.
 #[derive(Default)]
 pub struct SessionSequences {
-    sequences: FxHashMap<Oid, UsedSequence>,
+    sequences: FxHashMap<Oid, CachedSequenceState>,
     /// The sequence that `nextval` was last called for.
     pub last_used_sequence: Option<Oid>,
 }
@@ -158,23 +158,23 @@ pub struct SessionSequences {
 impl SessionSequences {
     /// Returns the cached state for a sequence. Values reserved from storage that has since been replaced are
     /// discarded.
-    pub fn entry(&mut self, sequence: Oid, storage: RelNode) -> &mut UsedSequence {
-        let known = self.sequences.entry(sequence).or_insert(UsedSequence {
-            storage,
+    pub fn cached_state_mut(&mut self, sequence: Oid, storage: RelNode) -> &mut CachedSequenceState {
+        let known = self.sequences.entry(sequence).or_insert(CachedSequenceState {
+            rel_node: storage,
             current_value: None,
             last_used_value: 0,
             last_reserved_value: 0,
             increment: 0,
         });
-        if known.storage != storage {
-            known.storage = storage;
+        if known.rel_node != storage {
+            known.rel_node = storage;
             known.last_reserved_value = known.last_used_value;
         }
         known
     }
 
     /// Returns all cached state and the last used sequence, for moving the session to another instance.
-    pub fn export_for_session_move(&self) -> (Vec<(Oid, UsedSequence)>, Option<Oid>) {
+    pub fn export_for_session_move(&self) -> (Vec<(Oid, CachedSequenceState)>, Option<Oid>) {
         let SessionSequences { sequences, last_used_sequence } = self;
         (sequences.iter().map(|(sequence, known)| (*sequence, *known)).collect(), *last_used_sequence)
     }
@@ -190,7 +190,7 @@ impl SessionSequences {
 mod tests {
     use super::*;
 
-    fn sequence(increment: i64, min: i64, max: i64, cache: i64, cycle: bool) -> PgSequence {
+    fn make_pg_sequence(increment: i64, min: i64, max: i64, cache: i64, cycle: bool) -> PgSequence {
         PgSequence {
             seqrelid: 1,
             seqtypid: types::INT8,
@@ -221,23 +221,33 @@ mod tests {
     #[test]
     fn reserved_values_follow_the_sequence_parameters() {
         let start = SequenceRow::starting_at;
-        assert_reserved_values(&sequence(1, 1, i64::MAX, 1, false), start(1), 3, "1-1/32, 2-2/31, 3-3/30");
-        assert_reserved_values(&sequence(1, 1, i64::MAX, 10, false), start(1), 2, "1-10/32, 11-20/22");
         assert_reserved_values(
-            &sequence(1, 1, 2, 1, false),
+            &make_pg_sequence(1, 1, i64::MAX, 1, false),
+            start(1),
+            3,
+            "1-1/32, 2-2/31, 3-3/30",
+        );
+        assert_reserved_values(
+            &make_pg_sequence(1, 1, i64::MAX, 10, false),
+            start(1),
+            2,
+            "1-10/32, 11-20/22",
+        );
+        assert_reserved_values(
+            &make_pg_sequence(1, 1, 2, 1, false),
             start(1),
             3,
             "1-1/1, 2-2/0, nextval: reached maximum value of sequence \"s\" (2)",
         );
         assert_reserved_values(
-            &sequence(-1, -2, -1, 1, false),
+            &make_pg_sequence(-1, -2, -1, 1, false),
             start(-1),
             3,
             "-1--1/1, -2--2/0, nextval: reached minimum value of sequence \"s\" (-2)",
         );
-        assert_reserved_values(&sequence(1, 1, 3, 2, true), start(1), 3, "1-2/1, 3-3/0, 1-2/1");
+        assert_reserved_values(&make_pg_sequence(1, 1, 3, 2, true), start(1), 3, "1-2/1, 3-3/0, 1-2/1");
         assert_reserved_values(
-            &sequence(i64::MAX, i64::MIN, i64::MAX, 1, false),
+            &make_pg_sequence(i64::MAX, i64::MIN, i64::MAX, 1, false),
             start(i64::MAX - 1),
             2,
             "9223372036854775806-9223372036854775806/0, nextval: reached maximum value of sequence \"s\" (9223372036854775807)",

@@ -47,7 +47,7 @@ pub fn lock_named_tables(
 
 fn lock_named_table(tx: Transaction<'_>, name: &RelationName, request: TableLockRequest) -> PgResult<()> {
     loop {
-        let scope = StatementScope::latest(tx)?;
+        let scope = StatementScope::with_latest_snapshot(tx)?;
         let (seen, found) = (scope.catalog_lsn(), scope.require_relation_by_name(&name.name)?);
         if !matches!(found.kind, 'r' | 'p' | 'v') {
             let message = format!("cannot lock relation \"{}\"", found.name);
@@ -178,10 +178,10 @@ fn privileges_for_lock_mode(mode: LockMode) -> Privileges {
     let changes = Privileges::UPDATE.union(Privileges::DELETE).union(Privileges::TRUNCATE);
     Privileges::MAINTAIN.union(match mode {
         // A privilege that allows a lock mode also allows the weaker ones.
-        LockMode::AccessShare if Behavior::LockPrivilegesCoverWeakerModes.is_on() => {
+        LockMode::AccessShare if Behavior::LockPrivilegesCoverWeakerModes.is_enabled() => {
             privileges_for_lock_mode(LockMode::RowExclusive).union(Privileges::SELECT)
         }
-        LockMode::RowShare if Behavior::LockPrivilegesCoverWeakerModes.is_on() => {
+        LockMode::RowShare if Behavior::LockPrivilegesCoverWeakerModes.is_enabled() => {
             privileges_for_lock_mode(LockMode::RowExclusive)
         }
         LockMode::AccessShare => Privileges::SELECT,

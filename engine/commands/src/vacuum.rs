@@ -76,7 +76,7 @@ struct VacuumTarget {
 /// Runs VACUUM, with or without ANALYZE, or an ANALYZE outside a transaction. Each table is processed in its own
 /// transaction.
 pub fn vacuum(steps: &mut dyn TransactionSteps, statement: &Vacuum) -> PgResult<()> {
-    let options = read_options(steps.tx(), statement)?;
+    let options = parse_vacuum_options(steps.tx(), statement)?;
     let verb = if statement.is_vacuum { "vacuum" } else { "analyze" };
     steps.tx().check_outside_block(&verb.to_uppercase())?;
     check_column_lists(statement, options)?;
@@ -136,7 +136,7 @@ fn vacuum_target(
 
 /// Runs ANALYZE within an enclosing transaction.
 pub fn analyze_tables(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<()> {
-    let options = read_options(tx, statement)?;
+    let options = parse_vacuum_options(tx, statement)?;
     if statement.is_vacuum {
         return tx.check_outside_block("VACUUM");
     }
@@ -166,7 +166,7 @@ fn may_maintain(scope: &StatementScope<'_>, class: &PgClass, verb: &str) -> PgRe
     };
     let message = format!("skipping \"{}\" --- only {who} can {verb} it", class.relname);
     let revised = format!("permission denied to {verb} \"{}\", skipping it", class.relname);
-    scope.tx.warn(code::WARNING, Behavior::MaintainPrivilege.choose(revised, message));
+    scope.tx.warn(code::WARNING, Behavior::MaintainPrivilege.select_if_enabled(revised, message));
     Ok(false)
 }
 
@@ -206,7 +206,7 @@ fn vacuum_targets(tx: Transaction<'_>, named: &[VacuumRelation], verb: &str) -> 
             );
         }
         // Inheritance children are included only in versions that have ONLY to exclude them.
-        if one.only || (relation.kind != 'p' && !Behavior::VacuumInheritanceChildren.is_on()) {
+        if one.only || (relation.kind != 'p' && !Behavior::VacuumInheritanceChildren.is_enabled()) {
             continue;
         }
         for (part, _) in catalog.all_inheritors(relation.oid)?.into_iter().skip(1) {
@@ -301,14 +301,14 @@ fn vacuum_table(
         max_dead_rows: maintenance_memory_bytes(tx) / size_of::<Tid>(),
         process_toast: options.process_toast,
         buffer_limit_pages: options.buffer_limit_pages,
-        throttling: cost_delay(&relation).filter(|_| options.is_autovacuum),
+        throttle_page_count_and_pause: cost_delay(&relation).filter(|_| options.is_autovacuum),
     };
     if !options.process_main {
         return vacuum_toast(tx, &relation, &table.heap, how).map(|()| Some(String::new()));
     }
     let run =
         || table.heap.vacuum(&tx.session_info.backend, &trees, VacuumOptions { process_toast: false, ..how });
-    let stats = redoubt_buffer::blocking(run)?;
+    let stats = redoubt_buffer::run_blocking(run)?;
     vacuum_toast(tx, &relation, &table.heap, how)?;
     for index in indexes.iter().filter(|index| index.method == redoubt_catalog::BRIN) {
         crate::ddl::index_builds::summarize::summarize_ranges(tx, index, None)?;
@@ -350,11 +350,11 @@ fn vacuum_toast(
     how: VacuumOptions,
 ) -> PgResult<()> {
     let began = Instant::now();
-    redoubt_buffer::blocking(|| heap.vacuum_toast(&tx.session_info.backend, how))?;
+    redoubt_buffer::run_blocking(|| heap.vacuum_toast(&tx.session_info.backend, how))?;
     if how.process_toast && table.class.reltoastrelid != 0 {
         // TOAST chunks are not counted, because autovacuum decides by the table's rows.
         let toast = (table.database, table.class.reltoastrelid);
-        tx.count_vacuum(toast, Some((0.0, began.elapsed())), 0);
+        tx.record_vacuum(toast, Some((0.0, began.elapsed())), 0);
     }
     Ok(())
 }
@@ -382,7 +382,7 @@ fn update_relation_sizes(
         0.0
     };
     let rows = (before + stats.rows_remaining as f64 - stats.rows_recently_dead as f64).max(0.0);
-    tx.count_vacuum(
+    tx.record_vacuum(
         (relation.database, relation.oid),
         Some((rows, began.elapsed())),
         stats.rows_recently_dead,
@@ -459,7 +459,7 @@ fn resolve_column_numbers(relation: &Relation, named: &[Ident]) -> PgResult<Vec<
     Ok(columns)
 }
 
-fn read_options(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<VacuumCommandOptions> {
+fn parse_vacuum_options(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<VacuumCommandOptions> {
     let mut options = VacuumCommandOptions {
         analyze: !statement.is_vacuum,
         verbose: false,
@@ -476,7 +476,7 @@ fn read_options(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<VacuumComma
         full: false,
     };
     let command = if statement.is_vacuum { "VACUUM" } else { "ANALYZE" };
-    let (has_stats, mut does_work) = (Behavior::VacuumDatabaseStats.is_on(), false);
+    let (has_stats, mut does_work) = (Behavior::VacuumDatabaseStats.is_enabled(), false);
     for element in &statement.options {
         match (element.name.as_str(), statement.is_vacuum) {
             ("verbose", _) => options.verbose = option_boolean(element)?,
@@ -490,10 +490,10 @@ fn read_options(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<VacuumComma
             ("only_database_stats", true) if has_stats => {
                 options.only_database_stats = option_boolean(element)?
             }
-            ("process_main", true) if Behavior::VacuumProcessMain.is_on() => {
+            ("process_main", true) if Behavior::VacuumProcessMain.is_enabled() => {
                 options.process_main = option_boolean(element)?
             }
-            ("buffer_usage_limit", _) if Behavior::VacuumBufferLimit.is_on() => {
+            ("buffer_usage_limit", _) if Behavior::VacuumBufferLimit.is_enabled() => {
                 options.buffer_limit_pages = Some(parse_buffer_usage_limit(element)?)
             }
             ("full", true) => options.full = option_boolean(element)?,
@@ -519,7 +519,7 @@ fn read_options(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<VacuumComma
         true if options.buffer_limit_pages.is_some() && !options.analyze => {
             refuse("BUFFER_USAGE_LIMIT cannot be specified for VACUUM FULL")
         }
-        true if !options.process_toast && tx.rejects_leniency(Leniency::VacuumFullWithoutToast) => {
+        true if !options.process_toast && tx.strict_mode_rejects(Leniency::VacuumFullWithoutToast) => {
             refuse("PROCESS_TOAST required with VACUUM FULL")
         }
         _ if options.only_database_stats && !statement.relations.is_empty() => {

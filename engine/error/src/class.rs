@@ -85,7 +85,7 @@ impl PgError {
 ///
 /// # Errors
 /// Fails if `result` is a [transient](PgError::is_transient) error.
-pub fn propagate_transient<T>(result: PgResult<T>) -> PgResult<PgResult<T>> {
+pub fn propagate_transient_error<T>(result: PgResult<T>) -> PgResult<PgResult<T>> {
     match result {
         Err(error) if error.is_transient() => Err(error),
         other => Ok(other),

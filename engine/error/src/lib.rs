@@ -8,7 +8,7 @@
 mod class;
 mod sqlstate;
 
-pub use class::{ErrorClass, propagate_transient};
+pub use class::{ErrorClass, propagate_transient_error};
 pub use sqlstate::{SqlState, code};
 
 use std::fmt;
@@ -235,7 +235,7 @@ impl PgError {
     }
 
     /// Sets only the schema name field.
-    pub fn schema_only(mut self, schema: impl Into<String>) -> Self {
+    pub fn with_schema_name(mut self, schema: impl Into<String>) -> Self {
         self.0.schema = Some(schema.into());
         self
     }
@@ -262,7 +262,7 @@ impl PgError {
     }
 
     /// Advances the error position by `bytes`, for when the parsed text was a substring of a larger text.
-    pub fn offset_position(mut self, bytes: usize) -> Self {
+    pub fn shift_error_position(mut self, bytes: usize) -> Self {
         self.0.position = self.0.position.map(|position| position + bytes);
         self
     }

@@ -8,7 +8,7 @@ use crate::spill::{ExternalSort, Reservation};
 use redoubt_analyze::query::Expr;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{AggState, Datum};
-use redoubt_plan::aggregate::{AggCall, FinalFunction, Finalizer, Transition};
+use redoubt_plan::aggregate::{AggCall, FinalFunction, Finalizer, TransitionFunction};
 use redoubt_plan::node::KeyEquality;
 use redoubt_plan::program::{CallSiteId, Step};
 use std::cmp::Ordering;
@@ -70,7 +70,7 @@ impl<'a> Exec<'a> {
         }
         let first = match (&*call.program.steps, call.transition) {
             // A plain column argument is read from its own slot, without copying.
-            ([Step::Copy { from, to }], Transition::State(_))
+            ([Step::Copy { from, to }], TransitionFunction::State(_))
                 if call.arg_count == 1 && to.index() == call.state_slot.index() + 1 =>
             {
                 from.index()
@@ -159,16 +159,16 @@ impl<'a> Exec<'a> {
         &mut self,
         call: &AggCall,
         first_arg_slot: usize,
-        (transition, site): (Transition, CallSiteId),
+        (transition, site): (TransitionFunction, CallSiteId),
         state: &mut AggCallState,
     ) -> PgResult<()> {
         let context = self.call_context(site);
         match transition {
-            Transition::State(function) => {
+            TransitionFunction::State(function) => {
                 let args = &self.frame[first_arg_slot..first_arg_slot + usize::from(call.arg_count)];
                 function(&context, &mut state.state, args)
             }
-            Transition::Scalar(function) => {
+            TransitionFunction::Scalar(function) => {
                 let AggState::Value(value) = &mut state.state else {
                     return Err(PgError::internal("an ordinary transition function got an internal state"));
                 };
@@ -194,13 +194,17 @@ impl<'a> Exec<'a> {
                 _ => self.aggregate_sorted(call, state, &mut waiting)?,
             }
         }
-        let value = self.current_result(call, state)?;
+        let value = self.current_aggregate_result(call, state)?;
         self.set(call.out, value);
         Ok(())
     }
 
     /// Returns the result for the current state, which remains usable.
-    pub(crate) fn current_result(&mut self, call: &'a AggCall, state: &mut AggCallState) -> PgResult<Datum> {
+    pub(crate) fn current_aggregate_result(
+        &mut self,
+        call: &'a AggCall,
+        state: &mut AggCallState,
+    ) -> PgResult<Datum> {
         match &call.finalizer {
             Some(finalizer) => self.finalize(finalizer, state),
             None => state.state.to_datum().ok_or_else(|| {
@@ -218,7 +222,7 @@ impl<'a> Exec<'a> {
         let count = usize::from(finalizer.extra_arg_count);
         let context = self.call_context(finalizer.site);
         match finalizer.function {
-            FinalFunction::State(function) => {
+            FinalFunction::FromInternalState(function) => {
                 function(&context, &state.state, &self.frame[first..first + count])
             }
             FinalFunction::Scalar(function) => {
@@ -272,7 +276,7 @@ impl<'a> Exec<'a> {
         let mut previous: Option<Box<[Datum]>> = None;
         while let Some(row) = rows.next(&mut |a, b| self.compare_buffered_rows(call, a, b))? {
             self.ctx.check_for_interrupts()?;
-            if let Some(equalities) = &call.distinct {
+            if let Some(equalities) = &call.distinct_equalities {
                 if let Some(previous) = &previous
                     && self.have_equal_arguments(equalities, previous, &row.values)?
                 {
@@ -296,7 +300,8 @@ impl<'a> Exec<'a> {
         state: &mut AggCallState,
         rows: &mut ExternalSort<SortedRow>,
     ) -> PgResult<()> {
-        let (Transition::State(transition), Expr::Aggregate(written)) = (call.transition, &call.expr) else {
+        let (TransitionFunction::State(transition), Expr::Aggregate(written)) = (call.transition, &call.expr)
+        else {
             return self.aggregate_sorted(call, state, rows);
         };
         self.run(&finalizer.direct_args_program)?;

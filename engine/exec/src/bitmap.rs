@@ -106,7 +106,7 @@ impl TidBitmap {
     /// Sorts and merges the words. If the set exceeds its limit, makes enough pages lossy to leave space for growth.
     pub(crate) fn normalize(&mut self) {
         self.words.sort_by_key(BitmapWord::sort_key);
-        self.merge_words();
+        self.merge_duplicate_words();
         if self.exact_page_count > self.max_exact_pages {
             let pages = self
                 .words
@@ -115,12 +115,12 @@ impl TidBitmap {
             pages
                 .take(self.exact_page_count - self.max_exact_pages / 2)
                 .for_each(|page| page[0].word_number = LOSSY_WORD_NUMBER);
-            self.merge_words();
+            self.merge_duplicate_words();
         }
         self.max_words = self.max_exact_pages.min(MAX_UNSORTED_WORDS).max(2 * self.words.len());
     }
 
-    fn merge_words(&mut self) {
+    fn merge_duplicate_words(&mut self) {
         self.words.dedup_by(|word, kept| {
             let is_covered = word.block == kept.block
                 && (word.word_number == kept.word_number || kept.word_number == LOSSY_WORD_NUMBER);

@@ -3,7 +3,7 @@
 use crate::index_key::{encode_column, key_type};
 use redoubt_error::PgResult;
 use redoubt_functions::brin::{BrinClass, BrinTest, key_to_bound};
-use redoubt_functions::{Datum, Env, cross_type_bounds};
+use redoubt_functions::{Datum, Env, cross_type_search_bounds};
 use redoubt_plan::metadata::IndexColumn;
 
 const EQUAL_STRATEGY: u8 = 3;
@@ -29,7 +29,7 @@ pub(crate) fn brin_condition_test(
     value: &Datum,
     env: &dyn Env,
 ) -> PgResult<BrinTest> {
-    let around = cross_type_bounds(value, key_type(column), env).unwrap_or_default();
+    let around = cross_type_search_bounds(value, key_type(column), env).unwrap_or_default();
     let [low, high] =
         [around.first(), around.last()].map(|end| encode_brin_key(class, column, end.unwrap_or(value)));
     Ok(match (class, strategy) {

@@ -19,7 +19,7 @@ impl<'a> Exec<'a> {
     pub(crate) fn check_row(&mut self, node: &'a ModifyTable, table: &OpenTable) -> PgResult<()> {
         for (at, attr) in node.write_info.desc.attrs.iter().enumerate() {
             let value = &mut self.frame[node.new_row.column_slot(at).index()];
-            value.upgrade_composites(self.ctx.env)?;
+            value.convert_to_current_row_types(self.ctx.env)?;
             if attr.not_null && !attr.dropped && value.is_null() && !attr.is_virtual() {
                 return Err(self.not_null_violation(node, table, at));
             }
@@ -29,7 +29,7 @@ impl<'a> Exec<'a> {
                 return Err(self.not_null_violation(node, table, *attno as usize - 1));
             }
         }
-        for (name, check) in &node.checks {
+        for (name, check) in &node.check_constraints {
             if matches!(self.eval_value(check)?, Datum::Bool(false)) {
                 let message =
                     format!("new row for relation \"{}\" violates check constraint \"{name}\"", table.name);
@@ -60,7 +60,7 @@ impl<'a> Exec<'a> {
     /// # Errors
     /// `44000`, and any error from evaluating the expressions.
     pub(crate) fn check_view_options(&mut self, node: &'a ModifyTable) -> PgResult<()> {
-        for (view, check) in &node.view_checks {
+        for (view, check) in &node.view_check_options {
             if !is_true(self.eval_value(check)?) {
                 let message = format!("new row violates check option for view \"{view}\"");
                 return Err(self
@@ -94,15 +94,16 @@ impl<'a> Exec<'a> {
     /// partition, and only if a partition created since the statement was planned has taken over some of its key
     /// values.
     fn fits_current_partition_bound(&self, node: &ModifyTable) -> PgResult<bool> {
-        let relations = self.ctx.storage.relations;
-        if !node.write_info.relation.class.relispartition || !relations.has_lost_partition_values(node.relid)
+        let relations = self.ctx.storage.session_interface;
+        if !node.write_info.relation.class.relispartition
+            || !relations.has_default_partition_shrunk(node.relid)
         {
             return Ok(true);
         }
         let Some(rules) = relations.table_write_info(node.relid)? else { return Ok(true) };
         let mut bound = relations.compile(&Expr::And(rules.partition_constraint.clone()), &rules.desc)?;
         bound.evaluate(self.ctx, &self.detoasted_row(node, node.new_row)?)?;
-        Ok(!matches!(bound.output(0), Datum::Bool(false)))
+        Ok(!matches!(bound.output_value(0), Datum::Bool(false)))
     }
 
     fn not_null_violation(&self, node: &ModifyTable, table: &OpenTable, at: usize) -> PgError {
@@ -118,7 +119,7 @@ impl<'a> Exec<'a> {
     }
 
     fn add_failing_row_detail(&self, node: &ModifyTable, error: PgError) -> PgError {
-        match self.row_text(node) {
+        match self.format_row_for_error(node) {
             Ok(Some(row)) => error.detail(format!("Failing row contains {row}.")),
             Ok(None) => error,
             Err(failure) => failure,
@@ -127,11 +128,11 @@ impl<'a> Exec<'a> {
 
     /// Formats the new row for a message, as in `(1, null, abc)` (`ExecBuildSlotValueDescription`). A user who cannot
     /// read the whole table is shown only the columns that they can read or have written, as in `(b, c) = (null, abc)`.
-    fn row_text(&self, node: &ModifyTable) -> PgResult<Option<String>> {
+    fn format_row_for_error(&self, node: &ModifyTable) -> PgResult<Option<String>> {
         // For a partition or child table, columns are shown in the layout of the statement's target table.
         let rules = node.root_write_info.as_ref().unwrap_or(&node.write_info);
-        let relations = self.ctx.storage.relations;
-        if relations.is_subject_to_policies(rules.relid)? {
+        let relations = self.ctx.storage.session_interface;
+        if relations.is_subject_to_row_security(rules.relid)? {
             return Ok(None);
         }
         let may_read_all = relations.may_read(rules.relid, &[])?;

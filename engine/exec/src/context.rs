@@ -1,6 +1,6 @@
 //! The context of an execution: session, storage and transaction.
 
-use crate::foreign::{ForeignChange, ForeignRead, ForeignScanProgress};
+use crate::foreign::{ForeignChange, ForeignScanProgress, ForeignScanRequest};
 use crate::offload::Offload;
 use crate::referential::DeferredEvents;
 use crate::row_evaluator::RowEvaluator;
@@ -27,11 +27,11 @@ pub struct ExecContext<'a> {
     /// The session and catalog interface that functions use.
     pub env: &'a dyn Env,
     /// Access to tables under the statement's snapshot.
-    pub storage: &'a Storage<'a>,
+    pub storage: &'a StorageContext<'a>,
 }
 
 /// A statement's access to tables: its transaction, snapshot and resources.
-pub struct Storage<'a> {
+pub struct StorageContext<'a> {
     /// The storage engine: buffer pool, space allocation and open tables.
     pub engine: &'a Arc<Engine>,
     /// The current transaction.
@@ -39,11 +39,11 @@ pub struct Storage<'a> {
     /// The statement's snapshot.
     pub snapshot: Snapshot,
     /// The interface to the session and catalogs, which opens tables by OID.
-    pub relations: &'a dyn SessionInterface,
+    pub session_interface: &'a dyn SessionInterface,
     /// The statement's limits for memory and temporary files.
     pub work_limits: WorkLimits,
     /// The executor that runs offloaded subtrees. `None` if plans are never offloaded.
-    pub offload: Option<&'a dyn Offload>,
+    pub offload_executor: Option<&'a dyn Offload>,
 }
 
 /// The executor's interface to the session and catalogs. It opens tables by `pg_class.oid`, fires triggers and runs
@@ -64,7 +64,7 @@ pub trait SessionInterface {
 
     /// Whether a new partition has taken over key values from this default partition since a running statement was
     /// planned.
-    fn has_lost_partition_values(&self, partition: Oid) -> bool;
+    fn has_default_partition_shrunk(&self, partition: Oid) -> bool;
 
     /// Whether other transactions have changed the catalogs since the statement began.
     fn has_stale_catalogs(&self) -> bool;
@@ -103,7 +103,7 @@ pub trait SessionInterface {
     ///
     /// # Errors
     /// Fails if the catalogs cannot be read.
-    fn is_subject_to_policies(&self, _relid: Oid) -> PgResult<bool> {
+    fn is_subject_to_row_security(&self, _relid: Oid) -> PgResult<bool> {
         Ok(false)
     }
 
@@ -129,7 +129,7 @@ pub trait SessionInterface {
     /// Returns any error from the foreign data wrapper or from `on_row`.
     fn read_foreign_rows(
         &self,
-        read: &ForeignRead<'_>,
+        read: &ForeignScanRequest<'_>,
         cursor: &mut Option<u64>,
         on_row: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
     ) -> PgResult<ForeignScanProgress>;
@@ -241,7 +241,7 @@ pub(crate) enum OpenIndex {
     Vector(Box<VectorIndex>),
 }
 
-impl Storage<'_> {
+impl StorageContext<'_> {
     /// Opens an index for inserting entries.
     pub(crate) fn open_for_insert(&self, index: &IndexInfo) -> PgResult<OpenIndex> {
         Ok(match &index.form {

@@ -22,7 +22,7 @@ pub struct ChangeCounts {
     /// The number of rows deleted.
     pub deleted: u64,
     /// The number of dead row versions that updates have pruned.
-    pub pruned: u64,
+    pub pruned_versions: u64,
 }
 
 impl ChangeCounts {
@@ -58,14 +58,14 @@ impl std::ops::AddAssign for ChangeCounts {
         self.hot_updated += more.hot_updated;
         self.new_page_updated += more.new_page_updated;
         self.deleted += more.deleted;
-        self.pruned += more.pruned;
+        self.pruned_versions += more.pruned_versions;
     }
 }
 
 impl Exec<'_> {
     pub(crate) fn count_changes(&self, heap: &Heap, changes: ChangeCounts) {
-        let changes = ChangeCounts { pruned: heap.take_pruned_count().into(), ..changes };
-        self.ctx.storage.relations.count_changes(heap.table_id().relation, changes);
+        let changes = ChangeCounts { pruned_versions: heap.take_pruned_count().into(), ..changes };
+        self.ctx.storage.session_interface.count_changes(heap.table_id().relation, changes);
     }
 }
 
@@ -73,7 +73,7 @@ impl Exec<'_> {
 #[derive(Clone, Copy, Default)]
 pub struct ScanCounts {
     /// The number of scans started ([`Count::Scans`]).
-    pub scans: u64,
+    pub scan_count: u64,
     /// The number of rows returned by sequential scans, or of entries returned by index scans ([`Count::Returned`]).
     pub tuples_returned: u64,
     /// The number of live rows fetched through an index ([`Count::RowsFetched`]).
@@ -111,7 +111,7 @@ impl TransactionScans {
 pub(crate) struct NodeScanCounters {
     relation: Option<Arc<Relation>>,
     transaction_counts: Option<(TransactionScans, u32)>,
-    pub scans: u64,
+    pub scan_count: u64,
     pub tuples_returned: u64,
     pub tuples_fetched: u64,
 }
@@ -119,18 +119,24 @@ pub(crate) struct NodeScanCounters {
 impl NodeScanCounters {
     pub(crate) fn new(x: &Exec<'_>, storage: u32) -> PgResult<Self> {
         let relation = x.ctx.storage.engine.space().relation(RelKey::main(RelNode(storage)))?;
-        let transaction_counts = Some((x.ctx.storage.relations.scan_counters(), storage));
-        Ok(NodeScanCounters { relation, transaction_counts, scans: 0, tuples_returned: 0, tuples_fetched: 0 })
+        let transaction_counts = Some((x.ctx.storage.session_interface.scan_counters(), storage));
+        Ok(NodeScanCounters {
+            relation,
+            transaction_counts,
+            scan_count: 0,
+            tuples_returned: 0,
+            tuples_fetched: 0,
+        })
     }
 
     /// Adds the counts to the relation's and the transaction's statistics, and resets the counts to zero.
     pub(crate) fn flush(&mut self) {
-        if self.scans | self.tuples_returned | self.tuples_fetched == 0 {
+        if self.scan_count | self.tuples_returned | self.tuples_fetched == 0 {
             return;
         }
         if let Some(relation) = &self.relation {
-            relation.read_stats.record(UsageCounter::Scans, self.scans);
-            if self.scans > 0 && Behavior::DetailedStatistics.is_on() {
+            relation.read_stats.record(UsageCounter::Scans, self.scan_count);
+            if self.scan_count > 0 && Behavior::DetailedStatistics.is_enabled() {
                 relation.read_stats.record_scan_time(redoubt_functions::timestamp::now_us());
             }
             relation.read_stats.record(UsageCounter::RowsReturned, self.tuples_returned);
@@ -139,11 +145,11 @@ impl NodeScanCounters {
         if let Some((scans, storage)) = &self.transaction_counts {
             let mut all = scans.lock();
             let own = all.entry(*storage).or_default();
-            own.scans += self.scans;
+            own.scan_count += self.scan_count;
             own.tuples_returned += self.tuples_returned;
             own.tuples_fetched += self.tuples_fetched;
         }
-        (self.scans, self.tuples_returned, self.tuples_fetched) = (0, 0, 0);
+        (self.scan_count, self.tuples_returned, self.tuples_fetched) = (0, 0, 0);
     }
 }
 

@@ -47,7 +47,7 @@ impl Exec<'_> {
     /// Empties a WITH query's store and rescans it, because its outer values have changed.
     pub(crate) fn restart_cte(&mut self, cte: usize) -> PgResult<()> {
         let Some(mut state) = self.ctes[cte].take() else { return Ok(()) };
-        let changed = &self.plan.nodes[state.root.id().index()].external_slots;
+        let changed = &self.plan.nodes[state.root.id().index()].slots_read_from_outside;
         state.root.rescan(self, changed)?;
         state.store.clear();
         state.is_complete = false;

@@ -40,7 +40,7 @@ pub fn find_conflicting_row(
 ) -> PgResult<Option<ConflictingRow>> {
     let keys = &values[..index.key_column_count];
     // An empty period overlaps nothing, so it would let duplicates in.
-    if let Some((column, table)) = &index.period_names
+    if let Some((column, table)) = &index.period_column_and_table_names
         && let Some(Datum::Range(period) | Datum::Multirange(period)) = keys.last()
         && period.spans.is_empty()
     {
@@ -59,7 +59,7 @@ pub fn find_conflicting_row(
         if root == new_row_tid {
             continue;
         }
-        let (tid, in_progress_xid) = match heap.liveness(ctx.storage.txn, root)? {
+        let (tid, in_progress_xid) = match heap.row_liveness(ctx.storage.txn, root)? {
             Liveness::Dead => continue,
             Liveness::Live(tid) => (tid, None),
             Liveness::InProgress(xid, tid) => (tid, Some(xid)),

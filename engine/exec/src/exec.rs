@@ -11,7 +11,7 @@ use crate::referential::EventQueue;
 use crate::sent_texts::RawTextColumns;
 use crate::spill::tuple_store::TupleStore;
 use crate::subplan::SubPlanState;
-use crate::table::TableRow;
+use crate::table::TableOidAndTid;
 use crate::triggers::TableTriggerState;
 use redoubt_access::Tid;
 use redoubt_analyze::query::CommandType;
@@ -38,7 +38,7 @@ pub(crate) struct RuntimeState {
     /// The foreign key checks and other events to process at the end of the statement.
     pub events: EventQueue,
     /// The tables with triggers that the statement changes.
-    pub trigger_tables: Vec<TableTriggerState>,
+    pub tables_with_triggers: Vec<TableTriggerState>,
     /// The instrumentation for EXPLAIN ANALYZE.
     pub instrumentation: Option<Box<Instrumentation>>,
     /// In a foreign key action, the snapshot to which every changed row must be visible.
@@ -57,20 +57,20 @@ impl RuntimeState {
             work_tables,
             rows_processed,
             events,
-            trigger_tables,
+            tables_with_triggers: trigger_tables,
             instrumentation,
             crosscheck_snapshot,
             toast_sources,
         } = self;
-        for (slot, first) in frame.iter_mut().zip(&plan.frame) {
-            if first.is_null() { slot.set(Datum::Null) } else { slot.set_copy(first) }
+        for (slot, first) in frame.iter_mut().zip(&plan.initial_frame_values) {
+            if first.is_null() { slot.set(Datum::Null) } else { slot.set_to_clone(first) }
         }
         array_caches.fill_with(|| None);
         subplans.iter_mut().flatten().for_each(|subplan| subplan.reset(plan));
         ctes.fill_with(|| None);
         work_tables.fill_with(TupleStore::default);
         (*rows_processed, *instrumentation, *crosscheck_snapshot) = (0, None, None);
-        if !events.is_unused() {
+        if !events.has_never_had_events() {
             *events = EventQueue::default();
         }
         trigger_tables.clear();
@@ -103,15 +103,15 @@ pub(crate) struct Exec<'a> {
     /// During a recheck (EvalPlanQual), the row that each FROM item returns.
     pub recheck_rows: Option<RecheckRows>,
     /// Whether the caller will fetch all remaining rows with no other statement in between, so that rows may be
-    /// computed ahead; see [`Execution::declare_fetch_all`].
+    /// computed ahead; see [`Execution::expect_fetch_of_all_rows`].
     pub fetches_all_rows: bool,
     /// The text columns that are sent to the client as stored bytes, without being converted to datums. Set only during
     /// [`Execution::fetch_for_client`].
     pub raw_text_columns: Option<Box<RawTextColumns>>,
     /// Whether an updated row is being moved to another partition.
-    pub is_moving_row: bool,
+    pub is_cross_partition_update: bool,
     /// The foreign key checks and other events to process at the end of the statement.
-    pub events: EventQueue,
+    pub after_statement_events: EventQueue,
     /// The tables with triggers that the statement changes.
     pub trigger_tables: Vec<TableTriggerState>,
     /// The instrumentation for EXPLAIN ANALYZE, or `None` if it is not enabled.
@@ -132,7 +132,7 @@ impl<'a> Exec<'a> {
             work_tables,
             rows_processed,
             events,
-            trigger_tables,
+            tables_with_triggers: trigger_tables,
             instrumentation,
             crosscheck_snapshot,
             toast_sources,
@@ -149,9 +149,9 @@ impl<'a> Exec<'a> {
             rows_processed,
             recheck_rows: None,
             raw_text_columns: None,
-            is_moving_row: false,
+            is_cross_partition_update: false,
             fetches_all_rows: false,
-            events,
+            after_statement_events: events,
             trigger_tables,
             instrumentation,
             crosscheck_snapshot,
@@ -168,7 +168,7 @@ impl<'a> Exec<'a> {
             ctes,
             work_tables,
             rows_processed,
-            events,
+            after_statement_events: events,
             trigger_tables,
             instrumentation,
             crosscheck_snapshot,
@@ -183,7 +183,7 @@ impl<'a> Exec<'a> {
             work_tables,
             rows_processed,
             events,
-            trigger_tables,
+            tables_with_triggers: trigger_tables,
             instrumentation,
             crosscheck_snapshot,
             toast_sources,
@@ -202,7 +202,7 @@ impl<'a> Exec<'a> {
         for rows in 0..limit {
             if !root.next(self)? {
                 self.finish_ctes()?;
-                return self.run_events().map(|()| rows);
+                return self.process_after_events().map(|()| rows);
             }
             each(if first == end { &[] } else { &self.frame[first..end] }, self.raw_text_columns.as_deref())?;
         }
@@ -223,7 +223,7 @@ impl<'a> Exec<'a> {
 }
 
 /// The output of a SELECT that is the action of a rule.
-pub enum RuleOutput<'a> {
+pub enum RuleSelectOutput<'a> {
     /// The start of a SELECT's result. Its rows follow.
     Start(&'a Plan),
     /// One result row.
@@ -263,7 +263,7 @@ impl Execution {
     }
     /// Prepares an execution. `params` are the values of `$1`, `$2`, ...
     pub fn new(plan: Arc<Plan>, params: &[Datum]) -> Execution {
-        let frame = plan.frame.clone();
+        let frame = plan.initial_frame_values.clone();
         let mut array_caches = Vec::new();
         array_caches.resize_with(plan.array_cache_count as usize, || None);
         let mut subplans = Vec::new();
@@ -275,7 +275,7 @@ impl Execution {
         work_tables.resize_with(plan.ctes.len(), TupleStore::default);
         let runtime =
             RuntimeState { frame, array_caches, subplans, ctes, work_tables, ..RuntimeState::default() };
-        let params_for_rule_plans = plan.rule_products.as_ref().map(|_| params.into());
+        let params_for_rule_plans = plan.rule_generated_plans.as_ref().map(|_| params.into());
         let mut execution = Execution {
             plan,
             runtime,
@@ -298,7 +298,7 @@ impl Execution {
     pub fn set_params(&mut self, params: &[Datum]) {
         for (slot, value) in self.plan.param_slots.iter().zip(params) {
             if let Some(slot) = slot {
-                self.runtime.frame[slot.index()].set_copy(value);
+                self.runtime.frame[slot.index()].set_to_clone(value);
             }
         }
     }
@@ -307,7 +307,7 @@ impl Execution {
     /// run must have the same user and catalogs, and the plan's tables must be locked. Returns false if the execution
     /// cannot be reused.
     pub fn reset(&mut self) -> bool {
-        if self.has_failed || self.is_instrumented() || self.plan.rule_products.is_some() {
+        if self.has_failed || self.is_instrumented() || self.plan.rule_generated_plans.is_some() {
             return false;
         }
         self.root.reset(&self.plan);
@@ -323,7 +323,7 @@ impl Execution {
 
     /// Declares that all remaining rows will be fetched, with no other statement in between. Some rows may then be
     /// computed before they are requested.
-    pub fn declare_fetch_all(&mut self) {
+    pub fn expect_fetch_of_all_rows(&mut self) {
         self.fetches_all_rows = true;
     }
 
@@ -344,7 +344,7 @@ impl Execution {
     }
 
     #[cold]
-    fn timed_next(&mut self, ctx: &ExecContext<'_>) -> PgResult<bool> {
+    fn next_row_with_timing(&mut self, ctx: &ExecContext<'_>) -> PgResult<bool> {
         let (spent, began) = (self.elapsed.take(), Instant::now());
         let found = self.next(ctx);
         self.elapsed = spent.map(|spent| spent + began.elapsed());
@@ -358,7 +358,7 @@ impl Execution {
     pub fn run_and_store_rows(&mut self, ctx: &ExecContext<'_>) -> PgResult<()> {
         let work = &ctx.storage.work_limits;
         let mut rows = TupleStore::new(work, self.plan.columns.len());
-        self.fetch(ctx, u64::MAX, &mut |row| rows.push_result(work, row.iter().cloned()))?;
+        self.fetch(ctx, u64::MAX, &mut |row| rows.push_result_row(work, row.iter().cloned()))?;
         self.stored_rows = Some(Box::new((rows, 0)));
         Ok(())
     }
@@ -369,10 +369,12 @@ impl Execution {
     /// # Errors
     /// Returns any error from executing the statement.
     pub fn finish(&mut self, ctx: &ExecContext<'_>) -> PgResult<()> {
-        if self.plan.command != CommandType::Select || self.plan.rule_products.is_some() {
+        if self.plan.command != CommandType::Select || self.plan.rule_generated_plans.is_some() {
             return self.fetch(ctx, u64::MAX, &mut |_| Ok(())).map(drop);
         }
-        self.with_nodes_then_finish(ctx, |exec, _| exec.finish_ctes().and_then(|()| exec.run_events()))
+        self.with_nodes_then_finish(ctx, |exec, _| {
+            exec.finish_ctes().and_then(|()| exec.process_after_events())
+        })
     }
 
     /// Whether the plan's nodes have finished or failed, and so will not run again.
@@ -436,10 +438,10 @@ impl Execution {
     /// Returns any error from executing the statement. After an error the execution must be dropped.
     pub fn next(&mut self, ctx: &ExecContext<'_>) -> PgResult<bool> {
         if self.elapsed.is_some() {
-            return self.timed_next(ctx);
+            return self.next_row_with_timing(ctx);
         }
         if self.params_for_rule_plans.is_some() {
-            self.run_rewritten(ctx, &mut |_| Ok(()))?;
+            self.run_rule_plans(ctx, &mut |_| Ok(()))?;
         }
         let Some(kept) = &mut self.stored_rows else { return self.fetch_one_row(ctx) };
         let (rows, at) = &mut **kept;
@@ -490,7 +492,7 @@ impl Execution {
             exec.raw_text_columns = texts;
             (exec.fetch_rows(root, limit, each), exec.raw_text_columns.take())
         });
-        texts.iter_mut().for_each(|texts| texts.shrink());
+        texts.iter_mut().for_each(|texts| texts.clear_and_shrink());
         self.raw_text_columns = texts;
         self.record_fetch_outcome(fetched, limit)
     }
@@ -508,35 +510,36 @@ impl Execution {
     /// # Errors
     /// Returns any error from the plans or from the callback `selected`.
     #[cold]
-    pub fn run_rewritten(
+    pub fn run_rule_plans(
         &mut self,
         ctx: &ExecContext<'_>,
-        selected: &mut dyn FnMut(RuleOutput<'_>) -> PgResult<()>,
+        selected: &mut dyn FnMut(RuleSelectOutput<'_>) -> PgResult<()>,
     ) -> PgResult<()> {
         let plan = self.plan.clone();
-        let (Some(rewritten), Some(params)) = (&plan.rule_products, &self.params_for_rule_plans.take())
+        let (Some(rewritten), Some(params)) =
+            (&plan.rule_generated_plans, &self.params_for_rule_plans.take())
         else {
             return Ok(());
         };
         let mut rows = TupleStore::new(&ctx.storage.work_limits, plan.columns.len());
-        let (mut others, mut processed) = (rewritten.other_queries.iter(), 0);
+        let (mut others, mut processed) = (rewritten.additional_queries.iter(), 0);
         for place in 0..=others.len() {
             let other = if rewritten.main_query_index == Some(place) { None } else { others.next() };
             let query = other.filter(|other| !other.columns.is_empty());
             if let Some(query) = query {
-                selected(RuleOutput::Start(query))?;
+                selected(RuleSelectOutput::Start(query))?;
             }
             let mut started = other.map(|other| Execution::new(other.clone(), params));
             started
                 .iter_mut()
                 .for_each(|other| other.set_crosscheck_snapshot(self.runtime.crosscheck_snapshot.clone()));
             let execution = started.as_mut().unwrap_or(&mut *self);
-            ctx.storage.relations.run_in_next_command(&ctx.storage.snapshot, &mut |ctx| {
+            ctx.storage.session_interface.run_in_next_command(&ctx.storage.snapshot, &mut |ctx| {
                 while execution.fetch_one_row(ctx)? {
                     if other.is_none() {
-                        rows.push_result(&ctx.storage.work_limits, execution.row().iter().cloned())?;
+                        rows.push_result_row(&ctx.storage.work_limits, execution.row().iter().cloned())?;
                     } else if query.is_some() {
-                        selected(RuleOutput::Row(execution.row()))?;
+                        selected(RuleSelectOutput::Row(execution.row()))?;
                     }
                 }
                 Ok(())
@@ -545,7 +548,7 @@ impl Execution {
                 processed = execution.rows_processed();
             }
         }
-        ctx.storage.txn.command_for_write();
+        ctx.storage.txn.command_id_for_write();
         (self.runtime.rows_processed, self.stored_rows) = (processed, Some(Box::new((rows, 0))));
         Ok(())
     }
@@ -578,16 +581,16 @@ impl Execution {
 
     /// Returns the table and TID of the current row, for a plan whose rows come straight from a table scan
     /// ([`crate::CursorRowMapping::FromSingleScan`]).
-    pub fn scanned_row(&self) -> Option<TableRow> {
+    pub fn scanned_row(&self) -> Option<TableOidAndTid> {
         self.root.scanned_row()
     }
 
     /// Returns the table and TID that one of the plan's row locks has locked for the current row.
-    pub fn locked_row(&self, lock: &RowLock) -> Option<TableRow> {
+    pub fn locked_row(&self, lock: &RowLock) -> Option<TableOidAndTid> {
         let frame = &self.runtime.frame;
         let Datum::Tid(place) = &frame[lock.ctid.index()] else { return None };
         let table =
-            lock.tree_members.as_ref().map_or(Ok(lock.relid), |tree| frame[tree.tableoid.index()].as_oid());
+            lock.child_tables.as_ref().map_or(Ok(lock.relid), |tree| frame[tree.tableoid.index()].as_oid());
         Some((table.ok()?, Tid::new(place.block, place.slot)))
     }
 

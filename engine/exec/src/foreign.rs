@@ -4,10 +4,10 @@ use redoubt_analyze::query::CommandType;
 use redoubt_functions::{Datum, Oid};
 use redoubt_plan::Plan;
 use redoubt_plan::foreign::RemoteStatement;
-use redoubt_plan::node::Permission;
+use redoubt_plan::node::RequiredPrivileges;
 
 /// A scan of a foreign table.
-pub struct ForeignRead<'a> {
+pub struct ForeignScanRequest<'a> {
     /// The foreign table's OID.
     pub relid: Oid,
     /// The user whose privileges apply. 0 means the current user.
@@ -22,7 +22,7 @@ pub struct ForeignRead<'a> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum ForeignScanProgress {
     /// There may be more rows.
-    More,
+    MayHaveMoreRows,
     /// All rows have been returned.
     Done,
     /// The remote server ran an UPDATE or DELETE that changed this many rows.
@@ -53,7 +53,7 @@ pub struct ForeignChange<'a> {
 
 /// Returns the permission entry through which a statement accesses a table: its own, or that of the ancestor named in
 /// the statement.
-pub(crate) fn permission_for_range(plan: &Plan, range: usize) -> Option<&Permission> {
+pub(crate) fn permission_for_range(plan: &Plan, range: usize) -> Option<&RequiredPrivileges> {
     let mut upwards = std::iter::successors(Some(range), |range| plan.ranges[*range].parent);
     upwards.find_map(|range| plan.permissions.iter().find(|permission| permission.rt_index == range))
 }

@@ -33,7 +33,7 @@ pub(crate) fn key_order(column: &IndexColumn) -> ValueOrder {
 #[inline]
 pub(crate) fn encode_column(column: &IndexColumn, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
     let order = key_order(column);
-    key::encode(order.type_oid, &order.collated_form(value), column.descending, column.nulls_first, out)
+    key::encode(order.type_oid, &order.to_sort_key_form(value), column.descending, column.nulls_first, out)
 }
 
 /// Encodes a row's key columns into `out`, replacing its contents. Returns whether any of them is NULL, or `None` if
@@ -106,7 +106,7 @@ pub(crate) fn hash_code(
     };
     match function(&context, std::slice::from_ref(value))? {
         Datum::Int4(code) => Ok(code as u32),
-        other => Err(other.mismatch("a hash code")),
+        other => Err(other.type_mismatch_error("a hash code")),
     }
 }
 
@@ -116,8 +116,8 @@ pub(crate) fn decodable_key_column_count(index: &IndexInfo) -> usize {
     let keys = &index.columns[..if index.is_ordered() { index.key_column_count } else { 0 }];
     // An operator class for another type encodes keys as that type, as with `text_ops` on `varchar`.
     let reversible = |column: &IndexColumn| {
-        key::is_reversible(key_type(column))
-            && (key::is_reversible(column.type_oid) || column.type_oid == 0)
+        key::is_decodable_from_key(key_type(column))
+            && (key::is_decodable_from_key(column.type_oid) || column.type_oid == 0)
             && column.collator.is_none_or(|collator| collator.deterministic)
     };
     keys.iter().position(|column| !reversible(column)).unwrap_or(keys.len())

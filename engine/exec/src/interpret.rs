@@ -25,7 +25,7 @@ pub(crate) mod store;
 pub use array::{eval_subscript, make_array};
 pub(crate) use elements::ArrayCache;
 pub use elements::{ElementSet, compare_with_elements};
-pub use fast::apply as apply_fast;
+pub use fast::apply_fast_op as apply_fast;
 
 use crate::exec::Exec;
 use redoubt_error::{PgError, PgResult};
@@ -109,7 +109,7 @@ pub(crate) trait Interpreter<'a>: Sized {
         let ((plan, env), (frame, caches)) = (self.plan_and_env(), self.frame_and_caches());
         let (out, value) = match step {
             Step::Fast { op, left, right, out } => {
-                (*out, fast::apply(*op, &frame[left.index()], &frame[right.index()])?)
+                (*out, fast::apply_fast_op(*op, &frame[left.index()], &frame[right.index()])?)
             }
             Step::ArrayOp(op) => {
                 (op.out, array::eval_any_all(op, &call_context(plan, env, op.site), frame, caches)?)
@@ -143,7 +143,7 @@ pub(crate) fn run_infallible_steps(steps: &[Step], mut at: usize, frame: &mut [D
                 next = to as usize
             }
             Step::And { arg, out, first, end } | Step::Or { arg, out, first, end } => {
-                if apply_bool_arg(frame, arg, out, first, matches!(step, Step::And { .. })) {
+                if combine_and_or_arg(frame, arg, out, first, matches!(step, Step::And { .. })) {
                     next = end as usize;
                 }
             }
@@ -165,7 +165,7 @@ pub(crate) fn run_infallible_steps(steps: &[Step], mut at: usize, frame: &mut [D
 
 #[cold]
 #[inline(never)]
-fn set_different_variant(slot: &mut Datum, value: Datum) {
+fn replace_datum_of_other_variant(slot: &mut Datum, value: Datum) {
     slot.set(value);
 }
 
@@ -174,7 +174,7 @@ fn copy_slot(frame: &mut [Datum], from: Slot, to: Slot) {
     match frame.get_disjoint_mut([from.index(), to.index()]) {
         Ok([Datum::Int4(from), Datum::Int4(to)]) => *to = *from,
         Ok([Datum::Int8(from), Datum::Int8(to)]) => *to = *from,
-        Ok([from, to]) => to.set_copy(from),
+        Ok([from, to]) => to.set_to_clone(from),
         Err(_) => assert!(from == to, "a step's slots are in the frame"),
     }
 }
@@ -195,7 +195,7 @@ fn call_context<'a>(plan: &'a Plan, env: &'a dyn Env, site: CallSiteId) -> CallC
 
 /// Combines one argument into the result of an AND or OR. Returns true if that decides the result.
 #[inline(always)]
-fn apply_bool_arg(frame: &mut [Datum], arg: Slot, out: Slot, first: bool, and: bool) -> bool {
+fn combine_and_or_arg(frame: &mut [Datum], arg: Slot, out: Slot, first: bool, and: bool) -> bool {
     let Datum::Bool(value) = frame[arg.index()] else {
         frame[out.index()].set(Datum::Null);
         return false;

@@ -35,8 +35,8 @@ pub(crate) fn equal_values(
     right: &Datum,
 ) -> PgResult<bool> {
     if equality.function.is_none()
-        && let Some(left) = NormalizedKey::from_datum(equality.order(), left)
-        && let Some(right) = NormalizedKey::from_datum(equality.order(), right)
+        && let Some(left) = NormalizedKey::from_datum(equality.built_in_order(), left)
+        && let Some(right) = NormalizedKey::from_datum(equality.built_in_order(), right)
     {
         return Ok(left == right);
     }
@@ -82,7 +82,7 @@ impl<'d> NormalizedKey<'d> {
 #[inline(never)]
 fn equal_slow_path(x: &Exec<'_>, equality: &KeyEquality, left: &Datum, right: &Datum) -> PgResult<bool> {
     match &equality.function {
-        None => equality.order().equal_with_env(x.ctx.env, left, right),
+        None => equality.built_in_order().equal_with_env(x.ctx.env, left, right),
         Some((function, site)) => {
             Ok(is_true(&function(&x.call_context(*site), &[left.clone(), right.clone()])?))
         }
@@ -183,7 +183,7 @@ mod tests {
     fn normalized_keys_hash_and_compare_like_their_values() {
         let check = |type_oid, values: [Datum; 2]| {
             let key = |value| {
-                NormalizedKey::from_datum(ValueOrder::code_point(type_oid), value).expect("it has one")
+                NormalizedKey::from_datum(ValueOrder::by_code_point(type_oid), value).expect("it has one")
             };
             assert!(key(&values[0]) != key(&values[1]));
             for value in &values {
@@ -199,7 +199,7 @@ mod tests {
         check(types::UUID, [[0; 16], [1; 16]].map(Datum::Uuid));
         check(types::TEXT, ["a", "a "].map(Datum::text));
         assert!(
-            NormalizedKey::from_datum(ValueOrder::code_point(types::BPCHAR), &Datum::text("a ")).is_none()
+            NormalizedKey::from_datum(ValueOrder::by_code_point(types::BPCHAR), &Datum::text("a ")).is_none()
         );
     }
 }

@@ -4,7 +4,7 @@
 use crate::exec::Exec;
 use crate::table::deform_into;
 use redoubt_access::value::ValueReader;
-use redoubt_access::{Heap, PartialTuple, StoredValue};
+use redoubt_access::{Heap, MaybeToastedTuple, StoredValue};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Attribute, Datum, ToastPointer, TupleDesc};
 use redoubt_plan::Slot;
@@ -40,7 +40,7 @@ impl Exec<'_> {
     pub(crate) fn deform_partial(
         &mut self,
         (heap, desc): (&Arc<Heap>, &TupleDesc),
-        row: PartialTuple<'_>,
+        row: MaybeToastedTuple<'_>,
         columns: &[(i16, Slot)],
         is_deferred: &dyn Fn(Slot) -> bool,
     ) -> PgResult<()> {
@@ -54,11 +54,11 @@ impl Exec<'_> {
     fn deform_with_toast_pointers(
         &mut self,
         (heap, desc): (&Arc<Heap>, &TupleDesc),
-        row: PartialTuple<'_>,
+        row: MaybeToastedTuple<'_>,
         columns: &[(i16, Slot)],
         is_deferred: &dyn Fn(Slot) -> bool,
     ) -> PgResult<()> {
-        let values = heap.stored_values(row)?;
+        let values = heap.stored_column_values(row)?;
         for &(attno, slot) in columns {
             let attr = &desc.attrs[attno as usize - 1];
             let value = match values.get(attno as usize - 1) {

@@ -43,11 +43,11 @@ mod transition_table;
 mod triggers;
 
 pub use bloom::bloom_key_matches;
-pub use context::{ExecContext, OpenTable, SessionInterface, Storage};
+pub use context::{ExecContext, OpenTable, SessionInterface, StorageContext};
 pub use counters::{ChangeCounts, ScanCounts, TransactionScans};
 pub use exclusion::{ConflictSearch, ConflictingRow, find_conflicting_row, rows_conflict, value_type};
-pub use exec::{ClientRowCallback, Execution, RowCallback, RuleOutput};
-pub use foreign::{ForeignChange, ForeignRead, ForeignScanProgress};
+pub use exec::{ClientRowCallback, Execution, RowCallback, RuleSelectOutput};
+pub use foreign::{ForeignChange, ForeignScanProgress, ForeignScanRequest};
 pub use index_key::{encode_key, encode_payload};
 pub use instrument::explain_usage;
 pub use interpret::store::store_in_jsonb;
@@ -59,7 +59,7 @@ pub use position::CursorRowMapping;
 pub use pushdown::{PushdownMode, pushdown_detail, pushdown_for_scan};
 pub use quicksort::sort as quicksort;
 pub use referential::{DeferredEvents, RowEvent};
-pub use removed_scans::initially_pruned_scans;
+pub use removed_scans::initially_pruned_node_flags;
 pub use row_evaluator::{RowEvaluator, SharedFrameProgram};
 pub use sent_texts::RawTextColumns;
 pub use spill::{

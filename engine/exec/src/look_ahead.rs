@@ -6,7 +6,9 @@ mod rules;
 mod scans;
 
 pub use rules::cannot_see_inserted_rows;
-pub(crate) use rules::{has_no_subquery, is_evaluation_order_independent, no_sql_sees_changes};
+pub(crate) use rules::{
+    are_changes_invisible_to_expressions, has_no_subquery, is_evaluation_order_independent,
+};
 pub(crate) use scans::add_initial_index_searches;
 
 use crate::exec::Exec;
@@ -14,7 +16,7 @@ use crate::node::PlanState;
 use crate::spill::row_bytes;
 use redoubt_access::IndexPrefetcher;
 use redoubt_buffer::{ColdReadCount, ReadAhead};
-use redoubt_error::{PgResult, propagate_transient};
+use redoubt_error::{PgResult, propagate_transient_error};
 use redoubt_functions::Datum;
 use redoubt_plan::{NodeId, SlotSet};
 use std::collections::VecDeque;
@@ -22,12 +24,12 @@ use std::collections::VecDeque;
 /// Adds to the prefetcher the index searches that a node will make for the row in the slots.
 type AddLookupsFn = fn(&mut Exec<'_>, NodeId, &mut IndexPrefetcher) -> PgResult<()>;
 
-pub(crate) struct LookAhead {
+pub(crate) struct LookAheadInput {
     input: PlanState,
-    consumer: NodeId,
+    consumer_node: NodeId,
     add_lookups: AddLookupsFn,
     /// The count of buffer cache misses when the last row was returned to the node that consumes this input.
-    misses_at_last_row: Option<ColdReadCount>,
+    cache_misses_at_last_row: Option<ColdReadCount>,
     /// The rows computed ahead of time. The buffer is created when the consuming node first misses the buffer cache.
     buffer: Option<Box<LookAheadBuffer>>,
 }
@@ -40,32 +42,38 @@ struct LookAheadBuffer {
     /// executor's values as the input left them, so the input can resume.
     rows: VecDeque<Vec<Datum>>,
     /// How the input ended after the buffered rows, normally or with an error. `None` if it has not ended.
-    input_end: Option<PgResult<()>>,
+    input_end_result: Option<PgResult<()>>,
 }
 
-impl LookAhead {
+impl LookAheadInput {
     pub(crate) fn new(input: PlanState, consumer: NodeId, add_lookups: AddLookupsFn) -> Self {
-        LookAhead { input, consumer, add_lookups, misses_at_last_row: None, buffer: None }
+        LookAheadInput {
+            input,
+            consumer_node: consumer,
+            add_lookups,
+            cache_misses_at_last_row: None,
+            buffer: None,
+        }
     }
 
     /// Produces the input's next row, from the look-ahead buffer if it has one; see [`PlanState::next`].
     #[inline]
     pub(crate) fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        let was_cold = self.misses_at_last_row.is_some_and(ColdReadCount::has_increased)
+        let was_cold = self.cache_misses_at_last_row.is_some_and(ColdReadCount::has_increased)
             || x.plan.settings.always_computes_rows_ahead;
         let found = if was_cold || self.buffer.is_some() {
-            self.next_buffered(x, was_cold)
+            self.next_buffered_row(x, was_cold)
         } else {
             self.input.next(x)
         };
-        self.misses_at_last_row = Some(ColdReadCount::now());
+        self.cache_misses_at_last_row = Some(ColdReadCount::current());
         found
     }
 
     /// Discards the buffered rows and restarts the input; see [`PlanState::rescan`].
     pub(crate) fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
-        self.misses_at_last_row = None;
-        if self.buffer.take().is_some_and(|early| matches!(early.input_end, Some(Err(_)))) {
+        self.cache_misses_at_last_row = None;
+        if self.buffer.take().is_some_and(|early| matches!(early.input_end_result, Some(Err(_)))) {
             self.input = PlanState::new(x.plan, self.input.id());
         }
         self.input.rescan(x, changed)
@@ -73,8 +81,8 @@ impl LookAhead {
 
     /// Ends the current run and prepares the input for the next; see [`PlanState::reset`].
     pub(crate) fn reset(&mut self, plan: &redoubt_plan::Plan) {
-        self.misses_at_last_row = None;
-        if self.buffer.take().is_some_and(|early| matches!(early.input_end, Some(Err(_)))) {
+        self.cache_misses_at_last_row = None;
+        if self.buffer.take().is_some_and(|early| matches!(early.input_end_result, Some(Err(_)))) {
             self.input = PlanState::new(plan, self.input.id());
         } else {
             self.input.reset(plan);
@@ -82,9 +90,9 @@ impl LookAhead {
     }
 
     #[inline(never)]
-    fn next_buffered(&mut self, x: &mut Exec<'_>, had_cache_miss: bool) -> PgResult<bool> {
+    fn next_buffered_row(&mut self, x: &mut Exec<'_>, had_cache_miss: bool) -> PgResult<bool> {
         let mut early = self.buffer.take().unwrap_or_default();
-        if had_cache_miss && early.rows.is_empty() && early.input_end.is_none() {
+        if had_cache_miss && early.rows.is_empty() && early.input_end_result.is_none() {
             self.fill(x, &mut early)?;
         }
         let early = self.buffer.insert(early);
@@ -92,13 +100,13 @@ impl LookAhead {
             x.restore_live_slots(self.input.id(), row);
             return Ok(true);
         }
-        early.input_end.take().map_or_else(|| self.input.next(x), |end| end.map(|()| false))
+        early.input_end_result.take().map_or_else(|| self.input.next(x), |end| end.map(|()| false))
     }
 
     fn fill(&mut self, x: &mut Exec<'_>, buffer: &mut LookAheadBuffer) -> PgResult<()> {
         let window = buffer.read_ahead.grow_window(x.ctx.storage.engine.pool());
         if window > 0 && buffer.may_look_ahead.is_none() {
-            buffer.may_look_ahead = Some(rules::may_look_ahead(x, self.consumer)?);
+            buffer.may_look_ahead = Some(rules::may_compute_input_ahead(x, self.consumer_node)?);
         }
         if buffer.may_look_ahead != Some(true) {
             return Ok(());
@@ -106,10 +114,10 @@ impl LookAhead {
         let (mut lookups, mut bytes) = (IndexPrefetcher::default(), 0);
         while buffer.rows.len() < window && bytes < x.ctx.storage.work_limits.sort_bytes && !lookups.is_full()
         {
-            match propagate_transient(self.input.next(x))? {
+            match propagate_transient_error(self.input.next(x))? {
                 Ok(true) => {}
                 end => {
-                    buffer.input_end = Some(end.map(drop));
+                    buffer.input_end_result = Some(end.map(drop));
                     break;
                 }
             }
@@ -117,9 +125,9 @@ impl LookAhead {
             let row: Vec<Datum> = live.map(|slot| x.get(*slot).clone()).collect();
             bytes += row_bytes(&row);
             buffer.rows.push_back(row);
-            ignore_prefetch_error((self.add_lookups)(x, self.consumer, &mut lookups))?;
+            ignore_prefetch_error((self.add_lookups)(x, self.consumer_node, &mut lookups))?;
         }
-        lookups.start();
+        lookups.start_prefetch();
         Ok(())
     }
 }
@@ -127,5 +135,5 @@ impl LookAhead {
 /// Ignores a non-transient error from work that only selects pages to prefetch. If the row is later processed for real,
 /// the same error is raised then.
 pub(crate) fn ignore_prefetch_error(result: PgResult<()>) -> PgResult<()> {
-    propagate_transient(result).map(drop)
+    propagate_transient_error(result).map(drop)
 }

@@ -5,10 +5,10 @@ mod interrupt_watch;
 use crate::exec::Exec;
 use crate::nodes;
 use crate::recheck::RecheckRowScan;
-use crate::table::TableRow;
-use interrupt_watch::InterruptWatch;
+use crate::table::TableOidAndTid;
+use interrupt_watch::InterruptCheckPacer;
 use redoubt_error::PgResult;
-use redoubt_plan::modify::Recheck;
+use redoubt_plan::modify::RowRecheckPlan;
 use redoubt_plan::node::MergeAppend;
 use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 
@@ -39,7 +39,7 @@ pub(crate) trait Node: Send {
 
     /// Returns the table and TID of the last row produced, if the node is a scan or passes a scan's rows straight
     /// through.
-    fn scanned_row(&self) -> Option<TableRow> {
+    fn scanned_row(&self) -> Option<TableOidAndTid> {
         None
     }
 
@@ -56,10 +56,10 @@ pub(crate) struct PlanState {
     has_filter: bool,
     has_projection: bool,
     /// Whether some columns are decoded only after the filter. See [`Node::finish_row`].
-    defers_columns: bool,
+    decodes_columns_after_filter: bool,
     /// Whether the node has no filter, no projection and no deferred columns, so that its rows are returned unchanged.
     is_pass_through: bool,
-    interrupt_watch: InterruptWatch,
+    interrupt_watch: InterruptCheckPacer,
     node: Box<dyn Node>,
 }
 
@@ -74,10 +74,10 @@ impl PlanState {
     pub(crate) fn for_recheck(
         plan: &Plan,
         id: NodeId,
-        recheck: &Recheck,
+        recheck: &RowRecheckPlan,
         rescanned_items: &[usize],
     ) -> PlanState {
-        let state: Box<dyn Node> = match recheck.marked_range(plan, id) {
+        let state: Box<dyn Node> = match recheck.scanned_rte_with_row_mark(plan, id) {
             Some(range) if rescanned_items.contains(&range) => build(plan, id),
             Some(range) => Box::new(RecheckRowScan::new(plan, id, range, recheck)),
             None => build_with_children(plan, id, &|child| {
@@ -90,7 +90,8 @@ impl PlanState {
     fn from_node_state(plan: &Plan, id: NodeId, state: Box<dyn Node>) -> PlanState {
         let node = &plan.nodes[id.index()];
         let has_filter = node.filter.is_some();
-        let has_projection = !node.projection_program.steps.is_empty() || !node.deferred_fetches.is_empty();
+        let has_projection =
+            !node.projection_program.steps.is_empty() || !node.deferred_toast_slots.is_empty();
         let defers_columns = match &node.kind {
             NodeKind::SeqScan(node) => node.scan.split_columns.is_some(),
             NodeKind::IndexScan(node) => node.scan.split_columns.is_some(),
@@ -102,16 +103,16 @@ impl PlanState {
             id,
             has_filter,
             has_projection,
-            defers_columns,
+            decodes_columns_after_filter: defers_columns,
             is_pass_through,
-            interrupt_watch: InterruptWatch::INITIAL,
+            interrupt_watch: InterruptCheckPacer::INITIAL,
             node: state,
         }
     }
 
     /// Returns the table and TID of the last row produced, if the node is a scan or passes a scan's rows straight
     /// through.
-    pub(crate) fn scanned_row(&self) -> Option<TableRow> {
+    pub(crate) fn scanned_row(&self) -> Option<TableOidAndTid> {
         self.node.scanned_row()
     }
 
@@ -129,7 +130,7 @@ impl PlanState {
         if self.interrupt_watch.is_check_due() {
             self.next_with_interrupt_check(x)
         } else if x.instrumentation.is_some() {
-            self.next_instrumented(x)
+            self.next_row_instrumented(x)
         } else if self.is_pass_through {
             self.node.next(x)
         } else {
@@ -140,11 +141,11 @@ impl PlanState {
     #[cold]
     fn next_with_interrupt_check(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         self.interrupt_watch.check(x.ctx)?;
-        if x.instrumentation.is_some() { self.next_instrumented(x) } else { self.next_row(x) }
+        if x.instrumentation.is_some() { self.next_row_instrumented(x) } else { self.next_row(x) }
     }
 
     #[cold]
-    fn next_instrumented(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
+    fn next_row_instrumented(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let started = x.instrumentation.as_ref().map(|meter| meter.start());
         let found = self.next_row(x)?;
         if let Some((meter, started)) = x.instrumentation.as_mut().zip(started) {
@@ -169,13 +170,13 @@ impl PlanState {
                     continue;
                 }
             }
-            if self.defers_columns {
+            if self.decodes_columns_after_filter {
                 self.node.finish_row(x)?;
             }
             if self.has_projection {
                 let node = &x.plan.nodes[self.id.index()];
-                if !node.deferred_fetches.is_empty() {
-                    x.detoast_slots(&node.deferred_fetches)?;
+                if !node.deferred_toast_slots.is_empty() {
+                    x.detoast_slots(&node.deferred_toast_slots)?;
                 }
                 x.run(&node.projection_program)?;
             }
@@ -205,7 +206,7 @@ impl PlanState {
 
     /// Whether the node's rows depend on any of these slots.
     pub(crate) fn depends_on_slots(&self, x: &Exec<'_>, changed: &SlotSet) -> bool {
-        x.plan.nodes[self.id.index()].external_slots.intersects(changed)
+        x.plan.nodes[self.id.index()].slots_read_from_outside.intersects(changed)
     }
 }
 
@@ -251,7 +252,7 @@ fn build_with_children(plan: &Plan, id: NodeId, child: &dyn Fn(NodeId) -> PlanSt
             Box::new(nodes::unique::UniqueState::new(id, child(*inner)))
         }
         NodeKind::Aggregate(node) => nodes::aggregate::build(plan, id, node, child(node.child)),
-        NodeKind::MergeAppend(node) if !node.is_disjoint => {
+        NodeKind::MergeAppend(node) if !node.are_inputs_in_sequence => {
             Box::new(nodes::merge_append::MergeAppendState::new(
                 id,
                 node.children.iter().map(|id| child(*id)).collect(),

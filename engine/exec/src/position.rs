@@ -22,7 +22,7 @@ impl<'p> CursorRowMapping<'p> {
             match &plan.nodes[id.index()].kind {
                 NodeKind::LockRows(node) if !has_branched => {
                     let in_tree = |lock: &RowLock| {
-                        lock.tree_members.iter().flat_map(|tree| &tree.tables).any(|(_, oid)| *oid == table)
+                        lock.child_tables.iter().flat_map(|tree| &tree.tables).any(|(_, oid)| *oid == table)
                     };
                     return Self::FromRowLocks(
                         node.locks.iter().filter(|lock| lock.relid == table || in_tree(lock)).collect(),

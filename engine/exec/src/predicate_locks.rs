@@ -1,6 +1,6 @@
 //! The predicate locks that index searches take under SERIALIZABLE. The heap takes row and table locks itself.
 
-use crate::context::Storage;
+use crate::context::StorageContext;
 use redoubt_access::{GistColumns, GistCondition, GistSearch, KeyRange, visit_gin_key_ranges};
 use redoubt_buffer::RelNode;
 use redoubt_error::PgResult;
@@ -15,7 +15,7 @@ pub(crate) struct IndexPredicateLocker<'a> {
     index: &'a IndexInfo,
 }
 
-impl Storage<'_> {
+impl StorageContext<'_> {
     #[inline]
     pub(crate) fn index_predicate_locker<'a>(
         &'a self,
@@ -24,7 +24,7 @@ impl Storage<'_> {
     ) -> PgResult<IndexPredicateLocker<'a>> {
         let reader = match self.txn.isolation() {
             Isolation::Serializable => {
-                self.snapshot.serializable_reader(self.relations.open(table)?.heap.table_id())
+                self.snapshot.serializable_reader(self.session_interface.open(table)?.heap.table_id())
             }
             _ => None,
         };

@@ -6,7 +6,9 @@ mod roles;
 use redoubt_access::{Heap, Pushdown, PushdownCondition};
 use redoubt_analyze::query::{Call, Expr};
 use redoubt_functions::{Datum, Env, collation};
-use redoubt_page::filter::{MAX_TESTS, OUTCOME_EQUAL, OUTCOME_GREATER, OUTCOME_LESS, OUTCOME_NULL};
+use redoubt_page::filter::{
+    MAX_TESTS, OUTCOME_EQUAL_BIT, OUTCOME_GREATER_BIT, OUTCOME_LESS_BIT, OUTCOME_NULL_BIT,
+};
 use redoubt_plan::explain::NodeDetail;
 use redoubt_plan::program::{Comparison, FastOp};
 use redoubt_plan::{NodeId, NodeKind, Plan};
@@ -17,7 +19,7 @@ use crate::ExecContext;
 const MIN_PUSHDOWN_BLOCKS: u32 = 16;
 /// Conditions nested more deeply than this are not pushed down.
 const MAX_CONDITION_DEPTH: u32 = 16;
-const ANY_NON_NULL_ORDERING: u8 = OUTCOME_LESS | OUTCOME_EQUAL | OUTCOME_GREATER;
+const ANY_NON_NULL_ORDERING: u8 = OUTCOME_LESS_BIT | OUTCOME_EQUAL_BIT | OUTCOME_GREATER_BIT;
 const DAY_US: i64 = 86_400_000_000;
 
 /// The values of `redoubt.storage_pushdown`.
@@ -54,18 +56,20 @@ pub fn pushdown_for_scan(
     let NodeKind::SeqScan(redoubt_plan::scan::SeqScan { scan, sample: None }) = &node.kind else {
         return None;
     };
-    let is_forced =
-        match (heap.nblocks() >= MIN_PUSHDOWN_BLOCKS).then(|| ctx.storage.relations.pushdown_mode())? {
-            PushdownMode::On => true,
-            PushdownMode::Auto if heap.is_worth_pushdown() => false,
-            _ => return None,
-        };
-    let translator = PushdownTranslator { env: ctx.env, plan, frame, range_index: scan.rt_index };
+    let is_forced = match (heap.nblocks() >= MIN_PUSHDOWN_BLOCKS)
+        .then(|| ctx.storage.session_interface.pushdown_mode())?
+    {
+        PushdownMode::On => true,
+        PushdownMode::Auto if heap.is_worth_pushdown() => false,
+        _ => return None,
+    };
+    let translator = PushdownTranslator { env: ctx.env, plan, frame, range_table_index: scan.rt_index };
     // A conjunct that may fail or have side effects must still see the rows that later conjuncts reject.
     let conjuncts = node.filter.iter().flat_map(|filter| &filter.exprs);
     let conditions: Vec<PushdownCondition> =
         conjuncts.clone().map_while(|expr| translator.translate_condition(expr, false, 0)).collect();
-    let roles = translator.column_roles(id, scan).filter(|_| conditions.len() == conjuncts.count());
+    let roles =
+        translator.column_aggregation_roles(id, scan).filter(|_| conditions.len() == conjuncts.count());
     let pushdown = match scan.whole_row_slot {
         Some(_) => Pushdown::new(&conditions, 0..redoubt_access::MAX_COLUMNS, None),
         None => Pushdown::new(&conditions, scan.columns.iter().map(|(attno, _)| *attno as usize - 1), roles),
@@ -83,10 +87,16 @@ pub(crate) fn prefilter_conditions(x: &crate::exec::Exec<'_>, id: NodeId) -> Opt
     let NodeKind::SeqScan(redoubt_plan::scan::SeqScan { scan, sample: None }) = &node.kind else {
         return None;
     };
-    let filter =
-        node.filter.as_ref().filter(|_| x.ctx.storage.relations.pushdown_mode() != PushdownMode::Off)?;
-    let translator =
-        PushdownTranslator { env: x.ctx.env, plan: x.plan, frame: &x.frame, range_index: scan.rt_index };
+    let filter = node
+        .filter
+        .as_ref()
+        .filter(|_| x.ctx.storage.session_interface.pushdown_mode() != PushdownMode::Off)?;
+    let translator = PushdownTranslator {
+        env: x.ctx.env,
+        plan: x.plan,
+        frame: &x.frame,
+        range_table_index: scan.rt_index,
+    };
     let conditions: Vec<_> =
         filter.exprs.iter().map_while(|expr| translator.translate_condition(expr, false, 0)).collect();
     Pushdown::new(&conditions, 0..0, None).filter(Pushdown::can_filter_rows)
@@ -108,7 +118,7 @@ struct PushdownTranslator<'a> {
     env: &'a dyn Env,
     plan: &'a Plan,
     frame: &'a [Datum],
-    range_index: usize,
+    range_table_index: usize,
 }
 
 /// The kind of operands that a comparison operator takes.
@@ -147,18 +157,18 @@ impl PushdownTranslator<'_> {
                 Some(join(matches!(expr, Expr::And(_)), terms.collect::<Option<_>>()?))
             }
             Expr::Not(term) => self.translate_condition(term, !is_negated, depth + 1),
-            Expr::Var(_) => test(expr, OUTCOME_EQUAL, Datum::Bool(!is_negated)),
+            Expr::Var(_) => test(expr, OUTCOME_EQUAL_BIT, Datum::Bool(!is_negated)),
             Expr::IsNull { arg, negated, row: false } => test(
                 arg,
-                if *negated == is_negated { OUTCOME_NULL } else { ANY_NON_NULL_ORDERING },
+                if *negated == is_negated { OUTCOME_NULL_BIT } else { ANY_NON_NULL_ORDERING },
                 Datum::Null,
             ),
             Expr::Call(call) => {
                 let (operands, passing) = self.classify_comparison(call, is_negated)?;
                 let [left, right] = call.args.as_slice() else { return None };
-                let mirrored = passing & OUTCOME_EQUAL
-                    | (passing & OUTCOME_LESS) << 2
-                    | (passing & OUTCOME_GREATER) >> 2;
+                let mirrored = passing & OUTCOME_EQUAL_BIT
+                    | (passing & OUTCOME_LESS_BIT) << 2
+                    | (passing & OUTCOME_GREATER_BIT) >> 2;
                 Some(match (self.as_column(left), self.as_column(right)) {
                     (Some(column), None) => {
                         make_comparison(column, operands, passing, self.as_constant(right)?)
@@ -187,7 +197,7 @@ impl PushdownTranslator<'_> {
 
     fn as_column(&self, expr: &Expr) -> Option<u16> {
         match strip_relabels(expr) {
-            Expr::Var(var) if var.rt == self.range_index && var.levels_up == 0 => {
+            Expr::Var(var) if var.rt == self.range_table_index && var.levels_up == 0 => {
                 u16::try_from(var.attno - 1).ok()
             }
             _ => None,
@@ -213,7 +223,7 @@ impl PushdownTranslator<'_> {
             numeric @ 1718..=1723 => (OperandKind::Plain, [Eq, Ne, Gt, Ge, Lt, Le][numeric - 1718]),
             date @ 2338..=2343 => (OperandKind::DateAndTimestamp, [Lt, Le, Eq, Gt, Ge, Ne][date - 2338]),
             uuid @ 2954..=2959 => (OperandKind::Plain, [Lt, Le, Eq, Ge, Gt, Ne][uuid - 2954]),
-            _ => match FastOp::from_function(call.proc_oid)? {
+            _ => match FastOp::for_function_oid(call.proc_oid)? {
                 FastOp::Text(how) => (OperandKind::Text, how),
                 FastOp::Int(how)
                 | FastOp::Float(how)
@@ -234,12 +244,12 @@ impl PushdownTranslator<'_> {
             return None;
         }
         let passing = match comparison {
-            Eq => OUTCOME_EQUAL,
-            Ne => OUTCOME_LESS | OUTCOME_GREATER,
-            Lt => OUTCOME_LESS,
-            Le => OUTCOME_LESS | OUTCOME_EQUAL,
-            Gt => OUTCOME_GREATER,
-            Ge => OUTCOME_GREATER | OUTCOME_EQUAL,
+            Eq => OUTCOME_EQUAL_BIT,
+            Ne => OUTCOME_LESS_BIT | OUTCOME_GREATER_BIT,
+            Lt => OUTCOME_LESS_BIT,
+            Le => OUTCOME_LESS_BIT | OUTCOME_EQUAL_BIT,
+            Gt => OUTCOME_GREATER_BIT,
+            Ge => OUTCOME_GREATER_BIT | OUTCOME_EQUAL_BIT,
         };
         Some((operands, if is_negated { passing ^ ANY_NON_NULL_ORDERING } else { passing }))
     }
@@ -261,7 +271,7 @@ fn make_comparison(
             let passing = if us % DAY_US == 0 {
                 accepted_orderings
             } else {
-                accepted_orderings & !OUTCOME_EQUAL | (accepted_orderings & OUTCOME_LESS) << 1
+                accepted_orderings & !OUTCOME_EQUAL_BIT | (accepted_orderings & OUTCOME_LESS_BIT) << 1
             };
             (passing, Datum::Date(us.div_euclid(DAY_US) as i32))
         }

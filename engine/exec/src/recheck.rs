@@ -17,7 +17,7 @@ use redoubt_access::{FetchBuf, Tid};
 use redoubt_analyze::equal::datums_identical;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
-use redoubt_plan::modify::{FromItemRowMark, MarkedRowIdentity, Recheck};
+use redoubt_plan::modify::{FromItemRowMark, MarkedRowIdentity, RowRecheckPlan};
 use redoubt_plan::range::RangeKind;
 use redoubt_plan::{NodeId, NodeKind, Plan, Slot, SlotSet};
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use std::sync::Arc;
 /// join has no such row.
 pub(crate) struct RecheckRow {
     /// The range table index of the FROM item.
-    range_index: usize,
+    range_table_index: usize,
     /// The table that contains the row, or 0 if the FROM item is not a table.
     table: Oid,
     row: RecheckRowData,
@@ -49,7 +49,11 @@ struct SavedSubqueryStates {
 impl RecheckRow {
     /// Creates the row that a FROM item returns during a recheck, from a version of a table's row.
     pub(crate) fn from_version(range_index: usize, table: Oid, tid: Tid, row: &FetchBuf) -> RecheckRow {
-        RecheckRow { range_index, table, row: RecheckRowData::HeapTuple(tid, row.bytes().to_vec()) }
+        RecheckRow {
+            range_table_index: range_index,
+            table,
+            row: RecheckRowData::HeapTuple(tid, row.bytes().to_vec()),
+        }
     }
 }
 
@@ -63,13 +67,13 @@ impl<'a> Exec<'a> {
     pub(crate) fn recheck(
         &mut self,
         input: NodeId,
-        recheck: &Recheck,
+        recheck: &RowRecheckPlan,
         newer: Vec<RecheckRow>,
         original: &mut Option<Vec<Datum>>,
     ) -> PgResult<bool> {
         let mut candidates = newer;
         for mark in &recheck.marks {
-            if candidates.iter().all(|candidate| candidate.range_index != mark.rt_index) {
+            if candidates.iter().all(|candidate| candidate.range_table_index != mark.rt_index) {
                 candidates.extend(self.row_for_source_mark(mark)?);
             }
         }
@@ -90,13 +94,13 @@ impl<'a> Exec<'a> {
 
     /// Whether the rows being rechecked still join to form a row of `input`. If the row that a UNION ALL originally
     /// contributed no longer joins, the union's other rows are tried.
-    fn recheck_rows_still_join(&mut self, input: NodeId, recheck: &Recheck) -> PgResult<bool> {
+    fn recheck_rows_still_join(&mut self, input: NodeId, recheck: &RowRecheckPlan) -> PgResult<bool> {
         let mut found = PlanState::for_recheck(self.plan, input, recheck, &[]).next(self)?;
         let mut searched = Vec::new();
         // One union's new row may not join the marked row of the next.
         loop {
             let known = searched.len();
-            for mark in recheck.marks.iter().filter(|mark| mark.may_search_other_rows) {
+            for mark in recheck.marks.iter().filter(|mark| mark.recheck_may_search_other_rows) {
                 if (!found || self.get(mark.tableoid_slot).is_null()) && !searched.contains(&mark.rt_index) {
                     searched.push(mark.rt_index);
                 }
@@ -116,10 +120,10 @@ impl<'a> Exec<'a> {
 
     /// Loads another version of one table's row into the slots, as part of the current joined row of `input`, without
     /// checking any conditions.
-    pub(crate) fn replace_version(
+    pub(crate) fn replace_row_version(
         &mut self,
         input: NodeId,
-        recheck: &Recheck,
+        recheck: &RowRecheckPlan,
         range: usize,
         (tid, version): (Tid, &FetchBuf),
     ) -> PgResult<()> {
@@ -138,7 +142,7 @@ impl<'a> Exec<'a> {
     /// states cannot be used in an EvalPlanQual recheck, because their results were computed for the earlier row.
     fn take_dependent_states(&mut self, slots: &SlotSet) -> SavedSubqueryStates {
         let plan = self.plan;
-        let depends = |root: NodeId| plan.nodes[root.index()].external_slots.intersects(slots);
+        let depends = |root: NodeId| plan.nodes[root.index()].slots_read_from_outside.intersects(slots);
         let subplans = (0..plan.subplans.len()).filter(|at| depends(plan.subplans[*at].root));
         let ctes =
             (0..plan.ctes.len()).filter(|at| plan.ctes[*at].as_ref().is_some_and(|cte| depends(cte.root)));
@@ -159,11 +163,11 @@ impl<'a> Exec<'a> {
     /// Returns the row that a FROM item contributed to the current row.
     fn row_for_source_mark(&self, mark: &FromItemRowMark) -> PgResult<Option<RecheckRow>> {
         let &Datum::Oid(table) = self.get(mark.tableoid_slot) else { return Ok(None) };
-        match &mark.row {
+        match &mark.row_identity {
             MarkedRowIdentity::Values(slots) => {
                 let values = slots.iter().map(|slot| (*slot, self.get(*slot).clone())).collect();
                 Ok(Some(RecheckRow {
-                    range_index: mark.rt_index,
+                    range_table_index: mark.rt_index,
                     table,
                     row: RecheckRowData::Values(values),
                 }))
@@ -171,7 +175,14 @@ impl<'a> Exec<'a> {
             MarkedRowIdentity::Ctid(ctid) => {
                 let Datum::Tid(place) = self.get(*ctid) else { return Ok(None) };
                 let (tid, mut row) = (Tid::new(place.block, place.slot), FetchBuf::default());
-                if !self.ctx.storage.relations.open(table)?.heap.fetch_ignoring_visibility(tid, &mut row)? {
+                if !self
+                    .ctx
+                    .storage
+                    .session_interface
+                    .open(table)?
+                    .heap
+                    .fetch_ignoring_visibility(tid, &mut row)?
+                {
                     return Err(PgError::internal(format!("the joined row {tid} of table {table} has gone")));
                 }
                 Ok(Some(RecheckRow::from_version(mark.rt_index, table, tid, &row)))
@@ -186,7 +197,8 @@ impl<'a> Exec<'a> {
             (self.plan, self.recheck_rows.clone().expect("a row is being checked again"));
         let item = plan.ranges[range].parent.unwrap_or(range);
         let table = if let RangeKind::Relation { relid, .. } = plan.ranges[range].kind { relid } else { 0 };
-        let Some(candidate) = candidates.iter().find(|own| (own.range_index, own.table) == (item, table))
+        let Some(candidate) =
+            candidates.iter().find(|own| (own.range_table_index, own.table) == (item, table))
         else {
             return Ok(false);
         };
@@ -237,10 +249,10 @@ pub(crate) struct RecheckRowScan {
 }
 
 impl RecheckRowScan {
-    pub(crate) fn new(plan: &Plan, id: NodeId, rt_index: usize, recheck: &Recheck) -> Self {
+    pub(crate) fn new(plan: &Plan, id: NodeId, rt_index: usize, recheck: &RowRecheckPlan) -> Self {
         let is_lateral =
-            recheck.marks.iter().any(|mark| mark.rt_index == rt_index && mark.may_search_other_rows)
-                && plan.nodes[id.index()].external_slots.intersects(&recheck.written_slots);
+            recheck.marks.iter().any(|mark| mark.rt_index == rt_index && mark.recheck_may_search_other_rows)
+                && plan.nodes[id.index()].slots_read_from_outside.intersects(&recheck.written_slots);
         RecheckRowScan { id, rt_index, is_done: false, lateral_scan: is_lateral.then(|| build(plan, id)) }
     }
 }

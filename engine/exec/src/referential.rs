@@ -31,7 +31,7 @@ pub(crate) enum EventSource {
     /// foreign key trigger.
     Trigger(Oid),
     /// An event for the index of a deferrable constraint. It carries the values of the index's columns.
-    Index(Oid),
+    DeferrableIndex(Oid),
 }
 
 /// One row change, queued for one trigger or index.
@@ -55,7 +55,7 @@ impl RowEvent {
     /// # Errors
     /// A constraint violation, or any error from a trigger function.
     pub fn fire(mut self, ctx: &ExecContext<'_>) -> PgResult<()> {
-        let Some(rules) = ctx.storage.relations.table_write_info(self.write_info.relid)? else {
+        let Some(rules) = ctx.storage.session_interface.table_write_info(self.write_info.relid)? else {
             return Ok(());
         };
         self.write_info = rules;
@@ -97,7 +97,7 @@ impl AfterEventProcessor<'_> {
             let Some(event) = self.events.take(&mut position)? else { break };
             self.ctx.check_for_interrupts()?;
             let due = storage
-                .relations
+                .session_interface
                 .deferred_events()
                 .borrow_mut()
                 .queue_if_deferred(&storage.work_limits, event)?;
@@ -114,8 +114,8 @@ impl AfterEventProcessor<'_> {
     /// The table at the other end of a foreign key is locked only at this point, so it may have been altered since the
     /// statement was planned. The event may also come from a table that was created after the statement began. In those
     /// cases the event is processed with the current catalogs.
-    fn fire(&mut self, event: &RowEvent) -> PgResult<()> {
-        let (txn, relations) = (self.ctx.storage.txn, self.ctx.storage.relations);
+    fn process_event(&mut self, event: &RowEvent) -> PgResult<()> {
+        let (txn, relations) = (self.ctx.storage.txn, self.ctx.storage.session_interface);
         // The event must see the effects of the statement and of earlier events.
         txn.advance_command()?;
         let is_unchanged = event
@@ -125,7 +125,7 @@ impl AfterEventProcessor<'_> {
             return self.dispatch_event(event, &event.write_info);
         }
         relations.with_snapshot(txn.statement_snapshot()?, &mut |ctx| {
-            let Some(rules) = ctx.storage.relations.table_write_info(event.write_info.relid)? else {
+            let Some(rules) = ctx.storage.session_interface.table_write_info(event.write_info.relid)? else {
                 return Ok(());
             };
             if let (EventSource::Trigger(oid), Some(_)) = (event.source, event.foreign_key_other_table())
@@ -152,7 +152,7 @@ impl AfterEventProcessor<'_> {
     fn dispatch_event(&mut self, event: &RowEvent, rules: &TableWriteInfo) -> PgResult<()> {
         let (old, new) = (event.old_values.as_deref(), event.new_values.as_deref());
         let trigger = match event.source {
-            EventSource::Index(index) => {
+            EventSource::DeferrableIndex(index) => {
                 return self.recheck_index_constraint(rules, index, event.tids.new, new.unwrap_or_default());
             }
             EventSource::Trigger(oid) => find_trigger(rules, oid),
@@ -184,7 +184,7 @@ fn foreign_key_for_trigger<'r>(
 
 impl Exec<'_> {
     pub(crate) fn queue_event(&mut self, event: RowEvent) -> PgResult<()> {
-        self.events.push(&self.ctx.storage.work_limits, event)
+        self.after_statement_events.push(&self.ctx.storage.work_limits, event)
     }
 
     /// Processes the statement's events, or defers them to the end of the transaction, and fires its AFTER STATEMENT
@@ -192,13 +192,13 @@ impl Exec<'_> {
     ///
     /// # Errors
     /// Constraint violations, and any error from actions and triggers.
-    pub(crate) fn run_events(&mut self) -> PgResult<()> {
-        if self.events.end_position() == 0 && self.trigger_tables.is_empty() {
+    pub(crate) fn process_after_events(&mut self) -> PgResult<()> {
+        if self.after_statement_events.end_position() == 0 && self.trigger_tables.is_empty() {
             return Ok(());
         }
         let mut firing = AfterEventProcessor {
             ctx: self.ctx,
-            events: std::mem::take(&mut self.events),
+            events: std::mem::take(&mut self.after_statement_events),
             trigger_tables: Vec::new(),
         };
         firing.merge_trigger_tables(std::mem::take(&mut self.trigger_tables))?;

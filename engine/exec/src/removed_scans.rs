@@ -2,7 +2,7 @@
 
 use crate::context::ExecContext;
 use crate::exec::{Exec, Execution};
-use redoubt_error::{PgResult, propagate_transient};
+use redoubt_error::{PgResult, propagate_transient_error};
 use redoubt_functions::Datum;
 use redoubt_plan::node::{MergeAppend, children};
 use redoubt_plan::{NodeKind, Plan};
@@ -12,14 +12,14 @@ use std::sync::Arc;
 ///
 /// # Errors
 /// Only transient errors from evaluating the values that partition keys are compared with.
-pub fn initially_pruned_scans(
+pub fn initially_pruned_node_flags(
     plan: &Arc<Plan>,
     params: &[Datum],
     ctx: &ExecContext<'_>,
 ) -> PgResult<Vec<bool>> {
     // DataFusion reads all partitions.
     let offloads = plan.nodes.iter().filter(|node| matches!(node.kind, NodeKind::Offload { .. }));
-    let is_offloaded = plan.mark_subtree_nodes(offloads.flat_map(|node| children(&node.kind)).collect());
+    let is_offloaded = plan.subtree_node_mask(offloads.flat_map(|node| children(&node.kind)).collect());
     let mut x = Exec::resume(plan, ctx, Execution::new(plan.clone(), params).into_runtime());
     let mut removed = Vec::new();
     for (node, _) in plan.nodes.iter().zip(is_offloaded).filter(|(_, is_offloaded)| !is_offloaded) {
@@ -28,11 +28,11 @@ pub fn initially_pruned_scans(
         {
             let kept = pruning.select_children_at_start(|operand| x.eval_value(operand).cloned(), ctx.env);
             // A condition higher in the plan may prevent a failing operand from ever being evaluated.
-            let Ok(kept) = propagate_transient(kept)? else { continue };
+            let Ok(kept) = propagate_transient_error(kept)? else { continue };
             removed.extend(
                 (0..children.len()).filter(|at| kept.binary_search(at).is_err()).map(|at| children[at]),
             );
         }
     }
-    Ok(plan.mark_subtree_nodes(removed))
+    Ok(plan.subtree_node_mask(removed))
 }

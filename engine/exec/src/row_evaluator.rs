@@ -21,7 +21,7 @@ impl RowEvaluator {
     /// Creates an evaluator for a program.
     pub fn new(program: RowProgram) -> Self {
         RowEvaluator {
-            frame: program.plan.frame.clone(),
+            frame: program.plan.initial_frame_values.clone(),
             array_caches: new_array_caches(&program.plan),
             program,
         }
@@ -37,7 +37,7 @@ impl RowEvaluator {
         frame[program.first_row_slot.index()..]
             .iter_mut()
             .zip(values)
-            .for_each(|(slot, value)| slot.set_copy(value));
+            .for_each(|(slot, value)| slot.set_to_clone(value));
         StandaloneInterpreter { plan: &program.plan, env: ctx.env, frame, array_caches }
             .run_steps(&program.program.steps, 0)
             .map(drop)
@@ -45,11 +45,11 @@ impl RowEvaluator {
 
     /// Releases the last row and the values computed from it.
     pub fn clear_row(&mut self) {
-        self.frame.clone_from_slice(&self.program.plan.frame);
+        self.frame.clone_from_slice(&self.program.plan.initial_frame_values);
     }
 
     /// Returns the value of the compiled expression with index `at`.
-    pub fn output(&self, at: usize) -> &Datum {
+    pub fn output_value(&self, at: usize) -> &Datum {
         &self.frame[self.program.output_slots[at].index()]
     }
 }
@@ -67,7 +67,7 @@ pub struct SharedFrameProgram {
     copied_column_slots: Range<usize>,
     /// The frame positions of intermediate values, which are cleared after each run. Otherwise one could keep a second
     /// reference to a variable's large value, and the next change to that variable would have to copy the value.
-    temporary_positions: Vec<usize>,
+    intermediate_value_positions: Vec<usize>,
     output_slot: usize,
 }
 
@@ -81,7 +81,7 @@ impl SharedFrameProgram {
         frame: &mut Vec<Datum>,
         replaced: Option<Self>,
     ) -> Self {
-        let initial = &original_program.plan.frame;
+        let initial = &original_program.plan.initial_frame_values;
         let free = replaced.map_or(0..0, |replaced| replaced.frame_region);
         frame[free.clone()].fill(Datum::Null);
         let frame_region =
@@ -102,7 +102,7 @@ impl SharedFrameProgram {
             let column = slot.index().checked_sub(row).and_then(|at| columns.get(at));
             assert!(column.is_none() || used == SlotUse::Read, "an expression does not write its columns");
             *slot = Slot(column.copied().unwrap_or(frame_region.start + slot.index()) as u32);
-            if used == SlotUse::WriteAllocated && slot.index() != output_slot {
+            if used == SlotUse::WriteOwningMemory && slot.index() != output_slot {
                 temporary_positions.push(slot.index());
             }
         });
@@ -115,13 +115,13 @@ impl SharedFrameProgram {
             array_caches: arrays,
             frame_region,
             copied_column_slots,
-            temporary_positions,
+            intermediate_value_positions: temporary_positions,
             output_slot,
         }
     }
 
     /// Returns the original program, from before it was relocated into the shared frame.
-    pub fn source(&self) -> &Arc<RowProgram> {
+    pub fn unrelocated_program(&self) -> &Arc<RowProgram> {
         &self.original_program
     }
 
@@ -139,7 +139,7 @@ impl SharedFrameProgram {
     #[inline(always)]
     pub fn run(&mut self, frame: &mut [Datum], env: &dyn Env) -> PgResult<usize> {
         let at = run_infallible_steps(&self.program.steps, 0, frame);
-        if at < self.program.steps.len() || !self.temporary_positions.is_empty() {
+        if at < self.program.steps.len() || !self.intermediate_value_positions.is_empty() {
             self.run_remaining_steps(at, frame, env)?;
         }
         Ok(self.output_slot)
@@ -155,7 +155,7 @@ impl SharedFrameProgram {
         };
         let steps = &self.program.steps;
         let result = if at < steps.len() { interpreter.run_steps(steps, at).map(drop) } else { Ok(()) };
-        self.temporary_positions.iter().for_each(|slot| frame[*slot].set(Datum::Null));
+        self.intermediate_value_positions.iter().for_each(|slot| frame[*slot].set(Datum::Null));
         result
     }
 }

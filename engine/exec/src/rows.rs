@@ -36,7 +36,7 @@ impl RowStore {
     #[inline]
     pub(crate) fn load(&self, x: &mut Exec<'_>, slots: &[Slot], row: usize) {
         for (slot, value) in slots.iter().zip(self.row(row)) {
-            x.frame[slot.index()].set_copy(value);
+            x.frame[slot.index()].set_to_clone(value);
         }
     }
 

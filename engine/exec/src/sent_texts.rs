@@ -42,7 +42,7 @@ impl RawTextColumns {
         self.ranges.fill(None);
     }
 
-    pub(crate) fn shrink(&mut self) {
+    pub(crate) fn clear_and_shrink(&mut self) {
         self.clear();
         self.bytes.shrink_to(MAX_IDLE_BUFFER_BYTES);
     }

@@ -51,7 +51,7 @@ impl<'a> Exec<'a> {
     pub(crate) fn subplan_value(&mut self, id: SubPlanId) -> PgResult<Datum> {
         let plan = self.plan;
         let subplan = &plan.subplans[id.index()];
-        self.reset_dependents(&subplan.dependent_caches)?;
+        self.reset_dependent_caches(&subplan.caches_to_reset)?;
         let mut state = self.subplans[id.index()].take().unwrap_or_else(|| {
             Box::new(SubPlanState {
                 root: PlanState::new(plan, subplan.root),
@@ -63,7 +63,7 @@ impl<'a> Exec<'a> {
         });
         let result = match &state.cached_value {
             Some(value) => Ok(value.clone()),
-            None if subplan.is_repeatable && plan.read_only => {
+            None if subplan.is_result_cacheable && plan.read_only => {
                 self.evaluate_or_reuse_subplan(subplan, &mut state)
             }
             None => self.evaluate_subplan(subplan, &mut state),
@@ -78,7 +78,7 @@ impl<'a> Exec<'a> {
 
     /// Discards cached results, because slots that they depend on have new values.
     #[inline]
-    pub(crate) fn reset_dependents(&mut self, dependents: &DependentCaches) -> PgResult<()> {
+    pub(crate) fn reset_dependent_caches(&mut self, dependents: &DependentCaches) -> PgResult<()> {
         for id in &dependents.subplans {
             if let Some(state) = &mut self.subplans[id.index()] {
                 (state.cached_value, state.hashed_rows) = (None, None);
@@ -144,7 +144,7 @@ impl<'a> Exec<'a> {
             SubPlanKind::Array { element_type, multidim } => {
                 self.collect_subplan_array(subplan, state, *element_type, *multidim)
             }
-            SubPlanKind::Quantified { is_any, test, .. } => self.evaluate_quantified(state, *is_any, test),
+            SubPlanKind::Quantified { is_any, test, .. } => self.evaluate_any_or_all(state, *is_any, test),
             SubPlanKind::HashedAny { .. } => unreachable!("handled above"),
         }
     }
@@ -152,7 +152,7 @@ impl<'a> Exec<'a> {
     /// Restarts the subquery for the current outer row.
     fn restart_subplan(&mut self, state: &mut SubPlanState) -> PgResult<()> {
         if state.has_run {
-            let changed = &self.plan.nodes[state.root.id().index()].external_slots;
+            let changed = &self.plan.nodes[state.root.id().index()].slots_read_from_outside;
             state.root.rescan(self, changed)?;
         }
         state.has_run = true;
@@ -190,7 +190,7 @@ impl<'a> Exec<'a> {
         Ok(Datum::Array(Arc::new(ArrayValue::from_elems(element_type, elements))))
     }
 
-    fn evaluate_quantified(
+    fn evaluate_any_or_all(
         &mut self,
         state: &mut SubPlanState,
         is_any: bool,
@@ -224,9 +224,10 @@ impl<'a> Exec<'a> {
         let slots: Vec<Slot> = keys.iter().map(|key| key.right).collect();
         if keys.iter().any(|key| self.get(key.left).is_null()) {
             // The result is false if every row differs in another column, and NULL otherwise.
-            return self.probe_with_nulls(hashed, &slots, test, true);
+            return self.eval_any_with_nulls(hashed, &slots, test, true);
         }
-        let hash = hash_collated(self, keys.iter().map(|key| (key.equality.order(), self.get(key.left))))?;
+        let hash =
+            hash_collated(self, keys.iter().map(|key| (key.equality.built_in_order(), self.get(key.left))))?;
         let is_found = hashed.rows.contains(hash, |row| {
             for (key, value) in keys.iter().zip(row) {
                 if !equal_values(self, &key.equality, self.get(key.left), value)? {
@@ -235,12 +236,12 @@ impl<'a> Exec<'a> {
             }
             Ok(true)
         })?;
-        if is_found { Ok(Datum::Bool(true)) } else { self.probe_with_nulls(hashed, &slots, test, false) }
+        if is_found { Ok(Datum::Bool(true)) } else { self.eval_any_with_nulls(hashed, &slots, test, false) }
     }
 
     /// Evaluates a hashed ANY subquery by comparing with its rows one by one, which is needed when either side contains
     /// a NULL. Returns NULL if no comparison is true and some comparison is NULL.
-    fn probe_with_nulls(
+    fn eval_any_with_nulls(
         &mut self,
         hashed: &mut HashedSubPlan,
         slots: &[Slot],
@@ -289,11 +290,16 @@ impl<'a> Exec<'a> {
                     .add(row_bytes(hashed.rows_with_nulls.row(hashed.rows_with_nulls.len() - 1)))?;
                 continue;
             }
-            let hash =
-                hash_collated(self, keys.iter().map(|key| (key.equality.order(), self.get(key.right))))?;
+            let hash = hash_collated(
+                self,
+                keys.iter().map(|key| (key.equality.built_in_order(), self.get(key.right))),
+            )?;
             let values = || slots.iter().map(|slot| self.get(*slot));
             // Skip duplicates, since each one would have to be probed past to insert the next.
-            if !hashed.rows.contains(hash, |known| Ok(known.iter().zip(values()).all(is_identical)))? {
+            if !hashed
+                .rows
+                .contains(hash, |known| Ok(known.iter().zip(values()).all(have_same_stored_form)))?
+            {
                 hashed.rows.insert(&self.ctx.storage.work_limits, hash, values().cloned())?;
             }
         }
@@ -302,7 +308,7 @@ impl<'a> Exec<'a> {
 }
 
 /// Whether two values have the same stored form, and so are equal under any operator.
-fn is_identical((a, b): (&Datum, &Datum)) -> bool {
+fn have_same_stored_form((a, b): (&Datum, &Datum)) -> bool {
     let encoded = |value| {
         let mut bytes = Vec::new();
         redoubt_access::value::encode(value, &mut bytes).ok().map(|_| bytes)

@@ -4,7 +4,7 @@ use crate::context::OpenTable;
 use crate::exec::Exec;
 use crate::lazy_detoast::read_column;
 use crate::sent_texts::RawTextColumns;
-use redoubt_access::{PartialTuple, Tid, TupleRef};
+use redoubt_access::{MaybeToastedTuple, Tid, TupleRef};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid, ReadConversion, RecordValue, TidValue, TupleDesc};
 use redoubt_plan::range::RangeKind;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 const XMAX_ATTNO: i16 = -4;
 
 /// A table's OID and the TID of a row in it.
-pub(crate) type TableRow = (Oid, Tid);
+pub(crate) type TableOidAndTid = (Oid, Tid);
 
 /// A table open for reading.
 pub(crate) struct TableReader {
@@ -24,7 +24,7 @@ pub(crate) struct TableReader {
     /// The table's columns as of planning.
     pub desc: TupleDesc,
     /// The table OID and TID of the last row returned.
-    pub last_row: Cell<Option<TableRow>>,
+    pub last_row: Cell<Option<TableOidAndTid>>,
     /// The minimum number of stored columns that a row needs in order to use the `IS_PLAIN` fast path of [`deform`].
     /// [`usize::MAX`] disables the fast path, when it is not known to be usable.
     fast_path_min_natts: usize,
@@ -36,7 +36,7 @@ impl TableReader {
         let RangeKind::Relation { relid, desc, .. } = &x.plan.ranges[range].kind else {
             return Err(PgError::internal("a table scan needs a table"));
         };
-        let table = x.ctx.storage.relations.open(*relid)?;
+        let table = x.ctx.storage.session_interface.open(*relid)?;
         Ok(TableReader {
             table,
             desc: desc.clone(),
@@ -66,7 +66,7 @@ impl TableReader {
         &self,
         scan: &ScanColumns,
         tid: Tid,
-        tuple: PartialTuple<'_>,
+        tuple: MaybeToastedTuple<'_>,
         x: &mut Exec<'_>,
     ) -> PgResult<()> {
         self.load_columns(scan, &scan.columns, tid, tuple, x)
@@ -79,11 +79,11 @@ impl TableReader {
         scan: &ScanColumns,
         columns: &[(i16, Slot)],
         tid: Tid,
-        tuple: PartialTuple<'_>,
+        tuple: MaybeToastedTuple<'_>,
         x: &mut Exec<'_>,
     ) -> PgResult<()> {
         self.last_row.set(Some((scan.relid, tid)));
-        self.decode(scan, columns, tuple, x)?;
+        self.decode_into_slots(scan, columns, tuple, x)?;
         if scan.system_columns.is_empty() && scan.whole_row_slot.is_none() {
             return Ok(());
         }
@@ -94,19 +94,19 @@ impl TableReader {
     pub(crate) fn load_deferred_columns(
         &self,
         scan: &ScanColumns,
-        tuple: Option<PartialTuple<'_>>,
+        tuple: Option<MaybeToastedTuple<'_>>,
         x: &mut Exec<'_>,
     ) -> PgResult<()> {
         let rest = scan.split_columns.as_ref().map_or(&[][..], |split| &split.after_filter);
-        self.decode(scan, rest, tuple.expect("the scan is still on its row"), x)
+        self.decode_into_slots(scan, rest, tuple.expect("the scan is still on its row"), x)
     }
 
     #[inline(always)]
-    fn decode(
+    fn decode_into_slots(
         &self,
         scan: &ScanColumns,
         columns: &[(i16, Slot)],
-        tuple: PartialTuple<'_>,
+        tuple: MaybeToastedTuple<'_>,
         x: &mut Exec<'_>,
     ) -> PgResult<()> {
         let plain = tuple.as_plain().filter(|row| row.natts() >= self.fast_path_min_natts);
@@ -127,7 +127,7 @@ impl TableReader {
         match plain {
             Some(row) => deform::<true>(row, &self.desc, columns, &mut x.frame, None),
             None => x.deform_partial((&self.table.heap, &self.desc), tuple, columns, &|slot| {
-                scan.deferred_slots.contains(slot)
+                scan.deferred_toast_slots.contains(slot)
             }),
         }
     }
@@ -137,7 +137,7 @@ impl TableReader {
         &self,
         scan: &ScanColumns,
         tid: Tid,
-        tuple: PartialTuple<'_>,
+        tuple: MaybeToastedTuple<'_>,
         frame: &mut [Datum],
     ) -> PgResult<()> {
         for &(attno, slot) in &scan.system_columns {
@@ -154,12 +154,12 @@ impl TableReader {
         Ok(())
     }
 
-    fn whole_row(&self, tuple: PartialTuple<'_>, scan: &ScanColumns) -> PgResult<Datum> {
+    fn whole_row(&self, tuple: MaybeToastedTuple<'_>, scan: &ScanColumns) -> PgResult<Datum> {
         let (heap, mut fields) = (&self.table.heap, Vec::with_capacity(self.desc.len()));
         if let Some(tuple) = tuple.as_plain() {
             redoubt_access::deform(tuple, &self.desc, self.desc.len(), &mut fields)?;
         } else {
-            let values = heap.stored_values(tuple)?;
+            let values = heap.stored_column_values(tuple)?;
             for (at, attr) in self.desc.attrs.iter().enumerate() {
                 fields.push(read_column(heap, attr, values.get(at))?);
             }
@@ -212,7 +212,7 @@ fn deform<const IS_PLAIN: bool>(
         match attr {
             Some(attr) if attr.dropped => value.set(Datum::Null),
             Some(attr) if attno > tuple.natts() => {
-                value.set_copy(attr.missing_value.as_ref().unwrap_or(&Datum::Null))
+                value.set_to_clone(attr.missing_value.as_ref().unwrap_or(&Datum::Null))
             }
             _ => {
                 if attno > next_attno {
@@ -246,7 +246,7 @@ fn convert_to_current_type(desc: &TupleDesc, attno: usize, value: &mut Datum) ->
 }
 
 /// Returns the value of a system column.
-pub(crate) fn system_column(attno: i16, relid: Oid, tid: Tid, tuple: PartialTuple<'_>) -> Datum {
+pub(crate) fn system_column(attno: i16, relid: Oid, tid: Tid, tuple: MaybeToastedTuple<'_>) -> Datum {
     let stamps = tuple.mvcc_header();
     match attno {
         -1 => Datum::Tid(TidValue { block: tid.block, slot: tid.slot }),

@@ -39,7 +39,7 @@ impl TransitionTable {
 
     /// Adds a row.
     pub(crate) fn push(&mut self, work: &WorkLimits, record: Datum) -> PgResult<()> {
-        lock(self.0.get_or_insert_default()).push_result(work, [record])
+        lock(self.0.get_or_insert_default()).push_result_row(work, [record])
     }
 
     /// Moves the rows of another table to the end of this one.
@@ -52,7 +52,7 @@ impl TransitionTable {
         let (mut own, mut more) = (lock(own), lock(&more));
         (0..more.len()).try_for_each(|row| {
             ctx.check_for_interrupts()?;
-            own.push_result(&ctx.storage.work_limits, more.row(row)?.iter().cloned())
+            own.push_result_row(&ctx.storage.work_limits, more.row(row)?.iter().cloned())
         })
     }
 
@@ -62,7 +62,7 @@ impl TransitionTable {
             Datum::Table(table) => (&**table as &dyn Any).downcast_ref::<SharedTupleStore>(),
             _ => None,
         };
-        let mut store = lock(store.ok_or_else(|| parameter.mismatch("table"))?);
+        let mut store = lock(store.ok_or_else(|| parameter.type_mismatch_error("table"))?);
         if row < store.len() { Ok(Some(store.row(row)?[0].clone())) } else { Ok(None) }
     }
 }

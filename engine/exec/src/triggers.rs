@@ -31,7 +31,7 @@ pub struct TriggerFiring<'a> {
     /// The rows that the statement has changed, for triggers with transition tables.
     pub transition_tables: Option<&'a TransitionTables>,
     /// The TIDs of the old and new rows.
-    pub tids: RowTids,
+    pub old_and_new_tids: RowTids,
 }
 
 /// The TIDs of a changed row's versions. [`Tid::INVALID`] means that the version is not stored.
@@ -73,13 +73,13 @@ impl<'a> TriggerFiring<'a> {
             old: None,
             new: None,
             transition_tables: None,
-            tids: RowTids::NONE,
+            old_and_new_tids: RowTids::NONE,
         }
     }
 
     /// Runs an AFTER trigger for a change made by `user`.
     fn fire_after_trigger(&self, relations: &dyn SessionInterface, user: Oid) -> PgResult<()> {
-        let user = Behavior::TriggersKeepRole.choose(user, relations.current_user());
+        let user = Behavior::TriggersKeepRole.select_if_enabled(user, relations.current_user());
         relations.run_as_user(user, &mut || relations.fire_trigger(self).map(drop))
     }
 
@@ -114,10 +114,10 @@ pub(crate) struct TableTriggerState {
     /// Whether the statement names this table, so that statement triggers fire as well as row triggers.
     is_named_in_statement: bool,
     /// The events that the statement performs on the table. An INSERT with ON CONFLICT DO UPDATE has two.
-    events: Vec<StatementEventState>,
+    statement_events: Vec<StatementEventState>,
     /// The end position of the event queue when this part of the statement (its main query, a WITH query or a foreign
     /// key action) ended. Its AFTER STATEMENT triggers fire when processing reaches that position.
-    queue_position_at_end: u64,
+    event_queue_end_position: u64,
     /// Whether the table's AFTER STATEMENT triggers have fired. The entry is kept afterwards, so that a later foreign
     /// key action does not fire the BEFORE STATEMENT triggers again.
     has_fired_after_statement: bool,
@@ -133,15 +133,15 @@ struct StatementEventState {
     transition_tables: TransitionTables,
     /// For each AFTER STATEMENT trigger, whether it is to fire. The decision is made whenever a part of the statement
     /// finishes performing this event. A part is the main query, a WITH query or a foreign key action.
-    trigger_decisions: Vec<(Oid, bool)>,
+    should_fire_by_trigger: Vec<(Oid, bool)>,
     /// Whether a row trigger has already seen the transition tables. If so, further changes are treated as belonging to
     /// a new statement.
-    is_closed: bool,
+    are_transition_tables_closed: bool,
 }
 
 /// Returns the ON CONFLICT DO UPDATE clause and the table that it belongs to. Each partition has its own copy, with the
 /// same assignments.
-fn update_on_conflict(node: &ModifyTable) -> Option<(&ConflictUpdate, &ModifyTable)> {
+fn on_conflict_update_and_table(node: &ModifyTable) -> Option<(&ConflictUpdate, &ModifyTable)> {
     let leaf = node.routing.as_ref().and_then(|routing| routing.leaves.first());
     let place = leaf.map_or(node, |leaf| &leaf.node);
     Some((place.on_conflict.as_ref()?.update.as_ref()?, place))
@@ -153,7 +153,7 @@ fn assigned_columns(node: &ModifyTable, event: TriggerEvent) -> Arc<[i16]> {
         return Arc::from([]);
     }
     let own = node.assigned_columns.iter().map(|(attno, _)| *attno);
-    let of_conflict = update_on_conflict(node).into_iter().flat_map(|(update, place)| {
+    let of_conflict = on_conflict_update_and_table(node).into_iter().flat_map(|(update, place)| {
         let name = |attno: i16| &place.write_info.desc.attrs[attno as usize - 1].name;
         let attno = move |attno| node.write_info.desc.position(name(attno)).map(|at| at as i16 + 1);
         update.assigned_columns.iter().filter_map(move |(column, _)| attno(*column))
@@ -196,7 +196,7 @@ fn possible_events(node: &ModifyTable) -> Vec<TriggerEvent> {
     // The node for a partition or child table does not have the clauses of its MERGE.
     let updates = does(CommandType::Update, MergeCommand::Update)
         || !node.assigned_columns.is_empty()
-        || update_on_conflict(node).is_some();
+        || on_conflict_update_and_table(node).is_some();
     let events = [
         does(CommandType::Insert, MergeCommand::Insert).then_some(TriggerEvent::Insert),
         updates.then_some(TriggerEvent::Update),
@@ -219,7 +219,7 @@ pub(crate) fn convert_row_layout(row: &[Datum], from: &TupleDesc, to: &TupleDesc
     to.attrs.iter().enumerate().map(value).collect()
 }
 
-type EventRows<'f> = (Option<Cow<'f, [Datum]>>, Option<Cow<'f, [Datum]>>);
+type OldAndNewRows<'f> = (Option<Cow<'f, [Datum]>>, Option<Cow<'f, [Datum]>>);
 
 impl<'a> Exec<'a> {
     /// Returns the columns that the statement assigns in a table with triggers.
@@ -229,7 +229,7 @@ impl<'a> Exec<'a> {
             .iter()
             .rev()
             .filter(|touched| Arc::ptr_eq(&touched.write_info, &node.write_info));
-        let done = tables.flat_map(|touched| &touched.events).find(|done| done.event == event);
+        let done = tables.flat_map(|touched| &touched.statement_events).find(|done| done.event == event);
         done.map_or_else(|| Arc::from([]), |done| done.assigned_columns.clone())
     }
 
@@ -244,7 +244,7 @@ impl<'a> Exec<'a> {
     }
 
     /// Returns the old and new rows of an event, where they exist, with all values detoasted.
-    pub(crate) fn event_rows(&self, node: &ModifyTable, event: TriggerEvent) -> PgResult<EventRows<'_>> {
+    pub(crate) fn event_rows(&self, node: &ModifyTable, event: TriggerEvent) -> PgResult<OldAndNewRows<'_>> {
         self.partly_detoasted_event_rows(node, event, &|_| true)
     }
 
@@ -254,7 +254,7 @@ impl<'a> Exec<'a> {
         node: &ModifyTable,
         event: TriggerEvent,
         is_wanted: &dyn Fn(i16) -> bool,
-    ) -> PgResult<EventRows<'_>> {
+    ) -> PgResult<OldAndNewRows<'_>> {
         let row = |slots| self.partly_detoasted_row(node, slots, is_wanted);
         let old = node.old_row.filter(|_| event != TriggerEvent::Insert);
         Ok((
@@ -270,20 +270,24 @@ impl<'a> Exec<'a> {
         if node.write_info.triggers.is_empty() {
             return Ok(());
         }
-        let touched = TableTriggerState::new(node, true, self.ctx.storage.relations.current_user());
-        for StatementEventState { event, assigned_columns, .. } in &touched.events {
+        let touched = TableTriggerState::new(node, true, self.ctx.storage.session_interface.current_user());
+        for StatementEventState { event, assigned_columns, .. } in &touched.statement_events {
             let mut earlier = self
                 .trigger_tables
                 .iter()
                 .filter(|part| part.is_named_in_statement && part.write_info.relid == node.write_info.relid);
-            if earlier.any(|part| part.events.iter().any(|done| done.event == *event && !done.is_closed)) {
+            if earlier.any(|part| {
+                part.statement_events
+                    .iter()
+                    .any(|done| done.event == *event && !done.are_transition_tables_closed)
+            }) {
                 continue;
             }
             for trigger in &node.write_info.triggers {
                 if trigger_matches(trigger, *event, TriggerTiming::Before, false, assigned_columns) {
                     let firing = TriggerFiring::new(trigger, *event);
-                    if firing.should_fire(self.ctx.storage.relations)? {
-                        self.ctx.storage.relations.fire_trigger(&firing)?;
+                    if firing.should_fire(self.ctx.storage.session_interface)? {
+                        self.ctx.storage.session_interface.fire_trigger(&firing)?;
                     }
                 }
             }
@@ -298,7 +302,7 @@ impl<'a> Exec<'a> {
             self.trigger_tables.push(TableTriggerState::new(
                 node,
                 false,
-                self.ctx.storage.relations.current_user(),
+                self.ctx.storage.session_interface.current_user(),
             ));
         }
     }
@@ -334,12 +338,12 @@ impl<'a> Exec<'a> {
                 new: new.as_deref(),
                 transition_tables: None,
                 assigned_columns: &columns,
-                tids: RowTids { old: old_tid, ..RowTids::NONE },
+                old_and_new_tids: RowTids { old: old_tid, ..RowTids::NONE },
             };
-            if !firing.should_fire(self.ctx.storage.relations)? {
+            if !firing.should_fire(self.ctx.storage.session_interface)? {
                 continue;
             }
-            match self.ctx.storage.relations.fire_trigger(&firing)? {
+            match self.ctx.storage.session_interface.fire_trigger(&firing)? {
                 None => return Ok(false),
                 Some(mut row) if new.is_some() => {
                     for (value, column) in row.iter_mut().zip(node.write_info.desc.attrs.iter()) {
@@ -367,7 +371,7 @@ impl<'a> Exec<'a> {
         if self.belongs_to_partition(node)? {
             return Ok(());
         }
-        let table = self.ctx.storage.relations.open(node.relid)?;
+        let table = self.ctx.storage.session_interface.open(node.relid)?;
         let message = "moving row to another partition during a BEFORE FOR EACH ROW trigger is not supported";
         Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).detail(format!(
             "Before executing trigger \"{}\", the row was to be in partition \"{}.{}\".",
@@ -377,32 +381,39 @@ impl<'a> Exec<'a> {
 
     /// Evaluates the conditions of a table's AFTER STATEMENT triggers. Called when a part of the statement (its main
     /// query, a WITH query or a foreign key action) has changed its last row.
-    pub(crate) fn end_statement_part(&mut self, node: &ModifyTable) -> PgResult<()> {
+    pub(crate) fn evaluate_after_statement_conditions(&mut self, node: &ModifyTable) -> PgResult<()> {
         let is_it = |part: &TableTriggerState| {
             part.is_named_in_statement
-                && part.queue_position_at_end == u64::MAX
+                && part.event_queue_end_position == u64::MAX
                 && Arc::ptr_eq(&part.write_info, &node.write_info)
         };
         if let Some(at) = self.trigger_tables.iter().rposition(is_it) {
             let mut part = TableTriggerState {
-                queue_position_at_end: self.events.end_position(),
+                event_queue_end_position: self.after_statement_events.end_position(),
                 ..self.trigger_tables.remove(at)
             };
-            for StatementEventState { event, assigned_columns, trigger_decisions, .. } in &mut part.events {
+            for StatementEventState {
+                event,
+                assigned_columns,
+                should_fire_by_trigger: trigger_decisions,
+                ..
+            } in &mut part.statement_events
+            {
                 let triggers = node.write_info.triggers.iter();
                 for trigger in triggers.filter(|trigger| {
                     trigger_matches(trigger, *event, TriggerTiming::After, false, assigned_columns)
                 }) {
                     trigger_decisions.push((
                         trigger.oid,
-                        TriggerFiring::new(trigger, *event).should_fire(self.ctx.storage.relations)?,
+                        TriggerFiring::new(trigger, *event)
+                            .should_fire(self.ctx.storage.session_interface)?,
                     ));
                 }
             }
             let behind = self
                 .trigger_tables
                 .iter()
-                .rposition(|other| other.queue_position_at_end != u64::MAX)
+                .rposition(|other| other.event_queue_end_position != u64::MAX)
                 .map_or(0, |at| at + 1);
             self.trigger_tables.insert(behind, part);
         }
@@ -428,10 +439,10 @@ impl<'a> Exec<'a> {
         }
         let (old, new) = self.event_rows(node, event)?;
         let (old, new) = (old.as_deref(), new.as_deref());
-        self.ctx.storage.relations.trigger_condition_passes(&TriggerFiring {
+        self.ctx.storage.session_interface.trigger_condition_passes(&TriggerFiring {
             old,
             new,
-            tids,
+            old_and_new_tids: tids,
             ..TriggerFiring::new(trigger, event)
         })
     }
@@ -443,7 +454,7 @@ impl<'a> Exec<'a> {
             touched.is_named_in_statement && Arc::ptr_eq(&touched.write_info, named)
         };
         let Some(table) = self.trigger_tables.iter().rposition(is_it) else { return Ok(()) };
-        let done = &self.trigger_tables[table].events;
+        let done = &self.trigger_tables[table].statement_events;
         // A row moved between partitions is a delete and an insert there, but an update for the statement.
         let at = done.iter().position(|done| done.event == event).unwrap_or(0);
         let (mut wants_old, mut wants_new) = (false, false);
@@ -461,8 +472,10 @@ impl<'a> Exec<'a> {
         };
         let (old, new) = self.event_rows(node, event)?;
         let (old, new) = (old.filter(|_| wants_old).map(shown), new.filter(|_| wants_new).map(shown));
-        let (changed, work) =
-            (&mut self.trigger_tables[table].events[at].transition_tables, &self.ctx.storage.work_limits);
+        let (changed, work) = (
+            &mut self.trigger_tables[table].statement_events[at].transition_tables,
+            &self.ctx.storage.work_limits,
+        );
         old.map_or(Ok(()), |row| changed.old.push(work, row))?;
         new.map_or(Ok(()), |row| changed.new.push(work, row))
     }
@@ -474,16 +487,16 @@ impl TableTriggerState {
             event,
             assigned_columns: assigned_columns(node, event),
             transition_tables: TransitionTables::default(),
-            trigger_decisions: Vec::new(),
-            is_closed: false,
+            should_fire_by_trigger: Vec::new(),
+            are_transition_tables_closed: false,
         };
         TableTriggerState {
             write_info: node.write_info.clone(),
             is_named_in_statement,
-            queue_position_at_end: u64::MAX,
+            event_queue_end_position: u64::MAX,
             has_fired_after_statement: false,
             user,
-            events: possible_events(node).into_iter().map(done).collect(),
+            statement_events: possible_events(node).into_iter().map(done).collect(),
         }
     }
 }

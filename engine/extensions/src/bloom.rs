@@ -18,6 +18,6 @@ fn define_objects(x: &mut ExtensionDefinition) {
     x.access_methods.push(("bloom", BLOOM, "blhandler"));
     for name in ["int4", "text"] {
         x.operator_class(&format!("{name}_ops"), BLOOM, name, vec![(1, format!("hash{name}"))])
-            .with_numbered_operators(&["="]);
+            .with_strategy_operators(&["="]);
     }
 }

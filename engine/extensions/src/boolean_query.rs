@@ -4,7 +4,7 @@
 //! Queries are stored in postfix order and no function here is recursive, so they may nest to any depth.
 
 use crate::calls::{push_checked, syntax_error};
-use crate::index::terms::{ConditionStep, Term, TermCondition};
+use crate::index::terms::{ConditionStep, SearchTerm, TermCondition};
 use redoubt_error::PgResult;
 use std::fmt::Display;
 
@@ -75,7 +75,7 @@ impl<T> BooleanQuery<T> {
 
     /// Returns the condition that an index can search for. Subexpressions under `!`, and operands for which `term`
     /// returns `None`, do not restrict the search.
-    pub(crate) fn index_condition(&self, term: impl Fn(&T) -> Option<Term>) -> TermCondition {
+    pub(crate) fn index_condition(&self, term: impl Fn(&T) -> Option<SearchTerm>) -> TermCondition {
         let step = |item: &PostfixItem<T>| match item {
             PostfixItem::Operand(operand) => term(operand)
                 .map_or(ConditionStep::AtLeast { min_true: 0, operand_count: 0 }, ConditionStep::HasTerm),

@@ -2,7 +2,7 @@
 //! arrays and documents.
 
 use crate::Extension;
-use crate::btree_gist::{ORDERED_TYPES, btree_key};
+use crate::btree_gist::{SUPPORTED_TYPE_NAMES, btree_key};
 use crate::definition::{COMPARISON_OPERATORS, ExtensionDefinition};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Env, GinClass, GinQuery, Oid, types};
@@ -21,7 +21,7 @@ pub(crate) const EXTENSION: Extension = Extension {
 struct OrderedGinClass(Oid);
 
 fn define_objects(x: &mut ExtensionDefinition) {
-    for &name in ORDERED_TYPES.iter().chain(&["char", "name", "varchar"]) {
+    for &name in SUPPORTED_TYPE_NAMES.iter().chain(&["char", "name", "varchar"]) {
         let code = if name == "bpchar" { &OrderedGinClass(types::BPCHAR) } else { &OrderedGinClass(0) };
         let class = x.gin_class(&format!("{}_ops", name.trim_start_matches("any")), name, code);
         class.left_type = match name {
@@ -29,7 +29,7 @@ fn define_objects(x: &mut ExtensionDefinition) {
             "varchar" => "text",
             other => other,
         };
-        class.with_numbered_operators(&COMPARISON_OPERATORS);
+        class.with_strategy_operators(&COMPARISON_OPERATORS);
     }
 }
 

@@ -4,7 +4,7 @@
 use crate::Extension;
 use crate::calls::{call_built_in, scalar};
 use crate::definition::{COMPARISON_OPERATORS, ExtensionDefinition};
-use crate::index::bounds::{BoundsClass, SearchKind};
+use crate::index::bounds::{ByteBoundsGistClass, StringSearchKind};
 use redoubt_error::PgResult;
 use redoubt_functions::{
     CallContext, DISTANCE_STRATEGY, Datum, Interval, Oid, ScalarFn, compare, key, types,
@@ -20,7 +20,7 @@ pub(crate) const EXTENSION: Extension = Extension {
 
 /// The types for which `btree_gist` defines an operator class. `btree_gin` has classes for all of them as well.
 #[rustfmt::skip]
-pub(crate) const ORDERED_TYPES: &[&str] = &[
+pub(crate) const SUPPORTED_TYPE_NAMES: &[&str] = &[
     "anyenum", "bit", "bool", "bpchar", "bytea", "cidr", "date", "float4", "float8", "inet", "int2", "int4",
     "int8", "interval", "macaddr", "macaddr8", "money", "numeric", "oid", "text", "time", "timestamp",
     "timestamptz", "timetz", "uuid", "varbit",
@@ -28,23 +28,24 @@ pub(crate) const ORDERED_TYPES: &[&str] = &[
 
 // `bpchar` is the only type whose sort order cannot be derived from the datum alone. A search with `<>` scans every
 // entry.
-static DEFAULT_BOUNDS_CLASS: BoundsClass = BoundsClass {
+static DEFAULT_BOUNDS_CLASS: ByteBoundsGistClass = ByteBoundsGistClass {
     encode: |value| btree_key(0, value),
     search_for_strategy: |value, strategy| {
         Ok((
-            SearchKind::AtLeast,
+            StringSearchKind::AtLeast,
             if strategy == DISTANCE_STRATEGY { btree_key(0, value)? } else { Vec::new() },
         ))
     },
-    stores_values: true,
+    stores_original_values: true,
     distance: None,
     signature_terms: None,
 };
-static INTEGER_CLASS: BoundsClass =
-    BoundsClass { distance: Some(min_integer_distance), ..DEFAULT_BOUNDS_CLASS };
-static FLOAT_CLASS: BoundsClass = BoundsClass { distance: Some(min_float_distance), ..DEFAULT_BOUNDS_CLASS };
-static BPCHAR_CLASS: BoundsClass =
-    BoundsClass { encode: |value| btree_key(types::BPCHAR, value), ..DEFAULT_BOUNDS_CLASS };
+static INTEGER_CLASS: ByteBoundsGistClass =
+    ByteBoundsGistClass { distance: Some(min_integer_distance), ..DEFAULT_BOUNDS_CLASS };
+static FLOAT_CLASS: ByteBoundsGistClass =
+    ByteBoundsGistClass { distance: Some(min_float_distance), ..DEFAULT_BOUNDS_CLASS };
+static BPCHAR_CLASS: ByteBoundsGistClass =
+    ByteBoundsGistClass { encode: |value| btree_key(types::BPCHAR, value), ..DEFAULT_BOUNDS_CLASS };
 
 /// Returns the index key type of the operator class for the type `name`. The class for enums has no separate key type,
 /// because the engine needs the index column to have the actual enum type.
@@ -62,10 +63,10 @@ fn key_type(name: &str) -> Option<&'static str> {
 
 fn define_objects(x: &mut ExtensionDefinition) {
     for name in ["gbtreekey2", "gbtreekey4", "gbtreekey8", "gbtreekey16", "gbtreekey32"] {
-        x.key_type(name);
+        x.placeholder_key_type(name);
     }
-    x.key_type("gbtreekey_var").storage = 'x';
-    for &name in ORDERED_TYPES {
+    x.placeholder_key_type("gbtreekey_var").storage = 'x';
+    for &name in SUPPORTED_TYPE_NAMES {
         let short = match name {
             "anyenum" => "enum",
             "money" => "cash",
@@ -82,7 +83,7 @@ fn define_objects(x: &mut ExtensionDefinition) {
         let class = x.gist_class(&format!("gist_{short}_ops"), name, code);
         let left = if name == "cidr" { "inet" } else { name };
         (class.left_type, class.key_type) = (left, key_type(name));
-        class.with_numbered_operators(&COMPARISON_OPERATORS).with_operators(&[(6, "<>", left)]);
+        class.with_strategy_operators(&COMPARISON_OPERATORS).with_operators(&[(6, "<>", left)]);
     }
     let mut add = |short, name, result, code: ScalarFn| {
         x.function(&format!("{short}_dist({name}, {name}) {result}"), code)

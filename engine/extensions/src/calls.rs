@@ -3,8 +3,8 @@
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::IntoDatum;
 use redoubt_functions::{
-    ArrayValue, Attribute, CallContext, Datum, Oid, RecordValue, Rows, TupleDesc, builtin, interrupts,
-    memory, types,
+    ArrayValue, Attribute, CallContext, Datum, Oid, RecordValue, Rows, TupleDesc, find_builtin_by_prosrc,
+    interrupts, memory, types,
 };
 use std::sync::Arc;
 
@@ -25,7 +25,8 @@ pub(crate) use crate::scalar;
 
 /// Calls a built-in function by its symbol.
 pub fn call_built_in(ctx: &CallContext<'_>, symbol: &str, args: &[Datum]) -> PgResult<Datum> {
-    let function = builtin(symbol).ok_or_else(|| PgError::unsupported(format!("function {symbol}")))?;
+    let function =
+        find_builtin_by_prosrc(symbol).ok_or_else(|| PgError::unsupported(format!("function {symbol}")))?;
     function(ctx, args)
 }
 
@@ -61,7 +62,7 @@ pub fn non_null_elements(array: &ArrayValue) -> PgResult<&[Datum]> {
 }
 
 /// Decodes text that is embedded in a stored value. Invalid UTF-8 is reported as corruption.
-pub fn stored_text(bytes: &[u8]) -> PgResult<&str> {
+pub fn decode_stored_text(bytes: &[u8]) -> PgResult<&str> {
     std::str::from_utf8(bytes).map_err(|_| corrupt_value_error())
 }
 
@@ -91,7 +92,7 @@ pub fn random_bytes<const N: usize>() -> PgResult<[u8; N]> {
 /// times larger than the argument they are built from.
 #[inline]
 pub(crate) fn push_checked<T>(items: &mut Vec<T>, item: T) -> PgResult<()> {
-    interrupts::check_if_large()?;
+    interrupts::check_if_memory_use_is_large()?;
     if items.len() == items.capacity() {
         memory::check_allocation(2 * size_of_val(items.as_slice()))?;
     }

@@ -4,7 +4,7 @@
 //! The original text is stored after the key if it differs.
 
 use crate::Extension;
-use crate::calls::{call_built_in, scalar, stored_text};
+use crate::calls::{call_built_in, decode_stored_text, scalar};
 use crate::definition::{Aggregate, COMPARISON_OPERATORS, ExtensionDefinition, compare_with_collation};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::extension::{CtypeRules, ExtensionType, TypeIo, arg};
@@ -27,16 +27,16 @@ static CITEXT: ExtensionType = ExtensionType {
         recv: |bytes, _, env| citext_datum(io::recv(types::TEXT, -1, bytes, env)?.as_str()?, env),
         send: |value, env, out| io::send(&Datum::text(original_text(value)?), types::TEXT, env, out),
     },
-    subscript: None,
+    subscript_handler: None,
     to_json: None,
 };
 
 fn define_objects(x: &mut ExtensionDefinition) {
-    x.base_type(&CITEXT).is_string = true;
+    x.base_type(&CITEXT).is_string_category = true;
     x.equality_operators("citext");
     x.btree_class_with_collation::<true>("citext_ops", "citext", "citext", COMPARISON_OPERATORS);
     x.btree_class("citext_pattern_ops", "citext", "citext_pattern", ["~<~", "~<=~", "=", "~>=~", "~>~"])
-        .not_default();
+        .mark_non_default();
     x.hash_class("citext_ops", "citext", "citext_hash");
     x.function(
         "citext_smaller(citext, citext) citext",
@@ -160,11 +160,11 @@ fn citext_datum(text: &str, env: &dyn Env) -> PgResult<Datum> {
 
 fn original_text(value: &Datum) -> PgResult<&str> {
     let (key, rest) = value.as_extension()?;
-    stored_text(if rest.is_empty() { key } else { rest })
+    decode_stored_text(if rest.is_empty() { key } else { rest })
 }
 
 fn lowercase_text(value: &Datum) -> PgResult<Datum> {
-    stored_text(value.as_extension()?.0).map(Datum::text)
+    decode_stored_text(value.as_extension()?.0).map(Datum::text)
 }
 
 /// Returns the arguments with every `citext` value converted to `text`.

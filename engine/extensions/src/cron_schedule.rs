@@ -78,7 +78,7 @@ impl CronSchedule {
 
     /// Returns how far the clock may jump backward without causing this job to run twice. After a jump of up to this
     /// size, the job waits until the clock is back at the time of the job's last run.
-    pub fn clock_tolerance_us(&self) -> i64 {
+    pub fn max_backward_clock_jump_us(&self) -> i64 {
         match &self.0 {
             ScheduleKind::Seconds(_) => 0,
             ScheduleKind::Fields(fields) if fields.is_hour_wildcard || fields.is_minute_wildcard => MINUTE_US,

@@ -10,7 +10,7 @@ use crate::definition::{COMPARISON_OPERATORS, ExtensionDefinition};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::ArrayValue;
 use redoubt_functions::extension::{ExtensionType, FromDatum, TypeIo};
-use value::{Cube, MAX_DIMENSIONS, Metric, Side, check_dimensions, greater, lesser};
+use value::{Cube, DimensionExtent, MAX_DIMENSIONS, Metric, check_dimensions, max_f64, min_f64};
 
 pub(crate) const EXTENSION: Extension = Extension {
     name: "cube",
@@ -23,7 +23,7 @@ pub(crate) const EXTENSION: Extension = Extension {
 static CUBE: ExtensionType = ExtensionType {
     name: "cube",
     io: TypeIo { input: text::input, output: text::output, recv: value::recv, send: value::send },
-    subscript: None,
+    subscript_handler: None,
     to_json: None,
 };
 
@@ -67,25 +67,25 @@ fn define_objects(x: &mut ExtensionDefinition) {
     x.function("cube_size(cube) float8", scalar!(|cube: Cube| volume(&cube)));
     x.function(
         "cube_ll_coord(cube, int4) float8",
-        scalar!(|cube: Cube, number: i32| get_one_based(&cube.0, number).map_or(0.0, Side::low)),
+        scalar!(|cube: Cube, number: i32| get_one_based(&cube.0, number).map_or(0.0, DimensionExtent::low)),
     );
     x.function(
         "cube_ur_coord(cube, int4) float8",
-        scalar!(|cube: Cube, number: i32| get_one_based(&cube.0, number).map_or(0.0, Side::high)),
+        scalar!(|cube: Cube, number: i32| get_one_based(&cube.0, number).map_or(0.0, DimensionExtent::high)),
     );
     x.function("cube_coord(cube, int4) float8", scalar!(|cube: Cube, number: i32| coordinate(&cube, number)))
-        .operator("->");
+        .define_operator("->");
     x.function(
         "cube_coord_llur(cube, int4) float8",
-        scalar!(|cube: Cube, number: i32| ordered_coordinate(&cube, number)),
+        scalar!(|cube: Cube, number: i32| lower_or_upper_bound(&cube, number)),
     )
-    .operator("~>");
+    .define_operator("~>");
     x.gist_class("gist_cube_ops", "cube", &gist::CubeGistClass).with_operators(gist::OPERATORS);
 }
 
 fn define_constructors(x: &mut ExtensionDefinition) {
     x.function("cube(float8) cube", scalar!(|at: f64| Cube::from_point(&[at])));
-    x.function("cube(float8, float8) cube", scalar!(|a: f64, b: f64| Cube(vec![Side(a, b)])));
+    x.function("cube(float8, float8) cube", scalar!(|a: f64, b: f64| Cube(vec![DimensionExtent(a, b)])));
     x.function(
         "cube(float8[]) cube",
         scalar!(|at: &ArrayValue| Cube::from_point(&per_dimension_elements(at, ARRAY_TOO_LONG_MESSAGE)?)),
@@ -94,10 +94,13 @@ fn define_constructors(x: &mut ExtensionDefinition) {
         "cube(float8[], float8[]) cube",
         scalar!(|a: &ArrayValue, b: &ArrayValue| cube_from_arrays(a, b)),
     );
-    x.function("cube(cube, float8) cube", scalar!(|cube: Cube, at: f64| add_dimension(cube, Side(at, at))));
+    x.function(
+        "cube(cube, float8) cube",
+        scalar!(|cube: Cube, at: f64| add_dimension(cube, DimensionExtent(at, at))),
+    );
     x.function(
         "cube(cube, float8, float8) cube",
-        scalar!(|cube: Cube, a: f64, b: f64| add_dimension(cube, Side(a, b))),
+        scalar!(|cube: Cube, a: f64, b: f64| add_dimension(cube, DimensionExtent(a, b))),
     );
     x.function(
         "cube_subset(cube, int4[]) cube",
@@ -141,7 +144,7 @@ fn cube_from_arrays(a: &ArrayValue, b: &ArrayValue) -> PgResult<Cube> {
     Ok(Cube::from_corners(&a, &b))
 }
 
-fn add_dimension(mut cube: Cube, side: Side) -> PgResult<Cube> {
+fn add_dimension(mut cube: Cube, side: DimensionExtent) -> PgResult<Cube> {
     cube.0.push(side);
     check_dimensions(cube.0.len(), CANNOT_EXTEND_MESSAGE).map(|()| cube)
 }
@@ -156,16 +159,20 @@ fn subset(cube: &Cube, numbers: &ArrayValue) -> PgResult<Cube> {
 /// Returns the intersection of two cubes. In a dimension where they do not overlap, the result spans the gap between
 /// them.
 fn intersection(a: &Cube, b: &Cube) -> Cube {
-    Cube(a.zip_sides(b).map(|(a, b)| Side(greater(a.low(), b.low()), lesser(a.high(), b.high()))).collect())
+    Cube(
+        a.zip_sides(b)
+            .map(|(a, b)| DimensionExtent(max_f64(a.low(), b.low()), min_f64(a.high(), b.high())))
+            .collect(),
+    )
 }
 
 /// Grows a cube by `by` in every direction, or shrinks it if `by` is negative. A cube that grows gets at least
 /// `dimensions` dimensions. A side that shrinks stops at its midpoint.
 fn enlarge(cube: &Cube, by: f64, dimensions: i32) -> Cube {
     let least = if by > 0.0 { dimensions.clamp(0, MAX_DIMENSIONS as i32) as usize } else { 0 };
-    let side = |at| match (cube.side(at).low() - by, cube.side(at).high() + by) {
-        (low, high) if low > high => Side(low.midpoint(high), low.midpoint(high)),
-        (low, high) => Side(low, high),
+    let side = |at| match (cube.side_in_dimension(at).low() - by, cube.side_in_dimension(at).high() + by) {
+        (low, high) if low > high => DimensionExtent(low.midpoint(high), low.midpoint(high)),
+        (low, high) => DimensionExtent(low, high),
     };
     Cube((0..cube.0.len().max(least)).map(side).collect())
 }
@@ -175,7 +182,7 @@ fn volume(cube: &Cube) -> f64 {
 }
 
 fn distance(metric: Metric, a: &Cube, b: &Cube) -> f64 {
-    metric.combine(a.zip_sides(b).map(|(a, b)| a.gap(b)))
+    metric.combine(a.zip_sides(b).map(|(a, b)| a.distance_to(b)))
 }
 
 /// Implements the `->` operator, which returns coordinate `number` of a cube. The first corner's coordinates are
@@ -187,12 +194,12 @@ fn coordinate(cube: &Cube, number: i32) -> PgResult<f64> {
 
 /// Implements the `~>` operator, which returns bound `number` of a cube. The lower and the upper bound of each
 /// dimension are numbered in turn. A negative `number` negates the result.
-fn ordered_coordinate(cube: &Cube, number: i32) -> PgResult<f64> {
+fn lower_or_upper_bound(cube: &Cube, number: i32) -> PgResult<f64> {
     let at = number
         .unsigned_abs()
         .checked_sub(1)
         .ok_or_else(|| array_subscript_error("zero cube index is not defined"))?;
-    let side = cube.side(at as usize / 2);
+    let side = cube.side_in_dimension(at as usize / 2);
     let bound = if at.is_multiple_of(2) { side.low() } else { side.high() };
     Ok(if number < 0 { -bound } else { bound })
 }

@@ -27,7 +27,7 @@ pub struct ExtensionDefinition {
     pub required_extensions: &'static [&'static str],
     /// Whether this extension version has gained functions or operator classes since an earlier Redoubt release, so
     /// that existing installations may lack them.
-    pub has_objects_added_later: bool,
+    pub may_have_missing_objects: bool,
     /// SQL scripts that run after the declared objects have been created, to add tables, views and PL/pgSQL functions.
     /// `@extschema@` is replaced by the extension's schema, and makes the extension non-relocatable.
     pub scripts: Vec<&'static str>,
@@ -48,7 +48,7 @@ pub struct ExtensionDefinition {
 pub struct BaseType {
     pub name: &'static str,
     /// Whether the type is in the string category and is collatable.
-    pub is_string: bool,
+    pub is_string_category: bool,
     /// The delimiter between elements in arrays of this type.
     pub delimiter: char,
     /// The type's TOAST storage strategy (`pg_type.typstorage`).
@@ -58,7 +58,7 @@ pub struct BaseType {
 
 pub struct Domain {
     pub name: &'static str,
-    pub base: &'static str,
+    pub base_type_name: &'static str,
     /// The domain's CHECK constraints, as (name, condition). Conditions are SQL, written as for
     /// [`ExtensionDefinition::sql_function`].
     pub checks: &'static [(&'static str, &'static str)],
@@ -94,7 +94,7 @@ pub struct Function {
     pub cast_context: Option<char>,
     pub aggregate: Option<Aggregate>,
     /// If set, a view with the function's name is created, which calls the function with these arguments.
-    pub view_arguments: Option<&'static str>,
+    pub wrapper_view_arguments: Option<&'static str>,
     /// Whether `PUBLIC` may execute the function.
     pub is_executable_by_public: bool,
     /// Whether the function is implemented. False for a stub that only raises error `0A000`.
@@ -109,7 +109,7 @@ pub struct Operator {
     pub commutator: String,
     pub negator: &'static str,
     /// The name prefix of the operator's selectivity estimators.
-    pub estimator_prefix: &'static str,
+    pub selectivity_fn_prefix: &'static str,
 }
 
 /// An aggregate, given by the names of its functions. Its state type is the transition function's result type.
@@ -173,7 +173,7 @@ impl ExtensionDefinition {
     }
 
     pub fn aggregate(&mut self, signature: &str, aggregate: Aggregate) {
-        self.declare_function(signature, None).called_on_null().aggregate = Some(aggregate);
+        self.declare_function(signature, None).mark_called_on_null_input().aggregate = Some(aggregate);
     }
 
     pub fn declare_function(
@@ -198,7 +198,7 @@ impl ExtensionDefinition {
             operators: Vec::new(),
             cast_context: None,
             aggregate: None,
-            view_arguments: None,
+            wrapper_view_arguments: None,
             is_executable_by_public: true,
             is_implemented: true,
         })
@@ -223,7 +223,7 @@ impl ExtensionDefinition {
     }
 
     /// Declares a placeholder type that serves as the key type of an operator class. It has no values.
-    pub fn key_type(&mut self, name: &'static str) -> &mut BaseType {
+    pub fn placeholder_key_type(&mut self, name: &'static str) -> &mut BaseType {
         let base = self.declare_type(name, &crate::index::PLACEHOLDER_KEY_TYPE);
         base.storage = 'p';
         base
@@ -238,7 +238,13 @@ impl ExtensionDefinition {
         let output: ScalarFn =
             scalar!(ctx, |value: &Datum| io::output_string(value, ctx.arg_type(0)?, ctx.env));
         self.function(&format!("{name}_out({name}) cstring"), output);
-        self.types.push_mut(BaseType { name, is_string: false, delimiter: ',', storage: 'x', comment: None })
+        self.types.push_mut(BaseType {
+            name,
+            is_string_category: false,
+            delimiter: ',',
+            storage: 'x',
+            comment: None,
+        })
     }
 
     pub fn composite_type(&mut self, name: String, columns: &str) {
@@ -310,20 +316,20 @@ impl ExtensionDefinition {
             scalar!(ctx, |a: &Datum, b: &Datum| compare_with_collation::<COLLATED>(ctx, a, b)? as i32),
         );
         self.operator_class(class, BTREE, name, vec![(1, format!("{prefix}_cmp"))])
-            .with_numbered_operators(&operators)
+            .with_strategy_operators(&operators)
     }
 
     /// Declares functions that hash a type's values by their sort keys, and the hash operator class that uses them.
     pub fn hash_class(&mut self, class: &str, name: &'static str, function: &str) {
         self.function(&format!("{function}({name}) int4"), |ctx, args| {
-            hash_value_key(ctx, "hashvarlena", args)
+            hash_extension_value(ctx, "hashvarlena", args)
         });
         let extended = format!("{function}_extended");
         self.function(&format!("{extended}({name}, int8) int8"), |ctx, args| {
-            hash_value_key(ctx, "hashvarlenaextended", args)
+            hash_extension_value(ctx, "hashvarlenaextended", args)
         });
         self.operator_class(class, HASH, name, vec![(1, function.into()), (2, extended)])
-            .with_numbered_operators(&["="]);
+            .with_strategy_operators(&["="]);
     }
 
     pub fn gist_class(
@@ -407,7 +413,7 @@ impl Function {
         self
     }
 
-    pub fn called_on_null(&mut self) -> &mut Self {
+    pub fn mark_called_on_null_input(&mut self) -> &mut Self {
         self.strict = false;
         self
     }
@@ -424,7 +430,7 @@ impl Function {
         self.cast_context = Some('e');
     }
 
-    pub fn operator(&mut self, name: &str) -> &mut Self {
+    pub fn define_operator(&mut self, name: &str) -> &mut Self {
         self.operator_with_commutator(name, "")
     }
 
@@ -445,7 +451,7 @@ impl Function {
             name: name.into(),
             commutator: commutator.into(),
             negator,
-            estimator_prefix,
+            selectivity_fn_prefix: estimator_prefix,
         });
         self
     }
@@ -458,7 +464,7 @@ impl OperatorClass {
     }
 
     /// Adds operators between two values of the class's type, with strategy numbers counting from 1.
-    pub fn with_numbered_operators(&mut self, names: &[&'static str]) -> &mut Self {
+    pub fn with_strategy_operators(&mut self, names: &[&'static str]) -> &mut Self {
         self.operators.extend((1..).zip(names).map(|(strategy, name)| (strategy, *name, self.left_type)));
         self
     }
@@ -468,7 +474,7 @@ impl OperatorClass {
         self
     }
 
-    pub fn not_default(&mut self) -> &mut Self {
+    pub fn mark_non_default(&mut self) -> &mut Self {
         self.is_default = false;
         self
     }
@@ -486,15 +492,17 @@ pub(crate) fn compare_with_collation<const COLLATED: bool>(
     a: &Datum,
     b: &Datum,
 ) -> PgResult<std::cmp::Ordering> {
-    use redoubt_functions::collation::{DEFAULT_OID, INDETERMINATE_OID, ValueOrder, ordering_collator};
+    use redoubt_functions::collation::{
+        DEFAULT_OID, INDETERMINATE_COLLATION_OID, ValueOrder, ordering_collator,
+    };
     if !COLLATED {
         return Ok(compare_extension_values(a, b));
     }
-    let collation = if ctx.collation == INDETERMINATE_OID { DEFAULT_OID } else { ctx.collation };
+    let collation = if ctx.collation == INDETERMINATE_COLLATION_OID { DEFAULT_OID } else { ctx.collation };
     Ok(ValueOrder { type_oid: 0, collator: ordering_collator(ctx.env, collation)? }.compare(a, b))
 }
 
-fn hash_value_key(ctx: &CallContext<'_>, symbol: &str, args: &[Datum]) -> PgResult<Datum> {
+fn hash_extension_value(ctx: &CallContext<'_>, symbol: &str, args: &[Datum]) -> PgResult<Datum> {
     let key = Datum::Bytea(arg::<&Datum>(args, 0)?.as_extension()?.0.into());
     call_built_in(ctx, symbol, &[&[key], &args[1..]].concat())
 }

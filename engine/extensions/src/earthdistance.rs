@@ -29,7 +29,7 @@ const EARTH_DOMAIN_CHECKS: &[(&str, &str)] = &[
 
 fn define_objects(x: &mut ExtensionDefinition) {
     x.required_extensions = &["cube"];
-    x.domains.push(Domain { name: "earth", base: "cube", checks: EARTH_DOMAIN_CHECKS });
+    x.domains.push(Domain { name: "earth", base_type_name: "cube", checks: EARTH_DOMAIN_CHECKS });
     x.function("earth() float8", scalar!(|| RADIUS_METRES));
     // Conversions from a chord length to the great-circle distance, and back.
     x.sql_function(

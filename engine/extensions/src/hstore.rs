@@ -6,9 +6,9 @@ mod value;
 use crate::Extension;
 use crate::calls::{build_array, build_rows, key_value_rows, scalar};
 use crate::definition::ExtensionDefinition;
-use crate::index::terms::{Term, TermCondition, TermsClass};
+use crate::index::terms::{SearchTerm, TermCondition, TermsOperatorClass};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::extension::{ExtensionType, FromDatum, IntoDatum, TextSubscript, arg};
+use redoubt_functions::extension::{ExtensionType, FromDatum, IntoDatum, TextSubscriptHandler, arg};
 use redoubt_functions::{ArrayValue, Datum, Env, ScalarFn, types};
 use rustc_hash::FxHashSet;
 use value::Hstore;
@@ -25,14 +25,14 @@ static HSTORE: ExtensionType = ExtensionType {
     name: "hstore",
     io: value::IO_FUNCTIONS,
     to_json: Some(|value, env| convert::to_json(&Hstore::from_datum(value)?, false, env)),
-    subscript: Some(TextSubscript {
+    subscript_handler: Some(TextSubscriptHandler {
         fetch: |value, key| Hstore::from_datum(value)?.get(key).into_datum(),
         assign: assign_subscript,
     }),
 };
 
-static INDEX_TERMS_CLASS: TermsClass =
-    TermsClass { extract_value: value_terms, extract_query: query_condition };
+static INDEX_TERMS_CLASS: TermsOperatorClass =
+    TermsOperatorClass { extract_value: hstore_index_terms, extract_query: query_condition };
 
 const CONTAINS_STRATEGY: i16 = 7;
 const HAS_KEY_STRATEGY: i16 = 9;
@@ -47,7 +47,7 @@ const INDEXED_OPERATORS: &[(i16, &str, &str)] = &[
 
 fn define_objects(x: &mut ExtensionDefinition) {
     x.base_type(&HSTORE);
-    x.key_type("ghstore");
+    x.placeholder_key_type("ghstore");
     x.equality_operators("hstore");
     x.btree_class("btree_hstore_ops", "hstore", "hstore", ["#<#", "#<=#", "=", "#>=#", "#>#"]);
     x.hash_class("hash_hstore_ops", "hstore", "hstore_hash");
@@ -64,7 +64,7 @@ fn define_objects(x: &mut ExtensionDefinition) {
 
 fn define_predicates(x: &mut ExtensionDefinition) {
     let exists: ScalarFn = scalar!(|h: Hstore, key: &str| h.get(key).is_some());
-    x.function("exist(hstore, text) bool", exists).operator("?");
+    x.function("exist(hstore, text) bool", exists).define_operator("?");
     x.function("isexists(hstore, text) bool", exists);
     let defined: ScalarFn = scalar!(|h: Hstore, key: &str| h.get(key).flatten().is_some());
     x.function("defined(hstore, text) bool", defined);
@@ -73,12 +73,12 @@ fn define_predicates(x: &mut ExtensionDefinition) {
         "exists_any(hstore, text[]) bool",
         scalar!(|h: Hstore, list: &ArrayValue| keys_in_array(list).any(|key| h.get(key).is_some())),
     )
-    .operator("?|");
+    .define_operator("?|");
     x.function(
         "exists_all(hstore, text[]) bool",
         scalar!(|h: Hstore, list: &ArrayValue| keys_in_array(list).all(|key| h.get(key).is_some())),
     )
-    .operator("?&");
+    .define_operator("?&");
     x.function(
         "hs_contains(hstore, hstore) bool",
         scalar!(|a: Hstore, b: Hstore| b.pairs().all(|pair| a.contains_pair(pair))),
@@ -92,12 +92,13 @@ fn define_predicates(x: &mut ExtensionDefinition) {
 }
 
 fn define_accessors(x: &mut ExtensionDefinition) {
-    x.function("fetchval(hstore, text) text", scalar!(|h: Hstore, key: &str| h.get(key))).operator("->");
+    x.function("fetchval(hstore, text) text", scalar!(|h: Hstore, key: &str| h.get(key)))
+        .define_operator("->");
     x.function(
         "slice_array(hstore, text[]) text[]",
         scalar!(|h: Hstore, list: &ArrayValue| values_for_keys(&h, list)),
     )
-    .operator("->");
+    .define_operator("->");
     x.function(
         "slice(hstore, text[]) hstore",
         scalar!(|h: Hstore, list: &ArrayValue| filter_by_keys(&h, list, true)),
@@ -106,22 +107,22 @@ fn define_accessors(x: &mut ExtensionDefinition) {
         "delete(hstore, text) hstore",
         scalar!(|h: Hstore, key: &str| Hstore::new(h.pairs().filter(|pair| pair.0 != key))),
     )
-    .operator("-");
+    .define_operator("-");
     x.function(
         "delete(hstore, text[]) hstore",
         scalar!(|h: Hstore, list: &ArrayValue| filter_by_keys(&h, list, false)),
     )
-    .operator("-");
+    .define_operator("-");
     x.function(
         "delete(hstore, hstore) hstore",
         scalar!(|a: Hstore, b: Hstore| Hstore::new(a.pairs().filter(|pair| !b.contains_pair(*pair)))),
     )
-    .operator("-");
+    .define_operator("-");
     x.function(
         "hs_concat(hstore, hstore) hstore",
         scalar!(|a: Hstore, b: Hstore| Hstore::new(b.pairs().chain(a.pairs()))),
     )
-    .operator("||");
+    .define_operator("||");
     x.function(
         "akeys(hstore) text[]",
         scalar!(|h: Hstore| build_array(types::TEXT, h.pairs().map(|pair| pair.0))),
@@ -170,18 +171,18 @@ fn assign_subscript(old: &Datum, key: &Datum, value: &Datum) -> PgResult<Datum> 
 
 /// Returns the index terms of an `hstore`. Each pair yields two: the key alone, and the key and value separated by a
 /// zero byte.
-fn value_terms(value: &Datum) -> PgResult<Vec<Term>> {
+fn hstore_index_terms(value: &Datum) -> PgResult<Vec<SearchTerm>> {
     let terms =
         |(key, value): (&str, Option<&str>)| [key.into(), [key, value.unwrap_or("")].join("\0").into()];
     Ok(Hstore::from_datum(value)?.pairs().flat_map(terms).collect())
 }
 
 fn query_condition(value: &Datum, strategy: i16, _: &dyn Env) -> PgResult<TermCondition> {
-    let listed = || value.as_array().map(|list| keys_in_array(&list).map(Term::from).collect());
+    let listed = || value.as_array().map(|list| keys_in_array(&list).map(SearchTerm::from).collect());
     Ok(match strategy {
         HAS_KEY_STRATEGY => TermCondition::all(vec![value.as_str()?.into()]),
         HAS_ANY_KEY_STRATEGY => TermCondition::any(listed()?),
         HAS_ALL_KEYS_STRATEGY => TermCondition::all(listed()?),
-        _ => TermCondition::all(value_terms(value)?.into_iter().skip(1).step_by(2).collect()),
+        _ => TermCondition::all(hstore_index_terms(value)?.into_iter().skip(1).step_by(2).collect()),
     })
 }

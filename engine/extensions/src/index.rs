@@ -16,7 +16,7 @@ pub(crate) static PLACEHOLDER_KEY_TYPE: ExtensionType = ExtensionType {
         recv: |_, _, _| Err(no_values_error()),
         send: |_, _, _| Err(no_values_error()),
     },
-    subscript: None,
+    subscript_handler: None,
     to_json: None,
 };
 

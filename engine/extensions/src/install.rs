@@ -42,7 +42,7 @@ struct Installer<'a> {
     /// The OIDs of the functions created so far, by name. For an overloaded name, this is the one created last.
     functions: FxHashMap<&'a str, Oid>,
     /// The OIDs of the operator families created so far, by access method and name.
-    families: FxHashMap<(Oid, String), Oid>,
+    operator_families: FxHashMap<(Oid, String), Oid>,
 }
 
 impl Extension {
@@ -85,7 +85,16 @@ impl<'a> Installer<'a> {
     ) -> Self {
         let (extension_address, schema) = (ObjectAddress::new(class::EXTENSION, row.oid), row.extnamespace);
         let (functions, families) = Default::default();
-        Installer { ddl, extension, definition, extension_address, schema, owner, functions, families }
+        Installer {
+            ddl,
+            extension,
+            definition,
+            extension_address,
+            schema,
+            owner,
+            functions,
+            operator_families: families,
+        }
     }
 
     fn install_objects(&mut self) -> PgResult<()> {
@@ -207,8 +216,8 @@ impl<'a> Installer<'a> {
             typlen: -1,
             typbyval: false,
             typstorage: base.storage,
-            typcategory: if base.is_string { 'S' } else { 'U' },
-            typcollation: if base.is_string { DEFAULT_COLLATION } else { 0 },
+            typcategory: if base.is_string_category { 'S' } else { 'U' },
+            typcollation: if base.is_string_category { DEFAULT_COLLATION } else { 0 },
             typinput,
             typoutput,
             typreceive,

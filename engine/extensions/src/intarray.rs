@@ -4,10 +4,10 @@
 use crate::Extension;
 use crate::boolean_query::BooleanQuery;
 use crate::calls::{
-    build_array, invalid_parameter_error, non_null_elements, scalar, stored_text, syntax_error,
+    build_array, decode_stored_text, invalid_parameter_error, non_null_elements, scalar, syntax_error,
 };
 use crate::definition::ExtensionDefinition;
-use crate::index::terms::{Term, TermCondition, TermsClass};
+use crate::index::terms::{SearchTerm, TermCondition, TermsOperatorClass};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::extension::{ExtensionType, FromDatum, IntoDatum, TypeIo};
 use redoubt_functions::{ArrayValue, Datum, Env, types};
@@ -23,17 +23,17 @@ pub(crate) const EXTENSION: Extension = Extension {
 static QUERY_INT: ExtensionType = ExtensionType {
     name: "query_int",
     io: TypeIo {
-        input: |text, _, _| Datum::extension(parse_query(text)?.to_string().as_bytes(), &[]),
+        input: |text, _, _| Datum::from_extension_bytes(parse_query(text)?.to_string().as_bytes(), &[]),
         output: |value, _, out| value.as_extension().map(|(text, _)| out.extend(text)),
         recv: |_, _, _| Err(PgError::unsupported("the binary form of query_int")),
         send: |_, _, _| Err(PgError::unsupported("the binary form of query_int")),
     },
-    subscript: None,
+    subscript_handler: None,
     to_json: None,
 };
 
-static INDEX_TERMS_CLASS: TermsClass =
-    TermsClass { extract_value: value_terms, extract_query: query_condition };
+static INDEX_TERMS_CLASS: TermsOperatorClass =
+    TermsOperatorClass { extract_value: value_terms, extract_query: query_condition };
 
 const OVERLAPS_STRATEGY: i16 = 3;
 const MATCHES_STRATEGY: i16 = 20;
@@ -54,7 +54,7 @@ struct Set(Vec<i32>);
 
 fn define_objects(x: &mut ExtensionDefinition) {
     x.base_type(&QUERY_INT).storage = 'p';
-    x.key_type("intbig_gkey");
+    x.placeholder_key_type("intbig_gkey");
     x.function(
         "boolop(int4[], query_int) bool",
         scalar!(|set: Set, query: QueryInt| query.evaluate(|n| Ok(set.contains(n)))),
@@ -66,15 +66,15 @@ fn define_objects(x: &mut ExtensionDefinition) {
     )
     .operator_with_commutator("~~", "@@");
     define_sets(x);
-    define_lists(x);
+    define_array_functions(x);
     x.gin_class("gin__int_ops", "int4[]", &INDEX_TERMS_CLASS)
         .with_key_type("int4")
-        .not_default()
+        .mark_non_default()
         .with_operators(INDEXED_OPERATORS);
     x.gist_class("gist__int_ops", "int4[]", &INDEX_TERMS_CLASS).with_operators(INDEXED_OPERATORS);
     x.gist_class("gist__intbig_ops", "int4[]", &INDEX_TERMS_CLASS)
         .with_key_type("intbig_gkey")
-        .not_default()
+        .mark_non_default()
         .with_operators(INDEXED_OPERATORS);
 }
 
@@ -111,7 +111,7 @@ fn define_sets(x: &mut ExtensionDefinition) {
         "intset_union_elem(int4[], int4) int4[]",
         scalar!(|a: IntList, n: i32| uniq(sorted([a.0, vec![n]].concat()))),
     )
-    .operator("|");
+    .define_operator("|");
     x.function(
         "_int_inter(int4[], int4[]) int4[]",
         scalar!(|a: Set, b: Set| retain_matching(a.0, |n| b.contains(n))),
@@ -121,12 +121,12 @@ fn define_sets(x: &mut ExtensionDefinition) {
         "intset_subtract(int4[], int4[]) int4[]",
         scalar!(|a: Set, b: Set| retain_matching(a.0, |n| !b.contains(n))),
     )
-    .operator("-");
+    .define_operator("-");
     x.function("intset(int4) int4[]", scalar!(|n: i32| IntList(vec![n])));
 }
 
-fn define_lists(x: &mut ExtensionDefinition) {
-    x.function("icount(int4[]) int4", scalar!(|a: &ArrayValue| a.elems.len() as i32)).operator("#");
+fn define_array_functions(x: &mut ExtensionDefinition) {
+    x.function("icount(int4[]) int4", scalar!(|a: &ArrayValue| a.elems.len() as i32)).define_operator("#");
     x.function("sort(int4[], text) int4[]", scalar!(|a: &Datum, direction: &str| sort(a, direction)));
     x.function("sort(int4[]) int4[]", scalar!(|a: &Datum| sort(a, "asc")));
     x.function("sort_asc(int4[]) int4[]", scalar!(|a: &Datum| sort(a, "asc")));
@@ -139,7 +139,7 @@ fn define_lists(x: &mut ExtensionDefinition) {
         "idx(int4[], int4) int4",
         scalar!(|a: IntList, n: i32| a.0.iter().position(|m| *m == n).map_or(0, |at| at as i32 + 1)),
     )
-    .operator("#");
+    .define_operator("#");
     x.function(
         "subarray(int4[], int4, int4) int4[]",
         scalar!(|a: IntList, start: i32, len: i32| subarray(&a.0, start.into(), len.into())),
@@ -152,12 +152,12 @@ fn define_lists(x: &mut ExtensionDefinition) {
         "intarray_push_elem(int4[], int4) int4[]",
         scalar!(|a: IntList, n: i32| IntList([a.0, vec![n]].concat())),
     )
-    .operator("+");
+    .define_operator("+");
     x.function(
         "intarray_push_array(int4[], int4[]) int4[]",
         scalar!(|a: IntList, b: IntList| IntList([a.0, b.0].concat())),
     )
-    .operator("+");
+    .define_operator("+");
     x.function(
         "intarray_del_elem(int4[], int4) int4[]",
         scalar!(|a: &Datum, n: i32| array_with_same_bounds(
@@ -165,7 +165,7 @@ fn define_lists(x: &mut ExtensionDefinition) {
             retain_matching(IntList::from_datum(a)?.0, |m| *m != n)
         )),
     )
-    .operator("-");
+    .define_operator("-");
 }
 
 impl FromDatum<'_> for IntList {
@@ -198,7 +198,7 @@ impl Set {
 
 impl FromDatum<'_> for QueryInt {
     fn from_datum(datum: &Datum) -> PgResult<Self> {
-        parse_query(stored_text(datum.as_extension()?.0)?)
+        parse_query(decode_stored_text(datum.as_extension()?.0)?)
     }
 }
 
@@ -258,11 +258,11 @@ fn subarray(numbers: &[i32], start: i64, len: i64) -> IntList {
     IntList(numbers.get(start.max(0) as usize..end.clamp(0, count) as usize).unwrap_or_default().to_vec())
 }
 
-fn index_term(number: &i32) -> Term {
+fn index_term(number: &i32) -> SearchTerm {
     number.to_be_bytes().into()
 }
 
-fn value_terms(value: &Datum) -> PgResult<Vec<Term>> {
+fn value_terms(value: &Datum) -> PgResult<Vec<SearchTerm>> {
     Ok(value
         .as_array()?
         .elems

@@ -21,26 +21,26 @@ pub(crate) const EXTENSION: Extension = Extension {
     define_objects,
 };
 
-struct NumberType {
-    code: ExtensionType,
+struct IsnType {
+    extension_type: ExtensionType,
     kind: Kind,
     from_ean13: ScalarFn,
 }
 
 macro_rules! number_type {
     ($name:literal, $kind:ident, $text:ident) => {
-        NumberType {
-            code: ExtensionType {
+        IsnType {
+            extension_type: ExtensionType {
                 name: $name,
                 io: TypeIo {
                     input: |text, _, env| Number::parse(text, Kind::$kind, env)?.into_datum(),
                     output: |value, _, out| {
                         Number::from_datum(value).map(|number| out.extend(number.$text().bytes()))
                     },
-                    recv: |_, _, _| Err(no_binary("input", $name)),
-                    send: |_, _, _| Err(no_binary("output", $name)),
+                    recv: |_, _, _| Err(no_binary_function_error("input", $name)),
+                    send: |_, _, _| Err(no_binary_function_error("output", $name)),
                 },
-                subscript: None,
+                subscript_handler: None,
                 to_json: None,
             },
             kind: Kind::$kind,
@@ -49,21 +49,21 @@ macro_rules! number_type {
     };
 }
 
-static TYPES: [NumberType; 8] = [
-    number_type!("ean13", Ean13, long_text),
-    number_type!("isbn13", Isbn, long_text),
-    number_type!("ismn13", Ismn, long_text),
-    number_type!("issn13", Issn, long_text),
-    number_type!("isbn", Isbn, short_text),
-    number_type!("ismn", Ismn, short_text),
-    number_type!("issn", Issn, short_text),
-    number_type!("upc", Upc, short_text),
+static TYPES: [IsnType; 8] = [
+    number_type!("ean13", Ean13, format_as_ean13),
+    number_type!("isbn13", Isbn, format_as_ean13),
+    number_type!("ismn13", Ismn, format_as_ean13),
+    number_type!("issn13", Issn, format_as_ean13),
+    number_type!("isbn", Isbn, short_form_text),
+    number_type!("ismn", Ismn, short_form_text),
+    number_type!("issn", Issn, short_form_text),
+    number_type!("upc", Upc, short_form_text),
 ];
 
 fn define_objects(x: &mut ExtensionDefinition) {
     for own in &TYPES {
-        let name = own.code.name;
-        x.text_only_type(&own.code).storage = 'p';
+        let name = own.extension_type.name;
+        x.text_only_type(&own.extension_type).storage = 'p';
         x.function(&format!("is_valid({name}) bool"), scalar!(|number: Number| number.is_valid));
         x.function(
             &format!("make_valid({name}) {name}"),
@@ -80,7 +80,7 @@ fn define_objects(x: &mut ExtensionDefinition) {
         for other in
             TYPES.iter().filter(|other| other.kind.includes(own.kind) || own.kind.includes(other.kind))
         {
-            let right = other.code.name;
+            let right = other.extension_type.name;
             define_comparisons(x, name, right);
             ordering.extend(
                 (1..).zip(COMPARISON_OPERATORS).map(|(strategy, operator)| (strategy, operator, right)),
@@ -149,7 +149,7 @@ fn set_weak_mode(ctx: &CallContext<'_>, weak: bool) -> PgResult<bool> {
         .map(|_| weak)
 }
 
-fn no_binary(direction: &str, name: &str) -> PgError {
+fn no_binary_function_error(direction: &str, name: &str) -> PgError {
     PgError::new(
         code::UNDEFINED_FUNCTION,
         format!("no binary {direction} function available for type {name}"),

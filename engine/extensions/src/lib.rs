@@ -90,7 +90,7 @@ static EXTENSIONS: &[Extension] = &[
 static EXTERNAL_EXTENSIONS: OnceLock<&[Extension]> = OnceLock::new();
 
 /// Registers the extensions' functions with the engine. This must be called before any catalog is read.
-pub fn register(others: &'static [Extension]) {
+pub fn register_extensions(others: &'static [Extension]) {
     static IMPLEMENTATIONS_BY_SYMBOL: LazyLock<FxHashMap<String, ExtensionSymbol>> = LazyLock::new(|| {
         let mut code = FxHashMap::default();
         for extension in Extension::all() {

@@ -8,7 +8,7 @@ mod pattern;
 mod search;
 
 use crate::Extension;
-use crate::calls::{invalid_parameter_error, scalar, stored_text};
+use crate::calls::{decode_stored_text, invalid_parameter_error, scalar};
 use crate::definition::{COMPARISON_OPERATORS, ExtensionDefinition};
 use pattern::{Lquery, Scanner};
 use redoubt_error::{PgError, PgResult, code};
@@ -35,7 +35,7 @@ static LTREE: ExtensionType = ExtensionType {
         recv: |bytes, _, env| recv(&LTREE, bytes, env),
         send,
     },
-    subscript: None,
+    subscript_handler: None,
     to_json: None,
 };
 
@@ -47,7 +47,7 @@ static LQUERY: ExtensionType = ExtensionType {
         recv: |bytes, _, env| recv(&LQUERY, bytes, env),
         send,
     },
-    subscript: None,
+    subscript_handler: None,
     to_json: None,
 };
 
@@ -61,7 +61,7 @@ static LTXTQUERY: ExtensionType = ExtensionType {
         recv: |bytes, _, env| recv(&LTXTQUERY, bytes, env),
         send,
     },
-    subscript: None,
+    subscript_handler: None,
     to_json: None,
 };
 
@@ -106,17 +106,18 @@ fn define_objects(x: &mut ExtensionDefinition) {
             common_ancestor(args)
         });
     }
-    x.function("ltree_addltree(ltree, ltree) ltree", scalar!(|a: Path, b: Path| a.concat(b))).operator("||");
+    x.function("ltree_addltree(ltree, ltree) ltree", scalar!(|a: Path, b: Path| a.concat(b)))
+        .define_operator("||");
     x.function(
         "ltree_addtext(ltree, text) ltree",
         scalar!(ctx, |a: Path, b: &str| a.concat(Path::parse(b, ctx.env)?)),
     )
-    .operator("||");
+    .define_operator("||");
     x.function(
         "ltree_textadd(text, ltree) ltree",
         scalar!(ctx, |a: &str, b: Path| Path::parse(a, ctx.env)?.concat(b)),
     )
-    .operator("||");
+    .define_operator("||");
     search::define_objects(x);
 }
 
@@ -199,7 +200,7 @@ fn check_level_count(what: &str, count: usize) -> PgResult<()> {
 
 fn to_stored_datum(value: impl ToString) -> PgResult<Datum> {
     let text = value.to_string();
-    Datum::extension(&sort_key(&text), if text.contains('-') { text.as_bytes() } else { &[] })
+    Datum::from_extension_bytes(&sort_key(&text), if text.contains('-') { text.as_bytes() } else { &[] })
 }
 
 fn sort_key(text: &str) -> Vec<u8> {
@@ -208,7 +209,7 @@ fn sort_key(text: &str) -> Vec<u8> {
 
 fn value_text(value: &Datum) -> PgResult<&str> {
     let (key, text) = value.as_extension()?;
-    stored_text(if text.is_empty() { key } else { text })
+    decode_stored_text(if text.is_empty() { key } else { text })
 }
 
 fn output(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {

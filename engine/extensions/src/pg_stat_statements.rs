@@ -70,13 +70,13 @@ fn define_objects(x: &mut ExtensionDefinition) {
     let outputs = Vec::from_iter(outputs).join(", ");
     x.declare_function(&format!("pg_stat_statements(showtext bool, {outputs}) setof record"), None)
         .volatile()
-        .view_arguments = Some("true");
+        .wrapper_view_arguments = Some("true");
     x.declare_function(
         "pg_stat_statements_info(out dealloc int8, out stats_reset timestamptz) record",
         None,
     )
     .volatile()
-    .view_arguments = Some("");
+    .wrapper_view_arguments = Some("");
     x.declare_function(
         &format!("pg_stat_statements_reset(userid oid = 0, dbid oid = 0, queryid int8 = 0{reset}"),
         None,

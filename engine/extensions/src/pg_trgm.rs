@@ -24,7 +24,7 @@ const WORD_THRESHOLD_SETTING: &str = "pg_trgm.word_similarity_threshold";
 const STRICT_THRESHOLD_SETTING: &str = "pg_trgm.strict_word_similarity_threshold";
 
 /// The approximate memory needed to split a word into trigrams, per byte of the word.
-const MEMORY_PER_WORD_BYTE: usize = 16;
+const MEMORY_BYTES_PER_INPUT_BYTE: usize = 16;
 
 /// Three ASCII characters, or the hash of three characters that are not all ASCII.
 type Trigram = [u8; 3];
@@ -53,14 +53,14 @@ fn define_objects(x: &mut ExtensionDefinition) {
     .operator_with_commutator("<->", "<->");
     define_word_similarity::<false>(x, "word_similarity", ["<%", "%>"], ["<<->", "<->>"]);
     define_word_similarity::<true>(x, "strict_word_similarity", ["<<%", "%>>"], ["<<<->", "<->>>"]);
-    x.key_type("gtrgm");
+    x.placeholder_key_type("gtrgm");
     x.gin_class("gin_trgm_ops", "text", &search::TRIGRAM_TERMS_CLASS)
         .with_key_type("int4")
-        .not_default()
+        .mark_non_default()
         .with_operators(search::OPERATORS);
     x.gist_class("gist_trgm_ops", "text", &gist::TRIGRAM_GIST_CLASS)
         .with_key_type("gtrgm")
-        .not_default()
+        .mark_non_default()
         .with_operators(search::OPERATORS);
 }
 
@@ -108,7 +108,7 @@ fn meets_threshold(ctx: &CallContext<'_>, similarity: f32, threshold: &str) -> P
     Ok(f64::from(similarity) >= ctx.env.real_parameter(threshold)?)
 }
 
-fn words(text: &str, letters: CtypeRules) -> impl Iterator<Item = &str> {
+fn split_words(text: &str, letters: CtypeRules) -> impl Iterator<Item = &str> {
     text.split(move |c| !letters.is_alphanumeric(c)).filter(|word| !word.is_empty())
 }
 
@@ -136,8 +136,8 @@ fn trigrams(text: &str, letters: CtypeRules) -> PgResult<Vec<Trigram>> {
     /// list short, because even a long text has few distinct trigrams.
     const MAX_UNSORTED_TRIGRAMS: usize = 1 << 16;
     let (mut all, mut sorted) = (Vec::new(), 0);
-    for word in words(text, letters) {
-        memory::check_allocation(word.len() * MEMORY_PER_WORD_BYTE)?;
+    for word in split_words(text, letters) {
+        memory::check_allocation(word.len() * MEMORY_BYTES_PER_INPUT_BYTE)?;
         for piece in trigrams_of_part(word, true, true).chunks(MAX_UNSORTED_TRIGRAMS) {
             all.extend_from_slice(piece);
             if all.len() >= 2 * sorted + MAX_UNSORTED_TRIGRAMS {
@@ -201,7 +201,7 @@ fn word_similarity(ctx: &CallContext<'_>, sought: &str, text: &str, strict: bool
     let (sought, distinct) = (trigrams(sought, letters)?, trigrams(text, letters)?);
     memory::check_allocation(text.len() * size_of::<TrigramOccurrence>())?;
     let mut sequence = Vec::new();
-    for word in words(text, letters).map(|word| trigrams_of_part(word, true, true)) {
+    for word in split_words(text, letters).map(|word| trigrams_of_part(word, true, true)) {
         for (at, trigram) in word.iter().enumerate() {
             if sequence.len() % 4096 == 4095 {
                 interrupts::check()?;

@@ -48,7 +48,7 @@ const TEXT_ONLY_IO: TypeIo = TypeIo {
 };
 
 static WIDGET_TYPE: ExtensionType =
-    ExtensionType { name: "widget", io: TEXT_ONLY_IO, subscript: None, to_json: None };
+    ExtensionType { name: "widget", io: TEXT_ONLY_IO, subscript_handler: None, to_json: None };
 
 static CITY_BUDGET_TYPE: ExtensionType = ExtensionType {
     name: "city_budget",
@@ -57,7 +57,7 @@ static CITY_BUDGET_TYPE: ExtensionType = ExtensionType {
         output: |value, env, out| io::output(value, types::TEXT, env, out),
         ..TEXT_ONLY_IO
     },
-    subscript: None,
+    subscript_handler: None,
     to_json: None,
 };
 
@@ -107,7 +107,7 @@ fn write_widget(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
         out.extend(format!("({},{},{radius})", centre.x, centre.y).bytes());
         return Ok(());
     }
-    Err(value.mismatch("widget"))
+    Err(value.type_mismatch_error("widget"))
 }
 
 /// Parses a `city_budget`. Omitted numbers are 0.

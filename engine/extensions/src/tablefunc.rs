@@ -93,7 +93,7 @@ fn result_row<'t>(
         desc.attrs.iter().zip(texts.into_iter().chain(std::iter::repeat(&None))).map(|(column, text)| {
             match text {
                 Some(text) => io::input(column.type_oid, column.typmod, text, ctx.env),
-                None => io::null_input(column.type_oid, ctx.env),
+                None => io::domain_checked_null(column.type_oid, ctx.env),
             }
         });
     Ok(build_record(ctx.result_type, desc, fields.collect::<PgResult<_>>()?))

@@ -53,7 +53,7 @@ fn uuid_with_version(version: u8, mut bytes: [u8; 16]) -> Datum {
 }
 
 fn name_based_uuid<D: Digest>(version: u8, space: &Datum, name: &str) -> PgResult<Datum> {
-    let Datum::Uuid(space) = space else { return Err(space.mismatch("uuid")) };
+    let Datum::Uuid(space) = space else { return Err(space.type_mismatch_error("uuid")) };
     let hash = D::new().chain_update(space).chain_update(name).finalize();
     Ok(uuid_with_version(version, std::array::from_fn(|at| hash[at])))
 }

@@ -11,12 +11,12 @@ mod value;
 use crate::Extension;
 use crate::calls::{build_array, call_built_in, invalid_parameter_error, non_null_elements, scalar};
 use crate::definition::{COMPARISON_OPERATORS, ExtensionDefinition};
-use distance::Bits;
+use distance::BitStringRef;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::extension::{ExtensionSymbol, ExtensionType, FromDatum};
 use redoubt_functions::{ArrayValue, CallContext, Datum, Env, ScalarFn, io, types};
-use sparse::Sparse;
-use value::{Dense, DimensionLimit, HalfVector, Vector, check_typmod_dimensions, data_exception};
+use sparse::SparseVector;
+use value::{DenseVector, DimensionLimit, HalfVector, Vector, check_typmod_dimensions, data_exception};
 
 pub(crate) const EXTENSION: Extension = Extension {
     name: "vector",
@@ -27,11 +27,11 @@ pub(crate) const EXTENSION: Extension = Extension {
 };
 
 static VECTOR: ExtensionType =
-    ExtensionType { name: "vector", io: Vector::IO_FUNCTIONS, subscript: None, to_json: None };
+    ExtensionType { name: "vector", io: Vector::IO_FUNCTIONS, subscript_handler: None, to_json: None };
 static HALFVEC: ExtensionType =
-    ExtensionType { name: "halfvec", io: HalfVector::IO_FUNCTIONS, subscript: None, to_json: None };
+    ExtensionType { name: "halfvec", io: HalfVector::IO_FUNCTIONS, subscript_handler: None, to_json: None };
 static SPARSEVEC: ExtensionType =
-    ExtensionType { name: "sparsevec", io: sparse::IO_FUNCTIONS, subscript: None, to_json: None };
+    ExtensionType { name: "sparsevec", io: sparse::IO_FUNCTIONS, subscript_handler: None, to_json: None };
 
 /// Returns an implementation that only raises an error, if `symbol` is one of the old typmod input symbols of `halfvec`
 /// and `sparsevec`. Earlier releases declared these types without the casts that enforce a column's dimensions.
@@ -45,24 +45,30 @@ pub(crate) fn stub_for_outdated_symbol(symbol: &str) -> Option<ExtensionSymbol> 
 }
 
 fn define_objects(x: &mut ExtensionDefinition) {
-    x.has_objects_added_later = true;
+    x.may_have_missing_objects = true;
     define_dense::<false>(x, &VECTOR);
     define_dense::<true>(x, &HALFVEC);
     x.function(
         "vector_to_halfvec(vector, int4, bool) halfvec",
-        scalar!(|v: Vector, typmod: i32| Dense::<true>(v.0).into_datum_for_typmod(typmod)),
+        scalar!(|v: Vector, typmod: i32| DenseVector::<true>(v.0).into_datum_for_typmod(typmod)),
     )
     .implicit_cast();
     x.function(
         "halfvec_to_vector(halfvec, int4, bool) vector",
-        scalar!(|v: HalfVector, typmod: i32| Dense::<false>(v.0).into_datum_for_typmod(typmod)),
+        scalar!(|v: HalfVector, typmod: i32| DenseVector::<false>(v.0).into_datum_for_typmod(typmod)),
     )
     .assignment_cast();
     define_sparse(x);
-    x.function("hamming_distance(bit, bit) float8", scalar!(|a: Bits<'_>, b: Bits<'_>| a.hamming(b)))
-        .operator_with_commutator("<~>", "<~>");
-    x.function("jaccard_distance(bit, bit) float8", scalar!(|a: Bits<'_>, b: Bits<'_>| a.jaccard(b)))
-        .operator_with_commutator("<%>", "<%>");
+    x.function(
+        "hamming_distance(bit, bit) float8",
+        scalar!(|a: BitStringRef<'_>, b: BitStringRef<'_>| a.hamming(b)),
+    )
+    .operator_with_commutator("<~>", "<~>");
+    x.function(
+        "jaccard_distance(bit, bit) float8",
+        scalar!(|a: BitStringRef<'_>, b: BitStringRef<'_>| a.jaccard(b)),
+    )
+    .operator_with_commutator("<%>", "<%>");
     operator_classes::define_objects(x);
 }
 
@@ -93,21 +99,21 @@ fn define_dense<const HALF: bool>(x: &mut ExtensionDefinition, code: &'static Ex
         x,
         code,
         scalar!(ctx, |words: &ArrayValue| parse_type_modifier(
-            Dense::<HALF>::DIMENSION_LIMIT,
+            DenseVector::<HALF>::DIMENSION_LIMIT,
             words,
             ctx.env
         )),
         scalar!(|v: &Datum, typmod: i32| check_typmod_dimensions(
             typmod,
-            Dense::<HALF>::from_datum(v)?.0.len()
+            DenseVector::<HALF>::from_datum(v)?.0.len()
         )
         .map(|()| v.clone())),
-        scalar!(ctx, |list: &ArrayValue, typmod: i32| Dense::<HALF>(array_to_floats(ctx, list)?)
+        scalar!(ctx, |list: &ArrayValue, typmod: i32| DenseVector::<HALF>(array_to_floats(ctx, list)?)
             .into_datum_for_typmod(typmod)),
     );
     let to_array = x.function(
         &format!("{name}_to_float4({name}, int4, bool) float4[]"),
-        scalar!(|v: Dense<HALF>| build_array(types::FLOAT4, v.0)),
+        scalar!(|v: DenseVector<HALF>| build_array(types::FLOAT4, v.0)),
     );
     if HALF {
         to_array.assignment_cast();
@@ -116,15 +122,17 @@ fn define_dense<const HALF: bool>(x: &mut ExtensionDefinition, code: &'static Ex
     }
     x.function(
         &format!("{name}_to_sparsevec({name}, int4, bool) sparsevec"),
-        scalar!(|v: Dense<HALF>, typmod: i32| Sparse::from_dense(v.0)?.into_datum_for_typmod(typmod)),
+        scalar!(
+            |v: DenseVector<HALF>, typmod: i32| SparseVector::from_dense(v.0)?.into_datum_for_typmod(typmod)
+        ),
     )
     .implicit_cast();
     x.function(
         &format!("sparsevec_to_{name}(sparsevec, int4, bool) {name}"),
-        scalar!(|v: Sparse, typmod: i32| v.to_dense::<HALF>()?.into_datum_for_typmod(typmod)),
+        scalar!(|v: SparseVector, typmod: i32| v.to_dense::<HALF>()?.into_datum_for_typmod(typmod)),
     )
     .assignment_cast();
-    distance::define_objects::<Dense<HALF>>(x, name);
+    distance::define_objects::<DenseVector<HALF>>(x, name);
     dense::define_objects::<HALF>(x);
 }
 
@@ -133,13 +141,13 @@ fn define_sparse(x: &mut ExtensionDefinition) {
         x,
         &SPARSEVEC,
         scalar!(ctx, |words: &ArrayValue| parse_type_modifier(sparse::DIMENSION_LIMIT, words, ctx.env)),
-        scalar!(|v: Sparse, typmod: i32| v.into_datum_for_typmod(typmod)),
-        scalar!(ctx, |list: &ArrayValue, typmod: i32| Sparse::from_dense(array_to_floats(ctx, list)?)?
+        scalar!(|v: SparseVector, typmod: i32| v.into_datum_for_typmod(typmod)),
+        scalar!(ctx, |list: &ArrayValue, typmod: i32| SparseVector::from_dense(array_to_floats(ctx, list)?)?
             .into_datum_for_typmod(typmod)),
     );
-    distance::define_objects::<Sparse>(x, "sparsevec");
-    x.function("l2_norm(sparsevec) float8", scalar!(|v: Sparse| v.norm()));
-    x.function("l2_normalize(sparsevec) sparsevec", scalar!(|v: Sparse| v.normalized()));
+    distance::define_objects::<SparseVector>(x, "sparsevec");
+    x.function("l2_norm(sparsevec) float8", scalar!(|v: SparseVector| v.norm()));
+    x.function("l2_normalize(sparsevec) sparsevec", scalar!(|v: SparseVector| v.normalized()));
 }
 
 fn parse_type_modifier(

@@ -4,7 +4,7 @@ use redoubt_version::PostgresVersion::{self, V18};
 
 /// The later versions of built-in extensions, as (extension, PostgreSQL version that introduced it, extension version).
 /// The rows of each extension are in ascending order.
-const LATER_VERSIONS: &[(&str, PostgresVersion, &str)] = &[
+const LATER_EXTENSION_VERSIONS: &[(&str, PostgresVersion, &str)] = &[
     ("amcheck", V18, "1.5"),
     ("btree_gist", V18, "1.8"),
     ("citext", V18, "1.8"),
@@ -24,7 +24,7 @@ const LATER_VERSIONS: &[(&str, PostgresVersion, &str)] = &[
 /// Returns, in ascending order, the versions of an extension that are available in this cluster, omitting its first
 /// version.
 pub fn later_versions(extension: &str) -> impl Iterator<Item = &'static str> {
-    let rows = LATER_VERSIONS
+    let rows = LATER_EXTENSION_VERSIONS
         .iter()
         .filter(move |(name, since, _)| *name == extension && *since <= PostgresVersion::current());
     rows.map(|(.., version)| *version)
@@ -32,7 +32,7 @@ pub fn later_versions(extension: &str) -> impl Iterator<Item = &'static str> {
 
 /// Returns the PostgreSQL version that introduced the given version of an extension.
 pub(crate) fn introducing_postgres_version(extension: &str, version: &str) -> PostgresVersion {
-    LATER_VERSIONS
+    LATER_EXTENSION_VERSIONS
         .iter()
         .find(|row| (row.0, row.2) == (extension, version))
         .map_or(PostgresVersion::ALL[0], |row| row.1)

@@ -2,7 +2,7 @@
 //! that turns plain typed functions into registry entries.
 
 use crate::limits::reserve_for_datum;
-use crate::memory::reserve_for_copies_of;
+use crate::memory::reserve_memory_for_copies;
 use crate::numeric::Numeric;
 use crate::{ArrayValue, Datum, Interval, Oid, RecordValue, TimeTz};
 use redoubt_error::{PgError, PgResult};
@@ -217,15 +217,18 @@ impl<T: IntoDatum> IntoDatum for PgResult<T> {
 #[inline]
 pub fn arg<'a, T: FromDatum<'a>>(args: &'a [Datum], index: usize) -> PgResult<T> {
     if let Some(datum) = args.get(index).filter(|_| !T::IS_SMALL) {
-        reserve_for_copies_of(datum)?;
+        reserve_memory_for_copies(datum)?;
     }
-    arg_in_place(args, index)
+    arg_without_reserving_memory(args, index)
 }
 
 /// Reads an argument without reserving memory for copies of it. A SQL function that reads an argument this way must
 /// itself reserve memory for any copy that it makes.
 #[inline]
-pub(crate) fn arg_in_place<'a, T: FromDatum<'a>>(args: &'a [Datum], index: usize) -> PgResult<T> {
+pub(crate) fn arg_without_reserving_memory<'a, T: FromDatum<'a>>(
+    args: &'a [Datum],
+    index: usize,
+) -> PgResult<T> {
     match args.get(index) {
         Some(datum) => T::from_datum(datum),
         None => Err(missing_argument_error(index)),
@@ -241,7 +244,7 @@ fn missing_argument_error(index: usize) -> PgError {
 ///
 /// Each line is `"prosrc" = function(argument count)`, or `= function(ctx, argument count)` when the function takes the
 /// call context first, or `= function` when it is a `ScalarFn` itself. `(in_place, 0 1)` lists the positions of
-/// arguments that are read by [`arg_in_place`].
+/// arguments that are read by [`arg_without_reserving_memory`].
 macro_rules! builtins {
     ($($name:literal = $function:path $(: $arity:tt)?;)*) => {
         /// This module's functions by `pg_proc.prosrc`.

@@ -424,7 +424,7 @@ builtins! {
 mod tests {
     use super::*;
 
-    fn text(value: &BitString) -> String {
+    fn bits_to_text(value: &BitString) -> String {
         (0..value.len()).map(|at| if value.get(at) { '1' } else { '0' }).collect()
     }
 
@@ -449,7 +449,7 @@ mod tests {
             (from_integer(44, 70).unwrap(), &format!("{:070b}", 44)),
             (set_bit(&parse_bits("0101"), 0, 1).unwrap(), "1101"),
         ] {
-            assert_eq!(text(&found), expected);
+            assert_eq!(bits_to_text(&found), expected);
         }
         assert_eq!(position(&parse_bits("0101011"), &parse_bits("11")).unwrap(), 6);
         assert_eq!(position(&parse_bits("0101011"), &parse_bits("")).unwrap(), 1);

@@ -90,7 +90,7 @@ fn bool_text(value: bool) -> &'static str {
     if value { "true" } else { "false" }
 }
 
-fn char_text(value: CharArg) -> PgResult<String> {
+fn char_to_text(value: CharArg) -> PgResult<String> {
     let mut out = Vec::new();
     char_output(value.0, &mut out);
     crate::io::into_string(out)
@@ -154,8 +154,8 @@ builtins! {
     "chargt" = op::gt::<CharArg>: 2;
     "charge" = op::ge::<CharArg>: 2;
     "btcharcmp" = char_cmp: 2;
-    "char_text" = char_text: 1;
-    "char_bpchar" = char_text: 1;
+    "char_text" = char_to_text: 1;
+    "char_bpchar" = char_to_text: 1;
     "text_char" = text_to_char: 1;
     "chartoi4" = char_to_int4: 1;
     "i4tochar" = int4_to_char: 1;

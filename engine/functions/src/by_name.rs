@@ -14,7 +14,7 @@ fn deserialize_by_name<'de, D: Deserializer<'de>, T>(
 /// Serializes a built-in function as its `pg_proc.prosrc`.
 pub mod function {
     use super::*;
-    use crate::{ScalarFn, builtin};
+    use crate::{ScalarFn, find_builtin_by_prosrc};
 
     /// Writes the function's name.
     ///
@@ -30,7 +30,7 @@ pub mod function {
     /// # Errors
     /// Fails if the name is unknown.
     pub fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<ScalarFn, D::Error> {
-        deserialize_by_name(input, builtin)
+        deserialize_by_name(input, find_builtin_by_prosrc)
     }
 }
 

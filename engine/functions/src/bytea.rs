@@ -24,7 +24,7 @@ pub(crate) static BYTEA_IO: TypeIo = TypeIo {
                 hex_encode(bytes, out);
             }
             ByteaOutput::Escape => {
-                crate::memory::reserve_for_copies(bytes.len())?;
+                crate::memory::reserve_memory_for_copying(bytes.len())?;
                 write_escaped(bytes, out);
             }
         }

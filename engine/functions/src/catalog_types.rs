@@ -87,8 +87,8 @@ fn parse_acl_item(text: &str, env: &dyn Env) -> PgResult<String> {
     let end = letters.find(|c: char| !c.is_ascii_alphabetic() && c != '*').unwrap_or(letters.len());
     let (letters, rest) = letters.split_at(end);
     if letters.chars().any(|c| c != '*' && !PRIVILEGE_LETTERS.contains(c)) {
-        let listed =
-            Behavior::MaintainPrivilege.choose(PRIVILEGE_LETTERS, PRIVILEGE_LETTERS.trim_end_matches('m'));
+        let listed = Behavior::MaintainPrivilege
+            .select_if_enabled(PRIVILEGE_LETTERS, PRIVILEGE_LETTERS.trim_end_matches('m'));
         return Err(syntax_error(&format!("invalid mode character: must be one of \"{listed}\"")));
     }
     let (grantor, rest) = match rest.strip_prefix('/') {

@@ -15,9 +15,9 @@ pub(crate) mod search;
 pub use collator::{Collator, CollatorVersion};
 pub use locale::{builtin_locale, language_tag};
 pub use nested_domains::{nests_bpchar_or_oidvector_domain, normalize_nested_domains};
-pub use ops::{greatest, least, to_collated_form};
+pub use ops::{greatest, least, to_sort_key_form};
 
-use crate::text::bpchar_key;
+use crate::text::trim_bpchar_padding;
 use crate::text::unicode::CtypeRules;
 use crate::{ArrayValue, CallContext, Datum, Env, Oid, RecordValue, TupleDesc, compare, key, types};
 use redoubt_error::{PgError, PgResult, code};
@@ -38,7 +38,7 @@ pub const C_OID: Oid = 950;
 /// language's rules.
 pub const EN_US_OIDS: [Oid; 2] = [16010, 16011];
 /// A placeholder for the collation of an expression whose inputs have conflicting collations. It is never stored.
-pub const INDETERMINATE_OID: Oid = Oid::MAX;
+pub const INDETERMINATE_COLLATION_OID: Oid = Oid::MAX;
 
 /// Whether a collation can be resolved without a catalog lookup. That is true of OID 0 (no collation), the database's
 /// collation, `"C"`, `"POSIX"` and `ucs_basic`.
@@ -115,7 +115,7 @@ impl Collation {
     }
 
     pub(crate) fn for_call(ctx: &CallContext<'_>, purpose: &str) -> PgResult<Collation> {
-        if ctx.collation == INDETERMINATE_OID {
+        if ctx.collation == INDETERMINATE_COLLATION_OID {
             Err(indeterminate_collation_error(purpose))
         } else {
             ctx.env.collation(ctx.collation)
@@ -165,11 +165,11 @@ impl Collation {
 /// Returns the collator that orders strings under a collation, or `None` for code point order.
 ///
 /// # Errors
-/// `42P22` for [`INDETERMINATE_OID`]. Also fails if the catalog cannot be read.
+/// `42P22` for [`INDETERMINATE_COLLATION_OID`]. Also fails if the catalog cannot be read.
 pub fn ordering_collator(env: &dyn Env, collation: Oid) -> PgResult<Option<&'static Collator>> {
     match collation {
         0 | C_OID => Ok(None),
-        INDETERMINATE_OID => Err(indeterminate_collation_error("string comparison")),
+        INDETERMINATE_COLLATION_OID => Err(indeterminate_collation_error("string comparison")),
         _ => Ok(env.collation(collation)?.collator),
     }
 }
@@ -242,7 +242,7 @@ type FieldCollatorFn<'a> = &'a dyn Fn(Oid) -> PgResult<Option<&'static Collator>
 
 impl ValueOrder {
     /// Returns the ordering of a type that compares strings by code point.
-    pub const fn code_point(type_oid: Oid) -> ValueOrder {
+    pub const fn by_code_point(type_oid: Oid) -> ValueOrder {
         ValueOrder { type_oid, collator: None }
     }
 
@@ -263,7 +263,7 @@ impl ValueOrder {
             {
                 collator.compare(a, b)
             }
-            _ => compare::cmp(self.type_oid, &self.collated_form(a), &self.collated_form(b)),
+            _ => compare::cmp(self.type_oid, &self.to_sort_key_form(a), &self.to_sort_key_form(b)),
         }
     }
 
@@ -306,7 +306,7 @@ impl ValueOrder {
     /// Returns the collated form of a value, in which each string is replaced by its sort key. Comparing collated forms
     /// without a collator gives the same order as comparing the original values with `self`.
     #[inline]
-    pub fn collated_form(self, value: &Datum) -> Cow<'_, Datum> {
+    pub fn to_sort_key_form(self, value: &Datum) -> Cow<'_, Datum> {
         if self.collator.is_none() {
             return Cow::Borrowed(value);
         }
@@ -327,7 +327,7 @@ impl ValueOrder {
     }
 
     pub(crate) fn strip_padding(self, text: &str) -> &str {
-        if self.type_oid == types::BPCHAR { bpchar_key(text) } else { text }
+        if self.type_oid == types::BPCHAR { trim_bpchar_padding(text) } else { text }
     }
 
     fn compare_nested(
@@ -339,9 +339,9 @@ impl ValueOrder {
     ) -> PgResult<Ordering> {
         match (a, b) {
             (Datum::Record(a), Datum::Record(b)) => {
-                let (of_a, of_b) = (declared_desc(env, a), declared_desc(env, b));
+                let (of_a, of_b) = (declared_tuple_desc(env, a), declared_tuple_desc(env, b));
                 for (at, ((left, x), (right, y))) in
-                    live_fields(&of_a, a).zip(live_fields(&of_b, b)).enumerate()
+                    undropped_fields(&of_a, a).zip(undropped_fields(&of_b, b)).enumerate()
                 {
                     if !have_same_representation(x, y) {
                         return Err(dissimilar_columns_error(env, [left.type_oid, right.type_oid], at + 1));
@@ -353,7 +353,7 @@ impl ValueOrder {
                         return Ok(order);
                     }
                 }
-                Ok(live_fields(&of_a, a).count().cmp(&live_fields(&of_b, b).count()))
+                Ok(undropped_fields(&of_a, a).count().cmp(&undropped_fields(&of_b, b).count()))
             }
             (Datum::Array(a), Datum::Array(b)) if compare::have_incomparable_elements(a, b) => {
                 Err(PgError::new(code::DATATYPE_MISMATCH, "cannot compare arrays of different element types"))
@@ -374,7 +374,7 @@ impl ValueOrder {
                 Ok(a.elems.len().cmp(&b.elems.len()).then(shapes))
             }
             (Datum::Text(x), Datum::Text(y)) if x.ends_with(' ') || y.ends_with(' ') => {
-                Ok(self.for_component(env)?.compare(a, b))
+                Ok(self.for_element_or_field(env)?.compare(a, b))
             }
             (Datum::Jsonb(a), Datum::Jsonb(b)) => Ok(a.compare_collated(b, jsonb_collator(env)?)),
             _ => Ok(self.compare(a, b)),
@@ -393,9 +393,9 @@ impl ValueOrder {
             (Datum::Text(text), _)
                 if let Some(env) = env
                     && text.ends_with(' ')
-                    && self.for_component(env)? != self =>
+                    && self.for_element_or_field(env)? != self =>
             {
-                Some(self.collated_form(&Datum::text(bpchar_key(text))).into_owned())
+                Some(self.to_sort_key_form(&Datum::text(trim_bpchar_padding(text))).into_owned())
             }
             (Datum::Text(text), Some(collator)) => {
                 Some(Datum::Bytea(collator.sort_key(self.strip_padding(text)).into()))
@@ -426,7 +426,7 @@ impl ValueOrder {
             }
             (Datum::Record(record), _) => {
                 let mut new = None;
-                let desc = env.map_or(Cow::Borrowed(&record.desc), |env| declared_desc(env, record));
+                let desc = env.map_or(Cow::Borrowed(&record.desc), |env| declared_tuple_desc(env, record));
                 let fields = desc.attrs.iter().zip(&record.fields).enumerate();
                 for (live, (at, (attr, field))) in fields.filter(|(_, (attr, _))| !attr.dropped).enumerate() {
                     let collator = if env.is_some() {
@@ -494,13 +494,13 @@ fn is_record_or_array(value: &Datum) -> bool {
 
 /// Returns the column descriptions that a row's type declares. The row's own descriptor is not enough, because a stored
 /// row does not record its fields' collations.
-pub(crate) fn declared_desc<'r>(env: &dyn Env, record: &'r RecordValue) -> Cow<'r, TupleDesc> {
+pub(crate) fn declared_tuple_desc<'r>(env: &dyn Env, record: &'r RecordValue) -> Cow<'r, TupleDesc> {
     let of_type =
         (record.type_oid != types::RECORD).then(|| env.composite_desc(record.type_oid).ok()).flatten();
     of_type.filter(|desc| desc.len() >= record.fields.len()).map_or(Cow::Borrowed(&record.desc), Cow::Owned)
 }
 
-fn live_fields<'r>(
+fn undropped_fields<'r>(
     desc: &'r TupleDesc,
     record: &'r RecordValue,
 ) -> impl Iterator<Item = (&'r crate::Attribute, &'r Datum)> {
@@ -511,7 +511,7 @@ impl CallContext<'_> {
     /// Returns the ordering of a type's values under the call's collation.
     pub(crate) fn value_order(&self, type_oid: Oid) -> PgResult<ValueOrder> {
         ValueOrder { type_oid, collator: collator_for_type(self.env, type_oid, self.collation)? }
-            .for_component(self.env)
+            .for_element_or_field(self.env)
     }
 
     /// Like [`CallContext::value_order`], for callers that only test equality. The result has a collator only if the
@@ -519,6 +519,6 @@ impl CallContext<'_> {
     #[inline]
     pub(crate) fn value_order_for_equality(&self, type_oid: Oid) -> PgResult<ValueOrder> {
         ValueOrder { type_oid, collator: equality_collator(self.env, self.collation)? }
-            .for_component(self.env)
+            .for_element_or_field(self.env)
     }
 }

@@ -1,6 +1,6 @@
 //! Comparison, equality and hashing by each type's default operator class, in the C collation.
 
-use crate::text::bpchar_key;
+use crate::text::trim_bpchar_padding;
 use crate::{Datum, Interval, Oid, types};
 use redoubt_error::{PgError, PgResult, code};
 use std::cmp::Ordering;
@@ -16,7 +16,7 @@ pub fn cmp(type_oid: Oid, a: &Datum, b: &Datum) -> Ordering {
         (Datum::Int4(a), Datum::Int4(b)) => a.cmp(b),
         (Datum::Int8(a), Datum::Int8(b)) => a.cmp(b),
         (Datum::Text(a), Datum::Text(b)) if type_oid == types::BPCHAR => {
-            bpchar_key(a).as_bytes().cmp(bpchar_key(b).as_bytes())
+            trim_bpchar_padding(a).as_bytes().cmp(trim_bpchar_padding(b).as_bytes())
         }
         (Datum::Text(a), Datum::Text(b)) => a.as_bytes().cmp(b.as_bytes()),
         (Datum::Null, Datum::Null) => Ordering::Equal,
@@ -60,8 +60,8 @@ fn cmp_slow_path(type_oid: Oid, a: &Datum, b: &Datum) -> Ordering {
         // These types have no ordering in SQL, but the planner tests whether two constants are identical.
         (Datum::JsonPath(a), Datum::JsonPath(b)) => a.to_string().cmp(&b.to_string()),
         (Datum::Geometry(a), Datum::Geometry(b)) => a.bitwise_key().cmp(&b.bitwise_key()),
-        (Datum::TsVector(a), Datum::TsVector(b)) => a.order(b),
-        (Datum::TsQuery(a), Datum::TsQuery(b)) => a.order(b),
+        (Datum::TsVector(a), Datum::TsVector(b)) => a.compare(b),
+        (Datum::TsQuery(a), Datum::TsQuery(b)) => a.compare(b),
         (Datum::Array(a), Datum::Array(b)) if type_oid == types::OIDVECTOR => {
             a.elems.len().cmp(&b.elems.len()).then_with(|| cmp_elems(types::OID, &a.elems, &b.elems))
         }
@@ -91,6 +91,18 @@ pub fn eq(type_oid: Oid, a: &Datum, b: &Datum) -> bool {
         (Datum::Text(a), Datum::Text(b)) if type_oid != types::BPCHAR || a.len() == b.len() => a == b,
         _ => cmp(type_oid, a, b).is_eq(),
     }
+}
+
+/// Whether two byte strings are equal. For short strings this is faster than `==`, which calls `memcmp`.
+#[inline(always)]
+pub fn eq_bytes(a: &[u8], b: &[u8]) -> bool {
+    // The first and last words overlap, and together cover the string.
+    a.len() == b.len()
+        && match a.len() {
+            8..=16 => a.last_chunk::<8>() == b.last_chunk() && a.first_chunk::<8>() == b.first_chunk(),
+            4..8 => a.last_chunk::<4>() == b.last_chunk() && a.first_chunk::<4>() == b.first_chunk(),
+            _ => a == b,
+        }
 }
 
 /// Checks that a type's values can be compared, for functions over elements of any type.
@@ -239,7 +251,7 @@ pub fn hash<H: Hasher>(type_oid: Oid, datum: &Datum, state: &mut H) {
         Datum::Inet(value) => state.write_u64(value.hash(crate::hash::HashWidth::Bits64(0))),
         Datum::Enum(value) => state.write_u32(value.oid),
         Datum::Numeric(value) => value.hash(state),
-        Datum::Text(value) if type_oid == types::BPCHAR => bpchar_key(value).hash(state),
+        Datum::Text(value) if type_oid == types::BPCHAR => trim_bpchar_padding(value).hash(state),
         Datum::Text(value) => value.hash(state),
         Datum::Bytea(value) => value.hash(state),
         Datum::Extension { key_bytes, bytes } => bytes[..*key_bytes as usize].hash(state),
@@ -280,7 +292,7 @@ fn float_bits(value: f64) -> u64 {
 /// Generic comparison functions for Rust types whose ordering matches PostgreSQL's.
 pub(crate) mod generic {
     /// Converts an ordering to -1, 0 or 1, as B-tree support functions return it.
-    pub(crate) fn sign(order: std::cmp::Ordering) -> i32 {
+    pub(crate) fn ordering_to_int(order: std::cmp::Ordering) -> i32 {
         order as i32
     }
 
@@ -309,7 +321,7 @@ pub(crate) mod generic {
     }
 
     pub(crate) fn cmp<T: Ord>(a: T, b: T) -> i32 {
-        sign(a.cmp(&b))
+        ordering_to_int(a.cmp(&b))
     }
 
     pub(crate) fn larger<T: PartialOrd>(a: T, b: T) -> T {
@@ -345,13 +357,26 @@ pub(crate) mod generic {
     }
 
     pub(crate) fn cmp_as<A: Into<W>, B: Into<W>, W: Ord>(a: A, b: B) -> i32 {
-        sign(a.into().cmp(&b.into()))
+        ordering_to_int(a.into().cmp(&b.into()))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn eq_bytes_finds_a_difference_at_any_position() {
+        for len in 0..20 {
+            let bytes = vec![7; len];
+            assert!(eq_bytes(&bytes, &bytes.clone()) && !eq_bytes(&bytes, &vec![7; len + 1]));
+            for at in 0..len {
+                let mut other = bytes.clone();
+                other[at] = 8;
+                assert!(!eq_bytes(&bytes, &other), "byte {at} of {len}");
+            }
+        }
+    }
 
     /// Checks that comparing values of a type without an ordering does not panic. The planner compares constants of
     /// every type.

@@ -160,11 +160,11 @@ impl Datum {
     /// `54001` when anonymous rows nest too deeply.
     #[inline]
     pub fn check_nesting(&self) -> PgResult<()> {
-        self.anonymous_record_children().map_or(Ok(()), |parts| check_nesting(parts, 1))
+        self.anonymous_record_fields_or_elements().map_or(Ok(()), |parts| check_nesting(parts, 1))
     }
 
     #[inline]
-    fn anonymous_record_children(&self) -> Option<&[Datum]> {
+    fn anonymous_record_fields_or_elements(&self) -> Option<&[Datum]> {
         match self {
             Datum::Record(record) if record.type_oid == crate::types::RECORD => Some(&record.fields),
             Datum::Array(array) if array.elem_type == crate::types::RECORD => Some(&array.elems),
@@ -177,7 +177,7 @@ fn check_nesting(parts: &[Datum], depth: usize) -> PgResult<()> {
     if depth > MAX_ROW_NESTING {
         return Err(crate::json::parse::stack_depth_error());
     }
-    parts.iter().filter_map(Datum::anonymous_record_children).try_for_each(|parts| {
+    parts.iter().filter_map(Datum::anonymous_record_fields_or_elements).try_for_each(|parts| {
         crate::interrupts::check()?;
         check_nesting(parts, depth + 1)
     })

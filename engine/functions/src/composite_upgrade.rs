@@ -14,7 +14,7 @@ impl Datum {
     /// # Errors
     /// Fails if a field cannot be converted.
     #[inline]
-    pub fn upgrade_composites(&mut self, env: &dyn Env) -> PgResult<()> {
+    pub fn convert_to_current_row_types(&mut self, env: &dyn Env) -> PgResult<()> {
         if matches!(self, Datum::Record(_) | Datum::Array(_) | Datum::Range(_) | Datum::Multirange(_))
             && self.has_outdated_composite(env)?
         {
@@ -27,7 +27,7 @@ impl Datum {
         let parts = match self {
             Datum::Array(array) if crate::builtin_type(array.elem_type).is_none() => &array.elems[..],
             Datum::Record(row) if !matches!(row.type_oid, 0 | types::RECORD) => {
-                if !row.matches_desc(&env.composite_desc(row.type_oid)?) {
+                if !row.matches_tuple_desc(&env.composite_desc(row.type_oid)?) {
                     return Ok(true);
                 }
                 &row.fields[..]
@@ -53,11 +53,13 @@ impl Datum {
                 &mut row.fields[..]
             }
             Datum::Range(range) | Datum::Multirange(range) => {
-                return Arc::make_mut(range).bounds_mut().try_for_each(|bound| bound.upgrade_composites(env));
+                return Arc::make_mut(range)
+                    .bounds_mut()
+                    .try_for_each(|bound| bound.convert_to_current_row_types(env));
             }
             _ => &mut [],
         };
-        parts.iter_mut().try_for_each(|part| part.upgrade_composites(env))
+        parts.iter_mut().try_for_each(|part| part.convert_to_current_row_types(env))
     }
 
     /// Whether the datum could be a value of this type. Only the common built-in types are checked, and for any other
@@ -116,7 +118,7 @@ impl RecordValue {
     }
 
     /// Whether the row's fields have the same types as the columns of `desc`.
-    pub fn matches_desc(&self, desc: &TupleDesc) -> bool {
+    pub fn matches_tuple_desc(&self, desc: &TupleDesc) -> bool {
         let ty = |column: &Attribute| (!column.dropped).then_some((column.type_oid, column.typmod));
         Arc::ptr_eq(&self.desc.attrs, &desc.attrs)
             || self.desc.attrs.iter().map(ty).eq(desc.attrs.iter().map(ty))

@@ -9,7 +9,7 @@ use crate::timezone::Zone;
 use crate::types::{DATE, FLOAT4, FLOAT8, TIMESTAMP, TIMESTAMPTZ};
 use crate::{Datum, Env, Oid};
 
-/// Whether [`cross_type_bounds`] can convert a value of one of these two types to search bounds of the other.
+/// Whether [`cross_type_search_bounds`] can convert a value of one of these two types to search bounds of the other.
 pub fn has_cross_type_bounds(types: [Oid; 2]) -> bool {
     [&[FLOAT4, FLOAT8][..], &[DATE, TIMESTAMP, TIMESTAMPTZ]]
         .iter()
@@ -19,7 +19,7 @@ pub fn has_cross_type_bounds(types: [Oid; 2]) -> bool {
 /// Converts `value` to bounds for searching an index of the type `type_oid`. Returns one or more bounds in ascending
 /// order, or `None` if `value` needs no conversion. Every value of that type that equals `value` is among the bounds.
 /// Values below the first bound are at most `value`, and values above the last are at least `value`.
-pub fn cross_type_bounds(value: &Datum, type_oid: Oid, env: &dyn Env) -> Option<Vec<Datum>> {
+pub fn cross_type_search_bounds(value: &Datum, type_oid: Oid, env: &dyn Env) -> Option<Vec<Datum>> {
     let locals_us = match (type_oid, value) {
         (FLOAT4, Datum::Float8(wide)) => return Some(vec![Datum::Float4(*wide as f32)]),
         (FLOAT8, Datum::Float4(narrow)) => return Some(vec![Datum::Float8(f64::from(*narrow))]),

@@ -188,16 +188,16 @@ impl Datum {
 
     /// Like [`Datum::set`], but assigns a clone of `value`.
     #[inline(always)]
-    pub fn set_copy(&mut self, value: &Datum) {
+    pub fn set_to_clone(&mut self, value: &Datum) {
         match (self, value) {
             (Datum::Int4(old), Datum::Int4(new)) => *old = *new,
             (Datum::Int8(old), Datum::Int8(new)) => *old = *new,
-            (old, new) => old.set_copy_slow(new),
+            (old, new) => old.clone_from_slow_path(new),
         }
     }
 
     #[inline(never)]
-    fn set_copy_slow(&mut self, value: &Datum) {
+    fn clone_from_slow_path(&mut self, value: &Datum) {
         match (self, value) {
             (Datum::Text(old), Datum::Text(new)) if Arc::ptr_eq(old, new) => {}
             (Datum::Text(old), Datum::Text(new)) => *old = new.clone(),
@@ -330,7 +330,7 @@ impl Datum {
 
     /// Returns the internal error for a datum whose variant does not match its declared type.
     #[cold]
-    pub fn mismatch(&self, expected: &'static str) -> PgError {
+    pub fn type_mismatch_error(&self, expected: &'static str) -> PgError {
         PgError::internal(format!("expected a datum of kind {expected}, found {}", self.variant_name()))
     }
 }
@@ -418,7 +418,7 @@ impl Datum {
     pub fn as_str(&self) -> PgResult<&str> {
         match self {
             Datum::Text(value) => Ok(value),
-            other => Err(other.mismatch("text")),
+            other => Err(other.type_mismatch_error("text")),
         }
     }
 
@@ -430,7 +430,7 @@ impl Datum {
     pub fn as_range(&self) -> PgResult<&Arc<RangeValue>> {
         match self {
             Datum::Range(value) | Datum::Multirange(value) => Ok(value),
-            other => Err(other.mismatch("range")),
+            other => Err(other.type_mismatch_error("range")),
         }
     }
 
@@ -442,7 +442,7 @@ impl Datum {
     pub fn as_bytes(&self) -> PgResult<&[u8]> {
         match self {
             Datum::Bytea(value) => Ok(value),
-            other => Err(other.mismatch("bytea")),
+            other => Err(other.type_mismatch_error("bytea")),
         }
     }
 
@@ -454,7 +454,7 @@ impl Datum {
     pub fn as_numeric(&self) -> PgResult<&Numeric> {
         match self {
             Datum::Numeric(value) => Ok(value),
-            other => Err(other.mismatch("numeric")),
+            other => Err(other.type_mismatch_error("numeric")),
         }
     }
 }

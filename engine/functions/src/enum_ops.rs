@@ -6,10 +6,10 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Leniency;
 use std::cmp::Ordering;
 
-fn order(args: &[Datum]) -> PgResult<Ordering> {
+fn compare_enum_args(args: &[Datum]) -> PgResult<Ordering> {
     match args {
         [Datum::Enum(a), Datum::Enum(b)] => Ok(compare::cmp_enum(a, b)),
-        [a, b] => Err(if matches!(a, Datum::Enum(_)) { b } else { a }.mismatch("enum")),
+        [a, b] => Err(if matches!(a, Datum::Enum(_)) { b } else { a }.type_mismatch_error("enum")),
         _ => Err(PgError::internal("enum comparison without two arguments")),
     }
 }
@@ -32,15 +32,15 @@ comparisons! {
 }
 
 fn enum_cmp(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    order(args).map(|order| Datum::Int4(order as i32))
+    compare_enum_args(args).map(|order| Datum::Int4(order as i32))
 }
 
 fn enum_larger(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(args[usize::from(order(args)?.is_le())].clone())
+    Ok(args[usize::from(compare_enum_args(args)?.is_le())].clone())
 }
 
 fn enum_smaller(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(args[usize::from(order(args)?.is_ge())].clone())
+    Ok(args[usize::from(compare_enum_args(args)?.is_ge())].clone())
 }
 
 /// Returns the enum type of a call from its argument types, because the argument values may all be NULL.
@@ -58,14 +58,14 @@ fn first_or_last_member(
 ) -> PgResult<Datum> {
     let enum_type = enum_type(ctx)?;
     if let Some(member) = pick(&ctx.env.enum_members(enum_type)?) {
-        return checked_member_datum(ctx, enum_type, *member);
+        return enum_datum_if_committed(ctx, enum_type, *member);
     }
     let name = ctx.env.type_name(enum_type, -1)?;
     Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("enum {name} contains no values")))
 }
 
-fn checked_member_datum(ctx: &CallContext<'_>, enum_type: Oid, member: EnumValue) -> PgResult<Datum> {
-    if ctx.env.rejects_leniency(Leniency::UncommittedEnumResults)
+fn enum_datum_if_committed(ctx: &CallContext<'_>, enum_type: Oid, member: EnumValue) -> PgResult<Datum> {
+    if ctx.env.strict_mode_rejects(Leniency::UncommittedEnumResults)
         && let Some(label) = ctx.env.enum_label(member.oid)?
     {
         // Looking the label up as input does raises the error for a label that is not committed yet.
@@ -88,7 +88,7 @@ fn enum_range_bounds(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let bound = |at: usize| match args.get(at) {
         None | Some(Datum::Null) => Ok(None),
         Some(Datum::Enum(member)) => Ok(Some(*member)),
-        Some(other) => Err(other.mismatch("enum")),
+        Some(other) => Err(other.type_mismatch_error("enum")),
     };
     let (lower, upper) = (bound(0)?, bound(1)?);
     let elems = ctx
@@ -97,7 +97,7 @@ fn enum_range_bounds(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         .into_iter()
         .filter(|member| lower.is_none_or(|lower| compare::cmp_enum(member, &lower).is_ge()))
         .filter(|member| upper.is_none_or(|upper| compare::cmp_enum(member, &upper).is_le()))
-        .map(|member| checked_member_datum(ctx, enum_type, member))
+        .map(|member| enum_datum_if_committed(ctx, enum_type, member))
         .collect::<PgResult<_>>()?;
     Ok(Datum::Array(ArrayValue::from_elems(enum_type, elems).into()))
 }

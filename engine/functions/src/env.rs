@@ -144,7 +144,7 @@ pub trait Env {
     fn settings(&self) -> Arc<Settings>;
 
     /// Whether the session rejects this leniency: a construct that is accepted only while `redoubt.strict` is off.
-    fn rejects_leniency(&self, leniency: Leniency) -> bool {
+    fn strict_mode_rejects(&self, leniency: Leniency) -> bool {
         leniency.is_rejected(false)
     }
 
@@ -347,7 +347,7 @@ pub trait Env {
     }
 
     /// Calls `draw` with the session's random number generator (`random`, `setseed`).
-    fn with_random(&self, draw: &mut dyn FnMut(&mut crate::random::Prng));
+    fn with_rng(&self, draw: &mut dyn FnMut(&mut crate::random::Prng));
 
     /// Fails if a cancel is pending for the session. Long loops call it periodically.
     ///

@@ -10,9 +10,11 @@ pub use crate::args::{FromDatum, IntoDatum, arg};
 pub use crate::io::TypeIo;
 pub use crate::io::binary::BinaryReader;
 pub use crate::regex::regex_is_match;
-pub use crate::regex::required_literals::{LiteralPattern, required_literal_patterns};
+pub use crate::regex::required_literals::{LiteralWildcardPattern, required_literal_patterns};
 pub use crate::text::unicode::CtypeRules;
-pub use planning::{AnalyzeFn, ImpliedCondition, Operand, SUMMARY_STAKIND, SelectivityFn, SupportFn};
+pub use planning::{
+    AnalyzeFn, EXTENSION_SUMMARY_STAKIND, ImpliedCondition, Operand, SelectivityFn, SupportFn,
+};
 pub use statement_cache::{StatementCache, cached_for_statement};
 
 use crate::{Datum, Env, FinalFn, GinClass, GistClass, ScalarFn, SrfFn, TransFn};
@@ -41,7 +43,7 @@ pub enum ExtensionSymbol {
     Gin(&'static dyn GinClass),
     /// Support function 1 of an HNSW or IVFFlat operator class. Its symbol resolves to the implementation of the whole
     /// class.
-    Vector(&'static VectorClass),
+    Vector(&'static VectorOperatorClass),
     /// A type's statistics function for ANALYZE (`typanalyze`).
     Analyze(AnalyzeFn),
     /// An operator's selectivity estimator.
@@ -55,7 +57,7 @@ pub type WindowFn = fn(&[Vec<Datum>]) -> PgResult<Vec<Datum>>;
 
 /// An operator class of nearest-neighbour indexes.
 #[derive(Debug)]
-pub struct VectorClass {
+pub struct VectorOperatorClass {
     /// How the index encodes the values.
     pub format: &'static VectorFormat,
     /// Computes the distance between two encoded values, exactly as the class's operator does.
@@ -111,7 +113,7 @@ pub struct ExtensionType {
     /// The type's text and binary I/O functions.
     pub io: TypeIo,
     /// The implementation of `value['key']`, if the type supports subscripts.
-    pub subscript: Option<TextSubscript>,
+    pub subscript_handler: Option<TextSubscriptHandler>,
     /// The type's conversion for `to_json`. If it is `None`, the value becomes a JSON string.
     pub to_json: Option<ToJsonFn>,
 }
@@ -121,7 +123,7 @@ pub type ToJsonFn = fn(&Datum, &dyn Env) -> PgResult<String>;
 
 /// Subscripting with a single `text` key that yields a `text` element.
 #[derive(Clone, Copy, Debug)]
-pub struct TextSubscript {
+pub struct TextSubscriptHandler {
     /// Fetches the element for a key from a non-NULL value.
     pub fetch: fn(&Datum, &str) -> PgResult<Datum>,
     /// Returns the value with an element replaced, given the value, the subscript and the new element. Each may be
@@ -161,20 +163,20 @@ impl Datum {
     ///
     /// # Errors
     /// Fails if the value exceeds the maximum size.
-    pub fn extension(key: &[u8], rest: &[u8]) -> PgResult<Datum> {
+    pub fn from_extension_bytes(key: &[u8], rest: &[u8]) -> PgResult<Datum> {
         crate::text::check_value_size(key.len() + rest.len())?;
         let bytes = if rest.is_empty() { key.into() } else { [key, rest].concat().into() };
         Ok(Datum::Extension { key_bytes: key.len() as u32, bytes })
     }
 
-    /// Returns the `key` and `rest` that were passed to [`Datum::extension`].
+    /// Returns the `key` and `rest` that were passed to [`Datum::from_extension_bytes`].
     ///
     /// # Errors
     /// `XX000` if the datum is not an extension value.
     pub fn as_extension(&self) -> PgResult<(&[u8], &[u8])> {
         match self {
             Datum::Extension { key_bytes, bytes } => Ok(bytes.split_at(*key_bytes as usize)),
-            other => Err(other.mismatch("extension")),
+            other => Err(other.type_mismatch_error("extension")),
         }
     }
 }

@@ -22,7 +22,7 @@ pub(crate) static FLOAT4_IO: TypeIo = TypeIo {
     },
     recv: |bytes, _, _| match bytes.try_into() {
         Ok(array) => Ok(Datum::Float4(f32::from_be_bytes(array))),
-        Err(_) => Err(crate::integer::wrong_length(bytes.len(), 4)),
+        Err(_) => Err(crate::integer::wrong_length_error(bytes.len(), 4)),
     },
     send: |datum, _, out| {
         out.extend_from_slice(&datum.as_float4()?.to_be_bytes());
@@ -39,7 +39,7 @@ pub(crate) static FLOAT8_IO: TypeIo = TypeIo {
     },
     recv: |bytes, _, _| match bytes.try_into() {
         Ok(array) => Ok(Datum::Float8(f64::from_be_bytes(array))),
-        Err(_) => Err(crate::integer::wrong_length(bytes.len(), 8)),
+        Err(_) => Err(crate::integer::wrong_length_error(bytes.len(), 8)),
     },
     send: |datum, _, out| {
         out.extend_from_slice(&datum.as_float8()?.to_be_bytes());
@@ -261,7 +261,7 @@ pub(crate) fn parse_float4(text: &str) -> PgResult<f32> {
 
 /// Appends a `float8` as the output function prints it.
 pub(crate) fn write_float8(value: f64, extra_float_digits: i32, out: &mut Vec<u8>) {
-    if write_special(value, out) {
+    if write_if_special_value(value, out) {
         return;
     }
     if extra_float_digits > 0 {
@@ -273,7 +273,7 @@ pub(crate) fn write_float8(value: f64, extra_float_digits: i32, out: &mut Vec<u8
 
 /// Appends a `float4` as the output function prints it.
 pub(crate) fn write_float4(value: f32, extra_float_digits: i32, out: &mut Vec<u8>) {
-    if write_special(f64::from(value), out) {
+    if write_if_special_value(f64::from(value), out) {
         return;
     }
     if extra_float_digits > 0 {
@@ -284,7 +284,7 @@ pub(crate) fn write_float4(value: f32, extra_float_digits: i32, out: &mut Vec<u8
 }
 
 /// Writes the value if it is NaN, an infinity or zero. Returns whether it wrote anything.
-fn write_special(value: f64, out: &mut Vec<u8>) -> bool {
+fn write_if_special_value(value: f64, out: &mut Vec<u8>) -> bool {
     let word: &[u8] = if value.is_nan() {
         b"NaN"
     } else if value.is_infinite() {
@@ -358,7 +358,7 @@ pub(crate) fn write_general(value: f64, precision: i32, out: &mut Vec<u8>) {
 /// Formats a `float8` like C's `%.{precision}g`, for messages and conversions.
 pub(crate) fn format_general(value: f64, precision: i32) -> String {
     let mut out = Vec::new();
-    if !write_special(value, &mut out) {
+    if !write_if_special_value(value, &mut out) {
         write_general(value, precision, &mut out);
     }
     String::from_utf8_lossy(&out).into_owned()

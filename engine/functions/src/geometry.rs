@@ -229,7 +229,7 @@ fn parse_line(text: &str) -> PgResult<Geometry> {
             return Err(invalid_line_error("must be two distinct points"));
         }
         let slope = crate::geometry::points::slope(a, b)?;
-        return crate::geometry::points::line_through(a, slope).map(Geometry::Line);
+        return crate::geometry::points::line_with_slope_through(a, slope).map(Geometry::Line);
     }
     let a = reader.parse_number()?;
     reader.expect(',')?;
@@ -321,7 +321,7 @@ fn write_points(points: &[Point], delimiters: Option<(u8, u8)>, digits: i32, out
 }
 
 fn output(datum: &Datum, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
-    let Datum::Geometry(value) = datum else { return Err(datum.mismatch("geometry")) };
+    let Datum::Geometry(value) = datum else { return Err(datum.type_mismatch_error("geometry")) };
     let digits = env.settings().extra_float_digits;
     match &**value {
         Geometry::Point(point) => write_point(*point, digits, out),
@@ -350,7 +350,7 @@ fn output(datum: &Datum, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
 }
 
 fn send(datum: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
-    let Datum::Geometry(value) = datum else { return Err(datum.mismatch("geometry")) };
+    let Datum::Geometry(value) = datum else { return Err(datum.type_mismatch_error("geometry")) };
     match &**value {
         Geometry::Path { closed, points } => {
             out.push(u8::from(*closed));

@@ -29,7 +29,7 @@ pub trait GinClass: Debug + Send + Sync {
 
     /// Whether the index query for this value is exact: every row that matches it satisfies the operator, so no recheck
     /// is needed.
-    fn is_exact(&self, _value: &Datum) -> bool {
+    fn needs_no_recheck(&self, _value: &Datum) -> bool {
         false
     }
 }

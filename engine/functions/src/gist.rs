@@ -20,7 +20,7 @@ use redoubt_error::PgResult;
 use std::fmt::Debug;
 
 /// The cost of inserting a value under a key. Lower is better, and the second number breaks ties.
-pub type Penalty = (f64, f64);
+pub type InsertPenalty = (f64, f64);
 
 /// Maps a key to its position on a space-filling curve.
 pub type SpaceFillingCurveFn = fn(&[u8]) -> u64;
@@ -55,7 +55,7 @@ pub trait GistClass: Debug + Send + Sync {
     fn union_with(&self, key: &mut Vec<u8>, other: &[u8]);
 
     /// Returns the cost of extending `key` to also cover `added`.
-    fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty;
+    fn penalty(&self, key: &[u8], added: &[u8]) -> InsertPenalty;
 
     /// Splits keys into two non-empty groups. The result is true for each key in the second group.
     fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool>;
@@ -91,7 +91,7 @@ pub trait GistClass: Debug + Send + Sync {
 
     /// Whether index leaves also store the original values, for index-only scans. `class_type` is the type for which
     /// the operator class is declared. The answer is part of the on-disk format.
-    fn stores_values(&self, class_type: crate::Oid) -> bool {
+    fn stores_original_values(&self, class_type: crate::Oid) -> bool {
         let _ = class_type;
         false
     }

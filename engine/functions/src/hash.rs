@@ -7,7 +7,7 @@ use crate::jsonb::Jsonb;
 use crate::numeric::Numeric;
 use crate::range::io::{flag, span_flags};
 use crate::range::{Bound, Span};
-use crate::text::bpchar_key;
+use crate::text::trim_bpchar_padding;
 use crate::{ArrayValue, CallContext, Datum, Env, Oid, RangeValue, RecordValue, types};
 use redoubt_error::{PgError, PgResult, code};
 
@@ -289,7 +289,9 @@ fn hash_value(type_oid: Oid, datum: &Datum, parts: HashContext<'_>, width: HashW
             (sum, HashWidth::Bits32 | HashWidth::Bits64(0)) => u64::from(sum),
             (sum, HashWidth::Bits64(_)) => hash_u32(sum, width),
         },
-        Datum::Text(value) if type_oid == types::BPCHAR => hash_bytes(bpchar_key(value).as_bytes(), width),
+        Datum::Text(value) if type_oid == types::BPCHAR => {
+            hash_bytes(trim_bpchar_padding(value).as_bytes(), width)
+        }
         Datum::Text(value) => hash_bytes(value.as_bytes(), width),
         Datum::Bytea(value) => hash_bytes(value, width),
         Datum::Extension { key_bytes, bytes } => hash_bytes(&bytes[..*key_bytes as usize], width),
@@ -317,7 +319,7 @@ fn hash_value(type_oid: Oid, datum: &Datum, parts: HashContext<'_>, width: HashW
         | Datum::Toasted(_)
         | Datum::Table(_)
         | Datum::Void => {
-            return Err(datum.mismatch("a value with a hash"));
+            return Err(datum.type_mismatch_error("a value with a hash"));
         }
     })
 }

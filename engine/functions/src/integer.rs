@@ -50,14 +50,16 @@ integer_io!(/** `int4`. */ INT4_IO, Int4, i32, "integer");
 integer_io!(/** `int8`. */ INT8_IO, Int8, i64, "bigint");
 
 /// I/O functions of `oid`.
-pub(crate) static OID_IO: TypeIo = oid_style_io(|text, _, _| parse_oid(text).map(Datum::Oid));
+pub(crate) static OID_IO: TypeIo = type_io_with_oid_format(|text, _, _| parse_oid(text).map(Datum::Oid));
 /// I/O functions of `xid`, the low 32 bits of a transaction ID.
-pub(crate) static XID_IO: TypeIo = oid_style_io(|text, _, _| parse_unsigned32(text, "xid").map(Datum::Oid));
+pub(crate) static XID_IO: TypeIo =
+    type_io_with_oid_format(|text, _, _| parse_unsigned32(text, "xid").map(Datum::Oid));
 /// I/O functions of `cid`, a command ID.
-pub(crate) static CID_IO: TypeIo = oid_style_io(|text, _, _| parse_unsigned32(text, "cid").map(Datum::Oid));
+pub(crate) static CID_IO: TypeIo =
+    type_io_with_oid_format(|text, _, _| parse_unsigned32(text, "cid").map(Datum::Oid));
 
 /// The formats that `oid`, `xid` and `cid` share; only their input functions differ.
-const fn oid_style_io(input: fn(&str, i32, &dyn crate::Env) -> PgResult<Datum>) -> TypeIo {
+const fn type_io_with_oid_format(input: fn(&str, i32, &dyn crate::Env) -> PgResult<Datum>) -> TypeIo {
     TypeIo {
         input,
         output: |datum, _, out| {
@@ -66,7 +68,7 @@ const fn oid_style_io(input: fn(&str, i32, &dyn crate::Env) -> PgResult<Datum>) 
         },
         recv: |bytes, _, _| match bytes.try_into() {
             Ok(array) => Ok(Datum::Oid(u32::from_be_bytes(array))),
-            Err(_) => Err(wrong_length(bytes.len(), 4)),
+            Err(_) => Err(wrong_length_error(bytes.len(), 4)),
         },
         send: |datum, _, out| {
             out.extend_from_slice(&datum.as_oid()?.to_be_bytes());
@@ -83,7 +85,7 @@ pub(crate) static XID8_IO: TypeIo = TypeIo {
             write_uint(*value, out);
             Ok(())
         }
-        other => Err(other.mismatch("xid8")),
+        other => Err(other.type_mismatch_error("xid8")),
     },
     recv: |bytes, _, _| {
         let mut reader = BinaryReader::new(bytes);
@@ -96,13 +98,13 @@ pub(crate) static XID8_IO: TypeIo = TypeIo {
             out.extend_from_slice(&value.to_be_bytes());
             Ok(())
         }
-        other => Err(other.mismatch("xid8")),
+        other => Err(other.type_mismatch_error("xid8")),
     },
 };
 
 /// Returns the error for a binary value of the wrong length. Too short and too long are different errors.
 #[cold]
-pub(crate) fn wrong_length(found: usize, expected: usize) -> PgError {
+pub(crate) fn wrong_length_error(found: usize, expected: usize) -> PgError {
     if found < expected {
         crate::io::binary::insufficient_data_error()
     } else {
@@ -141,7 +143,7 @@ fn parse_any_notation(text: &str, type_name: &str) -> PgResult<i64> {
         rest => (false, rest),
     };
     if digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {
-        if let Some((radix, digits)) = notation::strip_prefix_and_underscores(digits)
+        if let Some((radix, digits)) = notation::parse_radix_and_digits(digits)
             && digits.iter().all(|digit| char::from(*digit).is_digit(radix))
         {
             let value = notation::parse_radix_digits(&digits, radix)
@@ -190,7 +192,7 @@ fn trailing_garbage_error(digits: &[u8], text: &str, type_name: &str) -> PgError
 /// # Errors
 /// `22P02` for anything but an integer with optional surrounding whitespace, `22003` when it does not fit in 32 bits.
 pub(crate) fn parse_oid(text: &str) -> PgResult<Oid> {
-    if Behavior::StrictUnsignedInput.is_on() {
+    if Behavior::StrictUnsignedInput.is_enabled() {
         return parse_unsigned32(text, "oid");
     }
     let trimmed = text.trim_matches(is_c_space);
@@ -222,7 +224,7 @@ fn narrow_to_u32(wide: u64) -> Option<u32> {
 fn parse_unsigned32(text: &str, type_name: &str) -> PgResult<u32> {
     let wide = parse_unsigned(text, type_name)?;
     Behavior::StrictUnsignedInput
-        .choose(narrow_to_u32(wide), Some(wide as u32))
+        .select_if_enabled(narrow_to_u32(wide), Some(wide as u32))
         .ok_or_else(|| value_out_of_range(text, type_name))
 }
 
@@ -244,12 +246,14 @@ fn parse_unsigned(text: &str, type_name: &str) -> PgResult<u64> {
     for digit in digits.chars().map_while(|c| c.to_digit(radix)) {
         match value.checked_mul(u64::from(radix)).and_then(|v| v.checked_add(u64::from(digit))) {
             Some(next) => value = next,
-            None if Behavior::StrictUnsignedInput.is_on() => return Err(value_out_of_range(text, type_name)),
+            None if Behavior::StrictUnsignedInput.is_enabled() => {
+                return Err(value_out_of_range(text, type_name));
+            }
             None => return Ok(u64::MAX),
         }
     }
     let digits = digits.trim_end_matches(is_c_space);
-    if Behavior::StrictUnsignedInput.is_on()
+    if Behavior::StrictUnsignedInput.is_enabled()
         && (digits.is_empty() || !digits.chars().all(|c| c.is_digit(radix)))
     {
         return Err(invalid_syntax_error(type_name, text));

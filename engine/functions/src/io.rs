@@ -148,7 +148,7 @@ pub fn send(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>) -> P
     let start = out.len();
     match base_io(type_oid) {
         Some(io) => (io.send)(datum, env, out)?,
-        None => generic_send(datum, type_oid, env, out)?,
+        None => send_binary_by_type(datum, type_oid, env, out)?,
     }
     if (is_sent_as_text(type_oid) || matches!(datum, Datum::Enum(_))) && !out[start..].is_ascii() {
         env.settings().client_encoding.encode_tail_in_place(out, start)?;
@@ -161,11 +161,11 @@ pub fn send(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>) -> P
 #[inline]
 fn reserve_for_input(type_oid: Oid, bytes: usize) -> PgResult<()> {
     match type_oid {
-        _ if bytes < crate::memory::MEASUREMENT_STEP_BYTES => Ok(()),
+        _ if bytes < crate::memory::MEMORY_MEASUREMENT_INTERVAL_BYTES => Ok(()),
         types::TEXT | types::VARCHAR | types::BPCHAR | types::UNKNOWN | types::BYTEA | types::JSON => {
             crate::memory::check_allocation(bytes)
         }
-        _ => crate::memory::reserve_for_copies(bytes),
+        _ => crate::memory::reserve_memory_for_copying(bytes),
     }
 }
 
@@ -286,7 +286,7 @@ fn is_polymorphic(type_oid: Oid) -> bool {
 /// # Errors
 /// `23502` or `23514` if a domain constraint rejects NULL.
 #[inline]
-pub fn null_input(type_oid: Oid, env: &dyn Env) -> PgResult<Datum> {
+pub fn domain_checked_null(type_oid: Oid, env: &dyn Env) -> PgResult<Datum> {
     // No built-in type is a domain with constraints.
     if crate::builtin_type(type_oid).is_none()
         && env.type_info(type_oid)?.is_some_and(|info| info.typtype == 'd')
@@ -313,7 +313,7 @@ fn parse_enum_label(type_oid: Oid, label: &str, env: &dyn Env) -> PgResult<Datum
 }
 
 fn write_enum(datum: &Datum, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
-    let Datum::Enum(member) = datum else { return Err(datum.mismatch("enum")) };
+    let Datum::Enum(member) = datum else { return Err(datum.type_mismatch_error("enum")) };
     let label = env.enum_label(member.oid)?.ok_or_else(|| {
         PgError::new(
             code::INVALID_BINARY_REPRESENTATION,
@@ -374,7 +374,7 @@ fn generic_output(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>
         IoCategory::Domain(info) => output(datum, info.basetype, env, out),
         IoCategory::Extension(io) => (io.output)(datum, env, out),
         IoCategory::Base(info) => output(datum, info.representation_type, env, out),
-        _ => Err(datum.mismatch("array or composite")),
+        _ => Err(datum.type_mismatch_error("array or composite")),
     }
 }
 
@@ -404,7 +404,7 @@ fn generic_recv(type_oid: Oid, typmod: i32, bytes: &[u8], env: &dyn Env) -> PgRe
 }
 
 #[inline(never)]
-fn generic_send(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
+fn send_binary_by_type(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     match datum {
         Datum::Void => return Ok(()),
         Datum::Record(record) => return crate::io::record::send(record, env, out),
@@ -419,7 +419,7 @@ fn generic_send(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>) 
         IoCategory::Base(info) if info.send == 0 => Err(no_binary_io_error(type_oid, "output", env)?),
         IoCategory::Extension(io) => (io.send)(datum, env, out),
         IoCategory::Base(info) => send(datum, info.representation_type, env, out),
-        _ => Err(datum.mismatch("array or composite")),
+        _ => Err(datum.type_mismatch_error("array or composite")),
     }
 }
 

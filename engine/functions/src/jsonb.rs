@@ -535,7 +535,7 @@ mod tests {
         "{\"a\": 1, \"b\": 2}",
     ];
 
-    fn value(text: &str) -> Jsonb {
+    fn parse_jsonb(text: &str) -> Jsonb {
         Jsonb::from_text(text).unwrap()
     }
 
@@ -543,12 +543,12 @@ mod tests {
     fn order_and_keys_agree() {
         let key = |text: &str| {
             let mut key = Vec::new();
-            value(text).encode_key(None, &mut key);
+            parse_jsonb(text).encode_key(None, &mut key);
             key
         };
         for (at, a) in SORTED_VALUES.iter().enumerate() {
             for (other, b) in SORTED_VALUES.iter().enumerate() {
-                assert_eq!(value(a).compare(&value(b)), at.cmp(&other), "{a} {b}");
+                assert_eq!(parse_jsonb(a).compare(&parse_jsonb(b)), at.cmp(&other), "{a} {b}");
                 assert_eq!(key(a).cmp(&key(b)), at.cmp(&other), "keys of {a} {b}");
             }
         }
@@ -560,7 +560,7 @@ mod tests {
         for text in
             SORTED_VALUES.iter().copied().chain([wide.as_str(), "[1.00, [{\"x\": [\"ä\", null]}], false]"])
         {
-            let stored = value(text).to_bytes().unwrap();
+            let stored = parse_jsonb(text).to_bytes().unwrap();
             assert_eq!(JsonbValue::from_bytes(&stored).unwrap().to_text(), text);
             for end in 0..stored.len() {
                 let _ = JsonbValue::from_bytes(&stored[..end]);
@@ -577,6 +577,9 @@ mod tests {
 
     #[test]
     fn last_duplicate_key_wins() {
-        assert_eq!(value("{\"bb\": 1, \"a\": 1, \"a\": 2, \"bb\": 3}").to_text(), "{\"a\": 2, \"bb\": 3}");
+        assert_eq!(
+            parse_jsonb("{\"bb\": 1, \"a\": 1, \"a\": 2, \"bb\": 3}").to_text(),
+            "{\"a\": 2, \"bb\": 3}"
+        );
     }
 }

@@ -144,7 +144,7 @@ pub(crate) static JSONPATH_IO: TypeIo = TypeIo {
 const BINARY_VERSION: u8 = 1;
 
 fn output(datum: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
-    let Datum::JsonPath(path) = datum else { return Err(datum.mismatch("jsonpath")) };
+    let Datum::JsonPath(path) = datum else { return Err(datum.type_mismatch_error("jsonpath")) };
     out.extend_from_slice(path.to_string().as_bytes());
     Ok(())
 }
@@ -308,7 +308,7 @@ fn write_step(step: &Step, in_key: bool, has_next: bool, parentheses: bool, out:
         Step::Subscripts(subscripts) => write_subscripts(subscripts, out),
         Step::AnyDescendant { first_level, last_level } => {
             dot(out);
-            write_any_descendant(*first_level, *last_level, out);
+            write_recursive_wildcard(*first_level, *last_level, out);
         }
         Step::Filter(predicate) => {
             out.push_str("?(");
@@ -361,7 +361,7 @@ fn write_subscripts(subscripts: &[(StepChain, Option<StepChain>)], out: &mut Str
     out.push(']');
 }
 
-fn write_any_descendant(first: u32, last: u32, out: &mut String) {
+fn write_recursive_wildcard(first: u32, last: u32, out: &mut String) {
     let level = |level: u32| if level == u32::MAX { "last".to_owned() } else { level.to_string() };
     out.push_str("**");
     if (first, last) == (0, u32::MAX) {

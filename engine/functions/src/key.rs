@@ -10,7 +10,7 @@ mod prefix;
 pub use layout::KeyLayout;
 pub use prefix::{PrefixBuilder, SortKeyPrefix, leading_u64};
 
-use crate::text::bpchar_key;
+use crate::text::trim_bpchar_padding;
 use crate::{Datum, Oid, types};
 use redoubt_error::{PgError, PgResult, code};
 
@@ -119,7 +119,7 @@ pub(crate) fn encode_value(type_oid: Oid, datum: &Datum, out: &mut Vec<u8>) -> P
 }
 
 /// Whether [`decode`] can recover the exact values of a type from their keys.
-pub fn is_reversible(type_oid: Oid) -> bool {
+pub fn is_decodable_from_key(type_oid: Oid) -> bool {
     matches!(
         type_oid,
         types::BOOL
@@ -228,7 +228,7 @@ fn encode_text(type_oid: Oid, value: &str, out: &mut Vec<u8>) -> PgResult<()> {
     if matches!(type_oid, types::JSON | types::XML) {
         return Err(no_order_error(type_oid));
     }
-    let value = if type_oid == types::BPCHAR { bpchar_key(value) } else { value };
+    let value = if type_oid == types::BPCHAR { trim_bpchar_padding(value) } else { value };
     out.extend_from_slice(value.as_bytes());
     out.push(0);
     Ok(())

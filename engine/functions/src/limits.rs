@@ -52,7 +52,7 @@ pub(crate) fn reserve_for_datum(bytes: usize) -> PgResult<()> {
 
 /// Checks the size limit and reserves memory for reallocating a growing string. Called after each append.
 #[inline]
-pub(crate) fn check_growing_string(bytes: usize) -> PgResult<()> {
+pub(crate) fn check_and_reserve_string_growth(bytes: usize) -> PgResult<()> {
     check_value_size(bytes)?;
     crate::memory::reserve_for_realloc(bytes)
 }

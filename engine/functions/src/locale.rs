@@ -22,7 +22,7 @@ pub struct Locale(pure_rust_locales::Locale);
 
 /// Selects a list of localized month or day names.
 #[derive(Clone, Copy)]
-pub(crate) enum DateNames {
+pub(crate) enum DateNameKind {
     Months,
     ShortMonths,
     /// Day names, starting with Sunday.
@@ -71,12 +71,12 @@ impl Locale {
         self == Locale::default()
     }
 
-    pub(crate) fn date_names(self, names: DateNames) -> &'static [&'static str] {
+    pub(crate) fn date_names(self, names: DateNameKind) -> &'static [&'static str] {
         match names {
-            DateNames::Months => locale_match!(self.0 => LC_TIME::MON),
-            DateNames::ShortMonths => locale_match!(self.0 => LC_TIME::ABMON),
-            DateNames::Days => locale_match!(self.0 => LC_TIME::DAY),
-            DateNames::ShortDays => locale_match!(self.0 => LC_TIME::ABDAY),
+            DateNameKind::Months => locale_match!(self.0 => LC_TIME::MON),
+            DateNameKind::ShortMonths => locale_match!(self.0 => LC_TIME::ABMON),
+            DateNameKind::Days => locale_match!(self.0 => LC_TIME::DAY),
+            DateNameKind::ShortDays => locale_match!(self.0 => LC_TIME::ABDAY),
         }
     }
 

@@ -11,8 +11,8 @@ use redoubt_error::PgResult;
 /// # Errors
 /// Fails if the memory limit does not allow it.
 #[inline]
-pub fn reserve_for_copies_of(value: &Datum) -> PgResult<()> {
-    reserve_for_copies(match value {
+pub fn reserve_memory_for_copies(value: &Datum) -> PgResult<()> {
+    reserve_memory_for_copying(match value {
         Datum::Text(text) => text.len(),
         Datum::Bytea(bytes) | Datum::Extension { bytes, .. } => bytes.len(),
         Datum::Bit(bits) => bits.bytes.len(),
@@ -26,7 +26,7 @@ pub fn reserve_for_copies_of(value: &Datum) -> PgResult<()> {
 /// # Errors
 /// Fails if the memory limit does not allow it.
 pub fn push_row_checked(rows: &mut Vec<Vec<Datum>>, row: &[Datum]) -> PgResult<()> {
-    check()?;
+    check_memory_limit()?;
     reserve_for_growth(rows, rows.capacity(), 1)?;
     rows.push(row.to_vec());
     Ok(())
@@ -37,7 +37,7 @@ pub fn push_row_checked(rows: &mut Vec<Vec<Datum>>, row: &[Datum]) -> PgResult<(
 /// # Errors
 /// Fails if the memory limit does not allow it.
 pub fn push_value_checked(values: &mut Vec<Datum>, value: Datum) -> PgResult<()> {
-    check()?;
+    check_memory_limit()?;
     reserve_for_growth(values, values.capacity(), 1)?;
     values.push(value);
     Ok(())

@@ -157,12 +157,12 @@ fn divided_by_float4(a: i64, b: f32) -> PgResult<i64> {
     divided_by_float(a, b.into())
 }
 
-fn times<T: Into<i64>>(a: i64, b: T) -> PgResult<i64> {
+fn money_times_integer<T: Into<i64>>(a: i64, b: T) -> PgResult<i64> {
     a.checked_mul(b.into()).ok_or_else(|| out_of_range_error("money"))
 }
 
 fn integer_times_money<T: Into<i64>>(a: T, b: i64) -> PgResult<i64> {
-    times(b, a)
+    money_times_integer(b, a)
 }
 
 /// Divides an amount by an integer, dropping any fraction of a cent.
@@ -191,8 +191,8 @@ fn to_numeric(ctx: &CallContext<'_>, value: i64) -> Numeric {
 }
 
 fn from_numeric(ctx: &CallContext<'_>, value: &Numeric) -> PgResult<i64> {
-    let product = value.times(&Numeric::from(subunits_per_unit(ctx)))?;
-    let cast = crate::builtin("numeric_int8").ok_or_else(|| out_of_range_error("bigint"))?;
+    let product = value.multiply(&Numeric::from(subunits_per_unit(ctx)))?;
+    let cast = crate::find_builtin_by_prosrc("numeric_int8").ok_or_else(|| out_of_range_error("bigint"))?;
     i64::from_datum(&cast(&CallContext::new(ctx.env), &[product.into_datum()?])?)
 }
 
@@ -285,13 +285,13 @@ builtins! {
     "cash_mul_flt4" = times_float4: 2;
     "flt4_mul_cash" = float4_times: 2;
     "cash_div_flt4" = divided_by_float4: 2;
-    "cash_mul_int8" = times::<i64>: 2;
+    "cash_mul_int8" = money_times_integer::<i64>: 2;
     "int8_mul_cash" = integer_times_money::<i64>: 2;
     "cash_div_int8" = divide_by_integer::<i64>: 2;
-    "cash_mul_int4" = times::<i32>: 2;
+    "cash_mul_int4" = money_times_integer::<i32>: 2;
     "int4_mul_cash" = integer_times_money::<i32>: 2;
     "cash_div_int4" = divide_by_integer::<i32>: 2;
-    "cash_mul_int2" = times::<i16>: 2;
+    "cash_mul_int2" = money_times_integer::<i16>: 2;
     "int2_mul_cash" = integer_times_money::<i16>: 2;
     "cash_div_int2" = divide_by_integer::<i16>: 2;
     "cash_div_cash" = divide_money_by_money: 2;

@@ -91,7 +91,7 @@ impl Env for PlainEnv {
         Ok(crate::builtin_type_name(oid, typmod)?.unwrap_or_else(|| "???".to_owned()))
     }
 
-    fn with_random(&self, draw: &mut dyn FnMut(&mut Prng)) {
+    fn with_rng(&self, draw: &mut dyn FnMut(&mut Prng)) {
         draw(&mut self.random.lock());
     }
 

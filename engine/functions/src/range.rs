@@ -124,7 +124,7 @@ impl RangeValue {
 
 /// A position in the ordering of a type: at a value, just before or after a value, or at an infinity.
 #[derive(Clone, Copy)]
-pub(crate) struct BoundPosition<'a> {
+pub(crate) struct PositionInTypeOrder<'a> {
     /// -1 for minus infinity, 1 for plus infinity, and 0 for a position relative to `value`.
     infinity_sign: i8,
     value: Option<&'a Datum>,
@@ -132,25 +132,25 @@ pub(crate) struct BoundPosition<'a> {
     offset_from_value: i8,
 }
 
-impl<'a> BoundPosition<'a> {
+impl<'a> PositionInTypeOrder<'a> {
     pub(crate) fn at_value(value: &'a Datum) -> Self {
-        BoundPosition { infinity_sign: 0, value: Some(value), offset_from_value: 0 }
+        PositionInTypeOrder { infinity_sign: 0, value: Some(value), offset_from_value: 0 }
     }
 
     /// Returns the position of a bound. `side` is -1 for a lower bound and 1 for an upper one.
     fn new(bound: &'a Bound, side: i8) -> Self {
         match bound {
-            Bound::Infinite => BoundPosition { infinity_sign: side, value: None, offset_from_value: 0 },
+            Bound::Infinite => PositionInTypeOrder { infinity_sign: side, value: None, offset_from_value: 0 },
             Bound::Inclusive(value) => {
-                BoundPosition { infinity_sign: 0, value: Some(value), offset_from_value: 0 }
+                PositionInTypeOrder { infinity_sign: 0, value: Some(value), offset_from_value: 0 }
             }
             Bound::Exclusive(value) => {
-                BoundPosition { infinity_sign: 0, value: Some(value), offset_from_value: -side }
+                PositionInTypeOrder { infinity_sign: 0, value: Some(value), offset_from_value: -side }
             }
         }
     }
 
-    pub(crate) fn cmp(self, other: BoundPosition<'_>, order: ValueOrder) -> Ordering {
+    pub(crate) fn cmp(self, other: PositionInTypeOrder<'_>, order: ValueOrder) -> Ordering {
         match (self.value, other.value) {
             (Some(a), Some(b)) => {
                 order.compare(a, b).then(self.offset_from_value.cmp(&other.offset_from_value))
@@ -161,12 +161,12 @@ impl<'a> BoundPosition<'a> {
 }
 
 impl Span {
-    pub(crate) fn start(&self) -> BoundPosition<'_> {
-        BoundPosition::new(&self.lower, -1)
+    pub(crate) fn start(&self) -> PositionInTypeOrder<'_> {
+        PositionInTypeOrder::new(&self.lower, -1)
     }
 
-    pub(crate) fn end(&self) -> BoundPosition<'_> {
-        BoundPosition::new(&self.upper, 1)
+    pub(crate) fn end(&self) -> PositionInTypeOrder<'_> {
+        PositionInTypeOrder::new(&self.upper, 1)
     }
 
     /// Whether `next`, which does not begin before this span, begins exactly where this span ends.
@@ -326,12 +326,12 @@ fn successor(value: Datum) -> PgResult<(Datum, bool)> {
         }
         Datum::Date(days) if crate::datetime::date::is_infinite(days) => (value, false),
         Datum::Date(days) => {
-            if !crate::datetime::date::is_valid(days + 1) {
+            if !crate::datetime::date::is_valid_date(days + 1) {
                 return Err(crate::datetime::date::out_of_range_error());
             }
             (Datum::Date(days + 1), true)
         }
-        other => return Err(other.mismatch("a value with a successor")),
+        other => return Err(other.type_mismatch_error("a value with a successor")),
     })
 }
 
@@ -387,13 +387,13 @@ impl RangeValue {
 
 /// Appends an encoding of a range bound's position whose byte order matches the order of the positions.
 pub(crate) fn encode_position(
-    place: BoundPosition<'_>,
+    place: PositionInTypeOrder<'_>,
     order: ValueOrder,
     out: &mut Vec<u8>,
 ) -> PgResult<()> {
     out.push((place.infinity_sign + 1) as u8);
     if let Some(value) = place.value {
-        crate::key::encode_value(order.type_oid, &order.collated_form(value), out)?;
+        crate::key::encode_value(order.type_oid, &order.to_sort_key_form(value), out)?;
         out.push((place.offset_from_value + 1) as u8);
     }
     Ok(())

@@ -43,6 +43,6 @@ impl Datum {
     /// Fails if the value exceeds the maximum size.
     pub fn citext(text: &str, letters: CtypeRules) -> PgResult<Datum> {
         let key = letters.lower_text(text);
-        Datum::extension(key.as_bytes(), if key == text { &[] } else { text.as_bytes() })
+        Datum::from_extension_bytes(key.as_bytes(), if key == text { &[] } else { text.as_bytes() })
     }
 }

@@ -79,7 +79,7 @@ fn lookup_by_name(kind: RegKind, text: &str, env: &dyn Env) -> PgResult<Option<u
 }
 
 fn soft_input(kind: RegKind, text: &str, env: &dyn Env) -> PgResult<Option<u32>> {
-    if !Behavior::SoftRegInput.is_on() {
+    if !Behavior::SoftRegInput.is_enabled() {
         return lookup_by_name(kind, text, env);
     }
     match input(kind, text, env) {

@@ -48,7 +48,7 @@ const COMPILE_BYTES_PER_PATTERN_BYTE: usize = 200;
 
 /// The maximum number of attempts at dividing one matched text among the subexpressions to find the capture groups.
 /// Beyond it the expression is reported as too complex.
-const MAX_DISSECTION_ATTEMPTS: usize = 5_000_000;
+const MAX_CAPTURE_SPLIT_ATTEMPTS: usize = 5_000_000;
 
 /// The threshold for using the `regex-automata` search, which cannot be interrupted. That search is used if the text's
 /// size times the automata's size is at most this value. It then takes some tens of milliseconds at worst.
@@ -57,7 +57,7 @@ const MAX_UNINTERRUPTIBLE_WORK: usize = 1 << 28;
 /// A match: the range of the whole match, and of each group that participated.
 #[derive(Clone, Debug)]
 pub(crate) struct Match {
-    pub(crate) whole: Range<usize>,
+    pub(crate) whole_match_range: Range<usize>,
     pub(crate) groups: Vec<Option<Range<usize>>>,
 }
 
@@ -68,14 +68,14 @@ pub(crate) struct Regex {
     memory_bytes: usize,
     /// The `regex-automata` matcher that finds whether and where a match starts. It cannot be interrupted, and it
     /// treats lookahead and lookbehind constraints as always satisfied.
-    fast_search: meta::Regex,
-    /// The maximum length of a text that is searched with the uninterruptible `fast_search`. Longer texts use the
+    prefilter_matcher: meta::Regex,
+    /// The maximum length of a text that is searched with the uninterruptible `prefilter_matcher`. Longer texts use the
     /// interruptible search.
-    max_fast_search_bytes: usize,
+    max_fast_search_text_bytes: usize,
     /// The interruptible search used for long texts, built on first use. It is `None` if the pattern is a list of words
-    /// that is too large for an automaton. `fast_search` matches such a list in one pass.
+    /// that is too large for an automaton. `prefilter_matcher` matches such a list in one pass.
     interruptible_search: OnceCell<Option<RefCell<InterruptibleSearch>>>,
-    is_exact_as_dfa: bool,
+    is_dfa_match_exact: bool,
     /// Whether every match ends at the end of the text.
     is_anchored_at_end: bool,
     /// A fast path for finding capture groups without backtracking. It is tried first if the expression is a simple
@@ -142,8 +142,8 @@ impl Regex {
             pattern.len().min(syntax_tree::MAX_NODES) * COMPILE_BYTES_PER_PATTERN_BYTE,
         )?;
         let tree = parse(pattern, flags)?;
-        let hir = to_hir(&tree, tree.root, false);
-        crate::interrupts::check_if_large()?;
+        let hir = to_regex_hir(&tree, tree.root, false);
+        crate::interrupts::check_if_memory_use_is_large()?;
         // The library builds an automaton for each direction without checking memory, so reserve for both now.
         crate::memory::check_allocation(
             2 * (tree.nodes.len() * COMPILE_BYTES_PER_PATTERN_BYTE).min(2 * MAX_AUTOMATON_BYTES),
@@ -151,7 +151,7 @@ impl Regex {
         let config = meta::Config::new().nfa_size_limit(Some(MAX_AUTOMATON_BYTES));
         let fast_search =
             meta::Builder::new().configure(config).build_from_hir(&hir).map_err(|_| too_complex_error())?;
-        let is_exact_as_dfa = tree.is_exact_as_dfa(tree.root);
+        let is_exact_as_dfa = tree.can_match_with_dfa(tree.root);
         let is_anchored_at_end = hir.properties().look_set_suffix().contains(Look::End);
         let max_fast_search_bytes = MAX_UNINTERRUPTIBLE_WORK / fast_search.memory_usage().max(1);
         let (interruptible_search, automata) = Default::default();
@@ -159,10 +159,10 @@ impl Regex {
         Ok(Regex {
             memory_bytes: pattern.len() + 2 * size_of_val(tree.nodes.as_slice()) + fast_search.memory_usage(),
             tree,
-            fast_search,
-            max_fast_search_bytes,
+            prefilter_matcher: fast_search,
+            max_fast_search_text_bytes: max_fast_search_bytes,
             interruptible_search,
-            is_exact_as_dfa,
+            is_dfa_match_exact: is_exact_as_dfa,
             is_anchored_at_end,
             greedy_matcher,
             automata,
@@ -171,14 +171,15 @@ impl Regex {
 
     /// Returns where the automaton's leftmost match starts, searching from the byte offset `from`.
     fn leftmost_match_start(&self, text: &str, from: usize) -> PgResult<Option<usize>> {
-        let make =
-            || InterruptibleSearch::new(&to_hir(&self.tree, self.tree.root, false)).ok().map(RefCell::new);
-        if text.len() - from > self.max_fast_search_bytes
+        let make = || {
+            InterruptibleSearch::new(&to_regex_hir(&self.tree, self.tree.root, false)).ok().map(RefCell::new)
+        };
+        if text.len() - from > self.max_fast_search_text_bytes
             && let Some(stepping) = self.interruptible_search.get_or_init(make)
         {
             return stepping.borrow_mut().leftmost_match_start(text, from);
         }
-        Ok(self.fast_search.search(&Input::new(text).span(from..text.len())).map(|found| found.start()))
+        Ok(self.prefilter_matcher.search(&Input::new(text).span(from..text.len())).map(|found| found.start()))
     }
 
     /// Number of capturing groups.
@@ -191,10 +192,10 @@ impl Regex {
     /// # Errors
     /// `2201B` when the expression is too complex.
     pub(crate) fn is_match(&self, text: &str) -> PgResult<bool> {
-        if self.is_exact_as_dfa && text.len() <= self.max_fast_search_bytes {
-            return Ok(self.fast_search.is_match(text));
+        if self.is_dfa_match_exact && text.len() <= self.max_fast_search_text_bytes {
+            return Ok(self.prefilter_matcher.is_match(text));
         }
-        if self.is_exact_as_dfa {
+        if self.is_dfa_match_exact {
             return Ok(self.leftmost_match_start(text, 0)?.is_some());
         }
         Ok(self.find(text, 0, false)?.is_some())
@@ -205,7 +206,8 @@ impl Regex {
     /// # Errors
     /// `2201B` when the expression is too complex.
     pub(crate) fn find(&self, text: &str, from: usize, with_groups: bool) -> PgResult<Option<Match>> {
-        let greedily = |whole| self.greedy_matcher.as_ref().filter(|_| with_groups)?.dissect(text, whole);
+        let greedily =
+            |whole| self.greedy_matcher.as_ref().filter(|_| with_groups)?.find_capture_groups(text, whole);
         // Try matching the whole remaining text: no match could start earlier or be longer.
         if self.is_anchored_at_end
             && from <= text.len()
@@ -219,22 +221,22 @@ impl Regex {
             let mut ends = if self.is_anchored_at_end {
                 vec![text.len()]
             } else {
-                self.automaton(self.tree.root, 0)?.match_end_offsets(text, start, text.len())?
+                self.automaton_for_node(self.tree.root, 0)?.match_end_offsets(text, start, text.len())?
             };
             if self.tree.greediness(self.tree.root) != Greediness::NonGreedy {
                 ends.reverse();
             }
             let groups = vec![None; self.group_count()];
-            if self.is_exact_as_dfa {
+            if self.is_dfa_match_exact {
                 let Some(&end) = ends.first() else { return Err(too_complex_error()) };
                 if let Some(found) = greedily(start..end) {
                     return Ok(Some(found));
                 }
-                let mut found = Match { whole: start..end, groups };
+                let mut found = Match { whole_match_range: start..end, groups };
                 if with_groups && self.group_count() > 0 {
                     let mut division =
                         SubmatchSearch { regex: self, text, groups: found.groups, attempts: 0 };
-                    if !division.dissect(self.tree.root, start, end)? {
+                    if !division.assign_capture_groups(self.tree.root, start, end)? {
                         return Err(too_complex_error());
                     }
                     found.groups = division.groups;
@@ -243,8 +245,8 @@ impl Regex {
             }
             for end in ends {
                 let mut division = SubmatchSearch { regex: self, text, groups: groups.clone(), attempts: 0 };
-                if division.dissect(self.tree.root, start, end)? {
-                    return Ok(Some(Match { whole: start..end, groups: division.groups }));
+                if division.assign_capture_groups(self.tree.root, start, end)? {
+                    return Ok(Some(Match { whole_match_range: start..end, groups: division.groups }));
                 }
             }
             from = start + text[start..].chars().next().map_or(1, char::len_utf8);
@@ -254,15 +256,15 @@ impl Regex {
 
     /// Returns the automaton for a syntax tree node. If the node is a concatenation, its first `skip` parts are left
     /// out.
-    fn automaton(&self, id: NodeId, skip: usize) -> PgResult<Rc<Automaton>> {
+    fn automaton_for_node(&self, id: NodeId, skip: usize) -> PgResult<Rc<Automaton>> {
         if let Some(known) = self.automata.borrow().get(&(id, skip)) {
             return Ok(known.clone());
         }
         let hir = match &self.tree.nodes[id] {
             Node::Concat(parts) if skip > 0 => {
-                Hir::concat(parts[skip..].iter().map(|part| to_hir(&self.tree, *part, false)).collect())
+                Hir::concat(parts[skip..].iter().map(|part| to_regex_hir(&self.tree, *part, false)).collect())
             }
-            _ => to_hir(&self.tree, id, false),
+            _ => to_regex_hir(&self.tree, id, false),
         };
         let automaton = Rc::new(Automaton::new(&hir)?);
         self.automata.borrow_mut().insert((id, skip), automaton.clone());
@@ -328,7 +330,7 @@ impl Automaton {
 /// Translates a node to the syntax tree of `regex-syntax`. Constructs that an automaton cannot evaluate are
 /// over-approximated: lookaround is always satisfied, and a back reference becomes a copy of its group. `relaxed` is
 /// set inside such a copy, and drops anchors, because they apply only at the group's own position.
-fn to_hir(tree: &SyntaxTree, id: NodeId, relaxed: bool) -> Hir {
+fn to_regex_hir(tree: &SyntaxTree, id: NodeId, relaxed: bool) -> Hir {
     match &tree.nodes[id] {
         Node::Empty | Node::WordBoundary(_) | Node::Lookaround { .. } => Hir::empty(),
         Node::Class(class) => Hir::class(Class::Unicode(class.clone())),
@@ -336,18 +338,20 @@ fn to_hir(tree: &SyntaxTree, id: NodeId, relaxed: bool) -> Hir {
         Node::Assertion(look) => Hir::look(*look),
         Node::BackReference(group) => {
             // A group that did not participate matches nothing, but may still be referred to.
-            to_hir(tree, tree.groups[group - 1], true)
+            to_regex_hir(tree, tree.groups[group - 1], true)
         }
-        Node::Group { node, .. } => to_hir(tree, *node, relaxed),
-        Node::Concat(parts) => Hir::concat(parts.iter().map(|part| to_hir(tree, *part, relaxed)).collect()),
+        Node::Group { node, .. } => to_regex_hir(tree, *node, relaxed),
+        Node::Concat(parts) => {
+            Hir::concat(parts.iter().map(|part| to_regex_hir(tree, *part, relaxed)).collect())
+        }
         Node::Alternation(branches) => {
-            Hir::alternation(branches.iter().map(|branch| to_hir(tree, *branch, relaxed)).collect())
+            Hir::alternation(branches.iter().map(|branch| to_regex_hir(tree, *branch, relaxed)).collect())
         }
         Node::Repeat { node, min, max, .. } => Hir::repetition(Repetition {
             min: *min,
             max: *max,
             greedy: true,
-            sub: Box::new(to_hir(tree, *node, relaxed)),
+            sub: Box::new(to_regex_hir(tree, *node, relaxed)),
         }),
     }
 }
@@ -364,20 +368,20 @@ struct SubmatchSearch<'a> {
 impl SubmatchSearch<'_> {
     /// Divides the text from `start` to `end` among a node's subexpressions, and records the capture groups. Returns
     /// false if the node cannot match exactly that text. Groups remain set only on success.
-    fn dissect(&mut self, id: NodeId, start: usize, end: usize) -> PgResult<bool> {
+    fn assign_capture_groups(&mut self, id: NodeId, start: usize, end: usize) -> PgResult<bool> {
         self.attempts += 1;
         crate::interrupts::check()?;
-        if self.attempts > MAX_DISSECTION_ATTEMPTS {
+        if self.attempts > MAX_CAPTURE_SPLIT_ATTEMPTS {
             return Err(too_complex_error());
         }
         let tree = &self.regex.tree;
-        if tree.is_exact_as_dfa(id) && !tree.has_groups(id) {
-            return self.regex.automaton(id, 0)?.can_end_at(self.text, start, end);
+        if tree.can_match_with_dfa(id) && !tree.has_groups(id) {
+            return self.regex.automaton_for_node(id, 0)?.can_end_at(self.text, start, end);
         }
         match &tree.nodes[id] {
             Node::Group { node, index } => {
                 let before = self.groups.clone();
-                if self.dissect(*node, start, end)? {
+                if self.assign_capture_groups(*node, start, end)? {
                     self.groups[index - 1] = Some(start..end);
                     return Ok(true);
                 }
@@ -386,17 +390,17 @@ impl SubmatchSearch<'_> {
             }
             Node::Concat(parts) => {
                 let before = self.groups.clone();
-                if tree.is_exact_as_dfa(id) && self.dissect_regular_sequence(id, parts, start, end)? {
+                if tree.can_match_with_dfa(id) && self.dissect_regular_sequence(id, parts, start, end)? {
                     return Ok(true);
                 }
                 self.groups = before;
-                self.dissect_sequence(id, 0, start, end)
+                self.split_match_among_parts(id, 0, start, end)
             }
             Node::Alternation(branches) => {
                 let before = self.groups.clone();
                 for branch in branches {
-                    if self.regex.automaton(*branch, 0)?.can_end_at(self.text, start, end)?
-                        && self.dissect(*branch, start, end)?
+                    if self.regex.automaton_for_node(*branch, 0)?.can_end_at(self.text, start, end)?
+                        && self.assign_capture_groups(*branch, start, end)?
                     {
                         return Ok(true);
                     }
@@ -419,7 +423,7 @@ impl SubmatchSearch<'_> {
             Node::Lookaround { node, is_lookbehind, negated } => {
                 Ok(start == end && self.eval_lookaround(*node, *is_lookbehind, start)? != *negated)
             }
-            _ => self.regex.automaton(id, 0)?.can_end_at(self.text, start, end),
+            _ => self.regex.automaton_for_node(id, 0)?.can_end_at(self.text, start, end),
         }
     }
 
@@ -437,18 +441,20 @@ impl SubmatchSearch<'_> {
 
     /// Evaluates a lookahead or lookbehind: whether the node matches starting or ending at `at`.
     fn eval_lookaround(&mut self, node: NodeId, behind: bool, at: usize) -> PgResult<bool> {
-        let automaton = self.regex.automaton(node, 0)?;
-        let regular = self.regex.tree.is_exact_as_dfa(node);
+        let automaton = self.regex.automaton_for_node(node, 0)?;
+        let regular = self.regex.tree.can_match_with_dfa(node);
         if !behind {
             for end in automaton.match_end_offsets(self.text, at, self.text.len())? {
-                if regular || self.dissect(node, at, end)? {
+                if regular || self.assign_capture_groups(node, at, end)? {
                     return Ok(true);
                 }
             }
             return Ok(false);
         }
         for start in (0..=at).rev().filter(|start| self.text.is_char_boundary(*start)) {
-            if automaton.can_end_at(self.text, start, at)? && (regular || self.dissect(node, start, at)?) {
+            if automaton.can_end_at(self.text, start, at)?
+                && (regular || self.assign_capture_groups(node, start, at)?)
+            {
                 return Ok(true);
             }
         }
@@ -456,7 +462,7 @@ impl SubmatchSearch<'_> {
     }
 
     /// Finds the capture groups of a sequence that has no lookaround or back references. It is a fast path tried before
-    /// [`Self::dissect_sequence`]. If a part has only one possible end, the remaining parts must match from there and
+    /// [`Self::split_match_among_parts`]. If a part has only one possible end, the remaining parts must match from there and
     /// need no check. Parts after the last group are skipped.
     fn dissect_regular_sequence(
         &mut self,
@@ -473,14 +479,15 @@ impl SubmatchSearch<'_> {
                 Node::Empty | Node::Assertion(_) => start,
                 Node::Class(_) => self.text.ceil_char_boundary(start + 1),
                 _ => {
-                    let mut middles = regex.automaton(part, 0)?.match_end_offsets(self.text, start, end)?;
+                    let mut middles =
+                        regex.automaton_for_node(part, 0)?.match_end_offsets(self.text, start, end)?;
                     if tree.greediness(part) == Greediness::NonGreedy {
                         middles.reverse();
                     }
                     loop {
                         let Some(middle) = middles.pop() else { return Ok(false) };
                         if middles.is_empty()
-                            || regex.automaton(id, at + 1)?.can_end_at(self.text, middle, end)?
+                            || regex.automaton_for_node(id, at + 1)?.can_end_at(self.text, middle, end)?
                         {
                             break middle;
                         }
@@ -491,7 +498,9 @@ impl SubmatchSearch<'_> {
                 Node::Group { node, index } if !tree.has_groups(node) => {
                     self.groups[index - 1] = Some(start..middle)
                 }
-                _ if tree.has_groups(part) && !self.dissect(part, start, middle)? => return Ok(false),
+                _ if tree.has_groups(part) && !self.assign_capture_groups(part, start, middle)? => {
+                    return Ok(false);
+                }
                 _ => {}
             }
             start = middle;
@@ -502,23 +511,29 @@ impl SubmatchSearch<'_> {
     /// Divides a matched text among the parts of a sequence, starting at part `first`. That part takes the longest text
     /// (or the shortest, if it is non-greedy) that still lets the later parts match.
     #[recursive::recursive]
-    fn dissect_sequence(&mut self, id: NodeId, first: usize, start: usize, end: usize) -> PgResult<bool> {
+    fn split_match_among_parts(
+        &mut self,
+        id: NodeId,
+        first: usize,
+        start: usize,
+        end: usize,
+    ) -> PgResult<bool> {
         let regex = self.regex;
         let Node::Concat(parts) = &regex.tree.nodes[id] else { return Ok(false) };
         let part = parts[first];
         if first + 1 == parts.len() {
-            return self.dissect(part, start, end);
+            return self.assign_capture_groups(part, start, end);
         }
-        let mut middles = regex.automaton(part, 0)?.match_end_offsets(self.text, start, end)?;
+        let mut middles = regex.automaton_for_node(part, 0)?.match_end_offsets(self.text, start, end)?;
         if regex.tree.greediness(part) != Greediness::NonGreedy {
             middles.reverse();
         }
-        let rest = regex.automaton(id, first + 1)?;
+        let rest = regex.automaton_for_node(id, first + 1)?;
         let before = self.groups.clone();
         for middle in middles {
             if rest.can_end_at(self.text, middle, end)?
-                && self.dissect(part, start, middle)?
-                && self.dissect_sequence(id, first + 1, middle, end)?
+                && self.assign_capture_groups(part, start, middle)?
+                && self.split_match_among_parts(id, first + 1, middle, end)?
             {
                 return Ok(true);
             }
@@ -554,14 +569,14 @@ impl SubmatchSearch<'_> {
         start: usize,
         end: usize,
     ) -> PgResult<bool> {
-        let (tree, text, automaton) = (&self.regex.tree, self.text, self.regex.automaton(node, 0)?);
+        let (tree, text, automaton) = (&self.regex.tree, self.text, self.regex.automaton_for_node(node, 0)?);
         // Returns an iteration's start and its untried ends, with the preferred end last.
         let begin = |start| {
             let mut ends = automaton.match_end_offsets(text, start, end)?;
             if tree.greediness(node) == Greediness::NonGreedy {
                 ends.reverse();
             }
-            crate::memory::check()?;
+            crate::memory::check_memory_limit()?;
             PgResult::Ok((start, ends))
         };
         let mut begun = vec![begin(start)?];
@@ -579,7 +594,7 @@ impl SubmatchSearch<'_> {
             }
             // Clear the groups set by earlier iterations.
             tree.for_each_group(node, &mut |group| self.groups[group - 1] = None);
-            match self.dissect(node, start, round_end)? {
+            match self.assign_capture_groups(node, start, round_end)? {
                 true if is_last => return Ok(true),
                 true => begun.push(begin(round_end)?),
                 false => {}

@@ -92,7 +92,7 @@ static FUNCTIONS_BY_SYMBOL: LazyLock<FxHashMap<&'static str, ScalarFn>> =
 /// Looks up a built-in function by `pg_proc.prosrc`, PostgreSQL's C symbol name (`int4pl`).
 ///
 /// `None` means that it is not implemented; the caller reports `0A000`.
-pub fn builtin(prosrc: &str) -> Option<ScalarFn> {
+pub fn find_builtin_by_prosrc(prosrc: &str) -> Option<ScalarFn> {
     FUNCTIONS_BY_SYMBOL.get(prosrc).copied().or_else(|| match extension::lookup_symbol(prosrc)? {
         ExtensionSymbol::Scalar(function) | ExtensionSymbol::Input(function, _) => Some(function),
         _ => None,

@@ -117,7 +117,7 @@ fn unnest(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
 fn text_to_table(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let Some(text) = arg::<Option<&str>>(args, 0)? else { return Ok(Box::new(std::iter::empty())) };
     let null_text = if args.len() > 2 { arg::<Option<&str>>(args, 2)? } else { None };
-    let collation = redoubt_version::Behavior::ExtendedCollations.choose(ctx.collation, 0);
+    let collation = redoubt_version::Behavior::ExtendedCollations.select_if_enabled(ctx.collation, 0);
     let collator = crate::collation::equality_collator(ctx.env, collation)?;
     let fields = crate::array::search::split_text(text, arg::<Option<&str>>(args, 1)?, null_text, collator)?;
     Ok(Box::new(fields.into_iter().map(Ok)))

@@ -27,7 +27,7 @@ static SRF_TABLES: &[SrfTable] = &[
     crate::regex::functions::SET_RETURNING,
     crate::series::SET_RETURNING,
     crate::snapshot_values::SET_RETURNING,
-    crate::datetime::timestamp_ops::SET_RETURNING,
+    crate::datetime::timestamp_ops::SET_RETURNING_FUNCTIONS,
     crate::text_search::ops::SET_RETURNING,
     crate::text_search::text::SET_RETURNING,
     crate::xml::query::SET_RETURNING,

@@ -131,7 +131,7 @@ fn is_visible(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let xid = match arg::<&Datum>(args, 0)? {
         Datum::Int8(xid) => *xid as u64,
         Datum::Xid8(xid) => *xid,
-        other => return Err(other.mismatch("xid8")),
+        other => return Err(other.type_mismatch_error("xid8")),
     };
     let value = snapshot_from_datum(arg(args, 1)?)?;
     let visible = xid < value.xmin || xid < value.xmax && value.in_progress_xids.binary_search(&xid).is_err();

@@ -7,7 +7,7 @@ pub(crate) mod construct;
 pub(crate) mod query;
 pub(crate) mod table;
 
-pub use query::applicable_fallback;
+pub use query::applicable_on_clause;
 
 /// The name of the internal function that implements a FORMAT clause by parsing a value as JSON. Its arguments are the
 /// value and the text of the clause.
@@ -49,7 +49,7 @@ pub mod kind {
     /// The `kind` value that identifies a FOR ORDINALITY column of JSON_TABLE.
     pub const FOR_ORDINALITY: &str = "ORDINALITY";
     /// The `kind` value that identifies a JSON_TABLE path whose items become rows.
-    pub const ROW_PATH: &str = "ROWS";
+    pub const ROW_PATH_KIND: &str = "ROWS";
 }
 
 /// The number of function arguments that one [`PathClause`] occupies.
@@ -70,7 +70,7 @@ pub struct PathClause<T> {
     /// The path expression, a `jsonpath`.
     pub path: T,
     /// A NULL constant that carries the result's type.
-    pub result_type_null: T,
+    pub null_of_result_type: T,
     /// The result's type modifier.
     pub typmod: T,
     /// The WITH WRAPPER option: true for UNCONDITIONAL, false for CONDITIONAL, and NULL for no wrapper.
@@ -104,7 +104,7 @@ impl<T> JsonQueryArgs<T> {
                 name,
                 nesting_depth,
                 path,
-                result_type_null,
+                null_of_result_type: result_type_null,
                 typmod,
                 is_wrapper_unconditional,
                 omits_quotes,
@@ -151,7 +151,7 @@ impl<'a, T> JsonQueryArgs<&'a T> {
                 name,
                 nesting_depth,
                 path,
-                result_type_null,
+                null_of_result_type: result_type_null,
                 typmod,
                 is_wrapper_unconditional,
                 omits_quotes,

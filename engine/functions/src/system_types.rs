@@ -23,7 +23,7 @@ pub(crate) static UUID_IO: TypeIo = TypeIo {
     },
     recv: |bytes, _, _| match bytes.try_into() {
         Ok(array) => Ok(Datum::Uuid(array)),
-        Err(_) => Err(crate::integer::wrong_length(bytes.len(), 16)),
+        Err(_) => Err(crate::integer::wrong_length_error(bytes.len(), 16)),
     },
     send: |datum, _, out| {
         out.extend_from_slice(&UuidArg::from_datum(datum)?.0);
@@ -123,14 +123,14 @@ fn lsn_plus_bytes(lsn: LsnArg, bytes: &Numeric) -> PgResult<LsnArg> {
     if bytes.is_nan() {
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "cannot add NaN to pg_lsn"));
     }
-    numeric_to_lsn(&lsn_to_numeric(lsn).plus(bytes)?)
+    numeric_to_lsn(&lsn_to_numeric(lsn).add(bytes)?)
 }
 
 fn lsn_minus_bytes(lsn: LsnArg, bytes: &Numeric) -> PgResult<LsnArg> {
     if bytes.is_nan() {
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "cannot subtract NaN from pg_lsn"));
     }
-    numeric_to_lsn(&lsn_to_numeric(lsn).minus(bytes)?)
+    numeric_to_lsn(&lsn_to_numeric(lsn).subtract(bytes)?)
 }
 
 /// I/O functions of `tid`, which consists of a block number and a line pointer number.
@@ -175,7 +175,7 @@ impl<'a> FromDatum<'a> for TidValue {
     fn from_datum(datum: &'a Datum) -> PgResult<Self> {
         match datum {
             Datum::Tid(value) => Ok(*value),
-            other => Err(other.mismatch("tid")),
+            other => Err(other.type_mismatch_error("tid")),
         }
     }
 }

@@ -148,12 +148,12 @@ pub fn check_value_size(bytes: usize) -> PgResult<()> {
     if bytes > MAX_ALLOCATION_BYTES {
         return Err(PgError::internal(format!("invalid memory alloc request size {bytes}")));
     }
-    crate::interrupts::check_if_large()
+    crate::interrupts::check_if_memory_use_is_large()
 }
 
 /// Returns the part of a `bpchar` that is compared: the text without trailing spaces.
 #[inline]
-pub fn bpchar_key(text: &str) -> &str {
+pub fn trim_bpchar_padding(text: &str) -> &str {
     let mut rest = text.as_bytes();
     while let Some((before, last)) = rest.split_last_chunk() {
         match u64::from_le_bytes(*last) ^ u64::from_le_bytes([b' '; 8]) {
@@ -193,12 +193,12 @@ fn name_to_text(value: &Arc<str>) -> Arc<str> {
 }
 
 fn bpchar_to_text(value: &Arc<str>) -> Arc<str> {
-    let trimmed = bpchar_key(value);
+    let trimmed = trim_bpchar_padding(value);
     if trimmed.len() == value.len() { value.clone() } else { trimmed.into() }
 }
 
 fn bpchar_to_name(value: &Arc<str>) -> Arc<str> {
-    let trimmed = bpchar_key(truncate_name(value));
+    let trimmed = trim_bpchar_padding(truncate_name(value));
     if trimmed.len() == value.len() { value.clone() } else { trimmed.into() }
 }
 

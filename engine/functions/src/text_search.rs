@@ -21,7 +21,7 @@ pub(crate) mod tsquery;
 pub(crate) mod tsvector;
 
 pub use dictionary::TsDictionary;
-pub use files::set_directory;
+pub use files::set_dictionary_directory;
 pub use options::TsOption;
 pub use parser::TOKEN_TYPES;
 pub use rewrite::rewrite_by_rules;

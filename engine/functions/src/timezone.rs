@@ -29,8 +29,8 @@ pub(crate) struct LocalTimeType {
 pub(crate) struct Transition<'a> {
     /// Unix time of the change, in seconds.
     pub(crate) unix_time_s: i64,
-    pub(crate) before: &'a LocalTimeType,
-    pub(crate) after: &'a LocalTimeType,
+    pub(crate) type_before: &'a LocalTimeType,
+    pub(crate) type_after: &'a LocalTimeType,
 }
 
 /// A time zone, as named by the `TimeZone` setting.
@@ -280,8 +280,8 @@ impl Zone {
         let (at_s, after) = *self.transitions.get(position)?;
         Some(Transition {
             unix_time_s: at_s + moved,
-            before: self.type_after_transitions(position),
-            after: &self.local_time_types[after],
+            type_before: self.type_after_transitions(position),
+            type_after: &self.local_time_types[after],
         })
     }
 
@@ -299,16 +299,16 @@ impl Zone {
         let Some(boundary) = self.next_transition(local_s.saturating_sub(86_400)) else {
             return self.local_time_type_at(local_s);
         };
-        let before = local_s - i64::from(boundary.before.offset_s);
-        let after = local_s - i64::from(boundary.after.offset_s);
+        let before = local_s - i64::from(boundary.type_before.offset_s);
+        let after = local_s - i64::from(boundary.type_after.offset_s);
         if before < boundary.unix_time_s && after < boundary.unix_time_s {
-            boundary.before
+            boundary.type_before
         } else if before > boundary.unix_time_s && after >= boundary.unix_time_s {
-            boundary.after
+            boundary.type_after
         } else if before > after {
-            boundary.before
+            boundary.type_before
         } else {
-            boundary.after
+            boundary.type_after
         }
     }
 

@@ -13,13 +13,13 @@ const UNIX_EPOCH_US: i64 = -UNIX_TO_POSTGRES_EPOCH_S * 1_000_000;
 const GREGORIAN_EPOCH_US: i64 = UNIX_EPOCH_US - 12_219_292_800_000_000;
 /// The number of clock ticks per microsecond when generating version 7 UUIDs. Such a UUID divides a millisecond into
 /// 4096 steps, so it can distinguish quarters of a microsecond.
-const TICKS_PER_US: i64 = 4;
+const UUID_V7_TICKS_PER_US: i64 = 4;
 
 /// Returns the current time in quarters of a microsecond. The result increases with each call, so that the UUIDs that
 /// one instance generates ascend even if the clock is set back.
-fn next_tick(now_us: i64) -> i64 {
+fn next_monotonic_time(now_us: i64) -> i64 {
     static NEXT_TICK: AtomicI64 = AtomicI64::new(i64::MIN);
-    NEXT_TICK.fetch_max(now_us * TICKS_PER_US, Relaxed);
+    NEXT_TICK.fetch_max(now_us * UUID_V7_TICKS_PER_US, Relaxed);
     NEXT_TICK.fetch_add(1, Relaxed)
 }
 
@@ -35,14 +35,15 @@ fn uuidv7_with_shift(ctx: &CallContext<'_>, shift: Interval) -> PgResult<UuidArg
     if shift.is_infinite() {
         return refuse("interval", "does not support infinite intervals");
     }
-    let tick = next_tick(ctx.env.clock_timestamp_us());
-    let moment = timestamptz_plus(tick.div_euclid(TICKS_PER_US), shift, &ctx.env.settings().timezone)?;
+    let tick = next_monotonic_time(ctx.env.clock_timestamp_us());
+    let moment =
+        timestamptz_plus(tick.div_euclid(UUID_V7_TICKS_PER_US), shift, &ctx.env.settings().timezone)?;
     let unix_us = moment.saturating_sub(UNIX_EPOCH_US);
     if !(0..1000 << 48).contains(&unix_us) {
         return refuse("timestamp", "supports timestamps from 1970-01-01 to approximately year 10889");
     }
-    let steps =
-        (unix_us % 1000 * TICKS_PER_US + tick.rem_euclid(TICKS_PER_US)) * 4096 / (1000 * TICKS_PER_US);
+    let steps = (unix_us % 1000 * UUID_V7_TICKS_PER_US + tick.rem_euclid(UUID_V7_TICKS_PER_US)) * 4096
+        / (1000 * UUID_V7_TICKS_PER_US);
     let mut uuid = gen_random_uuid()?;
     uuid.0[..8].copy_from_slice(&((unix_us / 1000) << 16 | 0x7000 | steps).to_be_bytes());
     Ok(uuid)

@@ -51,7 +51,7 @@ fn parse_xml(text: &str, is_document: bool) -> PgResult<Datum> {
 }
 
 fn output(datum: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
-    let (declaration, body) = Declaration::split_from_body(datum.as_str()?);
+    let (declaration, body) = Declaration::split_declaration_and_body(datum.as_str()?);
     let head = declaration.to_text();
     let body = if head.is_empty() { body.strip_prefix('\n').unwrap_or(body) } else { body };
     out.extend(head.bytes().chain(body.bytes()));
@@ -67,7 +67,7 @@ struct Declaration {
 }
 
 impl Declaration {
-    fn split_from_body(text: &str) -> (Declaration, &str) {
+    fn split_declaration_and_body(text: &str) -> (Declaration, &str) {
         let (Ok(Event::Decl(found)), Some((_, body))) =
             (Reader::from_str(text).read_event(), text.split_once("?>"))
         else {
@@ -114,7 +114,7 @@ fn xml_comment(text: &str) -> PgResult<String> {
 fn concat(_: &CallContext<'_>, parts: &[Datum]) -> PgResult<Datum> {
     let (mut common, mut all) = (None::<Declaration>, String::new());
     for part in parts.iter().filter(|part| !part.is_null()) {
-        let (mut own, body) = Declaration::split_from_body(part.as_str()?);
+        let (mut own, body) = Declaration::split_declaration_and_body(part.as_str()?);
         if let Some(common) = common {
             own.version.take_if(|version| common.version.as_ref() != Some(version));
             own.standalone = own.standalone.zip(common.standalone).map(|(a, b)| a && b);

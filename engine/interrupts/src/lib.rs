@@ -25,14 +25,14 @@ pub trait Interruptible: Send + Sync {
 }
 
 /// The number of calls to [`check_periodically`] between two full checks.
-const CALLS_PER_FULL_CHECK: u32 = 64;
+const CALLS_PER_INTERRUPT_CHECK: u32 = 64;
 
 thread_local! {
     static PERIODIC_CALL_COUNT: Cell<u32> = const { Cell::new(0) };
     static INTERRUPT_SOURCE: RefCell<Option<Arc<dyn Interruptible>>> = const { RefCell::new(None) };
 }
 
-/// Runs a closure with `source` installed as this thread's interrupt source.
+/// Runs a closure with `interrupt_source` installed as this thread's interrupt source.
 pub fn with_interrupts<T>(source: Arc<dyn Interruptible>, run: impl FnOnce() -> T) -> T {
     with_interrupt_source(Some(source), run)
 }
@@ -45,13 +45,13 @@ pub fn hold_interrupts<T>(run: impl FnOnce() -> T) -> T {
 
 #[inline]
 fn with_interrupt_source<T>(source: Option<Arc<dyn Interruptible>>, run: impl FnOnce() -> T) -> T {
-    struct RestoreSourceGuard(Option<Arc<dyn Interruptible>>);
-    impl Drop for RestoreSourceGuard {
+    struct RestoreInterruptSourceGuard(Option<Arc<dyn Interruptible>>);
+    impl Drop for RestoreInterruptSourceGuard {
         fn drop(&mut self) {
             INTERRUPT_SOURCE.set(self.0.take());
         }
     }
-    let _restore = RestoreSourceGuard(INTERRUPT_SOURCE.replace(source));
+    let _restore = RestoreInterruptSourceGuard(INTERRUPT_SOURCE.replace(source));
     run()
 }
 
@@ -73,39 +73,43 @@ pub fn check() -> PgResult<()> {
 pub fn check_periodically() -> PgResult<()> {
     #[cold]
     fn check_now() -> PgResult<()> {
-        check().and_then(|()| memory::check())
+        check().and_then(|()| memory::check_memory_limit())
     }
     let steps = PERIODIC_CALL_COUNT.get().wrapping_add(1);
     PERIODIC_CALL_COUNT.set(steps);
-    if steps.is_multiple_of(CALLS_PER_FULL_CHECK) || memory::is_sample_due() { check_now() } else { Ok(()) }
+    if steps.is_multiple_of(CALLS_PER_INTERRUPT_CHECK) || memory::is_memory_sample_due() {
+        check_now()
+    } else {
+        Ok(())
+    }
 }
 
 /// A very cheap interrupt check for loops that allocate a little in each iteration, so that a long run always uses much
 /// memory. It costs one comparison, and does nothing while the statement uses less than
-/// [`memory::MEASUREMENT_STEP_BYTES`].
+/// [`memory::MEMORY_MEASUREMENT_INTERVAL_BYTES`].
 ///
 /// # Errors
 /// Same as [`check`].
 #[inline]
-pub fn check_if_large() -> PgResult<()> {
+pub fn check_if_memory_use_is_large() -> PgResult<()> {
     #[cold]
-    fn check_if_statement_large() -> PgResult<()> {
-        memory::check()?;
+    fn check_memory_and_interrupts_if_large() -> PgResult<()> {
+        memory::check_memory_limit()?;
         let usage = memory::current_account().map(|account| account.usage());
-        if usage.is_some_and(|usage| usage.statement_bytes >= memory::MEASUREMENT_STEP_BYTES) {
+        if usage.is_some_and(|usage| usage.statement_bytes >= memory::MEMORY_MEASUREMENT_INTERVAL_BYTES) {
             check()
         } else {
             Ok(())
         }
     }
-    if memory::is_sample_due() { check_if_statement_large() } else { Ok(()) }
+    if memory::is_memory_sample_due() { check_memory_and_interrupts_if_large() } else { Ok(()) }
 }
 
 /// Like `Iterator::any`, but checks for interrupts before each item, for predicates that may be slow.
 ///
 /// # Errors
 /// Fails if `test` or [`check`] fails.
-pub fn any<T>(items: &[T], mut test: impl FnMut(&T) -> PgResult<bool>) -> PgResult<bool> {
+pub fn any_interruptibly<T>(items: &[T], mut test: impl FnMut(&T) -> PgResult<bool>) -> PgResult<bool> {
     for item in items {
         check()?;
         if test(item)? {
@@ -118,23 +122,23 @@ pub fn any<T>(items: &[T], mut test: impl FnMut(&T) -> PgResult<bool>) -> PgResu
 /// Like `Iterator::all`, but checks for interrupts before each item, for predicates that may be slow.
 ///
 /// # Errors
-/// Same as [`any`].
-pub fn all<T>(items: &[T], mut test: impl FnMut(&T) -> PgResult<bool>) -> PgResult<bool> {
-    any(items, |item| test(item).map(|holds| !holds)).map(|fails| !fails)
+/// Same as [`any_interruptibly`].
+pub fn all_interruptibly<T>(items: &[T], mut test: impl FnMut(&T) -> PgResult<bool>) -> PgResult<bool> {
+    any_interruptibly(items, |item| test(item).map(|holds| !holds)).map(|fails| !fails)
 }
 
 /// A statement's interrupt source and memory account, for use by a worker thread that runs on its behalf.
 #[derive(Clone)]
 pub struct WorkerContext {
-    source: Option<Arc<dyn Interruptible>>,
+    interrupt_source: Option<Arc<dyn Interruptible>>,
     account: Option<Arc<memory::Account>>,
 }
 
 impl WorkerContext {
     /// Captures the calling thread's interrupt source and memory account.
-    pub fn inherit() -> WorkerContext {
+    pub fn from_current_thread() -> WorkerContext {
         WorkerContext {
-            source: INTERRUPT_SOURCE.with_borrow(Clone::clone),
+            interrupt_source: INTERRUPT_SOURCE.with_borrow(Clone::clone),
             account: memory::current_account(),
         }
     }
@@ -142,23 +146,23 @@ impl WorkerContext {
     /// Creates a worker's context with the calling thread's memory account and a separate interrupt source. A worker
     /// cannot share the session's source, because reporting an interrupt clears it, so only one thread would see it.
     pub fn new(source: Arc<dyn Interruptible>) -> WorkerContext {
-        WorkerContext { source: Some(source), account: memory::current_account() }
+        WorkerContext { interrupt_source: Some(source), account: memory::current_account() }
     }
 
     /// Creates a context with the calling thread's memory account and no interrupt source, for work that is done in
     /// short pieces.
     pub fn without_interrupts() -> WorkerContext {
-        WorkerContext { source: None, account: memory::current_account() }
+        WorkerContext { interrupt_source: None, account: memory::current_account() }
     }
 
     /// Runs a closure with the statement's interrupt source and memory account installed on the current thread.
     pub fn run<T>(&self, run: impl FnOnce() -> T) -> T {
-        let heeded = || match &self.source {
+        let heeded = || match &self.interrupt_source {
             Some(source) => with_interrupts(source.clone(), run),
             None => run(),
         };
         let result = match &self.account {
-            Some(account) => account.run_charged(heeded),
+            Some(account) => account.run_with_memory_accounting(heeded),
             None => heeded(),
         };
         memory::mark_reservation_idle();

@@ -38,7 +38,7 @@ pub struct Aggregation {
     /// The aggregate calls. Identical calls are evaluated only once.
     pub calls: Vec<AggCall>,
     /// Grouping sets, if there are any.
-    pub sets: Option<GroupingSets>,
+    pub grouping_sets: Option<GroupingSets>,
     /// Estimated number of groups, to size the hash table.
     pub estimated_groups: f64,
 }
@@ -59,7 +59,7 @@ impl Aggregation {
 #[derive(Debug)]
 pub struct GroupingSets {
     /// For each set, a flag per key that says whether the set groups by that key.
-    pub sets: Vec<Box<[bool]>>,
+    pub key_flags_by_set: Vec<Box<[bool]>>,
     /// The sorted passes over the input. Each computes the sets that are prefixes of its sort order.
     pub sorted_passes: Vec<SortedPass>,
     /// The hashed sets, as (set number, key numbers). They are all computed in the first pass.
@@ -73,11 +73,11 @@ pub struct GroupingSets {
 pub struct SortedPass {
     /// The sort order. The input arrives in the order of the first pass, and the node sorts it again for each later
     /// pass.
-    pub sort: Vec<SortKey>,
+    pub sort_keys: Vec<SortKey>,
     /// The numbers of the grouping keys, in sort order.
-    pub keys: Vec<usize>,
+    pub key_indexes: Vec<usize>,
     /// The sets computed in this pass, as (set number, number of leading keys), longest first.
-    pub sets: Vec<(usize, usize)>,
+    pub grouping_sets_and_key_counts: Vec<(usize, usize)>,
 }
 
 /// One aggregate call.
@@ -93,7 +93,7 @@ pub struct AggCall {
     /// The number of aggregated arguments, excluding sort keys that are not arguments.
     pub arg_count: u16,
     /// The transition function, which adds a row to the state.
-    pub transition: Transition,
+    pub transition: TransitionFunction,
     /// Whether the transition function is strict: rows with NULL arguments are skipped, and the first argument becomes
     /// the state if there is no initial value.
     pub strict: bool,
@@ -104,11 +104,11 @@ pub struct AggCall {
     /// The call site of the transition function. Its `arg_types` include the type of the state.
     pub transition_site: CallSiteId,
     /// The inverse transition function, which removes a row from the state. Used in windows with a moving frame.
-    pub inverse: Option<(Transition, CallSiteId)>,
+    pub inverse: Option<(TransitionFunction, CallSiteId)>,
     /// The final function, which computes the result from the state, if the aggregate has one.
     pub finalizer: Option<Finalizer>,
     /// For a DISTINCT aggregate, the equality comparison of each argument.
-    pub distinct: Option<Vec<KeyEquality>>,
+    pub distinct_equalities: Option<Vec<KeyEquality>>,
     /// The sort order of the aggregate's input: the call's ORDER BY, or the order that DISTINCT needs.
     pub order: Vec<SortKey>,
     /// Whether the call compares strings under a collation other than code point order.
@@ -127,7 +127,7 @@ pub struct AggCall {
 
 /// A transition function.
 #[derive(Clone, Copy, Debug)]
-pub enum Transition {
+pub enum TransitionFunction {
     /// A function that updates an internal state in place.
     State(TransFn),
     /// An ordinary function of the state and the arguments.
@@ -156,7 +156,7 @@ pub struct Finalizer {
 #[derive(Clone, Copy, Debug)]
 pub enum FinalFunction {
     /// A function that reads an internal state.
-    State(FinalFn),
+    FromInternalState(FinalFn),
     /// An ordinary function of the state.
     Scalar(ScalarFn),
 }

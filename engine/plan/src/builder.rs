@@ -3,7 +3,7 @@
 
 use crate::metadata::ColumnStats;
 use crate::metadata::{PlannerContext, Rewrite};
-use crate::node::{NodeId, NodeKind, Permission, PlanNode};
+use crate::node::{NodeId, NodeKind, PlanNode, RequiredPrivileges};
 use crate::planner::path::Path;
 use crate::planner::relset::RelSet;
 use crate::program::{CallSite, CallSiteId};
@@ -25,7 +25,7 @@ pub(crate) struct Builder<'a> {
     /// The catalog, the session and the planner settings.
     pub ctx: &'a PlannerContext<'a>,
     /// The initial contents of the frame for each execution.
-    pub frame: Vec<Datum>,
+    pub initial_frame: Vec<Datum>,
     /// Slots that hold constants or parameters and are never written during execution.
     pub read_only_slots: SlotSet,
     /// The slot of each parameter `$n`, or `None` for a parameter that is not used.
@@ -45,7 +45,7 @@ pub(crate) struct Builder<'a> {
     /// The tables of `postgres_fdw`, by their range-table entries.
     pub remote_tables: BTreeMap<usize, std::rc::Rc<crate::foreign::RemoteTable>>,
     /// The range-table entries that an UPDATE, DELETE or MERGE changes, with that command.
-    pub scanned_targets: Vec<(usize, CommandType)>,
+    pub target_rt_indexes_and_commands: Vec<(usize, CommandType)>,
     /// The scans that stand for a whole inheritance tree without an Append node. This happens when all but one of the
     /// tree's tables were excluded.
     pub single_child_scans: Vec<NodeId>,
@@ -62,13 +62,13 @@ pub(crate) struct Builder<'a> {
     /// The number of array caches allocated so far.
     pub array_cache_count: u32,
     /// The privileges to check before execution.
-    pub permissions: Vec<Permission>,
+    pub permissions: Vec<RequiredPrivileges>,
     /// For each query level under construction, innermost last, the subplans compiled into its expressions, in order of
     /// compilation.
     pub compiled_subplans: Vec<Vec<SubPlanId>>,
     /// The estimated number of rows for which the node under construction evaluates its expressions. This is the node's
     /// own row count, or the row count of one of its inputs if that is larger.
-    pub expression_eval_rows: f64,
+    pub expression_eval_row_count: f64,
     /// The estimated number of times that nested loops start the node under construction.
     pub node_loop_count: f64,
     /// The most recently assigned `EvaluationId`.
@@ -79,14 +79,14 @@ pub(crate) struct Builder<'a> {
     /// Whether rows may be rechecked after a concurrent update. If so, every FROM item must have its own node.
     pub may_recheck_rows: bool,
     /// The subqueries that are a plain UNION ALL and return the same rows each time they run.
-    pub repeatable_unions: RelSet,
+    pub repeatable_union_all_rels: RelSet,
     /// The UNION ALL subqueries whose entries in `referenced_columns` have already been reduced to the columns that the
     /// statement needs.
     pub unions_with_pruned_columns: RelSet,
     /// Whether the statement changes data or locks rows.
     pub writes_or_locks_rows: bool,
     /// The enclosing subqueries that are currently being planned again with join conditions pushed into them.
-    pub replanned_subqueries: Vec<crate::planner::path::parameterized_subquery::ReplanState>,
+    pub replanned_subqueries: Vec<crate::planner::path::parameterized_subquery::SubqueryReplanState>,
     /// The number of partitions that would be subject to pruning if the parameter values were known.
     pub prunable_partition_count: Cell<usize>,
     /// Whether any of the statement's tables has pages at planning time. See [`crate::Plan::has_nonempty_table`].
@@ -99,11 +99,11 @@ pub(crate) struct Builder<'a> {
     pub parameter_insensitive_scans: BTreeMap<usize, Vec<std::rc::Rc<Path>>>,
     /// The relations that hide rows from the user: tables with row security policies, and views with
     /// `security_barrier`.
-    pub security_barriers: RelSet,
+    pub security_barrier_rels: RelSet,
     /// Whether constant folding also evaluates stable functions. True while an expression is folded for an estimate.
     pub folds_stable_functions: Cell<bool>,
     /// The WHERE condition of COPY FROM. It refers to the target table as range-table entry 0.
-    pub copy_condition: Option<Expr>,
+    pub copy_where_condition: Option<Expr>,
     /// A cache of function costs, which the join search reads repeatedly.
     pub proc_costs: RefCell<BTreeMap<redoubt_functions::Oid, f64>>,
     /// A cache of column statistics.
@@ -150,7 +150,7 @@ pub(crate) struct CteState {
     pub definition: Option<Cte>,
     /// For a correlated WITH query, the data needed to plan it again with different expressions for its outer columns.
     /// It is set when the query is first planned.
-    pub correlated: Option<Box<CorrelatedCte>>,
+    pub correlated_replan_info: Option<Box<CorrelatedCte>>,
     /// The plan of the WITH query, once it has been planned.
     pub plan: Option<CtePlan>,
     /// The estimated number of rows, once the query has been planned.
@@ -169,10 +169,10 @@ pub(crate) struct CorrelatedCte {
     pub definition: Cte,
     /// Each of the query's range-table entries, with the index that it had in its own level's range table before any
     /// subquery was pulled up.
-    pub original_positions: Vec<(usize, usize)>,
+    pub original_rt_indexes: Vec<(usize, usize)>,
     /// One entry per plan made so far: the expressions substituted for the outer columns, and the number of the
     /// resulting CTE plan.
-    pub variants: Vec<(Vec<Expr>, usize)>,
+    pub plans_by_outer_exprs: Vec<(Vec<Expr>, usize)>,
 }
 
 /// A reference to a column of a range-table entry.
@@ -192,7 +192,7 @@ impl<'a> Builder<'a> {
     pub(crate) fn new(ctx: &'a PlannerContext<'a>) -> Self {
         Builder {
             ctx,
-            frame: Vec::new(),
+            initial_frame: Vec::new(),
             read_only_slots: SlotSet::new(),
             param_slots: Vec::new(),
             ranges: Vec::new(),
@@ -202,7 +202,7 @@ impl<'a> Builder<'a> {
             referenced_columns: HashMap::new(),
             child_columns: HashMap::new(),
             remote_tables: BTreeMap::new(),
-            scanned_targets: Vec::new(),
+            target_rt_indexes_and_commands: Vec::new(),
             single_child_scans: Vec::new(),
             nodes: Vec::new(),
             call_sites: Vec::new(),
@@ -213,7 +213,7 @@ impl<'a> Builder<'a> {
             permissions: Vec::new(),
             compiled_subplans: vec![Vec::new()],
             may_recheck_rows: false,
-            repeatable_unions: RelSet::new(),
+            repeatable_union_all_rels: RelSet::new(),
             unions_with_pruned_columns: RelSet::new(),
             writes_or_locks_rows: false,
             replanned_subqueries: Vec::new(),
@@ -222,10 +222,10 @@ impl<'a> Builder<'a> {
             checks_domains: false,
             is_parameter_sensitive: false,
             parameter_insensitive_scans: BTreeMap::new(),
-            security_barriers: RelSet::new(),
+            security_barrier_rels: RelSet::new(),
             folds_stable_functions: Cell::new(false),
-            copy_condition: None,
-            expression_eval_rows: 0.0,
+            copy_where_condition: None,
+            expression_eval_row_count: 0.0,
             node_loop_count: 1.0,
             last_evaluation_id: EvaluationId::default(),
             planned_sublinks: BTreeMap::new(),
@@ -257,15 +257,15 @@ impl<'a> Builder<'a> {
 
     /// Allocates `count` consecutive slots and returns the first.
     pub(crate) fn new_slots(&mut self, count: usize) -> Slot {
-        let first = Slot(self.frame.len() as u32);
-        self.frame.resize(self.frame.len() + count, Datum::Null);
+        let first = Slot(self.initial_frame.len() as u32);
+        self.initial_frame.resize(self.initial_frame.len() + count, Datum::Null);
         first
     }
 
     /// Allocates a slot that holds a constant.
     pub(crate) fn constant_slot(&mut self, value: Datum) -> Slot {
-        let slot = Slot(self.frame.len() as u32);
-        self.frame.push(value);
+        let slot = Slot(self.initial_frame.len() as u32);
+        self.initial_frame.push(value);
         self.read_only_slots.insert(slot);
         slot
     }
@@ -370,12 +370,12 @@ impl<'a> Builder<'a> {
         self.nodes.push(PlanNode {
             kind,
             filter: None,
-            deferred_fetches: Vec::new(),
+            deferred_toast_slots: Vec::new(),
             projection_program: Default::default(),
             subplans: Vec::new(),
-            dependent_caches: Default::default(),
+            caches_to_reset: Default::default(),
             live_slots: Box::default(),
-            external_slots: SlotSet::new(),
+            slots_read_from_outside: SlotSet::new(),
             estimate: Default::default(),
             projections: Vec::new(),
         });

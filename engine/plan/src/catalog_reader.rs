@@ -26,7 +26,7 @@ pub use statistics::SampledTable;
 use crate::foreign::{RemoteStatement, RemoteTable};
 use crate::metadata::*;
 use redoubt_analyze::query::{Call, Expr};
-use redoubt_analyze::{AnalyzeContext, Params, TableShape, analyze_default};
+use redoubt_analyze::{AnalyzeContext, ExpressionTableInfo, Params, analyze_default};
 use redoubt_catalog::{BRIN, BTREE, CatalogView, GIN, GIST, HASH, HNSW, IVFFLAT, Index, Relation, SPGIST};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::extension::{self, ExtensionSymbol, VectorIndexMethod};
@@ -85,8 +85,8 @@ impl<'a> CatalogReader<'a> {
         Ok(self.view.proc_by_oid(oid)?.map(|proc| proc.prosrc.clone()))
     }
 
-    fn table_shape(&self, relation: &Relation) -> TableShape {
-        TableShape {
+    fn table_shape(&self, relation: &Relation) -> ExpressionTableInfo {
+        ExpressionTableInfo {
             name: relation.name.clone(),
             relid: relation.oid,
             desc: relation.desc.clone(),
@@ -229,7 +229,7 @@ impl<'a> CatalogReader<'a> {
             key_column_count: index.key_column_count,
             deduplicates: deduplicates.and_then(redoubt_functions::parse_bool).unwrap_or(true),
             unique: index.row.indisunique && !index.row.indisexclusion,
-            period_names: (index.row.indisunique && index.row.indisexclusion).then(|| {
+            period_column_and_table_names: (index.row.indisunique && index.row.indisexclusion).then(|| {
                 let attnum = index.columns[index.key_column_count - 1].attnum;
                 (relation.desc.attrs[attnum as usize - 1].name.clone(), relation.name.clone())
             }),
@@ -242,7 +242,7 @@ impl<'a> CatalogReader<'a> {
                 && is_current
                 && self.host.is_index_valid_for_snapshot(index)?,
             ready: index.row.indisready,
-            live: index.row.indislive,
+            is_live: index.row.indislive,
             predicate,
             pages,
             // The table's row count is used for the index until the index has a count of its own.
@@ -268,12 +268,12 @@ impl PlanCatalog for CatalogReader<'_> {
     fn relation_size(&self, relid: Oid) -> PgResult<RelationSize> {
         let relation = self.relation(relid)?;
         /// The assumed size of a foreign table.
-        const FOREIGN_PAGES: u32 = 10;
+        const ASSUMED_FOREIGN_TABLE_PAGES: u32 = 10;
         let pages = match relation.kind {
             'f' => self
                 .view
                 .foreign_data_wrapper_with_handler(self.view.foreign_table(relation.oid)?.ftserver)
-                .map(|_| FOREIGN_PAGES)?,
+                .map(|_| ASSUMED_FOREIGN_TABLE_PAGES)?,
             _ if relation.has_storage() => self.host.relation_pages(&relation)?,
             _ => 0,
         };
@@ -343,9 +343,11 @@ impl PlanCatalog for CatalogReader<'_> {
         type_oid: Oid,
     ) -> PgResult<Option<crate::metadata::SupportFunction>> {
         /// Support function number of the 64-bit hash.
-        const EXTENDED_HASH: i16 = 2;
+        const EXTENDED_HASH_SUPPORT_NUMBER: i16 = 2;
         let rows = self.view.procs_of_family(family)?;
-        let row = rows.iter().find(|row| row.amprocnum == EXTENDED_HASH && row.amproclefttype == type_oid);
+        let row = rows
+            .iter()
+            .find(|row| row.amprocnum == EXTENDED_HASH_SUPPORT_NUMBER && row.amproclefttype == type_oid);
         let Some(row) = row else { return Ok(None) };
         let symbol = self.function_symbol(row.amproc)?.0;
         let is_old = crate::partition::JSONB_HASH_FUNCTIONS.contains(&&*symbol)
@@ -414,7 +416,7 @@ match language.map(|row| (row.lanispl, row.oid)) { Some((true, _)) => "plpgsql",
         })
     }
 
-    fn btree_families(&self, operator: Oid) -> PgResult<Vec<Oid>> {
+    fn btree_families_of_operator(&self, operator: Oid) -> PgResult<Vec<Oid>> {
         let rows = self.view.families_of_operator(operator)?;
         Ok(rows.iter().filter(|row| row.amopmethod == BTREE).map(|row| row.amopfamily).collect())
     }
@@ -460,8 +462,8 @@ match language.map(|row| (row.lanispl, row.oid)) { Some((true, _)) => "plpgsql",
         Ok(self.view.sort_operators(type_oid)?.btree_family)
     }
 
-    fn is_pattern_family(&self, family: Oid) -> PgResult<bool> {
-        self.view.is_pattern_family(family)
+    fn is_pattern_ops_family(&self, family: Oid) -> PgResult<bool> {
+        self.view.is_pattern_ops_family(family)
     }
 
     fn range_bound_order(&self, range: Oid) -> PgResult<Option<(Oid, Oid)>> {
@@ -471,10 +473,12 @@ match language.map(|row| (row.lanispl, row.oid)) { Some((true, _)) => "plpgsql",
 
     fn in_range_symbol(&self, family: Oid, type_oid: Oid, offset: Oid) -> PgResult<Option<Arc<str>>> {
         /// Support function number of `in_range` in B-tree families.
-        const IN_RANGE: i16 = 3;
+        const IN_RANGE_SUPPORT_NUMBER: i16 = 3;
         let rows = self.view.procs_of_family(family)?;
         let found = rows.iter().find(|row| {
-            row.amprocnum == IN_RANGE && row.amproclefttype == type_oid && row.amprocrighttype == offset
+            row.amprocnum == IN_RANGE_SUPPORT_NUMBER
+                && row.amproclefttype == type_oid
+                && row.amprocrighttype == offset
         });
         found.map(|row| Ok(self.function_symbol(row.amproc)?.0)).transpose()
     }

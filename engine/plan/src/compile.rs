@@ -425,7 +425,7 @@ impl<'b, 'a> Compiler<'b, 'a> {
     /// Computes one argument into a slot that nothing else writes.
     fn emit_arg(&mut self, expr: &Expr, slot: Slot) -> PgResult<()> {
         if let Expr::Const { value, ty } = expr {
-            self.builder.frame[slot.index()] = crate::relabel::relabel(value.clone(), ty.type_oid);
+            self.builder.initial_frame[slot.index()] = crate::relabel::relabel(value.clone(), ty.type_oid);
             self.builder.read_only_slots.insert(slot);
             return Ok(());
         }

@@ -8,11 +8,11 @@ mod expr;
 mod layout;
 mod names;
 mod structured;
-pub(crate) use names::node_range;
+pub(crate) use names::node_rt_index;
 mod properties;
 mod text;
 mod usage;
-pub use usage::{NodeUsage, PlanningMemory, Serialization};
+pub use usage::{NodeUsage, PlanningMemory, SerializationStats};
 
 use crate::node::Plan;
 use redoubt_catalog::CatalogView;
@@ -201,7 +201,7 @@ pub struct ExplainReport<'a> {
     /// The memory used by planning, with the MEMORY option.
     pub memory: Option<PlanningMemory>,
     /// The cost of serializing the result, with the SERIALIZE option.
-    pub serialization: Option<Serialization>,
+    pub serialization: Option<SerializationStats>,
     /// Settings to show, by name.
     pub settings: &'a [(&'static str, String)],
     /// The statement's query ID in `pg_stat_statements`.
@@ -221,11 +221,11 @@ pub fn explain(
     report: &ExplainReport<'_>,
     context: &ExplainContext<'_>,
 ) -> PgResult<Vec<String>> {
-    let Some(rewritten) = &plan.rule_products else {
+    let Some(rewritten) = &plan.rule_generated_plans else {
         return explain_single_plan(plan, options, report, context);
     };
     let mut plans: Vec<_> = rewritten
-        .other_queries
+        .additional_queries
         .iter()
         .map(|other| (&**other, ExplainReport { measurements: None, pruned_nodes: &[], ..*report }))
         .collect();
@@ -246,7 +246,7 @@ pub fn explain(
 
 /// The number of decimal places in the row count per loop.
 fn row_count_decimals() -> usize {
-    redoubt_version::Behavior::RevisedExplain.choose(2, 0)
+    redoubt_version::Behavior::RevisedExplain.select_if_enabled(2, 0)
 }
 
 fn explain_single_plan(
@@ -255,7 +255,7 @@ fn explain_single_plan(
     report: &ExplainReport<'_>,
     context: &ExplainContext<'_>,
 ) -> PgResult<Vec<String>> {
-    let layout = &layout::Layout::new(plan, report.pruned_nodes)?;
+    let layout = &layout::ExplainLayout::new(plan, report.pruned_nodes)?;
     let names = &names::RelationNames::new(layout);
     let explainer = properties::Explainer {
         plan,

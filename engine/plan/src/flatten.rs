@@ -8,7 +8,7 @@
 //! `inline_cte` (src/backend/optimizer/plan/subselect.c).
 
 use crate::builder::{Builder, CteState};
-use crate::node::Permission;
+use crate::node::RequiredPrivileges;
 use crate::planner::plan::sublink::outer_columns;
 use crate::range::{PlanRange, RangeKind};
 use redoubt_analyze::properties;
@@ -92,7 +92,7 @@ impl Builder<'_> {
             self.flatten_entry(&mut query.rtable[index], outer, base + index)?;
         }
         for item in &mut query.jointree.items {
-            shift_from_item(item, base);
+            offset_rt_indexes(item, base);
         }
         if let Some(result) = &mut query.result_relation {
             *result += base;
@@ -105,7 +105,7 @@ impl Builder<'_> {
             mark.rt += base;
         }
         if let Some(operation) = &mut query.set_operation {
-            shift_set_operation(operation, base);
+            offset_set_op_rt_indexes(operation, base);
         }
         self.flatten_level_exprs(query, outer)
     }
@@ -216,7 +216,7 @@ impl Builder<'_> {
             RteKind::Values(rows) => {
                 rows.iter_mut().flatten().try_for_each(|value| self.flatten_expr(value, outer))
             }
-            RteKind::Cte { levels_up, index, self_reference, outer: reads, .. } => {
+            RteKind::Cte { levels_up, index, self_reference, outer_references: reads, .. } => {
                 let level = outer
                     .len()
                     .checked_sub(1 + *levels_up)
@@ -257,7 +257,7 @@ impl Builder<'_> {
     }
 
     fn flatten_cte(&mut self, mut cte: Cte, outer: &mut Vec<EnclosingLevel>) -> PgResult<CteReplacement> {
-        if may_inline(&mut cte, self.ctx.settings.inlines_shared_ctes)? {
+        if may_inline_cte(&mut cte, self.ctx.settings.inlines_shared_ctes)? {
             return Ok(CteReplacement::Inline(cte.query));
         }
         let number = self.ctes.len();
@@ -278,14 +278,14 @@ impl Builder<'_> {
 
     fn add_range(&mut self, entry: &RangeTblEntry, local: usize) {
         if entry.security_barrier || !entry.security_quals.is_empty() {
-            self.security_barriers.insert(self.ranges.len());
+            self.security_barrier_rels.insert(self.ranges.len());
         }
         if entry.perms_relid != 0 {
             let relkind = match &entry.kind {
                 RteKind::Relation { relkind, .. } => *relkind,
                 _ => 'v',
             };
-            self.permissions.push(Permission {
+            self.permissions.push(RequiredPrivileges {
                 rt_index: self.ranges.len(),
                 relid: entry.perms_relid,
                 relkind,
@@ -338,7 +338,7 @@ fn cte_dependencies(query: &Query) -> Vec<Expr> {
     let mut inputs = outer_columns(query);
     if !inputs.is_empty() {
         visit::visit_query(query, 0, &mut |node, _| {
-            let volatile = visit::direct_calls(node).filter(|call| call.properties.is_volatile());
+            let volatile = visit::calls_made_by_node(node).filter(|call| call.properties.is_volatile());
             let bare =
                 volatile.map(|call| Call { args: Vec::new(), form: CallForm::Function, ..call.clone() });
             inputs.extend(bare.map(|call| Expr::Call(Box::new(call))));
@@ -349,7 +349,7 @@ fn cte_dependencies(query: &Query) -> Vec<Expr> {
 }
 
 /// Whether a WITH query may be inlined at its references, by PostgreSQL's conditions.
-fn may_inline(cte: &mut Cte, inlines_shared: bool) -> PgResult<bool> {
+fn may_inline_cte(cte: &mut Cte, inlines_shared: bool) -> PgResult<bool> {
     let wanted = match cte.materialized {
         Some(true) => false,
         Some(false) => cte.references > 0,
@@ -402,23 +402,23 @@ fn shift_levels_up(query: &mut Query, by: usize) {
     });
 }
 
-fn shift_from_item(item: &mut FromItem, base: usize) {
+fn offset_rt_indexes(item: &mut FromItem, base: usize) {
     match item {
         FromItem::Rte(range) => *range += base,
         FromItem::Join { left, right, rt, .. } => {
             *rt += base;
-            shift_from_item(left, base);
-            shift_from_item(right, base);
+            offset_rt_indexes(left, base);
+            offset_rt_indexes(right, base);
         }
     }
 }
 
-fn shift_set_operation(operation: &mut SetOperation, base: usize) {
+fn offset_set_op_rt_indexes(operation: &mut SetOperation, base: usize) {
     match operation {
         SetOperation::Leaf(range) => *range += base,
         SetOperation::Node { left, right, .. } => {
-            shift_set_operation(left, base);
-            shift_set_operation(right, base);
+            offset_set_op_rt_indexes(left, base);
+            offset_set_op_rt_indexes(right, base);
         }
     }
 }

@@ -26,7 +26,7 @@ pub struct ForeignScan {
 
 impl ForeignScan {
     /// Returns the command, if this node is an UPDATE or DELETE that the remote server runs as one statement.
-    pub fn direct_command(&self) -> Option<CommandType> {
+    pub fn direct_modify_command(&self) -> Option<CommandType> {
         self.modifying_command.filter(|_| self.table_columns.is_none())
     }
 }
@@ -44,11 +44,11 @@ pub enum ForeignSource {
 
 impl ForeignSource {
     /// Returns the range-table entries of all foreign tables in this source. There is at least one.
-    pub fn table_ranges(&self) -> Vec<usize> {
+    pub fn table_rt_indexes(&self) -> Vec<usize> {
         match self {
             Self::Table(range) => vec![*range],
-            Self::Join(_, sides) => sides.iter().flat_map(Self::table_ranges).collect(),
-            Self::Aggregate(_, input) => input.table_ranges(),
+            Self::Join(_, sides) => sides.iter().flat_map(Self::table_rt_indexes).collect(),
+            Self::Aggregate(_, input) => input.table_rt_indexes(),
         }
     }
 }
@@ -59,7 +59,7 @@ pub struct RemoteQuery {
     /// The pieces of SQL text before, between and after the `values`.
     pub sql_fragments: Vec<String>,
     /// The values to insert into the SQL text. They are computed locally when the scan starts.
-    pub values: Vec<CompiledValue>,
+    pub parameter_values: Vec<CompiledValue>,
     /// The expressions that the values were compiled from.
     pub value_exprs: Vec<Expr>,
     /// The columns of the remote query's result.
@@ -95,7 +95,7 @@ pub struct RemoteStatement<'a> {
     /// Whether the statement's rows are fetched in batches, through a cursor.
     pub uses_cursor: bool,
     /// Whether the statement is a simple table scan that needs no order and runs once per local statement.
-    pub is_plain_scan: bool,
+    pub is_unordered_single_table_scan: bool,
 }
 
 /// The planner's information about a `postgres_fdw` table.

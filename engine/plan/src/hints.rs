@@ -54,7 +54,7 @@ pub(crate) enum HintKind {
     /// rules methods out.
     Scan {
         table: String,
-        methods: MethodSet,
+        methods: HintMethodSet,
         forces_methods: bool,
         indexes: IndexNames,
     },
@@ -64,7 +64,7 @@ pub(crate) enum HintKind {
     },
     Join {
         tables: Vec<String>,
-        methods: MethodSet,
+        methods: HintMethodSet,
         forces_methods: bool,
     },
     Memoize {
@@ -75,12 +75,12 @@ pub(crate) enum HintKind {
     /// `fixes_outer_side`, the first side of each join must be its outer side.
     Leading {
         tables: Vec<String>,
-        joins: Vec<LeadingJoin>,
+        joins: Vec<LeadingJoinSides>,
         fixes_outer_side: bool,
     },
     Rows {
         tables: Vec<String>,
-        correction: RowCorrection,
+        correction: RowEstimateCorrection,
     },
     Parallel {
         table: String,
@@ -94,7 +94,7 @@ pub(crate) enum HintKind {
 }
 
 /// The two sides of a join, as index ranges into its hint's list of tables.
-pub(crate) type LeadingJoin = [std::ops::Range<usize>; 2];
+pub(crate) type LeadingJoinSides = [std::ops::Range<usize>; 2];
 
 /// The indexes that a hint names.
 #[derive(Debug)]
@@ -106,43 +106,43 @@ pub(crate) enum IndexNames {
 
 /// A set of scan or join methods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct MethodSet(u8);
+pub(crate) struct HintMethodSet(u8);
 
-impl MethodSet {
-    pub(crate) const SEQ_SCAN: MethodSet = MethodSet(1);
-    pub(crate) const INDEX_SCAN: MethodSet = MethodSet(1 << 1);
-    pub(crate) const INDEX_ONLY_SCAN: MethodSet = MethodSet(1 << 2);
-    pub(crate) const BITMAP_SCAN: MethodSet = MethodSet(1 << 3);
-    pub(crate) const TID_SCAN: MethodSet = MethodSet(1 << 4);
-    pub(crate) const NESTED_LOOP: MethodSet = MethodSet(1 << 5);
-    pub(crate) const HASH_JOIN: MethodSet = MethodSet(1 << 6);
-    pub(crate) const MERGE_JOIN: MethodSet = MethodSet(1 << 7);
+impl HintMethodSet {
+    pub(crate) const SEQ_SCAN: HintMethodSet = HintMethodSet(1);
+    pub(crate) const INDEX_SCAN: HintMethodSet = HintMethodSet(1 << 1);
+    pub(crate) const INDEX_ONLY_SCAN: HintMethodSet = HintMethodSet(1 << 2);
+    pub(crate) const BITMAP_SCAN: HintMethodSet = HintMethodSet(1 << 3);
+    pub(crate) const TID_SCAN: HintMethodSet = HintMethodSet(1 << 4);
+    pub(crate) const NESTED_LOOP: HintMethodSet = HintMethodSet(1 << 5);
+    pub(crate) const HASH_JOIN: HintMethodSet = HintMethodSet(1 << 6);
+    pub(crate) const MERGE_JOIN: HintMethodSet = HintMethodSet(1 << 7);
 
-    pub(crate) fn contains(self, method: MethodSet) -> bool {
+    pub(crate) fn contains(self, method: HintMethodSet) -> bool {
         self.0 & method.0 != 0
     }
 
     /// Whether a hint for these methods allows `method`. `is_enabled` says whether the session's settings enable that
     /// method.
-    pub(crate) fn allows(self, is_forced: bool, method: MethodSet, is_enabled: bool) -> bool {
+    pub(crate) fn allows_method(self, is_forced: bool, method: HintMethodSet, is_enabled: bool) -> bool {
         self.contains(method) && (is_forced || is_enabled)
     }
 }
 
 /// How a `Rows` hint changes a row estimate.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum RowCorrection {
+pub(crate) enum RowEstimateCorrection {
     Replace(f64),
     Add(f64),
     Multiply(f64),
 }
 
-impl RowCorrection {
+impl RowEstimateCorrection {
     pub(crate) fn apply(self, rows: f64) -> f64 {
         match self {
-            RowCorrection::Replace(number) => number,
-            RowCorrection::Add(number) => rows + number,
-            RowCorrection::Multiply(number) => rows * number,
+            RowEstimateCorrection::Replace(number) => number,
+            RowEstimateCorrection::Add(number) => rows + number,
+            RowEstimateCorrection::Multiply(number) => rows * number,
         }
     }
 }
@@ -159,7 +159,7 @@ impl Hints {
     }
 
     /// The `Set` hints, each with its parameter and value.
-    pub fn set_hints(&self) -> impl Iterator<Item = (&Hint, &str, &str)> {
+    pub fn parameter_hints(&self) -> impl Iterator<Item = (&Hint, &str, &str)> {
         self.active_hints().filter_map(|hint| match &hint.kind {
             HintKind::Set { name, value } => Some((&**hint, name.as_str(), value.as_str())),
             _ => None,

@@ -39,7 +39,7 @@ pub use metadata::{PlanCatalog, PlannerContext, PlannerSettings};
 pub use node::{NodeId, NodeKind, Plan, PlanNode};
 pub use planner::{
     DISABLE_COST, children, is_null_on_null_input, is_predicate_implied, plan, plan_copy_from,
-    skips_through_array,
+    prefers_skip_scan_for_array,
 };
 pub use relabel::{can_relabel, relabel_keeps_datum};
 pub use row_program::{RowProgram, compile_row_program};

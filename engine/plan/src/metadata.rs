@@ -103,7 +103,7 @@ pub struct ProcInfo {
 impl ProcInfo {
     /// Returns the name of the function's native implementation, without the extension name and argument types. Empty
     /// for a user-defined function.
-    pub(crate) fn native_name(&self) -> &str {
+    pub(crate) fn native_function_name(&self) -> &str {
         let symbol = if self.properties.is_native { self.symbol() } else { "" };
         let symbol = symbol.split_once('(').map_or(symbol, |(name, _)| name);
         symbol.split_once(':').map_or(symbol, |(_, name)| name)
@@ -218,10 +218,10 @@ pub struct TableWriteInfo {
     pub indexes: Vec<Arc<IndexInfo>>,
     /// The CHECK constraints with their names, in the order in which they are checked. They refer to range-table
     /// entry 0.
-    pub checks: Vec<(Arc<str>, Expr)>,
+    pub check_constraints: Vec<(Arc<str>, Expr)>,
     /// The old and the new type of a field that a CHECK constraint uses and whose type has changed, as found by
     /// [`redoubt_analyze::find_field_type_change`]. It is set only if `redoubt.strict` rejects such constraints.
-    pub changed_field_types: Option<[Oid; 2]>,
+    pub old_and_new_field_type: Option<[Oid; 2]>,
     /// For a partition, its partition constraint, which refers to range-table entry 0.
     pub partition_constraint: Vec<Expr>,
     /// Stored generated columns, over range-table entry 0.
@@ -293,10 +293,10 @@ pub struct ForeignKey {
     pub referencing_condition: String,
     /// The SQL condition that finds the referenced row from values of the referencing columns. `None` if they can be
     /// looked up directly in `index`.
-    pub referenced_condition: Option<String>,
-    /// The SQL condition that finds the referenced row from values of the referenced columns. `referenced_condition`
-    /// does the same from values of the referencing columns.
-    pub condition_by_referenced_key: Option<String>,
+    pub condition_by_referencing_key: Option<String>,
+    /// The SQL condition that finds the referenced row from values of the referenced columns.
+    /// `condition_by_referencing_key` does the same from values of the referencing columns.
+    pub lookup_sql_by_referenced_key: Option<String>,
     /// The action of ON DELETE.
     pub on_delete: ForeignAction,
     /// The action of ON UPDATE.
@@ -382,7 +382,7 @@ pub trait PlanCatalog {
     }
     /// Returns all B-tree families of an operator. This includes the family of `*=`, although joins cannot use that
     /// family.
-    fn btree_families(&self, operator: Oid) -> PgResult<Vec<Oid>>;
+    fn btree_families_of_operator(&self, operator: Oid) -> PgResult<Vec<Oid>>;
     /// Returns an operator's strategy number in an operator family of any access method. Returns `None` if it is not a
     /// member, or if no index can evaluate it.
     fn operator_strategy(&self, operator: Oid, family: Oid) -> PgResult<Option<i16>> {
@@ -398,8 +398,8 @@ pub trait PlanCatalog {
     /// The default B-tree family of a type (through domains and binary-compatible types), 0 if none.
     fn default_btree_family(&self, type_oid: Oid) -> PgResult<Oid>;
     /// Whether a B-tree family orders by code point under every collation.
-    fn is_pattern_family(&self, family: Oid) -> PgResult<bool> {
-        Ok(redoubt_functions::collation::is_pattern_family(family))
+    fn is_pattern_ops_family(&self, family: Oid) -> PgResult<bool> {
+        Ok(redoubt_functions::collation::is_pattern_ops_family(family))
     }
     /// The B-tree family and the collation that order the bounds of a range type.
     fn range_bound_order(&self, range: Oid) -> PgResult<Option<(Oid, Oid)>>;

@@ -38,17 +38,17 @@ pub struct ModifyTable {
     /// The values of virtual columns that are NOT NULL, by attribute number.
     pub not_null_virtual_columns: Vec<(i16, CompiledValue)>,
     /// The WHERE condition of COPY FROM, evaluated on the new row. Rows that do not satisfy it are skipped.
-    pub copy_condition: Option<CompiledValue>,
+    pub copy_where_condition: Option<CompiledValue>,
     /// For COPY FROM, whether a column default or the WHERE condition may read the rows that were inserted earlier.
     pub may_read_copied_rows: bool,
     /// Tests the partition constraint on the new row. Set for a partition that is modified directly or whose rows may
     /// have to move.
     pub partition_check: Option<CompiledValue>,
     /// The CHECK constraints with their names, compiled over the new row. The row is rejected if one returns false.
-    pub checks: Vec<(Arc<str>, CompiledValue)>,
+    pub check_constraints: Vec<(Arc<str>, CompiledValue)>,
     /// The WITH CHECK OPTION conditions of views, tested after the new row is stored. The row is rejected unless each
     /// returns true.
-    pub view_checks: Vec<(Arc<str>, CompiledValue)>,
+    pub view_check_options: Vec<(Arc<str>, CompiledValue)>,
     /// The row security checks, which are tested before any constraint.
     pub policy_checks: Vec<PolicyCheck<CompiledValue>>,
     /// The indexes to maintain.
@@ -57,7 +57,7 @@ pub struct ModifyTable {
     pub is_column_indexed: Vec<bool>,
     /// For each attribute, whether a foreign key could reference it, because it is in a unique index that is neither
     /// partial nor on expressions.
-    pub is_column_referenceable: Vec<bool>,
+    pub may_be_fk_target_by_column: Vec<bool>,
     /// For each attribute in an UPDATE, whether it is neither written, nor read by any expression or index. A TOASTed
     /// value of such an attribute need not be fetched. The list may be empty.
     pub is_column_unread: Vec<bool>,
@@ -77,9 +77,9 @@ pub struct ModifyTable {
     pub sets_command_tag: bool,
     /// How a row is rechecked after a concurrent update. Empty for a child table of an inheritance tree, which uses the
     /// recheck of its parent's node.
-    pub recheck: Recheck,
+    pub recheck: RowRecheckPlan,
     /// The partitions or inheritance children to modify, if the target is a partitioned table or an inheritance tree.
-    pub target_tree: Option<Box<TargetTree>>,
+    pub target_tree: Option<Box<InheritanceTargets>>,
     /// For a member table of an inheritance tree, the slot and type of each column of the row, for error messages. They
     /// are in the column order of the table that the statement names. Empty for a standalone table.
     pub error_message_columns: Vec<(Slot, Oid)>,
@@ -90,7 +90,7 @@ pub struct ModifyTable {
 impl ModifyTable {
     /// Whether RETURNING or a view's check option reads a row after it is modified.
     pub fn reads_modified_rows(&self) -> bool {
-        self.has_returning || !self.view_checks.is_empty()
+        self.has_returning || !self.view_check_options.is_empty()
     }
 
     /// Whether the target, or the table that the statement names, has triggers.
@@ -104,9 +104,9 @@ impl ModifyTable {
 #[derive(Debug, Default)]
 pub struct ReturningSlots {
     /// The slots from which RETURNING reads OLD, by attribute number in the table that this node modifies.
-    pub old: Vec<(i16, Slot)>,
+    pub old_slots_by_attno: Vec<(i16, Slot)>,
     /// The slot copies that fill RETURNING's NEW, as (slot of the modified row, slot of NEW).
-    pub new: Vec<(Slot, Slot)>,
+    pub new_slot_copies: Vec<(Slot, Slot)>,
     /// The slot for the result of `merge_action()`.
     pub merge_action: Option<Slot>,
 }
@@ -115,33 +115,33 @@ pub struct ReturningSlots {
 #[derive(Debug)]
 pub struct Routing {
     /// The router that finds a row's partition.
-    pub router: Router,
+    pub router: PartitionRouter,
     /// The leaf partitions.
-    pub leaves: Vec<RoutedTable>,
+    pub leaves: Vec<RoutingTargetPartition>,
 }
 
 /// One partition that new rows may go to.
 #[derive(Debug)]
-pub struct RoutedTable {
+pub struct RoutingTargetPartition {
     /// An INSERT into the partition.
     pub node: ModifyTable,
     /// The slot copies that pass a row to the partition, as (partitioned table's slot, partition's slot).
     pub input_slots: Vec<(Slot, Slot)>,
     /// The slot copies that return the row's columns to the partitioned table's slots, for RETURNING.
-    pub returning_copies: Vec<(Slot, Slot)>,
+    pub returning_slot_copies: Vec<(Slot, Slot)>,
 }
 
 /// Finds the partition of a row of one partitioned table.
 #[derive(Debug)]
-pub struct Router {
+pub struct PartitionRouter {
     /// The OID of the partitioned table.
     pub relid: Oid,
     /// The table's name.
     pub name: Arc<str>,
     /// The program that computes a row's partition key.
-    pub program: Program,
+    pub partition_key_program: Program,
     /// The key's columns.
-    pub keys: Vec<RouterKey>,
+    pub keys: Vec<PartitionKeyColumn>,
     /// The partition bounds, organized for looking up a row's partition.
     pub lookup: PartitionLookup,
     /// The partitions, in the numbering of `lookup`.
@@ -150,7 +150,7 @@ pub struct Router {
 
 /// One column of the partition key by which rows are routed.
 #[derive(Debug)]
-pub struct RouterKey {
+pub struct PartitionKeyColumn {
     /// The attribute number of the table's column, or 0 for an expression.
     pub attno: i16,
     /// The slot that holds its value.
@@ -169,27 +169,27 @@ pub enum RouterTarget {
     /// A leaf partition, by its index in [`Routing::leaves`].
     Leaf(usize),
     /// A partition that is itself partitioned.
-    Subpartitioned(Box<Router>),
+    Subpartitioned(Box<PartitionRouter>),
 }
 
 /// The tables that an UPDATE or DELETE of an inheritance tree changes.
 #[derive(Debug)]
-pub struct TargetTree {
+pub struct InheritanceTargets {
     /// The slot with the OID of the table that contains the current row.
     pub tableoid: Slot,
     /// The modification of each member table.
-    pub tables: Vec<TreeTarget>,
+    pub tables: Vec<InheritanceTarget>,
 }
 
 /// One table of an inheritance tree that an UPDATE or DELETE changes.
 #[derive(Debug)]
-pub struct TreeTarget {
+pub struct InheritanceTarget {
     /// The ModifyTable node for this table. It is the same as for a standalone table, except that its `child` returns
     /// the rows of the whole tree.
-    pub node: ModifyTable,
+    pub modify_node: ModifyTable,
     /// The slot copies that pass the row's columns to RETURNING, as (slot of the partition or inheritance child, slot
     /// of the parent).
-    pub returning_copies: Vec<(Slot, Slot)>,
+    pub returning_slot_copies: Vec<(Slot, Slot)>,
 }
 
 /// The partitions or inheritance children that one FROM item reads. A row's `tableoid` identifies its table.
@@ -223,9 +223,9 @@ pub struct IndexMaintenance {
     /// The index to maintain.
     pub index: Arc<IndexInfo>,
     /// Computes expression columns over the new row.
-    pub program: Program,
+    pub expression_program: Program,
     /// The slots that hold the values of the index columns for the new row.
-    pub columns: Vec<Slot>,
+    pub column_slots: Vec<Slot>,
     /// A partial index's predicate over the new row.
     pub predicate: Option<CompiledValue>,
 }
@@ -243,8 +243,8 @@ pub struct OnConflictPlan {
 /// The compiled DO UPDATE action of ON CONFLICT.
 #[derive(Debug)]
 pub struct ConflictUpdate {
-    /// The `excluded` row, with one slot per attribute.
-    pub excluded: RowSlots,
+    /// The `excluded_row_slots` row, with one slot per attribute.
+    pub excluded_row_slots: RowSlots,
     /// The existing row's system columns that the clauses read.
     pub system_columns: Vec<(i16, Slot)>,
     /// The WHERE condition of DO UPDATE.
@@ -258,7 +258,7 @@ pub struct ConflictUpdate {
 /// The information that a node needs to rerun its input for a single row after a concurrent update, like PostgreSQL's
 /// EvalPlanQual.
 #[derive(Debug, Default)]
-pub struct Recheck {
+pub struct RowRecheckPlan {
     /// One row mark for each FROM item that the input scans.
     pub marks: Vec<FromItemRowMark>,
     /// The slots that the input writes.
@@ -275,10 +275,10 @@ pub struct FromItemRowMark {
     /// The slot with the OID of the row's table. The OID is 0 if the marked FROM item is not a table.
     pub tableoid_slot: Slot,
     /// The identity of the marked row: its ctid or its column values.
-    pub row: MarkedRowIdentity,
+    pub row_identity: MarkedRowIdentity,
     /// Whether the recheck after a concurrent update may search the FROM item for another row, if the marked row no
     /// longer joins. This is the case for a UNION ALL.
-    pub may_search_other_rows: bool,
+    pub recheck_may_search_other_rows: bool,
 }
 
 /// The identity of the row that a row mark refers to. If an outer join has null-extended the marked FROM item, the ctid
@@ -291,17 +291,17 @@ pub enum MarkedRowIdentity {
     Values(Vec<Slot>),
 }
 
-impl Recheck {
+impl RowRecheckPlan {
     /// Returns the range-table entry that a node scans, if that entry has a row mark.
-    pub fn marked_range(&self, plan: &Plan, id: NodeId) -> Option<usize> {
-        let range = plan.nodes[id.index()].kind.scanned_range()?;
+    pub fn scanned_rte_with_row_mark(&self, plan: &Plan, id: NodeId) -> Option<usize> {
+        let range = plan.nodes[id.index()].kind.scanned_rt_index()?;
         let item = plan.ranges[range].parent.unwrap_or(range);
         self.marks.iter().any(|mark| mark.rt_index == item).then_some(range)
     }
 
     /// Returns the node at or below `id` that scans `range`, a range-table entry with a row mark.
     pub fn find_marked_scan(&self, plan: &Plan, id: NodeId, range: usize) -> Option<NodeId> {
-        if self.marked_range(plan, id) == Some(range) {
+        if self.scanned_rte_with_row_mark(plan, id) == Some(range) {
             return Some(id);
         }
         let children = crate::planner::children(&plan.nodes[id.index()].kind);
@@ -309,9 +309,9 @@ impl Recheck {
     }
 
     /// Returns the slots that the row marks read.
-    pub(crate) fn slots(&self) -> impl Iterator<Item = Slot> + '_ {
+    pub(crate) fn row_mark_slots(&self) -> impl Iterator<Item = Slot> + '_ {
         self.marks.iter().flat_map(|mark| {
-            let row = match &mark.row {
+            let row = match &mark.row_identity {
                 MarkedRowIdentity::Ctid(ctid) => std::slice::from_ref(ctid),
                 MarkedRowIdentity::Values(slots) => slots,
             };
@@ -322,18 +322,18 @@ impl Recheck {
 
 impl NodeKind {
     /// The range-table entry that a scan reads.
-    pub fn scanned_range(&self) -> Option<usize> {
+    pub fn scanned_rt_index(&self) -> Option<usize> {
         match self {
             NodeKind::SeqScan(node) => Some(node.scan.rt_index),
             NodeKind::IndexScan(node) => Some(node.scan.rt_index),
             NodeKind::BitmapHeapScan(node) => Some(node.scan.rt_index),
             NodeKind::TidScan(node) => Some(node.scan.rt_index),
             NodeKind::ForeignScan(node) => node.table_columns.as_ref().map(|table| table.rt_index),
-            NodeKind::SubqueryScan { range, .. } => Some(*range),
+            NodeKind::SubqueryScan { range_table_index: range, .. } => Some(*range),
             NodeKind::FunctionScan(node) => Some(node.rt_index),
             NodeKind::TuplestoreScan(node) => Some(node.rt_index),
             NodeKind::ValuesScan(node) => Some(node.rt_index),
-            NodeKind::CteScan(node) | NodeKind::WorkTableScan(node) => Some(node.range),
+            NodeKind::CteScan(node) | NodeKind::WorkTableScan(node) => Some(node.range_table_index),
             _ => None,
         }
     }
@@ -347,7 +347,7 @@ pub struct LockRows {
     /// The relations whose rows are locked.
     pub locks: Vec<RowLock>,
     /// How a row is checked again after a concurrent update.
-    pub recheck: Recheck,
+    pub recheck: RowRecheckPlan,
 }
 
 /// Describes how the rows of one relation are locked.
@@ -364,5 +364,5 @@ pub struct RowLock {
     /// What to do if another transaction holds a conflicting lock.
     pub wait: LockWait,
     /// The partitions or inheritance children that may contain the row, if the relation has several.
-    pub tree_members: Option<ChildTables>,
+    pub child_tables: Option<ChildTables>,
 }

@@ -48,7 +48,7 @@ pub struct Plan {
     pub root: NodeId,
     /// The initial contents of the frame, the array of values that an execution works on. It holds the plan's
     /// constants, and NULL elsewhere.
-    pub frame: Vec<Datum>,
+    pub initial_frame_values: Vec<Datum>,
     /// The slots that take the values of `$1`, `$2`, ...; `None` for one that is not used.
     pub param_slots: Vec<Option<Slot>>,
     /// The call sites of all function calls, indexed by [`CallSiteId`].
@@ -68,7 +68,7 @@ pub struct Plan {
     /// The number of array caches that each execution allocates, for hashing the arrays of `= ANY` and `<> ALL`.
     pub array_cache_count: u32,
     /// Privileges to check before execution.
-    pub permissions: Vec<Permission>,
+    pub permissions: Vec<RequiredPrivileges>,
     /// Whether the statement neither changes data nor locks rows.
     pub read_only: bool,
     /// The start and end time of planning. `pg_stat_statements` consumes this value when the plan is first executed.
@@ -82,7 +82,7 @@ pub struct Plan {
     pub has_nonempty_table: bool,
     /// Whether a cast may run a domain's constraints. The function calls in those constraints are not listed in
     /// `call_sites`.
-    pub checks_domains: bool,
+    pub may_check_domain_constraints: bool,
     /// Whether the functions that the plan calls may change data, or may see changes made while it runs. It is computed
     /// when a PL/pgSQL loop first iterates over the plan's rows.
     pub has_side_effects: std::sync::OnceLock<bool>,
@@ -93,19 +93,19 @@ pub struct Plan {
     pub tables_read_by_functions: Vec<Oid>,
     /// The relations whose row types the plan uses. Before it starts, execution waits for concurrent changes to these
     /// relations to finish.
-    pub row_type_relations: Vec<Oid>,
+    pub row_type_source_relations: Vec<Oid>,
     /// The settings that the plan was made with, for EXPLAIN.
     pub settings: crate::metadata::PlannerSettings,
     /// Maps each domain among the column types to its base type, and each enum to `anyenum`. Only filled if part of the
     /// plan is handed to another executor.
     pub base_types: std::collections::BTreeMap<Oid, Oid>,
     /// The additional plans that rewrite rules produced from the statement.
-    pub rule_products: Option<Box<redoubt_analyze::query::RuleQueries<Arc<Plan>>>>,
+    pub rule_generated_plans: Option<Box<redoubt_analyze::query::RuleQueries<Arc<Plan>>>>,
 }
 
 impl Plan {
     /// Returns, for each node, whether it is one of the given nodes or a descendant of one.
-    pub fn mark_subtree_nodes(&self, mut open: Vec<NodeId>) -> Vec<bool> {
+    pub fn subtree_node_mask(&self, mut open: Vec<NodeId>) -> Vec<bool> {
         let mut is_inside = vec![false; self.nodes.len()];
         while let Some(id) = open.pop() {
             is_inside[id.index()] = true;
@@ -116,7 +116,7 @@ impl Plan {
 
     /// Returns the additional plans that rewrite rules produced from the statement.
     pub fn rule_plans(&self) -> &[Arc<Plan>] {
-        self.rule_products.as_ref().map_or(&[], |rewritten| &rewritten.other_queries)
+        self.rule_generated_plans.as_ref().map_or(&[], |rewritten| &rewritten.additional_queries)
     }
 }
 
@@ -134,7 +134,7 @@ pub struct OutputColumn {
 
 /// Privileges that a statement needs on a relation.
 #[derive(Clone, Debug)]
-pub struct Permission {
+pub struct RequiredPrivileges {
     /// The range-table entry that needs the privileges.
     pub rt_index: usize,
     /// The OID of the relation.
@@ -163,19 +163,19 @@ pub struct PlanNode {
     pub filter: Option<Filter>,
     /// The slots with TOASTed values that this node fetches, because the scans below it left them unread. The fetch
     /// happens between the node's filter and its projection.
-    pub deferred_fetches: Vec<Slot>,
+    pub deferred_toast_slots: Vec<Slot>,
     /// The projection, which is computed for every returned row.
     pub projection_program: Program,
     /// The subplans that this node's expressions call.
     pub subplans: Vec<crate::subplan::SubPlanId>,
     /// The subplans and WITH queries whose cached results this node resets. A nested loop resets them for each outer
     /// row, and a recursive union for each iteration.
-    pub dependent_caches: DependentCaches,
+    pub caches_to_reset: DependentCaches,
     /// The slots that are written in this subtree and read above it. A node that buffers rows must save them, and an
     /// outer join sets them to NULL.
     pub live_slots: Box<[Slot]>,
     /// Slots read in this subtree but written outside it.
-    pub external_slots: SlotSet,
+    pub slots_read_from_outside: SlotSet,
     /// The planner's estimate.
     pub estimate: Estimate,
     /// The projections that `projection_program` was compiled from, in order. Used by EXPLAIN.
@@ -217,7 +217,7 @@ pub struct KeyEquality {
 
 impl KeyEquality {
     /// Returns the built-in comparison for the keys, which is used if `function` is `None`.
-    pub fn order(&self) -> ValueOrder {
+    pub fn built_in_order(&self) -> ValueOrder {
         ValueOrder { type_oid: self.type_oid, collator: self.collator }
     }
 }
@@ -290,7 +290,7 @@ pub enum NodeKind {
         /// The top node of the subquery's plan.
         child: NodeId,
         /// Its range-table entry.
-        range: usize,
+        range_table_index: usize,
     },
     /// Scans the results of functions in FROM.
     FunctionScan(FunctionScan),
@@ -404,7 +404,7 @@ pub struct MergeAppend {
     /// The key slots of each input.
     pub key_slots: Vec<Box<[Slot]>>,
     /// Whether all rows of each input sort before those of the next. The node then runs, and is shown, as an Append.
-    pub is_disjoint: bool,
+    pub are_inputs_in_sequence: bool,
     /// Run-time partition pruning, as for an Append.
     pub pruning: Option<Box<Pruning>>,
 }
@@ -465,16 +465,16 @@ pub struct SrfCall {
 /// The plan node for INTERSECT or EXCEPT.
 #[derive(Debug)]
 pub struct SetOperationNode {
-    /// An Append of both inputs. Left rows come first, and `side_flag` identifies the side.
+    /// An Append of both inputs. Left rows come first, and `input_side_slot` identifies the side.
     pub child: NodeId,
     /// The operation, INTERSECT or EXCEPT.
     pub op: SetOp,
     /// Whether ALL was specified.
-    pub all: bool,
+    pub is_all: bool,
     /// Whether the node uses a hash table instead of sorted input.
     pub hashed: bool,
     /// The slot that holds 0 for a row of the left input and 1 for a row of the right input.
-    pub side_flag: Slot,
+    pub input_side_slot: Slot,
     /// The columns by which rows are compared.
     pub keys: Vec<GroupKey>,
 }

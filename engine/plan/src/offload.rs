@@ -15,26 +15,26 @@ impl Plan {
         self.nodes
             .iter_mut()
             .filter_map(|node| node.kind.table_scan_mut())
-            .for_each(|scan| scan.deferred_slots = Default::default());
-        self.insert_above(child, NodeKind::Offload { child, executor });
+            .for_each(|scan| scan.deferred_toast_slots = Default::default());
+        self.insert_node_above(child, NodeKind::Offload { child, executor });
     }
 
     /// Adds a Material node on top, so that a cursor can scroll backwards.
     pub fn add_material_on_top(&mut self) {
-        self.insert_above(self.root, NodeKind::Material(self.root));
+        self.insert_node_above(self.root, NodeKind::Material(self.root));
     }
 
-    fn insert_above(&mut self, child: NodeId, kind: NodeKind) {
+    fn insert_node_above(&mut self, child: NodeId, kind: NodeKind) {
         let top = &self.nodes[child.index()];
         let node = PlanNode {
             kind,
             filter: None,
-            deferred_fetches: Vec::new(),
+            deferred_toast_slots: Vec::new(),
             projection_program: Program::default(),
             subplans: Vec::new(),
-            dependent_caches: Default::default(),
+            caches_to_reset: Default::default(),
             live_slots: top.live_slots.clone(),
-            external_slots: top.external_slots.clone(),
+            slots_read_from_outside: top.slots_read_from_outside.clone(),
             estimate: top.estimate,
             projections: Vec::new(),
         };

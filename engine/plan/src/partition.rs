@@ -3,7 +3,7 @@
 
 mod user_order;
 
-pub use user_order::UserOrder;
+pub use user_order::UserDefinedOrder;
 
 use redoubt_analyze::query::Expr;
 use redoubt_functions::collation::{Collator, ValueOrder};
@@ -34,7 +34,7 @@ impl PartitionStrategy {
     }
 
     /// Converts to `pg_partitioned_table.partstrat`.
-    pub fn partstrat(self) -> char {
+    pub fn to_partstrat(self) -> char {
         match self {
             PartitionStrategy::List => 'l',
             PartitionStrategy::Range => 'r',
@@ -74,7 +74,7 @@ pub struct PartitionColumn {
     /// The collator for strings, or `None` for code point order.
     pub collator: Option<&'static Collator>,
     /// A user-defined comparison that replaces [`PartitionColumn::order`].
-    pub user_order: Option<UserOrder>,
+    pub user_defined_order: Option<UserDefinedOrder>,
 }
 
 impl PartitionColumn {
@@ -84,7 +84,7 @@ impl PartitionColumn {
         &self,
         env: &dyn redoubt_functions::Env,
     ) -> redoubt_error::PgResult<bool> {
-        Ok(self.user_order.is_none()
+        Ok(self.user_defined_order.is_none()
             && !redoubt_functions::collation::nests_bpchar_or_oidvector_domain(env, self.type_oid)?
             && !redoubt_analyze::properties::has_mutable_text_cast(&self.expr, env)?)
     }
@@ -233,7 +233,7 @@ pub struct PartitionLookup {
     /// The partitions in the order of their bounds: the order in which they are read.
     partitions_in_order: Vec<usize>,
     /// For each partition, its position in `partitions_in_order`.
-    positions_in_order: Vec<usize>,
+    order_position_by_partition: Vec<usize>,
     /// The sorted bound values of each key column that has a user-defined order. For those columns, the stored bounds
     /// hold ranks among these values instead of the values themselves.
     user_order_ranks: Vec<user_order::BoundRanks>,
@@ -255,7 +255,7 @@ impl PartitionLookup {
             partitions_by_remainder: Vec::new(),
             default_partition: None,
             partitions_in_order: Vec::new(),
-            positions_in_order: vec![usize::MAX; bounds.len()],
+            order_position_by_partition: vec![usize::MAX; bounds.len()],
             user_order_ranks: Vec::new(),
         };
         let mut hashes: Vec<(i32, i32, usize)> = Vec::new();
@@ -293,8 +293,8 @@ impl PartitionLookup {
             .chain(table.default_partition);
         let mut order: Vec<usize> = Vec::with_capacity(bounds.len());
         for at in in_order {
-            if table.positions_in_order[at] == usize::MAX {
-                table.positions_in_order[at] = order.len();
+            if table.order_position_by_partition[at] == usize::MAX {
+                table.order_position_by_partition[at] = order.len();
                 order.push(at);
             }
         }
@@ -333,13 +333,13 @@ impl PartitionLookup {
         let found = values.iter().map(|(_, at)| *at).chain(ranges.iter().map(|(.., at)| *at));
         found
             .chain(self.default_partition.filter(|_| !is_covered()))
-            .map(|at| self.positions_in_order[at])
+            .map(|at| self.order_position_by_partition[at])
             .collect()
     }
 
     /// Returns a partition's position in [`PartitionLookup::ordered_partitions`].
     pub(crate) fn partition_position(&self, partition: usize) -> usize {
-        self.positions_in_order[partition]
+        self.order_position_by_partition[partition]
     }
 
     /// Returns a `PartitionLookup` for the same partition key, with a single partition that accepts every row.
@@ -491,7 +491,7 @@ mod tests {
     #[test]
     fn rows_are_routed_by_partition_bounds() {
         let check = |strategy, bounds: &[PartitionBound], expect: &[(Datum, Option<usize>)]| {
-            let table = PartitionLookup::new(strategy, vec![ValueOrder::code_point(INT4)], bounds);
+            let table = PartitionLookup::new(strategy, vec![ValueOrder::by_code_point(INT4)], bounds);
             for (value, at) in expect {
                 assert_eq!(
                     table.find_partition(std::slice::from_ref(value), 0),
@@ -526,7 +526,7 @@ mod tests {
         let value = |value| RangeDatum::Value(int(value));
         let known = [range_bound(value(10), value(20)), range_bound(RangeDatum::Min, value(5))];
         let table =
-            PartitionLookup::new(PartitionStrategy::Range, vec![ValueOrder::code_point(INT4)], &known);
+            PartitionLookup::new(PartitionStrategy::Range, vec![ValueOrder::by_code_point(INT4)], &known);
         assert_eq!(table.find_overlapping_partition(&range_bound(value(5), value(10))), None);
         assert_eq!(table.find_overlapping_partition(&range_bound(value(5), value(11))), Some(0));
         assert_eq!(table.find_overlapping_partition(&range_bound(value(4), value(6))), Some(1));
@@ -534,7 +534,7 @@ mod tests {
         let hash = |modulus, remainder| PartitionBound::Hash { modulus, remainder };
         let table = PartitionLookup::new(
             PartitionStrategy::Hash,
-            vec![ValueOrder::code_point(INT4)],
+            vec![ValueOrder::by_code_point(INT4)],
             &[hash(4, 1), hash(2, 0)],
         );
         assert_eq!(table.find_overlapping_partition(&hash(4, 3)), None);

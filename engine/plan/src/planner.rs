@@ -31,33 +31,43 @@ use redoubt_error::{PgError, PgResult};
 /// # Errors
 /// Fails if evaluating a constant expression or reading the catalog fails, and with `0A000` for an unsupported feature.
 pub fn plan(mut query: Query, ctx: &PlannerContext<'_>) -> PgResult<Plan> {
-    if let Some(rewritten) = query.rewritten.take() {
-        let RuleQueries { command, other_queries, main_query_index, command_tag_index, rule_kind } =
-            *rewritten;
+    if let Some(rewritten) = query.rule_queries.take() {
+        let RuleQueries {
+            command,
+            additional_queries: other_queries,
+            main_query_index,
+            command_tag_index,
+            rule_kind,
+        } = *rewritten;
         let others =
             other_queries.into_iter().map(|other| Ok(plan(other, ctx)?.into())).collect::<PgResult<_>>()?;
         let rule_products = Some(Box::new(RuleQueries {
             command,
-            other_queries: others,
+            additional_queries: others,
             main_query_index,
             command_tag_index,
             rule_kind,
         }));
-        return Ok(Plan { command, read_only: false, rule_products, ..plan(query, ctx)? });
+        return Ok(Plan {
+            command,
+            read_only: false,
+            rule_generated_plans: rule_products,
+            ..plan(query, ctx)?
+        });
     }
     prep::expand::expand_sql_calls(&mut query, ctx)?;
     prep::virtual_columns::expand_virtual_columns(&mut query, ctx)?;
-    if ctx.settings.rewrites.contains(Rewrite::RowListJoins) {
+    if ctx.settings.rewrites.contains(Rewrite::RowListsToJoins) {
         prep::row_lists::convert_row_lists_to_subqueries(&mut query);
     }
-    if !prep::constant_relations::has_single_row_values(&mut query)
+    if !prep::constant_relations::has_single_row_values_list(&mut query)
         && !prep::fold::rows::has_constant_row(&query)
     {
         return plan_statement(query, ctx);
     }
     // Once VALUES or row fields are substituted, constant folding may fail on an expression that no row reaches.
     // Existing SQL relies on such an expression not being evaluated, so retry without these rewrites.
-    redoubt_error::propagate_transient(plan_statement(query.clone(), ctx))?.or_else(|_| {
+    redoubt_error::propagate_transient_error(plan_statement(query.clone(), ctx))?.or_else(|_| {
         let mut settings = ctx.settings.clone();
         settings.rewrites = settings.rewrites.without(Rewrite::ValuesPullup).without(Rewrite::RowFolding);
         plan_statement(query, &PlannerContext { settings: &settings, ..*ctx })
@@ -84,7 +94,7 @@ fn plan_statement(mut query: Query, ctx: &PlannerContext<'_>) -> PgResult<Plan> 
 pub fn plan_copy_from(mut query: Query, condition: Option<Expr>, ctx: &PlannerContext<'_>) -> PgResult<Plan> {
     let mut builder = Builder::new(ctx);
     let condition_reads = condition.as_ref().is_some_and(may_see_statement_changes);
-    builder.copy_condition = condition;
+    builder.copy_where_condition = condition;
     builder.flatten_statement(&mut query)?;
     let planned = builder.plan_modify(query, true)?;
     let input = children(&builder.nodes[planned.root.index()].kind)[0];
@@ -107,14 +117,14 @@ impl<'a> Builder<'a> {
     pub(crate) fn plan_level(&mut self, query: Query, tuple_fraction: f64) -> PgResult<PlannedLevel> {
         self.plan_level_with_request(
             query,
-            &path::demand::RequestedOutput { tuple_fraction, ..Default::default() },
+            &path::demand::RequestedRowsAndOrder { tuple_fraction, ..Default::default() },
         )
     }
 
     fn plan_level_with_request(
         &mut self,
         query: Query,
-        demand: &path::demand::RequestedOutput,
+        demand: &path::demand::RequestedRowsAndOrder,
     ) -> PgResult<PlannedLevel> {
         self.ctx.env.check_interrupts()?;
         let mut planner = LevelPlanner::new(self, query, demand.tuple_fraction);
@@ -157,17 +167,17 @@ impl<'a> Builder<'a> {
             .map(|(index, &at)| (planned.level.targets[at].expr.clone(), first_column_slot.plus(index)))
             .collect();
         self.add_output_projection(root, outputs)?;
-        self.describe_last_projection(root, ProjectionKind::Row, junk_targets(&planned.level.targets));
+        self.set_last_projection_metadata(root, ProjectionKind::Row, junk_targets(&planned.level.targets));
         Ok(TopPlan { root, columns, first_column_slot })
     }
 
     fn finish_plan(mut self, command: CommandType, top: TopPlan) -> PgResult<Plan> {
         self.fill_scan_columns();
-        if self.subplans.iter().any(|subplan| subplan.is_repeatable) {
+        if self.subplans.iter().any(|subplan| subplan.is_result_cacheable) {
             // A volatile call between two runs may change a setting that the subquery reads.
             for site in &self.call_sites {
                 if self.ctx.catalog.proc(site.proc_oid)?.is_some_and(|proc| proc.properties.is_volatile()) {
-                    self.subplans.iter_mut().for_each(|subplan| subplan.is_repeatable = false);
+                    self.subplans.iter_mut().for_each(|subplan| subplan.is_result_cacheable = false);
                     break;
                 }
             }
@@ -178,7 +188,7 @@ impl<'a> Builder<'a> {
             command,
             nodes: self.nodes,
             root: top.root,
-            frame: self.frame,
+            initial_frame_values: self.initial_frame,
             param_slots: self.param_slots,
             call_sites: self.call_sites,
             subplans: self.subplans,
@@ -194,14 +204,14 @@ impl<'a> Builder<'a> {
             prunable_partition_count: self.prunable_partition_count.get(),
             is_parameter_sensitive: self.is_parameter_sensitive,
             has_nonempty_table: self.has_nonempty_table.get(),
-            checks_domains: self.checks_domains,
+            may_check_domain_constraints: self.checks_domains,
             has_side_effects: Default::default(),
             has_policies: false,
             tables_read_by_functions: Vec::new(),
-            row_type_relations: Vec::new(),
+            row_type_source_relations: Vec::new(),
             settings: self.ctx.settings.clone(),
             base_types: Default::default(),
-            rule_products: None,
+            rule_generated_plans: None,
         };
         plan::liveness::annotate_liveness(&mut plan, &fixed, self.ctx.settings.verifies_plans)?;
         Ok(plan)
@@ -214,4 +224,4 @@ pub use inspect::is_null_on_null_input;
 pub(crate) use inspect::replace_case_test;
 pub(crate) use path::inheritance::map_columns_by_name;
 pub use path::order::DISABLE_COST;
-pub use path::skip_scan::skips_through_array;
+pub use path::skip_scan::prefers_skip_scan_for_array;

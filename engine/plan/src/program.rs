@@ -13,7 +13,7 @@ pub use slots::SlotUse;
 
 use crate::slot::Slot;
 use crate::subplan::SubPlanId;
-use redoubt_functions::extension::TextSubscript;
+use redoubt_functions::extension::TextSubscriptHandler;
 use redoubt_functions::{Oid, ScalarFn, TupleDesc};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -386,7 +386,7 @@ pub struct ArrayOp {
 #[derive(Debug, Clone)]
 pub struct MakeRow {
     /// The slot of the first field.
-    pub first_field: Slot,
+    pub first_field_slot: Slot,
     /// Number of fields.
     pub field_count: u32,
     /// The row's type: `record` or a named composite type.
@@ -402,7 +402,7 @@ pub struct MakeRow {
 pub struct SubscriptOp {
     /// How an extension's type is subscripted.
     #[serde(skip)]
-    pub extension: Option<TextSubscript>,
+    pub extension: Option<TextSubscriptHandler>,
     /// The slot of the subscripted value.
     pub container: Slot,
     /// The container's type.
@@ -463,7 +463,7 @@ pub enum SubscriptContainer {
     /// A `jsonb` value.
     Jsonb,
     /// An extension's type.
-    Extension(TextSubscript),
+    Extension(TextSubscriptHandler),
 }
 
 /// A cast applied to each element of an array.
@@ -483,7 +483,7 @@ pub struct ArrayCast {
 
 impl FastOp {
     /// Returns the specialized operator for a function, by `pg_proc.oid`. Its operands need not be in adjacent slots.
-    pub fn from_function(proc_oid: Oid) -> Option<FastOp> {
+    pub fn for_function_oid(proc_oid: Oid) -> Option<FastOp> {
         use Comparison::*;
         Some(match proc_oid {
             60 => FastOp::Bool(Eq),

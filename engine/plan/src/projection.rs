@@ -52,7 +52,7 @@ impl Projection {
     }
 
     /// Returns the range-table entry whose columns this projection computes.
-    pub(crate) fn range(&self) -> Option<usize> {
+    pub(crate) fn range_table_index(&self) -> Option<usize> {
         match self.kind {
             ProjectionKind::Row => None,
             ProjectionKind::Computed(range)
@@ -71,7 +71,7 @@ impl PlanNode {
 
 impl Builder<'_> {
     /// Sets the kind and the hidden targets of the projection that was just added to a node.
-    pub(crate) fn describe_last_projection(
+    pub(crate) fn set_last_projection_metadata(
         &mut self,
         node: NodeId,
         kind: ProjectionKind,

@@ -7,7 +7,7 @@ use crate::metadata::PartitionInfo;
 use crate::partition::{HASH_SEED, KeyIntervals, PartitionStrategy, combine_hashes};
 use crate::planner::conditions::implication::compare_datums;
 use crate::program::CompiledValue;
-use redoubt_error::{PgError, PgResult, propagate_transient};
+use redoubt_error::{PgError, PgResult, propagate_transient_error};
 use redoubt_functions::{CallContext, Datum, Env, Oid, ScalarFn, types};
 use std::cell::Cell;
 use std::cmp::Ordering;
@@ -31,7 +31,7 @@ pub struct Pruning {
     pub(crate) operand_needs_outer_row: Vec<bool>,
     /// For each operand, whether pruning may ignore an error in computing it. The partition scans raise the error again
     /// if a row reaches the condition with that operand.
-    pub(crate) may_ignore_error: Vec<bool>,
+    pub(crate) ignores_error_by_operand: Vec<bool>,
     pub(crate) root: PruneNode,
 }
 
@@ -72,8 +72,8 @@ impl Pruning {
             if is_unknown.get(at) == Some(&true) {
                 continue;
             }
-            match propagate_transient(compute(operand))? {
-                Err(_) if self.may_ignore_error[at] => {
+            match propagate_transient_error(compute(operand))? {
+                Err(_) if self.ignores_error_by_operand[at] => {
                     is_unknown.resize(values.len(), false);
                     is_unknown[at] = true;
                 }
@@ -89,7 +89,8 @@ impl Pruning {
             match choice {
                 PruneNode::Child(place) => chosen.extend(place),
                 PruneNode::Partitioned { info, tests, partitions } => {
-                    let places = BoundSearch { info, values, is_unknown, env }.matching_partitions(tests)?;
+                    let places = BoundSearch { info, values, is_operand_unknown: is_unknown, env }
+                        .matching_partitions(tests)?;
                     open.extend(places.into_iter().map(|place| &partitions[place]));
                 }
             }
@@ -105,17 +106,17 @@ pub(crate) enum PruneNode {
     /// A leaf partition, with the index of the child that scans it. `None` if planning already excluded it.
     Child(Option<usize>),
     /// A partitioned table, with its partitions in the order of their bounds.
-    Partitioned { info: Arc<PartitionInfo>, tests: Vec<KeyTest>, partitions: Vec<PruneNode> },
+    Partitioned { info: Arc<PartitionInfo>, tests: Vec<PartitionKeyCondition>, partitions: Vec<PruneNode> },
 }
 
 /// A condition on the partition key.
 #[derive(Debug)]
-pub(crate) enum KeyTest {
+pub(crate) enum PartitionKeyCondition {
     Compare(Comparison),
     /// A comparison with any element of an array operand.
     CompareAny(Comparison),
     /// An OR, which is true if all tests of some arm are.
-    Or(Vec<Vec<KeyTest>>),
+    Or(Vec<Vec<PartitionKeyCondition>>),
     /// A test that a key column is NULL, or that it has a given boolean value.
     IsNullOrBoolean {
         column: usize,
@@ -123,13 +124,17 @@ pub(crate) enum KeyTest {
     },
 }
 
-impl KeyTest {
+impl PartitionKeyCondition {
     /// Whether the test restricts this key column. An OR does so only if all its arms do.
     pub(crate) fn restricts_column(&self, column: usize) -> bool {
         match self {
-            KeyTest::Compare(test) | KeyTest::CompareAny(test) => test.column == column,
-            KeyTest::Or(arms) => arms.iter().all(|arm| arm.iter().any(|test| test.restricts_column(column))),
-            KeyTest::IsNullOrBoolean { column: own, .. } => *own == column,
+            PartitionKeyCondition::Compare(test) | PartitionKeyCondition::CompareAny(test) => {
+                test.column == column
+            }
+            PartitionKeyCondition::Or(arms) => {
+                arms.iter().all(|arm| arm.iter().any(|test| test.restricts_column(column)))
+            }
+            PartitionKeyCondition::IsNullOrBoolean { column: own, .. } => *own == column,
         }
     }
 }
@@ -157,7 +162,7 @@ pub(crate) struct BoundSearch<'a> {
     pub info: &'a PartitionInfo,
     pub values: &'a [Datum],
     /// For each operand value, whether it is unknown and must not be used. Empty if all may be used.
-    pub is_unknown: &'a [bool],
+    pub is_operand_unknown: &'a [bool],
     pub env: &'a dyn Env,
 }
 
@@ -166,66 +171,69 @@ pub(crate) struct BoundSearch<'a> {
 struct ColumnRestriction<'a> {
     column: usize,
     value: &'a Datum,
-    /// The comparison, or `None` for [`KeyTest::IsNullOrBoolean`].
-    test: Option<&'a Comparison>,
+    /// The comparison, or `None` for [`IndexKeyPredicate::IsNullOrBoolean`].
+    key_comparison: Option<&'a Comparison>,
 }
 
 impl<'a> ColumnRestriction<'a> {
     fn new(test: &'a Comparison, value: &'a Datum) -> Self {
-        ColumnRestriction { column: test.column, value, test: Some(test) }
+        ColumnRestriction { column: test.column, value, key_comparison: Some(test) }
     }
 
-    fn strategy(&self) -> u8 {
-        self.test.map_or(EQUAL_STRATEGY, |test| test.strategy)
+    fn btree_strategy(&self) -> u8 {
+        self.key_comparison.map_or(EQUAL_STRATEGY, |test| test.strategy)
     }
 }
 
 /// A set of alternative tests, of which at least one must hold.
 #[derive(Clone, Copy)]
-enum Alternatives<'a> {
+enum AlternativeTests<'a> {
     Elements(&'a Comparison, &'a [Datum]),
-    Arms(&'a [Vec<KeyTest>]),
+    OrBranches(&'a [Vec<PartitionKeyCondition>]),
 }
 
-impl Alternatives<'_> {
+impl AlternativeTests<'_> {
     fn count(&self) -> usize {
         match self {
-            Alternatives::Elements(_, values) => values.len(),
-            Alternatives::Arms(arms) => arms.len(),
+            AlternativeTests::Elements(_, values) => values.len(),
+            AlternativeTests::OrBranches(arms) => arms.len(),
         }
     }
 }
 
 impl<'a> BoundSearch<'a> {
     /// Returns the partitions that may have rows which pass all tests, as positions in the order of their bounds.
-    pub(crate) fn matching_partitions(&self, tests: &'a [KeyTest]) -> PgResult<BTreeSet<usize>> {
+    pub(crate) fn matching_partitions(
+        &self,
+        tests: &'a [PartitionKeyCondition],
+    ) -> PgResult<BTreeSet<usize>> {
         let budget = if self.info.key.columns.len() > 1 { MAX_KEY_COMBINATIONS } else { 0 };
-        let found = self.candidates_for_all(tests, Vec::new(), Vec::new(), budget)?;
+        let found = self.candidates_passing_all_tests(tests, Vec::new(), Vec::new(), budget)?;
         Ok(found.unwrap_or_else(|| (0..self.info.lookup.ordered_partitions().len()).collect()))
     }
 
     /// Returns the partitions that may have rows which pass every test in `tests`, `known` and `open`. At most `budget`
     /// combinations of alternatives are tried.
-    fn candidates_for_all(
+    fn candidates_passing_all_tests(
         &self,
-        tests: &'a [KeyTest],
+        tests: &'a [PartitionKeyCondition],
         mut known: Vec<ColumnRestriction<'a>>,
-        mut open: Vec<Alternatives<'a>>,
+        mut open: Vec<AlternativeTests<'a>>,
         budget: usize,
     ) -> PgResult<CandidatePartitions> {
         for test in tests {
             match test {
-                KeyTest::Compare(test) | KeyTest::CompareAny(test)
-                    if self.is_unknown.get(test.operand_index) == Some(&true) => {}
-                KeyTest::Compare(test) => {
+                PartitionKeyCondition::Compare(test) | PartitionKeyCondition::CompareAny(test)
+                    if self.is_operand_unknown.get(test.operand_index) == Some(&true) => {}
+                PartitionKeyCondition::Compare(test) => {
                     known.push(ColumnRestriction::new(test, &self.values[test.operand_index]))
                 }
-                KeyTest::IsNullOrBoolean { column, value } => {
-                    known.push(ColumnRestriction { column: *column, value, test: None })
+                PartitionKeyCondition::IsNullOrBoolean { column, value } => {
+                    known.push(ColumnRestriction { column: *column, value, key_comparison: None })
                 }
-                KeyTest::Or(arms) => open.push(Alternatives::Arms(arms)),
-                KeyTest::CompareAny(test) => match &self.values[test.operand_index] {
-                    Datum::Array(array) => open.push(Alternatives::Elements(test, &array.elems)),
+                PartitionKeyCondition::Or(arms) => open.push(AlternativeTests::OrBranches(arms)),
+                PartitionKeyCondition::CompareAny(test) => match &self.values[test.operand_index] {
+                    Datum::Array(array) => open.push(AlternativeTests::Elements(test, &array.elems)),
                     Datum::Null => return Ok(Some(BTreeSet::new())),
                     _ => {}
                 },
@@ -241,19 +249,20 @@ impl<'a> BoundSearch<'a> {
 
     fn candidates_for_any(
         &self,
-        alternatives: Alternatives<'a>,
+        alternatives: AlternativeTests<'a>,
         known: &[ColumnRestriction<'a>],
-        open: &[Alternatives<'a>],
+        open: &[AlternativeTests<'a>],
         budget: usize,
     ) -> PgResult<CandidatePartitions> {
         let budget = budget / alternatives.count().max(1);
         match alternatives {
-            Alternatives::Arms(arms) => union(
-                arms.iter().map(|arm| self.candidates_for_all(arm, known.to_vec(), open.to_vec(), budget)),
+            AlternativeTests::OrBranches(arms) => union(
+                arms.iter()
+                    .map(|arm| self.candidates_passing_all_tests(arm, known.to_vec(), open.to_vec(), budget)),
             ),
-            Alternatives::Elements(test, values) => union(values.iter().map(|value| {
+            AlternativeTests::Elements(test, values) => union(values.iter().map(|value| {
                 let known = known.iter().copied().chain([ColumnRestriction::new(test, value)]).collect();
-                self.candidates_for_all(&[], known, open.to_vec(), budget)
+                self.candidates_passing_all_tests(&[], known, open.to_vec(), budget)
             })),
         }
     }
@@ -266,7 +275,7 @@ impl<'a> BoundSearch<'a> {
         let nulls = || restrictions.iter().filter(|one| one.value.is_null());
         let has_value =
             |column: usize| restrictions.iter().any(|one| one.column == column && !one.value.is_null());
-        if nulls().any(|null| null.test.is_some() || has_value(null.column)) {
+        if nulls().any(|null| null.key_comparison.is_some() || has_value(null.column)) {
             return Ok(Some(BTreeSet::new()));
         }
         if table.strategy == PartitionStrategy::Hash {
@@ -281,11 +290,11 @@ impl<'a> BoundSearch<'a> {
         let intervals = SelectedKeyIntervals {
             search: self,
             restrictions,
-            incomparable_restriction: Cell::new(None),
+            incomparable_restriction_index: Cell::new(None),
             error: Cell::new(None),
         };
         let found = table.candidate_partitions(&intervals);
-        match (intervals.error.take(), intervals.incomparable_restriction.get()) {
+        match (intervals.error.take(), intervals.incomparable_restriction_index.get()) {
             (Some(error), _) => Err(error),
             (None, Some(at)) => self.search(&[&restrictions[..at], &restrictions[at + 1..]].concat()),
             (None, None) => Ok(Some(found)),
@@ -298,7 +307,7 @@ impl<'a> BoundSearch<'a> {
         for column in 0..self.info.key.columns.len() {
             match known.iter().find(|one| one.column == column) {
                 Some(ColumnRestriction { value: Datum::Null, .. }) => {}
-                Some(&ColumnRestriction { value, test: Some(test), .. }) => {
+                Some(&ColumnRestriction { value, key_comparison: Some(test), .. }) => {
                     let code =
                         self.call_test_function(test, [value.clone(), Datum::Int8(HASH_SEED)], types::INT8)?;
                     all = combine_hashes(all, code.as_int8()? as u64);
@@ -318,16 +327,18 @@ impl<'a> BoundSearch<'a> {
         side: Ordering,
     ) -> PgResult<Option<Ordering>> {
         let Some(order) = compare_datums(self.info.key.columns[one.column].order(), bound, one.value) else {
-            let Some(test) = one.test.filter(|test| test.strategy != EQUAL_STRATEGY) else { return Ok(None) };
+            let Some(test) = one.key_comparison.filter(|test| test.strategy != EQUAL_STRATEGY) else {
+                return Ok(None);
+            };
             let mut args = [bound.clone(), one.value.clone()];
             args.rotate_left(usize::from(test.is_commuted));
-            let passes = propagate_transient(self.call_test_function(test, args, types::BOOL))?.ok();
+            let passes = propagate_transient_error(self.call_test_function(test, args, types::BOOL))?.ok();
             return Ok(passes.map(|passes| match passes {
                 Datum::Bool(true) => Ordering::Equal,
                 _ => EQUAL_STRATEGY.cmp(&test.strategy),
             }));
         };
-        Ok(Some(match (order.then(side), one.strategy()) {
+        Ok(Some(match (order.then(side), one.btree_strategy()) {
             (Ordering::Less, EQUAL_STRATEGY..) | (Ordering::Equal, GREATER_STRATEGY) => Ordering::Less,
             (Ordering::Greater, ..=EQUAL_STRATEGY) | (Ordering::Equal, LESS_STRATEGY) => Ordering::Greater,
             _ => Ordering::Equal,
@@ -350,7 +361,7 @@ struct SelectedKeyIntervals<'a> {
     restrictions: &'a [ColumnRestriction<'a>],
     /// The index of a restriction whose value cannot be compared with the bounds. The search must be repeated without
     /// it.
-    incomparable_restriction: Cell<Option<usize>>,
+    incomparable_restriction_index: Cell<Option<usize>>,
     error: Cell<Option<PgError>>,
 }
 
@@ -361,7 +372,7 @@ impl KeyIntervals for SelectedKeyIntervals<'_> {
             match self.search.compare_bound_with_keys(one, value, side) {
                 Ok(Some(Ordering::Less)) => return Ordering::Less,
                 Ok(Some(found)) => place = place.max(found),
-                Ok(None) => self.incomparable_restriction.set(Some(at)),
+                Ok(None) => self.incomparable_restriction_index.set(Some(at)),
                 Err(error) => self.error.set(Some(error)),
             }
         }
@@ -369,7 +380,7 @@ impl KeyIntervals for SelectedKeyIntervals<'_> {
     }
 
     fn is_single_value(&self, column: usize) -> bool {
-        self.restrictions.iter().any(|one| one.column == column && one.strategy() == EQUAL_STRATEGY)
+        self.restrictions.iter().any(|one| one.column == column && one.btree_strategy() == EQUAL_STRATEGY)
     }
 
     fn excludes_null(&self, column: usize) -> bool {

@@ -19,7 +19,7 @@ pub fn relabel_keeps_datum(from: Oid, to: Oid) -> bool {
 
 /// Relabels a constant as another type.
 pub(crate) fn relabel(value: Datum, to: Oid) -> Datum {
-    to_bits(&value).and_then(|bits| from_bits(to, bits)).unwrap_or(value)
+    by_value_bits(&value).and_then(|bits| from_bits(to, bits)).unwrap_or(value)
 }
 
 /// Whether values of one built-in type can be reinterpreted as the other. PostgreSQL lets a superuser create such a
@@ -36,7 +36,7 @@ fn relabel_argument(context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum
 }
 
 /// The bits of a value that PostgreSQL passes by value.
-fn to_bits(value: &Datum) -> Option<u64> {
+fn by_value_bits(value: &Datum) -> Option<u64> {
     Some(match *value {
         Datum::Bool(value) => u64::from(value),
         Datum::Char(value) => u64::from(value),

@@ -77,7 +77,7 @@ pub fn compile_row_program(
         command: CommandType::Select,
         nodes: builder.nodes,
         root: NodeId(0),
-        frame: builder.frame,
+        initial_frame_values: builder.initial_frame,
         param_slots: builder.param_slots,
         call_sites: builder.call_sites,
         subplans: builder.subplans,
@@ -92,14 +92,14 @@ pub fn compile_row_program(
         prunable_partition_count: 0,
         is_parameter_sensitive: false,
         has_nonempty_table: false,
-        checks_domains: builder.checks_domains,
+        may_check_domain_constraints: builder.checks_domains,
         has_side_effects: Default::default(),
         has_policies: false,
         tables_read_by_functions: Vec::new(),
-        row_type_relations: Vec::new(),
+        row_type_source_relations: Vec::new(),
         settings: ctx.settings.clone(),
         base_types: Default::default(),
-        rule_products: None,
+        rule_generated_plans: None,
     };
     Ok(RowProgram { plan, program, first_row_slot, column_count: count, output_slots })
 }

@@ -17,12 +17,12 @@ pub struct ScanColumns {
     /// User columns: attribute number (1-based) and slot, ascending by number.
     pub columns: Box<[(i16, Slot)]>,
     /// The column slots in which the scan stores only the location of a TOASTed value. A node above the scan fetches
-    /// the value, and lists the slot in its `deferred_fetches`.
-    pub deferred_slots: crate::slot::SlotSet,
+    /// the value, and lists the slot in its `deferred_toast_slots`.
+    pub deferred_toast_slots: crate::slot::SlotSet,
     /// The slots of text columns that go directly to the result, without any node reading or storing them.
     pub output_only_slots: crate::slot::SlotSet,
     /// Set if some columns should be decoded only for the rows that pass the filter.
-    pub split_columns: Option<Box<SplitColumns>>,
+    pub split_columns: Option<Box<ColumnsSplitByFilter>>,
     /// System columns: attribute number (negative) and slot.
     pub system_columns: Box<[(i16, Slot)]>,
     /// The slot for the whole row as a composite value, if it is referenced.
@@ -43,7 +43,7 @@ impl ScanColumns {
 
 /// A scan's user columns, split by whether they are needed before the filter.
 #[derive(Clone, Debug)]
-pub struct SplitColumns {
+pub struct ColumnsSplitByFilter {
     /// The columns that the recheck and the filter read.
     pub before_filter: Box<[(i16, Slot)]>,
     /// The remaining columns, which are decoded only for rows that pass the filter.
@@ -111,7 +111,7 @@ pub enum IndexTest {
         /// The array of values to search for.
         array: CompiledValue,
         /// Its element type.
-        type_oid: Oid,
+        element_type_oid: Oid,
     },
     /// IS NULL.
     IsNull,
@@ -131,7 +131,7 @@ pub struct IndexScan {
     /// The conditions as a filter, for EXPLAIN and for rechecking rows.
     pub recheck: Filter,
     /// Set if the index's key ranges can express the conditions exactly, so that `recheck` may be skipped.
-    pub exact_search: Option<ExactSearch>,
+    pub search_without_recheck: Option<SearchWithoutRecheck>,
     /// How many rows the index is expected to find, before the filter.
     pub estimated_index_rows: f64,
     /// Whether the index is scanned backward.
@@ -145,15 +145,15 @@ pub struct IndexScan {
     /// The distance ordering, for a GiST index.
     pub distance: Option<Box<DistanceOrdering>>,
     /// The columns that only the predicate of a partial index refers to, and that are therefore not read.
-    pub unneeded_columns: Vec<i16>,
+    pub predicate_only_columns: Vec<i16>,
     /// The number of entries that the scan is expected to read before a LIMIT above stops it.
-    pub expected_entries: Option<usize>,
+    pub expected_entries_before_limit: Option<usize>,
 }
 
 /// Describes how an index scan runs if it can skip rechecking its conditions on the rows. Whether the recheck can be
 /// skipped depends on the search values, so that is decided for each search.
 #[derive(Debug)]
-pub struct ExactSearch {
+pub struct SearchWithoutRecheck {
     /// The columns to decode before the filter, excluding those that only the recheck reads.
     pub columns: Box<[(i16, Slot)]>,
     /// Whether the index conditions are rechecked although the search is exact, and a row that fails the recheck is an
@@ -184,7 +184,7 @@ pub struct BitmapHeapScan {
     /// The index conditions, checked again on the rows.
     pub recheck: Filter,
     /// Set if the index's key ranges can express the conditions exactly, so that `recheck` may be skipped.
-    pub exact_search: Option<ExactSearch>,
+    pub search_without_recheck: Option<SearchWithoutRecheck>,
 }
 
 /// The plan node that builds a bitmap of the rows that an index finds.
@@ -259,7 +259,7 @@ pub struct TuplestoreScan {
     /// The range-table entry.
     pub rt_index: usize,
     /// The parameter that holds the transition table's rows.
-    pub rows_param: CompiledValue,
+    pub transition_table_param: CompiledValue,
     /// Columns that are read: column index and slot.
     pub columns: Box<[(usize, Slot)]>,
 }
@@ -288,7 +288,7 @@ pub enum ValuesRow {
 #[derive(Debug)]
 pub struct CteScan {
     /// The range-table entry.
-    pub range: usize,
+    pub range_table_index: usize,
     /// The index of the WITH query in `Plan::ctes`.
     pub cte_index: usize,
     /// The columns that are read, as (column index in the WITH query, slot).

@@ -148,19 +148,19 @@ impl fmt::Debug for SlotSet {
 mod tests {
     use super::*;
 
-    fn set(slots: &[u32]) -> SlotSet {
+    fn slot_set_from(slots: &[u32]) -> SlotSet {
         slots.iter().map(|&slot| Slot(slot)).collect()
     }
 
     #[test]
     fn set_operations_are_correct() {
-        let mut left = set(&[1, 64, 200]);
+        let mut left = slot_set_from(&[1, 64, 200]);
         assert!(left.contains(Slot(64)) && !left.contains(Slot(63)) && !left.contains(Slot(900)));
-        assert!(left.intersects(&set(&[200])) && !left.intersects(&set(&[0, 65])));
-        left.union_with(&set(&[3]));
-        left.subtract(&set(&[64]));
+        assert!(left.intersects(&slot_set_from(&[200])) && !left.intersects(&slot_set_from(&[0, 65])));
+        left.union_with(&slot_set_from(&[3]));
+        left.subtract(&slot_set_from(&[64]));
         assert_eq!(left.iter().map(|slot| slot.0).collect::<Vec<_>>(), [1, 3, 200]);
-        left.intersect_with(&set(&[3, 200, 201]));
+        left.intersect_with(&slot_set_from(&[3, 200, 201]));
         assert_eq!(left.iter().map(|slot| slot.0).collect::<Vec<_>>(), [3, 200]);
         left.intersect_with(&SlotSet::new());
         assert!(left.is_empty());

@@ -34,10 +34,10 @@ pub struct SubPlan {
     /// subplan in their [`DependentCaches`].
     pub caches_result: bool,
     /// The cached results to reset for each calling row.
-    pub dependent_caches: DependentCaches,
+    pub caches_to_reset: DependentCaches,
     /// Whether this is a correlated aggregate without volatile calls, so that the same outer values give the same
     /// result.
-    pub is_repeatable: bool,
+    pub is_result_cacheable: bool,
     /// For the source of `SET (a, b) = (SELECT ...)`, the number of assigned columns. Otherwise 0.
     pub assigned_column_count: usize,
     /// The outer columns that the subplan reads, for EXPLAIN.

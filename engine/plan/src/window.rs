@@ -18,7 +18,7 @@ pub struct WindowAgg {
     pub run_condition: Option<crate::node::Filter>,
     /// Whether this is the topmost window, which drops rows that fail the run condition. A lower window passes them on
     /// with NULL results.
-    pub is_top: bool,
+    pub is_topmost: bool,
     /// The input node, sorted by the PARTITION BY and ORDER BY keys.
     pub child: NodeId,
     /// The PARTITION BY keys.
@@ -65,11 +65,11 @@ pub enum CompiledFrameBound {
 #[derive(Debug)]
 pub struct InRangeFunctions {
     /// `in_range(value, base, offset, subtract, less)` for the frame's start, if that has an offset.
-    pub start: Option<(ScalarFn, CallSiteId)>,
+    pub frame_start_fn: Option<(ScalarFn, CallSiteId)>,
     /// The `in_range` function for the frame's end, if that has an offset.
-    pub end: Option<(ScalarFn, CallSiteId)>,
+    pub frame_end_fn: Option<(ScalarFn, CallSiteId)>,
     /// Five consecutive slots for the arguments.
-    pub first_arg: Slot,
+    pub first_arg_slot: Slot,
 }
 
 /// One window function call.

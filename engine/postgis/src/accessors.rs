@@ -1,6 +1,6 @@
 //! Accessor functions, which return the properties and parts of a geometry.
 
-use crate::calls::{count_steps, interruptible, postgis_error};
+use crate::calls::{count_steps_and_check_interrupts, interruptible, postgis_error};
 use crate::edit::collections::homogenize;
 use crate::model::{Coord, Dims, Geometry, Kind, Shape};
 use crate::scalar;
@@ -158,7 +158,7 @@ pub(crate) fn point_coord(g: StoredGeometry<'_>, letter: char) -> PgResult<Optio
 }
 
 fn point_shape(at: Coord) -> Shape {
-    count_steps(1);
+    count_steps_and_check_interrupts(1);
     Shape::Point(Some(at))
 }
 
@@ -167,7 +167,7 @@ fn multi_point(positions: impl Iterator<Item = Coord>) -> Shape {
 }
 
 fn xyz_key(at: Coord) -> [u64; 3] {
-    count_steps(1);
+    count_steps_and_check_interrupts(1);
     [at.x, at.y, at.z].map(|value| (value + 0.0).to_bits())
 }
 
@@ -289,7 +289,7 @@ fn write_summary(
     geodetic: &str,
     indent: usize,
 ) -> PgResult<()> {
-    count_steps(1 + indent);
+    count_steps_and_check_interrupts(1 + indent);
     memory::check_allocation(indent)?;
     let (boxed, located) =
         (if indent == 0 && has_stored_bbox(shape) { "B" } else { "" }, if g.srid == 0 { "" } else { "S" });

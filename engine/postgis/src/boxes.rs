@@ -3,7 +3,7 @@
 //! Both types have the same little-endian storage format: X, Y and Z of the lower corner, X, Y and Z of the upper
 //! corner, and the SRID.
 
-use crate::calls::count_steps;
+use crate::calls::count_steps_and_check_interrupts;
 use crate::model::{Coord, Dims, Shape};
 use redoubt_error::PgResult;
 use redoubt_extensions::calls::corrupt_value_error;
@@ -91,7 +91,7 @@ impl Bounds {
 /// Returns the center and radius of the arc through three points, or `None` if they lie on a straight line. The
 /// arithmetic must not change, because the sort keys of stored geometries depend on its exact result.
 pub fn circle_through_points([start, middle, end]: [Coord; 3]) -> Option<(Coord, f64)> {
-    count_steps(1);
+    count_steps_and_check_interrupts(1);
     let (ax, ay, bx, by) = (middle.x - start.x, middle.y - start.y, end.x - start.x, end.y - start.y);
     let (a, b, cross) = (ax * ax + ay * ay, bx * bx + by * by, 2.0 * (ax * by - bx * ay));
     let (x, y) = if start.same_xy(end) {
@@ -129,7 +129,7 @@ impl FromDatum<'_> for BoxValue {
 impl IntoDatum for BoxValue {
     fn into_datum(self) -> PgResult<Datum> {
         let numbers = self.bounds.min.ordinates(Dims::XYZ).chain(self.bounds.max.ordinates(Dims::XYZ));
-        Datum::extension(
+        Datum::from_extension_bytes(
             &Vec::from_iter(numbers.flat_map(f64::to_le_bytes).chain(self.srid.to_le_bytes())),
             &[],
         )

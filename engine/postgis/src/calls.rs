@@ -1,4 +1,4 @@
-//! Helpers for writing SQL functions as closures. Every such function runs inside [`guard`].
+//! Helpers for writing SQL functions as closures. Every such function runs inside [`catch_unwind_as_error`].
 
 use crate::model::Geometry;
 use redoubt_error::{PgError, PgResult, Severity, code};
@@ -31,8 +31,10 @@ macro_rules! set {
 macro_rules! gathered {
     ($ctx:pat, |$rows:ident| $body:expr) => {
         |$ctx, state, _| {
-            let $rows = $crate::calls::gathered_rows(state);
-            $crate::calls::guard(|| redoubt_functions::extension::IntoDatum::into_datum($body))
+            let $rows = $crate::calls::collected_rows(state);
+            $crate::calls::catch_unwind_as_error(|| {
+                redoubt_functions::extension::IntoDatum::into_datum($body)
+            })
         }
     };
 }
@@ -40,12 +42,12 @@ macro_rules! gathered {
 /// The common implementation of [`scalar`] and [`set`].
 #[macro_export]
 macro_rules! guarded {
-    ($result:path; || $body:expr) => { |_, _| $crate::calls::guard(|| $result($body)) };
+    ($result:path; || $body:expr) => { |_, _| $crate::calls::catch_unwind_as_error(|| $result($body)) };
     ($result:path; |$($name:ident: $type:ty),+| $body:expr) => {
         $crate::guarded!($result; _ctx, |$($name: $type),+| $body)
     };
     ($result:path; $ctx:ident, |$($name:ident: $type:ty),+| $body:expr) => {
-        |$ctx, args| $crate::calls::guard(|| {
+        |$ctx, args| $crate::calls::catch_unwind_as_error(|| {
             let mut positions = 0..;
             $(let $name: $type = $crate::calls::argument(args, positions.next().unwrap_or(0))?;)+
             $result($body)
@@ -63,10 +65,10 @@ thread_local! {
     static IS_CATCHING_UNWIND: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Runs code that calls [`count_steps`] or a geometry library, and converts unwinding into an error. Panics are
-/// converted too, because the libraries panic on some invalid shapes. That is safe, because the libraries hold no
-/// server state that could be left inconsistent.
-pub fn guard<T>(run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
+/// Runs code that calls [`count_steps_and_check_interrupts`] or a geometry library, and converts unwinding into an
+/// error. Panics are converted too, because the libraries panic on some invalid shapes. That is safe, because the
+/// libraries hold no server state that could be left inconsistent.
+pub fn catch_unwind_as_error<T>(run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
     let was_guarded = IS_CATCHING_UNWIND.replace(true);
     if !was_guarded {
         STEPS_SINCE_INTERRUPT_CHECK.take();
@@ -88,10 +90,10 @@ fn unwind_payload_to_error(payload: Box<dyn Any + Send>) -> PgError {
 }
 
 /// Counts steps of work, and checks for interrupts every few thousand steps. If the statement must be aborted, it
-/// unwinds to [`guard`]. It can therefore be used where no error can be returned: in iterators, in comparison
-/// functions, and in R-tree callbacks.
+/// unwinds to [`catch_unwind_as_error`]. It can therefore be used where no error can be returned: in iterators, in
+/// comparison functions, and in R-tree callbacks.
 #[inline]
-pub fn count_steps(steps: usize) {
+pub fn count_steps_and_check_interrupts(steps: usize) {
     STEPS_SINCE_INTERRUPT_CHECK.with(|sum| {
         sum.set(sum.get().wrapping_add(steps));
         if sum.get() >= STEPS_PER_INTERRUPT_CHECK {
@@ -110,9 +112,9 @@ fn unwind_if_interrupted() {
     }
 }
 
-/// Wraps an iterator so that each item counts as one step for [`count_steps`].
+/// Wraps an iterator so that each item counts as one step for [`count_steps_and_check_interrupts`].
 pub fn interruptible<T>(items: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
-    items.into_iter().inspect(|_| count_steps(1))
+    items.into_iter().inspect(|_| count_steps_and_check_interrupts(1))
 }
 
 /// Returns the argument at `position`. A missing argument reads as NULL, so one closure with `Option` parameters can
@@ -195,43 +197,43 @@ pub fn declare_aggregate(
         &format!("{}(internal, {inputs}) internal", transition.0),
         Some(ExtensionSymbol::Transition(transition.1)),
     )
-    .called_on_null();
+    .mark_called_on_null_input();
     if x.functions.iter().all(|function| function.name != last.0) {
         x.declare_function(
             &format!("{}(internal) {}", last.0, declared.result_type),
             Some(ExtensionSymbol::Final(last.1)),
         )
-        .called_on_null();
+        .mark_called_on_null_input();
     }
     x.functions.push(declared);
 }
 
 /// A `TransFn` that stores every input row in the aggregate's state.
-pub fn gather_rows(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
-    let gathered = state.get_or_init(|_| Ok(GatheredRows::default()))?;
-    gathered.bytes +=
+pub fn collect_rows_transition(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
+    let gathered = state.get_or_init(|_| Ok(CollectedRows::default()))?;
+    gathered.memory_bytes +=
         size_of::<Vec<Datum>>() + size_of_val(args) + args.iter().map(Datum::payload_bytes).sum::<usize>();
     gathered.rows.push(args.to_vec());
     Ok(())
 }
 
 /// Returns the rows that [`gather`] has stored.
-pub fn gathered_rows(state: &AggState) -> &[Vec<Datum>] {
-    state.get::<GatheredRows>().map_or(&[], |gathered| &gathered.rows)
+pub fn collected_rows(state: &AggState) -> &[Vec<Datum>] {
+    state.get::<CollectedRows>().map_or(&[], |gathered| &gathered.rows)
 }
 
 #[derive(Clone, Default)]
-struct GatheredRows {
+struct CollectedRows {
     rows: Vec<Vec<Datum>>,
-    bytes: usize,
+    memory_bytes: usize,
 }
 
-impl InternalState for GatheredRows {
+impl InternalState for CollectedRows {
     fn copy(&self) -> Box<dyn InternalState> {
         Box::new(self.clone())
     }
 
     fn heap_bytes(&self) -> usize {
-        self.bytes
+        self.memory_bytes
     }
 }

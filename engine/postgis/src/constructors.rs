@@ -1,10 +1,10 @@
 //! Constructors, which build geometries from numbers and from simpler geometries.
 
 use crate::boxes::Bounds;
-use crate::calls::{Geometries, argument, declare_aggregate, gather_rows, notice, postgis_error};
+use crate::calls::{Geometries, argument, collect_rows_transition, declare_aggregate, notice, postgis_error};
 use crate::formats::is_closed;
 use crate::model::{Coord, Dims, Geometry, Kind, Shape};
-use crate::types::valid_srid;
+use crate::types::clamp_srid;
 use crate::{gathered, scalar};
 use redoubt_error::PgResult;
 use redoubt_extensions::definition::ExtensionDefinition;
@@ -37,7 +37,7 @@ pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
         "st_makeenvelope(float8, float8, float8, float8, int4 = 0) geometry",
         scalar!(ctx, |left: f64, bottom: f64, right: f64, top: f64, srid: i32| {
             let shape = Bounds { min: Coord::xy(left, bottom), max: Coord::xy(right, top) }.to_polygon();
-            Geometry { srid: valid_srid(srid, ctx.env), dims: Dims::XY, shape }
+            Geometry { srid: clamp_srid(srid, ctx.env), dims: Dims::XY, shape }
         }),
     );
     x.function(
@@ -57,7 +57,7 @@ pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
     declare_aggregate(
         x,
         "st_makeline(geometry) geometry",
-        ("pgis_makeline_transfn", gather_rows),
+        ("pgis_makeline_transfn", collect_rows_transition),
         ("pgis_makeline_finalfn", gathered!(ctx, |rows| make_line(Geometries::from_rows(rows)?, ctx.env))),
     );
     x.function(
@@ -80,7 +80,7 @@ pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
     x.function(
         "st_polygon(geometry, int4) geometry",
         scalar!(ctx, |shell: Geometry, srid: i32| {
-            make_polygon(Geometry { srid: valid_srid(srid, ctx.env), ..shell }, Vec::new())
+            make_polygon(Geometry { srid: clamp_srid(srid, ctx.env), ..shell }, Vec::new())
         }),
     );
 }
@@ -91,7 +91,7 @@ fn make_point<const Z: bool, const M: bool>(ctx: &CallContext<'_>, args: &[Datum
     for (at, ordinate) in ordinates[..dims.count()].iter_mut().enumerate() {
         *ordinate = argument(args, at)?;
     }
-    let srid = valid_srid(argument::<Option<i32>>(args, dims.count())?.unwrap_or(0), ctx.env);
+    let srid = clamp_srid(argument::<Option<i32>>(args, dims.count())?.unwrap_or(0), ctx.env);
     Geometry { srid, dims, shape: Shape::Point(Some(Coord::from_ordinates(dims, ordinates))) }.into_datum()
 }
 

@@ -4,7 +4,7 @@ mod fitting;
 
 use crate::accessors::rings;
 use crate::boxes::circle_through_points;
-use crate::calls::{count_steps, postgis_error};
+use crate::calls::{count_steps_and_check_interrupts, postgis_error};
 use crate::model::{Coord, Geometry, Kind, Shape};
 use crate::scalar;
 use redoubt_error::{PgError, PgResult, code};
@@ -129,7 +129,7 @@ impl LinearizeOptions {
     }
 
     /// Returns the angle that one segment spans on an arc of this radius.
-    fn segment_angle(&self, radius: f64) -> PgResult<f64> {
+    fn angle_per_segment(&self, radius: f64) -> PgResult<f64> {
         let tolerance = self.tolerance;
         let rule = match self.tolerance_type {
             0 if tolerance.fract() != 0.0 => "a whole number of segments",
@@ -156,7 +156,7 @@ impl LinearizeOptions {
         let turn_to = |at| (sign * (bearing(at) - first)).rem_euclid(TAU);
         let (to_middle, (whole, least)) =
             (turn_to(middle), if start.same_xy(end) { (TAU, 3.0) } else { (turn_to(end), 2.0) });
-        let mut step = self.segment_angle(radius)?;
+        let mut step = self.angle_per_segment(radius)?;
         if (whole / step).ceil() < least {
             step = whole / least;
         }
@@ -178,7 +178,7 @@ impl LinearizeOptions {
         interrupts::check()?;
         memory::check_allocation(2 * segments as usize * size_of::<Coord>())?;
         let position = |number: u32| {
-            count_steps(1);
+            count_steps_and_check_interrupts(1);
             let turn = lead + step * f64::from(number);
             let (from, to, share) = if turn <= to_middle {
                 (start, middle, turn / to_middle)

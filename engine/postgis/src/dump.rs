@@ -19,7 +19,7 @@ pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
         "st_dumppoints(geometry) setof geometry_dump",
         set!(ctx, |g: Geometry| {
             DumpBuilder::run(ctx, &g, |dump, leaf| {
-                dump.emit_windows(leaf, 1, |run| Shape::Point(Some(run[0])))
+                dump.emit_vertex_runs(leaf, 1, |run| Shape::Point(Some(run[0])))
             })?
         }),
     );
@@ -30,7 +30,7 @@ pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
                 if leaf.has_arc() {
                     Ok(())
                 } else {
-                    dump.emit_windows(leaf, 2, |run| Shape::LineString(run.into()))
+                    dump.emit_vertex_runs(leaf, 2, |run| Shape::LineString(run.into()))
                 }
             })?
         }),
@@ -79,7 +79,12 @@ impl DumpBuilder<'_> {
     }
 
     /// Emits a result row for each run of `length` consecutive vertices of a shape.
-    fn emit_windows(&mut self, leaf: &Shape, length: usize, shape: fn(&[Coord]) -> Shape) -> PgResult<()> {
+    fn emit_vertex_runs(
+        &mut self,
+        leaf: &Shape,
+        length: usize,
+        shape: fn(&[Coord]) -> Shape,
+    ) -> PgResult<()> {
         let has_rings = matches!(leaf, Shape::Polygon(_) | Shape::Triangle(_));
         for (path, ring) in leaf.paths().zip(1..) {
             for (run, at) in path.windows(length).zip(1..) {

@@ -63,7 +63,7 @@ pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
             let x = x.ok_or_else(|| postgis_error("Must specify precision"))?;
             let decimals = Coord::from_ordinates(Dims::XYZM, [None, y, z, m].map(|own| own.unwrap_or(x).into()));
             g.map(|g| map_coords(g, |at| at.zip_with(decimals, quantize)))
-        })).called_on_null();
+        })).mark_called_on_null_input();
     affine::define_objects(x);
     collections::define_objects(x);
     order::define_objects(x);

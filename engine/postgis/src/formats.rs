@@ -13,7 +13,7 @@ pub(crate) mod wkb;
 pub(crate) mod wkt;
 mod xml;
 
-use crate::calls::{argument, guard, postgis_error};
+use crate::calls::{argument, catch_unwind_as_error, postgis_error};
 use crate::model::{Coord, Geometry, Kind, Shape};
 use crate::types::{self, with_valid_srid};
 use crate::{scalar, spatial};
@@ -33,8 +33,8 @@ pub(crate) enum Dialect {
 }
 
 pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
-    define_writers(x);
-    define_readers(x);
+    define_output_functions(x);
+    define_input_functions(x);
     for define in [
         geohash::define_objects,
         geojson::define_objects,
@@ -49,7 +49,7 @@ pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
     }
 }
 
-fn define_writers(x: &mut ExtensionDefinition) {
+fn define_output_functions(x: &mut ExtensionDefinition) {
     for arguments in ["geometry", "geometry, int4", "geography", "geography, int4", "text"] {
         x.function(
             &format!("st_astext({arguments}) text"),
@@ -82,7 +82,7 @@ fn define_writers(x: &mut ExtensionDefinition) {
     x.function("text(geometry) text", hex).implicit_cast();
 }
 
-fn define_readers(x: &mut ExtensionDefinition) {
+fn define_input_functions(x: &mut ExtensionDefinition) {
     let text: ScalarFn = scalar!(ctx, |text: &str| types::parse(text, ctx.env));
     let binary: ScalarFn = scalar!(ctx, |bytes: &[u8]| with_valid_srid(wkb::read(bytes)?, ctx.env));
     x.function("geometry(text) geometry", text).implicit_cast();
@@ -124,7 +124,7 @@ fn define_readers(x: &mut ExtensionDefinition) {
 /// Parses WKT or WKB, with an optional SRID argument. If `KIND` is not 0, the result is NULL for any other geometry
 /// type.
 fn read_wkt_or_wkb<const KIND: u8>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    guard(|| {
+    catch_unwind_as_error(|| {
         let (g, warning) = match argument::<&Datum>(args, 0)? {
             Datum::Text(text) => (
                 wkt::read(text)?,

@@ -2,7 +2,7 @@
 //! surfaces and empty points.
 
 use crate::boxes::Bounds;
-use crate::calls::{count_steps, interruptible, postgis_error};
+use crate::calls::{count_steps_and_check_interrupts, interruptible, postgis_error};
 use redoubt_error::{PgError, PgResult, code};
 
 /// The maximum nesting depth of collections. All parsers and the stored format enforce it, so other code can safely
@@ -238,7 +238,7 @@ impl Shape {
     }
 
     /// Builds a collection of the most specific type that can contain `members`.
-    pub fn collect(members: Vec<Shape>) -> Shape {
+    pub fn collection_from_members(members: Vec<Shape>) -> Shape {
         let shared =
             members.first().map(Shape::kind).filter(|kind| members.iter().all(|one| one.kind() == *kind));
         Shape::Collection(shared.map_or(Kind::GeometryCollection, Kind::collection_kind), members)
@@ -258,7 +258,7 @@ impl Shape {
 
     /// Whether the shape is empty, meaning that it contains no points.
     pub fn is_empty(&self) -> bool {
-        count_steps(1);
+        count_steps_and_check_interrupts(1);
         match self {
             Shape::Collection(_, members) => members.iter().all(Shape::is_empty),
             Shape::Point(point) => point.is_none(),
@@ -275,7 +275,7 @@ impl Shape {
     /// Splits the shape into its individual points, curves and surfaces. Unlike with [`Shape::leaves`], compound curves
     /// and curve polygons are not split.
     pub fn into_parts(self) -> Vec<Shape> {
-        count_steps(1);
+        count_steps_and_check_interrupts(1);
         match self {
             Shape::Collection(kind, members) if kind.collection_kind() == Kind::GeometryCollection => {
                 members.into_iter().flat_map(Shape::into_parts).collect()
@@ -287,7 +287,7 @@ impl Shape {
     /// Returns the first geometry type in the shape that is neither one of the seven simple feature types nor in
     /// `also`.
     pub fn find_unsupported_kind(&self, also: &[Kind]) -> Option<Kind> {
-        count_steps(1);
+        count_steps_and_check_interrupts(1);
         let own = Some(self.kind()).filter(|kind| *kind > Kind::GeometryCollection && !also.contains(kind));
         own.or_else(|| self.members().iter().find_map(|member| member.find_unsupported_kind(also)))
     }
@@ -297,7 +297,7 @@ impl Shape {
         let (mut current, mut outer) = (std::slice::from_ref(self).iter(), Vec::new());
         std::iter::from_fn(move || {
             loop {
-                count_steps(1);
+                count_steps_and_check_interrupts(1);
                 match current.next() {
                     Some(Shape::Collection(_, members)) => {
                         outer.push(std::mem::replace(&mut current, members.iter()))
@@ -311,7 +311,7 @@ impl Shape {
 
     /// Applies `edit` to each shape that [`Shape::leaves`] would return.
     pub fn edit_leaves(&mut self, edit: &mut dyn FnMut(&mut Shape)) {
-        count_steps(1);
+        count_steps_and_check_interrupts(1);
         match self {
             Shape::Collection(_, members) => members.iter_mut().for_each(|member| member.edit_leaves(edit)),
             leaf => edit(leaf),
@@ -329,7 +329,9 @@ impl Shape {
                 Shape::Polygon(rings) => (None, rings),
                 Shape::Collection(..) => (None, &[]),
             };
-            path.into_iter().chain(rings.iter().map(Vec::as_slice)).inspect(|path| count_steps(path.len()))
+            path.into_iter()
+                .chain(rings.iter().map(Vec::as_slice))
+                .inspect(|path| count_steps_and_check_interrupts(path.len()))
         })
     }
 
@@ -347,7 +349,7 @@ impl Shape {
     pub fn coords(&self) -> impl Iterator<Item = Coord> {
         self.paths()
             .flat_map(|path| path.chunks(1024))
-            .inspect(|run| count_steps(run.len()))
+            .inspect(|run| count_steps_and_check_interrupts(run.len()))
             .flatten()
             .copied()
     }
@@ -421,7 +423,7 @@ pub(crate) fn check_same_srid(function: &str, a: (Kind, i32), b: (Kind, i32)) ->
 
 /// Returns the depth of the members of a collection that is at `depth`, or an error if that exceeds
 /// [`MAX_NESTING_DEPTH`].
-pub(crate) fn member_depth(depth: usize) -> PgResult<usize> {
+pub(crate) fn checked_member_depth(depth: usize) -> PgResult<usize> {
     if depth >= MAX_NESTING_DEPTH {
         return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "collections are nested too deeply")
             .detail(format!("The limit is {MAX_NESTING_DEPTH}.")));

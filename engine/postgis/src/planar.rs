@@ -37,7 +37,7 @@ const MAX_VERTICES: usize = 10_000_000;
 /// The largest allowed coordinate. Computing an intersection multiplies three coordinates, which must not overflow.
 const MAX_COORDINATE: f64 = 1e100;
 /// The approximate working memory per vertex, including its segment, its index entries and their copies.
-const WORKING_VERTEX_BYTES: usize = 256;
+const WORKING_BYTES_PER_VERTEX: usize = 256;
 
 fn check_limit(count: usize, limit: usize, what: &str) -> PgResult<()> {
     if count > limit {
@@ -56,7 +56,7 @@ fn check_vertex_count(count: usize) -> PgResult<()> {
 
 /// Reserves the working memory for a computation on `count` vertices.
 fn reserve_vertex_memory(count: usize) -> PgResult<()> {
-    memory::check_allocation(count.saturating_mul(WORKING_VERTEX_BYTES))
+    memory::check_allocation(count.saturating_mul(WORKING_BYTES_PER_VERTEX))
 }
 
 fn is_coordinate_in_range(at: geo::Coord) -> bool {

@@ -12,8 +12,10 @@
 //! starts with its length in 4 bytes. Lengths and ordinates are little-endian.
 
 use crate::boxes::Bounds;
-use crate::calls::{count_steps, guard, interruptible, postgis_error};
-use crate::model::{Coord, Dims, Geometry, Kind, MAX_SRID, Shape, WGS84_SRID, check_same_srid, member_depth};
+use crate::calls::{catch_unwind_as_error, count_steps_and_check_interrupts, interruptible, postgis_error};
+use crate::model::{
+    Coord, Dims, Geometry, Kind, MAX_SRID, Shape, WGS84_SRID, check_same_srid, checked_member_depth,
+};
 use redoubt_error::PgResult;
 use redoubt_extensions::calls::corrupt_value_error;
 use redoubt_functions::extension::{FromDatum, IntoDatum};
@@ -34,7 +36,7 @@ pub struct StoredGeometry<'a> {
     pub dims: Dims,
     /// The geometry type.
     pub kind: Kind,
-    layout: u8,
+    layout_flags: u8,
     bbox_corners: &'a [[u8; 8]],
     encoded_shape: &'a [u8],
 }
@@ -58,7 +60,7 @@ impl<'a> StoredGeometry<'a> {
             srid,
             dims,
             kind: kind.ok_or_else(corrupt_value_error)?,
-            layout,
+            layout_flags: layout,
             bbox_corners: corners.as_chunks().0,
             encoded_shape,
         })
@@ -66,12 +68,12 @@ impl<'a> StoredGeometry<'a> {
 
     /// Whether the geometry is empty, meaning that it contains no points.
     pub fn is_empty(&self) -> bool {
-        self.layout == LAYOUT_EMPTY
+        self.layout_flags == LAYOUT_EMPTY
     }
 
     /// Returns the position, if the geometry is a non-empty point.
     pub fn point(&self) -> Option<Coord> {
-        (self.layout == LAYOUT_POINT).then(|| decode_coord(self.encoded_shape, self.dims))
+        (self.layout_flags == LAYOUT_POINT).then(|| decode_coord(self.encoded_shape, self.dims))
     }
 
     /// Returns the exact 2D bounding box, or `None` if the geometry is empty. Use [`Shape::bounds`] to include Z and M.
@@ -85,11 +87,11 @@ impl<'a> StoredGeometry<'a> {
 
     /// Decodes the whole geometry.
     pub fn decode(&self) -> PgResult<Geometry> {
-        count_steps(1);
+        count_steps_and_check_interrupts(1);
         let shape = match self.point() {
             None => {
                 memory::check_allocation(2 * self.encoded_shape.len())?;
-                guard(|| Reader { rest: self.encoded_shape, dims: self.dims }.read_shape(0))?
+                catch_unwind_as_error(|| Reader { rest: self.encoded_shape, dims: self.dims }.read_shape(0))?
             }
             point => Shape::Point(point),
         };
@@ -110,7 +112,7 @@ impl<'a> FromDatum<'a> for StoredGeometry<'a> {
 
 impl IntoDatum for StoredGeometry<'_> {
     fn into_datum(self) -> PgResult<Datum> {
-        Datum::extension(self.bytes, &[])
+        Datum::from_extension_bytes(self.bytes, &[])
     }
 }
 
@@ -122,7 +124,7 @@ impl FromDatum<'_> for Geometry {
 
 impl IntoDatum for Geometry {
     fn into_datum(self) -> PgResult<Datum> {
-        guard(|| self.encode())
+        catch_unwind_as_error(|| self.encode())
     }
 }
 
@@ -132,35 +134,36 @@ impl Geometry {
             return Err(postgis_error(format!("SRID {} is not between 0 and {MAX_SRID}", self.srid)));
         }
         let (mut out, bounds) = (Vec::with_capacity(64), self.shape.bounds());
-        out.extend(bounds.map_or(0, |bounds| sort_position(bounds, self.srid)).to_be_bytes());
+        out.extend(bounds.map_or(0, |bounds| hilbert_sort_key(bounds, self.srid)).to_be_bytes());
         if let Shape::Point(Some(point)) = self.shape {
             out.push(LAYOUT_POINT);
             put_coord(&mut out, point, self.dims);
         } else {
             out.push(if bounds.is_some() { LAYOUT_WITH_BOX } else { LAYOUT_EMPTY });
             if let Some(Bounds { min, max }) = bounds {
-                out.extend([min.x, min.y, max.x, max.y].map(to_sortable).as_flattened());
+                out.extend([min.x, min.y, max.x, max.y].map(to_sortable_bytes).as_flattened());
             }
             put_shape(&mut out, &self.shape, self.dims, 0)?;
         }
         out.extend(&(self.srid << 2 | i32::from(self.dims.flags())).to_be_bytes()[1..]);
         memory::check_allocation(out.len())?;
-        Datum::extension(&out, &[])
+        Datum::from_extension_bytes(&out, &[])
     }
 }
 
 /// The SRIDs for which the Hilbert curve that sorts geometries fills a rectangle around the point (0, 0). Each comes
 /// with the base-2 logarithms of the rectangle's width and height. These are the smallest rectangles that reproduce a
 /// PostGIS server's sort order; the test `sort_key` determines them.
-const HILBERT_RECTANGLES: [(i32, [u32; 2]); 3] = [(3395, [26, 26]), (3857, [26, 26]), (WGS84_SRID, [9, 8])];
+const HILBERT_LOG2_EXTENTS_BY_SRID: [(i32, [u32; 2]); 3] =
+    [(3395, [26, 26]), (3857, [26, 26]), (WGS84_SRID, [9, 8])];
 
 /// Returns the Hilbert curve position of a bounding box's center, by which geometries are sorted. The curve's
-/// coordinates are the bit patterns of single-precision floats. For an SRID in `HILBERT_RECTANGLES`, that SRID's
-/// rectangle is first scaled to the range from 1 to 2, where floats are evenly spaced.
-pub(crate) fn sort_position(bounds: Bounds, srid: i32) -> u64 {
+/// coordinates are the bit patterns of single-precision floats. For an SRID in `HILBERT_LOG2_EXTENTS_BY_SRID`, that
+/// SRID's rectangle is first scaled to the range from 1 to 2, where floats are evenly spaced.
+pub(crate) fn hilbert_sort_key(bounds: Bounds, srid: i32) -> u64 {
     let Bounds { min, max } = bounds.rounded_to_f32();
     let center = min.zip_with(max, |low, high| f64::from(((low + high) / 2.0) as f32));
-    let frame = HILBERT_RECTANGLES.iter().find(|(framed, _)| *framed == srid);
+    let frame = HILBERT_LOG2_EXTENTS_BY_SRID.iter().find(|(framed, _)| *framed == srid);
     let cell = |axis: usize, at: f64| {
         let at = frame.map_or(at, |(_, powers)| 1.5 + at / f64::from(1_u32 << powers[axis]));
         if at.is_nan() { 0x7FC0_0000 } else { (at as f32).to_bits() }
@@ -205,7 +208,7 @@ fn canonical_bits(value: f64) -> u64 {
     if value.is_nan() { 0x7FF8 << 48 } else { value.to_bits() }
 }
 
-fn to_sortable(value: f64) -> [u8; 8] {
+fn to_sortable_bytes(value: f64) -> [u8; 8] {
     let bits = canonical_bits(value);
     (if bits >> 63 == 0 { bits | 1 << 63 } else { !bits }).to_be_bytes()
 }
@@ -232,7 +235,7 @@ fn put_shape(out: &mut Vec<u8>, shape: &Shape, dims: Dims, depth: usize) -> PgRe
                         member.kind().name()
                     )));
                 }
-                put_shape(out, member, dims, member_depth(depth)?)
+                put_shape(out, member, dims, checked_member_depth(depth)?)
             });
         }
         Shape::Polygon(rings) => out.extend((rings.len() as u32).to_le_bytes()),
@@ -259,7 +262,7 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     fn read_length(&mut self) -> PgResult<usize> {
-        count_steps(1);
+        count_steps_and_check_interrupts(1);
         let (bytes, rest) = self.rest.split_first_chunk().ok_or_else(corrupt_value_error)?;
         self.rest = rest;
         Ok(u32::from_le_bytes(*bytes) as usize)
@@ -268,7 +271,7 @@ impl Reader<'_> {
     fn read_path(&mut self) -> PgResult<Vec<Coord>> {
         let (length, coord_bytes) = (self.read_length()?, 8 * self.dims.count());
         let bytes = self.rest.split_off(..length * coord_bytes).ok_or_else(corrupt_value_error)?;
-        count_steps(length);
+        count_steps_and_check_interrupts(length);
         Ok(bytes.chunks_exact(coord_bytes).map(|bytes| decode_coord(bytes, self.dims)).collect())
     }
 
@@ -291,7 +294,7 @@ impl Reader<'_> {
                 kind => Shape::Collection(
                     kind,
                     (0..self.read_length()?)
-                        .map(|_| self.read_shape(member_depth(depth)?))
+                        .map(|_| self.read_shape(checked_member_depth(depth)?))
                         .collect::<PgResult<_>>()?,
                 ),
             },

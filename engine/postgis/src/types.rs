@@ -3,10 +3,10 @@
 pub(crate) mod boxes;
 mod modifier;
 
-use crate::calls::{guard, notice, postgis_error};
+use crate::calls::{catch_unwind_as_error, notice, postgis_error};
 use crate::formats::{Dialect, geojson, is_closed, wkb, wkt};
 use crate::model::{Coord, Dims, Geometry, Kind, MAX_SRID, Shape, WGS84_SRID};
-use crate::stored::{StoredGeometry, sort_position};
+use crate::stored::{StoredGeometry, hilbert_sort_key};
 use crate::{scalar, spatial};
 use redoubt_error::PgResult;
 use redoubt_extensions::calls::invalid_parameter_error;
@@ -17,14 +17,18 @@ use redoubt_functions::{Datum, Env, Geometry as Native, Point};
 static GEOMETRY: ExtensionType = ExtensionType {
     name: "geometry",
     io: TypeIo {
-        input: |text, typmod, env| guard(|| modifier::enforce_typmod(parse(text, env).into_datum()?, typmod)),
+        input: |text, typmod, env| {
+            catch_unwind_as_error(|| modifier::enforce_typmod(parse(text, env).into_datum()?, typmod))
+        },
         recv: |bytes, typmod, env| {
-            guard(|| modifier::enforce_typmod(with_valid_srid(wkb::read(bytes)?, env).into_datum()?, typmod))
+            catch_unwind_as_error(|| {
+                modifier::enforce_typmod(with_valid_srid(wkb::read(bytes)?, env).into_datum()?, typmod)
+            })
         },
         output,
         send,
     },
-    subscript: None,
+    subscript_handler: None,
     to_json: Some(geojson::to_json),
 };
 
@@ -32,15 +36,19 @@ static GEOGRAPHY: ExtensionType = ExtensionType {
     name: "geography",
     io: TypeIo {
         input: |text, typmod, env| {
-            guard(|| modifier::enforce_typmod(to_geography(parse(text, env)?, env).into_datum()?, typmod))
+            catch_unwind_as_error(|| {
+                modifier::enforce_typmod(to_geography(parse(text, env)?, env).into_datum()?, typmod)
+            })
         },
         recv: |bytes, typmod, env| {
-            guard(|| modifier::enforce_typmod(to_geography(wkb::read(bytes)?, env).into_datum()?, typmod))
+            catch_unwind_as_error(|| {
+                modifier::enforce_typmod(to_geography(wkb::read(bytes)?, env).into_datum()?, typmod)
+            })
         },
         output,
         send,
     },
-    subscript: None,
+    subscript_handler: None,
     to_json: None,
 };
 
@@ -82,7 +90,7 @@ pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
     .explicit_cast();
     x.function(
         "_st_sortablehash(geom geometry) int8",
-        scalar!(|g: StoredGeometry| g.bounds().map(|bounds| sort_position(bounds, g.srid) as i64)),
+        scalar!(|g: StoredGeometry| g.bounds().map(|bounds| hilbert_sort_key(bounds, g.srid) as i64)),
     );
 }
 
@@ -98,7 +106,7 @@ pub(crate) fn parse(text: &str, env: &dyn Env) -> PgResult<Geometry> {
 }
 
 /// Maps a user-supplied SRID into the valid range, and sends a notice if that changes it.
-pub(crate) fn valid_srid(srid: i32, env: &dyn Env) -> i32 {
+pub(crate) fn clamp_srid(srid: i32, env: &dyn Env) -> i32 {
     match srid {
         0..=MAX_SRID => srid,
         ..0 => {
@@ -114,7 +122,7 @@ pub(crate) fn valid_srid(srid: i32, env: &dyn Env) -> i32 {
 }
 
 pub(crate) fn with_valid_srid(g: Geometry, env: &dyn Env) -> Geometry {
-    Geometry { srid: valid_srid(g.srid, env), ..g }
+    Geometry { srid: clamp_srid(g.srid, env), ..g }
 }
 
 /// Converts a geometry to a `geography`. It must have no curves and a longitude/latitude reference system. Out-of-range
@@ -159,7 +167,7 @@ pub(crate) fn wrap_latitude(degrees: f64) -> f64 {
 }
 
 fn geographic_srid(srid: i32, env: &dyn Env) -> PgResult<i32> {
-    match valid_srid(srid, env) {
+    match clamp_srid(srid, env) {
         0 | WGS84_SRID => Ok(WGS84_SRID),
         srid if spatial::is_geographic(env, srid)? => Ok(srid),
         _ => Err(invalid_parameter_error("Only lon/lat coordinate systems are supported in geography.")),
@@ -167,16 +175,18 @@ fn geographic_srid(srid: i32, env: &dyn Env) -> PgResult<i32> {
 }
 
 fn output(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
-    guard(|| wkb::write_hex(&Geometry::from_datum(value)?, None))
+    catch_unwind_as_error(|| wkb::write_hex(&Geometry::from_datum(value)?, None))
         .map(|hex| out.extend_from_slice(hex.as_bytes()))
 }
 
 fn send(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
-    guard(|| Geometry::from_datum(value).map(|g| out.extend(wkb::write(&g, Dialect::Extended, None))))
+    catch_unwind_as_error(|| {
+        Geometry::from_datum(value).map(|g| out.extend(wkb::write(&g, Dialect::Extended, None)))
+    })
 }
 
 fn from_postgres_geometric(value: &Datum) -> PgResult<Geometry> {
-    let Datum::Geometry(native) = value else { return Err(value.mismatch("geometry")) };
+    let Datum::Geometry(native) = value else { return Err(value.type_mismatch_error("geometry")) };
     let mut path = Vec::from_iter(
         native.to_kind_and_coordinates().1.as_chunks().0.iter().map(|&[x, y]| Coord::xy(x, y)),
     );

@@ -1,7 +1,7 @@
 //! Stubs for the functions in PostGIS's manual that are not implemented and raise error `0A000`. They exist so that
 //! views and routines that use them can be restored.
 
-use crate::calls::{declare_aggregate, gather_rows};
+use crate::calls::{collect_rows_transition, declare_aggregate};
 use redoubt_error::PgError;
 use redoubt_extensions::definition::ExtensionDefinition;
 
@@ -38,14 +38,14 @@ pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
     for signature in UNSUPPORTED_SIGNATURES {
         // The stubs must not be strict: with an argument that defaults to NULL, they would return NULL instead of
         // raising the error.
-        x.unsupported_function(signature).called_on_null();
+        x.unsupported_function(signature).mark_called_on_null_input();
     }
     let first = x.functions.len();
     for more in ["", ", text"] {
         declare_aggregate(
             x,
             &format!("st_asgeobuf(anyelement{more}) bytea"),
-            ("pgis_asgeobuf_transfn", gather_rows),
+            ("pgis_asgeobuf_transfn", collect_rows_transition),
             ("pgis_asgeobuf_finalfn", |_, _, _| Err(PgError::unsupported("function st_asgeobuf"))),
         );
     }
@@ -53,7 +53,7 @@ pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
         declare_aggregate(
             x,
             &format!("st_asflatgeobuf(anyelement{more}) bytea"),
-            ("pgis_asflatgeobuf_transfn", gather_rows),
+            ("pgis_asflatgeobuf_transfn", collect_rows_transition),
             ("pgis_asflatgeobuf_finalfn", |_, _, _| Err(PgError::unsupported("function st_asflatgeobuf"))),
         );
     }

@@ -23,7 +23,7 @@ pub struct Caller<'a> {
 }
 
 /// The names and types of a statement's result columns.
-pub type Columns = Arc<[(Arc<str>, ColumnType)]>;
+pub type ResultColumns = Arc<[(Arc<str>, ColumnType)]>;
 
 /// The statement that a cursor reads its rows from.
 #[derive(Clone)]
@@ -33,7 +33,7 @@ pub enum CursorQuery {
     /// A data-modifying statement. It runs at the first fetch, and is replanned if DDL has changed its tables by then.
     Modifying(PlannedStatement, Box<DmlStatement>, Params),
     /// An EXECUTE, SHOW, EXPLAIN, FETCH or CALL statement. It runs at the first fetch.
-    Utility(Box<UtilityStatement>, Params, Columns),
+    Utility(Box<UtilityStatement>, Params, ResultColumns),
 }
 
 /// A callback that receives the rows of a FETCH.
@@ -51,7 +51,11 @@ pub trait RoutineHost {
         client: &mut dyn Client,
     ) -> PgResult<String>;
     /// Returns the result columns of a utility statement without running it, or `None` if it returns no rows.
-    fn describe_utility(&self, utility: &UtilityStatement, params: &Params) -> PgResult<Option<Columns>>;
+    fn describe_utility(
+        &self,
+        utility: &UtilityStatement,
+        params: &Params,
+    ) -> PgResult<Option<ResultColumns>>;
     /// Opens a cursor, which may outlive the call.
     fn open_cursor(
         &self,
@@ -68,7 +72,7 @@ pub trait RoutineHost {
         name: &str,
         direction: FetchDirection,
         sink: RowSink<'_>,
-    ) -> PgResult<(Columns, u64)>;
+    ) -> PgResult<(ResultColumns, u64)>;
     /// Makes a cursor holdable, so that it outlives its transaction whether that commits or rolls back.
     fn hold_cursor(&self, name: &str) -> PgResult<()>;
     /// Closes a cursor.

@@ -21,7 +21,7 @@ mod variable_types;
 
 pub(crate) use cast::CastCache;
 pub(crate) use expression::PlanRegistry;
-pub(crate) use loop_queries::LoopQueries;
+pub(crate) use loop_queries::ForLoopQueryStack;
 pub(crate) use machine::CallFrame;
 pub(crate) use program::CompiledFunction;
 pub use trigger::{call_event_trigger, call_trigger};
@@ -133,7 +133,7 @@ impl Call<'_> {
             machine.caller_env = env;
             machine.expected_columns = self.expected_columns.cloned();
             for (slot, value) in function.input_slots.iter().zip(args) {
-                machine.values[*slot].set_copy(value);
+                machine.values[*slot].set_to_clone(value);
             }
             run_body(machine, finish)
         })
@@ -147,17 +147,17 @@ fn run_body<T>(
     finish: impl FnOnce(&mut Machine<'_>, bool) -> PgResult<T>,
 ) -> PgResult<T> {
     let function = machine.function;
-    if !function.row_types.is_empty() {
-        machine.caller.tx.wait_for_row_type_changes(&function.row_types)?;
+    if !function.variable_row_types.is_empty() {
+        machine.caller.tx.wait_for_row_type_changes(&function.variable_row_types)?;
     }
     machine.caller.routines.plpgsql_stack.borrow_mut().push(CallFrame {
         function: function.clone(),
         line: 0,
-        activity: "",
+        error_context_activity: "",
         statement: None,
     });
     let result = machine.run_block(&function.body).and_then(|flow| {
-        machine.set_position((0, "during function exit"));
+        machine.set_line_and_activity((0, "during function exit"));
         finish(&mut machine, matches!(flow, Flow::Return))
     });
     machine.caller.routines.plpgsql_stack.borrow_mut().pop();
@@ -174,12 +174,15 @@ fn get_or_compile(
     shape: CallSignature,
 ) -> PgResult<Arc<CompiledFunction>> {
     let is_good = |function: &CompiledFunction, catalog: CatalogView<'_>| {
-        function.catalog_dependencies.as_ref().is_some_and(|lookups| catalog.satisfies_dependencies(lookups))
+        function
+            .catalog_dependencies
+            .as_ref()
+            .is_some_and(|lookups| catalog.are_dependencies_unchanged(lookups))
     };
     let current = || env.map(|env| env.catalog).filter(|catalog| catalog.version().is_some());
     let known = match caller.routines.find_plpgsql_function(&shape, row) {
         Some(known)
-            if known.required_leniency.is_some_and(|leniency| caller.tx.rejects_leniency(leniency)) =>
+            if known.non_strict_construct.is_some_and(|leniency| caller.tx.strict_mode_rejects(leniency)) =>
         {
             None
         }
@@ -202,7 +205,7 @@ fn get_or_compile(
         proc_row: Some(row),
         argument_types: &shape.argument_types,
         result_type: shape.result_type,
-        is_for_call: true,
+        is_compiling_for_call: true,
         statement_offset: None,
     };
     let compiled = compile(&scope, &source).map_err(|error| match error.fields().position {
@@ -239,7 +242,7 @@ pub fn check_plpgsql_body(
         }
     }
     // The actual types of polymorphic parameters are only known when the function is called.
-    let arguments: Vec<Oid> = row.proargtypes.iter().map(|oid| placeholder_type(*oid)).collect();
+    let arguments: Vec<Oid> = row.proargtypes.iter().map(|oid| stand_in_for_polymorphic_type(*oid)).collect();
     let row = Arc::new(row.clone());
     let source = CompileInput {
         collation: 0,
@@ -248,8 +251,8 @@ pub fn check_plpgsql_body(
         signature: row.proname.to_string(),
         proc_row: Some(&row),
         argument_types: &arguments,
-        result_type: placeholder_type(row.prorettype),
-        is_for_call: false,
+        result_type: stand_in_for_polymorphic_type(row.prorettype),
+        is_compiling_for_call: false,
         statement_offset,
     };
     compile(scope, &source).map(drop)
@@ -267,7 +270,7 @@ pub(crate) fn run_do_block(caller: Caller<'_>, text: &str, atomic: bool) -> PgRe
         proc_row: None,
         argument_types: &[],
         result_type: types::VOID,
-        is_for_call: false,
+        is_compiling_for_call: false,
         statement_offset: None,
     };
     let function = Arc::new(compile(&scope, &source)?);
@@ -296,7 +299,7 @@ pub(crate) fn run_procedure(
 }
 
 /// Returns a concrete type to use in place of a polymorphic one when validating a function.
-fn placeholder_type(oid: Oid) -> Oid {
+fn stand_in_for_polymorphic_type(oid: Oid) -> Oid {
     match oid {
         types::ANYARRAY | types::ANYCOMPATIBLEARRAY => types::INT4_ARRAY,
         types::ANYRANGE | types::ANYCOMPATIBLERANGE => types::INT4RANGE,

@@ -111,7 +111,7 @@ impl Activity {
         MovedActivity { session_start_us, query_start_us, state_change_us, query }
     }
 
-    pub(crate) fn restore_moved(&mut self, moved: MovedActivity) {
+    pub(crate) fn restore_after_session_move(&mut self, moved: MovedActivity) {
         let MovedActivity { session_start_us, query_start_us, state_change_us, query } = moved;
         (self.session_start_us, self.query_start_us) = (session_start_us, query_start_us);
         (self.state_change_us, self.query) = (state_change_us, query);
@@ -172,7 +172,7 @@ pub(crate) fn wait_event_names(wait: WaitEvent) -> (&'static str, &'static str) 
         WaitEvent::BufFileWrite => "BuffileWrite",
         _ => name,
     };
-    (kind, Behavior::CamelCaseWaitEvents.choose(revised, name))
+    (kind, Behavior::CamelCaseWaitEvents.select_if_enabled(revised, name))
 }
 
 impl Default for Activity {
@@ -275,8 +275,8 @@ impl Session {
     /// Reports the plan of the running statement. Skipped if the query text is very long, because the plan may then be
     /// very large.
     pub(crate) fn report_plan(&self, plan: &Arc<Plan>) {
-        const MAX_QUERY_BYTES_FOR_PLAN: usize = 16 << 10;
-        if self.full_query_text.borrow().len() <= MAX_QUERY_BYTES_FOR_PLAN {
+        const MAX_QUERY_BYTES_FOR_PLAN_CAPTURE: usize = 16 << 10;
+        if self.full_query_text.borrow().len() <= MAX_QUERY_BYTES_FOR_PLAN_CAPTURE {
             self.registration.activity.lock().plan = Some(plan.clone());
         }
     }

@@ -65,14 +65,14 @@ fn acquire(
     let tag = advisory_lock_tag(env, args)?;
     let (backend, freeze) = (&env.session_info.backend, &instance.advisory_freeze);
     let locks = env.session_info.shared.engine.txns().locks();
-    freeze.wait(backend)?;
+    freeze.wait_while_frozen(backend)?;
     let outcome = match for_session {
         true => locks.acquire(backend, tag, mode, LockScope::Session, wait)?,
         false => env.tx.txn().lock(tag, mode, wait)?,
     };
     // A request that was in progress when a freeze began may have acquired a lock released by a session that is moving
     // to another instance.
-    let thawed = freeze.wait(backend);
+    let thawed = freeze.wait_while_frozen(backend);
     if thawed.is_err() && for_session && outcome != LockOutcome::NotAvailable {
         locks.release_session_lock(backend, tag, mode);
     }

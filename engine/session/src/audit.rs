@@ -22,7 +22,7 @@ impl Session {
     /// Returns the text of a client's statement as it appears in audit entries.
     #[inline]
     pub(crate) fn audited_text<'t>(&self, text: &'t str) -> &'t str {
-        if self.tx().is_audited() && Behavior::RevisedAuditEntries.is_on() {
+        if self.tx().is_audited() && Behavior::RevisedAuditEntries.is_enabled() {
             text.trim().trim_end_matches(';').trim_end()
         } else {
             text
@@ -46,7 +46,7 @@ impl Session {
 }
 
 /// Writes audit entries for the rows of `pg_event_trigger_ddl_commands` or `pg_event_trigger_dropped_objects`.
-pub(crate) fn log_objects(tx: Transaction<'_>, tag: &str) {
+pub(crate) fn audit_ddl_objects(tx: Transaction<'_>, tag: &str) {
     fn text_or_empty(value: &Datum) -> &str {
         value.as_str().unwrap_or_default()
     }

@@ -49,20 +49,20 @@ const SAVE_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Default)]
 pub(crate) struct Autovacuum {
     is_stopping: Mutex<bool>,
-    changed: Condvar,
+    state_changed: Condvar,
     round_count: AtomicU64,
     /// The autovacuum threshold settings that the launcher's last round used. `None` makes the next round examine all
     /// tables.
     last_round_thresholds:
         Mutex<Option<([i64; THRESHOLD_SETTINGS.len()], [u64; SCALE_FACTOR_SETTINGS.len()])>>,
-    queue: Mutex<Queue>,
+    queue: Mutex<AutovacuumQueue>,
     /// The persisted table counters. Only set on the writer.
     saved_counters: Mutex<Option<SavedCounters>>,
 }
 
 #[derive(Default)]
-struct Queue {
-    waiting: VecDeque<TableKey>,
+struct AutovacuumQueue {
+    waiting_tables: VecDeque<TableKey>,
     /// Tables that are queued or being processed by a worker.
     queued_or_running: FxHashSet<TableKey>,
     worker_count: usize,
@@ -83,27 +83,27 @@ impl Autovacuum {
     /// running.
     fn next_table(&self) -> Option<TableKey> {
         let mut queue = self.queue.lock();
-        let next = queue.waiting.pop_front().filter(|_| !*self.is_stopping.lock());
+        let next = queue.waiting_tables.pop_front().filter(|_| !*self.is_stopping.lock());
         queue.worker_count -= usize::from(next.is_none());
         next
     }
 
     /// Makes the next round examine all tables.
-    pub(crate) fn request_full_round(&self) {
+    pub(crate) fn examine_all_tables_next_round(&self) {
         *self.last_round_thresholds.lock() = None;
     }
 
     /// Wakes the sleeping background threads and makes them exit.
     pub(crate) fn stop(&self) {
         *self.is_stopping.lock() = true;
-        self.changed.notify_all();
+        self.state_changed.notify_all();
     }
 
     /// Waits for the next round. Returns false if the server is stopping.
-    fn sleep(&self, naptime: Duration) -> bool {
+    fn wait_for_next_round(&self, naptime: Duration) -> bool {
         let mut stopping = self.is_stopping.lock();
         if !*stopping {
-            self.changed.wait_for(&mut stopping, naptime);
+            self.state_changed.wait_for(&mut stopping, naptime);
         }
         !*stopping
     }
@@ -135,7 +135,7 @@ impl Instance {
 
     /// Saves the table counters and sequence state at shutdown. This runs on a separate thread, because shutdown must
     /// not hang on storage that is full or unavailable.
-    pub(crate) fn save_at_shutdown(&self) {
+    pub(crate) fn save_counters_at_shutdown(&self) {
         let (autovacuum, shared) = (self.autovacuum.clone(), self.shared.clone());
         let (done, saved) = std::sync::mpsc::channel();
         let logged_ahead = self.prelogged_sequences.clone();
@@ -161,7 +161,10 @@ impl Instance {
             let naptime = |instance: Arc<Instance>| {
                 Duration::from_secs(instance.settings().int(Parameter::AutovacuumNaptime) as u64)
             };
-            while Weak::upgrade(&instance).map(naptime).is_some_and(|naptime| signal.sleep(naptime)) {
+            while Weak::upgrade(&instance)
+                .map(naptime)
+                .is_some_and(|naptime| signal.wait_for_next_round(naptime))
+            {
                 let Some(instance) = Weak::upgrade(&instance) else { break };
                 work(&instance);
             }
@@ -186,7 +189,7 @@ fn run_launcher_round(instance: &Arc<Instance>) -> PgResult<()> {
     let (touched, saved) = autovacuum.save_counters(shared);
     let tables = if sweeps || has_other_settings { shared.table_counters.tables() } else { touched };
     for tables in tables.chunk_by(|a, b| a.0 == b.0) {
-        if let Err(error) = examine_database(instance, tables) {
+        if let Err(error) = check_database_tables(instance, tables) {
             tracing::warn!(database = tables[0].0, error = error.message(), "autovacuum skipped a database");
             tables.iter().for_each(|key| shared.table_counters.mark_changed(*key));
         }
@@ -194,11 +197,11 @@ fn run_launcher_round(instance: &Arc<Instance>) -> PgResult<()> {
     saved
 }
 
-fn examine_database(instance: &Arc<Instance>, tables: &[TableKey]) -> PgResult<()> {
+fn check_database_tables(instance: &Arc<Instance>, tables: &[TableKey]) -> PgResult<()> {
     let SharedState { engine, table_counters, .. } = &*instance.shared;
     // Snapshots must see the catalog changes of the commits that updated the counters.
     engine.pool().wait_durable(engine.txns().last_catalog_commit_lsn())?;
-    let Some(mut session) = Session::start_worker(instance, AUTOVACUUM_USER, tables[0].0)? else {
+    let Some(mut session) = Session::start_worker_session(instance, AUTOVACUUM_USER, tables[0].0)? else {
         // The database and its tables have been dropped. Shared catalogs belong to no database, so their counters are
         // kept.
         tables.iter().filter(|key| key.0 != 0).for_each(|key| table_counters.remove(*key));
@@ -243,7 +246,7 @@ fn enqueue(instance: &Arc<Instance>, table: TableKey) {
     let most = limits.map(|limit| instance.settings().int(limit) as usize).fold(usize::MAX, usize::min);
     let mut queue = instance.autovacuum.queue.lock();
     if queue.queued_or_running.insert(table) {
-        queue.waiting.push_back(table);
+        queue.waiting_tables.push_back(table);
     }
     if queue.worker_count < most.min(queue.queued_or_running.len()) {
         let (own, thread) = (instance.clone(), std::thread::Builder::new().name("autovacuum".into()));
@@ -272,11 +275,13 @@ fn run_worker(instance: &Arc<Instance>) {
 
 /// Vacuums and analyzes a table, if it still needs it.
 fn process_table(instance: &Arc<Instance>, table: TableKey) -> PgResult<()> {
-    let Some(mut session) = Session::start_worker(instance, AUTOVACUUM_USER, table.0)? else { return Ok(()) };
+    let Some(mut session) = Session::start_worker_session(instance, AUTOVACUUM_USER, table.0)? else {
+        return Ok(());
+    };
     let Some(relation) = find_table(&mut session, table.1)? else { return Ok(()) };
     let (vacuum, analyze) =
         needs_vacuum_or_analyze(instance, &relation.class, &instance.shared.table_counters.get(table));
-    session.begin_work();
+    session.reset_for_next_request();
     session.report_running(&format!(
         "autovacuum: {} {}",
         if vacuum { "VACUUM" } else { "ANALYZE" },
@@ -359,7 +364,7 @@ fn needs_vacuum_or_analyze(instance: &Instance, class: &PgClass, counted: &Table
 
 impl Session {
     /// Starts a background worker's session in a database. Returns `None` if the database no longer exists.
-    pub(crate) fn start_worker(
+    pub(crate) fn start_worker_session(
         instance: &Arc<Instance>,
         user: &str,
         database: Oid,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 pub(crate) const BUILTINS: &[(&str, ScalarFn)] = &[
     ("pg_blocking_pids", blocking_pids),
     ("pg_safe_snapshot_blocking_pids", safe_snapshot_blocking_pids),
-    ("pg_isolation_test_session_is_blocked", is_blocked),
+    ("pg_isolation_test_session_is_blocked", is_blocked_by_any),
 ];
 
 /// Returns the process IDs of the sessions that block a session's lock request.
@@ -35,7 +35,7 @@ fn safe_snapshot_blocking_pids(context: &CallContext<'_>, args: &[Datum]) -> PgR
 }
 
 /// Whether a session is blocked by any of the given sessions, for PostgreSQL's isolation tester.
-fn is_blocked(context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn is_blocked_by_any(context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let pid = args[0].as_int4()?;
     let mut blockers = blockers(context, pid)?;
     blockers.extend(session_info(context)?.shared.engine.txns().safe_snapshot_blockers(pid));

@@ -41,7 +41,7 @@ pub struct Request {
 #[derive(Default, Serialize, Deserialize)]
 pub struct Report {
     /// The number of objects that were checked completely, whether valid or damaged.
-    pub checked: Counts,
+    pub checked: CheckedObjectCounts,
     /// Damaged objects, in the order in which they should be repaired.
     pub damaged: Vec<Finding>,
     /// Objects that could not be checked, and may or may not be damaged.
@@ -56,7 +56,7 @@ pub struct Report {
 
 /// The number of checked objects of each kind. See [`Report::checked`].
 #[derive(Default, Serialize, Deserialize)]
-pub struct Counts {
+pub struct CheckedObjectCounts {
     /// The number of tables and materialized views checked.
     pub tables: u64,
     /// The number of indexes checked. A constraint that an index enforces is counted with that index.
@@ -94,7 +94,7 @@ pub struct CheckHandle {
 
 impl CheckHandle {
     /// Returns the number of pages done and the total number of pages.
-    pub fn progress(&self) -> (u64, u64) {
+    pub fn done_and_total_pages(&self) -> (u64, u64) {
         (self.done_pages.load(Ordering::Relaxed), self.total_pages.load(Ordering::Relaxed))
     }
 
@@ -204,7 +204,7 @@ impl CheckRun<'_> {
             ..SessionStart::default()
         };
         let mut session = Session::start_as(self.instance, start, true, None)?;
-        session.begin_work();
+        session.reset_for_next_request();
         *self.handle.session.lock() = Some(session.handle());
         if self.handle.is_cancelled.load(Ordering::SeqCst) {
             self.handle.cancel();
@@ -296,9 +296,9 @@ impl CheckRun<'_> {
 impl Report {
     fn add_findings(&mut self, about: &Finding, found: Vec<work::Finding>, is_complete: bool) {
         if is_complete
-            && found
-                .iter()
-                .all(|finding| matches!(finding, work::Finding::Damaged { .. } | work::Finding::Unused(_)))
+            && found.iter().all(|finding| {
+                matches!(finding, work::Finding::Damaged { .. } | work::Finding::NotUsedByQueries(_))
+            })
         {
             match &*about.kind {
                 "table" => self.checked.tables += 1,
@@ -311,7 +311,7 @@ impl Report {
                 work::Finding::Damaged { problem, repair } => (&mut self.damaged, problem, repair),
                 work::Finding::Unchecked(reason) => (&mut self.unchecked, reason, None),
                 work::Finding::Skipped(reason) => (&mut self.skipped, reason.into(), None),
-                work::Finding::Unused(reason) => (&mut self.unused, reason.into(), None),
+                work::Finding::NotUsedByQueries(reason) => (&mut self.unused, reason.into(), None),
             };
             list.push(Finding { problem, repair, ..about.clone() });
         }
@@ -349,7 +349,7 @@ mod tests {
     fn stray_entries_are_found() -> PgResult<()> {
         let (engine, _volume) = Engine::in_memory()?;
         redoubt_catalog::bootstrap(&engine)?;
-        let instance = Instance::offline(&engine);
+        let instance = Instance::new_offline(&engine);
         let connect = || {
             let parameters = vec![("user".into(), "postgres".into())];
             Session::start(&instance, SessionStart { parameters, ..SessionStart::default() })
@@ -361,7 +361,7 @@ mod tests {
         }
         let storage_of = |index: &str| {
             in_rolled_back_transaction(&mut connect()?, "", |tx| {
-                let scope = StatementScope::latest(tx)?;
+                let scope = StatementScope::with_latest_snapshot(tx)?;
                 Ok(scope.relation(io::input(types::REGCLASS, -1, index, &scope.env())?.as_oid()?)?.node)
             })
         };

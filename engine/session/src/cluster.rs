@@ -90,7 +90,7 @@ pub struct WalSenderState {
     /// The reader's xmin, which holds back vacuum.
     pub xmin: u64,
     /// When the reader last reported.
-    pub replied_us: i64,
+    pub last_reply_us: i64,
 }
 
 /// A reader's view of its log stream from the writer.
@@ -114,7 +114,7 @@ pub struct ClusterStatus {
     /// All instances, as of their last heartbeats.
     pub members: Vec<Member>,
     /// On the writer: the log streams, keyed by each reader's [`Member::run`].
-    pub senders: BTreeMap<u64, WalSenderState>,
+    pub wal_senders: BTreeMap<u64, WalSenderState>,
     /// The LSN up to which the log has been sent to readers.
     pub sent_lsn: u64,
     /// The incoming log stream, on a reader that is connected to a writer.
@@ -130,7 +130,7 @@ pub struct ClusterStatus {
 pub enum ReplayPauseState {
     /// Replay is not paused.
     #[default]
-    Off,
+    NotPaused,
     /// A pause was requested, but replay may still finish its current step.
     Requested,
     /// Replay is paused.
@@ -140,13 +140,13 @@ pub enum ReplayPauseState {
 impl ReplayPauseState {
     /// Requests a pause if `is_wanted`, and otherwise resumes replay.
     pub fn set_requested(&mut self, is_wanted: bool) {
-        if is_wanted == (*self == Self::Off) {
-            *self = if is_wanted { Self::Requested } else { Self::Off };
+        if is_wanted == (*self == Self::NotPaused) {
+            *self = if is_wanted { Self::Requested } else { Self::NotPaused };
         }
     }
 
     /// Called by replay between two steps to apply a requested pause. Returns whether replay must wait.
-    pub fn confirm_pause(&mut self) -> bool {
+    pub fn apply_pause_request(&mut self) -> bool {
         if *self == Self::Requested {
             *self = Self::Paused;
         }
@@ -224,7 +224,7 @@ impl Session {
     /// the transaction has read data as SERIALIZABLE READ ONLY.
     pub(crate) fn check_access_mode(&self, read_only: bool) -> PgResult<()> {
         if !read_only && self.txn.get().is_some_and(|txn| txn.must_stay_read_only()) {
-            return Err(redoubt_statement::settings::late_read_write_error());
+            return Err(redoubt_statement::settings::read_write_after_query_error());
         }
         if !read_only && self.in_recovery() {
             return Err(PgError::new(
@@ -261,7 +261,7 @@ impl Session {
     pub(crate) fn wait_for_lsn(&self, text: &str, timeout_ms: u32) -> PgResult<()> {
         self.tx().ensure_transaction()?;
         let lsn = io::input(types::PG_LSN, -1, text, &StatementScope::current(self.tx())?.env())?;
-        let Datum::Lsn(lsn) = lsn else { return Err(lsn.mismatch("pg_lsn")) };
+        let Datum::Lsn(lsn) = lsn else { return Err(lsn.type_mismatch_error("pg_lsn")) };
         let limit = if timeout_ms == 0 { Duration::MAX } else { Duration::from_millis(timeout_ms.into()) };
         if self.wait_for_condition(WaitCondition::Visible(Lsn::new(lsn)), limit)? {
             return Ok(());
@@ -289,7 +289,7 @@ impl Session {
 
     /// Implements `synchronous_commit = remote_apply`: waits until all readers have applied the commit. The transaction
     /// stays committed even if the wait is canceled.
-    pub(crate) fn wait_for_readers(&self, commit: Lsn) {
+    pub(crate) fn wait_for_readers_to_apply(&self, commit: Lsn) {
         if self.instance.cluster().is_none() {
             return;
         }

@@ -37,10 +37,10 @@ impl Instance {
 }
 
 fn refresh_table(instance: &Arc<Instance>, TableId { database, relation }: TableId) -> PgResult<()> {
-    let Some(mut session) = Session::start_worker(instance, AUTOVACUUM_USER, database)? else {
+    let Some(mut session) = Session::start_worker_session(instance, AUTOVACUUM_USER, database)? else {
         return Ok(());
     };
-    session.begin_work();
+    session.reset_for_next_request();
     session.report_running("renewing the column cache");
     session.handle().run_in_session(|| {
         let tx = session.tx();

@@ -17,9 +17,9 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 /// How long all commits are made synchronous after a statement has had to wait for another session's asynchronous
 /// commit.
-const FORCED_SYNCHRONOUS_PERIOD_US: i64 = 1_000_000;
+const FORCED_SYNC_COMMIT_DURATION_US: i64 = 1_000_000;
 /// The log is flushed after this many commits that changed only temporary tables.
-const TEMPORARY_COMMITS_PER_FLUSH: u8 = 64;
+const TEMP_TABLE_COMMITS_PER_FLUSH: u8 = 64;
 
 /// The LSN up to which the log must be durable before a session's output may be sent.
 pub struct DurabilityBarrier(Arc<Backend>);
@@ -66,7 +66,7 @@ impl AsynchronousCommits {
 
 impl crate::Instance {
     /// Returns the LSN of the last commit that was acknowledged without waiting for durability.
-    pub fn last_asynchronous_commit(&self) -> Lsn {
+    pub fn last_asynchronous_commit_lsn(&self) -> Lsn {
         Lsn::new(self.asynchronous_commits.last_commit_lsn.load(Ordering::Acquire))
     }
 }
@@ -153,7 +153,7 @@ impl Session {
                 self.apply_notify_actions(lsn);
                 drop(order);
                 if has_written && self.info.backend.last_temporary_commit_lsn() > lsn {
-                    self.count_temporary_commit();
+                    self.count_temp_commit_and_maybe_flush();
                 }
                 self.info.shared.metrics.count_commit();
                 redoubt_buffer::UsageCounter::Commits.record(1);
@@ -168,7 +168,7 @@ impl Session {
                     self.free_dropped_storage();
                 }
                 if has_written && synchronous == SynchronousCommit::RemoteApply {
-                    self.wait_for_readers(lsn);
+                    self.wait_for_readers_to_apply(lsn);
                 }
                 self.throttle_after_transaction(has_written);
                 Ok(lsn)
@@ -191,8 +191,8 @@ impl Session {
 
     /// Counts a commit that changed only temporary tables, and periodically flushes the log. No session waits for such
     /// commits, but their dead row versions can only be pruned once the commits are durable.
-    fn count_temporary_commit(&self) {
-        let unsent = (self.unflushed_temp_commit_count.get() + 1) % TEMPORARY_COMMITS_PER_FLUSH;
+    fn count_temp_commit_and_maybe_flush(&self) {
+        let unsent = (self.unflushed_temp_commit_count.get() + 1) % TEMP_TABLE_COMMITS_PER_FLUSH;
         self.unflushed_temp_commit_count.set(unsent);
         if unsent == 0 {
             self.instance.request_flush(self.info.backend.last_temporary_commit_lsn());
@@ -200,12 +200,12 @@ impl Session {
     }
 
     /// Ensures that the next snapshot includes every commit that has been acknowledged to a client.
-    pub(crate) fn include_asynchronous_commits(&self) {
+    pub(crate) fn depend_on_asynchronous_commits(&self) {
         let commits = &self.instance.asynchronous_commits;
-        let last = self.instance.last_asynchronous_commit();
+        let last = self.instance.last_asynchronous_commit_lsn();
         if last > self.info.backend.dependency_lsn() && last > self.instance.durable_lsn() {
             self.info.backend.depend_on_commit(last);
-            let until_us = self.info.statement_timestamp_us + FORCED_SYNCHRONOUS_PERIOD_US;
+            let until_us = self.info.statement_timestamp_us + FORCED_SYNC_COMMIT_DURATION_US;
             commits.suspended_until_us.store(until_us, Ordering::Relaxed);
         }
     }

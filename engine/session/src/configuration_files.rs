@@ -2,7 +2,7 @@
 //! program that hosts the instance supplies the parser.
 
 use crate::functions::{
-    SrfTable, make_record, make_row, make_tuple_desc, project_declared_rows, rows_from_vec, session_srfs,
+    SrfTable, make_record, make_row, make_tuple_desc, project_declared_columns, rows_from_vec, session_srfs,
 };
 use crate::instance::Instance;
 use redoubt_error::PgResult;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug)]
 pub struct LineLocation {
     /// The path of the included file, or `None` for the main file.
-    pub included: Option<PathBuf>,
+    pub included_file: Option<PathBuf>,
     /// The 1-based line number.
     pub line: i32,
 }
@@ -25,7 +25,7 @@ pub struct LineLocation {
 impl fmt::Display for LineLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "line {}", self.line)?;
-        self.included.iter().try_for_each(|path| write!(f, " of \"{}\"", path.display()))
+        self.included_file.iter().try_for_each(|path| write!(f, " of \"{}\"", path.display()))
     }
 }
 
@@ -99,10 +99,10 @@ fn text_or_null_datum(text: Option<&String>) -> Datum {
     text.map_or(Datum::Null, |text| Datum::text(text.as_str()))
 }
 
-fn file_name(env: &Env<'_>, place: &LineLocation, main: Parameter) -> Datum {
+fn config_file_name_datum(env: &Env<'_>, place: &LineLocation, main: Parameter) -> Datum {
     let settings = env.tx.settings.borrow();
     let main = Path::new(settings.text(Parameter::DataDirectory)).join(settings.text(main));
-    Datum::text(place.included.as_ref().unwrap_or(&main).display().to_string())
+    Datum::text(place.included_file.as_ref().unwrap_or(&main).display().to_string())
 }
 
 fn pg_hba_file_rules(
@@ -117,7 +117,7 @@ fn pg_hba_file_rules(
         let of = |field: &dyn Fn(&AccessRule) -> Datum| rule.as_ref().map_or(Datum::Null, field);
         make_record([
             ("rule_number", types::INT4, of(&|_| Datum::Int4(number))),
-            ("file_name", types::TEXT, file_name(env, &place, Parameter::HbaFile)),
+            ("file_name", types::TEXT, config_file_name_datum(env, &place, Parameter::HbaFile)),
             ("line_number", types::INT4, Datum::Int4(place.line)),
             ("type", types::TEXT, of(&|rule| Datum::text(rule.connection_type))),
             ("database", types::TEXT_ARRAY, of(&|rule| text_array(&rule.databases))),
@@ -133,7 +133,7 @@ fn pg_hba_file_rules(
             ("error", types::TEXT, text_or_null_datum(rule.as_ref().err())),
         ])
     });
-    project_declared_rows(env, context, rows.collect())
+    project_declared_columns(env, context, rows.collect())
 }
 
 fn pg_ident_file_mappings(
@@ -148,7 +148,7 @@ fn pg_ident_file_mappings(
         let word = |at: usize| text_or_null_datum(words.as_ref().ok().map(|words| &words[at]));
         make_record([
             ("map_number", types::INT4, if words.is_ok() { Datum::Int4(number) } else { Datum::Null }),
-            ("file_name", types::TEXT, file_name(env, &place, Parameter::IdentFile)),
+            ("file_name", types::TEXT, config_file_name_datum(env, &place, Parameter::IdentFile)),
             ("line_number", types::INT4, Datum::Int4(place.line)),
             ("map_name", types::TEXT, word(0)),
             ("sys_name", types::TEXT, word(1)),
@@ -156,7 +156,7 @@ fn pg_ident_file_mappings(
             ("error", types::TEXT, text_or_null_datum(words.as_ref().err())),
         ])
     });
-    project_declared_rows(env, context, rows.collect())
+    project_declared_columns(env, context, rows.collect())
 }
 
 /// Returns the rows of `pg_file_settings`. If a parameter is set more than once, the last entry is applied.

@@ -9,17 +9,17 @@ use std::sync::OnceLock;
 /// A callback that receives an error that reports data corruption, and the database name if it is known.
 pub type CorruptionObserver = fn(&PgError, Option<&str>);
 
-static OBSERVER: OnceLock<CorruptionObserver> = OnceLock::new();
+static CORRUPTION_OBSERVER: OnceLock<CorruptionObserver> = OnceLock::new();
 
 /// Sets the process-wide callback for errors that report data corruption. Later calls have no effect.
 pub fn set_observer(observer: CorruptionObserver) {
-    OBSERVER.get_or_init(|| observer);
+    CORRUPTION_OBSERVER.get_or_init(|| observer);
 }
 
 /// Passes an error that ended a statement or a background task to the observer, if it indicates corruption.
 pub(crate) fn report_if_corruption(error: &PgError, database: Option<&str>) {
     if error.fields().is_corruption
-        && let Some(observer) = OBSERVER.get()
+        && let Some(observer) = CORRUPTION_OBSERVER.get()
     {
         observer(error, database);
     }
@@ -34,13 +34,15 @@ mod tests {
     #[test]
     fn only_errors_about_stored_data_are_observed() {
         const TEST_DATABASE: Option<&str> = Some("observed");
-        static OBSERVED_MESSAGES: Mutex<Vec<String>> = Mutex::new(Vec::new());
+        static SEEN_CORRUPTION_MESSAGES: Mutex<Vec<String>> = Mutex::new(Vec::new());
         set_observer(|error, database| {
-            OBSERVED_MESSAGES.lock().extend((database == TEST_DATABASE).then(|| error.message().into()))
+            SEEN_CORRUPTION_MESSAGES
+                .lock()
+                .extend((database == TEST_DATABASE).then(|| error.message().into()))
         });
         report_if_corruption(&PgError::data_corrupted("row").context("in a function"), TEST_DATABASE);
         report_if_corruption(&PgError::new(code::DATA_CORRUPTED, "raised"), TEST_DATABASE);
         report_if_corruption(&PgError::index_corrupted("key"), TEST_DATABASE);
-        assert_eq!(*OBSERVED_MESSAGES.lock(), ["row", "key"]);
+        assert_eq!(*SEEN_CORRUPTION_MESSAGES.lock(), ["row", "key"]);
     }
 }

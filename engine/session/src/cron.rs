@@ -144,7 +144,7 @@ impl Instance {
             if !has_read {
                 tables::skip_missed_runs(tx)?;
             }
-            tables::reset_future_times(tx)?;
+            tables::reset_future_job_progress(tx)?;
             tables::read_jobs(tx, launches)
         })?;
         self.cron.state.lock().has_read_jobs = true;
@@ -157,7 +157,7 @@ impl Instance {
         let zone = zone_by_name(settings.text(Parameter::CronTimezone)).unwrap_or_else(Zone::utc);
         let mut waiting: Vec<(i64, Job)> = Vec::new();
         for job in jobs.into_iter().filter(|job| !running.contains_key(&job.id)) {
-            let Some(after_us) = job.done_until_us else { continue };
+            let Some(after_us) = job.runs_done_until_us else { continue };
             match CronSchedule::parse(&job.schedule)
                 .and_then(|schedule| schedule.next_run_time(after_us, zone.clone()))
             {

@@ -23,7 +23,7 @@ use redoubt_routines::caller::{CursorQuery, RowSink};
 use redoubt_sql::tree::{DeclareCursor, DmlStatement, Fetch, FetchDirection};
 use redoubt_statement::block::BlockState;
 use redoubt_statement::client::{Client, Format, OutputColumn};
-use redoubt_statement::in_use::StatementOwner;
+use redoubt_statement::in_use::StatementCallerKind;
 use redoubt_statement::run::{BoundParams, PlannedStatement};
 use redoubt_statement::running::RunningStatement;
 use redoubt_statement::scope::StatementScope;
@@ -70,7 +70,7 @@ pub(crate) struct Cursor {
     statement: Option<RunningStatement>,
     /// For a data-modifying statement that has not started yet: the definitions of its tables when the cursor was
     /// opened.
-    definitions: Option<TableDefinitions>,
+    table_definitions_at_open: Option<TableDefinitions>,
     /// The number of rows that the statement has returned.
     returned_row_count: u64,
     rows: CursorRowStore,
@@ -158,13 +158,13 @@ impl Session {
         let (tx, columns) = (self.tx(), self.audit_and_describe_cursor(&query, &params, text)?);
         Ok(Cursor {
             snapshot: Some(tx.txn().statement_snapshot()?),
-            definitions: match &query {
+            table_definitions_at_open: match &query {
                 CursorQuery::Modifying(planned, ..) => Some(TableDefinitions::capture(tx, &planned.plan)?),
                 _ => None,
             },
             statement: match &query {
                 CursorQuery::Planned(planned) => {
-                    Some(tx.start_with_new_execution(&planned.plan, &params, StatementOwner::Client))
+                    Some(tx.start_with_new_execution(&planned.plan, &params, StatementCallerKind::Client))
                 }
                 _ => None,
             },
@@ -181,7 +181,7 @@ impl Session {
             savepoint_level: self.tx().subtransaction_depth(),
             returned_row_count: 0,
             rows: if scroll == ScrollMethod::Materialize {
-                CursorRowStore::with_locations()
+                CursorRowStore::with_row_locations()
             } else {
                 CursorRowStore::default()
             },
@@ -274,7 +274,7 @@ impl Session {
     }
 
     /// The columns that FETCH returns.
-    pub(crate) fn columns_of_fetch(&self, fetch: &Fetch) -> Option<Arc<[OutputColumn]>> {
+    pub(crate) fn fetch_result_columns(&self, fetch: &Fetch) -> Option<Arc<[OutputColumn]>> {
         let cursors = self.cursors.borrow();
         cursors
             .get(fetch.cursor.as_str())
@@ -351,7 +351,7 @@ impl Session {
 
     /// Reassigns the cursors of released savepoints to the enclosing level. `savepoints` is the number of savepoints
     /// that remain open.
-    pub(crate) fn release_cursors(&self, savepoints: usize) {
+    pub(crate) fn reassign_cursors_to_parent_level(&self, savepoints: usize) {
         for cursor in self.cursors.borrow_mut().values_mut() {
             cursor.savepoint_level = cursor.savepoint_level.min(savepoints);
         }

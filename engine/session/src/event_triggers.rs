@@ -36,7 +36,7 @@ impl Session {
         client: &mut dyn Client,
     ) -> PgResult<String> {
         self.check_utility_read_only(utility)?;
-        if let Some(action) = session_state_action(utility) {
+        if let Some(action) = describe_session_state_change(utility) {
             self.tx().check_not_restricted(action)?;
         }
         redoubt_commands::ddl::create_missing_rds_roles(self.tx(), utility)?;
@@ -64,7 +64,7 @@ impl Session {
 
 /// If the statement changes session state that later statements can see, returns a description of it. The description
 /// is used in the error that forbids it in a security-restricted operation.
-fn session_state_action(utility: &UtilityStatement) -> Option<&'static str> {
+fn describe_session_state_change(utility: &UtilityStatement) -> Option<&'static str> {
     Some(match utility {
         UtilityStatement::Prepare { .. } => "execute PREPARE",
         UtilityStatement::Deallocate { .. } => "execute DEALLOCATE",

@@ -43,7 +43,7 @@ impl Session {
             self.evict_prepared();
             self.unnamed_statement_cache.take();
             self.transaction_statement_cache.take();
-            self.routines.evict_plans();
+            self.routine_state.evict_plans();
             self.state.evict_caches();
         });
     }
@@ -59,11 +59,11 @@ impl Session {
 impl PreparedStatement {
     /// Returns the syntax tree of a plannable statement, parsing the text again if it was evicted.
     pub(crate) fn syntax_tree(&self) -> PgResult<&DmlStatement> {
-        let dml = self.dml.as_ref().expect("only planned statements are asked");
+        let dml = self.plannable_tree.as_ref().expect("only planned statements are asked");
         if let Some(tree) = dml.tree.get() {
             return Ok(tree);
         }
-        let statement = find_statement(&self.text, self.text_range.as_ref(), self.from_sql)?;
+        let statement = find_statement(&self.text, self.text_range.as_ref(), self.is_from_sql_prepare)?;
         let tree = statement.and_then(|statement| statement.kind.as_dml());
         let tree = tree.ok_or_else(|| PgError::internal("a prepared statement is not in its text"))?;
         Ok(dml.tree.get_or_init(|| tree))
@@ -81,7 +81,7 @@ impl PreparedStatement {
         scope.tx.record_statement_text(&self.text, self.text_range.as_ref().map_or(0, |range| range.start));
         let cached = evicted.rebuild(scope, || analysis.plan(scope, self.syntax_tree()?, &params, &[]))?;
         *self.cached_plan.lock() =
-            cached.filter(|cached| self.has_columns(&cached.planned.columns)).map(Box::new);
+            cached.filter(|cached| self.matches_described_columns(&cached.planned.columns)).map(Box::new);
         Ok(())
     }
 
@@ -95,7 +95,7 @@ impl PreparedStatement {
             analysis.evict_query_tree();
         }
         *self.formatted_columns.get_mut() = None;
-        if self.dml.as_mut().is_some_and(|dml| dml.is_evictable && dml.tree.take().is_some()) {
+        if self.plannable_tree.as_mut().is_some_and(|dml| dml.is_evictable && dml.tree.take().is_some()) {
             INTERNED_TEXTS.intern(&mut self.text);
             INTERNED_COLUMNS.intern(&mut self.columns);
         }

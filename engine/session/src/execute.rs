@@ -1,7 +1,7 @@
 //! The extended protocol's Execute message.
 
 use crate::cursor::portal_cannot_run_error;
-use crate::held_rows::HeldRows;
+use crate::held_rows::BufferedResultRows;
 use crate::portals::{Portal, PortalState};
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult};
@@ -9,7 +9,7 @@ use redoubt_sql::tree::{Statement, StatementKind, TransactionStatement, UtilityS
 use redoubt_statement::audit::AuditedPlan;
 use redoubt_statement::captured_output::CapturedOutput;
 use redoubt_statement::client::Client;
-use redoubt_statement::in_use::StatementOwner;
+use redoubt_statement::in_use::StatementCallerKind;
 use redoubt_statement::run::command_tag;
 use redoubt_statement::running::{ALL_ROWS, changes_rows};
 use redoubt_statement::scope::StatementScope;
@@ -32,7 +32,7 @@ impl Session {
     /// # Errors
     /// Same as [`Session::parse`].
     pub fn execute_with_bind(&mut self, limit: u64, client: &mut dyn Client) -> PgResult<()> {
-        self.include_asynchronous_commits();
+        self.depend_on_asynchronous_commits();
         self.execute_portal("", limit, true, client)
     }
 
@@ -45,8 +45,8 @@ impl Session {
     ) -> PgResult<()> {
         let mut portal = self.portals.take(name);
         let (text, for_log) = match &mut portal {
-            Some(portal) => (portal.prepared.text.clone(), portal.log_info.take()),
-            None => match self.read_portal_cursor(name, |cursor| cursor.text.clone()) {
+            Some(portal) => (portal.prepared.text.clone(), portal.name_and_params_for_log.take()),
+            None => match self.with_cursor_for_portal(name, |cursor| cursor.text.clone()) {
                 Ok(text) => (text, Some((format!("fetch from {name}"), None))),
                 Err(error) => return self.finish_extended_command(Err(error), "", client),
             },
@@ -104,7 +104,7 @@ impl Session {
     }
 
     fn run_portal(&mut self, portal: &mut Portal, limit: u64, client: &mut dyn Client) -> PgResult<()> {
-        if portal.prepared.dml.is_some() {
+        if portal.prepared.plannable_tree.is_some() {
             return self.run_portal_plan(portal, limit, client);
         }
         let Some(statement @ Statement { kind: StatementKind::Utility(utility), .. }) =
@@ -134,13 +134,16 @@ impl Session {
         if self.transaction_block.take_needs_commit() {
             self.commit_implicit_transaction()?;
         } else if !matches!(**utility, UtilityStatement::Transaction(_))
-            && self.tx().rejects_leniency(Leniency::UtilitiesInPipeline)
+            && self.tx().strict_mode_rejects(Leniency::UtilitiesInPipeline)
         {
             self.transaction_block.begin_pipeline();
         }
         portal.state = PortalState::Finished;
         if is_limited {
-            return portal.held_rows.insert(Box::new(HeldRows::new(captured, tag))).send(self, limit, client);
+            return portal
+                .held_rows
+                .insert(Box::new(BufferedResultRows::new(captured, tag)))
+                .send(self, limit, client);
         }
         self.complete_command(&tag, client);
         Ok(())
@@ -154,18 +157,18 @@ impl Session {
         let is_first = portal.state == PortalState::Bound;
         let limit = if portal.prepared.returns_rows() { limit } else { ALL_ROWS };
         let scope = match (portal.state, portal.snapshot.take()) {
-            (PortalState::Bound, Some(bound_under)) if portal.definitions.is_none() => {
+            (PortalState::Bound, Some(bound_under)) if portal.table_definitions_at_bind.is_none() => {
                 StatementScope::with_reused_snapshot(self.tx(), bound_under)?
             }
             (PortalState::Bound, bound_under) => self.scope_for_delayed_execute(portal, bound_under)?,
             (PortalState::Suspended, Some(snapshot)) => StatementScope::new(self.tx(), snapshot)?,
             _ => {
-                let planned = portal.planned.as_ref().ok_or_else(missing_plan_error)?;
+                let planned = portal.planned_statement.as_ref().ok_or_else(missing_plan_error)?;
                 self.complete_command(&command_tag(&planned.plan, 0), client);
                 return Ok(());
             }
         };
-        let plan = &portal.planned.as_ref().ok_or_else(missing_plan_error)?.plan;
+        let plan = &portal.planned_statement.as_ref().ok_or_else(missing_plan_error)?.plan;
         self.report_plan(plan);
         self.count_planning_time(plan);
         let mut audit = AuditedPlan::default();
@@ -177,13 +180,13 @@ impl Session {
         }
         let statement = portal
             .statement
-            .get_or_insert_with(|| scope.start_plan(plan, &portal.params, StatementOwner::Client));
+            .get_or_insert_with(|| scope.start_plan(plan, &portal.params, StatementCallerKind::Client));
         if is_first {
             statement.begin_auto_explain(self.tx());
         }
         if is_first && limit != ALL_ROWS {
             statement.move_to_subtransaction(portal.savepoint_level);
-            statement.run_changes_to_completion(&scope)?;
+            statement.run_dml_to_completion(&scope)?;
         }
         let rows = statement.send_rows(&scope, &portal.columns, limit, client)?;
         audit.finish(rows.max(statement.execution().rows_processed()));
@@ -199,7 +202,7 @@ impl Session {
         portal.state = PortalState::Finished;
         // After a suspension, the tag counts only the rows of the last Execute.
         let tag = command_tag(plan, if is_first { count } else { rows });
-        self.count_statement(began, &portal.prepared.text, &tag);
+        self.record_statement_statistics(began, &portal.prepared.text, &tag);
         self.complete_command(&tag, client);
         Ok(())
     }
@@ -213,8 +216,11 @@ impl Session {
         bound_under: Option<redoubt_txn::Snapshot>,
     ) -> PgResult<StatementScope<'_>> {
         let tx = self.tx();
-        let (old, definitions) =
-            portal.planned.as_ref().zip(portal.definitions.take()).ok_or_else(missing_plan_error)?;
+        let (old, definitions) = portal
+            .planned_statement
+            .as_ref()
+            .zip(portal.table_definitions_at_bind.take())
+            .ok_or_else(missing_plan_error)?;
         let new = definitions.replace_if_outdated(tx, &old.plan, || {
             self.plan_for_execution(&mut StatementScope::current(tx)?, &portal.prepared, &portal.params)
         })?;
@@ -227,8 +233,8 @@ impl Session {
             }
             (new, _) => {
                 portal.close();
-                portal.planned = new;
-                if portal.planned.as_ref().is_some_and(|planned| !changes_rows(&planned.plan)) {
+                portal.planned_statement = new;
+                if portal.planned_statement.as_ref().is_some_and(|planned| !changes_rows(&planned.plan)) {
                     // A rollback of the DDL would drop indexes that the suspended query's new plan is still using.
                     portal.savepoint_level = self.transaction_block.savepoint_depth();
                 }
@@ -244,13 +250,13 @@ impl Session {
         if self.portals.is_empty() || self.is_in_failed_block() {
             return Ok(());
         }
-        self.portals.visit_newly_bound(|portal| self.save_portal_state(portal))
+        self.portals.visit_newly_bound_portals(|portal| self.save_portal_state(portal))
     }
 
     fn save_portal_state(&self, portal: &mut Portal) -> PgResult<()> {
-        let (tx, Some(planned)) = (self.tx(), &portal.planned) else { return Ok(()) };
-        if portal.state == PortalState::Bound && portal.definitions.is_none() {
-            portal.definitions = Some(TableDefinitions::capture(tx, &planned.plan)?);
+        let (tx, Some(planned)) = (self.tx(), &portal.planned_statement) else { return Ok(()) };
+        if portal.state == PortalState::Bound && portal.table_definitions_at_bind.is_none() {
+            portal.table_definitions_at_bind = Some(TableDefinitions::capture(tx, &planned.plan)?);
             // Bind may have waited for locks after it took its snapshot.
             portal.snapshot = match changes_rows(&planned.plan) {
                 true => None,
@@ -259,11 +265,11 @@ impl Session {
         }
         let is_idle =
             matches!(portal.state, PortalState::Bound | PortalState::Finished) && portal.statement.is_none();
-        if is_idle && !changes_rows(&planned.plan) && tx.rejects_leniency(Leniency::DdlUnderIdlePortal) {
+        if is_idle && !changes_rows(&planned.plan) && tx.strict_mode_rejects(Leniency::DdlUnderIdlePortal) {
             let statement = portal.statement.insert(tx.start_with_new_execution(
                 &planned.plan,
                 &portal.params,
-                StatementOwner::Client,
+                StatementCallerKind::Client,
             ));
             statement.move_to_subtransaction(portal.savepoint_level);
         }

@@ -9,13 +9,13 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, io, types};
 use redoubt_plan::explain::{
     ExplainContext, ExplainFormat, ExplainOptions, ExplainReport, Measurements, PlanningMemory,
-    Serialization, explain,
+    SerializationStats, explain,
 };
 use redoubt_sql::tree::{
     CreateTableAs, CreateTableAsSource, DefElem, DmlStatement, Explain, StatementKind, UtilityStatement,
 };
 use redoubt_statement::client::{Client, Format, OutputColumn};
-use redoubt_statement::in_use::StatementOwner;
+use redoubt_statement::in_use::StatementCallerKind;
 use redoubt_statement::run::{BoundParams, PlannedStatement};
 use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::StatementScope;
@@ -30,7 +30,7 @@ struct Options {
     shows_settings: bool,
     is_generic_plan: bool,
     shows_memory: bool,
-    serialization: Option<Serialization>,
+    serialization: Option<SerializationStats>,
 }
 
 impl Session {
@@ -72,7 +72,7 @@ impl Session {
         if is_audited && !options.is_generic_plan {
             let scope = StatementScope::current(self.tx())?;
             removed = scope.with_executor(|context| {
-                redoubt_exec::initially_pruned_scans(&planned.plan, &params, context)
+                redoubt_exec::initially_pruned_node_flags(&planned.plan, &params, context)
             })?;
         }
         let measured = match creates {
@@ -174,7 +174,7 @@ impl Session {
             let mut unused = self.tx().start_for_explain_analyze(
                 &planned.plan,
                 &params,
-                StatementOwner::Nested,
+                StatementCallerKind::Nested,
                 measures_timing,
             );
             let measured = unused.measurements();
@@ -196,7 +196,7 @@ impl Session {
         let mut statement = self.tx().start_for_explain_analyze(
             &planned.plan,
             params,
-            StatementOwner::Client,
+            StatementCallerKind::Client,
             options.display.timing,
         );
         let started = Instant::now();
@@ -219,9 +219,9 @@ impl Session {
                 output.elapsed_ms += started.map_or(0.0, milliseconds_since);
                 used += Usage::thread_totals() - before;
             }
-            output.usage = redoubt_exec::explain_usage(used);
+            output.buffer_usage = redoubt_exec::explain_usage(used);
         } else {
-            statement.declare_fetch_all();
+            statement.expect_fetch_of_all_rows();
             statement.fetch(&scope, ALL_ROWS, &mut |_| Ok(()))?;
         }
         let mut measured = statement.measurements();
@@ -274,15 +274,17 @@ fn parse_options(elements: &[DefElem]) -> PgResult<Options> {
             "verbose" => display.verbose = option_boolean(element)?,
             "costs" => display.costs = option_boolean(element)?,
             "buffers" => buffers = Some(option_boolean(element)?),
-            "generic_plan" if Behavior::ExplainGenericPlan.is_on() => {
+            "generic_plan" if Behavior::ExplainGenericPlan.is_enabled() => {
                 is_generic_plan = option_boolean(element)?
             }
-            "memory" if Behavior::ExplainMemory.is_on() => shows_memory = option_boolean(element)?,
-            "serialize" if Behavior::ExplainSerialize.is_on() => {
+            "memory" if Behavior::ExplainMemory.is_enabled() => shows_memory = option_boolean(element)?,
+            "serialize" if Behavior::ExplainSerialize.is_enabled() => {
                 serialization = match element.value_text().as_deref() {
                     Some("off" | "none") => None,
-                    None | Some("text") => Some(Serialization::default()),
-                    Some("binary") => Some(Serialization { is_binary: true, ..Serialization::default() }),
+                    None | Some("text") => Some(SerializationStats::default()),
+                    Some("binary") => {
+                        Some(SerializationStats { is_binary: true, ..SerializationStats::default() })
+                    }
                     Some(other) => return Err(unrecognized_value(element, other)),
                 }
             }
@@ -314,7 +316,8 @@ fn parse_options(elements: &[DefElem]) -> PgResult<Options> {
         let message = "EXPLAIN options ANALYZE and GENERIC_PLAN cannot be used together";
         return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
     }
-    (display.wal, display.buffers) = (wal, buffers.unwrap_or(analyze && Behavior::RevisedExplain.is_on()));
+    (display.wal, display.buffers) =
+        (wal, buffers.unwrap_or(analyze && Behavior::RevisedExplain.is_enabled()));
     display.timing = timing.unwrap_or(analyze);
     display.summary = summary.unwrap_or(analyze);
     Ok(Options { display, analyze, shows_settings, is_generic_plan, shows_memory, serialization })

@@ -27,7 +27,7 @@ pub(crate) struct PreparedStatement {
     /// The parsed statement, if it is a utility statement.
     pub(crate) utility: Option<Box<Statement>>,
     /// The parsed statement, if it is plannable (not a utility statement).
-    pub(crate) dml: Option<SyntaxTree>,
+    pub(crate) plannable_tree: Option<SyntaxTree>,
     /// The parameter types that the client declared. 0 means that the type is to be inferred.
     pub(crate) declared_types: Vec<Oid>,
     /// The cached plan, with the conditions under which it stays valid.
@@ -46,7 +46,7 @@ pub(crate) struct PreparedStatement {
     /// execution.
     pub(crate) analysis: Option<CachedAnalysis>,
     /// Whether the statement was created by PREPARE rather than by a Parse message.
-    pub(crate) from_sql: bool,
+    pub(crate) is_from_sql_prepare: bool,
     /// How many times the cached generic plan has been used.
     pub(crate) generic_plans: AtomicU64,
     /// How many times a custom plan has been made for specific parameter values.
@@ -67,7 +67,7 @@ impl PreparedStatement {
             text: text.into(),
             text_range: statement.as_ref().map(|statement| statement.text_range.clone()),
             utility: statement.filter(|_| dml.is_none()).map(Box::new),
-            dml: dml.map(|dml| SyntaxTree::new(dml, is_in_text)),
+            plannable_tree: dml.map(|dml| SyntaxTree::new(dml, is_in_text)),
             declared_types: Vec::new(),
             cached_plan: parking_lot::Mutex::default(),
             evicted_plan: parking_lot::Mutex::default(),
@@ -77,7 +77,7 @@ impl PreparedStatement {
             formatted_columns: parking_lot::Mutex::default(),
             prepared_at_us: 0,
             analysis: (!name.is_empty()).then(CachedAnalysis::default),
-            from_sql: false,
+            is_from_sql_prepare: false,
             generic_plans: 0.into(),
             custom_plans: 0.into(),
         }
@@ -94,7 +94,7 @@ impl PreparedStatement {
     }
 
     /// Whether `columns` match the result columns that were described to the client.
-    pub(crate) fn has_columns(&self, columns: &[OutputColumn]) -> bool {
+    pub(crate) fn matches_described_columns(&self, columns: &[OutputColumn]) -> bool {
         columns.len() == self.columns.len()
             && columns.iter().zip(&*self.columns).all(|(now, told)| {
                 (now.type_oid, now.typmod) == (told.type_oid, told.typmod) && now.name == told.name
@@ -112,7 +112,7 @@ impl Session {
     /// Any error returned has already been sent to the client, and the connection must skip to Sync.
     pub fn parse(&mut self, name: &str, text: &str, types: &[Oid], client: &mut dyn Client) -> PgResult<()> {
         self.begin_message();
-        let text = &*match self.to_standard_conforming(text) {
+        let text = &*match self.to_standard_conforming_text(text) {
             Ok(text) => text,
             Err(error) => return self.finish_extended_command(Err(error), text, client),
         };
@@ -150,7 +150,7 @@ impl Session {
         if name.is_empty() && !has_notices && !self.tx().uses_hint_table() {
             let prepared = self.find_prepared(name)?;
             // Without a plan, there is no way to detect that the parameter types are out of date.
-            if prepared.dml.is_some() || prepared.param_types.is_empty() {
+            if prepared.plannable_tree.is_some() || prepared.param_types.is_empty() {
                 self.unnamed_statement_cache.borrow_mut().insert(text.to_string(), prepared);
             }
         }
@@ -163,7 +163,7 @@ impl Session {
     fn reuse_unnamed_statement(&self, text: &str, types: &[Oid]) -> PgResult<bool> {
         let known = self.unnamed_statement_cache.borrow_mut().get_mut(text).cloned();
         let Some(known) = known.filter(|known| known.declared_types == types) else { return Ok(false) };
-        if known.dml.is_some() {
+        if known.plannable_tree.is_some() {
             self.transaction_block.check_not_failed()?;
             self.tx().ensure_transaction()?;
             let is_good = match &*known.cached_plan.lock() {
@@ -204,10 +204,10 @@ impl Session {
         let mut prepared = PreparedStatement {
             declared_types: types.to_vec(),
             prepared_at_us: self.info.statement_timestamp_us,
-            from_sql,
+            is_from_sql_prepare: from_sql,
             ..PreparedStatement::new(name, text, statement, is_in_text)
         };
-        if prepared.dml.is_some() {
+        if prepared.plannable_tree.is_some() {
             self.transaction_block.check_not_failed()?;
             self.tx().ensure_transaction()?;
             let params = Params::with_inferred_types(prepared.declared_types.clone());
@@ -331,42 +331,44 @@ impl Session {
         check_bind_counts(statement, formats.len(), values.len(), prepared.param_types.len())?;
         let mut bound = Box::new(Portal {
             columns: prepared.columns_with_formats(result_formats)?,
-            formats: if prepared.dml.is_some() { Box::default() } else { result_formats.into() },
-            planned: None,
+            formats: if prepared.plannable_tree.is_some() { Box::default() } else { result_formats.into() },
+            planned_statement: None,
             params: self.portals.take_spare_params(),
             savepoint_level: self.transaction_block.savepoint_depth(),
             state: PortalState::Bound,
             snapshot: None,
-            definitions: None,
+            table_definitions_at_bind: None,
             statement: None,
             held_rows: None,
-            log_info: None,
+            name_and_params_for_log: None,
             prepared: prepared.clone(),
         });
         if self.is_in_failed_block()
-            && !prepared.utility.as_deref().map_or(prepared.dml.is_none(), may_end_failed_block)
+            && !prepared.utility.as_deref().map_or(prepared.plannable_tree.is_none(), may_end_failed_block)
         {
             self.transaction_block.check_not_failed()?;
         }
         let has_params = !prepared.param_types.is_empty();
-        if prepared.dml.is_some() || has_params {
+        if prepared.plannable_tree.is_some() || has_params {
             self.transaction_block.check_not_failed()?;
             self.tx().ensure_transaction()?;
             let mut scope = StatementScope::current(self.tx())?;
             if has_params {
                 self.read_params(&scope, &prepared.param_types, formats, values, &mut bound.params)?;
             }
-            if prepared.dml.is_some() {
-                bound.planned = Some(self.plan_for_execution(&mut scope, prepared, &bound.params)?);
+            if prepared.plannable_tree.is_some() {
+                bound.planned_statement =
+                    Some(self.plan_for_execution(&mut scope, prepared, &bound.params)?);
                 bound.snapshot = Some(scope.snapshot);
             }
         }
         if self.may_log_statements() {
             let parameters = self.format_parameters_for_log(bound.bound_params())?;
-            bound.log_info = Some(self.log_bind(statement, portal, &prepared.text, parameters));
+            bound.name_and_params_for_log =
+                Some(self.log_bind(statement, portal, &prepared.text, parameters));
         }
         if let Some(planned) =
-            bound.planned.take_if(|planned| !portal.is_empty() && !changes_rows(&planned.plan))
+            bound.planned_statement.take_if(|planned| !portal.is_empty() && !changes_rows(&planned.plan))
         {
             return self.bind_cursor(portal, planned, bound.params, bound.columns, &prepared.text);
         }
@@ -398,9 +400,9 @@ impl Session {
     /// Same as [`Session::parse`].
     pub fn describe_portal(&mut self, name: &str, client: &mut dyn Client) -> PgResult<()> {
         let utility = match self.portals.get(name) {
-            Some(portal) if portal.planned.is_some() => {
+            Some(portal) if portal.planned_statement.is_some() => {
                 match portal.prepared.returns_rows() {
-                    true => client.cacheable_row_description(&portal.columns),
+                    true => client.send_reusable_row_description(&portal.columns),
                     false => client.no_data(),
                 }
                 return Ok(());
@@ -408,7 +410,7 @@ impl Session {
             portal => portal.map(|portal| (portal.prepared.clone(), portal.formats.clone())),
         };
         let columns = match utility {
-            None => self.read_portal_cursor(name, |cursor| Some(cursor.columns.clone())),
+            None => self.with_cursor_for_portal(name, |cursor| Some(cursor.columns.clone())),
             Some((prepared, formats)) => self
                 .result_columns(&prepared)
                 .and_then(|columns| columns.map(|columns| with_formats(&columns, &formats)).transpose()),

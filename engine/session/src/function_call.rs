@@ -8,7 +8,7 @@ use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, io};
 use redoubt_statement::client::{Client, Format};
-use redoubt_statement::in_use::StatementOwner;
+use redoubt_statement::in_use::StatementCallerKind;
 use redoubt_statement::scope::StatementScope;
 use std::sync::Arc;
 
@@ -57,7 +57,7 @@ impl Session {
         let mut values = Vec::new();
         for (at, (bytes, type_oid)) in call.args.iter().zip(&function.proargtypes).enumerate() {
             values.push(match (bytes, read_format(format_code_at(&call.formats, at))?) {
-                (None, _) => io::null_input(*type_oid, &env)?,
+                (None, _) => io::domain_checked_null(*type_oid, &env)?,
                 (Some(bytes), Format::Binary) => io::recv(*type_oid, -1, bytes, &env)?,
                 (Some(bytes), Format::Text) => {
                     io::input(*type_oid, -1, &self.client_encoding().decode(bytes)?, &env)?
@@ -74,7 +74,7 @@ impl Session {
         let query = query.ok_or_else(|| PgError::internal("a call is a query"))?;
         let planned = tx.plan(&query, &Params::with_fixed_types(function.proargtypes.clone()))?;
         let mut value = Datum::Null;
-        scope.run_plan_with_callback(&planned.plan, &values, StatementOwner::Client, 1, &mut |row| {
+        scope.run_plan_with_callback(&planned.plan, &values, StatementCallerKind::Client, 1, &mut |row| {
             value = row[0].clone();
             Ok(())
         })?;

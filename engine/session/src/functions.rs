@@ -5,8 +5,8 @@
 
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{
-    Attribute, CallContext, Datum, Oid, RecordValue, Rows, ScalarFn, SrfFn, TupleDesc, builtin, builtin_srf,
-    types,
+    Attribute, CallContext, Datum, Oid, RecordValue, Rows, ScalarFn, SrfFn, TupleDesc, builtin_srf,
+    find_builtin_by_prosrc, types,
 };
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::session_info::SessionInfo;
@@ -96,14 +96,15 @@ macro_rules! supply_first_argument {
     };
     ($function:expr, Session, $output:ty) => {
         |env, context, args| {
-            const WITH_SESSION: $crate::functions::FunctionWith<$crate::Session, $output> = $function;
+            const WITH_SESSION: $crate::functions::BuiltinWithFirstArg<$crate::Session, $output> = $function;
             WITH_SESSION($crate::Session::from_tx(env.tx), env, context, args)
         }
     };
     ($function:expr, Instance, $output:ty) => {
         $crate::functions::supply_first_argument!(
             |session, env, context, args| {
-                const WITH_INSTANCE: $crate::functions::FunctionWith<$crate::Instance, $output> = $function;
+                const WITH_INSTANCE: $crate::functions::BuiltinWithFirstArg<$crate::Instance, $output> =
+                    $function;
                 WITH_INSTANCE(&session.instance, env, context, args)
             },
             Session,
@@ -114,7 +115,7 @@ macro_rules! supply_first_argument {
 pub(crate) use supply_first_argument;
 
 /// A built-in function that takes the session or the instance as its first argument.
-pub(crate) type FunctionWith<First, Output> =
+pub(crate) type BuiltinWithFirstArg<First, Output> =
     fn(&First, &StatementEnv<'_>, &CallContext<'_>, &[Datum]) -> PgResult<Output>;
 
 /// A table of related scalar functions, each with its C symbol.
@@ -139,7 +140,7 @@ pub(crate) fn make_row(desc: &TupleDesc, fields: Vec<Datum>) -> Datum {
 
 /// Reduces records to the output columns that `pg_proc` declares for the called function. The records have the columns
 /// of all supported PostgreSQL versions, and each version declares a subset.
-pub(crate) fn project_declared_rows(
+pub(crate) fn project_declared_columns(
     env: &StatementEnv<'_>,
     context: &CallContext<'_>,
     records: Vec<Datum>,
@@ -162,13 +163,13 @@ pub(crate) fn project_declared_rows(
     })))
 }
 
-/// Like [`project_declared_rows`], for one record.
+/// Like [`project_declared_columns`], for one record.
 pub(crate) fn project_declared_row(
     env: &StatementEnv<'_>,
     context: &CallContext<'_>,
     record: Datum,
 ) -> PgResult<Datum> {
-    project_declared_rows(env, context, vec![record])?.next().unwrap_or(Ok(Datum::Null))
+    project_declared_columns(env, context, vec![record])?.next().unwrap_or(Ok(Datum::Null))
 }
 
 /// Returns an iterator over rows that have already been computed.
@@ -227,7 +228,7 @@ static FUNCTION_TABLES: &[FunctionTable] = &[
     crate::sequence_functions::BUILTINS,
     crate::blocking_pids::BUILTINS,
     crate::cursor::current_of::BUILTINS,
-    languages::HANDLERS,
+    languages::LANGUAGE_HANDLERS,
 ];
 
 static SET_FUNCTION_TABLES: &[SrfTable] = &[
@@ -250,7 +251,7 @@ static SET_FUNCTION_TABLES: &[SrfTable] = &[
     statistics::SET_RETURNING_FUNCTIONS,
     text_search::SET_RETURNING_FUNCTIONS,
     type_info::SET_RETURNING_FUNCTIONS,
-    languages::SET_HANDLERS,
+    languages::SET_RETURNING_HANDLERS,
     crate::configuration_files::SET_RETURNING_FUNCTIONS,
     crate::cursor::view::SET_RETURNING_FUNCTIONS,
     crate::history::SET_RETURNING_FUNCTIONS,
@@ -269,7 +270,7 @@ static SRFS_BY_NAME: LazyLock<FxHashMap<&'static str, SrfFn>> =
 
 /// Looks up a built-in function of any crate by its C symbol.
 pub(crate) fn find_function(source: &str) -> Option<ScalarFn> {
-    FUNCTIONS_BY_NAME.get(source).copied().or_else(|| builtin(source))
+    FUNCTIONS_BY_NAME.get(source).copied().or_else(|| find_builtin_by_prosrc(source))
 }
 
 /// Looks up a built-in set-returning function of any crate by its C symbol.
@@ -295,7 +296,7 @@ pub(crate) fn session_info<'a>(context: &CallContext<'a>) -> PgResult<&'a Sessio
 }
 
 fn version(_: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
-    let compiler = server::product_name();
+    let compiler = server::version_string_prefix();
     Ok(Datum::text(format!("{compiler} on {}-{}", std::env::consts::ARCH, std::env::consts::OS)))
 }
 

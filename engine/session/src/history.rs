@@ -7,7 +7,7 @@ mod redact;
 mod shape;
 
 pub use latencies::LatencyHistogram;
-pub use observation::{Observation, ObservedPlan, ObservedSession, ObservedStatement, Observer};
+pub use observation::{CapturedPlan, Observation, ObservedSession, ObservedStatement, Observer};
 
 use crate::Instance;
 use crate::activity::Activity;
@@ -130,11 +130,11 @@ impl Instance {
         let Some(observe) = observer else { return };
         self.call_statistics.is_enabled.store(most > 0, Ordering::Relaxed);
         // Collecting the totals also publishes each session's call counts.
-        let mut totals = self.totals();
-        observation.commits = std::mem::take(&mut totals.commits_since_sample);
+        let mut totals = self.lock_cumulative_statistics();
+        observation.commit_count = std::mem::take(&mut totals.commits_since_sample);
         observation.latencies = std::mem::take(&mut totals.latencies_since_sample);
         drop(totals);
-        observation.connections = self.client_count() as u64;
+        observation.connection_count = self.client_count() as u64;
         self.call_statistics.drain(&mut observation);
         if most > 0 {
             observe(self, observation);

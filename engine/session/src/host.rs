@@ -9,9 +9,9 @@ use redoubt_commands::ddl::OtherSessions;
 use redoubt_commands::postgres_fdw;
 use redoubt_commands::steps::TransactionSteps;
 use redoubt_error::{PgError, PgResult};
-use redoubt_exec::{ForeignChange, ForeignRead, ForeignScanProgress};
+use redoubt_exec::{ForeignChange, ForeignScanProgress, ForeignScanRequest};
 use redoubt_functions::{CallContext, Datum, Oid, ScalarFn, SrfFn};
-use redoubt_routines::caller::{Caller, Columns, CursorQuery, RoutineHost, RowSink};
+use redoubt_routines::caller::{Caller, CursorQuery, ResultColumns, RoutineHost, RowSink};
 use redoubt_sql::tree::{FetchDirection, UtilityStatement};
 use redoubt_statement::client::{Client, OutputColumn};
 use redoubt_statement::env::StatementEnv;
@@ -47,7 +47,7 @@ impl Session {
 
     /// Returns the context in which routines run.
     pub(crate) fn routine_caller(&self) -> Caller<'_> {
-        Caller { tx: self.tx(), routines: &self.routines, host: self }
+        Caller { tx: self.tx(), routines: &self.routine_state, host: self }
     }
 
     /// Returns an interface for running a series of transactions, for a client's command or an internal one.
@@ -76,7 +76,7 @@ impl ConnectionCallbacks for Session {
     }
 
     fn tracks_nested_statements(&self) -> bool {
-        self.is_tracking(|level| level == "all")
+        self.is_tracking_statements(|level| level == "all")
     }
 
     fn record_nested_statement(&self, text: &str, rows: u64, spent: &StatementUsage) {
@@ -95,7 +95,7 @@ impl ConnectionCallbacks for Session {
         Session::wait_for_acknowledged_commits(self)
     }
 
-    fn foreign_connections(&self) -> &dyn Any {
+    fn remote_server_connections(&self) -> &dyn Any {
         &self.foreign_connections
     }
 
@@ -146,7 +146,7 @@ impl FunctionCallbacks for Session {
     fn call_event_trigger(&self, function: Oid, event: &str, tag: &str) -> PgResult<()> {
         let row = StatementScope::current(self.tx())?.catalog().proc_by_oid(function)?;
         if row.is_some_and(|row| *row.prosrc == *crate::audit::EVENT_TRIGGER_SYMBOL) {
-            crate::audit::log_objects(self.tx(), tag);
+            crate::audit::audit_ddl_objects(self.tx(), tag);
             return Ok(());
         }
         redoubt_routines::plpgsql::call_event_trigger(self.routine_caller(), function, event, tag)
@@ -155,7 +155,7 @@ impl FunctionCallbacks for Session {
     fn read_foreign_table(
         &self,
         scope: &StatementScope<'_>,
-        read: &ForeignRead<'_>,
+        read: &ForeignScanRequest<'_>,
         cursor: &mut Option<u64>,
         take: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
     ) -> PgResult<ForeignScanProgress> {
@@ -202,7 +202,7 @@ impl RoutineHost for Session {
         &self,
         utility: &UtilityStatement,
         params: &redoubt_analyze::Params,
-    ) -> PgResult<Option<Columns>> {
+    ) -> PgResult<Option<ResultColumns>> {
         Session::describe_utility(self, utility, params)
     }
 
@@ -222,7 +222,7 @@ impl RoutineHost for Session {
         name: &str,
         direction: FetchDirection,
         sink: RowSink<'_>,
-    ) -> PgResult<(Columns, u64)> {
+    ) -> PgResult<(ResultColumns, u64)> {
         Session::advance_cursor(self, name, direction, sink)
     }
 

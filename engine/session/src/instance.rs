@@ -10,7 +10,7 @@ use crate::autovacuum::Autovacuum;
 use crate::configuration_files::ConfigurationFiles;
 use crate::notify::Notifications;
 use crate::session_handle::SessionHandle;
-use crate::set::SystemChange;
+use crate::set::AlterSystemChange;
 use crate::timers::TimerService;
 use parking_lot::{Condvar, Mutex, RwLock};
 use redoubt_access::Engine;
@@ -40,7 +40,7 @@ pub trait Durability: Send + Sync {
     /// Returns the current volume durable LSN (VDL).
     fn vdl(&self) -> Lsn;
     /// Whether responses may be sent to clients now. If not, `wait` completes once they may be sent.
-    fn may_respond(&self) -> bool {
+    fn may_send_responses(&self) -> bool {
         true
     }
     /// Starts sending the log up to `lsn` immediately, whereas `wait` would delay it for group commit.
@@ -75,23 +75,23 @@ pub struct Instance {
     pub(crate) active_origins: Arc<crate::replication_origins::ActiveOrigins>,
     pub(crate) history: Mutex<crate::history::History>,
     pub(crate) call_statistics: crate::history::calls::CallStatistics,
-    totals: Mutex<statistics::CumulativeStatistics>,
+    cumulative_statistics: Mutex<statistics::CumulativeStatistics>,
     /// The key from which fake SCRAM salts are derived for users that do not exist.
     pub(crate) mock_scram_key: [u8; 32],
     /// The number of configuration reloads. A session that has seen fewer reloads than this applies the new settings.
     reload_count: AtomicU32,
     /// The time of the last configuration reload, or `i64::MIN` if there has been none.
-    reloaded_us: AtomicI64,
+    config_reloaded_at_us: AtomicI64,
     reload_callback: Mutex<Option<ReloadFn>>,
     read_config_files: Mutex<Option<ReadConfigFilesFn>>,
     pub(crate) archiver: OnceLock<Box<dyn ArchiveControl>>,
-    persist_settings: Mutex<Option<PersistSettingsFn>>,
+    persist_settings_fn: Mutex<Option<PersistSettingsFn>>,
     /// The parameters whose values in the configuration files only take effect after a restart.
     settings_pending_restart: Mutex<Vec<&'static str>>,
 }
 
 /// A callback that durably stores a change made by ALTER SYSTEM.
-type PersistSettingsFn = Box<dyn Fn(&SystemChange<'_>) -> Result<(), String> + Send + Sync>;
+type PersistSettingsFn = Box<dyn Fn(&AlterSystemChange<'_>) -> Result<(), String> + Send + Sync>;
 
 /// A callback that reads the current contents of the configuration files.
 type ReadConfigFilesFn = Box<dyn Fn() -> ConfigurationFiles + Send + Sync>;
@@ -101,28 +101,28 @@ type ReloadFn = Box<dyn Fn(&Instance) + Send + Sync>;
 
 /// The callback that wakes a session if an interrupt arrives while the session waits for its client. `None` until one
 /// is set.
-pub(crate) type SharedWaker = Arc<Mutex<Option<Box<dyn Fn() + Send + Sync>>>>;
+pub(crate) type SessionWakeCallback = Arc<Mutex<Option<Box<dyn Fn() + Send + Sync>>>>;
 
 /// A session's entry in the registry, through which other sessions access it.
 struct RegisteredSession {
     is_worker: bool,
     secret: CancelSecret,
     handle: SessionHandle,
-    waker: SharedWaker,
+    waker: SessionWakeCallback,
     activity: SharedActivity,
 }
 
 /// A session's own reference to its entry in the session registry. Dropping it removes the entry.
-pub(crate) struct Registration {
+pub(crate) struct SessionRegistration {
     instance: Arc<Instance>,
     pub process_id: i32,
     pub secret: CancelSecret,
     pub handle: SessionHandle,
     pub activity: SharedActivity,
-    waker: SharedWaker,
+    waker: SessionWakeCallback,
 }
 
-impl Registration {
+impl SessionRegistration {
     pub(crate) fn replace_secret(&mut self, secret: CancelSecret) {
         self.secret = secret;
         if let Some(session) = self.instance.sessions.lock().get_mut(&self.process_id) {
@@ -145,10 +145,10 @@ impl Registration {
     }
 }
 
-impl Drop for Registration {
+impl Drop for SessionRegistration {
     fn drop(&mut self) {
         self.instance.notifications.remove_listener(self.process_id);
-        self.instance.totals.lock().collect(&self.activity, &self.handle);
+        self.instance.cumulative_statistics.lock().collect_from_session(&self.activity, &self.handle);
         self.instance.sessions.lock().remove(&self.process_id);
         self.instance.session_ended.notify_all();
         self.instance.on_session_end.get().into_iter().for_each(|tell| tell());
@@ -163,12 +163,12 @@ impl Instance {
         settings: Settings,
         durability: Box<dyn Durability>,
     ) -> Arc<Instance> {
-        for assignment in settings.ignored_assignments() {
+        for assignment in settings.ignored_other_version_settings() {
             tracing::warn!("{assignment} is ignored: it belongs to another PostgreSQL version");
         }
         redoubt_statement::work_limits::remove_leftover_files(&settings);
         redoubt_statement::executor_choice::configure_column_cache_file(&settings);
-        redoubt_functions::text_search::set_directory(settings.text(Parameter::TsearchData));
+        redoubt_functions::text_search::set_dictionary_directory(settings.text(Parameter::TsearchData));
         memory::set_limit(settings.int(Parameter::MemoryLimit) as usize * 1024);
         engine.txns().set_change_log_limit(crate::replication::max_slot_wal_keep_bytes(&settings));
         Arc::new(Instance {
@@ -194,14 +194,14 @@ impl Instance {
             active_origins: Arc::default(),
             history: Mutex::default(),
             call_statistics: Default::default(),
-            totals: Mutex::default(),
+            cumulative_statistics: Mutex::default(),
             mock_scram_key: random_key(),
             reload_count: AtomicU32::new(0),
-            reloaded_us: AtomicI64::new(i64::MIN),
+            config_reloaded_at_us: AtomicI64::new(i64::MIN),
             reload_callback: Mutex::new(None),
             read_config_files: Mutex::new(None),
             archiver: OnceLock::new(),
-            persist_settings: Mutex::new(None),
+            persist_settings_fn: Mutex::new(None),
             settings_pending_restart: Mutex::default(),
         })
     }
@@ -244,7 +244,7 @@ impl Instance {
         self.shared.engine.txns().set_change_log_limit(crate::replication::max_slot_wal_keep_bytes(&adopted));
         *settings = Arc::new(adopted);
         crate::log::files::apply_settings(&settings);
-        self.reloaded_us.store(redoubt_functions::timestamp::now_us(), Ordering::Relaxed);
+        self.config_reloaded_at_us.store(redoubt_functions::timestamp::now_us(), Ordering::Relaxed);
         self.reload_count.fetch_add(1, Ordering::Release);
         refused
     }
@@ -264,15 +264,15 @@ impl Instance {
     }
 
     /// Sets the callback that stores the changes of ALTER SYSTEM. Calls to it are serialized.
-    pub fn on_alter_system(
+    pub fn set_alter_system_callback(
         &self,
-        keep: impl Fn(&SystemChange<'_>) -> Result<(), String> + Send + Sync + 'static,
+        keep: impl Fn(&AlterSystemChange<'_>) -> Result<(), String> + Send + Sync + 'static,
     ) {
-        *self.persist_settings.lock() = Some(Box::new(keep));
+        *self.persist_settings_fn.lock() = Some(Box::new(keep));
     }
 
-    pub(crate) fn alter_system(&self, change: &SystemChange<'_>) -> PgResult<()> {
-        match &*self.persist_settings.lock() {
+    pub(crate) fn alter_system(&self, change: &AlterSystemChange<'_>) -> PgResult<()> {
+        match &*self.persist_settings_fn.lock() {
             Some(keep) => keep(change).map_err(|message| PgError::new(code::CONFIG_FILE_ERROR, message)),
             None => Err(PgError::unsupported("ALTER SYSTEM without a data directory")),
         }
@@ -294,16 +294,17 @@ impl Instance {
     /// Fails if this writer is fenced or has failed. The outcome that was to be reported to the client is then in
     /// doubt.
     pub async fn wait_durable(&self, lsn: Lsn, session: &SessionHandle) -> PgResult<()> {
-        if self.may_respond_up_to(lsn) {
+        if self.can_acknowledge_up_to(lsn) {
             return Ok(());
         }
         let _shown = session.wait_state().publish(crate::WaitEvent::QuorumCommit);
         let began = Instant::now();
         // With a single client, this thread does the storage client's work here, which must not be charged to the
         // session.
-        let mut durable = memory::without_charging(|| self.durability.wait(lsn));
-        let result = poll_fn(|context| memory::without_charging(|| durable.as_mut().poll(context))).await;
-        memory::without_charging(|| drop(durable));
+        let mut durable = memory::without_memory_accounting(|| self.durability.wait(lsn));
+        let result =
+            poll_fn(|context| memory::without_memory_accounting(|| durable.as_mut().poll(context))).await;
+        memory::without_memory_accounting(|| drop(durable));
         let waited = began.elapsed();
         self.shared.metrics.record_commit_wait(waited);
         if self.call_statistics.is_enabled() {
@@ -314,13 +315,13 @@ impl Instance {
 
     /// Starts sending the log up to `lsn` immediately. See [`Durability::request_flush`].
     pub fn request_flush(&self, lsn: Lsn) {
-        memory::without_charging(|| self.durability.request_flush(lsn));
+        memory::without_memory_accounting(|| self.durability.request_flush(lsn));
     }
 
     /// Whether [`Instance::wait_durable`] would return immediately.
     #[inline]
-    pub fn may_respond_up_to(&self, lsn: Lsn) -> bool {
-        self.durability.vdl() >= lsn && self.durability.may_respond()
+    pub fn can_acknowledge_up_to(&self, lsn: Lsn) -> bool {
+        self.durability.vdl() >= lsn && self.durability.may_send_responses()
     }
 
     /// Returns the number of sessions that are waiting for a lock whose wait queue keeps moving, so that their waits
@@ -345,8 +346,8 @@ impl Instance {
     }
 
     /// When the configuration was last loaded, in microseconds since 2000-01-01 UTC.
-    pub(crate) fn config_loaded_us(&self) -> i64 {
-        self.reloaded_us.load(Ordering::Relaxed).max(self.started_us)
+    pub(crate) fn config_load_time_us(&self) -> i64 {
+        self.config_reloaded_at_us.load(Ordering::Relaxed).max(self.started_us)
     }
 
     /// Cancels a session's running statement, if `secret` matches the session's cancel key.
@@ -373,7 +374,7 @@ impl Instance {
         if secret.is_some_and(|secret| !secret.matches(session.secret)) {
             return false;
         }
-        raise_and_wake(session, interrupt);
+        interrupt_and_wake(session, interrupt);
         true
     }
 
@@ -396,9 +397,9 @@ impl Instance {
         self.autovacuum.stop();
         self.subscriptions.stop();
         for session in self.sessions.lock().values() {
-            raise_and_wake(session, Interrupt::Terminate);
+            interrupt_and_wake(session, Interrupt::Terminate);
         }
-        self.save_at_shutdown();
+        self.save_counters_at_shutdown();
     }
 
     /// Waits up to `timeout` until no session other than `own` is connected to a database, terminating background
@@ -428,7 +429,7 @@ impl Instance {
                 };
                 others += usize::from(there);
                 if there && automatic {
-                    raise_and_wake(session, Interrupt::Terminate);
+                    interrupt_and_wake(session, Interrupt::Terminate);
                 }
             }
             let now = Instant::now();
@@ -487,7 +488,7 @@ impl Instance {
         logged_id: Option<i32>,
         cancel_key: Option<(i32, CancelSecret)>,
         backend: impl FnOnce(i32) -> Arc<Interrupts>,
-    ) -> PgResult<Registration> {
+    ) -> PgResult<SessionRegistration> {
         let fatal = |code, message: &str| Err(PgError::report(Severity::Fatal, code, message));
         if self.is_stopping.load(Ordering::SeqCst) {
             return fatal(code::CANNOT_CONNECT_NOW, "the database system is shutting down");
@@ -516,7 +517,7 @@ impl Instance {
             activity: activity.clone(),
         };
         sessions.insert(process_id, registered);
-        Ok(Registration { instance: self.clone(), process_id, secret, handle, activity, waker })
+        Ok(SessionRegistration { instance: self.clone(), process_id, secret, handle, activity, waker })
     }
 }
 
@@ -526,7 +527,7 @@ fn random_key() -> [u8; 32] {
     key
 }
 
-fn raise_and_wake(session: &RegisteredSession, interrupt: Interrupt) {
+fn interrupt_and_wake(session: &RegisteredSession, interrupt: Interrupt) {
     session.handle.raise(interrupt);
     if let Some(wake) = session.waker.lock().as_ref() {
         wake();

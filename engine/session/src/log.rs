@@ -9,7 +9,7 @@ mod statements;
 use crate::activity::{ActivityState, SharedActivity};
 use crate::instance::Instance;
 use crate::session::Session;
-use entry::{LineNumbers, LogEntry, LoggedClient, ProcessInfo};
+use entry::{LogEntry, LogLineCounters, LoggedClient, ProcessInfo};
 use parking_lot::Mutex;
 use redoubt_error::{PgError, Severity, code};
 use redoubt_functions::timestamp;
@@ -26,7 +26,7 @@ pub(crate) struct LogContext {
     activity: SharedActivity,
     user: Arc<str>,
     database: Arc<str>,
-    line_numbers: LineNumbers,
+    line_numbers: LogLineCounters,
     statement_log_state: statements::StatementLogState,
     logs_lock_waits: AtomicBool,
     /// The full query text, if `log_lock_waits` is on and the activity row has only a truncated copy.
@@ -37,7 +37,7 @@ pub(crate) struct LogContext {
 
 /// Copies one of the server's own events to the log files, if there are any.
 pub fn copy_server_event_to_files(level: tracing::Level, message: impl FnOnce() -> String) {
-    static SERVER_LINE_NUMBERS: LineNumbers = LineNumbers::new();
+    static SERVER_LINE_NUMBERS: LogLineCounters = LogLineCounters::new();
     let Some((settings, started_us)) = files::settings_and_start_time() else { return };
     let report = match level {
         tracing::Level::ERROR => PgError::internal(message()),
@@ -166,7 +166,7 @@ impl Instance {
             }),
             ..ProcessInfo::default()
         };
-        let (settings, numbers) = (self.settings(), LineNumbers::new());
+        let (settings, numbers) = (self.settings(), LogLineCounters::new());
         // An error's line number follows that of the "connection received" entry, if there was one.
         numbers.continue_from((logged_id.is_some() && report.fields().severity > Severity::Log).into());
         if let Some(entry) = LogEntry::new(&settings, report, "", &numbers, origin) {

@@ -1,7 +1,7 @@
 //! Looks up the connecting user and the database, before the session exists.
 
-use crate::instance::{Instance, Registration};
-use crate::login_settings::LoginRoles;
+use crate::instance::{Instance, SessionRegistration};
+use crate::login_settings::LoginRoleSettings;
 use redoubt_catalog::acl::{AclObjectKind, Privileges};
 use redoubt_catalog::rows::{PgDatabase, PgDbRoleSetting};
 use redoubt_catalog::{CatalogView, PageStore, RdsRole, index_oids as index};
@@ -35,7 +35,7 @@ impl LoginInfo {
     pub(crate) fn apply_stored_settings(
         &self,
         settings: &mut Settings,
-        roles: &mut LoginRoles,
+        roles: &mut LoginRoleSettings,
     ) -> Vec<PgError> {
         settings.set_locale(&self.locale.0, &self.locale.1, self.locale.2);
         let mut warnings = Vec::new();
@@ -71,7 +71,7 @@ fn fatal_error(code: SqlState, message: String) -> PgError {
 pub(crate) fn look_up_login(
     instance: &Instance,
     backend: &Arc<Backend>,
-    registration: &Registration,
+    registration: &SessionRegistration,
     user: &str,
     database: &str,
     is_admitted: bool,
@@ -113,7 +113,7 @@ pub(crate) fn look_up_login(
         check_limits(instance, &txn, &row, role.oid, user, role.rolconnlimit)?;
     }
     // `pg_db_role_setting` has no cache, so a change of it may have been committed asynchronously.
-    let last_commit = instance.last_asynchronous_commit();
+    let last_commit = instance.last_asynchronous_commit_lsn();
     if last_commit > instance.durable_lsn() {
         backend.depend_on_commit(last_commit);
     }

@@ -6,9 +6,9 @@ use redoubt_statement::settings::{Parameter, SettingSource};
 
 /// The values of `role` and `session_authorization` supplied at login, lowest precedence first.
 #[derive(Default)]
-pub(crate) struct LoginRoles(Vec<(Parameter, String, SettingSource)>);
+pub(crate) struct LoginRoleSettings(Vec<(Parameter, String, SettingSource)>);
 
-impl LoginRoles {
+impl LoginRoleSettings {
     /// Stores a setting if it is `role` or `session_authorization`, and returns whether it was.
     pub(crate) fn store_if_role_setting(&mut self, name: &str, value: &str, source: SettingSource) -> bool {
         let parameter = [Parameter::Role, Parameter::SessionAuthorization]
@@ -22,7 +22,10 @@ impl LoginRoles {
 impl Session {
     /// Applies the highest-precedence `role` setting that the user is permitted to assume, which becomes the value that
     /// RESET restores. As in PostgreSQL, `session_authorization` is only validated.
-    pub(crate) fn finish_login_settings(&mut self, LoginRoles(roles): LoginRoles) -> PgResult<()> {
+    pub(crate) fn finish_login_settings(
+        &mut self,
+        LoginRoleSettings(roles): LoginRoleSettings,
+    ) -> PgResult<()> {
         self.warn_about_unknown_login_settings();
         let tx = self.tx();
         let (config, _, source) =

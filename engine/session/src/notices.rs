@@ -12,17 +12,21 @@ type NoticeSink = Box<dyn Fn(&PgError, &str) + Send>;
 /// The route by which notices reach the client, separately from statement results. Internal sessions have no client,
 /// and therefore no callback to send notices to.
 #[derive(Default)]
-pub(crate) struct Notices {
+pub(crate) struct NoticeDelivery {
     sink: OnceCell<NoticeSink>,
     /// Notices raised during session startup, before the client could receive them.
     startup_notices: RefCell<Vec<PgError>>,
     /// Whether the session is still starting, so that notices are queued in `startup_notices`.
-    pub is_starting: bool,
+    pub is_session_starting: bool,
 }
 
-impl Notices {
-    pub fn with_startup_notices(early: Vec<PgError>) -> Notices {
-        Notices { startup_notices: RefCell::new(early), is_starting: true, ..Notices::default() }
+impl NoticeDelivery {
+    pub fn with_startup_notices(early: Vec<PgError>) -> NoticeDelivery {
+        NoticeDelivery {
+            startup_notices: RefCell::new(early),
+            is_session_starting: true,
+            ..NoticeDelivery::default()
+        }
     }
 }
 
@@ -38,7 +42,7 @@ impl Session {
     /// Logs a report, and sends it to the client if `client_min_messages` allows.
     pub(crate) fn emit_notice(&self, report: PgError) {
         match report.fields().position {
-            _ if self.notices.is_starting => self.notices.startup_notices.borrow_mut().push(report),
+            _ if self.notices.is_session_starting => self.notices.startup_notices.borrow_mut().push(report),
             Some(_) => self.notice_for_statement(&report, &self.last_query_text()),
             None => self.notice_for_statement(&report, ""),
         }

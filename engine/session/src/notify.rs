@@ -12,7 +12,7 @@ use crate::functions::{FunctionTable, SrfTable, rows_from_vec, session_functions
 use crate::instance::Instance;
 use crate::session::Session;
 use parking_lot::{Mutex, MutexGuard};
-use queue::Queue;
+use queue::NotificationQueue;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{CallContext, Datum, Rows, memory};
 use redoubt_page::Lsn;
@@ -41,7 +41,7 @@ pub(crate) struct Notifications {
     /// A lock held from before a commit until its notifications are queued, so that they are queued in commit order.
     /// Must be acquired before `queue`.
     commit_order_lock: Mutex<()>,
-    queue: Mutex<Queue>,
+    queue: Mutex<NotificationQueue>,
     /// A copy of [`Queue::bytes`] that can be read without the lock.
     queued_bytes: AtomicUsize,
 }
@@ -232,7 +232,7 @@ impl Session {
             }
             queue.channel_count(process_id) as i64 - before as i64
         });
-        memory::adjust_charge(added * BYTES_PER_LISTENED_CHANNEL);
+        memory::adjust_session_memory_charge(added * BYTES_PER_LISTENED_CHANNEL);
         if is_wanted.values().any(|is_wanted| *is_wanted) {
             // The session's next query must see any commit whose notification it has missed.
             self.info.backend.depend_on_commit(self.info.shared.engine.txns().last_commit_lsn());
@@ -244,13 +244,15 @@ impl Session {
     pub(crate) fn restore_channels(&self, channels: &[String]) {
         self.instance.notifications.with_queue(|queue| {
             for channel in channels {
-                queue.listen_with_retained(self.process_id(), (self.info.database, channel.as_str().into()));
+                queue.listen_and_replay_retained(
+                    self.process_id(),
+                    (self.info.database, channel.as_str().into()),
+                );
             }
         });
-        self.registration
-            .handle
-            .memory()
-            .run_charged(|| memory::adjust_charge(channels.len() as i64 * BYTES_PER_LISTENED_CHANNEL));
+        self.registration.handle.memory().run_with_memory_accounting(|| {
+            memory::adjust_session_memory_charge(channels.len() as i64 * BYTES_PER_LISTENED_CHANNEL)
+        });
     }
 
     /// Returns the queue position up to which notifications should be delivered now, or `None` if there are none or a
@@ -265,7 +267,7 @@ impl Session {
         {
             return None;
         }
-        notifications.queue.lock().end_of_unread(self.process_id())
+        notifications.queue.lock().end_position_if_unread(self.process_id())
     }
 
     /// Sends the client the next batch of notifications before `end`. Returns false if there were none left. The caller
@@ -280,7 +282,7 @@ impl Session {
             client.notification(notification.sender_pid, channel, &notification.payload);
         }
         let has_delivered = !batch.is_empty();
-        memory::without_charging(|| drop(batch));
+        memory::without_memory_accounting(|| drop(batch));
         has_delivered
     }
 }
@@ -288,14 +290,14 @@ impl Session {
 impl Instance {
     /// Retains all notifications from now on, for listeners that are moving here from another instance.
     pub fn retain_notifications(&self) {
-        self.notifications.with_queue(Queue::start_retaining);
+        self.notifications.with_queue(NotificationQueue::start_retaining_notifications);
     }
 
     /// Stops retaining notifications for listeners that are moving here from another instance (see
     /// [`Instance::retain_notifications`]). Frees the retained notifications, except those that a current listener has
     /// yet to read.
-    pub fn release_notifications(&self) {
-        self.notifications.with_queue(Queue::stop_retaining);
+    pub fn stop_retaining_notifications(&self) {
+        self.notifications.with_queue(NotificationQueue::stop_retaining_notifications);
     }
 
     /// Whether a transaction is committing and has not queued its notifications yet. Once this is false after
@@ -320,7 +322,7 @@ impl Notifications {
     pub(crate) fn lock_commit_order(&self) -> MutexGuard<'_, ()> {
         self.commit_order_lock
             .try_lock()
-            .unwrap_or_else(|| redoubt_buffer::blocking(|| self.commit_order_lock.lock()))
+            .unwrap_or_else(|| redoubt_buffer::run_blocking(|| self.commit_order_lock.lock()))
     }
 
     /// Removes a session that has ended from all channels.
@@ -335,8 +337,8 @@ impl Notifications {
 
     /// Modifies the notification queue under its lock. The queue's memory is not charged to any session, because one
     /// session allocates it and another frees it.
-    fn with_queue<T>(&self, change: impl FnOnce(&mut Queue) -> T) -> T {
-        memory::without_charging(|| {
+    fn with_queue<T>(&self, change: impl FnOnce(&mut NotificationQueue) -> T) -> T {
+        memory::without_memory_accounting(|| {
             let mut queue = self.queue.lock();
             let result = change(&mut queue);
             self.queued_bytes.store(queue.bytes(), Ordering::Relaxed);

@@ -46,7 +46,7 @@ impl Session {
         for (index, (type_oid, value)) in types.iter().zip(values).enumerate() {
             let format = read_format(format_code_at(formats, index))?;
             params.push(match value {
-                None => io::null_input(*type_oid, &env)?,
+                None => io::domain_checked_null(*type_oid, &env)?,
                 Some(bytes) => match format {
                     Format::Binary => io::recv(*type_oid, -1, bytes, &env)?,
                     Format::Text => io::input(*type_oid, -1, &self.client_encoding().decode(bytes)?, &env)?,
@@ -93,8 +93,8 @@ impl Session {
             return Ok(prepared.returns_rows().then(|| prepared.columns.clone()));
         };
         match &**utility {
-            UtilityStatement::Execute(execute) => self.columns_of_execute(execute),
-            UtilityStatement::Fetch(fetch) => Ok(self.columns_of_fetch(fetch)),
+            UtilityStatement::Execute(execute) => self.execute_result_columns(execute),
+            UtilityStatement::Fetch(fetch) => Ok(self.fetch_result_columns(fetch)),
             UtilityStatement::Call(call) => {
                 self.transaction_block.check_not_failed()?;
                 routine::call_result_columns(
@@ -111,7 +111,11 @@ impl Session {
 
     /// Looks up the SQL cursor that a protocol message names as its portal, and returns the result of calling `take` on
     /// it.
-    pub(crate) fn read_portal_cursor<T>(&self, name: &str, take: impl FnOnce(&Cursor) -> T) -> PgResult<T> {
+    pub(crate) fn with_cursor_for_portal<T>(
+        &self,
+        name: &str,
+        take: impl FnOnce(&Cursor) -> T,
+    ) -> PgResult<T> {
         if self.cursors.borrow().contains_key(name)
             || self.failed_portals.borrow().iter().any(|failed| failed == name)
         {

@@ -1,7 +1,7 @@
 //! A session's portals.
 
 use crate::extended::PreparedStatement;
-use crate::held_rows::HeldRows;
+use crate::held_rows::BufferedResultRows;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_statement::client::OutputColumn;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 /// A bound statement that is running or ready to run. A query that is bound to a named portal becomes a cursor instead.
 pub(crate) struct Portal {
     pub(crate) prepared: Arc<PreparedStatement>,
-    pub(crate) planned: Option<PlannedStatement>,
+    pub(crate) planned_statement: Option<PlannedStatement>,
     pub(crate) params: Vec<Datum>,
     pub(crate) columns: Arc<[OutputColumn]>,
     /// The result formats requested by Bind, for a utility statement.
@@ -29,13 +29,13 @@ pub(crate) struct Portal {
     pub(crate) snapshot: Option<Snapshot>,
     /// The definitions that the statement's tables had at Bind. Set only if another statement has run between the Bind
     /// and the first Execute.
-    pub(crate) definitions: Option<TableDefinitions>,
+    pub(crate) table_definitions_at_bind: Option<TableDefinitions>,
     /// The running statement, while the portal is suspended. Under `redoubt.strict`, a bound query is also started
     /// early, before any other statement runs, and is kept here until its Execute.
     pub(crate) statement: Option<RunningStatement>,
-    pub(crate) held_rows: Option<Box<HeldRows>>,
+    pub(crate) held_rows: Option<Box<BufferedResultRows>>,
     /// The statement's name and formatted parameters, if they may be logged.
-    pub(crate) log_info: Option<(String, Option<String>)>,
+    pub(crate) name_and_params_for_log: Option<(String, Option<String>)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -82,7 +82,7 @@ struct PortalTable {
     /// The unnamed portal. It is stored separately because nearly all portals are unnamed.
     unnamed: Option<Box<Portal>>,
     named: FxHashMap<String, Box<Portal>>,
-    /// The names of the named portals that have been bound since the last [`Portals::visit_newly_bound`].
+    /// The names of the named portals that have been bound since the last [`Portals::visit_newly_bound_portals`].
     newly_bound_names: Vec<String>,
     /// An empty parameter vector left by the last unnamed portal, kept to reuse its allocation.
     spare_params: Vec<Datum>,
@@ -178,7 +178,7 @@ impl Portals {
 
     /// Calls the closure for the unnamed portal, and once for each named portal before its first Execute. The closure
     /// must not run user code.
-    pub(crate) fn visit_newly_bound(
+    pub(crate) fn visit_newly_bound_portals(
         &self,
         mut visit: impl FnMut(&mut Portal) -> PgResult<()>,
     ) -> PgResult<()> {

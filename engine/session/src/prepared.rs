@@ -1,7 +1,7 @@
 //! PREPARE, EXECUTE and DEALLOCATE. They share their prepared statements with the extended protocol.
 
 use crate::extended::PreparedStatement;
-use crate::functions::{SrfTable, make_row, make_tuple_desc, project_declared_rows, session_srfs};
+use crate::functions::{SrfTable, make_row, make_tuple_desc, project_declared_columns, session_srfs};
 use crate::session::Session;
 use redoubt_analyze::query::{Expr, TargetEntry};
 use redoubt_analyze::{
@@ -14,7 +14,7 @@ use redoubt_sql::tree::{self as ast, Execute, Ident, Statement, TypeName};
 use redoubt_statement::client::{Client, OutputColumn};
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::executor_choice::StatementOrigin;
-use redoubt_statement::in_use::StatementOwner;
+use redoubt_statement::in_use::StatementCallerKind;
 use redoubt_statement::plan_cache::{CachedPlan, INITIAL_CUSTOM_PLAN_COUNT, ignore_parameter_value_errors};
 use redoubt_statement::run::{BoundParams, PlannedStatement};
 use redoubt_statement::scope::{StatementScope, analyze_context};
@@ -42,7 +42,7 @@ impl Session {
         &self,
         dml: &ast::DmlStatement,
         params: redoubt_analyze::Params,
-    ) -> PgResult<(Arc<[Oid]>, redoubt_routines::caller::Columns)> {
+    ) -> PgResult<(Arc<[Oid]>, redoubt_routines::caller::ResultColumns)> {
         let scope = StatementScope::current(self.tx())?;
         let env = scope.env();
         let (query, params) = analyze_statement(
@@ -95,7 +95,7 @@ impl Session {
     }
 
     /// Returns the result columns of an EXECUTE, or `None` if it returns no rows.
-    pub(crate) fn columns_of_execute(&self, execute: &Execute) -> PgResult<Option<Arc<[OutputColumn]>>> {
+    pub(crate) fn execute_result_columns(&self, execute: &Execute) -> PgResult<Option<Arc<[OutputColumn]>>> {
         let prepared = self.find_prepared(execute.name.as_str())?;
         Ok(prepared.returns_rows().then(|| prepared.columns.clone()))
     }
@@ -127,7 +127,7 @@ impl Session {
     ) -> PgResult<(Arc<PreparedStatement>, PlannedStatement, Vec<Datum>)> {
         let name = execute.name.as_str();
         let prepared = self.find_prepared(name)?;
-        if prepared.dml.is_none() {
+        if prepared.plannable_tree.is_none() {
             return Err(PgError::unsupported("EXECUTE of a statement that is not planned"));
         }
         self.tx().ensure_transaction()?;
@@ -208,7 +208,7 @@ impl Session {
         let plan =
             Arc::new(self.tx().with_planner(scope, &settings, |context| redoubt_plan::plan(query, context))?);
         let mut values = None;
-        scope.run_plan_with_callback(&plan, &[], StatementOwner::Nested, 1, &mut |row| {
+        scope.run_plan_with_callback(&plan, &[], StatementCallerKind::Nested, 1, &mut |row| {
             values = Some(row.to_vec());
             Ok(())
         })?;
@@ -249,7 +249,7 @@ impl Session {
         if prepared.has_evicted_plan.load(Ordering::Relaxed) {
             prepared.rebuild_plan(scope)?;
         }
-        self.generic_or_custom_plan(scope, prepared, values).or_else(|error| match &prepared.dml {
+        self.generic_or_custom_plan(scope, prepared, values).or_else(|error| match &prepared.plannable_tree {
             // The predicate of ON CONFLICT has parameters, so even the analysis depends on their values.
             Some(_) if error.code() == code::INVALID_COLUMN_REFERENCE && !values.is_empty() => {
                 let (dml, bound) =
@@ -270,7 +270,7 @@ impl Session {
         prepared: &PreparedStatement,
         values: &[Datum],
     ) -> PgResult<PlannedStatement> {
-        let is_new = prepared.from_sql
+        let is_new = prepared.is_from_sql_prepare
             && !values.is_empty()
             && self.tx().should_use_custom_plan(
                 prepared.custom_plans.load(Ordering::Relaxed) < INITIAL_CUSTOM_PLAN_COUNT,
@@ -294,7 +294,9 @@ impl Session {
                 values,
             );
             let planned = if is_new { Some(planned?) } else { ignore_parameter_value_errors(planned)? };
-            if let Some(planned) = planned.filter(|planned| prepared.has_columns(&planned.columns)) {
+            if let Some(planned) =
+                planned.filter(|planned| prepared.matches_described_columns(&planned.columns))
+            {
                 prepared.cached_plan.lock().iter().for_each(|generic| generic.record_custom_plan(&planned));
                 prepared.custom_plans.fetch_add(1, Ordering::Relaxed);
                 return Ok(planned);
@@ -355,7 +357,7 @@ pub(crate) fn statement_not_found_error(name: &str) -> PgError {
 impl PreparedStatement {
     /// Rejects a new plan whose result columns differ from those described to the client.
     pub(crate) fn check_columns(&self, planned: &PlannedStatement) -> PgResult<()> {
-        if self.has_columns(&planned.columns) {
+        if self.matches_described_columns(&planned.columns) {
             return Ok(());
         }
         let message = "cached plan must not change result type";
@@ -369,7 +371,7 @@ impl PreparedStatement {
 
     /// Whether the statement is SELECT, VALUES or TABLE.
     pub(crate) fn is_query(&self) -> bool {
-        self.dml.as_ref().is_some_and(|dml| dml.is_query)
+        self.plannable_tree.as_ref().is_some_and(|dml| dml.is_query)
     }
 
     /// Returns the part of the query string that contains this statement.
@@ -414,11 +416,11 @@ fn prepared_statements(
             Datum::TimestampTz(prepared.prepared_at_us),
             Datum::Array(Arc::new(ArrayValue::from_elems(types::REGTYPE, params))),
             if prepared.returns_rows() { results } else { Datum::Null },
-            Datum::Bool(prepared.from_sql),
+            Datum::Bool(prepared.is_from_sql_prepare),
             Datum::Int8(prepared.generic_plans.load(Ordering::Relaxed) as i64),
             Datum::Int8(prepared.custom_plans.load(Ordering::Relaxed) as i64),
         ];
         make_row(&desc, fields)
     });
-    project_declared_rows(env, context, rows.collect())
+    project_declared_columns(env, context, rows.collect())
 }

@@ -8,7 +8,7 @@ mod sender;
 mod test_decoding;
 mod wal2json;
 
-use crate::instance::{Instance, Registration};
+use crate::instance::{Instance, SessionRegistration};
 use crate::session::Session;
 use crate::show::text_column;
 use redoubt_error::{PgError, PgResult, Severity, code};
@@ -33,7 +33,7 @@ pub(crate) struct ReplicationConnection {
 /// Checks permissions and limits for a replication connection, if the startup packet requests one.
 pub(crate) fn admit_replication_connection(
     instance: &Instance,
-    registration: &Registration,
+    registration: &SessionRegistration,
     parameters: &[(String, String)],
     may_replicate: bool,
 ) -> PgResult<Option<ReplicationConnection>> {
@@ -84,7 +84,7 @@ impl Session {
     /// Ends the transaction that exports a new slot's snapshot, if there is one.
     pub(crate) fn clear_exported_snapshot(&mut self) {
         if self
-            .replication
+            .replication_connection
             .as_mut()
             .is_some_and(|connection| std::mem::take(&mut connection.is_exporting_snapshot))
         {
@@ -123,7 +123,7 @@ impl Session {
                     .map(|()| "START_REPLICATION")
             }
         }?;
-        if !self.replication.as_ref().is_some_and(|connection| connection.is_exporting_snapshot) {
+        if !self.replication_connection.as_ref().is_some_and(|connection| connection.is_exporting_snapshot) {
             self.commit_implicit_transaction()?;
         }
         client.command_complete(tag);
@@ -153,7 +153,7 @@ impl Session {
         client: &mut dyn Client,
     ) -> PgResult<()> {
         client.row_description(columns);
-        client.data_row(columns, row, &StatementScope::latest(self.tx())?.env())
+        client.data_row(columns, row, &StatementScope::with_latest_snapshot(self.tx())?.env())
     }
 
     fn create_slot_by_command(
@@ -174,7 +174,7 @@ impl Session {
                     );
                     return Err(invalid_parameter_error(message));
                 }
-                ("failover", _) if Behavior::FailoverSlots.is_on() => {
+                ("failover", _) if Behavior::FailoverSlots.is_enabled() => {
                     definition.failover = parse_boolean_option(name, value)?
                 }
                 ("two_phase", _) => reject_two_phase(parse_boolean_option(name, value)?)?,
@@ -204,7 +204,8 @@ impl Session {
             "export" => exported = Datum::text(txn.export_snapshot(snapshot, definition.database)?),
             _ => drop(snapshot),
         }
-        self.replication = Some(ReplicationConnection { is_exporting_snapshot: !exported.is_null() });
+        self.replication_connection =
+            Some(ReplicationConnection { is_exporting_snapshot: !exported.is_null() });
         let columns = ["slot_name", "consistent_point", "snapshot_name", "output_plugin"].map(text_column);
         self.send_single_row(
             &columns,
@@ -227,7 +228,7 @@ impl Session {
         check_slot_name(&definition.name)?;
         check_failover_allowed(&definition, definition.failover)?;
         decoding::plugin_named(&definition.plugin)?;
-        self.txns().reserve_slot(
+        self.txns().reserve_slot_name(
             definition,
             self.process_id(),
             self.settings.int(Parameter::MaxReplicationSlots) as usize,
@@ -269,7 +270,7 @@ impl Session {
         loop {
             match self.txns().acquire_slot(name, self.process_id()) {
                 Err(error) if waits && error.code() == code::OBJECT_IN_USE => {
-                    redoubt_buffer::blocking(|| {
+                    redoubt_buffer::run_blocking(|| {
                         self.info.backend.interrupts().wait(Some(Instant::now() + RETRY_INTERVAL), || false)
                     });
                     self.info.backend.check_for_interrupts()?;

@@ -23,7 +23,7 @@ pub(crate) const BUILTINS: FunctionTable = session_functions! {
     "pg_replication_origin_oid"(&Session): |session, _, _, args| Ok(session.find_origin(&args[0])?.map_or(Datum::Null, Datum::Oid));
     "pg_replication_origin_advance"(&Session): |session, _, _, args| session.advance_origin(&args[0], lsn_argument(&args[1])?);
     "pg_replication_origin_progress"(&Session): |session, _, _, args| session.origin_progress(Some(&args[0]));
-    "pg_replication_origin_session_setup"(&Session): |session, _, _, args| session.set_up_origin(&args[0]);
+    "pg_replication_origin_session_setup"(&Session): |session, _, _, args| session.set_up_replication_origin(&args[0]);
     "pg_replication_origin_session_is_setup"(&Session): |session, _, _, _| Ok(Datum::Bool(session.replication_origin.borrow().is_some()));
     "pg_replication_origin_session_progress"(&Session): |session, _, _, _| session.origin_progress(None);
     "pg_replication_origin_session_reset"(&Session): |session, env, _, _| session.replication_origin.take().inspect(|_| env.session_info.backend.set_replication_origin(CommitOrigin::default())).map(|_| Datum::Void).ok_or_else(no_origin_set_up_error);
@@ -54,7 +54,7 @@ impl Session {
     pub(crate) fn record_origin_progress(&self) -> PgResult<()> {
         let Some((id, remote_lsn)) = self.pending_origin_progress()? else { return Ok(()) };
         self.lock_origin(id)?;
-        self.tx().txn().advance_origin(id, remote_lsn)
+        self.tx().txn().advance_replication_origin(id, remote_lsn)
     }
 
     /// Rejects PREPARE TRANSACTION if the transaction would advance a replication origin, because an origin can track
@@ -74,7 +74,7 @@ impl Session {
     }
 
     fn find_origin(&self, name: &Datum) -> PgResult<Option<Oid>> {
-        let rows: Vec<PgReplicationOrigin> = StatementScope::latest(self.tx())?
+        let rows: Vec<PgReplicationOrigin> = StatementScope::with_latest_snapshot(self.tx())?
             .catalog()
             .probe(REPLICATION_ORIGIN_NAME, std::slice::from_ref(name))?;
         Ok(rows.first().map(|row| row.roident))
@@ -118,18 +118,18 @@ impl Session {
     fn create_origin(&self, name: &Datum) -> PgResult<Datum> {
         let name = name.as_str()?;
         let is_option = ["any", "none"].iter().any(|word| word.eq_ignore_ascii_case(name));
-        if name.starts_with("pg_") || is_option && Behavior::OriginFilter.is_on() {
+        if name.starts_with("pg_") || is_option && Behavior::OriginFilter.is_enabled() {
             return Err(PgError::new(
                 code::RESERVED_NAME,
                 format!("replication origin name \"{name}\" is reserved"),
             )
-            .detail(Behavior::OriginFilter.choose(
+            .detail(Behavior::OriginFilter.select_if_enabled(
                 "Origin names \"any\", \"none\", and names starting with \"pg_\" are reserved.",
                 "Origin names starting with \"pg_\" are reserved.",
             )));
         }
         self.lock_origin(0)?;
-        let scope = StatementScope::latest(self.tx())?;
+        let scope = StatementScope::with_latest_snapshot(self.tx())?;
         let taken = scope.catalog().scan::<PgReplicationOrigin>()?;
         let free = (1..FIRST_NORMAL_OID).find(|id| taken.iter().all(|row| row.roident != *id));
         let roident = free.ok_or_else(|| {
@@ -138,19 +138,22 @@ impl Session {
         Ddl::new(scope.store(), &scope.search_path)
             .insert(&PgReplicationOrigin { roident, roname: name.into() })?;
         // Reset the progress, because a dropped origin may have had the same ID.
-        self.tx().txn().advance_origin(roident, 0).map(|()| Datum::Oid(roident))
+        self.tx().txn().advance_replication_origin(roident, 0).map(|()| Datum::Oid(roident))
     }
 
     fn drop_origin(&self, name: &Datum) -> PgResult<Datum> {
         self.lock_unused_origin(name)?;
-        let scope = StatementScope::latest(self.tx())?;
+        let scope = StatementScope::with_latest_snapshot(self.tx())?;
         Ddl::new(scope.store(), &scope.search_path)
             .remove_all::<PgReplicationOrigin>(REPLICATION_ORIGIN_NAME, std::slice::from_ref(name))?;
         Ok(Datum::Void)
     }
 
     fn advance_origin(&self, name: &Datum, remote_lsn: u64) -> PgResult<Datum> {
-        self.tx().txn().advance_origin(self.lock_unused_origin(name)?, remote_lsn).map(|()| Datum::Void)
+        self.tx()
+            .txn()
+            .advance_replication_origin(self.lock_unused_origin(name)?, remote_lsn)
+            .map(|()| Datum::Void)
     }
 
     /// Returns the progress of the named replication origin, or of the session's replication origin if `name` is
@@ -173,7 +176,7 @@ impl Session {
         Ok(if remote_lsn == 0 { Datum::Null } else { Datum::Lsn(remote_lsn) })
     }
 
-    fn set_up_origin(&self, name: &Datum) -> PgResult<Datum> {
+    fn set_up_replication_origin(&self, name: &Datum) -> PgResult<Datum> {
         if self.replication_origin.borrow().is_some() {
             return Err(PgError::new(
                 code::OBJECT_NOT_IN_PREREQUISITE_STATE,
@@ -199,11 +202,15 @@ impl Session {
 }
 
 fn lsn_argument(value: &Datum) -> PgResult<u64> {
-    if let Datum::Lsn(lsn) = value { Ok(*lsn) } else { Err(value.mismatch("pg_lsn")) }
+    if let Datum::Lsn(lsn) = value { Ok(*lsn) } else { Err(value.type_mismatch_error("pg_lsn")) }
 }
 
 fn timestamp_argument_us(value: &Datum) -> PgResult<i64> {
-    if let Datum::TimestampTz(time_us) = value { Ok(*time_us) } else { Err(value.mismatch("timestamptz")) }
+    if let Datum::TimestampTz(time_us) = value {
+        Ok(*time_us)
+    } else {
+        Err(value.type_mismatch_error("timestamptz"))
+    }
 }
 
 fn no_origin_set_up_error() -> PgError {

@@ -14,7 +14,7 @@ use redoubt_statement::env::StatementEnv;
 use redoubt_statement::object_names::cannot_open_error;
 use redoubt_statement::open::LockedRelation;
 use redoubt_statement::settings::Parameter;
-use redoubt_txn::{LockMode, mark_time, mark_time_unless_recent};
+use redoubt_txn::{LockMode, log_current_timestamp_record, log_timestamp_record_unless_recent};
 use redoubt_version::Behavior;
 use std::sync::{Arc, LazyLock};
 
@@ -46,7 +46,7 @@ fn nextval(
     let sequence = env.scope.open_relation(sequence.oid, LockMode::RowExclusive)?;
     let definition = sequence_definition(&sequence)?;
     let mut used = session.sequences.borrow_mut();
-    let known = used.entry(sequence.oid, sequence.node);
+    let known = used.cached_state_mut(sequence.oid, sequence.node);
     let value = if known.last_used_value != known.last_reserved_value {
         known.last_used_value += known.increment;
         known.last_used_value
@@ -76,7 +76,7 @@ fn currval(
 ) -> PgResult<Datum> {
     let sequence = open_sequence(env, args[0].as_oid()?)?;
     check_privileges(env, &sequence, Privileges::SELECT.union(Privileges::USAGE))?;
-    let current = session.sequences.borrow_mut().entry(sequence.oid, sequence.node).current_value;
+    let current = session.sequences.borrow_mut().cached_state_mut(sequence.oid, sequence.node).current_value;
     current.map(Datum::Int8).ok_or_else(|| {
         not_yet_defined_error(format!(
             "currval of sequence \"{}\" is not yet defined in this session",
@@ -90,7 +90,7 @@ fn lastval(session: &Session, env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[
     let last = session.sequences.borrow().last_used_sequence.ok_or_else(undefined)?;
     let sequence = env.catalog.relation_by_oid(last)?.ok_or_else(undefined)?;
     check_privileges(env, &sequence, Privileges::SELECT.union(Privileges::USAGE))?;
-    let current = session.sequences.borrow_mut().entry(last, sequence.node).current_value;
+    let current = session.sequences.borrow_mut().cached_state_mut(last, sequence.node).current_value;
     current.map(Datum::Int8).ok_or_else(undefined)
 }
 
@@ -104,7 +104,7 @@ fn setval(session: &Session, env: &StatementEnv<'_>, _: &CallContext<'_>, args: 
     let sequence = env.scope.open_relation(sequence.oid, LockMode::RowExclusive)?;
     let definition = sequence_definition(&sequence)?;
     let mut used = session.sequences.borrow_mut();
-    let known = used.entry(sequence.oid, sequence.node);
+    let known = used.cached_state_mut(sequence.oid, sequence.node);
     if !(definition.seqmin..=definition.seqmax).contains(&value) {
         let (low, high) = (definition.seqmin, definition.seqmax);
         return Err(PgError::new(
@@ -130,7 +130,7 @@ fn setval(session: &Session, env: &StatementEnv<'_>, _: &CallContext<'_>, args: 
 fn last_value(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let sequence = open_sequence(env, args[0].as_oid()?)?;
     let privileges = Privileges::SELECT.union(Privileges::USAGE);
-    if Behavior::UnreadableSequencesGiveNull.is_on() && !is_readable(env, &sequence, privileges)? {
+    if Behavior::UnreadableSequencesGiveNull.is_enabled() && !is_readable(env, &sequence, privileges)? {
         return Ok(Datum::Null);
     }
     check_privileges(env, &sequence, privileges)?;
@@ -261,8 +261,8 @@ fn update_sequence_row(
     };
     match kind {
         _ if sequence.persistence == 't' => {}
-        SequenceUpdate::Advance => mark_time_unless_recent(session.txns().space())?,
-        SequenceUpdate::Set => mark_time(session.txns().space())?,
+        SequenceUpdate::Advance => log_timestamp_record_unless_recent(session.txns().space())?,
+        SequenceUpdate::Set => log_current_timestamp_record(session.txns().space())?,
     }
     let mut reservation = None;
     let changed = heap.modify_in_place(SEQUENCE_ROW_TID, MAX_ROW_BYTES, |old| {
@@ -275,14 +275,14 @@ fn update_sequence_row(
     let mut lsn = changed.expect("the row is always written");
     match reservation {
         _ if sequence.persistence == 't' => return Ok(()),
-        Some(number) => lsn = logged_ahead.required_lsn(entry.node, number, lsn),
+        Some(number) => lsn = logged_ahead.required_durable_lsn(entry.node, number, lsn),
         None if kind == SequenceUpdate::Advance => {
             session.prelogging_candidate.borrow_mut().last_used_sequence =
                 Some((entry, env.session_info.backend.local_xid()))
         }
         None => {}
     }
-    env.session_info.backend.record_permanent_change(lsn);
+    env.session_info.backend.record_nontransactional_change(lsn);
     Ok(())
 }
 

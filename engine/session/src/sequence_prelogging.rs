@@ -52,27 +52,27 @@ pub(crate) struct PreloggedSequences {
     is_recovered: AtomicBool,
     /// The state of the list of pre-logged sequences, whose values are reserved in the log in advance. Locked while the
     /// copy of the list that is stored in the volume is changed.
-    list: Mutex<ListState>,
+    list_state: Mutex<PreloggedListState>,
     /// The current reservation of values for each pre-logged sequence. This lock is taken while page latches are held.
     /// A sequence is added here after its entry in the volume's list of pre-logged sequences is logged, and is removed
     /// before that entry is overwritten.
-    reservations: Mutex<Reservations>,
+    reservations: Mutex<SequenceReservations>,
 }
 
 #[derive(Default)]
-struct ListState {
+struct PreloggedListState {
     added_count: usize,
     is_closed: bool,
 }
 
 #[derive(Default)]
-struct Reservations {
+struct SequenceReservations {
     last_reservation_id: u64,
     by_sequence: FxHashMap<RelNode, ValueReservation>,
 }
 
 struct ValueReservation {
-    list_index: usize,
+    sequence_list_index: usize,
     id: u64,
     /// The LSN of a log record that reserves this range of sequence values.
     lsn: Option<Lsn>,
@@ -85,7 +85,7 @@ impl PreloggedSequences {
         if self.is_recovered.load(Ordering::Acquire) || engine.pool().is_replaying() {
             return Ok(());
         }
-        let (_list, _even_on_a_full_disk) = (self.list.lock(), FreeingSpaceGuard::begin());
+        let (_list, _even_on_a_full_disk) = (self.list_state.lock(), FreeingSpaceGuard::begin());
         if !self.is_recovered.load(Ordering::Acquire) {
             let listed = sequence_list::read(engine.space())?;
             for sequence in &listed {
@@ -106,7 +106,7 @@ impl PreloggedSequences {
     /// Starts pre-logging a sequence, unless another session is changing the list of pre-logged sequences. If the list
     /// is full, the oldest entry is replaced.
     pub(crate) fn add(&self, space: &Space, sequence: ListedSequence) -> PgResult<()> {
-        let Some(mut list) = self.list.try_lock() else { return Ok(()) };
+        let Some(mut list) = self.list_state.try_lock() else { return Ok(()) };
         if list.is_closed
             || self.reservations.lock().by_sequence.contains_key(&sequence.node)
             || space.relation(RelKey::main(sequence.node))?.is_none()
@@ -114,13 +114,18 @@ impl PreloggedSequences {
             return Ok(());
         }
         let list_index = list.added_count % MAX_ENTRIES;
-        self.reservations.lock().by_sequence.retain(|_, reservation| reservation.list_index != list_index);
+        self.reservations
+            .lock()
+            .by_sequence
+            .retain(|_, reservation| reservation.sequence_list_index != list_index);
         sequence_list::set_entry(space, list_index, sequence)?;
         list.added_count += 1;
-        let Reservations { last_reservation_id, by_sequence } = &mut *self.reservations.lock();
+        let SequenceReservations { last_reservation_id, by_sequence } = &mut *self.reservations.lock();
         *last_reservation_id += 1;
-        by_sequence
-            .insert(sequence.node, ValueReservation { list_index, id: *last_reservation_id, lsn: None });
+        by_sequence.insert(
+            sequence.node,
+            ValueReservation { sequence_list_index: list_index, id: *last_reservation_id, lsn: None },
+        );
         Ok(())
     }
 
@@ -133,7 +138,7 @@ impl PreloggedSequences {
         taken_from: Option<SequenceRow>,
         new: SequenceRow,
     ) -> Option<u64> {
-        let Reservations { last_reservation_id, by_sequence } = &mut *self.reservations.lock();
+        let SequenceReservations { last_reservation_id, by_sequence } = &mut *self.reservations.lock();
         let reservation = by_sequence.get_mut(&sequence.node)?;
         let covers = |old: SequenceRow| {
             new.log_cnt < old.log_cnt
@@ -149,7 +154,7 @@ impl PreloggedSequences {
     /// Returns the LSN that must be durable before a sequence value can be sent to the client. `lsn` is the LSN of the
     /// change to the sequence, and `number` is the ID of the reservation (a range of values logged in advance) that the
     /// change belongs to.
-    pub(crate) fn required_lsn(&self, node: RelNode, number: u64, lsn: Lsn) -> Lsn {
+    pub(crate) fn required_durable_lsn(&self, node: RelNode, number: u64, lsn: Lsn) -> Lsn {
         match self.reservations.lock().by_sequence.get_mut(&node) {
             Some(reservation) if reservation.id == number => *reservation.lsn.get_or_insert(lsn),
             _ => lsn,
@@ -158,7 +163,7 @@ impl PreloggedSequences {
 
     /// Stops pre-logging all sequences permanently, so that a clean shutdown leaves no gaps in their values.
     pub(crate) fn close(&self, space: &Space) -> PgResult<()> {
-        let mut list = self.list.lock();
+        let mut list = self.list_state.lock();
         list.is_closed = true;
         self.reservations.lock().by_sequence.clear();
         if std::mem::take(&mut list.added_count) > 0 {

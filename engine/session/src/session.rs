@@ -2,9 +2,9 @@
 
 use crate::CancelSecret;
 use crate::extended::PreparedStatement;
-use crate::instance::{Instance, Registration};
+use crate::instance::{Instance, SessionRegistration};
 use crate::login::LoginInfo;
-use crate::login_settings::LoginRoles;
+use crate::login_settings::LoginRoleSettings;
 use crate::portals::Portals;
 use crate::startup_options::apply_startup_settings;
 use crate::timers::Timer;
@@ -16,7 +16,7 @@ use redoubt_sql::tree::Statement;
 use redoubt_statement::block::{BlockState, TransactionBlock};
 use redoubt_statement::client::Client;
 use redoubt_statement::host::TransactionControl as _;
-use redoubt_statement::session_info::{EncryptionInfo, SessionInfo, Users};
+use redoubt_statement::session_info::{EncryptionInfo, SessionAndCurrentUser, SessionInfo};
 use redoubt_statement::settings::{Parameter, SessionSettings, Settings};
 use redoubt_statement::text_map::BoundedTextMap;
 use redoubt_statement::transaction::StatementState;
@@ -64,7 +64,7 @@ pub struct Session {
     pub(crate) info: SessionInfo,
     pub(crate) state: StatementState,
     pub(crate) notify_actions: RefCell<crate::notify::NotifyActions>,
-    pub(crate) registration: Registration,
+    pub(crate) registration: SessionRegistration,
     pub(crate) catalog: SessionCatalog,
     pub(crate) settings: SessionSettings,
     pub(crate) transaction_block: TransactionBlock,
@@ -84,13 +84,13 @@ pub struct Session {
     pub(crate) transaction_statement_cache: RefCell<BoundedTextMap<Arc<[Statement]>>>,
     /// The start and end of the running statement's planning, if that time has not been added to the statistics yet.
     pub(crate) planning_interval: Cell<Option<std::ops::Range<std::time::Instant>>>,
-    pub(crate) notices: crate::notices::Notices,
+    pub(crate) notices: crate::notices::NoticeDelivery,
     pub(crate) sequences: RefCell<redoubt_commands::sequence::SessionSequences>,
     pub(crate) prelogging_candidate: RefCell<crate::sequence_prelogging::PreloggingCandidate>,
     pub(crate) unflushed_temp_commit_count: Cell<u8>,
     /// The full query text, if it is longer than the truncated copy in the activity row.
     pub(crate) full_query_text: RefCell<String>,
-    pub(crate) routines: redoubt_routines::routine::RoutineState,
+    pub(crate) routine_state: redoubt_routines::routine::RoutineState,
     /// The instance's reload count when the session last applied the configuration.
     pub(crate) seen_reload_count: u32,
     /// The `statement_timeout` timer, while a statement runs.
@@ -98,7 +98,7 @@ pub struct Session {
     pub(crate) transaction_timer: RefCell<Option<Timer>>,
     pub(crate) replication_origin: RefCell<Option<crate::replication_origins::SessionOrigin>>,
     pub(crate) foreign_connections: redoubt_commands::postgres_fdw::RemoteConnections,
-    pub(crate) replication: Option<crate::replication::ReplicationConnection>,
+    pub(crate) replication_connection: Option<crate::replication::ReplicationConnection>,
     /// Whether a client is waiting for responses. False for internal sessions, which receive no messages.
     pub(crate) has_client: bool,
     /// The database's `dathasloginevt` when the session started.
@@ -135,14 +135,15 @@ impl Session {
         let backend = backend.expect("a registered session has a backend");
         registration.activity.lock().is_background = start.is_background;
         let (mut roles, encryption, keeps_user) =
-            (LoginRoles::default(), start.encryption.clone(), start.ignores_role_setting);
+            (LoginRoleSettings::default(), start.encryption.clone(), start.ignores_role_setting);
         let mut session = Session::open(instance, start, registration, backend.clone(), &mut roles)
             .inspect_err(|_| instance.shared.engine.txns().disconnect(&backend))?;
         // The "connection received" entry was the session's first log line.
         session.log_context.restore_line_number(logged_id.is_some().into());
         redoubt_catalog::prefetch_catalogs(&instance.shared.engine, session.info.database);
-        let finished = session.finish_login_settings(if keeps_user { LoginRoles::default() } else { roles });
-        session.notices.is_starting = false;
+        let finished =
+            session.finish_login_settings(if keeps_user { LoginRoleSettings::default() } else { roles });
+        session.notices.is_session_starting = false;
         session.report_start(encryption);
         finished.map(|()| session)
     }
@@ -150,9 +151,9 @@ impl Session {
     fn open(
         instance: &Arc<Instance>,
         start: SessionStart,
-        registration: Registration,
+        registration: SessionRegistration,
         backend: Arc<Backend>,
-        roles: &mut LoginRoles,
+        roles: &mut LoginRoleSettings,
     ) -> PgResult<Session> {
         let (user, database_name) = Self::requested_user_and_database(&start);
         let (now, seen_reload_count) = (timestamp::now_us(), instance.reload_count());
@@ -187,7 +188,7 @@ impl Session {
                 database_name,
                 login_oid: found.user,
                 is_login_superuser: found.superuser,
-                users: RefCell::new(Users::at_login(user, found.user, found.superuser)),
+                users: RefCell::new(SessionAndCurrentUser::at_login(user, found.user, found.superuser)),
                 client_address: start.client_address,
                 server_address: start.server_address,
                 system_user: start.system_user.clone(),
@@ -208,21 +209,21 @@ impl Session {
             unnamed_statement_cache: RefCell::default(),
             transaction_statement_cache: RefCell::default(),
             planning_interval: Cell::default(),
-            notices: crate::notices::Notices::with_startup_notices(warnings),
+            notices: crate::notices::NoticeDelivery::with_startup_notices(warnings),
             sequences: RefCell::default(),
             prelogging_candidate: RefCell::default(),
             unflushed_temp_commit_count: Cell::default(),
             large_objects: RefCell::default(),
             space_freeing_xid: std::cell::Cell::new(None),
             full_query_text: RefCell::default(),
-            routines: redoubt_routines::routine::RoutineState::default(),
+            routine_state: redoubt_routines::routine::RoutineState::default(),
             seen_reload_count,
             has_client: false,
             may_have_login_triggers: found.may_have_login_triggers,
             statement_timer: None,
             transaction_timer: RefCell::default(),
             replication_origin: RefCell::default(),
-            replication,
+            replication_connection: replication,
         };
         session.apply_timeouts();
         Ok(session)
@@ -235,7 +236,7 @@ impl Session {
         start: &SessionStart,
         user: &str,
         found: &LoginInfo,
-        roles: &mut LoginRoles,
+        roles: &mut LoginRoleSettings,
     ) -> PgResult<(Settings, Vec<PgError>)> {
         let mut settings = (*instance.settings()).clone();
         let warnings = found.apply_stored_settings(&mut settings, roles);
@@ -301,7 +302,7 @@ impl Session {
 
     /// Returns the settings reported with ParameterStatus that have changed since the last call.
     pub fn take_changed_settings(&mut self) -> Vec<(&'static str, String)> {
-        self.settings.take_reports()
+        self.settings.take_changed_reported_settings()
     }
 
     /// The status byte of ReadyForQuery.
@@ -313,7 +314,7 @@ impl Session {
     /// for it without blocking a thread.
     #[inline]
     pub fn pending_commit_lsn(&self) -> Option<Lsn> {
-        let lsn = self.info.backend.snapshot_barrier_lsn();
+        let lsn = self.info.backend.durable_lsn_required_for_snapshot();
         (lsn > Lsn::ZERO).then_some(lsn)
     }
 
@@ -366,7 +367,7 @@ impl Session {
     ///
     /// # Errors
     /// Returns the fatal error that terminates the session.
-    pub fn check_while_idle(&self) -> PgResult<()> {
+    pub fn handle_idle_interrupts(&self) -> PgResult<()> {
         let interrupts = self.info.backend.interrupts();
         interrupts.clear(Interrupt::Cancel);
         interrupts.clear(Interrupt::OutOfThreads);
@@ -387,7 +388,7 @@ impl Session {
     /// Frees the storage left by dropped tables and aborted transactions. A failure does not affect the commit that
     /// precedes this call, and the remaining storage is retried next time.
     pub(crate) fn free_dropped_storage(&self) {
-        if let Err(error) = self.info.shared.engine.sweep_oldest_storage() {
+        if let Err(error) = self.info.shared.engine.free_oldest_dead_storage() {
             let message = format!("storage could not be freed: {}", error.message());
             self.emit_notice(PgError::report(Severity::Warning, error.code(), message));
         }
@@ -432,7 +433,7 @@ impl Session {
             if self.in_recovery() && !settings.bool(Parameter::InHotStandby) {
                 self.settings.set_internal(Parameter::InHotStandby, "off");
                 if self.txn.get().is_none() {
-                    self.tx().reset_access_mode();
+                    self.tx().reset_read_only_setting();
                 }
             }
             self.apply_timeouts();
@@ -457,7 +458,9 @@ impl Session {
     /// # Errors
     /// Fails if a constraint is violated, or if a trigger or a cursor's query fails.
     pub(crate) fn finish_deferred_work(&self) -> PgResult<()> {
-        if self.state.triggers.deferred_events.borrow().is_unused() && self.cursors.borrow().is_empty() {
+        if self.state.triggers.deferred_events.borrow().is_in_initial_state()
+            && self.cursors.borrow().is_empty()
+        {
             return Ok(());
         }
         loop {

@@ -1,11 +1,11 @@
 //! The thread-safe state that a session shares with its connection while a statement runs: interrupts, termination,
 //! wait events and resource usage.
 
-use crate::history::calls::SessionCalls;
-use crate::instance::SharedWaker;
+use crate::history::calls::SessionCallStats;
+use crate::instance::SessionWakeCallback;
 use crate::instance::statistics::ResettableUsage;
 use parking_lot::Mutex;
-use redoubt_buffer::{SessionWrites, Usage, WaitEvent, WaitEventSlot};
+use redoubt_buffer::{SessionWriteCounters, Usage, WaitEvent, WaitEventSlot};
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts::Interruptible;
 use redoubt_functions::memory::{Account, AccountOwner};
@@ -24,27 +24,27 @@ struct SharedSessionState {
     client_check_interval: Mutex<Duration>,
     is_terminated: AtomicBool,
     wait_event: WaitEventSlot,
-    writes: SessionWrites,
+    writes: SessionWriteCounters,
     recent_usage: Mutex<Usage>,
     cumulative_usage: Mutex<ResettableUsage>,
-    calls: Mutex<SessionCalls>,
+    calls: Mutex<SessionCallStats>,
     memory: Arc<Account>,
 }
 
 /// The interface through which the memory limit interrupts or wakes a session.
-struct MemoryOwner {
+struct SessionMemoryOwner {
     interrupts: Arc<Interrupts>,
-    waker: SharedWaker,
+    waker: SessionWakeCallback,
 }
 
-impl MemoryOwner {
+impl SessionMemoryOwner {
     fn raise(&self, interrupt: Interrupt) {
         self.interrupts.raise(interrupt);
         self.waker.lock().iter().for_each(|wake| wake());
     }
 }
 
-impl AccountOwner for MemoryOwner {
+impl AccountOwner for SessionMemoryOwner {
     fn interrupt(&self) {
         self.raise(Interrupt::OutOfMemory);
     }
@@ -57,7 +57,7 @@ impl AccountOwner for MemoryOwner {
         self.raise(Interrupt::SessionMemoryExceeded);
     }
 
-    fn wake(&self) -> bool {
+    fn wake_for_cache_eviction(&self) -> bool {
         self.waker.lock().as_ref().inspect(|wake| wake()).is_some()
     }
 
@@ -73,14 +73,14 @@ impl Interruptible for SharedSessionState {
 }
 
 impl SessionHandle {
-    pub(crate) fn new(interrupts: Arc<Interrupts>, waker: SharedWaker) -> SessionHandle {
+    pub(crate) fn new(interrupts: Arc<Interrupts>, waker: SessionWakeCallback) -> SessionHandle {
         SessionHandle(Arc::new(SharedSessionState {
-            memory: Account::new(Box::new(MemoryOwner { interrupts: interrupts.clone(), waker })),
+            memory: Account::new(Box::new(SessionMemoryOwner { interrupts: interrupts.clone(), waker })),
             interrupts,
             client_check_interval: Mutex::default(),
             is_terminated: AtomicBool::new(false),
             wait_event: WaitEventSlot::default(),
-            writes: SessionWrites::default(),
+            writes: SessionWriteCounters::default(),
             recent_usage: Mutex::default(),
             cumulative_usage: Mutex::default(),
             calls: Mutex::default(),
@@ -134,7 +134,7 @@ impl SessionHandle {
         &self.0.cumulative_usage
     }
 
-    pub(crate) fn statement_calls(&self) -> &Mutex<SessionCalls> {
+    pub(crate) fn statement_calls(&self) -> &Mutex<SessionCallStats> {
         &self.0.calls
     }
 
@@ -155,7 +155,7 @@ impl SessionHandle {
 
     /// Aborts the statement to free its thread, whatever it is doing. If the statement is blocked writing to a client
     /// that has stopped reading, the session is terminated.
-    pub fn reclaim_thread(&self) {
+    pub fn abort_to_free_thread(&self) {
         let is_stuck = self.0.wait_event.get() == Some(WaitEvent::ClientWrite);
         self.raise(if is_stuck { Interrupt::Terminate } else { Interrupt::OutOfThreads });
     }

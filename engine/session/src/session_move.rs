@@ -21,13 +21,13 @@ use crate::instance::Instance;
 use crate::session::Session;
 use login::MovedLogin;
 use redoubt_buffer::RelNode;
-use redoubt_commands::sequence::UsedSequence;
+use redoubt_commands::sequence::CachedSequenceState;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Oid;
 use redoubt_page::Lsn;
 use redoubt_routines::routine::MovedRoutineState;
 use redoubt_statement::block::BlockState;
-use redoubt_statement::session_move::MovedState;
+use redoubt_statement::session_move::MovedStatementState;
 use redoubt_statement::settings::{MovedSettings, Parameter};
 use serde::{Deserialize, Serialize};
 use statements::MovedStatement;
@@ -63,14 +63,14 @@ pub struct MovedSession {
     name: String,
     #[serde(default)]
     advisory_locks: Vec<MovedLock>,
-    details: Option<MovedDetails>,
+    details: Option<MovedSessionDetails>,
 }
 
 /// Additional state of a session that moves to another instance. Release 0.5.0 and earlier do not send it.
 #[derive(Serialize, Deserialize)]
-struct MovedDetails {
+struct MovedSessionDetails {
     settings: MovedSettings,
-    state: MovedState,
+    state: MovedStatementState,
     routines: MovedRoutineState,
     activity: MovedActivity,
     log_lines: u64,
@@ -104,13 +104,13 @@ impl MovedSession {
         self.cancel_key.0
     }
 
-    /// Returns a name that identifies the session to an operator. See [`Session::name`].
+    /// Returns a name that identifies the session to an operator. See [`Session::display_name`].
     pub fn name(&self) -> &str {
         &self.name
     }
 }
 
-pub(crate) fn name(process_id: i32, activity: &Activity) -> String {
+pub(crate) fn describe_session(process_id: i32, activity: &Activity) -> String {
     let host = activity.client_address.map_or("[local]".into(), |(address, _)| address.to_string());
     format!("pid {process_id} {:?} from {host}", activity.application_name)
 }
@@ -124,14 +124,14 @@ impl Session {
     }
 
     /// Returns a name that identifies the session to an operator: process ID, application and client address.
-    pub fn name(&self) -> String {
-        name(self.process_id(), &self.registration.activity.lock())
+    pub fn display_name(&self) -> String {
+        describe_session(self.process_id(), &self.registration.activity.lock())
     }
 
     /// Returns the LSN that must be durable before the session moves to another instance. Its next statement must see
     /// every acknowledged commit, and must not get a sequence value that was already handed out.
     pub fn required_lsn_for_move(&self) -> Lsn {
-        self.info.backend.lsn_for_migration().max(self.instance.last_asynchronous_commit())
+        self.info.backend.durable_lsn_needed_to_migrate().max(self.instance.last_asynchronous_commit_lsn())
     }
 
     /// Releases the session's advisory locks and adds them to its exported state. Call this once the instance has
@@ -156,8 +156,8 @@ impl Session {
         let (mut sequences, mut cached_values) = (Vec::new(), Vec::new());
         for (
             sequence,
-            UsedSequence {
-                storage: RelNode(node),
+            CachedSequenceState {
+                rel_node: RelNode(node),
                 current_value,
                 last_used_value,
                 last_reserved_value,
@@ -174,7 +174,8 @@ impl Session {
                 increment,
             });
         }
-        let (routines, log_lines) = (self.routines.export_for_move(), self.log_context.export_for_move());
+        let (routines, log_lines) =
+            (self.routine_state.export_for_move(), self.log_context.export_for_move());
         let channels = self.instance.notifications.channels(self.process_id());
         Ok(MovedSession {
             login: MovedLogin::export_for_move(&self.info, &self.startup_parameters),
@@ -189,9 +190,16 @@ impl Session {
             sequences,
             last_sequence,
             has_loaded_auto_explain: self.state.has_loaded_auto_explain.get(),
-            name: self.name(),
+            name: self.display_name(),
             advisory_locks: Vec::new(),
-            details: Some(MovedDetails { settings, state, routines, activity, log_lines, cached_values }),
+            details: Some(MovedSessionDetails {
+                settings,
+                state,
+                routines,
+                activity,
+                log_lines,
+                cached_values,
+            }),
         })
     }
 
@@ -206,10 +214,10 @@ impl Session {
             seen_reload_count: _,
             prepared: _,
             sequences: _,
-            routines: _,
+            routine_state: _,
             log_context: _,
             // These fields can prevent the move, which closes the session.
-            replication,
+            replication_connection: replication,
             cursors,
             replication_origin,
             foreign_connections,
@@ -283,7 +291,11 @@ impl Session {
         session.notices = Default::default();
         let superuser = session.info.is_login_superuser;
         if let Some(details) = &details {
-            session.settings.get_mut().restore_moved(&details.settings, &instance.settings(), superuser)?;
+            session.settings.get_mut().restore_after_session_move(
+                &details.settings,
+                &instance.settings(),
+                superuser,
+            )?;
         } else {
             defaults.retain(|(name, ..)| session.settings.show(name).is_ok());
             defaults.extend(settings);
@@ -302,12 +314,12 @@ impl Session {
         session.restore_statements(statements)?;
         session.commit()?;
         for (sequence, node, value) in sequences {
-            session.sequences.get_mut().entry(sequence, RelNode(node)).current_value = Some(value);
+            session.sequences.get_mut().cached_state_mut(sequence, RelNode(node)).current_value = Some(value);
         }
         session.sequences.get_mut().last_used_sequence = last_sequence;
         session.state.has_loaded_auto_explain.set(has_loaded_auto_explain);
         if let Some(details) = details {
-            session.restore_details(details);
+            session.restore_moved_details(details);
         }
         session.report_resumed();
         session.reacquire_advisory_locks(&advisory_locks)?;
@@ -315,15 +327,15 @@ impl Session {
         Ok(session)
     }
 
-    fn restore_details(&mut self, details: MovedDetails) {
-        let MovedDetails { settings, state, routines, activity, log_lines, cached_values } = details;
-        self.settings.get_mut().restore_reports(&settings);
-        self.state.restore_moved(state);
-        self.routines.restore_moved(routines);
-        self.registration.activity.lock().restore_moved(activity);
+    fn restore_moved_details(&mut self, details: MovedSessionDetails) {
+        let MovedSessionDetails { settings, state, routines, activity, log_lines, cached_values } = details;
+        self.settings.get_mut().queue_status_reports_after_move(&settings);
+        self.state.restore_after_session_move(state);
+        self.routine_state.restore_after_session_move(routines);
+        self.registration.activity.lock().restore_after_session_move(activity);
         self.log_context.restore_line_number(log_lines);
         for CachedSequenceValues { sequence, node, last, cached, increment } in cached_values {
-            let known = self.sequences.get_mut().entry(sequence, RelNode(node));
+            let known = self.sequences.get_mut().cached_state_mut(sequence, RelNode(node));
             (known.last_used_value, known.last_reserved_value, known.increment) = (last, cached, increment);
         }
     }

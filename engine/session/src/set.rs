@@ -12,7 +12,7 @@ use redoubt_version::Behavior;
 
 /// A change that ALTER SYSTEM makes to `postgresql.auto.conf`.
 #[derive(Debug)]
-pub enum SystemChange<'a> {
+pub enum AlterSystemChange<'a> {
     /// Sets a parameter to a value.
     Set(&'a str, &'a str),
     /// Removes a parameter.
@@ -101,7 +101,7 @@ impl Session {
             }
             SetAction::Default { name } | SetAction::Reset { name } => (name, None),
             SetAction::ResetAll if self.info.is_superuser() => {
-                return instance.alter_system(&SystemChange::ResetAll);
+                return instance.alter_system(&AlterSystemChange::ResetAll);
             }
             SetAction::ResetAll => return denied("perform ALTER SYSTEM RESET ALL"),
             _ => return Err(PgError::new(code::SYNTAX_ERROR, "ALTER SYSTEM takes a parameter and a value")),
@@ -119,7 +119,7 @@ impl Session {
                 && part.chars().all(|c| c.is_alphanumeric() || c == '_')
         };
         let is_custom = name.contains('.') && name.split('.').all(is_word);
-        if !(Behavior::AlterSystemUnknownParameters.is_on() && (is_custom || value.is_none())) {
+        if !(Behavior::AlterSystemUnknownParameters.is_enabled() && (is_custom || value.is_none())) {
             self.settings.show(name)?;
         }
         if Parameter::by_name(name).is_some_and(|parameter| {
@@ -128,7 +128,7 @@ impl Session {
             let message = format!("parameter \"{name}\" cannot be changed");
             return Err(PgError::new(code::CANT_CHANGE_RUNTIME_PARAM, message));
         }
-        let Some(value) = value else { return instance.alter_system(&SystemChange::Reset(name)) };
+        let Some(value) = value else { return instance.alter_system(&AlterSystemChange::Reset(name)) };
         // Validation for configuration files accepts values of other versions, so use it only for parameters that a
         // session would not validate at all.
         let source = match Parameter::by_name(name) {
@@ -140,6 +140,6 @@ impl Session {
             let message = "parameter value for ALTER SYSTEM must not contain a newline";
             return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
         }
-        instance.alter_system(&SystemChange::Set(name, &value))
+        instance.alter_system(&AlterSystemChange::Set(name, &value))
     }
 }

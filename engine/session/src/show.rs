@@ -10,18 +10,18 @@ use redoubt_statement::settings::Parameter;
 impl Session {
     /// Checks that SHOW will succeed. This check is separate because SHOW's row description is sent before its rows are
     /// produced, and must not be sent if SHOW will fail.
-    pub(crate) fn check_show(&self, name: Option<&str>) -> PgResult<()> {
+    pub(crate) fn check_show_will_succeed(&self, name: Option<&str>) -> PgResult<()> {
         let Some(name) = name else { return Ok(()) };
         self.settings.show(name)?;
         self.tx().ensure_transaction()?;
-        StatementScope::latest(self.tx())?.check_may_read_parameter(name)
+        StatementScope::with_latest_snapshot(self.tx())?.check_may_read_parameter(name)
     }
 
     /// Executes SHOW name, or SHOW ALL. The row description has already been sent to the client.
     pub(crate) fn show(&self, name: Option<&str>, client: &mut dyn Client) -> PgResult<()> {
-        self.check_show(name)?;
+        self.check_show_will_succeed(name)?;
         self.tx().ensure_transaction()?;
-        let scope = StatementScope::latest(self.tx())?;
+        let scope = StatementScope::with_latest_snapshot(self.tx())?;
         let env = scope.env();
         if let Some(name) = name {
             let value = self.settings.show(name)?;

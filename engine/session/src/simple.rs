@@ -23,7 +23,7 @@ impl Session {
     /// Returns only fatal errors, which end the connection.
     pub fn simple_query(&mut self, text: &str, client: &mut dyn Client) -> PgResult<()> {
         self.begin_message();
-        let text = &*match self.to_standard_conforming(text) {
+        let text = &*match self.to_standard_conforming_text(text) {
             Ok(text) => text,
             Err(error) => return self.reject_message(error, text, client),
         };
@@ -55,7 +55,7 @@ impl Session {
 
     /// Rewrites a client's text to its equivalent under `standard_conforming_strings = on`, which all other code
     /// assumes.
-    pub(crate) fn to_standard_conforming<'t>(&self, text: &'t str) -> PgResult<Cow<'t, str>> {
+    pub(crate) fn to_standard_conforming_text<'t>(&self, text: &'t str) -> PgResult<Cow<'t, str>> {
         if memchr::memchr2(b'\\', b'&', text.as_bytes()).is_none() {
             return Ok(Cow::Borrowed(text));
         }
@@ -69,16 +69,16 @@ impl Session {
     /// Prepares the session for a newly received client message.
     pub(crate) fn begin_message(&mut self) {
         self.has_client = true;
-        self.begin_work();
+        self.reset_for_next_request();
     }
 
     /// Prepares for a message or a background job: sets the statement timestamp, and clears a cancel that arrived after
     /// the previous statement ended.
-    pub(crate) fn begin_work(&mut self) {
+    pub(crate) fn reset_for_next_request(&mut self) {
         self.info.statement_timestamp_us = timestamp::now_us();
         self.info.backend.interrupts().clear(Interrupt::Cancel);
         self.info.backend.interrupts().clear(Interrupt::OutOfThreads);
-        self.include_asynchronous_commits();
+        self.depend_on_asynchronous_commits();
         self.apply_reloaded_settings();
         self.clear_exported_snapshot();
     }
@@ -129,7 +129,7 @@ impl Session {
     }
 
     fn run_statements(&mut self, text: &str, client: &mut dyn Client) -> PgResult<()> {
-        if self.replication.is_some() && self.run_replication_command(text, client)? {
+        if self.replication_connection.is_some() && self.run_replication_command(text, client)? {
             return Ok(());
         }
         self.start_statement_timer()?;
@@ -138,7 +138,7 @@ impl Session {
         if known.is_none()
             && let Some(tag) = self.run_from_cache(text, client)?
         {
-            self.count_statement(began, text, &tag);
+            self.record_statement_statistics(began, text, &tag);
             self.commit_implicit_transaction()?;
             self.complete_command(&tag, client);
             return Ok(());
@@ -253,9 +253,9 @@ impl Session {
             self.tx().audit_plan(&planned.plan, Some(self.audited_text(text)), BoundParams::default())?;
         let columns = &planned.columns;
         if !columns.is_empty() || planned.plan.command == CommandType::Select {
-            client.cacheable_row_description(columns);
+            client.send_reusable_row_description(columns);
         }
-        let tag = match planned.plan.rule_products.is_some() && columns.is_empty() {
+        let tag = match planned.plan.rule_generated_plans.is_some() && columns.is_empty() {
             true => self.tx().run_rule_actions(scope, &planned.plan, params, client)?,
             false => self.tx().run_plan(scope, planned, params, columns, client)?,
         };
@@ -277,7 +277,7 @@ impl Session {
             if let UtilityStatement::Show { name } = &**utility {
                 // Send the row description before the rows, but only once SHOW is known to succeed.
                 self.transaction_block.check_not_failed()?;
-                self.check_show(name.as_deref())?;
+                self.check_show_will_succeed(name.as_deref())?;
                 client.row_description(&crate::show::result_columns(name.as_deref()));
             }
             if let UtilityStatement::Explain(explain) = &**utility {

@@ -1,6 +1,6 @@
 //! Settings that a client supplies in its startup packet.
 
-use crate::login_settings::LoginRoles;
+use crate::login_settings::LoginRoleSettings;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_statement::settings::{SettingSource, Settings};
 
@@ -9,7 +9,7 @@ pub(crate) fn apply_startup_settings(
     settings: &mut Settings,
     parameters: &[(String, String)],
     superuser: bool,
-    roles: &mut LoginRoles,
+    roles: &mut LoginRoleSettings,
 ) -> PgResult<()> {
     let mut set =
         |name: &str, value: &str| match roles.store_if_role_setting(name, value, SettingSource::Client) {
@@ -83,7 +83,7 @@ mod tests {
                 &mut Settings::default(),
                 &parameters,
                 superuser,
-                &mut LoginRoles::default(),
+                &mut LoginRoleSettings::default(),
             ) {
                 Ok(()) => "taken".to_string(),
                 Err(error) => format!("{} {}", error.code(), error.message()),

@@ -6,7 +6,7 @@ use redoubt_buffer::Usage;
 use redoubt_extensions::{StatementExecution, StatementStatistics};
 use redoubt_plan::Plan;
 use redoubt_sql::tree::{Statement, StatementKind, UtilityStatement};
-use redoubt_statement::nested_usage::{StatementUsage, take_planning_span};
+use redoubt_statement::nested_usage::{StatementUsage, take_planning_time_span};
 use redoubt_statement::settings::{Parameter, Settings};
 use redoubt_version::Behavior;
 use std::time::Instant;
@@ -31,13 +31,14 @@ impl Session {
     /// Captures the time and usage counters, if the statement that starts now is tracked.
     pub(crate) fn capture_baseline(&self) -> StatementBaseline {
         self.planning_interval.set(None);
-        self.is_tracking(|level| level != "none").then(|| Box::new((Instant::now(), Usage::thread_totals())))
+        self.is_tracking_statements(|level| level != "none")
+            .then(|| Box::new((Instant::now(), Usage::thread_totals())))
     }
 
     /// Records the planning time of the plan that the tracked statement runs.
     pub(crate) fn count_planning_time(&self, plan: &Plan) {
         if self.instance.statement_statistics.is_some() {
-            self.planning_interval.set(take_planning_span(plan));
+            self.planning_interval.set(take_planning_time_span(plan));
         }
     }
 
@@ -55,18 +56,18 @@ impl Session {
             _ => None,
         };
         match utility {
-            Some(UtilityStatement::Prepare { .. }) => self.count_statement(None, text, tag),
-            Some(UtilityStatement::Deallocate { .. }) if !Behavior::GroupedStatements.is_on() => {
-                self.count_statement(None, text, tag)
+            Some(UtilityStatement::Prepare { .. }) => self.record_statement_statistics(None, text, tag),
+            Some(UtilityStatement::Deallocate { .. }) if !Behavior::GroupedStatements.is_enabled() => {
+                self.record_statement_statistics(None, text, tag)
             }
             Some(UtilityStatement::Execute(execute)) => {
                 if let Ok(prepared) = self.find_prepared(execute.name.as_str())
                     && let Some(own) = prepared.statement_text()
                 {
-                    self.count_statement(began, own, tag);
+                    self.record_statement_statistics(began, own, tag);
                 }
             }
-            _ => self.count_statement(began, text, tag),
+            _ => self.record_statement_statistics(began, text, tag),
         }
     }
 
@@ -94,13 +95,13 @@ impl Session {
         self.query_id(text.get(statement.text_range.clone())?)
     }
 
-    pub(crate) fn is_tracking(&self, is_enough: impl FnOnce(&str) -> bool) -> bool {
+    pub(crate) fn is_tracking_statements(&self, is_enough: impl FnOnce(&str) -> bool) -> bool {
         self.instance.statement_statistics.is_some()
             && is_enough(&self.settings.text(Parameter::PgStatStatementsTrack))
     }
 
     /// Adds a statement that has completed with a command tag to the statement statistics.
-    pub(crate) fn count_statement(&self, began: StatementBaseline, text: &str, tag: &str) {
+    pub(crate) fn record_statement_statistics(&self, began: StatementBaseline, text: &str, tag: &str) {
         if began.is_some() || self.instance.call_statistics.is_enabled() {
             let rows = tag.rsplit(' ').next().and_then(|rows| rows.parse().ok());
             self.count_fetch(began, text, rows.unwrap_or(0), true);

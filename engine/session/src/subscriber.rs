@@ -9,7 +9,7 @@ mod worker;
 
 use crate::cluster::in_recovery;
 use crate::functions::{
-    FunctionTable, SrfTable, make_record, project_declared_row, project_declared_rows, rows_from_vec,
+    FunctionTable, SrfTable, make_record, project_declared_columns, project_declared_row, rows_from_vec,
     session_functions, session_srfs,
 };
 use crate::instance::Instance;
@@ -77,11 +77,11 @@ struct SubscriptionStatus {
     last_message: Option<(u64, i64, i64)>,
     /// The last keepalive's LSN and time.
     last_keepalive: Option<(u64, i64)>,
-    apply_errors: i64,
+    apply_error_count: i64,
     copy_errors: i64,
     /// The number of conflicts of each kind, indexed by [`Conflict`].
-    conflicts: [i64; 4],
-    reset_us: Option<i64>,
+    conflict_counts: [i64; 4],
+    stats_reset_us: Option<i64>,
 }
 
 /// The ways in which a replicated change can conflict with the subscriber's rows.
@@ -117,7 +117,7 @@ impl Subscriptions {
     }
 
     /// Waits until the launcher is woken or the retry interval has passed. Returns false if the server is stopping.
-    fn wait(&self, retry: Duration) -> bool {
+    fn wait_for_wakeup(&self, retry: Duration) -> bool {
         let mut state = self.state.lock();
         let patience = if state.status_by_subscription.is_empty() { Duration::MAX } else { retry };
         self.state_changed.wait_while_for(
@@ -144,9 +144,10 @@ impl Instance {
             if let Err(error) = instance.launch_workers() {
                 tracing::warn!(error = error.message(), "workers of subscriptions could not be started");
             }
-            instance.retry_interval()
+            instance.wal_retrieve_retry_interval()
         };
-        let body = move || while instance.upgrade().map(round).is_some_and(|retry| shared.wait(retry)) {};
+        let body =
+            move || while instance.upgrade().map(round).is_some_and(|retry| shared.wait_for_wakeup(retry)) {};
         std::thread::Builder::new().name("subscriptions".into()).spawn(body).map(drop)
     }
 
@@ -163,7 +164,7 @@ impl Instance {
         }
     }
 
-    fn retry_interval(&self) -> Duration {
+    fn wal_retrieve_retry_interval(&self) -> Duration {
         Duration::from_millis(self.settings().int(Parameter::WalRetrieveRetryInterval) as u64)
     }
 
@@ -172,7 +173,7 @@ impl Instance {
         engine.pool().wait_durable(engine.txns().last_commit_lsn())?;
         let rows = crate::login::read_shared_catalogs(self, |catalog| catalog.scan::<PgSubscription>())?;
         let exists = |oid| rows.iter().any(|row| row.oid == oid);
-        engine.txns().retain_origins(|id| is_built_in(id) || exists(id))?;
+        engine.txns().remove_stale_origins(|id| is_built_in(id) || exists(id))?;
         let mut state = self.subscriptions.state.lock();
         state.status_by_subscription.retain(|oid, status| exists(*oid) || status.is_running);
         state.last_errors.retain(|oid, _| exists(*oid));
@@ -209,7 +210,7 @@ impl Instance {
             tracing::warn!(subscription = &*row.subname, error = error.message(), "its worker has failed");
             true
         });
-        let restart_not_before = has_failed.then(|| Instant::now() + self.retry_interval());
+        let restart_not_before = has_failed.then(|| Instant::now() + self.wal_retrieve_retry_interval());
         self.subscriptions.with_status(row.oid, |status| {
             *status = SubscriptionStatus {
                 is_running: false,
@@ -234,7 +235,7 @@ fn timestamp_or_null(at_us: Option<i64>) -> Datum {
 }
 
 /// Whether a function's argument selects this subscription. NULL selects all subscriptions.
-fn is_selected(argument: &Datum, subscription: Oid) -> bool {
+fn argument_selects_subscription(argument: &Datum, subscription: Oid) -> bool {
     !matches!(argument, Datum::Oid(other) if *other != subscription)
 }
 
@@ -268,33 +269,43 @@ fn pg_stat_get_subscription(
     args: &[Datum],
 ) -> PgResult<Rows> {
     let all = lock_launcher_state(instance).status_by_subscription.clone();
-    let rows = all.iter().filter(|(oid, _)| is_selected(&args[0], **oid)).filter_map(|(oid, status)| {
-        Some(make_record([
-            ("subid", OID, Datum::Oid(*oid)),
-            ("relid", OID, Datum::Null),
-            ("pid", INT4, Datum::Int4(status.pid?)),
-            ("leader_pid", INT4, Datum::Null),
-            ("worker_type", TEXT, Datum::text("apply")),
-            ("received_lsn", PG_LSN, status.last_message.map_or(Datum::Null, |(lsn, ..)| Datum::Lsn(lsn))),
-            (
-                "last_msg_send_time",
-                TIMESTAMPTZ,
-                timestamp_or_null(status.last_message.map(|(_, sent_us, _)| sent_us)),
-            ),
-            (
-                "last_msg_receipt_time",
-                TIMESTAMPTZ,
-                timestamp_or_null(status.last_message.map(|(.., received_us)| received_us)),
-            ),
-            ("latest_end_lsn", PG_LSN, status.last_keepalive.map_or(Datum::Null, |(lsn, _)| Datum::Lsn(lsn))),
-            (
-                "latest_end_time",
-                TIMESTAMPTZ,
-                timestamp_or_null(status.last_keepalive.map(|(_, sent_us)| sent_us)),
-            ),
-        ]))
-    });
-    project_declared_rows(env, context, rows.collect())
+    let rows = all.iter().filter(|(oid, _)| argument_selects_subscription(&args[0], **oid)).filter_map(
+        |(oid, status)| {
+            Some(make_record([
+                ("subid", OID, Datum::Oid(*oid)),
+                ("relid", OID, Datum::Null),
+                ("pid", INT4, Datum::Int4(status.pid?)),
+                ("leader_pid", INT4, Datum::Null),
+                ("worker_type", TEXT, Datum::text("apply")),
+                (
+                    "received_lsn",
+                    PG_LSN,
+                    status.last_message.map_or(Datum::Null, |(lsn, ..)| Datum::Lsn(lsn)),
+                ),
+                (
+                    "last_msg_send_time",
+                    TIMESTAMPTZ,
+                    timestamp_or_null(status.last_message.map(|(_, sent_us, _)| sent_us)),
+                ),
+                (
+                    "last_msg_receipt_time",
+                    TIMESTAMPTZ,
+                    timestamp_or_null(status.last_message.map(|(.., received_us)| received_us)),
+                ),
+                (
+                    "latest_end_lsn",
+                    PG_LSN,
+                    status.last_keepalive.map_or(Datum::Null, |(lsn, _)| Datum::Lsn(lsn)),
+                ),
+                (
+                    "latest_end_time",
+                    TIMESTAMPTZ,
+                    timestamp_or_null(status.last_keepalive.map(|(_, sent_us)| sent_us)),
+                ),
+            ]))
+        },
+    );
+    project_declared_columns(env, context, rows.collect())
 }
 
 fn origin_status_rows(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
@@ -321,13 +332,13 @@ fn subscription_statistics(
     args: &[Datum],
 ) -> PgResult<Datum> {
     let status = instance.subscriptions.with_status(args[0].as_oid()?, |status| *status).unwrap_or_default();
-    let count = |conflict: Conflict| Datum::Int8(status.conflicts[conflict as usize]);
+    let count = |conflict: Conflict| Datum::Int8(status.conflict_counts[conflict as usize]);
     project_declared_row(
         env,
         context,
         make_record([
             ("subid", OID, args[0].clone()),
-            ("apply_error_count", INT8, Datum::Int8(status.apply_errors)),
+            ("apply_error_count", INT8, Datum::Int8(status.apply_error_count)),
             ("sync_error_count", INT8, Datum::Int8(status.copy_errors)),
             ("confl_insert_exists", INT8, count(Conflict::InsertExists)),
             ("confl_update_exists", INT8, count(Conflict::UpdateExists)),
@@ -337,7 +348,7 @@ fn subscription_statistics(
             ("confl_update_origin_differs", INT8, Datum::Int8(0)),
             ("confl_delete_origin_differs", INT8, Datum::Int8(0)),
             ("confl_multiple_unique_conflicts", INT8, Datum::Int8(0)),
-            ("stats_reset", TIMESTAMPTZ, timestamp_or_null(status.reset_us)),
+            ("stats_reset", TIMESTAMPTZ, timestamp_or_null(status.stats_reset_us)),
         ]),
     )
 }
@@ -348,12 +359,18 @@ fn reset_subscription_statistics(
     _: &CallContext<'_>,
     args: &[Datum],
 ) -> PgResult<Datum> {
-    for row in env.catalog.scan::<PgSubscription>()?.iter().filter(|row| is_selected(&args[0], row.oid)) {
+    for row in env
+        .catalog
+        .scan::<PgSubscription>()?
+        .iter()
+        .filter(|row| argument_selects_subscription(&args[0], row.oid))
+    {
         let mut state = lock_launcher_state(instance);
         state.last_errors.remove(&row.oid);
         let status = state.status_by_subscription.entry(row.oid).or_default();
-        status.conflicts = Default::default();
-        (status.apply_errors, status.copy_errors, status.reset_us) = (0, 0, Some(timestamp::now_us()));
+        status.conflict_counts = Default::default();
+        (status.apply_error_count, status.copy_errors, status.stats_reset_us) =
+            (0, 0, Some(timestamp::now_us()));
     }
     Ok(Datum::Void)
 }

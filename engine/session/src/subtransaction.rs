@@ -11,7 +11,7 @@ impl Session {
     /// Commits or reverts the settings changed in a transaction or subtransaction, and updates the state derived from
     /// them.
     pub(crate) fn end_settings_level(&self, level: u32, commit: bool) {
-        if self.settings.undo_len() > 0 {
+        if self.settings.undo_stack_len() > 0 {
             self.settings.end_nesting_level(level, commit);
             self.tx().apply_role_settings();
             // Skip this during session cleanup, because it would re-enable the client connection check.
@@ -57,7 +57,7 @@ impl TransactionControl for Session {
         self.foreign_connections.end_subtransaction_level(level, true);
         self.state.transaction_stats.borrow_mut().merge_into_parent(level);
         self.state.triggers.deferred_events.borrow_mut().end_subtransaction(true);
-        self.release_cursors(level - 1);
+        self.reassign_cursors_to_parent_level(level - 1);
         self.tx().move_statements_to_parent(level);
         self.large_objects.borrow_mut().reassign_to_parent(level);
         self.notify_actions.borrow_mut().release_savepoint(level);
@@ -94,7 +94,7 @@ impl TransactionControl for Session {
         self.info.transaction_timestamp_us.set(redoubt_functions::timestamp::now_us());
         self.tx().txn().begin_next_transaction();
         if !chain {
-            self.tx().reset_access_mode();
+            self.tx().reset_read_only_setting();
             let level = self.settings.text(Parameter::DefaultTransactionIsolation).to_string();
             self.tx().txn().set_isolation(isolation_from_name(&level));
             self.settings.set_internal(Parameter::TransactionIsolation, &level);

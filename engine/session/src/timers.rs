@@ -36,7 +36,7 @@ struct TimerState {
 /// A running timer. Dropping it stops it, and clears the interrupt if it has already been raised.
 pub(crate) struct Timer {
     shared: Arc<SharedTimers>,
-    key: (Instant, u64),
+    deadline_and_id: (Instant, u64),
     /// The interrupt that the timer raises, which is cleared if the timer is dropped. `None` if the timer's action
     /// cannot be undone.
     interrupt_to_clear: Option<(Arc<Interrupts>, Interrupt)>,
@@ -83,7 +83,7 @@ impl TimerService {
         if is_first {
             self.0.changed.notify_one();
         }
-        Ok(Timer { shared: self.0.clone(), key, interrupt_to_clear: None })
+        Ok(Timer { shared: self.0.clone(), deadline_and_id: key, interrupt_to_clear: None })
     }
 }
 
@@ -98,7 +98,7 @@ impl Drop for Timer {
     fn drop(&mut self) {
         let mut state = self.shared.state.lock();
         // Interrupts are raised under the lock, so a timer that is no longer pending has already raised its interrupt.
-        if state.pending_timers.remove(&self.key).is_none()
+        if state.pending_timers.remove(&self.deadline_and_id).is_none()
             && let Some((interrupts, interrupt)) = &self.interrupt_to_clear
         {
             interrupts.clear(*interrupt);
@@ -153,7 +153,7 @@ impl Session {
             *timer = None;
         } else if timer.is_none()
             && self.has_client
-            && self.replication.is_none()
+            && self.replication_connection.is_none()
             && self.txn.get().is_some_and(|txn| txn.is_active())
         {
             let end_session = self.registration.interrupt_callback(Interrupt::TransactionTimeout);

@@ -5,7 +5,7 @@ use crate::session::Session;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree::{IsolationLevel, TransactionModes};
 use redoubt_statement::settings::value::{self, Value};
-use redoubt_statement::settings::{Parameter, late_read_write_error};
+use redoubt_statement::settings::{Parameter, read_write_after_query_error};
 use redoubt_statement::transaction::isolation_from_name;
 use redoubt_txn::Isolation;
 use redoubt_version::Leniency;
@@ -34,7 +34,7 @@ impl Session {
             let txn = self.tx().txn();
             if txn.has_taken_snapshot()
                 && (txn.isolation() == Isolation::Serializable
-                    || self.tx().rejects_leniency(Leniency::LateTransactionModes))
+                    || self.tx().strict_mode_rejects(Leniency::LateTransactionModes))
             {
                 let message = "SET TRANSACTION [NOT] DEFERRABLE must be called before any query";
                 return Err(PgError::new(code::ACTIVE_SQL_TRANSACTION, message));
@@ -75,7 +75,7 @@ impl Session {
                 return Err(PgError::new(code::ACTIVE_SQL_TRANSACTION, message));
             }
             if self.tx().txn().has_taken_snapshot() {
-                return Err(late_read_write_error());
+                return Err(read_write_after_query_error());
             }
         }
         self.check_access_mode(read_only)
@@ -91,7 +91,7 @@ impl Session {
         let is_nested = self.state.call_depth.get() > 0 || self.state.is_in_executor.get();
         let is_fixed = is_nested
             || [txn.isolation(), isolation].contains(&Isolation::Serializable)
-            || self.tx().rejects_leniency(Leniency::LateTransactionModes);
+            || self.tx().strict_mode_rejects(Leniency::LateTransactionModes);
         if txn.xid_if_assigned().is_some() || txn.nesting_depth() > 1 || txn.has_taken_snapshot() && is_fixed
         {
             return Err(late_isolation_change_error());

@@ -100,11 +100,11 @@ impl Session {
         if changes_catalog {
             self.instance.subscriptions.wake_launcher();
             // The tables were marked as changed at PREPARE, when their new storage parameters were not yet visible.
-            self.instance.autovacuum.request_full_round();
+            self.instance.autovacuum.examine_all_tables_next_round();
             self.free_dropped_storage();
         }
         if commit && &*self.settings.text(Parameter::SynchronousCommit) == "remote_apply" {
-            self.wait_for_readers(lsn);
+            self.wait_for_readers_to_apply(lsn);
         }
         Ok(tag.into())
     }

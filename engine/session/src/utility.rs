@@ -180,7 +180,7 @@ impl Session {
             UtilityStatement::AlterRole { role, options } => ddl::alter_role(self.tx(), role, options)?,
             UtilityStatement::DropRole { roles, if_exists } => ddl::drop_roles(self.tx(), roles, *if_exists)?,
             UtilityStatement::GrantRole(grant) => ddl::grant_role(self.tx(), grant)?,
-            UtilityStatement::AlterGroup { group, add, members } => {
+            UtilityStatement::AlterGroup { group, is_add: add, members } => {
                 ddl::alter_group(self.tx(), group, *add, members)?
             }
             UtilityStatement::Grant(grant) => ddl::grant(self.tx(), grant)?,
@@ -258,13 +258,15 @@ impl Session {
             UtilityStatement::AlterEnum(alter) => ddl::alter_enum(self.tx(), alter)?,
             UtilityStatement::CreateDomain(create) => ddl::create_domain(self.tx(), create)?,
             UtilityStatement::AlterDomain { name, command } => ddl::alter_domain(self.tx(), name, command)?,
-            UtilityStatement::Rename(rename) if is_type(rename.relation_kind) => {
+            UtilityStatement::Rename(rename) if is_type_or_domain(rename.relation_kind) => {
                 ddl::rename_in_type(self.tx(), rename)?
             }
-            UtilityStatement::AlterOwner { object, target, new_owner } if is_type(*object) => {
+            UtilityStatement::AlterOwner { object, target, new_owner } if is_type_or_domain(*object) => {
                 ddl::alter_type_owner(self.tx(), *object, &target.name, new_owner)?;
             }
-            UtilityStatement::AlterObjectSchema { object, target, new_schema, .. } if is_type(*object) => {
+            UtilityStatement::AlterObjectSchema { object, target, new_schema, .. }
+                if is_type_or_domain(*object) =>
+            {
                 ddl::move_type(self.tx(), *object, &target.name, new_schema)?;
             }
             UtilityStatement::CreateDatabase { name, options } => {
@@ -330,7 +332,9 @@ impl Session {
             UtilityStatement::AlterDatabaseTablespace { name, tablespace } => {
                 ddl::move_database(self.tx(), self, name, tablespace)?;
             }
-            UtilityStatement::NotYet { what } => return Err(PgError::unsupported(what)),
+            UtilityStatement::NotImplemented { statement_name: what } => {
+                return Err(PgError::unsupported(what));
+            }
             other => return Err(PgError::unsupported(other.command_tag())),
         }
         self.end_command(utility.command_tag())
@@ -410,7 +414,7 @@ impl Session {
             }
             TransactionAction::Abort { .. } => {
                 self.abort();
-                self.info.backend.record_acknowledged_lsn(self.info.backend.permanent_change_lsn());
+                self.info.backend.record_acknowledged_lsn(self.info.backend.nontransactional_change_lsn());
             }
             TransactionAction::StartSubtransaction(_) => {
                 self.begin_subtransaction()?;
@@ -482,7 +486,7 @@ impl Session {
                 self.tx().txn_for_snapshot().import_snapshot(name, self.info.database).map_err(|error| {
                     let is_missing = error.code() == code::INVALID_PARAMETER_VALUE
                         && name.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'A'..=b'F' | b'-'));
-                    match is_missing && redoubt_version::Behavior::MissingSnapshotMessage.is_on() {
+                    match is_missing && redoubt_version::Behavior::MissingSnapshotMessage.is_enabled() {
                         true => PgError::new(
                             code::UNDEFINED_OBJECT,
                             format!("snapshot \"{name}\" does not exist"),
@@ -555,7 +559,7 @@ pub(crate) fn is_non_ddl(utility: &UtilityStatement) -> bool {
             | U::Fetch(_) | U::ClosePortal { .. } | U::Lock { .. } | U::Discard(_) | U::Checkpoint
             | U::WaitForLsn { .. }
             | U::AlterSystem(_) | U::Load { .. } | U::Listen { .. } | U::Unlisten { .. } | U::Notify { .. }
-            | U::SetConstraints { .. } | U::Vacuum(_) | U::Cluster { .. } | U::Reindex { .. } | U::NotYet { .. }
+            | U::SetConstraints { .. } | U::Vacuum(_) | U::Cluster { .. } | U::Reindex { .. } | U::NotImplemented { .. }
     )
 }
 
@@ -566,7 +570,7 @@ fn is_function(object: ObjectType) -> bool {
     )
 }
 
-fn is_type(object: ObjectType) -> bool {
+fn is_type_or_domain(object: ObjectType) -> bool {
     matches!(object, ObjectType::Type | ObjectType::Domain)
 }
 

@@ -14,7 +14,7 @@ pub const MAX_NESTING_DEPTH: usize = 1_000;
 
 /// Maximum height of an expression tree. A chain of operators (`1 + 1 + ...`) adds one level per operator; AND, OR, IN
 /// and VALUES lists are flat and do not count.
-pub const MAX_EXPRESSION_HEIGHT: usize = 2_500;
+pub const MAX_EXPRESSION_DEPTH: usize = 2_500;
 
 /// The maximum length of a chain of set operations or joins. It is limited because each operation in the chain adds a
 /// level to the tree.
@@ -36,10 +36,10 @@ pub(crate) struct Cursor<'t> {
     token_index: usize,
     nesting_depth: usize,
     /// The height of the tallest subexpression tree parsed so far within the current expression.
-    pub(crate) expr_height: usize,
+    pub(crate) deepest_subexpr_depth: usize,
     /// The token index range of the most recently counted sequence of opening parentheses. It is cached so that each
     /// sequence is scanned only once.
-    cached_paren_run: Cell<(usize, usize)>,
+    cached_open_paren_range: Cell<(usize, usize)>,
     /// The byte offset and line number from the most recent `line_number_at` call, from which the next call counts.
     cached_line_number: Cell<(usize, u32)>,
     /// The error that stopped the lexer. It is reported when the parser reaches the end of the tokens.
@@ -59,8 +59,8 @@ impl<'t> Cursor<'t> {
             tokens,
             token_index: 0,
             nesting_depth: 0,
-            expr_height: 0,
-            cached_paren_run: Cell::new((0, 0)),
+            deepest_subexpr_depth: 0,
+            cached_open_paren_range: Cell::new((0, 0)),
             cached_line_number: Cell::new((0, 1)),
             lexical_error,
         }
@@ -114,12 +114,12 @@ impl<'t> Cursor<'t> {
     /// parentheses is scanned only once.
     pub(crate) fn count_leading_parens(&self) -> usize {
         let at = self.token_index;
-        let (start, end) = self.cached_paren_run.get();
+        let (start, end) = self.cached_open_paren_range.get();
         if (start..end).contains(&at) {
             return end - at;
         }
         let count = (0..).take_while(|n| *self.peek_nth(*n) == Token::LParen).count();
-        self.cached_paren_run.set((at, at + count));
+        self.cached_open_paren_range.set((at, at + count));
         count
     }
 

@@ -306,7 +306,7 @@ impl Lexer<'_> {
                 return Err(self.error_near_text(start, "trailing junk after parameter"));
             }
             let number = self.text[start..self.pos].to_string();
-            if Behavior::ExtendedNumbers.is_on() && number[1..].parse::<i32>().is_err() {
+            if Behavior::ExtendedNumbers.is_enabled() && number[1..].parse::<i32>().is_err() {
                 return Err(self.error_near_text(start, "parameter number too large"));
             }
             self.push(Token::Placeholder(number), start);
@@ -344,7 +344,7 @@ impl Lexer<'_> {
         let is_digit = |byte: u8| char::from(byte).is_digit(radix);
         while is_digit(self.peek(0)) {
             self.pos += 1;
-            if self.peek(0) == b'_' && is_digit(self.peek(1)) && Behavior::ExtendedNumbers.is_on() {
+            if self.peek(0) == b'_' && is_digit(self.peek(1)) && Behavior::ExtendedNumbers.is_enabled() {
                 self.pos += 1;
             }
         }
@@ -371,7 +371,7 @@ impl Lexer<'_> {
     }
 
     fn lex_number(&mut self, start: usize) -> PgResult<()> {
-        if self.peek(0) == b'0' && Behavior::ExtendedNumbers.is_on() {
+        if self.peek(0) == b'0' && Behavior::ExtendedNumbers.is_enabled() {
             match self.peek(1) {
                 b'x' | b'X' => return self.lex_prefixed_integer(start, 16, "hexadecimal"),
                 b'o' | b'O' => return self.lex_prefixed_integer(start, 8, "octal"),

@@ -17,7 +17,7 @@ mod parameterize;
 mod tag;
 mod utility;
 
-pub use cursor::{MAX_EXPRESSION_HEIGHT, MAX_NESTING_DEPTH, MAX_QUERY_CHAIN_LENGTH, stack_depth_error};
+pub use cursor::{MAX_EXPRESSION_DEPTH, MAX_NESTING_DEPTH, MAX_QUERY_CHAIN_LENGTH, stack_depth_error};
 pub use hint_comment::HintComment;
 pub use normalise::{LiteralKind, LiteralToken, NormalisedStatement, normalise};
 pub use parameterize::{LiteralParam, parameterize_literals};
@@ -82,7 +82,7 @@ pub fn parse_stored_query(text: &str) -> PgResult<tree::DmlStatement> {
 /// tree, which is trusted without validation.
 pub fn parse_expression(text: &str) -> PgResult<tree::Expr> {
     if is_stored_tree(text) {
-        let stored = tree::StoredExpr { text: text.into(), copied_from: None, column_name: None };
+        let stored = tree::StoredExpr { text: text.into(), source_table_oid: None, column_name: None };
         return Ok(tree::Expr::Stored(Box::new(stored)));
     }
     let mut cursor = Cursor::new(text);

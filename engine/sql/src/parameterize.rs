@@ -28,7 +28,7 @@ pub fn parameterize_literals(statement: &mut DmlStatement, literals: &[LiteralTo
 /// The kinds of literal that may become parameters in a given context. A subquery does not inherit this choice from its
 /// context.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum ReplaceableLiterals {
+enum ParameterizableLiterals {
     Nothing,
     Numbers,
     /// Both numbers and strings may be replaced with parameters. Used where the context determines exactly one type for
@@ -47,8 +47,10 @@ impl Parameterizer<'_> {
             DmlStatement::Select(query) => self.visit_query(query),
             DmlStatement::Insert(insert) => {
                 match &mut insert.source {
-                    Some(Query { body: QueryBody::Values { rows, .. }, .. }) => self
-                        .visit_expr_list(rows.iter_mut().flatten(), ReplaceableLiterals::NumbersAndStrings),
+                    Some(Query { body: QueryBody::Values { rows, .. }, .. }) => self.visit_expr_list(
+                        rows.iter_mut().flatten(),
+                        ParameterizableLiterals::NumbersAndStrings,
+                    ),
                     Some(query) => self.visit_query(query),
                     None => {}
                 }
@@ -70,7 +72,7 @@ impl Parameterizer<'_> {
 
     fn visit_assignments(&mut self, set: &mut [Assignment]) {
         for Assignment::Single { value, .. } | Assignment::Multiple { source: value, .. } in set {
-            self.visit_expr(value, ReplaceableLiterals::NumbersAndStrings);
+            self.visit_expr(value, ParameterizableLiterals::NumbersAndStrings);
         }
     }
 
@@ -91,7 +93,7 @@ impl Parameterizer<'_> {
                 if !may_be_repeated {
                     self.visit_expr_list(
                         select.targets.iter_mut().map(|target| &mut target.expr),
-                        ReplaceableLiterals::Nothing,
+                        ParameterizableLiterals::Nothing,
                     );
                 }
                 self.visit_sources_and_where(&mut select.from, &mut select.where_clause);
@@ -104,13 +106,13 @@ impl Parameterizer<'_> {
         }
         self.visit_expr_list(
             query.limit.count.iter_mut().chain(&mut query.limit.offset),
-            ReplaceableLiterals::Numbers,
+            ParameterizableLiterals::Numbers,
         );
     }
 
     fn visit_sources_and_where(&mut self, from: &mut [TableRef], where_clause: &mut Option<Expr>) {
         from.iter_mut().for_each(|table| self.visit_table(table));
-        self.visit_conditions(where_clause, ReplaceableLiterals::Numbers);
+        self.visit_conditions(where_clause, ParameterizableLiterals::Numbers);
     }
 
     fn visit_table(&mut self, table: &mut TableRef) {
@@ -119,7 +121,7 @@ impl Parameterizer<'_> {
             TableRef::Join(join) => {
                 self.visit_table(&mut join.left);
                 self.visit_table(&mut join.right);
-                self.visit_expr_list(&mut join.on, ReplaceableLiterals::Nothing);
+                self.visit_expr_list(&mut join.on, ParameterizableLiterals::Nothing);
             }
             TableRef::Relation { .. } | TableRef::Function(_) => {}
         }
@@ -131,7 +133,7 @@ impl Parameterizer<'_> {
     fn visit_conditions<'e>(
         &mut self,
         exprs: impl IntoIterator<Item = &'e mut Expr>,
-        mode: ReplaceableLiterals,
+        mode: ParameterizableLiterals,
     ) {
         self.visit_expr_list(exprs.into_iter().filter(|expr| !is_constant(expr)), mode);
     }
@@ -139,23 +141,26 @@ impl Parameterizer<'_> {
     fn visit_expr_list<'e>(
         &mut self,
         exprs: impl IntoIterator<Item = &'e mut Expr>,
-        mode: ReplaceableLiterals,
+        mode: ParameterizableLiterals,
     ) {
         for expr in exprs {
             self.visit_expr(expr, mode);
         }
     }
 
-    fn visit_expr(&mut self, expr: &mut Expr, mode: ReplaceableLiterals) {
-        let numbers = mode.min(ReplaceableLiterals::Numbers);
-        let compared =
-            if mode == ReplaceableLiterals::Nothing { mode } else { ReplaceableLiterals::NumbersAndStrings };
+    fn visit_expr(&mut self, expr: &mut Expr, mode: ParameterizableLiterals) {
+        let numbers = mode.min(ParameterizableLiterals::Numbers);
+        let compared = if mode == ParameterizableLiterals::Nothing {
+            mode
+        } else {
+            ParameterizableLiterals::NumbersAndStrings
+        };
         match expr {
             Expr::Literal { value, pos } => {
                 let least = if matches!(value, Literal::String(_)) {
-                    ReplaceableLiterals::NumbersAndStrings
+                    ParameterizableLiterals::NumbersAndStrings
                 } else {
-                    ReplaceableLiterals::Numbers
+                    ParameterizableLiterals::Numbers
                 };
                 if mode >= least
                     && let Some(param) = self.find_literal_token(value, *pos)
@@ -187,7 +192,7 @@ impl Parameterizer<'_> {
             }
             Expr::ScalarArrayOp(op) => {
                 self.visit_expr(&mut op.left, numbers);
-                self.visit_expr(&mut op.right, ReplaceableLiterals::Nothing);
+                self.visit_expr(&mut op.right, ParameterizableLiterals::Nothing);
             }
             Expr::Cast { arg, type_name, .. } if type_name.interval_typmod.is_none() => {
                 self.visit_expr(arg, mode)
@@ -205,11 +210,11 @@ impl Parameterizer<'_> {
             }
             Expr::SubLink(link) => self.visit_query(&mut link.query),
             Expr::Coalesce { args, .. } | Expr::MinMax { args, .. } => {
-                self.visit_expr_list(args, ReplaceableLiterals::Nothing)
+                self.visit_expr_list(args, ParameterizableLiterals::Nothing)
             }
             Expr::Call(call) => self.visit_expr_list(
                 call.args.iter_mut().map(|arg| &mut arg.value),
-                ReplaceableLiterals::Nothing,
+                ParameterizableLiterals::Nothing,
             ),
             _ => {}
         }

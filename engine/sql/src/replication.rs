@@ -37,7 +37,7 @@ pub fn parse(text: &str) -> PgResult<Option<Command>> {
             plugin: parse_identifier(&mut c)?,
             options: parse_slot_options(&mut c)?,
         }
-    } else if Behavior::FailoverSlots.is_on() && c.eat("alter_replication_slot") {
+    } else if Behavior::FailoverSlots.is_enabled() && c.eat("alter_replication_slot") {
         Command::AlterSlot { name: parse_identifier(&mut c)?, options: parse_options(&mut c)? }
     } else if c.eat("drop_replication_slot") {
         Command::DropSlot { name: parse_identifier(&mut c)?, wait: c.eat("wait") }

@@ -144,7 +144,7 @@ impl UtilityStatement {
             U::AlterExtension { .. } => "ALTER EXTENSION",
             U::CreateExtension { .. } => "CREATE EXTENSION",
             U::Object(statement) => return statement.command_tag(),
-            U::NotYet { what } => what,
+            U::NotImplemented { statement_name: what } => what,
         };
         fixed.into()
     }

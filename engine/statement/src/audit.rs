@@ -37,12 +37,12 @@ pub(crate) struct AuditState {
 impl AuditState {
     /// Returns the last audit statement ID, so that numbering continues when the session moves to another instance. The
     /// rest of the audit state does not outlive a statement.
-    pub(crate) fn export_for_move(&self) -> u64 {
+    pub(crate) fn export_for_session_move(&self) -> u64 {
         let AuditState { statement_id, stack: _, frame_counter: _, substatement_count: _ } = self;
         *statement_id
     }
 
-    pub(crate) fn restore_moved(&mut self, statement_id: u64) {
+    pub(crate) fn restore_after_session_move(&mut self, statement_id: u64) {
         self.statement_id = statement_id;
     }
 }
@@ -60,7 +60,7 @@ struct AuditFrame {
     /// The audit class of the statement, if it is a utility statement.
     class: Option<AuditClass>,
     /// Whether the statement is a COPY of a table, whose audit entries are produced from its plan.
-    copies_table: bool,
+    is_copy_of_table: bool,
     /// The entries to log when the statement ends.
     pending_entries: Vec<AuditEntry>,
     /// The functions whose calls have been logged.
@@ -136,7 +136,11 @@ impl<'s> Transaction<'s> {
         text: Option<&str>,
         bound: BoundParams<'_>,
     ) -> PgResult<AuditedPlan<'s>> {
-        if self.is_audited() { self.push_plan_frame(plan, text, bound) } else { Ok(AuditedPlan(None)) }
+        if self.is_audited() {
+            self.push_audit_frame_for_plan(plan, text, bound)
+        } else {
+            Ok(AuditedPlan(None))
+        }
     }
 
     /// Audits a plan that a foreign key action is about to run. Foreign key checks are not audited, since most of them
@@ -144,7 +148,8 @@ impl<'s> Transaction<'s> {
     #[inline]
     pub(crate) fn audit_foreign_key_action(self, plan: &Plan, text: &str, types: &[Oid]) -> PgResult<()> {
         if self.is_audited() && plan.command != CommandType::Select {
-            self.push_plan_frame(plan, Some(text), BoundParams::from_numbered(types, &[]))?.finish(0);
+            self.push_audit_frame_for_plan(plan, Some(text), BoundParams::from_numbered(types, &[]))?
+                .finish(0);
         }
         Ok(())
     }
@@ -195,7 +200,7 @@ impl<'s> Transaction<'s> {
     }
 
     #[cold]
-    fn push_plan_frame(
+    fn push_audit_frame_for_plan(
         self,
         plan: &Plan,
         text: Option<&str>,
@@ -205,14 +210,14 @@ impl<'s> Transaction<'s> {
             || self.logs_class(AuditClass::Write)
             || !self.settings.text(Parameter::PgauditRole).is_empty();
         let entries = if may_log {
-            relations::plan_audit_entries(&StatementScope::latest(self)?, plan)?
+            relations::plan_audit_entries(&StatementScope::with_latest_snapshot(self)?, plan)?
         } else {
             Vec::new()
         };
-        let mut frame = self.new_frame(text, bound);
+        let mut frame = self.new_audit_frame(text, bound);
         let id = frame.id;
         frame.pending_entries = entries;
-        if text.is_none() && self.audit_state().stack.last().is_some_and(|outer| outer.copies_table) {
+        if text.is_none() && self.audit_state().stack.last().is_some_and(|outer| outer.is_copy_of_table) {
             let whole = frame.pending_entries.iter_mut().filter(|entry| entry.object_name.is_empty());
             whole.for_each(|entry| entry.command = "COPY".into());
         }
@@ -232,13 +237,13 @@ impl<'s> Transaction<'s> {
     ) -> AuditFrameId {
         let (class, tag) = (AuditClass::for_utility(utility), utility.command_tag());
         let text = redact_password(&tag, text);
-        let mut frame = self.new_frame(Some(&*text).filter(|text| !text.is_empty()), bound);
+        let mut frame = self.new_audit_frame(Some(&*text).filter(|text| !text.is_empty()), bound);
         let id = frame.id;
         frame.class = Some(class);
         if let UtilityStatement::Copy(copy) = utility {
-            frame.copies_table = matches!(copy.source, CopySource::Relation { .. });
+            frame.is_copy_of_table = matches!(copy.source, CopySource::Relation { .. });
         }
-        if !frame.copies_table {
+        if !frame.is_copy_of_table {
             frame.pending_entries.push(AuditEntry::new(class, &tag));
         }
         self.audit_state().stack.push(frame);
@@ -259,10 +264,10 @@ impl<'s> Transaction<'s> {
             Some(caller) => caller.logged_functions.push(function.oid),
             None => {}
         }
-        let object_name = StatementScope::latest(self)?
+        let object_name = StatementScope::with_latest_snapshot(self)?
             .catalog()
             .quote_in_schema(Some(function.pronamespace), &function.proname)?;
-        let mut frame = self.new_frame(None, BoundParams::default());
+        let mut frame = self.new_audit_frame(None, BoundParams::default());
         let id = frame.id;
         frame.pending_entries.push(AuditEntry {
             object_type: "FUNCTION".into(),
@@ -282,7 +287,7 @@ impl<'s> Transaction<'s> {
         class.is_included_in(&self.settings.text(Parameter::PgauditLog)) == Some(true)
     }
 
-    fn new_frame(self, text: Option<&str>, bound: BoundParams<'_>) -> AuditFrame {
+    fn new_audit_frame(self, text: Option<&str>, bound: BoundParams<'_>) -> AuditFrame {
         let parameters = match bound.values {
             [] if bound.types.is_empty() => "<none>".into(),
             [] => NOT_LOGGED_PLACEHOLDER.into(),
@@ -299,7 +304,7 @@ impl<'s> Transaction<'s> {
             parameters,
             substatement_id: None,
             class: None,
-            copies_table: false,
+            is_copy_of_table: false,
             pending_entries: Vec::new(),
             logged_functions: Vec::new(),
         }
@@ -308,7 +313,7 @@ impl<'s> Transaction<'s> {
     fn format_parameter_list(self, bound: BoundParams<'_>) -> PgResult<String> {
         self.ensure_transaction()?;
         let (scope, max_bytes) = (
-            StatementScope::latest(self)?,
+            StatementScope::with_latest_snapshot(self)?,
             self.settings.int(Parameter::PgauditLogParameterMaxSize) as usize,
         );
         let mut fields = Vec::new();

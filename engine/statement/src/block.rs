@@ -74,7 +74,7 @@ pub enum TransactionAction {
 
 /// The result of a control statement.
 #[derive(Debug)]
-pub struct ControlOutcome {
+pub struct TransactionControlOutcome {
     /// The action to perform on the transaction.
     pub action: TransactionAction,
     /// A warning to send to the client.
@@ -191,7 +191,10 @@ impl TransactionBlock {
     }
 
     /// Applies a transaction control statement to the state, and returns the resulting action.
-    pub fn apply_control_statement(&mut self, control: ControlStatement<'_>) -> PgResult<ControlOutcome> {
+    pub fn apply_control_statement(
+        &mut self,
+        control: ControlStatement<'_>,
+    ) -> PgResult<TransactionControlOutcome> {
         match control {
             ControlStatement::Begin { is_start_transaction } => {
                 self.begin(if is_start_transaction { "START TRANSACTION" } else { "BEGIN" })
@@ -224,17 +227,21 @@ impl TransactionBlock {
         }
     }
 
-    fn begin(&mut self, tag: &'static str) -> PgResult<ControlOutcome> {
+    fn begin(&mut self, tag: &'static str) -> PgResult<TransactionControlOutcome> {
         self.check_not_failed()?;
         if self.state == BlockState::InProgress {
             let warning = warning(code::ACTIVE_SQL_TRANSACTION, "there is already a transaction in progress");
-            return Ok(ControlOutcome { action: TransactionAction::Nothing, warning: Some(warning), tag });
+            return Ok(TransactionControlOutcome {
+                action: TransactionAction::Nothing,
+                warning: Some(warning),
+                tag,
+            });
         }
         self.state = BlockState::InProgress;
         Ok(outcome_without_warning(TransactionAction::Start, tag))
     }
 
-    fn end_block(&mut self, commit: bool, chain: bool) -> PgResult<ControlOutcome> {
+    fn end_block(&mut self, commit: bool, chain: bool) -> PgResult<TransactionControlOutcome> {
         let tag = if commit { "COMMIT" } else { "ROLLBACK" };
         let in_block = matches!(self.state, BlockState::InProgress | BlockState::Failed);
         if chain && !in_block {
@@ -252,7 +259,7 @@ impl TransactionBlock {
         let warning = (!in_block)
             .then(|| warning(code::NO_ACTIVE_SQL_TRANSACTION, "there is no transaction in progress"));
         let tag = if commit && commits { "COMMIT" } else { "ROLLBACK" };
-        Ok(ControlOutcome { action, warning, tag })
+        Ok(TransactionControlOutcome { action, warning, tag })
     }
 
     fn require_block(&self, statement: &str) -> PgResult<()> {
@@ -273,8 +280,8 @@ impl TransactionBlock {
     }
 }
 
-fn outcome_without_warning(action: TransactionAction, tag: &'static str) -> ControlOutcome {
-    ControlOutcome { action, warning: None, tag }
+fn outcome_without_warning(action: TransactionAction, tag: &'static str) -> TransactionControlOutcome {
+    TransactionControlOutcome { action, warning: None, tag }
 }
 
 fn warning(code: redoubt_error::SqlState, message: &str) -> PgError {
@@ -308,7 +315,7 @@ mod tests {
                 }
             };
             let line = match block.apply_control_statement(control) {
-                Ok(ControlOutcome { action, warning, tag }) => {
+                Ok(TransactionControlOutcome { action, warning, tag }) => {
                     let warning = warning.map(|w| format!(" ({})", w.message())).unwrap_or_default();
                     format!("{tag} {action:?}{warning} {}", block.status_byte() as char)
                 }

@@ -14,7 +14,7 @@ use crate::settings::{Parameter, zone_by_name};
 use parking_lot::Mutex;
 use redoubt_analyze::query::Query;
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement, visit};
-use redoubt_catalog::Dependencies;
+use redoubt_catalog::CatalogDependencies;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::locale::{Locale, Locales};
 use redoubt_functions::{
@@ -31,14 +31,14 @@ pub struct CachedAnalysis {
     last_analysis: Mutex<Option<Arc<AnalyzedStatement>>>,
     /// The format settings to use for the first analysis of a statement whose session moved here from another instance.
     /// They are kept because the session's own settings may have changed by the time of that analysis.
-    formats_before_move: Option<Arc<FormatSettings>>,
+    pre_move_format_settings: Option<Arc<FormatSettings>>,
 }
 
 struct AnalyzedStatement {
-    catalog_dependencies: Option<Dependencies>,
+    catalog_dependencies: Option<CatalogDependencies>,
     search_path: Vec<Oid>,
     /// Whether `session_replication_role` was `replica` during analysis, which determines the rewrite rules that apply.
-    has_replica_role: bool,
+    is_replication_role_replica: bool,
     is_strict_mode: bool,
     /// The role whose USAGE privilege on the referenced schemas was checked.
     role: Oid,
@@ -109,7 +109,7 @@ impl CachedAnalysis {
             0.0,
             || Ok(query()),
         )?;
-        analyzed.is_role_specific.store(planned.only_for_user.is_some(), Ordering::Relaxed);
+        analyzed.is_role_specific.store(planned.valid_only_for_user.is_some(), Ordering::Relaxed);
         Ok(planned)
     }
 
@@ -122,15 +122,18 @@ impl CachedAnalysis {
     pub fn evict_query_tree(&mut self) {
         let Some(kept) = self.last_analysis.get_mut().as_mut().and_then(Arc::get_mut) else { return };
         if kept.params.is_some() && kept.query.take().is_some() {
-            kept.catalog_dependencies.iter_mut().for_each(Dependencies::intern);
+            kept.catalog_dependencies.iter_mut().for_each(CatalogDependencies::intern);
         }
     }
 
     /// Returns the time and settings under which the statement's constants, such as `'now'`, were last evaluated, so
     /// that another instance can reproduce them when the session moves there. Returns `None` if a new analysis under
     /// the `current` formats would give the constants the same values.
-    pub fn constant_settings_for_move(&self, current: &FormatSettings) -> Option<ConstantEvaluationSettings> {
-        let CachedAnalysis { last_analysis, formats_before_move } = self;
+    pub fn constant_settings_for_session_move(
+        &self,
+        current: &FormatSettings,
+    ) -> Option<ConstantEvaluationSettings> {
+        let CachedAnalysis { last_analysis, pre_move_format_settings: formats_before_move } = self;
         let last = last_analysis.lock().clone();
         let context = match &last {
             Some(kept) => {
@@ -151,7 +154,7 @@ impl CachedAnalysis {
     /// Creates the cache for a statement whose session moved here from another instance. The statement is analyzed on
     /// first use, with these format settings.
     pub fn for_moved_statement(formats: Arc<FormatSettings>) -> Self {
-        Self { last_analysis: Mutex::default(), formats_before_move: Some(formats) }
+        Self { last_analysis: Mutex::default(), pre_move_format_settings: Some(formats) }
     }
 
     /// Analyzes a prepared statement whose session moved here from another instance. Its constants are evaluated with
@@ -208,7 +211,7 @@ impl CachedAnalysis {
             return Ok(kept.clone());
         }
         if let Some(formats) =
-            self.formats_before_move.as_ref().filter(|_| self.last_analysis.lock().is_none())
+            self.pre_move_format_settings.as_ref().filter(|_| self.last_analysis.lock().is_none())
         {
             let env = StatementEnv { formats: Some(formats.clone()), ..scope.env() };
             return self.analyze_in_env(scope, &env, formats.clone(), statement, params);
@@ -236,7 +239,7 @@ impl CachedAnalysis {
         let analyzed = AnalyzedStatement {
             catalog_dependencies: recording.finish(),
             search_path: scope.search_path.clone(),
-            has_replica_role: has_replica_role(scope),
+            is_replication_role_replica: is_replication_role_replica(scope),
             is_strict_mode: scope.tx.settings.bool(Parameter::Strict),
             role: scope.session_info().user_oid(),
             is_role_specific: AtomicBool::new(true),
@@ -253,14 +256,14 @@ impl CachedAnalysis {
 impl AnalyzedStatement {
     fn is_valid(&self, scope: &StatementScope<'_>) -> bool {
         let is_strict = scope.tx.settings.bool(Parameter::Strict);
-        (&self.search_path, self.has_replica_role, self.is_strict_mode)
-            == (&scope.search_path, has_replica_role(scope), is_strict)
+        (&self.search_path, self.is_replication_role_replica, self.is_strict_mode)
+            == (&scope.search_path, is_replication_role_replica(scope), is_strict)
             && (self.role == scope.session_info().user_oid()
                 || !self.is_role_specific.load(Ordering::Relaxed))
             && self
                 .catalog_dependencies
                 .as_ref()
-                .is_some_and(|catalogs| scope.catalog().reuse_if_valid(catalogs))
+                .is_some_and(|catalogs| scope.catalog().validate_and_record_dependencies(catalogs))
     }
 
     /// Returns the query tree, rebuilding it if it was evicted. The analysis must still be valid.
@@ -279,6 +282,6 @@ impl AnalyzedStatement {
     }
 }
 
-fn has_replica_role(scope: &StatementScope<'_>) -> bool {
+fn is_replication_role_replica(scope: &StatementScope<'_>) -> bool {
     &*scope.tx.settings.text(Parameter::SessionReplicationRole) == "replica"
 }

@@ -55,7 +55,7 @@ impl Client for CapturedOutput {
             .ok_or_else(|| PgError::internal("a function has no client to copy from"))
     }
 
-    fn read_copy(&mut self, data: &mut Vec<u8>) -> PgResult<CopyReadResult> {
+    fn read_copy_data(&mut self, data: &mut Vec<u8>) -> PgResult<CopyReadResult> {
         let Some(piece) = self.copy_source.as_mut().map_or(Ok(None), |next| next())? else {
             return Ok(CopyReadResult::Done);
         };

@@ -8,7 +8,7 @@ use redoubt_catalog::rows::{CatalogRow, PgCast, PgClass, PgDatabase, PgEnum, PgI
 use redoubt_catalog::{Relation, SystemCatalog, WriteStore};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
-use redoubt_plan::node::Permission;
+use redoubt_plan::node::RequiredPrivileges;
 use redoubt_version::is_built_in;
 
 const UPDATABLE_CATALOG_COLUMNS: &[(&str, &[&str])] = &[
@@ -25,7 +25,7 @@ const UPDATABLE_CATALOG_COLUMNS: &[(&str, &[&str])] = &[
 ];
 
 /// Whether a statement makes only permitted changes to a catalog.
-pub(crate) fn is_catalog_edit_allowed(catalog: &Relation, permission: &Permission) -> bool {
+pub(crate) fn is_catalog_edit_allowed(catalog: &Relation, permission: &RequiredPrivileges) -> bool {
     let wanted = Privileges(permission.perms.0);
     let Some((name, columns)) = UPDATABLE_CATALOG_COLUMNS.iter().find(|(name, _)| *name == &*catalog.name)
     else {
@@ -104,7 +104,7 @@ impl StatementScope<'_> {
     /// the labels of a type in use cannot be reordered.
     fn check_enum_unused(&self, enum_type: ObjectAddress) -> PgResult<()> {
         self.store().lock_for_drop(enum_type)?;
-        let scope = StatementScope::latest(self.tx)?;
+        let scope = StatementScope::with_latest_snapshot(self.tx)?;
         let ddl = Ddl::new(scope.store(), &scope.search_path);
         for row in ddl.find_dependents(enum_type)? {
             let user = ObjectAddress { class: row.classid, object: row.objid, sub_id: row.objsubid };

@@ -4,7 +4,7 @@ mod details;
 pub mod format;
 
 use crate::scope::StatementScope;
-use crate::stored_text::canonical_env;
+use crate::stored_text::canonical_output_env;
 use crate::transaction::Transaction;
 use format::{
     ChangeEncoding, Column, Description, Membership, Message, RowChange, Table, Truncation, UserType,
@@ -14,7 +14,7 @@ use redoubt_catalog::{CatalogState, Relation};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Env, Oid, builtin_type, io};
 use redoubt_page::Lsn;
-use redoubt_txn::{CommandId, SubId, Xid};
+use redoubt_txn::{CommandId, SubTransactionId, Xid};
 use rustc_hash::FxHashMap;
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -23,19 +23,19 @@ use std::sync::Arc;
 #[derive(Default)]
 pub(crate) struct TableDescriptionCache {
     /// The transaction, subtransaction and command during which the other fields were last checked to be up to date.
-    validated_for_command: Option<(Xid, SubId, CommandId)>,
+    validated_for_command: Option<(Xid, SubTransactionId, CommandId)>,
     has_replication_slot: bool,
     needs_column_details: bool,
     /// Whether any replication slot's plugin outputs materialized views (`pgoutput` does not). If none does, the rows
     /// of materialized views are not logged, so that a large REFRESH cannot put the slots at risk.
-    needs_materialized_views: bool,
+    logs_materialized_views: bool,
     catalog_state: Option<CatalogState>,
     /// Each table's description, with the transaction that last wrote it to the change log. `None` for a table that is
     /// not replicated.
-    tables: FxHashMap<Oid, Option<(Arc<EncodedDescription>, Xid)>>,
+    tables: FxHashMap<Oid, Option<(Arc<EncodedTableDescription>, Xid)>>,
 }
 
-struct EncodedDescription {
+struct EncodedTableDescription {
     bytes: Vec<u8>,
     table: Table,
     /// The position of each described column in a row.
@@ -50,7 +50,9 @@ impl StatementScope<'_> {
             let value = |(column, at): (&Column, &usize)| match &row[*at] {
                 _ if only_key && !column.is_key => Ok(Datum::Null),
                 value if value.is_null() || column.user_type.is_none() => Ok(value.clone()),
-                value => io::output_string(value, column.type_oid, &canonical_env(self)).map(Datum::text),
+                value => {
+                    io::output_string(value, column.type_oid, &canonical_output_env(self)).map(Datum::text)
+                }
             };
             described.table.columns.iter().zip(&described.column_positions).map(value).collect()
         };
@@ -82,7 +84,7 @@ impl StatementScope<'_> {
         oid: Oid,
         needs_details: bool,
         needs_views: bool,
-    ) -> PgResult<Option<EncodedDescription>> {
+    ) -> PgResult<Option<EncodedTableDescription>> {
         let (catalog, relation) = (self.catalog(), self.relation(oid)?);
         let is_logged = if relation.kind == 'm' { needs_views } else { relation.class.is_publishable() };
         if !is_logged {
@@ -129,11 +131,11 @@ impl StatementScope<'_> {
         description.tables.sort_by_key(|table| above.iter().position(|oid| *oid == table.oid));
         let column_positions =
             (0..relation.desc.len()).filter(|at| !relation.desc.attrs[*at].dropped).collect();
-        let mut bytes = encode_change(kind::DESCRIPTION, &description)?;
+        let mut bytes = encode_change(kind::TABLE_DESCRIPTION_KIND, &description)?;
         if needs_details {
             self.column_details(&relation)?.write(&mut bytes)?;
         }
-        Ok(Some(EncodedDescription { bytes, table, column_positions }))
+        Ok(Some(EncodedTableDescription { bytes, table, column_positions }))
     }
 
     fn describe_table_for_log(&self, table: &Relation) -> PgResult<Table> {
@@ -198,9 +200,9 @@ impl Transaction<'_> {
             return txn
                 .manager()
                 .log_non_transactional_change(database, &self.with_replication_origin(&bytes)?)
-                .inspect(|lsn| self.session_info.backend.record_permanent_change(*lsn));
+                .inspect(|lsn| self.session_info.backend.record_nontransactional_change(*lsn));
         }
-        txn.manager().advance_change_lsn()?;
+        txn.manager().log_empty_change_record()?;
         self.log_change(&bytes)
     }
 
@@ -226,7 +228,7 @@ impl Transaction<'_> {
 
     /// Ensures that the transaction has logged the table's description, and returns it. Returns `None` if the table's
     /// changes are not logged.
-    fn log_table_description(self, table: Oid) -> PgResult<Option<Arc<EncodedDescription>>> {
+    fn log_table_description(self, table: Oid) -> PgResult<Option<Arc<EncodedTableDescription>>> {
         let txn = self.txn();
         let Some(top) = txn.top_xid().filter(|_| txn.logs_changes()) else { return Ok(None) };
         let known = &mut *self.state.table_descriptions.borrow_mut();
@@ -240,10 +242,9 @@ impl Transaction<'_> {
                 };
                 let needs_details = has_plugin(format::WAL2JSON_PLUGIN);
                 let needs_views = needs_details || has_plugin(format::TEST_DECODING_PLUGIN);
-                if (known.needs_column_details, known.needs_materialized_views)
-                    != (needs_details, needs_views)
+                if (known.needs_column_details, known.logs_materialized_views) != (needs_details, needs_views)
                 {
-                    (known.needs_column_details, known.needs_materialized_views) =
+                    (known.needs_column_details, known.logs_materialized_views) =
                         (needs_details, needs_views);
                     known.tables.clear();
                 }
@@ -251,7 +252,7 @@ impl Transaction<'_> {
             // Use the latest catalogs. The statement's own view may predate a slot that did not wait for it, and that
             // slot's publication.
             let catalogs = if known.has_replication_slot {
-                StatementScope::latest(self)?.catalog().state()
+                StatementScope::with_latest_snapshot(self)?.catalog().state()
             } else {
                 None
             };
@@ -261,10 +262,10 @@ impl Transaction<'_> {
             (known.validated_for_command, known.catalog_state) = (now, catalogs);
         }
         if known.has_replication_slot && !known.tables.contains_key(&table) {
-            let described = StatementScope::latest(self)?.build_description(
+            let described = StatementScope::with_latest_snapshot(self)?.build_description(
                 table,
                 known.needs_column_details,
-                known.needs_materialized_views,
+                known.logs_materialized_views,
             )?;
             known.tables.insert(table, described.map(|described| (Arc::new(described), Xid::INVALID)));
         }

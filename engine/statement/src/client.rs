@@ -59,7 +59,7 @@ pub trait Client {
     fn row_description(&mut self, columns: &[OutputColumn]);
     /// Like [`Client::row_description`], for the columns of a plan or prepared statement, which are likely to be sent
     /// again.
-    fn cacheable_row_description(&mut self, columns: &std::sync::Arc<[OutputColumn]>) {
+    fn send_reusable_row_description(&mut self, columns: &std::sync::Arc<[OutputColumn]>) {
         self.row_description(columns);
     }
     /// Sends one row. Fails if a type's output function fails or the connection is lost.
@@ -98,7 +98,7 @@ pub trait Client {
     fn copy_in(&mut self, format: Format, columns: usize) -> PgResult<()>;
     /// Waits for COPY data, marking the session as blocked, and appends what has arrived to `data`. An error means that
     /// the connection is lost.
-    fn read_copy(&mut self, data: &mut Vec<u8>) -> PgResult<CopyReadResult>;
+    fn read_copy_data(&mut self, data: &mut Vec<u8>) -> PgResult<CopyReadResult>;
     /// Announces that COPY data with this many columns follows.
     fn copy_out(&mut self, format: Format, columns: usize);
     /// Switches to bidirectional COPY. A client that accepts no data for `timeout` is treated as disconnected.
@@ -107,12 +107,16 @@ pub trait Client {
     }
     /// Sends the buffered output, then waits for COPY data from the client and appends it to `data`. Returns
     /// `Interrupted` if the timeout expires first.
-    fn flush_and_read_copy(&mut self, data: &mut Vec<u8>, _timeout: Duration) -> PgResult<CopyReadResult> {
-        self.read_copy(data)
+    fn flush_and_read_copy_data(
+        &mut self,
+        data: &mut Vec<u8>,
+        _timeout: Duration,
+    ) -> PgResult<CopyReadResult> {
+        self.read_copy_data(data)
     }
     /// Appends any COPY data that has already arrived to `data`. This neither sends nor waits, so it also works after a
     /// send has failed.
-    fn read_buffered_copy(&mut self, _data: &mut Vec<u8>) {}
+    fn read_buffered_copy_data(&mut self, _data: &mut Vec<u8>) {}
     /// Sends a chunk of COPY data.
     fn copy_data(&mut self, data: &[u8]) -> PgResult<()>;
     /// Reports the end of the COPY data.

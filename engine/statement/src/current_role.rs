@@ -5,7 +5,7 @@
 //! role may have been renamed by the time a rollback restores the name.
 
 use crate::scope::StatementScope;
-use crate::session_info::Users;
+use crate::session_info::SessionAndCurrentUser;
 use crate::settings::Parameter;
 use crate::transaction::Transaction;
 use redoubt_catalog::rows::PgAuthid;
@@ -106,13 +106,13 @@ impl Transaction<'_> {
         }
         self.ensure_transaction()?;
         let (chosen, scope, facts) =
-            (self.resolve_role(name)?, StatementScope::latest(self)?, self.session_info);
+            (self.resolve_role(name)?, StatementScope::with_latest_snapshot(self)?, self.session_info);
         let (what, is_allowed) = if parameter == Parameter::Role {
             ("role", scope.catalog().may_set_role(facts.session_user_oid(), chosen.oid)?)
         } else {
             // PostgreSQL 15 checks whether the login role was a superuser at connection time.
             let is_superuser = Behavior::SessionAuthorizationRechecksRole
-                .choose(scope.catalog().is_superuser(facts.login_oid)?, facts.is_login_superuser);
+                .select_if_enabled(scope.catalog().is_superuser(facts.login_oid)?, facts.is_login_superuser);
             ("session authorization", is_superuser || chosen.oid == facts.login_oid)
         };
         if !is_allowed {
@@ -135,7 +135,7 @@ impl Transaction<'_> {
     }
 
     fn resolve_role(self, name: &str) -> PgResult<ResolvedRole> {
-        let scope = StatementScope::latest(self)?;
+        let scope = StatementScope::with_latest_snapshot(self)?;
         let row = scope.catalog().role_by_name(name)?;
         let row = row.ok_or_else(|| {
             PgError::new(code::INVALID_PARAMETER_VALUE, format!("role \"{name}\" does not exist"))
@@ -170,7 +170,7 @@ impl Transaction<'_> {
         let current = chosen(&role).filter(|_| role != NO_ROLE_VALUE);
         let current_user = if current.is_some() { role.as_str() } else { session_user.as_str() };
         let current = current.unwrap_or(user);
-        self.session_info.users.replace(Users {
+        self.session_info.users.replace(SessionAndCurrentUser {
             session_user: session_user.as_str().into(),
             session_user_oid: user.oid,
             current_user: current_user.into(),
@@ -192,7 +192,8 @@ impl Transaction<'_> {
         let is_superuser = scope.catalog().is_superuser(user)?;
         drop(scope);
         let before = self.session_info.users.borrow().clone();
-        let other = Users { user_oid: user, current_user: name, is_superuser, ..before.clone() };
+        let other =
+            SessionAndCurrentUser { user_oid: user, current_user: name, is_superuser, ..before.clone() };
         self.session_info.users.replace(other);
         let result = f();
         self.session_info.users.replace(before);

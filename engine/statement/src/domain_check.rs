@@ -3,7 +3,7 @@
 
 use crate::env::StatementEnv;
 use parking_lot::Mutex;
-use redoubt_analyze::{AnalyzeContext, Params, analyze_check, domain_value_table};
+use redoubt_analyze::{AnalyzeContext, Params, analyze_check, domain_value_pseudo_table};
 use redoubt_catalog::CatalogState;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ExecContext, RowEvaluator};
@@ -37,7 +37,7 @@ struct DomainConstraints {
 
 impl DomainConstraints {
     /// Whether the constraints can be used now. They cannot while they are already being evaluated.
-    fn is_available(&self) -> bool {
+    fn can_evaluate_now(&self) -> bool {
         self.checks.is_some() || self.constraint_names.is_empty()
     }
 }
@@ -51,7 +51,7 @@ fn first_violated_check(
 ) -> PgResult<Option<usize>> {
     for (at, check) in checks.iter_mut().enumerate() {
         check.evaluate(context, std::slice::from_ref(value))?;
-        if matches!(check.output(0), Datum::Bool(false)) {
+        if matches!(check.output_value(0), Datum::Bool(false)) {
             return Ok(Some(at));
         }
     }
@@ -74,7 +74,7 @@ impl StatementEnv<'_> {
         }
         self.scope.check_may_call(&rules.lock().called_functions)?;
         let Some(mut checks) = rules.lock().checks.take() else { return Ok(()) };
-        let storage = self.scope.storage();
+        let storage = self.scope.storage_context();
         let context = ExecContext { env: self, storage: &storage };
         let failed = first_violated_check(&mut checks, &context, value);
         rules.lock().checks = Some(checks);
@@ -94,7 +94,7 @@ impl StatementEnv<'_> {
         if let Some(known) = self.tx.state.domain_constraints.borrow().by_domain.get(&domain)
             && known.catalog_state.is_some()
             && known.catalog_state == catalog_state
-            && known.constraints.lock().is_available()
+            && known.constraints.lock().can_evaluate_now()
         {
             return Ok(known.constraints.clone());
         }
@@ -125,7 +125,7 @@ impl StatementEnv<'_> {
         }
         let mut desc = None;
         for (oid, row) in levels.into_iter().rev() {
-            let shape = domain_value_table(&row.row, &self.catalog)?;
+            let shape = domain_value_pseudo_table(&row.row, &self.catalog)?;
             for constraint in self.catalog.domain_constraints(oid)?.iter() {
                 let Some(text) = &constraint.conbin else { continue };
                 let raw = redoubt_sql::parse_expression(text)?;

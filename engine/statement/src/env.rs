@@ -77,7 +77,9 @@ impl StatementEnv<'_> {
         look_up: impl Fn(CatalogView<'_>) -> PgResult<Option<T>>,
     ) -> PgResult<Option<T>> {
         match look_up(self.catalog)? {
-            None if self.scope.has_stale_catalogs() => look_up(StatementScope::latest(self.tx)?.catalog()),
+            None if self.scope.has_stale_catalogs() => {
+                look_up(StatementScope::with_latest_snapshot(self.tx)?.catalog())
+            }
             found => Ok(found),
         }
     }
@@ -92,8 +94,8 @@ impl Env for StatementEnv<'_> {
         }
     }
 
-    fn rejects_leniency(&self, leniency: Leniency) -> bool {
-        self.tx.rejects_leniency(leniency)
+    fn strict_mode_rejects(&self, leniency: Leniency) -> bool {
+        self.tx.strict_mode_rejects(leniency)
     }
 
     fn transaction_timestamp_us(&self) -> i64 {
@@ -231,7 +233,7 @@ impl Env for StatementEnv<'_> {
         inherited: bool,
     ) -> PgResult<Option<Vec<f32>>> {
         let Some(table) = self.catalog.relation_by_oid(table)? else { return Ok(None) };
-        let Some(attno) = self.scope.column_readable_in_all_rows(&table, column)? else { return Ok(None) };
+        let Some(attno) = self.scope.attno_if_fully_readable(&table, column)? else { return Ok(None) };
         let facts =
             CatalogReader { view: self.catalog, env: self, search_path: self.search_path, host: self.scope };
         let of_tree = facts.inherited_stats(table.oid, attno)?.filter(|_| inherited);
@@ -248,7 +250,7 @@ impl Env for StatementEnv<'_> {
         self.scope.column_gist_key(table, column, inherited, symbols)
     }
 
-    fn with_random(&self, draw: &mut dyn FnMut(&mut Prng)) {
+    fn with_rng(&self, draw: &mut dyn FnMut(&mut Prng)) {
         draw(&mut self.random_generator.borrow_mut());
     }
 

@@ -4,11 +4,11 @@ use crate::session_info::SharedState;
 use crate::settings::{Parameter, Settings};
 use crate::transaction::Transaction;
 use redoubt_columnar::{
-    DataFusionExecutor, DistributionOptions, INDEX_COST_FACTOR, PeerConnections, RescanCosts,
-    index_savings_if_cached, offload_all, offload_subtrees, runs_subqueries_once, total_cost, uses_indexes,
-    with_base_types,
+    DataFusionExecutor, DistributionOptions, INDEX_LOOKUP_COST_FACTOR, PeerConnections, RescanCosts,
+    index_savings_if_cached, offload_subtrees, offload_whole_plan, runs_subqueries_once, total_cost,
+    uses_indexes, with_base_types,
 };
-use redoubt_error::{PgResult, propagate_transient};
+use redoubt_error::{PgResult, propagate_transient_error};
 use redoubt_functions::Env;
 use redoubt_plan::hints::Hints;
 use redoubt_plan::metadata::PlannerSettings;
@@ -26,7 +26,7 @@ pub enum StatementOrigin {
     /// The client sent the statement. `redoubt.executor` determines which executor runs it.
     Client,
     /// The server generated the statement. The row executor always runs it, and row security policies do not apply.
-    Server,
+    ServerGenerated,
 }
 
 fn column_cache_bytes(settings: &Settings) -> usize {
@@ -37,10 +37,12 @@ fn column_cache_bytes(settings: &Settings) -> usize {
 
 /// Configures the column cache's backing file.
 pub fn configure_column_cache_file(settings: &Settings) {
-    const MAX_DEFAULT_FILE_BYTES: u64 = 16 << 30;
+    const MAX_DEFAULT_CACHE_FILE_BYTES: u64 = 16 << 30;
     let of_disk = || {
         let disk = rustix::fs::statvfs(settings.text(Parameter::DataDirectory));
-        disk.map_or(0, |disk| (disk.f_bavail / 20).saturating_mul(disk.f_frsize).min(MAX_DEFAULT_FILE_BYTES))
+        disk.map_or(0, |disk| {
+            (disk.f_bavail / 20).saturating_mul(disk.f_frsize).min(MAX_DEFAULT_CACHE_FILE_BYTES)
+        })
     };
     let bytes = u64::try_from(settings.int(Parameter::ColumnCacheFileSize))
         .map_or_else(|_| of_disk(), |kib| kib * 1024);
@@ -48,7 +50,7 @@ pub fn configure_column_cache_file(settings: &Settings) {
 }
 
 impl SharedState {
-    /// Enables distributing the work of a query among the cluster's readers, by initializing [`SharedState::peers`].
+    /// Enables distributing the work of a query among the cluster's readers, by initializing [`SharedState::peer_connections`].
     pub fn enable_distributed_queries(
         &self,
         readers: Arc<dyn ReadReplicaDirectory>,
@@ -57,7 +59,7 @@ impl SharedState {
     ) {
         let (cache_bytes, directory) =
             (column_cache_bytes(settings), crate::work_limits::temp_file_directory(settings));
-        self.peers.get_or_init(|| {
+        self.peer_connections.get_or_init(|| {
             PeerConnections::new(readers, version, self.engine.clone(), cache_bytes, directory)
         });
     }
@@ -83,8 +85,8 @@ impl Transaction<'_> {
             memory_bytes: memory_kib as usize * 1024,
             column_cache_limit_bytes: self.column_cache_bytes(),
             work_limits: self.work_limits(),
-            is_forced: self.requires_datafusion(),
-            distribution: self.session_info.shared.peers.get().map(|peers| DistributionOptions {
+            forbids_row_executor_fallback: self.requires_datafusion(),
+            distribution: self.session_info.shared.peer_connections.get().map(|peers| DistributionOptions {
                 peers: peers.clone(),
                 max_readers: self.settings.int(Parameter::MaxReadersPerQuery) as usize,
                 min_split_table_blocks: self.settings.int(Parameter::MinParallelTableScanSize) as u32,
@@ -118,9 +120,9 @@ impl Transaction<'_> {
             let has_hints = hints.is_some();
             let settings =
                 PlannerSettings { inlines_shared_ctes: true, ..self.columnar_planner_settings(hints) };
-            let whole = replan(&settings).and_then(offload_all);
+            let whole = replan(&settings).and_then(offload_whole_plan);
             // A hint must never make a statement fail.
-            return if has_hints { Ok(propagate_transient(whole)?.unwrap_or(plan)) } else { whole };
+            return if has_hints { Ok(propagate_transient_error(whole)?.unwrap_or(plan)) } else { whole };
         }
         let min_cost = self.settings.real(Parameter::RedoubtDatafusionAboveCost);
         // A caller that fetches only some rows may never request the rest, but DataFusion computes whole batches.
@@ -155,7 +157,7 @@ impl Transaction<'_> {
         let is_another = if rescans > 0.0 { runs_subqueries_once(&other) } else { other_saved > 0.0 };
         // Abandon index lookups only if they would be slower even with all their pages in memory.
         let by_rows = match index_lookup_cost > seq_scan_cost && has_indexes {
-            true => (total_cost(&plan) - saved) * INDEX_COST_FACTOR,
+            true => (total_cost(&plan) - saved) * INDEX_LOOKUP_COST_FACTOR,
             false => total_cost(&plan) - saved - index_savings_if_cached(&plan),
         };
         let is_cheaper = total_cost(&other) - other_saved < by_rows + rescans;
@@ -185,9 +187,9 @@ impl Transaction<'_> {
             enable_sort: true,
             decorrelates_aggregates: true,
             has_runtime_join_filters: true,
-            hashes_smaller_side: true,
+            semi_joins_hash_smaller_side: true,
             // A sort key that is folded to a constant loses its sort, which DataFusion's windows and limits need.
-            rewrites: session.rewrites.without(Rewrite::RowListJoins).without(Rewrite::ValuesPullup),
+            rewrites: session.rewrites.without(Rewrite::RowListsToJoins).without(Rewrite::ValuesPullup),
             work_mem_kb: self.settings.int(Parameter::RedoubtDatafusionMem) / 2,
             hints,
             ..session

@@ -4,7 +4,7 @@
 //! Unused subquery columns are removed from the query itself, so no plan can call a function whose privilege was not
 //! checked.
 
-use crate::privileges::{called_functions, filter_restricted_functions, restricted_functions};
+use crate::privileges::{called_functions, filter_restricted_functions, functions_with_custom_acl};
 use crate::scope::StatementScope;
 use crate::stored_text::virtual_columns;
 use redoubt_analyze::query::{CommandType, Distinct, Expr, Query, RteKind, SetOp, SetOperation, SubLinkKind};
@@ -40,8 +40,8 @@ pub(crate) fn calls_needing_execute_check(
 }
 
 fn mentioned_restricted_functions(scope: &StatementScope<'_>, query: &mut Query) -> PgResult<Vec<Oid>> {
-    let (mut guarded, mut tables) = (restricted_functions(&scope.catalog(), query)?, Vec::new());
-    if Behavior::VirtualColumns.is_on() {
+    let (mut guarded, mut tables) = (functions_with_custom_acl(&scope.catalog(), query)?, Vec::new());
+    if Behavior::VirtualColumns.is_enabled() {
         visit::for_each_query(query, 0, &mut |level, _| collect_virtual_column_tables(level, &mut tables));
     }
     for (table, read) in tables {
@@ -64,13 +64,13 @@ fn collect_virtual_column_tables(level: &Query, tables: &mut Vec<(Oid, ColumnSet
         if let RteKind::Relation { relid, desc, .. } = &level.rtable[table].kind
             && desc.attrs.iter().any(Attribute::is_virtual)
         {
-            tables.push((*relid, read.get_or_insert_with(|| columns_read(level))[rt].clone()));
+            tables.push((*relid, read.get_or_insert_with(|| referenced_columns_by_rte(level))[rt].clone()));
         }
     }
 }
 
 /// Returns, for each range table entry of one query level, the columns that are read from it.
-fn columns_read(level: &Query) -> Vec<ColumnSet> {
+fn referenced_columns_by_rte(level: &Query) -> Vec<ColumnSet> {
     let mut read = vec![ColumnSet::new(); level.rtable.len()];
     visit::visit_query(level, 0, &mut |node, depth| {
         if let Expr::Var(var) = node
@@ -90,7 +90,7 @@ fn clear_unread_input_columns(level: &mut Query) {
     if level.set_operation.is_some() {
         return;
     }
-    let mut all_read = columns_read(level);
+    let mut all_read = referenced_columns_by_rte(level);
     for rt in (0..level.rtable.len()).rev() {
         let read = &all_read[rt];
         match &mut level.rtable[rt].kind {
@@ -101,7 +101,7 @@ fn clear_unread_input_columns(level: &mut Query) {
         }
         if level.rtable[rt].lateral {
             // The lateral subquery may now read fewer columns of the earlier entries.
-            all_read = columns_read(level);
+            all_read = referenced_columns_by_rte(level);
         }
     }
 }
@@ -140,7 +140,7 @@ fn collect_cte_columns_read(query: &mut Query, depth: usize, first: usize, read:
                 && index >= first
                 && let Some(columns) = read.get_mut(index)
             {
-                columns.extend(&of_level.get_or_insert_with(|| columns_read(level))[rt]);
+                columns.extend(&of_level.get_or_insert_with(|| referenced_columns_by_rte(level))[rt]);
             }
         }
     });
@@ -170,7 +170,7 @@ fn clear_unread_outputs(query: &mut Query, read: &ColumnSet) {
     let shown = query.target_list.iter_mut().enumerate().filter(|(_, entry)| !entry.junk);
     for ((at, entry), attno) in shown.zip(1..) {
         let has_effects = |node: &Expr| {
-            visit::direct_calls(node).any(|call| call.properties.is_volatile() || call.returns_set)
+            visit::calls_made_by_node(node).any(|call| call.properties.is_volatile() || call.returns_set)
         };
         if !read.contains(&attno)
             && !keys.contains(&at)

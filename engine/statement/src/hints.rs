@@ -84,15 +84,15 @@ impl Transaction<'_> {
             _ => None,
         };
         let anywhere =
-            Behavior::HintsAnywhere.is_on() || self.settings.bool(Parameter::HintPlanHintsAnywhere);
+            Behavior::HintsAnywhere.is_enabled() || self.settings.bool(Parameter::HintPlanHintsAnywhere);
         let written =
             comment.filter(|comment| comment.is_leading || anywhere).map(|comment| comment.text.as_str());
         let Some(hints) = stored.as_deref().or(written).map(Hints::parse) else { return Ok(None) };
         let mut saved_settings = Vec::new();
-        for (hint, name, value) in hints.set_hints() {
+        for (hint, name, value) in hints.parameter_hints() {
             match Parameter::by_name(name) {
                 Some(parameter) if affects_only_planning(parameter) => {
-                    match self.settings.set_for_call(name, value, false) {
+                    match self.settings.set_for_function_call(name, value, false) {
                         Ok(before) => {
                             saved_settings.push(before);
                             // An executor hint is marked as used later, once the plan shows whether it was followed.
@@ -120,14 +120,14 @@ impl Transaction<'_> {
     ) -> PgResult<PlannedStatement> {
         let AppliedHints { hints, saved_settings } = applied;
         let reported = planned.and_then(|planned| self.report_hints(&hints, &planned).map(|()| planned));
-        saved_settings.into_iter().rev().for_each(|before| self.settings.end_call(before));
+        saved_settings.into_iter().rev().for_each(|before| self.settings.restore_after_function_call(before));
         reported
     }
 
     fn report_hints(self, hints: &Hints, planned: &PlannedStatement) -> PgResult<()> {
         hints.mark_parallel_hints_used(&planned.plan);
         let has_executor = !self.requires_datafusion() || planned.plan.offloaded_subtrees().next().is_some();
-        for (hint, name, _) in hints.set_hints() {
+        for (hint, name, _) in hints.parameter_hints() {
             if has_executor && Parameter::by_name(name) == Some(Parameter::RedoubtExecutor) {
                 hint.mark_used();
             }

@@ -5,7 +5,7 @@ use crate::scope::StatementScope;
 use crate::triggers::TriggerData;
 use redoubt_analyze::query::{Call, ColumnType, Query};
 use redoubt_error::{PgError, PgResult};
-use redoubt_exec::{ForeignChange, ForeignRead, ForeignScanProgress};
+use redoubt_exec::{ForeignChange, ForeignScanProgress, ForeignScanRequest};
 use redoubt_functions::{CallContext, Datum, Oid, ScalarFn, SrfFn};
 use std::any::Any;
 
@@ -31,7 +31,7 @@ pub trait ConnectionCallbacks {
     /// session's settings require that.
     fn wait_for_writer_commits(&self) -> PgResult<()>;
     /// Returns the session's connections to other servers, which `postgres_fdw` and `dblink` use.
-    fn foreign_connections(&self) -> &dyn Any;
+    fn remote_server_connections(&self) -> &dyn Any;
     /// Called before a subscription is created, altered or dropped.
     fn before_subscription_change(&self, subscription: Oid, stops_worker: bool);
     /// Whether any cursor is open.
@@ -72,7 +72,7 @@ pub trait FunctionCallbacks {
     fn read_foreign_table(
         &self,
         scope: &StatementScope<'_>,
-        read: &ForeignRead<'_>,
+        read: &ForeignScanRequest<'_>,
         cursor: &mut Option<u64>,
         take: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
     ) -> PgResult<ForeignScanProgress>;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// The kind of caller that started a statement. This determines which DDL is rejected on tables that the statement only
 /// reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StatementOwner {
+pub enum StatementCallerKind {
     /// The client, a portal or a cursor started the statement. While it runs, all DDL on the tables that it reads is
     /// rejected.
     Client,
@@ -30,35 +30,35 @@ pub(crate) type StatementRegistry = Arc<Mutex<RunningStatements>>;
 #[derive(Default)]
 pub(crate) struct RunningStatements {
     /// The running statements, sorted by number.
-    running: Vec<StatementEntry>,
+    entries: Vec<StatementEntry>,
     started_count: u64,
     /// The nesting level of the outermost subtransaction that has an abandoned statement that wrote nothing. A
     /// statement is abandoned if it is dropped without being finished or aborted.
-    abandoned_query_level: Option<usize>,
+    abandoned_query_nesting_level: Option<usize>,
     /// The nesting level of the outermost subtransaction that has an abandoned statement that may have written. A
     /// statement is abandoned if it is dropped without being finished or aborted.
-    abandoned_write_level: Option<usize>,
+    abandoned_write_nesting_level: Option<usize>,
     /// Whether a partition was added, shrinking the range of a default partition, while any statement of this
     /// transaction was running.
-    has_narrowed_partitions: bool,
+    has_narrowed_default_partition: bool,
 }
 
 struct StatementEntry {
     sequence_number: u64,
     plan: Arc<Plan>,
-    owner: StatementOwner,
+    owner: StatementCallerKind,
     /// The subtransaction nesting level of the statement.
     subtransaction_level: usize,
     changes_rows: bool,
     /// The table that CREATE TABLE AS fills with the statement's rows.
     target_table: Option<Oid>,
     /// The default partitions whose range shrank because a partition was added while the statement was running.
-    narrowed_partitions: Vec<Oid>,
+    narrowed_default_partitions: Vec<Oid>,
 }
 
 impl StatementEntry {
     fn plans(&self) -> impl Iterator<Item = &Plan> {
-        with_rule_plans(&self.plan)
+        plan_and_rule_plans(&self.plan)
     }
 
     fn reads_table(&self, table: Oid) -> bool {
@@ -74,16 +74,16 @@ impl StatementEntry {
 impl RunningStatements {
     #[inline]
     fn index_of_statement(&self, number: u64) -> Option<usize> {
-        match self.running.last() {
-            Some(last) if last.sequence_number == number => Some(self.running.len() - 1),
-            _ => self.running.binary_search_by_key(&number, |entry| entry.sequence_number).ok(),
+        match self.entries.last() {
+            Some(last) if last.sequence_number == number => Some(self.entries.len() - 1),
+            _ => self.entries.binary_search_by_key(&number, |entry| entry.sequence_number).ok(),
         }
     }
 
     #[inline]
     fn remove(&mut self, number: u64) -> Option<StatementEntry> {
         let at = self.index_of_statement(number)?;
-        Some(self.running.remove(at))
+        Some(self.entries.remove(at))
     }
 }
 
@@ -116,7 +116,7 @@ impl StatementRegistration {
 
     /// Releases the statement's relations once all its work is done. Returns false if the statement had been aborted.
     #[inline]
-    pub(crate) fn complete(&mut self) -> bool {
+    pub(crate) fn mark_complete(&mut self) -> bool {
         if let RegistrationState::Running(register) = &self.state {
             let was_running = register.lock().remove(self.sequence_number).is_some();
             self.state = if was_running { RegistrationState::Complete } else { RegistrationState::Aborted };
@@ -125,7 +125,7 @@ impl StatementRegistration {
     }
 
     pub(crate) fn abort(&mut self) {
-        self.complete();
+        self.mark_complete();
         self.state = RegistrationState::Aborted;
     }
 
@@ -141,7 +141,7 @@ impl StatementRegistration {
         let RegistrationState::Running(register) = &self.state else { return };
         let mut statements = register.lock();
         if let Some(at) = statements.index_of_statement(self.sequence_number) {
-            change(&mut statements.running[at]);
+            change(&mut statements.entries[at]);
         }
     }
 
@@ -152,9 +152,9 @@ impl StatementRegistration {
         let statements = &mut *register.lock();
         let Some(entry) = statements.remove(self.sequence_number) else { return };
         let mark = if self.may_have_written {
-            &mut statements.abandoned_write_level
+            &mut statements.abandoned_write_nesting_level
         } else {
-            &mut statements.abandoned_query_level
+            &mut statements.abandoned_query_nesting_level
         };
         *mark = Some(mark.map_or(entry.subtransaction_level, |level| level.min(entry.subtransaction_level)));
     }
@@ -174,7 +174,7 @@ impl Transaction<'_> {
     pub(crate) fn register_statement(
         self,
         plan: &Arc<Plan>,
-        owner: StatementOwner,
+        owner: StatementCallerKind,
         changes_rows: bool,
     ) -> StatementRegistration {
         let (register, plan, subtransaction_level) =
@@ -182,14 +182,14 @@ impl Transaction<'_> {
         let mut statements = register.lock();
         statements.started_count += 1;
         let sequence_number = statements.started_count;
-        statements.running.push(StatementEntry {
+        statements.entries.push(StatementEntry {
             sequence_number,
             plan,
             owner,
             subtransaction_level,
             changes_rows,
             target_table: None,
-            narrowed_partitions: Vec::new(),
+            narrowed_default_partitions: Vec::new(),
         });
         drop(statements);
         StatementRegistration {
@@ -203,15 +203,19 @@ impl Transaction<'_> {
     /// whole transaction.
     pub fn abort_statements(self, level: usize) {
         let mut statements = self.state.running_statements.lock();
-        statements.running.retain(|entry| entry.subtransaction_level < level);
-        statements.abandoned_query_level.take_if(|dropped| *dropped >= level);
-        statements.abandoned_write_level.take_if(|dropped| *dropped >= level);
+        statements.entries.retain(|entry| entry.subtransaction_level < level);
+        statements.abandoned_query_nesting_level.take_if(|dropped| *dropped >= level);
+        statements.abandoned_write_nesting_level.take_if(|dropped| *dropped >= level);
     }
 
     /// Transfers the statements of the committing subtransaction at `level` to its parent.
     pub fn move_statements_to_parent(self, level: usize) {
-        let RunningStatements { running, abandoned_query_level, abandoned_write_level, .. } =
-            &mut *self.state.running_statements.lock();
+        let RunningStatements {
+            entries: running,
+            abandoned_query_nesting_level: abandoned_query_level,
+            abandoned_write_nesting_level: abandoned_write_level,
+            ..
+        } = &mut *self.state.running_statements.lock();
         let levels = running
             .iter_mut()
             .map(|entry| &mut entry.subtransaction_level)
@@ -224,7 +228,7 @@ impl Transaction<'_> {
     /// rollback after the error does this. But the planner ignores some errors during constant folding, and then there
     /// is no rollback.
     pub fn abort_abandoned_queries(self) {
-        self.state.running_statements.lock().abandoned_query_level = None;
+        self.state.running_statements.lock().abandoned_query_nesting_level = None;
     }
 
     /// Checks, before a commit, that every statement has been finished or aborted.
@@ -235,10 +239,11 @@ impl Transaction<'_> {
     #[inline]
     pub fn check_statements_ended(self) -> PgResult<()> {
         let mut statements = self.state.running_statements.lock();
-        statements.has_narrowed_partitions = false;
-        let has_change = statements.abandoned_write_level.is_some()
-            || statements.running.iter().any(|entry| entry.changes_rows);
-        let has_query = statements.abandoned_query_level.take().is_some() || !statements.running.is_empty();
+        statements.has_narrowed_default_partition = false;
+        let has_change = statements.abandoned_write_nesting_level.is_some()
+            || statements.entries.iter().any(|entry| entry.changes_rows);
+        let has_query =
+            statements.abandoned_query_nesting_level.take().is_some() || !statements.entries.is_empty();
         if has_change || has_query && self.settings.bool(Parameter::VerifyPlans) {
             return Err(PgError::internal(
                 "a statement of this transaction was neither finished nor aborted",
@@ -251,28 +256,30 @@ impl Transaction<'_> {
     /// that the client started.
     pub fn is_table_in_use(self, table: Oid) -> bool {
         let is_read =
-            |entry: &StatementEntry| entry.owner == StatementOwner::Client && entry.reads_table(table);
-        self.is_writing_table(table) || self.state.running_statements.lock().running.iter().any(is_read)
+            |entry: &StatementEntry| entry.owner == StatementCallerKind::Client && entry.reads_table(table);
+        self.is_writing_table(table) || self.state.running_statements.lock().entries.iter().any(is_read)
     }
 
     /// Whether any running statement reads a table.
     pub fn is_reading_table(self, table: Oid) -> bool {
-        self.state.running_statements.lock().running.iter().any(|entry| entry.reads_table(table))
+        self.state.running_statements.lock().entries.iter().any(|entry| entry.reads_table(table))
     }
 
     /// Whether a table is being written by a running statement, or by a command that called the current function.
     pub fn is_writing_table(self, table: Oid) -> bool {
         let depth = self.state.call_depth.get();
         self.state.tables_in_maintenance.borrow().iter().any(|(oid, outer)| *oid == table && *outer < depth)
-            || self.state.running_statements.lock().running.iter().any(|entry| entry.writes_table(table))
+            || self.state.running_statements.lock().entries.iter().any(|entry| entry.writes_table(table))
     }
 
     /// Returns the tables and indexes that running statements scan, and the tables that they change.
     pub fn relations_in_use(self) -> BTreeSet<Oid> {
         let statements = self.state.running_statements.lock();
         let mut used: BTreeSet<Oid> =
-            statements.running.iter().filter_map(|entry| entry.target_table).collect();
-        for node in statements.running.iter().flat_map(StatementEntry::plans).flat_map(unprunable_nodes) {
+            statements.entries.iter().filter_map(|entry| entry.target_table).collect();
+        for node in
+            statements.entries.iter().flat_map(StatementEntry::plans).flat_map(nodes_not_subject_to_pruning)
+        {
             match &node.kind {
                 NodeKind::SeqScan(node) => used.extend([node.scan.relid]),
                 NodeKind::ForeignScan(node) => used.extend(node.relids.iter().copied()),
@@ -290,23 +297,23 @@ impl Transaction<'_> {
     /// partitions.
     pub fn record_shrunk_default_partitions(self, partitions: &[Oid]) {
         let mut statements = self.state.running_statements.lock();
-        statements.has_narrowed_partitions = true;
-        for entry in statements.running.iter_mut().filter(|entry| entry.changes_rows) {
-            entry.narrowed_partitions.extend_from_slice(partitions);
+        statements.has_narrowed_default_partition = true;
+        for entry in statements.entries.iter_mut().filter(|entry| entry.changes_rows) {
+            entry.narrowed_default_partitions.extend_from_slice(partitions);
         }
     }
 
     /// Whether a running statement was planned before a new partition shrank the range of values of this default
     /// partition.
-    pub(crate) fn is_partition_narrowed(self, partition: Oid) -> bool {
+    pub(crate) fn has_default_partition_shrunk(self, partition: Oid) -> bool {
         let statements = self.state.running_statements.lock();
-        statements.has_narrowed_partitions
-            && statements.running.iter().any(|entry| entry.narrowed_partitions.contains(&partition))
+        statements.has_narrowed_default_partition
+            && statements.entries.iter().any(|entry| entry.narrowed_default_partitions.contains(&partition))
     }
 }
 
 /// Returns a statement's plan and the additional plans produced by rewrite rules.
-pub(crate) fn with_rule_plans(plan: &Plan) -> impl Iterator<Item = &Plan> {
+pub(crate) fn plan_and_rule_plans(plan: &Plan) -> impl Iterator<Item = &Plan> {
     plan.rule_plans().iter().map(|other| &**other).chain([plan])
 }
 
@@ -326,7 +333,7 @@ pub(crate) fn written_tables(plan: &Plan) -> impl Iterator<Item = Oid> {
     });
     changes.flat_map(|modify| {
         let children =
-            modify.target_tree.iter().flat_map(|tree| &tree.tables).map(|member| member.node.relid);
+            modify.target_tree.iter().flat_map(|tree| &tree.tables).map(|member| member.modify_node.relid);
         let leaves = modify.routing.iter().flat_map(|routing| &routing.leaves).map(|leaf| leaf.node.relid);
         children.chain(leaves).chain([modify.relid])
     })
@@ -334,13 +341,13 @@ pub(crate) fn written_tables(plan: &Plan) -> impl Iterator<Item = Oid> {
 
 /// Returns a plan's nodes, except scans of partitions that are subject to run-time pruning. Most such partitions are
 /// never opened.
-fn unprunable_nodes(plan: &Plan) -> impl Iterator<Item = &PlanNode> {
+fn nodes_not_subject_to_pruning(plan: &Plan) -> impl Iterator<Item = &PlanNode> {
     let prunes = |node: &&PlanNode| match &node.kind {
         NodeKind::Append { pruning, .. } => pruning.is_some(),
         NodeKind::MergeAppend(merge) => merge.pruning.is_some(),
         _ => false,
     };
     let is_prunable = plan
-        .mark_subtree_nodes(plan.nodes.iter().filter(prunes).flat_map(|node| children(&node.kind)).collect());
+        .subtree_node_mask(plan.nodes.iter().filter(prunes).flat_map(|node| children(&node.kind)).collect());
     plan.nodes.iter().zip(is_prunable).filter_map(|(node, is_prunable)| (!is_prunable).then_some(node))
 }

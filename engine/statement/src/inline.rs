@@ -12,7 +12,7 @@ use redoubt_analyze::query::{Call, CallForm, ColumnType, CommandType, Expr, Quer
 use redoubt_analyze::{AnalyzeContext, Params, relabel_results, visit};
 use redoubt_catalog::index_oids::DEPEND_REFERENCE;
 use redoubt_catalog::rows::{CatalogRow, PgClass, PgConstraint, PgDepend, PgProc, PgStatisticExt};
-use redoubt_error::{ErrorClass, PgResult, propagate_transient};
+use redoubt_error::{ErrorClass, PgResult, propagate_transient_error};
 use redoubt_functions::{Datum, Oid, types};
 use redoubt_plan::is_null_on_null_input;
 use redoubt_plan::metadata::Rewrite;
@@ -28,15 +28,15 @@ pub(crate) struct InliningInfo {
     pub tables_read: Vec<Oid>,
     /// The inlined functions that not every role may execute. The current user may execute them, but each execution of
     /// the plan must check that again.
-    pub restricted_functions: Vec<Oid>,
+    pub functions_needing_acl_check: Vec<Oid>,
     /// Whether set-returning functions were left as calls instead of being inlined.
-    skips_set_functions: bool,
+    skips_set_returning_functions: bool,
 }
 
 impl InliningInfo {
     /// Repeats the function inlining that `self` describes on another copy of the query.
     pub(crate) fn repeat_inlining(&self, env: &StatementEnv<'_>, query: &mut Query) -> PgResult<()> {
-        inline_calls(env, query, self.skips_set_functions).map(drop)
+        inline_calls(env, query, self.skips_set_returning_functions).map(drop)
     }
 }
 
@@ -61,11 +61,11 @@ pub(crate) fn plan_inlined(
     let has_set = visit::any_node_in_query(&query, &mut |node, _| {
         inlining_candidate(node).is_some_and(|call| call.returns_set)
     });
-    if !has_set || env.tx.rejects_leniency(Leniency::UnreachedErrorsInSetFunctions) {
+    if !has_set || env.tx.strict_mode_rejects(Leniency::UnreachedErrorsInSetFunctions) {
         return attempt(query, false);
     }
-    propagate_transient(attempt(query.clone(), false))?
-        .or_else(|first_error| propagate_transient(attempt(query, true))?.map_err(|_| first_error))
+    propagate_transient_error(attempt(query.clone(), false))?
+        .or_else(|first_error| propagate_transient_error(attempt(query, true))?.map_err(|_| first_error))
 }
 
 fn inline_calls(
@@ -74,7 +74,7 @@ fn inline_calls(
     skips_set_functions: bool,
 ) -> PgResult<InliningInfo> {
     let mut inliner = Inliner::new(env);
-    inliner.inlining_info.skips_set_functions = skips_set_functions;
+    inliner.inlining_info.skips_set_returning_functions = skips_set_functions;
     inliner.inline_query(query).map(|()| inliner.inlining_info)
 }
 
@@ -238,7 +238,7 @@ impl<'a, 'e> Inliner<'a, 'e> {
         else {
             return Ok(());
         };
-        if self.inlining_info.skips_set_functions
+        if self.inlining_info.skips_set_returning_functions
             || visit::any_node(&function.call, &mut |node, _| {
                 properties::calls_volatile(node)
                     || matches!(node, Expr::SubLink(_) | Expr::Aggregate(_) | Expr::Grouping { .. })
@@ -248,7 +248,7 @@ impl<'a, 'e> Inliner<'a, 'e> {
         }
         // If EXECUTE is denied, leave the call in place so that it is rejected like any other.
         let guarded = filter_restricted_functions(&self.env.catalog, vec![call.proc_oid])?;
-        if propagate_transient(self.env.scope.check_may_call(&guarded))?.is_err() {
+        if propagate_transient_error(self.env.scope.check_may_call(&guarded))?.is_err() {
             return Ok(());
         }
         let Some(mut body) = self.replacement_body(call, &entry.columns)? else { return Ok(()) };
@@ -264,7 +264,7 @@ impl<'a, 'e> Inliner<'a, 'e> {
             params: Params::with_fixed_types(Vec::new()),
         };
         if only_selects && let Some(mut body) = relabel_results(body, &entry.columns, context)? {
-            self.inlining_info.restricted_functions.extend(guarded);
+            self.inlining_info.functions_needing_acl_check.extend(guarded);
             visit::rewrite_query(&mut body, 1, &mut |node, depth| {
                 visit::replace_param_with_argument(node, depth, &call.args)
             });

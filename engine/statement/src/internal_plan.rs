@@ -19,7 +19,7 @@ const MAX_CACHED_PLANS: usize = 256;
 
 /// The cache of internal plans, keyed by text and parameter types.
 #[derive(Default)]
-pub(crate) struct InternalPlans(HashMap<(String, Vec<Oid>), CachedPlan>);
+pub(crate) struct InternalPlanCache(HashMap<(String, Vec<Oid>), CachedPlan>);
 
 impl Transaction<'_> {
     /// Returns a plan for a statement that the server generated, and locks the statement's tables. All names in the
@@ -40,7 +40,11 @@ impl Transaction<'_> {
         };
         let dml = dml.ok_or_else(|| PgError::internal("an internal statement cannot be planned"))?;
         let (planned, cached) = self.plan_for_cache(|| {
-            self.plan_for_origin(&dml, &Params::with_fixed_types(types.to_vec()), StatementOrigin::Server)
+            self.plan_for_origin(
+                &dml,
+                &Params::with_fixed_types(types.to_vec()),
+                StatementOrigin::ServerGenerated,
+            )
         })?;
         if let Some(cached) = cached {
             let mut plans = self.state.internal_plans.borrow_mut();

@@ -29,14 +29,14 @@ impl Transaction<'_> {
             Some(parameter @ Parameter::DefaultTextSearchConfig) => {
                 match self.qualified_ts_config_name(text)? {
                     Some(name) => Ok(name.into()),
-                    None if self.rejects_leniency(Leniency::MissingTextSearchConfig) => {
+                    None if self.strict_mode_rejects(Leniency::MissingTextSearchConfig) => {
                         Err(invalid_value_error(parameter.definition(), text))
                     }
                     None => Ok(text.into()),
                 }
             }
             Some(parameter @ Parameter::ClientMinMessages)
-                if self.rejects_leniency(Leniency::FatalClientMessages) =>
+                if self.strict_mode_rejects(Leniency::FatalClientMessages) =>
             {
                 let is_fatal = ["fatal", "panic"].iter().any(|level| text.eq_ignore_ascii_case(level));
                 match parameter.definition().kind {
@@ -58,7 +58,7 @@ impl Transaction<'_> {
     /// fails in strict mode.
     fn check_hint_setting(self, parameter: Parameter, text: &str) -> PgResult<()> {
         let Err(error) = check_hint_value(parameter, text) else { return Ok(()) };
-        if self.rejects_leniency(Leniency::InvalidHintSettings) {
+        if self.strict_mode_rejects(Leniency::InvalidHintSettings) {
             return Err(error);
         }
         let warning = PgError::report(Severity::Warning, error.code(), error.message().to_string());
@@ -72,7 +72,7 @@ impl Transaction<'_> {
             return Ok(None);
         }
         self.ensure_transaction()?;
-        let scope = StatementScope::latest(self)?;
+        let scope = StatementScope::with_latest_snapshot(self)?;
         let catalog = scope.catalog();
         let oid = catalog.resolve_reg_name(RegKind::Config, name, &scope.search_path)?;
         let row = catalog.ts_config_by_oid(oid.unwrap_or(0))?;
@@ -113,14 +113,14 @@ impl Transaction<'_> {
             let Some(parameter @ (Parameter::Role | Parameter::SessionAuthorization)) = parameter else {
                 let (text, is_privileged) =
                     (self.canonical_setting(parameter, text)?, self.is_superuser_for_parameter(name)?);
-                before.push(self.settings.set_for_call(name, &text, is_privileged)?);
+                before.push(self.settings.set_for_function_call(name, &text, is_privileged)?);
                 return Ok(());
             };
             self.authorize_role_change_for_call(parameter, text)?;
             sets_role = true;
-            before.push(self.settings.set_for_call(name, text, true)?);
+            before.push(self.settings.set_for_function_call(name, text, true)?);
             if parameter == Parameter::SessionAuthorization {
-                before.push(self.settings.set_for_call("role", NO_ROLE_VALUE, true)?);
+                before.push(self.settings.set_for_function_call("role", NO_ROLE_VALUE, true)?);
             }
             self.apply_role_settings();
             Ok(())
@@ -130,7 +130,7 @@ impl Transaction<'_> {
         }
         self.host.apply_timeouts();
         let result = set.and_then(|()| run());
-        before.into_iter().rev().for_each(|saved| self.settings.end_call(saved));
+        before.into_iter().rev().for_each(|saved| self.settings.restore_after_function_call(saved));
         if sets_role {
             self.apply_role_settings();
         }

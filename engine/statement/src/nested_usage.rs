@@ -19,7 +19,7 @@ pub struct StatementUsage {
 
 /// Returns the time span in which a plan was built. Only the first call returns it, so that a cached plan's planning
 /// time is counted only once.
-pub fn take_planning_span(plan: &Plan) -> Option<Range<Instant>> {
+pub fn take_planning_time_span(plan: &Plan) -> Option<Range<Instant>> {
     plan.planning_period.lock().ok()?.take()
 }
 
@@ -30,7 +30,7 @@ impl NestedUsageMeter {
     /// Starts measuring a statement.
     pub fn new(tx: Transaction<'_>, plan: Option<&Plan>) -> NestedUsageMeter {
         NestedUsageMeter(tx.host.tracks_nested_statements().then(|| {
-            let planning_time = plan.and_then(take_planning_span).map(|span| span.end - span.start);
+            let planning_time = plan.and_then(take_planning_time_span).map(|span| span.end - span.start);
             Box::new(StatementUsage { planning_time, ..StatementUsage::default() })
         }))
     }

@@ -92,7 +92,7 @@ pub fn relation_display_name(name: &ObjectName) -> String {
 /// Builds the error for opening a relation of the wrong kind. In older PostgreSQL versions, the message is the
 /// relation's name followed by `fact`, such as "is an index".
 pub fn cannot_open_error(name: &str, kind: char, fact: &str) -> PgError {
-    match redoubt_version::Behavior::CannotOpenRelationMessage.is_on() {
+    match redoubt_version::Behavior::CannotOpenRelationMessage.is_enabled() {
         true => PgError::new(code::WRONG_OBJECT_TYPE, format!("cannot open relation \"{name}\""))
             .detail(unsupported_relkind_detail(kind)),
         false => PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{name}\" {fact}")),

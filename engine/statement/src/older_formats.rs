@@ -21,7 +21,7 @@ use std::collections::BTreeSet;
 pub enum Migration {
     /// Migrates stored definitions and index keys from volume format 3 and earlier. Those formats stored definitions as
     /// SQL text, and their index keys kept the trailing spaces of `bpchar` domains inside arrays and rows.
-    BoundDefinitions = 0,
+    AnalyzeStoredDefinitions = 0,
     /// Migrates tables that are hash-partitioned on `jsonb`. Volume formats up to 4 used a different hash function from
     /// PostgreSQL's.
     JsonbPartitions = 1,
@@ -33,7 +33,7 @@ pub enum Migration {
     OidvectorKeys = 3,
     /// Migrates view definitions. In volume formats up to 4, `pg_rewrite` did not record which table column each view
     /// column comes from.
-    ViewOrigins = 4,
+    ViewColumnOrigins = 4,
     /// Migrates TOAST tables. In volume formats up to 5, they had no columns and no index.
     ToastIndexes = 5,
 }
@@ -41,17 +41,17 @@ pub enum Migration {
 impl Migration {
     /// All migrations, in the order in which they run.
     pub const ALL: [Migration; 6] = [
-        Self::BoundDefinitions,
+        Self::AnalyzeStoredDefinitions,
         Self::JsonbPartitions,
         Self::JsonbHashes,
         Self::OidvectorKeys,
-        Self::ViewOrigins,
+        Self::ViewColumnOrigins,
         Self::ToastIndexes,
     ];
 
     /// Whether any database may still need this migration.
     pub fn is_pending(self, engine: &Engine) -> bool {
-        engine.space().register_value(ControlRegister::CompletedMigrations) & self.bit_mask() == 0
+        engine.space().control_register_value(ControlRegister::CompletedMigrations) & self.bit_mask() == 0
     }
 
     /// Records that every database has completed this migration.
@@ -62,7 +62,7 @@ impl Migration {
         let space = engine.space();
         space.set_register(
             ControlRegister::CompletedMigrations,
-            space.register_value(ControlRegister::CompletedMigrations) | self.bit_mask(),
+            space.control_register_value(ControlRegister::CompletedMigrations) | self.bit_mask(),
         )
     }
 
@@ -81,13 +81,13 @@ impl Migration {
                 None => type_contains(scope, table.desc.attrs[column.attnum as usize - 1].type_oid, part),
             };
             let is_changed = match self {
-                Self::BoundDefinitions => {
+                Self::AnalyzeStoredDefinitions => {
                     collation::nests_bpchar_or_oidvector_domain(&scope.env(), column.type_oid)?
                         && type_contains(scope, column.type_oid, types::BPCHAR)?
                 }
                 Self::JsonbHashes => index.method == HASH && holds(types::JSONB)?,
                 Self::OidvectorKeys => index.method != HASH && holds(types::OIDVECTOR)?,
-                Self::JsonbPartitions | Self::ViewOrigins | Self::ToastIndexes => false,
+                Self::JsonbPartitions | Self::ViewColumnOrigins | Self::ToastIndexes => false,
             };
             if is_changed {
                 return Ok(true);

@@ -89,7 +89,7 @@ impl StatementScope<'_> {
     ///
     /// # Errors
     /// Fails if a lock cannot be acquired.
-    pub fn lock_unlocked_tables(&self, plan: &Plan) -> PgResult<bool> {
+    pub fn lock_remaining_plan_tables(&self, plan: &Plan) -> PgResult<bool> {
         plan.ranges.iter().try_fold(false, |any_new, range| match range.kind {
             RangeKind::Relation { relid, .. } => Ok(self.lock_unless_held(relid)? || any_new),
             _ => Ok(any_new),
@@ -112,7 +112,7 @@ impl StatementScope<'_> {
     ///
     /// # Errors
     /// Fails if `list` fails or a lock cannot be acquired.
-    pub fn lock_listed_relations(
+    pub fn lock_relations_until_list_stable(
         &self,
         mode: LockMode,
         mut list: impl FnMut() -> PgResult<Vec<Oid>>,
@@ -178,8 +178,8 @@ impl StatementScope<'_> {
     ///
     /// # Errors
     /// Fails if a page cannot be read.
-    pub fn overflow_block_count(&self, table: &Relation) -> PgResult<u32> {
-        self.open_heap_by_rel_node(table.node, table)?.overflow_blocks()
+    pub fn toast_block_count(&self, table: &Relation) -> PgResult<u32> {
+        self.open_heap_by_rel_node(table.node, table)?.toast_block_count()
     }
 
     fn open_heap_by_rel_node(&self, node: RelNode, relation: &Relation) -> PgResult<Arc<Heap>> {
@@ -221,7 +221,7 @@ impl StatementScope<'_> {
             schema: schema.map_or_else(|| "".into(), |row| row.nspname.clone()),
             fillfactor: relation.option("fillfactor").and_then(|text| text.parse().ok()).unwrap_or(100),
             toast_options: ToastOptions {
-                storage_and_compression: relation.column_storage.clone(),
+                storage_and_compression: relation.storage_and_compression_by_column.clone(),
                 default_compression,
                 target_bytes: relation.option("toast_tuple_target").and_then(|text| text.parse().ok()),
             },

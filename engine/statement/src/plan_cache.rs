@@ -20,7 +20,7 @@ use executions::CachedExecutionSlot;
 use growth::TableSizeLimits;
 use parking_lot::Mutex;
 use plan_choice::{CustomPlanStats, GenericPlanCost};
-use redoubt_catalog::{CatalogState, Dependencies, DependencyRecording};
+use redoubt_catalog::{CatalogDependencies, CatalogState, DependencyRecording};
 use redoubt_error::{ErrorClass, PgResult, code};
 use redoubt_functions::{Oid, Settings as FormatSettings};
 use redoubt_page::Lsn;
@@ -32,7 +32,7 @@ use std::sync::Arc;
 /// The conditions under which a plan was built. The same conditions give the same plan.
 #[derive(Clone)]
 pub struct PlanConditions {
-    catalog_dependencies: Dependencies,
+    catalog_dependencies: CatalogDependencies,
     search_path: Vec<Oid>,
     /// The format settings at planning time. A change to the session's settings replaces this `Arc`, so comparing its
     /// address shows whether the settings are unchanged (`settings/derived.rs`).
@@ -52,7 +52,7 @@ impl PlanConditions {
     pub fn current(scope: &StatementScope<'_>) -> Option<PlanConditions> {
         Some(PlanConditions::with_dependencies(
             scope,
-            Dependencies::on_all_catalogs(scope.initial_catalog().state()?),
+            CatalogDependencies::on_all_catalogs(scope.initial_catalog().state()?),
         ))
     }
 
@@ -65,7 +65,10 @@ impl PlanConditions {
         Some(PlanConditions::with_dependencies(scope, recording.finish()?))
     }
 
-    fn with_dependencies(scope: &StatementScope<'_>, catalog_dependencies: Dependencies) -> PlanConditions {
+    fn with_dependencies(
+        scope: &StatementScope<'_>,
+        catalog_dependencies: CatalogDependencies,
+    ) -> PlanConditions {
         PlanConditions {
             old_snapshot_lsn: snapshot_lsn_if_before_catalog_change(scope, &catalog_dependencies),
             first_valid_command: if catalog_dependencies.may_include_uncommitted_changes() {
@@ -81,7 +84,7 @@ impl PlanConditions {
 
     /// Whether the conditions are unchanged in `scope`.
     pub fn are_unchanged(&self, scope: &StatementScope<'_>) -> bool {
-        scope.catalog().satisfies_dependencies(&self.catalog_dependencies)
+        scope.catalog().are_dependencies_unchanged(&self.catalog_dependencies)
             && self.old_snapshot_lsn
                 == snapshot_lsn_if_before_catalog_change(scope, &self.catalog_dependencies)
             && self.first_valid_command <= scope.snapshot.command()
@@ -90,8 +93,11 @@ impl PlanConditions {
     }
 }
 
-fn snapshot_lsn_if_before_catalog_change(scope: &StatementScope<'_>, catalogs: &Dependencies) -> Option<Lsn> {
-    Some(scope.snapshot.lsn()).filter(|lsn| *lsn < catalogs.version())
+fn snapshot_lsn_if_before_catalog_change(
+    scope: &StatementScope<'_>,
+    catalogs: &CatalogDependencies,
+) -> Option<Lsn> {
+    Some(scope.snapshot.lsn()).filter(|lsn| *lsn < catalogs.catalog_version_lsn())
 }
 
 /// A plan, with the conditions under which it is valid.
@@ -99,7 +105,7 @@ pub struct CachedPlan {
     conditions: PlanConditions,
     /// The planned statement that is cached.
     pub planned: PlannedStatement,
-    checked_access: Mutex<Option<CachedPrivilegeCheck>>,
+    last_privilege_check: Mutex<Option<CachedPrivilegeCheck>>,
     execution_slot: Arc<Mutex<CachedExecutionSlot>>,
     generic_cost: GenericPlanCost,
     size_limits: TableSizeLimits,
@@ -128,7 +134,7 @@ impl CachedPlan {
             generic_cost: GenericPlanCost::from_plan(&planned),
             size_limits: TableSizeLimits::for_plan(scope, &planned),
             planned,
-            checked_access: Mutex::default(),
+            last_privilege_check: Mutex::default(),
             execution_slot: Arc::default(),
             custom_plan_stats: Mutex::default(),
         }
@@ -144,7 +150,7 @@ impl CachedPlan {
     pub fn is_valid(&self, scope: &StatementScope<'_>) -> bool {
         self.conditions.are_unchanged(scope)
             && self.size_limits.are_tables_within_limits()
-            && self.planned.only_for_user.is_none_or(|user| user == scope.session_info().user_oid())
+            && self.planned.valid_only_for_user.is_none_or(|user| user == scope.session_info().user_oid())
             && self
                 .required_transaction_start_us
                 .is_none_or(|at_us| at_us == scope.session_info().transaction_timestamp_us.get())
@@ -180,25 +186,28 @@ pub(crate) struct StatementCache {
 impl StatementScope<'_> {
     /// Checks a plan's privileges and takes its locks. Returns whether any lock is new, like
     /// [`Transaction::lock_tables`].
-    fn check_and_lock(&self, cached: &CachedPlan) -> PgResult<bool> {
+    fn check_privileges_and_lock(&self, cached: &CachedPlan) -> PgResult<bool> {
         let (tx, plan) = (&self.tx, &cached.planned.plan);
         let under = self.catalog().state().map(|state| (tx.session_info.user_oid(), state));
         if let Some(checked) = cached
-            .checked_access
+            .last_privilege_check
             .lock()
             .as_ref()
             .filter(|checked| Some(checked.role_and_catalog_state) == under)
         {
             tx.check_read_only(plan)?;
-            tx.state.execution_cache.borrow_mut().admit(plan, &cached.execution_slot);
+            tx.state.execution_cache.borrow_mut().admit_plan(plan, &cached.execution_slot);
             let mut any_new = false;
             for lock in &checked.locks {
                 any_new |= lock.acquire(tx.txn())?;
             }
-            for plan in
-                plan.rule_plans().iter().chain([plan]).filter(|plan| !plan.row_type_relations.is_empty())
+            for plan in plan
+                .rule_plans()
+                .iter()
+                .chain([plan])
+                .filter(|plan| !plan.row_type_source_relations.is_empty())
             {
-                any_new |= self.wait_for_row_type_changes(&plan.row_type_relations)?;
+                any_new |= self.wait_for_row_type_changes(&plan.row_type_source_relations)?;
             }
             return Ok(any_new);
         }
@@ -206,7 +215,7 @@ impl StatementScope<'_> {
         tx.check_read_only(plan)?;
         let mut locks = Vec::new();
         let any_new = tx.lock_and_list_tables(self, plan, &mut locks)?;
-        *cached.checked_access.lock() =
+        *cached.last_privilege_check.lock() =
             under.map(|role_and_catalog_state| CachedPrivilegeCheck { role_and_catalog_state, locks });
         Ok(any_new)
     }
@@ -231,7 +240,7 @@ impl<'s> Transaction<'s> {
         if !cached.is_valid(scope) {
             return Ok(false);
         }
-        if !scope.check_and_lock(cached)? {
+        if !scope.check_privileges_and_lock(cached)? {
             return Ok(true);
         }
         if !self.txn().is_snapshot_current(&scope.snapshot) {

@@ -5,7 +5,7 @@ use crate::scope::StatementScope;
 use redoubt_catalog::rows::{PgAttribute, PgClass, PgConstraint};
 use redoubt_catalog::{Index, Relation, index_oids};
 use redoubt_error::PgResult;
-use redoubt_exec::ForeignRead;
+use redoubt_exec::ForeignScanRequest;
 use redoubt_functions::{Oid, ScalarFn, SrfFn};
 use redoubt_plan::foreign::RemoteStatement;
 use redoubt_plan::{PlannerCache, PlannerHost, SampledTable};
@@ -43,7 +43,7 @@ impl PlannerHost for StatementScope<'_> {
 
     fn query_remote_value(&self, relid: Oid, user: Oid, statement: RemoteStatement<'_>) -> PgResult<String> {
         let (read, mut first) =
-            (ForeignRead { relid, user, statement: Some(statement), modifying_command: None }, None);
+            (ForeignScanRequest { relid, user, statement: Some(statement), modifying_command: None }, None);
         redoubt_exec::SessionInterface::read_foreign_rows(self, &read, &mut None, &mut |row| {
             if let (None, [value]) = (&first, row) {
                 first = Some(value.as_str()?.to_owned());
@@ -69,11 +69,11 @@ impl PlannerHost for StatementScope<'_> {
         {
             return Ok(true);
         }
-        let class: Vec<PgClass> = self.probe_at_row_snapshot(index_oids::CLASS_OID, table.oid)?;
+        let class: Vec<PgClass> = self.look_up_with_row_snapshot(index_oids::CLASS_OID, table.oid)?;
         let columns: Vec<PgAttribute> =
-            self.probe_at_row_snapshot(index_oids::ATTRIBUTE_ATTNUM, table.oid)?;
+            self.look_up_with_row_snapshot(index_oids::ATTRIBUTE_ATTNUM, table.oid)?;
         let constraints: Vec<PgConstraint> =
-            self.probe_at_row_snapshot(index_oids::CONSTRAINT_CONRELID, table.oid)?;
+            self.look_up_with_row_snapshot(index_oids::CONSTRAINT_CONRELID, table.oid)?;
         let was_not_null = |attnum: i16| columns.iter().any(|old| old.attnum == attnum && old.attnotnull);
         let was_valid = |oid: Oid| constraints.iter().any(|old| old.oid == oid && old.convalidated);
         Ok(class.iter().all(|old| old.relpartbound == table.class.relpartbound)

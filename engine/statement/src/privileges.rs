@@ -1,7 +1,7 @@
 //! Checks whether the current role may run a plan: relation privileges, as in PostgreSQL's ExecCheckRTEPerms
 //! (src/backend/executor/execMain.c), and EXECUTE on functions that not every role may call.
 //!
-//! A plan lists the privileges that it needs ([`Permission`]). Inside a view, the view owner's privileges are checked
+//! A plan lists the privileges that it needs ([`RequiredPrivileges`]). Inside a view, the view owner's privileges are checked
 //! instead of the user's. The result depends only on the catalogs and the role, so a cached plan is checked once for
 //! each combination.
 
@@ -19,7 +19,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_plan::metadata::IndexInfo;
 use redoubt_plan::modify::ModifyTable;
-use redoubt_plan::node::{NodeKind, Permission, Plan};
+use redoubt_plan::node::{NodeKind, Plan, RequiredPrivileges};
 use redoubt_version::{Behavior, is_built_in};
 
 /// The privileges that may also be granted on individual columns.
@@ -33,7 +33,7 @@ impl Transaction<'_> {
     /// `42501` if it does not.
     pub fn check_privileges(self, scope: &StatementScope<'_>, planned: &PlannedStatement) -> PgResult<()> {
         self.check_relation_privileges(scope, &planned.plan)?;
-        scope.check_may_call(&planned.restricted_functions)
+        scope.check_may_call(&planned.functions_needing_acl_check)
     }
 
     /// Checks that the current role has the privileges that a plan needs on its relations.
@@ -123,9 +123,9 @@ impl Transaction<'_> {
     /// Builds a plan that will not be run now, which is allowed in a READ ONLY transaction. Routines called during
     /// planning are still checked as usual.
     pub fn plan_without_running<T>(self, plan: impl FnOnce() -> T) -> T {
-        let before = self.state.plan_only_depth.replace(Some(self.state.call_depth.get()));
+        let before = self.state.plan_only_call_depth.replace(Some(self.state.call_depth.get()));
         let planned = plan();
-        self.state.plan_only_depth.set(before);
+        self.state.plan_only_call_depth.set(before);
         planned
     }
 
@@ -135,7 +135,7 @@ impl Transaction<'_> {
     /// `25006` if the plan is rejected.
     pub fn check_read_only(self, plan: &Plan) -> PgResult<()> {
         if plan.read_only
-            || self.state.plan_only_depth.get() == Some(self.state.call_depth.get())
+            || self.state.plan_only_call_depth.get() == Some(self.state.call_depth.get())
             || !(self.settings.bool(Parameter::TransactionReadOnly) || self.txn().must_stay_read_only())
         {
             return Ok(());
@@ -198,7 +198,7 @@ impl StatementScope<'_> {
     /// index entries.
     fn check_new_row_functions(&self, node: &ModifyTable) -> PgResult<()> {
         let rules = &node.write_info;
-        self.check_may_evaluate(rules.checks.iter().map(|(_, expr)| expr))?;
+        self.check_may_evaluate(rules.check_constraints.iter().map(|(_, expr)| expr))?;
         let computed = rules.generated_columns.iter().filter(|(attno, _)| {
             let column = &rules.desc.attrs[*attno as usize - 1];
             !column.is_virtual() || column.not_null
@@ -206,7 +206,7 @@ impl StatementScope<'_> {
         self.check_may_evaluate(computed.map(|(_, expr)| expr))?;
         self.check_may_evaluate(rules.indexes.iter().flat_map(|index| index_expressions(index)))?;
         self.check_may_evaluate(&rules.partition_constraint)?;
-        let tables = node.target_tree.iter().flat_map(|tree| &tree.tables).map(|table| &table.node);
+        let tables = node.target_tree.iter().flat_map(|tree| &tree.tables).map(|table| &table.modify_node);
         let leaves = node.routing.iter().flat_map(|routing| &routing.leaves).map(|leaf| &leaf.node);
         tables.chain(leaves).try_for_each(|node| self.check_new_row_functions(node))
     }
@@ -249,7 +249,7 @@ impl StatementScope<'_> {
     /// # Errors
     /// `42501` if the role lacks the privilege.
     pub fn check_referenced_types(&self, references: &[ObjectAddress]) -> PgResult<()> {
-        if !Behavior::ReferencedTypesNeedUsage.is_on() || self.tx.state.is_recreating_definition.get() {
+        if !Behavior::ReferencedTypesNeedUsage.is_enabled() || self.tx.state.is_recreating_definition.get() {
             return Ok(());
         }
         let types = references.iter().filter(|one| one.class == class::TYPE && !is_built_in(one.object));
@@ -283,7 +283,7 @@ impl StatementScope<'_> {
     }
 }
 
-fn check_permission(catalog: &CatalogView<'_>, role: Oid, permission: &Permission) -> PgResult<()> {
+fn check_permission(catalog: &CatalogView<'_>, role: Oid, permission: &RequiredPrivileges) -> PgResult<()> {
     let wanted = Privileges(permission.perms.0);
     if wanted.is_empty() {
         return Ok(());
@@ -379,7 +379,7 @@ pub fn check_execute(catalog: &CatalogView<'_>, role: Oid, function: Oid) -> PgR
 }
 
 /// Returns the functions in a query that have a non-default ACL. By default, every role may execute a function.
-pub fn restricted_functions(catalog: &CatalogView<'_>, query: &Query) -> PgResult<Vec<Oid>> {
+pub fn functions_with_custom_acl(catalog: &CatalogView<'_>, query: &Query) -> PgResult<Vec<Oid>> {
     let mut called = Vec::new();
     visit::visit_query(query, 0, &mut |node, _| {
         called.extend(directly_called_functions(node));
@@ -426,7 +426,7 @@ fn directly_called_functions(node: &Expr) -> impl Iterator<Item = Oid> {
         Expr::WindowFunc(function) => Some(function.proc_oid),
         _ => None,
     };
-    visit::direct_calls(node).map(|call| call.proc_oid).chain(aggregate)
+    visit::calls_made_by_node(node).map(|call| call.proc_oid).chain(aggregate)
 }
 
 fn permission_denied_error(message: String) -> PgError {
@@ -481,7 +481,7 @@ fn writes_only_temp_tables(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<
 impl Transaction<'_> {
     /// Calls `run` to recreate a stored definition. While it runs, the role needs no USAGE on the definition's types
     /// and no CREATE on its tablespace.
-    pub fn run_recreating_definition<T>(self, run: impl FnOnce() -> T) -> T {
+    pub fn run_without_usage_and_create_checks<T>(self, run: impl FnOnce() -> T) -> T {
         let before = self.state.is_recreating_definition.replace(true);
         let result = run();
         self.state.is_recreating_definition.set(before);
@@ -494,7 +494,9 @@ impl Transaction<'_> {
             return Ok(true);
         }
         self.ensure_transaction()?;
-        StatementScope::latest(self)?.catalog().is_rds_administrator(self.session_info.user_oid())
+        StatementScope::with_latest_snapshot(self)?
+            .catalog()
+            .is_rds_administrator(self.session_info.user_oid())
     }
 
     /// Whether the current role is treated as a superuser when setting this parameter.
@@ -513,7 +515,7 @@ impl Transaction<'_> {
             return Ok(true);
         }
         self.ensure_transaction()?;
-        let scope = StatementScope::latest(self)?;
+        let scope = StatementScope::with_latest_snapshot(self)?;
         let Some(acl) = scope.catalog().parameter_acl(name)?.and_then(|row| row.paracl) else {
             return Ok(false);
         };
@@ -525,8 +527,10 @@ impl Transaction<'_> {
 /// Builds a permission error, with PostgreSQL 15's message `old` or with the later wording, which says what was denied
 /// and who may do it.
 pub fn versioned_permission_error(old: impl Into<String>, action: &str, who_may: &str) -> PgError {
-    Behavior::DenialsSayWhoMay
-        .choose(action_denied_error(action, who_may), PgError::new(code::INSUFFICIENT_PRIVILEGE, old))
+    Behavior::DenialsSayWhoMay.select_if_enabled(
+        action_denied_error(action, who_may),
+        PgError::new(code::INSUFFICIENT_PRIVILEGE, old),
+    )
 }
 
 /// Builds the error "permission denied to ...", with the detail "Only roles with ...".

@@ -17,7 +17,7 @@ impl StatementScope<'_> {
         if self.catalog().publications()?.is_empty() {
             return Ok(());
         }
-        let tables = node.target_tree.iter().flat_map(|tree| &tree.tables).map(|table| &table.node);
+        let tables = node.target_tree.iter().flat_map(|tree| &tree.tables).map(|table| &table.modify_node);
         let leaves = node.routing.iter().flat_map(|routing| &routing.leaves).map(|leaf| &leaf.node);
         for own in
             [node].into_iter().chain(tables).chain(leaves).filter(|own| own.write_info.relation.kind == 'r')
@@ -54,7 +54,7 @@ impl StatementScope<'_> {
             let Some(shown) = catalog.published_target_table(publication, table)? else { continue };
             is_published = true;
             let member = catalog.publication_rel_row(publication.oid, shown.oid)?;
-            if Behavior::PublishedGeneratedColumns.is_on()
+            if Behavior::PublishedGeneratedColumns.is_enabled()
                 && member.as_ref().is_none_or(|row| row.prattrs.is_none())
             {
                 let sent = publication.default_published_columns(table);

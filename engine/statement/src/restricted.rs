@@ -14,13 +14,13 @@ impl Transaction<'_> {
     /// Calls `run` as a security-restricted operation, as the owner of `table`.
     pub fn run_as_table_owner<T>(self, table: Oid, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
         let owner = StatementScope::current(self)?.relation(table)?.owner;
-        let for_another = &self.state.is_restricted_for_other_owner;
+        let for_another = &self.state.is_restricted_operation_by_non_owner;
         let was_for_another = for_another.replace(for_another.get() || owner != self.session_info.user_oid());
-        let was_restricted = self.state.triggers.deferred_events.borrow_mut().set_restricted(true);
-        let changes = self.settings.undo_len();
+        let was_restricted = self.state.triggers.deferred_events.borrow_mut().set_security_restricted(true);
+        let changes = self.settings.undo_stack_len();
         self.state.tables_in_maintenance.borrow_mut().push((table, self.state.call_depth.get()));
         let result = self.run_as_owner(owner, || {
-            if Behavior::MaintainPrivilege.is_on() {
+            if Behavior::MaintainPrivilege.is_enabled() {
                 self.settings.set(
                     "search_path",
                     Some("pg_catalog, pg_temp"),
@@ -35,7 +35,7 @@ impl Transaction<'_> {
         if self.settings.undo_changes_after(changes) {
             self.host.apply_timeouts();
         }
-        self.state.triggers.deferred_events.borrow_mut().set_restricted(was_restricted);
+        self.state.triggers.deferred_events.borrow_mut().set_security_restricted(was_restricted);
         for_another.set(was_for_another);
         result
     }
@@ -48,8 +48,8 @@ impl Transaction<'_> {
     /// `42501` if the action is rejected.
     pub fn check_not_restricted(self, action: &str) -> PgResult<()> {
         let binds_owner = !self.state.tables_in_maintenance.borrow().is_empty()
-            && self.rejects_leniency(Leniency::UnrestrictedOwner);
-        if !self.state.is_restricted_for_other_owner.get() && !binds_owner {
+            && self.strict_mode_rejects(Leniency::UnrestrictedOwner);
+        if !self.state.is_restricted_operation_by_non_owner.get() && !binds_owner {
             return Ok(());
         }
         let message = format!("cannot {action} within security-restricted operation");

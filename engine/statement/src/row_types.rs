@@ -27,7 +27,7 @@ impl StatementScope<'_> {
         let is_users = |oid: &Oid| !is_built_in(*oid);
         visit::visit_query(query, 0, &mut |node, _| {
             for Call { proc_oid, arg_types, ty, .. } in
-                visit::direct_calls(node).filter(|call| is_users(&call.proc_oid))
+                visit::calls_made_by_node(node).filter(|call| is_users(&call.proc_oid))
             {
                 passed.extend(arg_types.iter().copied().chain([ty.type_oid]).filter(is_users));
                 with_outputs.extend((ty.type_oid == types::RECORD).then_some(*proc_oid));
@@ -129,7 +129,7 @@ impl Transaction<'_> {
     /// Whether another open transaction has added or dropped a column of the relation. Such a transaction holds an
     /// EXCLUSIVE lock on the relation's row type.
     fn has_pending_column_change(self, relation: Oid) -> PgResult<bool> {
-        let scope = StatementScope::latest(self)?;
+        let scope = StatementScope::with_latest_snapshot(self)?;
         let Some(relation) = scope.catalog().relation_by_oid(relation)? else { return Ok(true) };
         let (database, object) = (self.session_info.database, relation.class.reltype);
         let tag = LockTag::Object { database, class: class::TYPE, object, sub: 0 };
@@ -147,7 +147,7 @@ impl Transaction<'_> {
     /// Whether this transaction has locked a table that stores values of the relation's row type. A transaction that
     /// adds or drops a column of that type waits for the transactions that use such tables.
     fn has_locked_table_with_row_type(self, relation: Oid) -> PgResult<bool> {
-        let (scope, mut types) = (StatementScope::latest(self)?, Vec::new());
+        let (scope, mut types) = (StatementScope::with_latest_snapshot(self)?, Vec::new());
         for lock in self.session_info.shared.engine.locks().list_locks() {
             if lock.backend.id() == self.session_info.backend.id()
                 && let LockTag::Relation { relation: locked, .. } = lock.tag

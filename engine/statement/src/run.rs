@@ -4,7 +4,7 @@ use crate::client::{Client, Format, OutputColumn};
 use crate::executor_choice::StatementOrigin;
 use crate::guarded_calls::calls_needing_execute_check;
 use crate::hints::StatementTextSource;
-use crate::in_use::StatementOwner;
+use crate::in_use::StatementCallerKind;
 use crate::inline::{InliningInfo, plan_inlined};
 use crate::running::ALL_ROWS;
 use crate::scope::StatementScope;
@@ -14,7 +14,7 @@ use redoubt_analyze::query::{CommandType, Perms, Query};
 use redoubt_analyze::{AnalyzeContext, Params, RowSecurity, analyze_statement};
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::RuleOutput;
+use redoubt_exec::RuleSelectOutput;
 use redoubt_functions::{Datum, Oid};
 use redoubt_plan::hints::Hints;
 use redoubt_plan::metadata::{PlannerContext, PlannerSettings};
@@ -36,9 +36,9 @@ pub struct PlannedStatement {
     /// The result columns, as described to clients.
     pub columns: Arc<[OutputColumn]>,
     /// The functions that the statement calls and that not every role may execute.
-    pub restricted_functions: Arc<[Oid]>,
+    pub functions_needing_acl_check: Arc<[Oid]>,
     /// The only user for whom the plan is valid. It is set if the plan involves a table with row security.
-    pub only_for_user: Option<Oid>,
+    pub valid_only_for_user: Option<Oid>,
     /// The start time of the transaction that built the plan, if the statement has a relative constant such as `date
     /// 'today'`.
     pub constants_evaluated_at_us: Option<i64>,
@@ -103,7 +103,7 @@ impl<'s> Transaction<'s> {
         self.plan_and_lock(
             || {
                 let mut scope = StatementScope::current(self)?;
-                scope.is_for_constraint_query = matches!(origin, StatementOrigin::Server);
+                scope.is_for_constraint_query = matches!(origin, StatementOrigin::ServerGenerated);
                 Ok(scope)
             },
             |scope| self.plan_in_scope(scope, statement, params, origin),
@@ -225,7 +225,7 @@ impl<'s> Transaction<'s> {
         let (query, params) = analyzed()?;
         match origin {
             StatementOrigin::Client => self.plan_query(scope, query, &params, fraction, || Ok(analyzed()?.0)),
-            StatementOrigin::Server => {
+            StatementOrigin::ServerGenerated => {
                 self.plan_without_policies(scope, query, &params, InliningInfo::default(), None)
             }
         }
@@ -268,10 +268,10 @@ impl<'s> Transaction<'s> {
     ) -> PgResult<PlannedStatement> {
         let RowSecurity { depends_on_user, has_applied_policies, .. } =
             scope.env().apply_policies(&mut query)?;
-        let only_for_user = (depends_on_user || !inlined.restricted_functions.is_empty())
+        let only_for_user = (depends_on_user || !inlined.functions_needing_acl_check.is_empty())
             .then(|| self.session_info.user_oid());
         let mut guarded_functions = calls_needing_execute_check(scope, &mut query)?;
-        guarded_functions.extend(&inlined.restricted_functions);
+        guarded_functions.extend(&inlined.functions_needing_acl_check);
         let row_types = scope.query_row_types(&mut query)?;
         let plan = |query, settings: &PlannerSettings| {
             self.with_planner(scope, settings, |context| {
@@ -280,7 +280,7 @@ impl<'s> Transaction<'s> {
                 Ok(Plan {
                     has_policies: has_applied_policies,
                     tables_read_by_functions: inlined.tables_read.clone(),
-                    row_type_relations: row_types.clone(),
+                    row_type_source_relations: row_types.clone(),
                     ..plan
                 })
             })
@@ -294,7 +294,7 @@ impl<'s> Transaction<'s> {
             plan(query, settings)
         })?;
         Ok(PlannedStatement {
-            only_for_user,
+            valid_only_for_user: only_for_user,
             ..self.finish_planning(scope, chosen, params, guarded_functions, began)?
         })
     }
@@ -322,10 +322,10 @@ impl<'s> Transaction<'s> {
         self.with_hints(scope, query.hints.take(), text, |hints| {
             plan_inlined(&scope.env(), query, &|mut query, inlined| {
                 let RowSecurity { depends_on_user, .. } = scope.env().apply_policies(&mut query)?;
-                let only_for_user = (depends_on_user || !inlined.restricted_functions.is_empty())
+                let only_for_user = (depends_on_user || !inlined.functions_needing_acl_check.is_empty())
                     .then(|| self.session_info.user_oid());
                 Ok(PlannedStatement {
-                    only_for_user,
+                    valid_only_for_user: only_for_user,
                     ..self.plan_without_policies(scope, query, params, inlined, hints)?
                 })
             })
@@ -343,7 +343,7 @@ impl<'s> Transaction<'s> {
         hints: Option<&Arc<Hints>>,
     ) -> PgResult<PlannedStatement> {
         let mut guarded_functions = calls_needing_execute_check(scope, &mut query)?;
-        guarded_functions.extend(&inlined.restricted_functions);
+        guarded_functions.extend(&inlined.functions_needing_acl_check);
         let row_type_relations = scope.query_row_types(&mut query)?;
         let (mut settings, began) = (self.planner_settings(), Instant::now());
         settings.hints = hints.cloned();
@@ -353,7 +353,11 @@ impl<'s> Transaction<'s> {
         let plan = self.with_planner(scope, &settings, |context| redoubt_plan::plan(query, context))?;
         self.finish_planning(
             scope,
-            Plan { tables_read_by_functions: inlined.tables_read, row_type_relations, ..plan },
+            Plan {
+                tables_read_by_functions: inlined.tables_read,
+                row_type_source_relations: row_type_relations,
+                ..plan
+            },
             params,
             guarded_functions,
             began,
@@ -377,8 +381,8 @@ impl<'s> Transaction<'s> {
             plan,
             param_types,
             columns: columns.into(),
-            restricted_functions: guarded_functions.into(),
-            only_for_user: None,
+            functions_needing_acl_check: guarded_functions.into(),
+            valid_only_for_user: None,
             constants_evaluated_at_us: None,
         })
     }
@@ -424,7 +428,7 @@ impl<'s> Transaction<'s> {
             let perms = plan.permissions.iter().filter(|p| p.relid == of).fold(0, |all, p| all | p.perms.0);
             let writes = perms & (Perms::INSERT.0 | Perms::UPDATE.0 | Perms::DELETE.0) != 0;
             let mode = match writes {
-                true if locks_rows_only(plan, of) => LockMode::RowShare,
+                true if only_locks_rows(plan, of) => LockMode::RowShare,
                 true => LockMode::RowExclusive,
                 false => LockMode::AccessShare,
             };
@@ -437,7 +441,7 @@ impl<'s> Transaction<'s> {
         for table in &plan.tables_read_by_functions {
             any_new |= lock(*table, LockMode::AccessShare)?;
         }
-        Ok(scope.wait_for_row_type_changes(&plan.row_type_relations)? || any_new)
+        Ok(scope.wait_for_row_type_changes(&plan.row_type_source_relations)? || any_new)
     }
 
     /// Locks one relation until the transaction ends. Returns whether the lock is new.
@@ -455,15 +459,15 @@ impl<'s> Transaction<'s> {
         client: &mut dyn Client,
     ) -> PgResult<String> {
         let (mut statement, mut columns) =
-            (scope.start_plan(plan, params, StatementOwner::Client), Vec::new());
+            (scope.start_plan(plan, params, StatementCallerKind::Client), Vec::new());
         statement.run_executor(scope, |execution, context| {
-            execution.run_rewritten(context, &mut |selected| match selected {
-                RuleOutput::Start(action) => {
+            execution.run_rule_plans(context, &mut |selected| match selected {
+                RuleSelectOutput::Start(action) => {
                     columns = output_columns(scope, action)?;
                     client.row_description(&columns);
                     Ok(())
                 }
-                RuleOutput::Row(row) => client.data_row(&columns, row, context.env),
+                RuleSelectOutput::Row(row) => client.data_row(&columns, row, context.env),
             })
         })?;
         Ok(command_tag(plan, statement.finish(scope)?))
@@ -478,7 +482,7 @@ impl<'s> Transaction<'s> {
         columns: &[OutputColumn],
         client: &mut dyn Client,
     ) -> PgResult<String> {
-        let mut statement = scope.start_plan(&planned.plan, params, StatementOwner::Client);
+        let mut statement = scope.start_plan(&planned.plan, params, StatementCallerKind::Client);
         statement.begin_auto_explain(self);
         statement.send_rows(scope, columns, ALL_ROWS, client)?;
         Ok(command_tag(&planned.plan, statement.finish(scope)?))
@@ -486,7 +490,7 @@ impl<'s> Transaction<'s> {
 }
 
 /// Whether a plan that needs a write privilege on a table only locks its rows, without changing them.
-fn locks_rows_only(plan: &Plan, relid: Oid) -> bool {
+fn only_locks_rows(plan: &Plan, relid: Oid) -> bool {
     let changes = |node: &NodeKind| matches!(node, NodeKind::ModifyTable(modify) if modify.relid == relid);
     !plan.nodes.iter().any(|node| changes(&node.kind))
 }
@@ -575,6 +579,6 @@ fn output_columns(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<Vec<Outpu
 /// Clamps `cursor_tuple_fraction` to the open interval (0, 1), because the planner takes 0 to mean all rows and 1 to
 /// mean one row.
 fn clamp_tuple_fraction(fraction: f64) -> f64 {
-    const FRACTION_MARGIN: f64 = 1e-10;
-    fraction.clamp(FRACTION_MARGIN, 1.0 - FRACTION_MARGIN)
+    const TUPLE_FRACTION_MARGIN: f64 = 1e-10;
+    fraction.clamp(TUPLE_FRACTION_MARGIN, 1.0 - TUPLE_FRACTION_MARGIN)
 }

@@ -1,7 +1,7 @@
 //! The life cycle of a running statement: start, fetch, and finish or abort. Every caller of the executor uses it.
 
 use crate::client::{Client, OutputColumn};
-use crate::in_use::{StatementOwner, StatementRegistration};
+use crate::in_use::{StatementCallerKind, StatementRegistration};
 use crate::scope::StatementScope;
 use crate::transaction::Transaction;
 use redoubt_analyze::query::CommandType;
@@ -38,14 +38,19 @@ pub struct RunningStatement {
 #[inline]
 pub fn changes_rows(plan: &Plan) -> bool {
     !plan.read_only
-        && (plan.rule_products.is_some()
+        && (plan.rule_generated_plans.is_some()
             || plan.nodes.iter().any(|node| matches!(node.kind, NodeKind::ModifyTable(_))))
 }
 
 impl StatementScope<'_> {
     /// Starts a plan whose tables are locked. A cached plan reuses the executor state of its last run.
     #[inline]
-    pub fn start_plan(&self, plan: &Arc<Plan>, params: &[Datum], owner: StatementOwner) -> RunningStatement {
+    pub fn start_plan(
+        &self,
+        plan: &Arc<Plan>,
+        params: &[Datum],
+        owner: StatementCallerKind,
+    ) -> RunningStatement {
         RunningStatement::new(self.tx, self.acquire_execution(plan, params), owner)
     }
 
@@ -58,7 +63,7 @@ impl StatementScope<'_> {
         &self,
         plan: &Arc<Plan>,
         params: &[Datum],
-        owner: StatementOwner,
+        owner: StatementCallerKind,
         limit: u64,
         each: RowCallback<'_>,
     ) -> PgResult<u64> {
@@ -75,7 +80,7 @@ impl Transaction<'_> {
         self,
         plan: &Arc<Plan>,
         params: &[Datum],
-        owner: StatementOwner,
+        owner: StatementCallerKind,
     ) -> RunningStatement {
         RunningStatement::new(self, Box::new(Execution::new(plan.clone(), params)), owner)
     }
@@ -86,7 +91,7 @@ impl Transaction<'_> {
         self,
         plan: &Arc<Plan>,
         params: &[Datum],
-        owner: StatementOwner,
+        owner: StatementCallerKind,
         timing: bool,
     ) -> RunningStatement {
         let mut statement = self.start_with_new_execution(plan, params, owner);
@@ -97,7 +102,7 @@ impl Transaction<'_> {
 
 impl RunningStatement {
     #[inline]
-    fn new(tx: Transaction<'_>, execution: Box<Execution>, owner: StatementOwner) -> RunningStatement {
+    fn new(tx: Transaction<'_>, execution: Box<Execution>, owner: StatementCallerKind) -> RunningStatement {
         let plan = execution.plan();
         let (changes_rows, uses_datafusion) =
             (changes_rows(plan), plan.offloaded_subtrees().next().is_some());
@@ -138,8 +143,8 @@ impl RunningStatement {
     /// Declares that all rows will be fetched with no other statement in between, so that the executor may compute rows
     /// ahead of their fetch.
     #[inline]
-    pub fn declare_fetch_all(&mut self) {
-        self.execution.declare_fetch_all();
+    pub fn expect_fetch_of_all_rows(&mut self) {
+        self.execution.expect_fetch_of_all_rows();
     }
 
     /// Returns the statement's plan.
@@ -204,7 +209,7 @@ impl RunningStatement {
         client: &mut dyn Client,
     ) -> PgResult<u64> {
         if limit == ALL_ROWS {
-            self.declare_fetch_all();
+            self.expect_fetch_of_all_rows();
         }
         // A query may have rows without columns.
         let has_rows = !columns.is_empty() || self.plan().command == CommandType::Select;
@@ -222,7 +227,7 @@ impl RunningStatement {
     ///
     /// # Errors
     /// Fails if execution fails.
-    pub fn run_changes_to_completion(&mut self, scope: &StatementScope<'_>) -> PgResult<()> {
+    pub fn run_dml_to_completion(&mut self, scope: &StatementScope<'_>) -> PgResult<()> {
         if !self.has_pending_changes() {
             return Ok(());
         }
@@ -258,7 +263,7 @@ impl RunningStatement {
         if self.has_pending_changes() {
             self.run_executor(scope, |execution, context| execution.finish(context))?;
         }
-        if !self.registration.complete() {
+        if !self.registration.mark_complete() {
             return Err(aborted_statement_error());
         }
         let is_query = self.plan().command == CommandType::Select;
@@ -272,7 +277,7 @@ impl RunningStatement {
     /// complete. Any other statement is treated as abandoned, as if it had been dropped unfinished.
     pub fn close(mut self) {
         if !self.has_pending_changes() {
-            self.registration.complete();
+            self.registration.mark_complete();
         }
     }
 
@@ -301,8 +306,8 @@ impl RunningStatement {
         run: impl FnOnce(&mut Execution, &ExecContext<'_>) -> PgResult<T>,
     ) -> PgResult<T> {
         let datafusion = if self.uses_datafusion { scope.tx.datafusion_for_plan(self.plan()) } else { None };
-        let (env, mut storage) = (scope.env(), scope.storage());
-        storage.offload = datafusion.as_ref().map(|datafusion| datafusion as _);
+        let (env, mut storage) = (scope.env(), scope.storage_context());
+        storage.offload_executor = datafusion.as_ref().map(|datafusion| datafusion as _);
         if let Some(snapshot) = &self.snapshot {
             storage.snapshot = snapshot.clone();
         }
@@ -328,7 +333,7 @@ impl RunningStatement {
         if result.is_err() {
             self.registration.abort();
         } else if self.changes_rows && self.execution.is_done() {
-            self.registration.complete();
+            self.registration.mark_complete();
         }
         result
     }

@@ -3,13 +3,13 @@
 mod relations;
 
 use crate::env::StatementEnv;
-use crate::session_info::{SessionInfo, Users};
+use crate::session_info::{SessionAndCurrentUser, SessionInfo};
 use crate::transaction::Transaction;
 use redoubt_analyze::{AnalyzeContext, Params};
 use redoubt_catalog::acl::{AclObjectKind, Privileges};
 use redoubt_catalog::{CatalogState, CatalogView, PageStore};
 use redoubt_error::{PgError, PgResult};
-use redoubt_exec::{ExecContext, Storage};
+use redoubt_exec::{ExecContext, StorageContext};
 use redoubt_functions::{Env, Oid};
 use redoubt_page::Lsn;
 use redoubt_txn::{Isolation, Snapshot};
@@ -75,7 +75,7 @@ pub(crate) struct CachedSearchPath {
 struct SearchPathInputs {
     catalog_state: CatalogState,
     search_path_setting: Arc<[String]>,
-    users: Users,
+    users: SessionAndCurrentUser,
     temporary_schema_name: Option<Arc<str>>,
     schema_being_created: Option<Oid>,
 }
@@ -194,7 +194,7 @@ impl<'a> StatementScope<'a> {
 
     /// Creates a scope with the latest snapshot, at any isolation level. This does not establish the transaction
     /// snapshot, which must be taken only after any LOCK TABLE.
-    pub fn latest(tx: Transaction<'a>) -> PgResult<StatementScope<'a>> {
+    pub fn with_latest_snapshot(tx: Transaction<'a>) -> PgResult<StatementScope<'a>> {
         let snapshot = tx.txn().latest_snapshot()?;
         StatementScope::with_snapshots(tx, snapshot, None)
     }
@@ -247,19 +247,19 @@ impl<'a> StatementScope<'a> {
 
     /// Calls `run` with a row executor context for this scope.
     pub fn with_executor<T>(&self, run: impl FnOnce(&ExecContext<'_>) -> T) -> T {
-        run(&ExecContext { env: &self.env(), storage: &self.storage() })
+        run(&ExecContext { env: &self.env(), storage: &self.storage_context() })
     }
 
     /// Returns the context through which the row executor accesses tables. It does not offload any work to DataFusion.
     #[inline]
-    pub fn storage(&self) -> Storage<'_> {
-        Storage {
+    pub fn storage_context(&self) -> StorageContext<'_> {
+        StorageContext {
             engine: self.engine(),
             txn: self.tx.txn(),
             snapshot: self.snapshot.clone(),
-            relations: self,
+            session_interface: self,
             work_limits: self.tx.work_limits(),
-            offload: None,
+            offload_executor: None,
         }
     }
 
@@ -272,13 +272,13 @@ impl<'a> StatementScope<'a> {
     /// partition as attached.
     pub(crate) fn sees_partition_as_attached(&self, partition: Oid) -> PgResult<bool> {
         let rows: Vec<redoubt_catalog::rows::PgInherits> =
-            self.probe_at_row_snapshot(redoubt_catalog::index_oids::INHERITS_RELID, partition)?;
+            self.look_up_with_row_snapshot(redoubt_catalog::index_oids::INHERITS_RELID, partition)?;
         Ok(rows.iter().any(|row| !row.inhdetachpending))
     }
 
     /// Looks up the OID `object` in the catalog index `index`. The catalog is read with the statement's snapshot for
     /// table rows, not with the catalog snapshot.
-    pub(crate) fn probe_at_row_snapshot<R: redoubt_catalog::rows::CatalogRow>(
+    pub(crate) fn look_up_with_row_snapshot<R: redoubt_catalog::rows::CatalogRow>(
         &self,
         index: Oid,
         object: Oid,
@@ -305,7 +305,7 @@ impl<'a> StatementScope<'a> {
     }
 
     /// Records a successful call of a SQL function.
-    pub fn record_sql_function_call(&self, function: Oid, role: Oid) {
+    pub fn record_called_sql_function(&self, function: Oid, role: Oid) {
         let mut called = self.called_functions.borrow_mut();
         if called.iter().all(|(known, _)| *known != function) {
             called.push((function, role));

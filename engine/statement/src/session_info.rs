@@ -2,7 +2,7 @@
 
 use crate::statement_metrics::StatementMetrics;
 use crate::statistics::counters::TableCounters;
-use crate::temporary::TempSchemaNumbers;
+use crate::temporary::TempSchemaNumberAllocator;
 use redoubt_access::Engine;
 use redoubt_catalog::Catalog;
 use redoubt_functions::Oid;
@@ -29,7 +29,7 @@ pub struct SessionInfo {
     /// Whether the login user was a superuser at connection time.
     pub is_login_superuser: bool,
     /// The session user and the current user.
-    pub users: RefCell<Users>,
+    pub users: RefCell<SessionAndCurrentUser>,
     /// Address and port the client connects from.
     pub client_address: Option<(IpAddr, u16)>,
     /// The server address and port on which the connection was accepted.
@@ -63,7 +63,7 @@ pub struct EncryptionInfo {
 
 /// The session user and the current user. A security-definer function changes the current user while it runs.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Users {
+pub struct SessionAndCurrentUser {
     /// The user that connected, or the one set by SET SESSION AUTHORIZATION.
     pub session_user: Arc<str>,
     /// The OID of the session user.
@@ -76,10 +76,10 @@ pub struct Users {
     pub is_superuser: bool,
 }
 
-impl Users {
+impl SessionAndCurrentUser {
     /// Returns the users of a new session, where both are the login role.
-    pub fn at_login(name: Arc<str>, oid: Oid, is_superuser: bool) -> Users {
-        Users {
+    pub fn at_login(name: Arc<str>, oid: Oid, is_superuser: bool) -> SessionAndCurrentUser {
+        SessionAndCurrentUser {
             session_user: name.clone(),
             session_user_oid: oid,
             current_user: name,
@@ -129,9 +129,9 @@ pub struct SharedState {
     /// The metrics of statements and transactions.
     pub metrics: StatementMetrics,
     /// The cluster's other instances, among which queries can be divided.
-    pub peers: std::sync::OnceLock<Arc<redoubt_columnar::PeerConnections>>,
+    pub peer_connections: std::sync::OnceLock<Arc<redoubt_columnar::PeerConnections>>,
     /// The assignment of temporary schema numbers to sessions.
-    pub(crate) temp_schema_numbers: TempSchemaNumbers,
+    pub(crate) temp_schema_numbers: TempSchemaNumberAllocator,
 }
 
 impl SharedState {
@@ -142,8 +142,8 @@ impl SharedState {
             catalog,
             table_counters: TableCounters::default(),
             metrics: StatementMetrics::new(),
-            peers: Default::default(),
-            temp_schema_numbers: TempSchemaNumbers::default(),
+            peer_connections: Default::default(),
+            temp_schema_numbers: TempSchemaNumberAllocator::default(),
         })
     }
 }

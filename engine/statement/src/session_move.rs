@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 /// The part of a [`StatementState`] that is transferred when a session moves.
 #[derive(Serialize, Deserialize)]
-pub struct MovedState {
+pub struct MovedStatementState {
     random: Prng,
     has_loaded_plpgsql: bool,
     #[serde(default)]
@@ -21,7 +21,7 @@ impl StatementState {
     ///
     /// # Errors
     /// Returns the reason why the session cannot move.
-    pub fn export_for_move(&self) -> Result<MovedState, &'static str> {
+    pub fn export_for_move(&self) -> Result<MovedStatementState, &'static str> {
         let StatementState {
             random,
             has_loaded_plpgsql,
@@ -48,10 +48,10 @@ impl StatementState {
             // These do not outlive a statement or transaction.
             client_text: _,
             security_definer_depth: _,
-            is_restricted_for_other_owner: _,
+            is_restricted_operation_by_non_owner: _,
             is_recreating_definition: _,
-            plan_only_depth: _,
-            notice_suppression: _,
+            plan_only_call_depth: _,
+            suppressed_notice_flag: _,
             has_read_session_state: _,
             call_depth: _,
             running_statements: _,
@@ -62,22 +62,23 @@ impl StatementState {
         } = self;
         temporary_objects.check_session_may_move()?;
         triggers.check_session_may_move()?;
-        Ok(MovedState {
+        Ok(MovedStatementState {
             random: random.borrow().clone(),
             has_loaded_plpgsql: has_loaded_plpgsql.get(),
             has_loaded_hint_plan: has_loaded_hint_plan.get(),
-            audited_statements: audit.as_ref().map_or(0, |audit| audit.borrow().export_for_move()),
+            audited_statements: audit.as_ref().map_or(0, |audit| audit.borrow().export_for_session_move()),
         })
     }
 
     /// Restores the state that another instance exported.
-    pub fn restore_moved(&mut self, moved: MovedState) {
-        let MovedState { random, has_loaded_plpgsql, has_loaded_hint_plan, audited_statements } = moved;
+    pub fn restore_after_session_move(&mut self, moved: MovedStatementState) {
+        let MovedStatementState { random, has_loaded_plpgsql, has_loaded_hint_plan, audited_statements } =
+            moved;
         self.random.replace(random);
         self.has_loaded_plpgsql.set(has_loaded_plpgsql);
         self.has_loaded_hint_plan.set(has_loaded_hint_plan);
         if let Some(audit) = &mut self.audit {
-            audit.get_mut().restore_moved(audited_statements);
+            audit.get_mut().restore_after_session_move(audited_statements);
         }
     }
 }

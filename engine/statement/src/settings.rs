@@ -26,7 +26,7 @@ mod versions;
 pub use calls::SavedSetting;
 use checks::{check_context_allows_set, unrecognized_parameter_error};
 pub(crate) use checks::{check_hint_value, invalid_value_error};
-pub use checks::{late_read_write_error, zone_by_name};
+pub use checks::{read_write_after_query_error, zone_by_name};
 pub use definition::{Context, Definition, Flag, ParameterKind};
 pub use identifiers::split_identifiers;
 pub(crate) use rds::may_rds_superuser_set;
@@ -100,7 +100,7 @@ pub struct Settings {
     ignored_assignments: Vec<String>,
     /// A cache of the format settings and search path that were derived from recently used combinations of parameter
     /// values, most recent first.
-    derived_settings_cache: Vec<Arc<derived::ValueCombination>>,
+    derived_settings_cache: Vec<Arc<derived::DerivedSettingsEntry>>,
 }
 
 impl Default for Settings {
@@ -248,7 +248,7 @@ impl Settings {
         self.undo_stack.push(UndoEntry {
             nesting_level,
             is_set_local,
-            target: UndoTarget::Defined(parameter),
+            target: UndoTarget::Builtin(parameter),
             previous: Some(previous),
         });
         self.queue_report(parameter);
@@ -323,7 +323,7 @@ impl Settings {
                 && !kept.contains(parameter)
             {
                 let previous = std::mem::replace(&mut self.values[index], self.reset_values[index].clone());
-                let target = UndoTarget::Defined(*parameter);
+                let target = UndoTarget::Builtin(*parameter);
                 self.undo_stack.push(UndoEntry {
                     nesting_level,
                     is_set_local: false,
@@ -557,7 +557,7 @@ mod tests {
         settings.set("application_name", Some("me"), false, 0, false).expect("set");
         settings.set("datestyle", Some("german"), false, 0, false).expect("set");
         assert_eq!(
-            settings.take_reports(),
+            settings.take_changed_reported_settings(),
             vec![("application_name", "me".to_string()), ("DateStyle", "German, DMY".to_string())]
         );
     }

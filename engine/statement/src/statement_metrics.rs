@@ -12,7 +12,7 @@ pub struct StatementMetrics {
     commits: Counter,
     rollbacks: Counter,
     commit_wait: Histogram,
-    statements: [Counter; STATEMENT_KINDS.len()],
+    counters_by_statement_kind: [Counter; STATEMENT_KINDS.len()],
     parses: Counter,
     plans: Counter,
 }
@@ -26,7 +26,7 @@ impl StatementMetrics {
             commits: counter!("redoubt_commits_total"),
             rollbacks: counter!("redoubt_rollbacks_total"),
             commit_wait: histogram!("redoubt_commit_wait_seconds"),
-            statements: STATEMENT_KINDS
+            counters_by_statement_kind: STATEMENT_KINDS
                 .map(|kind| counter!("redoubt_statements_total", "kind" => kind.to_lowercase())),
             parses: counter!("redoubt_parses_total"),
             plans: counter!("redoubt_plans_total"),
@@ -60,6 +60,6 @@ impl StatementMetrics {
         let is_kind =
             |kind: &&str| matches!(tag.as_bytes().strip_prefix(kind.as_bytes()), Some([] | [b' ', ..]));
         let known = STATEMENT_KINDS.iter().position(is_kind).unwrap_or(STATEMENT_KINDS.len() - 1);
-        self.statements[known].increment(1);
+        self.counters_by_statement_kind[known].increment(1);
     }
 }

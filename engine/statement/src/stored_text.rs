@@ -7,8 +7,8 @@ use crate::scope::StatementScope;
 use redoubt_analyze::VirtualColumns;
 use redoubt_analyze::query::{Expr, Query};
 use redoubt_analyze::{
-    AnalyzeContext, DeparseContext, Params, ParseExprKind, TableShape, analyze_expression, analyze_generated,
-    analyze_to_resolve_names, deparse_expr, deparse_query, stored,
+    AnalyzeContext, DeparseContext, ExpressionTableInfo, Params, ParseExprKind, analyze_expression,
+    analyze_generated, analyze_to_resolve_names, deparse_expr, deparse_query, stored,
 };
 use redoubt_catalog::ddl::PG_CATALOG;
 use redoubt_catalog::rows::PgConstraint;
@@ -23,8 +23,8 @@ use std::sync::Arc;
 const CANONICAL_SEARCH_PATH: &[Oid] = &[PG_CATALOG];
 
 /// Returns the table description against which expressions on the table are analyzed.
-pub fn table_shape(table: &Relation) -> TableShape {
-    TableShape {
+pub fn expression_table_info(table: &Relation) -> ExpressionTableInfo {
+    ExpressionTableInfo {
         name: table.name.clone(),
         relid: table.oid,
         desc: table.desc.clone(),
@@ -34,7 +34,7 @@ pub fn table_shape(table: &Relation) -> TableShape {
 
 /// Returns the environment for printing constants in canonical SQL. `reg*` names are qualified, and dates, intervals
 /// and floats use the default settings, whose output is parsed identically under any settings.
-pub fn canonical_env<'a>(scope: &'a StatementScope<'_>) -> StatementEnv<'a> {
+pub fn canonical_output_env<'a>(scope: &'a StatementScope<'_>) -> StatementEnv<'a> {
     let mut env = scope.env();
     env.search_path = CANONICAL_SEARCH_PATH;
     env.formats = Some(Arc::default());
@@ -50,7 +50,7 @@ pub fn expression_to_stored(scope: &StatementScope<'_>, expr: &Expr) -> PgResult
 pub fn parse_expression_for_copy(text: &str, table: Oid) -> PgResult<ast::Expr> {
     let mut raw = redoubt_sql::parse_expression(text)?;
     if let ast::Expr::Stored(stored) = &mut raw {
-        stored.copied_from = Some(table);
+        stored.source_table_oid = Some(table);
     }
     Ok(raw)
 }
@@ -62,13 +62,17 @@ pub fn stored_expression_to_sql(
     text: &str,
     table: &Relation,
 ) -> PgResult<Arc<str>> {
-    canonical_sql(scope, &read_expression(scope, text, table)?, Some(&table_shape(table)))
+    canonical_sql(scope, &read_expression(scope, text, table)?, Some(&expression_table_info(table)))
 }
 
 /// Returns a form in which the stored expressions of two tables can be compared, regardless of their attribute numbers.
 /// The expression is first converted to SQL and parsed again, which moves some casts. This is needed because a dump or
 /// an older volume format may have put the other table's expression through the same conversion.
-pub fn comparable_sql(scope: &StatementScope<'_>, text: &str, table: &Relation) -> PgResult<Arc<str>> {
+pub fn normalized_sql_for_comparison(
+    scope: &StatementScope<'_>,
+    text: &str,
+    table: &Relation,
+) -> PgResult<Arc<str>> {
     let sql = stored_expression_to_sql(scope, text, table)?;
     match stored_expression_to_sql(scope, &sql, table) {
         // The SQL's names or constants can no longer be parsed back.
@@ -84,9 +88,9 @@ pub fn comparable_sql(scope: &StatementScope<'_>, text: &str, table: &Relation) 
 pub fn canonical_sql(
     scope: &StatementScope<'_>,
     expr: &Expr,
-    table: Option<&TableShape>,
+    table: Option<&ExpressionTableInfo>,
 ) -> PgResult<Arc<str>> {
-    let env = canonical_env(scope);
+    let env = canonical_output_env(scope);
     let context = DeparseContext {
         catalog: scope.catalog(),
         env: &env,
@@ -106,7 +110,7 @@ pub fn view_query_to_stored(
         let message = "views must not contain data-modifying statements in WITH";
         return Err(PgError::new(redoubt_error::code::FEATURE_NOT_SUPPORTED, message));
     }
-    let env = canonical_env(scope);
+    let env = canonical_output_env(scope);
     let context = DeparseContext {
         catalog: scope.catalog(),
         env: &env,
@@ -140,7 +144,7 @@ pub fn with_analyze_context_in_path<T>(
 /// Reads a table's stored expression.
 pub fn read_expression(scope: &StatementScope<'_>, text: &str, table: &Relation) -> PgResult<Expr> {
     let raw = redoubt_sql::parse_expression(text)?;
-    let shape = table_shape(table);
+    let shape = expression_table_info(table);
     let path = [PG_CATALOG, table.namespace];
     with_analyze_context_in_path(scope, &path, |context| {
         analyze_expression(&raw, ParseExprKind::Other, Some(&shape), context)
@@ -151,7 +155,7 @@ pub fn read_expression(scope: &StatementScope<'_>, text: &str, table: &Relation)
 pub fn read_standalone_expression(
     scope: &StatementScope<'_>,
     text: &str,
-    shape: Option<&TableShape>,
+    shape: Option<&ExpressionTableInfo>,
 ) -> PgResult<Expr> {
     let raw = redoubt_sql::parse_expression(text)?;
     with_analyze_context_in_path(scope, &[PG_CATALOG], |context| {
@@ -169,7 +173,7 @@ pub fn read_generation_expression(
     let raw = redoubt_sql::parse_expression(text)?;
     let path = [PG_CATALOG, table.namespace];
     with_analyze_context_in_path(scope, &path, |context| {
-        analyze_generated(&raw, column, &table_shape(table), context)
+        analyze_generated(&raw, column, &expression_table_info(table), context)
     })
 }
 
@@ -187,7 +191,7 @@ pub fn read_view_query(scope: &StatementScope<'_>, view: &Relation) -> PgResult<
 
 /// Returns a constraint's definition as written in ALTER TABLE ... ADD, with all names qualified.
 pub fn definition_of_constraint(scope: &StatementScope<'_>, row: &PgConstraint) -> PgResult<String> {
-    let env = canonical_env(scope);
+    let env = canonical_output_env(scope);
     let context = DeparseContext {
         catalog: scope.catalog(),
         env: &env,
@@ -199,7 +203,7 @@ pub fn definition_of_constraint(scope: &StatementScope<'_>, row: &PgConstraint) 
 
 /// Returns the CREATE INDEX statement for an index, with all names qualified.
 pub fn definition_of_index(scope: &StatementScope<'_>, index: &Index) -> PgResult<String> {
-    let env = canonical_env(scope);
+    let env = canonical_output_env(scope);
     let context = DeparseContext {
         catalog: scope.catalog(),
         env: &env,
@@ -217,7 +221,7 @@ pub fn routine_body_to_stored(
     scope: &StatementScope<'_>,
     body: &redoubt_analyze::RoutineBody,
 ) -> PgResult<Arc<str>> {
-    let env = canonical_env(scope);
+    let env = canonical_output_env(scope);
     // Check that the body can be deparsed, since otherwise it could not be dumped.
     DeparseContext { catalog: scope.catalog(), env: &env, search_path: CANONICAL_SEARCH_PATH, pretty: false }
         .deparse_routine_body(body, None)?;

@@ -13,7 +13,7 @@ const PLPGSQL_PREFIX: &str = "plpgsql.";
 impl Transaction<'_> {
     /// Whether the behavior that `leniency` describes is currently an error. It is still accepted while a stored
     /// definition is being recreated.
-    pub fn rejects_leniency(self, leniency: Leniency) -> bool {
+    pub fn strict_mode_rejects(self, leniency: Leniency) -> bool {
         leniency
             .is_rejected(self.settings.bool(Parameter::Strict) && !self.state.is_recreating_definition.get())
     }
@@ -21,7 +21,7 @@ impl Transaction<'_> {
     /// Checks that `name` is a valid name for a custom setting, which is one that the server does not define. Only
     /// strict mode imposes rules.
     pub fn check_custom_setting_name(self, name: &str) -> PgResult<()> {
-        if !self.rejects_leniency(Leniency::CustomSettingNames) || !name.contains('.') {
+        if !self.strict_mode_rejects(Leniency::CustomSettingNames) || !name.contains('.') {
             return Ok(());
         }
         let detail = if !name.split('.').all(is_identifier) {
@@ -37,7 +37,8 @@ impl Transaction<'_> {
     /// Records a use of PL/pgSQL. In strict mode, the first use reserves the prefix `plpgsql.`, so that it cannot be
     /// used for custom settings.
     pub fn record_plpgsql_use(self) {
-        if self.state.has_loaded_plpgsql.replace(true) || !self.rejects_leniency(Leniency::CustomSettingNames)
+        if self.state.has_loaded_plpgsql.replace(true)
+            || !self.strict_mode_rejects(Leniency::CustomSettingNames)
         {
             return;
         }

@@ -2,7 +2,7 @@
 //! changes rows, waits to start while other statements run. Its tables do not count as in use yet, so the session's own
 //! DDL may change them.
 
-use crate::in_use::{range_table_relations, with_rule_plans, written_tables};
+use crate::in_use::{plan_and_rule_plans, range_table_relations, written_tables};
 use crate::run::PlannedStatement;
 use crate::running::changes_rows;
 use crate::scope::StatementScope;
@@ -26,15 +26,15 @@ pub struct TableDefinitions {
 }
 
 struct TableDefinition {
-    storage: RelNode,
+    rel_node: RelNode,
     /// The table's columns, with `None` for a dropped column.
     columns: Vec<Option<ColumnDefinition>>,
-    related_objects: RelatedObjects,
+    related_objects: TableRelatedObjects,
 }
 
 /// A table's indexes, constraints, triggers and related partitions.
 #[derive(PartialEq)]
-struct RelatedObjects {
+struct TableRelatedObjects {
     /// The indexes, each with its storage number.
     indexes: Vec<(Oid, Option<RelNode>)>,
     /// The constraint OIDs, sorted.
@@ -64,11 +64,12 @@ fn trigger_definition(row: &PgTrigger) -> TriggerDefinition {
 }
 
 fn scanned_indexes(plan: &Plan) -> BTreeSet<Oid> {
-    let indexes = with_rule_plans(plan).flat_map(|plan| &plan.nodes).filter_map(|node| match &node.kind {
-        NodeKind::IndexScan(scan) => Some(scan.index.oid),
-        NodeKind::BitmapIndexScan(scan) => Some(scan.index.oid),
-        _ => None,
-    });
+    let indexes =
+        plan_and_rule_plans(plan).flat_map(|plan| &plan.nodes).filter_map(|node| match &node.kind {
+            NodeKind::IndexScan(scan) => Some(scan.index.oid),
+            NodeKind::BitmapIndexScan(scan) => Some(scan.index.oid),
+            _ => None,
+        });
     indexes.collect()
 }
 
@@ -87,7 +88,7 @@ impl TableDefinition {
         while let Some((child, parent)) = links.pop() {
             family.extend([child, parent]);
             let Some(parent) = catalog.relation_by_oid(parent)? else { continue };
-            if parent.partitioned.as_ref().is_some_and(|row| row.partdefid == child) {
+            if parent.partition_key_row.as_ref().is_some_and(|row| row.partdefid == child) {
                 family
                     .extend(catalog.children_including_detaching(parent.oid)?.iter().map(|row| row.inhrelid));
             }
@@ -97,14 +98,14 @@ impl TableDefinition {
             let member = catalog.relation_by_oid(oid)?;
             PgResult::Ok((oid, member.and_then(|member| member.class.relpartbound.clone())))
         };
-        let related_objects = RelatedObjects {
+        let related_objects = TableRelatedObjects {
             indexes,
             constraints,
             triggers: table.triggers.iter().map(|row| trigger_definition(row)).collect(),
             related_tables: family.into_iter().map(with_bound).collect::<PgResult<_>>()?,
         };
         Ok(TableDefinition {
-            storage: table.node,
+            rel_node: table.node,
             columns: table.attributes.iter().map(|row| column_definition(table, row)).collect(),
             related_objects,
         })
@@ -115,7 +116,7 @@ impl TableDefinition {
     /// storage still makes a query incompatible, because the query's snapshot may see no rows there.
     fn is_compatible_with(&self, now: &TableDefinition, stores_rows: bool, is_query: bool) -> bool {
         self.related_objects == now.related_objects
-            && (!is_query || self.storage == now.storage)
+            && (!is_query || self.rel_node == now.rel_node)
             && (!stores_rows || self.columns.len() == now.columns.len())
             && self.columns.iter().zip(&now.columns).all(|(old, new)| new.is_none() || old == new)
     }
@@ -127,14 +128,15 @@ impl TableDefinitions {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn capture(tx: Transaction<'_>, plan: &Plan) -> PgResult<TableDefinitions> {
-        let scope = StatementScope::latest(tx)?;
+        let scope = StatementScope::with_latest_snapshot(tx)?;
         let (catalog, mut definitions) = (scope.catalog(), BTreeMap::new());
         // A partition's ancestors matter only if the statement names the partition directly. Otherwise its root is
         // among the tables.
-        let named =
-            Vec::from_iter(with_rule_plans(plan).flat_map(|plan| &plan.permissions).map(|used| used.relid));
+        let named = Vec::from_iter(
+            plan_and_rule_plans(plan).flat_map(|plan| &plan.permissions).map(|used| used.relid),
+        );
         for oid in
-            with_rule_plans(plan).flat_map(|plan| range_table_relations(plan).chain(written_tables(plan)))
+            plan_and_rule_plans(plan).flat_map(|plan| range_table_relations(plan).chain(written_tables(plan)))
         {
             let table = catalog.relation_by_oid(oid)?;
             let definition = table.map(|table| TableDefinition::read(&catalog, &table, named.contains(&oid)));
@@ -150,7 +152,10 @@ impl TableDefinitions {
             }
         }
         let mut column_names = BTreeMap::new();
-        for oid in definitions.keys().chain(with_rule_plans(plan).flat_map(|plan| &plan.row_type_relations)) {
+        for oid in definitions
+            .keys()
+            .chain(plan_and_rule_plans(plan).flat_map(|plan| &plan.row_type_source_relations))
+        {
             let Some(relation) = catalog.relation_by_oid(*oid)? else { continue };
             column_names.insert(*oid, relation.attributes.iter().map(|row| row.attname.clone()).collect());
         }
@@ -169,7 +174,7 @@ impl TableDefinitions {
         plan_again: impl FnOnce() -> PgResult<PlannedStatement>,
     ) -> PgResult<Option<PlannedStatement>> {
         let current = TableDefinitions::capture(tx, old)?;
-        let stores_rows = with_rule_plans(old)
+        let stores_rows = plan_and_rule_plans(old)
             .flat_map(|plan| &plan.permissions)
             .any(|used| used.perms.0 & Perms::INSERT.0 != 0 || !used.modified_columns.is_empty());
         let fits = |pair: (&Option<TableDefinition>, &Option<TableDefinition>)| match pair {

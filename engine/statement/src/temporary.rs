@@ -27,7 +27,7 @@ pub const SCHEMA_OWNER: Oid = 10;
 /// The allocator of temporary schema numbers. Each number maps to the LSN since which its schema has been empty, or to
 /// `None` while a session uses it.
 #[derive(Default)]
-pub struct TempSchemaNumbers(parking_lot::Mutex<BTreeMap<u32, Option<Lsn>>>);
+pub struct TempSchemaNumberAllocator(parking_lot::Mutex<BTreeMap<u32, Option<Lsn>>>);
 
 /// A session's state for temporary objects.
 #[derive(Default)]
@@ -38,7 +38,7 @@ pub struct TemporaryState {
     pub on_commit_actions: RefCell<Vec<(Oid, OnCommit)>>,
 }
 
-impl TempSchemaNumbers {
+impl TempSchemaNumberAllocator {
     /// Allocates the smallest temporary schema number that is free as seen by a snapshot that includes the commits up
     /// to LSN `seen`.
     fn allocate(&self, seen: Lsn) -> u32 {
@@ -163,7 +163,7 @@ mod tests {
 
     #[test]
     fn number_is_reused_only_by_snapshots_that_see_its_schema_empty() {
-        let numbers = TempSchemaNumbers::default();
+        let numbers = TempSchemaNumberAllocator::default();
         assert_eq!((numbers.allocate(Lsn::new(5)), numbers.allocate(Lsn::new(5))), (1, 2));
         numbers.release(1, Lsn::new(9));
         // An older snapshot would still see the previous session's tables in that schema.

@@ -14,7 +14,7 @@ use crate::transaction::Transaction;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::{Expr, Query};
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement, visit};
-use redoubt_error::{PgResult, propagate_transient};
+use redoubt_error::{PgResult, propagate_transient_error};
 use redoubt_exec::RowEvaluator;
 use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, io, types};
 use redoubt_sql::tree::DmlStatement;
@@ -31,7 +31,7 @@ type BoundTextPlan<'s> = (PlannedStatement, StatementScope<'s>, Vec<Datum>);
 pub(crate) struct TextPlanCache {
     /// For each normalized statement text (the text without its literals), a bit mask of the literals that become
     /// parameters. `None` if the text has been seen only once.
-    literal_masks: BoundedTextMap<Option<u128>>,
+    parameter_masks_by_text: BoundedTextMap<Option<u128>>,
     /// The cached plans, keyed by normalized statement text and by those literals that are not turned into parameters.
     plans: BoundedTextMap<TextPlanState>,
 }
@@ -79,8 +79,8 @@ impl<'s> Transaction<'s> {
         normalised: NormalisedStatement,
     ) -> PgResult<Option<BoundTextPlan<'s>>> {
         let NormalisedStatement { normalised_text: mut key, literals } = normalised;
-        let Some(known) = cache.literal_masks.get_mut(&key) else {
-            cache.literal_masks.insert(key, None);
+        let Some(known) = cache.parameter_masks_by_text.get_mut(&key) else {
+            cache.parameter_masks_by_text.insert(key, None);
             return Ok(None);
         };
         let mut parsed = None;
@@ -116,10 +116,10 @@ impl<'s> Transaction<'s> {
                     return Ok(None);
                 };
                 // Do not cache a statement whose analysis emits a notice, because it must do so on every execution.
-                self.state.notice_suppression.set(Some(false));
+                self.state.suppressed_notice_flag.set(Some(false));
                 let plan = plan_parameterized(&scope, &statement, lifted, &literals);
-                let is_quiet = self.state.notice_suppression.take() == Some(false);
-                let plan = propagate_transient(plan)?.ok().flatten().filter(|_| is_quiet);
+                let is_quiet = self.state.suppressed_notice_flag.take() == Some(false);
+                let plan = propagate_transient_error(plan)?.ok().flatten().filter(|_| is_quiet);
                 *state = plan.map_or(TextPlanState::Uncacheable(made_under), TextPlanState::Planned);
                 scope = look()?;
             }
@@ -135,7 +135,7 @@ impl<'s> Transaction<'s> {
         if !self.revalidate_in_scope(&plan.cached, &mut scope, look)? {
             return Ok(None);
         }
-        let params = propagate_transient(plan.bind_literals(&scope, &literals))?.ok();
+        let params = propagate_transient_error(plan.bind_literals(&scope, &literals))?.ok();
         Ok(params.map(|params| (plan.cached.planned.clone(), scope, params)))
     }
 
@@ -251,7 +251,7 @@ fn compile_literal_expressions(
         if !matches!(expr, Expr::Call(_)) {
             return true;
         }
-        if !properties::can_fail(expr) || visit::any_node(expr, &mut is_variable) {
+        if !properties::node_can_fail(expr) || visit::any_node(expr, &mut is_variable) {
             return true;
         }
         if visit::any_node(expr, &mut |node, _| matches!(node, Expr::Param { .. })) {

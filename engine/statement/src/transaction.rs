@@ -4,7 +4,7 @@ use crate::block::TransactionBlock;
 use crate::current_role::ResolvedRoles;
 use crate::domain_check::DomainConstraintCache;
 use crate::host::StatementHost;
-use crate::internal_plan::InternalPlans;
+use crate::internal_plan::InternalPlanCache;
 use crate::plan_cache::{ExecutionCache, StatementCache};
 use crate::scope::CachedSearchPath;
 use crate::session_info::SessionInfo;
@@ -49,7 +49,7 @@ pub struct StatementState {
     pub(crate) execution_cache: RefCell<ExecutionCache>,
     pub(crate) open_tables: RefCell<crate::open::OpenTables>,
     /// The cached plans of foreign key actions.
-    pub(crate) internal_plans: RefCell<InternalPlans>,
+    pub(crate) internal_plans: RefCell<InternalPlanCache>,
     pub(crate) domain_constraints: RefCell<DomainConstraintCache>,
     pub(crate) table_descriptions: RefCell<crate::change_log::TableDescriptionCache>,
     /// The audit state. `None` unless `pgaudit` is preloaded.
@@ -65,16 +65,16 @@ pub struct StatementState {
     /// The number of running functions that execute with their owner's privileges.
     pub(crate) security_definer_depth: Cell<u32>,
     /// Whether a security-restricted operation is running that was requested by a role other than the table's owner.
-    pub(crate) is_restricted_for_other_owner: Cell<bool>,
+    pub(crate) is_restricted_operation_by_non_owner: Cell<bool>,
     /// Whether an object's stored definition is being recreated from its SQL, in which case some privilege checks are
     /// skipped.
     pub is_recreating_definition: Cell<bool>,
     /// While plans that will not be run are being built, the function call depth at which that happens. Such plans may
     /// contain writes even in a READ ONLY transaction.
-    pub(crate) plan_only_depth: Cell<Option<u32>>,
+    pub(crate) plan_only_call_depth: Cell<Option<u32>>,
     /// `Some` while notices are suppressed, which happens while a plan is built as a trial or rebuilt after eviction
     /// from the cache. The value is whether any notice has been suppressed so far.
-    pub(crate) notice_suppression: Cell<Option<bool>>,
+    pub(crate) suppressed_notice_flag: Cell<Option<bool>>,
     /// Whether a function has read session state other than the format settings. If that happens during analysis, the
     /// query tree cannot be rebuilt identically, so the tree is never evicted from the cache. See
     /// [`crate::cached_analysis`].
@@ -125,10 +125,10 @@ impl StatementState {
             used_row_types: RefCell::default(),
             work_space: crate::work_limits::new_work_space(settings, process_id),
             security_definer_depth: Cell::new(0),
-            is_restricted_for_other_owner: Cell::new(false),
+            is_restricted_operation_by_non_owner: Cell::new(false),
             is_recreating_definition: Cell::new(false),
-            plan_only_depth: Cell::new(None),
-            notice_suppression: Cell::new(None),
+            plan_only_call_depth: Cell::new(None),
+            suppressed_notice_flag: Cell::new(None),
             has_read_session_state: Cell::new(false),
             call_depth: Cell::new(0),
             running_statements: Arc::default(),
@@ -191,7 +191,7 @@ impl<'s> Transaction<'s> {
     /// Starts a transaction with the given isolation level.
     pub fn start_transaction(self, isolation: &str) -> PgResult<()> {
         self.settings.set_internal(Parameter::TransactionIsolation, isolation);
-        self.reset_access_mode();
+        self.reset_read_only_setting();
         let deferrable = self.settings.bool(Parameter::DefaultTransactionDeferrable);
         if deferrable != self.settings.bool(Parameter::TransactionDeferrable) {
             self.settings
@@ -209,7 +209,7 @@ impl<'s> Transaction<'s> {
     }
 
     /// Resets `transaction_read_only` to the value with which a transaction begins.
-    pub fn reset_access_mode(self) {
+    pub fn reset_read_only_setting(self) {
         let read_only = self.settings.bool(Parameter::DefaultTransactionReadOnly)
             || self.settings.bool(Parameter::InHotStandby);
         self.settings.set_internal(Parameter::TransactionReadOnly, if read_only { "on" } else { "off" });
@@ -237,7 +237,7 @@ impl<'s> Transaction<'s> {
                 deferrable: settings.bool(Parameter::TransactionDeferrable),
                 promotion_limits: LockPromotionLimits {
                     max_per_page,
-                    max_per_relation: per_relation as usize,
+                    max_locks_per_relation: per_relation as usize,
                 },
             });
         }
@@ -275,8 +275,8 @@ impl<'s> Transaction<'s> {
 
     /// Logs a notice or warning and sends it to the client, unless notices are suppressed.
     pub fn notice(self, report: PgError) {
-        match self.state.notice_suppression.get() {
-            Some(_) => self.state.notice_suppression.set(Some(true)),
+        match self.state.suppressed_notice_flag.get() {
+            Some(_) => self.state.suppressed_notice_flag.set(Some(true)),
             None => self.host.notice(report),
         }
     }

@@ -128,7 +128,7 @@ impl Transaction<'_> {
             table: &table,
             event: fired.event,
             assigned_columns: fired.assigned_columns,
-            row_tids: fired.tids,
+            row_tids: fired.old_and_new_tids,
             old,
             new,
             transition_tables,
@@ -158,15 +158,16 @@ impl Transaction<'_> {
         let WhenCondition { mut evaluator, reads_system_columns } =
             match known.filter(|(made_under, _)| made_under.are_unchanged(scope)) {
                 Some((_, condition)) => condition,
-                None => self.compile_condition(scope, trigger, table)?,
+                None => self.compile_when_condition(scope, trigger, table)?,
             };
         let mut rows = [fired.old, fired.new, None, None].map(|values| row_datum(table, values));
         if reads_system_columns {
-            let system = system_column_records(scope, table.oid, [&rows[0], &rows[1]], fired.tids)?;
+            let system =
+                system_column_records(scope, table.oid, [&rows[0], &rows[1]], fired.old_and_new_tids)?;
             rows[2..].clone_from_slice(&system);
         }
         let computed = scope.with_executor(|context| evaluator.evaluate(context, &rows));
-        let holds = matches!(evaluator.output(0), Datum::Bool(true));
+        let holds = matches!(evaluator.output_value(0), Datum::Bool(true));
         if let Some(made_under) = PlanConditions::current(scope) {
             conditions
                 .borrow_mut()
@@ -175,7 +176,7 @@ impl Transaction<'_> {
         computed.map(|()| holds)
     }
 
-    fn compile_condition(
+    fn compile_when_condition(
         self,
         scope: &StatementScope<'_>,
         trigger: &PgTrigger,

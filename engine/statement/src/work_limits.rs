@@ -47,10 +47,10 @@ impl Transaction<'_> {
         WorkLimits {
             sort_bytes,
             hash_limit_bytes: hash_bytes.min(usize::MAX as f64) as usize,
-            row_set_limit_bytes: (statement_limit_bytes / 2).min(memory_bytes / 8),
+            dedup_table_limit_bytes: (statement_limit_bytes / 2).min(memory_bytes / 8),
             statement_limit_bytes,
             temp_file_limit_bytes,
-            result_file_bytes: temp_file_limit_bytes
+            result_file_limit_bytes: temp_file_limit_bytes
                 .and_then(|limit| self.result_file_limit_bytes(limit, memory_bytes)),
             space: self.state.work_space.clone(),
         }
@@ -60,7 +60,7 @@ impl Transaction<'_> {
     /// which kept results in memory, the limit must allow any result that would have fit in memory.
     #[cold]
     fn result_file_limit_bytes(self, temp_file_bytes: u64, memory_bytes: u64) -> Option<u64> {
-        (!self.rejects_leniency(Leniency::StoredRowsBeyondFileLimit))
+        (!self.strict_mode_rejects(Leniency::StoredRowsBeyondFileLimit))
             .then_some(temp_file_bytes.max(memory_bytes))
     }
 }

@@ -12,7 +12,7 @@ pub(crate) const BACKENDS_PER_WORD: usize = 64;
 
 /// The kind of resource that a bitmap tracks.
 #[derive(Clone, Copy)]
-pub(crate) enum HeldResource {
+pub(crate) enum HeldResourceKind {
     Snapshots,
     FastPathLocks,
 }
@@ -23,7 +23,7 @@ pub(crate) struct ActiveBitmapWords([AtomicU64; 2]);
 
 impl ActiveBitmapWords {
     /// Returns the positions of the set bits.
-    pub(crate) fn set_bit_positions(&self, resource: HeldResource) -> impl Iterator<Item = usize> {
+    pub(crate) fn set_bit_positions(&self, resource: HeldResourceKind) -> impl Iterator<Item = usize> {
         let word = self.0[resource as usize].load(Ordering::SeqCst);
         let rests = std::iter::successors(Some(word), |rest| Some(rest & rest.wrapping_sub(1)));
         rests.take_while(|rest| *rest != 0).map(|rest| rest.trailing_zeros() as usize)
@@ -47,7 +47,7 @@ impl ActiveBitHandle {
     /// bitmap: either the scan sees the bit, or the caller's later reads see everything that the scanning thread read
     /// or wrote before its scan.
     #[inline]
-    pub(crate) fn set(&self, resource: HeldResource) {
+    pub(crate) fn set(&self, resource: HeldResourceKind) {
         let word = &self.words.0[resource as usize];
         if word.load(Ordering::Relaxed) & self.mask == 0 {
             word.fetch_or(self.mask, Ordering::SeqCst);
@@ -55,7 +55,7 @@ impl ActiveBitHandle {
         }
     }
 
-    pub(crate) fn clear(&self, resource: HeldResource) {
+    pub(crate) fn clear(&self, resource: HeldResourceKind) {
         self.words.0[resource as usize].fetch_and(!self.mask, Ordering::SeqCst);
     }
 }
@@ -86,9 +86,11 @@ mod tests {
             assert_eq!(locked.expect("an answer"), LockOutcome::NotAvailable);
             writer.xid().and_then(|_| writer.commit()).expect("a commit");
             assert_eq!(txns.horizon().lsn(), before);
-            for (holding, expected) in [(HeldResource::Snapshots, 1), (HeldResource::FastPathLocks, 0)] {
+            for (holding, expected) in
+                [(HeldResourceKind::Snapshots, 1), (HeldResourceKind::FastPathLocks, 0)]
+            {
                 let mut visited = 0;
-                txns.inner.backends.for_each_active(holding, |_| visited += 1);
+                txns.inner.backends.for_each_possible_holder(holding, |_| visited += 1);
                 assert_eq!(visited, expected);
             }
         }

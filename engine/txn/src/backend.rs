@@ -10,19 +10,19 @@ use parking_lot::{Mutex, MutexGuard, RwLock};
 use redoubt_buffer::Lsn;
 use redoubt_error::PgResult;
 
-use crate::active::{ActiveBitHandle, ActiveBitmapWords, BACKENDS_PER_WORD, HeldResource};
+use crate::active::{ActiveBitHandle, ActiveBitmapWords, BACKENDS_PER_WORD, HeldResourceKind};
 use crate::combo::ComboCommands;
 use crate::commit_timestamps::CommitOrigin;
 use crate::dependencies::CommitDependencies;
 use crate::interrupts::Interrupts;
-use crate::journal::CommitEffects;
-use crate::locks::{HeldLocks, LastWait, LockTag, LongWaitCallback, WaitLogging};
-use crate::rowlocks::OwnedTiles;
+use crate::journal::ReplicaCommitEffects;
+use crate::locks::{HeldLocks, LastLockWait, LockTag, LockWaitLogState, LongLockWaitCallback};
+use crate::rowlocks::LockedRowTiles;
 use crate::xid::Xid;
 
 /// The number of transactions after a lock wait during which a connection counts as having waited recently, and so is
 /// expected to wait again.
-const RECENT_WAIT_WINDOW_TXNS: u32 = 16;
+const RECENT_LOCK_WAIT_WINDOW_TXNS: u32 = 16;
 
 /// Identifies a connection. The ID is reused after the connection has ended.
 #[repr(transparent)]
@@ -48,16 +48,16 @@ pub struct Backend {
     interrupts: Arc<Interrupts>,
     /// The LSN and `xmin` of each live snapshot, which hold back the removal of row versions.
     pub(crate) snapshots: Mutex<Vec<(Lsn, Xid)>>,
-    pub(crate) active_bits: ActiveBitHandle,
+    pub(crate) active_bitmap_handle: ActiveBitHandle,
     pub(crate) dependencies: CommitDependencies,
     /// The `local_xid` of the transaction that last waited for a lock, or 0 if none has.
     pub(crate) last_waiting_local_xid: AtomicU32,
-    pub(crate) temporary_commits: crate::temporary_commits::TemporaryCommits,
+    pub(crate) temporary_commits: crate::temporary_commits::TempTableCommits,
     /// The LSN up to which the log must be durable before any more output is sent to the client; see
     /// [`Backend::record_acknowledged_lsn`].
     acknowledged_lsn: AtomicU64,
-    /// The LSN of the last non-transactional change; see [`Backend::record_permanent_change`].
-    permanent_change_lsn: AtomicU64,
+    /// The LSN of the last non-transactional change; see [`Backend::record_nontransactional_change`].
+    nontransactional_change_lsn: AtomicU64,
     /// The local number of the current or last transaction, which is the second half of its virtual transaction ID.
     local_xid: AtomicU32,
     /// The ID of the current top-level transaction, or 0 if it has none.
@@ -68,16 +68,16 @@ pub struct Backend {
     lock_timeout_ms: AtomicU64,
     pub(crate) held_locks: Mutex<HeldLocks>,
     pub(crate) is_lock_granted: AtomicBool,
-    pub(crate) last_wait: Mutex<LastWait>,
-    pub(crate) row_locks: Mutex<OwnedTiles>,
+    pub(crate) last_wait: Mutex<LastLockWait>,
+    pub(crate) row_locks: Mutex<LockedRowTiles>,
     /// The exclusive locks and catalog changes that the next commit must report to read replicas.
-    pub(crate) commit_effects: Mutex<CommitEffects>,
+    pub(crate) commit_effects: Mutex<ReplicaCommitEffects>,
     /// Whether the current transaction writes its changes to the change log for logical replication; see
     /// [`crate::Txn::logs_changes`].
     pub(crate) logs_changes: AtomicBool,
     pub(crate) pending_changes: Mutex<Option<crate::changes::PendingChanges>>,
     replication_origin: Mutex<CommitOrigin>,
-    pub(crate) wait_log: Mutex<WaitLogging>,
+    pub(crate) wait_log: Mutex<LockWaitLogState>,
     /// The progress of the current long-running command.
     pub progress: crate::progress::Progress,
 }
@@ -89,12 +89,12 @@ impl Backend {
             pid,
             interrupts: Arc::default(),
             snapshots: Mutex::default(),
-            active_bits: ActiveBitHandle::default(),
+            active_bitmap_handle: ActiveBitHandle::default(),
             dependencies: CommitDependencies::default(),
             last_waiting_local_xid: AtomicU32::new(0),
             temporary_commits: Default::default(),
             acknowledged_lsn: AtomicU64::new(0),
-            permanent_change_lsn: AtomicU64::new(0),
+            nontransactional_change_lsn: AtomicU64::new(0),
             local_xid: AtomicU32::new(0),
             top_xid: AtomicU64::new(0),
             combo_commands: ComboCommands::default(),
@@ -154,7 +154,7 @@ impl Backend {
     }
 
     /// Sets the callback that reports lock waits longer than the deadlock timeout (`log_lock_waits`).
-    pub fn set_long_wait_logger(&self, log: Option<LongWaitCallback>) {
+    pub fn set_long_wait_logger(&self, log: Option<LongLockWaitCallback>) {
         self.wait_log.lock().callback = log;
     }
 
@@ -172,14 +172,14 @@ impl Backend {
     #[inline]
     pub fn has_waited_recently(&self) -> bool {
         let waited_in = self.last_waiting_local_xid.load(Ordering::Relaxed);
-        waited_in != 0 && self.local_xid().wrapping_sub(waited_in) < RECENT_WAIT_WINDOW_TXNS
+        waited_in != 0 && self.local_xid().wrapping_sub(waited_in) < RECENT_LOCK_WAIT_WINDOW_TXNS
     }
 
     /// Locks the backend's list of snapshots in order to add one, and marks the backend as holding snapshots.
     #[inline]
     pub(crate) fn lock_snapshots_for_add(&self) -> MutexGuard<'_, Vec<(Lsn, Xid)>> {
         let kept = self.snapshots.lock();
-        self.active_bits.set(HeldResource::Snapshots);
+        self.active_bitmap_handle.set(HeldResourceKind::Snapshots);
         kept
     }
 
@@ -199,25 +199,25 @@ impl Backend {
     }
 
     /// Returns the LSN of the backend's last non-transactional change.
-    pub fn permanent_change_lsn(&self) -> Lsn {
-        Lsn::new(self.permanent_change_lsn.load(Ordering::Relaxed))
+    pub fn nontransactional_change_lsn(&self) -> Lsn {
+        Lsn::new(self.nontransactional_change_lsn.load(Ordering::Relaxed))
     }
 
     /// Records a non-transactional change at `lsn`, such as advancing a sequence. The end of the transaction is not
     /// reported to the client until the change is durable. While the transaction runs, a crash may still undo the
     /// change, as in PostgreSQL.
-    pub fn record_permanent_change(&self, lsn: Lsn) {
-        self.permanent_change_lsn.fetch_max(lsn.get(), Ordering::Relaxed);
+    pub fn record_nontransactional_change(&self, lsn: Lsn) {
+        self.nontransactional_change_lsn.fetch_max(lsn.get(), Ordering::Relaxed);
     }
 
     /// Returns the LSN up to which the log must be durable before the session migrates to another instance.
     ///
     /// The body destructures every field of the backend, so that a new field does not compile until its handling in a
     /// migration is decided; see `engine/session/src/session_move.rs`.
-    pub fn lsn_for_migration(&self) -> Lsn {
+    pub fn durable_lsn_needed_to_migrate(&self) -> Lsn {
         let Self {
             acknowledged_lsn,
-            permanent_change_lsn,
+            nontransactional_change_lsn: permanent_change_lsn,
             // The session itself saves its process ID, its advisory locks and its settings.
             pid: _,
             held_locks: _,
@@ -238,7 +238,7 @@ impl Backend {
             last_waiting_local_xid: _,
             // These last only as long as a transaction.
             snapshots: _,
-            active_bits: _,
+            active_bitmap_handle: _,
             top_xid: _,
             combo_commands: _,
             is_lock_granted: _,
@@ -325,7 +325,7 @@ impl BackendRegistry {
         let mut words = self.active_bitmaps.write();
         words.resize_with(slots.len().div_ceil(BACKENDS_PER_WORD), Arc::default);
         let active_bits = ActiveBitHandle::new(words[place / BACKENDS_PER_WORD].clone(), place);
-        let backend = Arc::new(Backend { active_bits, ..Backend::new(id, pid) });
+        let backend = Arc::new(Backend { active_bitmap_handle: active_bits, ..Backend::new(id, pid) });
         slots[place] = Some(backend.clone());
         backend
     }
@@ -334,8 +334,8 @@ impl BackendRegistry {
         let mut slots = self.slots.write();
         let old = slots[backend.id.0 as usize].take();
         assert!(old.is_some_and(|old| std::ptr::eq(&*old, backend)), "a connection ends once");
-        backend.active_bits.clear(HeldResource::Snapshots);
-        backend.active_bits.clear(HeldResource::FastPathLocks);
+        backend.active_bitmap_handle.clear(HeldResourceKind::Snapshots);
+        backend.active_bitmap_handle.clear(HeldResourceKind::FastPathLocks);
     }
 
     pub(crate) fn find(&self, id: BackendId) -> Option<Arc<Backend>> {
@@ -343,7 +343,11 @@ impl BackendRegistry {
     }
 
     /// Calls `visit` for every backend that holds this kind of resource, and possibly for others.
-    pub(crate) fn for_each_active(&self, resource: HeldResource, mut visit: impl FnMut(&Arc<Backend>)) {
+    pub(crate) fn for_each_possible_holder(
+        &self,
+        resource: HeldResourceKind,
+        mut visit: impl FnMut(&Arc<Backend>),
+    ) {
         fence(Ordering::SeqCst);
         let slots = self.slots.read();
         for (slots, words) in slots.chunks(BACKENDS_PER_WORD).zip(self.active_bitmaps.read().iter()) {

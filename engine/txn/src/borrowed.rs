@@ -22,16 +22,16 @@ impl TxnManager {
     /// Sets the lowest LSN at which this instance can still use another instance's snapshot. An older snapshot may need
     /// row versions that have been removed. It may also need commit LSNs that are no longer in the transaction table,
     /// to tell which commits it must not see.
-    pub fn set_min_borrowable_lsn(&self, lsn: Lsn) {
-        self.inner.min_borrowable_lsn.fetch_max(lsn.get(), Ordering::SeqCst);
+    pub fn set_min_remote_snapshot_lsn(&self, lsn: Lsn) {
+        self.inner.min_remote_snapshot_lsn.fetch_max(lsn.get(), Ordering::SeqCst);
     }
 
     /// Reconstructs another instance's snapshot from its `lsn` and `xmin`. Data read through it is valid only if
-    /// [`Snapshot::check_borrowed_is_valid`] succeeds afterwards.
+    /// [`Snapshot::check_borrowed_not_too_old`] succeeds afterwards.
     ///
     /// # Errors
     /// `72000` if this instance has not replayed that far, or no longer has the state for that point.
-    pub fn borrow_snapshot(&self, lsn: Lsn, xmin: Xid) -> PgResult<Snapshot> {
+    pub fn borrow_remote_snapshot(&self, lsn: Lsn, xmin: Xid) -> PgResult<Snapshot> {
         if self.inner.space.pool().vdl() < lsn {
             return Err(PgError::new(code::SNAPSHOT_TOO_OLD, "the reader is behind the snapshot"));
         }
@@ -48,11 +48,11 @@ impl TxnManager {
             durable_lsn: lsn,
             xmin,
             xmax,
-            directory,
+            xid_chunk_directory: directory,
             temporary_commits: Default::default(),
         };
         let snapshot = Snapshot::new(shared, CommandId::FIRST);
-        snapshot.check_borrowed_is_valid().map(|()| snapshot)
+        snapshot.check_borrowed_not_too_old().map(|()| snapshot)
     }
 }
 
@@ -62,8 +62,8 @@ impl Snapshot {
     ///
     /// # Errors
     /// `72000` if it is too old.
-    pub fn check_borrowed_is_valid(&self) -> PgResult<()> {
-        let from = self.shared.txns.min_borrowable_lsn.load(Ordering::SeqCst);
+    pub fn check_borrowed_not_too_old(&self) -> PgResult<()> {
+        let from = self.shared.txns.min_remote_snapshot_lsn.load(Ordering::SeqCst);
         if self.lsn().get() < from { Err(snapshot_too_old_error()) } else { Ok(()) }
     }
 }

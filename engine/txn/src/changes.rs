@@ -18,13 +18,13 @@ use redoubt_page::PAGE_BYTES;
 use serde::{Deserialize, Serialize};
 
 use crate::backend::Backend;
-use crate::commit_record::mark_time;
+use crate::commit_record::log_current_timestamp_record;
 use crate::manager::{TxnManager, now_us};
 use crate::transaction::Txn;
 use crate::xid::Xid;
-pub use reader::{ChangeReader, LogEnd, LoggedChange};
+pub use reader::{ChangeLogEnd, ChangeReader, LoggedChange};
 pub use ring::LoggedCommit;
-pub(crate) use ring::NewItem;
+pub(crate) use ring::PendingLogItem;
 use ring::{ChangeLogPosition, PageRing};
 pub use slots::{AcquiredSlot, SlotDefinition, SlotStatistics, SlotStatus};
 use state_store::ReplicationStateStore;
@@ -118,7 +118,7 @@ impl Txn {
         let before =
             self.backend().pending_changes.lock().as_ref().map_or(0, |pending| pending.last_event_lsn);
         if redoubt_buffer::last_appended_lsn().get() <= before {
-            self.manager().advance_change_lsn()?;
+            self.manager().log_empty_change_record()?;
         }
         let lsn = self.log_change(database, xid, change)?;
         if let Some(pending) = &mut *self.backend().pending_changes.lock() {
@@ -142,12 +142,12 @@ impl TxnManager {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn advance_change_lsn(&self) -> PgResult<Lsn> {
+    pub fn log_empty_change_record(&self) -> PgResult<Lsn> {
         let log = &self.inner.change_log;
-        let _deferred = log.space.pool().throttle_then_defer()?;
+        let _deferred = log.space.pool().throttle_now_then_exempt()?;
         let mut state = log.state.lock();
         log.ensure_free_space(&mut state)?;
-        state.ring().fragment_item(None, &[]).append(&log.space)
+        state.ring().encode_fragment_item(None, &[]).append(&log.space)
     }
 
     /// Adds a non-transactional change to the change log, for a database that has or had a replication slot. Returns
@@ -160,7 +160,7 @@ impl TxnManager {
             (&self.inner.change_log, PendingChanges { database, ..PendingChanges::default() });
         pending.push(Xid::INVALID, Lsn::ZERO, change)?;
         log.space.pool().throttle()?;
-        mark_time(&log.space)?;
+        log_current_timestamp_record(&log.space)?;
         let mut end = Lsn::ZERO;
         log.commit(Xid::INVALID, &mut pending, now_us(), |item, commit| {
             end = commit.end_lsn();
@@ -218,7 +218,7 @@ impl ChangeLog {
 
     /// Decides whether a transaction writes its changes to the change log. Called when the transaction is assigned its
     /// ID.
-    pub(crate) fn decide_logging(&self, backend: &Backend) {
+    pub(crate) fn decide_if_txn_logs_changes(&self, backend: &Backend) {
         backend.logs_changes.store(self.is_enabled.load(Ordering::SeqCst), Ordering::Relaxed);
     }
 
@@ -247,7 +247,7 @@ impl ChangeLog {
     pub(crate) fn spill(&self, xid: Xid, pending: &mut PendingChanges) -> PgResult<()> {
         let (mut done, mut result) = (0, Ok(()));
         while result.is_ok() && done < pending.buffer.len() {
-            result = self.space.pool().throttle_then_defer().and_then(|_deferred| {
+            result = self.space.pool().throttle_now_then_exempt().and_then(|_deferred| {
                 self.write_fragment(&mut self.state.lock(), xid, pending, done).map(|bytes| done += bytes)
             });
         }
@@ -267,7 +267,7 @@ impl ChangeLog {
         let place = state.ring().end_position();
         state
             .ring()
-            .fragment_item(pending.last_piece, &pending.buffer[from..from + bytes])
+            .encode_fragment_item(pending.last_piece, &pending.buffer[from..from + bytes])
             .append(&self.space)?;
         pending.last_piece = Some(place);
         state.first_page_by_running_xid.insert(xid, *pending.first_page.get_or_insert(place.page));
@@ -278,14 +278,14 @@ impl ChangeLog {
     /// mini-transaction of at least two records.
     ///
     /// Clients are given two LSNs for a commit: the commit's own, and the next one as its end. Each record uses one
-    /// LSN, so two records make room for both. They then lie above every earlier [`LogEnd`], and at or below the commit
+    /// LSN, so two records make room for both. They then lie above every earlier [`ChangeLogEnd`], and at or below the commit
     /// record's LSN.
     pub(crate) fn commit(
         &self,
         xid: Xid,
         pending: &mut PendingChanges,
         time_us: i64,
-        append: impl FnOnce(&NewItem<'_>, &LoggedCommit) -> PgResult<Lsn>,
+        append: impl FnOnce(&PendingLogItem<'_>, &LoggedCommit) -> PgResult<Lsn>,
     ) -> PgResult<Lsn> {
         let _deferred = redoubt_buffer::DeferThrottleGuard::begin();
         let (mut state, mut done) = (self.state.lock(), 0);
@@ -295,10 +295,12 @@ impl ChangeLog {
             done += self.write_fragment(&mut state, xid, pending, done)?;
         }
         let lsn = self.complete_up_to_lsn(&state).max(Lsn::new(pending.last_lsn)).next();
-        let oldest_needed_page = state.end_cursor_excluding(xid).first_page;
+        let oldest_needed_page = state.end_cursor_as_if_committed(xid).first_page;
         let commit = LoggedCommit { xid, lsn, time_us, database: pending.database, oldest_needed_page };
-        state.last_commit_lsn =
-            append(&state.ring().commit_item(pending.last_piece, &commit, &pending.buffer[done..]), &commit)?;
+        state.last_commit_lsn = append(
+            &state.ring().new_commit_item(pending.last_piece, &commit, &pending.buffer[done..]),
+            &commit,
+        )?;
         state.first_page_by_running_xid.remove(&xid);
         state.slots.values_mut().filter_map(|slot| slot.waker.take()).for_each(|wake| wake());
         Ok(state.last_commit_lsn)
@@ -322,7 +324,7 @@ impl ChangeLog {
                 || state.ring().page_count() >= self.max_pages.load(Ordering::Relaxed);
             // These slots are invalidated regardless of the transaction's outcome.
             if reuses && state.slots.values().any(|slot| slot.cursor.first_page == oldest) {
-                mark_time(&self.space)?;
+                log_current_timestamp_record(&self.space)?;
             }
             state.ring.as_mut().expect("it has just been read").start_new_page(&self.space, reuses)?;
         }
@@ -336,7 +338,7 @@ impl ChangeLogState {
     }
 
     /// Returns a cursor at the end of the change log, treating `xid` as already committed.
-    fn end_cursor_excluding(&self, xid: Xid) -> ChangeLogCursor {
+    fn end_cursor_as_if_committed(&self, xid: Xid) -> ChangeLogCursor {
         let (place, others) = (
             self.ring().end_position(),
             self.first_page_by_running_xid.iter().filter(|(open, _)| **open != xid && open.is_valid()),

@@ -13,14 +13,14 @@ use crate::xid::CommandId;
 
 /// The command ID stored in a row version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RowCommand {
+pub struct RowCommandId {
     /// The `cmin` or the `cmax`, or a combo command ID, which is the index of a (`cmin`, `cmax`) pair.
     pub number: u32,
     /// Whether `number` is a combo command ID, the index of a (`cmin`, `cmax`) pair.
     pub is_combo: bool,
 }
 
-impl From<CommandId> for RowCommand {
+impl From<CommandId> for RowCommandId {
     fn from(command: CommandId) -> Self {
         Self { number: command.get(), is_combo: false }
     }
@@ -47,20 +47,20 @@ type CommandPair = (CommandId, CommandId);
 impl ComboCommands {
     /// Returns the command that inserted a row version of the current transaction.
     #[inline]
-    pub(crate) fn cmin(&self, command: RowCommand) -> CommandId {
+    pub(crate) fn cmin(&self, command: RowCommandId) -> CommandId {
         if command.is_combo { self.lookup_pair(command.number).0 } else { CommandId::new(command.number) }
     }
 
     /// Returns the command of the current transaction that deleted or updated a row version.
     #[inline]
-    pub(crate) fn cmax(&self, command: RowCommand) -> CommandId {
+    pub(crate) fn cmax(&self, command: RowCommandId) -> CommandId {
         if command.is_combo { self.lookup_pair(command.number).1 } else { CommandId::new(command.number) }
     }
 
     /// Whether a row version is known to have been both inserted and deleted before `command`, without looking up the
     /// (`cmin`, `cmax`) pair of its combo command ID.
     #[inline]
-    pub(crate) fn is_combo_before_command(&self, stored: RowCommand, command: CommandId) -> bool {
+    pub(crate) fn is_combo_before_command(&self, stored: RowCommandId, command: CommandId) -> bool {
         stored.is_combo && self.command_id_bound.load(Ordering::Relaxed) <= command.get().into()
     }
 
@@ -74,7 +74,7 @@ impl ComboCommands {
 
     /// Returns the combo command ID for a row version inserted by command `cmin` and deleted or updated by command
     /// `cmax`.
-    pub(crate) fn make_combo_id(&self, cmin: CommandId, cmax: CommandId) -> RowCommand {
+    pub(crate) fn make_combo_id(&self, cmin: CommandId, cmax: CommandId) -> RowCommandId {
         let mut known = self.table.lock();
         let next = u32::try_from(known.pairs.len()).expect("memory ends before numbers do");
         let number = *known.index_by_pair.entry((cmin, cmax)).or_insert(next);
@@ -82,7 +82,7 @@ impl ComboCommands {
             known.pairs.push((cmin, cmax));
             self.command_id_bound.fetch_max(u64::from(cmin.max(cmax).get()) + 1, Ordering::Relaxed);
         }
-        RowCommand { number, is_combo: true }
+        RowCommandId { number, is_combo: true }
     }
 
     /// Discards all pairs at the end of the transaction.

@@ -1,42 +1,42 @@
 //! Timestamps in the log: commit times, and the time marks that precede non-transactional changes (`README.md`).
 
-use redoubt_buffer::{Space, kinds, time_mark_us};
+use redoubt_buffer::{Space, kinds, timestamp_record_time_us};
 use redoubt_error::PgResult;
 use redoubt_page::{Op, Page, PatchTarget, RecordRef};
 
 use crate::manager::now_us;
 
-/// The minimum interval between the time marks (log records of the current time) that [`mark_time_unless_recent`]
+/// The minimum interval between the time marks (log records of the current time) that [`log_timestamp_record_unless_recent`]
 /// writes.
-const COARSE_TIME_MARK_INTERVAL_US: u64 = 100_000;
+const COARSE_TIMESTAMP_RECORD_INTERVAL_US: u64 = 100_000;
 
 /// Logs a time mark, which is a record of the current time. Call this before a non-transactional change, so that a
 /// restore to an earlier time stops before the change.
 ///
 /// # Errors
 /// Returns any error from the volume.
-pub fn mark_time(space: &Space) -> PgResult<()> {
-    space.log_time_mark(now_us())
+pub fn log_current_timestamp_record(space: &Space) -> PgResult<()> {
+    space.log_timestamp_record(now_us())
 }
 
-/// Like [`mark_time`], but does nothing if the last time mark is recent. Use this for frequent changes where it is
+/// Like [`log_current_timestamp_record`], but does nothing if the last time mark is recent. Use this for frequent changes where it is
 /// harmless if a point-in-time restore includes one from slightly after its target time.
 ///
 /// # Errors
 /// Returns any error from the volume.
-pub fn mark_time_unless_recent(space: &Space) -> PgResult<()> {
+pub fn log_timestamp_record_unless_recent(space: &Space) -> PgResult<()> {
     let time_us = now_us();
-    if time_us.abs_diff(space.last_time_mark_us()) < COARSE_TIME_MARK_INTERVAL_US {
+    if time_us.abs_diff(space.last_logged_timestamp_us()) < COARSE_TIMESTAMP_RECORD_INTERVAL_US {
         Ok(())
     } else {
-        space.log_time_mark(time_us)
+        space.log_timestamp_record(time_us)
     }
 }
 
 /// Returns the time in a record, in microseconds since 2000-01-01: the commit time of a commit on a status page, or the
 /// time of a time mark on the control page.
 pub fn commit_time_us(record: &RecordRef<'_>) -> Option<i64> {
-    if let Some(time_us) = time_mark_us(record) {
+    if let Some(time_us) = timestamp_record_time_us(record) {
         return Some(time_us);
     }
     match record.ops().next()? {

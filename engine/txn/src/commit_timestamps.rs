@@ -61,7 +61,7 @@ pub struct CommitOrigin {
 
 /// The range of commits that have timestamps, on a volume with tracking enabled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TrackedCommits {
+pub struct CommitTimestampRange {
     /// The lowest transaction ID that may have a commit timestamp.
     pub oldest_xid: Xid,
     /// The last commit in the order of the log. It may not be durable yet.
@@ -70,11 +70,11 @@ pub struct TrackedCommits {
 
 /// The state that the writer needs to record commit timestamps, while `track_commit_timestamp` is on.
 pub(crate) struct TimestampTracker {
-    period: TrackingPeriod,
+    period: TimestampTrackingPeriod,
     header: PinnedPage,
     entries_relation: Arc<Relation>,
     /// The number of most recent transaction IDs whose timestamps are retained.
-    retained_xids: u64,
+    retained_xid_count: u64,
     extension_lock: Mutex<()>,
 }
 
@@ -88,7 +88,7 @@ pub(crate) struct PendingTimestamp<'a> {
 }
 
 #[derive(Clone, Copy)]
-struct TrackingPeriod {
+struct TimestampTrackingPeriod {
     first_xid: u64,
     first_block: BlockNo,
 }
@@ -100,7 +100,7 @@ impl TxnManager {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn track_commit_timestamps(&self, retained_xids: Option<u64>) -> PgResult<()> {
+    pub fn configure_commit_timestamps(&self, retained_xids: Option<u64>) -> PgResult<()> {
         if self.inner.timestamp_tracker.get().is_some() {
             return Ok(());
         }
@@ -127,12 +127,12 @@ impl TxnManager {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn tracked_commits(&self) -> PgResult<Option<TrackedCommits>> {
+    pub fn tracked_commit_range(&self) -> PgResult<Option<CommitTimestampRange>> {
         let space = &*self.inner.space;
         let Some((period, last_commit)) = read_header(space)? else { return Ok(None) };
         let first_kept = space.relation(ENTRIES_RELATION_KEY)?.map_or(0, |entries| entries.first_block());
         let oldest_xid = Xid::new(period.first_xid_on_block(first_kept.max(period.first_block)));
-        Ok(Some(TrackedCommits { oldest_xid, last_commit }))
+        Ok(Some(CommitTimestampRange { oldest_xid, last_commit }))
     }
 
     /// Returns a transaction's commit timestamp, if it committed after tracking was last turned on and the timestamp is
@@ -163,7 +163,7 @@ impl TxnManager {
         }
         // The page was trimmed concurrently. On a read replica, pages can be newer than the cached relation metadata.
         if space.pool().is_replaying() {
-            space.reload(&entries)?;
+            space.reload_relation_bounds(&entries)?;
         }
         if block < entries.first_block() { Ok(None) } else { Err(corrupt_page_error()) }
     }
@@ -180,16 +180,18 @@ impl TxnManager {
             return Ok(false);
         };
         // A running transaction still needs its page.
-        let first_kept =
-            tracker.as_ref().map_or(BlockNo::MAX, |TimestampTracker { period, retained_xids, .. }| {
+        let first_kept = tracker.as_ref().map_or(
+            BlockNo::MAX,
+            |TimestampTracker { period, retained_xid_count: retained_xids, .. }| {
                 let oldest = self
-                    .settled_watermark()
+                    .advance_settled_xid_watermark()
                     .min(Xid::new(self.next_xid().get().saturating_sub(*retained_xids)));
                 period.block_for_xid(oldest).unwrap_or(period.first_block)
-            });
+            },
+        );
         let watermark = first_kept.min(entries.nblocks().saturating_sub(1));
         let end = watermark.min(entries.first_block().saturating_add(TRIM_BATCH_PAGES));
-        space.truncate_front(&entries, end)?;
+        space.truncate_leading_blocks(&entries, end)?;
         Ok(end < watermark)
     }
 }
@@ -199,7 +201,7 @@ impl TimestampTracker {
     /// `next_xid`.
     fn open(
         space: &Space,
-        stored_period: Option<TrackingPeriod>,
+        stored_period: Option<TimestampTrackingPeriod>,
         next_xid: Xid,
         retained_xids: u64,
     ) -> PgResult<Self> {
@@ -209,12 +211,20 @@ impl TimestampTracker {
             0 => space.extend(&header, kinds::COMMIT_TIMESTAMP_HEADER, &[0; HEADER_BYTES])?.1,
             _ => space.pin(&header, 0)?,
         };
-        let period = stored_period
-            .unwrap_or(TrackingPeriod { first_xid: next_xid.get(), first_block: entries_relation.nblocks() });
+        let period = stored_period.unwrap_or(TimestampTrackingPeriod {
+            first_xid: next_xid.get(),
+            first_block: entries_relation.nblocks(),
+        });
         if stored_period.is_none() {
             write_header(space, &header, Some(period))?;
         }
-        Ok(Self { period, header, entries_relation, retained_xids, extension_lock: Mutex::new(()) })
+        Ok(Self {
+            period,
+            header,
+            entries_relation,
+            retained_xid_count: retained_xids,
+            extension_lock: Mutex::new(()),
+        })
     }
 
     /// Prepares the commit timestamps for a commit of `xids` (sorted, starting with the top-level transaction). Returns
@@ -295,7 +305,7 @@ impl PendingTimestamp<'_> {
     }
 }
 
-impl TrackingPeriod {
+impl TimestampTrackingPeriod {
     /// Returns the block that holds the commit timestamp of `xid`, or `None` if `xid` is outside this tracking period.
     fn block_for_xid(self, xid: Xid) -> Option<BlockNo> {
         let pages = BlockNo::try_from(xid.get().checked_sub(self.first_xid)? / XIDS_PER_PAGE).ok()?;
@@ -343,7 +353,7 @@ type LastCommit = Option<(Xid, CommitTimestamp)>;
 
 /// Reads the header page, which records where commit timestamp tracking started, and the last commit. Returns `None`
 /// while tracking is off.
-fn read_header(space: &Space) -> PgResult<Option<(TrackingPeriod, LastCommit)>> {
+fn read_header(space: &Space) -> PgResult<Option<(TimestampTrackingPeriod, LastCommit)>> {
     let Some(relation) = space.relation(HEADER_RELATION_KEY)?.filter(|relation| relation.nblocks() > 0)
     else {
         return Ok(None);
@@ -354,7 +364,7 @@ fn read_header(space: &Space) -> PgResult<Option<(TrackingPeriod, LastCommit)>> 
     if page.kind() != kinds::COMMIT_TIMESTAMP_HEADER || special.len() != HEADER_BYTES {
         return Err(corrupt_page_error());
     }
-    let period = TrackingPeriod {
+    let period = TimestampTrackingPeriod {
         first_xid: u64_at(special, 0),
         first_block: u32_at(special, HEADER_FIRST_BLOCK_OFFSET),
     };
@@ -364,9 +374,9 @@ fn read_header(space: &Space) -> PgResult<Option<(TrackingPeriod, LastCommit)>> 
 }
 
 /// Writes the header page to record that commit timestamp tracking starts, or that it ends if `period` is `None`.
-fn write_header(space: &Space, header: &PinnedPage, period: Option<TrackingPeriod>) -> PgResult<()> {
+fn write_header(space: &Space, header: &PinnedPage, period: Option<TimestampTrackingPeriod>) -> PgResult<()> {
     let mut special = [0; HEADER_BYTES];
-    if let Some(TrackingPeriod { first_xid, first_block }) = period {
+    if let Some(TimestampTrackingPeriod { first_xid, first_block }) = period {
         special[..HEADER_FIRST_BLOCK_OFFSET].copy_from_slice(&first_xid.to_le_bytes());
         special[HEADER_FIRST_BLOCK_OFFSET..HEADER_LAST_XID_OFFSET]
             .copy_from_slice(&first_block.to_le_bytes());

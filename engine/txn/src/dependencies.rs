@@ -42,12 +42,12 @@ impl Backend {
     /// other transactions' commits that it depends on.
     #[inline]
     pub fn dependency_lsn(&self) -> Lsn {
-        self.snapshot_barrier_lsn().max(self.observed_commit_lsn())
+        self.durable_lsn_required_for_snapshot().max(self.observed_commit_lsn())
     }
 
     /// Returns the LSN that must be durable before the connection takes any snapshot.
     #[inline]
-    pub fn snapshot_barrier_lsn(&self) -> Lsn {
+    pub fn durable_lsn_required_for_snapshot(&self) -> Lsn {
         self.dependencies.snapshot_barrier_lsn.get()
     }
 

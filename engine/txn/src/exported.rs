@@ -37,7 +37,12 @@ impl Txn {
         }
         self.manager().space().pool().wait_durable(snapshot.lsn())?;
         let backend = self.backend();
-        let name = format!("{:08X}-{:08X}-{}", backend.pid(), backend.local_xid(), self.next_export_number());
+        let name = format!(
+            "{:08X}-{:08X}-{}",
+            backend.pid(),
+            backend.local_xid(),
+            self.next_exported_snapshot_number()
+        );
         let of_each =
             |other: Arc<Backend>| (other.id(), other.temporary_commits.commits_above_lsn(snapshot.lsn()));
         let temporary_commits = self

@@ -41,7 +41,7 @@ pub enum Interrupt {
 const OUT_OF_THREADS_MESSAGE: &str = "canceling statement because the server cannot start another thread";
 
 /// A wrapping count of the interrupts raised in the whole process; see [`Interrupts::global_raise_count`].
-static RAISE_COUNT: AtomicU32 = AtomicU32::new(0);
+static RAISED_INTERRUPT_COUNT: AtomicU32 = AtomicU32::new(0);
 
 impl Interrupt {
     /// Whether an error is a statement cancellation. Code that catches all errors must propagate these.
@@ -68,7 +68,7 @@ impl Interrupts {
 
     fn set_pending(&self, interrupt: Interrupt) {
         self.pending_bits.fetch_or(interrupt as u32, Ordering::SeqCst);
-        RAISE_COUNT.fetch_add(1, Ordering::Release);
+        RAISED_INTERRUPT_COUNT.fetch_add(1, Ordering::Release);
     }
 
     /// Raises an interrupt only if the connection is sleeping in [`Interrupts::wait`], and returns whether it was.
@@ -99,7 +99,7 @@ impl Interrupts {
     /// a new interrupt. Reading it needs no pointer, so a loop can afford to do so for every row.
     #[inline]
     pub fn global_raise_count() -> u32 {
-        RAISE_COUNT.load(Ordering::Acquire)
+        RAISED_INTERRUPT_COUNT.load(Ordering::Acquire)
     }
 
     /// Whether the given interrupt is pending.
@@ -115,21 +115,21 @@ impl Interrupts {
     #[inline]
     pub fn check(&self) -> PgResult<()> {
         if self.is_pending() {
-            self.report_pending()
+            self.raise_pending_as_error()
         } else {
-            memory::check().map_err(|error| self.interrupt_error_or(error))
+            memory::check_memory_limit().map_err(|error| self.pending_interrupt_or_error(error))
         }
     }
 
     /// Returns the error for a pending interrupt, or `error` if none is pending. Used when a wait for memory fails,
     /// since an interrupt may be what ended it.
     #[cold]
-    fn interrupt_error_or(&self, error: PgError) -> PgError {
-        self.report_pending().err().unwrap_or(error)
+    fn pending_interrupt_or_error(&self, error: PgError) -> PgError {
+        self.raise_pending_as_error().err().unwrap_or(error)
     }
 
     #[cold]
-    fn report_pending(&self) -> PgResult<()> {
+    fn raise_pending_as_error(&self) -> PgResult<()> {
         let pending = self.pending_bits.load(Ordering::SeqCst);
         let is = |interrupt: Interrupt| pending & interrupt as u32 != 0;
         let fatal = |code, message: &str| Err(PgError::report(Severity::Fatal, code, message));
@@ -181,7 +181,7 @@ impl Interrupts {
         }
         if is(Interrupt::OutOfMemory) {
             self.clear(Interrupt::OutOfMemory);
-            return Err(memory::fail_statement());
+            return Err(memory::begin_out_of_memory_failure());
         }
         Ok(())
     }

@@ -15,7 +15,7 @@ use crate::xid::Xid;
 
 /// The effects of a commit on the sessions of read replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CommitEffects {
+pub struct ReplicaCommitEffects {
     /// The objects that the transaction had locked in ACCESS EXCLUSIVE mode.
     pub locks: Vec<LockTag>,
     /// Whether the transaction changed a system catalog.
@@ -35,15 +35,15 @@ pub struct TxnOutcomes {
     /// The time of the last commit in `commits`, in microseconds since 2000-01-01.
     pub commit_time_us: Option<i64>,
     /// The combined effects of all the commits.
-    pub effects: CommitEffects,
+    pub effects: ReplicaCommitEffects,
 }
 
 /// A commit that has not been sent to the read replicas yet.
-pub(crate) struct UnsentCommit {
+pub(crate) struct UnstreamedCommit {
     pub(crate) lsn: Lsn,
     pub(crate) time_us: i64,
     pub(crate) xids: Vec<Xid>,
-    pub(crate) effects: CommitEffects,
+    pub(crate) effects: ReplicaCommitEffects,
 }
 
 /// The state that the writer keeps for its read replicas: the commits not yet sent to them, and their oldest snapshot.
@@ -51,7 +51,7 @@ pub(crate) struct UnsentCommit {
 pub(crate) struct ReplicaJournal {
     /// The commits not yet sent to the read replicas. They are in log order, since each is added while its record is
     /// appended to the log.
-    pub(crate) commits: Mutex<VecDeque<UnsentCommit>>,
+    pub(crate) commits: Mutex<VecDeque<UnstreamedCommit>>,
     /// The LSN and `xmin` of the oldest snapshot on any read replica.
     pub(crate) replica_horizon: Mutex<(Lsn, Xid)>,
 }
@@ -77,14 +77,14 @@ impl TxnManager {
 
     /// Advances and returns the transaction ID below which all transactions have ended. Each of them has aborted, or
     /// has committed at or below any volume durable LSN (VDL) that is read after this call.
-    pub fn settled_watermark(&self) -> Xid {
+    pub fn advance_settled_xid_watermark(&self) -> Xid {
         self.inner.advance_watermark_fully();
         Xid::new(self.inner.settled_watermark.load(Ordering::Acquire))
     }
 
     /// Removes and returns the commits up to `vdl` that have not been sent to the read replicas. `settled` must be a
-    /// result of [`TxnManager::settled_watermark`], and `vdl` must have been read after that call.
-    pub fn take_outcomes(&self, settled: Xid, vdl: Lsn) -> TxnOutcomes {
+    /// result of [`TxnManager::advance_settled_xid_watermark`], and `vdl` must have been read after that call.
+    pub fn take_unstreamed_outcomes(&self, settled: Xid, vdl: Lsn) -> TxnOutcomes {
         let mut outcomes =
             TxnOutcomes { settled: settled.get(), next_xid: self.next_xid().get(), ..TxnOutcomes::default() };
         let mut commits = self.journal().commits.lock();

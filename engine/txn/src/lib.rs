@@ -9,13 +9,13 @@
 //! | run a transaction | [`TxnManager::begin`] → [`Txn`]; [`Txn::commit`] (appends, never waits), [`Txn::abort`] |
 //! | use savepoints | [`Txn::begin_sub`], [`Txn::commit_sub`], [`Txn::abort_sub`] |
 //! | check visibility | [`Txn::statement_snapshot`] → [`Snapshot`]; [`Snapshot::is_visible`] with a row version's [`MvccHeader`] |
-//! | write | [`Txn::xid`], [`Txn::command_for_write`]; after the statement [`Txn::advance_command`] |
+//! | write | [`Txn::xid`], [`Txn::command_id_for_write`]; after the statement [`Txn::advance_command`] |
 //! | lock objects | [`Txn::lock`] a [`LockTag`] in a [`LockMode`]; session-level: [`LockManager::acquire`] with [`LockScope::Session`] |
 //! | lock rows | [`RowLocks::try_lock`], under the row's page latch; then [`Txn::wait_for_xid`] each conflicting transaction |
 //! | support SERIALIZABLE | [`Snapshot::serializable_reader`] for reads, [`Txn::record_serializable_write`] for writes |
 //! | commit in two phases | [`Txn::prepare`], [`TxnManager::finish_prepared`] |
 //! | replicate logically | [`Txn::log_change`]; [`TxnManager::acquire_slot`] → [`AcquiredSlot::reader`] |
-//! | get commit timestamps | [`TxnManager::track_commit_timestamps`], [`TxnManager::commit_timestamp`] |
+//! | get commit timestamps | [`TxnManager::configure_commit_timestamps`], [`TxnManager::commit_timestamp`] |
 //! | remove dead rows | [`TxnManager::horizon`] → [`Horizon::is_visible_to_all`] |
 //! | respond to the client | once VDL has reached the LSN that `commit` returned; for rows and errors within a transaction, [`Backend::dependency_lsn`] |
 //! | cancel | [`Backend::interrupts`] → [`Interrupts::raise`]; [`Backend::check_for_interrupts`] in every loop |
@@ -51,29 +51,31 @@ mod xid;
 
 pub use backend::{Backend, BackendId};
 pub use changes::{
-    AcquiredSlot, ChangeReader, LogEnd, LoggedChange, LoggedCommit, SlotDefinition, SlotStatistics,
+    AcquiredSlot, ChangeLogEnd, ChangeReader, LoggedChange, LoggedCommit, SlotDefinition, SlotStatistics,
     SlotStatus,
 };
-pub use combo::RowCommand;
-pub use commit_record::{commit_time_us, last_commit_time_us, mark_time, mark_time_unless_recent};
-pub use commit_timestamps::{CommitOrigin, CommitTimestamp, TrackedCommits};
+pub use combo::RowCommandId;
+pub use commit_record::{
+    commit_time_us, last_commit_time_us, log_current_timestamp_record, log_timestamp_record_unless_recent,
+};
+pub use commit_timestamps::{CommitOrigin, CommitTimestamp, CommitTimestampRange};
 pub use interrupts::{Interrupt, Interrupts};
-pub use journal::{CommitEffects, TxnOutcomes};
+pub use journal::{ReplicaCommitEffects, TxnOutcomes};
 pub use locks::{
-    LockInfo, LockManager, LockMode, LockOutcome, LockScope, LockTag, LockWait, LongWait, LongWaitCallback,
-    RowAction, RowWait, TupleLock,
+    LockInfo, LockManager, LockMode, LockOutcome, LockScope, LockTag, LockWait, LongLockWaitCallback,
+    LongWaitReport, RowAction, RowWait, TupleLock,
 };
 pub use manager::TxnManager;
 pub use prepared::{PreparedInfo, RowVersion};
-pub use replay::ReplayLocks;
+pub use replay::ReplayLockGuard;
 pub use rowlocks::{RowKey, RowLockMode, RowLocks};
 pub use serializable::{
-    IndexKeySet, KeyTest, LockPromotionLimits, PredicateLock, PredicateLockExtent, ReadTarget,
-    SerializableOptions, SerializableReader, TableId, WriteTarget,
+    IndexKeyPredicate, IndexKeySet, LockPromotionLimits, PredicateCheckTarget, PredicateLock,
+    PredicateLockExtent, ReadTarget, SerializableOptions, SerializableReader, TableId,
 };
 pub use snapshot::{Horizon, MvccHeader, Snapshot, VisibilityCache, XidVisibility};
 pub use speculation::SpeculativeInsertion;
 pub use status::StatusPageMissing;
 pub use table::XidState;
-pub use transaction::{Isolation, SubId, Txn};
+pub use transaction::{Isolation, SubTransactionId, Txn};
 pub use xid::{CommandId, Xid};

@@ -14,13 +14,13 @@ mod row_queue;
 mod shard;
 mod waiting;
 
-pub use long_waits::{LongWait, LongWaitCallback, RowAction, RowWait};
+pub use long_waits::{LongLockWaitCallback, LongWaitReport, RowAction, RowWait};
 pub use manager::{LockInfo, LockManager};
 pub use row_queue::TupleLock;
 
 pub(crate) use held::HeldLocks;
-pub(crate) use long_waits::WaitLogging;
-pub(crate) use waiting::LastWait;
+pub(crate) use long_waits::LockWaitLogState;
+pub(crate) use waiting::LastLockWait;
 
 use std::fmt;
 

@@ -7,44 +7,44 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
-use redoubt_buffer::{Lsn, ReservedLimit, Space, TransactionOutcome};
+use redoubt_buffer::{Lsn, ReservedIdKind, Space, TransactionOutcome};
 use redoubt_error::{PgError, PgResult, code};
 
-use crate::active::HeldResource;
+use crate::active::HeldResourceKind;
 use crate::backend::{Backend, BackendRegistry};
-use crate::changes::{ChangeLog, NewItem};
+use crate::changes::{ChangeLog, PendingLogItem};
 use crate::commit_timestamps::TimestampTracker;
 use crate::exported::ExportedSnapshot;
-use crate::journal::{ReplicaJournal, UnsentCommit};
+use crate::journal::{ReplicaJournal, UnstreamedCommit};
 use crate::locks::LockManager;
 use crate::prepared::PreparedTransactions;
 use crate::rowlocks::RowLocks;
 use crate::serializable::{ConflictGraph, SerializableTxn};
 use crate::snapshot::{Horizon, Snapshot, SnapshotData};
 use crate::standby_gate::SnapshotGate;
-use crate::status::{CommitExtras, StatusLog, StatusPageMissing};
+use crate::status::{ExtraCommitData, StatusLog, StatusPageMissing};
 use crate::table::{CommitTable, XidState};
 use crate::transaction::{Isolation, Txn};
 use crate::xid::{CommandId, Xid};
 
 /// Taking a snapshot advances the settled watermark (the ID below which all transactions have ended) by at most this
 /// many IDs, so that no single snapshot does all the work.
-const MAX_WATERMARK_STEPS: usize = 1024;
+const MAX_WATERMARK_ADVANCE_XIDS: usize = 1024;
 /// The time from the Unix epoch to PostgreSQL's epoch, 2000-01-01.
 const POSTGRES_EPOCH_OFFSET: Duration = Duration::from_secs(946_684_800);
 
 /// Manages the transactions of one volume. Cheap to clone.
 #[derive(Clone)]
 pub struct TxnManager {
-    pub(crate) inner: Arc<AlignedStateRef>,
+    pub(crate) inner: Arc<CacheAlignedStateRef>,
 }
 
 /// A reference to the transaction manager's state. It is aligned so that, when it is wrapped in another `Arc`, that
 /// `Arc`'s reference count gets its own cache line.
 #[repr(align(64))]
-pub(crate) struct AlignedStateRef(Arc<TxnManagerState>);
+pub(crate) struct CacheAlignedStateRef(Arc<TxnManagerState>);
 
-impl std::ops::Deref for AlignedStateRef {
+impl std::ops::Deref for CacheAlignedStateRef {
     type Target = TxnManagerState;
 
     #[inline]
@@ -73,15 +73,15 @@ pub(crate) struct TxnManagerState {
     pub(crate) next_xid: AtomicU64,
     /// The settled watermark: all transactions with lower IDs have aborted or committed durably.
     pub(crate) settled_watermark: AtomicU64,
-    watermark_lock: Mutex<()>,
+    settled_watermark_lock: Mutex<()>,
     /// The LSN of the last commit that changed the catalogs.
     last_catalog_commit_lsn: AtomicU64,
     pub(crate) replica_journal: OnceLock<ReplicaJournal>,
-    /// The tracker of commit timestamps, or `None` if tracking is off. Set by [`TxnManager::track_commit_timestamps`].
+    /// The tracker of commit timestamps, or `None` if tracking is off. Set by [`TxnManager::configure_commit_timestamps`].
     pub(crate) timestamp_tracker: OnceLock<Option<TimestampTracker>>,
     /// The lowest LSN at which this instance can still use another instance's snapshot; see
-    /// [`TxnManager::set_min_borrowable_lsn`].
-    pub(crate) min_borrowable_lsn: AtomicU64,
+    /// [`TxnManager::set_min_remote_snapshot_lsn`].
+    pub(crate) min_remote_snapshot_lsn: AtomicU64,
 }
 
 impl TxnManager {
@@ -107,7 +107,7 @@ impl TxnManager {
     /// Returns any error from the volume.
     pub fn open_for_replica(space: Arc<Space>, settled: Xid) -> PgResult<Self> {
         let status_log = StatusLog::open(&space)?;
-        let next = Xid::new(space.reserved_limit(ReservedLimit::Xid)).min(settled);
+        let next = Xid::new(space.reserved_id_limit(ReservedIdKind::Xid)).min(settled);
         let backends = Arc::<BackendRegistry>::default();
         let inner = TxnManagerState {
             change_log: ChangeLog::new(space.clone()),
@@ -125,19 +125,19 @@ impl TxnManager {
             xid_limit_lock: Mutex::new(()),
             next_xid: AtomicU64::new(next.get()),
             settled_watermark: AtomicU64::new(next.get()),
-            watermark_lock: Mutex::new(()),
+            settled_watermark_lock: Mutex::new(()),
             last_catalog_commit_lsn: AtomicU64::new(0),
             replica_journal: OnceLock::new(),
             timestamp_tracker: OnceLock::new(),
-            min_borrowable_lsn: AtomicU64::new(0),
+            min_remote_snapshot_lsn: AtomicU64::new(0),
         };
-        Ok(Self { inner: Arc::new(AlignedStateRef(Arc::new(inner))) })
+        Ok(Self { inner: Arc::new(CacheAlignedStateRef(Arc::new(inner))) })
     }
 
     /// Returns a handle for one session, so that its transactions and snapshots do not update a reference count shared
     /// with other sessions.
     pub fn clone_for_session(&self) -> Self {
-        Self { inner: Arc::new(AlignedStateRef(self.inner.0.clone())) }
+        Self { inner: Arc::new(CacheAlignedStateRef(self.inner.0.clone())) }
     }
 
     /// Registers a connection, with the process ID that is reported to its client.
@@ -219,7 +219,10 @@ impl TxnManager {
         }
         // Catalogs are read through shared caches, which would not record the commits that they reveal.
         let catalogs = self.last_catalog_commit_lsn();
-        self.inner.space.pool().wait_durable(backend.snapshot_barrier_lsn().max(catalogs.min(dependency)))?;
+        self.inner
+            .space
+            .pool()
+            .wait_durable(backend.durable_lsn_required_for_snapshot().max(catalogs.min(dependency)))?;
         Ok(self.snapshot_including_commit(backend, command, dependency))
     }
 
@@ -237,7 +240,7 @@ impl TxnManager {
         let shared = {
             // Register under the same lock that a horizon computation takes. The horizon then either includes this
             // snapshot, or was computed from values that are not above ours.
-            let mut kept = inner.snapshot_gate.wait_for_admission(backend);
+            let mut kept = inner.snapshot_gate.wait_until_snapshot_allowed(backend);
             // The order matters. A transaction that was settled before VDL was read has committed at or below it, and
             // one that had no ID when VDL was read commits above it.
             let xmin = Xid::new(inner.settled_watermark.load(Ordering::Acquire));
@@ -256,12 +259,12 @@ impl TxnManager {
                 durable_lsn,
                 xmin,
                 xmax,
-                directory,
+                xid_chunk_directory: directory,
                 temporary_commits,
             }
         };
         if shared.xmin < shared.xmax {
-            inner.try_advance_watermark(shared.durable_lsn, shared.xmax);
+            inner.try_advance_settled_watermark(shared.durable_lsn, shared.xmax);
         }
         Snapshot::new(shared, command)
     }
@@ -281,10 +284,10 @@ impl TxnManager {
         // Prevent exports from being withdrawn meanwhile, since a snapshot could have been imported by a backend that
         // was already scanned.
         let _exported = inner.exported_snapshots.read();
-        inner.backends.for_each_active(HeldResource::Snapshots, |backend| {
+        inner.backends.for_each_possible_holder(HeldResourceKind::Snapshots, |backend| {
             let kept = backend.snapshots.lock();
             if kept.is_empty() {
-                backend.active_bits.clear(HeldResource::Snapshots);
+                backend.active_bitmap_handle.clear(HeldResourceKind::Snapshots);
             }
             for &(kept_lsn, kept_xmin) in kept.iter() {
                 lsn = lsn.min(kept_lsn);
@@ -313,7 +316,7 @@ impl TxnManager {
     /// Returns the current state of a transaction.
     ///
     /// # Errors
-    /// If a status page must be loaded first; see [`TxnManager::load_status`].
+    /// If a status page must be loaded first; see [`TxnManager::load_status_page`].
     pub fn xid_state(&self, xid: Xid) -> Result<XidState, StatusPageMissing> {
         if !xid.is_normal() {
             return Ok(if xid.is_valid() { XidState::Committed(Lsn::ZERO) } else { XidState::Aborted });
@@ -336,7 +339,7 @@ impl TxnManager {
         loop {
             match self.xid_state(xid) {
                 Ok(state) => return Ok(state),
-                Err(missing) => self.load_status(missing)?,
+                Err(missing) => self.load_status_page(missing)?,
             }
         }
     }
@@ -345,7 +348,7 @@ impl TxnManager {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn load_status(&self, missing: StatusPageMissing) -> PgResult<()> {
+    pub fn load_status_page(&self, missing: StatusPageMissing) -> PgResult<()> {
         self.inner.status_log.load_page(&self.inner.space, missing.xid)
     }
 
@@ -354,7 +357,7 @@ impl TxnManager {
     /// # Errors
     /// Returns any error from the volume.
     pub fn free_dead_relations(&self) -> PgResult<usize> {
-        self.inner.space.free_dead_relations(&mut self.outcome_resolver())
+        self.inner.space.free_dead_relations(&mut self.transaction_outcome_resolver())
     }
 
     /// Like [`TxnManager::free_dead_relations`], but only for the oldest transactions; see
@@ -363,10 +366,10 @@ impl TxnManager {
     /// # Errors
     /// Returns any error from the volume.
     pub fn free_oldest_dead_relations(&self) -> PgResult<usize> {
-        self.inner.space.free_oldest_dead_relations(&mut self.outcome_resolver())
+        self.inner.space.free_oldest_dead_relations(&mut self.transaction_outcome_resolver())
     }
 
-    fn outcome_resolver(&self) -> impl FnMut(u64) -> PgResult<TransactionOutcome> {
+    fn transaction_outcome_resolver(&self) -> impl FnMut(u64) -> PgResult<TransactionOutcome> {
         let horizon = self.horizon();
         move |xid| {
             let xid = Xid::new(xid);
@@ -377,10 +380,14 @@ impl TxnManager {
                     let settled = loop {
                         match horizon.is_visible_to_all(xid) {
                             Ok(settled) => break settled,
-                            Err(missing) => self.load_status(missing)?,
+                            Err(missing) => self.load_status_page(missing)?,
                         }
                     };
-                    if settled { TransactionOutcome::VisibleToAll } else { TransactionOutcome::Pending }
+                    if settled {
+                        TransactionOutcome::CommittedVisibleToAll
+                    } else {
+                        TransactionOutcome::Pending
+                    }
                 }
             })
         }
@@ -395,7 +402,7 @@ impl TxnManager {
     }
 
     /// Records that `backend` depends on the commit of `xid`, if that is not durable yet.
-    pub fn depend_on_xid(&self, backend: &Backend, xid: Xid) {
+    pub fn add_commit_dependency(&self, backend: &Backend, xid: Xid) {
         if let Some(XidState::Committed(lsn)) = self.inner.commit_table.state(xid)
             && let vdl = self.inner.space.pool().vdl()
             && lsn > vdl
@@ -428,8 +435,8 @@ impl TxnManagerState {
         if journal.is_some() {
             effects.locks.extend(backend.held_locks.lock().access_exclusive_tags());
         }
-        let append = |change_log_item: Option<&NewItem<'_>>| {
-            let extras = CommitExtras {
+        let append = |change_log_item: Option<&PendingLogItem<'_>>| {
+            let extras = ExtraCommitData {
                 has_exclusive_locks: !effects.locks.is_empty(),
                 change_log_item,
                 timestamp: timestamp.as_ref(),
@@ -438,10 +445,10 @@ impl TxnManagerState {
                 if effects.changes_catalog {
                     self.last_catalog_commit_lsn.store(lsn.get(), Ordering::Release);
                 }
-                xids.iter().for_each(|&xid| self.commit_table.set_committed(xid, lsn));
+                xids.iter().for_each(|&xid| self.commit_table.mark_committed(xid, lsn));
                 on_append(lsn);
                 if let Some(journal) = journal {
-                    journal.commits.lock().push_back(UnsentCommit {
+                    journal.commits.lock().push_back(UnstreamedCommit {
                         lsn,
                         time_us,
                         xids: xids.to_vec(),
@@ -477,7 +484,7 @@ impl TxnManagerState {
         commit: Option<Lsn>,
     ) {
         if commit.is_none() {
-            xids.iter().for_each(|&xid| self.commit_table.set_aborted(xid));
+            xids.iter().for_each(|&xid| self.commit_table.mark_aborted(xid));
         }
         if let Some(serial) = serial {
             serial.end(self, commit);
@@ -491,7 +498,7 @@ impl TxnManagerState {
         backend.top_xid.store(0, Ordering::Release);
         backend.combo_commands.clear();
         self.change_log.discard_pending(backend, xids);
-        self.row_locks.release_from_xid(backend, Xid::INVALID, self);
+        self.row_locks.release_locks_from_xid_onward(backend, Xid::INVALID, self);
         self.locks.release_transaction(backend, lsn);
         self.locks.wake_transaction_waiters(xids);
         self.locks.wake_virtual_transaction_waiters(backend);
@@ -499,22 +506,22 @@ impl TxnManagerState {
 
     /// Advances the settled watermark (the ID below which all transactions have ended) past the transactions that have
     /// aborted, or have committed at or below `vdl`. Does nothing if another thread is advancing it.
-    fn try_advance_watermark(&self, vdl: Lsn, next: Xid) {
-        if let Some(_turn) = self.watermark_lock.try_lock() {
-            self.advance_watermark(vdl, next, MAX_WATERMARK_STEPS);
+    fn try_advance_settled_watermark(&self, vdl: Lsn, next: Xid) {
+        if let Some(_turn) = self.settled_watermark_lock.try_lock() {
+            self.advance_settled_watermark(vdl, next, MAX_WATERMARK_ADVANCE_XIDS);
         }
     }
 
     pub(crate) fn advance_watermark_fully(&self) {
-        let _turn = self.watermark_lock.lock();
-        self.advance_watermark(
+        let _turn = self.settled_watermark_lock.lock();
+        self.advance_settled_watermark(
             self.space.pool().vdl(),
             Xid::new(self.next_xid.load(Ordering::Acquire)),
             usize::MAX,
         );
     }
 
-    fn advance_watermark(&self, vdl: Lsn, next: Xid, steps: usize) {
+    fn advance_settled_watermark(&self, vdl: Lsn, next: Xid, steps: usize) {
         let mut settled = Xid::new(self.settled_watermark.load(Ordering::Relaxed));
         for _ in 0..steps {
             let is_settled = settled < next

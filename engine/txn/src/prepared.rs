@@ -21,7 +21,7 @@ use crate::table::XidState;
 use crate::transaction::Txn;
 use crate::xid::Xid;
 pub use row_locks::RowVersion;
-use store::{PrepareRecord, PrepareRecordStore, StoreContents};
+use store::{PrepareRecord, PrepareRecordStore, PreparedStoreContents};
 
 const MAX_GID_BYTES: usize = 199;
 
@@ -99,7 +99,7 @@ impl Txn {
         if inner.exported_snapshots.read().iter().any(|exported| exported.exporter == session.id()) {
             return Err(refuse("a transaction that has exported snapshots"));
         }
-        let locks = session.held_locks.lock().transferable_locks().ok_or_else(|| {
+        let locks = session.held_locks.lock().locks_transferable_to_prepared().ok_or_else(|| {
             refuse("while holding both session-level and transaction-level locks on the same object")
         })?;
         session
@@ -208,7 +208,7 @@ impl TxnManager {
         inner.change_log.recover()?;
         let is_inherited =
             |xid: &Xid| inner.commit_table.state(*xid) == Some(XidState::Running(WRITER_BACKEND));
-        let StoreContents { records, unused_blocks } =
+        let PreparedStoreContents { records, unused_blocks } =
             PrepareRecordStore::read(&inner.space, |xid| Ok(is_inherited(&xid)))?;
         inner.prepared.store.release_blocks(&unused_blocks);
         if let Some((record, _)) = records.iter().find(|(record, _)| !record.xids.iter().all(is_inherited)) {
@@ -216,8 +216,8 @@ impl TxnManager {
         }
         let backends: Vec<_> =
             records.iter().map(|(record, _)| inner.create_prepared_backend(record)).collect();
-        let others = (self.settled_watermark().get()..self.next_xid().get()).map(Xid::new);
-        others.filter(is_inherited).for_each(|xid| inner.commit_table.set_aborted(xid));
+        let others = (self.advance_settled_xid_watermark().get()..self.next_xid().get()).map(Xid::new);
+        others.filter(is_inherited).for_each(|xid| inner.commit_table.mark_aborted(xid));
         for ((record, record_blocks), backend) in records.into_iter().zip(backends) {
             record
                 .locks
@@ -240,7 +240,8 @@ impl TxnManager {
 
     /// Returns the oldest prepared transaction stored in the volume.
     pub(crate) fn oldest_prepared_xid(&self) -> PgResult<Option<Xid>> {
-        let contents = PrepareRecordStore::read(self.space(), |xid| Ok(!self.has_commit_bits(xid)?))?;
+        let contents =
+            PrepareRecordStore::read(self.space(), |xid| Ok(!self.is_committed_in_status_log(xid)?))?;
         Ok(contents.records.first().map(|(record, _)| record.info.xid))
     }
 }
@@ -293,7 +294,7 @@ impl PreparedTransactions {
 impl PreparedResources {
     fn end(self, txns: &TxnManager, commit: Option<Lsn>) {
         // The memory of a prepared transaction's locks was not charged to the session that finishes it.
-        redoubt_interrupts::memory::without_charging(|| {
+        redoubt_interrupts::memory::without_memory_accounting(|| {
             txns.inner.finish_transaction(&self.backend, &self.xids, self.serializable, commit)
         });
         txns.inner.prepared.store.release_blocks(&self.record_blocks);
@@ -313,7 +314,7 @@ impl TxnManagerState {
             .iter()
             .for_each(|pending| self.change_log.attach_prepared_changes(&backend, record.info.xid, pending));
         for &xid in &record.xids {
-            self.commit_table.set_running(xid, backend.id());
+            self.commit_table.mark_running(xid, backend.id());
             self.locks.transfer_xid_lock(xid, &backend);
         }
         backend

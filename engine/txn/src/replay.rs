@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use redoubt_buffer::{Lsn, ReservedLimit};
+use redoubt_buffer::{Lsn, ReservedIdKind};
 use redoubt_error::{PgError, PgResult};
 
 use crate::backend::{Backend, BackendId};
@@ -27,11 +27,11 @@ impl TxnManager {
     pub fn replay_outcomes(&self, outcomes: &TxnOutcomes) -> PgResult<()> {
         let inner = &self.inner;
         // IDs above the durably reserved limit would be assigned again by the next writer.
-        let next_xid = outcomes.next_xid.min(inner.space.reserved_limit(ReservedLimit::Xid));
-        let settled = self.settled_watermark();
+        let next_xid = outcomes.next_xid.min(inner.space.reserved_id_limit(ReservedIdKind::Xid));
+        let settled = self.advance_settled_xid_watermark();
         for xid in (self.next_xid().get()..next_xid).map(Xid::new) {
             inner.commit_table.ensure_chunk_for_xid(xid, settled);
-            inner.commit_table.set_running(xid, WRITER_BACKEND);
+            inner.commit_table.mark_running(xid, WRITER_BACKEND);
         }
         inner.next_xid.fetch_max(next_xid, Ordering::AcqRel);
         let directory = inner.commit_table.directory();
@@ -41,10 +41,10 @@ impl TxnManager {
                 let message = format!("transaction {xid} cannot commit at LSN {lsn}");
                 return Err(PgError::data_corrupted(message));
             }
-            inner.commit_table.set_committed(*xid, Lsn::new(*lsn));
+            inner.commit_table.mark_committed(*xid, Lsn::new(*lsn));
         }
         let ended = (settled.get()..outcomes.settled.min(next_xid)).map(Xid::new);
-        ended.filter(is_running).for_each(|xid| inner.commit_table.set_aborted(xid));
+        ended.filter(is_running).for_each(|xid| inner.commit_table.mark_aborted(xid));
         Ok(())
     }
 
@@ -55,22 +55,22 @@ impl TxnManager {
     /// Returns any error from the volume.
     pub fn read_unsent_outcomes(&self, vdl: Lsn) -> PgResult<TxnOutcomes> {
         let inner = &self.inner;
-        let ceiling = inner.space.reserved_limit(ReservedLimit::Xid);
+        let ceiling = inner.space.reserved_id_limit(ReservedIdKind::Xid);
         let settled = self.oldest_prepared_xid()?.map_or(ceiling, Xid::get);
         let mut outcomes = TxnOutcomes { settled, next_xid: ceiling, ..TxnOutcomes::default() };
         outcomes.effects.changes_catalog = true;
         let is_open = |xid: &Xid| matches!(inner.commit_table.state(*xid), None | Some(XidState::Running(_)));
-        for xid in (self.settled_watermark().get()..ceiling).map(Xid::new).filter(is_open) {
-            outcomes.commits.extend(self.has_commit_bits(xid)?.then_some((xid, vdl.get())));
+        for xid in (self.advance_settled_xid_watermark().get()..ceiling).map(Xid::new).filter(is_open) {
+            outcomes.commits.extend(self.is_committed_in_status_log(xid)?.then_some((xid, vdl.get())));
         }
         Ok(outcomes)
     }
 
-    pub(crate) fn has_commit_bits(&self, xid: Xid) -> PgResult<bool> {
+    pub(crate) fn is_committed_in_status_log(&self, xid: Xid) -> PgResult<bool> {
         loop {
             match self.inner.status_log.has_committed(&self.inner.space, xid) {
                 Ok(has_committed) => return Ok(has_committed),
-                Err(missing) => self.load_status(missing)?,
+                Err(missing) => self.load_status_page(missing)?,
             }
         }
     }
@@ -84,7 +84,7 @@ impl TxnManager {
         vdl: Lsn,
         interval: Duration,
         mut on_wait: impl FnMut(&[i32]),
-    ) -> ReplayLocks {
+    ) -> ReplayLockGuard {
         let (backend, locks) = (self.connect(0), self.locks());
         backend.set_lock_timeout(interval);
         let life = LockScope::Transaction { depth: 1 };
@@ -97,7 +97,7 @@ impl TxnManager {
                 on_wait(&holders.map(|holder| holder.pid()).collect::<Vec<_>>());
             }
         }
-        ReplayLocks { txns: self.clone(), backend, vdl }
+        ReplayLockGuard { txns: self.clone(), backend, vdl }
     }
 }
 
@@ -111,13 +111,13 @@ impl crate::Txn {
 
 /// A guard for the locks that a read replica takes while it replays commits. Drop it once new snapshots see those
 /// commits.
-pub struct ReplayLocks {
+pub struct ReplayLockGuard {
     txns: TxnManager,
     backend: Arc<Backend>,
     vdl: Lsn,
 }
 
-impl Drop for ReplayLocks {
+impl Drop for ReplayLockGuard {
     fn drop(&mut self) {
         self.txns.locks().release_transaction(&self.backend, self.vdl);
         self.txns.disconnect(&self.backend);

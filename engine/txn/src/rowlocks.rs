@@ -20,18 +20,18 @@ use crate::manager::TxnManagerState;
 use crate::table::XidState;
 use crate::transaction::Txn;
 use crate::xid::Xid;
-pub(crate) use owners::OwnedTiles;
-use tile::TilePosition;
+pub(crate) use owners::LockedRowTiles;
+use tile::TileBitPosition;
 pub(crate) use tile::{Bitmap, RowTile};
 
 const SHARD_COUNT: usize = 64;
-/// The number of entries in [`RowLocks::release_lsns`]. Several rows can hash to the same entry. A transaction that
+/// The number of entries in [`RowLocks::lock_release_lsns`]. Several rows can hash to the same entry. A transaction that
 /// locks one of them may then wait needlessly for a commit that unlocked another.
 const RELEASE_LSN_SLOT_COUNT: usize = 4096;
 
 /// One partition of the row lock table. Maps each [`RowTile`] (a fixed group of row positions) to the holders of locks
 /// in it, oldest first. No list is empty.
-type Shard = FxHashMap<RowTile, Vec<TileHolder>>;
+type Shard = FxHashMap<RowTile, Vec<TileLockHolder>>;
 
 /// The row lock modes, weakest first. Each mode implies those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
@@ -80,7 +80,7 @@ pub struct RowLocks {
     shards: Box<[Mutex<Shard>]>,
     /// For each row hash and lock mode, the LSN of the last commit that released such a lock. That commit may not be
     /// durable yet, but a transaction that the lock would have blocked must see the commit.
-    release_lsns: Box<[[AtomicU64; RowLockMode::ALL.len()]]>,
+    lock_release_lsns: Box<[[AtomicU64; RowLockMode::ALL.len()]]>,
     /// The number of [`RowTile`]s (groups of row positions) that have locks, over all shards. While it is zero,
     /// checking a row for locks costs only one memory load.
     tile_count: AtomicUsize,
@@ -95,15 +95,15 @@ struct RowLockOwner {
 }
 
 /// The rows that one transaction has locked in one mode within one [`RowTile`] (a fixed group of row positions).
-struct TileHolder {
+struct TileLockHolder {
     owner: RowLockOwner,
     rows: Bitmap,
 }
 
 /// Iterates over the owners of the locks on one row version.
 struct RowLockOwnerIter<'a> {
-    holders: std::slice::Iter<'a, TileHolder>,
-    position: TilePosition,
+    holders: std::slice::Iter<'a, TileLockHolder>,
+    position: TileBitPosition,
 }
 
 impl Iterator for RowLockOwnerIter<'_> {
@@ -119,7 +119,7 @@ impl Default for RowLocks {
     fn default() -> Self {
         Self {
             shards: (0..SHARD_COUNT).map(|_| Mutex::default()).collect(),
-            release_lsns: (0..RELEASE_LSN_SLOT_COUNT).map(|_| Default::default()).collect(),
+            lock_release_lsns: (0..RELEASE_LSN_SLOT_COUNT).map(|_| Default::default()).collect(),
             tile_count: AtomicUsize::new(0),
         }
     }
@@ -135,7 +135,7 @@ impl RowLocks {
         let mut shard = self.lock_shard(tile);
         let holders = shard.entry(tile).or_default();
         let (mut in_the_way, mut is_covered, mut own_rows) = (Vec::new(), false, None);
-        for TileHolder { owner, rows } in holders.iter_mut() {
+        for TileLockHolder { owner, rows } in holders.iter_mut() {
             if !rows.contains(place) {
                 if *owner == own {
                     own_rows = Some(rows);
@@ -153,12 +153,12 @@ impl RowLocks {
             _ if is_covered => (),
             Some(rows) => rows.insert(place),
             None => {
-                self.push_holder(holders, own, Bitmap::single(place));
+                self.push_holder(holders, own, Bitmap::with_single_row(place));
                 drop(shard);
                 txn.backend().row_locks.lock().add(xid, tile);
             }
         }
-        self.depend_on_releasing_commits(txn, key, mode);
+        self.add_lock_release_dependency(txn, key, mode);
         in_the_way
     }
 
@@ -174,7 +174,7 @@ impl RowLocks {
         let in_the_way =
             self.with_owners(key, |owners| owners.filter(blocks).map(|owner| owner.xid).collect());
         // This must come last, because a commit is recorded before its lock is removed.
-        self.depend_on_releasing_commits(txn, key, mode);
+        self.add_lock_release_dependency(txn, key, mode);
         in_the_way
     }
 
@@ -198,7 +198,7 @@ impl RowLocks {
 
     /// Copies other transactions' locks from a row version to the version with which `txn` has replaced it. The caller
     /// must hold exclusive latches on both pages.
-    pub fn copy_locks_to_successor(&self, txn: &Txn, from: RowKey, to: RowKey) {
+    pub fn copy_locks_to_new_version(&self, txn: &Txn, from: RowKey, to: RowKey) {
         let (inner, own) = (&txn.manager().inner, txn.backend().id());
         loop {
             let others: Vec<RowLockOwner> =
@@ -242,7 +242,8 @@ impl RowLocks {
     pub fn memory_bytes(&self) -> usize {
         let of_shard = |shard: &Shard| {
             let holders: usize = shard.values().map(Vec::capacity).sum();
-            shard.capacity() * size_of::<(RowTile, Vec<TileHolder>)>() + holders * size_of::<TileHolder>()
+            shard.capacity() * size_of::<(RowTile, Vec<TileLockHolder>)>()
+                + holders * size_of::<TileLockHolder>()
         };
         self.shards.iter().map(|shard| of_shard(&shard.lock())).sum()
     }
@@ -261,17 +262,17 @@ impl RowLocks {
     }
 
     #[inline]
-    fn push_holder(&self, holders: &mut Vec<TileHolder>, owner: RowLockOwner, rows: Bitmap) {
+    fn push_holder(&self, holders: &mut Vec<TileLockHolder>, owner: RowLockOwner, rows: Bitmap) {
         if holders.is_empty() {
             // Most tiles never get a second holder.
             *holders = Vec::with_capacity(1);
             self.tile_count.fetch_add(1, Ordering::AcqRel);
         }
-        holders.push(TileHolder { owner, rows });
+        holders.push(TileLockHolder { owner, rows });
     }
 
     /// Whether a row lock's transaction is still running. If it has committed, records its commit LSN in
-    /// `release_lsns`, as releasing the lock would.
+    /// `lock_release_lsns`, as releasing the lock would.
     fn is_owner_running(&self, inner: &TxnManagerState, key: RowKey, owner: RowLockOwner) -> bool {
         match inner.commit_table.state(owner.xid) {
             Some(XidState::Running(_)) => return true,
@@ -288,7 +289,7 @@ impl RowLocks {
     }
 
     /// Makes `txn` depend on the durability of the commits that released conflicting locks on the row.
-    fn depend_on_releasing_commits(&self, txn: &Txn, key: RowKey, mode: RowLockMode) {
+    fn add_lock_release_dependency(&self, txn: &Txn, key: RowKey, mode: RowLockMode) {
         let mut last = 0;
         for (lsn, other) in self.release_lsns_for(key).iter().zip(&RowLockMode::ALL) {
             if other.conflicts_with(mode) {
@@ -300,7 +301,7 @@ impl RowLocks {
 
     #[inline]
     fn release_lsns_for(&self, key: RowKey) -> &[AtomicU64; RowLockMode::ALL.len()] {
-        &self.release_lsns[shard_hash(key) % RELEASE_LSN_SLOT_COUNT]
+        &self.lock_release_lsns[shard_hash(key) % RELEASE_LSN_SLOT_COUNT]
     }
 
     #[inline]

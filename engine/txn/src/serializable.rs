@@ -4,7 +4,8 @@ mod graph;
 mod predicate_locks;
 
 pub use predicate_locks::{
-    IndexKeySet, KeyTest, LockPromotionLimits, PredicateLockExtent, ReadTarget, TableId, WriteTarget,
+    IndexKeyPredicate, IndexKeySet, LockPromotionLimits, PredicateCheckTarget, PredicateLockExtent,
+    ReadTarget, TableId,
 };
 
 pub(crate) use graph::ConflictGraph;
@@ -13,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use redoubt_buffer::{Lsn, RelNode, blocking};
+use redoubt_buffer::{Lsn, RelNode, run_blocking};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::is_built_in;
 
@@ -74,7 +75,7 @@ pub(crate) struct SerializableTxn {
     is_doomed: AtomicBool,
     /// Whether the transaction has been removed from the conflict graph, because its snapshot is safe or it has
     /// aborted.
-    is_released: AtomicBool,
+    is_removed_from_graph: AtomicBool,
     /// Whether the transaction is read-only and its snapshot can never become safe (free of the risk of serialization
     /// anomalies).
     has_unsafe_snapshot: AtomicBool,
@@ -98,7 +99,7 @@ impl SerializableTxn {
             last_invisible_writer_xid: 0.into(),
             has_written: false.into(),
             is_doomed: false.into(),
-            is_released: false.into(),
+            is_removed_from_graph: false.into(),
             has_unsafe_snapshot: false.into(),
         });
         graph.add_txn(&serial);
@@ -115,7 +116,7 @@ impl SerializableTxn {
     ) -> Arc<Self> {
         let mut graph = inner.conflict_graph.lock();
         let serial = Self::register(&mut graph, backend, Lsn::ZERO, SerializableOptions::default());
-        graph.assume_worst_conflicts(serial.id);
+        graph.assume_worst_case_conflicts(serial.id);
         xids.iter().for_each(|xid| graph.add_xid(&serial, *xid));
         tables.iter().for_each(|table| serial.add_predicate_lock(*table, ReadTarget::Table));
         serial.has_written.store(true, Ordering::Relaxed);
@@ -155,12 +156,12 @@ impl SerializableTxn {
 
     fn tracks_table(&self, table: TableId) -> bool {
         // System catalogs are read with the latest snapshot at every isolation level, so they are not tracked.
-        !is_built_in(table.relation) && !self.is_released.load(Ordering::SeqCst)
+        !is_built_in(table.relation) && !self.is_removed_from_graph.load(Ordering::SeqCst)
     }
 
     /// Whether it is known yet if the transaction's snapshot is safe.
-    fn is_safety_known(&self) -> bool {
-        self.is_released.load(Ordering::SeqCst) || self.has_unsafe_snapshot.load(Ordering::SeqCst)
+    fn is_snapshot_safety_known(&self) -> bool {
+        self.is_removed_from_graph.load(Ordering::SeqCst) || self.has_unsafe_snapshot.load(Ordering::SeqCst)
     }
 
     fn doom(&self) {
@@ -248,7 +249,7 @@ impl Txn {
     /// # Errors
     /// `40001` on a serialization failure.
     #[inline]
-    pub fn record_serializable_write(&self, table: TableId, write: WriteTarget<'_>) -> PgResult<()> {
+    pub fn record_serializable_write(&self, table: TableId, write: PredicateCheckTarget<'_>) -> PgResult<()> {
         let Some(serial) = self.serializable_state().filter(|serial| serial.tracks_table(table)) else {
             return Ok(());
         };
@@ -261,7 +262,7 @@ impl Txn {
     /// Predicate locks on any other file of the table, such as a dropped index or a rewritten heap, are promoted to
     /// cover the whole table.
     #[inline]
-    pub fn declare_files_to_write(&self, table: TableId, storage: impl Iterator<Item = RelNode>) {
+    pub fn declare_relation_files_to_write(&self, table: TableId, storage: impl Iterator<Item = RelNode>) {
         if let Some(serial) = self.serializable_state() {
             let current: Vec<_> = storage.collect();
             self.manager().inner.conflict_graph.lock().promote_locks_on_old_files(&serial, table, &current);
@@ -297,9 +298,9 @@ impl Txn {
             let serial = SerializableTxn::register(&mut graph, backend, snapshot.lsn(), options);
             drop(graph);
             if options.waits_for_safe_snapshot() {
-                blocking(|| backend.interrupts().wait(None, || serial.is_safety_known()));
+                run_blocking(|| backend.interrupts().wait(None, || serial.is_snapshot_safety_known()));
             }
-            if !options.waits_for_safe_snapshot() || serial.is_released.load(Ordering::SeqCst) {
+            if !options.waits_for_safe_snapshot() || serial.is_removed_from_graph.load(Ordering::SeqCst) {
                 return Ok(snapshot.with_conflict_tracking(Some(serial)));
             }
             serial.end(inner, None);

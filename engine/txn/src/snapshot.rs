@@ -11,8 +11,8 @@ use std::sync::atomic::Ordering;
 use redoubt_buffer::Lsn;
 
 use crate::backend::Backend;
-use crate::combo::RowCommand;
-use crate::manager::AlignedStateRef;
+use crate::combo::RowCommandId;
+use crate::manager::CacheAlignedStateRef;
 use crate::serializable::SerializableTxn;
 use crate::status::StatusPageMissing;
 use crate::table::{ChunkDirectory, XidState};
@@ -30,7 +30,7 @@ pub struct Snapshot {
 }
 
 pub(crate) struct SnapshotData {
-    pub(crate) txns: Arc<AlignedStateRef>,
+    pub(crate) txns: Arc<CacheAlignedStateRef>,
     pub(crate) backend: Arc<Backend>,
     pub(crate) lsn: Lsn,
     /// The volume durable LSN (VDL) when the snapshot was taken. The snapshot's `lsn` is higher only if it includes
@@ -38,7 +38,7 @@ pub(crate) struct SnapshotData {
     pub(crate) durable_lsn: Lsn,
     pub(crate) xmin: Xid,
     pub(crate) xmax: Xid,
-    pub(crate) directory: Arc<ChunkDirectory>,
+    pub(crate) xid_chunk_directory: Arc<ChunkDirectory>,
     /// The session's commits that changed only temporary tables. They are visible regardless of their LSNs.
     pub(crate) temporary_commits: CommitLsns,
 }
@@ -62,7 +62,7 @@ pub struct MvccHeader {
     /// The deleting or updating transaction, if any.
     pub xmax: Xid,
     /// The ID of the command that inserted the version or that deleted or updated it, or a combo command ID for both.
-    pub command: RowCommand,
+    pub command: RowCommandId,
 }
 
 /// Caches a scan's last visibility result, since adjacent rows usually come from the same transaction.
@@ -125,16 +125,25 @@ impl Snapshot {
     ) -> Self {
         let SnapshotData { lsn, durable_lsn, xmin, xmax, .. } = *self.shared;
         backend.lock_snapshots_for_add().push((lsn, xmin));
-        let (txns, directory) = (self.shared.txns.clone(), self.shared.directory.clone());
+        let (txns, directory) = (self.shared.txns.clone(), self.shared.xid_chunk_directory.clone());
         let backend = backend.clone();
         Self::new(
-            SnapshotData { txns, backend, lsn, durable_lsn, xmin, xmax, directory, temporary_commits },
+            SnapshotData {
+                txns,
+                backend,
+                lsn,
+                durable_lsn,
+                xmin,
+                xmax,
+                xid_chunk_directory: directory,
+                temporary_commits,
+            },
             command,
         )
     }
 
     /// Whether the snapshot may see commits above [`Snapshot::lsn`] that changed only temporary tables.
-    pub fn has_temporary_commits(&self) -> bool {
+    pub fn may_see_temp_table_commits(&self) -> bool {
         !self.shared.temporary_commits.is_empty()
     }
 
@@ -146,7 +155,7 @@ impl Snapshot {
     pub fn in_progress_xids(&self) -> Vec<Xid> {
         let range = self.shared.xmin.get()..self.shared.xmax.get();
         let (mut backends, mut commits) = (BTreeSet::new(), BTreeSet::new());
-        let unseen = range.map(Xid::new).filter(|&xid| match self.shared.directory.state(xid) {
+        let unseen = range.map(Xid::new).filter(|&xid| match self.shared.xid_chunk_directory.state(xid) {
             Some(XidState::Running(backend)) => {
                 backend == crate::replay::WRITER_BACKEND || backends.insert(backend.get())
             }
@@ -161,7 +170,7 @@ impl Snapshot {
     /// Returns the visibility of `xid`. Takes no lock, except for old transactions that are no longer in memory.
     ///
     /// # Errors
-    /// If a status page must be loaded first; see [`crate::TxnManager::load_status`].
+    /// If a status page must be loaded first; see [`crate::TxnManager::load_status_page`].
     #[inline]
     pub fn xid_visibility(&self, xid: Xid) -> Result<XidVisibility, StatusPageMissing> {
         if self.is_recent_durable_commit(xid) {
@@ -173,13 +182,14 @@ impl Snapshot {
 
     #[inline]
     fn is_recent_durable_commit(&self, xid: Xid) -> bool {
-        xid < self.shared.xmax && self.shared.directory.has_committed_by_lsn(xid, self.shared.durable_lsn)
+        xid < self.shared.xmax
+            && self.shared.xid_chunk_directory.has_committed_by_lsn(xid, self.shared.durable_lsn)
     }
 
     #[inline(never)]
     fn visibility_from_state(&self, xid: Xid) -> Result<XidVisibility, StatusPageMissing> {
         if xid.is_normal() && xid < self.shared.xmax {
-            return match self.shared.directory.state(xid) {
+            return match self.shared.xid_chunk_directory.state(xid) {
                 Some(XidState::Committed(lsn)) if lsn <= self.shared.durable_lsn => {
                     Ok(XidVisibility::Committed)
                 }
@@ -209,7 +219,7 @@ impl Snapshot {
     /// This is for callers that read rows as of this snapshot without checking the visibility of each, since any
     /// response may then reflect any of those commits.
     #[inline]
-    pub fn depend_on_included_commits(&self) {
+    pub fn delay_responses_until_durable(&self) {
         if self.shared.lsn > self.shared.durable_lsn {
             self.shared.backend.add_command_tag_dependency(self.shared.lsn);
         }
@@ -220,7 +230,7 @@ impl Snapshot {
     /// wrote.
     #[inline]
     fn current_txn_visibility(&self) -> XidVisibility {
-        self.depend_on_included_commits();
+        self.delay_responses_until_durable();
         XidVisibility::CurrentTransaction
     }
 
@@ -237,7 +247,8 @@ impl Snapshot {
         if own_first == 0 || xid.get() < own_first {
             return XidVisibility::Invisible;
         }
-        match self.shared.directory.state(xid).or_else(|| self.shared.txns.commit_table.state(xid)) {
+        match self.shared.xid_chunk_directory.state(xid).or_else(|| self.shared.txns.commit_table.state(xid))
+        {
             Some(XidState::Running(backend)) if backend == self.shared.backend.id() => {
                 self.current_txn_visibility()
             }
@@ -248,7 +259,7 @@ impl Snapshot {
     /// Whether a row version is visible to this snapshot.
     ///
     /// # Errors
-    /// If a status page must be loaded first; see [`crate::TxnManager::load_status`].
+    /// If a status page must be loaded first; see [`crate::TxnManager::load_status_page`].
     #[inline]
     pub fn is_visible(
         &self,
@@ -329,7 +340,7 @@ impl std::fmt::Debug for Snapshot {
 /// removed.
 #[derive(Clone)]
 pub struct Horizon {
-    pub(crate) txns: Arc<AlignedStateRef>,
+    pub(crate) txns: Arc<CacheAlignedStateRef>,
     pub(crate) lsn: Lsn,
     pub(crate) xmin: Xid,
     /// Every transaction with a lower ID has ended, although some snapshots may not see that yet.
@@ -360,7 +371,7 @@ impl Horizon {
     /// Whether every current and future snapshot sees `xid` as committed.
     ///
     /// # Errors
-    /// If a status page must be loaded first; see [`crate::TxnManager::load_status`].
+    /// If a status page must be loaded first; see [`crate::TxnManager::load_status_page`].
     #[inline]
     pub fn is_visible_to_all(&self, xid: Xid) -> Result<bool, StatusPageMissing> {
         if !xid.is_normal() {
@@ -377,7 +388,7 @@ impl Horizon {
     /// Whether `xid` has committed, at any LSN.
     ///
     /// # Errors
-    /// If a status page must be loaded first; see [`crate::TxnManager::load_status`].
+    /// If a status page must be loaded first; see [`crate::TxnManager::load_status_page`].
     #[inline]
     pub fn has_committed(&self, xid: Xid) -> Result<bool, StatusPageMissing> {
         match self.directory.state(xid) {
@@ -392,7 +403,7 @@ impl Horizon {
     /// Whether `xid` has aborted, so that no snapshot will ever see it.
     ///
     /// # Errors
-    /// If a status page must be loaded first; see [`crate::TxnManager::load_status`].
+    /// If a status page must be loaded first; see [`crate::TxnManager::load_status_page`].
     #[inline]
     pub fn has_aborted(&self, xid: Xid) -> Result<bool, StatusPageMissing> {
         if !xid.is_normal() {

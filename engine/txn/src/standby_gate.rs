@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
-use redoubt_buffer::{Lsn, ReservedLimit, blocking};
+use redoubt_buffer::{Lsn, ReservedIdKind, run_blocking};
 
 use crate::backend::Backend;
 use crate::manager::{TxnManager, TxnManagerState};
@@ -28,13 +28,16 @@ pub(crate) struct SnapshotGate {
     is_standby: AtomicBool,
     state: AtomicU8,
     /// Held while new snapshots are blocked. A backend waits for them to be allowed again by locking this mutex.
-    closed_lock: Mutex<()>,
+    snapshot_blocking_lock: Mutex<()>,
 }
 
 impl SnapshotGate {
     /// Waits until the backend may take a snapshot, and returns its locked list of snapshots.
     #[inline]
-    pub(crate) fn wait_for_admission<'a>(&self, backend: &'a Backend) -> MutexGuard<'a, Vec<(Lsn, Xid)>> {
+    pub(crate) fn wait_until_snapshot_allowed<'a>(
+        &self,
+        backend: &'a Backend,
+    ) -> MutexGuard<'a, Vec<(Lsn, Xid)>> {
         loop {
             let kept = backend.lock_snapshots_for_add();
             let state = self.state.load(Ordering::SeqCst);
@@ -45,7 +48,7 @@ impl SnapshotGate {
                 return kept;
             }
             drop(kept);
-            blocking(|| drop(self.closed_lock.lock()));
+            run_blocking(|| drop(self.snapshot_blocking_lock.lock()));
         }
     }
 }
@@ -74,13 +77,13 @@ impl TxnManager {
     ///
     /// # Errors
     /// Returns the process IDs of the transactions that did not end within `timeout`. In that case `apply` was not run.
-    pub fn run_between_transactions<T>(
+    pub fn run_with_no_active_transactions<T>(
         &self,
         timeout: Duration,
         apply: impl FnOnce() -> T,
     ) -> Result<T, Vec<i32>> {
         let (inner, begun) = (&self.inner, Instant::now());
-        let _bar = inner.snapshot_gate.closed_lock.lock();
+        let _bar = inner.snapshot_gate.snapshot_blocking_lock.lock();
         inner.snapshot_gate.state.store(GATE_DRAINING, Ordering::SeqCst);
         while !self.pids_in_transaction().is_empty() && begun.elapsed() < timeout {
             std::thread::park_timeout(INITIAL_POLL_INTERVAL.max(begun.elapsed() / 4));
@@ -89,7 +92,7 @@ impl TxnManager {
         let in_the_way = self.pids_in_transaction();
         let applied = in_the_way.is_empty().then(apply).ok_or(in_the_way);
         for end in [&inner.next_xid, &inner.settled_watermark] {
-            end.store(inner.space.reserved_limit(ReservedLimit::Xid), Ordering::Release);
+            end.store(inner.space.reserved_id_limit(ReservedIdKind::Xid), Ordering::Release);
         }
         inner.snapshot_gate.state.store(GATE_OPEN, Ordering::SeqCst);
         applied

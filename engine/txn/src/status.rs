@@ -17,7 +17,7 @@ use redoubt_buffer::{
 use redoubt_error::{PgError, PgResult};
 use redoubt_page::{MAX_MTR_PAGES, Op, Page, PatchTarget};
 
-use crate::changes::NewItem;
+use crate::changes::PendingLogItem;
 use crate::commit_timestamps::PendingTimestamp;
 use crate::xid::Xid;
 use history::StatusHistory;
@@ -33,12 +33,12 @@ const BLOCK_NUMBER_OFFSET: usize = STATUS_BITS_OFFSET + STATUS_BITS_BYTES;
 pub(crate) const XIDS_PER_PAGE: u64 = STATUS_BITS_BYTES as u64 * 4;
 
 const STATUS_COMMITTED: u8 = 0b01;
-/// The number of entries in [`StatusLog::known_commits`], the cache of transactions known to have committed.
+/// The number of entries in [`StatusLog::committed_xid_cache`], the cache of transactions known to have committed.
 const KNOWN_COMMITS_CACHE_SIZE: usize = 4096;
 /// The maximum number of bytes of status bits that one redo operation writes.
 const MAX_PATCH_BYTES: usize = 64;
 
-/// The error for a transaction whose status page is not in memory; see [`crate::TxnManager::load_status`].
+/// The error for a transaction whose status page is not in memory; see [`crate::TxnManager::load_status_page`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StatusPageMissing {
     /// The transaction whose status is needed.
@@ -46,11 +46,11 @@ pub struct StatusPageMissing {
 }
 
 /// The data that a commit's mini-transaction writes in addition to the status bits.
-pub(crate) struct CommitExtras<'a> {
+pub(crate) struct ExtraCommitData<'a> {
     /// Whether the transaction held ACCESS EXCLUSIVE locks, which read replicas must take when they replay the commit.
     pub(crate) has_exclusive_locks: bool,
     /// The commit's item in the change log.
-    pub(crate) change_log_item: Option<&'a NewItem<'a>>,
+    pub(crate) change_log_item: Option<&'a PendingLogItem<'a>>,
     pub(crate) timestamp: Option<&'a PendingTimestamp<'a>>,
 }
 
@@ -61,7 +61,7 @@ pub(crate) struct StatusLog {
     summary_cache: SummaryCache,
     /// A direct-mapped cache of transactions that were found committed. It serves the purpose of PostgreSQL's hint
     /// bits: the next check of such a row takes no lock and writes nothing.
-    known_commits: Box<[AtomicU64; KNOWN_COMMITS_CACHE_SIZE]>,
+    committed_xid_cache: Box<[AtomicU64; KNOWN_COMMITS_CACHE_SIZE]>,
 }
 
 impl StatusLog {
@@ -78,7 +78,7 @@ impl StatusLog {
             relation,
             history: StatusHistory::default(),
             summary_cache: SummaryCache::default(),
-            known_commits,
+            committed_xid_cache: known_commits,
         })
     }
 
@@ -99,9 +99,9 @@ impl StatusLog {
     /// Whether `xid`, which is not running, has committed. Never blocks.
     #[inline]
     pub(crate) fn has_committed(&self, space: &Space, xid: Xid) -> Result<bool, StatusPageMissing> {
-        let cell = &self.known_commits[xid.get() as usize % KNOWN_COMMITS_CACHE_SIZE];
+        let cell = &self.committed_xid_cache[xid.get() as usize % KNOWN_COMMITS_CACHE_SIZE];
         if cell.load(Ordering::Relaxed) != xid.get() {
-            if !self.look_up_committed(space, xid)? {
+            if !self.read_is_committed(space, xid)? {
                 return Ok(false);
             }
             cell.store(xid.get(), Ordering::Relaxed);
@@ -110,7 +110,7 @@ impl StatusLog {
     }
 
     #[inline(never)]
-    fn look_up_committed(&self, space: &Space, xid: Xid) -> Result<bool, StatusPageMissing> {
+    fn read_is_committed(&self, space: &Space, xid: Xid) -> Result<bool, StatusPageMissing> {
         let missing = StatusPageMissing { xid };
         if block_for_xid(xid) >= self.relation.nblocks() {
             // The ID is below the reserved limit, but no ID on its page was ever used.
@@ -143,7 +143,7 @@ impl StatusLog {
             if status_bits(&space.pin(&self.relation, block)?.read(), block).is_some() {
                 return Ok(());
             }
-            space.reload(&self.relation)?;
+            space.reload_relation_bounds(&self.relation)?;
             if block >= self.relation.first_block() {
                 return Err(status_access_error(block));
             }
@@ -159,7 +159,7 @@ impl StatusLog {
         space: &Space,
         xids: &[Xid],
         time_us: i64,
-        CommitExtras { has_exclusive_locks, change_log_item, timestamp }: CommitExtras<'_>,
+        ExtraCommitData { has_exclusive_locks, change_log_item, timestamp }: ExtraCommitData<'_>,
         on_cpl: impl FnOnce(Lsn),
     ) -> PgResult<Lsn> {
         let mut groups = Vec::with_capacity(1);
@@ -176,7 +176,7 @@ impl StatusLog {
         }
         let mut mtr = space.pool().begin_mtr(groups.len() + more_pages, max_bytes + more_bytes)?;
         if has_exclusive_locks {
-            space.count_commit_with_locks(&mut mtr);
+            space.increment_commits_with_locks(&mut mtr);
         }
         change_log_item.iter().for_each(|item| item.add_to_mtr(&mut mtr));
         timestamp.iter().for_each(|timestamp| timestamp.add_to_mtr(&mut mtr));

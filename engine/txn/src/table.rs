@@ -19,19 +19,19 @@ const RETAINED_CHUNKS: usize = 128;
 
 /// The number of copies of the transaction table's chunk directory. Threads use different copies, so that they share
 /// neither a lock nor a reference count.
-const DIRECTORY_COPY_COUNT: usize = 32;
+const CHUNK_DIRECTORY_COPY_COUNT: usize = 32;
 
 thread_local! {
     static THREAD_STRIPE_INDEX: usize = {
         static NEXT_STRIPE_INDEX: AtomicUsize = AtomicUsize::new(0);
-        NEXT_STRIPE_INDEX.fetch_add(1, Ordering::Relaxed) % DIRECTORY_COPY_COUNT
+        NEXT_STRIPE_INDEX.fetch_add(1, Ordering::Relaxed) % CHUNK_DIRECTORY_COPY_COUNT
     };
 }
 
 /// The flag in the state word of a running transaction. The other bits hold its backend ID.
 const RUNNING_FLAG: u64 = 1 << 63;
 /// The state word of an aborted transaction.
-const ABORTED_WORD: u64 = u64::MAX;
+const ABORTED_STATE_WORD: u64 = u64::MAX;
 
 /// The state of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +52,7 @@ type Chunk = [AtomicU64; XIDS_PER_CHUNK as usize];
 #[derive(Clone)]
 #[repr(align(64))]
 pub(crate) struct ChunkDirectory {
-    first_chunk: u64,
+    first_chunk_number: u64,
     chunks: Vec<Arc<Chunk>>,
 }
 
@@ -63,7 +63,7 @@ impl ChunkDirectory {
     pub(crate) fn state(&self, xid: Xid) -> Option<XidState> {
         match self.state_word(xid)?.load(Ordering::Acquire) {
             0 => None,
-            ABORTED_WORD => Some(XidState::Aborted),
+            ABORTED_STATE_WORD => Some(XidState::Aborted),
             word if word & RUNNING_FLAG != 0 => Some(XidState::Running(BackendId::new(word as u32))),
             word => Some(XidState::Committed(Lsn::new(word))),
         }
@@ -80,12 +80,12 @@ impl ChunkDirectory {
 
     /// Whether this list of chunks still holds the states of `xid` and all later transactions.
     pub(crate) fn covers_xids_since(&self, xid: Xid) -> bool {
-        xid.get() / XIDS_PER_CHUNK >= self.first_chunk
+        xid.get() / XIDS_PER_CHUNK >= self.first_chunk_number
     }
 
     #[inline]
     fn state_word(&self, xid: Xid) -> Option<&AtomicU64> {
-        let chunk = (xid.get() / XIDS_PER_CHUNK).wrapping_sub(self.first_chunk);
+        let chunk = (xid.get() / XIDS_PER_CHUNK).wrapping_sub(self.first_chunk_number);
         let chunk = self.chunks.get(usize::try_from(chunk).ok()?)?;
         Some(&chunk[(xid.get() % XIDS_PER_CHUNK) as usize])
     }
@@ -93,27 +93,27 @@ impl ChunkDirectory {
 
 /// The in-memory table of the states of recent transactions.
 pub(crate) struct CommitTable {
-    stripes: Box<[DirectoryCopy]>,
+    directory_copies: Box<[ChunkDirectoryCopy]>,
 }
 
 #[repr(align(64))]
-struct DirectoryCopy(RwLock<Arc<ChunkDirectory>>);
+struct ChunkDirectoryCopy(RwLock<Arc<ChunkDirectory>>);
 
 impl CommitTable {
     /// Creates a table for transactions from `first` on. Earlier ones are looked up in the status pages.
     pub(crate) fn new(first: Xid) -> Self {
         let directory =
-            ChunkDirectory { first_chunk: first.get() / XIDS_PER_CHUNK, chunks: vec![new_chunk()] };
+            ChunkDirectory { first_chunk_number: first.get() / XIDS_PER_CHUNK, chunks: vec![new_chunk()] };
         Self {
-            stripes: (0..DIRECTORY_COPY_COUNT)
-                .map(|_| DirectoryCopy(RwLock::new(Arc::new(directory.clone()))))
+            directory_copies: (0..CHUNK_DIRECTORY_COPY_COUNT)
+                .map(|_| ChunkDirectoryCopy(RwLock::new(Arc::new(directory.clone()))))
                 .collect(),
         }
     }
 
     #[inline]
     fn directory_for_thread(&self) -> &RwLock<Arc<ChunkDirectory>> {
-        &self.stripes[THREAD_STRIPE_INDEX.with(|stripe| *stripe)].0
+        &self.directory_copies[THREAD_STRIPE_INDEX.with(|stripe| *stripe)].0
     }
 
     /// Returns the current list of the table's chunks.
@@ -136,14 +136,14 @@ impl CommitTable {
             return;
         }
         let settled_chunk = settled.get() / XIDS_PER_CHUNK;
-        let droppable = settled_chunk.saturating_sub(now.first_chunk);
+        let droppable = settled_chunk.saturating_sub(now.first_chunk_number);
         let spare = (now.chunks.len() + 1).saturating_sub(RETAINED_CHUNKS);
         let drop = usize::try_from(droppable).map_or(spare, |droppable| droppable.min(spare));
         let mut chunks = now.chunks[drop..].to_vec();
         chunks.push(new_chunk());
-        let grown = ChunkDirectory { first_chunk: now.first_chunk + drop as u64, chunks };
+        let grown = ChunkDirectory { first_chunk_number: now.first_chunk_number + drop as u64, chunks };
         assert!(grown.state_word(xid).is_some(), "transactions are given out in order");
-        self.stripes.iter().for_each(|stripe| *stripe.0.write() = Arc::new(grown.clone()));
+        self.directory_copies.iter().for_each(|stripe| *stripe.0.write() = Arc::new(grown.clone()));
     }
 
     /// Marks `xid` as running in `backend`. Returns false if another thread has already taken the ID.
@@ -154,17 +154,17 @@ impl CommitTable {
         self.directory_for_thread().read().state_word(xid).is_some_and(take)
     }
 
-    pub(crate) fn set_running(&self, xid: Xid, backend: BackendId) {
+    pub(crate) fn mark_running(&self, xid: Xid, backend: BackendId) {
         self.set_state_word(xid, RUNNING_FLAG | u64::from(backend.get()));
     }
 
-    pub(crate) fn set_committed(&self, xid: Xid, lsn: Lsn) {
+    pub(crate) fn mark_committed(&self, xid: Xid, lsn: Lsn) {
         assert!(lsn > Lsn::ZERO && lsn.get() < RUNNING_FLAG, "{lsn} is not a commit's position");
         self.set_state_word(xid, lsn.get());
     }
 
-    pub(crate) fn set_aborted(&self, xid: Xid) {
-        self.set_state_word(xid, ABORTED_WORD);
+    pub(crate) fn mark_aborted(&self, xid: Xid) {
+        self.set_state_word(xid, ABORTED_STATE_WORD);
     }
 
     fn set_state_word(&self, xid: Xid, word: u64) {
@@ -192,7 +192,7 @@ mod tests {
         let last = 20_000 + 300 * XIDS_PER_CHUNK;
         for xid in 20_000..last {
             table.ensure_chunk_for_xid(Xid::new(xid), Xid::new(xid.min(30 * XIDS_PER_CHUNK)));
-            table.set_running(Xid::new(xid), me);
+            table.mark_running(Xid::new(xid), me);
         }
         // No chunk above the settled transactions was dropped, although that exceeds the number normally retained.
         for xid in [30 * XIDS_PER_CHUNK, last - 1] {
@@ -200,8 +200,8 @@ mod tests {
         }
         assert_eq!(table.state(Xid::new(20_000)), None);
         assert_eq!(old.state(Xid::new(20_000)), Some(XidState::Running(me)), "a snapshot's directory stays");
-        table.set_committed(Xid::new(last - 1), Lsn::new(77));
-        table.set_aborted(Xid::new(last - 2));
+        table.mark_committed(Xid::new(last - 1), Lsn::new(77));
+        table.mark_aborted(Xid::new(last - 2));
         assert_eq!(table.state(Xid::new(last - 1)), Some(XidState::Committed(Lsn::new(77))));
         assert_eq!(table.state(Xid::new(last - 2)), Some(XidState::Aborted));
         let next_chunk = Xid::new((last / XIDS_PER_CHUNK + 1) * XIDS_PER_CHUNK);

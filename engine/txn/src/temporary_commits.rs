@@ -27,12 +27,12 @@ impl CommitLsns {
 
 /// One session's commits that changed only temporary tables and may not be durable yet.
 #[derive(Default)]
-pub(crate) struct TemporaryCommits {
+pub(crate) struct TempTableCommits {
     last_lsn: AtomicU64,
     commit_lsns: Mutex<Arc<VecDeque<Lsn>>>,
 }
 
-impl TemporaryCommits {
+impl TempTableCommits {
     pub(crate) fn add(&self, lsn: Lsn, vdl: Lsn) {
         let mut shared = self.commit_lsns.lock();
         let positions = Arc::make_mut(&mut shared);

@@ -10,7 +10,7 @@ use redoubt_buffer::Lsn;
 use redoubt_error::{PgError, PgResult, code};
 
 use crate::backend::Backend;
-use crate::combo::RowCommand;
+use crate::combo::RowCommandId;
 use crate::locks::{LockMode, LockOutcome, LockScope, LockTag, LockWait};
 use crate::manager::TxnManager;
 use crate::serializable::{SerializableOptions, SerializableTxn};
@@ -33,9 +33,9 @@ pub enum Isolation {
 
 /// A subtransaction's number within its transaction; the transaction itself is 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct SubId(pub u32);
+pub struct SubTransactionId(pub u32);
 
-impl SubId {
+impl SubTransactionId {
     /// The top-level transaction.
     pub const TOP: Self = Self(1);
 }
@@ -54,8 +54,8 @@ pub struct Txn {
     depth: AtomicU32,
     command: AtomicU32,
     /// The highest command ID used so far. The current command ID is lower after [`Txn::resume_command`].
-    highest_command: AtomicU32,
-    is_command_used: AtomicBool,
+    highest_command_id: AtomicU32,
+    is_command_id_used: AtomicBool,
     /// Whether any statement has taken a snapshot.
     has_taken_snapshot: AtomicBool,
     has_used_temp_objects: AtomicBool,
@@ -83,7 +83,7 @@ struct TxnState {
 }
 
 struct NestingLevel {
-    sub_id: SubId,
+    sub_id: SubTransactionId,
     xid: Option<Xid>,
     /// Whether the ID of this transaction or subtransaction may have been stored in data. It is false if the ID was
     /// used only to lock rows.
@@ -91,7 +91,7 @@ struct NestingLevel {
 }
 
 impl NestingLevel {
-    const TOP: Self = Self { sub_id: SubId::TOP, xid: None, may_write: true };
+    const TOP: Self = Self { sub_id: SubTransactionId::TOP, xid: None, may_write: true };
 }
 
 impl TxnState {
@@ -110,8 +110,8 @@ impl Txn {
             current_xid: AtomicU64::new(0),
             depth: AtomicU32::new(1),
             command: AtomicU32::new(0),
-            highest_command: AtomicU32::new(0),
-            is_command_used: AtomicBool::new(false),
+            highest_command_id: AtomicU32::new(0),
+            is_command_id_used: AtomicBool::new(false),
             has_taken_snapshot: AtomicBool::new(false),
             has_used_temp_objects: AtomicBool::new(false),
             needs_durable_commit: AtomicBool::new(false),
@@ -250,14 +250,14 @@ impl Txn {
     /// Returns the current command ID for storing in a row, and marks it as used, so that the next
     /// [`Txn::advance_command`] takes effect.
     #[inline]
-    pub fn command_for_write(&self) -> CommandId {
-        self.is_command_used.store(true, Ordering::Relaxed);
+    pub fn command_id_for_write(&self) -> CommandId {
+        self.is_command_id_used.store(true, Ordering::Relaxed);
         self.command()
     }
 
     /// Returns the command ID to store when the current command deletes or updates a row version that `xmin` inserted.
-    pub fn command_id_for_delete(&self, xmin: Xid, stored: RowCommand) -> RowCommand {
-        let ended = self.command_for_write();
+    pub fn command_id_for_delete(&self, xmin: Xid, stored: RowCommandId) -> RowCommandId {
+        let ended = self.command_id_for_write();
         if self.is_current_xid(xmin) {
             self.backend.combo_commands.make_combo_id(self.resolve_cmin(stored), ended)
         } else {
@@ -266,12 +266,12 @@ impl Txn {
     }
 
     /// Returns the command that inserted a row version of this transaction.
-    pub fn resolve_cmin(&self, stored: RowCommand) -> CommandId {
+    pub fn resolve_cmin(&self, stored: RowCommandId) -> CommandId {
         self.backend.combo_commands.cmin(stored)
     }
 
     /// Returns the command of this transaction that deleted or updated a row version.
-    pub fn resolve_cmax(&self, stored: RowCommand) -> CommandId {
+    pub fn resolve_cmax(&self, stored: RowCommandId) -> CommandId {
         self.backend.combo_commands.cmax(stored)
     }
 
@@ -280,17 +280,17 @@ impl Txn {
     /// # Errors
     /// `54000` after 2^32 - 2 commands.
     pub fn advance_command(&self) -> PgResult<()> {
-        if !self.is_command_used.load(Ordering::Relaxed) {
+        if !self.is_command_id_used.load(Ordering::Relaxed) {
             return Ok(());
         }
-        self.is_command_used.store(false, Ordering::Relaxed);
-        let next = self.highest_command.load(Ordering::Relaxed) + 1;
+        self.is_command_id_used.store(false, Ordering::Relaxed);
+        let next = self.highest_command_id.load(Ordering::Relaxed) + 1;
         if next == u32::MAX {
             let message = "cannot have more than 2^32-2 commands in a transaction";
             return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
         }
         self.command.store(next, Ordering::Relaxed);
-        self.highest_command.store(next, Ordering::Relaxed);
+        self.highest_command_id.store(next, Ordering::Relaxed);
         Ok(())
     }
 
@@ -298,7 +298,7 @@ impl Txn {
     /// writes belong to `command`, and the next command sees everything that those functions did.
     pub fn resume_command(&self, command: CommandId) {
         if self.command.swap(command.get(), Ordering::Relaxed) != command.get() {
-            self.is_command_used.store(true, Ordering::Relaxed);
+            self.is_command_id_used.store(true, Ordering::Relaxed);
         }
     }
 
@@ -330,7 +330,7 @@ impl Txn {
     }
 
     /// Increments the transaction's count of exported snapshots, and returns the one-based number of the new one.
-    pub(crate) fn next_export_number(&self) -> u32 {
+    pub(crate) fn next_exported_snapshot_number(&self) -> u32 {
         let mut state = self.state.lock();
         state.export_count += 1;
         state.export_count
@@ -383,8 +383,8 @@ impl Txn {
     }
 
     /// Returns the number of the innermost open subtransaction.
-    pub fn current_sub_id(&self) -> SubId {
-        self.state.lock().levels.last().map_or(SubId::TOP, |level| level.sub_id)
+    pub fn current_sub_id(&self) -> SubTransactionId {
+        self.state.lock().levels.last().map_or(SubTransactionId::TOP, |level| level.sub_id)
     }
 
     /// Returns the nesting depth of subtransactions, which is 1 for the top-level transaction.
@@ -422,7 +422,7 @@ impl Txn {
     }
 
     /// Waits until `xid` has ended, returning immediately if it already has. Must not be called under a latch. A caller
-    /// that then relies on its commit must call [`Txn::depend_on_xid`].
+    /// that then relies on its commit must call [`Txn::add_commit_dependency`].
     ///
     /// # Errors
     /// Deadlock (`40P01`), `lock_timeout` (`55P03`), or an interrupt.
@@ -432,8 +432,8 @@ impl Txn {
 
     /// Records that this connection depends on the commit of `xid`, if that is not durable yet.
     #[inline]
-    pub fn depend_on_xid(&self, xid: Xid) {
-        self.txns.depend_on_xid(&self.backend, xid);
+    pub fn add_commit_dependency(&self, xid: Xid) {
+        self.txns.add_commit_dependency(&self.backend, xid);
     }
 
     /// Whether `xid` has a commit that is not durable yet. Returns false if this connection already depends on that
@@ -456,7 +456,7 @@ impl Txn {
     /// Returns the current state of a transaction.
     ///
     /// # Errors
-    /// If a status page must be loaded first; see [`TxnManager::load_status`].
+    /// If a status page must be loaded first; see [`TxnManager::load_status_page`].
     #[inline]
     pub fn xid_state(&self, xid: Xid) -> Result<XidState, StatusPageMissing> {
         self.txns.xid_state(xid)
@@ -487,7 +487,7 @@ impl Txn {
         }
         inner.finish_transaction(&self.backend, &xids, serial, committed.as_ref().ok().copied());
         self.backend.record_own_commit(committed?);
-        Ok(self.backend.dependency_lsn().max(self.backend.permanent_change_lsn()))
+        Ok(self.backend.dependency_lsn().max(self.backend.nontransactional_change_lsn()))
     }
 
     /// Aborts the transaction. This is immediate and writes no record, since a transaction without a commit record
@@ -510,8 +510,8 @@ impl Txn {
         state.next_sub_id = 2;
         self.depth.store(1, Ordering::Relaxed);
         self.command.store(0, Ordering::Relaxed);
-        self.highest_command.store(0, Ordering::Relaxed);
-        self.is_command_used.store(false, Ordering::Relaxed);
+        self.highest_command_id.store(0, Ordering::Relaxed);
+        self.is_command_id_used.store(false, Ordering::Relaxed);
         self.has_taken_snapshot.store(false, Ordering::Relaxed);
         self.has_used_temp_objects.store(false, Ordering::Relaxed);
         self.needs_durable_commit.store(false, Ordering::Relaxed);

@@ -366,12 +366,12 @@ behaviors! {
 impl Behavior {
     /// Whether this process's cluster has the behavior.
     #[inline]
-    pub fn is_on(self) -> bool {
+    pub fn is_enabled(self) -> bool {
         PostgresVersion::current().major() >= self.since()
     }
 
     /// Returns `with` if this process's cluster has the behavior, and otherwise `without`.
-    pub fn choose<T>(self, with: T, without: T) -> T {
-        if self.is_on() { with } else { without }
+    pub fn select_if_enabled<T>(self, with: T, without: T) -> T {
+        if self.is_enabled() { with } else { without }
     }
 }

@@ -10,9 +10,9 @@ pub enum LenientVersions {
     /// The construct is accepted on clusters of every version.
     All,
     /// The construct is accepted only on version 15 clusters. No release has accepted it on 18.
-    RefusedOn18,
+    Only15RefusedOn18,
     /// The construct needs leniency only on version 15 clusters, because PostgreSQL 18 itself accepts it.
-    ValidOn18,
+    Only15ValidOn18,
 }
 
 macro_rules! leniencies {
@@ -51,7 +51,8 @@ leniencies! {
         MixedCodePointCollations,
         /// ORDER BY a cast of an aggregate's DISTINCT argument, if the aggregate applies that cast anyway.
         DistinctOrderedByCast,
-        /// Naming one side of USING in GROUP BY, ORDER BY or DISTINCT ON, where PostgreSQL requires the merged column or the other side.
+        /// Naming one side of USING in GROUP BY, ORDER BY or DISTINCT ON, where PostgreSQL requires the merged column
+        /// or the other side.
         SideForMergedColumn,
         /// An aggregate of an outer query whose argument reads a WITH query of an inner one.
         OuterAggregateOverInnerCte,
@@ -71,26 +72,31 @@ leniencies! {
         /// COPY FREEZE while a cursor is open, into a partitioned table, or into a table that the current
         /// subtransaction has not created or truncated. The rows stay unfrozen.
         IneffectiveCopyFreeze,
-        /// Exceeding `temp_file_limit` with transition tables, cursors, functions' results and other [stored rows](limits.md#what-grows-with-rows).
+        /// Exceeding `temp_file_limit` with transition tables, cursors, functions' results and other [stored
+        /// rows](limits.md#what-grows-with-rows).
         StoredRowsBeyondFileLimit,
-        /// Changing between READ COMMITTED and REPEATABLE READ after a query, or setting DEFERRABLE then at these levels.
+        /// Changing between READ COMMITTED and REPEATABLE READ after a query, or setting DEFERRABLE then at these
+        /// levels.
         LateTransactionModes,
         /// `fatal` and `panic` for `client_min_messages`.
         FatalClientMessages,
-        /// An invalid value for a setting of `pg_hint_plan`, in SET or for a role, a database or a function. The default is used.
+        /// An invalid value for a setting of `pg_hint_plan`, in SET or for a role, a database or a function. The
+        /// default is used.
         InvalidHintSettings,
-        /// A custom setting whose name does not consist of identifiers, or begins with `plpgsql.` once that language is loaded.
+        /// A custom setting whose name does not consist of identifiers, or begins with `plpgsql.` once that language is
+        /// loaded.
         CustomSettingNames,
         /// A `default_text_search_config` that does not exist, in SET or for a function.
         MissingTextSearchConfig,
-        /// A [cast to or from text](sql.md#casts-to-text-that-can-vary) that is not immutable, in an index, a partition key or a
-        /// generated column.
+        /// A [cast to or from text](sql.md#casts-to-text-that-can-vary) that is not immutable, in an index, a partition
+        /// key or a generated column.
         MutableTextCasts,
         /// An index on a value of a pseudo-type, such as `ROW(a, b)`.
         PseudoTypeIndexKeys,
         /// An index on an empty table whose predicate reads no column and calls a function that fails.
         FailingConstantPredicate,
-        /// ENABLE or DISABLE TRIGGER ALL on a table with a deferrable key, without being a superuser. It never turns the key's check off.
+        /// ENABLE or DISABLE TRIGGER ALL on a table with a deferrable key, without being a superuser. It never turns
+        /// the key's check off.
         OwnerSwitchesAllTriggers,
         /// STORAGE or COMPRESSION for a column of an extension's type that has plain storage, such as `cube` or `isbn`.
         StorageOfPlainTypes,
@@ -100,7 +106,8 @@ leniencies! {
         PartitionedDefaultTablespace,
         /// Attaching a partitioned table to a parent whose foreign key references one of that table's partitions.
         AttachReferencedPartitions,
-        /// INHERIT or ATTACH of a table whose row trigger has transition tables. Only statements on that table itself provide them.
+        /// INHERIT or ATTACH of a table whose row trigger has transition tables. Only statements on that table itself
+        /// provide them.
         ChildTransitionTables,
         /// Inheriting a check constraint with a whole-row reference from a table of the same name.
         NamesakeWholeRow,
@@ -109,7 +116,8 @@ leniencies! {
         DefaultInStoredRowType,
         /// Changing the type of a field while an index holds values of its row type.
         RetypeIndexedRowType,
-        /// Writing to a table whose check builds a composite value, after the type of one of its fields has changed. The field is cast.
+        /// Writing to a table whose check builds a composite value, after the type of one of its fields has changed.
+        /// The field is cast.
         RetypedRowInCheck,
         /// A trigger's WHEN condition that refers to a row that one of its events does not have, such as `OLD.a IS
         /// DISTINCT FROM NEW.a` on INSERT OR UPDATE. That row is NULL, and must not be the last row referenced. A
@@ -129,7 +137,8 @@ leniencies! {
         /// before the first utility statement, block with EXCEPTION, or routine with SECURITY DEFINER or SET. If its
         /// query locks rows or calls volatile or user-defined functions, it stores all rows before the first iteration.
         DdlUnderInnerQuery,
-        /// DDL on a table of the unnamed portal's query, before its first Execute or after its last. The query is planned again.
+        /// DDL on a table of the unnamed portal's query, before its first Execute or after its last. The query is
+        /// planned again.
         DdlUnderIdlePortal,
         /// An error in a row that a function's FOR loop exits before reaching, unless computing the row has written
         /// something. PostgreSQL computes 10 rows before the first iteration, and then 50 at a time.
@@ -137,8 +146,8 @@ leniencies! {
         /// COMMIT or ROLLBACK in a loop over a data-modifying WITH or over a cursor that modifies rows, or in a
         /// procedure called from a loop over a data-modifying statement. All changes are made first.
         CommitInChangingLoop,
-        /// Temporary tables, PREPARE, held cursors and LISTEN in the functions of an index or materialized view, if the table's owner
-        /// runs the command. Other roles always get `42501`.
+        /// Temporary tables, PREPARE, held cursors and LISTEN in the functions of an index or materialized view, if the
+        /// table's owner runs the command. Other roles always get `42501`.
         UnrestrictedOwner,
         /// ANALYZE in the function of an index during VACUUM FULL.
         AnalyzeInVacuumFull,
@@ -148,13 +157,14 @@ leniencies! {
         VoidCallArguments,
         /// GET DIAGNOSTICS into a row variable.
         DiagnosticsIntoRow,
-        /// In RETURN QUERY EXECUTE, a statement before the last that returns no rows of the function's type. All run, and only the last returns rows.
+        /// In RETURN QUERY EXECUTE, a statement before the last that returns no rows of the function's type. All run,
+        /// and only the last returns rows.
         DiscardedReturnQueries,
         /// VACUUM and similar commands in a pipeline, if only utility statements precede them. The work of those
         /// statements is committed too.
         UtilitiesInPipeline,
     }
-    RefusedOn18 {
+    Only15RefusedOn18 {
         /// A system column in a WHEN condition of MERGE.
         SystemColumnsInMergeWhen,
         /// A generated column of NEW in a BEFORE trigger's WHEN condition. The column is computed there. In that
@@ -171,7 +181,7 @@ leniencies! {
         /// OPEN or CALL that assigns to a CONSTANT variable.
         AssignedConstants,
     }
-    ValidOn18 {
+    Only15ValidOn18 {
         /// A generation expression that differs from the parent's in PARTITION OF, ATTACH or INHERIT. Each table uses
         /// its own definition.
         ChildGenerationExpression,
@@ -189,8 +199,8 @@ impl Leniency {
     pub fn is_rejected(self, is_strict: bool) -> bool {
         match (self.versions(), PostgresVersion::current()) {
             (LenientVersions::All, _) | (_, PostgresVersion::V15) => is_strict,
-            (LenientVersions::RefusedOn18, _) => true,
-            (LenientVersions::ValidOn18, _) => false,
+            (LenientVersions::Only15RefusedOn18, _) => true,
+            (LenientVersions::Only15ValidOn18, _) => false,
         }
     }
 }

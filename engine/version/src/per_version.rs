@@ -8,13 +8,13 @@ use std::sync::OnceLock;
 /// and an upgrade changes it.
 pub struct PerVersion<T> {
     values: [OnceLock<T>; PostgresVersion::ALL.len()],
-    make: fn() -> T,
+    constructor: fn() -> T,
 }
 
 impl<T> PerVersion<T> {
-    /// Creates the lazy value. `make` must return the value for the version that is current when it is called.
+    /// Creates the lazy value. `constructor` must return the value for the version that is current when it is called.
     pub const fn new(make: fn() -> T) -> Self {
-        Self { values: [const { OnceLock::new() }; PostgresVersion::ALL.len()], make }
+        Self { values: [const { OnceLock::new() }; PostgresVersion::ALL.len()], constructor: make }
     }
 }
 
@@ -22,6 +22,6 @@ impl<T> Deref for PerVersion<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
-        self.values[PostgresVersion::current() as usize].get_or_init(self.make)
+        self.values[PostgresVersion::current() as usize].get_or_init(self.constructor)
     }
 }

@@ -5,8 +5,8 @@ use crate::admin::nodes::RegisteredMember;
 use crate::admin::process_control;
 use crate::backup::archiving;
 use crate::cluster::standby::StandbyStatus;
-use crate::datadir::damage::{Damage, DamageRecord};
-use crate::datadir::directory::{self, Mode};
+use crate::datadir::damage::{Damage, DamageRecordLocation};
+use crate::datadir::directory::{self, ProcessMode};
 use crate::datadir::joining::Machine;
 use crate::datadir::last_start::{self, LastStart, StartOption};
 use crate::datadir::process_discovery;
@@ -40,7 +40,7 @@ const MIN_FREE_BYTES: u64 = 64 << 20;
 /// The overall health of a cluster, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Verdict {
+pub(crate) enum ClusterHealth {
     Healthy,
     Paused,
     /// Clients are served, but something needs attention.
@@ -59,7 +59,7 @@ pub(crate) struct HealthIssue {
 /// The JSON output of `redoubt status --json`.
 #[derive(Serialize)]
 pub(crate) struct Diagnosis {
-    pub(crate) verdict: Verdict,
+    pub(crate) verdict: ClusterHealth,
     pub(crate) troubles: Vec<HealthIssue>,
     /// Problems that do not affect the verdict.
     pub(crate) warnings: Vec<HealthIssue>,
@@ -88,9 +88,9 @@ impl Diagnosis {
             Err(error) if error.class() == ErrorClass::Unavailable => {
                 Status { mode: TopologyKind::from_topology(&topology), ..Status::default() }
             }
-            status => status?.with_members(&topology),
+            status => status?.with_registered_members(&topology),
         };
-        let mut findings = Findings::new(dir, topology);
+        let mut findings = DiagnosisBuilder::new(dir, topology);
         findings.check_all(&status, running);
         findings.check_damage(&mut status);
         let (last, pending_restart) = (LastStart::read(dir), status.settings_pending_restart(dir));
@@ -99,7 +99,7 @@ impl Diagnosis {
             let problem = format!("changed settings require a restart: {}", pending_restart.join(", "));
             findings.warn(problem, "stop the server, and start it again");
         }
-        let Findings { verdict, problems, warnings, topology, .. } = findings;
+        let DiagnosisBuilder { verdict, problems, warnings, topology, .. } = findings;
         let start_command = last.map(|last| start_command(dir, &topology, &last.options));
         Ok(Self { verdict, troubles: problems, warnings, running, start_command, pending_restart, status })
     }
@@ -109,11 +109,12 @@ impl Diagnosis {
             problem: "the cluster is being created".into(),
             remedy: "wait; if this persists, see the server's log".into(),
         };
-        let mode = if directory::volume_dir(dir).exists() { Mode::Embedded } else { Mode::Processes };
+        let mode =
+            if directory::volume_dir(dir).exists() { ProcessMode::Embedded } else { ProcessMode::Processes };
         let mode =
             Topology::for_start(dir, mode).as_ref().map(TopologyKind::from_topology).unwrap_or_default();
         Self {
-            verdict: Verdict::Unavailable,
+            verdict: ClusterHealth::Unavailable,
             troubles: vec![trouble],
             warnings: Vec::new(),
             running: true,
@@ -135,7 +136,7 @@ pub(crate) fn start_advice(dir: &Path, topology: &Topology) -> String {
 fn start_command(dir: &Path, topology: &Topology, options: &[StartOption]) -> String {
     let words = match topology {
         Topology::MultiMachine(machine) if machine.is_node => "node",
-        _ if topology.mode() == Mode::Processes && topology.machine().is_none() => "start --processes",
+        _ if topology.mode() == ProcessMode::Processes && topology.machine().is_none() => "start --processes",
         _ => "start",
     };
     format!("{} {}", format_command(words, dir), last_start::join_options(options)).trim_end().into()
@@ -149,26 +150,26 @@ fn format_command(words: &str, dir: &Path) -> String {
 /// operator will wait for a status.
 fn probe_metadata(machine: Machine) -> Result<()> {
     let (tell, told) = std::sync::mpsc::channel();
-    crate::program::spawn_or_run("redoubt-probe", move || {
+    crate::program::spawn_or_run_inline("redoubt-probe", move || {
         let _is_late = tell.send(machine.connect().and_then(|store| Ok(store.probe_writable()?)));
     });
     told.recv_timeout(PROBE_TIMEOUT).map_err(|_| format!("no answer within {} s", PROBE_TIMEOUT.as_secs()))?
 }
 
-struct Findings {
+struct DiagnosisBuilder {
     dir: PathBuf,
     topology: Topology,
-    verdict: Verdict,
+    verdict: ClusterHealth,
     problems: Vec<HealthIssue>,
     warnings: Vec<HealthIssue>,
 }
 
-impl Findings {
+impl DiagnosisBuilder {
     fn new(dir: &Path, topology: Topology) -> Self {
         Self {
             dir: dir.into(),
             topology,
-            verdict: Verdict::Healthy,
+            verdict: ClusterHealth::Healthy,
             problems: Vec::new(),
             warnings: Vec::new(),
         }
@@ -178,26 +179,27 @@ impl Findings {
         self.warnings.push(HealthIssue { problem: problem.to_string(), remedy: remedy.to_string() });
     }
 
-    fn add_problem(&mut self, verdict: Verdict, problem: impl ToString, remedy: impl ToString) {
+    fn add_problem(&mut self, verdict: ClusterHealth, problem: impl ToString, remedy: impl ToString) {
         self.verdict = self.verdict.max(verdict);
         self.problems.push(HealthIssue { problem: problem.to_string(), remedy: remedy.to_string() });
     }
 
     fn add_degraded(&mut self, problem: impl ToString, remedy: impl ToString) {
-        self.add_problem(Verdict::Degraded, problem, remedy);
+        self.add_problem(ClusterHealth::Degraded, problem, remedy);
     }
 
     fn check_all(&mut self, status: &Status, is_running: bool) {
         let writer = status.local_or_remote_writer();
         if !is_running {
-            let verdict = if writer.is_some() { Verdict::Degraded } else { Verdict::Stopped };
+            let verdict = if writer.is_some() { ClusterHealth::Degraded } else { ClusterHealth::Stopped };
             let remedy = start_advice(&self.dir, &self.topology);
             self.add_problem(verdict, Error::no_server_running(&self.dir), remedy);
         }
-        if self.verdict != Verdict::Stopped {
+        if self.verdict != ClusterHealth::Stopped {
             let expected = self.expected_instances(status);
             if status.router_hangs {
-                let verdict = if writer.is_some() { Verdict::Degraded } else { Verdict::Unavailable };
+                let verdict =
+                    if writer.is_some() { ClusterHealth::Degraded } else { ClusterHealth::Unavailable };
                 let problem =
                     "the router in redoubt start does not answer, so clients cannot connect to its ports";
                 self.add_problem(verdict, problem, HUNG_PROCESS_ADVICE);
@@ -209,7 +211,7 @@ impl Findings {
                 _ if status.mode == TopologyKind::Processes
                     && expected.as_ref().is_some_and(BTreeSet::is_empty) =>
                 {
-                    self.verdict = Verdict::Paused
+                    self.verdict = ClusterHealth::Paused
                 }
                 _ => self.report_no_response(status.mode, expected.is_some()),
             }
@@ -221,7 +223,7 @@ impl Findings {
                 self.check_archive(archiver, timeout_s as u64);
             }
         }
-        if writer.is_none() && self.dir.join(archiving::ARCHIVE_BEHIND_FILE).exists() {
+        if writer.is_none() && self.dir.join(archiving::UNARCHIVED_LOG_MARKER_FILE).exists() {
             self.add_degraded(
                 "the archive lacks the last writer's last commits",
                 "make redoubt.archive_location writable; the next writer archives them",
@@ -244,7 +246,7 @@ impl Findings {
         let whole = start_command(&self.dir, &self.topology, &[&options[..], &dropped[..]].concat());
         let forget = format_command("ctl forget-options", &self.dir);
         let remedy = format!("if that was intended, run {forget}. Otherwise restart with: {whole}");
-        if dropped.iter().any(StartOption::enables_failover_or_backups) {
+        if dropped.iter().any(StartOption::is_needed_for_failover_or_backups) {
             self.add_degraded(problem, remedy);
         } else {
             self.warn(problem, remedy);
@@ -255,7 +257,7 @@ impl Findings {
     fn check_damage(&mut self, status: &mut Status) {
         // An unreadable metadata store has been reported already.
         if status.mode != TopologyKind::Machine || status.members.is_some() {
-            match DamageRecord::open(&self.dir, &self.topology).and_then(|record| record.read()) {
+            match DamageRecordLocation::open(&self.dir, &self.topology).and_then(|record| record.read()) {
                 Ok(damage) => status.damage = damage,
                 Err(error) => self.add_degraded(
                     format!("the record of damage cannot be read: {error}"),
@@ -305,8 +307,9 @@ impl Findings {
     /// Reports a nearly full disk. The writer's status is not enough for this: it shows a full disk only after writes
     /// have waited for a while, and not at all if a quorum of nodes still has free space.
     fn check_disk_space(&mut self) {
-        let is_short =
-            |folder: &PathBuf| matches!(redoubt_archive::bytes_to_free(folder, MIN_FREE_BYTES), Ok(1..));
+        let is_short = |folder: &PathBuf| {
+            matches!(redoubt_archive::missing_free_space_bytes(folder, MIN_FREE_BYTES), Ok(1..))
+        };
         let short = process_discovery::member_dirs(&self.dir).find(is_short);
         if let Some(folder) = short {
             self.add_degraded(
@@ -329,13 +332,13 @@ impl Findings {
                 Err(_) => String::new(),
             };
         }
-        self.add_problem(Verdict::Unavailable, problem, remedy);
+        self.add_problem(ClusterHealth::Unavailable, problem, remedy);
     }
 
     fn check_volume(&mut self, writer: &WriterStatus) {
         if writer.disk_full {
             self.add_problem(
-                Verdict::Unavailable,
+                ClusterHealth::Unavailable,
                 "the disk is full, and writes fail",
                 "free space, or drop a table; nothing has to be restarted",
             );
@@ -351,12 +354,12 @@ impl Findings {
         }
         match writer.tolerates {
             Some(left) if left.data < 0 => self.add_problem(
-                Verdict::Unavailable,
+                ClusterHealth::Unavailable,
                 "too few storage nodes answer to confirm that the data is intact",
                 "bring nodes back; if their disks are lost, see redoubt restore and redoubt salvage",
             ),
             Some(left) if left.writes < 0 => self.add_problem(
-                Verdict::Unavailable,
+                ClusterHealth::Unavailable,
                 "there is no write quorum, and commits wait",
                 format!("bring at least {} of the missing storage nodes back", -left.writes),
             ),
@@ -559,9 +562,9 @@ mod tests {
     use serde_json::{Value, json};
 
     #[track_caller]
-    fn assert_diagnosis(writer: Value, verdict: Verdict, problems: &[&str]) {
+    fn assert_diagnosis(writer: Value, verdict: ClusterHealth, problems: &[&str]) {
         let writer: WriterStatus = serde_json::from_value(writer).expect("a writer's report");
-        let mut findings = Findings::new(Path::new("data"), Topology::Embedded);
+        let mut findings = DiagnosisBuilder::new(Path::new("data"), Topology::Embedded);
         findings.check_volume(&writer);
         findings.check_archive(&writer.archiver.clone().unwrap_or_default(), 60);
         findings.check_nodes(&Status { writer: Some(writer), ..Status::default() });
@@ -571,7 +574,7 @@ mod tests {
 
     #[test]
     fn writer_problems_are_listed_and_the_worst_sets_the_verdict() {
-        use Verdict::{Degraded, Healthy, Unavailable};
+        use ClusterHealth::{Degraded, Healthy, Unavailable};
         assert_diagnosis(json!({ "archiver": { "lag_ms": 360_000 } }), Healthy, &[]);
         assert_diagnosis(
             json!({ "archiver": { "lag_ms": 361_000 } }),

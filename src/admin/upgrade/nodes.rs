@@ -12,13 +12,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
-const REQUEST_KEY: &str = "instances/upgrade";
+const UPGRADE_REQUEST_KEY: &str = "instances/upgrade";
 /// How often a node polls for a request while no upgrade is in progress.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-struct Request {
+struct NodeRestartRequest {
     /// A random ID that the command chooses for this upgrade.
     upgrade: u64,
     /// The run ID (random process ID) of the node process to restart. Run IDs are not reused, so a request that
@@ -27,7 +27,7 @@ struct Request {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct Reply {
+pub(super) struct NodeUpgradeReply {
     upgrade: u64,
     /// The node's run ID, chosen randomly at each start.
     pub(super) run: u64,
@@ -49,9 +49,12 @@ pub(crate) fn with_heartbeat<T>(metadata: Arc<dyn MetadataStore>, node: u16, wor
     let (_working, ended) = mpsc::channel::<()>();
     let beat = move || {
         while ended.recv_timeout(HEARTBEAT_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
-            if read::<Request>(&*metadata, REQUEST_KEY).is_some() {
-                let _another_follows =
-                    overwrite(&*metadata, &heartbeat_key(node), &fresh_progress_mark(program::run_id()));
+            if read_json_key::<NodeRestartRequest>(&*metadata, UPGRADE_REQUEST_KEY).is_some() {
+                let _another_follows = overwrite_json_key(
+                    &*metadata,
+                    &heartbeat_key(node),
+                    &fresh_progress_mark(program::run_id()),
+                );
             }
         }
     };
@@ -59,32 +62,35 @@ pub(crate) fn with_heartbeat<T>(metadata: Arc<dyn MetadataStore>, node: u16, wor
     work()
 }
 
-fn read<T: DeserializeOwned>(metadata: &dyn MetadataStore, key: &str) -> Option<T> {
+fn read_json_key<T: DeserializeOwned>(metadata: &dyn MetadataStore, key: &str) -> Option<T> {
     serde_json::from_slice(&metadata.read(key).ok()??.value).ok()
 }
 
-fn overwrite(metadata: &dyn MetadataStore, key: &str, value: &impl Serialize) -> Result<u64> {
+fn overwrite_json_key(metadata: &dyn MetadataStore, key: &str, value: &impl Serialize) -> Result<u64> {
     let revision = metadata.read(key)?.map(|stored| stored.revision);
     Ok(metadata.compare_and_set(key, revision, &serde_json::to_vec(value)?)?)
 }
 
 /// Starts the thread with which a storage node replies to upgrade requests. On a restart request, it sets the returned
 /// flag and signals the process to stop.
-pub(crate) fn watch_requests(metadata: Arc<dyn MetadataStore>, node: u16) -> Result<Arc<AtomicBool>> {
+pub(crate) fn watch_upgrade_requests(metadata: Arc<dyn MetadataStore>, node: u16) -> Result<Arc<AtomicBool>> {
     let (run, is_upgraded) = (program::run_id(), Arc::new(AtomicBool::new(false)));
     let (flag, mut answered) = (is_upgraded.clone(), None::<(u64, Instant)>);
     let watch = move || {
         loop {
-            let request = read::<Request>(&*metadata, REQUEST_KEY);
+            let request = read_json_key::<NodeRestartRequest>(&*metadata, UPGRADE_REQUEST_KEY);
             match request {
-                Some(Request { restart, .. }) if restart == Some(run) => {
+                Some(NodeRestartRequest { restart, .. }) if restart == Some(run) => {
                     flag.store(true, Ordering::SeqCst);
                     return signals::request_stop();
                 }
-                Some(Request { upgrade, .. }) if answered.is_none_or(|(last, _)| last != upgrade) => {
+                Some(NodeRestartRequest { upgrade, .. })
+                    if answered.is_none_or(|(last, _)| last != upgrade) =>
+                {
                     let version = with_heartbeat(metadata.clone(), node, check_installed_binary);
-                    let reply = Reply { upgrade, run, version: version.map_err(RemoteError::from) };
-                    answered = overwrite(&*metadata, &reply_key(node), &reply)
+                    let reply =
+                        NodeUpgradeReply { upgrade, run, version: version.map_err(RemoteError::from) };
+                    answered = overwrite_json_key(&*metadata, &reply_key(node), &reply)
                         .ok()
                         .map(|_| (upgrade, Instant::now()));
                 }
@@ -111,23 +117,28 @@ pub(super) struct NodeUpgrade {
 impl NodeUpgrade {
     pub(super) fn begin(metadata: Arc<dyn MetadataStore>) -> Result<Self> {
         let upgrade_id = getrandom::u64()?;
-        let request_revision =
-            overwrite(&*metadata, REQUEST_KEY, &Request { upgrade: upgrade_id, restart: None })?;
+        let request_revision = overwrite_json_key(
+            &*metadata,
+            UPGRADE_REQUEST_KEY,
+            &NodeRestartRequest { upgrade: upgrade_id, restart: None },
+        )?;
         Ok(Self { metadata, upgrade_id, request_revision })
     }
 
-    pub(super) fn read_reply(&self, node: u16) -> Option<Reply> {
-        read::<Reply>(&*self.metadata, &reply_key(node)).filter(|reply| reply.upgrade == self.upgrade_id)
+    pub(super) fn read_reply(&self, node: u16) -> Option<NodeUpgradeReply> {
+        read_json_key::<NodeUpgradeReply>(&*self.metadata, &reply_key(node))
+            .filter(|reply| reply.upgrade == self.upgrade_id)
     }
 
     pub(super) fn read_heartbeat(&self, node: u16) -> Option<ProgressMark> {
-        read(&*self.metadata, &heartbeat_key(node))
+        read_json_key(&*self.metadata, &heartbeat_key(node))
     }
 
     pub(super) fn request_restart(&mut self, run: u64) -> Result<()> {
-        let request = serde_json::to_vec(&Request { upgrade: self.upgrade_id, restart: Some(run) })?;
+        let request =
+            serde_json::to_vec(&NodeRestartRequest { upgrade: self.upgrade_id, restart: Some(run) })?;
         self.request_revision =
-            match self.metadata.compare_and_set(REQUEST_KEY, Some(self.request_revision), &request) {
+            match self.metadata.compare_and_set(UPGRADE_REQUEST_KEY, Some(self.request_revision), &request) {
                 Err(MetadataError::Conflict) => {
                     return Err("another upgrade has started; stopping this one".into());
                 }
@@ -140,6 +151,6 @@ impl NodeUpgrade {
 impl Drop for NodeUpgrade {
     fn drop(&mut self) {
         let _harmless_if_left =
-            self.metadata.compare_and_set(REQUEST_KEY, Some(self.request_revision), b"null");
+            self.metadata.compare_and_set(UPGRADE_REQUEST_KEY, Some(self.request_revision), b"null");
     }
 }

@@ -3,7 +3,7 @@
 //! on-demand clone, with a retention hold and a published origin.
 
 use super::{CloneState, ORIGIN_DIR};
-use crate::backup::branch::{self, SourceState};
+use crate::backup::branch::{self, SourceClusterState};
 use crate::backup::offline::NewVolume;
 use crate::backup::reservation::{self, VolumeReservation};
 use crate::backup::{archiving, restore};
@@ -13,7 +13,7 @@ use crate::datadir::shared_config;
 use crate::datadir::topology::DataDirectory;
 use crate::error::{Context, Result};
 use crate::progress;
-use redoubt_archive::{Archive, CatalogSource, HoldRef, ObjectKind, Origin, RestoreTarget};
+use redoubt_archive::{Archive, ArchiveListingSource, ObjectKind, Origin, RestoreTarget, RetentionHoldRef};
 use redoubt_buffer::pages_in_use;
 use redoubt_client::MetadataStore;
 use redoubt_page::{Lsn, PageId};
@@ -33,7 +33,7 @@ pub(crate) struct OriginRecord {
     snapshot: Option<String>,
     /// The retention hold that keeps an on-demand clone's objects in the parent's archive. `None` once it is released.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    held: Option<HoldRef>,
+    held: Option<RetentionHoldRef>,
     lsn: u64,
     pub(super) state: CloneState,
 }
@@ -47,11 +47,11 @@ pub(super) fn create_volume(
     data: &DataDirectory,
     machine: &Machine,
     state: CloneState,
-    source: SourceState,
+    source: SourceClusterState,
 ) -> Result<()> {
     let dir = data.path();
-    if !shared_config::has_declared_config(dir)? {
-        shared_config::publish_unchecked(dir)?;
+    if !shared_config::has_declarative_config(dir)? {
+        shared_config::publish_without_validation(dir)?;
     }
     let (place, lsn) = (archive.location().to_absolute().to_string(), origin.lsn());
     let (name, metadata) = (format!("{SNAPSHOT_PREFIX}{:016x}", machine.cluster), machine.open_store()?);
@@ -67,9 +67,10 @@ pub(super) fn create_volume(
         let former = VolumeReservation::read(&metadata)?.origin;
         VolumeReservation::set_origin(&metadata, &shared)?;
         former.filter(|_| shared.snapshot.is_none()).map_or(Ok(()), |former| former.drop_snapshot())?;
-        volume.set_origin_lsn(Some(lsn))?;
-        volume
-            .reserve_pages(PageId::new(pages_in_use(&origin.read_page(PageId::new(0))?).saturating_sub(1)))?;
+        volume.set_clone_origin_lsn(Some(lsn))?;
+        volume.ensure_groups_for_pages(PageId::new(
+            pages_in_use(&origin.read_page(PageId::new(0))?).saturating_sub(1),
+        ))?;
         // Write page 0, so that the volume is not mistaken for an empty one.
         origin.write_to_volume(volume, 1, &mut |_, _| ())?;
         progress::mark_step("volume-filled");
@@ -100,7 +101,7 @@ pub(crate) fn fetch_clone_origin(cluster: &Cluster) -> Result<()> {
     let _no_earlier_attempt = fs::remove_dir_all(&unfinished);
     shared.create_local_copy(&unfinished).context("the clone's origin")?;
     // An existing origin is damaged, or belongs to an attempt that another has superseded.
-    Origin::abandon(&folder)?;
+    Origin::release_hold_of_abandoned_image(&folder)?;
     let _absent = fs::remove_dir_all(&folder);
     fs::rename(unfinished, folder)?;
     Ok(File::open(dir)?.sync_all()?)
@@ -154,7 +155,7 @@ fn release_stale_holds(archive: &Archive, name: &str, metadata: &dyn MetadataSto
     let kept = reservation.origin.and_then(|shared| shared.held).map(|held| held.created_at());
     for hold in archive.retention_holds()? {
         if hold.clone_location.as_deref() == Some(name) && Some(hold.created_at) != kept {
-            archive.release_hold(hold.created_at)?;
+            archive.release_retention_hold(hold.created_at)?;
         }
     }
     Ok(())
@@ -167,20 +168,22 @@ impl OriginRecord {
         if let Some(name) = &self.snapshot {
             self.drop_snapshot()?;
             // A snapshot consists of whole archive objects.
-            let last =
-                archive.catalog.names_of_kind(ObjectKind::Log).find(|log| log.after < lsn && lsn <= log.upto);
-            archive.create_snapshot(name, last.map_or(lsn, |log| log.upto))?;
+            let last = archive
+                .catalog
+                .names_of_kind(ObjectKind::Log)
+                .find(|log| log.after_lsn < lsn && lsn <= log.upto_lsn);
+            archive.create_snapshot(name, last.map_or(lsn, |log| log.upto_lsn))?;
         }
         Ok(self.open_archive()?.plan(&RestoreTarget::Lsn(lsn)).map(drop)?)
     }
 
     fn has_local_copy(&self, folder: &Path) -> bool {
-        self.held.as_ref().map_or_else(|| folder.exists(), |held| held.is_attached(folder))
+        self.held.as_ref().map_or_else(|| folder.exists(), |held| held.has_local_origin_index(folder))
     }
 
     fn create_local_copy(&self, folder: &Path) -> Result<()> {
         if let Some(held) = &self.held {
-            return Ok(held.attach_origin(folder)?);
+            return Ok(held.attach_clone_base_image(folder)?);
         }
         let archive = self.open_archive()?;
         let plan = archive.plan(&RestoreTarget::Lsn(Lsn::new(self.lsn)))?;
@@ -188,7 +191,7 @@ impl OriginRecord {
     }
 
     fn open_archive(&self) -> Result<Archive> {
-        let archive = archiving::open(&self.archive, CatalogSource::SavedListing)?;
+        let archive = archiving::open(&self.archive, ArchiveListingSource::SavedListing)?;
         Ok(match &self.snapshot {
             Some(name) => archive.open_snapshot(name)?,
             None => archive,
@@ -197,7 +200,7 @@ impl OriginRecord {
 
     fn drop_snapshot(&self) -> Result<()> {
         let Some(name) = &self.snapshot else { return Ok(()) };
-        let archive = archiving::open(&self.archive, CatalogSource::SavedListing)?;
+        let archive = archiving::open(&self.archive, ArchiveListingSource::SavedListing)?;
         if archive.snapshot_names()?.contains(name) {
             archive.drop_snapshot(name)?;
         }

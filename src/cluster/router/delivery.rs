@@ -53,7 +53,7 @@ pub(super) enum RouterCall {
 }
 
 /// Who must be notified explicitly if a call to a router fails. Anyone else involved only sees their socket close.
-pub(super) enum FailureRecipient {
+pub(super) enum FailureNoticeRecipient {
     Nobody,
     Requester(u64),
     Reader(u64),
@@ -64,7 +64,7 @@ pub(super) struct OutgoingCall {
     pub(super) call: RouterCall,
     /// The attached files: none, a socket, or a client's socket and its serialised session.
     pub(super) files: Vec<OwnedFd>,
-    on_failure: FailureRecipient,
+    failure_recipient: FailureNoticeRecipient,
 }
 
 impl Router {
@@ -73,13 +73,13 @@ impl Router {
         to: u64,
         call: RouterCall,
         files: Vec<OwnedFd>,
-        on_failure: FailureRecipient,
+        on_failure: FailureNoticeRecipient,
     ) {
-        let parcel = OutgoingCall { call, files, on_failure };
+        let parcel = OutgoingCall { call, files, failure_recipient: on_failure };
         if let Some((peers, address)) = self.peers.as_ref().zip(self.router_address_of_instance(to)) {
-            peers.deliver(address, vec![parcel]);
+            peers.forward_calls(address, vec![parcel]);
         } else if !self.execute_locally(&parcel.call, &parcel.files) {
-            self.on_undelivered(parcel);
+            self.on_undelivered_call(parcel);
         }
     }
 
@@ -105,10 +105,13 @@ impl Router {
         }
     }
 
-    pub(super) fn on_undelivered(&mut self, OutgoingCall { call, files, on_failure }: OutgoingCall) {
+    pub(super) fn on_undelivered_call(
+        &mut self,
+        OutgoingCall { call, files, failure_recipient: on_failure }: OutgoingCall,
+    ) {
         match on_failure {
-            FailureRecipient::Nobody => {}
-            FailureRecipient::Requester(key) => {
+            FailureNoticeRecipient::Nobody => {}
+            FailureNoticeRecipient::Requester(key) => {
                 self.connections.entry(key).and_modify(|local| local.pending_switchover = None);
                 self.send_to(
                     key,
@@ -116,19 +119,19 @@ impl Router {
                     &[],
                 );
             }
-            FailureRecipient::Reader(key) => {
+            FailureNoticeRecipient::Reader(key) => {
                 if let (Some(local), RouterCall::Feed { writer, .. }) = (self.connections.get_mut(&key), call)
                 {
                     local.followed_writer_run_id.take_if(|followed| *followed == writer);
                 }
             }
-            FailureRecipient::Client { address, since_ms }
+            FailureNoticeRecipient::Client { address, since_ms }
                 if self.now_ms > since_ms + self.failover_wait_ms =>
             {
                 self.endpoints[address].reject(&files[0]);
             }
-            FailureRecipient::Client { address, since_ms: waiting_since_ms } => {
-                let waiting = &mut self.endpoints[address].waiting;
+            FailureNoticeRecipient::Client { address, since_ms: waiting_since_ms } => {
+                let waiting = &mut self.endpoints[address].waiting_clients;
                 let at = waiting.partition_point(|client| client.waiting_since_ms <= waiting_since_ms);
                 waiting.insert(at, WaitingClient { files, waiting_since_ms, assigned_instance: None });
             }
@@ -151,12 +154,12 @@ impl Router {
         let address = self
             .address_of_router(router)
             .ok_or(format!("the machine of instance-{router} does not answer"))?;
-        peers.deliver(
+        peers.forward_calls(
             address,
             vec![OutgoingCall {
                 call: RouterCall::Dial(socket),
                 files,
-                on_failure: FailureRecipient::Nobody,
+                failure_recipient: FailureNoticeRecipient::Nobody,
             }],
         );
         Ok(RouterMessage::Dialed { is_local: false })
@@ -172,10 +175,10 @@ impl Router {
                 address.reject_new_clients();
             }
             address.assign_instances(&Vec::from_iter(&serving));
-            address.reject_arrived_before(self.now_ms.saturating_sub(self.failover_wait_ms));
+            address.reject_clients_that_arrived_before(self.now_ms.saturating_sub(self.failover_wait_ms));
         }
         for member in serving {
-            let mut clients = self.endpoints.iter().flat_map(|address| &address.waiting);
+            let mut clients = self.endpoints.iter().flat_map(|address| &address.waiting_clients);
             if clients.any(|client| client.assigned_instance == Some(member.id)) {
                 match self.connections.get_mut(&member.run) {
                     Some(local) => {
@@ -196,8 +199,8 @@ impl Router {
         let mut sessions = Vec::new();
         for (at, address) in self.endpoints.iter_mut().enumerate() {
             let (taken, left) =
-                address.waiting.drain(..).partition(|client| client.assigned_instance == Some(to.id));
-            address.waiting = left;
+                address.waiting_clients.drain(..).partition(|client| client.assigned_instance == Some(to.id));
+            address.waiting_clients = left;
             for WaitingClient { files, waiting_since_ms, .. } in taken {
                 let is_new = files.len() == 1;
                 // This fails if the client has gone. A moved session already has its addresses, and the instance
@@ -208,16 +211,16 @@ impl Router {
                 if let Some(Err(error)) = ends.map(|_| self.keepalive.apply(&files[0])) {
                     tracing::warn!(%error, "could not enable TCP keepalives");
                 }
-                let on_failure = FailureRecipient::Client { address: at, since_ms: waiting_since_ms };
+                let on_failure = FailureNoticeRecipient::Client { address: at, since_ms: waiting_since_ms };
                 let parcel = OutgoingCall {
                     call: RouterCall::Client { run: to.run, ends, router: Some(self.id) },
                     files,
-                    on_failure,
+                    failure_recipient: on_failure,
                 };
-                if is_new { peers.deliver(other, vec![parcel]) } else { sessions.push(parcel) }
+                if is_new { peers.forward_calls(other, vec![parcel]) } else { sessions.push(parcel) }
             }
         }
-        peers.deliver(other, sessions);
+        peers.forward_calls(other, sessions);
     }
 
     pub(super) fn hand_over_clients(&mut self, key: u64) {
@@ -226,7 +229,7 @@ impl Router {
         local.has_pending_client_offer = false;
         for address in self.endpoints.iter_mut().filter(|_| id.is_some()) {
             let mut room = MAX_CLIENTS_PER_OFFER;
-            address.waiting.retain(|client| {
+            address.waiting_clients.retain(|client| {
                 let is_taken = room > 0
                     && client.assigned_instance == id
                     && local

@@ -39,13 +39,14 @@ impl Router {
             self.last_drain_sent_ms = Some(self.now_ms);
             self.broadcast(&RouterMessage::Drain { router: None });
         }
-        let is_drained = self.connections.values().all(|local| local.member.is_none() || local.is_drained)
-            && self.endpoints.iter().all(|address| address.waiting.is_empty())
-            && self.peers.as_ref().is_none_or(|peers| !peers.has_proxied_clients());
+        let is_drained =
+            self.connections.values().all(|local| local.member_status.is_none() || local.is_drained)
+                && self.endpoints.iter().all(|address| address.waiting_clients.is_empty())
+                && self.peers.as_ref().is_none_or(|peers| !peers.has_proxied_clients());
         self.control_flags.is_drained.store(is_drained, Ordering::SeqCst);
     }
 
-    pub(super) fn on_drained(&mut self, key: u64) {
+    pub(super) fn on_connection_drained(&mut self, key: u64) {
         self.connections.entry(key).and_modify(|local| local.is_drained = true);
     }
 }

@@ -3,7 +3,7 @@
 
 use super::delivery::{OutgoingCall, RouterCall};
 use super::roles::RequestedRoleChange;
-use super::view::Gossip;
+use super::view::RouterGossipMessage;
 use crate::error::Result;
 use redoubt_protocol::ElectionRecord;
 use rustix::event::{EventfdFlags, eventfd};
@@ -17,8 +17,8 @@ pub(super) enum Event {
     StoreResponse(Result<Option<(u64, ElectionRecord)>>),
     /// The result of checking that the metadata store is writable before a role change. The number identifies the
     /// connection that requested the change.
-    StoreChecked(u64, RequestedRoleChange, Result<()>),
-    Gossip(Gossip),
+    StoreWritabilityChecked(u64, RequestedRoleChange, Result<()>),
+    Gossip(RouterGossipMessage),
     /// A call from another router, with the channel on which to report whether it was executed.
     IncomingCall(RouterCall, Vec<OwnedFd>, oneshot::Sender<bool>),
     CallUndelivered(OutgoingCall),

@@ -8,15 +8,15 @@
 use super::events::Inbox;
 use super::peers::SuspendedSocket;
 use super::store::AppointmentJson;
-use super::view::Gossip;
+use super::view::RouterGossipMessage;
 use super::{LocalConnection, Router};
 use crate::cluster::addresses::{ClientEndpoint, WaitingClient};
 use crate::cluster::link::RouterLink;
-use crate::cluster::restart::{FileIndex, HandoverFiles};
+use crate::cluster::restart::{HandoverFileIndex, HandoverFiles};
 use crate::error::Result;
-use redoubt_protocol::{Announcement, Appointment};
+use redoubt_protocol::{RouterElectionState, WriterAppointment};
 use redoubt_session::cluster::Member;
-use redoubt_wire::{Keepalive, Listeners};
+use redoubt_wire::{KeepaliveSettings, Listeners};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::os::fd::{AsFd, OwnedFd};
@@ -24,16 +24,16 @@ use std::os::fd::{AsFd, OwnedFd};
 /// The router state that is passed across `exec`. It is part of the instance protocol, so the next release must be able
 /// to read it.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Handover {
-    door: FileIndex,
-    listeners: Vec<FileIndex>,
+pub(crate) struct RouterHandoverState {
+    door: HandoverFileIndex,
+    listeners: Vec<HandoverFileIndex>,
     /// The file descriptors of each waiting client, grouped by the client endpoint at which it waits.
-    waiting: Vec<Vec<Vec<FileIndex>>>,
+    waiting: Vec<Vec<Vec<HandoverFileIndex>>>,
     locals: BTreeMap<u64, SavedConnection>,
-    others: BTreeMap<u16, Gossip>,
-    carried: Vec<SuspendedSocket<FileIndex>>,
+    others: BTreeMap<u16, RouterGossipMessage>,
+    carried: Vec<SuspendedSocket<HandoverFileIndex>>,
     #[serde(with = "AppointmentJson")]
-    appointment: Appointment,
+    appointment: WriterAppointment,
     fenced_epoch: u64,
     inherited: Vec<u64>,
     evicted: VecDeque<u64>,
@@ -45,13 +45,13 @@ pub(crate) struct Handover {
 
 #[derive(Serialize, Deserialize)]
 struct SavedConnection {
-    link: FileIndex,
+    link: HandoverFileIndex,
     member: Option<Member>,
     follows: Option<u64>,
     has_offer: bool,
 }
 
-impl Handover {
+impl RouterHandoverState {
     /// Registers the handed-over listening sockets, so that the new router reuses them instead of binding their
     /// addresses again.
     pub(crate) fn register_inherited_listeners(&self, files: &mut HandoverFiles) -> Result<()> {
@@ -80,9 +80,10 @@ impl Router {
 
     fn is_ready_for_handover(&self) -> bool {
         let is_steady = |(key, local): (&u64, &LocalConnection)| {
-            !local.is_expelled
+            !local.is_instance_expelled
                 && local.pending_switchover.is_none()
-                && (local.member.is_none() || self.serving_instances().any(|member| member.run == *key))
+                && (local.member_status.is_none()
+                    || self.serving_instances().any(|member| member.run == *key))
         };
         // The new router cannot start without the metadata store.
         !self.is_store_down
@@ -92,7 +93,7 @@ impl Router {
             && self.peers.as_ref().is_none_or(|peers| !peers.has_peer_suspended_sockets())
     }
 
-    pub(super) fn into_handover(self, door: OwnedFd) -> Result<(Handover, HandoverFiles)> {
+    pub(super) fn into_handover(self, door: OwnedFd) -> Result<(RouterHandoverState, HandoverFiles)> {
         let (mut files, mut listeners, mut waiting, mut carried) =
             (HandoverFiles::default(), Vec::new(), Vec::new(), Vec::new());
         let others = self.recent_gossip().map(|said| (said.router, said.clone())).collect();
@@ -112,7 +113,13 @@ impl Router {
         }
         let keep = |(
             key,
-            LocalConnection { link, member, followed_writer_run_id, has_pending_client_offer, .. },
+            LocalConnection {
+                link,
+                member_status: member,
+                followed_writer_run_id,
+                has_pending_client_offer,
+                ..
+            },
         )| {
             (
                 key,
@@ -124,8 +131,8 @@ impl Router {
                 },
             )
         };
-        let Announcement { appointment, fenced_epoch, .. } = self.election.announcement(self.now_ms);
-        let handover = Handover {
+        let RouterElectionState { appointment, fenced_epoch, .. } = self.election.announcement(self.now_ms);
+        let handover = RouterHandoverState {
             locals: self.connections.into_iter().map(keep).collect(),
             door: files.add(door),
             listeners,
@@ -134,7 +141,7 @@ impl Router {
             carried,
             appointment,
             fenced_epoch,
-            inherited: self.inherited_readers,
+            inherited: self.inherited_reader_run_ids,
             evicted: self.evicted_readers,
             keepalive: self.keepalive.0,
             next_job_us: self.scaler.as_ref().and_then(|scaler| scaler.next_job_us),
@@ -145,10 +152,14 @@ impl Router {
 
     /// Restores the handed-over state into a router that has not run yet. Returns the listening socket on which
     /// instances join.
-    pub(super) fn restore_handover(&mut self, left: Handover, files: &mut HandoverFiles) -> Result<OwnedFd> {
+    pub(super) fn restore_handover(
+        &mut self,
+        left: RouterHandoverState,
+        files: &mut HandoverFiles,
+    ) -> Result<OwnedFd> {
         for (address, clients) in self.endpoints.iter_mut().zip(left.waiting) {
             for client in clients {
-                address.waiting.push_back(WaitingClient {
+                address.waiting_clients.push_back(WaitingClient {
                     files: files.take_all(&client)?,
                     waiting_since_ms: 0,
                     assigned_instance: None,
@@ -169,23 +180,23 @@ impl Router {
             self.connections.insert(
                 key,
                 LocalConnection {
-                    member,
+                    member_status: member,
                     followed_writer_run_id,
                     has_pending_client_offer,
                     ..LocalConnection::new(RouterLink(files.take(&link)?))
                 },
             );
         }
-        let Handover { appointment, fenced_epoch, .. } = left;
+        let RouterHandoverState { appointment, fenced_epoch, .. } = left;
         self.election.on_announcement(
             self.id,
-            &Announcement { appointment, fenced_epoch, ..Announcement::default() },
+            &RouterElectionState { appointment, fenced_epoch, ..RouterElectionState::default() },
             0,
         );
         let _leads_already = self.election.poll_role_changes(0);
         self.peer_gossip = left.others.into_iter().map(|(router, said)| (router, (said, 0))).collect();
-        (self.inherited_readers, self.evicted_readers, self.keepalive) =
-            (left.inherited, left.evicted, Keepalive(left.keepalive));
+        (self.inherited_reader_run_ids, self.evicted_readers, self.keepalive) =
+            (left.inherited, left.evicted, KeepaliveSettings(left.keepalive));
         if let Some((scaler, wanted)) = self.scaler.as_mut().zip(left.wanted) {
             *scaler.desired_instances.lock() = wanted;
             scaler.next_job_us = left.next_job_us;

@@ -5,7 +5,7 @@
 use super::delivery::{OutgoingCall, RouterCall};
 use super::events::{Event, EventSender};
 use super::relay::{self, RelayOutcome};
-use super::view::Gossip;
+use super::view::RouterGossipMessage;
 use crate::cluster::{router_client, stream};
 use crate::datadir::members::Cluster;
 use crate::datadir::requests;
@@ -67,7 +67,7 @@ pub(super) struct Peers {
     member_allowlist: MemberAllowlist,
     runtime: Handle,
     events: EventSender,
-    gossip: watch::Sender<Option<Gossip>>,
+    gossip: watch::Sender<Option<RouterGossipMessage>>,
     gossip_interval: Duration,
     /// The routers that this one sends gossip to, each with the number of messages received from it.
     gossip_counts_by_peer: Mutex<BTreeMap<SocketAddr, u64>>,
@@ -76,7 +76,7 @@ pub(super) struct Peers {
     pub(super) locally_suspended_sockets: Mutex<Vec<SuspendedSocket>>,
     /// The proxied sockets that another router has suspended for its restart, each with the time of suspension.
     peer_suspended_sockets: Mutex<BTreeMap<u64, (OwnedFd, Instant)>>,
-    /// Counts the proxied clients through its reference count. See [`Peers::count_client`].
+    /// Counts the proxied clients through its reference count. See [`Peers::proxied_client_guard`].
     proxied_client_counter: Arc<()>,
 }
 
@@ -117,7 +117,7 @@ impl Peers {
         events: EventSender,
     ) -> Result<(Arc<Self>, Runtime)> {
         let (identity, runtime) =
-            (cluster.serving_identity(MemberName::Writer)?, Runtime::new().map_err(Error::ThreadSpawn)?);
+            (cluster.server_identity(MemberName::Writer)?, Runtime::new().map_err(Error::ThreadSpawn)?);
         let listener = redoubt_wire::bind_sockets(&[address.ip()], &[], address.port())?.0.remove(0);
         let listener = runtime.block_on(async { TcpListener::from_std(listener) })?;
         let peers = Arc::new(Self {
@@ -150,7 +150,7 @@ impl Peers {
                     biased;
                     _ = wait_for_suspension(busy.clone()) => return,
                     accepted = peers.listener.accept() => match accepted {
-                        Ok((socket, _)) => drop(tokio::spawn(peers.clone().serve_call(socket, busy.clone()))),
+                        Ok((socket, _)) => drop(tokio::spawn(peers.clone().serve_peer_request(socket, busy.clone()))),
                         Err(_) => sleep(RETRY_DELAY).await,
                     },
                 }
@@ -161,7 +161,8 @@ impl Peers {
             self.add_peer(other);
             self.runtime.spawn(async move {
                 let call = RouterCall::Resume(number);
-                let (client, connection) = (peers.count_client(&call), peers.call(other, &call).await?);
+                let (client, connection) =
+                    (peers.proxied_client_guard(&call), peers.call(other, &call).await?);
                 peers.proxy(socket, connection, other, busy, client).await
             });
         }
@@ -190,7 +191,7 @@ impl Peers {
 
     /// Returns a guard that counts the call as a proxied client until the guard is dropped, or `None` if the call is
     /// not for a client. A resumed connection is always counted, because it is not known whether it carries a client.
-    fn count_client(&self, call: &RouterCall) -> Option<Arc<()>> {
+    fn proxied_client_guard(&self, call: &RouterCall) -> Option<Arc<()>> {
         matches!(call, RouterCall::Client { .. } | RouterCall::Resume(_))
             .then(|| self.proxied_client_counter.clone())
     }
@@ -201,7 +202,7 @@ impl Peers {
     }
 
     /// Sets the gossip that is sent to the other routers from now on.
-    pub(super) fn publish_gossip(&self, gossip: Gossip) {
+    pub(super) fn publish_gossip(&self, gossip: RouterGossipMessage) {
         self.gossip.send_if_modified(|last| {
             let is_news = last.as_ref().is_none_or(|last| gossip.differs_materially_from(last));
             *last = Some(gossip);
@@ -226,12 +227,12 @@ impl Peers {
 
     /// Makes the calls to the router at `to`, in order. If one fails, it and all later calls are returned to the local
     /// router as undelivered.
-    pub(super) fn deliver(self: &Arc<Self>, to: SocketAddr, parcels: Vec<OutgoingCall>) {
+    pub(super) fn forward_calls(self: &Arc<Self>, to: SocketAddr, parcels: Vec<OutgoingCall>) {
         let (peers, busy) = (self.clone(), self.suspend_signal.subscribe());
         self.runtime.spawn(async move {
             let mut failed = Vec::new();
             for parcel in parcels {
-                let client = peers.count_client(&parcel.call);
+                let client = peers.proxied_client_guard(&parcel.call);
                 let called = match parcel.files.get(1) {
                     _ if !failed.is_empty() => Ok(None),
                     Some(session) => peers.call_with_session(to, &parcel.call, session).await,
@@ -345,7 +346,7 @@ impl Peers {
         }
     }
 
-    async fn serve_call(self: Arc<Self>, socket: TcpStream, busy: SuspendSignal) -> io::Result<()> {
+    async fn serve_peer_request(self: Arc<Self>, socket: TcpStream, busy: SuspendSignal) -> io::Result<()> {
         let (mut connection, is_instance) = timeout(CALL_TIMEOUT, self.accept(socket)).await??;
         self.check_peer_is_member(&connection)?;
         let ((other, call), session) = receive_with_timeout(&mut connection).await?;
@@ -358,7 +359,7 @@ impl Peers {
             return Err(io::ErrorKind::PermissionDenied.into());
         }
         self.add_peer(other);
-        let client = self.count_client(&call);
+        let client = self.proxied_client_guard(&call);
         let ours = match call {
             RouterCall::Gossip => {
                 drop(busy);
@@ -409,7 +410,7 @@ impl Peers {
         let _not_tcp = rustix::net::sockopt::set_tcp_nodelay(&socket, true);
         // Use keepalives: a machine may reboot before its absence is noticed, and then has no record of an idle
         // connection.
-        redoubt_wire::Keepalive([10, 5, 0, 0]).apply(connection.get_ref().0)?;
+        redoubt_wire::KeepaliveSettings([10, 5, 0, 0]).apply(connection.get_ref().0)?;
         // Polling, reading and writing work the same for sockets of every address family.
         let socket = UnixStream::from(socket);
         socket.set_nonblocking(true)?;
@@ -419,7 +420,7 @@ impl Peers {
             let suspend = async {
                 wait_for_suspension(busy.clone()).await;
             };
-            match relay::run(&mut socket, &mut connection, suspend, || *client.lock() = None).await? {
+            match relay::relay_bytes(&mut socket, &mut connection, suspend, || *client.lock() = None).await? {
                 RelayOutcome::Ended => {}
                 RelayOutcome::SuspendedByPeer(number) => {
                     self.peer_suspended_sockets

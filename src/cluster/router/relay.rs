@@ -2,7 +2,7 @@
 //! an exact byte and continue over another connection.
 //!
 //! A frame is a 32-bit length followed by that many bytes. The last frame in each direction is [`END_FRAME`] or
-//! [`SUSPEND_FRAME`].
+//! [`SUSPEND_FRAME_HEADER`].
 
 use std::io;
 use std::pin::pin;
@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 const END_FRAME: u32 = 0;
 /// The header of the frame that suspends proxying. It is followed by the ID with which the sender will resume the
 /// connection, or by zero if the frame acknowledges a suspension.
-const SUSPEND_FRAME: u32 = u32::MAX;
+const SUSPEND_FRAME_HEADER: u32 = u32::MAX;
 const HEADER_BYTES: usize = 4;
 /// The maximum frame size, which fits in one TLS record.
 const MAX_FRAME_BYTES: usize = 16 << 10;
@@ -28,7 +28,7 @@ pub(super) enum RelayOutcome {
 
 /// Proxies bytes between `socket` and `connection` until both directions have ended, `suspend` completes, or the other
 /// router suspends. Each direction calls `on_end` after writing its last byte.
-pub(super) async fn run(
+pub(super) async fn relay_bytes(
     socket: &mut UnixStream,
     connection: impl AsyncRead + AsyncWrite,
     suspend: impl Future<Output = ()>,
@@ -43,7 +43,7 @@ pub(super) async fn run(
         }
     };
     let received = async {
-        let number = receive(from_peer, to_socket).await?;
+        let number = forward_from_peer(from_peer, to_socket).await?;
         on_end();
         number.inspect(|_| asked.notify_one());
         Ok(number)
@@ -67,7 +67,7 @@ async fn send(
             biased;
             number = &mut stop => {
                 let number = number?;
-                peer.write_all(&[&SUSPEND_FRAME.to_le_bytes()[..], &number.to_le_bytes()].concat()).await?;
+                peer.write_all(&[&SUSPEND_FRAME_HEADER.to_le_bytes()[..], &number.to_le_bytes()].concat()).await?;
                 return peer.flush().await.map(|()| Some(number));
             }
             length = socket.read(&mut frame[HEADER_BYTES..]) => length?,
@@ -81,7 +81,7 @@ async fn send(
     }
 }
 
-async fn receive(
+async fn forward_from_peer(
     mut peer: impl AsyncRead + Unpin,
     mut socket: impl AsyncWrite + Unpin,
 ) -> io::Result<Option<u64>> {
@@ -89,7 +89,7 @@ async fn receive(
     loop {
         match peer.read_u32_le().await? {
             END_FRAME => return socket.shutdown().await.map(|()| None),
-            SUSPEND_FRAME => return peer.read_u64_le().await.map(Some),
+            SUSPEND_FRAME_HEADER => return peer.read_u64_le().await.map(Some),
             length => {
                 let bytes = frame.get_mut(..length as usize).ok_or(io::ErrorKind::InvalidData)?;
                 peer.read_exact(bytes).await?;

@@ -4,7 +4,7 @@
 use super::delivery::RouterCall;
 use super::store;
 use crate::cluster::link::RouterLink;
-use crate::cluster::{self, ClusterOverview, Recipient, stream};
+use crate::cluster::{self, ClusterOverview, RequestRecipient, stream};
 use crate::datadir::endpoints::PROBE_TIMEOUT;
 use crate::datadir::joining::Machine;
 use crate::datadir::registry::Registry;
@@ -30,7 +30,7 @@ pub(in crate::cluster) enum Command {
     Overview,
     Failover { to: Option<u16> },
     Restart { id: u16 },
-    Request { to: Recipient, request: Value, limit: Option<Duration> },
+    Request { to: RequestRecipient, request: Value, limit: Option<Duration> },
 }
 
 impl Command {
@@ -115,7 +115,7 @@ fn connect(
     let mut socket = TcpStream::connect_timeout(&router, patience)?;
     socket.set_nodelay(true)?;
     socket.set_read_timeout(Some(2 * patience))?;
-    redoubt_wire::Keepalive([5, 2, 5, 15_000]).apply(&socket)?;
+    redoubt_wire::KeepaliveSettings([5, 2, 5, 15_000]).apply(&socket)?;
     let name = MemberName::Writer.to_string().try_into().map_err(io::Error::other)?;
     let mut tls = ClientConnection::new(config, name).map_err(io::Error::other)?;
     tls.complete_io(&mut socket)?;

@@ -2,7 +2,7 @@
 //! step down.
 
 use super::Router;
-use super::delivery::{FailureRecipient, RouterCall};
+use super::delivery::{FailureNoticeRecipient, RouterCall};
 use super::store::StoreJob;
 use crate::cluster::addresses::ClientEndpoint;
 use crate::cluster::link::RouterMessage;
@@ -19,7 +19,7 @@ use std::sync::atomic::Ordering;
 const MAX_RETAINED_EVICTIONS: usize = 256;
 /// How long the metadata store must go without a failure to count as recovered. One success is not enough, because a
 /// full store fails every write but no read.
-const STORE_RECOVERY_MS: u64 = 1000;
+const STORE_HEALTHY_AFTER_MS: u64 = 1000;
 
 /// A role change that an operator can request.
 #[derive(Clone, Copy)]
@@ -36,7 +36,7 @@ impl Router {
                 match seen.member.role {
                     // The instance is waiting for a role, and would not otherwise notice the shutdown.
                     Role::Starting => self.expel_instance(seen.member.run),
-                    _ => self.election.withdraw_instance(seen.member.run),
+                    _ => self.election.mark_instance_ineligible(seen.member.run),
                 }
             }
         }
@@ -49,7 +49,7 @@ impl Router {
         if let Some(request) = self.election.poll_request(self.now_ms) {
             let _panic_was_reported = self.store_jobs.send(StoreJob::Election(request));
         }
-        self.release_missing_readers();
+        self.report_departed_readers();
         self.respond_to_switchovers();
         self.connect_readers_to_writer();
     }
@@ -62,7 +62,10 @@ impl Router {
             if self.store_failed_at_ms.replace(self.now_ms).is_none() {
                 tracing::warn!(%error, "writer and reader roles cannot be changed");
             }
-        } else if self.store_failed_at_ms.take_if(|at_ms| self.now_ms > *at_ms + STORE_RECOVERY_MS).is_some()
+        } else if self
+            .store_failed_at_ms
+            .take_if(|at_ms| self.now_ms > *at_ms + STORE_HEALTHY_AFTER_MS)
+            .is_some()
         {
             tracing::info!("writer and reader roles can be changed again");
         }
@@ -74,15 +77,17 @@ impl Router {
 
     fn apply_role_change(&mut self, change: RoleChange) {
         let (RoleChange::BecomeWriter(run) | RoleChange::StepDown(run)) = change;
-        let Some(member) = self.connections.get(&run).and_then(|local| local.member.as_ref()) else { return };
+        let Some(member) = self.connections.get(&run).and_then(|local| local.member_status.as_ref()) else {
+            return;
+        };
         if change == RoleChange::StepDown(run) {
             tracing::warn!("the lease of {} has expired", member.name());
             return self.expel_instance(run);
         }
         tracing::info!("{} is appointed writer", member.name());
         let readers = self.instances().filter(|seen| seen.has_followed && seen.member.run != run);
-        self.inherited_readers = readers.map(|seen| seen.member.run).collect();
-        if !self.send_to(run, &RouterMessage::Lead { readers: self.inherited_readers.clone() }, &[]) {
+        self.inherited_reader_run_ids = readers.map(|seen| seen.member.run).collect();
+        if !self.send_to(run, &RouterMessage::Lead { readers: self.inherited_reader_run_ids.clone() }, &[]) {
             self.expel_instance(run);
         }
     }
@@ -91,9 +96,9 @@ impl Router {
     /// The receiving side stays open, to detect when the instance has exited.
     pub(super) fn expel_instance(&mut self, run: u64) {
         if let Some(local) = self.connections.get_mut(&run) {
-            (local.member, local.is_expelled) = (None, true);
+            (local.member_status, local.is_instance_expelled) = (None, true);
             local.link.close();
-            self.election.withdraw_instance(run);
+            self.election.mark_instance_ineligible(run);
         }
     }
 
@@ -107,25 +112,25 @@ impl Router {
 
     /// Notifies a new writer of each expected reader that has left the cluster. A reader may exit before it gets a
     /// replication stream, and the writer would otherwise wait for it until a timeout.
-    fn release_missing_readers(&mut self) {
+    fn report_departed_readers(&mut self) {
         let Some(writer) =
             self.election.appointment().writer_run_id.filter(|run| self.connections.contains_key(run))
         else {
-            self.inherited_readers.clear();
+            self.inherited_reader_run_ids.clear();
             return self.evicted_readers.clear();
         };
-        let (mut inherited, members) = (std::mem::take(&mut self.inherited_readers), self.members());
+        let (mut inherited, members) = (std::mem::take(&mut self.inherited_reader_run_ids), self.members());
         inherited.retain(|reader| {
             members.iter().any(|member| member.run == *reader)
                 || !self.send_to(writer, &RouterMessage::Release { reader: *reader }, &[])
         });
-        self.inherited_readers = inherited;
+        self.inherited_reader_run_ids = inherited;
     }
 
     fn connect_readers_to_writer(&mut self) {
         let Some(writer) = self.serving_writer().map(|writer| writer.run) else { return };
         let unfed = self.connections.iter().filter(|(key, local)| {
-            **key != writer && local.member.is_some() && local.followed_writer_run_id != Some(writer)
+            **key != writer && local.member_status.is_some() && local.followed_writer_run_id != Some(writer)
         });
         for reader in unfed.map(|(key, _)| *key).collect::<Vec<_>>() {
             let fed = self
@@ -141,7 +146,7 @@ impl Router {
                     writer,
                     RouterCall::Feed { writer, reader },
                     vec![writers.into()],
-                    FailureRecipient::Reader(reader),
+                    FailureNoticeRecipient::Reader(reader),
                 );
                 // If this send fails, the writer finds the stream closed and evicts the reader.
                 self.send_to(reader, &RouterMessage::Follow, &[readers.into()]);
@@ -151,7 +156,9 @@ impl Router {
 
     /// Returns the run ID of the reader that a switchover should promote.
     pub(super) fn choose_successor(&self, to: Option<u16>) -> Result<u64> {
-        let next = || self.election.next_writer(self.now_ms).map(|(_, candidate)| candidate.instance_number);
+        let next = || {
+            self.election.next_writer_candidate(self.now_ms).map(|(_, candidate)| candidate.instance_number)
+        };
         let to = to.or_else(next).ok_or(Error::NoReaderToPromote)?;
         let reader = self.serving_instances().find(|member| member.id == to && member.role == Role::Reader);
         Ok(reader.ok_or(Error::Unavailable(format!("instance-{to} is not a running reader")))?.run)
@@ -185,7 +192,7 @@ impl Router {
             run,
             RouterCall::StepDown { run, successor },
             Vec::new(),
-            FailureRecipient::Requester(asker),
+            FailureNoticeRecipient::Requester(asker),
         );
         Ok(())
     }
@@ -201,8 +208,8 @@ impl Router {
             _ => ClientEndpoint::index_for_reader(&mut self.endpoints, member.id),
         };
         self.connections.entry(run).and_modify(|local| local.session_endpoint_index = Some(returns_at));
-        self.election.withdraw_instance(run);
-        successor.into_iter().for_each(|successor| self.election.prefer_successor(successor));
+        self.election.mark_instance_ineligible(run);
+        successor.into_iter().for_each(|successor| self.election.set_preferred_successor(successor));
         true
     }
 

@@ -6,8 +6,8 @@ use super::roles::RequestedRoleChange;
 use crate::datadir::joining::Machine;
 use crate::datadir::metadata;
 use crate::error::Result;
-use redoubt_client::{MetadataStore, Placement};
-use redoubt_protocol::{Appointment, ElectionRecord, ElectionRequest};
+use redoubt_client::{MetadataStore, SegmentPlacement};
+use redoubt_protocol::{ElectionRecord, ElectionRequest, WriterAppointment};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -22,12 +22,12 @@ const REGISTRATION_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) enum StoreJob {
     Election(ElectionRequest),
-    /// Checks that the store is writable before a role change. See [`Event::StoreChecked`].
+    /// Checks that the store is writable before a role change. See [`Event::StoreWritabilityChecked`].
     CheckWritable(u64, RequestedRoleChange),
 }
 
 #[derive(Serialize, Deserialize)]
-#[serde(remote = "Appointment")]
+#[serde(remote = "WriterAppointment")]
 pub(super) struct AppointmentJson {
     term: u64,
     #[serde(rename = "writer")]
@@ -37,9 +37,9 @@ pub(super) struct AppointmentJson {
 }
 
 #[derive(Default, Serialize, Deserialize)]
-struct RecordJson {
+struct ElectionRecordJson {
     #[serde(with = "AppointmentJson")]
-    appointment: Appointment,
+    appointment: WriterAppointment,
     is_challenged: bool,
 }
 
@@ -62,7 +62,7 @@ pub(super) fn spawn(
             events.send(match job {
                 StoreJob::Election(request) => Event::StoreResponse(store.execute(request)),
                 StoreJob::CheckWritable(key, change) => {
-                    Event::StoreChecked(key, change, metadata::check_writable(&*store.metadata))
+                    Event::StoreWritabilityChecked(key, change, metadata::check_writable(&*store.metadata))
                 }
             });
         }
@@ -74,7 +74,7 @@ impl Store {
     fn execute(&mut self, request: ElectionRequest) -> Result<Option<(u64, ElectionRecord)>> {
         if let Some(machine) = &self.member_awaiting_nodes
             && let Some(nodes) = machine.read_registry(&*self.metadata)?.describe_missing_nodes()
-            && !Placement::volume_exists(&*self.metadata)?
+            && !SegmentPlacement::volume_exists(&*self.metadata)?
         {
             return Err(format!("the volume needs {nodes}").into());
         }
@@ -82,12 +82,15 @@ impl Store {
         match request {
             ElectionRequest::Read => Ok(self.metadata.read(ELECTION_KEY)?.map(|stored| {
                 // A damaged record is overwritten, just like a lost one.
-                let RecordJson { appointment, is_challenged } =
+                let ElectionRecordJson { appointment, is_challenged } =
                     serde_json::from_slice(&stored.value).unwrap_or_default();
-                (stored.revision, ElectionRecord { appointment, is_challenged })
+                (stored.revision, ElectionRecord { appointment, is_writer_suspected_dead: is_challenged })
             })),
-            ElectionRequest::Write(expected, record @ ElectionRecord { appointment, is_challenged }) => {
-                let value = serde_json::to_vec(&RecordJson { appointment, is_challenged })?;
+            ElectionRequest::Write(
+                expected,
+                record @ ElectionRecord { appointment, is_writer_suspected_dead: is_challenged },
+            ) => {
+                let value = serde_json::to_vec(&ElectionRecordJson { appointment, is_challenged })?;
                 Ok(Some((self.metadata.compare_and_set(ELECTION_KEY, expected, &value)?, record)))
             }
         }
@@ -96,7 +99,7 @@ impl Store {
 
 /// Starts a thread that keeps this router's address in the metadata store, and adds the other routers as peers, for as
 /// long as the router runs.
-pub(super) fn keep_registered(
+pub(super) fn start_router_registration(
     metadata: Arc<dyn MetadataStore>,
     id: u16,
     peers: &Arc<Peers>,

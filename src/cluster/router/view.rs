@@ -3,8 +3,8 @@
 use super::Router;
 use super::store::AppointmentJson;
 use crate::cluster::link::RouterMessage;
-use crate::cluster::state::GOSSIP_ALLOWANCE_MS;
-use redoubt_protocol::{Announcement, Appointment, Candidate};
+use crate::cluster::state::MIN_GOSSIP_WAIT_MS;
+use redoubt_protocol::{Candidate, RouterElectionState, WriterAppointment};
 use redoubt_session::cluster::{Member, Role};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -19,13 +19,13 @@ pub(super) struct InstanceView {
     pub(super) has_followed: bool,
 }
 
-/// The message that a router sends to each of the others: its [`Announcement`] and its instances.
+/// The message that a router sends to each of the others: its [`RouterElectionState`] and its instances.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Gossip {
+pub(super) struct RouterGossipMessage {
     pub(super) router: u16,
     pub(super) address: SocketAddr,
     #[serde(with = "AppointmentJson")]
-    appointment: Appointment,
+    appointment: WriterAppointment,
     has_writer: bool,
     fenced_epoch: u64,
     candidate: Option<u64>,
@@ -37,7 +37,7 @@ pub(super) struct Gossip {
     is_draining: bool,
 }
 
-impl Gossip {
+impl RouterGossipMessage {
     /// Returns whether this gossip differs from `before` in anything other than LSNs and counters. If only LSNs and
     /// counters have changed, the gossip need not be sent before the next heartbeat.
     pub(super) fn differs_materially_from(&self, before: &Self) -> bool {
@@ -53,9 +53,9 @@ impl Gossip {
 impl Router {
     pub(super) fn publish_gossip(&self) {
         let Some(peers) = &self.peers else { return };
-        let Announcement { appointment, has_writer, fenced_epoch, candidate } =
+        let RouterElectionState { appointment, has_writer, fenced_epoch, candidate } =
             self.election.announcement(self.now_ms);
-        peers.publish_gossip(Gossip {
+        peers.publish_gossip(RouterGossipMessage {
             router: self.id,
             address: peers.address,
             appointment,
@@ -68,8 +68,8 @@ impl Router {
         });
     }
 
-    pub(super) fn on_gossip(&mut self, said: Gossip) {
-        let Gossip { router, appointment, has_writer, fenced_epoch, .. } = said;
+    pub(super) fn on_gossip(&mut self, said: RouterGossipMessage) {
+        let RouterGossipMessage { router, appointment, has_writer, fenced_epoch, .. } = said;
         let candidate =
             said.instances.iter().map(|seen| &seen.member).find(|member| Some(member.run) == said.candidate);
         let candidate = candidate.map(|member| Candidate {
@@ -77,7 +77,7 @@ impl Router {
             instance_number: member.id,
             applied_lsn: member.lsn,
         });
-        let announcement = Announcement { appointment, has_writer, fenced_epoch, candidate };
+        let announcement = RouterElectionState { appointment, has_writer, fenced_epoch, candidate };
         self.election.on_announcement(router, &announcement, self.now_ms);
         // Ignore the evictions of a deposed writer: it evicts the readers that have moved to the next writer.
         if has_writer && appointment == self.election.appointment() {
@@ -96,7 +96,7 @@ impl Router {
 
     pub(super) fn local_instances(&self) -> impl Iterator<Item = InstanceView> {
         self.connections.iter().filter_map(|(key, local)| {
-            let member = local.member.clone()?;
+            let member = local.member_status.clone()?;
             let is_available = local.session_endpoint_index.is_none()
                 && self.last_drain_sent_ms.is_none()
                 && self.election.is_alive(*key, self.now_ms)
@@ -106,9 +106,9 @@ impl Router {
     }
 
     /// Returns the last gossip of each router that has sent any recently.
-    pub(super) fn recent_gossip(&self) -> impl Iterator<Item = &Gossip> {
+    pub(super) fn recent_gossip(&self) -> impl Iterator<Item = &RouterGossipMessage> {
         let oldest_ms =
-            self.now_ms.saturating_sub(self.join_response_template.lease_ms.max(GOSSIP_ALLOWANCE_MS));
+            self.now_ms.saturating_sub(self.join_response_template.lease_ms.max(MIN_GOSSIP_WAIT_MS));
         self.peer_gossip.values().filter(move |(_, heard_ms)| *heard_ms >= oldest_ms).map(|(said, _)| said)
     }
 

@@ -1,10 +1,10 @@
 //! The state shared by a standby's threads, and the thread that receives the log from the primary's archive.
 
 use super::StandbyStatus;
-use crate::backup::archiving::ENGINE_EPOCH;
+use crate::backup::archiving::ENGINE_CLOCK_ZERO;
 use crate::backup::reservation::VolumeReservation;
 use crate::backup::{cloning, restore};
-use crate::datadir::directory::{self, Mode};
+use crate::datadir::directory::{self, ProcessMode};
 use crate::datadir::requests::RequestConnection;
 use crate::datadir::topology::DataDirectory;
 use crate::datadir::{disk_space, metadata};
@@ -31,9 +31,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// tenth of the time since the last object arrived.
 const MAX_IDLE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The longest interval between polls of the archive while they are failing. Below this limit, the interval is a tenth
-/// of the time since the last successful poll, and at least [`RETRY_AFTER`].
+/// of the time since the last successful poll, and at least [`RETRY_DELAY`].
 const MAX_FAILING_POLL_INTERVAL: Duration = Duration::from_secs(60);
-const RETRY_AFTER: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How often a persistent failure is logged.
 const ERROR_LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// The base timeout for the last fetch from the archive before a promotion that allows data loss. If the archive
@@ -42,13 +42,13 @@ const BASE_FINAL_FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for the last fetch before a promotion is extended by this multiple of the archive's recent response
 /// time. The multiple allows for a poll in progress, which must finish first, and for fetches being slower than
 /// listings.
-const FINAL_FETCH_RESPONSE_FACTOR: u32 = 4;
+const FINAL_FETCH_RESPONSE_TIME_FACTOR: u32 = 4;
 /// The upper limit of the timeout for the last fetch before a promotion. It is needed because a hung mount or a frozen
 /// process may have inflated the archive's measured response time.
 const MAX_FINAL_FETCH_TIMEOUT: Duration = Duration::from_secs(60);
 /// A standby saves its state to disk after replaying this many archive objects, however small they are. This limits how
 /// much must be replayed again at startup.
-const OBJECTS_PER_SAVE: u64 = 4096;
+const OBJECTS_PER_STATE_SAVE: u64 = 4096;
 
 /// Why a standby stops serving.
 pub(super) enum StopReason {
@@ -74,7 +74,7 @@ pub(super) struct ArchiveFollower {
     pub(super) archive_location: Location,
     directory: PathBuf,
     /// Whether the cluster that a promotion creates will run as one process or several.
-    mode: Mode,
+    mode: ProcessMode,
     /// If an interrupted promotion has written pages to the cluster's storage nodes, the LSN of those pages. The next
     /// attempt must use the same LSN, because the nodes reject pages as of any other LSN.
     interrupted_promotion_lsn: Option<Lsn>,
@@ -100,7 +100,7 @@ struct FollowerState {
 }
 
 fn to_engine_time_us(time: Time) -> i64 {
-    time.0 - ENGINE_EPOCH.0
+    time.0 - ENGINE_CLOCK_ZERO.0
 }
 
 impl ArchiveFollower {
@@ -115,7 +115,7 @@ impl ArchiveFollower {
         if let Some(machine) = directory.machine() {
             let store = machine.open_store()?;
             interrupted_promotion_lsn = VolumeReservation::read(&store)?
-                .started_restore_lsn(&store)?
+                .interrupted_restore_target_lsn(&store)?
                 .filter(|lsn| *lsn == origin.lsn());
         }
         if interrupted_promotion_lsn.is_some() {
@@ -124,8 +124,10 @@ impl ArchiveFollower {
             );
         }
         // Until the archive responds, nothing is known beyond the last local object.
-        let known_at =
-            log_mirror.last_received_object().time.max(origin.last_commit_time().unwrap_or(ENGINE_EPOCH));
+        let known_at = log_mirror
+            .last_received_object()
+            .time
+            .max(origin.last_commit_time().unwrap_or(ENGINE_CLOCK_ZERO));
         let mut state =
             FollowerState { last_synced_us: to_engine_time_us(known_at), ..FollowerState::default() };
         state.status.local_member =
@@ -155,12 +157,12 @@ impl ArchiveFollower {
 
     /// Makes everything replayed so far visible to new snapshots. `time` is the time of the archive object just
     /// applied.
-    pub(super) fn make_visible(&self, time: Time) {
+    pub(super) fn make_replayed_changes_visible(&self, time: Time) {
         let (lsn, last_commit) = (self.origin.lsn(), self.origin.last_commit_time());
         self.update_state(|state| {
             self.visible_lsn.store(lsn.get(), Ordering::Release);
             state.behind_since_us =
-                (self.log_mirror.last_received_object().upto > lsn).then_some(to_engine_time_us(time));
+                (self.log_mirror.last_received_object().upto_lsn > lsn).then_some(to_engine_time_us(time));
             state.status.last_commit_us = last_commit.map(to_engine_time_us);
         });
     }
@@ -168,7 +170,7 @@ impl ArchiveFollower {
     /// Saves the standby's replayed state to disk if a save is due. Call this after each replayed archive object.
     pub(super) fn save_if_due(&self) -> Result<(), ArchiveError> {
         let count = self.replayed_object_count.fetch_add(1, Ordering::Relaxed) + 1;
-        if count.is_multiple_of(OBJECTS_PER_SAVE) || self.origin.is_save_due() {
+        if count.is_multiple_of(OBJECTS_PER_STATE_SAVE) || self.origin.is_save_due() {
             self.origin.save()
         } else {
             Ok(())
@@ -176,7 +178,7 @@ impl ArchiveFollower {
     }
 
     fn replayable_end(&self) -> Lsn {
-        self.interrupted_promotion_lsn.unwrap_or_else(|| self.log_mirror.replayable_end())
+        self.interrupted_promotion_lsn.unwrap_or_else(|| self.log_mirror.replayable_end_lsn())
     }
 
     /// Replays all received log that can be replayed. No engine may be running.
@@ -184,8 +186,8 @@ impl ArchiveFollower {
         let end = self.replayable_end();
         while self.origin.lsn() < end {
             let (name, content) = self.log_mirror.next_log_object()?;
-            self.origin.advance(&name, &content, restore::commit_time)?;
-            self.make_visible(name.time);
+            self.origin.apply_log_records(&name, &content, restore::commit_time)?;
+            self.make_replayed_changes_visible(name.time);
             self.save_if_due()?;
         }
         Ok(())
@@ -195,7 +197,7 @@ impl ArchiveFollower {
     /// backtrack is complete. Releases up to 0.4.0 could leave a standby in that state.
     pub(super) fn catch_up_until_consistent(&self) -> Result<()> {
         self.replay_received_log()?;
-        while self.is_within_backtrack()? {
+        while self.is_backtrack_in_progress()? {
             tracing::info!("waiting for the rest of the primary's backtrack");
             self.wait_for_log();
             self.replay_received_log()?;
@@ -203,7 +205,7 @@ impl ArchiveFollower {
         Ok(())
     }
 
-    fn is_within_backtrack(&self) -> Result<bool> {
+    fn is_backtrack_in_progress(&self) -> Result<bool> {
         Ok(backtrack_start_lsn(&self.origin.read_page(PageId::new(0))?)?.is_some())
     }
 
@@ -212,7 +214,8 @@ impl ArchiveFollower {
         let mut state = self.state.lock();
         self.state_changed.wait_while(&mut state, |state| {
             state.stop_reason.is_none()
-                && (state.status.pause_state.confirm_pause() || self.replayable_end() <= self.visible_lsn())
+                && (state.status.pause_state.apply_pause_request()
+                    || self.replayable_end() <= self.visible_lsn())
         });
         state.stop_reason.is_none()
     }
@@ -232,7 +235,7 @@ impl ArchiveFollower {
             self.receive_remaining_log(allow_data_loss).and_then(|primary| match primary.is_stopped {
                 true if self
                     .interrupted_promotion_lsn
-                    .is_some_and(|lsn| lsn < self.log_mirror.replayable_end()) =>
+                    .is_some_and(|lsn| lsn < self.log_mirror.replayable_end_lsn()) =>
                 {
                     Err("the primary has written more log since this promotion began".into())
                 }
@@ -256,21 +259,21 @@ impl ArchiveFollower {
 
     /// Re-reads the data directory's description for a promotion, because the metadata store's address may have been
     /// corrected since startup.
-    pub(super) fn read_directory(&self) -> Result<DataDirectory> {
+    pub(super) fn reread_data_directory(&self) -> Result<DataDirectory> {
         DataDirectory::for_start(&self.directory, self.mode)
     }
 
     /// Checks that a promotion can succeed, before any session is ended.
     fn check_promotion(&self, is_emergency: bool) -> Result<()> {
-        if self.origin.lsn() > self.log_mirror.replayable_end() {
+        if self.origin.lsn() > self.log_mirror.replayable_end_lsn() {
             return Err("the standby has replayed only part of a backtrack; finish or undo it on the primary, or restore its archive".into());
         }
         dry_run::run().context("the standby was left running")?;
-        let data = self.read_directory()?;
+        let data = self.reread_data_directory()?;
         // A mere estimate must not block an emergency promotion. An interrupted attempt's files are removed, which
         // frees space for the next.
         if !is_emergency && !directory::has_volume(&self.directory) {
-            disk_space::check_new_volume(&data, 0)?;
+            disk_space::check_space_for_new_volume(&data, 0)?;
         }
         if let Some(machine) = data.machine() {
             metadata::check_writable(&machine.connect()?)?;
@@ -285,7 +288,7 @@ impl ArchiveFollower {
     }
 
     pub(super) fn standby_status(&self) -> StandbyStatus {
-        let (own, received) = (self.status().local_member, self.log_mirror.last_received_object().upto);
+        let (own, received) = (self.status().local_member, self.log_mirror.last_received_object().upto_lsn);
         let primary = self.state.lock().primary;
         StandbyStatus {
             complete_at: primary.map(|primary| primary.complete_up_to_time.to_string()),
@@ -338,7 +341,7 @@ impl ArchiveFollower {
             news = if rest.is_zero() { Instant::now() } else { news };
             worked = if logged.is_none() { Instant::now() } else { worked };
             thread::park_timeout(match logged {
-                Some(_) => (worked.elapsed() / 10).clamp(RETRY_AFTER, MAX_FAILING_POLL_INTERVAL),
+                Some(_) => (worked.elapsed() / 10).clamp(RETRY_DELAY, MAX_FAILING_POLL_INTERVAL),
                 None => rest.max(news.elapsed() / 10).clamp(POLL_INTERVAL, MAX_IDLE_POLL_INTERVAL),
             });
         }
@@ -347,12 +350,12 @@ impl ArchiveFollower {
     fn fetch_from_archive(&self, is_last_call: bool) -> Result<ArchivedPrimaryState> {
         let note = |state: &mut FollowerState| {
             let last = self.log_mirror.last_received_object();
-            let (received_lsn, sent_us) = (last.upto.get(), to_engine_time_us(last.time));
-            let start_lsn = state.status.receiver.map_or(last.after.get(), |receiver| receiver.start_lsn);
+            let (received_lsn, sent_us) = (last.upto_lsn.get(), to_engine_time_us(last.time));
+            let start_lsn = state.status.receiver.map_or(last.after_lsn.get(), |receiver| receiver.start_lsn);
             state.status.receiver =
                 Some(WalReceiverState { start_lsn, received_lsn, sent_us, received_us: now_us() });
             state.behind_since_us =
-                state.behind_since_us.or((last.upto > self.visible_lsn()).then_some(sent_us));
+                state.behind_since_us.or((last.upto_lsn > self.visible_lsn()).then_some(sent_us));
         };
         let (begun_us, was_backtracking) = (now_us(), self.log_mirror.ends_in_backtrack());
         let (answered, answer_time) = (Cell::new(Instant::now()), Cell::new(Duration::ZERO));
@@ -362,7 +365,7 @@ impl ArchiveFollower {
             time_answer();
             self.update_state(note);
         };
-        let received = self.log_mirror.receive(is_last_call, on_object).map_err(Error::from);
+        let received = self.log_mirror.receive_log_objects(is_last_call, on_object).map_err(Error::from);
         time_answer();
         if self.log_mirror.ends_in_backtrack() && !was_backtracking {
             tracing::info!("the primary is being backtracked; replay waits until that has ended");
@@ -424,7 +427,7 @@ impl Cluster for ArchiveFollower {
 }
 
 fn final_fetch_timeout(answer_time: Duration) -> Duration {
-    MAX_FINAL_FETCH_TIMEOUT.min(BASE_FINAL_FETCH_TIMEOUT + FINAL_FETCH_RESPONSE_FACTOR * answer_time)
+    MAX_FINAL_FETCH_TIMEOUT.min(BASE_FINAL_FETCH_TIMEOUT + FINAL_FETCH_RESPONSE_TIME_FACTOR * answer_time)
 }
 
 #[cfg(test)]

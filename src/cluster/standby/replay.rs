@@ -8,8 +8,10 @@ use crate::error::Result;
 use crate::instance::caches::CacheContext;
 use crate::instance::server::{BoundServer, Server};
 use redoubt_access::Engine;
-use redoubt_archive::ObjectName;
-use redoubt_buffer::{AppendedRange, LogReservation, PageChange, PageVolume, blocking, report_volume_error};
+use redoubt_archive::ArchiveObjectName;
+use redoubt_buffer::{
+    AppendedRange, LogReservation, PageChange, PageVolume, report_volume_error, run_blocking,
+};
 use redoubt_catalog::Catalog;
 use redoubt_client::CloneOrigin;
 use redoubt_error::{PgError, PgResult, code};
@@ -24,9 +26,9 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 /// How long new transactions are first blocked while replay waits for older ones to end. The time doubles with each
-/// attempt, up to [`MAX_BLOCK_TIME`].
-const INITIAL_BLOCK_TIME: Duration = Duration::from_millis(10);
-const MAX_BLOCK_TIME: Duration = Duration::from_millis(320);
+/// attempt, up to [`MAX_NEW_TXN_BLOCK_TIME`].
+const INITIAL_NEW_TXN_BLOCK_TIME: Duration = Duration::from_millis(10);
+const MAX_NEW_TXN_BLOCK_TIME: Duration = Duration::from_millis(320);
 
 /// The replay thread, which exits when the standby stops.
 pub(super) type ReplayThread = JoinHandle<Result<()>>;
@@ -56,7 +58,7 @@ pub(super) fn build_server(
         Box::new(StandbyDurability(following.clone())),
     )?;
     server.instance.join_cluster(following.clone());
-    crate::instance::checks::serve(start, &server.instance, None);
+    crate::instance::checks::serve_request_socket(start, &server.instance, None);
     let replay =
         StandbyReplay { follower: following.clone(), engine, catalog, instance: server.instance.clone() };
     let run = move || replay.run();
@@ -74,9 +76,9 @@ impl StandbyReplay {
                 following.request_stop(StopReason::Restart);
                 break;
             }
-            self.apply_when_possible(&name, &content, *behind.get_or_insert_with(Instant::now));
-            behind =
-                behind.filter(|_| following.log_mirror.last_received_object().upto > following.visible_lsn());
+            self.apply_between_transactions(&name, &content, *behind.get_or_insert_with(Instant::now));
+            behind = behind
+                .filter(|_| following.log_mirror.last_received_object().upto_lsn > following.visible_lsn());
             following.save_if_due()?;
         }
         Ok(())
@@ -84,7 +86,7 @@ impl StandbyReplay {
 
     /// Applies an archive object once no transaction is running. Sessions that prevent this are ended once
     /// `max_standby_archive_delay` has passed since `behind`, the time at which replay fell behind.
-    fn apply_when_possible(&self, name: &ObjectName, content: &[u8], behind: Instant) {
+    fn apply_between_transactions(&self, name: &ArchiveObjectName, content: &[u8], behind: Instant) {
         let apply = || {
             if let Err(error) = self.apply(name, content) {
                 // No session may see a partly applied object. Nothing durable has changed.
@@ -92,9 +94,9 @@ impl StandbyReplay {
                 std::process::exit(1);
             }
         };
-        let mut patience = INITIAL_BLOCK_TIME;
+        let mut patience = INITIAL_NEW_TXN_BLOCK_TIME;
         while self.follower.wait_for_log()
-            && let Err(in_the_way) = self.engine.txns().run_between_transactions(patience, apply)
+            && let Err(in_the_way) = self.engine.txns().run_with_no_active_transactions(patience, apply)
         {
             let delay_ms = self.instance.settings().int(Parameter::MaxStandbyArchiveDelay);
             if (0..=behind.elapsed().as_millis() as i64).contains(&delay_ms) {
@@ -102,18 +104,18 @@ impl StandbyReplay {
             } else {
                 thread::park_timeout(patience * 2);
             }
-            patience = MAX_BLOCK_TIME.min(patience * 2);
+            patience = MAX_NEW_TXN_BLOCK_TIME.min(patience * 2);
         }
     }
 
-    fn apply(&self, name: &ObjectName, content: &[u8]) -> Result<()> {
+    fn apply(&self, name: &ArchiveObjectName, content: &[u8]) -> Result<()> {
         // Advance the origin first: a page that is being fetched may be ahead of the buffer pool, but must never be
         // behind it.
-        self.follower.origin.advance(name, content, restore::commit_time)?;
+        self.follower.origin.apply_log_records(name, content, restore::commit_time)?;
         let mut changed = Vec::new();
-        self.engine
-            .pool()
-            .replay(content, name.upto, |records| changed.extend(records.iter().map(RecordRef::page_id)))?;
+        self.engine.pool().replay(content, name.upto_lsn, |records| {
+            changed.extend(records.iter().map(RecordRef::page_id))
+        })?;
         changed.sort_unstable();
         changed.dedup();
         self.engine.refresh_after_replay(&changed)?;
@@ -124,8 +126,8 @@ impl StandbyReplay {
             self.follower.request_stop(StopReason::Restart);
             return Ok(());
         }
-        self.catalog.invalidate(name.upto);
-        self.follower.make_visible(name.time);
+        self.catalog.invalidate(name.upto_lsn);
+        self.follower.make_replayed_changes_visible(name.time);
         Ok(())
     }
 }
@@ -148,7 +150,7 @@ fn read_only_error<T>() -> PgResult<T> {
 
 impl PageVolume for ArchiveFollower {
     fn read_page(&self, id: PageId, _: Lsn) -> PgResult<Page> {
-        blocking(|| CloneOrigin::read_page(&*self.origin, id)).map_err(report_volume_error)
+        run_blocking(|| CloneOrigin::read_page(&*self.origin, id)).map_err(report_volume_error)
     }
 
     fn reserve(&self, _: u32, _: u32) -> PgResult<LogReservation> {

@@ -2,8 +2,8 @@
 //! operator.
 
 use super::files::{HBA_FILE, IDENT_FILE, MAIN_FILE, setting_key};
-use super::record::{ChangeAuthor, ConfigRecord, DEFAULT_TIMESTAMP};
-use super::{ENCRYPTION_KEY, SharedConfig, record_reload};
+use super::record::{ChangeAuthor, ConfigRecord, DEFAULT_VALUE_TIMESTAMP};
+use super::{MASTER_KEY_ID_CONFIG_KEY, SharedConfig, record_reload};
 use crate::datadir::config::{self, AUTO_FILE, Assignment};
 use crate::datadir::options::ServerOptions;
 use crate::datadir::settings;
@@ -21,7 +21,7 @@ const IS_DECLARATIVE_KEY: &str = "declared";
 /// The contents of the configuration files.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct DeclaredConfig {
+pub(crate) struct ConfigFileContents {
     #[serde(rename = "postgresql.conf")]
     settings: String,
     #[serde(rename = "pg_hba.conf")]
@@ -32,12 +32,12 @@ pub(crate) struct DeclaredConfig {
 
 /// Returns whether a directory's cluster has a declarative configuration, supplied from outside as by a Kubernetes
 /// operator. Files restored from an archive do not replace such a configuration.
-pub(crate) fn has_declared_config(dir: &Path) -> Result<bool> {
+pub(crate) fn has_declarative_config(dir: &Path) -> Result<bool> {
     let Some((_, store)) = SharedConfig::for_directory(dir)?.member else { return Ok(false) };
     Ok(super::read_record(&*store)?.1.value(IS_DECLARATIVE_KEY).is_some())
 }
 
-impl DeclaredConfig {
+impl ConfigFileContents {
     pub(crate) fn read(folder: &Path) -> Result<Self> {
         let read = |name| fs::read_to_string(folder.join(name)).context(folder.join(name).display());
         let maps = folder.join(IDENT_FILE).exists().then(|| read(IDENT_FILE)).transpose()?;
@@ -46,23 +46,23 @@ impl DeclaredConfig {
 
     /// Stores this as the initial configuration of a new cluster, before any member can join it.
     pub(crate) fn initialise(&self, store: &dyn MetadataStore) -> Result<()> {
-        let (values, encryption) = (self.checked_values()?, super::new_dir_encryption_value()?);
+        let (values, encryption) = (self.validated_values()?, super::new_dir_encryption_value()?);
         let change = |record: &mut ConfigRecord| {
-            record.0.remove(ENCRYPTION_KEY);
-            record.set_unless_newer(ENCRYPTION_KEY, &encryption, DEFAULT_TIMESTAMP);
-            replace_values(record, &values, super::author_at_current_time(0));
+            record.0.remove(MASTER_KEY_ID_CONFIG_KEY);
+            record.set_unless_newer(MASTER_KEY_ID_CONFIG_KEY, &encryption, DEFAULT_VALUE_TIMESTAMP);
+            replace_all_settings(record, &values, super::author_at_current_time(0));
         };
         super::update_record(store, change).map(drop)
     }
 
     /// Makes this the configuration of a member's cluster, and makes all instances reload.
     pub(crate) fn replace(&self, dir: &Path) -> Result<()> {
-        let (values, shared) = (self.checked_values()?, SharedConfig::for_directory(dir)?);
-        if !shared.spans_machines() {
+        let (values, shared) = (self.validated_values()?, SharedConfig::for_directory(dir)?);
+        if !shared.is_multi_machine() {
             return Err("this needs a cluster made with redoubt cluster init".into());
         }
         shared.apply_change(|record, author| {
-            replace_values(record, &values, author);
+            replace_all_settings(record, &values, author);
             record_reload(record, author);
         })
     }
@@ -78,7 +78,7 @@ impl DeclaredConfig {
 
     /// Validates the configuration and returns its values, by their keys in the shared configuration. Settings for
     /// sizes and paths, which are normally per machine, apply to all machines as if set by ALTER SYSTEM.
-    fn checked_values(&self) -> Result<BTreeMap<String, String>> {
+    fn validated_values(&self) -> Result<BTreeMap<String, String>> {
         let scratch = tempfile::tempdir()?;
         let folder = format!("{}/", scratch.path().display());
         self.validate_by_loading(scratch.path()).map_err(|error| error.to_string().replace(&folder, ""))?;
@@ -110,7 +110,7 @@ impl DeclaredConfig {
 }
 
 /// Sets `values` in the shared configuration, and resets all other settings.
-fn replace_values(record: &mut ConfigRecord, values: &BTreeMap<String, String>, author: ChangeAuthor) {
+fn replace_all_settings(record: &mut ConfigRecord, values: &BTreeMap<String, String>, author: ChangeAuthor) {
     let settings = record.0.keys().filter(|key| key.starts_with(MAIN_FILE) || key.starts_with(AUTO_FILE));
     for key in settings.chain(values.keys()).cloned().collect::<BTreeSet<_>>() {
         let value = values.get(&key).map(String::as_str);

@@ -5,10 +5,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The timestamp given to a default value in the shared configuration, so that any other value overrides it.
-pub(super) const DEFAULT_TIMESTAMP: u64 = 0;
+pub(super) const DEFAULT_VALUE_TIMESTAMP: u64 = 0;
 /// The timestamp of a value that a directory had before it began sharing its configuration. Every real change has a
 /// higher timestamp.
-pub(super) const PREEXISTING_TIMESTAMP: u64 = 1;
+pub(super) const BEFORE_SHARING_TIMESTAMP: u64 = 1;
 
 /// A versioned value in the shared configuration. When two entries for the same key are merged, the one that compares
 /// greater is kept, starting with their timestamps.
@@ -47,8 +47,10 @@ impl ConfigRecord {
     }
 
     pub(super) fn set(&mut self, key: &str, value: Option<&str>, author: ChangeAuthor) {
-        let before =
-            self.0.get(key).map_or(PREEXISTING_TIMESTAMP, |entry| entry.stamp.max(PREEXISTING_TIMESTAMP));
+        let before = self
+            .0
+            .get(key)
+            .map_or(BEFORE_SHARING_TIMESTAMP, |entry| entry.stamp.max(BEFORE_SHARING_TIMESTAMP));
         let stamp = author.now_us.max(before.saturating_add(1));
         self.0.insert(key.into(), Entry { stamp, by: author.id, value: value.map(String::from) });
     }
@@ -65,7 +67,7 @@ impl ConfigRecord {
 /// copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Replica {
+pub(super) struct LocalConfigState {
     pub(super) record: ConfigRecord,
     /// The configuration entries that the local files last matched. An entry of `record` that differs from these is an
     /// incoming change.
@@ -85,15 +87,15 @@ pub(super) enum SyncAction {
     /// The local file and the cluster's configuration have the same value.
     InSync,
     /// The local file and the cluster's configuration have different values, and both are left as they are.
-    Keep,
+    LeaveDifferent,
     /// The local file has an edit to publish to the cluster's configuration.
-    Publish,
+    PublishLocalEdit,
     /// The cluster's configuration has a change to write to the local file. `overwrites_local` is whether this replaces
     /// a value in the file that the cluster never had.
     Write { overwrites_local: bool },
 }
 
-impl Replica {
+impl LocalConfigState {
     /// Decides how to reconcile a key. `local` is the file's value, and `edited_us` is the file's modification time if
     /// the file is valid. If there is both a local edit and an incoming change, the later one wins.
     pub(super) fn sync_action(&self, key: &str, local: Option<&str>, edited_us: Option<u64>) -> SyncAction {
@@ -102,13 +104,15 @@ impl Replica {
         }
         let edit_us = edited_us.filter(|_| local != self.seen.get(key).map(String::as_str));
         let news = self.record.0.get(key).filter(|entry| Some(*entry) != self.applied.0.get(key));
-        match news.map(|entry| entry.stamp).filter(|stamp| !self.keeps_own || *stamp > PREEXISTING_TIMESTAMP)
+        match news
+            .map(|entry| entry.stamp)
+            .filter(|stamp| !self.keeps_own || *stamp > BEFORE_SHARING_TIMESTAMP)
         {
-            news_us if edit_us > news_us => SyncAction::Publish,
+            news_us if edit_us > news_us => SyncAction::PublishLocalEdit,
             Some(_) => {
                 SyncAction::Write { overwrites_local: local.is_some() && local != self.applied.value(key) }
             }
-            None => SyncAction::Keep,
+            None => SyncAction::LeaveDifferent,
         }
     }
 
@@ -131,7 +135,7 @@ mod tests {
     #[test]
     fn merging_an_older_copy_undoes_nothing_even_if_a_clock_is_behind() {
         let mut old = ConfigRecord::default();
-        old.set_unless_newer("rules", "trust", DEFAULT_TIMESTAMP);
+        old.set_unless_newer("rules", "trust", DEFAULT_VALUE_TIMESTAMP);
         old.set("work_mem", Some("1MB"), author_at(500));
         let mut new = old.clone();
         new.set("rules", Some("reject"), author_at(0));
@@ -149,17 +153,17 @@ mod tests {
 
     #[test]
     fn the_later_of_a_local_edit_and_a_remote_change_wins() {
-        let mut replica = Replica::default();
+        let mut replica = LocalConfigState::default();
         replica.record.set("key", Some("a"), author_at(10));
         replica.mark_in_sync("key");
-        assert_eq!(replica.sync_action("key", Some("edit"), Some(5)), SyncAction::Publish);
-        assert_eq!(replica.sync_action("key", Some("invalid"), None), SyncAction::Keep);
+        assert_eq!(replica.sync_action("key", Some("edit"), Some(5)), SyncAction::PublishLocalEdit);
+        assert_eq!(replica.sync_action("key", Some("invalid"), None), SyncAction::LeaveDifferent);
         replica.record.set("key", Some("b"), author_at(20));
         assert_eq!(
             replica.sync_action("key", Some("a"), Some(30)),
             SyncAction::Write { overwrites_local: false }
         );
-        assert_eq!(replica.sync_action("key", Some("edit"), Some(30)), SyncAction::Publish);
+        assert_eq!(replica.sync_action("key", Some("edit"), Some(30)), SyncAction::PublishLocalEdit);
         assert_eq!(
             replica.sync_action("key", Some("edit"), Some(15)),
             SyncAction::Write { overwrites_local: true }

@@ -2,7 +2,7 @@
 //! settings until the certificates named by the cluster's settings load on that instance.
 
 use super::files::{MAIN_FILE, setting_key};
-use super::record::{Replica, SyncAction};
+use super::record::{LocalConfigState, SyncAction};
 use crate::datadir::config::{self, AUTO_FILE, LOCAL_FILE};
 use crate::datadir::options::ServerOptions;
 use crate::datadir::settings;
@@ -17,14 +17,14 @@ pub(super) fn is_tls_key(key: &str) -> bool {
 
 /// Returns whether the certificates would load once the cluster's changes are written to the files. Logs the reason if
 /// not.
-pub(super) fn would_certificates_load(start: &ServerOptions, replica: &Replica) -> bool {
+pub(super) fn would_certificates_load(start: &ServerOptions, replica: &LocalConfigState) -> bool {
     tls_settings_after_sync(start, replica)
         .and_then(|changed| settings::load_tls(&start.directory, &changed))
         .inspect_err(|error| tracing::error!(%error, "could not apply the cluster's TLS settings on this instance; fix the error and reload"))
         .is_ok()
 }
 
-fn tls_settings_after_sync(start: &ServerOptions, replica: &Replica) -> Result<Settings> {
+fn tls_settings_after_sync(start: &ServerOptions, replica: &LocalConfigState) -> Result<Settings> {
     let mut settings = Settings::default();
     for file in [MAIN_FILE, AUTO_FILE, LOCAL_FILE] {
         let lines = config::parse(&std::fs::read_to_string(start.directory.join(file)).unwrap_or_default())?;

@@ -5,7 +5,7 @@
 //! changed since the index was saved. If there is any doubt, the cache starts empty.
 
 use super::saved_index::SavedIndex;
-use super::{CacheContext, ChangedPages, WriterCacheInfo};
+use super::{CacheContext, ChangedPages, WriterCacheInfoSource};
 use crate::datadir::settings::page_cache_bytes;
 use crate::error::Result;
 use redoubt_buffer::{BufferPool, CacheFiles};
@@ -25,26 +25,26 @@ use std::time::Duration;
 const FILE_CACHE_FOLDER: &str = "file_cache";
 /// The metadata key that stores the random token of the last writer that saved a file cache index. The token lets a
 /// restarted writer tell whether its saved index belongs to this volume or to a copy of it.
-const SAVER_TOKEN_KEY: &str = "file-cache";
+const LAST_WRITER_TOKEN_KEY: &str = "file-cache";
 /// The cap on the file cache's default size. Its index takes 60 to 90 bytes of memory per page.
 const MAX_DEFAULT_BYTES: u64 = 16 << 30;
 /// A file cache up to this size is assumed to fit in memory.
-const ASSUMED_IN_MEMORY_BYTES: u64 = 64 << 20;
+const MAX_CACHE_BYTES_ASSUMED_IN_RAM: u64 = 64 << 20;
 /// The number of cached pages that add one second to the interval between saves of the file cache's index. The interval
 /// starts at one second, and grows this way so that saves write at most 240 kB per second.
-const PAGES_PER_SAVE_INTERVAL_S: usize = 10_000;
+const PAGES_PER_EXTRA_SAVE_INTERVAL_SECOND: usize = 10_000;
 /// How often the disk space of the file cache's free blocks is released by punching holes, however large the cache is.
 const PUNCH_HOLES_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a stopping server waits for the last save of the file cache's index.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A handle to the thread that saves the index. Dropping it triggers a final save.
-pub(super) struct SaverHandle {
+pub(super) struct IndexSaverHandle {
     pub(super) capacity_blocks: usize,
     stop: mpsc::Sender<mpsc::Sender<()>>,
 }
 
-impl Drop for SaverHandle {
+impl Drop for IndexSaverHandle {
     fn drop(&mut self) {
         let (done, wait) = mpsc::channel();
         drop(self.stop.send(done));
@@ -59,7 +59,7 @@ pub(super) fn start(
     sources: &CacheContext<'_>,
     settings: &Settings,
     verifying: mpsc::Sender<()>,
-) -> Result<Option<SaverHandle>> {
+) -> Result<Option<IndexSaverHandle>> {
     let (directory, writer_volume, writer_info) =
         (sources.directory, sources.writer_volume.clone(), sources.writer_info.clone());
     let (folder, size_kb) = (directory.join(FILE_CACHE_FOLDER), settings.int(Parameter::FileCacheSize));
@@ -71,7 +71,10 @@ pub(super) fn start(
     let saved = SavedIndex::read(&folder)
         .filter(|saved| size_kb != 0 && is_from_same_history(saved, sources, pool.vdl()))
         .filter(|saved| {
-            paths_of(saved.saver_token).iter().zip(&paths).all(|(old, new)| fs::rename(old, new).is_ok())
+            paths_of(saved.saving_process_token)
+                .iter()
+                .zip(&paths)
+                .all(|(old, new)| fs::rename(old, new).is_ok())
         });
     for entry in
         fs::read_dir(&folder).into_iter().flatten().flatten().filter(|entry| !paths.contains(&entry.path()))
@@ -91,10 +94,10 @@ pub(super) fn start(
     let (encryption_key, since, pages) =
         saved.map_or((key, None, Vec::new()), |saved| (saved.encryption_key, Some(saved.lsn), saved.pages));
     let blocks = pages.iter().map(|page| page.slot.block() + 1).max().unwrap_or(0);
-    for (file, bytes) in cache_files.iter().zip(on_disk_block_bytes()) {
+    for (file, bytes) in cache_files.iter().zip(on_disk_block_sizes()) {
         file.set_len(blocks.min(capacity_blocks as u64) * bytes)?;
     }
-    let cipher = redoubt_crypto::is_enabled().then(|| Cipher::new(encryption_key));
+    let cipher = redoubt_crypto::is_encryption_enabled().then(|| Cipher::new(encryption_key));
     pool.set_file_cache(CacheFiles::new(cache_files.each_ref(), cipher)?, capacity_blocks, &pages);
     let (saver, (stop, stopped)) = (
         IndexSaver {
@@ -115,7 +118,7 @@ pub(super) fn start(
         drop(verifying);
         saver.run(&stopped);
     })?;
-    Ok(Some(SaverHandle { capacity_blocks, stop }))
+    Ok(Some(IndexSaverHandle { capacity_blocks, stop }))
 }
 
 fn capacity_bytes(size_kb: Option<u64>, directory: &Path, own: &[PathBuf]) -> io::Result<u64> {
@@ -125,9 +128,9 @@ fn capacity_bytes(size_kb: Option<u64>, directory: &Path, own: &[PathBuf]) -> io
     Ok(size_kb.map_or(tenth.min(MAX_DEFAULT_BYTES), |size_kb| size_kb * 1024))
 }
 
-fn on_disk_block_bytes() -> [u64; 2] {
+fn on_disk_block_sizes() -> [u64; 2] {
     CacheFiles::BLOCK_BYTES
-        .map(|bytes| (bytes + if redoubt_crypto::is_enabled() { TRAILER_BYTES } else { 0 }) as u64)
+        .map(|bytes| (bytes + if redoubt_crypto::is_encryption_enabled() { TRAILER_BYTES } else { 0 }) as u64)
 }
 
 fn is_from_same_history(saved: &SavedIndex, sources: &CacheContext<'_>, vdl: Lsn) -> bool {
@@ -148,10 +151,10 @@ fn is_from_previous_writer(saved: &SavedIndex, volume: &Volume) -> bool {
         && log.is_durable(saved.last_lsn())
         && log
             .metadata()
-            .read(SAVER_TOKEN_KEY)
+            .read(LAST_WRITER_TOKEN_KEY)
             .ok()
             .flatten()
-            .is_some_and(|token| token.value == saved.saver_token.to_string().as_bytes())
+            .is_some_and(|token| token.value == saved.saving_process_token.to_string().as_bytes())
 }
 
 /// Returns the LSN of the last record of each page changed after `after`, or `None` if the storage nodes cannot supply
@@ -174,7 +177,7 @@ pub(crate) fn changes_since(volume: &Volume, mut after: Lsn) -> Option<ChangedPa
 struct IndexSaver {
     pool: BufferPool,
     writer_volume: Arc<OnceLock<Volume>>,
-    writer_info: Option<Arc<dyn WriterCacheInfo>>,
+    writer_info: Option<Arc<dyn WriterCacheInfoSource>>,
     folder: PathBuf,
     cache_files: [File; 2],
     encryption_key: [u8; KEY_BYTES],
@@ -203,7 +206,8 @@ impl IndexSaver {
             let stats = self.pool.stats();
             let state = Some((self.pool.vdl(), stats.pages_evicted, self.pool.is_replaying()));
             let is_last = !matches!(stopping, Err(RecvTimeoutError::Timeout));
-            let is_due = is_last || ticks_since_save > stats.file_cache_pages / PAGES_PER_SAVE_INTERVAL_S;
+            let is_due =
+                is_last || ticks_since_save > stats.file_cache_pages / PAGES_PER_EXTRA_SAVE_INTERVAL_SECOND;
             if is_due && saved != state && stats.file_cache_pages > 0 {
                 ticks_since_save = 0;
                 let done = self.save();
@@ -216,7 +220,7 @@ impl IndexSaver {
                 return;
             }
             self.punch_holes();
-            self.update_exceeds_memory(stats.cached_pages);
+            self.update_cache_exceeds_memory_flag(stats.cached_pages);
             (pause, ticks_since_save) = (PUNCH_HOLES_INTERVAL, ticks_since_save.saturating_add(1));
         }
     }
@@ -235,7 +239,7 @@ impl IndexSaver {
         let epoch = volume.map_or(0, |volume| volume.volume_epoch().get());
         Ok(SavedIndex {
             encryption_key: self.encryption_key,
-            saver_token: self.token,
+            saving_process_token: self.token,
             epoch,
             lineage_id,
             lsn,
@@ -247,11 +251,11 @@ impl IndexSaver {
     /// Updates whether the cache files count as too large for the kernel's page cache, which other processes also use.
     /// They count as too large once they exceed half of the page cache's capacity, and until they shrink to a quarter
     /// of it.
-    fn update_exceeds_memory(&mut self, pool_pages: usize) {
+    fn update_cache_exceeds_memory_flag(&mut self, pool_pages: usize) {
         let bytes: u64 =
             self.cache_files.iter().flat_map(File::metadata).map(|file| file.blocks() * 512).sum();
         let part = if self.exceeds_memory { 4 } else { 2 };
-        let exceeds_memory = bytes > ASSUMED_IN_MEMORY_BYTES
+        let exceeds_memory = bytes > MAX_CACHE_BYTES_ASSUMED_IN_RAM
             && bytes > page_cache_bytes((pool_pages * PAGE_BYTES) as u64) / part;
         if std::mem::replace(&mut self.exceeds_memory, exceeds_memory) != exceeds_memory {
             self.pool.set_file_cache_exceeds_memory(exceeds_memory);
@@ -263,7 +267,7 @@ impl IndexSaver {
     fn punch_holes(&self) {
         for run in self.pool.take_free_file_blocks() {
             let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-            for (file, bytes) in self.cache_files.iter().zip(on_disk_block_bytes()) {
+            for (file, bytes) in self.cache_files.iter().zip(on_disk_block_sizes()) {
                 let _unsupported =
                     rustix::fs::fallocate(file, flags, run.start * bytes, (run.end - run.start) * bytes);
             }
@@ -272,6 +276,6 @@ impl IndexSaver {
 }
 
 fn save_file_cache_token(log: &LogFollower, token: u64) -> Result<u64, redoubt_client::MetadataError> {
-    let revision = log.metadata().read(SAVER_TOKEN_KEY)?.map(|stored| stored.revision);
-    log.metadata().compare_and_set(SAVER_TOKEN_KEY, revision, token.to_string().as_bytes())
+    let revision = log.metadata().read(LAST_WRITER_TOKEN_KEY)?.map(|stored| stored.revision);
+    log.metadata().compare_and_set(LAST_WRITER_TOKEN_KEY, revision, token.to_string().as_bytes())
 }

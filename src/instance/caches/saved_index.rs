@@ -19,7 +19,7 @@ pub(super) struct SavedIndex {
     pub(super) encryption_key: [u8; KEY_BYTES],
     /// A random number that identifies the process that saved the index. It is part of the cache files' names, and a
     /// writer also stores it in the cluster's metadata.
-    pub(super) saver_token: u64,
+    pub(super) saving_process_token: u64,
     /// The volume epoch of the writer that saved the index, or zero for a reader.
     pub(super) epoch: u64,
     /// The ID of the log history that the cached pages belong to. See [`super::WriterCacheInfo::lineage_id`].
@@ -37,7 +37,7 @@ impl SavedIndex {
     /// Reads the index. Returns `None` if it is missing, damaged, or encrypted with another key.
     pub(super) fn read(folder: &Path) -> Option<Self> {
         let mut bytes = fs::read(folder.join(INDEX_FILE)).ok()?;
-        if redoubt_crypto::is_enabled() {
+        if redoubt_crypto::is_encryption_enabled() {
             bytes = MasterKeys::get().ok()?.decrypt(MAGIC, &bytes).ok()?;
         }
         let (body, _) =
@@ -55,7 +55,7 @@ impl SavedIndex {
         };
         Some(Self {
             encryption_key: *key,
-            saver_token,
+            saving_process_token: saver_token,
             epoch,
             lineage_id: last.first().copied().map(u64::from_le_bytes),
             lsn: Lsn::new(lsn),
@@ -68,14 +68,14 @@ impl SavedIndex {
         let pages = self.pages.iter().flat_map(|page| [page.slot.to_bits(), page.id.get(), page.lsn.get()]);
         let mut bytes = [MAGIC, &self.encryption_key].concat();
         bytes.extend(
-            [self.saver_token, self.epoch, self.lsn.get()]
+            [self.saving_process_token, self.epoch, self.lsn.get()]
                 .into_iter()
                 .chain(pages)
                 .chain(self.lineage_id)
                 .flat_map(u64::to_le_bytes),
         );
         bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
-        if redoubt_crypto::is_enabled() {
+        if redoubt_crypto::is_encryption_enabled() {
             bytes = MasterKeys::get().map_err(io::Error::other)?.encrypt(MAGIC, &bytes);
         }
         let unfinished = folder.join(INDEX_FILE).with_extension("tmp");

@@ -1,11 +1,11 @@
 //! Reports on a page whose copies differ, and replaces all of its copies with the one that an operator has chosen.
 
-use super::{ComparisonFindings, CopyChecker, UncomparedNode, update_damage_record};
-use crate::datadir::saved_pages::SavedPages;
+use super::{ComparisonFindings, PageCopyChecker, UncomparedNode, update_damage_record};
+use crate::datadir::saved_pages::SavedPageFiles;
 use crate::error::{Error, Result};
-use redoubt_client::{ComparedPage, Comparison};
+use redoubt_client::{ComparedPage, PageCopyComparison};
 use redoubt_page::{Lsn, Page, PageId};
-use redoubt_protocol::{CopyDifference, NodeId, PageCopy};
+use redoubt_protocol::{NodeId, PageCopy, PageCopyDifference};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -69,7 +69,7 @@ pub(crate) struct RepairOutcome {
     pub(crate) error: Option<String>,
 }
 
-impl CopyChecker {
+impl PageCopyChecker {
     pub(super) fn inspect_pages(&self, pages: &[PageId], with_items: bool) -> Result<Vec<PageReport>> {
         let (mut all, mut slow) = (Vec::new(), Vec::new());
         for page in pages {
@@ -80,8 +80,8 @@ impl CopyChecker {
                     owner: None,
                     verdict: match page.difference() {
                         None => CopyVerdict::Equal,
-                        Some(CopyDifference::Outdated) => CopyVerdict::Outdated,
-                        Some(CopyDifference::Diverged) => CopyVerdict::Diverged,
+                        Some(PageCopyDifference::Outdated) => CopyVerdict::Outdated,
+                        Some(PageCopyDifference::Diverged) => CopyVerdict::Diverged,
                     },
                     copies: page
                         .copies
@@ -120,12 +120,12 @@ impl CopyChecker {
         if pages.is_empty() {
             return Ok(());
         }
-        let folder = SavedPages::open(&self.directory)?;
+        let folder = SavedPageFiles::open(&self.directory)?;
         for id in pages {
             let (comparison, mut seen) = (self.read_copies(*id, &mut slow)?, BTreeSet::new());
             for (node, copy) in comparison.pages.iter().flat_map(|page| &page.copies) {
                 if copy.lsn > Lsn::ZERO && seen.insert((copy.lsn, copy.digest)) {
-                    folder.save(node.get(), image_of(copy)?)?;
+                    folder.save(node.get(), require_page_image(copy)?)?;
                 }
             }
         }
@@ -135,10 +135,10 @@ impl CopyChecker {
     /// Saves every node's copy of the page to a file, and then writes the chosen image through the log. Returns the
     /// names of the saved files.
     fn repair_page(&self, id: PageId, choice: &RepairSource, slow: &mut Vec<NodeId>) -> Result<Vec<String>> {
-        let folder = SavedPages::open(&self.directory)?;
+        let folder = SavedPageFiles::open(&self.directory)?;
         let pin = self.pool.pin(id).ok();
         for _ in 0..MAX_REPAIR_ATTEMPTS {
-            let Comparison { read_point, pages, skipped_nodes, .. } = self.read_copies(id, slow)?;
+            let PageCopyComparison { read_point, pages, skipped_nodes, .. } = self.read_copies(id, slow)?;
             if let Some((node, reason)) = skipped_nodes.first_key_value() {
                 return Err(
                     format!("the copy of node {} cannot be saved, because {reason}", node.get()).into()
@@ -146,13 +146,13 @@ impl CopyChecker {
             }
             let page = pages.first().ok_or("there is no such page")?;
             let image = match choice {
-                RepairSource::Node(node) => chosen_image(page, *node, false)?,
-                RepairSource::NodeIfNewest(node) => chosen_image(page, *node, true)?,
+                RepairSource::Node(node) => page_image_from_node(page, *node, false)?,
+                RepairSource::NodeIfNewest(node) => page_image_from_node(page, *node, true)?,
                 RepairSource::Saved(name) => folder.load(name, id)?,
             };
             let mut saved = Vec::new();
             for (node, copy) in page.copies.iter().filter(|(_, copy)| copy.lsn > Lsn::ZERO) {
-                saved.push(folder.save(node.get(), image_of(copy)?)?);
+                saved.push(folder.save(node.get(), require_page_image(copy)?)?);
             }
             // A page that could not be read may have become readable, and may since have been changed and evicted.
             let _pin = pin.clone().or_else(|| self.pool.pin(id).ok());
@@ -164,14 +164,14 @@ impl CopyChecker {
     }
 
     /// Reads all copies of a page. Adds the nodes that timed out to `slow`.
-    fn read_copies(&self, page: PageId, slow: &mut Vec<NodeId>) -> Result<Comparison> {
-        let comparison = self.volume.read_copies(page, slow)?;
+    fn read_copies(&self, page: PageId, slow: &mut Vec<NodeId>) -> Result<PageCopyComparison> {
+        let comparison = self.volume.read_page_from_all_copies(page, slow)?;
         *slow = ComparisonFindings::from_comparison(&comparison).slow_nodes().map(NodeId::new).collect();
         Ok(comparison)
     }
 }
 
-fn chosen_image(page: &ComparedPage, node: u16, must_be_newest: bool) -> Result<Page> {
+fn page_image_from_node(page: &ComparedPage, node: u16, must_be_newest: bool) -> Result<Page> {
     let Some((_, chosen)) = page.copies.iter().find(|(other, _)| other.get() == node) else {
         return Err(format!("node {node} has no full segment for it").into());
     };
@@ -180,17 +180,17 @@ fn chosen_image(page: &ComparedPage, node: u16, must_be_newest: bool) -> Result<
     match page.difference() {
         None => Err("its copies are equal".into()),
         _ if chosen.lsn == Lsn::ZERO => Err(format!("node {node} lacks it").into()),
-        Some(CopyDifference::Diverged) if must_be_newest => {
+        Some(PageCopyDifference::Diverged) if must_be_newest => {
             Err("its copies have diverged; choose with --page".into())
         }
         _ if must_be_newest && !is_newest => {
             Err(format!("the copy of node {node} lacks changes; choose with --page").into())
         }
-        _ => image_of(chosen).cloned(),
+        _ => require_page_image(chosen).cloned(),
     }
 }
 
-fn image_of(copy: &PageCopy) -> Result<&Page> {
+fn require_page_image(copy: &PageCopy) -> Result<&Page> {
     copy.image.as_ref().ok_or_else(|| Error::from("a node has sent no image"))
 }
 

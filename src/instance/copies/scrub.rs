@@ -1,6 +1,6 @@
 //! Compares the copies of all pages in the background, once every `redoubt.scrub_days`, one small request at a time.
 
-use super::CopyChecker;
+use super::PageCopyChecker;
 use crate::error::Result;
 use redoubt_client::MAX_COMPARED_PAGES;
 use std::sync::Weak;
@@ -15,7 +15,7 @@ const START_DELAY: Duration = Duration::from_secs(60);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// The pause after a comparison request is at least this multiple of the time that the request took, so that busy nodes
 /// are queried less often.
-const MIN_PAUSE_FACTOR: u32 = 20;
+const MIN_PAUSE_TO_REQUEST_RATIO: u32 = 20;
 /// The interval before the next pass over the volume, if the last pass could not compare every copy. It is used instead
 /// of `redoubt.scrub_days` in that case.
 const RETRY_PERIOD: Duration = Duration::from_secs(3600);
@@ -31,7 +31,7 @@ struct Scrub {
 }
 
 /// Runs the scrub until the sender of `stop` is dropped.
-pub(super) fn run(copies: &Weak<CopyChecker>, period: Duration, stop: &Receiver<()>) {
+pub(super) fn run(copies: &Weak<PageCopyChecker>, period: Duration, stop: &Receiver<()>) {
     let mut scrub = Scrub { period, next_page: None, round_started_at: None, is_round_complete: true };
     let mut pause = START_DELAY;
     while stop.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
@@ -45,7 +45,7 @@ pub(super) fn run(copies: &Weak<CopyChecker>, period: Duration, stop: &Receiver<
 
 impl Scrub {
     /// Compares one batch of pages. Returns how long to wait before the next step.
-    fn compare_batch(&mut self, copies: &CopyChecker) -> Result<Duration> {
+    fn compare_batch(&mut self, copies: &PageCopyChecker) -> Result<Duration> {
         let (begun, volume_pages) = (Instant::now(), copies.volume.page_count().max(1));
         // The position is not stored. Each start picks a random one, so that short-lived writers together still cover
         // the volume.
@@ -60,7 +60,7 @@ impl Scrub {
         let (took, next_page) = (begun.elapsed(), pages.end);
         self.is_round_complete &= findings.uncompared.is_empty();
         copies.record_findings(findings.uncompared.is_empty().then_some(pages).as_slice(), &findings)?;
-        let pause = pause_after(took, self.period, volume_pages);
+        let pause = pause_after_request(took, self.period, volume_pages);
         if next_page < volume_pages {
             self.next_page = Some(next_page);
             return Ok(pause);
@@ -73,9 +73,9 @@ impl Scrub {
 
 /// Returns how long to pause after a comparison request that lasted `took`. The pauses spread the requests for the
 /// whole volume over half of `period`, but are longer if that pace would keep the storage nodes busy.
-fn pause_after(took: Duration, period: Duration, volume_pages: u64) -> Duration {
+fn pause_after_request(took: Duration, period: Duration, volume_pages: u64) -> Duration {
     let requests = volume_pages.div_ceil(MAX_COMPARED_PAGES);
-    period.div_f64(2.0 * requests as f64).min(MAX_PAUSE).max(took * MIN_PAUSE_FACTOR)
+    period.div_f64(2.0 * requests as f64).min(MAX_PAUSE).max(took * MIN_PAUSE_TO_REQUEST_RATIO)
 }
 
 #[cfg(test)]
@@ -85,8 +85,8 @@ mod tests {
     #[test]
     fn busy_nodes_take_precedence_over_the_period() {
         let (week, ms) = (Duration::from_secs(7 * 86_400), Duration::from_millis);
-        assert_eq!(pause_after(ms(1), week, 1 << 20), MAX_PAUSE);
-        assert!((ms(144)..ms(145)).contains(&pause_after(ms(1), week, 1 << 27)));
-        assert_eq!(pause_after(ms(100), week, 1 << 27), ms(2000));
+        assert_eq!(pause_after_request(ms(1), week, 1 << 20), MAX_PAUSE);
+        assert!((ms(144)..ms(145)).contains(&pause_after_request(ms(1), week, 1 << 27)));
+        assert_eq!(pause_after_request(ms(100), week, 1 << 27), ms(2000));
     }
 }

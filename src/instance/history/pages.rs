@@ -6,13 +6,13 @@
 
 use redoubt_access::Engine;
 use redoubt_buffer::fields::u16_at;
-use redoubt_buffer::{Access, BlockNo, RelKey, RelNode, Relation, kinds};
-use redoubt_console::history::{HistoryPages, SLOT_COUNT};
+use redoubt_buffer::{AccessHint, BlockNo, RelKey, RelNode, Relation, kinds};
+use redoubt_console::history::{HistoryPages, TOTAL_PAGE_SLOTS};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{Op, PatchTarget};
 use std::sync::Arc;
 
-const SLOT_MAP_BYTES: usize = 2 * SLOT_COUNT as usize;
+const SLOT_MAP_BYTES: usize = 2 * TOTAL_PAGE_SLOTS as usize;
 
 pub(super) struct VolumePages(Arc<Engine>, RelKey);
 
@@ -29,7 +29,7 @@ impl VolumePages {
         }
         let pin = self.0.space().pin(relation, 0)?;
         let map = pin.read();
-        if map.kind() != kinds::HISTORY || map.special().len() != SLOT_MAP_BYTES {
+        if map.kind() != kinds::CONSOLE_HISTORY || map.special().len() != SLOT_MAP_BYTES {
             return Err(PgError::new(code::DATA_CORRUPTED, "the console's history is damaged"));
         }
         let block = u16_at(map.special(), 2 * slot as usize).into();
@@ -39,7 +39,7 @@ impl VolumePages {
     fn apply_page_op(&self, relation: &Relation, block: BlockNo, op: &Op<'_>, bytes: usize) -> PgResult<()> {
         // The history is small, and must not be throttled behind bulk jobs.
         let _unthrottled = redoubt_buffer::DeferThrottleGuard::begin();
-        let pin = self.0.space().pin_with_hint(relation, block, Access::Once)?;
+        let pin = self.0.space().pin_with_hint(relation, block, AccessHint::Once)?;
         let mut mtr = self.0.pool().begin_mtr(1, 64 + bytes)?;
         let page = mtr.latch(&pin);
         mtr.change(page, op);
@@ -52,25 +52,25 @@ impl HistoryPages for VolumePages {
     fn read_slot(&self, slot: u64) -> PgResult<Vec<u8>> {
         let Some(relation) = self.0.space().relation(self.1)? else { return Ok(Vec::new()) };
         let Some(block) = self.block_for_slot(&relation, slot)? else { return Ok(Vec::new()) };
-        Ok(self.0.space().pin_with_hint(&relation, block, Access::Once)?.read().special().to_vec())
+        Ok(self.0.space().pin_with_hint(&relation, block, AccessHint::Once)?.read().special().to_vec())
     }
 
     fn write_slot(&self, slot: u64, content: &[u8]) -> PgResult<()> {
         let space = self.0.space();
         let relation = space.relation(self.1)?.map_or_else(|| space.create_relation(self.1, 0), Ok)?;
         if relation.nblocks() == 0 {
-            space.extend(&relation, kinds::HISTORY, &[0; SLOT_MAP_BYTES])?;
+            space.extend(&relation, kinds::CONSOLE_HISTORY, &[0; SLOT_MAP_BYTES])?;
         }
         if let Some(block) = self.block_for_slot(&relation, slot)? {
             return self.apply_page_op(
                 &relation,
                 block,
-                &Op::Initialise { kind: kinds::HISTORY, special: content },
+                &Op::Initialise { kind: kinds::CONSOLE_HISTORY, special: content },
                 content.len(),
             );
         }
         // A crash between these two steps leaves one block unused.
-        let bytes = &(space.extend(&relation, kinds::HISTORY, content)?.0 as u16).to_le_bytes();
+        let bytes = &(space.extend(&relation, kinds::CONSOLE_HISTORY, content)?.0 as u16).to_le_bytes();
         let entry = Op::PatchBytes { target: PatchTarget::Special, offset: 2 * slot as u16, bytes };
         self.apply_page_op(&relation, 0, &entry, bytes.len())
     }

@@ -4,12 +4,12 @@ use crate::datadir::topology::Topology;
 use redoubt_buffer::{BufferPool, PoolStats};
 use redoubt_client::ThrottleCause;
 use redoubt_console::history::{
-    ActivitySample, LoadHistory, Metric, PAGE_BYTES, SampleSource, StatementKey, StatementStats, Summary,
-    TextKey, now_s,
+    ActivitySample, LoadHistory, Metric, PAGE_BYTES, PeriodSummary, SampleSource, StatementKey,
+    StatementStats, TextKey, now_s,
 };
 use redoubt_session::Instance;
 use redoubt_session::cluster::{Role, cpu_percent};
-use redoubt_session::history::{HistoryKey, Observation, ObservedPlan, Observer};
+use redoubt_session::history::{CapturedPlan, HistoryKey, Observation, Observer};
 use redoubt_session::settings::Parameter;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -28,7 +28,7 @@ const TEXT_RESEND_INTERVAL_S: u64 = 60;
 const PLAN_REFRESH_INTERVAL_S: u64 = 10;
 const MAX_PLANS_PER_S: usize = 8;
 
-type Measures = Vec<(Metric, u64)>;
+type MetricValues = Vec<(Metric, u64)>;
 
 /// Returns the instance's name in the history.
 pub(super) fn instance_name(instance: &Instance, directory: &Path) -> String {
@@ -51,7 +51,7 @@ pub(super) fn start(
     history: Arc<LoadHistory>,
 ) -> io::Result<Observer> {
     let (instance, (queue, queued)) = (Arc::downgrade(instance), mpsc::sync_channel(MAX_QUEUED_OBSERVATIONS));
-    let mut recorder = Recorder {
+    let mut recorder = LoadHistoryRecorder {
         source: (name.into(), now_s()),
         text_sent_at: BTreeMap::new(),
         last_printed_plans: BTreeMap::new(),
@@ -88,7 +88,7 @@ struct MetricsReader {
 }
 
 impl MetricsReader {
-    fn read(&mut self, instance: &Instance, seen: &Observation) -> Measures {
+    fn read(&mut self, instance: &Instance, seen: &Observation) -> MetricValues {
         let (then, before) =
             std::mem::replace(&mut self.last_pool_stats, (Instant::now(), self.pool.stats()));
         let (now, pool) = &self.last_pool_stats;
@@ -103,10 +103,10 @@ impl MetricsReader {
             (Metric::SampleCount, 1),
             (Metric::ElapsedMs, (*now - then).as_millis() as u64),
             (Metric::ClientSampleCount, 1),
-            (Metric::Connections, seen.connections),
+            (Metric::Connections, seen.connection_count),
             (Metric::FailedStatements, seen.errors),
             (Metric::Deadlocks, seen.deadlocks),
-            (Metric::Commits, seen.commits),
+            (Metric::Commits, seen.commit_count),
             (Metric::Calls, seen.statements.values().map(|one| one.calls).sum()),
             (Metric::CallTimeUs, seen.statements.values().map(|one| one.time_us).sum()),
             (Metric::CommitWaits, seen.commit_waits),
@@ -124,16 +124,17 @@ impl MetricsReader {
             (Metric::FreeDiskMb, disk.map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize) >> 20)),
         ];
         if let Some(throttle) = self.pool.volume().throttle_status() {
-            let before_us = std::mem::replace(&mut self.throttled_us, throttle.waited_us);
-            let since_us =
-                |cause: ThrottleCause| throttle.waited_us[cause as usize] - before_us[cause as usize];
+            let before_us = std::mem::replace(&mut self.throttled_us, throttle.waited_us_by_cause);
+            let since_us = |cause: ThrottleCause| {
+                throttle.waited_us_by_cause[cause as usize] - before_us[cause as usize]
+            };
             measures.extend([
                 (Metric::WriterSampleCount, 1),
                 (Metric::BulkWriteBacklogUs, throttle.backlog_us),
-                (Metric::QuorumThrottleUs, since_us(ThrottleCause::Durability)),
+                (Metric::QuorumThrottleUs, since_us(ThrottleCause::DurabilityLag)),
                 (Metric::CoalescingThrottleUs, since_us(ThrottleCause::Coalescing)),
                 (Metric::ReaderThrottleUs, since_us(ThrottleCause::Reader)),
-                (Metric::ArchiveThrottleUs, since_us(ThrottleCause::Archive)),
+                (Metric::ArchiveThrottleUs, since_us(ThrottleCause::ArchiveLag)),
             ]);
         }
         measures
@@ -145,7 +146,7 @@ fn resident_kb() -> Option<u64> {
     status.split_once("VmRSS:")?.1.split_whitespace().next()?.parse().ok()
 }
 
-struct Recorder {
+struct LoadHistoryRecorder {
     source: SampleSource,
     /// When each statement or plan text was last written to the history.
     text_sent_at: BTreeMap<TextKey, u64>,
@@ -153,16 +154,16 @@ struct Recorder {
     last_printed_plans: BTreeMap<StatementKey, (u64, Option<u32>)>,
 }
 
-impl Recorder {
+impl LoadHistoryRecorder {
     fn build_sample(
         &mut self,
         instance: &Arc<Instance>,
         at_s: u64,
         seen: &Observation,
-        measures: Measures,
+        measures: MetricValues,
     ) -> ActivitySample {
         let name = self.source.0.clone();
-        let mut summary = summarize(seen, &name);
+        let mut summary = summarize_observation(seen, &name);
         measures.into_iter().for_each(|(measure, amount)| summary.add_metric(&name, measure, amount));
         let mut texts = self.attach_plans(instance, at_s, seen, &mut summary);
         self.text_sent_at.retain(|_, then_s| then_s.abs_diff(at_s) < TEXT_RESEND_INTERVAL_S);
@@ -177,7 +178,7 @@ impl Recorder {
         instance: &Arc<Instance>,
         at_s: u64,
         seen: &Observation,
-        summary: &mut Summary,
+        summary: &mut PeriodSummary,
     ) -> Vec<(TextKey, String)> {
         self.last_printed_plans.retain(|_, (then_s, _)| then_s.abs_diff(at_s) < 2 * PLAN_REFRESH_INTERVAL_S);
         let (mut rows, mut texts, mut printed) = (Vec::from_iter(&mut summary.statements), Vec::new(), 0);
@@ -198,7 +199,7 @@ impl Recorder {
             }
             // The next call of a rare statement may come after its plan has expired.
             if is_due || figures.calls <= 1 {
-                instance.request_plan(&statement);
+                instance.request_plan_capture(&statement);
             }
             figures.plan = self.last_printed_plans.get(&key).and_then(|(_, hash)| *hash);
         }
@@ -206,9 +207,9 @@ impl Recorder {
     }
 }
 
-fn summarize(seen: &Observation, instance: &str) -> Summary {
+fn summarize_observation(seen: &Observation, instance: &str) -> PeriodSummary {
     let key = |statement: &HistoryKey| StatementKey(statement.user, statement.database, statement.query_id);
-    let mut summary = Summary::default();
+    let mut summary = PeriodSummary::default();
     for (statement, one) in &seen.statements {
         let figures = StatementStats {
             calls: one.calls,
@@ -224,7 +225,7 @@ fn summarize(seen: &Observation, instance: &str) -> Summary {
         summary.add_sample(key(&session.statement), &wait, &session.application, &client, instance);
     }
     seen.latencies.buckets().for_each(|(time_us, count)| summary.add_latency(time_us, count));
-    summary.trim();
+    summary.keep_top_entries();
     summary
 }
 
@@ -233,7 +234,7 @@ fn summarize(seen: &Observation, instance: &str) -> Summary {
 fn print_plan(
     instance: &Arc<Instance>,
     statement: &HistoryKey,
-    plan: &ObservedPlan,
+    plan: &CapturedPlan,
 ) -> Option<(u32, String)> {
     let (hash, mut text) =
         catch_unwind(AssertUnwindSafe(|| instance.print_plan(statement, plan))).ok()?.ok()??;

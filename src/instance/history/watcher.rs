@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A period of write throttling ends after this many seconds without throttling. Shorter gaps are ignored, because
 /// throttling comes in bursts.
-const THROTTLE_GAP_S: u64 = 10;
+const THROTTLE_QUIET_PERIOD_S: u64 = 10;
 
 /// An abnormal state of the volume, such as a node being down. Its start and its end are both reported as events.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,17 +29,17 @@ enum Condition {
 }
 
 /// One continuous period during which a [`Condition`] held. Times are in seconds since the watcher started.
-struct Episode {
+struct ConditionPeriod {
     first_seen_s: u64,
     last_seen_s: u64,
     is_reported: bool,
 }
 
 #[derive(Default)]
-struct Watcher {
-    episodes: BTreeMap<Condition, Episode>,
+struct ClusterEventWatcher {
+    episodes: BTreeMap<Condition, ConditionPeriod>,
     known_readers: Vec<Member>,
-    damaged_reads: u64,
+    damaged_read_count: u64,
 }
 
 /// An event's kind, level, message and detail.
@@ -50,7 +50,7 @@ type DetectedEvent = (EventKind, EventLevel, String, String);
 pub(super) fn start(instance: Weak<Instance>, volume: Arc<OnceLock<Volume>>) -> io::Result<mpsc::Sender<()>> {
     let (stop, stopping) = mpsc::channel();
     let run = move || {
-        let (mut watcher, begun) = (Watcher::default(), Instant::now());
+        let (mut watcher, begun) = (ClusterEventWatcher::default(), Instant::now());
         while stopping.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
             let Some(instance) = instance.upgrade() else { return };
             let Some(volume) = volume.get().filter(|volume| volume.terminal_error().is_none()) else {
@@ -68,28 +68,28 @@ pub(super) fn start(instance: Weak<Instance>, volume: Arc<OnceLock<Volume>>) -> 
     std::thread::Builder::new().name("redoubt-events".into()).spawn(run).map(|_| stop)
 }
 
-impl Watcher {
+impl ClusterEventWatcher {
     fn detect_events(&mut self, now_s: u64, status: &WriterStatus, members: &[Member]) -> Vec<DetectedEvent> {
         let (present, mut found) = (current_conditions(status), Vec::new());
         for condition in &present {
-            let new = Episode { first_seen_s: now_s, last_seen_s: now_s, is_reported: false };
+            let new = ConditionPeriod { first_seen_s: now_s, last_seen_s: now_s, is_reported: false };
             let episode = self.episodes.entry(condition.clone()).or_insert(new);
             episode.last_seen_s = now_s;
             // Wait one more tick, because a writer starts with a quorum of the nodes and connects to the others a
             // moment later.
             let is_certain = condition.kind() == EventKind::Throttling || now_s > episode.first_seen_s;
             if is_certain && !std::mem::replace(&mut episode.is_reported, true) {
-                let (level, message) = condition.start_message();
+                let (level, message) = condition.onset_event_message();
                 found.push((condition.kind(), level, message, String::new()));
             }
         }
         self.episodes.retain(|condition, episode| {
             let goes_on = present.contains(condition)
                 || (matches!(condition, Condition::Throttled(_))
-                    && now_s < episode.last_seen_s + THROTTLE_GAP_S);
+                    && now_s < episode.last_seen_s + THROTTLE_QUIET_PERIOD_S);
             if !goes_on && episode.is_reported {
                 let detail = format!("it lasted about {} s", episode.last_seen_s - episode.first_seen_s + 1);
-                found.push((condition.kind(), EventLevel::Info, condition.end_message(status), detail));
+                found.push((condition.kind(), EventLevel::Info, condition.resolved_message(status), detail));
             }
             goes_on
         });
@@ -100,7 +100,7 @@ impl Watcher {
             found.push((EventKind::Restart, EventLevel::Info, message, String::new()));
         }
         self.known_readers = members.iter().filter(|member| member.role == Role::Reader).cloned().collect();
-        if status.damaged_reads > std::mem::replace(&mut self.damaged_reads, status.damaged_reads) {
+        if status.damaged_reads > std::mem::replace(&mut self.damaged_read_count, status.damaged_reads) {
             let message = "a storage node has a damaged copy of a page".into();
             let detail = format!("damaged_reads={}", status.damaged_reads);
             found.push((EventKind::Repair, EventLevel::Warning, message, detail));
@@ -135,7 +135,7 @@ impl Condition {
         }
     }
 
-    fn start_message(&self) -> (EventLevel, String) {
+    fn onset_event_message(&self) -> (EventLevel, String) {
         match self {
             Self::NodeDown(node) => (EventLevel::Warning, format!("storage node {node} is down")),
             Self::NoWriteQuorum => (EventLevel::Error, "there is no write quorum; commits wait".into()),
@@ -144,7 +144,7 @@ impl Condition {
         }
     }
 
-    fn end_message(&self, status: &WriterStatus) -> String {
+    fn resolved_message(&self, status: &WriterStatus) -> String {
         let mut segments = status.groups.iter().flat_map(|group| &group.segments);
         match self {
             Self::NodeDown(node) if segments.any(|segment| segment.node == *node) => {
@@ -174,7 +174,7 @@ mod tests {
 
     #[test]
     fn a_condition_is_reported_once_at_its_start_and_once_at_its_end() {
-        let mut watcher = Watcher::default();
+        let mut watcher = ClusterEventWatcher::default();
         let mut check = |now_s, status: WriterStatus, expect: &[&str]| {
             let found = watcher.detect_events(now_s, &status, &[]);
             assert_eq!(Vec::from_iter(found.iter().map(|event| event.2.as_str())), expect, "at {now_s} s");

@@ -1,6 +1,6 @@
 //! A handle to a child process that survives a re-exec of the parent, which `std::process::Child` does not.
 
-use crate::cluster::restart::{FileIndex, HandoverFiles};
+use crate::cluster::restart::{HandoverFileIndex, HandoverFiles};
 use crate::error::Result;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,7 @@ pub(super) struct Child {
 #[derive(Serialize, Deserialize)]
 pub(super) struct SavedChild {
     pid: i32,
-    stdin: Option<FileIndex>,
+    stdin: Option<HandoverFileIndex>,
 }
 
 impl From<std::process::Child> for Child {
@@ -35,7 +35,7 @@ impl Child {
         Some(ExitStatus::from_raw(waitpid(Some(self.pid), options).ok()??.1.as_raw()))
     }
 
-    pub(super) fn save(&mut self, files: &mut HandoverFiles) -> SavedChild {
+    pub(super) fn save_for_handover(&mut self, files: &mut HandoverFiles) -> SavedChild {
         SavedChild {
             pid: self.pid.as_raw_nonzero().get(),
             stdin: self.stdin.take().map(|stdin| files.add(stdin)),

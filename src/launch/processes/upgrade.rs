@@ -3,7 +3,7 @@
 use super::child::SavedChild;
 use super::{SupervisedMember, Supervisor};
 use crate::backup::reservation::VolumeReservation;
-use crate::cluster::Handover;
+use crate::cluster::RouterHandoverState;
 use crate::cluster::restart::HandoverFiles;
 use crate::datadir::options::ServerOptions;
 use crate::datadir::settings;
@@ -34,7 +34,7 @@ pub(super) struct SavedSupervisor {
     due: Vec<SupervisedMember>,
     settings: Vec<(String, String)>,
     pub(super) reservation: Option<VolumeReservation>,
-    pub(super) router: Option<Handover>,
+    pub(super) router: Option<RouterHandoverState>,
 }
 
 impl SavedSupervisor {
@@ -58,7 +58,9 @@ impl Supervisor<'_> {
                         self.settings.int(Parameter::SwitchoverWait) as u64,
                     ));
                 }
-                let Some((handover, files)) = router.take_handover().transpose()? else { return Ok(()) };
+                let Some((handover, files)) = router.take_handover_state().transpose()? else {
+                    return Ok(());
+                };
                 (Some(handover), files)
             }
             None if is_asked => (None, HandoverFiles::default()),
@@ -68,7 +70,7 @@ impl Supervisor<'_> {
             running: self
                 .running_members
                 .iter_mut()
-                .map(|(member, child)| (*member, child.save(&mut files)))
+                .map(|(member, child)| (*member, child.save_for_handover(&mut files)))
                 .collect(),
             due: self.pending_starts.iter().map(|(member, _)| *member).collect(),
             settings: PRESERVED_SETTINGS

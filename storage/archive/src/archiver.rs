@@ -12,18 +12,18 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use redoubt_client::{Backpressure, LogFollower, ThrottleCause, Volume};
+use redoubt_client::{FollowerBackpressure, LogFollower, ThrottleCause, Volume};
 use redoubt_page::{Lsn, Page};
 use redoubt_protocol::{ArchiveWriter, ClockJumpDetector, ClockStamp, ClusterLocation};
 
 use crate::ArchivedConfigFiles;
 use crate::error::{ArchiveError, Result};
 use crate::location::Location;
-use crate::name::ObjectName;
+use crate::name::ArchiveObjectName;
 use crate::point_in_time::{PointInTime, Time};
 use crate::restore::CommitTimeFn;
 use crate::retention::ArchiveLimits;
-pub use pin::LogPin;
+pub use pin::ArchiverReadFloorPin;
 use session::{ArchiveSession, ScrubState};
 
 /// How often the archiver thread polls for work, and retries after a failure of the object store.
@@ -54,9 +54,9 @@ pub enum StopReason {
     /// Another writer takes over immediately and archives the remaining log.
     Handover,
     /// This writer was asked to stop. Another writer takes over, unless that one is being stopped too.
-    Resign,
+    ShutdownRequested,
     /// The cluster is pausing. The next writer starts when a client connects.
-    Pause,
+    ClusterPause,
     /// The whole cluster is stopping. The last log object is marked so that standbys can see that the log is complete.
     ClusterShutdown,
 }
@@ -74,7 +74,7 @@ pub trait ArchiverHost: Send + 'static {
     /// Returns the number of pages that a volume has used, given its page 0.
     fn pages_in_use(&self, first: &Page) -> u64;
     /// Returns the function that extracts commit times from log records.
-    fn commit_time(&self) -> CommitTimeFn;
+    fn commit_time_extractor(&self) -> CommitTimeFn;
     /// Records the folder, within the archive location, that this volume is archived in.
     ///
     /// # Errors
@@ -125,7 +125,7 @@ pub struct ArchiverProgress {
     /// The number of log objects that this writer has archived.
     pub archived_count: u64,
     /// The log object archived most recently, and when.
-    pub last_archived: Option<(ObjectName, Time)>,
+    pub last_archived: Option<(ArchiveObjectName, Time)>,
     /// The number of failed archiving attempts.
     pub failed_count: u64,
     /// The time of the last failed attempt.
@@ -167,7 +167,7 @@ pub struct Archiver {
     status: Arc<Mutex<ArchiverProgress>>,
     /// Keeps unarchived log on the storage nodes. It is held here so that it outlives the archiver thread, which may
     /// exit before everything is archived.
-    _pin: LogPin,
+    _pin: ArchiverReadFloorPin,
 }
 
 impl Archiver {
@@ -178,7 +178,7 @@ impl Archiver {
     /// When the thread cannot be spawned. Store failures are retried indefinitely.
     pub fn start(
         volume: &Volume,
-        pin: LogPin,
+        pin: ArchiverReadFloorPin,
         location: Location,
         buffer_bytes: usize,
         host: impl ArchiverHost,
@@ -211,7 +211,7 @@ impl Archiver {
     }
 
     /// Returns the archiver's current status.
-    pub fn status(&self) -> ArchiverProgress {
+    pub fn progress(&self) -> ArchiverProgress {
         self.status.lock().clone()
     }
 
@@ -239,7 +239,7 @@ impl Archiver {
         drop(self.messages.send(ArchiverMessage::Stop(stop, done)));
         let limit = match stop {
             StopReason::Handover => Duration::ZERO,
-            StopReason::Resign | StopReason::Pause => SHORT_STOP_TIMEOUT,
+            StopReason::ShutdownRequested | StopReason::ClusterPause => SHORT_STOP_TIMEOUT,
             StopReason::ClusterShutdown => STOP_TIMEOUT,
         };
         let hangs =
@@ -257,7 +257,7 @@ impl Archiver {
     /// object store without a timeout: no client is waiting, and nothing else would archive the remaining log. A store
     /// that is already failing gets only the normal timeout of `stop`.
     pub fn stop_after_command(&self, stop: StopReason) -> bool {
-        if stop != StopReason::ClusterShutdown || self.status().error.is_some() {
+        if stop != StopReason::ClusterShutdown || self.progress().error.is_some() {
             return self.stop(stop);
         }
         let (done, wait) = mpsc::channel();
@@ -268,7 +268,7 @@ impl Archiver {
 /// The state that lasts for the whole life of the archiver thread.
 struct Worker {
     identity: ArchiveWriter,
-    log_pin: LogPin,
+    log_pin: ArchiverReadFloorPin,
     /// Whether a base backup was in progress in the last iteration of the archiver's loop.
     is_backup_running: Cell<bool>,
     volume: Volume,
@@ -365,10 +365,10 @@ impl Worker {
     /// be working.
     fn renew_throttle_lease(&self) {
         self.follower.set_backpressure(
-            self.host.throttle_bytes_per_s().map(Backpressure::ArchiveLag),
+            self.host.throttle_bytes_per_s().map(FollowerBackpressure::ArchiveLag),
             THROTTLE_LEASE_DURATION,
         );
-        let waited_us = self.volume.throttle_status().waited_us[ThrottleCause::Archive as usize];
+        let waited_us = self.volume.throttle_status().waited_us_by_cause[ThrottleCause::ArchiveLag as usize];
         self.status.lock().throttled_duration = Duration::from_micros(waited_us);
     }
 

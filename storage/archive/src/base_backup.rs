@@ -8,16 +8,16 @@ use redoubt_client::LogFollower;
 use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId};
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::Catalog;
+use crate::catalog::ArchiveCatalog;
 use crate::error::{Result, damaged_object_error};
-use crate::name::{ObjectKind, ObjectName};
+use crate::name::{ArchiveObjectName, ObjectKind};
 use crate::parallel::parallel_map;
 use crate::replay::records_above_lsn;
 use crate::store::Store;
 
 /// The number of pages in each part (page range) of a backup. Image object `n` holds the initialised pages of the range
-/// that starts at `n * PART_PAGES`.
-pub(crate) const PART_PAGES: u64 = 512;
+/// that starts at `n * PAGES_PER_BACKUP_PART`.
+pub(crate) const PAGES_PER_BACKUP_PART: u64 = 512;
 /// The number of pages per read request.
 pub(crate) const PAGES_PER_READ: usize = 32;
 /// The number of log objects scanned per iteration of the archiver.
@@ -38,7 +38,7 @@ pub(crate) struct BaseBackupContents {
     #[serde(flatten)]
     pub(crate) manifest: Manifest,
     /// The names and sizes of the backup's page image objects, including those of its parent backup.
-    pub(crate) objects: Option<Vec<(ObjectName, u64)>>,
+    pub(crate) objects: Option<Vec<(ArchiveObjectName, u64)>>,
     /// For an incremental backup, the pages that it contains.
     pub(crate) changed: Option<PageSet>,
 }
@@ -46,7 +46,7 @@ pub(crate) struct BaseBackupContents {
 impl BaseBackupContents {
     /// Returns the names of the objects that hold the backup's page images, ordered by page range. Pages in a later
     /// object replace those in an earlier one.
-    pub(crate) fn image_objects(&self, base: &ObjectName) -> Vec<ObjectName> {
+    pub(crate) fn image_objects(&self, base: &ArchiveObjectName) -> Vec<ArchiveObjectName> {
         match &self.objects {
             Some(objects) => objects.iter().map(|(name, _)| *name).collect(),
             None => base.possible_image_objects().collect(),
@@ -54,18 +54,22 @@ impl BaseBackupContents {
     }
 }
 
-/// A set of page numbers, stored as one bitmap for each range of `PART_PAGES` pages that contains a page of the set.
+/// A set of page numbers, stored as one bitmap for each range of `PAGES_PER_BACKUP_PART` pages that contains a page of
+/// the set.
 #[derive(Default, Serialize, Deserialize)]
-pub(crate) struct PageSet(BTreeMap<u64, [u64; PART_PAGES as usize / 64]>);
+pub(crate) struct PageSet(BTreeMap<u64, [u64; PAGES_PER_BACKUP_PART as usize / 64]>);
 
 impl PageSet {
     fn insert(&mut self, page: u64) {
-        self.0.entry(page / PART_PAGES).or_default()[(page % PART_PAGES / 64) as usize] |= 1 << (page % 64);
+        self.0.entry(page / PAGES_PER_BACKUP_PART).or_default()
+            [(page % PAGES_PER_BACKUP_PART / 64) as usize] |= 1 << (page % 64);
     }
 
     fn contains(&self, page: u64) -> bool {
-        let bitmap = self.0.get(&(page / PART_PAGES));
-        bitmap.is_some_and(|bitmap| bitmap[(page % PART_PAGES / 64) as usize] & 1 << (page % 64) != 0)
+        let bitmap = self.0.get(&(page / PAGES_PER_BACKUP_PART));
+        bitmap.is_some_and(|bitmap| {
+            bitmap[(page % PAGES_PER_BACKUP_PART / 64) as usize] & 1 << (page % 64) != 0
+        })
     }
 
     fn count(&self) -> u64 {
@@ -76,7 +80,7 @@ impl PageSet {
 /// A base backup in progress.
 pub(crate) struct RunningBackup {
     /// The backup's name, without its final end LSN and time. `name.part` is the number of page ranges copied so far.
-    pub(crate) name: ObjectName,
+    pub(crate) name: ArchiveObjectName,
     /// The number of pages to copy. Pages added during the backup are fully covered by the log.
     page_count: u64,
     /// For an incremental backup, the pages changed between the start of its parent backup and `scanned_lsn`.
@@ -85,24 +89,24 @@ pub(crate) struct RunningBackup {
 }
 
 impl RunningBackup {
-    pub(crate) fn full(name: ObjectName, page_count: u64) -> Self {
-        Self { name, page_count, changed_pages: None, scanned_lsn: name.after }
+    pub(crate) fn full(name: ArchiveObjectName, page_count: u64) -> Self {
+        Self { name, page_count, changed_pages: None, scanned_lsn: name.after_lsn }
     }
 
     /// Starts an incremental backup. It begins with the set of pages that had changed by the newest base backup.
     /// Returns `None` if that set is not available.
     pub(crate) fn incremental(
-        name: ObjectName,
+        name: ArchiveObjectName,
         page_count: u64,
         store: &Store,
-        catalog: &Catalog,
+        catalog: &ArchiveCatalog,
     ) -> Result<Option<Self>> {
         let newest = catalog
             .names_of_kind(ObjectKind::BaseBackup)
             .next_back()
-            .filter(|base| Some(base.full_backup_id()) == name.parent);
+            .filter(|base| Some(base.full_backup_id()) == name.parent_backup);
         let Some(newest) = newest else { return Ok(None) };
-        let changed_pages = match newest.parent {
+        let changed_pages = match newest.parent_backup {
             Some(_) => store.get_json::<BaseBackupContents>(newest)?.changed,
             None => Some(PageSet::default()),
         };
@@ -110,28 +114,29 @@ impl RunningBackup {
             name,
             page_count,
             changed_pages,
-            scanned_lsn: newest.after,
+            scanned_lsn: newest.after_lsn,
         }))
     }
 
     /// Whether the scan of the archived log for changed pages has finished, so that the set of pages to copy is known.
     pub(crate) fn is_log_scan_complete(&self) -> bool {
-        self.scanned_lsn >= self.name.after
+        self.scanned_lsn >= self.name.after_lsn
     }
 
     /// Scans more of the log for changed pages. Returns whether the backup should stay incremental: false if the log
     /// has a gap, or if a third of the pages have changed. Freed pages count as changed, so that a large dropped table
     /// eventually leaves the archive.
-    pub(crate) fn scan_for_changed_pages(&mut self, store: &Store, catalog: &Catalog) -> Result<bool> {
+    pub(crate) fn scan_for_changed_pages(&mut self, store: &Store, catalog: &ArchiveCatalog) -> Result<bool> {
         let (from, changed) = (self.scanned_lsn, self.changed_pages.get_or_insert_default());
-        let is_needed = |log: &&ObjectName| log.after.max(from) < log.upto.min(self.name.after);
+        let is_needed =
+            |log: &&ArchiveObjectName| log.after_lsn.max(from) < log.upto_lsn.min(self.name.after_lsn);
         let log: Vec<_> =
             catalog.contiguous_log_objects(from).filter(is_needed).take(LOG_OBJECTS_PER_SCAN).collect();
         for (name, content) in log.iter().zip(parallel_map(&log, |name| store.get(name))) {
             for record in records_above_lsn(name, &content?, self.scanned_lsn)? {
                 changed.insert(record.page_id().get());
             }
-            self.scanned_lsn = name.upto;
+            self.scanned_lsn = name.upto_lsn;
         }
         Ok(self.scanned_lsn > from && changed.count() <= self.page_count / 3)
     }
@@ -140,27 +145,33 @@ impl RunningBackup {
     pub(crate) fn read_next_part(
         &mut self,
         follower: &LogFollower,
-        catalog: &Catalog,
-    ) -> Result<Option<(ObjectName, Vec<u8>, Lsn)>> {
+        catalog: &ArchiveCatalog,
+    ) -> Result<Option<(ArchiveObjectName, Vec<u8>, Lsn)>> {
         let is_due =
             |part: &u64| self.has_part(*part) && !catalog.contains(&self.name.image_object_name(*part));
         let Some(part) = (self.name.part..self.part_count()).find(is_due) else { return Ok(None) };
         let is_wanted = |page: &u64| {
             self.changed_pages.as_ref().map_or(*page < self.page_count, |changed| changed.contains(*page))
         };
-        let ids: Vec<_> =
-            (part * PART_PAGES..(part + 1) * PART_PAGES).filter(is_wanted).map(PageId::new).collect();
+        let ids: Vec<_> = (part * PAGES_PER_BACKUP_PART..(part + 1) * PAGES_PER_BACKUP_PART)
+            .filter(is_wanted)
+            .map(PageId::new)
+            .collect();
         let (content, highest) = read_page_images(follower, &ids)?;
         self.name.part = part + 1;
         Ok(Some((self.name.image_object_name(part), content, highest)))
     }
 
     /// Returns the backup's name, without its end LSN and time, and the content of its manifest object.
-    pub(crate) fn finish(self, manifest: Manifest, catalog: &Catalog) -> (ObjectName, BaseBackupContents) {
-        let name = ObjectName { part: self.part_count(), ..self.name };
+    pub(crate) fn finish(
+        self,
+        manifest: Manifest,
+        catalog: &ArchiveCatalog,
+    ) -> (ArchiveObjectName, BaseBackupContents) {
+        let name = ArchiveObjectName { part: self.part_count(), ..self.name };
         let objects = name
             .possible_image_objects()
-            .filter(|images| images.parent.is_none() || self.has_part(images.part));
+            .filter(|images| images.parent_backup.is_none() || self.has_part(images.part));
         let objects = Some(objects.map(|images| (images, catalog.object_bytes(&images))).collect());
         (name, BaseBackupContents { manifest, objects, changed: self.changed_pages })
     }
@@ -173,8 +184,8 @@ impl RunningBackup {
         let changed = self.changed_pages.iter().filter_map(|changed| changed.0.keys().next_back());
         changed
             .map(|part| part + 1)
-            .fold(self.page_count.div_ceil(PART_PAGES), u64::max)
-            .max(self.name.full_backup().part)
+            .fold(self.page_count.div_ceil(PAGES_PER_BACKUP_PART), u64::max)
+            .max(self.name.full_base_backup().part)
     }
 }
 
@@ -193,15 +204,17 @@ pub(crate) fn read_page_images(follower: &LogFollower, ids: &[PageId]) -> Result
 
 /// Returns the page IDs in one part (page range) of a volume that uses `page_count` pages.
 pub(crate) fn page_ids_of_part(part: u64, page_count: u64) -> Vec<PageId> {
-    (part * PART_PAGES..page_count.min((part + 1) * PART_PAGES)).map(PageId::new).collect()
+    (part * PAGES_PER_BACKUP_PART..page_count.min((part + 1) * PAGES_PER_BACKUP_PART))
+        .map(PageId::new)
+        .collect()
 }
 
 /// Parses and verifies the pages in an image object. They are returned sealed, that is, in their stored form.
-pub(crate) fn parse_page_images(name: &ObjectName, content: &[u8]) -> Result<Vec<Page>> {
+pub(crate) fn parse_page_images(name: &ArchiveObjectName, content: &[u8]) -> Result<Vec<Page>> {
     let check = |image| {
         let page = Page::from_slice(image).map_err(|error| damaged_object_error(name, error))?;
         page.verify(page.page_id()).map_err(|error| damaged_object_error(name, error))?;
-        if page.page_id().get() / PART_PAGES != name.part {
+        if page.page_id().get() / PAGES_PER_BACKUP_PART != name.part {
             return Err(damaged_object_error(name, format!("page {} does not belong there", page.page_id())));
         }
         Ok(page)

@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use redoubt_client::{MetadataError, VolumeError};
 
-use crate::name::ObjectName;
+use crate::name::ArchiveObjectName;
 
 /// An error in reading or writing an archive.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -24,7 +24,7 @@ pub enum ArchiveError {
     #[error("archived object \"{name}\" is damaged: {reason}")]
     Damaged {
         /// The object's name.
-        name: Box<ObjectName>,
+        name: Box<ArchiveObjectName>,
         /// A description of the damage.
         reason: String,
     },
@@ -48,12 +48,12 @@ pub enum ArchiveError {
 impl ArchiveError {
     /// Whether a bucket rejected the request or its credentials.
     pub(crate) fn is_rejected_by_bucket(&self) -> bool {
-        matches!(self, Self::Store { reason, .. } if redoubt_s3::is_rejection(reason))
+        matches!(self, Self::Store { reason, .. } if redoubt_s3::is_client_error_message(reason))
     }
 }
 
 pub(crate) type Result<T> = std::result::Result<T, ArchiveError>;
 
-pub(crate) fn damaged_object_error(name: &ObjectName, reason: impl Display) -> ArchiveError {
+pub(crate) fn damaged_object_error(name: &ArchiveObjectName, reason: impl Display) -> ArchiveError {
     ArchiveError::Damaged { name: Box::new(*name), reason: reason.to_string() }
 }

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use crate::error::{ArchiveError, Result};
-use crate::name::{ObjectKind, ObjectName};
+use crate::name::{ArchiveObjectName, ObjectKind};
 use crate::origin::published;
 use crate::point_in_time::Time;
 use crate::restore::Archive;
@@ -33,10 +33,11 @@ impl Archive {
     /// When the store fails.
     pub fn retention_holds(&self) -> Result<Vec<RetentionHold>> {
         let all = self.store.list_kinds(&[ObjectKind::Hold, ObjectKind::CloneLocation])?;
-        let read = |name: ObjectName| self.store.get_json(&name).unwrap_or_else(|_| "(unreadable)".into());
-        let describe = |hold: &ObjectName| RetentionHold {
+        let read =
+            |name: ArchiveObjectName| self.store.get_json(&name).unwrap_or_else(|_| "(unreadable)".into());
+        let describe = |hold: &ArchiveObjectName| RetentionHold {
             created_at: hold.time,
-            clone_location: Some(confirmation_name(hold)).filter(|name| all.contains(name)).map(read),
+            clone_location: Some(hold_confirmation_name(hold)).filter(|name| all.contains(name)).map(read),
         };
         Ok(all.names_of_kind(ObjectKind::Hold).map(describe).collect())
     }
@@ -45,7 +46,7 @@ impl Archive {
     ///
     /// # Errors
     /// When the store fails.
-    pub fn release_hold(&self, time: Time) -> Result<bool> {
+    pub fn release_retention_hold(&self, time: Time) -> Result<bool> {
         let found =
             self.store.list_kinds(&[ObjectKind::Hold])?.names().copied().find(|hold| hold.time == time);
         found.map_or(Ok(false), |hold| release(&self.store, &hold).map(|()| true))
@@ -53,14 +54,14 @@ impl Archive {
 }
 
 /// Deletes the retention holds that have expired, and returns the others.
-pub(crate) fn delete_expired_holds(store: &Store) -> Result<Vec<ObjectName>> {
+pub(crate) fn delete_expired_holds(store: &Store) -> Result<Vec<ArchiveObjectName>> {
     let mut live = Vec::new();
     for hold in store.list_kinds(&[ObjectKind::Hold])?.names() {
-        if Time::now().duration_since(hold.time) < UNCONFIRMED_HOLD_TTL || is_confirmed(store, hold)? {
+        if Time::now().duration_since(hold.time) < UNCONFIRMED_HOLD_TTL || is_hold_confirmed(store, hold)? {
             live.push(*hold);
         } else {
             // Another OS user may have published the origin. Failing to remove it must not block all expiry.
-            if let Err(error) = published::remove(store, hold) {
+            if let Err(error) = published::remove_clone_objects(store, hold) {
                 tracing::warn!(%error, "the origin of a clone that was never finished was not removed");
             }
             store.delete(&[*hold])?;
@@ -70,12 +71,12 @@ pub(crate) fn delete_expired_holds(store: &Store) -> Result<Vec<ObjectName>> {
     Ok(live)
 }
 
-pub(crate) fn is_confirmed(store: &Store, hold: &ObjectName) -> Result<bool> {
-    store.has_object(&confirmation_name(hold))
+pub(crate) fn is_hold_confirmed(store: &Store, hold: &ArchiveObjectName) -> Result<bool> {
+    store.has_object(&hold_confirmation_name(hold))
 }
 
-pub(crate) fn confirm_hold(store: &Store, hold: &ObjectName, clone: &str) -> Result<()> {
-    store.put_json(&confirmation_name(hold), &clone)?;
+pub(crate) fn confirm_hold(store: &Store, hold: &ArchiveObjectName, clone: &str) -> Result<()> {
+    store.put_json(&hold_confirmation_name(hold), &clone)?;
     if Time::now().duration_since(hold.time) < UNCONFIRMED_HOLD_TTL / 2 && store.has_object(hold)? {
         return Ok(());
     }
@@ -85,12 +86,12 @@ pub(crate) fn confirm_hold(store: &Store, hold: &ObjectName, clone: &str) -> Res
 
 /// Deletes a retention hold, which keeps a clone's archived objects from expiring. If this is interrupted, the hold's
 /// remaining objects expire later.
-pub(crate) fn release(store: &Store, hold: &ObjectName) -> Result<()> {
-    store.delete(&[confirmation_name(hold)])?;
-    published::remove(store, hold)?;
+pub(crate) fn release(store: &Store, hold: &ArchiveObjectName) -> Result<()> {
+    store.delete(&[hold_confirmation_name(hold)])?;
+    published::remove_clone_objects(store, hold)?;
     store.delete(&[*hold])
 }
 
-fn confirmation_name(hold: &ObjectName) -> ObjectName {
-    ObjectName { kind: ObjectKind::CloneLocation, ..*hold }
+fn hold_confirmation_name(hold: &ArchiveObjectName) -> ArchiveObjectName {
+    ArchiveObjectName { kind: ObjectKind::CloneLocation, ..*hold }
 }

@@ -28,25 +28,29 @@ mod times;
 mod verify;
 mod write_back;
 
-pub use archiver::{ArchiveRequest, Archiver, ArchiverHost, ArchiverProgress, LogPin, StopReason};
+pub use archiver::{
+    ArchiveRequest, Archiver, ArchiverHost, ArchiverProgress, ArchiverReadFloorPin, StopReason,
+};
 pub use base_backup::Manifest;
-pub use catalog::{Catalog, RestoreWindow};
+pub use catalog::{ArchiveCatalog, RestoreWindow};
 pub use error::ArchiveError;
 pub use holds::RetentionHold;
 pub use keys::master_key_ids_in_folder;
 pub use location::Location;
 pub use mirror::{ArchivedPrimaryState, LogMirror};
-pub use name::{FullBackupId, ObjectKind, ObjectName};
-pub use origin::{CachedOrigin, HoldRef, Origin};
+pub use name::{ArchiveObjectName, FullBackupId, ObjectKind};
+pub use origin::{CachedOrigin, Origin, RetentionHoldRef};
 pub use ownership::{has_object, last_archiving_cluster, last_archiving_epoch, record_archive_abandoned};
 pub use point_in_time::{PgLsn, PointInTime, Time};
 pub use replay::RestoredVolume;
-pub use restore::{Archive, CatalogSource, CommitTimeFn, ProgressCallback, RestorePlan, RestoreTarget};
+pub use restore::{
+    Archive, ArchiveListingSource, CommitTimeFn, ProgressCallback, RestorePlan, RestoreTarget,
+};
 pub use restore_test::{RestoreTest, RestoreTestReport};
 pub use retention::ArchiveLimits;
-pub use store::{bytes_to_free, destroy_archive, enable_long_retries};
+pub use store::{destroy_archive, enable_long_retries, missing_free_space_bytes};
 pub use verify::VerificationReport;
-pub use write_back::{Backtrack, estimate_compressed_bytes, fill_volume};
+pub use write_back::{BacktrackPageImages, estimate_compressed_bytes, fill_volume};
 
 /// The contents of the configuration files, by file name.
 pub type ArchivedConfigFiles = std::collections::BTreeMap<String, String>;

@@ -12,7 +12,7 @@ use redoubt_protocol::FolderSwitchReason;
 use crate::archiver::HEARTBEAT_INTERVAL;
 use crate::error::{ArchiveError, Result};
 use crate::location::Location;
-use crate::name::{ObjectKind, ObjectName};
+use crate::name::{ArchiveObjectName, ObjectKind};
 use crate::origin::Origin;
 use crate::owner::OwnerObject;
 use crate::parallel::parallel_map;
@@ -51,14 +51,14 @@ pub struct LogMirror {
     is_backtracking: fn(&Page) -> bool,
     received_end: Mutex<ReceivedLogEnd>,
     /// The received log objects that have not been applied to the standby's pages yet.
-    unapplied_objects: Mutex<VecDeque<ObjectName>>,
+    unapplied_objects: Mutex<VecDeque<ArchiveObjectName>>,
 }
 
 /// The end of the received log.
 #[derive(Clone, Copy)]
 struct ReceivedLogEnd {
     /// The newest received log object.
-    last_object: ObjectName,
+    last_object: ArchiveObjectName,
     /// If a backtrack (an in-place rewind of the volume) has started and its end has not been received, the LSN just
     /// before its start.
     lsn_before_backtrack: Option<Lsn>,
@@ -71,9 +71,9 @@ struct BacktrackMarker {
 }
 
 impl ReceivedLogEnd {
-    fn add_object(&mut self, name: ObjectName, marks: &[BacktrackMarker]) {
+    fn add_object(&mut self, name: ArchiveObjectName, marks: &[BacktrackMarker]) {
         // Objects may overlap.
-        for mark in marks.iter().filter(|mark| mark.previous_lsn >= self.last_object.upto) {
+        for mark in marks.iter().filter(|mark| mark.previous_lsn >= self.last_object.upto_lsn) {
             self.lsn_before_backtrack =
                 mark.is_backtracking.then(|| self.lsn_before_backtrack.unwrap_or(mark.previous_lsn));
         }
@@ -107,7 +107,7 @@ impl LogMirror {
         // origin's LSN.
         let lsn_before_backtrack = is_backtracking(&origin.read_page(PageId::new(0))?).then_some(Lsn::ZERO);
         let mut end = ReceivedLogEnd {
-            last_object: ObjectName { upto: lsn, ..ObjectName::default() },
+            last_object: ArchiveObjectName { upto_lsn: lsn, ..ArchiveObjectName::default() },
             lsn_before_backtrack,
         };
         let mut waiting = VecDeque::new();
@@ -128,16 +128,16 @@ impl LogMirror {
     }
 
     /// Returns the newest log object that is durable locally.
-    pub fn last_received_object(&self) -> ObjectName {
+    pub fn last_received_object(&self) -> ArchiveObjectName {
         self.received_end.lock().last_object
     }
 
     /// Returns the LSN up to which the standby may apply the log: normally the end of the last received object. If only
     /// part of a backtrack has been received, returns the LSN before the backtrack. The rest of the backtrack may never
     /// arrive, and applied log cannot be undone.
-    pub fn replayable_end(&self) -> Lsn {
+    pub fn replayable_end_lsn(&self) -> Lsn {
         let end = *self.received_end.lock();
-        end.lsn_before_backtrack.unwrap_or(end.last_object.upto)
+        end.lsn_before_backtrack.unwrap_or(end.last_object.upto_lsn)
     }
 
     /// Whether the received log ends in the middle of a backtrack (an in-place rewind of the volume).
@@ -152,18 +152,22 @@ impl LogMirror {
     /// # Errors
     /// When an object store fails, an object is damaged, the archived log continues only after a gap, or the primary
     /// has stopped using the archive.
-    pub fn receive(&self, is_last_call: bool, received: impl Fn()) -> Result<ArchivedPrimaryState> {
+    pub fn receive_log_objects(
+        &self,
+        is_last_call: bool,
+        received: impl Fn(),
+    ) -> Result<ArchivedPrimaryState> {
         let (_turn, source, last) =
             (self.receive_lock.lock(), Store::open(self.source.clone())?, self.last_received_object());
-        let mut log = source.list_from_lsn(ObjectKind::Log, last.after)?;
+        let mut log = source.list_from_lsn(ObjectKind::Log, last.after_lsn)?;
         let mut end = log.end_lsn();
-        if log.contiguous_log_objects(last.upto).last().is_none_or(|name| name.upto < end) {
+        if log.contiguous_log_objects(last.upto_lsn).last().is_none_or(|name| name.upto_lsn < end) {
             // A new writer's first object may start before its predecessor's last one, and a listing may miss a new
             // object.
             log = source.list_from_lsn(ObjectKind::Log, Lsn::ZERO)?;
         }
         let owner = OwnerObject::read(&source)?;
-        owner.remove_fenced_objects(&mut log);
+        owner.remove_fenced_writer_objects(&mut log);
         end = end.min(log.end_lsn());
         let departure = owner.abandonment_reason().map(|reason| ArchiveError::Unsatisfiable(reason.into()));
         if let Some(rival) = departure
@@ -172,18 +176,19 @@ impl LogMirror {
         {
             return Err(rival);
         }
-        if owner.record.sealing_writer_id.is_some() && !is_last_call {
+        if owner.record.takeover_writer_id.is_some() && !is_last_call {
             return Ok(self.primary_state(&owner));
         }
-        let is_new =
-            |name: &&ObjectName| (name.upto, name.epoch, name.serial) > (last.upto, last.epoch, last.serial);
-        let new: Vec<_> = log.contiguous_log_objects(last.upto).filter(is_new).copied().collect();
-        let copy = |name: &ObjectName| {
+        let is_new = |name: &&ArchiveObjectName| {
+            (name.upto_lsn, name.epoch, name.serial) > (last.upto_lsn, last.epoch, last.serial)
+        };
+        let new: Vec<_> = log.contiguous_log_objects(last.upto_lsn).filter(is_new).copied().collect();
+        let copy = |name: &ArchiveObjectName| {
             let content = source.get(name)?;
-            if (name.after..name.upto).contains(&last.upto)
-                && records_above_lsn(name, &content, last.upto).is_err()
+            if (name.after_lsn..name.upto_lsn).contains(&last.upto_lsn)
+                && records_above_lsn(name, &content, last.upto_lsn).is_err()
             {
-                let lsn = PgLsn(last.upto);
+                let lsn = PgLsn(last.upto_lsn);
                 return Err(ArchiveError::Unsatisfiable(format!(
                     "the archive belongs to another branch, which lacks LSN {lsn}; recreate this standby"
                 )));
@@ -199,7 +204,7 @@ impl LogMirror {
             self.received_end.lock().add_object(name, &marks);
             received();
         }
-        match self.last_received_object().upto {
+        match self.last_received_object().upto_lsn {
             upto if upto < end => Err(ArchiveError::Unsatisfiable(format!(
                 "the archive lacks the log after LSN {}; recreate this standby",
                 PgLsn(upto)
@@ -212,7 +217,7 @@ impl LogMirror {
 
     fn primary_state(&self, owner: &OwnerObject) -> ArchivedPrimaryState {
         let (last, heartbeat) = (self.last_received_object(), owner.heartbeat);
-        let has_all = heartbeat.lsn <= last.upto.get();
+        let has_all = heartbeat.lsn <= last.upto_lsn.get();
         ArchivedPrimaryState {
             complete_up_to_time: if has_all { last.time.max(Time(heartbeat.time_us)) } else { last.time },
             is_stopped: has_all
@@ -223,22 +228,23 @@ impl LogMirror {
     }
 
     /// Returns the next log object to apply, and those of its records that have not been applied yet. Both are cut off
-    /// at [`LogMirror::replayable_end`].
+    /// at [`LogMirror::replayable_end_lsn`].
     ///
     /// # Errors
     /// When the object cannot be read.
     ///
     /// # Panics
     /// When the log has already been applied up to that LSN.
-    pub fn next_log_object(&self) -> Result<(ObjectName, Vec<u8>)> {
+    pub fn next_log_object(&self) -> Result<(ArchiveObjectName, Vec<u8>)> {
         let (lsn, mut waiting) = (self.origin.lsn(), self.unapplied_objects.lock());
-        while waiting.pop_front_if(|name| name.upto <= lsn).is_some() {}
+        while waiting.pop_front_if(|name| name.upto_lsn <= lsn).is_some() {}
         let name = *waiting.front().expect("the origin is behind");
         drop(waiting);
         let content = self.origin.store.get(&name)?;
-        let (upto, above) = (name.upto.min(self.replayable_end()), records_above_lsn(&name, &content, lsn)?);
+        let (upto, above) =
+            (name.upto_lsn.min(self.replayable_end_lsn()), records_above_lsn(&name, &content, lsn)?);
         let records: Vec<_> =
             above.iter().filter(|record| record.lsn() <= upto).map(RecordRef::bytes).collect();
-        Ok((ObjectName { upto, ..name }, records.concat()))
+        Ok((ArchiveObjectName { upto_lsn: upto, ..name }, records.concat()))
     }
 }

@@ -12,31 +12,31 @@ use crate::point_in_time::{PointInTime, Time};
 /// The type of an archived object.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ObjectKind {
-    /// The manifest of a base backup. In its name, `after` and `upto` are the LSNs between which the pages were read,
-    /// and `part` is the number of objects that they were read into.
+    /// The manifest of a base backup. In its name, `after` and `upto_lsn` are the LSNs between which the pages were
+    /// read, and `part` is the number of objects that they were read into.
     #[default]
     BaseBackup,
     /// Page images of a base backup. This object's name has the same `after`, `epoch` and `serial` fields as the
     /// backup's.
-    Images,
-    /// An object that stores the name of a restore point at `upto`.
+    PageImages,
+    /// An object that stores the name of a restore point at `upto_lsn`.
     RestorePoint,
-    /// An object with the log records in `(after, upto]`, as given in its name. No commit above `upto` was acknowledged
-    /// before the name's `time`.
+    /// An object with the log records in `(after, upto]`, as given in its name. No commit above `upto_lsn` was
+    /// acknowledged before the name's `time`.
     Log,
     /// An empty marker: the records in `(after, upto]` were discarded before they could be archived.
-    Gap,
-    /// The configuration files as they were at `upto`.
+    LogGapMarker,
+    /// The configuration files as they were at `upto_lsn`.
     ConfigFiles,
     /// The log records of one page range, in an origin (a point-in-time image of a volume). In the object's name,
-    /// `part` identifies the range, and `upto` is the LSN that the records reach.
+    /// `part` identifies the range, and `upto_lsn` is the LSN that the records reach.
     Changes,
     /// The index of an origin (a point-in-time image of a volume). It lists the objects of each page range, as of the
-    /// LSN `upto` in its name.
-    Index,
+    /// LSN `upto_lsn` in its name.
+    BaseImageIndex,
     /// An object that lists the end LSNs and times of the objects that were merged into the log object of the same
     /// name.
-    MergedTimes,
+    MergedObjectTimes,
     /// A retention hold: an empty object that shows that a clone still reads a base backup and the backup's head (the
     /// later log, sorted by page). The hold's name matches the backup's except for `time`.
     Hold,
@@ -45,7 +45,7 @@ pub enum ObjectKind {
     CloneLocation,
     /// A saved listing: the names and sizes of the log objects that start below the LSN `after` in the listing's own
     /// name.
-    Listing,
+    SavedListing,
 }
 
 impl ObjectKind {
@@ -56,28 +56,28 @@ impl ObjectKind {
 
 const FOLDER_BY_KIND: [(ObjectKind, &str); 12] = [
     (ObjectKind::BaseBackup, "bases"),
-    (ObjectKind::Images, "images"),
+    (ObjectKind::PageImages, "images"),
     (ObjectKind::RestorePoint, "points"),
     (ObjectKind::Log, "log"),
-    (ObjectKind::Gap, "gaps"),
+    (ObjectKind::LogGapMarker, "gaps"),
     (ObjectKind::ConfigFiles, "files"),
     (ObjectKind::Changes, "changes"),
-    (ObjectKind::Index, "index"),
-    (ObjectKind::MergedTimes, "times"),
+    (ObjectKind::BaseImageIndex, "index"),
+    (ObjectKind::MergedObjectTimes, "times"),
     (ObjectKind::Hold, "holds"),
     (ObjectKind::CloneLocation, "clones"),
-    (ObjectKind::Listing, "listings"),
+    (ObjectKind::SavedListing, "listings"),
 ];
 
 /// The name of an archived object. Within one kind, names sort in log order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ObjectName {
+pub struct ArchiveObjectName {
     /// The object's type, which determines the meaning of the other fields.
     pub kind: ObjectKind,
     /// The start LSN (exclusive).
-    pub after: Lsn,
+    pub after_lsn: Lsn,
     /// The end LSN (inclusive).
-    pub upto: Lsn,
+    pub upto_lsn: Lsn,
     /// The epoch of the writer that wrote the object.
     pub epoch: VolumeEpoch,
     /// Counts the writer's attempts to write objects, so that no name is used twice.
@@ -88,33 +88,33 @@ pub struct ObjectName {
     /// The object's timestamp.
     pub time: Time,
     /// For an incremental base backup and its images: the full backup that holds the unchanged pages.
-    pub parent: Option<FullBackupId>,
+    pub parent_backup: Option<FullBackupId>,
 }
 
 /// Identifies the image objects of a full base backup. The images are kept for as long as an incremental backup needs
 /// them, even after the full backup's manifest has been deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FullBackupId {
-    after: Lsn,
+    after_lsn: Lsn,
     epoch: VolumeEpoch,
     serial: u64,
     part_count: u64,
     time: Time,
 }
 
-impl ObjectName {
+impl ArchiveObjectName {
     /// Returns the object's end LSN and time.
     pub fn end_point(&self) -> PointInTime {
-        PointInTime { lsn: self.upto, time: self.time }
+        PointInTime { lsn: self.upto_lsn, time: self.time }
     }
 
     pub(crate) fn end_stamp(&self) -> ClockStamp {
-        ClockStamp { lsn: self.upto, time_us: self.time.0, epoch: self.epoch }
+        ClockStamp { lsn: self.upto_lsn, time_us: self.time.0, epoch: self.epoch }
     }
 
     /// Returns a key that sorts objects in the order in which their names were created, independent of the wall clock.
-    pub(crate) fn sequence_key(&self) -> (Lsn, VolumeEpoch, u64) {
-        (self.upto, self.epoch, self.serial)
+    pub(crate) fn creation_order_key(&self) -> (Lsn, VolumeEpoch, u64) {
+        (self.upto_lsn, self.epoch, self.serial)
     }
 
     /// Whether this is the last log object written before a clean cluster shutdown.
@@ -128,56 +128,59 @@ impl ObjectName {
     }
 
     /// Whether this is a merged log object that makes `other` obsolete.
-    pub(crate) fn replaces(&self, other: &Self) -> bool {
+    pub(crate) fn supersedes(&self, other: &Self) -> bool {
         self.merge_level() > other.merge_level()
-            && self.after <= other.after
-            && self.after < other.upto
-            && (other.upto, other.epoch, other.serial) <= (self.upto, self.epoch, self.serial)
+            && self.after_lsn <= other.after_lsn
+            && self.after_lsn < other.upto_lsn
+            && (other.upto_lsn, other.epoch, other.serial) <= (self.upto_lsn, self.epoch, self.serial)
     }
 
-    /// Returns the name of the [`ObjectKind::MergedTimes`] object that accompanies this merged log object.
+    /// Returns the name of the [`ObjectKind::MergedObjectTimes`] object that accompanies this merged log object.
     pub(crate) fn times_object_name(&self) -> Self {
-        Self { kind: ObjectKind::MergedTimes, ..*self }
+        Self { kind: ObjectKind::MergedObjectTimes, ..*self }
     }
 
     /// Whether this object holds page images of a base backup, as opposed to page images that were produced later by
     /// applying the log.
     pub(crate) fn is_base_backup_images(&self) -> bool {
-        self.kind == ObjectKind::Images && self.time == Time(0)
+        self.kind == ObjectKind::PageImages && self.time == Time(0)
     }
 
     /// Returns the name of the image object for one part of this base backup.
     pub(crate) fn image_object_name(&self, part: u64) -> Self {
-        Self { kind: ObjectKind::Images, upto: self.after, part, time: Time(0), ..*self }
+        Self { kind: ObjectKind::PageImages, upto_lsn: self.after_lsn, part, time: Time(0), ..*self }
     }
 
     /// Returns this base backup if it is full, or otherwise its parent. The parent's end LSN is not known here, and is
     /// set to its start LSN.
-    pub(crate) fn full_backup(&self) -> Self {
-        self.parent.map_or(*self, |FullBackupId { after, epoch, serial, part_count, time }| Self {
-            kind: ObjectKind::BaseBackup,
-            after,
-            upto: after,
-            epoch,
-            serial,
-            part: part_count,
-            time,
-            parent: None,
-        })
+    pub(crate) fn full_base_backup(&self) -> Self {
+        self.parent_backup.map_or(
+            *self,
+            |FullBackupId { after_lsn: after, epoch, serial, part_count, time }| Self {
+                kind: ObjectKind::BaseBackup,
+                after_lsn: after,
+                upto_lsn: after,
+                epoch,
+                serial,
+                part: part_count,
+                time,
+                parent_backup: None,
+            },
+        )
     }
 
     /// Returns this backup's ID if it is a full backup, and otherwise its parent's ID. The next incremental backup
     /// would be based on the backup with the returned ID.
     pub(crate) fn full_backup_id(&self) -> FullBackupId {
-        let Self { after, epoch, serial, part, time, .. } = self.full_backup();
-        FullBackupId { after, epoch, serial, part_count: part, time }
+        let Self { after_lsn: after, epoch, serial, part, time, .. } = self.full_base_backup();
+        FullBackupId { after_lsn: after, epoch, serial, part_count: part, time }
     }
 
     /// Returns the name of the parent backup's image object for a part (page range), if there is one.
     pub(crate) fn parent_image_object_name(&self, part: u64) -> Option<Self> {
-        self.parent
+        self.parent_backup
             .filter(|parent| part < parent.part_count)
-            .map(|_| self.full_backup().image_object_name(part))
+            .map(|_| self.full_base_backup().image_object_name(part))
     }
 
     /// Returns the names of all image objects that this base backup may have, ordered by page range. Pages in a later
@@ -195,16 +198,16 @@ impl ObjectName {
         let mut next = |radix| u64::from_str_radix(fields.next()?, radix).ok();
         let name = Self {
             kind: FOLDER_BY_KIND.iter().find(|(_, known)| *known == folder)?.0,
-            after: Lsn::new(next(16)?),
-            upto: Lsn::new(next(16)?),
+            after_lsn: Lsn::new(next(16)?),
+            upto_lsn: Lsn::new(next(16)?),
             epoch: VolumeEpoch::new(next(10)?),
             serial: next(10)?,
             part: next(10)?,
             time: Time(next(10)?.try_into().ok()?),
-            parent: next(16).and_then(|after| {
+            parent_backup: next(16).and_then(|after| {
                 let (epoch, serial, part_count) = (VolumeEpoch::new(next(10)?), next(10)?, next(10)?);
                 Some(FullBackupId {
-                    after: Lsn::new(after),
+                    after_lsn: Lsn::new(after),
                     epoch,
                     serial,
                     part_count,
@@ -212,28 +215,29 @@ impl ObjectName {
                 })
             }),
         };
-        (name.after <= name.upto && name.to_string() == path).then_some(name)
+        (name.after_lsn <= name.upto_lsn && name.to_string() == path).then_some(name)
     }
 }
 
-impl fmt::Display for ObjectName {
+impl fmt::Display for ArchiveObjectName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { kind, after, upto, epoch, serial, part, time, parent } = *self;
+        let Self { kind, after_lsn: after, upto_lsn: upto, epoch, serial, part, time, parent_backup: parent } =
+            *self;
         let (folder, after, upto) = (kind.folder(), after.get(), upto.get());
         write!(f, "{folder}/{after:016X}-{upto:016X}-{epoch}-{serial}-{part}-{}", time.0)?;
-        parent.map_or(Ok(()), |FullBackupId { after, epoch, serial, part_count, time }| {
+        parent.map_or(Ok(()), |FullBackupId { after_lsn: after, epoch, serial, part_count, time }| {
             write!(f, "-{:016X}-{epoch}-{serial}-{part_count}-{}", after.get(), time.0)
         })
     }
 }
 
-impl Serialize for ObjectName {
+impl Serialize for ArchiveObjectName {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(self)
     }
 }
 
-impl<'de> Deserialize<'de> for ObjectName {
+impl<'de> Deserialize<'de> for ArchiveObjectName {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         Self::parse(&String::deserialize(deserializer)?)
             .ok_or_else(|| de::Error::custom("not an object's name"))

@@ -18,20 +18,20 @@ use redoubt_client::{CloneOrigin, VolumeError};
 use redoubt_page::{Lsn, Page, PageId, apply, records};
 use serde::{Deserialize, Serialize};
 
-use crate::base_backup::{BaseBackupContents, Manifest, PART_PAGES, parse_page_images};
+use crate::base_backup::{BaseBackupContents, Manifest, PAGES_PER_BACKUP_PART, parse_page_images};
 use crate::error::{ArchiveError, Result, damaged_object_error};
-use crate::name::{ObjectKind, ObjectName};
+use crate::name::{ArchiveObjectName, ObjectKind};
 use crate::pages::ScratchPages;
 use crate::parallel::parallel_map;
 use crate::point_in_time::Time;
 use crate::replay::records_above_lsn;
 use crate::restore::{Archive, CommitTimeFn, ProgressCallback, RestorePlan};
 use crate::store::Store;
-use crate::times::{time_mark_timestamp, updated_last_commit_time};
+use crate::times::{timestamp_record_time, updated_last_commit_time};
 pub use cache::CachedOrigin;
 use published::PublishedOrigin;
-pub use source::HoldRef;
 use source::OriginSource;
+pub use source::RetentionHoldRef;
 
 /// How many bytes of log records an origin (a point-in-time image of a volume) buffers in memory before it saves them,
 /// grouped by page range.
@@ -50,24 +50,24 @@ pub struct Origin {
     state: Mutex<OriginState>,
 }
 
-/// The content of an [`ObjectKind::Index`] object: the list of objects that make up an origin (a point-in-time image of
-/// a volume).
+/// The content of an [`ObjectKind::BaseImageIndex`] object: the list of objects that make up an origin (a point-in-time
+/// image of a volume).
 #[derive(Clone, Serialize, Deserialize)]
 struct OriginIndex {
     manifest: Manifest,
     /// The base backup that the origin started from.
     #[serde(default)]
-    base: Option<ObjectName>,
+    base: Option<ArchiveObjectName>,
     last_commit_us: Option<i64>,
     /// The time of the last commit, or of the last time mark (a record that dates changes made without a commit).
     #[serde(default)]
     last_change_us: Option<i64>,
     /// The objects of each page range: those with its page images, if any, followed by those with its log records, in
     /// log order.
-    parts: BTreeMap<u64, Vec<ObjectName>>,
+    parts: BTreeMap<u64, Vec<ArchiveObjectName>>,
     /// The retention hold that keeps the archive's objects from expiring until this clone has fetched them all.
     #[serde(default)]
-    held: Option<HoldRef>,
+    held: Option<RetentionHoldRef>,
     /// Set instead of `held` if this point-in-time image is stored in the archive for several machines to read. `held`
     /// would not do: its retention hold is released once one machine has fetched all objects, although other machines
     /// may still need them.
@@ -77,7 +77,7 @@ struct OriginIndex {
 
 impl OriginIndex {
     /// Returns the index that describes a base backup with no log applied to it, and the backup's LSN.
-    fn from_base_backup(archive: &Store, base: ObjectName) -> Result<(OriginIndex, Lsn)> {
+    fn from_base_backup(archive: &Store, base: ArchiveObjectName) -> Result<(OriginIndex, Lsn)> {
         let (contents, mut parts) =
             (archive.get_json::<BaseBackupContents>(&base)?, BTreeMap::<_, Vec<_>>::new());
         contents
@@ -94,29 +94,29 @@ impl OriginIndex {
                 held: None,
                 published: None,
             },
-            base.after,
+            base.after_lsn,
         ))
     }
 
-    fn objects(&self) -> impl Iterator<Item = ObjectName> {
+    fn objects(&self) -> impl Iterator<Item = ArchiveObjectName> {
         self.parts.values().flatten().copied()
     }
 
     /// Returns the newest index in a store, and its LSN.
     fn read_newest(store: &Store) -> Result<(OriginIndex, Lsn)> {
-        let name = Self::newest_name(store)?;
-        Ok((store.get_json(&name)?, name.upto))
+        let name = Self::newest_index_object(store)?;
+        Ok((store.get_json(&name)?, name.upto_lsn))
     }
 
     /// Writes this index to `store` at the same LSN as the newest stored index, so that it replaces that index.
-    fn write_as_newest(&self, store: &Store) -> Result<ObjectName> {
-        let last = Self::newest_name(store)?;
-        let name = ObjectName { part: last.part + 1, ..last };
+    fn write_as_newest(&self, store: &Store) -> Result<ArchiveObjectName> {
+        let last = Self::newest_index_object(store)?;
+        let name = ArchiveObjectName { part: last.part + 1, ..last };
         store.put_json(&name, self).map(|_| name)
     }
 
-    fn newest_name(store: &Store) -> Result<ObjectName> {
-        let newest = store.list_from_lsn(ObjectKind::Index, Lsn::ZERO)?.names().last().copied();
+    fn newest_index_object(store: &Store) -> Result<ArchiveObjectName> {
+        let newest = store.list_from_lsn(ObjectKind::BaseImageIndex, Lsn::ZERO)?.names().last().copied();
         newest.ok_or_else(|| store.location.store_error("its index is missing"))
     }
 }
@@ -127,15 +127,15 @@ struct OriginState {
     /// For each part (page range), the log records that have not been saved in an object yet.
     unsaved_records: BTreeMap<u64, Vec<u8>>,
     /// The parts (page ranges) whose pages have been loaded into `pages`. Those pages are current as of `lsn`.
-    unpacked_parts: BTreeSet<u64>,
+    loaded_page_ranges: BTreeSet<u64>,
     pages: ScratchPages,
 }
 
 impl Origin {
     /// Creates an origin, a point-in-time image of the archived volume, in a new directory. The origin is independent
-    /// of the archive, unless the plan was made with [`RestorePlan::with_on_demand`]. An on-demand origin uses an older
-    /// base backup if the best one is missing an object. Call [`Origin::abandon`] before removing the directory, even
-    /// after an error.
+    /// of the archive, unless the plan was made with [`RestorePlan::with_on_demand_fetch`]. An on-demand origin uses an
+    /// older base backup if the best one is missing an object. Call [`Origin::abandon`] before removing the directory,
+    /// even after an error.
     ///
     /// # Errors
     /// When an object store fails, or the log is damaged. Images are checked when they are read.
@@ -148,7 +148,14 @@ impl Origin {
     ) -> Result<Self> {
         if plan.is_on_demand {
             let check = |origin: &Self| origin.read_page(PageId::new(0)).map(drop);
-            return Self::create_with_check(archive, plan.clone(), commit_time, directory, progress, check);
+            return Self::create_verified_with_fallback(
+                archive,
+                plan.clone(),
+                commit_time,
+                directory,
+                progress,
+                check,
+            );
         }
         Self::create_with_head_option(archive, plan, true, commit_time, directory, progress)
     }
@@ -162,7 +169,7 @@ impl Origin {
         progress: ProgressCallback<'_>,
     ) -> Result<Self> {
         let base = plan.best_base_backup();
-        let must_encrypt = redoubt_crypto::is_enabled() && !archive.store.is_encrypted(&base)?;
+        let must_encrypt = redoubt_crypto::is_encryption_enabled() && !archive.store.is_encrypted(&base)?;
         // Writers of format 3 do not respect retention holds.
         if plan.is_on_demand
             && !must_encrypt
@@ -232,7 +239,7 @@ impl Origin {
     ) -> Result<()> {
         let (base, lsn) = (plan.best_base_backup(), self.lsn());
         let mut log = archive.required_log_objects(plan, &base);
-        log.retain(|name| name.upto > lsn);
+        log.retain(|name| name.upto_lsn > lsn);
         for (done, content) in parallel_map(&log, |name| archive.store.get(name)).enumerate() {
             if self.apply_log(&log[done], &content?, commit_time, Some(plan))?.is_break() {
                 break;
@@ -256,7 +263,7 @@ impl Origin {
             .published
             .as_ref()
             .map(PublishedOrigin::open_source)
-            .or(index.held.as_ref().map(HoldRef::open_source));
+            .or(index.held.as_ref().map(RetentionHoldRef::open_source));
         Self::from_index(store, source.transpose()?, (index, lsn), directory)
     }
 
@@ -281,8 +288,8 @@ impl Origin {
     /// When an object that covers the page is damaged, or the temporary file fails.
     pub fn read_page(&self, id: PageId) -> Result<Page> {
         let mut state = self.state.lock();
-        self.unpack_part(&mut state, id.get() / PART_PAGES)?;
-        state.pages.cloned_page(id)
+        self.unpack_part(&mut state, id.get() / PAGES_PER_BACKUP_PART)?;
+        state.pages.page_copy(id)
     }
 
     /// Returns the number of parts (page ranges) in the origin.
@@ -301,7 +308,12 @@ impl Origin {
     ///
     /// # Errors
     /// When the records do not apply to their pages. The origin must then be reopened.
-    pub fn advance(&self, name: &ObjectName, content: &[u8], commit_time: CommitTimeFn) -> Result<()> {
+    pub fn apply_log_records(
+        &self,
+        name: &ArchiveObjectName,
+        content: &[u8],
+        commit_time: CommitTimeFn,
+    ) -> Result<()> {
         self.apply_log(name, content, commit_time, None).map(drop)
     }
 
@@ -325,7 +337,13 @@ impl Origin {
         Ok(Self {
             store,
             source,
-            state: Mutex::new(OriginState { index, lsn, unsaved_records, unpacked_parts, pages }),
+            state: Mutex::new(OriginState {
+                index,
+                lsn,
+                unsaved_records,
+                loaded_page_ranges: unpacked_parts,
+                pages,
+            }),
         })
     }
 
@@ -333,25 +351,25 @@ impl Origin {
     /// they were changing, so a page may already be newer than a record written during the backup.
     fn apply_log(
         &self,
-        name: &ObjectName,
+        name: &ArchiveObjectName,
         content: &[u8],
         commit_time: CommitTimeFn,
         plan: Option<&RestorePlan>,
     ) -> Result<ControlFlow<()>> {
         let (state, consistent) =
-            (&mut *self.state.lock(), plan.map_or(Lsn::ZERO, |plan| plan.best_base_backup().upto));
+            (&mut *self.state.lock(), plan.map_or(Lsn::ZERO, |plan| plan.best_base_backup().upto_lsn));
         let is_beyond = |cpl, committed| plan.is_some_and(|plan| plan.is_beyond_target(cpl, committed));
         for mtr in records_above_lsn(name, content, state.lsn)?
             .split_inclusive(|record| record.header().flags.is_cpl())
         {
             let (cpl, mut committed) = (mtr[mtr.len() - 1].lsn(), None);
-            let marked = time_mark_timestamp(mtr, commit_time).filter(|_| cpl > consistent);
+            let marked = timestamp_record_time(mtr, commit_time).filter(|_| cpl > consistent);
             for record in mtr.iter().filter(|_| cpl > consistent && marked.is_none()) {
                 if let Some((kind, time)) = commit_time(record)
                     && (is_beyond(cpl, Some(time))
                         || name.time.duration_since(time).as_secs() < MAX_COMMIT_AGE_S)
                 {
-                    self.unpack_part(state, record.page_id().get() / PART_PAGES)?;
+                    self.unpack_part(state, record.page_id().get() / PAGES_PER_BACKUP_PART)?;
                     committed = committed
                         .or((state.pages.page_mut(record.page_id())?.kind() == kind).then_some(time));
                 }
@@ -360,9 +378,9 @@ impl Origin {
                 return Ok(ControlFlow::Break(()));
             }
             for record in mtr {
-                let part = record.page_id().get() / PART_PAGES;
+                let part = record.page_id().get() / PAGES_PER_BACKUP_PART;
                 state.unsaved_records.entry(part).or_default().extend_from_slice(record.bytes());
-                if state.unpacked_parts.contains(&part) {
+                if state.loaded_page_ranges.contains(&part) {
                     apply(state.pages.page_mut(record.page_id())?, record)
                         .map_err(|error| damaged_object_error(name, error))?;
                 }
@@ -378,32 +396,43 @@ impl Origin {
 
     fn assemble_current_part(&self, state: &OriginState, part: u64) -> Result<Vec<Page>> {
         let objects = state.index.parts.get(&part).map_or(&[][..], Vec::as_slice);
-        self.assemble_part(part, objects, state.unsaved_records.get(&part).map_or(&[][..], Vec::as_slice))
+        self.build_pages_of_part(
+            part,
+            objects,
+            state.unsaved_records.get(&part).map_or(&[][..], Vec::as_slice),
+        )
     }
 
     fn unpack_part(&self, state: &mut OriginState, part: u64) -> Result<()> {
-        if !state.unpacked_parts.contains(&part) {
+        if !state.loaded_page_ranges.contains(&part) {
             self.assemble_current_part(state, part)?.iter().try_for_each(|page| state.pages.write(page))?;
-            state.unpacked_parts.insert(part);
+            state.loaded_page_ranges.insert(part);
         }
         Ok(())
     }
 
     /// Builds the pages of one part (page range) from its stored objects and the log records that have not been saved
     /// in an object yet. Returns the pages in their stored form, omitting those that were never written.
-    fn assemble_part(&self, part: u64, objects: &[ObjectName], unsaved: &[u8]) -> Result<Vec<Page>> {
+    fn build_pages_of_part(
+        &self,
+        part: u64,
+        objects: &[ArchiveObjectName],
+        unsaved: &[u8],
+    ) -> Result<Vec<Page>> {
         let mut pages = BTreeMap::new();
-        let change = |pages: &mut BTreeMap<PageId, Page>, name: &ObjectName, content: &[u8]| -> Result<()> {
-            for record in records(content) {
-                let record = record.map_err(|error| damaged_object_error(name, error))?;
-                let page = pages.entry(record.page_id()).or_insert_with_key(|id| Page::never_written(*id));
-                apply(page, &record).map_err(|error| damaged_object_error(name, error))?;
-            }
-            Ok(())
-        };
+        let change =
+            |pages: &mut BTreeMap<PageId, Page>, name: &ArchiveObjectName, content: &[u8]| -> Result<()> {
+                for record in records(content) {
+                    let record = record.map_err(|error| damaged_object_error(name, error))?;
+                    let page =
+                        pages.entry(record.page_id()).or_insert_with_key(|id| Page::never_written(*id));
+                    apply(page, &record).map_err(|error| damaged_object_error(name, error))?;
+                }
+                Ok(())
+            };
         for (name, content) in objects.iter().zip(self.read_objects(objects)?) {
             match name.kind {
-                ObjectKind::Images => pages.extend(
+                ObjectKind::PageImages => pages.extend(
                     parse_page_images(name, &content)?.into_iter().map(|page| (page.page_id(), page)),
                 ),
                 _ => change(&mut pages, name, &content)?,
@@ -411,7 +440,7 @@ impl Origin {
         }
         change(
             &mut pages,
-            &ObjectName { kind: ObjectKind::Changes, part, ..ObjectName::default() },
+            &ArchiveObjectName { kind: ObjectKind::Changes, part, ..ArchiveObjectName::default() },
             unsaved,
         )?;
         pages.iter_mut().for_each(|(id, page)| page.set_checksum(*id));

@@ -5,9 +5,9 @@ use redoubt_page::{Lsn, VolumeEpoch};
 use redoubt_protocol::{ArchiveWriter, ClusterLocation, FolderSwitchReason, OwnerRecord};
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::Catalog;
+use crate::catalog::ArchiveCatalog;
 use crate::error::Result;
-use crate::name::{ObjectKind, ObjectName};
+use crate::name::{ArchiveObjectName, ObjectKind};
 use crate::store::{ObjectVersion, Store};
 
 const OWNER_OBJECT_NAME: &str = "owner";
@@ -19,7 +19,7 @@ pub(crate) struct OwnerObject {
     pub(crate) heartbeat: Heartbeat,
     /// The name of the saved listing that is currently valid. A saved listing is an object that lists the older log
     /// objects. A writer that has been replaced cannot change this field.
-    pub(crate) saved_listing: Option<ObjectName>,
+    pub(crate) saved_listing: Option<ArchiveObjectName>,
     /// Whether the `owner` object was damaged. It is then treated as missing, so that it cannot block a restore, and
     /// the next writer replaces it.
     pub(crate) is_damaged: bool,
@@ -48,7 +48,7 @@ struct StoredOwner {
     fences: Vec<(u64, u64)>,
     departure: Option<StoredSwitchReason>,
     heartbeat: Heartbeat,
-    listing: Option<ObjectName>,
+    listing: Option<ArchiveObjectName>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -80,7 +80,7 @@ impl OwnerObject {
                 epoch: VolumeEpoch::new(epoch),
                 location: ClusterLocation { id, path_hash, device_id },
             }),
-            sealing_writer_id: stored.sealed_by,
+            takeover_writer_id: stored.sealed_by,
             fences: stored
                 .fences
                 .iter()
@@ -105,7 +105,7 @@ impl OwnerObject {
             owner: record.owner.map(|ArchiveWriter { writer_id, epoch, location }| {
                 (writer_id, epoch.get(), [location.id, location.path_hash, location.device_id])
             }),
-            sealed_by: record.sealing_writer_id,
+            sealed_by: record.takeover_writer_id,
             fences: record.fences.iter().map(|(epoch, end)| (epoch.get(), end.get())).collect(),
             departure: record.folder_switch_reason.map(StoredSwitchReason),
             heartbeat: self.heartbeat,
@@ -119,10 +119,14 @@ impl OwnerObject {
 
     /// Removes from a catalog, and returns, the log objects and gap markers that a former writer wrote after it was
     /// fenced off. That writer's other objects stay, because they refer only to log that it had confirmed as archived.
-    pub(crate) fn remove_fenced_objects(&self, catalog: &mut Catalog) -> Vec<ObjectName> {
-        let log = catalog.names_of_kind(ObjectKind::Log).chain(catalog.names_of_kind(ObjectKind::Gap));
+    pub(crate) fn remove_fenced_writer_objects(
+        &self,
+        catalog: &mut ArchiveCatalog,
+    ) -> Vec<ArchiveObjectName> {
+        let log =
+            catalog.names_of_kind(ObjectKind::Log).chain(catalog.names_of_kind(ObjectKind::LogGapMarker));
         let void: Vec<_> =
-            log.filter(|name| self.record.is_object_fenced(name.epoch, name.upto)).copied().collect();
+            log.filter(|name| self.record.is_object_fenced(name.epoch, name.upto_lsn)).copied().collect();
         void.iter().for_each(|name| catalog.remove(name));
         void
     }

@@ -1,20 +1,20 @@
-//! Acquires and keeps ownership of an archive folder, by performing the I/O for [`OwnershipCore`].
+//! Acquires and keeps ownership of an archive folder, by performing the I/O for [`FolderOwnershipCore`].
 
 pub(crate) mod listing;
 
 use redoubt_client::{LogFollower, MetadataError, MetadataStore, VolumeError};
 use redoubt_page::{RecordRef, VolumeEpoch, records};
 use redoubt_protocol::{
-    ArchiveClaim, ArchiveWriter, ClusterLocation, FolderListing, FolderSwitchReason, LogPrefixMatch,
-    OwnerRecord, OwnershipCore, OwnershipStep,
+    ArchiveClaim, ArchiveWriter, ClusterLocation, FolderListing, FolderOwnershipCore, FolderSwitchReason,
+    LogPrefixMatch, OwnerRecord, OwnershipStep,
 };
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::Catalog;
+use crate::catalog::ArchiveCatalog;
 use crate::error::{ArchiveError, Result};
 use crate::location::Location;
-use crate::merge::MergedObject;
-use crate::name::{ObjectKind, ObjectName};
+use crate::merge::MergedLogObject;
+use crate::name::{ArchiveObjectName, ObjectKind};
 use crate::owner::{OwnerObject, StoredSwitchReason};
 use crate::restore::CommitTimeFn;
 use crate::store::{Store, VOLUME_PREFIX};
@@ -22,12 +22,12 @@ use crate::store::{Store, VOLUME_PREFIX};
 pub(crate) const CLAIM_METADATA_KEY: &str = "archive";
 /// How many archived log objects are searched for a commit that also exists in the volume. Such a commit proves that
 /// the archive belongs to this volume's history.
-const LINEAGE_SEARCH_OBJECTS: usize = 64;
+const MAX_LINEAGE_SEARCH_OBJECTS: usize = 64;
 
 /// The metadata store's record of which archive folder the cluster uses. Archive format 3 wrote only the first two
 /// fields.
 #[derive(Serialize, Deserialize)]
-struct StoredClaim {
+struct StoredFolderClaim {
     folder: String,
     epoch: u64,
     home: Option<[u64; 3]>,
@@ -40,14 +40,14 @@ struct StoredClaim {
 pub(crate) struct OwnedFolder {
     pub(crate) name: String,
     pub(crate) store: Store,
-    pub(crate) catalog: Catalog,
+    pub(crate) catalog: ArchiveCatalog,
     /// Unused objects that have not been deleted yet.
-    pub(crate) garbage_objects: Vec<ObjectName>,
+    pub(crate) garbage_objects: Vec<ArchiveObjectName>,
     /// The object that was written last.
-    last_written_object: Option<ObjectName>,
+    last_written_object: Option<ArchiveObjectName>,
     /// The name of the object that lists the older log objects, if the next writer may rely on it.
-    saved_listing: Option<ObjectName>,
-    core: OwnershipCore,
+    saved_listing: Option<ArchiveObjectName>,
+    core: FolderOwnershipCore,
 }
 
 impl OwnedFolder {
@@ -59,13 +59,14 @@ impl OwnedFolder {
         commit_time: CommitTimeFn,
     ) -> Result<Self> {
         let mut core =
-            OwnershipCore::new(writer, getrandom::u64().map_err(|error| location.store_error(error))?);
+            FolderOwnershipCore::new(writer, getrandom::u64().map_err(|error| location.store_error(error))?);
         let place = |folder| location.join(&folder_name(folder));
         let (mut revision, mut owner) = (None, OwnerObject::default());
-        let (mut catalog, mut garbage_objects, mut saved_listing) = (Catalog::default(), Vec::new(), None);
+        let (mut catalog, mut garbage_objects, mut saved_listing) =
+            (ArchiveCatalog::default(), Vec::new(), None);
         loop {
             match core.next_step() {
-                OwnershipStep::ReadClaim => {
+                OwnershipStep::ReadArchiveClaim => {
                     let stored = follower.metadata().read(CLAIM_METADATA_KEY)?;
                     revision = stored.as_ref().map(|stored| stored.revision);
                     core.on_claim(stored.map(|stored| decode(&stored.value)).transpose()?);
@@ -81,7 +82,9 @@ impl OwnedFolder {
                     }
                     core.on_claim(Some(claim));
                 }
-                OwnershipStep::SearchFolders => core.on_folders(list_owner_records(location)?),
+                OwnershipStep::ReadAllFolderOwners => {
+                    core.on_archive_folders_listed(list_owner_records(location)?)
+                }
                 OwnershipStep::ReadOwnerRecord(folder) => {
                     owner = read_owner_object(place(folder))?;
                     core.on_owner_record(folder, owner.record.clone());
@@ -96,20 +99,25 @@ impl OwnedFolder {
                     let listed =
                         store.as_ref().map(|store| listing::load_catalog(store, owner.saved_listing));
                     (catalog, saved_listing) = listed.transpose()?.unwrap_or_default();
-                    garbage_objects = owner.remove_fenced_objects(&mut catalog);
-                    let prefix_match =
-                        match_log_prefix(store, &catalog, follower, must_compare_records, commit_time)?;
+                    garbage_objects = owner.remove_fenced_writer_objects(&mut catalog);
+                    let prefix_match = compare_archived_log_to_volume(
+                        store,
+                        &catalog,
+                        follower,
+                        must_compare_records,
+                        commit_time,
+                    )?;
                     core.on_listing(FolderListing {
                         newest_epoch: catalog.names().map(|name| name.epoch).max(),
                         end_lsn: catalog.end_lsn(),
-                        prefix_match,
-                        has_fenced_objects: !garbage_objects.is_empty(),
+                        log_prefix_match: prefix_match,
+                        has_objects_from_former_owners: !garbage_objects.is_empty(),
                     });
                 }
                 OwnershipStep::Acquired(folder) => {
                     // A saved listing that could not be read now must not be trusted later.
                     garbage_objects.extend(owner.saved_listing.filter(|_| saved_listing.is_none()));
-                    garbage_objects.extend(catalog.remove_merged());
+                    garbage_objects.extend(catalog.remove_superseded_log_objects());
                     let (store, last_written_object) = (
                         Store::open(place(folder))?.without_page_cache(),
                         catalog.names_of_kind(ObjectKind::Log).next_back().copied(),
@@ -131,7 +139,7 @@ impl OwnedFolder {
     }
 
     /// Adds an object to the folder. After success, every later owner of the folder will find the object.
-    pub(crate) fn put(&mut self, name: ObjectName, content: &[u8]) -> Result<()> {
+    pub(crate) fn put(&mut self, name: ArchiveObjectName, content: &[u8]) -> Result<()> {
         self.invalidate_listing(&[name])?;
         let bytes = self.store.put(&name, content)?;
         if self.confirm_ownership()?.record.folder_switch_reason == Some(FolderSwitchReason::ClusterMoved) {
@@ -144,31 +152,31 @@ impl OwnedFolder {
 
     /// Adds a merged log object. The objects that it replaces are only deleted later, so that a concurrent listing of
     /// the archive shows no hole in the log.
-    pub(crate) fn put_merged(&mut self, merged: &MergedObject) -> Result<()> {
+    pub(crate) fn put_merged(&mut self, merged: &MergedLogObject) -> Result<()> {
         let (newest, times) = (self.last_written_object, merged.name.times_object_name());
         // An interrupted merge may have left this object behind.
         self.garbage_objects.retain(|name| *name != times);
         let put = self
-            .put_json(times, &merged.source_end_points)
+            .put_json(times, &merged.source_end_lsns_and_times)
             .and_then(|()| self.put(merged.name, &merged.records));
         self.last_written_object = newest;
-        self.garbage_objects.extend(self.catalog.remove_merged());
+        self.garbage_objects.extend(self.catalog.remove_superseded_log_objects());
         put
     }
 
     /// Writes a damaged object again.
-    pub(crate) fn rewrite_damaged(&mut self, name: ObjectName, content: &[u8]) -> Result<()> {
+    pub(crate) fn rewrite_damaged_object(&mut self, name: ArchiveObjectName, content: &[u8]) -> Result<()> {
         let newest = self.last_written_object;
         let put = self.confirm_ownership().and_then(|_| self.put(name, content));
         self.last_written_object = newest;
         put
     }
 
-    pub(crate) fn put_json(&mut self, name: ObjectName, content: &impl Serialize) -> Result<()> {
+    pub(crate) fn put_json(&mut self, name: ArchiveObjectName, content: &impl Serialize) -> Result<()> {
         self.put(name, &serde_json::to_vec(content).expect("texts and numbers are JSON"))
     }
 
-    pub(crate) fn delete(&mut self, names: &[ObjectName]) -> Result<()> {
+    pub(crate) fn delete(&mut self, names: &[ArchiveObjectName]) -> Result<()> {
         if !names.is_empty() {
             self.confirm_ownership()?;
             self.invalidate_listing(names)?;
@@ -212,7 +220,7 @@ pub fn last_archiving_epoch(metadata: &dyn MetadataStore) -> Option<VolumeEpoch>
 ///
 /// # Errors
 /// When the store fails.
-pub fn has_object(folder: &Location, name: &ObjectName) -> Result<bool> {
+pub fn has_object(folder: &Location, name: &ArchiveObjectName) -> Result<bool> {
     Store::open_if_exists(folder.clone())?.map_or(Ok(false), |store| store.has_object(name))
 }
 
@@ -269,18 +277,18 @@ fn list_owner_records(location: &Location) -> Result<Vec<(u64, OwnerRecord)>> {
 }
 
 /// Determines whether a folder's archived log is a prefix of the volume's log. A missing or empty folder matches.
-fn match_log_prefix(
+fn compare_archived_log_to_volume(
     store: Option<Store>,
-    catalog: &Catalog,
+    catalog: &ArchiveCatalog,
     follower: &LogFollower,
     must_compare_records: bool,
     commit_time: CommitTimeFn,
 ) -> Result<LogPrefixMatch> {
     match store.filter(|_| catalog.names().next().is_some()) {
-        None => Ok(LogPrefixMatch::Proven),
+        None => Ok(LogPrefixMatch::MatchesVolume),
         Some(_) if !follower.is_durable(catalog.end_lsn()) => Ok(LogPrefixMatch::Diverged),
         Some(store) if must_compare_records => check_lineage(&store, catalog, follower, commit_time),
-        Some(_) => Ok(LogPrefixMatch::Plausible),
+        Some(_) => Ok(LogPrefixMatch::Unproven),
     }
 }
 
@@ -288,7 +296,7 @@ fn match_log_prefix(
 /// to the last commit. Comparing one commit is enough, because its timestamp cannot occur in any other history.
 fn check_lineage(
     store: &Store,
-    catalog: &Catalog,
+    catalog: &ArchiveCatalog,
     follower: &LogFollower,
     commit_time: CommitTimeFn,
 ) -> Result<LogPrefixMatch> {
@@ -298,17 +306,17 @@ fn check_lineage(
     for name in catalog
         .names_of_kind(ObjectKind::Log)
         .rev()
-        .filter(|name| name.after < name.upto)
-        .take(LINEAGE_SEARCH_OBJECTS)
+        .filter(|name| name.after_lsn < name.upto_lsn)
+        .take(MAX_LINEAGE_SEARCH_OBJECTS)
     {
         let content = match store.get(name) {
             Err(ArchiveError::Damaged { .. }) => break,
             content => content?,
         };
-        let (mut archived, mut last) = (records(&content).flatten(), name.after);
-        while last < name.upto {
-            let Some(stretch) = follower.read_records(last, name.upto)? else {
-                return Ok(LogPrefixMatch::Plausible);
+        let (mut archived, mut last) = (records(&content).flatten(), name.after_lsn);
+        while last < name.upto_lsn {
+            let Some(stretch) = follower.read_records(last, name.upto_lsn)? else {
+                return Ok(LogPrefixMatch::Unproven);
             };
             let mut own = records(&stretch.records).flatten();
             if !own.all(|own| archived.next().is_some_and(|other| is_same(&own, &other))) {
@@ -317,10 +325,10 @@ fn check_lineage(
             last = stretch.last_lsn;
         }
         if records(&content).flatten().any(|record| commit_time(&record).is_some()) {
-            return Ok(LogPrefixMatch::Proven);
+            return Ok(LogPrefixMatch::MatchesVolume);
         }
     }
-    Ok(LogPrefixMatch::Plausible)
+    Ok(LogPrefixMatch::Unproven)
 }
 
 fn folder_name(folder: u64) -> String {
@@ -332,11 +340,11 @@ fn folder_number(name: &str) -> Option<u64> {
 }
 
 fn encode(claim: &ArchiveClaim) -> Vec<u8> {
-    let stored = StoredClaim {
+    let stored = StoredFolderClaim {
         folder: folder_name(claim.folder_id),
         epoch: claim.epoch.get(),
         home: claim.location.map(|home| [home.id, home.path_hash, home.device_id]),
-        tokens: claim.writer_ids.clone(),
+        tokens: claim.recent_writer_ids.clone(),
         left: claim
             .unrecorded_folder_switch
             .map(|(folder, departure)| (folder, StoredSwitchReason(departure))),
@@ -346,12 +354,13 @@ fn encode(claim: &ArchiveClaim) -> Vec<u8> {
 
 fn decode(bytes: &[u8]) -> Result<ArchiveClaim> {
     let damaged = |reason: String| MetadataError::Damaged(format!("{CLAIM_METADATA_KEY}: {reason}"));
-    let stored: StoredClaim = serde_json::from_slice(bytes).map_err(|error| damaged(error.to_string()))?;
+    let stored: StoredFolderClaim =
+        serde_json::from_slice(bytes).map_err(|error| damaged(error.to_string()))?;
     Ok(ArchiveClaim {
         folder_id: folder_number(&stored.folder).ok_or_else(|| damaged(stored.folder))?,
         epoch: VolumeEpoch::new(stored.epoch),
         location: stored.home.map(|[id, path_hash, device_id]| ClusterLocation { id, path_hash, device_id }),
-        writer_ids: stored.tokens,
+        recent_writer_ids: stored.tokens,
         unrecorded_folder_switch: stored.left.map(|(folder, departure)| (folder, departure.0)),
     })
 }

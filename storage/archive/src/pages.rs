@@ -28,8 +28,11 @@ impl ScratchPages {
         self.dirty_pages.keys().map(|id| id.get() + 1).fold(self.file_page_count, u64::max)
     }
 
-    pub(crate) fn cloned_page(&self, id: PageId) -> Result<Page> {
-        self.dirty_pages.get(&id).cloned().map_or_else(|| read(&self.file, self.file_page_count, id), Ok)
+    pub(crate) fn page_copy(&self, id: PageId) -> Result<Page> {
+        self.dirty_pages
+            .get(&id)
+            .cloned()
+            .map_or_else(|| read_scratch_page(&self.file, self.file_page_count, id), Ok)
     }
 
     /// Returns a page for modification.
@@ -39,13 +42,13 @@ impl ScratchPages {
         }
         Ok(match self.dirty_pages.entry(id) {
             Entry::Occupied(entry) => entry.into_mut(),
-            Entry::Vacant(entry) => entry.insert(read(&self.file, self.file_page_count, id)?),
+            Entry::Vacant(entry) => entry.insert(read_scratch_page(&self.file, self.file_page_count, id)?),
         })
     }
 
     pub(crate) fn new(directory: &Path) -> Result<Self> {
         Ok(Self {
-            file: ScratchFile::new(tempfile::tempfile_in(directory).map_err(scratch_error)?, PAGE_BYTES),
+            file: ScratchFile::new(tempfile::tempfile_in(directory).map_err(scratch_file_error)?, PAGE_BYTES),
             file_page_count: 0,
             dirty_pages: FxHashMap::default(),
         })
@@ -53,7 +56,7 @@ impl ScratchPages {
 
     pub(crate) fn write(&mut self, sealed: &Page) -> Result<()> {
         let number = sealed.page_id().get();
-        self.file.write(number, sealed.bytes()).map_err(scratch_error)?;
+        self.file.write(number, sealed.bytes()).map_err(scratch_file_error)?;
         self.file_page_count = self.file_page_count.max(number + 1);
         Ok(())
     }
@@ -73,20 +76,20 @@ impl ScratchPages {
     }
 }
 
-fn read(file: &ScratchFile, end: u64, id: PageId) -> Result<Page> {
+fn read_scratch_page(file: &ScratchFile, end: u64, id: PageId) -> Result<Page> {
     let mut bytes = Box::new([0; PAGE_BYTES]);
     if id.get() < end {
-        file.read(id.get(), &mut *bytes).map_err(scratch_error)?;
+        file.read(id.get(), &mut *bytes).map_err(scratch_file_error)?;
     }
     if *bytes == [0; PAGE_BYTES] {
         return Ok(Page::never_written(id));
     }
     let mut page = Page::from_box(bytes);
-    page.verify_and_clear_checksum(id).map_err(scratch_error)?;
+    page.verify_and_clear_checksum(id).map_err(scratch_file_error)?;
     Ok(page)
 }
 
-fn scratch_error(error: impl Display) -> ArchiveError {
+fn scratch_file_error(error: impl Display) -> ArchiveError {
     ArchiveError::ScratchFile(error.to_string())
 }
 
@@ -105,7 +108,7 @@ mod tests {
         apply_op(page, &Op::Initialise { kind: PageKind::new(7), special: b"x" }).expect("it fits");
         let expected = [Page::never_written(hole), page.clone()];
         assert!(pages.write_dirty_pages().is_err());
-        assert!([hole, changed].map(|id| pages.cloned_page(id).expect("read")) == expected);
+        assert!([hole, changed].map(|id| pages.page_copy(id).expect("read")) == expected);
     }
 
     #[test]
@@ -119,7 +122,7 @@ mod tests {
         pages.write_dirty_pages().expect("written");
         assert!(
             pages.page_count() == 4
-                && [looked_at, hole, changed].map(|id| pages.cloned_page(id).expect("read")) == expected
+                && [looked_at, hole, changed].map(|id| pages.page_copy(id).expect("read")) == expected
         );
     }
 }

@@ -14,7 +14,7 @@ pub struct Time(pub i64);
 
 impl Time {
     /// The special timestamp of a log object that marks a clock jump.
-    pub(crate) const CLOCK_JUMP: Self = Self(ClockStamp::JUMP_MARKER_US);
+    pub(crate) const CLOCK_JUMP_MARKER: Self = Self(ClockStamp::JUMP_MARKER_US);
 
     /// Returns the current wall-clock time.
     pub fn now() -> Self {

@@ -7,12 +7,12 @@ use redoubt_page::{Lsn, Page, PageId, RecordRef, apply, records};
 
 use crate::base_backup::{BaseBackupContents, Manifest, parse_page_images};
 use crate::error::{Result, damaged_object_error};
-use crate::name::ObjectName;
+use crate::name::ArchiveObjectName;
 use crate::pages::ScratchPages;
 use crate::parallel::parallel_map;
 use crate::point_in_time::Time;
 use crate::restore::{Archive, CommitTimeFn, ProgressCallback, RestorePlan};
-use crate::times::{time_mark_timestamp, updated_last_commit_time};
+use crate::times::{timestamp_record_time, updated_last_commit_time};
 
 /// A volume's pages, restored to a point in time.
 pub struct RestoredVolume<'a> {
@@ -24,8 +24,8 @@ pub struct RestoredVolume<'a> {
     pub last_commit_time: Option<Time>,
     archive: &'a Archive,
     pub(crate) pages: ScratchPages,
-    base_backup: ObjectName,
-    image_objects: Vec<ObjectName>,
+    base_backup: ArchiveObjectName,
+    image_objects: Vec<ArchiveObjectName>,
 }
 
 impl<'a> RestoredVolume<'a> {
@@ -39,7 +39,7 @@ impl<'a> RestoredVolume<'a> {
 
     pub(crate) fn from_base_backup(
         archive: &'a Archive,
-        base_backup: ObjectName,
+        base_backup: ArchiveObjectName,
         scratch: &Path,
     ) -> Result<Self> {
         let (contents, pages) =
@@ -47,7 +47,7 @@ impl<'a> RestoredVolume<'a> {
         Ok(Self {
             image_objects: contents.image_objects(&base_backup),
             manifest: contents.manifest,
-            lsn: base_backup.after,
+            lsn: base_backup.after_lsn,
             last_commit_time: None,
             archive,
             pages,
@@ -66,7 +66,7 @@ impl<'a> RestoredVolume<'a> {
         let images = std::mem::take(&mut self.image_objects);
         let (mut done_bytes, total_bytes) =
             (0, images.iter().chain(&log).map(|name| catalog.object_bytes(name)).sum());
-        let mut count = |name: &ObjectName| {
+        let mut count = |name: &ArchiveObjectName| {
             done_bytes += catalog.object_bytes(name);
             progress(done_bytes, total_bytes);
         };
@@ -86,7 +86,7 @@ impl<'a> RestoredVolume<'a> {
     /// Applies whole mini-transactions, and returns `Break` at the plan's target.
     fn apply_log(
         &mut self,
-        name: &ObjectName,
+        name: &ArchiveObjectName,
         content: &[u8],
         plan: &RestorePlan,
         commit_time: CommitTimeFn,
@@ -97,8 +97,8 @@ impl<'a> RestoredVolume<'a> {
             let (cpl, mut committed) = (mtr[mtr.len() - 1].lsn(), None);
             // Up to the end of the base backup, a page may be newer than the record, so its kind cannot be used to
             // interpret the record.
-            let is_consistent = cpl > self.base_backup.upto;
-            let marked = time_mark_timestamp(mtr, commit_time).filter(|_| is_consistent);
+            let is_consistent = cpl > self.base_backup.upto_lsn;
+            let marked = timestamp_record_time(mtr, commit_time).filter(|_| is_consistent);
             for record in mtr {
                 if let Some((kind, time)) = commit_time(record).filter(|_| is_consistent && marked.is_none())
                 {
@@ -122,7 +122,7 @@ impl<'a> RestoredVolume<'a> {
 /// Returns the records above `last` in a log object. They must form an unbroken chain from `last` to the end LSN in the
 /// object's name.
 pub(crate) fn records_above_lsn<'a>(
-    name: &ObjectName,
+    name: &ArchiveObjectName,
     content: &'a [u8],
     mut last: Lsn,
 ) -> Result<Vec<RecordRef<'a>>> {
@@ -134,7 +134,7 @@ pub(crate) fn records_above_lsn<'a>(
             chain.push(record);
         }
     }
-    if last != name.upto || chain.last().is_some_and(|record| !record.header().flags.is_cpl()) {
+    if last != name.upto_lsn || chain.last().is_some_and(|record| !record.header().flags.is_cpl()) {
         return Err(damaged_object_error(name, format!("the log ends unexpectedly after record {last}")));
     }
     Ok(chain)

@@ -6,10 +6,10 @@ use std::path::Path;
 use redoubt_page::{Lsn, PageKind, RecordRef, VolumeEpoch};
 
 use crate::ArchivedConfigFiles;
-use crate::catalog::Catalog;
+use crate::catalog::ArchiveCatalog;
 use crate::error::{ArchiveError, Result, damaged_object_error};
 use crate::location::Location;
-use crate::name::{ObjectKind, ObjectName};
+use crate::name::{ArchiveObjectName, ObjectKind};
 use crate::owner::OwnerObject;
 use crate::ownership::listing;
 use crate::point_in_time::{PgLsn, Time};
@@ -54,24 +54,24 @@ impl fmt::Display for RestoreTarget {
 #[derive(Clone, Debug)]
 pub struct RestorePlan {
     /// The base backups from which the target can be reached, with the best one last.
-    pub(crate) base_backups: Vec<ObjectName>,
+    pub(crate) base_backups: Vec<ArchiveObjectName>,
     /// No record above this LSN is applied.
     pub(crate) max_lsn: Lsn,
     /// For a restore to a time: replay stops at the first commit, or other timestamped change, that is above this LSN
     /// and later than this time.
-    time_limit: Option<(Lsn, Time)>,
+    stop_after_lsn_and_time: Option<(Lsn, Time)>,
     /// The object that holds the configuration files.
-    pub(crate) config_files_object: Option<ObjectName>,
+    pub(crate) config_files_object: Option<ArchiveObjectName>,
     pub(crate) is_on_demand: bool,
 }
 
 impl RestorePlan {
     /// Returns a plan that restores only the pages, without configuration files.
-    pub(crate) fn from_base_backup(base: ObjectName, max_lsn: Lsn) -> Self {
+    pub(crate) fn from_base_backup(base: ArchiveObjectName, max_lsn: Lsn) -> Self {
         Self {
             base_backups: vec![base],
             max_lsn,
-            time_limit: None,
+            stop_after_lsn_and_time: None,
             config_files_object: None,
             is_on_demand: false,
         }
@@ -80,24 +80,25 @@ impl RestorePlan {
     /// Whether a mini-transaction that ends at the LSN `cpl` is beyond the restore target. `time` is the
     /// mini-transaction's timestamp, if it has one.
     pub(crate) fn is_beyond_target(&self, cpl: Lsn, time: Option<Time>) -> bool {
-        cpl > self.max_lsn || self.time_limit.is_some_and(|(from, until)| cpl > from && time > Some(until))
+        cpl > self.max_lsn
+            || self.stop_after_lsn_and_time.is_some_and(|(from, until)| cpl > from && time > Some(until))
     }
 
     /// Returns the base backup that the restore tries first.
-    pub(crate) fn best_base_backup(&self) -> ObjectName {
+    pub(crate) fn best_base_backup(&self) -> ArchiveObjectName {
         self.base_backups[self.base_backups.len() - 1]
     }
 
     /// Sets whether a clone reads its objects from the archive on demand, until
     /// [`crate::Origin::fetch_remaining_objects`] copies them.
-    pub fn with_on_demand(self, is_on_demand: bool) -> Self {
+    pub fn with_on_demand_fetch(self, is_on_demand: bool) -> Self {
         Self { is_on_demand, ..self }
     }
 }
 
 /// How the catalog (the list of archived objects) is built when an archive is opened for reading.
 #[derive(Clone, Copy, Debug)]
-pub enum CatalogSource {
+pub enum ArchiveListingSource {
     /// List all objects in the store.
     FullListing,
     /// Take the names of older objects from the base backups' manifests and from a list saved in the archive. Ask the
@@ -109,7 +110,7 @@ pub enum CatalogSource {
 pub struct Archive {
     pub(crate) store: Store,
     /// The archive's objects at the time it was opened.
-    pub catalog: Catalog,
+    pub catalog: ArchiveCatalog,
     pub(crate) owner: OwnerObject,
 }
 
@@ -118,30 +119,33 @@ impl Archive {
     ///
     /// # Errors
     /// When the store fails, or the location contains several volumes.
-    pub fn open(location: &Location, source: CatalogSource) -> Result<Self> {
-        Self::from_store(Store::open(location.clone())?.into_single_volume()?, source)
+    pub fn open(location: &Location, source: ArchiveListingSource) -> Result<Self> {
+        Self::from_store(Store::open(location.clone())?.into_only_volume_store()?, source)
     }
 
-    pub(crate) fn from_store(store: Store, source: CatalogSource) -> Result<Self> {
+    pub(crate) fn from_store(store: Store, source: ArchiveListingSource) -> Result<Self> {
         // Read the heartbeat before listing, so that the listing must reach at least as far.
         let OwnerObject { saved_listing, heartbeat, .. } = OwnerObject::read(&store)?;
         let mut catalog = match source {
-            CatalogSource::FullListing => store.list()?,
-            CatalogSource::SavedListing => listing::load_catalog(&store, saved_listing)?.0,
+            ArchiveListingSource::FullListing => store.list()?,
+            ArchiveListingSource::SavedListing => listing::load_catalog(&store, saved_listing)?.0,
         };
         // A listing may miss a concurrently written object and still show a later one.
         if !catalog.missing_lsn_ranges().is_empty() {
             let (end, again) = (catalog.end_lsn(), store.list()?);
-            catalog = Catalog::default();
+            catalog = ArchiveCatalog::default();
             catalog.extend(
-                again.names().filter(|name| name.upto <= end).map(|name| (*name, again.object_bytes(name))),
+                again
+                    .names()
+                    .filter(|name| name.upto_lsn <= end)
+                    .map(|name| (*name, again.object_bytes(name))),
             );
         }
         // Read the owner again after listing, so that it has the fences of every writer that appears in the listing.
         let mut owner = OwnerObject::read(&store)?;
         owner.heartbeat = heartbeat;
-        owner.remove_fenced_objects(&mut catalog);
-        catalog.remove_merged();
+        owner.remove_fenced_writer_objects(&mut catalog);
+        catalog.remove_superseded_log_objects();
         Ok(Self { store, catalog, owner })
     }
 
@@ -175,7 +179,7 @@ impl Archive {
     ///
     /// # Errors
     /// When its object cannot be read.
-    pub fn restore_point_name(&self, point: &ObjectName) -> Result<String> {
+    pub fn restore_point_name(&self, point: &ArchiveObjectName) -> Result<String> {
         String::from_utf8(self.store.get(point)?).map_err(|error| damaged_object_error(point, error))
     }
 
@@ -188,17 +192,17 @@ impl Archive {
             RestoreTarget::Latest => (self.catalog.end_lsn(), None, None),
             RestoreTarget::Lsn(lsn) => (*lsn, None, None),
             RestoreTarget::RestorePoint(name) => {
-                self.find_restore_point(name).map(|point| (point.upto, Some(point), None))?
+                self.find_restore_point(name).map(|point| (point.upto_lsn, Some(point), None))?
             }
             RestoreTarget::Time(time) => self
                 .find_log_range_at_time(*time)
                 .map(|at| (at.upper_bound, None, Some((at.lower_bound, *time))))?,
         };
-        let leads_there = |base: &&ObjectName| {
+        let leads_there = |base: &&ArchiveObjectName| {
             let window = self.catalog.restore_window_of_backup(base);
             window.is_some_and(|window| (window.earliest.lsn..=window.latest.lsn).contains(&max_lsn))
                 && timed.is_none_or(|(from, until)| {
-                    base.upto <= from.lsn || (Time(from.time_us)..=until).contains(&base.time)
+                    base.upto_lsn <= from.lsn || (Time(from.time_us)..=until).contains(&base.time)
                 })
         };
         let base_backups: Vec<_> =
@@ -206,11 +210,11 @@ impl Archive {
         if base_backups.is_empty() {
             return Err(self.out_of_range_error(target));
         }
-        let was_there = |files: &&ObjectName| {
-            files.upto <= max_lsn
-                && point.is_none_or(|point| files.sequence_key() < point.sequence_key())
+        let was_there = |files: &&ArchiveObjectName| {
+            files.upto_lsn <= max_lsn
+                && point.is_none_or(|point| files.creation_order_key() < point.creation_order_key())
                 && timed.is_none_or(|(from, until)| {
-                    (files.upto, files.epoch) < (from.lsn, from.epoch) || files.time <= until
+                    (files.upto_lsn, files.epoch) < (from.lsn, from.epoch) || files.time <= until
                 })
         };
         let all = || self.catalog.names_of_kind(ObjectKind::ConfigFiles);
@@ -218,7 +222,7 @@ impl Archive {
         Ok(RestorePlan {
             base_backups,
             max_lsn,
-            time_limit: timed.map(|(from, until)| (from.lsn, until)),
+            stop_after_lsn_and_time: timed.map(|(from, until)| (from.lsn, until)),
             config_files_object,
             is_on_demand: false,
         })
@@ -263,12 +267,17 @@ impl Archive {
     }
 
     /// Returns the log objects needed to get from a base backup to a plan's target.
-    pub(crate) fn required_log_objects(&self, plan: &RestorePlan, base: &ObjectName) -> Vec<ObjectName> {
-        let is_needed = |log: &&ObjectName| log.after.max(base.after) < log.upto.min(plan.max_lsn);
-        self.catalog.contiguous_log_objects(base.after).filter(is_needed).copied().collect()
+    pub(crate) fn required_log_objects(
+        &self,
+        plan: &RestorePlan,
+        base: &ArchiveObjectName,
+    ) -> Vec<ArchiveObjectName> {
+        let is_needed =
+            |log: &&ArchiveObjectName| log.after_lsn.max(base.after_lsn) < log.upto_lsn.min(plan.max_lsn);
+        self.catalog.contiguous_log_objects(base.after_lsn).filter(is_needed).copied().collect()
     }
 
-    fn find_restore_point(&self, point_name: &str) -> Result<&ObjectName> {
+    fn find_restore_point(&self, point_name: &str) -> Result<&ArchiveObjectName> {
         for point in self.catalog.names_of_kind(ObjectKind::RestorePoint).rev() {
             if self.restore_point_name(point)? == point_name {
                 return Ok(point);

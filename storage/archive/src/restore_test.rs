@@ -13,7 +13,7 @@ use redoubt_client::Volume;
 use redoubt_page::{Lsn, Page, PageId, apply};
 
 use crate::archiver::{ArchiveRequest, Archiver};
-use crate::base_backup::{PAGES_PER_READ, PART_PAGES, page_ids_of_part};
+use crate::base_backup::{PAGES_PER_BACKUP_PART, PAGES_PER_READ, page_ids_of_part};
 use crate::error::{ArchiveError, Result, damaged_object_error};
 use crate::location::Location;
 use crate::name::ObjectKind;
@@ -22,10 +22,10 @@ use crate::pages::ScratchPages;
 use crate::point_in_time::{PgLsn, PointInTime, Time};
 use crate::replay::records_above_lsn;
 use crate::restore::{
-    Archive, CatalogSource, MISSING_CONFIG_FILES_MESSAGE, ProgressCallback, RestorePlan, RestoreTarget,
+    Archive, ArchiveListingSource, MISSING_CONFIG_FILES_MESSAGE, ProgressCallback, RestorePlan, RestoreTarget,
 };
 use crate::store::{Store, check_free_space};
-use crate::verify::describe_hole;
+use crate::verify::describe_log_gap;
 
 /// The inputs of a restore test.
 pub struct RestoreTest<'a> {
@@ -39,7 +39,7 @@ pub struct RestoreTest<'a> {
     /// test.
     pub scratch_directory: &'a Path,
     /// A function that returns the number of pages that a volume has used, given the volume's page 0.
-    pub pages_in_use: fn(&Page) -> u64,
+    pub count_used_pages: fn(&Page) -> u64,
 }
 
 /// The result of a successful restore test.
@@ -67,19 +67,20 @@ impl RestoreTest<'_> {
     /// `Damaged` or `Inconsistent` when the archive is faulty. Any other error means that the test was inconclusive.
     pub fn run(&self, lsn: Lsn, progress: ProgressCallback<'_>) -> Result<RestoreTestReport> {
         let (time, store) = (Time::now(), Store::open_with_current_key(self.folder.clone())?);
-        let archive = Archive::from_store(store, CatalogSource::FullListing)?;
+        let archive = Archive::from_store(store, ArchiveListingSource::FullListing)?;
         let plan =
             archive.plan(&RestoreTarget::Lsn(lsn)).map_err(|error| archive.unrestorable_error(&error))?;
         match self.compare_with_volume(&archive, &plan, progress) {
             Err(ArchiveError::Damaged { .. } | ArchiveError::Inconsistent(_))
-                if archive.has_expired(&plan)? =>
+                if archive.has_restore_plan_expired(&plan)? =>
             {
                 Err(ArchiveError::Unsatisfiable(
                     "its base backup has expired meanwhile; raise the archive's limits".into(),
                 ))
             }
             pages => {
-                let warnings = archive.catalog.missing_lsn_ranges().into_iter().map(describe_hole).collect();
+                let warnings =
+                    archive.catalog.missing_lsn_ranges().into_iter().map(describe_log_gap).collect();
                 Ok(RestoreTestReport {
                     verified_point: PointInTime { lsn, time },
                     compared_page_count: pages?,
@@ -101,12 +102,12 @@ impl RestoreTest<'_> {
         let past =
             Origin::create_temporary(archive, plan, false, |_| None, self.scratch_directory, progress)?;
         let (follower, page_count) =
-            (self.volume.follow_log(0, || ()), (self.pages_in_use)(&past.read_page(PageId::new(0))?));
+            (self.volume.follow_log(0, || ()), (self.count_used_pages)(&past.read_page(PageId::new(0))?));
         let mut changed = PagesChangedSinceTarget {
             archived_pages: ScratchPages::new(self.scratch_directory)?,
             expected_versions: BTreeMap::new(),
         };
-        let parts = past.part_count().max(page_count.div_ceil(PART_PAGES));
+        let parts = past.part_count().max(page_count.div_ceil(PAGES_PER_BACKUP_PART));
         for part in 0..parts {
             check_free_space(self.scratch_directory)
                 .map_err(|error| ArchiveError::ScratchFile(error.to_string()))?;
@@ -130,7 +131,7 @@ impl RestoreTest<'_> {
         if !changed.expected_versions.is_empty() {
             self.archiver.submit_and_wait(ArchiveRequest::Flush)?;
             changed.compare(
-                &Archive::from_store(archive.store.clone(), CatalogSource::FullListing)?,
+                &Archive::from_store(archive.store.clone(), ArchiveListingSource::FullListing)?,
                 plan.max_lsn,
             )?;
         }
@@ -143,7 +144,7 @@ impl PagesChangedSinceTarget {
     /// reaches the version that was read from the volume. Then compares the two versions.
     fn compare(mut self, archive: &Archive, mut last: Lsn) -> Result<()> {
         for name in archive.catalog.contiguous_log_objects(last) {
-            if name.upto == last || self.expected_versions.is_empty() {
+            if name.upto_lsn == last || self.expected_versions.is_empty() {
                 continue;
             }
             for record in records_above_lsn(name, &archive.store.get(name)?, last)? {
@@ -159,7 +160,7 @@ impl PagesChangedSinceTarget {
                     self.expected_versions.remove(&id);
                 }
             }
-            last = name.upto;
+            last = name.upto_lsn;
         }
         self.expected_versions
             .first_key_value()
@@ -170,11 +171,11 @@ impl PagesChangedSinceTarget {
 impl Archive {
     fn unrestorable_error(&self, error: &ArchiveError) -> ArchiveError {
         ArchiveError::Inconsistent(
-            self.catalog.missing_lsn_ranges().pop().map_or_else(|| error.to_string(), describe_hole),
+            self.catalog.missing_lsn_ranges().pop().map_or_else(|| error.to_string(), describe_log_gap),
         )
     }
 
-    fn has_expired(&self, plan: &RestorePlan) -> Result<bool> {
+    fn has_restore_plan_expired(&self, plan: &RestorePlan) -> Result<bool> {
         Ok(self
             .store
             .list_kinds(&[ObjectKind::BaseBackup])?

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use redoubt_protocol::ClockStamp;
 
-use crate::catalog::Catalog;
-use crate::name::{FullBackupId, ObjectKind, ObjectName};
+use crate::catalog::ArchiveCatalog;
+use crate::name::{ArchiveObjectName, FullBackupId, ObjectKind};
 use crate::point_in_time::Time;
 
 /// A full base backup is taken when the changes since the last full backup reach that backup's size divided by this
 /// value.
-const MAX_CHANGES_DIVISOR: u64 = 4;
+const FULL_BACKUP_CHANGES_DIVISOR: u64 = 4;
 /// A full base backup is taken at least once per this many retention periods, so that deleted rows eventually leave the
 /// archive.
 const RETENTION_PERIODS_PER_FULL_BACKUP: u32 = 7;
@@ -35,7 +35,7 @@ impl ArchiveLimits {
     /// Whether the log since the last base backup is large or old enough for a new backup. The size threshold is never
     /// below the size of the last full backup. Otherwise, with a small archive size limit, backups would copy pages
     /// faster than the pages change.
-    pub(crate) fn is_base_backup_due(&self, catalog: &Catalog, now: ClockStamp) -> bool {
+    pub(crate) fn is_base_backup_due(&self, catalog: &ArchiveCatalog, now: ClockStamp) -> bool {
         let Some(base) = catalog.names_of_kind(ObjectKind::BaseBackup).next_back() else { return true };
         let log_bytes = log_bytes_since(catalog, base);
         // An extra backup is harmless, so either measure of age may trigger one.
@@ -43,26 +43,37 @@ impl ArchiveLimits {
             .base_backup_age(base, now, self.retention)
             .max(Time(now.time_us).duration_since(base.time))
             >= self.retention / 2;
-        log_bytes >= catalog.base_backup_bytes(&base.full_backup()).max(self.max_size_bytes / 6)
+        log_bytes >= catalog.base_backup_bytes(&base.full_base_backup()).max(self.max_size_bytes / 6)
             || (is_old && log_bytes > 0)
     }
 
     /// Returns the full backup on which to base a new incremental backup, or `None` if the new backup should be full.
     /// `parts` is the volume's number of page ranges.
-    pub(crate) fn choose_parent(&self, catalog: &Catalog, parts: u64, now: Time) -> Option<FullBackupId> {
+    pub(crate) fn choose_parent_backup(
+        &self,
+        catalog: &ArchiveCatalog,
+        parts: u64,
+        now: Time,
+    ) -> Option<FullBackupId> {
         let base = catalog.names_of_kind(ObjectKind::BaseBackup).next_back()?;
-        let changed_bytes =
-            base.parent.map_or(0, |_| catalog.base_backup_bytes(base)) + log_bytes_since(catalog, base);
-        let is_near = changed_bytes < catalog.base_backup_bytes(&base.full_backup()) / MAX_CHANGES_DIVISOR
-            && parts <= base.full_backup().part + base.full_backup().part / MAX_CHANGES_DIVISOR;
-        let apart = Duration::from_micros(now.0.abs_diff(base.full_backup().time.0));
+        let changed_bytes = base.parent_backup.map_or(0, |_| catalog.base_backup_bytes(base))
+            + log_bytes_since(catalog, base);
+        let is_near = changed_bytes
+            < catalog.base_backup_bytes(&base.full_base_backup()) / FULL_BACKUP_CHANGES_DIVISOR
+            && parts
+                <= base.full_base_backup().part + base.full_base_backup().part / FULL_BACKUP_CHANGES_DIVISOR;
+        let apart = Duration::from_micros(now.0.abs_diff(base.full_base_backup().time.0));
         (is_near && apart < self.retention * RETENTION_PERIODS_PER_FULL_BACKUP).then(|| base.full_backup_id())
     }
 
     /// Returns the objects that may be deleted next: the manifest of the oldest base backup, followed by the log that
     /// only this backup needs. The size limit never deletes the last two backups. Otherwise the restore window would
     /// shrink to nothing after each backup.
-    pub(crate) fn expired_objects(&self, catalog: &Catalog, now: ClockStamp) -> Vec<ObjectName> {
+    pub(crate) fn expired_objects(
+        &self,
+        catalog: &ArchiveCatalog,
+        now: ClockStamp,
+    ) -> Vec<ArchiveObjectName> {
         let bases: Vec<_> = catalog.names_of_kind(ObjectKind::BaseBackup).collect();
         let [oldest, next, newer @ ..] = bases.as_slice() else { return Vec::new() };
         let is_too_large = catalog.total_bytes() > self.max_size_bytes && !newer.is_empty();
@@ -71,23 +82,23 @@ impl ArchiveLimits {
         }
         let files = catalog
             .names_of_kind(ObjectKind::ConfigFiles)
-            .rfind(|files| files.sequence_key() < next.image_object_name(0).sequence_key());
-        let goes = |name: &&ObjectName| match name.kind {
+            .rfind(|files| files.creation_order_key() < next.image_object_name(0).creation_order_key());
+        let goes = |name: &&ArchiveObjectName| match name.kind {
             ObjectKind::BaseBackup => name == oldest,
-            ObjectKind::RestorePoint => name.upto < next.upto,
+            ObjectKind::RestorePoint => name.upto_lsn < next.upto_lsn,
             // The configuration files are archived again after a key rotation. On an idle volume, only they show which
             // objects still use the old key.
-            ObjectKind::Log | ObjectKind::MergedTimes | ObjectKind::Gap => {
-                name.upto < next.after
-                    || files.is_some_and(|files| name.sequence_key() < files.sequence_key())
+            ObjectKind::Log | ObjectKind::MergedObjectTimes | ObjectKind::LogGapMarker => {
+                name.upto_lsn < next.after_lsn
+                    || files.is_some_and(|files| name.creation_order_key() < files.creation_order_key())
             }
             ObjectKind::ConfigFiles => files.is_some_and(|files| *name < files),
-            ObjectKind::Images
+            ObjectKind::PageImages
             | ObjectKind::Changes
-            | ObjectKind::Index
+            | ObjectKind::BaseImageIndex
             | ObjectKind::Hold
             | ObjectKind::CloneLocation
-            | ObjectKind::Listing => false,
+            | ObjectKind::SavedListing => false,
         };
         catalog.names().filter(goes).copied().collect()
     }
@@ -95,21 +106,25 @@ impl ArchiveLimits {
 
 /// Returns the page image objects that nothing needs any more. An image is needed if it belongs to a finished base
 /// backup, or to one of `others`: the running backup and the clones' retention holds.
-pub(crate) fn orphaned_images(catalog: &Catalog, others: &[ObjectName]) -> Vec<ObjectName> {
+pub(crate) fn orphaned_image_objects(
+    catalog: &ArchiveCatalog,
+    others: &[ArchiveObjectName],
+) -> Vec<ArchiveObjectName> {
     let bases = catalog.names_of_kind(ObjectKind::BaseBackup).chain(others);
-    let needed: Vec<_> =
-        bases.flat_map(|base| [base.image_object_name(0), base.full_backup().image_object_name(0)]).collect();
+    let needed: Vec<_> = bases
+        .flat_map(|base| [base.image_object_name(0), base.full_base_backup().image_object_name(0)])
+        .collect();
     catalog
-        .names_of_kind(ObjectKind::Images)
+        .names_of_kind(ObjectKind::PageImages)
         .filter(|images| !needed.contains(&images.image_object_name(0)))
         .copied()
         .collect()
 }
 
-fn log_bytes_since(catalog: &Catalog, base: &ObjectName) -> u64 {
+fn log_bytes_since(catalog: &ArchiveCatalog, base: &ArchiveObjectName) -> u64 {
     catalog
         .names_of_kind(ObjectKind::Log)
-        .filter(|log| log.upto > base.upto)
+        .filter(|log| log.upto_lsn > base.upto_lsn)
         .map(|log| catalog.object_bytes(log))
         .sum()
 }

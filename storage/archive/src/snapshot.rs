@@ -7,7 +7,7 @@ use crate::base_backup::BaseBackupContents;
 use crate::error::{ArchiveError, Result};
 use crate::holds;
 use crate::location::Location;
-use crate::name::{ObjectKind, ObjectName};
+use crate::name::{ArchiveObjectName, ObjectKind};
 use crate::parallel::parallel_map;
 use crate::point_in_time::Time;
 use crate::restore::{Archive, RestoreTarget};
@@ -30,18 +30,24 @@ impl Archive {
         let base = plan.best_base_backup();
         let mut names = self.store.get_json::<BaseBackupContents>(&base)?.image_objects(&base);
         names.extend(plan.config_files_object);
-        let is_needed = |log: &&ObjectName| log.upto <= lsn || log.merge_level() > 0 && log.after < lsn;
-        let log = self.catalog.contiguous_log_objects(base.after).filter(is_needed);
+        let is_needed =
+            |log: &&ArchiveObjectName| log.upto_lsn <= lsn || log.merge_level() > 0 && log.after_lsn < lsn;
+        let log = self.catalog.contiguous_log_objects(base.after_lsn).filter(is_needed);
         // If a merged object extends past the snapshot's LSN, keep only its records up to that LSN.
         let log: Vec<_> = log
             .map(|log| {
-                if log.upto > lsn { ObjectName { upto: lsn, part: 0, time: base.time, ..*log } } else { *log }
+                if log.upto_lsn > lsn {
+                    ArchiveObjectName { upto_lsn: lsn, part: 0, time: base.time, ..*log }
+                } else {
+                    *log
+                }
             })
             .collect();
         // This restore point marks the end, so that a loss of the last records can be detected.
-        let last = log.iter().rfind(|log| log.time != Time::CLOCK_JUMP).unwrap_or(&base);
-        let end = ObjectName { kind: ObjectKind::RestorePoint, after: lsn, upto: lsn, ..*last };
-        let replayed: Vec<_> = log.iter().filter(|log| log.upto > base.after).copied().collect();
+        let last = log.iter().rfind(|log| log.time != Time::CLOCK_JUMP_MARKER).unwrap_or(&base);
+        let end =
+            ArchiveObjectName { kind: ObjectKind::RestorePoint, after_lsn: lsn, upto_lsn: lsn, ..*last };
+        let replayed: Vec<_> = log.iter().filter(|log| log.upto_lsn > base.after_lsn).copied().collect();
         let kept = Store::create(place)?;
         let made = self
             .link_or_copy_log(&log, &kept)
@@ -78,7 +84,7 @@ impl Archive {
     /// When the snapshot does not exist or is unfinished, or the store fails.
     pub fn open_snapshot(&self, name: &str) -> Result<Archive> {
         let snapshot =
-            Archive::open(&self.existing_snapshot_location(name)?, crate::CatalogSource::FullListing)?;
+            Archive::open(&self.existing_snapshot_location(name)?, crate::ArchiveListingSource::FullListing)?;
         if snapshot.catalog.names_of_kind(ObjectKind::BaseBackup).next().is_none() {
             return Err(ArchiveError::Unsatisfiable(format!("snapshot \"{name}\" is unfinished")));
         }
@@ -102,8 +108,8 @@ impl Archive {
 
     /// Links or copies log objects to another store. Objects that have been merged since they were listed are extracted
     /// from the merged object.
-    fn link_or_copy_log(&self, log: &[ObjectName], to: &Store) -> Result<()> {
-        let copy = |name: &ObjectName| {
+    fn link_or_copy_log(&self, log: &[ArchiveObjectName], to: &Store) -> Result<()> {
+        let copy = |name: &ArchiveObjectName| {
             if to.has_object(name)? { Ok(()) } else { to.put(name, &self.store.get(name)?).map(drop) }
         };
         self.store.link_or_copy(log, to).or_else(|_| parallel_map(log, copy).collect())

@@ -34,11 +34,11 @@ use serde::de::DeserializeOwned;
 use tokio::runtime::Runtime;
 
 use crate::base_backup::BaseBackupContents;
-use crate::catalog::Catalog;
+use crate::catalog::ArchiveCatalog;
 use crate::error::{ArchiveError, Result, damaged_object_error};
 use crate::location::{Location, LocationKind};
 use crate::merge;
-use crate::name::{ObjectKind, ObjectName};
+use crate::name::{ArchiveObjectName, ObjectKind};
 use crate::parallel::parallel_map;
 use crate::s3;
 pub(crate) use conditional::ObjectVersion;
@@ -76,7 +76,7 @@ pub(crate) struct Store {
     pub(crate) location: Location,
     /// The merged log object that was read most recently. It is cached because it replaced many small log objects, and
     /// a read of any of those is served from it.
-    merged_cache: Arc<Mutex<Option<DecodedObject>>>,
+    last_merged_object: Arc<Mutex<Option<DecodedObject>>>,
     /// Master keys to use instead of the process's keys.
     keys: Option<Arc<MasterKeys>>,
     /// The directory in which objects downloaded from a bucket are cached.
@@ -91,7 +91,7 @@ enum Backend {
     Bucket(Client, &'static Runtime),
 }
 
-type DecodedObject = (ObjectName, Vec<u8>);
+type DecodedObject = (ArchiveObjectName, Vec<u8>);
 
 impl Store {
     pub(crate) fn open(location: Location) -> Result<Self> {
@@ -114,7 +114,7 @@ impl Store {
             prefix,
             backend,
             location,
-            merged_cache: Arc::default(),
+            last_merged_object: Arc::default(),
             keys: None,
             download_cache_directory: None,
             evicts_from_page_cache: false,
@@ -138,7 +138,7 @@ impl Store {
 
     /// Opens the store as a restore on a new machine would: with only the current master key, and no earlier ones.
     pub(crate) fn open_with_current_key(location: Location) -> Result<Self> {
-        let keys = redoubt_crypto::is_enabled().then(MasterKeys::read_current).transpose();
+        let keys = redoubt_crypto::is_encryption_enabled().then(MasterKeys::read_current).transpose();
         let keys = keys.map_err(|error| location.store_error(error))?.map(Arc::new);
         Ok(Self { keys, ..Self::open(location)?.with_long_retries().without_page_cache() })
     }
@@ -150,7 +150,7 @@ impl Store {
     }
 
     /// Returns the store of the single volume archived at this location or in a subfolder of it.
-    pub(crate) fn into_single_volume(self) -> Result<Self> {
+    pub(crate) fn into_only_volume_store(self) -> Result<Self> {
         let mut folders = self.list_subfolders("")?;
         folders.retain(|name| name.starts_with(VOLUME_PREFIX));
         match folders.as_slice() {
@@ -174,7 +174,7 @@ impl Store {
 
     /// If root created this folder inside another user's archive, makes that user the owner of the folder, its parent
     /// and these objects.
-    pub(crate) fn chown_to_archive_owner(&self, archive: &Store, names: &[ObjectName]) -> Result<()> {
+    pub(crate) fn chown_to_archive_owner(&self, archive: &Store, names: &[ArchiveObjectName]) -> Result<()> {
         let Some((folder, root)) = self.location.directory().zip(archive.location.directory()) else {
             return Ok(());
         };
@@ -201,7 +201,7 @@ impl Store {
     /// Returns the sorted names of a folder's subfolders. Some stores also list folders that have become empty.
     pub(crate) fn list_subfolders(&self, within: &str) -> Result<Vec<String>> {
         let listed = self
-            .request(async || self.objects.list_with_delimiter(Some(&self.path(within))).await)?
+            .run_request(async || self.objects.list_with_delimiter(Some(&self.path(within))).await)?
             .common_prefixes;
         let mut names: Vec<_> = listed.iter().filter_map(ObjectPath::filename).map(String::from).collect();
         names.sort();
@@ -209,10 +209,10 @@ impl Store {
     }
 
     pub(crate) fn folder_has_objects(&self, folder: &str) -> Result<bool> {
-        Ok(self.request(async || self.objects.list(Some(&self.path(folder))).try_next().await)?.is_some())
+        Ok(self.run_request(async || self.objects.list(Some(&self.path(folder))).try_next().await)?.is_some())
     }
 
-    pub(crate) fn has_object(&self, name: &ObjectName) -> Result<bool> {
+    pub(crate) fn has_object(&self, name: &ArchiveObjectName) -> Result<bool> {
         match self.with_retries(async || self.objects.head(&self.path(&name.to_string())).await) {
             Err(object_store::Error::NotFound { .. }) => Ok(false),
             found => found.map(|_| true).map_err(|error| self.location.store_error(error)),
@@ -221,14 +221,14 @@ impl Store {
 
     /// Lists all objects of an archive, including those that a writer uploaded after it had lost ownership of the
     /// folder.
-    pub(crate) fn list(&self) -> Result<Catalog> {
+    pub(crate) fn list(&self) -> Result<ArchiveCatalog> {
         self.list_kinds(&[
             ObjectKind::BaseBackup,
-            ObjectKind::Images,
+            ObjectKind::PageImages,
             ObjectKind::RestorePoint,
             ObjectKind::Log,
-            ObjectKind::MergedTimes,
-            ObjectKind::Gap,
+            ObjectKind::MergedObjectTimes,
+            ObjectKind::LogGapMarker,
             ObjectKind::ConfigFiles,
         ])
     }
@@ -236,20 +236,24 @@ impl Store {
     /// Builds a writer's catalog of all objects except the log. The names of page images come from the base backups'
     /// manifests, and the store lists only newer images. Older images that no manifest names are therefore not
     /// included.
-    pub(crate) fn catalog_from_manifests(&self) -> Result<Catalog> {
+    pub(crate) fn catalog_from_manifests(&self) -> Result<ArchiveCatalog> {
         let mut catalog = self.list_kinds(&[
             ObjectKind::BaseBackup,
             ObjectKind::RestorePoint,
-            ObjectKind::Gap,
+            ObjectKind::LogGapMarker,
             ObjectKind::ConfigFiles,
         ])?;
-        let (bases, folder): (Vec<_>, _) =
-            (catalog.names_of_kind(ObjectKind::BaseBackup).copied().collect(), ObjectKind::Images.folder());
+        let (bases, folder): (Vec<_>, _) = (
+            catalog.names_of_kind(ObjectKind::BaseBackup).copied().collect(),
+            ObjectKind::PageImages.folder(),
+        );
         let named: Option<Vec<_>> = parallel_map(&bases, |base| self.get_json::<BaseBackupContents>(base))
             .map(|contents| contents.ok()?.objects)
             .collect();
-        let Some((named, ObjectName { after, epoch, serial, .. })) = named.zip(bases.last()) else {
-            catalog.merge_from(self.list_kinds(&[ObjectKind::Images])?);
+        let Some((named, ArchiveObjectName { after_lsn: after, epoch, serial, .. })) =
+            named.zip(bases.last())
+        else {
+            catalog.merge_from(self.list_kinds(&[ObjectKind::PageImages])?);
             return Ok(catalog);
         };
         catalog.extend(named.into_iter().flatten());
@@ -261,19 +265,19 @@ impl Store {
         Ok(catalog)
     }
 
-    pub(crate) fn list_kinds(&self, kinds: &[ObjectKind]) -> Result<Catalog> {
+    pub(crate) fn list_kinds(&self, kinds: &[ObjectKind]) -> Result<ArchiveCatalog> {
         self.collect_catalog(|| {
             stream::iter(kinds).flat_map(|kind| self.objects.list(Some(&self.path(kind.folder()))))
         })
     }
 
     /// Lists the objects of one kind that start at or after `after`.
-    pub(crate) fn list_from_lsn(&self, kind: ObjectKind, after: Lsn) -> Result<Catalog> {
+    pub(crate) fn list_from_lsn(&self, kind: ObjectKind, after: Lsn) -> Result<ArchiveCatalog> {
         self.list_limited(kind, after, usize::MAX)
     }
 
     /// Like `list_from_lsn`, but returns at most `limit` objects: the first ones, if the store lists in order.
-    pub(crate) fn list_limited(&self, kind: ObjectKind, after: Lsn, limit: usize) -> Result<Catalog> {
+    pub(crate) fn list_limited(&self, kind: ObjectKind, after: Lsn, limit: usize) -> Result<ArchiveCatalog> {
         let offset = self.path(&format!("{}/{:016X}", kind.folder(), after.get()));
         self.collect_catalog(|| {
             self.objects.list_with_offset(Some(&self.path(kind.folder())), &offset).take(limit)
@@ -282,7 +286,7 @@ impl Store {
 
     /// Copies these objects to another store: as hard links within one file system, by server-side copy within one
     /// bucket, and otherwise through this process.
-    pub(crate) fn link_or_copy(&self, names: &[ObjectName], to: &Store) -> Result<()> {
+    pub(crate) fn link_or_copy(&self, names: &[ArchiveObjectName], to: &Store) -> Result<()> {
         if let Some((from, to)) = self.location.directory().zip(to.location.directory()) {
             use io::ErrorKind::{CrossesDevices, PermissionDenied, TooManyLinks, Unsupported};
             match names
@@ -297,9 +301,9 @@ impl Store {
                 linked => return linked.map_err(|error| self.location.store_error(error)),
             }
         }
-        let copy = |name: &ObjectName| match name.to_string() {
+        let copy = |name: &ArchiveObjectName| match name.to_string() {
             path if Arc::ptr_eq(&self.objects, &to.objects) => {
-                self.request(async || self.objects.copy(&self.path(&path), &to.path(&path)).await)
+                self.run_request(async || self.objects.copy(&self.path(&path), &to.path(&path)).await)
             }
             _ => {
                 let object = self.read(name)?;
@@ -311,10 +315,10 @@ impl Store {
     }
 
     /// Writes an object, and returns its stored size.
-    pub(crate) fn put(&self, name: &ObjectName, content: &[u8]) -> Result<u64> {
+    pub(crate) fn put(&self, name: &ArchiveObjectName, content: &[u8]) -> Result<u64> {
         let packed = zstd::bulk::compress(content, 1).map_err(|error| self.location.store_error(error))?;
         let path = name.to_string();
-        let (magic, stored) = match redoubt_crypto::is_enabled() {
+        let (magic, stored) = match redoubt_crypto::is_encryption_enabled() {
             true => (ENCRYPTED_MAGIC, self.keys()?.encrypt(path.as_bytes(), &packed)),
             false => (MAGIC, packed),
         };
@@ -323,33 +327,35 @@ impl Store {
         self.write(name, object).map(|()| object_bytes)
     }
 
-    pub(crate) fn put_json(&self, name: &ObjectName, content: &impl Serialize) -> Result<u64> {
+    pub(crate) fn put_json(&self, name: &ArchiveObjectName, content: &impl Serialize) -> Result<u64> {
         self.put(name, &serde_json::to_vec(content).expect("texts and numbers are JSON"))
     }
 
     /// Reads an object's content. A log object that has been merged since it was listed is extracted from the merged
     /// object.
-    pub(crate) fn get(&self, name: &ObjectName) -> Result<Vec<u8>> {
+    pub(crate) fn get(&self, name: &ArchiveObjectName) -> Result<Vec<u8>> {
         let error = match self.read_and_decode(name) {
             Err(error @ ArchiveError::Damaged { .. }) if name.kind == ObjectKind::Log => error,
             content => return content,
         };
-        let mut merged = self.merged_cache.lock();
-        if merged.as_ref().is_none_or(|(merged, _)| !merged.replaces(name)) {
+        let mut merged = self.last_merged_object.lock();
+        if merged.as_ref().is_none_or(|(merged, _)| !merged.supersedes(name)) {
             let found = self
                 .list_kinds(&[ObjectKind::Log])?
                 .names()
                 .copied()
-                .filter(|log| log.replaces(name))
-                .max_by_key(ObjectName::merge_level);
+                .filter(|log| log.supersedes(name))
+                .max_by_key(ArchiveObjectName::merge_level);
             *merged = found
                 .map(|found| self.read_and_decode(&found).map(|content| (found, content)))
                 .transpose()?;
         }
-        merged.as_ref().map_or(Err(error), |(merged, content)| merge::extract_original(merged, content, name))
+        merged
+            .as_ref()
+            .map_or(Err(error), |(merged, content)| merge::extract_original_log_object(merged, content, name))
     }
 
-    fn read_and_decode(&self, name: &ObjectName) -> Result<Vec<u8>> {
+    fn read_and_decode(&self, name: &ArchiveObjectName) -> Result<Vec<u8>> {
         let object = self.read(name)?;
         let stored = verified_payload(name, &object)?;
         let decrypt = || {
@@ -361,22 +367,24 @@ impl Store {
         let packed = decrypted.as_deref().unwrap_or(stored);
         let content_bytes = zstd::zstd_safe::get_frame_content_size(packed).ok().flatten().unwrap_or(0);
         // Objects of these kinds grow with the size of the volume.
-        let most_bytes =
-            if matches!(name.kind, ObjectKind::Index | ObjectKind::BaseBackup | ObjectKind::Listing) {
-                32 * MAX_CONTENT_BYTES
-            } else {
-                MAX_CONTENT_BYTES
-            };
+        let most_bytes = if matches!(
+            name.kind,
+            ObjectKind::BaseImageIndex | ObjectKind::BaseBackup | ObjectKind::SavedListing
+        ) {
+            32 * MAX_CONTENT_BYTES
+        } else {
+            MAX_CONTENT_BYTES
+        };
         zstd::bulk::decompress(packed, content_bytes.min(most_bytes) as usize)
             .map_err(|error| damaged_object_error(name, error))
     }
 
-    pub(crate) fn get_json<T: DeserializeOwned>(&self, name: &ObjectName) -> Result<T> {
+    pub(crate) fn get_json<T: DeserializeOwned>(&self, name: &ArchiveObjectName) -> Result<T> {
         serde_json::from_slice(&self.get(name)?).map_err(|error| damaged_object_error(name, error))
     }
 
     /// Deletes the objects in the order given, finishing one kind before starting the next.
-    pub(crate) fn delete(&self, names: &[ObjectName]) -> Result<()> {
+    pub(crate) fn delete(&self, names: &[ArchiveObjectName]) -> Result<()> {
         for names in names.chunk_by(|a, b| a.kind == b.kind) {
             let paths: Vec<_> = names.iter().map(|name| Ok(self.path(&name.to_string()))).collect();
             let deleted =
@@ -398,13 +406,13 @@ impl Store {
             .map_err(|error| self.location.store_error(error))
     }
 
-    pub(crate) fn is_encrypted(&self, name: &ObjectName) -> Result<bool> {
+    pub(crate) fn is_encrypted(&self, name: &ArchiveObjectName) -> Result<bool> {
         Ok(self.read(name)?.starts_with(ENCRYPTED_MAGIC))
     }
 
     /// Whether an object is encrypted with the key that a new object would use, or is unencrypted when encryption is
     /// off.
-    pub(crate) fn uses_current_key(&self, name: &ObjectName) -> Result<bool> {
+    pub(crate) fn uses_current_key(&self, name: &ArchiveObjectName) -> Result<bool> {
         let object = self.read(name)?;
         let used = KeyId::from_ciphertext(verified_payload(name, &object)?)
             .filter(|_| object.starts_with(ENCRYPTED_MAGIC));
@@ -413,21 +421,24 @@ impl Store {
 
     /// The key that encrypts new objects.
     pub(crate) fn current_key(&self) -> Result<Option<KeyId>> {
-        Ok(redoubt_crypto::is_enabled().then(|| self.keys()).transpose()?.map(|keys| keys.current_key_id()))
+        Ok(redoubt_crypto::is_encryption_enabled()
+            .then(|| self.keys())
+            .transpose()?
+            .map(|keys| keys.current_key_id()))
     }
 
     fn keys(&self) -> Result<Arc<MasterKeys>> {
         self.keys.clone().map_or_else(MasterKeys::get, Ok).map_err(|error| self.location.store_error(error))
     }
 
-    fn write(&self, name: &ObjectName, object: Vec<u8>) -> Result<()> {
+    fn write(&self, name: &ArchiveObjectName, object: Vec<u8>) -> Result<()> {
         let path = self.path(&name.to_string());
         let root = match &self.backend {
             Backend::Directory(root) => root,
             Backend::Bucket(client, _) => {
                 let payload = PutPayload::from(object);
                 return self
-                    .request(async || client.put(&path, &payload, &PutMode::Overwrite).await)
+                    .run_request(async || client.put(&path, &payload, &PutMode::Overwrite).await)
                     .map(drop);
             }
         };
@@ -449,7 +460,7 @@ impl Store {
         write().map_err(|error| self.location.store_error(error))
     }
 
-    fn read(&self, name: &ObjectName) -> Result<Vec<u8>> {
+    fn read(&self, name: &ArchiveObjectName) -> Result<Vec<u8>> {
         let path = name.to_string();
         let read = match &self.backend {
             // Read the file directly: a clone's session threads call this, and on them the library would hand the work
@@ -470,12 +481,12 @@ impl Store {
     fn collect_catalog<S: stream::Stream<Item = object_store::Result<ObjectMeta>>>(
         &self,
         objects: impl Fn() -> S,
-    ) -> Result<Catalog> {
+    ) -> Result<ArchiveCatalog> {
         let ours = |object: ObjectMeta| {
             let path = object.location.as_ref().strip_prefix(self.prefix.as_ref())?;
-            Some((ObjectName::parse(path.trim_start_matches('/'))?, object.size))
+            Some((ArchiveObjectName::parse(path.trim_start_matches('/'))?, object.size))
         };
-        self.request(async || {
+        self.run_request(async || {
             objects().try_filter_map(|object| std::future::ready(Ok(ours(object)))).try_collect().await
         })
     }
@@ -484,7 +495,7 @@ impl Store {
         self.prefix.parts().chain(ObjectPath::from(within).parts()).collect()
     }
 
-    fn request<T>(&self, request: impl AsyncFn() -> object_store::Result<T>) -> Result<T> {
+    fn run_request<T>(&self, request: impl AsyncFn() -> object_store::Result<T>) -> Result<T> {
         self.with_retries(request).map_err(|error| self.location.store_error(error))
     }
 
@@ -505,7 +516,7 @@ impl Store {
 }
 
 /// Verifies an object's header and checksum, and returns its payload.
-fn verified_payload<'a>(name: &ObjectName, object: &'a [u8]) -> Result<&'a [u8]> {
+fn verified_payload<'a>(name: &ArchiveObjectName, object: &'a [u8]) -> Result<&'a [u8]> {
     let framed = object
         .strip_prefix(MAGIC)
         .or(object.strip_prefix(ENCRYPTED_MAGIC))
@@ -519,10 +530,10 @@ fn verified_payload<'a>(name: &ObjectName, object: &'a [u8]) -> Result<&'a [u8]>
 }
 
 /// Hard-links objects, which must all be of one kind, into another directory.
-fn hard_link_objects(names: &[ObjectName], from: &Path, to: &Path) -> io::Result<()> {
+fn hard_link_objects(names: &[ArchiveObjectName], from: &Path, to: &Path) -> io::Result<()> {
     let folder = to.join(names[0].kind.folder());
     make_directory(&folder)?;
-    for path in names.iter().map(ObjectName::to_string) {
+    for path in names.iter().map(ArchiveObjectName::to_string) {
         match fs::hard_link(from.join(&path), to.join(&path)) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
                 return Err(io::Error::new(error.kind(), format!("{path}: {error}")));
@@ -549,7 +560,7 @@ fn chown_to_folder_owner(folder: &Path, path: &Path) -> io::Result<()> {
 }
 
 pub(crate) fn check_free_space(directory: &Path) -> io::Result<()> {
-    if bytes_to_free(directory, 0)? > 0 {
+    if missing_free_space_bytes(directory, 0)? > 0 {
         return Err(io::Error::new(io::ErrorKind::StorageFull, "its file system is nearly full"));
     }
     Ok(())
@@ -560,7 +571,7 @@ pub(crate) fn check_free_space(directory: &Path) -> io::Result<()> {
 ///
 /// # Errors
 /// When the file system's free space cannot be queried.
-pub fn bytes_to_free(directory: &Path, needed_bytes: u64) -> io::Result<u64> {
+pub fn missing_free_space_bytes(directory: &Path, needed_bytes: u64) -> io::Result<u64> {
     let space = rustix::fs::statvfs(directory)?;
     let bytes = |blocks: u64| blocks.saturating_mul(space.f_frsize);
     let wanted_bytes = needed_bytes.saturating_add(MIN_FREE_BYTES.min(bytes(space.f_blocks) / 16));

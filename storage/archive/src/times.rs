@@ -6,16 +6,16 @@ use std::time::Duration;
 use redoubt_page::{PageId, RecordRef};
 use redoubt_protocol::{ClockStamp, LogRangeForTime, TimeLookupResult, find_time_in_log, min_elapsed_us};
 
-use crate::catalog::Catalog;
+use crate::catalog::ArchiveCatalog;
 use crate::error::{ArchiveError, Result};
-use crate::merge::original_end_points;
-use crate::name::{ObjectKind, ObjectName};
+use crate::merge::unmerged_end_lsns_and_times;
+use crate::name::{ArchiveObjectName, ObjectKind};
 use crate::point_in_time::{PgLsn, Time};
 use crate::restore::{Archive, CommitTimeFn, RestoreTarget};
 
 /// A commit's timestamp is at most this much later than the timestamp of the log object that contains the commit,
 /// unless the clock has jumped.
-const MAX_COMMIT_TIME_LEAD: Duration = Duration::from_secs(1);
+const MAX_COMMIT_TIME_AHEAD_OF_OBJECT: Duration = Duration::from_secs(1);
 /// Limits how much downtime counts towards a base backup's age: one period without a running writer counts as at most
 /// the retention time divided by this.
 const MAX_DOWNTIME_DIVISOR: u32 = 4;
@@ -56,13 +56,13 @@ impl Archive {
                 && (at == 0
                     || log[at - 1].time < time
                     || log.get(at + 1).is_some_and(|next| next.time < name.time));
-            let ends = match may_pass.then(|| original_end_points(&self.store, name)) {
+            let ends = match may_pass.then(|| unmerged_end_lsns_and_times(&self.store, name)) {
                 // The commit times in the records still determine the exact stopping point.
                 None | Some(Err(ArchiveError::Damaged { .. })) => vec![name.end_point()],
                 Some(ends) => ends?,
             };
             stamps.extend(ends.iter().map(|end| ClockStamp {
-                lsn: end.lsn.min(name.upto),
+                lsn: end.lsn.min(name.upto_lsn),
                 time_us: end.time.0,
                 epoch: name.epoch,
             }));
@@ -72,37 +72,39 @@ impl Archive {
             && let Some(first) = stamps.iter().find(|stamp| stamp.time_us != ClockStamp::JUMP_MARKER_US)
             && first.time_us >= base.time.0
         {
-            stamps
-                .insert(0, ClockStamp { lsn: base.after.min(first.lsn), time_us: base.time.0 - 1, ..*first });
+            stamps.insert(
+                0,
+                ClockStamp { lsn: base.after_lsn.min(first.lsn), time_us: base.time.0 - 1, ..*first },
+            );
         }
         Ok(stamps)
     }
 }
 
-impl Catalog {
+impl ArchiveCatalog {
     /// Returns the time that is known to have passed since a base backup. All jumps of the wall clock before `now` must
     /// already be marked in the archived log.
     pub(crate) fn base_backup_age(
         &self,
-        base: &ObjectName,
+        base: &ArchiveObjectName,
         now: ClockStamp,
         retention: Duration,
     ) -> Duration {
         let mut log = self
             .names_of_kind(ObjectKind::Log)
-            .filter(|log| log.sequence_key() > base.sequence_key())
+            .filter(|log| log.creation_order_key() > base.creation_order_key())
             .peekable();
         // A log object is written when a base backup ends. Once that object has been merged, the manifest's timestamp
         // is used instead.
         let first = log.peek().filter(|log| log.merge_level() > 0).map(|_| base);
-        let stamps = first.into_iter().chain(log).map(ObjectName::end_stamp).chain([now]);
+        let stamps = first.into_iter().chain(log).map(ArchiveObjectName::end_stamp).chain([now]);
         Duration::from_micros(min_elapsed_us(stamps, (retention / MAX_DOWNTIME_DIVISOR).as_micros() as u64))
     }
 }
 
 /// If a mini-transaction is a time mark, returns its timestamp. A time mark is a single record of page 0. It gives the
 /// time of the changes after it that have no commit record.
-pub(crate) fn time_mark_timestamp(mtr: &[RecordRef<'_>], commit_time: CommitTimeFn) -> Option<Time> {
+pub(crate) fn timestamp_record_time(mtr: &[RecordRef<'_>], commit_time: CommitTimeFn) -> Option<Time> {
     let [record] = mtr else { return None };
     (record.page_id() == PageId::new(0)).then(|| commit_time(record))?.map(|(_, time)| time)
 }
@@ -113,11 +115,11 @@ pub(crate) fn time_mark_timestamp(mtr: &[RecordRef<'_>], commit_time: CommitTime
 pub(crate) fn updated_last_commit_time(
     before: Option<Time>,
     committed: Option<Time>,
-    log: &ObjectName,
+    log: &ArchiveObjectName,
 ) -> Option<Time> {
     let is_taken_back = |before: &Time| {
         committed.is_some_and(|time| time <= log.time)
-            && before.duration_since(log.time) > MAX_COMMIT_TIME_LEAD
+            && before.duration_since(log.time) > MAX_COMMIT_TIME_AHEAD_OF_OBJECT
     };
     committed.max(before.filter(|before| !is_taken_back(before)))
 }

@@ -8,7 +8,7 @@ use redoubt_page::Lsn;
 use crate::base_backup::parse_page_images;
 use crate::error::{ArchiveError, Result};
 use crate::holds;
-use crate::name::{ObjectKind, ObjectName};
+use crate::name::{ArchiveObjectName, ObjectKind};
 use crate::origin::{head, published};
 use crate::parallel::parallel_map;
 use crate::point_in_time::PgLsn;
@@ -22,29 +22,30 @@ pub struct VerificationReport {
     /// Descriptions of the damage found.
     pub damaged: BTreeSet<String>,
     /// Descriptions of objects that could not be read, because a key was missing or the store did not respond.
-    pub unverified: BTreeSet<String>,
+    pub unreadable_objects: BTreeSet<String>,
 }
 
 impl VerificationReport {
     fn add_error(&mut self, place: &str, error: &ArchiveError) {
         let is_damage = matches!(error, ArchiveError::Damaged { .. });
-        if is_damage { &mut self.damaged } else { &mut self.unverified }.insert(format!("{place}{error}"));
+        if is_damage { &mut self.damaged } else { &mut self.unreadable_objects }
+            .insert(format!("{place}{error}"));
     }
 }
 
 impl Store {
     /// Reads an object, and checks its pages or its chain of records.
-    pub(crate) fn verify_object(&self, name: &ObjectName) -> Result<()> {
+    pub(crate) fn verify_object(&self, name: &ArchiveObjectName) -> Result<()> {
         let content = self.get(name)?;
         match name.kind {
-            ObjectKind::Images => parse_page_images(name, &content).map(drop),
-            ObjectKind::Log => records_above_lsn(name, &content, name.after).map(drop),
+            ObjectKind::PageImages => parse_page_images(name, &content).map(drop),
+            ObjectKind::Log => records_above_lsn(name, &content, name.after_lsn).map(drop),
             _ => Ok(()),
         }
     }
 }
 
-pub(crate) fn describe_hole((after, upto): (Lsn, Lsn)) -> String {
+pub(crate) fn describe_log_gap((after, upto): (Lsn, Lsn)) -> String {
     format!("the log from LSN {} to {} is missing", PgLsn(after), PgLsn(upto))
 }
 
@@ -69,7 +70,7 @@ impl Archive {
             progress(done_bytes, total_bytes);
         }
         for (at, base) in bases.iter().enumerate() {
-            let upto = bases.get(at + 1).map_or(catalog.end_lsn(), |next| next.upto);
+            let upto = bases.get(at + 1).map_or(catalog.end_lsn(), |next| next.upto_lsn);
             let (plan, before_bytes) = (RestorePlan::from_base_backup(*base, upto), done_bytes);
             let restored = self.restore(&plan, |_| None, scratch, &mut |bytes, _| {
                 done_bytes = total_bytes.min(before_bytes + bytes);
@@ -80,7 +81,9 @@ impl Archive {
         // Objects that expired during verification are not reported as missing.
         let (now, mut findings) = (self.store.list()?, VerificationReport::default());
         let lost_end = self.lost_log_end().map(|once| (catalog.end_lsn(), once));
-        findings.damaged.extend(catalog.missing_lsn_ranges().into_iter().chain(lost_end).map(describe_hole));
+        findings
+            .damaged
+            .extend(catalog.missing_lsn_ranges().into_iter().chain(lost_end).map(describe_log_gap));
         findings.damaged.extend(self.owner.is_damaged.then(|| "archived object \"owner\" is damaged".into()));
         findings.damaged.extend(
             catalog
@@ -99,7 +102,7 @@ impl Archive {
         for hold in self.store.list_kinds(&[ObjectKind::Hold])?.names() {
             let errors =
                 published::verify_clone_objects(&self.store, hold).unwrap_or_else(|error| vec![error]);
-            if holds::is_confirmed(&self.store, hold)? {
+            if holds::is_hold_confirmed(&self.store, hold)? {
                 errors
                     .iter()
                     .for_each(|error| findings.add_error(&format!("for hold {}: ", hold.time.0), error));

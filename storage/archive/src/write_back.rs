@@ -9,7 +9,7 @@ use redoubt_client::{PendingRecord, Volume, VolumeError};
 use redoubt_page::{Lsn, MAX_MTR_PAGES, Op, OpsBuf, PAGE_BYTES, Page, PageId};
 
 use crate::archiver::{ArchiveRequest, Archiver};
-use crate::base_backup::PART_PAGES;
+use crate::base_backup::PAGES_PER_BACKUP_PART;
 use crate::error::{ArchiveError, Result};
 use crate::name::ObjectKind;
 use crate::origin::Origin;
@@ -19,7 +19,7 @@ use crate::replay::{RestoredVolume, records_above_lsn};
 use crate::restore::{Archive, CommitTimeFn, ProgressCallback, RestorePlan};
 
 /// The number of pages that are compressed to estimate the compressed size of all pages.
-const SAMPLED_PAGES: u64 = 1024;
+const COMPRESSION_SAMPLE_PAGES: u64 = 1024;
 /// How often a backtrack that is waiting for disk space retries.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(60);
@@ -33,7 +33,7 @@ impl RestoredVolume<'_> {
     /// # Errors
     /// When the temporary file fails.
     pub fn estimate_compressed_bytes(&self) -> Result<u64> {
-        estimate_compressed_bytes(self.pages.page_count(), |at| self.pages.cloned_page(PageId::new(at)))
+        estimate_compressed_bytes(self.pages.page_count(), |at| self.pages.page_copy(PageId::new(at)))
     }
 
     /// Writes all restored pages to a volume. The volume's LSNs must start above `self.lsn`, because indexes store LSNs
@@ -43,18 +43,18 @@ impl RestoredVolume<'_> {
     /// # Errors
     /// When the volume or the temporary file fails.
     pub fn write_to_volume(&self, volume: &Volume, progress: ProgressCallback<'_>) -> Result<()> {
-        fill_volume(volume, self.pages.page_count(), |id| self.pages.cloned_page(id), progress)
+        fill_volume(volume, self.pages.page_count(), |id| self.pages.page_copy(id), progress)
     }
 }
 
 /// The old images of the pages that have changed since the target of a backtrack (an in-place rewind of the volume).
-pub struct Backtrack {
+pub struct BacktrackPageImages {
     /// The volume's pages as of the backtrack's target.
     pub target_image: Origin,
     changed_pages: BTreeSet<PageId>,
 }
 
-impl Backtrack {
+impl BacktrackPageImages {
     /// Prepares a backtrack by reading the old page images into the new directory `scratch`. The archive must have been
     /// opened with all of the volume's log, up to `end`. `check_space` is called with the number of bytes needed in
     /// `scratch`, and may return an error.
@@ -75,8 +75,9 @@ impl Backtrack {
             let read = Origin::create_temporary(archive, &plan, uses_head, commit_time, scratch, progress)
                 .and_then(|target_image| {
                     let changed_pages = archive.changed_pages_in_range(target_image.lsn(), end)?;
-                    let parts: BTreeSet<_> = changed_pages.iter().map(|id| id.get() / PART_PAGES).collect();
-                    check_space(parts.len() as u64 * PART_PAGES * PAGE_BYTES as u64)
+                    let parts: BTreeSet<_> =
+                        changed_pages.iter().map(|id| id.get() / PAGES_PER_BACKUP_PART).collect();
+                    check_space(parts.len() as u64 * PAGES_PER_BACKUP_PART * PAGE_BYTES as u64)
                         .map_err(ArchiveError::Unsatisfiable)?;
                     changed_pages
                         .iter()
@@ -134,8 +135,8 @@ impl Backtrack {
                 .map(|lsn| volume.set_read_floor(lsn))
         };
         write(std::slice::from_ref(meanwhile))?;
-        for (step, ids) in (0..).zip(changed.chunks(PART_PAGES as usize)) {
-            progress(step * PART_PAGES, changed.len() as u64);
+        for (step, ids) in (0..).zip(changed.chunks(PAGES_PER_BACKUP_PART as usize)) {
+            progress(step * PAGES_PER_BACKUP_PART, changed.len() as u64);
             write(&ids.iter().map(|id| self.target_image.read_page(*id)).collect::<Result<Vec<_>>>()?)?;
         }
         write(&[afterwards])?;
@@ -171,7 +172,7 @@ fn retry_transient_errors<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T
 /// # Errors
 /// When `page` fails.
 pub fn estimate_compressed_bytes(count: u64, page: impl Fn(u64) -> Result<Page>) -> Result<u64> {
-    let (sampled, mut bytes) = (count.min(SAMPLED_PAGES), 0);
+    let (sampled, mut bytes) = (count.min(COMPRESSION_SAMPLE_PAGES), 0);
     for at in 0..sampled {
         let page = page(at * count / sampled)?;
         if page.is_initialised() && !page.is_blank() {
@@ -184,7 +185,7 @@ pub fn estimate_compressed_bytes(count: u64, page: impl Fn(u64) -> Result<Page>)
 impl Archive {
     /// Returns the size of the full base backup that a plan starts from.
     pub fn base_backup_bytes(&self, plan: &RestorePlan) -> u64 {
-        self.catalog.base_backup_bytes(&plan.best_base_backup().full_backup())
+        self.catalog.base_backup_bytes(&plan.best_base_backup().full_base_backup())
     }
 
     /// Returns the pages that have archived log records above `last`, up to `end`.
@@ -193,7 +194,7 @@ impl Archive {
         let log: Vec<_> = self.catalog.contiguous_log_objects(last).collect();
         for (name, content) in log.iter().zip(parallel_map(&log, |name| store.get(name))) {
             changed.extend(records_above_lsn(name, &content?, last)?.iter().map(|record| record.page_id()));
-            last = name.upto;
+            last = name.upto_lsn;
         }
         if last != end {
             let reason = format!(
@@ -228,8 +229,8 @@ impl Origin {
     /// # Errors
     /// When the volume fails, or the page cannot be read.
     pub fn initialise_clone(&self, volume: &Volume, page_count: u64) -> Result<()> {
-        volume.set_origin_lsn(Some(self.lsn()))?;
-        volume.reserve_pages(PageId::new(page_count.saturating_sub(1)))?;
+        volume.set_clone_origin_lsn(Some(self.lsn()))?;
+        volume.ensure_groups_for_pages(PageId::new(page_count.saturating_sub(1)))?;
         let first = image_record(&self.read_page(PageId::new(0))?, Lsn::ZERO);
         Ok(volume.wait_durable_blocking(append_mtr(volume, &mut Vec::from_iter(first))?)?)
     }
@@ -268,7 +269,7 @@ pub fn fill_volume(
         progress(first, end);
     }
     // Reserve up to `end`, because free pages at the end are later reused without being reserved.
-    volume.reserve_pages(PageId::new(end.saturating_sub(1)))?;
+    volume.ensure_groups_for_pages(PageId::new(end.saturating_sub(1)))?;
     Ok(volume.wait_durable_blocking(last)?)
 }
 
@@ -304,7 +305,7 @@ fn image_record(image: &Page, prev_page_lsn: Lsn) -> Option<PendingRecord> {
 /// Nothing is appended on error.
 fn append_mtr(volume: &Volume, records: &mut [PendingRecord]) -> Result<Lsn> {
     let Some(highest) = records.last() else { return Ok(Lsn::ZERO) };
-    volume.reserve_pages(highest.page)?;
+    volume.ensure_groups_for_pages(highest.page)?;
     let bytes: usize = records.iter().map(|record| record.ops.len_bytes()).sum();
     Ok(volume.append(volume.reserve(records.len() as u32, bytes as u32)?, records, |_, _| {}).cpl)
 }

@@ -19,9 +19,9 @@ const POOLED_BUDGET_BYTES: u32 = 16 << 10;
 /// A pool of append budgets (reserved capacity for one mini-transaction each). It counts the budgets that are still
 /// available.
 #[derive(Default)]
-pub(crate) struct BudgetPool(AtomicUsize);
+pub(crate) struct AppendBudgetPool(AtomicUsize);
 
-impl BudgetPool {
+impl AppendBudgetPool {
     /// Tries to reserve an append budget (capacity for one mini-transaction) from the pool without locking. On success,
     /// the caller must take the budget from the pool when it next holds the writer's lock.
     pub(crate) fn try_reserve_pooled(&self, records: u32, bytes: u32) -> bool {
@@ -41,29 +41,34 @@ impl BudgetPool {
         if !writing.disk_full.allows_append(writing.writer.unacked_bytes()) {
             return None;
         }
-        writing.writer.reserve(records, bytes.into()).or_else(|| {
-            self.release_available(writing);
-            writing.writer.reserve(records, bytes.into())
+        writing.writer.reserve_append_budget(records, bytes.into()).or_else(|| {
+            self.release_unused_budgets(writing);
+            writing.writer.reserve_append_budget(records, bytes.into())
         })
     }
 
     /// Refills the pool once half of its budgets are used, unless the writer's limits or low disk space prevent that.
-    pub(crate) fn refill(&self, WriteState { pooled_budgets, writer, disk_full, .. }: &mut WriteState) {
+    pub(crate) fn refill(
+        &self,
+        WriteState { reserved_append_budgets: pooled_budgets, writer, disk_full, .. }: &mut WriteState,
+    ) {
         if self.0.load(Ordering::Acquire) <= POOL_SIZE / 2 && disk_full.allows_all_appends() {
             let before = pooled_budgets.len();
-            pooled_budgets.extend(
-                (0..POOL_SIZE / 2)
-                    .map_while(|_| writer.reserve(POOLED_BUDGET_RECORDS, POOLED_BUDGET_BYTES.into())),
-            );
+            pooled_budgets.extend((0..POOL_SIZE / 2).map_while(|_| {
+                writer.reserve_append_budget(POOLED_BUDGET_RECORDS, POOLED_BUDGET_BYTES.into())
+            }));
             self.0.fetch_add(pooled_budgets.len() - before, Ordering::AcqRel);
         }
     }
 
     /// Releases the pool's unused budgets back to the writer. Used when capacity is low, so that every reservation is
     /// checked individually.
-    pub(crate) fn release_available(&self, WriteState { pooled_budgets, writer, .. }: &mut WriteState) {
+    pub(crate) fn release_unused_budgets(
+        &self,
+        WriteState { reserved_append_budgets: pooled_budgets, writer, .. }: &mut WriteState,
+    ) {
         let claimed = pooled_budgets.len() - self.0.swap(0, Ordering::AcqRel);
-        pooled_budgets.drain(claimed..).for_each(|budget| writer.release(budget));
+        pooled_budgets.drain(claimed..).for_each(|budget| writer.release_unused_budget(budget));
     }
 }
 
@@ -79,7 +84,7 @@ impl ReservedBudget {
     pub(crate) fn into_budget(self, writing: &mut WriteState) -> AppendBudget {
         match self {
             Self::Unpooled(budget) => budget,
-            Self::Pooled => writing.pooled_budgets.pop().expect("there is a budget for each claim"),
+            Self::Pooled => writing.reserved_append_budgets.pop().expect("there is a budget for each claim"),
         }
     }
 }

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use redoubt_page::{Lsn, PageId, PgId};
 use redoubt_protocol::{
-    Address, CopyDifference, CopyReport, Message, NodeId, PageCopy, RangeReplyFormat, ReadPage, ReadRange,
-    RejectReason,
+    Address, CopyReport, Message, NodeId, PageCopy, PageCopyDifference, RangeReplyFormat, ReadPage,
+    ReadRange, RejectReason,
 };
 
 use crate::core::VolumeCore;
@@ -21,7 +21,7 @@ pub const MAX_COMPARED_PAGES: u64 = 64;
 /// The time limit for comparing the copies of pages. It also limits how long the comparison holds back the read floor.
 const COMPARISON_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to keep retrying a segment that is behind.
-const RETRY_DURATION: Duration = Duration::from_secs(3);
+const LAGGING_SEGMENT_RETRY_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// How often a waiting thread checks whether a response can still arrive.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -57,14 +57,14 @@ pub struct ComparedPage {
 
 impl ComparedPage {
     /// How the copies differ, or `None` if they are equal.
-    pub fn difference(&self) -> Option<CopyDifference> {
-        CopyDifference::classify(self.copies.iter().map(|(_, copy)| copy))
+    pub fn difference(&self) -> Option<PageCopyDifference> {
+        PageCopyDifference::classify(self.copies.iter().map(|(_, copy)| copy))
     }
 }
 
 /// The full segments' copies of a range of consecutive pages.
 #[derive(Debug)]
-pub struct Comparison {
+pub struct PageCopyComparison {
     /// The LSN as of which all copies were read.
     pub read_point: Lsn,
     /// The requested pages.
@@ -82,7 +82,7 @@ impl Volume {
     ///
     /// # Errors
     /// Fails if the page is beyond the end of the volume, recovery has not finished, or this writer is fenced.
-    pub fn compare_copies(&self, first: PageId, slow: &[NodeId]) -> Result<Comparison, VolumeError> {
+    pub fn compare_copies(&self, first: PageId, slow: &[NodeId]) -> Result<PageCopyComparison, VolumeError> {
         self.query_full_segments(first, MAX_COMPARED_PAGES, RangeReplyFormat::Digests, slow)
     }
 
@@ -90,7 +90,11 @@ impl Volume {
     ///
     /// # Errors
     /// Same as [`Volume::compare_copies`].
-    pub fn read_copies(&self, page: PageId, slow: &[NodeId]) -> Result<Comparison, VolumeError> {
+    pub fn read_page_from_all_copies(
+        &self,
+        page: PageId,
+        slow: &[NodeId],
+    ) -> Result<PageCopyComparison, VolumeError> {
         self.query_full_segments(page, 1, RangeReplyFormat::Images, slow)
     }
 
@@ -100,7 +104,7 @@ impl Volume {
         count: u64,
         form: RangeReplyFormat,
         slow: &[NodeId],
-    ) -> Result<Comparison, VolumeError> {
+    ) -> Result<PageCopyComparison, VolumeError> {
         if self.is_recovering() {
             return Err(VolumeError::Unavailable("its recovery is not finished".into()));
         }
@@ -114,7 +118,7 @@ impl Volume {
         let query = ComparisonQuery::begin(&self.core, PgId::new(pg as u32), first, wanted, form);
         let (read_point, answers) = (query.read_point, query.run(slow)?);
         let pages = ReadRange::pages(first, wanted).map(|page| ComparedPage { page, copies: Vec::new() });
-        let mut comparison = Comparison {
+        let mut comparison = PageCopyComparison {
             read_point,
             pages: pages.collect(),
             skipped_nodes: BTreeMap::new(),
@@ -131,7 +135,7 @@ impl Volume {
     }
 }
 
-impl Comparison {
+impl PageCopyComparison {
     fn add_report(&mut self, node: NodeId, report: CopyReport, end: u64) {
         if let Some(next) = report.next_stored_page {
             self.next_page = self.next_page.min(next.get().max(end));
@@ -176,7 +180,8 @@ impl<'a> ComparisonQuery<'a> {
         let (read_point, pg_tail) = (writing.writer.vdl(), writing.writer.pg_tail(pg).unwrap_or(Lsn::ZERO));
         let mut pending_segments = Vec::new();
         if let Some(membership) = writing.writer.membership(pg) {
-            let full = membership.members().iter().filter(|member| membership.is_full(member.segment));
+            let full =
+                membership.members().iter().filter(|member| membership.is_full_segment(member.segment));
             pending_segments
                 .extend(full.map(|member| (member.node, Address { pg, segment: member.segment })));
         }
@@ -200,13 +205,15 @@ impl<'a> ComparisonQuery<'a> {
         loop {
             self.skip_unreachable_nodes();
             self.skip_matching_nodes(NotComparedReason::OlderRelease, |node, pg| {
-                !core.transport.supports_comparison(node, pg)
+                !core.transport.supports_page_comparison(node, pg)
             });
             self.query_pending_segments(begun + COMPARISON_TIMEOUT);
             if let Some(error) = core.waiters.terminal_error() {
                 return Err(error);
             }
-            self.skip_matching_nodes(NotComparedReason::Slow, |_, _| begun.elapsed() >= RETRY_DURATION);
+            self.skip_matching_nodes(NotComparedReason::Slow, |_, _| {
+                begun.elapsed() >= LAGGING_SEGMENT_RETRY_TIMEOUT
+            });
             if self.pending_segments.is_empty() {
                 return Ok(std::mem::take(&mut self.responses));
             }
@@ -223,7 +230,7 @@ impl<'a> ComparisonQuery<'a> {
             let first_read =
                 ReadPage { to, request, epochs, page, read_point: self.read_point, pg_tail: self.pg_tail };
             let range = ReadRange {
-                first_read,
+                first_page_request: first_read,
                 page_mask: self.page_mask,
                 filter: None,
                 reply_format: self.reply_format,

@@ -13,7 +13,7 @@ use redoubt_protocol::{
     SegmentView, StatusRequest, VolumeId, WriterCore, WriterEvent,
 };
 
-use crate::budget_pool::BudgetPool;
+use crate::budget_pool::AppendBudgetPool;
 use crate::disk_full::DiskFullState;
 use crate::error::VolumeError;
 use crate::follower::PendingFetches;
@@ -25,15 +25,15 @@ use crate::read_lease::LeaseConfirmation;
 use crate::reads::ReadTracker;
 use crate::throttle::{ThrottleDriver, unlock_and_notify};
 use crate::transport::{DrainOptions, Transport};
-use crate::waiters::{ReadyWakers, Waiters};
+use crate::waiters::{ReadyWakers, VdlWaiters};
 
 /// The bit that marks a request ID as that of a page read. The IDs of the writer state machine's requests start at one
 /// and never have it.
 pub(crate) const READ_REQUEST_BIT: u64 = 1 << 63;
 /// The bit that marks a request ID as that of a segment creation.
-pub(crate) const CREATE_REQUEST_BIT: u64 = 1 << 62;
+pub(crate) const CREATE_SEGMENT_REQUEST_ID_BIT: u64 = 1 << 62;
 /// The bit that marks a request ID as that of a record fetch.
-pub(crate) const FETCH_REQUEST_BIT: u64 = 1 << 61;
+pub(crate) const RECORD_FETCH_REQUEST_BIT: u64 = 1 << 61;
 
 /// The maximum size of the records that are buffered unsent. Below this size, the records of open transactions are only
 /// sent with the next commit.
@@ -43,28 +43,28 @@ const MAX_BUFFERED_BYTES: u64 = 64 << 10;
 pub(crate) struct VolumeCore {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) metadata: Arc<dyn MetadataStore>,
-    pub(crate) waiters: Waiters,
+    pub(crate) waiters: VdlWaiters,
     pub(crate) reads: ReadTracker,
     pub(crate) lease_confirmation: LeaseConfirmation,
     pub(crate) write_state: Mutex<WriteState>,
-    pub(crate) budget_pool: BudgetPool,
+    pub(crate) budget_pool: AppendBudgetPool,
     /// Signalled when capacity may have become available for another mini-transaction.
     pub(crate) capacity_freed: Condvar,
     /// The LSN that nodes are waiting for in order to free space. Once both VDL and the read floor have reached this
     /// LSN, the writer sends them to the nodes. The value is `u64::MAX` if no node is waiting.
-    lsn_to_announce: AtomicU64,
+    lsn_awaited_by_nodes: AtomicU64,
     /// The read floor requested by the engine. It is sent to the nodes with the next batch.
     read_floor: AtomicU64,
     /// The lowest LSN at which a log follower or a page comparison holds back the read floor.
     pinned_read_floor: AtomicU64,
     pub(crate) pending_fetches: PendingFetches,
     /// The highest LSN whose durability any caller has waited for.
-    awaited_lsn: AtomicU64,
+    highest_awaited_lsn: AtomicU64,
     /// Whether the transport has been notified of outgoing messages and has not collected them yet.
     is_transport_notified: AtomicBool,
     /// The protection group whose creation was interrupted by a metadata store failure, if any. The mutex is held while
     /// the volume grows, so that one group is created at a time.
-    pub(crate) unfinished_group: Mutex<Option<AddGroupDriver>>,
+    pub(crate) interrupted_group_creation: Mutex<Option<AddGroupDriver>>,
     /// Responses to segment creation requests. They are queued for the thread that is adding a protection group.
     pub(crate) creation_responses: Mutex<Vec<Message>>,
     pub(crate) creation_response_arrived: Condvar,
@@ -72,7 +72,7 @@ pub(crate) struct VolumeCore {
     /// recovery handles all other messages.
     pub(crate) is_recovering: AtomicBool,
     /// Membership changes in progress.
-    pub(crate) membership_changes: MembershipDriver,
+    pub(crate) membership_driver: MembershipDriver,
     pub(crate) volume: VolumeId,
     pub(crate) segment_pages: u64,
     /// The number of pages covered by the existing protection groups.
@@ -82,7 +82,7 @@ pub(crate) struct VolumeCore {
 /// Flags that show whether a protection group has something to send. They can be checked without consulting the writer
 /// state machine.
 #[derive(Clone, Copy, Debug, Default)]
-struct DirtyFlags {
+struct GroupPendingSendFlags {
     is_queued: bool,
     /// Whether records were appended to the group since the last time that all its pending messages were sent.
     has_records: bool,
@@ -90,7 +90,7 @@ struct DirtyFlags {
 
 /// The result of sending a group's outgoing messages: whether some are left, and why.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum DrainOutcome {
+enum GroupSendOutcome {
     AllSent,
     /// Some messages are left, because the pacing or the transport does not allow sending them yet.
     NotYetSendable,
@@ -103,13 +103,13 @@ pub(crate) struct WriteState {
     pub(crate) writer: WriterCore,
     /// The append budgets (log capacity for one mini-transaction each) that were reserved in advance.
     /// [`VolumeCore::budget_pool`] counts how many are still available.
-    pub(crate) pooled_budgets: Vec<AppendBudget>,
+    pub(crate) reserved_append_budgets: Vec<AppendBudget>,
     /// The node that stores each segment.
-    pub(crate) nodes: BTreeMap<SegmentId, NodeId>,
+    pub(crate) nodes_by_segment: BTreeMap<SegmentId, NodeId>,
     /// The queue of groups that have something to send. `dirty_flags` has the flags of each group.
     dirty_groups: VecDeque<PgId>,
-    dirty_flags: Vec<DirtyFlags>,
-    must_announce_positions: bool,
+    dirty_flags: Vec<GroupPendingSendFlags>,
+    must_send_vdl_and_read_floor: bool,
     /// Bytes of page changes appended since the volume was opened, counted once rather than per copy.
     pub(crate) redo_bytes: u64,
     /// The number of bytes of records that were appended since the last send. They are included in `redo_bytes`.
@@ -131,10 +131,10 @@ pub(crate) struct WriteState {
 impl WriteState {
     /// Marks a group as having something to send. `has_records` is true if that may include records.
     #[inline]
-    pub(crate) fn mark_dirty(&mut self, pg: PgId, has_records: bool) {
+    pub(crate) fn mark_group_dirty(&mut self, pg: PgId, has_records: bool) {
         let at = pg.get() as usize;
         if self.dirty_flags.len() <= at {
-            self.dirty_flags.resize(at + 1, DirtyFlags::default());
+            self.dirty_flags.resize(at + 1, GroupPendingSendFlags::default());
         }
         let dirty = &mut self.dirty_flags[at];
         dirty.has_records |= has_records;
@@ -166,7 +166,7 @@ impl WriteState {
         for at in 0..self.writer.active_groups().len() {
             let pg = self.writer.active_groups()[at];
             if self.writer.has_any_pending_message(pg) {
-                self.mark_dirty(pg, false);
+                self.mark_group_dirty(pg, false);
             }
         }
     }
@@ -179,28 +179,28 @@ impl WriteState {
         load: DrainOptions<'_>,
         loaded_bytes: &mut usize,
         send: &mut dyn FnMut(NodeId, Message),
-    ) -> DrainOutcome {
-        let mut due = self.writer.due_segments(pg, load.pace, |node| (load.accepts_messages)(node, pg));
+    ) -> GroupSendOutcome {
+        let mut due = self.writer.due_segments(pg, load.pacing, |node| (load.accepts_messages)(node, pg));
         let has_records = self.dirty_flags[pg.get() as usize].has_records;
         while !due.is_empty() {
             if *loaded_bytes >= load.max_bytes && (has_records || *loaded_bytes > 0) {
-                return DrainOutcome::ByteLimitReached;
+                return GroupSendOutcome::ByteLimitReached;
             }
-            self.writer.send_next(due, |node, message| {
+            self.writer.send_next_messages(due, |node, message| {
                 if let Message::Append(Append { batch: Some(batch), .. }) = &message {
                     *loaded_bytes += batch.bytes().len();
                 }
                 send(node, message);
             });
             if !self.writer.has_any_pending_message(pg) {
-                return DrainOutcome::AllSent;
+                return GroupSendOutcome::AllSent;
             }
-            due = self.writer.still_due_segments(due, load.pace);
+            due = self.writer.still_due_segments(due, load.pacing);
         }
         if self.writer.has_any_pending_message(pg) {
-            DrainOutcome::NotYetSendable
+            GroupSendOutcome::NotYetSendable
         } else {
-            DrainOutcome::AllSent
+            GroupSendOutcome::AllSent
         }
     }
 
@@ -209,12 +209,12 @@ impl WriteState {
     pub(crate) fn connect_group(&mut self, pg: PgId) {
         let Some(membership) = self.writer.membership(pg).cloned() else { return };
         for member in membership.members() {
-            self.nodes.insert(member.segment, member.node);
+            self.nodes_by_segment.insert(member.segment, member.node);
             if !self.unreachable_nodes.contains(&member.node) {
                 self.writer.on_connected(Address { pg, segment: member.segment });
             }
         }
-        self.mark_dirty(pg, true);
+        self.mark_group_dirty(pg, true);
     }
 }
 
@@ -230,11 +230,11 @@ impl VolumeCore {
         let mut writing = WriteState {
             throttle: ThrottleDriver::new(writer.max_unacked_bytes()),
             writer,
-            pooled_budgets: Vec::new(),
-            nodes: BTreeMap::new(),
+            reserved_append_budgets: Vec::new(),
+            nodes_by_segment: BTreeMap::new(),
             dirty_groups: VecDeque::new(),
             dirty_flags: Vec::new(),
-            must_announce_positions: false,
+            must_send_vdl_and_read_floor: false,
             redo_bytes: 0,
             buffered_bytes: 0,
             announced_lsn: 0,
@@ -248,23 +248,23 @@ impl VolumeCore {
         Self {
             transport,
             metadata,
-            waiters: Waiters::new(vdl),
+            waiters: VdlWaiters::new(vdl),
             reads: ReadTracker::default(),
             lease_confirmation: LeaseConfirmation::new(),
             write_state: Mutex::new(writing),
-            budget_pool: BudgetPool::default(),
+            budget_pool: AppendBudgetPool::default(),
             capacity_freed: Condvar::new(),
-            lsn_to_announce: AtomicU64::new(u64::MAX),
+            lsn_awaited_by_nodes: AtomicU64::new(u64::MAX),
             read_floor: AtomicU64::new(floor.get()),
             pinned_read_floor: AtomicU64::new(u64::MAX),
             pending_fetches: PendingFetches::default(),
-            awaited_lsn: AtomicU64::new(0),
+            highest_awaited_lsn: AtomicU64::new(0),
             is_transport_notified: AtomicBool::new(false),
-            unfinished_group: Mutex::new(None),
+            interrupted_group_creation: Mutex::new(None),
             creation_responses: Mutex::default(),
             creation_response_arrived: Condvar::new(),
             is_recovering: AtomicBool::new(false),
-            membership_changes,
+            membership_driver: membership_changes,
             volume,
             segment_pages,
             page_count: AtomicU64::new(groups as u64 * segment_pages),
@@ -280,11 +280,11 @@ impl VolumeCore {
 
     /// Sends all records appended so far, unless `lsn` is durable already. Call this before waiting for `lsn` to become
     /// durable.
-    pub(crate) fn send_up_to(&self, lsn: Lsn) {
+    pub(crate) fn send_unless_durable(&self, lsn: Lsn) {
         if self.waiters.vdl() >= lsn {
             return;
         }
-        self.awaited_lsn.fetch_max(lsn.get(), Ordering::SeqCst);
+        self.highest_awaited_lsn.fetch_max(lsn.get(), Ordering::SeqCst);
         if !self.is_transport_notified.swap(true, Ordering::AcqRel) {
             self.transport.notify_outgoing_inline();
         }
@@ -292,7 +292,7 @@ impl VolumeCore {
 
     /// The highest LSN whose durability any caller has waited for.
     pub(crate) fn awaited_lsn(&self) -> Lsn {
-        Lsn::new(self.awaited_lsn.load(Ordering::SeqCst))
+        Lsn::new(self.highest_awaited_lsn.load(Ordering::SeqCst))
     }
 
     /// Sends buffered records that no caller has waited for, such as those of an asynchronous commit.
@@ -306,29 +306,29 @@ impl VolumeCore {
     /// batch.
     pub(crate) fn set_read_floor(&self, lsn: Lsn) {
         let before = self.read_floor.fetch_max(lsn.get(), Ordering::SeqCst);
-        // Load `lsn_to_announce` after raising the floor. `request_announcement` does the reverse, so one of the two sees
-        // the other.
-        if before < lsn.get() && lsn.get() >= self.lsn_to_announce.load(Ordering::SeqCst) {
+        // Load `lsn_awaited_by_nodes` after raising the floor. `request_position_announcement` does the reverse, so one
+        // of the two sees the other.
+        if before < lsn.get() && lsn.get() >= self.lsn_awaited_by_nodes.load(Ordering::SeqCst) {
             self.announce_positions_if_requested(&mut self.write_state.lock());
         }
     }
 
     /// Arranges for VDL and the read floor to be sent to the nodes once both have reached `lsn`, even if no further
     /// record follows. The nodes cannot free space until then.
-    pub(crate) fn request_announcement(&self, lsn: Lsn) {
+    pub(crate) fn request_position_announcement(&self, lsn: Lsn) {
         let mut writing = self.write_state.lock();
         // If several shards are waiting, the lowest LSN is announced first. The other shards repeat their requests.
-        self.lsn_to_announce.fetch_min(lsn.get(), Ordering::SeqCst);
+        self.lsn_awaited_by_nodes.fetch_min(lsn.get(), Ordering::SeqCst);
         self.announce_positions_if_requested(&mut writing);
     }
 
     fn announce_positions_if_requested(&self, writing: &mut WriteState) {
-        let wanted = self.lsn_to_announce.load(Ordering::SeqCst);
+        let wanted = self.lsn_awaited_by_nodes.load(Ordering::SeqCst);
         if writing.writer.vdl().min(self.read_floor()).get() >= wanted {
-            self.lsn_to_announce.store(u64::MAX, Ordering::SeqCst);
+            self.lsn_awaited_by_nodes.store(u64::MAX, Ordering::SeqCst);
             // Announcing the same position again would not help.
-            writing.must_announce_positions |= wanted > writing.announced_lsn;
-            if writing.must_announce_positions {
+            writing.must_send_vdl_and_read_floor |= wanted > writing.announced_lsn;
+            if writing.must_send_vdl_and_read_floor {
                 writing.announced_lsn = wanted;
                 self.notify_transport();
             }
@@ -361,13 +361,13 @@ impl VolumeCore {
             false => writing.unreachable_nodes.insert(node),
         };
         for pg in (0..writing.writer.group_count() as u32).map(PgId::new) {
-            let on_node = |view: &SegmentView| writing.nodes.get(&view.segment) == Some(&node);
+            let on_node = |view: &SegmentView| writing.nodes_by_segment.get(&view.segment) == Some(&node);
             let there: Vec<_> = writing.writer.segments(pg).filter(on_node).collect();
             for view in there {
                 let address = Address { pg, segment: view.segment };
                 if is_reachable {
                     writing.writer.on_connected(address);
-                    writing.mark_dirty(pg, true);
+                    writing.mark_group_dirty(pg, true);
                 } else {
                     writing.writer.on_disconnected(address);
                 }
@@ -379,7 +379,7 @@ impl VolumeCore {
     }
 
     /// Does the periodic work: announces positions, checks whether this writer is fenced, and optionally resends
-    /// messages. Implements `MessageReceiver::tick`.
+    /// messages. Implements `NodeMessageReceiver::tick`.
     pub(crate) fn tick(&self, resend: bool) {
         if self.waiters.terminal_error().is_some() {
             return;
@@ -388,7 +388,7 @@ impl VolumeCore {
         if resend {
             writing.writer.on_tick();
         }
-        writing.must_announce_positions = true;
+        writing.must_send_vdl_and_read_floor = true;
         // Group 0 reveals a newer writer, which seals a write quorum of it but only a read quorum of the other groups.
         let mut questions = writing.status_requests(PgId::new(0), self.lease_confirmation.next_request_id());
         // Probe the other groups round-robin, because a connected node may lose a segment that receives no writes.
@@ -405,7 +405,7 @@ impl VolumeCore {
     }
 
     /// Passes the outgoing messages to `send`, and returns whether the byte limit left some unsent. Implements
-    /// `MessageReceiver::drain_outgoing`.
+    /// `NodeMessageReceiver::drain_outgoing`.
     pub(crate) fn drain_outgoing(
         &self,
         load: DrainOptions<'_>,
@@ -416,7 +416,7 @@ impl VolumeCore {
         let mut writing = self.write_state.lock();
         let writing = &mut *writing;
         // Only newly sent records are timed. Records that were sent earlier would appear faster than they are.
-        if writing.reset_buffered_bytes() && writing.throttle.state_machine.is_active() {
+        if writing.reset_buffered_bytes() && writing.throttle.state_machine.has_recent_bulk_writes() {
             let now_us = writing.throttle.clock_us(Instant::now());
             writing.throttle.state_machine.on_send(now_us, writing.writer.backlog());
         }
@@ -424,8 +424,8 @@ impl VolumeCore {
         if floor > writing.writer.read_floor() {
             writing.writer.set_read_floor(floor);
         }
-        if std::mem::take(&mut writing.must_announce_positions) {
-            writing.writer.announce_positions();
+        if std::mem::take(&mut writing.must_send_vdl_and_read_floor) {
+            writing.writer.announce_lsns();
             writing.mark_active_groups_dirty();
         }
         let (mut loaded_bytes, mut is_left) = (0, false);
@@ -435,12 +435,12 @@ impl VolumeCore {
             }
             let Some(pg) = writing.dirty_groups.pop_front() else { break };
             let unsent = writing.drain_group(pg, load, &mut loaded_bytes, send);
-            is_left |= unsent == DrainOutcome::ByteLimitReached;
-            if unsent != DrainOutcome::AllSent {
+            is_left |= unsent == GroupSendOutcome::ByteLimitReached;
+            if unsent != GroupSendOutcome::AllSent {
                 // Requeue at the back, because VDL only advances once the records of every group are sent.
                 writing.dirty_groups.push_back(pg);
             } else {
-                writing.dirty_flags[pg.get() as usize] = DirtyFlags::default();
+                writing.dirty_flags[pg.get() as usize] = GroupPendingSendFlags::default();
             }
         }
         is_left
@@ -452,7 +452,7 @@ impl VolumeCore {
         messages.retain(|message| {
             let is_for_writer = matches!(message, Message::AppendAck(_)) || !self.handle_response(message);
             if is_for_writer {
-                self.membership_changes.on_message(message);
+                self.membership_driver.on_message(message);
             }
             for_writer |= is_for_writer;
             is_for_writer
@@ -476,7 +476,7 @@ impl VolumeCore {
             match writing.writer.on_message(message) {
                 WriterEvent::Nothing | WriterEvent::VdlAdvanced => {}
                 WriterEvent::ReadyToSend(address) => {
-                    writing.mark_dirty(address.pg, true);
+                    writing.mark_group_dirty(address.pg, true);
                     wake = true;
                 }
                 WriterEvent::Fenced { newer_epoch } => fenced = Some(newer_epoch),
@@ -486,7 +486,7 @@ impl VolumeCore {
                     let current = known.unwrap_or_default();
                     writing.record_failure(address, RejectReason::StaleMembership { current });
                 }
-                WriterEvent::ImpossibleReport(address) => {
+                WriterEvent::ImpossibleSegmentReport(address) => {
                     writing.record_failure(address, RejectReason::BadRecords);
                 }
             }
@@ -495,15 +495,15 @@ impl VolumeCore {
         if after.0 > before.0 {
             writing.disk_full.full_since = None;
             // Done under the lock, so that the published VDL only increases.
-            due = self.waiters.advance(after.0);
+            due = self.waiters.advance_vdl(after.0);
             self.announce_positions_if_requested(&mut writing);
         }
         let mut admitted = None;
-        if after.0 > before.0 && writing.throttle.state_machine.is_active() {
+        if after.0 > before.0 && writing.throttle.state_machine.has_recent_bulk_writes() {
             let now_us = writing.throttle.clock_us(Instant::now());
             writing.throttle.state_machine.on_durable(now_us, after.0, self.awaited_lsn());
             // The remaining records that the throttle is timing may have been held back until this batch was durable.
-            wake |= writing.throttle.state_machine.is_active();
+            wake |= writing.throttle.state_machine.has_recent_bulk_writes();
             admitted = writing.throttle.next_waiting_session();
         }
         drop(writing);
@@ -553,13 +553,13 @@ impl VolumeCore {
             self.reads.on_response(request, message);
             return true;
         }
-        if request.get() & FETCH_REQUEST_BIT != 0 {
+        if request.get() & RECORD_FETCH_REQUEST_BIT != 0 {
             if let Some(answer) = self.pending_fetches.lock().remove(&request) {
                 let _given_up = answer.send(message.clone());
             }
             return true;
         }
-        if request.get() & CREATE_REQUEST_BIT != 0 {
+        if request.get() & CREATE_SEGMENT_REQUEST_ID_BIT != 0 {
             self.creation_responses.lock().push(message.clone());
             self.creation_response_arrived.notify_all();
             return true;
@@ -589,7 +589,9 @@ impl WriteState {
     fn status_requests(&self, pg: PgId, request: RequestId) -> Vec<(NodeId, Message)> {
         let ask = |segment| Message::StatusRequest(StatusRequest { to: Address { pg, segment }, request });
         let views = self.writer.segments(pg);
-        views.filter_map(|view| Some((*self.nodes.get(&view.segment)?, ask(view.segment)))).collect()
+        views
+            .filter_map(|view| Some((*self.nodes_by_segment.get(&view.segment)?, ask(view.segment))))
+            .collect()
     }
 
     fn record_failure(&mut self, address: Address, reason: RejectReason) {

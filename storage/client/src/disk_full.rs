@@ -13,7 +13,8 @@ use std::time::{Duration, Instant};
 
 use redoubt_page::Lsn;
 use redoubt_protocol::{
-    Address, DISK_LOW_NOTICE_ID, Message, StatusRequest, USE_RESERVE_DURATION, USE_RESERVE_REQUEST_ID,
+    Address, DISK_LOW_NOTICE_ID, DISK_RESERVE_USE_DURATION, Message, StatusRequest,
+    USE_DISK_RESERVE_REQUEST_ID,
 };
 
 use crate::core::VolumeCore;
@@ -65,12 +66,12 @@ pub(crate) struct DiskFullState {
     /// How long writers wait before they get a disk-full error.
     pub(crate) timeout: Duration,
     /// When a node last reported that its disk is nearly full.
-    low_notice_at: Option<Instant>,
+    last_low_space_notice_at: Option<Instant>,
     /// If an operation that frees disk space is waiting for an LSN to become durable: that LSN, and when the wait
     /// began.
     space_freeing_wait: Option<(Lsn, Instant)>,
     /// When the writer last requested that a node use its reserved disk space.
-    reserve_requested_at: Option<Instant>,
+    disk_reserve_requested_at: Option<Instant>,
 }
 
 impl Default for DiskFullState {
@@ -78,9 +79,9 @@ impl Default for DiskFullState {
         Self {
             full_since: None,
             timeout: Duration::from_secs(10),
-            low_notice_at: None,
+            last_low_space_notice_at: None,
             space_freeing_wait: None,
-            reserve_requested_at: None,
+            disk_reserve_requested_at: None,
         }
     }
 }
@@ -88,28 +89,29 @@ impl Default for DiskFullState {
 impl DiskFullState {
     /// Whether the nodes' disk space allows this thread to append records.
     pub(crate) fn allows_append(&mut self, unacked_bytes: u64) -> bool {
-        self.reserve_requested_at.take_if(|at| at.elapsed() > USE_RESERVE_DURATION + QUORUM_FULL_TIMEOUT);
+        self.disk_reserve_requested_at
+            .take_if(|at| at.elapsed() > DISK_RESERVE_USE_DURATION + QUORUM_FULL_TIMEOUT);
         self.full_since.is_none()
-            && (self.reserve_requested_at.is_none() || FreeingSpaceGuard::is_active())
+            && (self.disk_reserve_requested_at.is_none() || FreeingSpaceGuard::is_active())
             && (unacked_bytes < LOW_DISK_MAX_UNACKED_BYTES
-                || self.low_notice_at.is_none_or(|at| at.elapsed() > LOW_DISK_NOTICE_LIFETIME))
+                || self.last_low_space_notice_at.is_none_or(|at| at.elapsed() > LOW_DISK_NOTICE_LIFETIME))
     }
 
     /// Whether there is enough disk space for all threads to append without restriction.
     pub(crate) fn allows_all_appends(&self) -> bool {
-        !self.is_low_on_space() && self.reserve_requested_at.is_none()
+        !self.is_low_on_space() && self.disk_reserve_requested_at.is_none()
     }
 
     /// Whether a node has recently reported that its disk is full or nearly full.
     pub(crate) fn is_low_on_space(&self) -> bool {
         self.full_since.is_some()
-            || self.low_notice_at.is_some_and(|at| at.elapsed() <= LOW_DISK_NOTICE_LIFETIME)
+            || self.last_low_space_notice_at.is_some_and(|at| at.elapsed() <= LOW_DISK_NOTICE_LIFETIME)
     }
 
     /// Records that this thread is waiting for `lsn` to become durable. Does nothing unless the thread's appends free
     /// disk space.
     #[inline]
-    pub(crate) fn record_space_freeing_wait(&mut self, lsn: Lsn) {
+    pub(crate) fn record_wait_if_freeing_space(&mut self, lsn: Lsn) {
         if FreeingSpaceGuard::is_active() && self.space_freeing_wait.is_none_or(|(known, _)| known < lsn) {
             self.space_freeing_wait = Some((lsn, Instant::now()));
         }
@@ -138,8 +140,8 @@ impl VolumeCore {
     /// Handles a node's notice that its disk is nearly full. The node repeats it once a second.
     pub(crate) fn on_disk_low(&self) {
         let mut writing = self.write_state.lock();
-        self.budget_pool.release_available(&mut writing);
-        writing.disk_full.low_notice_at = Some(Instant::now());
+        self.budget_pool.release_unused_budgets(&mut writing);
+        writing.disk_full.last_low_space_notice_at = Some(Instant::now());
     }
 
     /// Handles a notice that the node of the segment `from` has no space for records. The node repeats it once a
@@ -149,15 +151,15 @@ impl VolumeCore {
         if writing.writer.unacked_bytes() == 0 {
             return;
         }
-        let (vdl, node) = (writing.writer.vdl(), writing.nodes.get(&from.segment).copied());
-        self.budget_pool.release_available(&mut writing);
+        let (vdl, node) = (writing.writer.vdl(), writing.nodes_by_segment.get(&from.segment).copied());
+        self.budget_pool.release_unused_budgets(&mut writing);
         let full = &mut writing.disk_full;
         full.full_since.get_or_insert_with(Instant::now);
         full.space_freeing_wait.take_if(|(lsn, _)| *lsn <= vdl);
         let asked = node
             .filter(|_| full.space_freeing_wait.is_some() && full.is_full_longer_than(QUORUM_FULL_TIMEOUT));
         if asked.is_some() {
-            full.reserve_requested_at = Some(Instant::now());
+            full.disk_reserve_requested_at = Some(Instant::now());
         }
         let due = (full.is_full_longer_than(full.timeout) && !full.can_disk_reserve_help())
             .then(|| self.waiters.mark_stalled());
@@ -166,7 +168,7 @@ impl VolumeCore {
         if let Some(node) = asked {
             self.transport.send(
                 node,
-                Message::StatusRequest(StatusRequest { to: from, request: USE_RESERVE_REQUEST_ID }),
+                Message::StatusRequest(StatusRequest { to: from, request: USE_DISK_RESERVE_REQUEST_ID }),
             );
         }
     }

@@ -12,18 +12,18 @@ use redoubt_protocol::{
     Address, FetchRecords, Message, NodeId, RecordBatch, Records, RejectReason, Rejected, RequestId,
 };
 
-use crate::core::{FETCH_REQUEST_BIT, VolumeCore, WriteState};
+use crate::core::{RECORD_FETCH_REQUEST_BIT, VolumeCore, WriteState};
 use crate::error::VolumeError;
 use crate::log_tail::FollowerState;
 use crate::metadata::MetadataStore;
 use crate::ranges;
-use crate::throttle::{Backpressure, unlock_and_notify};
+use crate::throttle::{FollowerBackpressure, unlock_and_notify};
 
 /// The approximate maximum size of a [`RecordRange`]. A range always ends at a mini-transaction boundary.
 pub const MAX_RECORD_RANGE_BYTES: usize = 4 << 20;
 /// The number of bytes of records that a log follower requests from a protection group at a time. It is enough for the
 /// group's share of any one mini-transaction.
-const FETCH_BYTES: u32 = 2 * MAX_MTR_BYTES as u32;
+const FETCH_BATCH_BYTES: u32 = 2 * MAX_MTR_BYTES as u32;
 /// The initial timeout for a request to one segment. It doubles after each expiry, and after a response it becomes
 /// twice the response time.
 const INITIAL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -39,7 +39,7 @@ pub(crate) type PendingFetches = Mutex<HashMap<RequestId, mpsc::Sender<Message>>
 
 /// Returns a new request ID whose response is routed through [`PendingFetches`].
 pub(crate) fn next_fetch_request() -> RequestId {
-    RequestId::new(FETCH_REQUEST_BIT | NEXT_ID.fetch_add(1, Ordering::Relaxed))
+    RequestId::new(RECORD_FETCH_REQUEST_BIT | NEXT_ID.fetch_add(1, Ordering::Relaxed))
 }
 
 /// The records of consecutive, complete mini-transactions.
@@ -112,7 +112,7 @@ impl LogFollower {
 
     /// Sets how this log follower slows down writers. The setting expires after the duration `lease`, so that a hung
     /// follower does not slow writers forever.
-    pub fn set_backpressure(&self, backpressure: Option<Backpressure>, lease: Duration) {
+    pub fn set_backpressure(&self, backpressure: Option<FollowerBackpressure>, lease: Duration) {
         let backpressure = backpressure.map(|backpressure| (backpressure, Instant::now() + lease));
         let mut writing = self.core.write_state.lock();
         writing.log_tail.followers.entry(self.id).and_modify(|wants| wants.backpressure = backpressure);
@@ -154,7 +154,7 @@ impl LogFollower {
         let writing = self.core.write_state.lock();
         let last = writing.previous_lsn(writing.writer.next_lsn());
         drop(writing);
-        self.core.send_up_to(last);
+        self.core.send_unless_durable(last);
         self.core.waiters.wait_blocking(last)
     }
 
@@ -217,12 +217,14 @@ impl LogFollower {
             return Ok(None);
         };
         let volume_epoch = writing.writer.volume_epoch();
-        let placed =
-            writing.writer.segments(pg).filter_map(|view| Some((*writing.nodes.get(&view.segment)?, view)));
+        let placed = writing
+            .writer
+            .segments(pg)
+            .filter_map(|view| Some((*writing.nodes_by_segment.get(&view.segment)?, view)));
         let mut sources: Vec<_> =
             placed.filter(|(node, _)| !writing.unreachable_nodes.contains(node)).collect();
         drop(writing);
-        sources.sort_by_key(|(_, view)| !(view.is_ready && view.scl >= upto_lsn));
+        sources.sort_by_key(|(_, view)| !(view.is_connected_and_current && view.scl >= upto_lsn));
         let mut outcome =
             Err(VolumeError::Unavailable(format!("could not fetch records from any segment of group {pg}")));
         for (node, view) in sources {
@@ -230,7 +232,7 @@ impl LogFollower {
             let request = next_fetch_request();
             match self.request_records(
                 node,
-                FetchRecords { to, request, volume_epoch, after_lsn, upto_lsn, max_bytes: FETCH_BYTES },
+                FetchRecords { to, request, volume_epoch, after_lsn, upto_lsn, max_bytes: FETCH_BATCH_BYTES },
             )? {
                 Some(Message::Records(Records { batch: Some(batch), .. })) => return Ok(Some(batch)),
                 Some(Message::Rejected(Rejected {

@@ -11,11 +11,11 @@ use redoubt_protocol::{
     RequestId, SharedBytes, TruncationHistory, VolumeCounters, VolumeLayout, WriteMembership,
 };
 
-use crate::core::{CREATE_REQUEST_BIT, VolumeCore};
+use crate::core::{CREATE_SEGMENT_REQUEST_ID_BIT, VolumeCore};
 use crate::error::{MetadataError, VolumeError};
 use crate::layout::restore_layout_if_stale;
 use crate::metadata::{MetadataStore, VOLUME_KEY, ValueWithRevision, VolumeRecord, group_key};
-use crate::placement::Placement;
+use crate::placement::SegmentPlacement;
 use crate::transport::Transport;
 
 /// The number of protection groups handled at a time. One metadata request reads the memberships of this many groups. A
@@ -26,7 +26,7 @@ const GROUP_BATCH_SIZE: usize = 512;
 static NEXT_CREATE_REQUEST_ID: AtomicU64 = AtomicU64::new(1);
 
 pub(crate) fn next_create_request() -> RequestId {
-    RequestId::new(CREATE_REQUEST_BIT | NEXT_CREATE_REQUEST_ID.fetch_add(1, Ordering::Relaxed))
+    RequestId::new(CREATE_SEGMENT_REQUEST_ID_BIT | NEXT_CREATE_REQUEST_ID.fetch_add(1, Ordering::Relaxed))
 }
 
 /// Runs the state machine that adds one protection group to the volume.
@@ -40,7 +40,7 @@ impl AddGroupDriver {
         metadata: &dyn MetadataStore,
         layout: &VolumeLayout,
         history: Arc<TruncationHistory>,
-        placement: &mut Placement,
+        placement: &mut SegmentPlacement,
         copies: CopyCount,
         has_tails: bool,
     ) -> Result<Self, VolumeError> {
@@ -74,7 +74,7 @@ impl AddGroupDriver {
                 AddGroupStep::ReadVolume => {
                     volume = find_volume_record(metadata)?;
                     self.state_machine.on_volume_read(
-                        volume.as_ref().map_or(VolumeCounters::NONE, |(record, _)| record.counters()),
+                        volume.as_ref().map_or(VolumeCounters::NO_VOLUME, |(record, _)| record.counters()),
                     );
                 }
                 AddGroupStep::ReadGroup => {
@@ -260,11 +260,11 @@ pub(crate) fn put_group(
 impl VolumeCore {
     /// Adds protection groups until one covers the page `up_to`.
     pub(crate) fn grow(&self, up_to: PageId) -> Result<(), VolumeError> {
-        let mut unfinished = self.unfinished_group.lock();
+        let mut unfinished = self.interrupted_group_creation.lock();
         let is_short = || self.page_count.load(Ordering::Acquire) <= up_to.get();
         while is_short() {
             let mut layout = self.layout();
-            let mut placement = Placement::from_groups(&layout.groups);
+            let mut placement = SegmentPlacement::from_groups(&layout.groups);
             for _ in (0..GROUP_BATCH_SIZE).take_while(|_| is_short()) {
                 self.waiters.terminal_error().map_or(Ok(()), Err)?;
                 let group = self.add_group(&mut unfinished, &layout, &mut placement)?;
@@ -282,7 +282,7 @@ impl VolumeCore {
         &self,
         unfinished: &mut Option<AddGroupDriver>,
         layout: &VolumeLayout,
-        placement: &mut Placement,
+        placement: &mut SegmentPlacement,
     ) -> Result<Arc<Membership>, VolumeError> {
         let metadata = &*self.metadata;
         let growth = match unfinished {
@@ -295,7 +295,7 @@ impl VolumeCore {
             }
         };
         let keep_up = |growth: &mut AddGroupCore| {
-            let mut members = self.membership_changes.state_machine.lock();
+            let mut members = self.membership_driver.state_machine.lock();
             growth.sync_with_writer(&self.write_state.lock().writer, &mut members);
         };
         let outcome = growth
@@ -332,7 +332,7 @@ mod tests {
     use crate::metadata::MemoryMetadata;
     use redoubt_protocol::{NodeId, VolumeId, Zone};
 
-    fn volume() -> MemoryMetadata {
+    fn new_volume_metadata() -> MemoryMetadata {
         let (metadata, nodes) = (MemoryMetadata::default(), vec![(NodeId::new(1), Zone::new(0))]);
         let (volume, volume_epoch) = (VolumeId::new([1; 16]), VolumeEpoch::new(1));
         let record = VolumeRecord {
@@ -350,7 +350,7 @@ mod tests {
 
     #[test]
     fn update_is_retried_after_a_conflict() {
-        let metadata = volume();
+        let metadata = new_volume_metadata();
         let take_one = |record: &mut VolumeRecord| {
             record.next_segment_id += 1;
             Ok(())

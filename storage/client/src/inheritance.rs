@@ -110,7 +110,7 @@ impl Volume {
     }
 
     /// The LSN at which this volume was cloned, or `None` if it does not read pages from an origin volume.
-    pub fn origin_lsn(&self) -> Option<Lsn> {
+    pub fn clone_origin_lsn(&self) -> Option<Lsn> {
         Some(self.core.reads.clone_origin.origin_lsn()).filter(|lsn| *lsn > Lsn::ZERO)
     }
 
@@ -125,7 +125,7 @@ impl Volume {
     ///
     /// # Errors
     /// Fails if the metadata store fails.
-    pub fn set_origin_lsn(&self, lsn: Option<Lsn>) -> Result<(), VolumeError> {
+    pub fn set_clone_origin_lsn(&self, lsn: Option<Lsn>) -> Result<(), VolumeError> {
         let (metadata, inheritance) = (&self.core.metadata, &self.core.reads.clone_origin);
         let revision = metadata.read(ORIGIN_LSN_KEY)?.map(|stored| stored.revision);
         metadata.compare_and_set(ORIGIN_LSN_KEY, revision, &lsn.map_or(0, Lsn::get).to_le_bytes())?;

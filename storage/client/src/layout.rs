@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use redoubt_page::PgId;
 use redoubt_protocol::{
-    LSN_ALLOCATION_LIMIT, LayoutSurveyCore, Member, Membership, Message, NodeId, StoredLayout,
+    GroupMember, LSN_ALLOCATION_LIMIT, LayoutSurveyCore, Membership, Message, NodeId, StoredLayout,
     VolumeCounters, VolumeLayout, Zone,
 };
 
@@ -14,7 +14,7 @@ use crate::core::VolumeCore;
 use crate::error::{MetadataError, OpenError, VolumeError};
 use crate::growth::{find_group, find_groups, find_volume_record, next_create_request, put_group};
 use crate::metadata::{MetadataStore, VOLUME_KEY, VolumeRecord};
-use crate::startup::MessageReceiver;
+use crate::startup::NodeMessageReceiver;
 use crate::transport::Transport;
 use crate::volume::Volume;
 
@@ -23,7 +23,7 @@ use crate::volume::Volume;
 const SURVEY_STRAGGLER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time limit for a layout survey (a query of which segments each node stores). A survey that took longer is
 /// repeated, because the metadata store may have changed and been restored in the meantime.
-const SURVEY_REPEAT_THRESHOLD: Duration = Duration::from_secs(2);
+const MAX_LAYOUT_SURVEY_AGE: Duration = Duration::from_secs(2);
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The retry interval for requests that are sent to all protection groups of a volume. It grows with the number of
@@ -42,7 +42,7 @@ impl Volume {
         nodes: &[(NodeId, Zone)],
         metadata: &dyn MetadataStore,
         transport: &dyn Transport,
-        receiver: &MessageReceiver,
+        receiver: &NodeMessageReceiver,
     ) -> Result<(), OpenError> {
         let mut previous = None;
         loop {
@@ -53,7 +53,7 @@ impl Volume {
                 run_survey(survey, resend_interval(stored.counters.group_count), transport, receiver)?;
             let has_changed = find_volume_record(metadata)? != found;
             let is_confirmed = previous.replace(layout.clone()).as_ref() == Some(&layout);
-            if has_changed || begun.elapsed() > SURVEY_REPEAT_THRESHOLD && !is_confirmed {
+            if has_changed || begun.elapsed() > MAX_LAYOUT_SURVEY_AGE && !is_confirmed {
                 continue;
             }
             let Some(layout) = layout else { return Ok(()) };
@@ -92,7 +92,7 @@ pub(crate) fn restore_layout_if_stale(
 ) -> Result<(), VolumeError> {
     loop {
         let found = find_volume_record(metadata)?;
-        let counters = found.as_ref().map_or(VolumeCounters::NONE, |(record, _)| record.counters());
+        let counters = found.as_ref().map_or(VolumeCounters::NO_VOLUME, |(record, _)| record.counters());
         if counters.volume_epoch > layout.counters.volume_epoch {
             return Err(VolumeError::Fenced { newer_epoch: counters.volume_epoch });
         }
@@ -100,7 +100,13 @@ pub(crate) fn restore_layout_if_stale(
             return Ok(());
         }
         let stored = read_stored_layout(metadata, found.as_ref())?;
-        match write_layout(metadata, found, &stored, layout, Some(counters.advanced_past(layout.counters))) {
+        match write_layout(
+            metadata,
+            found,
+            &stored,
+            layout,
+            Some(counters.corrected_to_at_least(layout.counters)),
+        ) {
             Err(MetadataError::Conflict) => {}
             restored => return Ok(restored?),
         }
@@ -111,7 +117,7 @@ fn read_stored_layout(
     metadata: &dyn MetadataStore,
     found: Option<&(VolumeRecord, u64)>,
 ) -> Result<StoredLayout, MetadataError> {
-    let counters = found.map_or(VolumeCounters::NONE, |(record, _)| record.counters());
+    let counters = found.map_or(VolumeCounters::NO_VOLUME, |(record, _)| record.counters());
     let groups = find_groups(metadata, counters.group_count)?;
     let active_nodes = found.map(|(record, _)| record.nodes.clone()).unwrap_or_default();
     Ok(StoredLayout { counters, active_nodes, groups })
@@ -121,12 +127,16 @@ fn run_survey(
     mut survey: LayoutSurveyCore,
     tick: Duration,
     transport: &dyn Transport,
-    receiver: &MessageReceiver,
+    receiver: &NodeMessageReceiver,
 ) -> Result<Option<VolumeLayout>, OpenError> {
     let (mut heard_at, mut tick_at) = (Instant::now(), Instant::now() + tick);
     loop {
         transport.send_all(
-            survey.poll_lookups().into_iter().map(|ask| (ask.node, Message::SegmentLookup(ask))).collect(),
+            survey
+                .take_unsent_lookups()
+                .into_iter()
+                .map(|ask| (ask.node, Message::SegmentLookup(ask)))
+                .collect(),
         );
         let mut deadline = tick_at;
         while let Some(message) = receiver.recv_until(deadline) {
@@ -142,7 +152,7 @@ fn run_survey(
         {
             return Ok(found.layout);
         }
-        if let Some(reason) = receiver.failure() {
+        if let Some(reason) = receiver.failure_message() {
             return Err(OpenError::Unavailable(reason));
         }
         if heard_at.elapsed() >= SURVEY_TIMEOUT {
@@ -226,7 +236,7 @@ fn infer_active_nodes(stored: &StoredLayout, layout: &VolumeLayout) -> Vec<(Node
         layout.groups.iter().flat_map(|group| group.members().iter().map(move |m| (group, m))).collect();
     members.sort_by_key(|(_, member)| std::cmp::Reverse(member.segment));
     let kept_count = active.len();
-    for (group, &Member { segment, node, zone, .. }) in members {
+    for (group, &GroupMember { segment, node, zone, .. }) in members {
         let needed = group
             .members()
             .iter()
@@ -251,18 +261,20 @@ mod tests {
     fn interrupted_restore_leaves_enough_nodes_in_every_zone() {
         let (zone, join_lsn) = (Zone::new(0), Lsn::ZERO);
         let group = |members: [(u16, u64); 2]| {
-            let members = members.map(|(node, id)| Member {
+            let members = members.map(|(node, id)| GroupMember {
                 segment: SegmentId::new(id),
                 node: NodeId::new(node),
                 zone,
                 join_lsn,
             });
-            Arc::new(Membership::uniform(MembershipEpoch::new(1), members.into()).expect("a group"))
+            Arc::new(
+                Membership::with_default_quorums(MembershipEpoch::new(1), members.into()).expect("a group"),
+            )
         };
         let nodes = |ids: [u16; 2]| ids.map(|id| (NodeId::new(id), zone)).to_vec();
         // Node 7 has replaced node 2, and the stored membership of group 0 already reflects that.
         for (next_segment_id, in_second) in [(5, (2, 4)), (20, (2, 4)), (5, (7, 11))] {
-            let counters = VolumeCounters { next_segment_id, ..VolumeCounters::NONE };
+            let counters = VolumeCounters { next_segment_id, ..VolumeCounters::NO_VOLUME };
             let groups = vec![group([(1, 1), (7, 10)]), group([(1, 3), (7, 11)])];
             let keys = vec![Some(groups[0].clone()), Some(group([(1, 3), in_second]))];
             let stored = StoredLayout { counters, active_nodes: nodes([1, 2]), groups: keys };

@@ -30,23 +30,23 @@ mod transport;
 mod volume;
 mod waiters;
 
-pub use comparison::{ComparedPage, Comparison, MAX_COMPARED_PAGES, NotComparedReason};
+pub use comparison::{ComparedPage, MAX_COMPARED_PAGES, NotComparedReason, PageCopyComparison};
 pub use decompression::decompress;
 pub use disk_full::FreeingSpaceGuard;
 pub use error::{MetadataError, OpenError, VolumeError};
 pub use follower::{LogFollower, MAX_RECORD_RANGE_BYTES, RecordRange};
 pub use inheritance::{CloneOrigin, OpenOriginFn};
 pub use metadata::{MemoryMetadata, MetadataStore, ValueWithRevision, newest_epoch};
-pub use mirror::{MIRRORED_KEYS, MirroredMetadata, without_version};
-pub use placement::Placement;
-pub use ranges::{FilteredScan, StartedRead};
+pub use mirror::{MIRRORED_KEYS, MirroredMetadata, strip_version_trailer};
+pub use placement::SegmentPlacement;
+pub use ranges::{FilteredScanState, InFlightRead};
 pub use read_only::ReadOnlyVolume;
 pub use redoubt_protocol::{
     ChangeStatus, ChangeStep, ReaderCore, StreamError, ThrottleCause, ThrottleStatus,
 };
-pub use startup::{MessageReceiver, OpenOptions, VolumeParameters, WriterOptions};
+pub use startup::{NodeMessageReceiver, OpenOptions, VolumeParameters, WriterOptions};
 pub use throttle::{
-    Backpressure, DeferThrottleGuard, SessionWrites, ThrottleWait, is_admission_overdue,
+    DeferThrottleGuard, FollowerBackpressure, SessionWriteCounters, ThrottleWait, must_wait_for_throttle,
     needs_throttle_admission, throttle_between_transactions,
 };
 pub use transport::{DrainOptions, Transport};

@@ -7,7 +7,7 @@ use redoubt_page::{Lsn, PgId, RecordFlags, RecordHeader, encode_record};
 use redoubt_protocol::Pressure;
 
 use crate::follower::{MAX_RECORD_RANGE_BYTES, RecordRange};
-use crate::throttle::Backpressure;
+use crate::throttle::FollowerBackpressure;
 use crate::volume::PendingRecord;
 
 /// The approximate size of a chunk of retained records. Records are allocated, copied under the volume's lock, and
@@ -23,7 +23,7 @@ pub(crate) struct FollowerState {
     /// The log follower prevents the read floor from rising above this LSN.
     pub(crate) pinned_read_floor: Lsn,
     /// How the log follower slows down writers, and when that setting expires.
-    pub(crate) backpressure: Option<(Backpressure, Instant)>,
+    pub(crate) backpressure: Option<(FollowerBackpressure, Instant)>,
     pub(crate) waker: Box<dyn Fn() + Send>,
 }
 
@@ -107,12 +107,12 @@ impl LogTail {
     pub(crate) fn follower_pressures(&self, now: Instant) -> impl Iterator<Item = Pressure> {
         self.followers.values().filter_map(move |wants| {
             match wants.backpressure.filter(|(_, expires)| now < *expires)?.0 {
-                Backpressure::ArchiveLag(rate) => Pressure::from_archive_lag(
+                FollowerBackpressure::ArchiveLag(rate) => Pressure::from_archive_lag(
                     self.bytes_above(wants.released_lsn) as u64,
                     wants.limit_bytes as u64,
                     rate,
                 ),
-                Backpressure::MeasuredLag(pressure) => Some(pressure),
+                FollowerBackpressure::MeasuredLag(pressure) => Some(pressure),
             }
         })
     }

@@ -18,7 +18,7 @@ use crate::core::VolumeCore;
 use crate::error::{MetadataError, VolumeError};
 use crate::growth::{read_group, read_volume_record, update_volume_record, write_group};
 use crate::metadata::{MetadataStore, VolumeRecord};
-use crate::placement::Placement;
+use crate::placement::SegmentPlacement;
 use crate::transport::Transport;
 use crate::volume::Volume;
 
@@ -36,16 +36,16 @@ pub(crate) struct MembershipDriver {
     /// The membership state machine. This lock is never held during I/O.
     pub(crate) state_machine: Mutex<MembershipCore>,
     /// The state used for requests to the metadata store. It is locked for the duration of those requests.
-    store_state: Mutex<StoreState>,
+    metadata_store_state: Mutex<MetadataStoreState>,
     started_at: Instant,
 }
 
 #[derive(Debug, Default)]
-struct StoreState {
+struct MetadataStoreState {
     /// Whether a metadata store failure was logged and no request has succeeded since.
     has_logged_failure: bool,
     joined_nodes: BTreeMap<NodeId, Zone>,
-    replace_unreachable_after: Option<Duration>,
+    unreachable_replacement_delay: Option<Duration>,
 }
 
 impl MembershipDriver {
@@ -59,7 +59,7 @@ impl MembershipDriver {
         let state_machine =
             Mutex::new(MembershipCore::new(record.volume_epoch, new, SEGMENT_CREATION_TIMEOUT_MS));
         state_machine.lock().reserve_segment_ids(record.next_segment_id);
-        Self { state_machine, store_state: Mutex::default(), started_at: Instant::now() }
+        Self { state_machine, metadata_store_state: Mutex::default(), started_at: Instant::now() }
     }
 
     /// The status of the group's membership change, if one is in progress.
@@ -68,7 +68,7 @@ impl MembershipDriver {
     }
 
     pub(crate) fn on_message(&self, message: &Message) {
-        if MembershipCore::is_relevant(message) {
+        if MembershipCore::needs_message(message) {
             self.state_machine.lock().on_message(message);
         }
     }
@@ -89,12 +89,13 @@ impl MembershipDriver {
         let mut machine = self.state_machine.lock();
         machine.set_node_pool(active.map(|active_nodes| NodePool { active_nodes, ..NodePool::default() }));
         machine.update_reachability(self.now_ms(), unreachable.iter().copied());
-        machine.tick_recovery(opening);
+        machine.assist_stalled_recovery(opening);
         // A running writer moves segments between nodes only after `reload_placement` has been called.
         machine.set_node_pool(None);
         let outputs: Vec<_> = std::iter::from_fn(|| machine.poll_output()).collect();
         drop(machine);
-        let has_changed = outputs.iter().any(|output| matches!(output, MembershipOutput::SendPending(..)));
+        let has_changed =
+            outputs.iter().any(|output| matches!(output, MembershipOutput::SendPendingMessages(..)));
         outputs.into_iter().for_each(|output| handle_output(output, transport));
         self.run_store_requests(metadata);
         has_changed
@@ -107,10 +108,10 @@ impl MembershipDriver {
     /// Executes the state machine's metadata requests until one fails. Returns whether there was at least one and all
     /// succeeded.
     fn run_store_requests(&self, metadata: &dyn MetadataStore) -> bool {
-        let (mut turn, mut has_asked) = (self.store_state.lock(), false);
+        let (mut turn, mut has_asked) = (self.metadata_store_state.lock(), false);
         loop {
             let Some(request) = self.state_machine.lock().poll_request() else { return has_asked };
-            let answer = execute(request, metadata);
+            let answer = execute_layout_request(request, metadata);
             self.state_machine.lock().on_response(answer.clone().unwrap_or(LayoutResponse::Failed));
             match answer {
                 Ok(_) => (turn.has_logged_failure, has_asked) = (false, true),
@@ -126,7 +127,10 @@ impl MembershipDriver {
     }
 }
 
-fn execute(request: LayoutRequest, metadata: &dyn MetadataStore) -> Result<LayoutResponse, VolumeError> {
+fn execute_layout_request(
+    request: LayoutRequest,
+    metadata: &dyn MetadataStore,
+) -> Result<LayoutResponse, VolumeError> {
     match request {
         LayoutRequest::AllocateSegmentIds { count, min_id } => {
             let record = update_volume_record(metadata, |record| {
@@ -144,11 +148,11 @@ fn execute(request: LayoutRequest, metadata: &dyn MetadataStore) -> Result<Layou
         }
         LayoutRequest::WriteGroup(pg, revision, next) => write_group(metadata, pg, revision, &next)?,
         LayoutRequest::ActivateNode(node, zone) => {
-            Placement::add_node(metadata, node, zone)?;
+            SegmentPlacement::add_node(metadata, node, zone)?;
             tracing::warn!(target: "event::repair", %node, "a spare storage node becomes active");
         }
         LayoutRequest::DeactivateNode(node) => {
-            Placement::drain_node(metadata, node)?;
+            SegmentPlacement::drain_node(metadata, node)?;
             tracing::warn!(target: "event::repair", %node, "an unreachable storage node has been replaced; it becomes a spare if it returns");
         }
     }
@@ -158,8 +162,8 @@ fn execute(request: LayoutRequest, metadata: &dyn MetadataStore) -> Result<Layou
 fn handle_output(output: MembershipOutput, transport: &dyn Transport) {
     match output {
         MembershipOutput::CreateSegment(node, create) => transport.send(node, Message::CreateSegment(create)),
-        MembershipOutput::SendPending(..) => {}
-        MembershipOutput::ReplacementStarted(pg, old, new, ChangeReason::Lost) => tracing::warn!(
+        MembershipOutput::SendPendingMessages(..) => {}
+        MembershipOutput::ReplacementStarted(pg, old, new, ChangeReason::SegmentLost) => tracing::warn!(
             target: "event::repair", %pg, node = %old.node, leaving = %old.segment, joining = %new.segment,
             "a storage node has lost its segment; a new one takes its place"
         ),
@@ -192,7 +196,7 @@ fn run_tick_loop(watched: &Weak<VolumeCore>) {
             Some(core) if core.waiters.terminal_error().is_none() => {
                 core.send_buffered_records();
                 core.tick_membership();
-                if core.membership_changes.run_store_requests(&*core.metadata) {
+                if core.membership_driver.run_store_requests(&*core.metadata) {
                     core.tick_membership();
                 }
             }
@@ -207,25 +211,27 @@ impl Volume {
     /// and a spare replaces any node that has been unreachable for `replace_after`. Takes effect at the next
     /// `reload_placement`.
     pub fn set_joined_nodes(&self, joined: BTreeMap<NodeId, Zone>, replace_after: Option<Duration>) {
-        let mut turn = self.core.membership_changes.store_state.lock();
-        (turn.joined_nodes, turn.replace_unreachable_after) = (joined, replace_after);
+        let mut turn = self.core.membership_driver.metadata_store_state.lock();
+        (turn.joined_nodes, turn.unreachable_replacement_delay) = (joined, replace_after);
     }
 }
 
 impl VolumeCore {
     fn tick_membership(&self) {
-        let mut machine = self.membership_changes.state_machine.lock();
+        let mut machine = self.membership_driver.state_machine.lock();
         let mut writing = self.write_state.lock();
         machine
-            .update_reachability(self.membership_changes.now_ms(), writing.unreachable_nodes.iter().copied());
-        machine.tick_writer(&mut writing.writer);
+            .update_reachability(self.membership_driver.now_ms(), writing.unreachable_nodes.iter().copied());
+        machine.advance_membership_changes(&mut writing.writer);
         let outputs: Vec<_> = std::iter::from_fn(|| machine.poll_output()).collect();
         for output in &outputs {
-            if let MembershipOutput::SendPending(pg, membership)
+            if let MembershipOutput::SendPendingMessages(pg, membership)
             | MembershipOutput::ChangeFinished(pg, membership) = output
             {
-                writing.nodes.extend(membership.members().iter().map(|member| (member.segment, member.node)));
-                writing.mark_dirty(*pg, true);
+                writing
+                    .nodes_by_segment
+                    .extend(membership.members().iter().map(|member| (member.segment, member.node)));
+                writing.mark_group_dirty(*pg, true);
             }
             if let MembershipOutput::ChangeFinished(pg, membership) = output {
                 let has_left = |of: &Address| membership.member(of.segment).is_none();
@@ -243,7 +249,7 @@ impl VolumeCore {
     }
 
     pub(crate) fn reload_placement(&self) -> Result<(), VolumeError> {
-        let turn = self.membership_changes.store_state.lock();
+        let turn = self.membership_driver.metadata_store_state.lock();
         let (record, _) = read_volume_record(&*self.metadata)?;
         if record.volume_epoch > self.write_state.lock().writer.volume_epoch() {
             return Err(VolumeError::Fenced { newer_epoch: record.volume_epoch });
@@ -251,11 +257,11 @@ impl VolumeCore {
         let active_nodes: BTreeMap<NodeId, Zone> = record.nodes.into_iter().collect();
         let mut leaving = self.nodes_in_quorums();
         leaving.retain(|node| !active_nodes.contains_key(node));
-        Placement::store_leaving_nodes(&*self.metadata, &leaving)?;
+        SegmentPlacement::store_leaving_nodes(&*self.metadata, &leaving)?;
         let mut spares = turn.joined_nodes.clone();
         spares.retain(|node, _| !active_nodes.contains_key(node) && !leaving.contains(node));
-        let replace_after_ms = turn.replace_unreachable_after.map(|after| after.as_millis() as u64);
-        self.membership_changes.state_machine.lock().set_node_pool(Some(NodePool {
+        let replace_after_ms = turn.unreachable_replacement_delay.map(|after| after.as_millis() as u64);
+        self.membership_driver.state_machine.lock().set_node_pool(Some(NodePool {
             active_nodes,
             spares,
             replace_after_ms,

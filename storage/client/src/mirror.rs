@@ -21,7 +21,7 @@ const TRAILER_BYTES: usize = VERSION_TRAILER_PREFIX.len() + 16 + 1 + 16;
 
 /// The version of a mirrored metadata value: its change count and the time of its last change. Of two values with the
 /// same count, the one changed later counts as older, because it was derived from a stale value.
-type Version = (u64, Reverse<u64>);
+type ValueVersion = (u64, Reverse<u64>);
 
 /// A metadata store together with this cluster member's local copy of it.
 pub struct MirroredMetadata {
@@ -44,7 +44,7 @@ impl MirroredMetadata {
         if self.is_local_copy_stale.load(Ordering::Relaxed) {
             return Err(MetadataError::Failed("this member's copy is out of date".into()));
         }
-        Ok(self.local_copy.read(key)?.map(|copied| without_version(&copied.value).to_vec()))
+        Ok(self.local_copy.read(key)?.map(|copied| strip_version_trailer(&copied.value).to_vec()))
     }
 
     /// Synchronizes the metadata store and the local copy. For every mirrored key, the newer value overwrites the older
@@ -114,7 +114,7 @@ impl MetadataStore for MirroredMetadata {
         }
         Ok(self
             .read_newest(key)?
-            .map(|found| ValueWithRevision { value: without_version(&found.value).to_vec(), ..found }))
+            .map(|found| ValueWithRevision { value: strip_version_trailer(&found.value).to_vec(), ..found }))
     }
 
     fn read_range(&self, keys: &[String]) -> Result<Vec<Option<ValueWithRevision>>, MetadataError> {
@@ -143,15 +143,15 @@ impl MetadataStore for MirroredMetadata {
 }
 
 /// Strips the version trailer from the stored bytes of a mirrored value.
-pub fn without_version(stored: &[u8]) -> &[u8] {
-    split_trailer(stored).map_or(stored, |(value, _)| value)
+pub fn strip_version_trailer(stored: &[u8]) -> &[u8] {
+    split_version_trailer(stored).map_or(stored, |(value, _)| value)
 }
 
-fn parse_version(stored: &ValueWithRevision) -> Version {
-    split_trailer(&stored.value).map_or((0, Reverse(0)), |(_, version)| version)
+fn parse_version(stored: &ValueWithRevision) -> ValueVersion {
+    split_version_trailer(&stored.value).map_or((0, Reverse(0)), |(_, version)| version)
 }
 
-fn split_trailer(stored: &[u8]) -> Option<(&[u8], Version)> {
+fn split_version_trailer(stored: &[u8]) -> Option<(&[u8], ValueVersion)> {
     let (value, trailer) = stored.split_last_chunk::<TRAILER_BYTES>()?;
     let (changes, time_us) =
         std::str::from_utf8(trailer).ok()?.strip_prefix(VERSION_TRAILER_PREFIX)?.split_once(' ')?;

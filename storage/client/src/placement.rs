@@ -17,7 +17,7 @@ const LEAVING_NODES_KEY: &str = "leaving";
 
 /// The number of segments on each node, and the nodes that may receive new ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Placement {
+pub struct SegmentPlacement {
     /// The active nodes, which receive new segments.
     pub active_nodes: Vec<(NodeId, Zone)>,
     /// The number of segments that the volume still needs on each node. A node's entry is zero while the removal of its
@@ -27,7 +27,7 @@ pub struct Placement {
     pub full_segment_counts: BTreeMap<NodeId, usize>,
 }
 
-impl Placement {
+impl SegmentPlacement {
     /// Whether a volume has been created.
     ///
     /// # Errors
@@ -66,7 +66,7 @@ impl Placement {
         for member in group.members() {
             *self.segment_counts.entry(member.node).or_default() += 1;
             *self.full_segment_counts.entry(member.node).or_default() +=
-                usize::from(group.is_full(member.segment));
+                usize::from(group.is_full_segment(member.segment));
         }
     }
 
@@ -162,8 +162,12 @@ mod tests {
             let nodes = [(1, 0), (2, 0), (3, 1), (4, 1), (5, 0)]
                 .map(|(node, zone)| (NodeId::new(node), Zone::new(zone)));
             let segment_counts = held.iter().map(|(node, count)| (NodeId::new(*node), *count)).collect();
-            let chosen = Placement { active_nodes: nodes.into(), segment_counts, ..Placement::default() }
-                .choose_nodes_for_group(0, CopyCount::Six, true);
+            let chosen = SegmentPlacement {
+                active_nodes: nodes.into(),
+                segment_counts,
+                ..SegmentPlacement::default()
+            }
+            .choose_nodes_for_group(0, CopyCount::Six, true);
             assert!(chosen.iter().map(|(node, _)| node.get()).eq(expect), "{held:?}: {chosen:?}");
         };
         check(&[], [1, 2, 3, 4]);

@@ -16,14 +16,14 @@ const MAX_RANGE_PAGES: u64 = 64;
 
 /// A row filter, with statistics on the pages read through it.
 #[derive(Debug)]
-pub struct FilteredScan {
+pub struct FilteredScanState {
     filter: Arc<RowFilter>,
     filtered_pages: AtomicU64,
     received_bytes: AtomicU64,
     aggregated_pages: AtomicU64,
 }
 
-impl FilteredScan {
+impl FilteredScanState {
     /// Creates a scan whose counters are zero.
     pub fn new(filter: RowFilter) -> Self {
         Self {
@@ -57,16 +57,16 @@ impl FilteredScan {
 }
 
 /// A read whose requests have been sent. Calling it blocks until the pages arrive, and returns them in order.
-pub trait StartedRead: FnOnce() -> Vec<Result<Page, VolumeError>> + Send {}
+pub trait InFlightRead: FnOnce() -> Vec<Result<Page, VolumeError>> + Send {}
 
-impl<F: FnOnce() -> Vec<Result<Page, VolumeError>> + Send> StartedRead for F {}
+impl<F: FnOnce() -> Vec<Result<Page, VolumeError>> + Send> InFlightRead for F {}
 
 /// Reads the pages as of `at` and returns them in order. Blocks.
 pub(crate) fn read_pages(
     source: &impl PageSource,
     pages: &[PageId],
     at: Lsn,
-    filtering: Option<&FilteredScan>,
+    filtering: Option<&FilteredScanState>,
 ) -> Vec<Result<Page, VolumeError>> {
     RangeReads::start(source, pages, at, filtering).finish(source, filtering)
 }
@@ -75,7 +75,7 @@ pub(crate) fn start_shared_read<S: PageSource + Send + Sync>(
     source: Arc<S>,
     pages: &[PageId],
     at: Lsn,
-) -> impl StartedRead + use<S> {
+) -> impl InFlightRead + use<S> {
     let ranges = RangeReads::start(&*source, pages, at, None);
     move || ranges.finish(&*source, None)
 }
@@ -92,7 +92,7 @@ impl RangeReads {
         source: &impl PageSource,
         pages: &[PageId],
         read_point: Lsn,
-        filtering: Option<&FilteredScan>,
+        filtering: Option<&FilteredScanState>,
     ) -> Self {
         let (segment_pages, started_at, mut requests) = (source.segment_pages(), Instant::now(), Vec::new());
         let place = |page: &PageId| (page.get() / segment_pages, page.get() / MAX_RANGE_PAGES);
@@ -115,7 +115,7 @@ impl RangeReads {
     fn finish(
         self,
         source: &impl PageSource,
-        filtering: Option<&FilteredScan>,
+        filtering: Option<&FilteredScanState>,
     ) -> Vec<Result<Page, VolumeError>> {
         let (reads, mut read, mut unavailable) = (source.read_tracker(), Vec::new(), None);
         // Use the longest timeout: a node works on several requests at once, so the first response may arrive only when
@@ -150,7 +150,11 @@ impl RangeReads {
     }
 }
 
-fn decode_pages(range: &[PageId], mut parts: &[u8], filtering: Option<&FilteredScan>) -> Option<Vec<Page>> {
+fn decode_pages(
+    range: &[PageId],
+    mut parts: &[u8],
+    filtering: Option<&FilteredScanState>,
+) -> Option<Vec<Page>> {
     let take = |id: &PageId| {
         let length = usize::from(u16::from_le_bytes(parts.split_off(..2)?.try_into().ok()?));
         let part = parts.split_off(..length)?;
@@ -159,7 +163,7 @@ fn decode_pages(range: &[PageId], mut parts: &[u8], filtering: Option<&FilteredS
         };
         filtering.filtered_pages.fetch_add(1, Ordering::Relaxed);
         filtering.received_bytes.fetch_add(2 + length as u64, Ordering::Relaxed);
-        let page = filtering.filter.build_page(*id, part)?;
+        let page = filtering.filter.page_from_filtered_rows(*id, part)?;
         filtering.aggregated_pages.fetch_add(Group::is_aggregated_page(&page).into(), Ordering::Relaxed);
         Some(page)
     };

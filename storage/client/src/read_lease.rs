@@ -42,8 +42,10 @@ impl LeaseConfirmation {
             writer.volume_epoch(),
             membership,
         );
-        self.confirmed_request_id
-            .store(lease.confirmed_ms().map_or(0, |ms| CONFIRM_REQUEST_BIT | ms), Ordering::Release);
+        self.confirmed_request_id.store(
+            lease.confirmed_request_sent_ms().map_or(0, |ms| CONFIRM_REQUEST_BIT | ms),
+            Ordering::Release,
+        );
     }
 
     pub(crate) fn time_since_confirmation(&self) -> Duration {

@@ -14,9 +14,9 @@ use redoubt_protocol::{Address, Epochs, Membership, Message, NodeId, PageReply, 
 use crate::error::VolumeError;
 use crate::growth::{read_groups, read_volume_record};
 use crate::metadata::MetadataStore;
-use crate::ranges::{self, FilteredScan, StartedRead};
+use crate::ranges::{self, FilteredScanState, InFlightRead};
 use crate::reads::{PageSource, READ_TIMEOUT, ReadPlan, ReadTracker, rank_and_rotate};
-use crate::startup::MessageReceiver;
+use crate::startup::NodeMessageReceiver;
 use crate::transport::Transport;
 
 /// The bit that marks a request ID as a reader's. It is needed because, after a promotion, the read-only and the
@@ -32,17 +32,17 @@ pub struct ReadOnlyVolume {
     transport: Arc<dyn Transport>,
     unreachable_nodes: Arc<Mutex<HashSet<NodeId>>>,
     reads: ReadTracker,
-    layout: RwLock<Layout>,
+    layout: RwLock<VolumeLayout>,
     group_tail_lsns: RwLock<HashMap<PgId, Lsn>>,
 }
 
-struct Layout {
+struct VolumeLayout {
     volume_epoch: VolumeEpoch,
     segment_pages: u64,
     groups: Vec<Arc<Membership>>,
 }
 
-impl Layout {
+impl VolumeLayout {
     /// Whether this layout is older than `known`, which means that it came from a stale metadata store.
     fn is_older_than(&self, known: &Self) -> bool {
         (self.volume_epoch, self.groups.len()) < (known.volume_epoch, known.groups.len())
@@ -63,10 +63,12 @@ impl ReadOnlyVolume {
     pub fn open(
         metadata: Arc<dyn MetadataStore>,
         transport: Arc<dyn Transport>,
-        receiver: &MessageReceiver,
+        receiver: &NodeMessageReceiver,
     ) -> Result<Arc<Self>, VolumeError> {
-        let (layout, reads) =
-            (RwLock::new(Layout::read(&*metadata)?), ReadTracker::with_request_bit(READER_REQUEST_BIT));
+        let (layout, reads) = (
+            RwLock::new(VolumeLayout::read(&*metadata)?),
+            ReadTracker::with_request_id_bit(READER_REQUEST_BIT),
+        );
         Ok(receiver.attach_reader(|unreachable_nodes| Self {
             metadata,
             transport,
@@ -109,22 +111,21 @@ impl ReadOnlyVolume {
     /// Whether every protection group has a connected full segment (one that stores pages). If not, checks in the
     /// metadata store whether the segments have moved.
     pub fn is_readable(&self) -> bool {
-        let reaches = |layout: &Layout| {
+        let reaches = |layout: &VolumeLayout| {
             let unreachable = self.unreachable_nodes.lock();
             layout.groups.iter().all(|group| {
-                group
-                    .members()
-                    .iter()
-                    .any(|member| group.is_full(member.segment) && !unreachable.contains(&member.node))
+                group.members().iter().any(|member| {
+                    group.is_full_segment(member.segment) && !unreachable.contains(&member.node)
+                })
             })
         };
         let as_known = reaches(&self.layout.read());
-        as_known || Layout::read(&*self.metadata).is_ok_and(|layout| reaches(&layout))
+        as_known || VolumeLayout::read(&*self.metadata).is_ok_and(|layout| reaches(&layout))
     }
 
     /// Starts reading several pages, without the retries of `read_page`. Call the returned closure to wait for the
     /// pages.
-    pub fn start_read(self: Arc<Self>, pages: &[PageId], at: Lsn) -> impl StartedRead + use<> {
+    pub fn start_read(self: Arc<Self>, pages: &[PageId], at: Lsn) -> impl InFlightRead + use<> {
         ranges::start_shared_read(self, pages, at)
     }
 
@@ -133,7 +134,7 @@ impl ReadOnlyVolume {
         &self,
         pages: &[PageId],
         at: Lsn,
-        filtering: &FilteredScan,
+        filtering: &FilteredScanState,
     ) -> Vec<Result<Page, VolumeError>> {
         ranges::read_pages(self, pages, at, Some(filtering))
     }
@@ -158,7 +159,7 @@ impl ReadOnlyVolume {
 impl PageSource for ReadOnlyVolume {
     fn refresh_layout(&self) {
         // Ignore errors: while the metadata store is down, the layout cannot change.
-        if let Ok(layout) = Layout::read(&*self.metadata)
+        if let Ok(layout) = VolumeLayout::read(&*self.metadata)
             && !layout.is_older_than(&self.layout.read())
         {
             *self.layout.write() = layout;
@@ -193,9 +194,9 @@ impl PageSource for ReadOnlyVolume {
         let mut targets: Vec<_> =
             members.map(|member| (Address { pg, segment: member.segment }, member.node, epochs)).collect();
         let preferred_target_count =
-            rank_and_rotate(&mut targets, stripe, |(to, ..)| !membership.is_full(to.segment));
+            rank_and_rotate(&mut targets, stripe, |(to, ..)| !membership.is_full_segment(to.segment));
         Ok(ReadPlan {
-            targets,
+            target_segments: targets,
             preferred_target_count,
             pg_tail: self.group_tail_lsns.read().get(&pg).copied().unwrap_or_default(),
         })

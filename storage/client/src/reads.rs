@@ -73,7 +73,7 @@ struct PendingRead {
 #[derive(Debug, Default)]
 struct ReadResponses {
     /// Replies that have not been validated yet. The waiting thread validates them.
-    replies: Vec<(Address, SharedBytes)>,
+    unvalidated_replies: Vec<(Address, SharedBytes)>,
     /// The segments that have rejected the read and have not been considered for a retry yet, each with its reason.
     rejecting_segments: Vec<(Address, RejectReason)>,
     rejections: Vec<RejectReason>,
@@ -83,15 +83,15 @@ struct ReadResponses {
 /// The plan for a page read: the segments to try, in order of preference, and the epochs and the group's last LSN to
 /// put in the request.
 pub(crate) struct ReadPlan {
-    pub(crate) targets: Vec<(Address, NodeId, Epochs)>,
-    /// The number of leading `targets` that are equally likely to have the page.
+    pub(crate) target_segments: Vec<(Address, NodeId, Epochs)>,
+    /// The number of leading `target_segments` that are equally likely to have the page.
     pub(crate) preferred_target_count: usize,
     pub(crate) pg_tail: Lsn,
 }
 
 impl ReadTracker {
     /// Creates a tracker whose request IDs all have `bit` set.
-    pub(crate) fn with_request_bit(bit: u64) -> Self {
+    pub(crate) fn with_request_id_bit(bit: u64) -> Self {
         Self { next_request_id: AtomicU64::new(bit), ..Self::default() }
     }
 
@@ -116,8 +116,10 @@ impl ReadTracker {
         let Some(pending) = self.pending_reads.lock().remove(&request) else { return };
         let mut state = pending.state.lock();
         match message {
-            Message::PageReply(reply) => state.replies.push((reply.from, reply.image.clone())),
-            Message::RangeReply(reply) => state.replies.push((reply.from, reply.encoded_pages.clone())),
+            Message::PageReply(reply) => state.unvalidated_replies.push((reply.from, reply.image.clone())),
+            Message::RangeReply(reply) => {
+                state.unvalidated_replies.push((reply.from, reply.encoded_pages.clone()))
+            }
             Message::Rejected(refused) => self.record_rejection(&mut state, refused.from, refused.reason),
             _ => return,
         }
@@ -146,9 +148,9 @@ impl ReadTracker {
         until: Instant,
         check: ResponseDecoder<'_, T>,
     ) -> Result<Option<T>, VolumeError> {
-        let mut state = asking.pending.state.lock();
+        let mut state = asking.pending_read.state.lock();
         loop {
-            while let Some((from, bytes)) = state.replies.pop() {
+            while let Some((from, bytes)) = state.unvalidated_replies.pop() {
                 match MutexGuard::unlocked(&mut state, || check(&bytes)) {
                     None => self.record_rejection(&mut state, from, RejectReason::Damaged),
                     good => return Ok(good),
@@ -160,7 +162,7 @@ impl ReadTracker {
             if state.rejections.len() >= asking.requests.len() || Instant::now() >= until {
                 return Ok(None);
             }
-            asking.pending.response_arrived.wait_until(&mut state, until);
+            asking.pending_read.response_arrived.wait_until(&mut state, until);
         }
     }
 }
@@ -183,7 +185,7 @@ pub(crate) struct ActiveRead {
     pub(crate) timeout: Duration,
     read_point: Lsn,
     plan: ReadPlan,
-    pending: Arc<PendingRead>,
+    pending_read: Arc<PendingRead>,
     requests: Vec<RequestId>,
 }
 
@@ -218,7 +220,7 @@ pub(crate) trait PageSource {
         let (mut plan, requests) = (self.plan_read(page, read_point, stripe)?, Vec::with_capacity(2));
         if self.transport().is_network() {
             let (equals, now_us) =
-                (&mut plan.targets[..plan.preferred_target_count], self.read_tracker().now_us());
+                (&mut plan.target_segments[..plan.preferred_target_count], self.read_tracker().now_us());
             self.read_tracker().balancer.lock().sort_candidates(equals, |target| target.1, now_us);
         }
         Ok(ActiveRead {
@@ -227,7 +229,7 @@ pub(crate) trait PageSource {
             read_point,
             timeout: MIN_HEDGE_DELAY,
             plan,
-            pending: Arc::default(),
+            pending_read: Arc::default(),
             requests,
         })
     }
@@ -238,7 +240,7 @@ pub(crate) trait PageSource {
             return;
         }
         let (equals, patience) =
-            (&mut asking.plan.targets[..asking.plan.preferred_target_count], asking.timeout);
+            (&mut asking.plan.target_segments[..asking.plan.preferred_target_count], asking.timeout);
         let Some(at) = self.read_tracker().balancer.lock().choose_probe_target(equals, |target| target.1)
         else {
             return;
@@ -268,11 +270,11 @@ pub(crate) trait PageSource {
     }
 
     fn next_request(&self, asking: &mut ActiveRead) -> Option<(NodeId, Message)> {
-        let (address, node, epochs) = asking.plan.targets.get(asking.requests.len())?;
+        let (address, node, epochs) = asking.plan.target_segments.get(asking.requests.len())?;
         let request = RequestId::new(
             READ_REQUEST_BIT | self.read_tracker().next_request_id.fetch_add(1, Ordering::Relaxed),
         );
-        self.read_tracker().pending_reads.lock().insert(request, Arc::clone(&asking.pending));
+        self.read_tracker().pending_reads.lock().insert(request, Arc::clone(&asking.pending_read));
         asking.requests.push(request);
         let pages = asking.range_mask_and_filter.as_ref().map_or(1, |(wanted, _)| wanted.count_ones().into());
         let patience_us = self.read_tracker().balancer.lock().on_request(
@@ -294,7 +296,7 @@ pub(crate) trait PageSource {
             Some((page_mask, filter)) => (
                 *node,
                 Message::ReadRange(ReadRange {
-                    first_read: read,
+                    first_page_request: read,
                     page_mask,
                     filter,
                     reply_format: RangeReplyFormat::Pages,
@@ -323,7 +325,7 @@ pub(crate) trait PageSource {
                 return Ok(answer);
             }
             asked_at = Instant::now();
-            if asking.requests.len() == asking.plan.targets.len() {
+            if asking.requests.len() == asking.plan.target_segments.len() {
                 let waited = asked_at - *all_asked_at.get_or_insert(asked_at);
                 if waited >= READ_TIMEOUT || !self.requeue_retryable_segments(asking)? {
                     break;
@@ -331,14 +333,17 @@ pub(crate) trait PageSource {
                 if asked_at >= *repeat_at.get_or_insert(asked_at + RESEND_DELAY.max(waited / 3)) {
                     repeat_at = None;
                     self.refresh_layout();
-                    asking.plan.targets.extend(self.plan_read(asking.page, asking.read_point, 0)?.targets);
+                    asking
+                        .plan
+                        .target_segments
+                        .extend(self.plan_read(asking.page, asking.read_point, 0)?.target_segments);
                 }
             }
             if self.send_next_request(asking) && asking.requests.len() == 2 {
                 self.read_tracker().hedged_reads.fetch_add(1, Ordering::Relaxed);
             }
         }
-        let mut refusals = std::mem::take(&mut asking.pending.state.lock().rejections);
+        let mut refusals = std::mem::take(&mut asking.pending_read.state.lock().rejections);
         refusals.dedup();
         Err(error_from_rejections(&refusals, asking.page, asking.read_point))
     }
@@ -349,7 +354,7 @@ pub(crate) trait PageSource {
     /// This is called once all segments have been tried. Retrying matters because the only full segment that was up to
     /// date may just have failed.
     fn requeue_retryable_segments(&self, asking: &mut ActiveRead) -> Result<bool, VolumeError> {
-        let mut state = asking.pending.state.lock();
+        let mut state = asking.pending_read.state.lock();
         let again: Vec<_> =
             state.rejecting_segments.drain(..).filter(|(_, reason)| Self::is_transient(*reason)).collect();
         if again.is_empty()
@@ -358,12 +363,15 @@ pub(crate) trait PageSource {
             return Ok(state.rejections.len() < asking.requests.len());
         }
         asking
-            .pending
+            .pending_read
             .response_arrived
             .wait_for(&mut state, Duration::from_millis(asking.requests.len() as u64));
         drop(state);
-        let targets = self.plan_read(asking.page, asking.read_point, 0)?.targets.into_iter();
-        asking.plan.targets.extend(targets.filter(|(to, ..)| again.iter().any(|(from, _)| from == to)));
+        let targets = self.plan_read(asking.page, asking.read_point, 0)?.target_segments.into_iter();
+        asking
+            .plan
+            .target_segments
+            .extend(targets.filter(|(to, ..)| again.iter().any(|(from, _)| from == to)));
         Ok(true)
     }
 
@@ -412,19 +420,25 @@ impl PageSource for VolumeCore {
         let mut views: Vec<_> = writer.segments(pg).collect();
         // Segments known to be complete come first, but the rest may still be tried. Equally good segments alternate by
         // stripe.
-        let is_tail = |segment| writer.membership(pg).is_some_and(|members| !members.is_full(segment));
-        let is_away =
-            |segment| writing.nodes.get(&segment).is_none_or(|node| writing.unreachable_nodes.contains(node));
+        let is_tail =
+            |segment| writer.membership(pg).is_some_and(|members| !members.is_full_segment(segment));
+        let is_away = |segment| {
+            writing.nodes_by_segment.get(&segment).is_none_or(|node| writing.unreachable_nodes.contains(node))
+        };
         let equals = rank_and_rotate(&mut views, stripe, |view| {
-            ((!view.is_ready).then(|| is_away(view.segment)), is_tail(view.segment), view.scl < needed)
+            (
+                (!view.is_connected_and_current).then(|| is_away(view.segment)),
+                is_tail(view.segment),
+                view.scl < needed,
+            )
         });
         let targets = views.iter().filter_map(|view| {
             let address = Address { pg, segment: view.segment };
-            let node = *writing.nodes.get(&view.segment)?;
+            let node = *writing.nodes_by_segment.get(&view.segment)?;
             Some((address, node, writer.epochs(address)?))
         });
         let targets: Vec<_> = targets.collect();
-        Ok(ReadPlan { preferred_target_count: equals.min(targets.len()), targets, pg_tail })
+        Ok(ReadPlan { preferred_target_count: equals.min(targets.len()), target_segments: targets, pg_tail })
     }
 }
 

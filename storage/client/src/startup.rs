@@ -20,7 +20,7 @@ use crate::error::{MetadataError, OpenError, VolumeError};
 use crate::growth::{AddGroupDriver, read_volume_record};
 use crate::membership::{self, MembershipDriver};
 use crate::metadata::{MetadataStore, VOLUME_KEY, VolumeRecord};
-use crate::placement::Placement;
+use crate::placement::SegmentPlacement;
 use crate::read_only::ReadOnlyVolume;
 use crate::transport::{DrainOptions, Transport};
 use crate::volume::Volume;
@@ -90,12 +90,12 @@ impl From<WriterOptions> for OpenOptions {
 /// The handle through which a transport delivers messages from the nodes. Its clones share one state. It is created
 /// before the volume, because nodes already respond during recovery.
 #[derive(Clone, Default)]
-pub struct MessageReceiver {
-    shared: Arc<ReceiverShared>,
+pub struct NodeMessageReceiver {
+    shared: Arc<MessageReceiverState>,
 }
 
 #[derive(Default)]
-struct ReceiverShared {
+struct MessageReceiverState {
     /// The open volume's shared state. Once it is set, messages are delivered to it.
     core: OnceLock<Arc<VolumeCore>>,
     /// The read-only volume of a reader instance. It receives the responses to its page reads, even after the instance
@@ -108,7 +108,7 @@ struct ReceiverShared {
     unreachable_nodes: Arc<Mutex<HashSet<NodeId>>>,
 }
 
-impl MessageReceiver {
+impl NodeMessageReceiver {
     /// Creates a receiver for a volume that is about to be opened.
     pub fn new() -> Self {
         Self::default()
@@ -160,9 +160,9 @@ impl MessageReceiver {
 
     /// Arranges for VDL and the read floor to be sent to the nodes once both have reached `lsn`. The nodes cannot free
     /// space until then.
-    pub fn request_announcement(&self, lsn: Lsn) {
+    pub fn request_lsn_announcement(&self, lsn: Lsn) {
         if let Some(core) = self.shared.core.get() {
-            core.request_announcement(lsn);
+            core.request_position_announcement(lsn);
         }
     }
 
@@ -232,7 +232,7 @@ impl MessageReceiver {
         }
     }
 
-    pub(crate) fn failure(&self) -> Option<String> {
+    pub(crate) fn failure_message(&self) -> Option<String> {
         self.shared.failure.lock().clone()
     }
 }
@@ -248,7 +248,7 @@ impl Volume {
         options: WriterOptions,
         metadata: Arc<dyn MetadataStore>,
         transport: Arc<dyn Transport>,
-        receiver: &MessageReceiver,
+        receiver: &NodeMessageReceiver,
     ) -> Result<Self, OpenError> {
         let record = VolumeRecord {
             volume: shape.volume,
@@ -288,7 +288,7 @@ impl Volume {
         options: impl Into<OpenOptions>,
         metadata: Arc<dyn MetadataStore>,
         transport: Arc<dyn Transport>,
-        receiver: &MessageReceiver,
+        receiver: &NodeMessageReceiver,
     ) -> Result<Self, OpenError> {
         let (options, mut retries): (OpenOptions, _) = (options.into(), 0..MAX_RECOVERY_RESTARTS);
         let (record, changes, recovery) = loop {
@@ -316,7 +316,7 @@ impl Volume {
             panic!("a receiver serves one volume");
         }
         receiver.sync_unreachable_nodes(&core);
-        if let Some(reason) = receiver.failure() {
+        if let Some(reason) = receiver.failure_message() {
             core.terminate(VolumeError::Unavailable(reason));
         }
         core.notify_transport();
@@ -338,7 +338,7 @@ fn create_first_group(
     &VolumeParameters { base_lsn, has_tail_segments, copies, .. }: &VolumeParameters,
     metadata: &dyn MetadataStore,
     transport: &dyn Transport,
-    receiver: &MessageReceiver,
+    receiver: &NodeMessageReceiver,
 ) -> Result<(), OpenError> {
     let (record, _) = read_volume_record(metadata).map_err(into_open_error)?;
     let skipped = (base_lsn > Lsn::ZERO).then_some(TruncatedRange {
@@ -355,7 +355,7 @@ fn create_first_group(
         counters,
         groups: Vec::new(),
     };
-    let wait = |deadline| match (receiver.recv_until(deadline), receiver.failure()) {
+    let wait = |deadline| match (receiver.recv_until(deadline), receiver.failure_message()) {
         (Some(Message::Rejected(refused)), _) => Err(VolumeError::Unavailable(refused.reason.to_string())),
         (_, Some(reason)) => Err(VolumeError::Unavailable(reason)),
         (message, None) => Ok(Vec::from_iter(message)),
@@ -365,7 +365,7 @@ fn create_first_group(
             metadata,
             &layout,
             history,
-            &mut Placement::default(),
+            &mut SegmentPlacement::default(),
             copies,
             has_tail_segments,
         )?

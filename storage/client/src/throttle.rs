@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, MutexGuard};
 use redoubt_protocol::{
-    Address, Admission, BYTES_PER_ADMISSION, NodeId, Pressure, RecentWrites, SegmentId, Throttle,
-    ThrottleStatus, Ticket,
+    Address, Admission, AdmissionTicket, BYTES_PER_ADMISSION, NodeId, Pressure, RecentWrites, SegmentId,
+    Throttle, ThrottleStatus,
 };
 
 use crate::core::{VolumeCore, WriteState};
@@ -21,7 +21,7 @@ use crate::volume::{STALL_TIMEOUT, Volume};
 
 /// The number of bytes that a thread may append without requesting admission from the write throttle. Beyond that, the
 /// thread is forced to wait when it next reserves log capacity.
-const FORCED_ADMISSION_BYTES: u32 = 16 * BYTES_PER_ADMISSION;
+const MAX_BYTES_WITHOUT_ADMISSION: u32 = 16 * BYTES_PER_ADMISSION;
 /// How long a node's report of its log usage stays in effect. The node repeats it every second.
 const LOG_USAGE_LIFETIME: Duration = Duration::from_millis(2500);
 
@@ -29,14 +29,14 @@ thread_local! {
     /// The write throttle's counters for the session that this thread is running. Outside a session, they count the
     /// thread's own writes.
     static RECENT_WRITES: Cell<RecentWrites> = const { Cell::new(RecentWrites::NONE) };
-    static DEFERRAL_DEPTH: Cell<u32> = const { Cell::new(0) };
+    static THROTTLE_DEFERRAL_DEPTH: Cell<u32> = const { Cell::new(0) };
 }
 
 /// A session's counters for the write throttle, saved here while no thread is running the session.
 #[derive(Debug, Default)]
-pub struct SessionWrites(AtomicU64);
+pub struct SessionWriteCounters(AtomicU64);
 
-impl SessionWrites {
+impl SessionWriteCounters {
     /// Runs `run`, and attributes the bytes that this thread appends meanwhile to this session.
     #[inline]
     pub fn track_writes<T>(&self, run: impl FnOnce() -> T) -> T {
@@ -49,7 +49,7 @@ impl SessionWrites {
 
 /// How a log follower slows down writers when it lags.
 #[derive(Clone, Copy, Debug)]
-pub enum Backpressure {
+pub enum FollowerBackpressure {
     /// Writers are slowed according to how much of the log follower's memory limit is in use. The value is the minimum
     /// write rate, in bytes per second for all sessions together.
     ArchiveLag(NonZeroU64),
@@ -66,35 +66,36 @@ impl DeferThrottleGuard {
     /// Defers throttling until the guard is dropped. Guards can be nested.
     #[must_use]
     pub fn begin() -> Self {
-        DEFERRAL_DEPTH.set(DEFERRAL_DEPTH.get() + 1);
+        THROTTLE_DEFERRAL_DEPTH.set(THROTTLE_DEFERRAL_DEPTH.get() + 1);
         Self(PhantomData)
     }
 }
 
 impl Drop for DeferThrottleGuard {
     fn drop(&mut self) {
-        DEFERRAL_DEPTH.set(DEFERRAL_DEPTH.get() - 1);
+        THROTTLE_DEFERRAL_DEPTH.set(THROTTLE_DEFERRAL_DEPTH.get() - 1);
     }
 }
 
 /// Whether this thread must request admission from the write throttle before it writes more rows.
 #[inline]
 pub fn needs_throttle_admission() -> bool {
-    RECENT_WRITES.get().needs_admission() && DEFERRAL_DEPTH.get() == 0
+    RECENT_WRITES.get().needs_throttle_admission() && THROTTLE_DEFERRAL_DEPTH.get() == 0
 }
 
 /// Whether this thread has appended so much that it must wait for the write throttle before it reserves more log
 /// capacity.
 #[inline]
-pub fn is_admission_overdue() -> bool {
-    RECENT_WRITES.get().unadmitted_bytes() >= FORCED_ADMISSION_BYTES && DEFERRAL_DEPTH.get() == 0
+pub fn must_wait_for_throttle() -> bool {
+    RECENT_WRITES.get().unadmitted_bytes() >= MAX_BYTES_WITHOUT_ADMISSION
+        && THROTTLE_DEFERRAL_DEPTH.get() == 0
 }
 
 /// Records that this thread's transaction has ended, and calls `wait` if the session must now request admission from
 /// the write throttle.
 #[inline]
 pub fn throttle_between_transactions(wait: impl FnOnce()) {
-    if RECENT_WRITES.get().needs_admission_between_transactions() && DEFERRAL_DEPTH.get() == 0 {
+    if RECENT_WRITES.get().needs_admission_between_transactions() && THROTTLE_DEFERRAL_DEPTH.get() == 0 {
         wait();
     }
     RECENT_WRITES.set(RECENT_WRITES.get().after_transaction());
@@ -102,7 +103,7 @@ pub fn throttle_between_transactions(wait: impl FnOnce()) {
 
 #[inline]
 pub(crate) fn count_appended_bytes(bytes: u64) {
-    RECENT_WRITES.set(RECENT_WRITES.get().after_append(bytes as u32));
+    RECENT_WRITES.set(RECENT_WRITES.get().with_appended_bytes(bytes as u32));
 }
 
 /// The throttle state machine, its clock, and the log usage that the nodes have reported.
@@ -168,7 +169,7 @@ pub(crate) fn unlock_and_notify(writing: MutexGuard<'_, WriteState>) {
 impl VolumeCore {
     pub(crate) fn record_log_usage(&self, from: Address, used_permille: u16) {
         let mut writing = self.write_state.lock();
-        let Some(&node) = writing.nodes.get(&from.segment) else { return };
+        let Some(&node) = writing.nodes_by_segment.get(&from.segment) else { return };
         let fill = LogUsageReport { node, used_permille, expires_at: Instant::now() + LOG_USAGE_LIFETIME };
         writing.throttle.log_usage_reports.insert(from.segment, fill);
         unlock_and_notify(writing);
@@ -180,11 +181,11 @@ impl VolumeCore {
         let has_spare_node =
             self.transport.is_network() && first.is_some_and(|first| first.copies().count() > 1);
         let of_log = Pressure::from_log_usage(writing.throttle.log_usage_permille(now, has_spare_node));
-        Pressure::strongest(writing.log_tail.follower_pressures(now).chain(of_log))
+        Pressure::most_restrictive(writing.log_tail.follower_pressures(now).chain(of_log))
     }
 
     /// Adds this thread's session to the write throttle's admission queue.
-    fn request_admission(&self) -> Ticket {
+    fn request_admission(&self) -> AdmissionTicket {
         let mut writing = self.write_state.lock();
         let now = Instant::now();
         let (now_us, pressure) = (writing.throttle.clock_us(now), self.strongest_pressure(&mut writing, now));
@@ -205,7 +206,7 @@ impl VolumeCore {
     }
 
     /// Waits up to `timeout` for admission. Returns `None` if the session was admitted, and otherwise the ticket.
-    fn wait_for_admission(&self, ticket: Ticket, timeout: Duration) -> Option<Ticket> {
+    fn wait_for_admission(&self, ticket: AdmissionTicket, timeout: Duration) -> Option<AdmissionTicket> {
         let mut writing = self.write_state.lock();
         let mut now = Instant::now();
         let deadline = now + timeout;
@@ -245,7 +246,7 @@ impl VolumeCore {
         }
     }
 
-    fn cancel_ticket(&self, ticket: Ticket) {
+    fn cancel_ticket(&self, ticket: AdmissionTicket) {
         let mut writing = self.write_state.lock();
         writing.throttle.state_machine.cancel_ticket(ticket);
         unlock_and_notify(writing);
@@ -256,12 +257,12 @@ impl VolumeCore {
 #[must_use = "the session has not been admitted yet"]
 pub struct ThrottleWait<'a> {
     core: &'a VolumeCore,
-    ticket: Option<Ticket>,
+    ticket: Option<AdmissionTicket>,
 }
 
 impl ThrottleWait<'_> {
     /// Waits only briefly, so that the caller can check for cancellation. Returns whether the session was admitted.
-    pub fn wait_briefly(&mut self) -> bool {
+    pub fn wait_briefly_for_admission(&mut self) -> bool {
         if self.ticket.is_some() {
             // The end of the backlog may consist of buffered records that have not been sent.
             self.core.send_buffered_records();

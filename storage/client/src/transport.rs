@@ -3,8 +3,8 @@
 use redoubt_page::PgId;
 use redoubt_protocol::{Message, NodeId, SendPacing};
 
-/// Sends messages to nodes. Responses are delivered, from any thread, to the [`crate::MessageReceiver`] with which the
-/// transport was created.
+/// Sends messages to nodes. Responses are delivered, from any thread, to the [`crate::NodeMessageReceiver`] with which
+/// the transport was created.
 pub trait Transport: Send + Sync {
     /// Sends a message to a node. The message may be lost, but must not be altered.
     fn send(&self, node: NodeId, message: Message);
@@ -31,11 +31,11 @@ pub trait Transport: Send + Sync {
     }
 
     /// Whether the node that stores this group supports page comparison requests. Older releases do not.
-    fn supports_comparison(&self, _node: NodeId, _pg: PgId) -> bool {
+    fn supports_page_comparison(&self, _node: NodeId, _pg: PgId) -> bool {
         true
     }
 
-    /// Signals that there are messages to collect with [`crate::MessageReceiver::drain_outgoing`]. The messages
+    /// Signals that there are messages to collect with [`crate::NodeMessageReceiver::drain_outgoing`]. The messages
     /// accumulate until the transport is ready to send and collects them.
     fn notify_outgoing(&self);
 
@@ -46,14 +46,14 @@ pub trait Transport: Send + Sync {
     }
 }
 
-/// Selects the messages that a transport collects with [`crate::MessageReceiver::drain_outgoing`].
+/// Selects the messages that a transport collects with [`crate::NodeMessageReceiver::drain_outgoing`].
 #[derive(Clone, Copy)]
 pub struct DrainOptions<'a> {
     /// A callback that returns whether the transport can currently take messages for the given node and protection
     /// group.
     pub accepts_messages: &'a dyn Fn(NodeId, PgId) -> bool,
     /// The pacing mode, which determines how many batches are sent and to which segments.
-    pub pace: SendPacing,
+    pub pacing: SendPacing,
     /// The approximate limit on the bytes of records to collect, counting the copy for each segment separately. If
     /// zero, only messages without records are collected.
     pub max_bytes: usize,

@@ -11,9 +11,9 @@ use crate::budget_pool::ReservedBudget;
 use crate::core::VolumeCore;
 use crate::error::VolumeError;
 use crate::follower::LogFollower;
-use crate::ranges::{self, FilteredScan};
+use crate::ranges::{self, FilteredScanState};
 use crate::reads::PageSource;
-use crate::throttle::{count_appended_bytes, is_admission_overdue};
+use crate::throttle::{count_appended_bytes, must_wait_for_throttle};
 
 pub use redoubt_protocol::AppendedMtr;
 
@@ -42,7 +42,7 @@ impl Reservation {
     /// Whether a page with this LSN is still unchanged from the volume that this one was cloned from. If so, the page's
     /// next record must be a full image. The reservation includes space for that.
     #[inline]
-    pub fn is_inherited(&self, page_lsn: Lsn) -> bool {
+    pub fn is_unchanged_since_clone(&self, page_lsn: Lsn) -> bool {
         page_lsn <= self.core.reads.clone_origin.origin_lsn() && page_lsn > Lsn::ZERO
     }
 }
@@ -53,7 +53,7 @@ impl Drop for Reservation {
         if let Some(budget) = self.budget.take() {
             let mut writing = self.core.write_state.lock();
             let budget = budget.into_budget(&mut writing);
-            writing.writer.release(budget);
+            writing.writer.release_unused_budget(budget);
             drop(writing);
             self.core.capacity_freed.notify_all();
         }
@@ -104,7 +104,7 @@ impl Volume {
     }
 
     /// Like `read_pages`, but returns as soon as the requests are sent. Call the result to wait for the pages.
-    pub fn start_read(&self, pages: &[PageId], at: Lsn) -> impl ranges::StartedRead + use<> {
+    pub fn start_read(&self, pages: &[PageId], at: Lsn) -> impl ranges::InFlightRead + use<> {
         ranges::start_shared_read(self.core.clone(), pages, at)
     }
 
@@ -118,7 +118,7 @@ impl Volume {
         &self,
         pages: &[PageId],
         at: Lsn,
-        filtering: &FilteredScan,
+        filtering: &FilteredScanState,
     ) -> Vec<Result<Page, VolumeError>> {
         ranges::read_pages(&*self.core, pages, at, Some(filtering))
     }
@@ -130,10 +130,10 @@ impl Volume {
     /// # Errors
     /// Fails if this instance is fenced, its volume has failed, or the nodes' disks have been full for too long.
     pub fn reserve(&self, records: u32, bytes: u32) -> Result<Reservation, VolumeError> {
-        if is_admission_overdue()
+        if must_wait_for_throttle()
             && let Some(mut wait) = self.request_admission()
         {
-            while !wait.wait_briefly() {}
+            while !wait.wait_briefly_for_admission() {}
         }
         loop {
             if let Some(reservation) = self.reserve_unless_stalled(records, bytes)? {
@@ -165,7 +165,7 @@ impl Volume {
             if let Some(budget) = budget.map(ReservedBudget::Unpooled) {
                 return Ok(Some(Reservation { core: Arc::clone(&self.core), budget: Some(budget) }));
             }
-            writing.disk_full.record_space_freeing_wait(self.vdl().next());
+            writing.disk_full.record_wait_if_freeing_space(self.vdl().next());
             if writing.disk_full.has_timed_out() {
                 return Err(VolumeError::DiskFull);
             }
@@ -190,7 +190,7 @@ impl Volume {
         if let Some(error) = self.core.waiters.terminal_error() {
             return Err(error);
         }
-        if is_admission_overdue() {
+        if must_wait_for_throttle() {
             return Ok(None);
         }
         let (stock, bytes) = (&self.core.budget_pool, self.bytes_to_reserve(records, bytes));
@@ -206,7 +206,7 @@ impl Volume {
     /// The number of bytes to reserve for a mini-transaction. On a clone, this allows for any record to become a full
     /// page image.
     fn bytes_to_reserve(&self, records: u32, bytes: u32) -> u32 {
-        bytes + self.origin_lsn().map_or(0, |_| records * (PAGE_BYTES as u32 + 16))
+        bytes + self.clone_origin_lsn().map_or(0, |_| records * (PAGE_BYTES as u32 + 16))
     }
 
     /// Appends one mini-transaction. Its records get consecutive LSNs, and the last is a consistency point. Calls
@@ -215,7 +215,8 @@ impl Volume {
     /// waits for them to be durable, or when enough are buffered.
     ///
     /// # Panics
-    /// Panics if there are no records, more than were reserved, or one for a page that `reserve_pages` has not covered.
+    /// Panics if there are no records, more than were reserved, or one for a page that `ensure_groups_for_pages` has
+    /// not covered.
     pub fn append(
         &self,
         mut reservation: Reservation,
@@ -224,7 +225,9 @@ impl Volume {
     ) -> AppendedMtr {
         assert!(Arc::ptr_eq(&self.core, &reservation.core), "a reservation is used where it was made");
         let budget = reservation.budget.take().expect("a reservation is used once");
-        for record in records.iter_mut().filter(|record| reservation.is_inherited(record.prev_page_lsn)) {
+        for record in
+            records.iter_mut().filter(|record| reservation.is_unchanged_since_clone(record.prev_page_lsn))
+        {
             assert!(
                 matches!(record.ops.iter().next(), Some(Op::FullImage { .. })),
                 "the nodes lack this page"
@@ -234,7 +237,7 @@ impl Volume {
         let mut writing = self.core.write_state.lock();
         let segment_pages = self.core.segment_pages;
         for record in records.iter() {
-            writing.mark_dirty(PgId::new((record.page.get() / segment_pages) as u32), true);
+            writing.mark_group_dirty(PgId::new((record.page.get() / segment_pages) as u32), true);
         }
         let must_leave = writing
             .add_buffered_bytes(records.iter().map(|record| record.ops.as_bytes().len() as u64).sum::<u64>());
@@ -248,7 +251,7 @@ impl Volume {
         let appended = writing.writer.append(budget, new, stamp);
         count_appended_bytes(writing.writer.unacked_bytes() - before_bytes);
         self.core.budget_pool.refill(&mut writing);
-        writing.disk_full.record_space_freeing_wait(appended.cpl);
+        writing.disk_full.record_wait_if_freeing_space(appended.cpl);
         if !writing.log_tail.followers.is_empty() {
             let last = writing.previous_lsn(appended.first_lsn);
             writing.log_tail.push(last, appended.first_lsn, records, segment_pages);
@@ -280,20 +283,20 @@ impl Volume {
     /// become durable.
     pub async fn wait_durable(&self, lsn: Lsn) -> Result<(), VolumeError> {
         self.send_up_to(lsn);
-        self.wait_durable_no_send(lsn).await
+        self.wait_durable_without_sending(lsn).await
     }
 
     /// Triggers the sending of all records up to `lsn`, without waiting for them to become durable. May make system
     /// calls.
     pub fn send_up_to(&self, lsn: Lsn) {
-        self.core.send_up_to(lsn);
+        self.core.send_unless_durable(lsn);
     }
 
     /// Waits until `lsn` is durable, without triggering a send. The caller does that with `send_up_to`.
     ///
     /// # Errors
     /// Same as `wait_durable`.
-    pub async fn wait_durable_no_send(&self, lsn: Lsn) -> Result<(), VolumeError> {
+    pub async fn wait_durable_without_sending(&self, lsn: Lsn) -> Result<(), VolumeError> {
         self.core.waiters.wait(lsn).await
     }
 
@@ -302,18 +305,18 @@ impl Volume {
     ///
     /// # Errors
     /// Same as `wait_durable`. Also fails if the nodes' disks have been full for too long.
-    pub async fn wait_commit_no_send(&self, lsn: Lsn) -> Result<(), VolumeError> {
+    pub async fn wait_commit_without_sending(&self, lsn: Lsn) -> Result<(), VolumeError> {
         self.core.waiters.wait_for_commit(lsn).await
     }
 
     /// Like `wait_durable`, but blocks the thread.
     ///
     /// # Errors
-    /// Same as `wait_commit_no_send`.
+    /// Same as `wait_commit_without_sending`.
     pub fn wait_durable_blocking(&self, lsn: Lsn) -> Result<(), VolumeError> {
-        self.core.send_up_to(lsn);
+        self.core.send_unless_durable(lsn);
         if crate::FreeingSpaceGuard::is_active() && lsn > self.vdl() {
-            self.core.write_state.lock().disk_full.record_space_freeing_wait(lsn);
+            self.core.write_state.lock().disk_full.record_wait_if_freeing_space(lsn);
             // Other waiters may already have timed out. This thread frees space, so it first waits for the disk
             // reserve.
             drop(self.reserve(1, 0)?);
@@ -342,7 +345,7 @@ impl Volume {
     ///
     /// # Errors
     /// Fails if the volume cannot grow, or this instance is fenced.
-    pub fn reserve_pages(&self, up_to: PageId) -> Result<(), VolumeError> {
+    pub fn ensure_groups_for_pages(&self, up_to: PageId) -> Result<(), VolumeError> {
         if up_to.get() < self.core.page_count.load(Ordering::Acquire) {
             return Ok(());
         }
@@ -356,12 +359,12 @@ impl Volume {
 
     /// The time since a quorum last confirmed that this writer is not fenced. Over a network, the nodes are polled four
     /// times a second.
-    pub fn time_since_confirmation(&self) -> Duration {
+    pub fn time_since_lease_confirmation(&self) -> Duration {
         self.core.lease_confirmation.time_since_confirmation()
     }
 
     /// Immediately requests confirmation from the nodes that this writer is not fenced.
-    pub fn request_confirmation(&self) {
+    pub fn request_fencing_check(&self) {
         self.core.tick(false);
     }
 
@@ -385,18 +388,20 @@ impl Volume {
         let count = self.core.write_state.lock().writer.group_count() as u32;
         // The membership lock comes before `write_state` in the lock order.
         let changes: Vec<_> =
-            (0..count).map(|pg| self.core.membership_changes.change_status(PgId::new(pg))).collect();
+            (0..count).map(|pg| self.core.membership_driver.change_status(PgId::new(pg))).collect();
         let writing = self.core.write_state.lock();
         let writer = &writing.writer;
         let groups = (0..count).map(PgId::new).map(|pg| {
             let segments = writer.segments(pg).map(|view| SegmentStatus {
-                node: writing.nodes.get(&view.segment).copied().unwrap_or_default(),
+                node: writing.nodes_by_segment.get(&view.segment).copied().unwrap_or_default(),
                 failure_reason: writing
                     .failed_segments
                     .get(&Address { pg, segment: view.segment })
-                    .filter(|_| !view.is_ready)
+                    .filter(|_| !view.is_connected_and_current)
                     .map(ToString::to_string),
-                is_full: writer.membership(pg).is_some_and(|members| members.is_full(view.segment)),
+                is_full_segment: writer
+                    .membership(pg)
+                    .is_some_and(|members| members.is_full_segment(view.segment)),
                 view,
             });
             GroupStatus {
@@ -404,7 +409,7 @@ impl Volume {
                 pgcl: writer.pgcl(pg).unwrap_or(Lsn::ZERO),
                 tail_lsn: writer.pg_tail(pg).unwrap_or(Lsn::ZERO),
                 membership_epoch: writer.membership(pg).map_or(0, |membership| membership.epoch().get()),
-                change: changes[pg.get() as usize],
+                membership_change: changes[pg.get() as usize],
                 segments: segments.collect(),
             }
         });
@@ -466,7 +471,7 @@ pub struct GroupStatus {
     /// The epoch of the group's membership.
     pub membership_epoch: u64,
     /// The membership change in progress, if any.
-    pub change: Option<ChangeStatus>,
+    pub membership_change: Option<ChangeStatus>,
     /// The status of each of the group's segments.
     pub segments: Vec<SegmentStatus>,
 }
@@ -479,7 +484,7 @@ pub struct SegmentStatus {
     /// The segment's ID and SCL, and whether it accepts records.
     pub view: SegmentView,
     /// Whether this is a full segment, which must store page images.
-    pub is_full: bool,
+    pub is_full_segment: bool,
     /// Why the segment does not accept records, if it has reported a reason.
     pub failure_reason: Option<String>,
 }

@@ -19,7 +19,7 @@ use crate::error::VolumeError;
 
 /// The current VDL, and the tasks that wait for it to advance.
 #[derive(Debug, Default)]
-pub(crate) struct Waiters {
+pub(crate) struct VdlWaiters {
     vdl: AtomicU64,
     /// The error after which nothing more becomes durable. It is set before the queue is emptied.
     terminal_error: OnceLock<VolumeError>,
@@ -32,7 +32,7 @@ struct WakerQueue {
     wakers: VecDeque<((Lsn, u64), Waker)>,
     arrival_count: u64,
     /// Whether full disks have prevented VDL from advancing for too long.
-    is_stalled: bool,
+    is_stalled_by_full_disks: bool,
 }
 
 impl WakerQueue {
@@ -61,7 +61,7 @@ impl ReadyWakers {
     }
 }
 
-impl Waiters {
+impl VdlWaiters {
     pub(crate) fn new(vdl: Lsn) -> Self {
         Self { vdl: AtomicU64::new(vdl.get()), ..Self::default() }
     }
@@ -73,10 +73,10 @@ impl Waiters {
     }
 
     /// Advances VDL and dequeues the waiters that it satisfies. Must be called with ascending values.
-    pub(crate) fn advance(&self, vdl: Lsn) -> ReadyWakers {
+    pub(crate) fn advance_vdl(&self, vdl: Lsn) -> ReadyWakers {
         self.vdl.store(vdl.get(), Ordering::Release);
         let mut queue = self.queue.lock();
-        queue.is_stalled = false;
+        queue.is_stalled_by_full_disks = false;
         queue.take_ready_wakers(vdl)
     }
 
@@ -84,7 +84,7 @@ impl Waiters {
     /// whether it is such a commit.
     pub(crate) fn mark_stalled(&self) -> ReadyWakers {
         let mut queue = self.queue.lock();
-        queue.is_stalled = true;
+        queue.is_stalled_by_full_disks = true;
         queue.take_ready_wakers(Lsn::MAX)
     }
 
@@ -103,13 +103,13 @@ impl Waiters {
     }
 
     /// Waits until VDL has reached `lsn`.
-    pub(crate) fn wait(&self, lsn: Lsn) -> DurableWait<'_> {
-        DurableWait { waiters: self, lsn, arrival_number: None, fails_on_stall: false }
+    pub(crate) fn wait(&self, lsn: Lsn) -> DurabilityWaitFuture<'_> {
+        DurabilityWaitFuture { waiters: self, lsn, arrival_number: None, fails_on_stall: false }
     }
 
     /// Like `wait`, but fails if full disks stall the log.
-    pub(crate) fn wait_for_commit(&self, lsn: Lsn) -> DurableWait<'_> {
-        DurableWait { waiters: self, lsn, arrival_number: None, fails_on_stall: true }
+    pub(crate) fn wait_for_commit(&self, lsn: Lsn) -> DurabilityWaitFuture<'_> {
+        DurabilityWaitFuture { waiters: self, lsn, arrival_number: None, fails_on_stall: true }
     }
 
     /// Like `wait_for_commit`, but blocks the thread.
@@ -139,14 +139,14 @@ impl Wake for UnparkWaker {
 }
 
 /// The future returned by [`Waiters::wait`]. It removes itself from the queue when dropped.
-pub(crate) struct DurableWait<'a> {
-    waiters: &'a Waiters,
+pub(crate) struct DurabilityWaitFuture<'a> {
+    waiters: &'a VdlWaiters,
     lsn: Lsn,
     arrival_number: Option<u64>,
     fails_on_stall: bool,
 }
 
-impl Future for DurableWait<'_> {
+impl Future for DurabilityWaitFuture<'_> {
     type Output = Result<(), VolumeError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
@@ -162,7 +162,7 @@ impl Future for DurableWait<'_> {
         if let Some(error) = self.waiters.terminal_error.get() {
             return Poll::Ready(Err(error.clone()));
         }
-        if self.fails_on_stall && queue.is_stalled {
+        if self.fails_on_stall && queue.is_stalled_by_full_disks {
             return Poll::Ready(Err(VolumeError::DiskFullInDoubt));
         }
         let place = self.arrival_number.unwrap_or(queue.arrival_count);
@@ -178,7 +178,7 @@ impl Future for DurableWait<'_> {
     }
 }
 
-impl Drop for DurableWait<'_> {
+impl Drop for DurabilityWaitFuture<'_> {
     fn drop(&mut self) {
         // If VDL has reached the LSN, the thread that advanced it removes this entry.
         if let Some(place) = self.arrival_number.filter(|_| self.waiters.vdl() < self.lsn) {
@@ -203,23 +203,27 @@ mod tests {
         }
     }
 
-    fn poll(wait: &mut DurableWait<'_>, log: &Arc<WakeLog>, name: u64) -> Poll<Result<(), VolumeError>> {
+    fn poll(
+        wait: &mut DurabilityWaitFuture<'_>,
+        log: &Arc<WakeLog>,
+        name: u64,
+    ) -> Poll<Result<(), VolumeError>> {
         let waker = Waker::from(Arc::new(LoggingWaker(Arc::clone(log), name)));
         Pin::new(wait).poll(&mut Context::from_waker(&waker))
     }
 
     #[test]
     fn wakes_only_satisfied_waiters_in_lsn_order() {
-        let (waiters, log) = (Waiters::new(Lsn::new(3)), Arc::new(WakeLog(Mutex::default())));
-        let mut waits: Vec<DurableWait<'_>> =
+        let (waiters, log) = (VdlWaiters::new(Lsn::new(3)), Arc::new(WakeLog(Mutex::default())));
+        let mut waits: Vec<DurabilityWaitFuture<'_>> =
             [9, 5, 7, 5].iter().map(|lsn| waiters.wait(Lsn::new(*lsn))).collect();
         for (name, wait) in waits.iter_mut().enumerate() {
             assert!(poll(wait, &log, name as u64).is_pending());
         }
         assert_eq!(poll(&mut waiters.wait(Lsn::new(3)), &log, 9), Poll::Ready(Ok(())));
-        waiters.advance(Lsn::new(4)).wake();
+        waiters.advance_vdl(Lsn::new(4)).wake();
         assert!(log.0.lock().is_empty());
-        waiters.advance(Lsn::new(7)).wake();
+        waiters.advance_vdl(Lsn::new(7)).wake();
         assert_eq!(*log.0.lock(), [1, 3, 2]);
         assert_eq!(poll(&mut waits[2], &log, 2), Poll::Ready(Ok(())));
         waiters.terminate(VolumeError::OutOfSpace);
@@ -231,11 +235,11 @@ mod tests {
 
     #[test]
     fn dropped_waiter_is_not_woken() {
-        let (waiters, log) = (Waiters::new(Lsn::ZERO), Arc::new(WakeLog(Mutex::default())));
+        let (waiters, log) = (VdlWaiters::new(Lsn::ZERO), Arc::new(WakeLog(Mutex::default())));
         let mut wait = waiters.wait(Lsn::new(1));
         assert!(poll(&mut wait, &log, 0).is_pending());
         drop(wait);
-        waiters.advance(Lsn::new(1)).wake();
+        waiters.advance_vdl(Lsn::new(1)).wake();
         assert!(log.0.lock().is_empty());
     }
 }

@@ -139,7 +139,7 @@ impl SimulatedFile {
         // Choose one loss mode for the whole file. With an independent choice per sector, whole batches would almost
         // never be lost or kept together, and those are the cases that a log must distinguish.
         let fate =
-            [LossMode::AllLost, LossMode::AllKept, LossMode::PrefixKept, LossMode::Mixed, LossMode::Torn]
+            [LossMode::AllLost, LossMode::NothingLost, LossMode::PrefixKept, LossMode::Mixed, LossMode::Torn]
                 [random.next_below(5)];
         let first = self
             .unflushed_versions
@@ -152,7 +152,7 @@ impl SimulatedFile {
             let mut growths = std::mem::take(&mut image.unflushed_lengths);
             let kept = match fate {
                 LossMode::AllLost => None,
-                LossMode::AllKept => growths.pop(),
+                LossMode::NothingLost => growths.pop(),
                 LossMode::PrefixKept => take_last_up_to(&mut growths, cut),
                 LossMode::Mixed | LossMode::Torn => growths.into_iter().nth(random.next_below(4)),
             };
@@ -166,7 +166,7 @@ impl SimulatedFile {
                 let old = read_sector(&image.durable_contents, sector);
                 let contents = match fate {
                     LossMode::AllLost => None,
-                    LossMode::AllKept => versions.pop().map(|(_, contents)| *contents),
+                    LossMode::NothingLost => versions.pop().map(|(_, contents)| *contents),
                     LossMode::PrefixKept => {
                         take_last_up_to(&mut versions, cut).map(|(_, contents)| *contents)
                     }
@@ -209,7 +209,7 @@ impl SimulatedFile {
 #[derive(Clone, Copy)]
 enum LossMode {
     AllLost,
-    AllKept,
+    NothingLost,
     /// All writes up to some point in time survive, and no later ones.
     PrefixKept,
     /// Each sector independently keeps one of its versions.

@@ -164,7 +164,10 @@ impl CrashSimStorage {
     }
 
     /// Starts a flush or control file write. If flushes are paused, waits until they are resumed.
-    async fn persist(&self, begin: impl FnOnce(&mut Disk) -> io::Result<PendingSync>) -> io::Result<()> {
+    async fn run_sync_when_unpaused(
+        &self,
+        begin: impl FnOnce(&mut Disk) -> io::Result<PendingSync>,
+    ) -> io::Result<()> {
         let receiver = {
             let mut disk = self.disk();
             let change = begin(&mut disk)?;
@@ -193,11 +196,11 @@ impl Storage for CrashSimStorage {
 
     async fn write_control(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         check_name(name)?;
-        self.persist(|disk| {
+        self.run_sync_when_unpaused(|disk| {
             if matches!(disk.names.get(name), Some(DirectoryEntry::File(_))) {
                 return Err(wrong_kind_error(name));
             }
-            disk.take_fault(name, Fault::Write)?;
+            disk.fail_if_fault_injected(name, Fault::Write)?;
             Ok(PendingSync::Control { name: name.to_owned(), bytes: bytes.to_vec() })
         })
         .await
@@ -206,7 +209,7 @@ impl Storage for CrashSimStorage {
     async fn read_control(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
         check_name(name)?;
         let mut disk = self.disk();
-        disk.take_fault(name, Fault::Read)?;
+        disk.fail_if_fault_injected(name, Fault::Read)?;
         match disk.names.get(name) {
             None => Ok(None),
             Some(DirectoryEntry::Control(bytes)) => Ok(Some(bytes.clone())),
@@ -286,7 +289,7 @@ impl FileHandle {
         self.with_fault(Fault::Write, |disk, id, fault| {
             disk.fill_hole(id, offset, bytes.len() as u64)?;
             disk.written_bytes += bytes.len() as u64;
-            let at = disk.next_time();
+            let at = disk.next_logical_time();
             let image = disk.file_mut(id);
             if !image.contains(offset, bytes.len()) {
                 return Err(io::Error::new(io::ErrorKind::InvalidInput, "write beyond the end"));
@@ -302,15 +305,15 @@ impl FileHandle {
     async fn flush(&self) -> io::Result<()> {
         let begin = |disk: &mut Disk| {
             disk.check_boot_number(self.boot_number)?;
-            let (file_id, up_to) = (self.file_id, disk.next_time());
+            let (file_id, up_to) = (self.file_id, disk.next_logical_time());
             let name = disk.file_mut(file_id).name().to_owned();
-            if let Err(error) = disk.take_fault(&name, Fault::Flush) {
+            if let Err(error) = disk.fail_if_fault_injected(&name, Fault::Flush) {
                 disk.file_mut(file_id).lose_unflushed();
                 return Err(error);
             }
             Ok(PendingSync::Flush { file_id, up_to })
         };
-        self.storage.persist(begin).await
+        self.storage.run_sync_when_unpaused(begin).await
     }
 
     fn read(&self, offset: u64, len: usize) -> io::Result<IoBuf> {
@@ -331,7 +334,7 @@ impl FileHandle {
     fn grow(&self, len_bytes: u64) -> io::Result<()> {
         self.with_fault(Fault::Write, |disk, id, fault| {
             fault?;
-            let at = disk.next_time();
+            let at = disk.next_logical_time();
             let added_bytes = len_bytes.saturating_sub(disk.file_mut(id).len_bytes());
             disk.check_capacity(added_bytes)?;
             if added_bytes > 0 {
@@ -343,7 +346,7 @@ impl FileHandle {
 
     fn punch_hole(&self, offset: u64, len: u64) -> io::Result<bool> {
         self.with_fault(Fault::Write, |disk, id, fault| {
-            let at = disk.next_time();
+            let at = disk.next_logical_time();
             fault.map(|()| disk.file_mut(id).punch_hole(at, offset, len)).map(|()| true)
         })
     }
@@ -366,7 +369,7 @@ impl FileHandle {
         let mut disk = self.storage.disk();
         disk.check_boot_number(self.boot_number)?;
         let name = disk.file_mut(self.file_id).name().to_owned();
-        let fault = disk.take_fault(&name, fault);
+        let fault = disk.fail_if_fault_injected(&name, fault);
         operate(&mut disk, self.file_id, fault)
     }
 }
@@ -406,7 +409,7 @@ struct Disk {
 }
 
 impl Disk {
-    fn next_time(&mut self) -> u64 {
+    fn next_logical_time(&mut self) -> u64 {
         self.logical_time += 1;
         self.logical_time
     }
@@ -419,7 +422,7 @@ impl Disk {
         if boot == self.boot_number { Ok(()) } else { Err(killed_error()) }
     }
 
-    fn take_fault(&mut self, name: &str, fault: Fault) -> io::Result<()> {
+    fn fail_if_fault_injected(&mut self, name: &str, fault: Fault) -> io::Result<()> {
         if self.faults.is_empty() || !self.faults.remove(&(name.to_owned(), fault)) {
             return Ok(());
         }

@@ -6,5 +6,5 @@ mod master;
 mod scratch;
 
 pub use cipher::{AuthenticationError, Cipher, KEY_BYTES, TRAILER_BYTES};
-pub use master::{KeyError, KeyId, MasterKeys, is_enabled};
+pub use master::{KeyError, KeyId, MasterKeys, is_encryption_enabled};
 pub use scratch::ScratchFile;

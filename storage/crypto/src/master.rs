@@ -17,7 +17,7 @@ const KEY_COMMAND_ENV_VAR: &str = "REDOUBT_KEY_COMMAND";
 static LOADED_KEYS: Mutex<Option<Arc<MasterKeys>>> = Mutex::new(None);
 
 /// Whether this process encrypts what it stores.
-pub fn is_enabled() -> bool {
+pub fn is_encryption_enabled() -> bool {
     env_var(KEY_FILE_ENV_VAR).or_else(|| env_var(KEY_COMMAND_ENV_VAR)).is_some()
 }
 

@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 
 use crate::cipher::{Cipher, TRAILER_BYTES};
-use crate::master::is_enabled;
+use crate::master::is_encryption_enabled;
 
 /// A file of numbered blocks. A block is read with the length that it was written with; a hole reads as zeroes.
 #[derive(Debug)]
@@ -19,7 +19,7 @@ pub struct ScratchFile {
 impl ScratchFile {
     /// Wraps a file for storing blocks of up to `block_bytes`.
     pub fn new(file: File, block_bytes: usize) -> Self {
-        Self::with_cipher(file, block_bytes, is_enabled().then(Cipher::random))
+        Self::with_cipher(file, block_bytes, is_encryption_enabled().then(Cipher::random))
     }
 
     /// Like `new`, but with an explicit cipher instead of one chosen from the environment.
@@ -44,14 +44,14 @@ impl ScratchFile {
     /// # Errors
     /// When the file cannot be read; `InvalidData` when an encrypted block is damaged.
     pub fn read(&self, block: u64, bytes: &mut [u8]) -> io::Result<()> {
-        self.read_with_reader(block, bytes, File::read_exact_at)
+        self.read_block_with(block, bytes, File::read_exact_at)
     }
 
     /// Reads a block using `read`, a function that fills a buffer from a file offset.
     ///
     /// # Errors
     /// As [`ScratchFile::read`].
-    pub fn read_with_reader(
+    pub fn read_block_with(
         &self,
         block: u64,
         bytes: &mut [u8],

@@ -78,7 +78,7 @@ fn run(volume: &Volume, cluster: &redoubt_embedded::ClusterHandle, count: u64, t
 
 fn commit_until_stopped(volume: &Volume, number: u64, all_read: &Barrier, is_over: &AtomicBool) -> Vec<u64> {
     let first = number * PAGES_PER_COMMITTER;
-    volume.reserve_pages(PageId::new(first + PAGES_PER_COMMITTER)).expect("the volume grows");
+    volume.ensure_groups_for_pages(PageId::new(first + PAGES_PER_COMMITTER)).expect("the volume grows");
     let mut lsns = vec![Lsn::ZERO; PAGES_PER_COMMITTER as usize];
     // Pages from an earlier round are reinitialised, so their current LSNs must be read once.
     for (at, lsn) in lsns.iter_mut().enumerate() {

@@ -4,15 +4,17 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
 
-use redoubt_client::{MessageReceiver, MetadataStore, MirroredMetadata, OpenError, Volume, VolumeParameters};
+use redoubt_client::{
+    MetadataStore, MirroredMetadata, NodeMessageReceiver, OpenError, Volume, VolumeParameters,
+};
 use redoubt_io::portable::PortableOptions;
 use redoubt_io::{DirectoryLock, DiskStorage, LockError, PrefixedStorage, Storage, block_on};
-use redoubt_node::{Outbound, ShardCounters, ShardError, ShardHandle, ShardIdentity};
+use redoubt_node::{OutboundTransport, ShardCounters, ShardError, ShardHandle, ShardIdentity};
 use redoubt_protocol::{CopyCount, NodeId, VolumeId, Zone};
 
 use crate::metadata::ControlFileMetadata;
 use crate::options::{EmbeddedOptions, FailureAction};
-use crate::shards::{Shards, ShardsConfig, random_bytes};
+use crate::shards::{RunningShards, ShardsConfig, random_bytes};
 use crate::transport::{VolumeOutbound, connect};
 
 /// An error from creating or opening a cluster.
@@ -40,7 +42,7 @@ pub struct EmbeddedCluster;
 
 /// Keeps a cluster running. When it is dropped, the nodes finish their pending requests and stop.
 pub struct ClusterHandle {
-    shards: Shards,
+    shards: RunningShards,
     /// The lock on the data directory. It is released last, because another process may open the directory as soon as
     /// it is released.
     _lock: Option<DirectoryLock>,
@@ -103,7 +105,7 @@ impl EmbeddedCluster {
             nodes: Self::nodes_with_zones(options.copies).collect(),
             copies: options.copies,
         };
-        let receiver = MessageReceiver::new();
+        let receiver = NodeMessageReceiver::new();
         let handle = ClusterHandle::start(&storage, options, &receiver)?;
         let metadata = open_metadata_store(storage);
         let transport = connect(&handle.shards, &receiver);
@@ -122,7 +124,7 @@ impl EmbeddedCluster {
     where
         S: Storage + Clone + Send + 'static,
     {
-        let receiver = MessageReceiver::new();
+        let receiver = NodeMessageReceiver::new();
         let identity = block_on(ShardIdentity::read(&storage))?.ok_or(ShardError::NotFound)?;
         let copies = CopyCount::new(identity.nodes.len())
             .ok_or(ClusterError::InvalidOptions("the number of nodes is not 1, 3 or 6"))?;
@@ -146,7 +148,7 @@ impl ClusterHandle {
     fn start<S>(
         storage: &S,
         options: EmbeddedOptions,
-        receiver: &MessageReceiver,
+        receiver: &NodeMessageReceiver,
     ) -> Result<Self, ClusterError>
     where
         S: Storage + Clone + Send + 'static,
@@ -160,14 +162,14 @@ impl ClusterHandle {
         };
         let outbound = |_| {
             let receiver = receiver.clone();
-            Ok(move || Ok(Box::new(VolumeOutbound { receiver }) as Box<dyn Outbound>))
+            Ok(move || Ok(Box::new(VolumeOutbound { receiver }) as Box<dyn OutboundTransport>))
         };
         let ended = receiver.clone();
         let on_end = move |result: &Result<(), ShardError>| match result {
             Ok(()) => ended.fail("the storage nodes were shut down".into()),
             Err(error) => handle_shard_failure(error, options.on_failure, &ended),
         };
-        Ok(Self { shards: Shards::start(storage, &plan, outbound, on_end)?, _lock: None })
+        Ok(Self { shards: RunningShards::start(storage, &plan, outbound, on_end)?, _lock: None })
     }
 
     /// Returns the nodes' cumulative counters.
@@ -200,7 +202,7 @@ fn open_storage(directory: &Path, options: &EmbeddedOptions) -> io::Result<DiskS
 
 /// Handles a fatal shard error, by stopping the process or failing the volume. The shard cannot continue, because only
 /// rereading the disk could show what is durable.
-fn handle_shard_failure(error: &ShardError, on_failure: FailureAction, receiver: &MessageReceiver) {
+fn handle_shard_failure(error: &ShardError, on_failure: FailureAction, receiver: &NodeMessageReceiver) {
     match on_failure {
         FailureAction::FailVolume => receiver.fail(error.to_string()),
         FailureAction::StopProcess => {

@@ -16,5 +16,5 @@ mod transport;
 pub use cluster::{ClusterError, ClusterHandle, EmbeddedCluster};
 pub use metadata::ControlFileMetadata;
 pub use options::{EmbeddedOptions, FailureAction, MIN_LOG_BYTES};
-pub use shards::{ConnectOutbound, Shards, ShardsConfig, random_bytes, shard_storages};
+pub use shards::{OpenOutboundFn, RunningShards, ShardsConfig, random_bytes, shard_storages};
 pub use shared_metadata::SharedFileMetadata;

@@ -5,7 +5,7 @@ use redoubt_io::{IO_ALIGNMENT, IoBackend};
 use redoubt_node::log::ring::MIN_CHUNK_BYTES;
 use redoubt_node::{MAX_SHARDS, ShardOptions};
 use redoubt_page::Lsn;
-use redoubt_protocol::{CopyCount, LSN_ALLOCATION_LIMIT, MIN_UNACKED_BYTES, VolumeGeometry};
+use redoubt_protocol::{CopyCount, LSN_ALLOCATION_LIMIT, MIN_UNACKED_LIMIT_BYTES, VolumeGeometry};
 
 use crate::cluster::ClusterError;
 
@@ -67,7 +67,7 @@ impl EmbeddedOptions {
             (chunk_bytes.is_multiple_of(IO_ALIGNMENT), "the chunk size is not a multiple of 4096"),
             ((MIN_CHUNK_BYTES..1 << 32).contains(&chunk_bytes), "chunks are below 1 MiB or above 4 GiB"),
             (
-                self.writer_options.max_unacked_bytes >= MIN_UNACKED_BYTES,
+                self.writer_options.max_unacked_bytes >= MIN_UNACKED_LIMIT_BYTES,
                 "too few unacknowledged bytes are allowed",
             ),
         ];

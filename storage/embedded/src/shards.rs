@@ -16,8 +16,8 @@ use futures_channel::oneshot;
 use futures_util::future::{Either, select, try_join_all};
 use redoubt_io::{DiskStorage, PrefixedStorage, Storage, block_on};
 use redoubt_node::{
-    MAX_SHARDS, Outbound, PageJobPool, Placement, Shard, ShardCounters, ShardError, ShardHandle,
-    ShardIdentity, ShardOptions,
+    MAX_SHARDS, OutboundTransport, PageJobPool, Shard, ShardCounters, ShardError, ShardHandle, ShardIdentity,
+    ShardOptions, ShardPlacement,
 };
 use redoubt_protocol::NodeId;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
@@ -43,10 +43,10 @@ pub struct ShardsConfig {
 }
 
 /// A closure that opens a shard's outbound channel. It is called on the shard's thread.
-pub type ConnectOutbound = Box<dyn FnOnce() -> io::Result<Box<dyn Outbound>> + Send>;
+pub type OpenOutboundFn = Box<dyn FnOnce() -> io::Result<Box<dyn OutboundTransport>> + Send>;
 
 /// Keeps shards running. When this is dropped, they finish their pending requests and stop.
-pub struct Shards {
+pub struct RunningShards {
     handles: Vec<ShardHandle>,
     threads: Vec<JoinHandle<Result<(), ShardError>>>,
     /// Dropping this sender stops the clock thread, which ticks the shards.
@@ -71,7 +71,7 @@ pub fn shard_storages<S: Storage + Clone>(
     Ok((0..count).map(|number| PrefixedStorage::new(storage.clone(), prefix(number))).collect())
 }
 
-impl Shards {
+impl RunningShards {
     /// Opens the existing shards, creates the missing ones, and runs them. `connect` is called for each shard in order,
     /// and the closure that it returns is called on the shard's thread. When an executor ends, `on_end` is called with
     /// its result.
@@ -86,7 +86,7 @@ impl Shards {
     ) -> Result<Self, ShardError>
     where
         S: Storage + Clone + Send + 'static,
-        C: FnOnce() -> io::Result<Box<dyn Outbound>> + Send + 'static,
+        C: FnOnce() -> io::Result<Box<dyn OutboundTransport>> + Send + 'static,
     {
         let mut shards = Self {
             handles: Vec::new(),
@@ -97,13 +97,16 @@ impl Shards {
         let mut executors: Vec<Vec<_>> = (0..plan.executor_count).map(|_| Vec::new()).collect();
         let helpers = helper_thread_count(plan);
         let work = PageJobPool::for_threads(plan.executor_count + helpers);
-        shards.helper_stop_senders =
-            work[plan.executor_count..].iter().cloned().map(start_helper).collect::<Result<_, _>>()?;
+        shards.helper_stop_senders = work[plan.executor_count..]
+            .iter()
+            .cloned()
+            .map(start_page_worker_thread)
+            .collect::<Result<_, _>>()?;
         // A log that holds the copies of several nodes fills too fast to defer coalescing.
         let scheduler = (plan.nodes.len() == 1).then(SystemScheduler::start).transpose()?.map(Arc::new);
         for (number, storage) in shard_storages(storage, plan.executor_count)?.into_iter().enumerate() {
             let mut handle = ShardHandle::with_shared_page_work(work[number % plan.executor_count].clone())
-                .with_timed_slices();
+                .with_clock_based_time_slices();
             if let Some(scheduler) = &scheduler {
                 handle = handle.with_scheduler(scheduler.clone());
             }
@@ -122,7 +125,8 @@ impl Shards {
                 let pinned = if plan.pins_threads_to_cores { pin_to_core(number) } else { Ok(()) };
                 let first = own[0].handle.clone();
                 let life = async move {
-                    let (shards, work) = (pin!(run(own, plan, started)), pin!(first.serve_page_work()));
+                    let (shards, work) =
+                        (pin!(run_executor_thread(own, plan, started)), pin!(first.run_page_job_worker()));
                     let Either::Left((ended, _)) = select(shards, work).await;
                     ended
                 };
@@ -148,7 +152,7 @@ impl Shards {
     pub fn start_on_disk(
         storage: &DiskStorage,
         plan: &ShardsConfig,
-        connect: &mut dyn FnMut(ShardHandle) -> io::Result<ConnectOutbound>,
+        connect: &mut dyn FnMut(ShardHandle) -> io::Result<OpenOutboundFn>,
         on_end: fn(&Result<(), ShardError>),
     ) -> Result<Self, ShardError> {
         Self::start(storage, plan, connect, on_end)
@@ -165,11 +169,11 @@ impl Shards {
     }
 
     /// Returns the assignment of protection groups, existing and future, to shards.
-    pub fn placement(&self) -> Placement {
+    pub fn placement(&self) -> ShardPlacement {
         let held = |(number, shard): (usize, &ShardHandle)| {
             shard.statuses().into_iter().map(move |status| (number, status.from))
         };
-        Placement::new(self.threads.len(), self.handles.iter().enumerate().flat_map(held))
+        ShardPlacement::new(self.threads.len(), self.handles.iter().enumerate().flat_map(held))
     }
 
     /// Stops the shards after they have finished their pending requests.
@@ -190,7 +194,7 @@ impl Shards {
     }
 }
 
-impl Drop for Shards {
+impl Drop for RunningShards {
     fn drop(&mut self) {
         if thread::panicking() {
             return self.handles.iter().for_each(ShardHandle::close);
@@ -209,7 +213,7 @@ struct UnopenedShard<S, C> {
 
 /// The main function of an executor thread. It sends on `started` either the error from opening its shards, or the path
 /// of its `schedstat` file.
-async fn run<S: Storage, C: FnOnce() -> io::Result<Box<dyn Outbound>>>(
+async fn run_executor_thread<S: Storage, C: FnOnce() -> io::Result<Box<dyn OutboundTransport>>>(
     shards: Vec<UnopenedShard<S, C>>,
     plan: ShardsConfig,
     started: mpsc::Sender<Result<PathBuf, ShardError>>,
@@ -248,9 +252,9 @@ fn helper_thread_count(plan: &ShardsConfig) -> usize {
     usize::from(plan.executor_count == 1 && plan.nodes.len() > 1 && has_spare_core)
 }
 
-fn start_helper(work: PageJobPool) -> io::Result<oneshot::Sender<()>> {
+fn start_page_worker_thread(work: PageJobPool) -> io::Result<oneshot::Sender<()>> {
     let ((keep, ended), handle) = (oneshot::channel(), ShardHandle::with_shared_page_work(work));
-    let serve = move || drop(block_on(select(ended, pin!(handle.serve_page_work()))));
+    let serve = move || drop(block_on(select(ended, pin!(handle.run_page_job_worker()))));
     thread::Builder::new().name("redoubt-pages".into()).spawn(serve)?;
     Ok(keep)
 }
@@ -272,7 +276,7 @@ fn new_shard_identity(plan: &ShardsConfig) -> io::Result<ShardIdentity> {
     let number = || random_bytes().map(u64::from_le_bytes);
     Ok(ShardIdentity {
         log_id: number()?,
-        chunk_bytes: plan.options.chunk_bytes,
+        log_chunk_bytes: plan.options.chunk_bytes,
         nodes: plan.nodes.iter().map(|node| Ok((*node, number()?))).collect::<io::Result<_>>()?,
         store_count: plan.nodes.len().min(MAX_PAGE_STORES),
     })
@@ -292,7 +296,7 @@ pub fn random_bytes<const N: usize>() -> io::Result<[u8; N]> {
 mod tests {
     use super::*;
     use crate::transport::VolumeOutbound;
-    use redoubt_client::MessageReceiver;
+    use redoubt_client::NodeMessageReceiver;
     use redoubt_crash_sim::CrashSimStorage;
 
     #[test]
@@ -309,10 +313,11 @@ mod tests {
             let tell = tell.clone();
             Ok(move || {
                 tell.send(sched_getaffinity(None)?).expect("the test listens");
-                Ok(Box::new(VolumeOutbound { receiver: MessageReceiver::new() }) as Box<dyn Outbound>)
+                Ok(Box::new(VolumeOutbound { receiver: NodeMessageReceiver::new() })
+                    as Box<dyn OutboundTransport>)
             })
         };
-        drop(Shards::start(&CrashSimStorage::new(), &plan, connect, |_| {}).expect("started"));
+        drop(RunningShards::start(&CrashSimStorage::new(), &plan, connect, |_| {}).expect("started"));
         let cores: Vec<CpuSet> = told.try_iter().collect();
         assert_eq!(cores.iter().map(CpuSet::count).collect::<Vec<_>>(), [1, 1]);
         assert_eq!(cores[0] == cores[1], sched_getaffinity(None).expect("Linux tells").count() == 1);

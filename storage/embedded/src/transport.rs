@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
-use redoubt_client::{DrainOptions, MessageReceiver, Transport};
-use redoubt_node::{BatchSource, Outbound, Placement, ShardHandle};
+use redoubt_client::{DrainOptions, NodeMessageReceiver, Transport};
+use redoubt_node::{BatchSource, OutboundTransport, ShardHandle, ShardPlacement};
 use redoubt_page::Lsn;
 use redoubt_protocol::{Message, NodeId, SendPacing, SenderId};
 
-use crate::shards::Shards;
+use crate::shards::RunningShards;
 
 /// The sender handle that identifies the only writer of an embedded cluster to the shards.
 pub(crate) const WRITER_SENDER: SenderId = SenderId::new(1);
@@ -16,7 +16,7 @@ pub(crate) const WRITER_SENDER: SenderId = SenderId::new(1);
 /// Delivers a writer's messages to the shards, each of which holds a part of every node.
 pub(crate) struct ShardTransport {
     shards: Vec<ShardHandle>,
-    placement: Placement,
+    placement: ShardPlacement,
 }
 
 impl Transport for ShardTransport {
@@ -40,16 +40,16 @@ impl Transport for ShardTransport {
 
 /// The source from which a shard pulls the volume's queued batches.
 struct VolumeBatchSource {
-    receiver: MessageReceiver,
+    receiver: NodeMessageReceiver,
     shard: usize,
-    placement: Placement,
+    placement: ShardPlacement,
 }
 
 impl BatchSource for VolumeBatchSource {
     fn fetch_batches(&self, max_bytes: usize, messages: &mut Vec<Message>) -> bool {
         let wanted = |_, pg| self.placement.shard_of_group(pg) == self.shard;
         // All copies go into one write, and the shard pulls the next batches when the previous write is done.
-        let load = DrainOptions { accepts_messages: &wanted, pace: SendPacing::All, max_bytes };
+        let load = DrainOptions { accepts_messages: &wanted, pacing: SendPacing::All, max_bytes };
         self.receiver.drain_outgoing(load, &mut |_, message| messages.push(message))
     }
 
@@ -58,16 +58,16 @@ impl BatchSource for VolumeBatchSource {
     }
 
     fn request_vdl_and_floor(&self, lsn: Lsn) {
-        self.receiver.request_announcement(lsn);
+        self.receiver.request_lsn_announcement(lsn);
     }
 }
 
 /// Delivers the shards' responses to the volume.
 pub(crate) struct VolumeOutbound {
-    pub(crate) receiver: MessageReceiver,
+    pub(crate) receiver: NodeMessageReceiver,
 }
 
-impl Outbound for VolumeOutbound {
+impl OutboundTransport for VolumeOutbound {
     fn deliver(&self, to: SenderId, messages: &mut Vec<Message>) {
         assert_eq!(to, WRITER_SENDER, "an embedded cluster has one writer");
         self.receiver.deliver(messages);
@@ -75,7 +75,7 @@ impl Outbound for VolumeOutbound {
 }
 
 /// Connects a volume's receiver to the shards.
-pub(crate) fn connect(shards: &Shards, receiver: &MessageReceiver) -> Arc<ShardTransport> {
+pub(crate) fn connect(shards: &RunningShards, receiver: &NodeMessageReceiver) -> Arc<ShardTransport> {
     let placement = shards.placement();
     for (shard, handle) in shards.handles().iter().enumerate() {
         handle.set_batch_source(

@@ -37,7 +37,7 @@ pub struct FileRange {
 }
 
 /// Rejects a request for more than [`MAX_BULK_READ_BYTES`].
-pub(crate) fn check_size(ranges: &[FileRange]) -> io::Result<()> {
+pub(crate) fn check_bulk_read_size(ranges: &[FileRange]) -> io::Result<()> {
     let bytes = ranges.iter().fold(0_usize, |sum, stretch| sum.saturating_add(stretch.len));
     if bytes <= MAX_BULK_READ_BYTES {
         return Ok(());

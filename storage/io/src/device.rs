@@ -8,8 +8,8 @@ use std::io;
 use rustix::io::Errno;
 
 use crate::buffer::IoBuf;
-use crate::bulk_read::{FileRange, check_size};
-use crate::event_loop::drive_with_poll;
+use crate::bulk_read::{FileRange, check_bulk_read_size};
+use crate::event_loop::block_on_with_poll;
 
 /// Whether a read error is specific to the location read: a media error, or a file system checksum failure.
 pub fn is_bad_sector(error: &io::Error) -> bool {
@@ -59,7 +59,7 @@ pub trait LogDevice {
     /// `InvalidInput` for too many bytes, `UnexpectedEof` when a range extends beyond the end of the file, or any
     /// device error.
     async fn read_ranges(&self, ranges: &[FileRange]) -> io::Result<Vec<Vec<u8>>> {
-        check_size(ranges)?;
+        check_bulk_read_size(ranges)?;
         let mut all = Vec::with_capacity(ranges.len());
         for stretch in ranges {
             all.push(self.read_at(stretch.offset, stretch.len).await?.to_vec());
@@ -103,7 +103,7 @@ pub trait PageDevice {
     /// `InvalidInput` for too many bytes, `UnexpectedEof` when a range extends beyond the end of the file, or any
     /// device error.
     async fn read_ranges(&self, ranges: &[FileRange]) -> io::Result<Vec<Vec<u8>>> {
-        check_size(ranges)?;
+        check_bulk_read_size(ranges)?;
         let mut all = Vec::with_capacity(ranges.len());
         for stretch in ranges {
             all.push(self.read_at(stretch.offset, stretch.len).await?.to_vec());
@@ -202,7 +202,7 @@ pub trait Storage {
 
     /// Runs a future to completion on this thread, using the executor that the devices require. Logs and page files
     /// must be opened and used from that future; control files, listing and removal work under any executor. The future
-    /// must not share state with thread-locals, because [`crate::lend_thread`] may poll it on another thread.
+    /// must not share state with thread-locals, because [`crate::wake_and_poll_inline`] may poll it on another thread.
     ///
     /// # Errors
     /// When the operating system cannot provide the executor's resources.
@@ -211,6 +211,6 @@ pub trait Storage {
         F: Future + 'static,
         F::Output: 'static,
     {
-        drive_with_poll(future)
+        block_on_with_poll(future)
     }
 }

@@ -5,9 +5,9 @@ use std::io;
 use std::path::Path;
 
 use crate::buffer::IoBuf;
-use crate::bulk_read::{BulkReader, FileRange, check_size};
+use crate::bulk_read::{BulkReader, FileRange, check_bulk_read_size};
 use crate::device::{LogDevice, PageDevice, Storage};
-use crate::event_loop::drive_with_poll;
+use crate::event_loop::block_on_with_poll;
 use crate::glommio_backend::{self, GlommioFile};
 use crate::portable::{FileCore, LogFile, PageFile, PortableOptions, PortableStorage};
 use crate::uring::{self, Ring, UringFile};
@@ -100,11 +100,11 @@ pub struct DiskStorage {
 
 /// An open log of a [`DiskStorage`]; clones share it.
 #[derive(Clone, Debug)]
-pub struct DiskLog(BackendFile<LogFile>, BulkReader);
+pub struct DiskLogFile(BackendFile<LogFile>, BulkReader);
 
 /// An open page file of a [`DiskStorage`]; clones share it.
 #[derive(Clone, Debug)]
-pub struct DiskPages(BackendFile<PageFile>, BulkReader);
+pub struct DiskPageFile(BackendFile<PageFile>, BulkReader);
 
 #[derive(Clone, Debug)]
 enum BackendFile<P> {
@@ -149,14 +149,14 @@ fn wrong_executor_error() -> io::Error {
 }
 
 impl Storage for DiskStorage {
-    type Log = DiskLog;
-    type Pages = DiskPages;
+    type Log = DiskLogFile;
+    type Pages = DiskPageFile;
 
     fn disk_reserve(&self) -> Option<crate::DiskReserve> {
         self.portable.disk_reserve()
     }
 
-    async fn open_log(&self, name: &str, len_bytes: u64) -> io::Result<DiskLog> {
+    async fn open_log(&self, name: &str, len_bytes: u64) -> io::Result<DiskLogFile> {
         let file = match (self.backend, Ring::current()) {
             (IoBackend::Portable, _) => BackendFile::Portable(self.portable.open_log(name, len_bytes).await?),
             (IoBackend::IoUring, Some(ring)) => {
@@ -169,27 +169,27 @@ impl Storage for DiskStorage {
             }
             _ => return Err(wrong_executor_error()),
         };
-        Ok(DiskLog(file, self.bulk_reader.clone()))
+        Ok(DiskLogFile(file, self.bulk_reader.clone()))
     }
 
     async fn allocate_log(&self, name: &str, len_bytes: u64) -> io::Result<()> {
         self.portable.allocate_log(name, len_bytes).await
     }
 
-    async fn open_pages(&self, name: &str) -> io::Result<DiskPages> {
+    async fn open_pages(&self, name: &str) -> io::Result<DiskPageFile> {
         let file = match (self.backend, Ring::current()) {
             (IoBackend::Portable, _) => BackendFile::Portable(self.portable.open_pages(name).await?),
             (IoBackend::IoUring, Some(ring)) => {
-                let (_, core, threads) = self.portable.open_pages_core(name).await?;
+                let (_, core, threads) = self.portable.open_page_file_for_backend(name).await?;
                 BackendFile::Uring(UringFile::new(ring, core, threads))
             }
             (IoBackend::Glommio, _) if glommio_backend::is_in_executor() => {
-                let (path, core, threads) = self.portable.open_pages_core(name).await?;
+                let (path, core, threads) = self.portable.open_page_file_for_backend(name).await?;
                 BackendFile::Glommio(GlommioFile::open_pages(&path, core, threads).await?)
             }
             _ => return Err(wrong_executor_error()),
         };
-        Ok(DiskPages(file, self.bulk_reader.clone()))
+        Ok(DiskPageFile(file, self.bulk_reader.clone()))
     }
 
     async fn write_control(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
@@ -214,14 +214,14 @@ impl Storage for DiskStorage {
         F::Output: 'static,
     {
         match self.backend {
-            IoBackend::Glommio => glommio_backend::drive(future),
-            IoBackend::IoUring => uring::drive(future),
-            IoBackend::Portable => drive_with_poll(future),
+            IoBackend::Glommio => glommio_backend::block_on(future),
+            IoBackend::IoUring => uring::block_on_new_ring(future),
+            IoBackend::Portable => block_on_with_poll(future),
         }
     }
 }
 
-impl LogDevice for DiskLog {
+impl LogDevice for DiskLogFile {
     async fn write_at(&self, offset: u64, bytes: IoBuf) -> io::Result<()> {
         any!(self.0, file => file.write_at(offset, bytes).await)
     }
@@ -251,7 +251,7 @@ impl LogDevice for DiskLog {
     }
 }
 
-impl PageDevice for DiskPages {
+impl PageDevice for DiskPageFile {
     async fn write_at(&self, offset: u64, bytes: IoBuf) -> io::Result<()> {
         any!(self.0, file => file.write_at(offset, bytes).await)
     }
@@ -286,6 +286,6 @@ impl PageDevice for DiskPages {
 }
 
 async fn bulk_read(reader: &BulkReader, file: &FileCore, ranges: &[FileRange]) -> io::Result<Vec<Vec<u8>>> {
-    check_size(ranges)?;
+    check_bulk_read_size(ranges)?;
     reader.read(file.clone_for_reading(ranges)?, ranges).await
 }

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
 use rustix::io::Errno;
 
-use crate::inline_poll::{self, PollSlot};
+use crate::inline_poll::{self, PollFnSlot};
 use crate::uring::Ring;
 use crate::watch::{self, WatchedSocket};
 
@@ -31,7 +31,7 @@ const STATE_ASLEEP: u8 = 2;
 ///
 /// # Errors
 /// When the system is out of file descriptors or memory.
-pub fn drive_with_poll<F: Future>(future: F) -> io::Result<F::Output> {
+pub fn block_on_with_poll<F: Future>(future: F) -> io::Result<F::Output> {
     run(future, &mut PollWaiter)
 }
 
@@ -58,7 +58,7 @@ pub(crate) trait EventWaiter {
 pub(crate) fn run<F: Future>(future: F, sleep: &mut impl EventWaiter) -> io::Result<F::Output> {
     let event_fd = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
     let doorbell =
-        Arc::new(LoopWaker { state: AtomicU8::new(STATE_WOKEN), event_fd, poll_slot: PollSlot::default() });
+        Arc::new(LoopWaker { state: AtomicU8::new(STATE_WOKEN), event_fd, poll_slot: PollFnSlot::default() });
     let waker = Waker::from(Arc::clone(&doorbell));
     let mut context = Context::from_waker(&waker);
     let mut future = pin!(future);
@@ -72,7 +72,7 @@ pub(crate) fn run<F: Future>(future: F, sleep: &mut impl EventWaiter) -> io::Res
                 return Ok(output);
             }
         }
-        let deadline = watch::collect_armed_sockets(&mut sockets);
+        let deadline = watch::collect_awaited_sockets(&mut sockets);
         let timeout = match doorbell.try_transition(STATE_RUNNING, STATE_ASLEEP) {
             true => deadline.map(|deadline| deadline.saturating_duration_since(Instant::now())),
             false => Some(Duration::ZERO),
@@ -95,7 +95,8 @@ pub(crate) fn run<F: Future>(future: F, sleep: &mut impl EventWaiter) -> io::Res
 }
 
 /// Sleeps on an io_uring that has no operations in flight. Meanwhile, other threads may poll the future through
-/// `lend_thread`. If the future finishes or panics on such a thread, its output is returned or its panic resumed here.
+/// `wake_and_poll_inline`. If the future finishes or panics on such a thread, its output is returned or its panic
+/// resumed here.
 #[expect(unsafe_code, reason = "see the module `lending`")]
 fn sleep_allowing_inline_poll<F: Future>(
     mut ring: Ring,
@@ -129,13 +130,13 @@ fn sleep_allowing_inline_poll<F: Future>(
 pub(crate) struct LoopWaker {
     state: AtomicU8,
     event_fd: OwnedFd,
-    poll_slot: PollSlot,
+    poll_slot: PollFnSlot,
 }
 
 impl LoopWaker {
     /// Polls the woken future on the calling thread, and wakes the event loop's own thread if work remains.
     pub(crate) fn poll_on_this_thread(&self) {
-        if std::thread::panicking() || !self.poll_slot.call() {
+        if std::thread::panicking() || !self.poll_slot.call_poll_fn() {
             self.signal_eventfd();
         }
     }
@@ -156,7 +157,7 @@ impl Wake for LoopWaker {
 
     fn wake_by_ref(self: &Arc<Self>) {
         if self.state.swap(STATE_WOKEN, Ordering::AcqRel) == STATE_ASLEEP
-            && !inline_poll::try_borrow_thread(self)
+            && !inline_poll::try_reserve_thread_for_polling(self)
         {
             self.signal_eventfd();
         }

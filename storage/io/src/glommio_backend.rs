@@ -35,7 +35,7 @@ const RING_DEPTH: usize = 64;
 const PREEMPTION_INTERVAL: Duration = Duration::from_secs(1 << 30);
 
 thread_local! {
-    /// Whether this thread is inside [`drive`].
+    /// Whether this thread is inside [`block_on`].
     static IN_EXECUTOR: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -48,7 +48,7 @@ pub(crate) fn is_in_executor() -> bool {
 ///
 /// # Errors
 /// When the kernel denies the io_uring.
-pub(crate) fn drive<F>(future: F) -> io::Result<F::Output>
+pub(crate) fn block_on<F>(future: F) -> io::Result<F::Output>
 where
     F: Future + 'static,
     F::Output: 'static,
@@ -60,7 +60,9 @@ where
         // ring event, even if the executor appears to be awake.
         let latency = Latency::Matters(PREEMPTION_INTERVAL);
         let queue = glommio::executor().create_task_queue(Shares::default(), latency, "shard");
-        let output = glommio::spawn_local_into(waker::run(future), queue).map_err(io::Error::from)?.await;
+        let output = glommio::spawn_local_into(waker::run_with_task_waker(future), queue)
+            .map_err(io::Error::from)?
+            .await;
         waker::yield_to_reactor().await;
         Ok(output)
     })

@@ -14,77 +14,78 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use crate::event_loop::LoopWaker;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum LendingPhase {
+enum ThreadLendingPhase {
     None,
-    /// The thread is inside `lend_thread`. If it wakes an event loop, it may be used to poll that loop's future.
+    /// The thread is inside `wake_and_poll_inline`. If it wakes an event loop, it may be used to poll that loop's
+    /// future.
     Offered,
     /// The thread is polling another thread's future.
-    Lent {
+    PollingForeignFuture {
         may_write: bool,
     },
 }
 
 thread_local! {
-    static LENDING_PHASE: Cell<LendingPhase> = const { Cell::new(LendingPhase::None) };
+    static INLINE_POLL_PHASE: Cell<ThreadLendingPhase> = const { Cell::new(ThreadLendingPhase::None) };
     static BORROWING_LOOP: RefCell<Option<Arc<LoopWaker>>> = const { RefCell::new(None) };
 }
 
 /// Calls `wake`. If that wakes a future that is sleeping on an idle io_uring, the future is polled on this thread, for
 /// at most one write and flush. The caller must hold no locks, and `wake` must not block.
-pub fn lend_thread(wake: impl FnOnce()) {
+pub fn wake_and_poll_inline(wake: impl FnOnce()) {
     /// A drop guard that delivers the wake-up to the event loop, even after a panic.
-    struct FinishGuard;
-    impl Drop for FinishGuard {
+    struct WakeLoopOnDrop;
+    impl Drop for WakeLoopOnDrop {
         fn drop(&mut self) {
             if let Some(doorbell) = BORROWING_LOOP.take() {
-                LENDING_PHASE.set(LendingPhase::Lent { may_write: true });
+                INLINE_POLL_PHASE.set(ThreadLendingPhase::PollingForeignFuture { may_write: true });
                 doorbell.poll_on_this_thread();
             }
-            LENDING_PHASE.set(LendingPhase::None);
+            INLINE_POLL_PHASE.set(ThreadLendingPhase::None);
         }
     }
-    assert!(LENDING_PHASE.get() == LendingPhase::None, "a thread is lent once at a time");
-    LENDING_PHASE.set(LendingPhase::Offered);
-    let _finish = FinishGuard;
+    assert!(INLINE_POLL_PHASE.get() == ThreadLendingPhase::None, "a thread is lent once at a time");
+    INLINE_POLL_PHASE.set(ThreadLendingPhase::Offered);
+    let _finish = WakeLoopOnDrop;
     wake();
 }
 
-/// Reserves this thread to poll an event loop's future, if the thread is inside `lend_thread`. Returns whether it was
-/// reserved.
-pub(crate) fn try_borrow_thread(loop_waker: &Arc<LoopWaker>) -> bool {
-    LENDING_PHASE.get() == LendingPhase::Offered
+/// Reserves this thread to poll an event loop's future, if the thread is inside `wake_and_poll_inline`. Returns whether
+/// it was reserved.
+pub(crate) fn try_reserve_thread_for_polling(loop_waker: &Arc<LoopWaker>) -> bool {
+    INLINE_POLL_PHASE.get() == ThreadLendingPhase::Offered
         && BORROWING_LOOP.with_borrow_mut(|borrower| {
             Arc::ptr_eq(borrower.get_or_insert_with(|| Arc::clone(loop_waker)), loop_waker)
         })
 }
 
 /// Whether this thread is lent to another thread's event loop, that is, is currently polling that loop's future.
-pub(crate) fn is_thread_lent() -> bool {
-    matches!(LENDING_PHASE.get(), LendingPhase::Lent { .. })
+pub(crate) fn is_polling_for_other_thread() -> bool {
+    matches!(INLINE_POLL_PHASE.get(), ThreadLendingPhase::PollingForeignFuture { .. })
 }
 
 /// A thread that polls another thread's future may perform one write. This uses up that permission. Returns false if
 /// this thread is not polling another thread's future, or has already written.
-pub(crate) fn take_write_permit() -> bool {
-    is_thread_lent()
-        && LENDING_PHASE.replace(LendingPhase::Lent { may_write: false })
-            == LendingPhase::Lent { may_write: true }
+pub(crate) fn take_inline_write_permit() -> bool {
+    is_polling_for_other_thread()
+        && INLINE_POLL_PHASE.replace(ThreadLendingPhase::PollingForeignFuture { may_write: false })
+            == ThreadLendingPhase::PollingForeignFuture { may_write: true }
 }
 
 /// The place where a sleeping event loop publishes the function that polls its future, so that another thread can call
 /// it.
 #[derive(Default)]
-pub(crate) struct PollSlot(Mutex<Option<PollPointer>>);
+pub(crate) struct PollFnSlot(Mutex<Option<PollFnPointer>>);
 
-struct PollPointer(NonNull<dyn FnMut() -> bool>);
+struct PollFnPointer(NonNull<dyn FnMut() -> bool>);
 
 // SAFETY: see the module documentation. The slot's mutex orders every use after the owner's earlier accesses and before
 // its later ones.
 #[expect(unsafe_code, reason = "a future changes threads as a whole")]
-unsafe impl Send for PollPointer {}
+unsafe impl Send for PollFnPointer {}
 
 #[expect(unsafe_code, reason = "another thread calls a function on this one's stack")]
-impl PollSlot {
+impl PollFnSlot {
     /// Lets other threads call `poll` while `sleep` runs. Returns only after any such call has finished.
     ///
     /// # Safety
@@ -95,7 +96,7 @@ impl PollSlot {
         poll: &mut dyn FnMut() -> bool,
         sleep: impl FnOnce() -> T,
     ) -> T {
-        struct ClearSlotGuard<'a>(&'a PollSlot);
+        struct ClearSlotGuard<'a>(&'a PollFnSlot);
         impl Drop for ClearSlotGuard<'_> {
             fn drop(&mut self) {
                 *self.0.lock() = None;
@@ -108,17 +109,18 @@ impl PollSlot {
             )
         };
         let _withdraw = ClearSlotGuard(self);
-        *self.lock() = Some(PollPointer(pointer));
+        *self.lock() = Some(PollFnPointer(pointer));
         sleep()
     }
 
     /// Calls the poll function that the sleeping event loop has published in this slot. Returns false if there is none.
-    pub(crate) fn call(&self) -> bool {
-        // SAFETY: while the pointer is in the slot, `share` has the function borrowed; the lock makes this the only call.
+    pub(crate) fn call_poll_fn(&self) -> bool {
+        // SAFETY: while the pointer is in the slot, `share` has the function borrowed; the lock makes this the only
+        // call.
         self.lock().as_mut().is_some_and(|pointer| unsafe { pointer.0.as_mut()() })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<PollPointer>> {
+    fn lock(&self) -> MutexGuard<'_, Option<PollFnPointer>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

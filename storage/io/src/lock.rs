@@ -85,7 +85,7 @@ impl DirectoryLock {
             Err(TryLockError::Error(source)) => return Err(io_error(source)),
         }
         let handle = File::open(directory).map_err(io_error)?;
-        match take_range_lock(&handle, name) {
+        match take_byte_range_lock(&handle, name) {
             None => Ok(Self { _directory: handle, file }),
             holder => Err(held(holder)),
         }
@@ -100,7 +100,7 @@ impl DirectoryLock {
             let file = open_lock_file(directory, name)?;
             file.lock()?;
             let handle = File::open(directory)?;
-            if take_range_lock(&handle, name).is_none() {
+            if take_byte_range_lock(&handle, name).is_none() {
                 return Ok(Self { _directory: handle, file });
             }
             drop((handle, file));
@@ -115,7 +115,7 @@ fn open_lock_file(directory: &Path, name: &str) -> io::Result<File> {
 
 /// Takes a byte-range lock on `directory`, which lasts until `directory` is closed. The locked byte is determined by
 /// `name` and this process's ID. If another process holds a lock for `name`, returns its ID.
-fn take_range_lock(directory: &File, name: &str) -> Option<u32> {
+fn take_byte_range_lock(directory: &File, name: &str) -> Option<u32> {
     let range = |kind: libc::c_int, l_start, l_len| libc::flock {
         l_type: kind as libc::c_short,
         l_whence: libc::SEEK_SET as libc::c_short,

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use crate::device::Storage;
 use crate::names::check_name;
-use control::ControlFiles;
+use control::ControlFileWriter;
 pub use control::add_second_copy_to_control_files;
 pub(crate) use file::FileCore;
 pub use file::{LogFile, PageFile};
@@ -54,7 +54,7 @@ impl PortableOptions {
 #[derive(Clone, Debug)]
 pub struct PortableStorage {
     root: Arc<Path>,
-    control: Arc<ControlFiles>,
+    control_files: Arc<ControlFileWriter>,
     log_threads: Arc<IoThreadPool>,
     page_threads: Arc<IoThreadPool>,
     uses_direct_io_for_log: bool,
@@ -73,7 +73,7 @@ impl PortableStorage {
         clean_up_after_crash(root)?;
         Ok(Self {
             root: root.into(),
-            control: Arc::new(ControlFiles::open(root)?),
+            control_files: Arc::new(ControlFileWriter::open(root)?),
             log_threads: IoThreadPool::start("redoubt-log-io", options.log_threads)?,
             page_threads: IoThreadPool::start("redoubt-page-io", options.page_threads)?,
             uses_direct_io_for_log: options.uses_direct_io_for_log,
@@ -95,7 +95,7 @@ impl PortableStorage {
 
     /// Opens a page file for a backend that performs the I/O itself. Returns the path, the file, and the thread pool
     /// for blocking calls.
-    pub(crate) async fn open_pages_core(
+    pub(crate) async fn open_page_file_for_backend(
         &self,
         name: &str,
     ) -> io::Result<(PathBuf, FileCore, Arc<IoThreadPool>)> {
@@ -135,12 +135,12 @@ impl Storage for PortableStorage {
     }
 
     async fn open_pages(&self, name: &str) -> io::Result<PageFile> {
-        let (_, core, threads) = self.open_pages_core(name).await?;
+        let (_, core, threads) = self.open_page_file_for_backend(name).await?;
         Ok(PageFile::new(core, threads))
     }
 
     async fn write_control(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
-        let (path, control, bytes) = (self.path(name)?, Arc::clone(&self.control), bytes.to_vec());
+        let (path, control, bytes) = (self.path(name)?, Arc::clone(&self.control_files), bytes.to_vec());
         self.page_threads.run(move || control.write(&path, &bytes)).await
     }
 
@@ -234,7 +234,7 @@ fn clean_up_after_crash(directory: &Path) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
         let kind = entry.file_type()?;
-        if kind.is_dir() && has_storage_name(&entry) {
+        if kind.is_dir() && is_storage_file_name(&entry) {
             clean_up_after_crash(&entry.path())?;
         } else if kind.is_file()
             && entry.file_name().to_str().is_some_and(|name| name.starts_with(TEMP_PREFIX))
@@ -249,7 +249,7 @@ fn visit_files(directory: &Path, visit: &mut impl FnMut(&Path) -> io::Result<()>
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
         let kind = entry.file_type()?;
-        if kind.is_dir() && has_storage_name(&entry) {
+        if kind.is_dir() && is_storage_file_name(&entry) {
             visit_files(&entry.path(), visit)?;
         } else if kind.is_file() {
             visit(&entry.path())?;
@@ -260,6 +260,6 @@ fn visit_files(directory: &Path, visit: &mut impl FnMut(&Path) -> io::Result<()>
 
 /// Whether a directory entry's name is valid for a storage file. Other entries must be skipped: a file system's
 /// `lost+found`, for example, cannot even be listed.
-fn has_storage_name(entry: &fs::DirEntry) -> bool {
+fn is_storage_file_name(entry: &fs::DirEntry) -> bool {
     entry.file_name().to_str().is_some_and(|name| check_name(name).is_ok())
 }

@@ -28,8 +28,8 @@ impl DiskReserve {
     }
 
     /// Whether files occupy part of the reserved disk space, at a time when they are not allowed to grow into it.
-    pub fn is_used_while_locked(&self) -> bool {
-        !is_reserve_unlocked()
+    pub fn is_reserve_used_without_permission(&self) -> bool {
+        !is_disk_reserve_unlocked()
             && statvfs(&self.0).is_ok_and(|space| is_free_space_below(&space, reserve_bytes(&space)))
     }
 
@@ -58,7 +58,7 @@ pub(crate) enum FileKind {
 /// Whether a file may grow by `len` bytes.
 pub(crate) fn can_grow(file: &File, kind: FileKind, len: u64) -> bool {
     let Ok(space) = fstatvfs(file) else { return true };
-    let part = match (kind, is_reserve_unlocked()) {
+    let part = match (kind, is_disk_reserve_unlocked()) {
         (FileKind::Log, false) => 1,
         (FileKind::Pages, false) => 2,
         (FileKind::Log, true) => 16,
@@ -71,7 +71,7 @@ fn reserve_bytes(space: &StatVfs) -> u64 {
     RESERVE_BYTES.min(space.f_blocks.saturating_mul(space.f_frsize) / 16)
 }
 
-fn is_reserve_unlocked() -> bool {
+fn is_disk_reserve_unlocked() -> bool {
     RESERVE_UNLOCKED_UNTIL
         .lock()
         .unwrap_or_else(PoisonError::into_inner)

@@ -32,7 +32,7 @@ pub(crate) use file::UringFile;
 /// additional system calls.
 const SUBMISSION_QUEUE_ENTRIES: u32 = 256;
 /// The `user_data` of the request that polls the wake-up eventfd.
-const WAKE_FD_KEY: u64 = u64::MAX;
+const WAKE_FD_USER_DATA: u64 = u64::MAX;
 const POLL_READABLE_MASK: u32 = PollFlags::IN.bits() as u32;
 
 thread_local! {
@@ -46,7 +46,7 @@ pub(crate) fn unavailable_reason() -> Option<String> {
 }
 
 /// Runs a future to completion on this thread, with a new io_uring.
-pub(crate) fn drive<F: Future>(future: F) -> io::Result<F::Output> {
+pub(crate) fn block_on_new_ring<F: Future>(future: F) -> io::Result<F::Output> {
     let mut ring = Ring::new()?;
     assert!(CURRENT_RING.replace(Some(ring.clone())).is_none(), "one executor runs on a thread at a time");
     let output = event_loop::run(future, &mut ring);
@@ -56,9 +56,9 @@ pub(crate) fn drive<F: Future>(future: F) -> io::Result<F::Output> {
 
 /// A thread's io_uring. Clones share it.
 #[derive(Clone)]
-pub(crate) struct Ring(Rc<RefCell<Queues>>);
+pub(crate) struct Ring(Rc<RefCell<UringQueues>>);
 
-struct Queues {
+struct UringQueues {
     uring: IoUring,
     requests: Slab<Request>,
     is_polling_wake_fd: bool,
@@ -107,7 +107,11 @@ impl Ring {
         if !uring.params().is_feature_resource_tagging() {
             return Err(io::Error::new(io::ErrorKind::Unsupported, "Linux 5.13 or later is needed"));
         }
-        Ok(Self(Rc::new(RefCell::new(Queues { uring, requests: Slab::new(), is_polling_wake_fd: false }))))
+        Ok(Self(Rc::new(RefCell::new(UringQueues {
+            uring,
+            requests: Slab::new(),
+            is_polling_wake_fd: false,
+        }))))
     }
 
     /// Returns the ring that this thread's event loop uses, if any.
@@ -133,10 +137,11 @@ impl Ring {
     ) -> io::Result<(usize, IoBuf)> {
         if let Operation::Write { offset, flags } = operation
             && flags == ReadWriteFlags::DSYNC
-            && inline_poll::take_write_permit()
+            && inline_poll::take_inline_write_permit()
         {
-            let write =
-                || pwritev2(file.write_handle(offset, &buffer), &[io::IoSlice::new(&buffer)], offset, flags);
+            let write = || {
+                pwritev2(file.file_for_write(offset, &buffer), &[io::IoSlice::new(&buffer)], offset, flags)
+            };
             return Ok((retry_on_intr(write)?, buffer));
         }
         poll_fn(yield_to_ring_thread).await;
@@ -160,7 +165,7 @@ impl Ring {
 /// If this thread is polling another thread's future, yields so that the thread that owns the ring resumes the
 /// operation. Only that thread may use the ring's queues.
 fn yield_to_ring_thread(context: &mut Context<'_>) -> Poll<()> {
-    if !inline_poll::is_thread_lent() {
+    if !inline_poll::is_polling_for_other_thread() {
         return Poll::Ready(());
     }
     context.waker().wake_by_ref();
@@ -184,7 +189,7 @@ impl Drop for RequestGuard<'_> {
 }
 
 #[expect(unsafe_code, reason = "the kernel is given addresses of buffers")]
-impl Queues {
+impl UringQueues {
     fn start(&mut self, file: &Arc<FileCore>, operation: Operation, mut buffer: IoBuf) -> io::Result<usize> {
         let length = |bytes: &[u8]| u32::try_from(bytes.len()).map_err(io::Error::other);
         let entry = match operation {
@@ -194,7 +199,7 @@ impl Queues {
                 opcode::Read::new(fd, rest.as_mut_ptr(), len).offset(offset).build()
             }
             Operation::Write { offset, flags } => {
-                let fd = Fd(file.write_handle(offset, &buffer).as_raw_fd());
+                let fd = Fd(file.file_for_write(offset, &buffer).as_raw_fd());
                 let write = opcode::Write::new(fd, buffer.as_ptr(), length(&buffer)?);
                 write.offset(offset).rw_flags(flags.bits().cast_signed()).build()
             }
@@ -227,7 +232,7 @@ impl Queues {
     }
 }
 
-impl Queues {
+impl UringQueues {
     /// Submits what is queued and waits for a completion.
     fn submit_and_wait(&mut self, timeout: Option<Duration>) -> io::Result<()> {
         let entered = match timeout {
@@ -256,7 +261,7 @@ impl Queues {
 
     fn reap_completions(&mut self) {
         for completion in self.uring.completion() {
-            if completion.user_data() == WAKE_FD_KEY {
+            if completion.user_data() == WAKE_FD_USER_DATA {
                 self.is_polling_wake_fd = cqueue::more(completion.flags());
                 continue;
             }
@@ -280,7 +285,7 @@ impl Queues {
     }
 }
 
-impl Drop for Queues {
+impl Drop for UringQueues {
     fn drop(&mut self) {
         // Waiting also prevents a late write from landing after the file has been reopened and read.
         while self.requests.iter().any(|(_, request)| matches!(request, Request::Running { .. })) {
@@ -304,7 +309,7 @@ impl EventWaiter for Ring {
         if !std::mem::replace(&mut queues.is_polling_wake_fd, true) {
             queues.start_poll(
                 opcode::PollAdd::new(Fd(wake_fd.as_raw_fd()), POLL_READABLE_MASK).multi(true),
-                WAKE_FD_KEY,
+                WAKE_FD_USER_DATA,
             )?;
         }
         for watched in sockets.iter().filter(|watched| !watched.has_pending_ring_poll.replace(true)) {

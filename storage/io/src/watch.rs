@@ -14,7 +14,7 @@ thread_local! {
 }
 
 /// Wakes a task when a socket has a datagram or a deadline has passed. For futures run by [`crate::Storage::drive`] or
-/// [`crate::drive_with_poll`].
+/// [`crate::block_on_with_poll`].
 pub struct SocketWatch(WatchBackend);
 
 enum WatchBackend {
@@ -37,7 +37,10 @@ impl SocketWatch {
     /// # Errors
     /// When the process has no descriptor left.
     pub fn new(socket: &UdpSocket) -> io::Result<Self> {
-        assert!(!crate::inline_poll::is_thread_lent(), "sockets are watched from the loop's own thread");
+        assert!(
+            !crate::inline_poll::is_polling_for_other_thread(),
+            "sockets are watched from the loop's own thread"
+        );
         let socket = socket.try_clone()?;
         if glommio_backend::is_in_executor() {
             return Ok(Self(WatchBackend::Glommio(GlommioWatch::new(socket))));
@@ -60,7 +63,7 @@ impl SocketWatch {
     pub fn take_readable(&mut self, context: &mut Context<'_>) -> bool {
         match &mut self.0 {
             WatchBackend::EventLoop(watched) => watched.is_readable.take(),
-            WatchBackend::Glommio(watch) => watch.take_readable(context),
+            WatchBackend::Glommio(watch) => watch.poll_readable(context),
         }
     }
 
@@ -91,7 +94,7 @@ pub(crate) fn has_watched_sockets() -> bool {
 }
 
 /// Collects the sockets that tasks on this thread are waiting on, and returns the earliest of their deadlines.
-pub(crate) fn collect_armed_sockets(sockets: &mut Vec<Rc<WatchedSocket>>) -> Option<Instant> {
+pub(crate) fn collect_awaited_sockets(sockets: &mut Vec<Rc<WatchedSocket>>) -> Option<Instant> {
     WATCHED_SOCKETS.with_borrow(|all| {
         sockets.extend(
             all.iter()

@@ -150,7 +150,12 @@ impl Etcd {
     }
 
     /// Sends a request to one server. After a failure, the next call goes to another server.
-    fn call_once(&self, method: &str, request: &Value, timeout: Duration) -> Result<Value, MetadataError> {
+    fn call_current_server(
+        &self,
+        method: &str,
+        request: &Value,
+        timeout: Duration,
+    ) -> Result<Value, MetadataError> {
         let turn = self.current_server.load(Ordering::Relaxed);
         let server = &self.servers[turn % self.servers.len()];
         let post = |login: &Login| self.post(server, method, login.token.as_deref(), request, timeout);
@@ -221,10 +226,11 @@ impl Etcd {
     /// leader.
     fn call_with_retries(&self, method: &str, request: &Value) -> Result<Value, MetadataError> {
         let attempts = if self.servers.len() > 1 { 3 * self.servers.len() } else { 0 };
-        let answer = (0..attempts).find_map(|_| self.call_once(method, request, REQUEST_TIMEOUT).ok());
+        let answer =
+            (0..attempts).find_map(|_| self.call_current_server(method, request, REQUEST_TIMEOUT).ok());
         answer.map_or_else(
             || {
-                self.call_once(
+                self.call_current_server(
                     method,
                     request,
                     if attempts > 0 { REQUEST_TIMEOUT } else { SINGLE_SERVER_TIMEOUT },
@@ -300,7 +306,7 @@ impl MetadataStore for Etcd {
         let patience = if self.servers.len() > 1 { WRITE_TIMEOUT } else { SINGLE_SERVER_TIMEOUT };
         let (begun, mut failures) = (Instant::now(), 0);
         loop {
-            match self.call_once("kv/txn", &request, patience) {
+            match self.call_current_server("kv/txn", &request, patience) {
                 Ok(answer) if answer["succeeded"] == true => {
                     return Ok(parse_u64(&answer["header"]["revision"]));
                 }

@@ -10,7 +10,7 @@ use crate::agent::ReloadingAgent;
 use crate::credentials::{EtcdCredentials, SetupError};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use parking_lot::Mutex;
-use records::Records;
+use records::StoredKeyValues;
 use redoubt_client::{MetadataError, MetadataStore, ValueWithRevision};
 use serde_json::Value;
 use std::path::PathBuf;
@@ -63,7 +63,7 @@ pub struct KubernetesStore {
     secret_url: String,
     agent: ReloadingAgent,
     /// The last text read from [`RECORDS_FIELD`], and its decoded form. Almost every read finds it unchanged.
-    cached_records: Mutex<(String, Arc<Records>)>,
+    cached_records: Mutex<(String, Arc<StoredKeyValues>)>,
 }
 
 impl KubernetesStore {
@@ -181,13 +181,13 @@ impl KubernetesStore {
 
     /// Reads and decodes the Secret. The request has no `resourceVersion`, so it gets the newest state rather than a
     /// cached one.
-    fn fetch(&self) -> Result<(Value, Arc<Records>), MetadataError> {
+    fn fetch(&self) -> Result<(Value, Arc<StoredKeyValues>), MetadataError> {
         let get = |patience| self.request_secret(Method::GET, "", "", patience);
         let secret = get(FIRST_READ_TIMEOUT).or_else(|_| get(REQUEST_TIMEOUT))?;
         let (text, mut decoded) =
             (secret["data"][RECORDS_FIELD].as_str().unwrap_or_default(), self.cached_records.lock());
         if decoded.0 != text {
-            let records = BASE64_STANDARD.decode(text).ok().and_then(|bytes| Records::decode(&bytes));
+            let records = BASE64_STANDARD.decode(text).ok().and_then(|bytes| StoredKeyValues::decode(&bytes));
             let damaged = || MetadataError::Damaged(format!("\"{RECORDS_FIELD}\" of {}", self.secret_url));
             *decoded = (text.into(), Arc::new(records.ok_or_else(damaged)?));
         }

@@ -21,11 +21,11 @@ const HEADER_BYTES: usize = 16;
 #[derive(Default)]
 pub(crate) struct Checkpoint {
     /// The checkpoint's number, counted from one. Zero means that there is no checkpoint.
-    pub(crate) number: u64,
+    pub(crate) sequence_number: u64,
     /// The state of each storage node, by its slot (index) in the shard.
     pub(crate) nodes: Vec<NodeState>,
     /// The number of segment states that have been written at the start of new log chunks since this checkpoint.
-    pub(crate) rewritten_state_count: usize,
+    pub(crate) segment_states_rewritten: usize,
 }
 
 impl Checkpoint {
@@ -55,7 +55,7 @@ impl Checkpoint {
             plain.extend((items.len() as u64).to_le_bytes());
             plain.extend(items);
         }
-        let head = [log_id, self.number].map(u64::to_le_bytes).concat();
+        let head = [log_id, self.sequence_number].map(u64::to_le_bytes).concat();
         let mut body = zstd::bulk::compress(&plain, 1)?;
         body.resize(body.len() + trailer_bytes(cipher.as_ref()), 0);
         cipher.inspect(|cipher| cipher.encrypt(&head, &mut body));
@@ -75,6 +75,6 @@ impl Checkpoint {
             node.apply_items(rest.split_off(..u64_at(length, 0) as usize)?).ok()?;
             nodes.push(node);
         }
-        Some(Self { number: u64_at(head, 8), nodes, rewritten_state_count: 0 })
+        Some(Self { sequence_number: u64_at(head, 8), nodes, segment_states_rewritten: 0 })
     }
 }

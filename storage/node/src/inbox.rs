@@ -19,19 +19,19 @@ use redoubt_protocol::{
 
 use crate::page_work::PageJobPool;
 use crate::signal::register_waker;
-use crate::time_slice::SliceMeasure;
+use crate::time_slice::TimeSliceUnit;
 
 /// The interval between periodic ticks.
 const PERIODIC_TICK_MS: u64 = 1_000;
 /// The interval between two periodic ticks counts as idle only if less than this many bytes of records arrive in it.
-const MAX_IDLE_RECORD_BYTES: u64 = 64 << 10;
+const IDLE_TICK_MAX_RECORD_BYTES: u64 = 64 << 10;
 /// After this many consecutive idle periodic ticks, the shard is expected to stay idle for a while.
 const TICKS_UNTIL_IDLE: u32 = 20;
 /// The shard does not count as idle if at least this many pages are read between two periodic ticks.
-const BUSY_PAGES_PER_TICK: u64 = 500;
+const BUSY_THRESHOLD_PAGES_PER_TICK: u64 = 500;
 /// The shard is not idle if the rest of the process uses this much CPU time between two periodic ticks, which are a
 /// second apart. Such CPU use means that the engine is busy with pages that are all in memory.
-const MAX_IDLE_CPU_TIME: Duration = Duration::from_millis(100);
+const IDLE_CPU_TIME_THRESHOLD: Duration = Duration::from_millis(100);
 
 /// A writer's pending batches, which the shard pulls when it is ready to write them.
 pub trait BatchSource: Send + Sync {
@@ -49,7 +49,7 @@ pub trait BatchSource: Send + Sync {
 }
 
 /// The transport for a shard's outgoing messages.
-pub trait Outbound {
+pub trait OutboundTransport {
     /// Delivers messages to one connection, in order, and leaves the vector empty. Called on the shard's thread; must
     /// not block.
     fn deliver(&self, to: SenderId, messages: &mut Vec<Message>);
@@ -85,8 +85,8 @@ pub struct ShardHandle {
     clock: Arc<ShardClock>,
     counters: Arc<Mutex<ShardCounters>>,
     statuses: Arc<Mutex<PublishedStatus>>,
-    pub(crate) page_work: PageJobPool,
-    pub(crate) slice_measure: SliceMeasure,
+    pub(crate) page_job_pool: PageJobPool,
+    pub(crate) slice_measure: TimeSliceUnit,
     pub(crate) scheduler: Option<Arc<dyn crate::Scheduler>>,
 }
 
@@ -97,14 +97,14 @@ struct ShardClock {
     /// The time of the last tick.
     now_ms: AtomicU64,
     /// The time at which the state machine that fetches missing records from peers next needs the write loop to run.
-    deadline_ms: AtomicU64,
+    catch_up_deadline_ms: AtomicU64,
     is_idle: AtomicBool,
 }
 
 /// The segment status that the shard publishes to other threads.
 #[derive(Clone, Debug, Default)]
 struct PublishedStatus {
-    statuses: Vec<Status>,
+    segment_statuses: Vec<Status>,
     incoming_transfers: Vec<(SegmentId, PageTransferProgress)>,
 }
 
@@ -116,7 +116,7 @@ pub struct ShardCounters {
     /// The number of pages sent to readers.
     pub pages_served: u64,
     /// The number of pages sent in their stored form (an image and log records), for the reader to assemble.
-    pub pages_served_in_parts: u64,
+    pub pages_served_in_stored_form: u64,
     /// The number of read responses sent.
     pub reads_served: u64,
     /// Bytes in read responses, after row filters and before compression.
@@ -163,7 +163,7 @@ impl std::iter::Sum for ShardCounters {
         shards.fold(Self::default(), |a, b| Self {
             log_writes: a.log_writes + b.log_writes,
             pages_served: a.pages_served + b.pages_served,
-            pages_served_in_parts: a.pages_served_in_parts + b.pages_served_in_parts,
+            pages_served_in_stored_form: a.pages_served_in_stored_form + b.pages_served_in_stored_form,
             reads_served: a.reads_served + b.reads_served,
             bytes_served: a.bytes_served + b.bytes_served,
             compression_saved_bytes: a.compression_saved_bytes + b.compression_saved_bytes,
@@ -196,8 +196,8 @@ struct Inbox {
     /// The senders whose records the shard did not fetch because the log had no space for them.
     senders_awaiting_space: Vec<SenderId>,
     /// Whether the write loop must run, even if there are no messages.
-    is_poll_due: bool,
-    idle: IdleDetector,
+    must_run_write_loop: bool,
+    idle_detector: IdleDetector,
     is_closed: bool,
     write_loop_waker: Option<Waker>,
     read_loop_waker: Option<Waker>,
@@ -207,11 +207,11 @@ struct Inbox {
 #[derive(Default)]
 struct IdleDetector {
     /// Bytes of records received as of the last periodic tick.
-    record_bytes: u64,
+    record_bytes_at_last_tick: u64,
     /// Pages served as of the last periodic tick.
     pages_served: u64,
     /// CPU time used by the rest of the process as of the last periodic tick.
-    other_cpu_time: Duration,
+    rest_of_process_cpu_time: Duration,
     /// The number of consecutive periodic ticks with almost no writes, reads or CPU use.
     idle_ticks: u32,
     /// Whether more than a few records arrived before the last periodic tick.
@@ -221,12 +221,12 @@ struct IdleDetector {
 impl IdleDetector {
     fn observe(&mut self, counters: &ShardCounters, other_cpu_time: Duration) {
         let record_bytes = counters.writer_record_bytes + counters.peer_record_bytes;
-        self.has_recent_writes = record_bytes - self.record_bytes >= MAX_IDLE_RECORD_BYTES;
+        self.has_recent_writes = record_bytes - self.record_bytes_at_last_tick >= IDLE_TICK_MAX_RECORD_BYTES;
         let is_quiet = !self.has_recent_writes
-            && counters.pages_served - self.pages_served < BUSY_PAGES_PER_TICK
-            && other_cpu_time.saturating_sub(self.other_cpu_time) < MAX_IDLE_CPU_TIME;
-        (self.record_bytes, self.pages_served) = (record_bytes, counters.pages_served);
-        self.other_cpu_time = other_cpu_time;
+            && counters.pages_served - self.pages_served < BUSY_THRESHOLD_PAGES_PER_TICK
+            && other_cpu_time.saturating_sub(self.rest_of_process_cpu_time) < IDLE_CPU_TIME_THRESHOLD;
+        (self.record_bytes_at_last_tick, self.pages_served) = (record_bytes, counters.pages_served);
+        self.rest_of_process_cpu_time = other_cpu_time;
         self.idle_ticks = if is_quiet { self.idle_ticks.saturating_add(1) } else { 0 };
     }
 
@@ -236,7 +236,7 @@ impl IdleDetector {
 }
 
 /// The result of waiting for read requests.
-pub(crate) enum ReadWork {
+pub(crate) enum ReadWaitResult {
     /// Messages to handle, in order.
     Messages(Vec<(SenderId, Message)>),
     /// The shard has been closed.
@@ -245,7 +245,7 @@ pub(crate) enum ReadWork {
 
 /// The messages for one iteration of the write loop. The vectors are reused.
 #[derive(Default)]
-pub(crate) struct WriteMessages {
+pub(crate) struct WriteLoopMessages {
     pub(crate) messages: Vec<Message>,
     /// The sender of each message.
     pub(crate) senders: Vec<SenderId>,
@@ -260,14 +260,14 @@ impl ShardHandle {
 
     /// Like `new`, for a shard that shares its page jobs (CPU work such as decompression) with other threads.
     pub fn with_shared_page_work(page_work: PageJobPool) -> Self {
-        Self { page_work, ..Self::default() }
+        Self { page_job_pool: page_work, ..Self::default() }
     }
 
     /// Makes the shard measure the time slices of its tasks with the clock. By default it counts steps of work instead,
     /// as a deterministic simulation requires.
     #[must_use]
-    pub fn with_timed_slices(self) -> Self {
-        Self { slice_measure: SliceMeasure::Time, ..self }
+    pub fn with_clock_based_time_slices(self) -> Self {
+        Self { slice_measure: TimeSliceUnit::Time, ..self }
     }
 
     /// Makes the shard slow down coalescing while other threads need the CPUs.
@@ -278,8 +278,10 @@ impl ShardHandle {
 
     /// Runs CPU work on pages, such as decompression, for all shards of the node. Each thread must run one such future
     /// while its shards are opening or running.
-    pub async fn serve_page_work(&self) -> Infallible {
-        self.page_work.serve(|jobs| self.update_counters(|counters| counters.page_jobs_stolen += jobs)).await
+    pub async fn run_page_job_worker(&self) -> Infallible {
+        self.page_job_pool
+            .run_jobs_forever(|jobs| self.update_counters(|counters| counters.page_jobs_stolen += jobs))
+            .await
     }
 
     #[inline]
@@ -341,18 +343,18 @@ impl ShardHandle {
     }
 
     /// Advances the shard's clock to `now`, the monotonic time since the shard started, and returns when to call again.
-    /// This is the shard's only timer, in every deployment and in the simulator. `other_cpu_time` returns the CPU time
-    /// used by the rest of the process, and is called once a second, for `periodic_tick`.
+    /// This is the shard's only timer, in every deployment and in the simulator. `rest_of_process_cpu_time` returns the
+    /// CPU time used by the rest of the process, and is called once a second, for `periodic_tick`.
     pub fn tick(&self, now: Duration, other_cpu_time: impl FnOnce() -> Duration) -> Duration {
         // Rounding keeps a late tick from shifting the timers that it starts.
         let now_ms = now.as_millis() as u64 / CATCH_UP_TICK_MS * CATCH_UP_TICK_MS;
         let before_ms = self.clock.now_ms.fetch_max(now_ms, Ordering::AcqRel);
-        let deadline_ms = self.clock.deadline_ms.load(Ordering::Acquire);
+        let deadline_ms = self.clock.catch_up_deadline_ms.load(Ordering::Acquire);
         if now_ms / PERIODIC_TICK_MS > before_ms / PERIODIC_TICK_MS {
             self.periodic_tick(other_cpu_time());
         } else if deadline_ms <= now_ms {
             let mut inbox = self.inbox();
-            inbox.is_poll_due = true;
+            inbox.must_run_write_loop = true;
             let waiter = inbox.write_loop_waker.take();
             drop(inbox);
             waiter.into_iter().for_each(Waker::wake);
@@ -374,7 +376,7 @@ impl ShardHandle {
     /// periodic tick.
     #[inline]
     pub(crate) fn set_deadline(&self, deadline_ms: Option<u64>) {
-        self.clock.deadline_ms.store(deadline_ms.unwrap_or(u64::MAX), Ordering::Release);
+        self.clock.catch_up_deadline_ms.store(deadline_ms.unwrap_or(u64::MAX), Ordering::Release);
     }
 
     /// Returns the number of periodic ticks so far.
@@ -385,7 +387,7 @@ impl ShardHandle {
 
     /// Returns the segments' statuses as of the last gossip round, or as of startup.
     pub fn statuses(&self) -> Vec<Status> {
-        self.published_status().statuses.clone()
+        self.published_status().segment_statuses.clone()
     }
 
     /// Returns the segments that are receiving page images instead of records, as of the last gossip round.
@@ -402,7 +404,7 @@ impl ShardHandle {
         statuses: Vec<Status>,
         incoming_transfers: Vec<(SegmentId, PageTransferProgress)>,
     ) {
-        *self.published_status() = PublishedStatus { statuses, incoming_transfers };
+        *self.published_status() = PublishedStatus { segment_statuses: statuses, incoming_transfers };
     }
 
     /// Notifies the shard that a sender has batches of records ready for the shard to fetch. Repeated calls before the
@@ -426,22 +428,22 @@ impl ShardHandle {
     }
 
     /// Asks every writer to send its VDL and read floor once both have reached `lsn`.
-    pub(crate) fn request_positions(&self, lsn: Lsn) {
+    pub(crate) fn request_vdl_and_read_floor(&self, lsn: Lsn) {
         let cargo: Vec<Arc<dyn BatchSource>> =
             self.inbox().batch_sources.iter().map(|(_, cargo)| Arc::clone(cargo)).collect();
         cargo.iter().for_each(|cargo| cargo.request_vdl_and_floor(lsn));
     }
 
     /// Does the shard's once-a-second work; called by `tick`. Lets the shard retry work that failed for lack of space,
-    /// and updates idle detection. `other_cpu_time` is the CPU time used so far by the rest of the process. It reveals
-    /// a busy engine that sends no reads or writes because its pages are all in memory. Background work must not slow
-    /// such an engine down.
+    /// and updates idle detection. `rest_of_process_cpu_time` is the CPU time used so far by the rest of the process.
+    /// It reveals a busy engine that sends no reads or writes because its pages are all in memory. Background work must
+    /// not slow such an engine down.
     pub fn periodic_tick(&self, other_cpu_time: Duration) {
         let counters = self.counters();
         let mut inbox = self.inbox();
-        inbox.idle.observe(&counters, other_cpu_time);
-        inbox.is_poll_due = true;
-        self.clock.is_idle.store(inbox.idle.is_idle(), Ordering::Release);
+        inbox.idle_detector.observe(&counters, other_cpu_time);
+        inbox.must_run_write_loop = true;
+        self.clock.is_idle.store(inbox.idle_detector.is_idle(), Ordering::Release);
         self.clock.periodic_ticks.fetch_add(1, Ordering::AcqRel);
         let waiter = inbox.write_loop_waker.take();
         drop(inbox);
@@ -456,7 +458,7 @@ impl ShardHandle {
 
     /// Whether more than a few records arrived between the last two periodic ticks.
     pub(crate) fn has_recent_writes(&self) -> bool {
-        self.inbox().idle.has_recent_writes
+        self.inbox().idle_detector.has_recent_writes
     }
 
     /// Stops the shard once it has handled the messages already sent.
@@ -475,14 +477,14 @@ impl ShardHandle {
         &self,
         context: &Context<'_>,
         max_bytes: usize,
-        changes: &mut WriteMessages,
+        changes: &mut WriteLoopMessages,
     ) -> Poll<bool> {
         let mut guard = self.inbox();
         let inbox = &mut *guard;
         if max_bytes > 0 && !inbox.senders_awaiting_space.is_empty() {
             inbox.ready_senders.append(&mut inbox.senders_awaiting_space);
         }
-        let is_tick = std::mem::take(&mut inbox.is_poll_due);
+        let is_tick = std::mem::take(&mut inbox.must_run_write_loop);
         if inbox.write_messages.is_empty() && inbox.ready_senders.is_empty() && !is_tick {
             if inbox.is_closed {
                 return Poll::Ready(false);
@@ -514,14 +516,14 @@ impl ShardHandle {
     }
 
     /// Waits for read requests.
-    pub(crate) async fn next_reads(&self) -> ReadWork {
+    pub(crate) async fn wait_for_read_requests(&self) -> ReadWaitResult {
         poll_fn(|context| {
             let mut inbox = self.inbox();
             if !inbox.reads.is_empty() {
-                return Poll::Ready(ReadWork::Messages(inbox.reads.drain(..).collect()));
+                return Poll::Ready(ReadWaitResult::Messages(inbox.reads.drain(..).collect()));
             }
             if inbox.is_closed {
-                return Poll::Ready(ReadWork::Closed);
+                return Poll::Ready(ReadWaitResult::Closed);
             }
             register_waker(&mut inbox.read_loop_waker, context.waker());
             Poll::Pending
@@ -548,7 +550,7 @@ mod tests {
         ] {
             handle.set_deadline(deadline_ms);
             let next = handle.tick(Duration::from_millis(now_ms), Duration::default);
-            let is_turn_due = std::mem::take(&mut handle.inbox().is_poll_due);
+            let is_turn_due = std::mem::take(&mut handle.inbox().must_run_write_loop);
             assert_eq!((is_turn_due, handle.periodic_ticks(), next.as_millis()), expected, "at {now_ms} ms");
         }
     }
@@ -565,9 +567,11 @@ mod tests {
             quiet.is_idle()
         };
         let hardly = Duration::from_millis(5);
-        for (bytes, pages, company) in
-            [(MAX_IDLE_RECORD_BYTES, 0, hardly), (0, BUSY_PAGES_PER_TICK, hardly), (0, 0, MAX_IDLE_CPU_TIME)]
-        {
+        for (bytes, pages, company) in [
+            (IDLE_TICK_MAX_RECORD_BYTES, 0, hardly),
+            (0, BUSY_THRESHOLD_PAGES_PER_TICK, hardly),
+            (0, 0, IDLE_CPU_TIME_THRESHOLD),
+        ] {
             (1..TICKS_UNTIL_IDLE).for_each(|_| assert!(!look(100, 5, hardly)));
             assert!(look(100, 5, hardly));
             assert!(!look(bytes, pages, company), "somebody is busy");

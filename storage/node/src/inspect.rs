@@ -185,7 +185,7 @@ impl<S: Storage> Inspector<S> {
         let recent = self
             .scanned_chunks
             .iter()
-            .filter(|chunk| recovered.state_generation.is_none_or(|since| chunk.generation >= since));
+            .filter(|chunk| recovered.state_log_generation.is_none_or(|since| chunk.generation >= since));
         for chunk in recent {
             let blocks =
                 chunk.scan.blocks_of_node(node).filter(|block| block.header.kind == BlockKind::Records);
@@ -241,7 +241,7 @@ fn find_segment(recovered: &RecoveredNode, page: PageId) -> Result<(PgId, &Segme
 /// Describes a segment: its node, protection group, page range and peers.
 fn describe_segment(node: NodeId, segment: &SegmentState) -> String {
     let control = &segment.control;
-    let pages = control.geometry.pages_of(control.address.pg);
+    let pages = control.geometry.page_range_of_group(control.address.pg);
     let others = control.membership.members().iter().filter(|member| member.node != node);
     let others: Vec<String> =
         others.map(|member| format!("{} on node {}", member.segment, member.node)).collect();

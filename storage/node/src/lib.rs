@@ -21,8 +21,8 @@ mod state;
 mod time_slice;
 
 pub use error::ShardError;
-pub use inbox::{BatchSource, Outbound, ShardCounters, ShardHandle};
+pub use inbox::{BatchSource, OutboundTransport, ShardCounters, ShardHandle};
 pub use inspect::{Inspector, image_offsets};
 pub use page_work::PageJobPool;
-pub use placement::{MAX_SHARDS, Placement};
-pub use shard::{Salvage, SalvageError, SalvagedShard, Scheduler, Shard, ShardIdentity, ShardOptions};
+pub use placement::{MAX_SHARDS, ShardPlacement};
+pub use shard::{SalvageError, SalvagedShard, SalvagedVolume, Scheduler, Shard, ShardIdentity, ShardOptions};

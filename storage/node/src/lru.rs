@@ -16,7 +16,7 @@ struct LruEntry<K, V> {
 /// A map of at most `capacity` entries. Entries live in one vector, linked by the order of their use.
 pub struct Lru<K, V> {
     capacity: usize,
-    indexes: HashMap<K, usize>,
+    index_by_key: HashMap<K, usize>,
     entries: Vec<LruEntry<K, V>>,
     newest_index: usize,
     oldest_index: usize,
@@ -27,7 +27,7 @@ impl<K: Copy + Eq + Hash, V> Lru<K, V> {
     pub fn new(capacity: usize) -> Self {
         Self {
             capacity,
-            indexes: HashMap::new(),
+            index_by_key: HashMap::new(),
             entries: Vec::new(),
             newest_index: END_OF_LIST,
             oldest_index: END_OF_LIST,
@@ -36,7 +36,7 @@ impl<K: Copy + Eq + Hash, V> Lru<K, V> {
 
     /// The value of `key`, which becomes the most recently used.
     pub fn get(&mut self, key: K) -> Option<&V> {
-        let place = *self.indexes.get(&key)?;
+        let place = *self.index_by_key.get(&key)?;
         self.unlink(place);
         self.link_as_newest(place);
         Some(&self.entries[place].value)
@@ -47,7 +47,7 @@ impl<K: Copy + Eq + Hash, V> Lru<K, V> {
         if self.capacity == 0 {
             return;
         }
-        let place = if let Some(&place) = self.indexes.get(&key) {
+        let place = if let Some(&place) = self.index_by_key.get(&key) {
             self.entries[place].value = value;
             self.unlink(place);
             place
@@ -57,18 +57,18 @@ impl<K: Copy + Eq + Hash, V> Lru<K, V> {
         } else {
             let place = self.oldest_index;
             self.unlink(place);
-            self.indexes.remove(&self.entries[place].key);
+            self.index_by_key.remove(&self.entries[place].key);
             self.entries[place].key = key;
             self.entries[place].value = value;
             place
         };
-        self.indexes.insert(key, place);
+        self.index_by_key.insert(key, place);
         self.link_as_newest(place);
     }
 
     /// Removes the entry for `key`.
     pub fn remove(&mut self, key: K) {
-        let Some(place) = self.indexes.remove(&key) else { return };
+        let Some(place) = self.index_by_key.remove(&key) else { return };
         self.unlink(place);
         let last = self.entries.len() - 1;
         self.entries.swap_remove(place);
@@ -77,7 +77,7 @@ impl<K: Copy + Eq + Hash, V> Lru<K, V> {
         }
         // The last entry moved into the removed one's position, so update its neighbours and the key map.
         let (newer, older) = (self.entries[place].newer_index, self.entries[place].older_index);
-        self.indexes.insert(self.entries[place].key, place);
+        self.index_by_key.insert(self.entries[place].key, place);
         match newer {
             END_OF_LIST => self.newest_index = place,
             _ => self.entries[newer].older_index = place,
@@ -97,7 +97,7 @@ impl<K: Copy + Eq + Hash, V> Lru<K, V> {
             by_age.push(place);
             place = entries[place].newer_index;
         }
-        self.indexes.clear();
+        self.index_by_key.clear();
         (self.newest_index, self.oldest_index) = (END_OF_LIST, END_OF_LIST);
         let mut entries: Vec<Option<LruEntry<K, V>>> = entries.into_iter().map(Some).collect();
         for place in by_age {

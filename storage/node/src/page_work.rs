@@ -26,13 +26,13 @@ type Job = Box<dyn FnOnce() + Send>;
 /// queues, and runs each job inline.
 #[derive(Clone, Default)]
 pub struct PageJobPool {
-    queues: Option<Arc<[Queue]>>,
+    queues: Option<Arc<[JobQueue]>>,
     thread_index: usize,
 }
 
 #[derive(Default)]
 #[repr(align(128))]
-struct Queue {
+struct JobQueue {
     jobs: Mutex<VecDeque<Job>>,
     /// How many times this queue's thread has woken another thread for help. Used to choose the next helper
     /// round-robin.
@@ -43,13 +43,13 @@ struct Queue {
 
 impl PageJobPool {
     /// A handle without job queues, which runs each job immediately on the caller's thread.
-    pub const INLINE: &'static Self = &Self { queues: None, thread_index: 0 };
+    pub const RUN_INLINE: &'static Self = &Self { queues: None, thread_index: 0 };
 
-    /// Creates a handle for each of `count` threads. Each thread must run [`crate::ShardHandle::serve_page_work`]
+    /// Creates a handle for each of `count` threads. Each thread must run [`crate::ShardHandle::run_page_job_worker`]
     /// concurrently with its shards.
     pub fn for_threads(count: usize) -> Vec<Self> {
-        let queues: Option<Arc<[Queue]>> =
-            (count > 1).then(|| (0..count).map(|_| Queue::default()).collect());
+        let queues: Option<Arc<[JobQueue]>> =
+            (count > 1).then(|| (0..count).map(|_| JobQueue::default()).collect());
         (0..count).map(|thread_index| Self { queues: queues.clone(), thread_index }).collect()
     }
 
@@ -68,13 +68,13 @@ impl PageJobPool {
         Some(step > 0)
     }
 
-    pub(crate) fn is_shared(&self) -> bool {
+    pub(crate) fn uses_shared_queues(&self) -> bool {
         self.queues.is_some()
     }
 
     /// Returns how many jobs a caller should keep in flight.
     pub(crate) fn concurrency(&self) -> usize {
-        if self.is_shared() { MAX_CONCURRENT_READS } else { 1 }
+        if self.uses_shared_queues() { MAX_CONCURRENT_READS } else { 1 }
     }
 
     /// Runs a job on any of the node's threads, and returns its result.
@@ -96,7 +96,7 @@ impl PageJobPool {
     }
 
     /// Runs jobs whenever this thread is notified, and reports the number of stolen jobs to `on_stolen`.
-    pub(crate) async fn serve(&self, on_stolen: impl Fn(u64)) -> Infallible {
+    pub(crate) async fn run_jobs_forever(&self, on_stolen: impl Fn(u64)) -> Infallible {
         let Some(queues) = &self.queues else { return std::future::pending().await };
         loop {
             queues[self.thread_index].wait_for_notification().await;
@@ -114,7 +114,7 @@ impl PageJobPool {
     }
 }
 
-impl Queue {
+impl JobQueue {
     fn jobs(&self) -> MutexGuard<'_, VecDeque<Job>> {
         // No job runs under the lock.
         self.jobs.lock().unwrap_or_else(PoisonError::into_inner)
@@ -153,11 +153,11 @@ mod tests {
             assert_eq!(all.as_mut().now_or_never(), None);
             let one_turn = |thread: usize| {
                 let stolen = Cell::new(0);
-                threads[thread].serve(|count| stolen.set(count)).now_or_never();
+                threads[thread].run_jobs_forever(|count| stolen.set(count)).now_or_never();
                 stolen.get()
             };
             assert_eq!([1, 2].map(one_turn), expected);
-            let own = pin!(threads[0].serve(|stolen| assert_eq!(stolen, 0)));
+            let own = pin!(threads[0].run_jobs_forever(|stolen| assert_eq!(stolen, 0)));
             let Either::Left((results, _)) = redoubt_io::block_on(select(all, own));
             assert_eq!(results, Vec::from_iter(0..jobs));
         }

@@ -14,7 +14,7 @@ pub const MAX_SHARDS: usize = 64;
 
 /// Maps each protection group to one of a node's shards.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Placement {
+pub struct ShardPlacement {
     /// The number of shards to which protection groups are assigned round-robin.
     shard_count: usize,
     /// The shard of each protection group that is not where round-robin would put it, because it was assigned when the
@@ -22,7 +22,7 @@ pub struct Placement {
     shard_overrides: BTreeMap<PgId, usize>,
 }
 
-impl Placement {
+impl ShardPlacement {
     /// Assigns new protection groups round-robin to `shard_count` shards. Existing segments stay where they are.
     ///
     /// # Panics
@@ -56,7 +56,7 @@ impl Placement {
     }
 }
 
-impl fmt::Display for Placement {
+impl fmt::Display for ShardPlacement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.shard_count)?;
         self.shard_overrides.iter().try_for_each(|(pg, shard)| write!(f, ",{}:{shard}", pg.get()))
@@ -74,16 +74,16 @@ mod tests {
             let held = held
                 .iter()
                 .map(|&(shard, pg, id)| (shard, Address { pg: PgId::new(pg), segment: SegmentId::new(id) }));
-            let placement = Placement::new(spread, held);
+            let placement = ShardPlacement::new(spread, held);
             assert_eq!([0, 1, 2, 3, 4].map(|pg| placement.shard_of_group(PgId::new(pg))), expect);
-            assert_eq!(Placement::parse(&placement.to_string(), 3), Some(placement));
+            assert_eq!(ShardPlacement::parse(&placement.to_string(), 3), Some(placement));
         };
         check(2, &[], [0, 1, 0, 1, 0]);
         check(3, &[(0, 0, 1), (0, 1, 7)], [0, 0, 2, 0, 1]);
         check(1, &[(0, 0, 1), (1, 1, 7), (2, 2, 13)], [0, 1, 2, 0, 0]);
         check(1, &[(0, 1, 20), (1, 1, 7)], [0; 5]);
         for nonsense in ["", "0", "4", "1,2:3", "1,2", "1,x:0"] {
-            assert_eq!(Placement::parse(nonsense, 3), None, "{nonsense}");
+            assert_eq!(ShardPlacement::parse(nonsense, 3), None, "{nonsense}");
         }
     }
 }

@@ -52,7 +52,7 @@ use redoubt_page::{PgId, VolumeEpoch};
 use redoubt_protocol::{CatchUp, NodeId, SegmentCore, SegmentId, SenderId, TruncationHistory};
 
 use crate::error::ShardError;
-use crate::inbox::{Outbound, ShardCounters, ShardHandle};
+use crate::inbox::{OutboundTransport, ShardCounters, ShardHandle};
 use crate::log::ring::Log;
 use crate::pages::store::{PageStore, StoreOptions};
 use crate::signal::Signal;
@@ -60,7 +60,7 @@ use crate::signal::Signal;
 pub use create::ShardIdentity;
 pub use pacing::Scheduler;
 pub(crate) use recovery::{RecoveredNode, recover_node_state};
-pub use salvage::{Salvage, SalvageError, SalvagedShard};
+pub use salvage::{SalvageError, SalvagedShard, SalvagedVolume};
 
 /// Options for a shard. The parameters that are fixed at creation are stored in its `ShardIdentity`.
 #[derive(Clone, Copy, Debug)]
@@ -152,26 +152,26 @@ pub struct Shard<S: Storage> {
     nodes: Vec<Node<S>>,
     /// Speeds up finding the node that holds a segment. The array is indexed by the low byte of a segment ID. Each
     /// element is the index of the node on which such a segment was last found.
-    segment_slot_hints: [Cell<u8>; 256],
+    node_index_hints_by_segment: [Cell<u8>; 256],
     options: ShardOptions,
     identity: RefCell<ShardIdentity>,
     checkpoint: RefCell<crate::checkpoint::Checkpoint>,
     is_running: Cell<bool>,
     is_closed: Cell<bool>,
     handle: ShardHandle,
-    outbound: Box<dyn Outbound>,
+    outbound_transport: Box<dyn OutboundTransport>,
     outgoing: RefCell<outgoing::OutgoingMessages>,
     writes: write_loop::WriteState,
     reads: read_loop::ReadState,
-    coalescing: coalesce::CoalesceState,
+    coalesce_state: coalesce::CoalesceState,
     disk_space: disk_full::DiskSpaceState,
-    reclaim: reclaim::ReclaimState,
+    reclaim_state: reclaim::ReclaimState,
     repairs: repair::RepairState,
     catch_up: RefCell<CatchUp>,
-    transfers: catch_up::TransferBuffers,
+    transfer_buffers: catch_up::TransferBuffers,
     /// Wakes the background loop: a chunk has filled up, the VDL or read floor has advanced, space is low, or damage
     /// was found.
-    background_signal: Signal,
+    background_loop_wakeup: Signal,
     #[cfg(feature = "injected-bugs")]
     injected_bug: Cell<redoubt_protocol::InjectedBug>,
 }
@@ -199,11 +199,11 @@ impl<S: Storage> Shard<S> {
     pub async fn run(mut self) -> Result<(), ShardError> {
         loop {
             if let Either::Left((ended, _)) =
-                select(pin!(self.run_loops()), pin!(self.repairs.reset_signal.wait())).await
+                select(pin!(self.run_loops()), pin!(self.repairs.shard_reset_signal.wait())).await
             {
                 return ended;
             }
-            self = self.reset().await?;
+            self = self.replace_with_empty().await?;
         }
     }
 
@@ -216,14 +216,14 @@ impl<S: Storage> Shard<S> {
         let read = poll_fn(|context| slicing.poll(read.as_mut(), context).0);
         let background = poll_fn(|context| {
             let (polled, has_yielded) = slicing.poll(background.as_mut(), context);
-            self.coalescing.set_yielded(has_yielded);
+            self.coalesce_state.set_yielded(has_yielded);
             polled
         });
         let mut loops = pin!(futures_util::future::try_join3(write, read, background));
         let turn = |context: &mut std::task::Context<'_>| {
-            self.outbound.before_poll(context);
+            self.outbound_transport.before_poll(context);
             let polled = loops.as_mut().poll(context);
-            self.outbound.after_poll(context);
+            self.outbound_transport.after_poll(context);
             polled
         };
         poll_fn(turn).await.map(|_| ())
@@ -254,20 +254,20 @@ impl<S: Storage> Shard<S> {
             let segments = self.nodes.get(slot)?.segments.borrow_mut();
             Some((slot, RefMut::filter_map(segments, |segments| segments.get_mut(&segment)).ok()?))
         };
-        let hint = &self.segment_slot_hints[usize::from(segment.get() as u8)];
+        let hint = &self.node_index_hints_by_segment[usize::from(segment.get() as u8)];
         on_node(hint.get().into())
             .or_else(|| on_node(self.slot_of_segment(segment).inspect(|slot| hint.set(*slot as u8))?))
     }
 
     /// Starts a new log chunk, which begins with every node's state.
-    async fn begin_generation(&self) -> Result<(), ShardError> {
+    async fn start_new_log_chunk(&self) -> Result<(), ShardError> {
         let mut states = self.encode_node_states().await?;
-        self.carry_over_histories(&mut states);
+        self.carry_over_truncation_histories(&mut states);
         self.log.begin_generation(&states).await?;
-        self.coalescing.request_trim();
+        self.coalesce_state.request_tail_segment_trim();
         let in_use = self.log.chunks().len() as u64;
         self.update_counters(|counters| counters.chunks_in_use = in_use);
-        self.background_signal.set();
+        self.background_loop_wakeup.set();
         Ok(())
     }
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use redoubt_page::{Lsn, VolumeEpoch};
-use redoubt_protocol::{ControlState, RestorePoint, SegmentId, TruncatedRange, TruncationHistory};
+use redoubt_protocol::{ControlState, SegmentId, SegmentStartLsns, TruncatedRange, TruncationHistory};
 
 use crate::log::bytes::{u32_at, u64_at};
 
@@ -30,7 +30,7 @@ pub struct SegmentState {
     pub control: ControlState,
     /// The segment's LSN positions. When state is read back from the log, they are ignored in an entry that was written
     /// only because the control state changed.
-    pub restore_point: RestorePoint,
+    pub restore_point: SegmentStartLsns,
 }
 
 /// A node's state, as recovered from the log.
@@ -66,12 +66,12 @@ pub fn put_history_item(out: &mut Vec<u8>, history: &TruncationHistory) {
             item.extend_from_slice(&number.to_le_bytes());
         }
     }
-    put_item(out, HISTORY_TAG, &item);
+    put_tagged_item(out, HISTORY_TAG, &item);
 }
 
 /// Appends a state item that holds a segment's state. The segment's truncation history must be written before it in the
 /// same log chunk.
-pub fn put_segment_item(out: &mut Vec<u8>, control: &ControlState, point: &RestorePoint) {
+pub fn put_segment_item(out: &mut Vec<u8>, control: &ControlState, point: &SegmentStartLsns) {
     let epoch = control.history.epoch();
     let mut item = Vec::with_capacity(512);
     let positions = [
@@ -86,17 +86,17 @@ pub fn put_segment_item(out: &mut Vec<u8>, control: &ControlState, point: &Resto
     positions.iter().for_each(|lsn| item.extend_from_slice(&lsn.get().to_le_bytes()));
     let bare = ControlState { history: Arc::new(TruncationHistory::new(epoch)), ..control.clone() };
     bare.encode(&mut item);
-    put_item(out, SEGMENT_TAG, &item);
+    put_tagged_item(out, SEGMENT_TAG, &item);
 }
 
 /// Appends a page store item: the store's ID and the sequence number of its last commit.
-pub fn put_store_item(out: &mut Vec<u8>, store: (u64, u64)) {
+pub fn put_page_store_item(out: &mut Vec<u8>, store: (u64, u64)) {
     let mut item = store.0.to_le_bytes().to_vec();
     item.extend_from_slice(&store.1.to_le_bytes());
-    put_item(out, PAGE_STORE_TAG, &item);
+    put_tagged_item(out, PAGE_STORE_TAG, &item);
 }
 
-fn put_item(out: &mut Vec<u8>, tag: u8, item: &[u8]) {
+fn put_tagged_item(out: &mut Vec<u8>, tag: u8, item: &[u8]) {
     out.push(tag);
     out.extend_from_slice(&u32::try_from(item.len()).expect("an item is short").to_le_bytes());
     out.extend_from_slice(item);
@@ -107,12 +107,12 @@ fn put_item(out: &mut Vec<u8>, tag: u8, item: &[u8]) {
 pub fn encode_state<'a>(
     store: (u64, u64),
     checkpoint: u64,
-    segments: impl Iterator<Item = (&'a ControlState, Option<RestorePoint>)>,
+    segments: impl Iterator<Item = (&'a ControlState, Option<SegmentStartLsns>)>,
 ) -> Vec<Vec<u8>> {
     let mut parts = vec![Vec::new()];
     let mut histories = BTreeMap::new();
-    put_store_item(&mut parts[0], store);
-    put_item(&mut parts[0], CHECKPOINT_TAG, &checkpoint.to_le_bytes());
+    put_page_store_item(&mut parts[0], store);
+    put_tagged_item(&mut parts[0], CHECKPOINT_TAG, &checkpoint.to_le_bytes());
     for (control, point) in segments {
         if parts.last().is_some_and(|part| part.len() >= MAX_STATE_PART_BYTES) {
             parts.push(Vec::new());
@@ -139,7 +139,7 @@ impl NodeState {
                 .split_at_checked(u32_at(header, 1) as usize)
                 .ok_or(StateError("an item is truncated"))?;
             match header[0] {
-                HISTORY_TAG => self.apply_history(item)?,
+                HISTORY_TAG => self.apply_truncation_history(item)?,
                 SEGMENT_TAG => self.apply_segment(item)?,
                 PAGE_STORE_TAG if item.len() == 16 => {
                     self.store_id_and_sequence = (u64_at(item, 0), u64_at(item, 8))
@@ -152,7 +152,7 @@ impl NodeState {
         Ok(())
     }
 
-    fn apply_history(&mut self, item: &[u8]) -> Result<(), StateError> {
+    fn apply_truncation_history(&mut self, item: &[u8]) -> Result<(), StateError> {
         let (epoch, ranges) = item.split_at_checked(8).ok_or(StateError("a history is truncated"))?;
         let (ranges, []) = ranges.as_chunks::<24>() else {
             return Err(StateError("a history is truncated"));
@@ -172,7 +172,7 @@ impl NodeState {
         let (head, control) =
             item.split_at_checked(SEGMENT_HEADER_BYTES).ok_or(StateError("a segment is truncated"))?;
         let lsn = |at: usize| Lsn::new(u64_at(head, 8 + at * 8));
-        let point = RestorePoint {
+        let point = SegmentStartLsns {
             complete_lsn: lsn(0),
             persisted_vdl: lsn(1),
             pg_tail: lsn(2),

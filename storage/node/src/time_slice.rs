@@ -1,8 +1,8 @@
 //! Time slices for the tasks that share a shard's thread with the write loop.
 //!
 //! The read loop and the background loop each get one slice per poll of the shard. Long computations call
-//! [`yield_if_due`] between small steps. That does nothing outside a slice, for example while a shard is being opened
-//! or inspected.
+//! [`yield_if_time_slice_used`] between small steps. That does nothing outside a slice, for example while a shard is
+//! being opened or inspected.
 
 use std::cell::Cell;
 use std::pin::Pin;
@@ -23,22 +23,22 @@ const ELEMENTS_PER_SORT_STEP: usize = 2048;
 thread_local! {
     /// The remaining budget of the current time slice. It is valid only within one poll, so a shard may move to another
     /// thread between polls.
-    static REMAINING_BUDGET: Cell<SliceBudget> = const { Cell::new(SliceBudget::Unlimited) };
+    static REMAINING_BUDGET: Cell<TimeSliceBudget> = const { Cell::new(TimeSliceBudget::Unlimited) };
     static HAS_YIELDED: Cell<bool> = const { Cell::new(false) };
 }
 
 /// How the time slices of a shard's tasks are measured.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum SliceMeasure {
+pub enum TimeSliceUnit {
     /// Slices are measured by counting steps, which is deterministic.
     #[default]
-    Steps,
+    StepCount,
     /// Slices are measured by the clock.
     Time,
 }
 
 #[derive(Clone, Copy)]
-enum SliceBudget {
+enum TimeSliceBudget {
     Unlimited,
     Steps(u32),
     /// The time slice has not started. The clock is not read until the task's first step, so that idle polls cost
@@ -47,7 +47,7 @@ enum SliceBudget {
     Until(Instant),
 }
 
-impl SliceMeasure {
+impl TimeSliceUnit {
     /// Polls a future for one time slice. Also returns whether the future yielded, which means that it has more work to
     /// do.
     pub(crate) fn poll<F: Future>(
@@ -56,21 +56,21 @@ impl SliceMeasure {
         context: &mut Context<'_>,
     ) -> (Poll<F::Output>, bool) {
         REMAINING_BUDGET.set(match self {
-            Self::Steps => SliceBudget::Steps(STEPS_PER_SLICE),
-            Self::Time => SliceBudget::NotStarted,
+            Self::StepCount => TimeSliceBudget::Steps(STEPS_PER_SLICE),
+            Self::Time => TimeSliceBudget::NotStarted,
         });
         HAS_YIELDED.set(false);
-        let _end = SliceGuard;
+        let _end = TimeSliceGuard;
         (future.poll(context), HAS_YIELDED.get())
     }
 }
 
 /// Yields if the current time slice is used up. After one yield the task continues, even if the next slice is used up
 /// too. Otherwise one read could starve another by using up every slice.
-pub(crate) async fn yield_if_due() {
-    if !try_take_step() {
+pub(crate) async fn yield_if_time_slice_used() {
+    if !try_consume_slice_step() {
         yield_now().await;
-        try_take_step();
+        try_consume_slice_step();
     }
 }
 
@@ -82,7 +82,7 @@ pub(crate) fn mark_yielded() {
 /// A stable merge sort that yields between steps.
 pub(crate) async fn sort_by_key<T: Copy, K: Ord>(items: &mut Vec<T>, key: impl Fn(&T) -> K) {
     for run in items.chunks_mut(ELEMENTS_PER_SORT_STEP) {
-        yield_if_due().await;
+        yield_if_time_slice_used().await;
         run.sort_by_key(&key);
     }
     let (mut merged, mut run_len) = (Vec::new(), ELEMENTS_PER_SORT_STEP);
@@ -91,7 +91,7 @@ pub(crate) async fn sort_by_key<T: Copy, K: Ord>(items: &mut Vec<T>, key: impl F
         for pair in items.chunks(2 * run_len) {
             let (mut left, mut right) = pair.split_at(run_len.min(pair.len()));
             while !left.is_empty() || !right.is_empty() {
-                yield_if_due().await;
+                yield_if_time_slice_used().await;
                 merge_step(&mut left, &mut right, &mut merged, &key);
             }
         }
@@ -106,19 +106,19 @@ pub(crate) async fn sort_by_key<T: Copy, K: Ord>(items: &mut Vec<T>, key: impl F
 pub(crate) async fn radix_sort<T: Copy>(items: &mut Vec<(u64, T)>) {
     let (mut differing, mut moved) = (0, Vec::with_capacity(items.len()));
     for some in items.chunks(ELEMENTS_PER_SORT_STEP) {
-        yield_if_due().await;
+        yield_if_time_slice_used().await;
         differing = some.iter().fold(differing, |bits, (number, _)| bits | number ^ items[0].0);
         moved.extend_from_slice(some);
     }
     for shift in (0..u64::BITS).step_by(8).filter(|shift| (differing >> shift) as u8 != 0) {
         let (digit, mut starts) = (|number: u64| usize::from((number >> shift) as u8), vec![0; 256]);
         for some in items.chunks(ELEMENTS_PER_SORT_STEP) {
-            yield_if_due().await;
+            yield_if_time_slice_used().await;
             some.iter().for_each(|(number, _)| starts[digit(*number)] += 1);
         }
         starts.iter_mut().fold(0, |start, count| start + std::mem::replace(count, start));
         for some in items.chunks(ELEMENTS_PER_SORT_STEP) {
-            yield_if_due().await;
+            yield_if_time_slice_used().await;
             for item in some {
                 let start = &mut starts[digit(item.0)];
                 moved[*start] = *item;
@@ -148,23 +148,25 @@ fn merge_step<'a, T: Copy, K: Ord>(
 }
 
 /// Counts one step against the current time slice. Returns false if the slice is used up.
-fn try_take_step() -> bool {
+fn try_consume_slice_step() -> bool {
     match REMAINING_BUDGET.get() {
-        SliceBudget::Unlimited => {}
-        SliceBudget::Steps(0) => return false,
-        SliceBudget::Steps(steps) => REMAINING_BUDGET.set(SliceBudget::Steps(steps - 1)),
-        SliceBudget::NotStarted => REMAINING_BUDGET.set(SliceBudget::Until(Instant::now() + SLICE_DURATION)),
-        SliceBudget::Until(end) => return Instant::now() < end,
+        TimeSliceBudget::Unlimited => {}
+        TimeSliceBudget::Steps(0) => return false,
+        TimeSliceBudget::Steps(steps) => REMAINING_BUDGET.set(TimeSliceBudget::Steps(steps - 1)),
+        TimeSliceBudget::NotStarted => {
+            REMAINING_BUDGET.set(TimeSliceBudget::Until(Instant::now() + SLICE_DURATION))
+        }
+        TimeSliceBudget::Until(end) => return Instant::now() < end,
     }
     true
 }
 
 /// A guard that ends the slice, even after a panic.
-struct SliceGuard;
+struct TimeSliceGuard;
 
-impl Drop for SliceGuard {
+impl Drop for TimeSliceGuard {
     fn drop(&mut self) {
-        REMAINING_BUDGET.set(SliceBudget::Unlimited);
+        REMAINING_BUDGET.set(TimeSliceBudget::Unlimited);
     }
 }
 
@@ -177,7 +179,7 @@ mod tests {
 
     use super::*;
 
-    fn count_slices(slicing: SliceMeasure, future: impl Future<Output = ()>) -> usize {
+    fn count_time_slices(slicing: TimeSliceUnit, future: impl Future<Output = ()>) -> usize {
         let (mut future, mut slices) = (pin!(future), 1);
         while let (Poll::Pending, has_yielded) =
             slicing.poll(future.as_mut(), &mut Context::from_waker(Waker::noop()))
@@ -188,29 +190,32 @@ mod tests {
         slices
     }
 
-    async fn take_steps(count: u32) {
+    async fn run_yielding_steps(count: u32) {
         for _ in 0..count {
-            yield_if_due().await;
+            yield_if_time_slice_used().await;
         }
     }
 
     #[test]
     fn work_yields_only_within_a_slice() {
-        assert_eq!(count_slices(SliceMeasure::Steps, take_steps(STEPS_PER_SLICE)), 1);
-        assert_eq!(count_slices(SliceMeasure::Steps, take_steps(2 * STEPS_PER_SLICE + 1)), 3);
-        assert_eq!(take_steps(10 * STEPS_PER_SLICE).now_or_never(), Some(()));
+        assert_eq!(count_time_slices(TimeSliceUnit::StepCount, run_yielding_steps(STEPS_PER_SLICE)), 1);
+        assert_eq!(
+            count_time_slices(TimeSliceUnit::StepCount, run_yielding_steps(2 * STEPS_PER_SLICE + 1)),
+            3
+        );
+        assert_eq!(run_yielding_steps(10 * STEPS_PER_SLICE).now_or_never(), Some(()));
     }
 
     #[test]
     fn a_step_that_overruns_its_slice_ends_the_slice() {
         let slow_steps = async {
             for _ in 0..3 {
-                yield_if_due().await;
+                yield_if_time_slice_used().await;
                 let end = Instant::now() + SLICE_DURATION;
                 while Instant::now() < end {}
             }
         };
-        assert_eq!(count_slices(SliceMeasure::Time, slow_steps), 3);
+        assert_eq!(count_time_slices(TimeSliceUnit::Time, slow_steps), 3);
     }
 
     #[test]
@@ -221,7 +226,7 @@ mod tests {
                     (0..len).map(|at| (at.wrapping_mul(0x9e37_79b9_7f4a_7c15) | !mask, at)).collect();
                 let mut expected = items.clone();
                 expected.sort_unstable();
-                count_slices(SliceMeasure::Steps, radix_sort(&mut items));
+                count_time_slices(TimeSliceUnit::StepCount, radix_sort(&mut items));
                 assert_eq!(items, expected);
             }
         }
@@ -240,7 +245,7 @@ mod tests {
             let mut items: Vec<_> = (0..len).map(|at| (at * 7919 % 1009, at)).collect();
             let mut expected = items.clone();
             expected.sort_unstable();
-            let slices = count_slices(SliceMeasure::Steps, sort_by_key(&mut items, |item| item.0));
+            let slices = count_time_slices(TimeSliceUnit::StepCount, sort_by_key(&mut items, |item| item.0));
             assert_eq!(items, expected);
             assert_eq!(slices > 1, len > 3 * ELEMENTS_PER_SORT_STEP);
         }

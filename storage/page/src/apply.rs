@@ -6,14 +6,14 @@
 
 use core::ops::Range;
 
-use crate::delta::visit_steps;
+use crate::delta::visit_delta_steps;
 use crate::ids::{Lsn, PageId};
 use crate::op::{Op, Ops, PatchTarget};
 use crate::page::{
     BLANK_PAGE_KIND, CHECKSUM_OFFSET, FREE_END_OFFSET, FREE_START_OFFSET, GARBAGE_BYTES_OFFSET, KIND_OFFSET,
     LSN_OFFSET, MAX_SPECIAL_BYTES, PAGE_BYTES, PAGE_HEADER_BYTES, PAGE_ID_OFFSET, PAGE_VERSION, Page,
     PageError, SLOT_BYTES, SLOT_COUNT_OFFSET, SPECIAL_START_OFFSET, UNUSED_SLOTS_OFFSET, VERSION_OFFSET,
-    split_slot,
+    slot_offset_and_length,
 };
 use crate::record::RecordRef;
 
@@ -108,7 +108,7 @@ pub fn apply(page: &mut Page, record: &RecordRef<'_>) -> Result<ApplyOutcome, Ap
     if page_lsn >= header.lsn {
         return Ok(ApplyOutcome::AlreadyApplied);
     }
-    if page_lsn != header.prev_page_lsn && !record.is_self_contained() {
+    if page_lsn != header.prev_page_lsn && !record.applies_to_any_page_version() {
         return Err(ApplyError::WrongPageVersion {
             page: header.page_id,
             page_lsn,
@@ -120,21 +120,21 @@ pub fn apply(page: &mut Page, record: &RecordRef<'_>) -> Result<ApplyOutcome, Ap
     let first = ops.next().expect("a decoded record has an operation");
     if ops.is_empty() {
         apply_op(page, &first)?;
-    } else if can_only_first_op_fail(page, &first, ops.clone()) {
+    } else if later_ops_cannot_fail(page, &first, ops.clone()) {
         apply_op(page, &first)?;
         ops.try_for_each(|op| apply_op(page, &op))?;
     } else {
-        apply_or_restore(page, record.ops())?;
+        apply_ops_atomically(page, record.ops())?;
     }
-    finish_record(page, header.lsn);
+    set_lsn_after_record(page, header.lsn);
     Ok(ApplyOutcome::Applied)
 }
 
 /// Whether a record's operations after the first are certain to succeed, so that no backup copy of the page is needed.
 /// Two conditions must hold: `first` preserves every item's slot and length, and the other operations are byte patches
 /// that already fit the page. Commits and most updates meet both.
-fn can_only_first_op_fail(page: &Page, first: &Op<'_>, mut rest: Ops<'_>) -> bool {
-    let Ok(space) = SpaceInfo::load(page) else { return false };
+fn later_ops_cannot_fail(page: &Page, first: &Op<'_>, mut rest: Ops<'_>) -> bool {
+    let Ok(space) = FreeSpaceHeader::load(page) else { return false };
     matches!(first, Op::PatchBytes { .. } | Op::CopyItem { .. } | Op::InsertItem { shifts_slots: false, .. })
         && rest.all(|op| match op {
             Op::PatchBytes { target, offset, bytes } => {
@@ -147,7 +147,7 @@ fn can_only_first_op_fail(page: &Page, first: &Op<'_>, mut rest: Ops<'_>) -> boo
 /// Applies several operations atomically, by restoring a copy of the page on failure. Otherwise a half-applied page
 /// would remain, and no later check would detect it.
 #[inline(never)]
-fn apply_or_restore(page: &mut Page, mut ops: Ops<'_>) -> Result<(), ApplyError> {
+fn apply_ops_atomically(page: &mut Page, mut ops: Ops<'_>) -> Result<(), ApplyError> {
     let before: [u8; PAGE_BYTES] = *page.bytes();
     ops.try_for_each(|op| apply_op(page, &op)).inspect_err(|_| *page.bytes_mut() = before)
 }
@@ -156,14 +156,14 @@ fn apply_or_restore(page: &mut Page, mut ops: Ops<'_>) -> Result<(), ApplyError>
 ///
 /// # Panics
 /// Panics if the page is uninitialised or already at or above `lsn`, which means that LSNs were assigned out of order.
-pub fn finish_record(page: &mut Page, lsn: Lsn) {
+pub fn set_lsn_after_record(page: &mut Page, lsn: Lsn) {
     assert!(page.lsn() < lsn, "page {} is at {} and cannot go to {lsn}", page.page_id(), page.lsn());
     assert!(page.is_initialised(), "page {} goes to {lsn} and is not initialised", page.page_id());
     page.put_u64(LSN_OFFSET, lsn.get());
     page.put_u32(CHECKSUM_OFFSET, 0);
 }
 
-/// Applies one operation without changing the page's LSN. Call [`finish_record`] to set it.
+/// Applies one operation without changing the page's LSN. Call [`set_lsn_after_record`] to set it.
 ///
 /// # Errors
 /// Returns an [`ApplyError`] and leaves the page unchanged.
@@ -176,9 +176,9 @@ pub fn apply_op(page: &mut Page, op: &Op<'_>) -> Result<(), ApplyError> {
         Op::PatchBytes { target, offset, bytes } => patch_bytes(page, target, offset, bytes),
         Op::TruncateItems { from_slot } => truncate_items(page, from_slot),
         Op::Compact => {
-            let mut space = SpaceInfo::load(page)?;
+            let mut space = FreeSpaceHeader::load(page)?;
             space.compact(page, None)?;
-            space.store(page);
+            space.write_to_page(page);
             Ok(())
         }
         Op::FullImage { bytes } => apply_full_image(page, bytes),
@@ -188,15 +188,15 @@ pub fn apply_op(page: &mut Page, op: &Op<'_>) -> Result<(), ApplyError> {
 }
 
 fn copy_item(page: &mut Page, slot: u16, source: u16, delta: &[u8]) -> Result<(), ApplyError> {
-    let mut space = SpaceInfo::load(page)?;
+    let mut space = FreeSpaceHeader::load(page)?;
     let (_, source_bytes) = space.item_location(page, source)?;
-    let len = visit_steps(source_bytes, delta, |_, _| ()).ok_or(ApplyError::BadDelta(source))?;
+    let len = visit_delta_steps(source_bytes, delta, |_, _| ()).ok_or(ApplyError::BadDelta(source))?;
     let mut at = space.insert(page, slot, len, false)?.start;
-    space.store(page);
+    space.write_to_page(page);
     // The insertion may have compacted the page and moved the source item.
     let (from, _) = space.item_location(page, source)?;
     let bytes = page.bytes_mut();
-    visit_steps(source_bytes, delta, |literal, part| {
+    visit_delta_steps(source_bytes, delta, |literal, part| {
         bytes[at..at + literal.len()].copy_from_slice(literal);
         bytes.copy_within(from + part.start..from + part.end, at + literal.len());
         at += literal.len() + part.len();
@@ -217,20 +217,20 @@ fn initialise(page: &mut Page, kind: u8, special: &[u8]) -> Result<(), ApplyErro
     bytes[VERSION_OFFSET] = PAGE_VERSION;
     bytes[KIND_OFFSET] = kind;
     page.put_u16(SPECIAL_START_OFFSET, to_u16(special_start));
-    SpaceInfo::empty(special_start).store(page);
+    FreeSpaceHeader::empty(special_start).write_to_page(page);
     Ok(())
 }
 
 fn insert_item(page: &mut Page, slot: u16, item: &[u8], shift: bool) -> Result<(), ApplyError> {
-    let mut space = SpaceInfo::load(page)?;
+    let mut space = FreeSpaceHeader::load(page)?;
     let place = space.insert(page, slot, item.len(), shift)?;
     page.bytes_mut()[place].copy_from_slice(item);
-    space.store(page);
+    space.write_to_page(page);
     Ok(())
 }
 
 fn replace_item(page: &mut Page, slot: u16, item: &[u8]) -> Result<(), ApplyError> {
-    let mut space = SpaceInfo::load(page)?;
+    let mut space = FreeSpaceHeader::load(page)?;
     let (offset, old_len) = space.item_location(page, slot)?;
     let index = usize::from(slot);
     if item.len() <= old_len {
@@ -239,24 +239,24 @@ fn replace_item(page: &mut Page, slot: u16, item: &[u8]) -> Result<(), ApplyErro
             .garbage_bytes
             .checked_add(old_len - item.len())
             .filter(|&g| g <= PAGE_BYTES)
-            .ok_or(BAD_COUNTERS_ERROR)?;
+            .ok_or(BAD_SPACE_COUNTERS_ERROR)?;
         page.bytes_mut()[offset..offset + item.len()].copy_from_slice(item);
         let offset = if item.is_empty() { space.special_start } else { offset };
         put_slot(page, index, offset, item.len());
     } else {
-        space.release(offset, old_len)?;
+        space.free_item_bytes(offset, old_len)?;
         space.ensure_free_space(page, item.len(), Some(index))?;
         let place = space.allocate(page, index, item.len());
         page.bytes_mut()[place].copy_from_slice(item);
     }
-    space.store(page);
+    space.write_to_page(page);
     Ok(())
 }
 
 fn delete_item(page: &mut Page, slot: u16, shift: bool) -> Result<(), ApplyError> {
-    let mut space = SpaceInfo::load(page)?;
+    let mut space = FreeSpaceHeader::load(page)?;
     let (offset, len) = space.item_location(page, slot)?;
-    space.release(offset, len)?;
+    space.free_item_bytes(offset, len)?;
     let at = PAGE_HEADER_BYTES + usize::from(slot) * SLOT_BYTES;
     if shift {
         page.bytes_mut().copy_within(at + SLOT_BYTES..space.free_start, at);
@@ -266,31 +266,31 @@ fn delete_item(page: &mut Page, slot: u16, shift: bool) -> Result<(), ApplyError
         space.unused_slots += 1;
     }
     space.trim_unused_slots(page);
-    space.store(page);
+    space.write_to_page(page);
     Ok(())
 }
 
 fn patch_bytes(page: &mut Page, target: PatchTarget, offset: u16, patch: &[u8]) -> Result<(), ApplyError> {
-    let place = SpaceInfo::load(page)?.patch_range(page, target, offset, patch.len())?;
+    let place = FreeSpaceHeader::load(page)?.patch_range(page, target, offset, patch.len())?;
     page.bytes_mut()[place].copy_from_slice(patch);
     Ok(())
 }
 
 fn truncate_items(page: &mut Page, from_slot: u16) -> Result<(), ApplyError> {
-    let mut space = SpaceInfo::load(page)?;
+    let mut space = FreeSpaceHeader::load(page)?;
     let first = usize::from(from_slot);
     if first > space.slot_count {
         return Err(space.no_such_slot(from_slot));
     }
     for index in first..space.slot_count {
         match space.slot_location(page, index)? {
-            Some((offset, len)) => space.release(offset, len)?,
-            None => space.unused_slots = space.unused_slots.checked_sub(1).ok_or(BAD_COUNTERS_ERROR)?,
+            Some((offset, len)) => space.free_item_bytes(offset, len)?,
+            None => space.unused_slots = space.unused_slots.checked_sub(1).ok_or(BAD_SPACE_COUNTERS_ERROR)?,
         }
     }
     space.set_slot_count(first);
     space.trim_unused_slots(page);
-    space.store(page);
+    space.write_to_page(page);
     Ok(())
 }
 
@@ -310,13 +310,13 @@ fn apply_full_image(page: &mut Page, image: &[u8; PAGE_BYTES]) -> Result<(), App
     Ok(())
 }
 
-const BAD_COUNTERS_ERROR: ApplyError = ApplyError::Damaged(PageError::Structure("counters"));
+const BAD_SPACE_COUNTERS_ERROR: ApplyError = ApplyError::Damaged(PageError::Structure("counters"));
 
 /// A working copy of the page header's free-space fields. It is loaded and checked at the start of an operation and
 /// stored at the end.
 ///
 /// An operation updates this copy and fails before it writes to the page, which makes it atomic.
-struct SpaceInfo {
+struct FreeSpaceHeader {
     slot_count: usize,
     unused_slots: usize,
     free_start: usize,
@@ -325,7 +325,7 @@ struct SpaceInfo {
     garbage_bytes: usize,
 }
 
-impl SpaceInfo {
+impl FreeSpaceHeader {
     const fn empty(special_start: usize) -> Self {
         Self {
             slot_count: 0,
@@ -366,7 +366,7 @@ impl SpaceInfo {
     }
 
     #[inline(always)]
-    fn store(&self, page: &mut Page) {
+    fn write_to_page(&self, page: &mut Page) {
         page.put_u16(SLOT_COUNT_OFFSET, to_u16(self.slot_count));
         page.put_u16(UNUSED_SLOTS_OFFSET, to_u16(self.unused_slots));
         page.put_u16(FREE_START_OFFSET, to_u16(self.free_start));
@@ -446,7 +446,7 @@ impl SpaceInfo {
             return Err(ApplyError::SlotInUse(slot));
         }
         if reuse {
-            self.unused_slots = self.unused_slots.checked_sub(1).ok_or(BAD_COUNTERS_ERROR)?;
+            self.unused_slots = self.unused_slots.checked_sub(1).ok_or(BAD_SPACE_COUNTERS_ERROR)?;
         }
         self.ensure_free_space(page, len + if reuse { 0 } else { SLOT_BYTES }, None)?;
         if !reuse {
@@ -459,14 +459,18 @@ impl SpaceInfo {
 
     /// Frees an item's bytes. They join the free space if they are adjacent to it, and otherwise count as garbage.
     #[inline]
-    fn release(&mut self, offset: usize, len: usize) -> Result<(), ApplyError> {
+    fn free_item_bytes(&mut self, offset: usize, len: usize) -> Result<(), ApplyError> {
         if offset == self.free_end {
             self.free_end += len;
         } else {
             self.garbage_bytes += len;
         }
         // Only overlapping items can free more bytes than there are.
-        if self.garbage_bytes > self.special_start - self.free_end { Err(BAD_COUNTERS_ERROR) } else { Ok(()) }
+        if self.garbage_bytes > self.special_start - self.free_end {
+            Err(BAD_SPACE_COUNTERS_ERROR)
+        } else {
+            Ok(())
+        }
     }
 
     /// Ensures `needed_bytes` of contiguous free space, and compacts the page only if necessary. `without` may name a
@@ -507,7 +511,7 @@ impl SpaceInfo {
             let mut others = (0..self.slot_count).filter(|&index| Some(index) != without);
             return Err(others
                 .find_map(|index| self.slot_location(page, index).err())
-                .unwrap_or(BAD_COUNTERS_ERROR));
+                .unwrap_or(BAD_SPACE_COUNTERS_ERROR));
         };
         page.bytes_mut()[self.free_start..end].fill(0);
         self.free_end = end;
@@ -533,7 +537,7 @@ impl SpaceInfo {
         let (mut run, mut end) = (special_start..special_start, special_start);
         let new_slots = front[PAGE_HEADER_BYTES..].as_chunks_mut::<SLOT_BYTES>().0;
         for (new, old) in new_slots.iter_mut().zip(before[PAGE_HEADER_BYTES..].as_chunks().0) {
-            let (offset, len) = split_slot(*old);
+            let (offset, len) = slot_offset_and_length(*old);
             if offset == 0 {
                 continue;
             }

@@ -36,12 +36,12 @@ pub fn encode_delta(source: &[u8], item: &[u8], out: &mut Vec<u8>) {
             continue;
         }
         let len = common_prefix_len(&source[offset..], &item[at..]);
-        put_step(out, &item[literal_start..at], offset, len);
+        write_delta_step(out, &item[literal_start..at], offset, len);
         at += len;
         literal_start = at;
     }
     if literal_start < item.len() {
-        put_step(out, &item[literal_start..], 0, 0);
+        write_delta_step(out, &item[literal_start..], 0, 0);
     }
 }
 
@@ -49,7 +49,7 @@ pub fn encode_delta(source: &[u8], item: &[u8], out: &mut Vec<u8>) {
 /// resulting item's length. Returns `None` if the delta is malformed, refers to bytes outside the source, or produces
 /// too long an item.
 #[inline]
-pub(crate) fn visit_steps(
+pub(crate) fn visit_delta_steps(
     source_bytes: usize,
     delta: &[u8],
     mut visit: impl FnMut(&[u8], Range<usize>),
@@ -68,7 +68,7 @@ pub(crate) fn visit_steps(
     Some(item_bytes)
 }
 
-fn put_step(out: &mut Vec<u8>, literal: &[u8], offset: usize, len: usize) {
+fn write_delta_step(out: &mut Vec<u8>, literal: &[u8], offset: usize, len: usize) {
     put_varint(out, literal.len() as u64);
     out.extend_from_slice(literal);
     put_varint(out, offset as u64);

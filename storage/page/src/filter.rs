@@ -20,23 +20,23 @@ pub use compare::Comparison;
 pub const MAX_TESTS: usize = 128;
 /// The maximum length of a test's operand.
 pub const MAX_OPERAND_BYTES: usize = 255;
-/// The value in [`RowLayout::value_lengths`] that marks a field tag (type byte) as variable-length. In a row, such a
-/// tag is followed by a varint with the length of the field's value.
+/// The value in [`RowLayout::value_length_by_tag`] that marks a field tag (type byte) as variable-length. In a row,
+/// such a tag is followed by a varint with the length of the field's value.
 pub const LENGTH_PREFIXED_MARKER: u8 = 0xfe;
-/// The entry in [`RowLayout::value_lengths`] for a tag that no field uses.
-pub const UNUSED_TAG: u8 = 0xff;
+/// The entry in [`RowLayout::value_length_by_tag`] for a tag that no field uses.
+pub const UNUSED_TAG_MARKER: u8 = 0xff;
 /// The jump target that ends a filter program and keeps the row.
-pub const KEEP_ROW: u8 = 0xfe;
+pub const KEEP_ROW_JUMP_TARGET: u8 = 0xfe;
 /// The jump target that ends a filter program and drops the row.
-pub const DROP_ROW: u8 = 0xff;
+pub const DROP_ROW_JUMP_TARGET: u8 = 0xff;
 /// The outcome bit for a field that is less than the operand.
-pub const OUTCOME_LESS: u8 = 1;
+pub const OUTCOME_LESS_BIT: u8 = 1;
 /// The outcome bit for a field that equals the operand.
-pub const OUTCOME_EQUAL: u8 = 2;
+pub const OUTCOME_EQUAL_BIT: u8 = 2;
 /// The outcome bit for a field that is greater than the operand.
-pub const OUTCOME_GREATER: u8 = 4;
+pub const OUTCOME_GREATER_BIT: u8 = 4;
 /// The outcome bit for a NULL field, which has tag zero and no value.
-pub const OUTCOME_NULL: u8 = 8;
+pub const OUTCOME_NULL_BIT: u8 = 8;
 
 /// Describes how rows are encoded: a header, then fields up to the end of the row, each beginning with a tag.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,7 +46,7 @@ pub struct RowLayout {
     /// The length of a row's header. Shorter items are not rows.
     pub header_bytes: u8,
     /// The length of the value that follows each tag, indexed by tag.
-    pub value_lengths: [u8; 256],
+    pub value_length_by_tag: [u8; 256],
 }
 
 /// One instruction of a filter program: it compares a field with an operand and jumps according to the outcome.
@@ -61,11 +61,13 @@ pub struct FieldTest {
     /// The value to compare with, without its tag and length.
     pub operand: Vec<u8>,
     /// A bit mask of the outcomes that pass the test.
-    pub passing_outcomes: u8,
-    /// The jump target if the test passes: the index of a later test, [`KEEP_ROW`] or [`DROP_ROW`].
-    pub pass_target: u8,
-    /// The jump target if the test fails: the index of a later test, [`KEEP_ROW`] or [`DROP_ROW`].
-    pub fail_target: u8,
+    pub passing_outcome_mask: u8,
+    /// The jump target if the test passes: the index of a later test, [`KEEP_ROW_JUMP_TARGET`] or
+    /// [`DROP_ROW_JUMP_TARGET`].
+    pub jump_target_on_pass: u8,
+    /// The jump target if the test fails: the index of a later test, [`KEEP_ROW_JUMP_TARGET`] or
+    /// [`DROP_ROW_JUMP_TARGET`].
+    pub jump_target_on_fail: u8,
 }
 
 /// A validated filter program.
@@ -80,7 +82,7 @@ pub struct RowFilter {
 
 /// The result of running the tests on a row.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Verdict {
+enum RowTestResult {
     Fails,
     MayPass,
     Passes,
@@ -91,8 +93,8 @@ impl RowLayout {
     #[inline]
     pub fn take_field<'a>(&self, fields: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
         let tag = *fields.split_off_first()?;
-        let length = match self.value_lengths[usize::from(tag)] {
-            UNUSED_TAG => return None,
+        let length = match self.value_length_by_tag[usize::from(tag)] {
+            UNUSED_TAG_MARKER => return None,
             // Two varint bytes suffice for any length within a page.
             LENGTH_PREFIXED_MARKER => match usize::from(*fields.split_off_first()?) {
                 low @ ..0x80 => low,
@@ -109,8 +111,11 @@ impl RowFilter {
     /// per field to return, lowest bit first.
     pub fn new(layout: RowLayout, tests: Vec<FieldTest>, field_mask: Vec<u8>) -> Option<Self> {
         let is_sound = |(at, test): (usize, &FieldTest)| {
-            let goes_on = |to: u8| to >= KEEP_ROW || (at + 1..tests.len()).contains(&usize::from(to));
-            goes_on(test.pass_target) && goes_on(test.fail_target) && test.operand.len() <= MAX_OPERAND_BYTES
+            let goes_on =
+                |to: u8| to >= KEEP_ROW_JUMP_TARGET || (at + 1..tests.len()).contains(&usize::from(to));
+            goes_on(test.jump_target_on_pass)
+                && goes_on(test.jump_target_on_fail)
+                && test.operand.len() <= MAX_OPERAND_BYTES
         };
         let fits = tests.len() <= MAX_TESTS && field_mask.len() <= MAX_OPERAND_BYTES;
         (fits && tests.iter().enumerate().all(is_sound)).then_some(Self {
@@ -124,14 +129,14 @@ impl RowFilter {
     /// Filters a page, and appends the slot, length and bytes of each passing row, with NULL for unrequested fields.
     /// The output is smaller than a page. Returns false and appends nothing if the page does not match the layout or
     /// would hardly shrink.
-    pub fn run(&self, page: &Page, out: &mut Vec<u8>) -> bool {
+    pub fn filter_page(&self, page: &Page, out: &mut Vec<u8>) -> bool {
         let start = out.len();
         let has_flag = |folding: &&PageAggregation| {
-            page.special().first().is_some_and(|flags| flags & folding.page_flag_mask != 0)
+            page.special().first().is_some_and(|flags| flags & folding.aggregatable_page_flags != 0)
         };
         let mut put = || match self.aggregation.as_ref().filter(has_flag) {
-            Some(folding) => self.put_groups(&folding.roles, page, out),
-            None => self.put_rows(page, out),
+            Some(folding) => self.aggregate_and_write_groups(&folding.roles, page, out),
+            None => self.encode_matching_rows(page, out),
         };
         let is_done = page.is_initialised()
             && page.kind() == self.layout.kind
@@ -143,9 +148,9 @@ impl RowFilter {
         is_done
     }
 
-    /// Builds a page from the output of [`RowFilter::run`]. Each row goes into its original slot. Each slot between
-    /// those rows gets a placeholder item of one zero byte.
-    pub fn build_page(&self, id: PageId, mut rows: &[u8]) -> Option<Page> {
+    /// Builds a page from the output of [`RowFilter::filter_page`]. Each row goes into its original slot. Each slot
+    /// between those rows gets a placeholder item of one zero byte.
+    pub fn page_from_filtered_rows(&self, id: PageId, mut rows: &[u8]) -> Option<Page> {
         let mut page = Page::never_written(id);
         let special = if rows.starts_with(&aggregate::AGGREGATED_MARKER) {
             rows.split_off(..aggregate::AGGREGATED_MARKER.len())?
@@ -168,22 +173,22 @@ impl RowFilter {
     pub fn count_failing_rows<'a>(&self, rows: impl Iterator<Item = &'a [u8]>) -> usize {
         let mut seen = Vec::with_capacity(16);
         let fields = rows.map_while(|row| row.get(usize::from(self.layout.header_bytes)..));
-        fields.take_while(|fields| self.evaluate(fields, &mut seen) == Some(Verdict::Fails)).count()
+        fields.take_while(|fields| self.evaluate(fields, &mut seen) == Some(RowTestResult::Fails)).count()
     }
 
-    fn put_rows(&self, page: &Page, out: &mut Vec<u8>) -> Option<()> {
+    fn encode_matching_rows(&self, page: &Page, out: &mut Vec<u8>) -> Option<()> {
         let mut seen = Vec::new();
         for (slot, item) in page.items() {
             let Some((header, fields)) = item.split_at_checked(self.layout.header_bytes.into()) else {
                 continue;
             };
-            if self.evaluate(fields, &mut seen)? == Verdict::Fails {
+            if self.evaluate(fields, &mut seen)? == RowTestResult::Fails {
                 continue;
             }
             out.extend(slot.to_le_bytes().into_iter().chain([0; 2]));
             let start = out.len();
             out.extend_from_slice(header);
-            self.put_requested_fields(fields, out)?;
+            self.encode_requested_fields(fields, out)?;
             let length = (out.len() - start) as u16;
             out[start - 2..start].copy_from_slice(&length.to_le_bytes());
         }
@@ -194,7 +199,7 @@ impl RowFilter {
         self.field_mask.get(field / 8).is_some_and(|bits| bits >> (field % 8) & 1 != 0)
     }
 
-    fn put_requested_fields(&self, mut fields: &[u8], out: &mut Vec<u8>) -> Option<()> {
+    fn encode_requested_fields(&self, mut fields: &[u8], out: &mut Vec<u8>) -> Option<()> {
         let mut number = 0;
         while !fields.is_empty() {
             let field = fields;
@@ -210,8 +215,8 @@ impl RowFilter {
     }
 
     /// Runs the tests on a row. Fields are decoded into `seen` only as far as the tests need them.
-    fn evaluate<'a>(&self, mut fields: &'a [u8], seen: &mut Vec<(u8, &'a [u8])>) -> Option<Verdict> {
-        let (mut next, mut verdict) = (0, Verdict::Passes);
+    fn evaluate<'a>(&self, mut fields: &'a [u8], seen: &mut Vec<(u8, &'a [u8])>) -> Option<RowTestResult> {
+        let (mut next, mut verdict) = (0, RowTestResult::Passes);
         seen.clear();
         while let Some(test) = self.tests.get(usize::from(next)) {
             while seen.len() <= usize::from(test.field_index) && !fields.is_empty() {
@@ -221,14 +226,14 @@ impl RowFilter {
                 .get(usize::from(test.field_index))
                 .and_then(|(tag, value)| test.compare_field(*tag, value));
             if outcome.is_none() {
-                verdict = Verdict::MayPass;
+                verdict = RowTestResult::MayPass;
             }
-            next = if outcome.is_none_or(|outcome| outcome & test.passing_outcomes != 0) {
-                test.pass_target
+            next = if outcome.is_none_or(|outcome| outcome & test.passing_outcome_mask != 0) {
+                test.jump_target_on_pass
             } else {
-                test.fail_target
+                test.jump_target_on_fail
             };
         }
-        Some(if next == DROP_ROW { Verdict::Fails } else { verdict })
+        Some(if next == DROP_ROW_JUMP_TARGET { RowTestResult::Fails } else { verdict })
     }
 }

@@ -21,7 +21,7 @@ mod page;
 mod record;
 mod varint;
 
-pub use apply::{ApplyError, ApplyOutcome, apply, apply_op, finish_record};
+pub use apply::{ApplyError, ApplyOutcome, apply, apply_op, set_lsn_after_record};
 pub use checksum::page_checksum;
 pub use delta::encode_delta;
 pub use describe::{describe, describe_op, describe_page};

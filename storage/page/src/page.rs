@@ -193,7 +193,7 @@ impl Page {
     #[inline]
     pub fn items(&self) -> impl Iterator<Item = (u16, &[u8])> {
         self.slots().iter().enumerate().filter_map(|(slot, &entry)| {
-            let (offset, len) = split_slot(entry);
+            let (offset, len) = slot_offset_and_length(entry);
             let item = self.bytes.get(offset..offset + len).filter(|_| offset >= PAGE_HEADER_BYTES)?;
             // The slot count is a `u16`, so the cast is lossless.
             Some((slot as u16, item))
@@ -235,7 +235,8 @@ impl Page {
             return None;
         }
         const SLOTS_PER_GROUP: usize = 16;
-        let (slots, is_unused) = (self.slots(), |entry: &[u8; SLOT_BYTES]| split_slot(*entry).0 == 0);
+        let (slots, is_unused) =
+            (self.slots(), |entry: &[u8; SLOT_BYTES]| slot_offset_and_length(*entry).0 == 0);
         // Test a group of slots at a time, to avoid a branch per slot.
         let is_full =
             |group: &&[_; SLOTS_PER_GROUP]| group.iter().fold(true, |all, entry| all & !is_unused(entry));
@@ -377,7 +378,7 @@ impl Page {
     #[inline]
     pub(crate) fn slot_at(&self, slot: u16) -> Option<(usize, usize)> {
         let at = PAGE_HEADER_BYTES + usize::from(slot) * SLOT_BYTES;
-        Some(split_slot(self.bytes.get(at..at + SLOT_BYTES)?.try_into().ok()?))
+        Some(slot_offset_and_length(self.bytes.get(at..at + SLOT_BYTES)?.try_into().ok()?))
     }
 
     /// The slot array, cut off at the end of the page if the slot count is too large.
@@ -440,7 +441,7 @@ impl fmt::Debug for Page {
 
 /// Splits a slot entry into its offset and length.
 #[inline]
-pub(crate) fn split_slot(entry: [u8; SLOT_BYTES]) -> (usize, usize) {
+pub(crate) fn slot_offset_and_length(entry: [u8; SLOT_BYTES]) -> (usize, usize) {
     let word = u32::from_le_bytes(entry);
     ((word & 0xffff) as usize, (word >> 16) as usize)
 }

@@ -164,7 +164,7 @@ impl<'a> RecordRef<'a> {
     /// Whether the record can be applied to any older version of its page. This is true of a discard, and of the full
     /// image with which a clone first changes a page of its source volume.
     #[inline]
-    pub fn is_self_contained(&self) -> bool {
+    pub fn applies_to_any_page_version(&self) -> bool {
         self.header.prev_page_lsn == Lsn::ZERO
             && matches!(self.ops().next(), Some(Op::FullImage { .. } | Op::Discard))
     }
@@ -172,7 +172,7 @@ impl<'a> RecordRef<'a> {
     /// Whether the record does nothing but discard its page.
     #[inline]
     pub fn is_discard(&self) -> bool {
-        self.ops.len() == 1 && self.is_self_contained()
+        self.ops.len() == 1 && self.applies_to_any_page_version()
     }
 
     /// The record's operations in encoded form.

@@ -109,7 +109,7 @@ impl<'a> Reader<'a> {
             [a, b @ 0x80..=0xff, c @ 1..0x80, ref rest @ ..] => {
                 (digit(a, 0) | digit(b, 1) | digit(c, 2), rest)
             }
-            _ => self.long_varint()?,
+            _ => self.multi_byte_varint()?,
         };
         Ok(value)
     }
@@ -117,7 +117,7 @@ impl<'a> Reader<'a> {
     /// Decodes a multi-byte varint, and returns it with the remaining bytes. Takes `self` by value so that the caller's
     /// cursor can stay in registers.
     #[inline(never)]
-    fn long_varint(mut self) -> Result<(u64, &'a [u8]), DecodeError> {
+    fn multi_byte_varint(mut self) -> Result<(u64, &'a [u8]), DecodeError> {
         let mut value = u64::from(self.byte()? & 0x7f);
         let mut shift = 7;
         loop {

@@ -40,7 +40,7 @@ pub struct BatchSummary {
     prev_pg_lsn: Lsn,
     first_lsn: Lsn,
     last_lsn: Lsn,
-    runs: Vec<LsnRun>,
+    lsn_runs: Vec<LsnRun>,
     cpls: Vec<Lsn>,
     record_count: u32,
 }
@@ -72,7 +72,7 @@ impl BatchSummary {
             prev_pg_lsn: header.prev_pg_lsn,
             first_lsn: header.lsn,
             last_lsn: header.lsn,
-            runs: Vec::with_capacity(1),
+            lsn_runs: Vec::with_capacity(1),
             cpls: Vec::with_capacity(INITIAL_CPL_CAPACITY),
             record_count: 0,
         };
@@ -89,7 +89,7 @@ impl BatchSummary {
         if header.prev_pg_lsn != last || header.prev_volume_lsn < last {
             return Err(BatchError::BrokenLink(header.lsn));
         }
-        let run = self.runs.last_mut().expect("a summary has at least one run");
+        let run = self.lsn_runs.last_mut().expect("a summary has at least one run");
         if header.lsn == last.next() {
             // No record can lie between two consecutive LSNs, so this record extends the run.
             run.last = header.lsn;
@@ -101,7 +101,7 @@ impl BatchSummary {
     }
 
     fn push_run(&mut self, header: &RecordHeader) {
-        self.runs.push(LsnRun {
+        self.lsn_runs.push(LsnRun {
             prev_volume_lsn: header.prev_volume_lsn,
             first: header.lsn,
             last: header.lsn,
@@ -139,7 +139,7 @@ impl BatchSummary {
 
     /// The records as runs of consecutive LSNs, in ascending order. There is at least one run.
     pub fn runs(&self) -> &[LsnRun] {
-        &self.runs
+        &self.lsn_runs
     }
 
     /// The LSNs of the records that end a mini-transaction, in ascending order.
@@ -154,15 +154,15 @@ impl BatchSummary {
 
     /// The last record of the batch at or below `lsn`.
     #[inline]
-    pub fn last_at_or_below(&self, lsn: Lsn) -> Option<Lsn> {
+    pub fn last_lsn_at_or_below(&self, lsn: Lsn) -> Option<Lsn> {
         if lsn >= self.last_lsn {
             return Some(self.last_lsn);
         }
         if lsn < self.first_lsn {
             return None;
         }
-        let at = self.runs.partition_point(|r| r.first <= lsn);
-        Some(self.runs[at.checked_sub(1)?].last.min(lsn))
+        let at = self.lsn_runs.partition_point(|r| r.first <= lsn);
+        Some(self.lsn_runs[at.checked_sub(1)?].last.min(lsn))
     }
 }
 

@@ -18,7 +18,7 @@ use crate::injected_bugs::{BugInjection, InjectedBug};
 use crate::message::{Address, GapRequest, ImageRequest, Images, Message};
 use crate::segment::SegmentCore;
 
-use donor::Donor;
+use donor::OutgoingTransfers;
 pub use donor::TransferId;
 use gossip::Gossip;
 pub use gossip::select_peer;
@@ -32,7 +32,7 @@ const RETRY_INTERVAL_MS: u64 = 2_000;
 
 /// How a message reaches another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Route {
+pub enum MessageRoute {
     /// The node is in the same shard, so the message needs no network.
     Local(SenderId),
     /// The node is reached over this network connection.
@@ -48,7 +48,7 @@ pub trait LocalSegments {
     fn groups_starting_at(&self, first: PgId, count: usize) -> Vec<PgId>;
 
     /// The route to the shard of `node` that stores a group, if there currently is one.
-    fn route(&self, node: NodeId, pg: PgId) -> Option<Route>;
+    fn route(&self, node: NodeId, pg: PgId) -> Option<MessageRoute>;
 }
 
 /// An event in a shard that [`CatchUp`] must handle.
@@ -82,7 +82,7 @@ pub enum CatchUpEvent {
     /// message.
     PagesSent(TransferId),
     /// [`CatchUpAction::ServePages`] has finished, whether or not anything was sent.
-    ServingEnded(TransferId),
+    ServePagesFinished(TransferId),
     /// The log is full, and records are waiting for space. An outgoing page transfer may be what keeps old log space
     /// from being freed, so such transfers are ended.
     OutOfSpace,
@@ -96,7 +96,7 @@ pub enum CatchUpAction {
     /// Pass this request for missing records to a segment of the same shard.
     RequestFromLocalPeer(GapRequest),
     /// Read the requested pages and send them, then prefetch the pages for the next message. Report `PagesSent` and
-    /// `ServingEnded`.
+    /// `ServePagesFinished`.
     ServePages {
         /// The driver's handle for the peer that requested the pages.
         to: SenderId,
@@ -128,11 +128,11 @@ pub struct CatchUp {
     /// The groups whose segments in this shard may have different records.
     unsynced_groups: BTreeSet<PgId>,
     /// When this shard next compares the segments of those groups whose segments may have different records.
-    next_comparison_ms: Option<u64>,
+    next_segment_comparison_ms: Option<u64>,
     /// The groups in which a segment may be receiving pages, each with the time at which its page requests are next
     /// retried.
     retry_at_ms: BTreeMap<PgId, u64>,
-    donor: Donor,
+    donor: OutgoingTransfers,
     /// Whether records have arrived since the last `Tick`.
     has_received_records: bool,
     bugs: BugInjection,
@@ -146,9 +146,9 @@ impl CatchUp {
             gossip: has_remote_peers.then(Gossip::new),
             has_local_peers: node_count > 1,
             unsynced_groups: BTreeSet::new(),
-            next_comparison_ms: None,
+            next_segment_comparison_ms: None,
             retry_at_ms: BTreeMap::new(),
-            donor: Donor::default(),
+            donor: OutgoingTransfers::default(),
             has_received_records: false,
             bugs: BugInjection::default(),
         }
@@ -181,7 +181,9 @@ impl CatchUp {
                     self.retry_at_ms.entry(pg).or_insert(now_ms + RETRY_INTERVAL_MS);
                 }
             }
-            CatchUpEvent::BackgroundPassFinished => self.sync_local_peers(now_ms, local, &mut actions),
+            CatchUpEvent::BackgroundPassFinished => {
+                self.catch_up_segments_within_shard(now_ms, local, &mut actions)
+            }
             CatchUpEvent::PagesStaged(at) => {
                 with_segment(at, local, &mut actions, SegmentCore::on_images_staged);
             }
@@ -195,8 +197,8 @@ impl CatchUp {
                 self.donor.on_request(now_ms, to, response, &mut actions);
             }
             CatchUpEvent::PagesSent(id) => self.donor.on_sent(id),
-            CatchUpEvent::ServingEnded(id) => self.donor.on_serving_ended(id, &mut actions),
-            CatchUpEvent::OutOfSpace => self.donor.expire(u64::MAX, &mut actions),
+            CatchUpEvent::ServePagesFinished(id) => self.donor.on_serving_ended(id, &mut actions),
+            CatchUpEvent::OutOfSpace => self.donor.expire_transfers(u64::MAX, &mut actions),
         }
         actions
     }
@@ -204,19 +206,19 @@ impl CatchUp {
     /// The time at which the state machine needs a `Tick` even if nothing else happens.
     pub fn next_deadline(&self) -> Option<u64> {
         let gossip = self.gossip.as_ref().map(Gossip::next_round_ms);
-        let timers = [gossip, self.next_comparison_ms, self.donor.next_deadline()];
+        let timers = [gossip, self.next_segment_comparison_ms, self.donor.next_deadline()];
         timers.into_iter().flatten().chain(self.retry_at_ms.values().copied()).min()
     }
 
     /// The lowest LSN as of which a group's pages are being sent to a peer, if any. Durable page images must not
     /// advance beyond it.
-    pub fn pinned_lsn(&self, pg: PgId) -> Option<Lsn> {
-        self.donor.pinned_lsn(pg)
+    pub fn min_transfer_lsn(&self, pg: PgId) -> Option<Lsn> {
+        self.donor.min_transfer_lsn(pg)
     }
 
     /// Whether any group's page versions are pinned by an outgoing transfer.
     pub fn has_pinned_lsns(&self) -> bool {
-        !self.donor.is_empty()
+        !self.donor.has_no_transfers()
     }
 
     fn on_group_changed(&mut self, now_ms: u64, pg: PgId) {
@@ -225,7 +227,7 @@ impl CatchUp {
         }
         if self.has_local_peers {
             self.unsynced_groups.insert(pg);
-            self.next_comparison_ms.get_or_insert(now_ms + RETRY_INTERVAL_MS);
+            self.next_segment_comparison_ms.get_or_insert(now_ms + RETRY_INTERVAL_MS);
         }
     }
 
@@ -237,15 +239,15 @@ impl CatchUp {
         self.retry_transfers(now_ms, local, actions);
         match &mut self.gossip {
             Some(gossip) if gossip.next_round_ms() <= now_ms => gossip.run_round(now_ms, local, actions),
-            Some(gossip) if has_received_records => gossip.continue_after_response(local, actions),
+            Some(gossip) if has_received_records => gossip.continue_catch_up_after_response(local, actions),
             _ => {}
         }
-        if self.next_comparison_ms.take_if(|at_ms| *at_ms <= now_ms).is_some()
+        if self.next_segment_comparison_ms.take_if(|at_ms| *at_ms <= now_ms).is_some()
             && !self.bugs.has(InjectedBug::EmbeddedTransferNotRestarted)
         {
-            self.sync_local_peers(now_ms, local, actions);
+            self.catch_up_segments_within_shard(now_ms, local, actions);
         }
-        self.donor.expire(now_ms, actions);
+        self.donor.expire_transfers(now_ms, actions);
     }
 
     /// Resends the outstanding requests of page transfers whose timers have expired, and abandons donor segments that
@@ -275,7 +277,7 @@ impl CatchUp {
                         None => request_pages(core, request, local, actions),
                     }
                 }
-                invite_donors(core, local, actions);
+                invite_transfer_donors(core, local, actions);
                 goes_on |= core.is_receiving_pages();
                 if !core.is_receiving_pages() && reports_end {
                     actions.push(CatchUpAction::WakeBackgroundWorker);
@@ -287,7 +289,12 @@ impl CatchUp {
 
     /// Within this shard, compares the SCLs of each group's segments, and makes the lagging segments request records
     /// from the most advanced one.
-    fn sync_local_peers(&mut self, now_ms: u64, local: &dyn LocalSegments, actions: &mut Vec<CatchUpAction>) {
+    fn catch_up_segments_within_shard(
+        &mut self,
+        now_ms: u64,
+        local: &dyn LocalSegments,
+        actions: &mut Vec<CatchUpAction>,
+    ) {
         self.unsynced_groups.retain(|pg| {
             let mut best: Option<(Lsn, Address)> = None;
             local.visit_group(*pg, &mut |core| {
@@ -307,7 +314,8 @@ impl CatchUp {
             });
             is_uneven
         });
-        self.next_comparison_ms = (!self.unsynced_groups.is_empty()).then_some(now_ms + RETRY_INTERVAL_MS);
+        self.next_segment_comparison_ms =
+            (!self.unsynced_groups.is_empty()).then_some(now_ms + RETRY_INTERVAL_MS);
     }
 }
 
@@ -326,7 +334,7 @@ fn with_segment(
 }
 
 /// The route to another segment of the same group.
-fn route_to_peer(core: &SegmentCore, peer: Address, local: &dyn LocalSegments) -> Option<Route> {
+fn route_to_peer(core: &SegmentCore, peer: Address, local: &dyn LocalSegments) -> Option<MessageRoute> {
     local.route(core.control_state().membership.member(peer.segment)?.node, peer.pg)
 }
 
@@ -338,7 +346,7 @@ fn request_pages(
     actions: &mut Vec<CatchUpAction>,
 ) {
     match route_to_peer(core, request.to, local) {
-        Some(Route::Local(origin) | Route::Remote(origin)) => {
+        Some(MessageRoute::Local(origin) | MessageRoute::Remote(origin)) => {
             actions.push(CatchUpAction::Send(origin, Message::ImageRequest(request)));
         }
         None => core.on_donor_disconnected(request.to.segment),
@@ -347,9 +355,13 @@ fn request_pages(
 
 /// Invites the other full segments to join a page transfer as donors, each supplying some of the pages. Segments in the
 /// same shard are skipped, because they read from the same disk.
-fn invite_donors(core: &mut SegmentCore, local: &dyn LocalSegments, actions: &mut Vec<CatchUpAction>) {
-    for invitation in core.take_donor_invitations() {
-        if let Some(Route::Remote(origin)) = route_to_peer(core, invitation.to, local) {
+fn invite_transfer_donors(
+    core: &mut SegmentCore,
+    local: &dyn LocalSegments,
+    actions: &mut Vec<CatchUpAction>,
+) {
+    for invitation in core.take_requests_for_extra_donors() {
+        if let Some(MessageRoute::Remote(origin)) = route_to_peer(core, invitation.to, local) {
             actions.push(CatchUpAction::Send(origin, Message::ImageRequest(invitation)));
         }
     }

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use redoubt_page::{DecodeError as RecordDecodeError, Lsn, MembershipEpoch, PgId, VolumeEpoch};
 
 use crate::batch::BatchError;
-use crate::geometry::{Member, Membership, QuorumPair};
+use crate::geometry::{GroupMember, Membership, ReadWriteQuorums};
 use crate::history::{HistoryError, TruncatedRange, TruncationHistory};
 use crate::ids::{NodeId, RequestId, SegmentId, VolumeId, Zone};
 use crate::quorum::{MAX_QUORUM_DEPTH, MAX_QUORUM_SEGMENTS, MAX_QUORUM_TERMS, QuorumError, QuorumSet};
@@ -281,7 +281,7 @@ impl<'a> Decoder<'a> {
         }
         let mut members = Vec::with_capacity(count);
         for _ in 0..count {
-            members.push(Member {
+            members.push(GroupMember {
                 segment: self.segment_id()?,
                 node: NodeId::new(self.u16()?),
                 zone: Zone::new(self.u8()?),
@@ -294,7 +294,7 @@ impl<'a> Decoder<'a> {
         }
         let mut alternatives = Vec::with_capacity(count);
         for _ in 0..count {
-            alternatives.push(QuorumPair {
+            alternatives.push(ReadWriteQuorums {
                 write: self.quorum(MAX_QUORUM_DEPTH)?,
                 read: self.quorum(MAX_QUORUM_DEPTH)?,
             });

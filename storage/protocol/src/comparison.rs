@@ -45,7 +45,7 @@ impl PageReplay {
     /// Applies the page's next record.
     #[inline]
     pub fn apply(&mut self, record: &RecordRef<'_>) {
-        if self.unapplied_record.is_none() || record.is_self_contained() {
+        if self.unapplied_record.is_none() || record.applies_to_any_page_version() {
             let header = record.header();
             let is_refused = apply(&mut self.page, record).is_err();
             self.unapplied_record = is_refused
@@ -82,7 +82,7 @@ impl PageCopy {
 
 /// How the copies of a page differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CopyDifference {
+pub enum PageCopyDifference {
     /// Some copies of the page are older than others, but there is no evidence that the writer has based a change on an
     /// outdated copy.
     Outdated,
@@ -90,7 +90,7 @@ pub enum CopyDifference {
     Diverged,
 }
 
-impl CopyDifference {
+impl PageCopyDifference {
     /// Classifies how the copies of a page differ. Returns `None` if they are equal and no copy has a record that
     /// failed to apply.
     pub fn classify<'a>(copies: impl Iterator<Item = &'a PageCopy> + Clone) -> Option<Self> {
@@ -211,24 +211,25 @@ mod tests {
 
     #[test]
     fn records_distinguish_outdated_copies_from_diverged_ones() {
-        let check = |images: [u64; 3], records: &[(u64, u64, Op<'_>)], expected: Option<CopyDifference>| {
-            let copies = images.map(|lsn| replayed_copy(lsn, records));
-            assert_eq!(CopyDifference::classify(copies.iter()), expected, "{images:?} {records:?}");
-        };
+        let check =
+            |images: [u64; 3], records: &[(u64, u64, Op<'_>)], expected: Option<PageCopyDifference>| {
+                let copies = images.map(|lsn| replayed_copy(lsn, records));
+                assert_eq!(PageCopyDifference::classify(copies.iter()), expected, "{images:?} {records:?}");
+            };
         check([5, 5, 5], &[(9, 5, Op::Compact)], None);
         check([0, 0, 0], &[], None);
-        check([5, 5, 3], &[], Some(CopyDifference::Outdated));
-        check([5, 0, 5], &[], Some(CopyDifference::Outdated));
-        check([5, 5, 3], &[(9, 5, Op::Compact)], Some(CopyDifference::Outdated));
-        check([3, 3, 3], &[(9, 5, Op::Compact)], Some(CopyDifference::Outdated));
-        check([5, 3, 3], &[(9, 3, Op::Compact), (10, 9, Op::Compact)], Some(CopyDifference::Diverged));
+        check([5, 5, 3], &[], Some(PageCopyDifference::Outdated));
+        check([5, 0, 5], &[], Some(PageCopyDifference::Outdated));
+        check([5, 5, 3], &[(9, 5, Op::Compact)], Some(PageCopyDifference::Outdated));
+        check([3, 3, 3], &[(9, 5, Op::Compact)], Some(PageCopyDifference::Outdated));
+        check([5, 3, 3], &[(9, 3, Op::Compact), (10, 9, Op::Compact)], Some(PageCopyDifference::Diverged));
         // A repair record makes the copies equal, whatever their earlier state.
         let image = Page::blank(PAGE, Lsn::new(5));
         let repair = Op::FullImage { bytes: image.bytes() };
         check([5, 0, 3], &[(9, 3, Op::Compact), (10, 0, repair), (11, 10, Op::Compact)], None);
 
         let twins = [replayed_copy(5, &[]), PageCopy { digest: 1, ..replayed_copy(5, &[]) }];
-        assert_eq!(CopyDifference::classify(twins.iter()), Some(CopyDifference::Diverged));
+        assert_eq!(PageCopyDifference::classify(twins.iter()), Some(PageCopyDifference::Diverged));
     }
 
     #[test]

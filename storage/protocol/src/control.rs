@@ -37,7 +37,7 @@ pub struct ControlState {
     /// The protection group's membership.
     pub membership: Arc<Membership>,
     /// Whether the segment has ever caught up with the records that were durable when it was added to its group.
-    pub has_joined: bool,
+    pub has_caught_up_once: bool,
 }
 
 impl ControlState {
@@ -58,16 +58,16 @@ impl ControlState {
             history: Arc::clone(&message.history),
             history_writer_epoch: message.volume_epoch,
             membership: Arc::clone(&message.membership),
-            has_joined: false,
+            has_caught_up_once: false,
         };
-        state.check()?;
+        state.check_epochs()?;
         let value = state.address.segment.get();
         let join_point = state.join_lsn().ok_or(DecodeError::OutOfRange { field: "segment", value })?;
-        Ok(ControlState { has_joined: join_point == Lsn::ZERO, ..state })
+        Ok(ControlState { has_caught_up_once: join_point == Lsn::ZERO, ..state })
     }
 
     /// Checks that the epochs are consistent with each other.
-    fn check(&self) -> Result<(), DecodeError> {
+    fn check_epochs(&self) -> Result<(), DecodeError> {
         let (history, writer) = (self.history.epoch(), self.history_writer_epoch);
         if history > writer || writer > self.volume_epoch {
             let value = history.get();
@@ -98,8 +98,8 @@ impl ControlState {
     }
 
     /// The range of page numbers that the segment stores.
-    pub fn pages(&self) -> Range<u64> {
-        self.geometry.pages_of(self.address.pg)
+    pub fn page_range(&self) -> Range<u64> {
+        self.geometry.page_range_of_group(self.address.pg)
     }
 
     /// Appends the encoded state. The driver adds a checksum.
@@ -112,7 +112,7 @@ impl ControlState {
         w.u64(self.geometry.segment_pages());
         w.u64(self.volume_epoch.get());
         w.u64(self.history_writer_epoch.get());
-        w.bool(self.has_joined);
+        w.bool(self.has_caught_up_once);
         w.history(&self.history);
         w.membership(&self.membership);
     }
@@ -146,9 +146,9 @@ impl ControlState {
             history,
             history_writer_epoch,
             membership,
-            has_joined,
+            has_caught_up_once: has_joined,
         };
-        state.check()?;
+        state.check_epochs()?;
         Ok(state)
     }
 }

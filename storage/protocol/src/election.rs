@@ -22,7 +22,7 @@ use crate::lease::{LeaseRenewal, heartbeat_interval_ms};
 /// The result of an election: which instance is the writer. Of two appointments, the one that compares greater is in
 /// effect. Two can only have the same term after the metadata store was rolled back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Appointment {
+pub struct WriterAppointment {
     /// The appointment's sequence number.
     pub term: u64,
     /// The writer's run ID, a number that an instance chooses anew at each start.
@@ -35,9 +35,9 @@ pub struct Appointment {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ElectionRecord {
     /// The latest appointment.
-    pub appointment: Appointment,
+    pub appointment: WriterAppointment,
     /// Whether some router suspects that the writer is dead.
-    pub is_challenged: bool,
+    pub is_writer_suspected_dead: bool,
 }
 
 /// An instance that could become the writer.
@@ -54,9 +54,9 @@ pub struct Candidate {
 
 /// The state that a router sends to the other routers, at every heartbeat interval and whenever it changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Announcement {
+pub struct RouterElectionState {
     /// The newest writer election result that this router knows to be in the metadata store.
-    pub appointment: Appointment,
+    pub appointment: WriterAppointment,
     /// Whether the appointed writer runs on this router's machine and has a valid lease.
     pub has_writer: bool,
     /// The highest volume epoch such that its writer and all earlier writers are known to have stopped serving clients.
@@ -106,7 +106,7 @@ struct Instance {
 
 /// The election record as it was last read or written.
 #[derive(Clone, Copy, Debug, Default)]
-struct StoredElection {
+struct CachedElectionRecord {
     revision: Option<u64>,
     record: ElectionRecord,
     first_seen_ms: u64,
@@ -120,13 +120,13 @@ pub struct Election {
     instances: BTreeMap<u64, Instance>,
     /// For each other router, its best candidate for writer and the time of its last announcement.
     peer_routers: BTreeMap<u16, (Option<Candidate>, u64)>,
-    appointment: Appointment,
+    appointment: WriterAppointment,
     /// The time until which a writer on another machine is assumed to be alive, so that this router does not try to
     /// replace it.
     writer_presumed_alive_until_ms: u64,
     successor_run_id: Option<u64>,
     fenced_epoch: u64,
-    stored_record: StoredElection,
+    stored_record: CachedElectionRecord,
     /// Whether the cached election record is recent enough that a write to the metadata store may be based on it.
     is_stored_record_current: bool,
     outstanding_request: Option<ElectionRequest>,
@@ -147,7 +147,7 @@ impl Election {
     }
 
     /// The current choice of a writer, as far as this router knows.
-    pub fn appointment(&self) -> Appointment {
+    pub fn appointment(&self) -> WriterAppointment {
         self.appointment
     }
 
@@ -160,8 +160,8 @@ impl Election {
         );
     }
 
-    /// Handles a heartbeat that an instance sent at `heartbeat_sent_ms` on its own clock. `epoch` is zero until the instance has
-    /// completed taking over as the writer.
+    /// Handles a heartbeat that an instance sent at `heartbeat_sent_ms` on its own clock. `epoch` is zero until the
+    /// instance has completed taking over as the writer.
     pub fn on_heartbeat(
         &mut self,
         run: u64,
@@ -173,7 +173,7 @@ impl Election {
         let instance = self.instances.get_mut(&run)?;
         let renewal = LeaseRenewal { heartbeat_sent_ms, fenced_epoch: self.fenced_epoch };
         if instance.role == InstanceRole::Deposed {
-            return self.bugs.has(InjectedBug::DeposedLeaseRenewed).then_some(renewal);
+            return self.bugs.has(InjectedBug::DeposedWriterLeaseRenewed).then_some(renewal);
         }
         (instance.candidate.applied_lsn, instance.volume_epoch, instance.last_heartbeat_ms) =
             (applied, epoch, now_ms);
@@ -189,7 +189,7 @@ impl Election {
     }
 
     /// Marks an instance that is about to stop as ineligible for appointment.
-    pub fn withdraw_instance(&mut self, run: u64) {
+    pub fn mark_instance_ineligible(&mut self, run: u64) {
         if let Some(instance) =
             self.instances.get_mut(&run).filter(|found| found.role == InstanceRole::Eligible)
         {
@@ -199,7 +199,7 @@ impl Election {
 
     /// Makes this instance the preferred candidate on this machine to succeed the writer. The instance must still be
     /// eligible when the successor is chosen.
-    pub fn prefer_successor(&mut self, run: u64) {
+    pub fn set_preferred_successor(&mut self, run: u64) {
         self.successor_run_id = Some(run);
     }
 
@@ -210,7 +210,7 @@ impl Election {
     }
 
     /// The instance that this router would appoint now, and that instance's router.
-    pub fn next_writer(&self, now_ms: u64) -> Option<(u16, Candidate)> {
+    pub fn next_writer_candidate(&self, now_ms: u64) -> Option<(u16, Candidate)> {
         let heard = self.peer_routers.iter().filter(|(_, (_, heard_ms))| self.is_recent(*heard_ms, now_ms));
         let others = heard.filter_map(|(router, (candidate, _))| Some((*router, (*candidate)?)));
         let all = others.chain(self.best_local_candidate(now_ms).map(|own| (self.router_id, own)));
@@ -219,8 +219,8 @@ impl Election {
     }
 
     /// The announcement to send to the other routers.
-    pub fn announcement(&self, now_ms: u64) -> Announcement {
-        Announcement {
+    pub fn announcement(&self, now_ms: u64) -> RouterElectionState {
+        RouterElectionState {
             appointment: self.appointment,
             has_writer: self.has_live_local_writer(now_ms),
             fenced_epoch: self.fenced_epoch,
@@ -229,7 +229,7 @@ impl Election {
     }
 
     /// Handles an announcement from another router.
-    pub fn on_announcement(&mut self, router: u16, announcement: &Announcement, now_ms: u64) {
+    pub fn on_announcement(&mut self, router: u16, announcement: &RouterElectionState, now_ms: u64) {
         self.peer_routers.insert(router, (announcement.candidate, now_ms));
         self.fenced_epoch = self.fenced_epoch.max(announcement.fenced_epoch);
         if announcement.appointment > self.appointment {
@@ -259,20 +259,20 @@ impl Election {
         let (revision, record) = stored.unzip();
         let record = record.unwrap_or_default();
         if (revision, record) != (self.stored_record.revision, self.stored_record.record) {
-            if self.stored_record.record.is_challenged
-                && !record.is_challenged
+            if self.stored_record.record.is_writer_suspected_dead
+                && !record.is_writer_suspected_dead
                 && record.appointment == self.appointment
             {
                 // The writer is alive, but this router cannot reach it. Trust it for longer, because each challenge
                 // costs two writes.
                 self.writer_presumed_alive_until_ms = now_ms + 2 * self.lease_ms;
             }
-            self.stored_record = StoredElection { revision, record, first_seen_ms: now_ms };
+            self.stored_record = CachedElectionRecord { revision, record, first_seen_ms: now_ms };
         }
         (self.outstanding_request, self.is_stored_record_current) = (None, true);
         self.next_read_ms = now_ms + heartbeat_interval_ms(self.lease_ms);
         let is_believed =
-            self.bugs.has(InjectedBug::OldAppointmentObeyed) && record.appointment < self.appointment;
+            self.bugs.has(InjectedBug::StaleElectionResultObeyed) && record.appointment < self.appointment;
         if record.appointment > self.appointment || is_believed {
             self.adopt_appointment(record.appointment, now_ms);
         }
@@ -281,7 +281,7 @@ impl Election {
     /// Handles a conflict or a timeout of a metadata store request. The next read shows whether a write took effect.
     pub fn on_store_failed(&mut self, now_ms: u64) {
         if let Some(ElectionRequest::Write(_, record)) = self.outstanding_request.take()
-            && self.bugs.has(InjectedBug::FailedAppointmentAdopted)
+            && self.bugs.has(InjectedBug::FailedElectionWriteAccepted)
         {
             self.adopt_appointment(record.appointment, now_ms);
         }
@@ -317,14 +317,18 @@ impl Election {
     fn desired_record(&self, now_ms: u64) -> Option<ElectionRecord> {
         let appointment = self.appointment;
         let next = |router_id, writer_run_id| ElectionRecord {
-            appointment: Appointment { term: appointment.term.saturating_add(1), writer_run_id, router_id },
-            is_challenged: false,
+            appointment: WriterAppointment {
+                term: appointment.term.saturating_add(1),
+                writer_run_id,
+                router_id,
+            },
+            is_writer_suspected_dead: false,
         };
         if self.has_live_local_writer(now_ms) {
-            return Some(ElectionRecord { appointment, is_challenged: false });
+            return Some(ElectionRecord { appointment, is_writer_suspected_dead: false });
         }
         if appointment.writer_run_id.is_some() && appointment.router_id == self.router_id {
-            return match self.next_writer(now_ms) {
+            return match self.next_writer_candidate(now_ms) {
                 Some((router, candidate)) => Some(next(router, Some(candidate.run_id))),
                 // Without a candidate, keep an unresponsive writer rather than having none.
                 None => self.local_writer().is_none().then(|| next(self.router_id, None)),
@@ -334,7 +338,7 @@ impl Election {
         if appointment.writer_run_id.is_none() {
             return Some(takeover);
         }
-        let challenge = ElectionRecord { appointment, is_challenged: true };
+        let challenge = ElectionRecord { appointment, is_writer_suspected_dead: true };
         let has_stood = self.stored_record.record == challenge
             && now_ms > self.stored_record.first_seen_ms + self.lease_ms;
         let may_take_over = has_stood || self.bugs.has(InjectedBug::DeposedWithoutChallenge);
@@ -345,7 +349,7 @@ impl Election {
         })
     }
 
-    fn adopt_appointment(&mut self, appointment: Appointment, now_ms: u64) {
+    fn adopt_appointment(&mut self, appointment: WriterAppointment, now_ms: u64) {
         (self.appointment, self.successor_run_id) = (appointment, None);
         self.writer_presumed_alive_until_ms = now_ms + self.lease_ms / 2;
     }
@@ -378,6 +382,6 @@ impl Election {
     }
 
     fn granted_lease_ms(&self) -> u64 {
-        self.lease_ms / if self.bugs.has(InjectedBug::LeaseCutShort) { 2 } else { 1 }
+        self.lease_ms / if self.bugs.has(InjectedBug::WriterAppointedBeforeLeaseEnds) { 2 } else { 1 }
     }
 }

@@ -6,7 +6,7 @@ use redoubt_page::{Lsn, MembershipEpoch, PageId, PgId};
 
 use crate::history::TruncationHistory;
 use crate::ids::{NodeId, SegmentId, Zone};
-use crate::quorum::{QuorumError, QuorumSet, overlaps};
+use crate::quorum::{QuorumError, QuorumSet, quorums_always_intersect};
 
 /// How a volume's pages are divided into protection groups. It is fixed when the volume is created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +36,7 @@ impl VolumeGeometry {
     }
 
     /// The range of page numbers in a protection group.
-    pub fn pages_of(&self, pg: PgId) -> Range<u64> {
+    pub fn page_range_of_group(&self, pg: PgId) -> Range<u64> {
         let end = PageId::MAX.get() + 1;
         let first = u64::from(pg.get()).saturating_mul(self.segment_pages).min(end);
         first..first.saturating_add(self.segment_pages).min(end)
@@ -79,7 +79,7 @@ impl CopyCount {
 
 /// A segment of a protection group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Member {
+pub struct GroupMember {
     /// The segment's ID.
     pub segment: SegmentId,
     /// The node that stores the segment.
@@ -91,7 +91,7 @@ pub struct Member {
     pub join_lsn: Lsn,
 }
 
-impl Member {
+impl GroupMember {
     /// Whether a segment with this SCL has all records that were durable when it joined.
     ///
     /// SCL may never reach the join LSN, because the group may have no record with that LSN: it was empty, or a
@@ -112,7 +112,7 @@ impl Member {
 
 /// The write quorum and read quorum over one set of segments.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct QuorumPair {
+pub struct ReadWriteQuorums {
     /// The segments that must have a record for it to be durable.
     pub write: QuorumSet,
     /// The segments that must respond for every durable record to be seen.
@@ -127,8 +127,8 @@ pub struct QuorumPair {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Membership {
     epoch: MembershipEpoch,
-    members: Vec<Member>,
-    quorum_alternatives: Vec<QuorumPair>,
+    members: Vec<GroupMember>,
+    quorum_alternatives: Vec<ReadWriteQuorums>,
     write_quorum: QuorumSet,
     read_quorum: QuorumSet,
 }
@@ -141,8 +141,8 @@ impl Membership {
     /// write quorums could be disjoint.
     pub fn new(
         epoch: MembershipEpoch,
-        members: Vec<Member>,
-        quorum_alternatives: Vec<QuorumPair>,
+        members: Vec<GroupMember>,
+        quorum_alternatives: Vec<ReadWriteQuorums>,
     ) -> Result<Membership, QuorumError> {
         let write_quorum = combine_quorums(&quorum_alternatives, |p| p.write.clone(), QuorumSet::And)?;
         let read_quorum = combine_quorums(&quorum_alternatives, |p| p.read.clone(), QuorumSet::Or)?;
@@ -159,7 +159,7 @@ impl Membership {
         }
         let membership = Membership { epoch, members, quorum_alternatives, write_quorum, read_quorum };
         membership.check_reads_overlap(&membership.write_quorum)?;
-        if !overlaps(&membership.write_quorum, &membership.write_quorum, &[])? {
+        if !quorums_always_intersect(&membership.write_quorum, &membership.write_quorum, &[])? {
             return Err(QuorumError::WritesDisjoint);
         }
         Ok(membership)
@@ -170,35 +170,40 @@ impl Membership {
     ///
     /// # Errors
     /// Fails if there are no members, too many, or a duplicate.
-    pub fn uniform(epoch: MembershipEpoch, members: Vec<Member>) -> Result<Membership, QuorumError> {
+    pub fn with_default_quorums(
+        epoch: MembershipEpoch,
+        members: Vec<GroupMember>,
+    ) -> Result<Membership, QuorumError> {
         let segments: Vec<SegmentId> = members.iter().map(|m| m.segment).collect();
         let count = u8::try_from(segments.len()).map_err(|_| QuorumError::TooLarge)?;
         let write = QuorumSet::at_least(count / 2 + 1, &segments);
         let read = QuorumSet::at_least(count - count / 2, &segments);
-        Membership::new(epoch, members, alloc::vec![QuorumPair { write, read }])
+        Membership::new(epoch, members, alloc::vec![ReadWriteQuorums { write, read }])
     }
 
     /// Creates a membership with full and tail segments (SIGMOD 2018, section 4.2). The first member of each zone is
     /// full.
     ///
-    /// The quorums are those of [`Membership::uniform`], except that a read also needs a full segment. That part of the
-    /// read quorum is what defines which segments are full, so a replacement segment inherits the role.
+    /// The quorums are those of [`Membership::with_default_quorums`], except that a read also needs a full segment.
+    /// That part of the read quorum is what defines which segments are full, so a replacement segment inherits the
+    /// role.
     ///
     /// # Errors
-    /// Same as [`Membership::uniform`].
+    /// Same as [`Membership::with_default_quorums`].
     pub fn with_tail_segments(
         epoch: MembershipEpoch,
-        members: Vec<Member>,
+        members: Vec<GroupMember>,
     ) -> Result<Membership, QuorumError> {
-        let Membership { members, write_quorum, read_quorum, .. } = Membership::uniform(epoch, members)?;
-        let is_first = |m: &&Member| members.iter().find(|first| first.zone == m.zone) == Some(m);
+        let Membership { members, write_quorum, read_quorum, .. } =
+            Membership::with_default_quorums(epoch, members)?;
+        let is_first = |m: &&GroupMember| members.iter().find(|first| first.zone == m.zone) == Some(m);
         let segments = members.iter().filter(is_first).map(|m| m.segment).collect();
         let read = QuorumSet::And(alloc::vec![read_quorum, QuorumSet::AtLeast { min_count: 1, segments }]);
-        Membership::new(epoch, members, alloc::vec![QuorumPair { write: write_quorum, read }])
+        Membership::new(epoch, members, alloc::vec![ReadWriteQuorums { write: write_quorum, read }])
     }
 
     /// Whether a segment is a full segment, which must store page images.
-    pub fn is_full(&self, segment: SegmentId) -> bool {
+    pub fn is_full_segment(&self, segment: SegmentId) -> bool {
         self.quorum_alternatives.iter().any(|pair| match &pair.read {
             QuorumSet::And(terms) => terms.last().is_some_and(|full| full.contains(segment)),
             _ => true,
@@ -212,7 +217,7 @@ impl Membership {
 
     /// Whether some members are tail segments, which store only records.
     pub fn has_tail_segments(&self) -> bool {
-        self.members.iter().any(|m| !self.is_full(m.segment))
+        self.members.iter().any(|m| !self.is_full_segment(m.segment))
     }
 
     /// The membership epoch.
@@ -221,13 +226,13 @@ impl Membership {
     }
 
     /// The segments, in the order they were given.
-    pub fn members(&self) -> &[Member] {
+    pub fn members(&self) -> &[GroupMember] {
         &self.members
     }
 
     /// The write and read quorums for each set of segments that a membership change in progress could end with. There
     /// is only one such set if no change is in progress.
-    pub fn quorum_alternatives(&self) -> &[QuorumPair] {
+    pub fn quorum_alternatives(&self) -> &[ReadWriteQuorums] {
         &self.quorum_alternatives
     }
 
@@ -242,7 +247,7 @@ impl Membership {
     }
 
     /// The member with this segment ID, if any.
-    pub fn member(&self, segment: SegmentId) -> Option<&Member> {
+    pub fn member(&self, segment: SegmentId) -> Option<&GroupMember> {
         self.members.iter().find(|m| m.segment == segment)
     }
 
@@ -252,12 +257,16 @@ impl Membership {
     /// # Errors
     /// Fails if `failed` is not a member, `joining` already is one, or the quorums would not overlap, including those
     /// of the previous membership.
-    pub fn with_replacement(&self, failed: SegmentId, joining: Member) -> Result<Membership, QuorumError> {
+    pub fn with_replacement(
+        &self,
+        failed: SegmentId,
+        joining: GroupMember,
+    ) -> Result<Membership, QuorumError> {
         if self.member(failed).is_none() || self.member(joining.segment).is_some() {
             return Err(QuorumError::NotReplaceable);
         }
         let mut alternatives = self.quorum_alternatives.clone();
-        alternatives.extend(self.quorum_alternatives.iter().map(|pair| QuorumPair {
+        alternatives.extend(self.quorum_alternatives.iter().map(|pair| ReadWriteQuorums {
             write: pair.write.with_segment_replaced(failed, joining.segment),
             read: pair.read.with_segment_replaced(failed, joining.segment),
         }));
@@ -274,14 +283,14 @@ impl Membership {
     /// # Errors
     /// Fails if every quorum alternative includes `leaving`, or the quorums would not overlap.
     pub fn without_segment(&self, leaving: SegmentId) -> Result<Membership, QuorumError> {
-        let alternatives: Vec<QuorumPair> =
+        let alternatives: Vec<ReadWriteQuorums> =
             self.quorum_alternatives.iter().filter(|p| !p.write.contains(leaving)).cloned().collect();
         if alternatives.is_empty() {
             return Err(QuorumError::NoQuorumLeft);
         }
         let members = self.members.iter().filter(|m| m.segment != leaving).copied().collect();
         let next = Membership::new(self.epoch.next(), members, alternatives)?;
-        if !overlaps(&next.read_quorum, &self.write_quorum, &[])? {
+        if !quorums_always_intersect(&next.read_quorum, &self.write_quorum, &[])? {
             return Err(QuorumError::ReadMissesWrite);
         }
         Ok(next)
@@ -292,10 +301,10 @@ impl Membership {
     pub(crate) fn with_repair(
         &self,
         epoch: MembershipEpoch,
-        kept: &QuorumPair,
-        swaps: &[(SegmentId, Member)],
+        kept: &ReadWriteQuorums,
+        swaps: &[(SegmentId, GroupMember)],
     ) -> Result<Membership, QuorumError> {
-        let pair = swaps.iter().fold(kept.clone(), |pair, (old, new)| QuorumPair {
+        let pair = swaps.iter().fold(kept.clone(), |pair, (old, new)| ReadWriteQuorums {
             write: pair.write.with_segment_replaced(*old, new.segment),
             read: pair.read.with_segment_replaced(*old, new.segment),
         });
@@ -311,15 +320,19 @@ impl Membership {
     fn check_reads_overlap(&self, write: &QuorumSet) -> Result<(), QuorumError> {
         let joining: Vec<SegmentId> =
             self.members.iter().map(|m| m.segment).filter(|s| !write.contains(*s)).collect();
-        if overlaps(&self.read_quorum, write, &joining)? { Ok(()) } else { Err(QuorumError::ReadMissesWrite) }
+        if quorums_always_intersect(&self.read_quorum, write, &joining)? {
+            Ok(())
+        } else {
+            Err(QuorumError::ReadMissesWrite)
+        }
     }
 }
 
 /// Combines one quorum expression from each of the `alternatives` into a single expression. With only one alternative,
 /// returns its expression unchanged.
 fn combine_quorums(
-    alternatives: &[QuorumPair],
-    part: impl Fn(&QuorumPair) -> QuorumSet,
+    alternatives: &[ReadWriteQuorums],
+    part: impl Fn(&ReadWriteQuorums) -> QuorumSet,
     combine: impl Fn(Vec<QuorumSet>) -> QuorumSet,
 ) -> Result<QuorumSet, QuorumError> {
     match alternatives {

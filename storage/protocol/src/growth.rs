@@ -11,7 +11,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use redoubt_page::{Lsn, MembershipEpoch, PgId, VolumeEpoch};
 
-use crate::geometry::{Member, Membership};
+use crate::geometry::{GroupMember, Membership};
 use crate::history::TruncationHistory;
 use crate::ids::{NodeId, RequestId, SegmentId, Zone};
 use crate::injected_bugs::{BugInjection, InjectedBug};
@@ -28,7 +28,7 @@ const STRAGGLER_TIMEOUT_MS: u64 = 2000;
 const REQUEST_ROUND_TIMEOUT_MS: u64 = 30_000;
 /// The number of segment IDs that are skipped when a stale volume record is corrected. Nodes that are down may have
 /// segments with IDs that were never reported.
-const SKIPPED_SEGMENT_IDS: u64 = 1 << 20;
+const SEGMENT_IDS_SKIPPED_ON_REPAIR: u64 = 1 << 20;
 /// The size of each volume epoch's range of segment IDs. Separate ranges give two writers different IDs even if the
 /// metadata store was rolled back.
 const SEGMENT_IDS_PER_EPOCH: u64 = 1_000_000_000;
@@ -46,7 +46,7 @@ pub struct VolumeCounters {
 
 impl VolumeCounters {
     /// The counters of a metadata store that has no volume.
-    pub const NONE: Self = Self { volume_epoch: VolumeEpoch::ZERO, next_segment_id: 0, group_count: 0 };
+    pub const NO_VOLUME: Self = Self { volume_epoch: VolumeEpoch::ZERO, next_segment_id: 0, group_count: 0 };
 
     /// Whether any of these counters is lower than in `known`, which means that the metadata store has lost an update.
     pub fn is_behind(self, known: Self) -> bool {
@@ -64,13 +64,13 @@ impl VolumeCounters {
     }
 
     /// Returns the corrected counters for a metadata store whose counters are behind `known`.
-    pub fn advanced_past(self, known: Self) -> Self {
+    pub fn corrected_to_at_least(self, known: Self) -> Self {
         Self {
             volume_epoch: self.volume_epoch.max(known.volume_epoch),
             next_segment_id: self
                 .next_segment_id
                 .max(known.next_segment_id)
-                .saturating_add(SKIPPED_SEGMENT_IDS),
+                .saturating_add(SEGMENT_IDS_SKIPPED_ON_REPAIR),
             group_count: (self.volume_epoch, self.group_count).max((known.volume_epoch, known.group_count)).1,
         }
     }
@@ -113,7 +113,7 @@ pub enum AddGroupError {
 
 /// The kind of request that is currently being sent to the segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum RequestRound {
+enum PendingRequestKind {
     Create,
     Activate,
     ConfirmEpoch,
@@ -129,16 +129,16 @@ pub struct AddGroupCore {
     /// The nodes that already store segments of other groups.
     nodes_in_use: BTreeSet<NodeId>,
     /// The membership of group 0, or `None` in a new volume.
-    first_group: Option<Arc<Membership>>,
+    first_group_membership: Option<Arc<Membership>>,
     has_tail_segments: bool,
     step: AddGroupStep,
     /// The volume record's counters as last read.
     stored_counters: VolumeCounters,
     membership: Option<Arc<Membership>>,
-    round: RequestRound,
+    pending_request_kind: PendingRequestKind,
     round_started_ms: Option<u64>,
     responding_segments: BTreeSet<SegmentId>,
-    is_published: bool,
+    is_membership_published: bool,
     bugs: BugInjection,
 }
 
@@ -164,15 +164,15 @@ impl AddGroupCore {
             history,
             nodes_in_use: nodes.iter().map(|(node, _)| *node).filter(is_holder).collect(),
             nodes,
-            first_group: layout.groups.first().cloned(),
+            first_group_membership: layout.groups.first().cloned(),
             has_tail_segments,
             step: AddGroupStep::ReadVolume,
             stored_counters: layout.counters,
             membership: None,
-            round: RequestRound::Create,
+            pending_request_kind: PendingRequestKind::Create,
             round_started_ms: None,
             responding_segments: BTreeSet::new(),
-            is_published: false,
+            is_membership_published: false,
             bugs: BugInjection::default(),
         }
     }
@@ -180,10 +180,11 @@ impl AddGroupCore {
     /// Synchronizes this state machine with the running writer. In an open volume, call this before each step, because
     /// group 0's membership may change and `MembershipCore` also allocates segment IDs.
     pub fn sync_with_writer(&mut self, writer: &WriterCore, members: &mut MembershipCore) {
-        self.first_group = writer.membership(PgId::new(0)).cloned();
+        self.first_group_membership = writer.membership(PgId::new(0)).cloned();
         // The store may have been rolled back, and given the same IDs to both state machines, while its response was in
         // flight.
-        let is_just_planned = self.round == RequestRound::Create && self.step == AddGroupStep::Wait(0);
+        let is_just_planned =
+            self.pending_request_kind == PendingRequestKind::Create && self.step == AddGroupStep::Wait(0);
         if is_just_planned && members.reserve_segment_ids(0) > self.stored_counters.next_segment_id {
             (self.membership, self.step) = (None, AddGroupStep::ReadVolume);
         }
@@ -208,12 +209,12 @@ impl AddGroupCore {
         match (&self.step, self.membership.clone()) {
             (&AddGroupStep::Wait(resend_ms), Some(membership)) => {
                 let waited_ms = now_ms.saturating_sub(*self.round_started_ms.get_or_insert(now_ms));
-                if self.try_end_round(&membership, waited_ms) {
+                if self.try_end_request_round(&membership, waited_ms) {
                     (self.round_started_ms, self.responding_segments) = (None, BTreeSet::new());
                     return self.next_step(now_ms);
                 } else if now_ms >= resend_ms {
                     self.step = AddGroupStep::Wait(now_ms + RESEND_INTERVAL_MS);
-                    return AddGroupStep::Send(self.round_requests(&membership));
+                    return AddGroupStep::Send(self.requests_for_current_round(&membership));
                 }
             }
             (AddGroupStep::RestoreLayout, _) => {
@@ -236,14 +237,15 @@ impl AddGroupCore {
             _ if is_fenced => AddGroupStep::Done(Err(AddGroupError::Fenced(stored.volume_epoch))),
             _ if is_stale => AddGroupStep::RestoreLayout,
             own if stored.group_count > self.known_counters.group_count => {
-                let is_own = self.is_published && !self.bugs.has(InjectedBug::LostResponseTreatedAsFailure);
+                let is_own =
+                    self.is_membership_published && !self.bugs.has(InjectedBug::LostResponseTreatedAsFailure);
                 AddGroupStep::Done(own.filter(|_| is_own).ok_or(AddGroupError::Conflict))
             }
             None => {
                 let next_segment_id = stored.next_segment_id.saturating_add(self.nodes.len() as u64);
                 AddGroupStep::WriteVolume(VolumeCounters { next_segment_id, ..stored })
             }
-            Some(_) if self.is_published => self.increment_group_count(),
+            Some(_) if self.is_membership_published => self.increment_group_count(),
             Some(membership) => AddGroupStep::WriteGroup(membership),
         };
     }
@@ -251,7 +253,7 @@ impl AddGroupCore {
     /// Handles the result of reading the new group's key from the metadata store. The volume epoch is checked after
     /// this read, so that a deposed writer cannot overwrite a value that the next writer has stored.
     pub fn on_group_read(&mut self, stored: Option<&Membership>) {
-        self.is_published = stored == self.membership.as_deref();
+        self.is_membership_published = stored == self.membership.as_deref();
         self.step = AddGroupStep::ReadVolume;
     }
 
@@ -261,17 +263,17 @@ impl AddGroupCore {
             _ if !is_confirmed => self.first_read_step(),
             (AddGroupStep::WriteGroup(_), _) => self.increment_group_count(),
             (_, Some(membership)) => AddGroupStep::Done(Ok(membership)),
-            (_, None) => self.plan_membership(),
+            (_, None) => self.plan_new_group_members(),
         };
     }
 
     /// Handles a segment's response.
     pub fn on_message(&mut self, message: &Message) {
-        let (from, request, epoch) = match (self.round, message) {
-            (RequestRound::Create | RequestRound::ConfirmEpoch, Message::Status(m)) => {
+        let (from, request, epoch) = match (self.pending_request_kind, message) {
+            (PendingRequestKind::Create | PendingRequestKind::ConfirmEpoch, Message::Status(m)) => {
                 (m.from, m.request, m.volume_epoch)
             }
-            (RequestRound::Activate, Message::HistoryWritten(m)) => (m.from, m.request, m.volume_epoch),
+            (PendingRequestKind::Activate, Message::HistoryWritten(m)) => (m.from, m.request, m.volume_epoch),
             _ => return,
         };
         if request != self.new_segment_params.request
@@ -287,15 +289,19 @@ impl AddGroupCore {
     }
 
     fn target_group(&self) -> PgId {
-        PgId::new(if self.round == RequestRound::ConfirmEpoch { 0 } else { self.known_counters.group_count })
+        PgId::new(if self.pending_request_kind == PendingRequestKind::ConfirmEpoch {
+            0
+        } else {
+            self.known_counters.group_count
+        })
     }
 
-    fn round_requests(&self, new_group: &Arc<Membership>) -> Vec<(NodeId, Message)> {
+    fn requests_for_current_round(&self, new_group: &Arc<Membership>) -> Vec<(NodeId, Message)> {
         let (NewSegmentParams { volume, segment_pages, request }, volume_epoch) =
             (self.new_segment_params, self.known_counters.volume_epoch);
-        let question = |to| match self.round {
-            RequestRound::Create => {
-                let history = match self.first_group {
+        let question = |to| match self.pending_request_kind {
+            PendingRequestKind::Create => {
+                let history = match self.first_group_membership {
                     Some(_) => Arc::new(TruncationHistory::new(VolumeEpoch::ZERO)),
                     None => Arc::clone(&self.history),
                 };
@@ -304,18 +310,18 @@ impl AddGroupCore {
                     CreateSegment { to, request, volume, segment_pages, volume_epoch, history, membership };
                 Message::CreateSegment(Box::new(create))
             }
-            RequestRound::Activate => Message::WriteHistory(WriteHistory {
+            PendingRequestKind::Activate => Message::WriteHistory(WriteHistory {
                 to,
                 request,
                 volume_epoch,
                 history: Arc::clone(&self.history),
             }),
-            RequestRound::ConfirmEpoch => Message::StatusRequest(StatusRequest { to, request }),
+            PendingRequestKind::ConfirmEpoch => Message::StatusRequest(StatusRequest { to, request }),
         };
         let asked = self
-            .first_group
+            .first_group_membership
             .as_ref()
-            .filter(|_| self.round == RequestRound::ConfirmEpoch)
+            .filter(|_| self.pending_request_kind == PendingRequestKind::ConfirmEpoch)
             .unwrap_or(new_group);
         let silent =
             asked.members().iter().filter(|member| !self.responding_segments.contains(&member.segment));
@@ -324,49 +330,50 @@ impl AddGroupCore {
 
     /// Moves on to the next step if the current round of requests to the segments is complete or has timed out. Returns
     /// whether it did.
-    fn try_end_round(&mut self, new_group: &Membership, waited_ms: u64) -> bool {
+    fn try_end_request_round(&mut self, new_group: &Membership, waited_ms: u64) -> bool {
         let has_answered = |segment| self.responding_segments.contains(&segment);
         let is_complete = new_group.members().iter().all(|member| has_answered(member.segment));
-        let is_holder = |m: &Member| {
+        let is_holder = |m: &GroupMember| {
             self.nodes_in_use.contains(&m.node) || self.bugs.has(InjectedBug::AddGroupCountsSpareNodes)
         };
         let has_quorum = is_complete
             || new_group
                 .write_quorum()
                 .is_satisfied(|s| has_answered(s) && new_group.member(s).is_some_and(is_holder))
-            || self.bugs.has(InjectedBug::GroupCountedWithoutQuorum);
+            || self.bugs.has(InjectedBug::GroupAddedWithoutQuorum);
         let (is_late, ask) = (waited_ms >= STRAGGLER_TIMEOUT_MS, AddGroupStep::Wait(0));
-        (self.round, self.step) = match (self.round, &self.first_group) {
-            // A new volume starts with all its segments, and its first recovery activates them.
-            (round, None) if is_complete => (round, AddGroupStep::ReadGroup),
-            (RequestRound::Create, Some(_)) if is_complete || has_quorum && is_late => {
-                (RequestRound::Activate, ask)
-            }
-            (RequestRound::Activate, _) if has_quorum => (RequestRound::ConfirmEpoch, ask),
-            (RequestRound::ConfirmEpoch, Some(first))
-                if first.write_quorum().is_satisfied(has_answered)
-                    || self.bugs.has(InjectedBug::AddGroupSkipsEpochCheck) =>
-            {
-                (RequestRound::ConfirmEpoch, AddGroupStep::ReadGroup)
-            }
-            // Unused nodes cannot substitute for unresponsive ones in the quorum. Place the group on group 0's nodes,
-            // and rebalance later.
-            (RequestRound::Create | RequestRound::Activate, Some(first))
-                if is_late && !new_group.members().iter().all(is_holder) =>
-            {
-                let mut members = first.members().to_vec();
-                members.retain(|member| first.quorum_alternatives()[0].write.contains(member.segment));
-                members.sort_by_key(|member| !first.is_full(member.segment));
-                self.nodes = members.iter().map(|member| (member.node, member.zone)).collect();
-                self.nodes_in_use.extend(members.iter().map(|member| member.node));
-                self.membership = None;
-                (RequestRound::Create, AddGroupStep::ReadVolume)
-            }
-            (round, _) if waited_ms >= REQUEST_ROUND_TIMEOUT_MS => {
-                (round, AddGroupStep::Done(Err(AddGroupError::TooFewNodes)))
-            }
-            _ => return false,
-        };
+        (self.pending_request_kind, self.step) =
+            match (self.pending_request_kind, &self.first_group_membership) {
+                // A new volume starts with all its segments, and its first recovery activates them.
+                (round, None) if is_complete => (round, AddGroupStep::ReadGroup),
+                (PendingRequestKind::Create, Some(_)) if is_complete || has_quorum && is_late => {
+                    (PendingRequestKind::Activate, ask)
+                }
+                (PendingRequestKind::Activate, _) if has_quorum => (PendingRequestKind::ConfirmEpoch, ask),
+                (PendingRequestKind::ConfirmEpoch, Some(first))
+                    if first.write_quorum().is_satisfied(has_answered)
+                        || self.bugs.has(InjectedBug::AddGroupSkipsEpochCheck) =>
+                {
+                    (PendingRequestKind::ConfirmEpoch, AddGroupStep::ReadGroup)
+                }
+                // Unused nodes cannot substitute for unresponsive ones in the quorum. Place the group on group 0's
+                // nodes, and rebalance later.
+                (PendingRequestKind::Create | PendingRequestKind::Activate, Some(first))
+                    if is_late && !new_group.members().iter().all(is_holder) =>
+                {
+                    let mut members = first.members().to_vec();
+                    members.retain(|member| first.quorum_alternatives()[0].write.contains(member.segment));
+                    members.sort_by_key(|member| !first.is_full_segment(member.segment));
+                    self.nodes = members.iter().map(|member| (member.node, member.zone)).collect();
+                    self.nodes_in_use.extend(members.iter().map(|member| member.node));
+                    self.membership = None;
+                    (PendingRequestKind::Create, AddGroupStep::ReadVolume)
+                }
+                (round, _) if waited_ms >= REQUEST_ROUND_TIMEOUT_MS => {
+                    (round, AddGroupStep::Done(Err(AddGroupError::TooFewNodes)))
+                }
+                _ => return false,
+            };
         true
     }
 
@@ -381,16 +388,20 @@ impl AddGroupCore {
         })
     }
 
-    fn plan_membership(&mut self) -> AddGroupStep {
+    fn plan_new_group_members(&mut self) -> AddGroupStep {
         let first = self.stored_counters.next_segment_id;
         self.known_counters.next_segment_id = first.saturating_add(self.nodes.len() as u64);
-        let members = self.nodes.iter().zip(first..u64::MAX).map(|(&(node, zone), segment)| Member {
+        let members = self.nodes.iter().zip(first..u64::MAX).map(|(&(node, zone), segment)| GroupMember {
             segment: SegmentId::new(segment),
             node,
             zone,
             join_lsn: Lsn::ZERO,
         });
-        let make = if self.has_tail_segments { Membership::with_tail_segments } else { Membership::uniform };
+        let make = if self.has_tail_segments {
+            Membership::with_tail_segments
+        } else {
+            Membership::with_default_quorums
+        };
         match make(MembershipEpoch::new(1), members.collect()) {
             Ok(membership) => {
                 self.membership = Some(Arc::new(membership));

@@ -9,9 +9,9 @@ pub enum InjectedBug {
     #[default]
     None,
     /// The writer treats a read quorum of acknowledgements as a write quorum.
-    AckAtReadQuorum,
+    ReadQuorumTreatedAsWriteQuorum,
     /// A segment's SCL skips over gaps.
-    SclOverGaps,
+    SclSkipsGaps,
     /// A segment acknowledges records on receipt, before they are flushed.
     AckBeforeFlush,
     /// A segment checks the epoch when records arrive but not when their flush completes.
@@ -24,10 +24,10 @@ pub enum InjectedBug {
     /// Recovery uses the lowest SCL that a group's segments report instead of the highest.
     RecoveryUsesLowestScl,
     /// Recovery adds its truncated range to the union of all truncation histories that it saw.
-    HistoryMerged,
+    TruncationHistoriesMerged,
     /// Recovery writes a truncation history with only its own truncated range, and drops the ranges of earlier
     /// recoveries.
-    HistoryDropped,
+    EarlierTruncationsDropped,
     /// A segment accepts records from peers of any epoch, including truncated records.
     StaleGossipAccepted,
     /// Recovery and the writer count a joining segment in quorums before it has caught up.
@@ -45,9 +45,9 @@ pub enum InjectedBug {
     /// When adding a group, the writer allocates segment IDs from a metadata store that was rolled back.
     AddGroupTrustsStaleStore,
     /// The writer adds a protection group even if too few of its segments were created to form a write quorum.
-    GroupCountedWithoutQuorum,
+    GroupAddedWithoutQuorum,
     /// The layout survey before a recovery ignores groups beyond the metadata store's group count.
-    SurveyStopsAtStoredCount,
+    SurveyIgnoresUnrecordedGroups,
     /// The layout survey before a recovery keeps the metadata store's volume epoch, and ignores newer epochs that the
     /// segments report.
     SurveyKeepsStoredEpoch,
@@ -59,7 +59,7 @@ pub enum InjectedBug {
     AbandonedHistoryTrusted,
     /// The layout survey keeps the membership from an abandoned attempt to add a group, although a later attempt to add
     /// that group succeeded.
-    AbandonedGroupKept,
+    AbandonedGroupMembershipKept,
     /// A recovery does not survey the nodes for further groups again after it has sealed the segments.
     NoSurveyAfterSealing,
     /// When adding a group, the writer does not confirm with group 0 that it has not been deposed.
@@ -82,7 +82,7 @@ pub enum InjectedBug {
     /// logged.
     VacuumBeforeBarrier,
     /// A new writer does not log the barrier record that stops the reader instances which it does not know of.
-    NoBarrierAtStart,
+    NoReaderBarrierAtStart,
     /// The truncated range ends at the highest LSN that the recovery has seen, rather than the highest that an earlier
     /// writer could have allocated.
     TruncateOnlySeenLsns,
@@ -97,19 +97,19 @@ pub enum InjectedBug {
     /// A node that was once slow never gets page reads again.
     SlowNodeNeverProbed,
     /// Page reads go to a node regardless of how many reads it already has outstanding.
-    ReadQueueIgnored,
+    OutstandingReadsIgnored,
     /// Every new VDL and read floor is sent even to idle groups.
     IdleGroupsNotified,
     /// The writer treats a group as idle once it has sent the VDL and read floor to the segments, without waiting for
     /// them to confirm.
     QuiescentBeforeConfirmation,
     /// A tail segment drops records that only one full segment has.
-    TrimAfterOneFullSegment,
+    TailDropsRecordsOnOneFullSegment,
     /// A node frees a discarded page while the page's old version may still be read, or while a recovery may still
     /// truncate the discard record.
     PageDiscardedEarly,
     /// A node applies a page discard whose record a recovery has truncated.
-    TruncatedDiscardStored,
+    TruncatedPageDiscardApplied,
     /// A segment fetches only the pages that changed above its SCL, although some records below SCL were never applied
     /// to its page images.
     TransferOmitsUncoalescedPages,
@@ -131,9 +131,9 @@ pub enum InjectedBug {
     TimeoutTreatedAsPublished,
     /// A writer writes memberships to the metadata store and installs them, although another writer has acquired a
     /// newer epoch.
-    DeposedWriterPublishes,
+    DeposedWriterPublishesMembership,
     /// A copy of a data directory takes over the archive folder (location in the object store) of the original.
-    ArchiveTakenByCopy,
+    DirectoryCopyTakesOverArchive,
     /// A writer that takes over an archive folder lists its objects only before it locks out the previous owner, and
     /// not again afterwards.
     ArchiveListedBeforeSeal,
@@ -145,7 +145,7 @@ pub enum InjectedBug {
     ArchiveFenceOmitted,
     /// A writer appends to an archived log that an unknown writer produced. Its only evidence that the log is its own
     /// is that the log's last LSN also exists in the volume.
-    ArchiveLsnTrusted,
+    ArchiveAdoptedByLsnAlone,
     /// A writer starts a new archive folder without recording that in the old one.
     ArchiveSwitchNotRecorded,
     /// The owner of an archive folder does not notice that the object store has lost the most recently uploaded
@@ -154,15 +154,15 @@ pub enum InjectedBug {
     /// A reader exposes its pages between the records of a mini-transaction.
     PartialMtrVisible,
     /// A reader applies records that are not durable.
-    AppliedAboveVdl,
+    ReaderAppliesAboveVdl,
     /// A reader drops the records for a page that it is fetching.
     RecordsDroppedDuringFetch,
     /// The writer does not retain the page versions and snapshots that its readers still need.
     ReaderHorizonsIgnored,
     /// A router obeys an outdated writer election result after the metadata store was rolled back.
-    OldAppointmentObeyed,
+    StaleElectionResultObeyed,
     /// A router treats a failed write of a writer election result to the metadata store as a success.
-    FailedAppointmentAdopted,
+    FailedElectionWriteAccepted,
     /// A router that cannot reach the writer's router removes the writer from its role at once.
     DeposedWithoutChallenge,
     /// A new writer does not wait for the previous writer's read lease to expire, although that writer is not known to
@@ -170,13 +170,13 @@ pub enum InjectedBug {
     ReadLeaseNotAwaited,
     /// The old writer's read lease is still renewed by responses from segments that a newer writer has sealed (made to
     /// reject older epochs).
-    LeaseConfirmedUnderAnyEpoch,
+    LeaseRenewedBySealedSegments,
     /// Responses to earlier requests renew the writer's read lease.
     LeaseConfirmedByOldResponses,
     /// A writer is appointed while the previous writer's lease is still valid.
-    LeaseCutShort,
+    WriterAppointedBeforeLeaseEnds,
     /// A deposed writer's lease is renewed.
-    DeposedLeaseRenewed,
+    DeposedWriterLeaseRenewed,
     /// The throttle lets sessions that write in bulk have a fixed number of bytes in flight, instead of adapting to the
     /// write rate.
     FixedThrottleWindow,
@@ -186,27 +186,27 @@ pub enum InjectedBug {
     /// Sessions that write little are queued together with those that write in bulk.
     NonBulkSessionsThrottled,
     /// A lagging reader, archive or node does not slow down writers.
-    PressureIgnored,
+    BackpressureIgnored,
 }
 
 /// The injected bug that is active, if any.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub(crate) struct BugInjection {
     #[cfg(any(test, feature = "injected-bugs"))]
-    active: InjectedBug,
+    active_bug: InjectedBug,
 }
 
 impl BugInjection {
     /// Activates one bug.
     #[cfg(any(test, feature = "injected-bugs"))]
     pub(crate) fn with_bug(active: InjectedBug) -> BugInjection {
-        BugInjection { active }
+        BugInjection { active_bug: active }
     }
 
     /// Whether this bug is active.
     #[cfg(any(test, feature = "injected-bugs"))]
     pub(crate) fn has(self, bug: InjectedBug) -> bool {
-        self.active == bug
+        self.active_bug == bug
     }
 
     /// Always false, because a production build has no injected bugs.

@@ -35,18 +35,18 @@ pub struct LeaseRenewal {
 /// A new writer's state between opening the volume and writing its first record, while it waits for earlier writers to
 /// stop serving.
 #[derive(Clone, Copy, Debug)]
-pub struct Takeover {
+pub struct WriterTakeover {
     epoch: VolumeEpoch,
-    opened_ms: u64,
+    volume_opened_at_ms: u64,
     read_lease_ms: u64,
     bugs: BugInjection,
 }
 
-impl Takeover {
+impl WriterTakeover {
     /// Starts this writer's takeover from earlier writers, right after the volume was opened. `read_lease_ms` is zero
     /// in a single-machine cluster.
     pub fn new(epoch: VolumeEpoch, now_ms: u64, read_lease_ms: u64) -> Self {
-        Self { epoch, opened_ms: now_ms, read_lease_ms, bugs: BugInjection::default() }
+        Self { epoch, volume_opened_at_ms: now_ms, read_lease_ms, bugs: BugInjection::default() }
     }
 
     /// Injects a bug, for tests that must detect it.
@@ -61,7 +61,8 @@ impl Takeover {
     pub fn is_complete(&self, renewal: LeaseRenewal) -> bool {
         let follows_fenced = renewal.fenced_epoch.checked_add(1) == Some(self.epoch.get())
             || self.bugs.has(InjectedBug::ReadLeaseNotAwaited);
-        renewal.heartbeat_sent_ms > self.opened_ms + if follows_fenced { 0 } else { self.read_lease_ms }
+        renewal.heartbeat_sent_ms
+            > self.volume_opened_at_ms + if follows_fenced { 0 } else { self.read_lease_ms }
     }
 }
 
@@ -73,7 +74,7 @@ impl Takeover {
 pub struct ReadLease {
     /// For each segment, the send time of the latest request that it has responded to.
     acked_request_ms: BTreeMap<SegmentId, u64>,
-    confirmed_ms: Option<u64>,
+    confirmed_request_sent_ms: Option<u64>,
     bugs: BugInjection,
 }
 
@@ -94,7 +95,7 @@ impl ReadLease {
         own_epoch: VolumeEpoch,
         membership: &Membership,
     ) {
-        if epoch != own_epoch && !self.bugs.has(InjectedBug::LeaseConfirmedUnderAnyEpoch) {
+        if epoch != own_epoch && !self.bugs.has(InjectedBug::LeaseRenewedBySealedSegments) {
             return;
         }
         let last = self.acked_request_ms.entry(segment).or_default();
@@ -103,12 +104,12 @@ impl ReadLease {
         let has_answered = |segment| self.acked_request_ms.get(&segment) >= Some(&oldest_ms);
         // During a membership change, the next writer may seal either alternative.
         if membership.quorum_alternatives().iter().all(|pair| pair.read.is_satisfied(has_answered)) {
-            self.confirmed_ms = self.confirmed_ms.max(Some(asked_ms));
+            self.confirmed_request_sent_ms = self.confirmed_request_sent_ms.max(Some(asked_ms));
         }
     }
 
     /// The send time of the latest request that a quorum has responded to.
-    pub fn confirmed_ms(&self) -> Option<u64> {
-        self.confirmed_ms
+    pub fn confirmed_request_sent_ms(&self) -> Option<u64> {
+        self.confirmed_request_sent_ms
     }
 }

@@ -51,48 +51,54 @@ mod writer;
 pub use batch::{BatchBuilder, BatchError, BatchSummary, LsnRun, MAX_BATCH_BYTES, RecordBatch};
 pub use bytes::SharedBytes;
 pub use catch_up::{
-    CATCH_UP_TICK_MS, CatchUp, CatchUpAction, CatchUpEvent, LocalSegments, PageTransferProgress, Route,
-    TransferId, select_peer,
+    CATCH_UP_TICK_MS, CatchUp, CatchUpAction, CatchUpEvent, LocalSegments, MessageRoute,
+    PageTransferProgress, TransferId, select_peer,
 };
 pub use codec::DecodeError;
-pub use comparison::{CopyDifference, CopyReport, PageCopy, PageReplay, RangeReplyFormat, UnappliedRecord};
+pub use comparison::{
+    CopyReport, PageCopy, PageCopyDifference, PageReplay, RangeReplyFormat, UnappliedRecord,
+};
 pub use control::ControlState;
 pub use election::{
-    Announcement, Appointment, Candidate, Election, ElectionRecord, ElectionRequest, RoleChange,
+    Candidate, Election, ElectionRecord, ElectionRequest, RoleChange, RouterElectionState, WriterAppointment,
 };
-pub use geometry::{CopyCount, Member, Membership, QuorumPair, VolumeGeometry};
+pub use geometry::{CopyCount, GroupMember, Membership, ReadWriteQuorums, VolumeGeometry};
 pub use growth::{AddGroupCore, AddGroupError, AddGroupStep, VolumeCounters};
 pub use history::{HistoryError, MAX_TRUNCATED_RANGES, TruncatedRange, TruncationHistory};
 pub use ids::{ControlToken, NodeId, PersistToken, RequestId, SegmentId, SenderId, VolumeId, Zone};
 pub use injected_bugs::InjectedBug;
-pub use lease::{LeaseRenewal, ReadLease, Takeover, heartbeat_interval_ms, usable_lease_ms};
+pub use lease::{LeaseRenewal, ReadLease, WriterTakeover, heartbeat_interval_ms, usable_lease_ms};
 pub use membership::{
     ChangeReason, ChangeStatus, ChangeStep, LayoutRequest, LayoutResponse, MembershipCore, MembershipOutput,
     NodePool,
 };
 pub use message::*;
 pub use ownership::{
-    ArchiveClaim, ArchiveWriter, ClusterLocation, FolderListing, FolderSwitchReason, LogPrefixMatch,
-    OwnerRecord, OwnershipCore, OwnershipStep,
+    ArchiveClaim, ArchiveWriter, ClusterLocation, FolderListing, FolderOwnershipCore, FolderSwitchReason,
+    LogPrefixMatch, OwnerRecord, OwnershipStep,
 };
-pub use quorum::{MAX_QUORUM_DEPTH, MAX_QUORUM_SEGMENTS, MAX_QUORUM_TERMS, QuorumError, QuorumSet, overlaps};
+pub use quorum::{
+    MAX_QUORUM_DEPTH, MAX_QUORUM_SEGMENTS, MAX_QUORUM_TERMS, QuorumError, QuorumSet, quorums_always_intersect,
+};
 pub use read_balancer::ReadBalancer;
 pub use reader::{AcceptedRecords, ReaderCore, StreamError};
-pub use recovery_decision::{DecisionError, GroupReports, RecoveryDecision, decide_recovery};
+pub use recovery_decision::{DecisionError, GroupSealReports, RecoveryDecision, decide_recovery};
 pub use rejection::{
-    DISK_FULL_NOTICE_ID, DISK_LOW_NOTICE_ID, RejectReason, USE_RESERVE_DURATION, USE_RESERVE_REQUEST_ID,
-    log_usage_notice, reported_log_usage,
+    DISK_FULL_NOTICE_ID, DISK_LOW_NOTICE_ID, DISK_RESERVE_USE_DURATION, RejectReason,
+    USE_DISK_RESERVE_REQUEST_ID, log_usage_notice, reported_log_usage,
 };
 pub use replacement::{NewSegmentParams, ReplacementCore, ReplacementState};
 pub use roster::{ReaderRegistry, RetentionHorizons};
-pub use segment::{CompactOutput, LogPositions, RecordRequester, RestorePoint, SegmentCore, SegmentOutput};
+pub use segment::{
+    CompactSegmentOutput, LogPositions, RecordRequester, SegmentCore, SegmentOutput, SegmentStartLsns,
+};
 pub use segment_lookup::{SegmentLayoutInfo, SegmentLookup, SegmentLookupReply};
 pub use served_page::{DecompressFn, PageParts, decode_served_page};
-pub use stored_page::{MAX_STORED_PAGES, PageImages, StoredBlob, StoredPage};
+pub use stored_page::{MAX_STORED_PAGES_PER_MESSAGE, PageImages, StoredBlob, StoredPage};
 pub use survey::{LayoutSurveyCore, LayoutSurveyResult, StoredLayout, VolumeLayout};
 pub use throttle::{
-    Admission, BYTES_PER_ADMISSION, Backlog, Pressure, RecentWrites, Throttle, ThrottleCause, ThrottleStatus,
-    Ticket, UnadmittedWrites,
+    Admission, AdmissionTicket, BYTES_PER_ADMISSION, Backlog, Pressure, RecentWrites, Throttle,
+    ThrottleCause, ThrottleStatus, WritesSinceAdmission,
 };
 pub use volume_recovery::{RecoveryCore, RecoveryState};
 pub use wall_clock::{
@@ -100,6 +106,6 @@ pub use wall_clock::{
 };
 pub use wire::{FRAME_HEADER_BYTES, MAX_BODY_BYTES, PROTOCOL_VERSION, body_length};
 pub use writer::{
-    AppendBudget, AppendedMtr, DueSegments, GroupStart, LSN_ALLOCATION_LIMIT, MIN_UNACKED_BYTES, NewRecord,
-    SegmentView, SendPacing, WriterCore, WriterEvent, WriterStart,
+    AppendBudget, AppendedMtr, InitialGroupState, LSN_ALLOCATION_LIMIT, MIN_UNACKED_LIMIT_BYTES, NewRecord,
+    SegmentView, SegmentsWithDueMessages, SendPacing, WriterCore, WriterEvent, WriterStart,
 };

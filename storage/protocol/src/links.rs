@@ -19,15 +19,15 @@ pub(crate) const MAX_WAITING_EXTENTS: usize = 16 * 1024;
 /// The error for received records that conflict with the stored ones, because one record would have two different
 /// successors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ChainConflict;
+pub(crate) struct RecordChainConflict;
 
 /// The error for a truncation that would remove records so old that the segment no longer tracks them individually.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct TruncationTooDeep;
+pub(crate) struct TruncatesUntrackedRecords;
 
 /// Consecutive records above SCL that were received together.
 #[derive(Clone, Debug)]
-struct Extent {
+struct RecordExtent {
     summary: Arc<BatchSummary>,
     /// The LSN of the extent's last record that is not truncated. It is lower than the last LSN in `summary` if a
     /// recovery has truncated the rest.
@@ -47,31 +47,31 @@ struct LinkedBatch {
 /// The LSNs of the records that a segment has: the gapless chain up to SCL, and the extents of records that wait above
 /// a gap.
 #[derive(Clone, Debug)]
-pub(crate) struct RecordLinks {
+pub(crate) struct RecordChainTracker {
     scl: Lsn,
     /// The runs of received records above SCL, in ascending order and without overlap.
-    waiting_extents: VecDeque<Extent>,
+    waiting_extents: VecDeque<RecordExtent>,
     /// The LSN of the highest record received, whether or not there is a gap below it.
     highest_lsn: Lsn,
     /// The LSN of the last record at or below the persisted VDL up to which the segment has no gap.
-    chain_base: Lsn,
+    chain_base_lsn: Lsn,
     /// The persisted VDL. Records at or below it need not be tracked individually, because no recovery can truncate
     /// them.
     tracked_above_lsn: Lsn,
     /// The batches at or below SCL that contain records above the persisted VDL.
-    chain: VecDeque<LinkedBatch>,
+    linked_batches: VecDeque<LinkedBatch>,
 }
 
-impl RecordLinks {
+impl RecordChainTracker {
     /// Creates the state of a segment that has all records up to `scl`. None of them is tracked individually.
-    pub(crate) fn starting_at(scl: Lsn, tracked_above_lsn: Lsn) -> RecordLinks {
-        RecordLinks {
+    pub(crate) fn starting_at(scl: Lsn, tracked_above_lsn: Lsn) -> RecordChainTracker {
+        RecordChainTracker {
             scl,
             waiting_extents: VecDeque::new(),
             highest_lsn: scl,
-            chain_base: scl,
+            chain_base_lsn: scl,
             tracked_above_lsn,
-            chain: VecDeque::new(),
+            linked_batches: VecDeque::new(),
         }
     }
 
@@ -83,12 +83,12 @@ impl RecordLinks {
         self.highest_lsn
     }
 
-    pub(crate) fn chain_base(&self) -> Lsn {
-        self.chain_base
+    pub(crate) fn chain_base_lsn(&self) -> Lsn {
+        self.chain_base_lsn
     }
 
     /// The last LSN of the gap above SCL, if the segment has records above that gap.
-    pub(crate) fn gap_end(&self) -> Option<Lsn> {
+    pub(crate) fn gap_end_lsn(&self) -> Option<Lsn> {
         let first = self.waiting_extents.front()?;
         (first.summary.prev_pg_lsn() > self.scl).then(|| first.summary.prev_pg_lsn())
     }
@@ -114,15 +114,15 @@ impl RecordLinks {
     }
 
     /// Collects the parts of a batch that the segment does not have yet, in ascending order.
-    pub(crate) fn collect_new_parts(
+    pub(crate) fn collect_missing_parts(
         &self,
         batch: &RecordBatch,
         parts: &mut Vec<RecordBatch>,
-    ) -> Result<(), ChainConflict> {
+    ) -> Result<(), RecordChainConflict> {
         let summary = batch.summary();
         if summary.first_lsn() > self.highest_lsn {
             if !self.is_extended_by(summary) {
-                return Err(ChainConflict);
+                return Err(RecordChainConflict);
             }
             parts.push(batch.clone());
             return Ok(());
@@ -130,35 +130,35 @@ impl RecordLinks {
         let mut lower = self.scl;
         for extent in &self.waiting_extents {
             let before = extent.summary.first_lsn().checked_sub(1).unwrap_or(Lsn::ZERO);
-            self.collect_new_part_in_range(batch, lower, before, extent.summary.prev_pg_lsn(), parts)?;
+            self.collect_new_records_in_range(batch, lower, before, extent.summary.prev_pg_lsn(), parts)?;
             lower = extent.last_lsn;
         }
-        self.collect_new_part_in_range(batch, lower, Lsn::MAX, Lsn::MAX, parts)
+        self.collect_new_records_in_range(batch, lower, Lsn::MAX, Lsn::MAX, parts)
     }
 
     /// Adds the records of `batch` in `(lower, upto]` to `parts`. Fails if they conflict with the stored records. The
     /// predecessor of the first one must be at or above `lower`. The last one must be at or below `next_prev`, which is
     /// the predecessor of the next stored record.
-    fn collect_new_part_in_range(
+    fn collect_new_records_in_range(
         &self,
         batch: &RecordBatch,
         lower: Lsn,
         upto: Lsn,
         next_prev: Lsn,
         parts: &mut Vec<RecordBatch>,
-    ) -> Result<(), ChainConflict> {
+    ) -> Result<(), RecordChainConflict> {
         if batch.summary().last_lsn() <= lower || batch.summary().first_lsn() > upto {
             return Ok(());
         }
         let Some(part) = batch.slice(lower, upto) else { return Ok(()) };
         if part.summary().prev_pg_lsn() < lower || part.summary().last_lsn() > next_prev {
-            return Err(ChainConflict);
+            return Err(RecordChainConflict);
         }
         parts.push(part);
         Ok(())
     }
 
-    /// Adds an extent of new records, as returned by `collect_new_parts`.
+    /// Adds an extent of new records, as returned by `collect_missing_parts`.
     #[inline(always)]
     pub(crate) fn insert(
         &mut self,
@@ -166,7 +166,7 @@ impl RecordLinks {
         persist_token: PersistToken,
         epoch: VolumeEpoch,
     ) {
-        let extent = Extent {
+        let extent = RecordExtent {
             summary: Arc::clone(summary),
             last_lsn: summary.last_lsn(),
             persist_token,
@@ -200,7 +200,7 @@ impl RecordLinks {
 
     /// Drops the durable records that wait above a gap in the segment's log, and returns whether there were any. Such
     /// records count in no quorum. They are sent to the segment again after the missing ones.
-    pub(crate) fn drop_waiting_extents(&mut self) -> bool {
+    pub(crate) fn drop_records_above_gap(&mut self) -> bool {
         let before = self.waiting_extents.len();
         self.waiting_extents.retain(|extent| !extent.is_persisted);
         self.highest_lsn = self.waiting_extents.back().map_or(self.scl, |e| e.last_lsn);
@@ -228,9 +228,9 @@ impl RecordLinks {
             }
             let Some(extent) = self.waiting_extents.pop_front() else { break };
             self.scl = extent.last_lsn;
-            self.chain.push_back(LinkedBatch { summary: extent.summary, last_lsn: extent.last_lsn });
+            self.linked_batches.push_back(LinkedBatch { summary: extent.summary, last_lsn: extent.last_lsn });
         }
-        self.trim_chain();
+        self.trim_linked_batches();
         self.scl > before
     }
 
@@ -239,27 +239,27 @@ impl RecordLinks {
     #[inline]
     pub(crate) fn on_vdl_persisted(&mut self, persisted_vdl: Lsn) {
         self.tracked_above_lsn = self.tracked_above_lsn.max(persisted_vdl);
-        self.trim_chain();
+        self.trim_linked_batches();
     }
 
     #[inline]
-    fn trim_chain(&mut self) {
-        while let Some(front) = self.chain.front() {
-            let below = front.summary.last_at_or_below(self.tracked_above_lsn.min(front.last_lsn));
-            self.chain_base = self.chain_base.max(below.unwrap_or(Lsn::ZERO));
+    fn trim_linked_batches(&mut self) {
+        while let Some(front) = self.linked_batches.front() {
+            let below = front.summary.last_lsn_at_or_below(self.tracked_above_lsn.min(front.last_lsn));
+            self.chain_base_lsn = self.chain_base_lsn.max(below.unwrap_or(Lsn::ZERO));
             if front.last_lsn > self.tracked_above_lsn {
                 break;
             }
-            self.chain.pop_front();
+            self.linked_batches.pop_front();
         }
     }
 
     /// The records of the gapless chain above the persisted VDL, and the consistency points among them.
-    pub(crate) fn linked_runs_and_cpls(&self) -> (Vec<LsnRun>, Vec<Lsn>) {
+    pub(crate) fn linked_lsn_runs_and_cpls(&self) -> (Vec<LsnRun>, Vec<Lsn>) {
         let (mut runs, mut cpls): (Vec<LsnRun>, Vec<Lsn>) = (Vec::new(), Vec::new());
-        for part in &self.chain {
+        for part in &self.linked_batches {
             for run in part.summary.runs() {
-                push_run(&mut runs, *run, self.tracked_above_lsn, part.last_lsn);
+                push_clipped_lsn_run(&mut runs, *run, self.tracked_above_lsn, part.last_lsn);
             }
             let inside = |lsn: &&Lsn| **lsn > self.tracked_above_lsn && **lsn <= part.last_lsn;
             cpls.extend(part.summary.cpls().iter().filter(inside));
@@ -270,30 +270,33 @@ impl RecordLinks {
     /// Advances SCL to `tail`, after page images have replaced all records up to that LSN. `floor` is a VDL at which
     /// `tail` is the group's last record. Waiting extents (runs of records above a gap) that start below `tail` are
     /// dropped, and their records are sent again if needed.
-    pub(crate) fn skip_to_lsn(&mut self, tail: Lsn, floor: Lsn) {
+    pub(crate) fn advance_scl_after_page_transfer(&mut self, tail: Lsn, floor: Lsn) {
         self.tracked_above_lsn = self.tracked_above_lsn.max(floor);
         if tail > self.scl {
             self.scl = tail;
-            self.chain_base = tail;
-            self.chain.clear();
+            self.chain_base_lsn = tail;
+            self.linked_batches.clear();
             self.waiting_extents.retain(|e| e.summary.prev_pg_lsn() >= tail);
             self.highest_lsn = self.waiting_extents.back().map_or(self.scl, |e| e.last_lsn);
             self.advance_scl(false);
         }
-        self.trim_chain();
+        self.trim_linked_batches();
     }
 
     /// Checks that a truncation history can be applied. It must only truncate records that are still tracked
     /// individually.
-    pub(crate) fn check_can_truncate(&self, history: &TruncationHistory) -> Result<(), TruncationTooDeep> {
-        if history.is_truncated(self.chain_base) { Err(TruncationTooDeep) } else { Ok(()) }
+    pub(crate) fn check_can_truncate(
+        &self,
+        history: &TruncationHistory,
+    ) -> Result<(), TruncatesUntrackedRecords> {
+        if history.is_truncated(self.chain_base_lsn) { Err(TruncatesUntrackedRecords) } else { Ok(()) }
     }
 
     /// Drops every truncated record. SCL may decrease.
     ///
     /// # Panics
     /// Panics if `check_can_truncate` fails for this history.
-    pub(crate) fn apply_history(&mut self, history: &TruncationHistory) {
+    pub(crate) fn apply_truncation_history(&mut self, history: &TruncationHistory) {
         assert!(self.check_can_truncate(history).is_ok(), "the history voids what is not tracked");
         self.tracked_above_lsn = history.clamp_to_untruncated(self.tracked_above_lsn);
         self.truncate_chain(history);
@@ -307,32 +310,37 @@ impl RecordLinks {
     }
 
     fn truncate_chain(&mut self, history: &TruncationHistory) {
-        for at in 0..self.chain.len() {
-            let part = &self.chain[at];
+        for at in 0..self.linked_batches.len() {
+            let part = &self.linked_batches[at];
             let live = last_untruncated_record(&part.summary, part.last_lsn, history);
             if live == Some(part.last_lsn) {
                 continue;
             }
             // Everything linked after a truncated record is truncated too, because a live record never follows a
             // truncated one.
-            self.chain.truncate(at + usize::from(live.is_some()));
-            if let (Some(last), Some(part)) = (live, self.chain.back_mut()) {
+            self.linked_batches.truncate(at + usize::from(live.is_some()));
+            if let (Some(last), Some(part)) = (live, self.linked_batches.back_mut()) {
                 part.last_lsn = last;
             }
-            self.scl = self.chain.back().map_or(self.chain_base, |p| p.last_lsn);
+            self.scl = self.linked_batches.back().map_or(self.chain_base_lsn, |p| p.last_lsn);
             return;
         }
     }
 
     /// Asserts the ordering invariants between the positions. Called after every step.
     #[inline]
-    pub(crate) fn check_order(&self) {
+    pub(crate) fn assert_lsn_order(&self) {
         assert!(self.scl <= self.highest_lsn, "SCL {} is above all received {}", self.scl, self.highest_lsn);
-        assert!(self.chain_base <= self.scl, "chain base {} is above SCL {}", self.chain_base, self.scl);
+        assert!(
+            self.chain_base_lsn <= self.scl,
+            "chain base {} is above SCL {}",
+            self.chain_base_lsn,
+            self.scl
+        );
         if let Some(front) = self.waiting_extents.front() {
             assert!(front.summary.first_lsn() > self.scl, "a waiting extent lies below SCL {}", self.scl);
         }
-        if let Some(back) = self.chain.back() {
+        if let Some(back) = self.linked_batches.back() {
             assert!(back.last_lsn == self.scl, "the chain ends at {} and SCL is {}", back.last_lsn, self.scl);
         }
     }
@@ -348,12 +356,12 @@ impl RecordLinks {
 fn last_untruncated_record(summary: &BatchSummary, last: Lsn, history: &TruncationHistory) -> Option<Lsn> {
     match history.first_truncated_lsn(summary.first_lsn(), last) {
         None => Some(last),
-        Some(voided) => summary.last_at_or_below(voided.checked_sub(1)?),
+        Some(voided) => summary.last_lsn_at_or_below(voided.checked_sub(1)?),
     }
 }
 
 /// Appends the part of a run in `(floor, last]`, merging it with the previous run if they are contiguous.
-fn push_run(runs: &mut Vec<LsnRun>, run: LsnRun, floor: Lsn, last: Lsn) {
+fn push_clipped_lsn_run(runs: &mut Vec<LsnRun>, run: LsnRun, floor: Lsn, last: Lsn) {
     let upto = run.last.min(last);
     if upto <= floor || run.first > last {
         return;

@@ -2,8 +2,8 @@
 //! change through the nodes, the metadata store, and the writer or recovery.
 //!
 //! A group with a write quorum changes by *replacement* (`replacement.rs`), and one without by *repair* (`repair.rs`).
-//! The driver forwards the segments' messages, calls `tick_recovery` or `tick_writer` periodically, and executes what
-//! `poll_output` and `poll_request` return.
+//! The driver forwards the segments' messages, calls `tick_recovery` or `advance_membership_changes` periodically, and
+//! executes what `poll_output` and `poll_request` return.
 
 mod metadata_requests;
 mod placement;
@@ -16,7 +16,7 @@ use alloc::vec::Vec;
 use core::ops::Range;
 use redoubt_page::{Lsn, MembershipEpoch, PgId, VolumeEpoch};
 
-use crate::geometry::{Member, Membership};
+use crate::geometry::{GroupMember, Membership};
 use crate::ids::{NodeId, SegmentId};
 use crate::injected_bugs::{BugInjection, InjectedBug};
 use crate::message::{Address, CreateSegment, Message};
@@ -24,32 +24,32 @@ use crate::rejection::RejectReason;
 use crate::replacement::{NewSegmentParams, ReplacementCore, ReplacementState};
 use crate::writer::WriterCore;
 
-use metadata_requests::StoreJob;
+use metadata_requests::MetadataStoreJob;
 pub use metadata_requests::{LayoutRequest, LayoutResponse};
-use placement::NodeLoads;
 pub use placement::NodePool;
-use repair::Repair;
+use placement::SegmentCountsByNode;
+use repair::GroupRepair;
 
 /// The limit on concurrent membership changes for moves of healthy segments. At this limit, no further drain or
 /// rebalancing move starts.
 const MAX_CONCURRENT_MOVES: usize = 4;
 /// Reduces the cost of scanning a large volume for needed membership changes. After a scan that found no work, the next
 /// scan is delayed by (number of groups / this value) ticks, unless something changes.
-const GROUPS_PER_SKIPPED_TICK: usize = 64;
-/// Like `GROUPS_PER_SKIPPED_TICK`, but used while some node is unreachable.
+const GROUPS_PER_TICK_OF_SCAN_DELAY: usize = 64;
+/// Like `GROUPS_PER_TICK_OF_SCAN_DELAY`, but used while some node is unreachable.
 const GROUPS_PER_SKIPPED_TICK_IN_OUTAGE: usize = 1024;
 /// The limit on concurrent membership changes for replacing the segments of unreachable nodes. The limit is low because
 /// a node may come back, and its remaining segments then need no replacement.
-const MAX_CHANGES_FOR_UNREACHABLE: usize = 16;
+const MAX_UNREACHABLE_SEGMENT_REPLACEMENTS: usize = 16;
 /// The limit on concurrent membership changes that replace lost segments. The metadata store is updated one membership
 /// at a time, so any further changes would time out while they wait their turn.
-const MAX_CHANGES_FOR_LOST: usize = 256;
+const MAX_LOST_SEGMENT_REPLACEMENTS: usize = 256;
 
 /// Why a segment leaves its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ChangeReason {
     /// The node reports that it does not have the segment.
-    Lost,
+    SegmentLost,
     /// The node has been unreachable for `NodePool::replace_after_ms`.
     Unreachable,
     /// The operator has drained the node.
@@ -82,7 +82,7 @@ pub struct ChangeStatus {
     /// change began.
     pub joining_segment: SegmentId,
     /// The LSN up to which the group was durable when the change began.
-    pub join_lsn: Lsn,
+    pub durable_lsn_at_start: Lsn,
     /// The step that the change is waiting on.
     pub step: ChangeStep,
 }
@@ -94,11 +94,11 @@ pub enum MembershipOutput {
     CreateSegment(NodeId, Box<CreateSegment>),
     /// Send the messages that the writer or recovery has pending for this membership's segments. Some of those segments
     /// may be new.
-    SendPending(PgId, Arc<Membership>),
+    SendPendingMessages(PgId, Arc<Membership>),
     /// The replacement of the first member by the second has begun.
-    ReplacementStarted(PgId, Member, Member, ChangeReason),
+    ReplacementStarted(PgId, GroupMember, GroupMember, ChangeReason),
     /// A repair has begun, with these new members.
-    RepairStarted(PgId, Vec<Member>),
+    RepairStarted(PgId, Vec<GroupMember>),
     /// A change has finished, and this membership is in effect.
     ChangeFinished(PgId, Arc<Membership>),
 }
@@ -106,18 +106,18 @@ pub enum MembershipOutput {
 #[derive(Debug)]
 enum ChangeKind {
     Replacement(ReplacementCore),
-    Repair(Repair),
+    Repair(GroupRepair),
 }
 
 #[derive(Debug)]
-struct Change {
+struct MembershipChange {
     kind: ChangeKind,
     /// Each leaving segment, with the member that replaces it.
-    replacements: Vec<(SegmentId, Member)>,
+    replacements: Vec<(SegmentId, GroupMember)>,
     step: ChangeStep,
     started_ms: u64,
     /// The member whose node was unreachable, if that is the only reason for the membership change.
-    unreachable_member: Option<Member>,
+    unreachable_member: Option<GroupMember>,
 }
 
 /// The state machine that replaces, repairs and rebalances segments. One instance serves one volume epoch: first its
@@ -143,23 +143,23 @@ pub struct MembershipCore {
     reappeared_segments: Vec<Address>,
     /// The highest membership epoch that each member has reported.
     reported_epochs: BTreeMap<Address, MembershipEpoch>,
-    changes: BTreeMap<PgId, Change>,
+    changes: BTreeMap<PgId, MembershipChange>,
     /// The segment IDs that were allocated from the metadata store, for the next tick to assign to new segments.
-    segment_ids: Range<u64>,
+    allocated_segment_ids: Range<u64>,
     segment_ids_needed: u64,
     /// The lowest segment ID that may be used, even if the metadata store allocates a lower one.
     min_segment_id: u64,
     /// The spare nodes that this state machine has activated.
     activated_spares: BTreeSet<NodeId>,
     /// The queue of work for the metadata store, which gets one request at a time.
-    store_jobs: VecDeque<StoreJob>,
+    store_jobs: VecDeque<MetadataStoreJob>,
     is_request_outstanding: bool,
-    is_deposed: bool,
+    is_fenced: bool,
     /// The number of the group whose membership was last compared with the metadata store, and the time of that
     /// comparison.
-    last_store_check: (u32, u64),
+    last_checked_group_and_time: (u32, u64),
     /// The number of upcoming ticks on which the protection groups are not scanned.
-    ticks_to_skip: usize,
+    ticks_until_next_scan: usize,
     outputs: VecDeque<MembershipOutput>,
     bugs: BugInjection,
 }
@@ -182,15 +182,15 @@ impl MembershipCore {
             reappeared_segments: Vec::new(),
             reported_epochs: BTreeMap::new(),
             changes: BTreeMap::new(),
-            segment_ids: 0..0,
+            allocated_segment_ids: 0..0,
             segment_ids_needed: 0,
             min_segment_id: 0,
             activated_spares: BTreeSet::new(),
             store_jobs: VecDeque::new(),
             is_request_outstanding: false,
-            is_deposed: false,
-            last_store_check: (0, 0),
-            ticks_to_skip: 0,
+            is_fenced: false,
+            last_checked_group_and_time: (0, 0),
+            ticks_until_next_scan: 0,
             outputs: VecDeque::new(),
             bugs: BugInjection::default(),
         }
@@ -212,7 +212,7 @@ impl MembershipCore {
             });
         }
         if self.node_pool != pool {
-            (self.node_pool, self.ticks_to_skip) = (pool, 0);
+            (self.node_pool, self.ticks_until_next_scan) = (pool, 0);
         }
     }
 
@@ -227,13 +227,13 @@ impl MembershipCore {
         let since = |node| (node, self.unreachable_since_ms.get(&node).copied().unwrap_or(now_ms));
         let away: BTreeMap<_, _> = unreachable.map(since).collect();
         if away != self.unreachable_since_ms {
-            self.ticks_to_skip = 0;
+            self.ticks_until_next_scan = 0;
         }
         (self.unreachable_since_ms, self.now_ms) = (away, now_ms);
     }
 
     /// Whether `on_message` needs this message. Acknowledgements and pages need not be forwarded.
-    pub fn is_relevant(message: &Message) -> bool {
+    pub fn needs_message(message: &Message) -> bool {
         matches!(message, Message::Status(_) | Message::Rejected(_) | Message::SealReport(_))
     }
 
@@ -243,7 +243,7 @@ impl MembershipCore {
         match message {
             Message::Rejected(refused) if refused.reason == RejectReason::UnknownSegment => {
                 self.lost_segments.insert(from);
-                self.ticks_to_skip = 0;
+                self.ticks_until_next_scan = 0;
             }
             Message::SealReport(_) => _ = self.lost_segments.remove(&from),
             Message::Status(status) => {
@@ -254,7 +254,7 @@ impl MembershipCore {
                 self.reappeared_segments.extend(self.lost_segments.take(&from));
                 let before = self.reported_epochs.insert(from, status.membership_epoch);
                 if before.unwrap_or(MembershipEpoch::new(1)) != status.membership_epoch {
-                    self.ticks_to_skip = 0;
+                    self.ticks_until_next_scan = 0;
                 }
                 match self.changes.get_mut(&from.pg).map(|change| &mut change.kind) {
                     Some(ChangeKind::Replacement(core)) => core.on_created(status),
@@ -275,22 +275,23 @@ impl MembershipCore {
 
     /// The status of a group's membership change, if one is in progress.
     pub fn change_status(&self, pg: PgId) -> Option<ChangeStatus> {
-        let Change { replacements, step, .. } = self.changes.get(&pg)?;
-        let (leaving_segment, Member { segment: joining_segment, join_lsn, .. }) = *replacements.first()?;
-        Some(ChangeStatus { leaving_segment, joining_segment, join_lsn, step: *step })
+        let MembershipChange { replacements, step, .. } = self.changes.get(&pg)?;
+        let (leaving_segment, GroupMember { segment: joining_segment, join_lsn, .. }) =
+            *replacements.first()?;
+        Some(ChangeStatus { leaving_segment, joining_segment, durable_lsn_at_start: join_lsn, step: *step })
     }
 
     /// Advances every membership change in an open volume by one step, and starts new changes where they are needed.
-    pub fn tick_writer(&mut self, writer: &mut WriterCore) {
-        if self.is_deposed || writer.fenced_by().is_some() {
+    pub fn advance_membership_changes(&mut self, writer: &mut WriterCore) {
+        if self.is_fenced || writer.fencing_epoch().is_some() {
             return;
         }
         for address in core::mem::take(&mut self.reappeared_segments) {
             writer.on_connected(address);
             self.queue_send_pending(writer, address.pg);
         }
-        if self.ticks_to_skip > 0 {
-            self.ticks_to_skip -= 1;
+        if self.ticks_until_next_scan > 0 {
+            self.ticks_until_next_scan -= 1;
             return self.check_stored_memberships(writer);
         }
         let groups = || (0_u32..).map(PgId::new).map_while(|pg| writer.newest_membership(pg).cloned());
@@ -304,15 +305,15 @@ impl MembershipCore {
         for (pg, membership) in (0_u32..).map(PgId::new).zip(&groups) {
             self.begin_needed_change(writer, pg, membership, &mut loads);
         }
-        self.rebalance(writer, &groups, &mut loads);
+        self.rebalance_segments(writer, &groups, &mut loads);
         self.deactivate_unneeded_nodes(
             &loads,
             groups.first().map_or(0, |first| first.copies().copies_per_zone()),
         );
         if self.changes.is_empty() && self.segment_ids_needed == 0 && self.store_jobs.is_empty() {
-            self.ticks_to_skip = groups.len()
+            self.ticks_until_next_scan = groups.len()
                 / if self.unreachable_since_ms.is_empty() {
-                    GROUPS_PER_SKIPPED_TICK
+                    GROUPS_PER_TICK_OF_SCAN_DELAY
                 } else {
                     GROUPS_PER_SKIPPED_TICK_IN_OUTAGE
                 };
@@ -329,7 +330,7 @@ impl MembershipCore {
         writer: &mut WriterCore,
         pg: PgId,
         newest: &Arc<Membership>,
-        loads: &mut NodeLoads,
+        loads: &mut SegmentCountsByNode,
     ) {
         let is_writable = |membership: &Arc<Membership>| {
             membership
@@ -342,7 +343,7 @@ impl MembershipCore {
         if self.changes.contains_key(&pg) {
             return;
         }
-        if self.highest_epoch(pg, newest) > newest.epoch() {
+        if self.highest_membership_epoch(pg, newest) > newest.epoch() {
             // The store has lost a change that reached a few segments. A higher epoch lets them serve again.
             return self.begin_writer_repair(writer, pg, newest, loads);
         }
@@ -353,11 +354,12 @@ impl MembershipCore {
             return self.add_change(pg, ChangeKind::Replacement(core), swaps, ChangeStep::Installing);
         }
         let movable = newest.members().iter().filter_map(|member| {
-            let reason = self.reason_to_leave(pg, member).filter(|reason| self.may_begin_change(*reason))?;
+            let reason =
+                self.reason_to_replace_member(pg, member).filter(|reason| self.may_begin_change(*reason))?;
             Some((reason, *member, self.choose_destination(pg, newest, member, &[], loads)?))
         });
         if let Some((reason, leaving, node)) = movable.min_by_key(|(reason, ..)| *reason) {
-            loads.move_segment(leaving.node, node, newest.is_full(leaving.segment));
+            loads.move_segment(leaving.node, node, newest.is_full_segment(leaving.segment));
             self.begin_replacement(writer, pg, leaving, node, reason);
         }
     }
@@ -365,8 +367,8 @@ impl MembershipCore {
     fn may_begin_change(&self, reason: ChangeReason) -> bool {
         let under_way = self.changes.len() + self.segment_ids_needed as usize;
         match reason {
-            ChangeReason::Lost => under_way < MAX_CHANGES_FOR_LOST,
-            ChangeReason::Unreachable => under_way < MAX_CHANGES_FOR_UNREACHABLE,
+            ChangeReason::SegmentLost => under_way < MAX_LOST_SEGMENT_REPLACEMENTS,
+            ChangeReason::Unreachable => under_way < MAX_UNREACHABLE_SEGMENT_REPLACEMENTS,
             ChangeReason::Drained | ChangeReason::Rebalanced => under_way < MAX_CONCURRENT_MOVES,
         }
     }
@@ -375,17 +377,17 @@ impl MembershipCore {
         &mut self,
         writer: &mut WriterCore,
         pg: PgId,
-        leaving: Member,
+        leaving: GroupMember,
         node: NodeId,
         reason: ChangeReason,
     ) {
         let Some(first) = self.take_segment_ids(1) else { return };
-        let joining = Member { segment: SegmentId::new(first), node, ..leaving };
+        let joining = GroupMember { segment: SegmentId::new(first), node, ..leaving };
         let Ok(core) = ReplacementCore::begin(writer, pg, leaving.segment, joining, self.new_segment_params)
         else {
             return;
         };
-        let swaps = alloc::vec![(leaving.segment, Member { join_lsn: core.join_lsn(), ..joining })];
+        let swaps = alloc::vec![(leaving.segment, GroupMember { join_lsn: core.join_lsn(), ..joining })];
         self.outputs.push_back(MembershipOutput::ReplacementStarted(pg, leaving, joining, reason));
         self.add_change(pg, ChangeKind::Replacement(core), swaps, ChangeStep::Creating);
         self.changes.entry(pg).and_modify(|change| {
@@ -397,44 +399,46 @@ impl MembershipCore {
         &mut self,
         pg: PgId,
         kind: ChangeKind,
-        replacements: Vec<(SegmentId, Member)>,
+        replacements: Vec<(SegmentId, GroupMember)>,
         step: ChangeStep,
     ) {
         self.changes.insert(
             pg,
-            Change { kind, replacements, step, started_ms: self.now_ms, unreachable_member: None },
+            MembershipChange { kind, replacements, step, started_ms: self.now_ms, unreachable_member: None },
         );
     }
 
     /// Advances a change by one step. Returns whether it is still in progress.
-    fn advance_change(&mut self, writer: &mut WriterCore, pg: PgId, change: &mut Change) -> bool {
+    fn advance_change(&mut self, writer: &mut WriterCore, pg: PgId, change: &mut MembershipChange) -> bool {
         let ChangeKind::Replacement(core) = &mut change.kind else {
-            return self.step_writer_repair(writer, pg, change);
+            return self.step_repair_with_writer(writer, pg, change);
         };
         let Some(&(_, joining)) = change.replacements.first() else { return false };
         let is_late = change.step == ChangeStep::Creating
             && self.now_ms >= change.started_ms.saturating_add(self.creation_timeout_ms);
         self.timed_out_creations.extend(is_late.then_some((joining.node, joining.segment)));
         let is_lost = change.step != ChangeStep::Creating && self.is_lost(pg, &joining);
-        let is_drained = change.step == ChangeStep::CatchingUp && self.is_drained(joining.node);
+        let is_drained = change.step == ChangeStep::CatchingUp && self.is_node_inactive(joining.node);
         if is_late || is_lost || is_drained || self.has_been_unreachable(joining.node, self.timeout_ms) {
             self.creation_failed_at_ms.insert(joining.node, self.now_ms);
             core.abandon();
         }
-        let is_back = |old: Member| self.reason_to_leave(pg, &old).is_none() && writer.has_joined(pg, &old);
+        let is_back = |old: GroupMember| {
+            self.reason_to_replace_member(pg, &old).is_none() && writer.has_caught_up_since_joining(pg, &old)
+        };
         if change.unreachable_member.is_some_and(is_back) {
             core.abandon();
         }
         change.step = match core.next_step(writer) {
-            Ok(ReplacementState::Create(create)) => {
+            Ok(ReplacementState::CreateNewSegment(create)) => {
                 self.queue_segment_creation(joining.node, create);
                 ChangeStep::Creating
             }
-            Ok(ReplacementState::Publish(next)) => {
+            Ok(ReplacementState::PublishMembership(next)) => {
                 self.start_publishing(pg, change, next);
                 ChangeStep::Publishing
             }
-            Ok(ReplacementState::Install(next)) => {
+            Ok(ReplacementState::InstallMembership(next)) => {
                 let is_new = writer.segments(pg).all(|view| view.segment != joining.segment);
                 writer.change_membership(pg, next);
                 if is_new {
@@ -461,8 +465,9 @@ impl MembershipCore {
     }
 
     fn queue_send_pending(&mut self, writer: &WriterCore, pg: PgId) {
-        self.outputs
-            .extend(writer.newest_membership(pg).map(|m| MembershipOutput::SendPending(pg, Arc::clone(m))));
+        self.outputs.extend(
+            writer.newest_membership(pg).map(|m| MembershipOutput::SendPendingMessages(pg, Arc::clone(m))),
+        );
     }
 
     fn finish_change(&mut self, pg: PgId, membership: Arc<Membership>) {
@@ -474,14 +479,15 @@ impl MembershipCore {
         self.outputs.push_back(MembershipOutput::ChangeFinished(pg, membership));
     }
 
-    fn highest_epoch(&self, pg: PgId, membership: &Membership) -> MembershipEpoch {
-        let reported = |m: &Member| self.reported_epochs.get(&Address { pg, segment: m.segment }).copied();
+    fn highest_membership_epoch(&self, pg: PgId, membership: &Membership) -> MembershipEpoch {
+        let reported =
+            |m: &GroupMember| self.reported_epochs.get(&Address { pg, segment: m.segment }).copied();
         let usable =
             membership.members().iter().filter_map(reported).filter(|epoch| epoch.get() < u64::MAX / 2);
         usable.fold(membership.epoch(), MembershipEpoch::max)
     }
 
-    fn is_lost(&self, pg: PgId, member: &Member) -> bool {
+    fn is_lost(&self, pg: PgId, member: &GroupMember) -> bool {
         self.lost_segments.contains(&Address { pg, segment: member.segment })
     }
 
@@ -497,7 +503,7 @@ impl MembershipCore {
         group.quorum_alternatives().iter().any(|pair| pair.read.is_satisfied(is_reachable))
     }
 
-    fn is_available(&self, pg: PgId, member: &Member) -> bool {
+    fn is_available(&self, pg: PgId, member: &GroupMember) -> bool {
         !self.is_lost(pg, member) && !self.has_been_unreachable(member.node, 0)
     }
 }

@@ -118,7 +118,7 @@ pub struct PageReply {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadRange {
     /// The read request for the first page.
-    pub first_read: ReadPage,
+    pub first_page_request: ReadPage,
     /// A bit mask of the requested pages. The lowest bit is the first page.
     pub page_mask: u64,
     /// A filter that selects the rows to return, or `None` for whole pages.
@@ -183,7 +183,7 @@ pub struct SealReport {
     /// The newest membership that is durable on the segment.
     pub membership: Arc<Membership>,
     /// Whether the segment has ever caught up after being added to its group, and so counts in quorums.
-    pub has_joined: bool,
+    pub has_caught_up_once: bool,
     /// Whether all of the segment's data can be read back from disk. A damaged segment does not count in a recovery's
     /// quorum.
     pub is_undamaged: bool,
@@ -196,13 +196,13 @@ pub struct SealReport {
     pub persisted_vdl: Lsn,
     /// The read floor that the segment has persisted.
     pub read_floor: Lsn,
-    /// The LSN of the last record at or below `persisted_vdl` up to which the segment has no gap. `chain` continues
-    /// from there.
-    pub chain_base: Lsn,
+    /// The LSN of the last record at or below `persisted_vdl` up to which the segment has no gap. `contiguous_runs`
+    /// continues from there.
+    pub chain_base_lsn: Lsn,
     /// The records above `persisted_vdl` that the segment has without a gap, in ascending order. If there are any, the
     /// last is `scl`.
-    pub chain: Vec<LsnRun>,
-    /// The records in `chain` that end a mini-transaction, in ascending order.
+    pub contiguous_runs: Vec<LsnRun>,
+    /// The records in `contiguous_runs` that end a mini-transaction, in ascending order.
     pub cpls: Vec<Lsn>,
 }
 
@@ -314,7 +314,7 @@ pub struct Records {
 
 /// The kind of sender that supplies a segment with missing records, or with pages that replace them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FillSource {
+pub enum GapFillSender {
     /// The sender is a recovery, which copies records to a write quorum before it writes its truncation history.
     Recovery,
     /// The sender is a peer segment that fills a gap in the receiver's records (gossip). As with an append, the
@@ -331,7 +331,7 @@ pub struct GapFill {
     /// The sender's epochs.
     pub epochs: Epochs,
     /// Whether a recovery or a peer sent the records.
-    pub source: FillSource,
+    pub source: GapFillSender,
     /// The highest VDL that any segment has persisted, if the sender is a recovery. Zero if the sender is a peer. No
     /// recovery can truncate below this VDL. So a segment with a full log can use it to free space for this message's
     /// records.
@@ -345,7 +345,7 @@ pub struct GapFill {
 impl GapFill {
     /// Creates a peer's response to a `GapRequest`.
     pub fn from_peer(to: Address, epochs: Epochs, batch: RecordBatch) -> GapFill {
-        GapFill { to, epochs, source: FillSource::Peer, vdl: Lsn::ZERO, pg_tail: Lsn::ZERO, batch }
+        GapFill { to, epochs, source: GapFillSender::Peer, vdl: Lsn::ZERO, pg_tail: Lsn::ZERO, batch }
     }
 }
 
@@ -355,7 +355,7 @@ pub struct GapRequest {
     /// The destination peer.
     pub to: Address,
     /// The requesting segment.
-    pub from: SegmentId,
+    pub requesting_segment: SegmentId,
     /// The requester's epochs.
     pub epochs: Epochs,
     /// The requester's SCL.
@@ -375,14 +375,14 @@ pub struct ImageRequest {
     /// The requester's epochs.
     pub epochs: Epochs,
     /// Whether the transfer is for a recovery or between peers.
-    pub source: FillSource,
+    pub source: GapFillSender,
     /// The VDL as of which to send the pages, as offered by the sending peer. If zero, that peer chooses the read point
     /// and starts at the first page.
     pub read_point: Lsn,
     /// The LSN of the group's last record at or below `read_point`, as offered by the peer that sends the pages.
     pub pg_tail: Lsn,
     /// Only pages with a record above this LSN are requested.
-    pub changed_after: Lsn,
+    pub changed_after_lsn: Lsn,
     /// The page at which to start.
     pub first_page: PageId,
 }
@@ -398,13 +398,13 @@ pub struct Images {
     /// The epochs under which the request was accepted.
     pub epochs: Epochs,
     /// Whether the transfer is for a recovery or between peers. A recovery relays the requests and responses.
-    pub source: FillSource,
+    pub source: GapFillSender,
     /// The VDL as of which the pages are sent.
     pub read_point: Lsn,
     /// The LSN of the group's last record at or below `read_point`.
-    pub pg_tail: Lsn,
+    pub last_group_record_lsn: Lsn,
     /// Pages without a record above this LSN are omitted. The requester must already have images of the omitted pages.
-    pub changed_after: Lsn,
+    pub changed_after_lsn: Lsn,
     /// The start of the page range that this message covers.
     pub first_page: PageId,
     /// The exclusive end of the page range that this message covers, at which the transfer continues. `None` if these
@@ -448,7 +448,7 @@ pub struct Status {
     /// The lowest read point that the segment serves.
     pub read_floor: Lsn,
     /// Whether the segment counts in quorums.
-    pub has_joined: bool,
+    pub has_caught_up_once: bool,
     /// Whether all of the segment's data can be read back from disk.
     pub is_undamaged: bool,
 }
@@ -551,7 +551,7 @@ impl Message {
             Message::Status(m) => m.from,
             Message::ImageRequest(m) => m.to,
             Message::Images(m) => m.to,
-            Message::ReadRange(m) => m.first_read.to,
+            Message::ReadRange(m) => m.first_page_request.to,
             Message::RangeReply(m) => m.from,
             Message::CompressedAppend(m) => m.header.to,
             Message::SegmentLookup(m) => m.to,

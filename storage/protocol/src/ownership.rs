@@ -19,7 +19,7 @@ use crate::injected_bugs::{BugInjection, InjectedBug};
 /// The maximum number of old entries in each of two lists. One is the list of writer IDs in an archive claim. The other
 /// is the list of fences (limits on late uploads) in an owner record, where only fences that no longer invalidate any
 /// object count as old.
-const MAX_RETAINED_ENTRIES: usize = 32;
+const MAX_OLD_WRITER_IDS_AND_FENCES: usize = 32;
 
 /// The physical location of a cluster. Unlike the cluster's files, it changes when the cluster is copied, so it tells a
 /// copy from the original.
@@ -65,7 +65,7 @@ pub struct ArchiveClaim {
     /// not record the location.
     pub location: Option<ClusterLocation>,
     /// The random IDs of this cluster's most recent writers.
-    pub writer_ids: Vec<u64>,
+    pub recent_writer_ids: Vec<u64>,
     /// The cluster's previous archive folder and the reason for leaving it, if the switch has not been recorded in that
     /// folder yet.
     pub unrecorded_folder_switch: Option<(u64, FolderSwitchReason)>,
@@ -90,7 +90,7 @@ pub struct OwnerRecord {
     pub owner: Option<ArchiveWriter>,
     /// The ID of a writer that is taking over the archive folder. While it is set, the current owner's uploads do not
     /// count as archived.
-    pub sealing_writer_id: Option<u64>,
+    pub takeover_writer_id: Option<u64>,
     /// Pairs of an epoch and an LSN that invalidate late uploads by the folder's former owners. An archived log object
     /// is invalid if it has a lower epoch than a pair and ends above that pair's LSN.
     pub fences: Vec<(VolumeEpoch, Lsn)>,
@@ -109,7 +109,7 @@ impl OwnerRecord {
     /// Whether the writer of `epoch` is the last one known to have run.
     pub fn has_no_later_writer(&self, epoch: VolumeEpoch) -> bool {
         self.owner.is_none_or(|owner| owner.epoch <= epoch)
-            && self.sealing_writer_id.is_none()
+            && self.takeover_writer_id.is_none()
             && self.folder_switch_reason.is_none()
     }
 }
@@ -121,9 +121,9 @@ pub enum LogPrefixMatch {
     Diverged,
     /// The archive folder's log ends at an LSN that is durable in this volume. That is no proof of a match, because a
     /// copy of the volume may have used the same LSN for another record.
-    Plausible,
+    Unproven,
     /// The archive folder's log is empty, or its last records match the volume's.
-    Proven,
+    MatchesVolume,
 }
 
 /// A summary of the valid objects in an archive folder. It excludes objects that former owners uploaded after they had
@@ -135,10 +135,10 @@ pub struct FolderListing {
     /// The highest LSN among the objects.
     pub end_lsn: Lsn,
     /// Whether the log objects in the archive folder form a prefix of the volume's log.
-    pub prefix_match: LogPrefixMatch,
+    pub log_prefix_match: LogPrefixMatch,
     /// Whether the archive folder also contains invalid objects, which former owners uploaded after they had lost the
     /// folder.
-    pub has_fenced_objects: bool,
+    pub has_objects_from_former_owners: bool,
 }
 
 /// The driver's next step in taking ownership of an archive folder. Each write must only succeed if its target still
@@ -146,17 +146,17 @@ pub struct FolderListing {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OwnershipStep {
     /// Read the cluster's archive claim (its record of which archive folder it uses) from the metadata store, and call
-    /// [`OwnershipCore::on_claim`].
-    ReadClaim,
-    /// Write this archive claim to the metadata store, and call [`OwnershipCore::on_claim`] with it.
+    /// [`FolderOwnershipCore::on_claim`].
+    ReadArchiveClaim,
+    /// Write this archive claim to the metadata store, and call [`FolderOwnershipCore::on_claim`] with it.
     WriteClaim(ArchiveClaim),
-    /// Read the owner records of all archive folders, and call [`OwnershipCore::on_folders`].
-    SearchFolders,
-    /// Read the owner record of the archive folder with this ID, and call [`OwnershipCore::on_owner_record`].
+    /// Read the owner records of all archive folders, and call [`FolderOwnershipCore::on_archive_folders_listed`].
+    ReadAllFolderOwners,
+    /// Read the owner record of the archive folder with this ID, and call [`FolderOwnershipCore::on_owner_record`].
     ReadOwnerRecord(u64),
-    /// Write the owner record of the archive folder with this ID, and call [`OwnershipCore::on_record_written`].
+    /// Write the owner record of the archive folder with this ID, and call [`FolderOwnershipCore::on_record_written`].
     WriteOwnerRecord(u64, OwnerRecord),
-    /// List the objects in the archive folder, and call [`OwnershipCore::on_listing`].
+    /// List the objects in the archive folder, and call [`FolderOwnershipCore::on_listing`].
     ListFolder {
         /// The folder to list. It is the one whose owner record was read last.
         folder_id: u64,
@@ -173,10 +173,10 @@ pub enum OwnershipStep {
 /// The state machine for one attempt to take ownership of an archive folder. After a conflict, or a failure of the
 /// metadata store or the object store, the driver starts a new attempt.
 #[derive(Debug)]
-pub struct OwnershipCore {
+pub struct FolderOwnershipCore {
     writer: ArchiveWriter,
     new_folder_id: u64,
-    claim: ClaimState,
+    claim_state: ClaimState,
     owner_record: Option<(u64, OwnerRecord)>,
     listing: Option<FolderListing>,
     bugs: BugInjection,
@@ -189,14 +189,14 @@ enum ClaimState {
     Known(ArchiveClaim),
 }
 
-impl OwnershipCore {
+impl FolderOwnershipCore {
     /// Starts an attempt to take ownership of an archive folder. `new_folder_id` is a random number to use if a new
     /// folder is needed.
     pub fn new(writer: ArchiveWriter, new_folder_id: u64) -> Self {
         Self {
             writer,
             new_folder_id,
-            claim: ClaimState::Unread,
+            claim_state: ClaimState::Unread,
             owner_record: None,
             listing: None,
             bugs: BugInjection::default(),
@@ -211,17 +211,17 @@ impl OwnershipCore {
 
     /// Supplies the cluster's archive claim (its record of which folder it uses), as read from the metadata store.
     pub fn on_claim(&mut self, claim: Option<ArchiveClaim>) {
-        self.claim = claim.map_or(ClaimState::Absent, ClaimState::Known);
+        self.claim_state = claim.map_or(ClaimState::Absent, ClaimState::Known);
     }
 
     /// Supplies the folders found at the archive location. If this cluster's metadata was lost, one of them may be its
     /// own.
-    pub fn on_folders(&mut self, folders: impl IntoIterator<Item = (u64, OwnerRecord)>) {
+    pub fn on_archive_folders_listed(&mut self, folders: impl IntoIterator<Item = (u64, OwnerRecord)>) {
         let owned = folders.into_iter().filter_map(|(folder, record)| Some((folder, record.owner?)));
         let ours = owned.filter(|(_, owner)| owner.location.is_same_cluster(&self.writer.location));
         let folder_id =
             ours.max_by_key(|(_, owner)| owner.epoch).map_or(self.new_folder_id, |(folder, _)| folder);
-        self.claim = ClaimState::Known(ArchiveClaim { folder_id, ..ArchiveClaim::default() });
+        self.claim_state = ClaimState::Known(ArchiveClaim { folder_id, ..ArchiveClaim::default() });
     }
 
     /// Supplies the owner record that was read from a folder.
@@ -231,7 +231,7 @@ impl OwnershipCore {
 
     /// Reports that this owner record was written to a folder.
     pub fn on_record_written(&mut self, folder: u64, record: OwnerRecord) {
-        if record.sealing_writer_id.is_some() && !self.bugs.has(InjectedBug::ArchiveListedBeforeSeal) {
+        if record.takeover_writer_id.is_some() && !self.bugs.has(InjectedBug::ArchiveListedBeforeSeal) {
             self.listing = None;
         }
         self.owner_record = Some((folder, record));
@@ -247,15 +247,15 @@ impl OwnershipCore {
     /// caller must check both after the upload.
     pub fn is_upload_archived(&self, record: &OwnerRecord, has_previous_object: bool) -> bool {
         record.owner == Some(self.writer)
-            && (record.sealing_writer_id.is_none() || self.bugs.has(InjectedBug::ArchiveSealIgnored))
+            && (record.takeover_writer_id.is_none() || self.bugs.has(InjectedBug::ArchiveSealIgnored))
             && (has_previous_object || self.bugs.has(InjectedBug::ArchiveRollbackIgnored))
     }
 
     /// Computes the next step from the results supplied so far.
     pub fn next_step(&self) -> OwnershipStep {
-        let claim = match &self.claim {
-            ClaimState::Unread => return OwnershipStep::ReadClaim,
-            ClaimState::Absent => return OwnershipStep::SearchFolders,
+        let claim = match &self.claim_state {
+            ClaimState::Unread => return OwnershipStep::ReadArchiveClaim,
+            ClaimState::Absent => return OwnershipStep::ReadAllFolderOwners,
             ClaimState::Known(claim) => claim,
         };
         if claim.epoch > self.writer.epoch {
@@ -264,7 +264,7 @@ impl OwnershipCore {
         let is_copy = claim.location.is_some_and(|home| !home.is_same_cluster(&self.writer.location));
         if claim.unrecorded_folder_switch.is_none()
             && is_copy
-            && !self.bugs.has(InjectedBug::ArchiveTakenByCopy)
+            && !self.bugs.has(InjectedBug::DirectoryCopyTakesOverArchive)
         {
             return self.switch_to_new_folder(claim, FolderSwitchReason::ClusterMoved);
         }
@@ -283,22 +283,24 @@ impl OwnershipCore {
         let (me, folder_id) = (self.writer, claim.folder_id);
         let is_mine = record.owner == Some(me);
         let is_known =
-            is_mine || record.owner.is_some_and(|owner| claim.writer_ids.contains(&owner.writer_id));
+            is_mine || record.owner.is_some_and(|owner| claim.recent_writer_ids.contains(&owner.writer_id));
         let is_foreign =
             |owner: ArchiveWriter| owner.epoch >= me.epoch || !owner.location.is_same_cluster(&me.location);
         if !is_known && record.owner.is_some_and(is_foreign) {
             return self.switch_to_new_folder(claim, FolderSwitchReason::OwnerConflict);
         }
         let list = OwnershipStep::ListFolder { folder_id, must_compare_records: !is_known };
-        let is_continued = |listing: FolderListing| match listing.prefix_match {
+        let is_continued = |listing: FolderListing| match listing.log_prefix_match {
             LogPrefixMatch::Diverged => false,
-            LogPrefixMatch::Plausible if is_known || self.bugs.has(InjectedBug::ArchiveLsnTrusted) => true,
-            LogPrefixMatch::Plausible => record.owner.is_none() && listing.newest_epoch <= Some(claim.epoch),
+            LogPrefixMatch::Unproven if is_known || self.bugs.has(InjectedBug::ArchiveAdoptedByLsnAlone) => {
+                true
+            }
+            LogPrefixMatch::Unproven => record.owner.is_none() && listing.newest_epoch <= Some(claim.epoch),
             // A format 3 writer that started after this claim may still be running, and it ignores owner records.
-            LogPrefixMatch::Proven if claim.location.is_none() && record.owner.is_none() => {
+            LogPrefixMatch::MatchesVolume if claim.location.is_none() && record.owner.is_none() => {
                 listing.newest_epoch <= Some(claim.epoch)
             }
-            LogPrefixMatch::Proven => listing.newest_epoch <= Some(me.epoch),
+            LogPrefixMatch::MatchesVolume => listing.newest_epoch <= Some(me.epoch),
         };
         match self.listing {
             Some(listing) if !is_continued(listing) => {
@@ -308,8 +310,8 @@ impl OwnershipCore {
             None if !is_known || self.bugs.has(InjectedBug::ArchiveListedBeforeSeal) => return list,
             _ => {}
         }
-        if !claim.writer_ids.contains(&me.writer_id) {
-            let mut writer_ids = most_recent_entries(&claim.writer_ids);
+        if !claim.recent_writer_ids.contains(&me.writer_id) {
+            let mut writer_ids = most_recent_entries(&claim.recent_writer_ids);
             let owner = record.owner.map(|owner| owner.writer_id);
             writer_ids.extend(owner.filter(|token| is_known && !writer_ids.contains(token)));
             writer_ids.push(me.writer_id);
@@ -318,21 +320,21 @@ impl OwnershipCore {
                 folder_id,
                 epoch,
                 location,
-                writer_ids,
+                recent_writer_ids: writer_ids,
                 unrecorded_folder_switch: None,
             });
         }
-        let mut next = OwnerRecord { sealing_writer_id: None, ..record.clone() };
+        let mut next = OwnerRecord { takeover_writer_id: None, ..record.clone() };
         match self.listing {
             // Clear the seal, which makes the conditional write of the writer that set it fail.
-            _ if is_mine && record.sealing_writer_id.is_some() => {}
-            _ if !is_mine && record.sealing_writer_id != Some(me.writer_id) => {
-                next.sealing_writer_id = Some(me.writer_id)
+            _ if is_mine && record.takeover_writer_id.is_some() => {}
+            _ if !is_mine && record.takeover_writer_id != Some(me.writer_id) => {
+                next.takeover_writer_id = Some(me.writer_id)
             }
             None => return list,
             Some(_) if is_mine => return OwnershipStep::Acquired(folder_id),
             Some(listing) => {
-                if !listing.has_fenced_objects {
+                if !listing.has_objects_from_former_owners {
                     next.fences = most_recent_entries(&record.fences);
                 }
                 if !self.bugs.has(InjectedBug::ArchiveFenceOmitted) {
@@ -354,7 +356,7 @@ impl OwnershipCore {
             folder_id: self.new_folder_id.wrapping_add(u64::from(claim.folder_id == self.new_folder_id)),
             epoch: self.writer.epoch,
             location: Some(self.writer.location),
-            writer_ids: vec![self.writer.writer_id],
+            recent_writer_ids: vec![self.writer.writer_id],
             unrecorded_folder_switch: (!self.bugs.has(InjectedBug::ArchiveSwitchNotRecorded))
                 .then_some((claim.folder_id, departure)),
         })
@@ -371,7 +373,7 @@ impl OwnershipCore {
             folder_switch_reason: record.folder_switch_reason.max(Some(departure)),
             ..record.clone()
         };
-        next.sealing_writer_id.take_if(|token| *token == self.writer.writer_id);
+        next.takeover_writer_id.take_if(|token| *token == self.writer.writer_id);
         let is_unused = match self.listing {
             _ if *record != OwnerRecord::default() => false,
             None => return OwnershipStep::ListFolder { folder_id, must_compare_records: false },
@@ -386,7 +388,7 @@ impl OwnershipCore {
 }
 
 fn most_recent_entries<T: Clone>(items: &[T]) -> Vec<T> {
-    items[items.len().saturating_sub(MAX_RETAINED_ENTRIES)..].to_vec()
+    items[items.len().saturating_sub(MAX_OLD_WRITER_IDS_AND_FENCES)..].to_vec()
 }
 
 #[cfg(test)]
@@ -401,7 +403,7 @@ mod tests {
                 epoch: VolumeEpoch::new(3),
                 location: ClusterLocation::default(),
             };
-            let mut core = OwnershipCore::new(writer, 2);
+            let mut core = FolderOwnershipCore::new(writer, 2);
             core.on_claim(Some(ArchiveClaim {
                 folder_id: 1,
                 epoch: VolumeEpoch::new(2),
@@ -411,8 +413,8 @@ mod tests {
             core.on_listing(FolderListing {
                 newest_epoch: Some(VolumeEpoch::new(newest_epoch)),
                 end_lsn: Lsn::new(9),
-                prefix_match: LogPrefixMatch::Proven,
-                has_fenced_objects: false,
+                log_prefix_match: LogPrefixMatch::MatchesVolume,
+                has_objects_from_former_owners: false,
             });
             let OwnershipStep::WriteClaim(claim) = core.next_step() else { panic!("a claim comes first") };
             claim.folder_id

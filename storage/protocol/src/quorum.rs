@@ -213,7 +213,11 @@ impl QuorumSet {
 ///
 /// # Errors
 /// Returns `TooLarge` if the two expressions together have more than `MAX_QUORUM_SEGMENTS` segments.
-pub fn overlaps(first: &QuorumSet, second: &QuorumSet, uncounted: &[SegmentId]) -> Result<bool, QuorumError> {
+pub fn quorums_always_intersect(
+    first: &QuorumSet,
+    second: &QuorumSet,
+    uncounted: &[SegmentId],
+) -> Result<bool, QuorumError> {
     let mut named = first.segments();
     named.extend(second.segments());
     named.sort_unstable();
@@ -221,7 +225,7 @@ pub fn overlaps(first: &QuorumSet, second: &QuorumSet, uncounted: &[SegmentId]) 
     if named.len() > MAX_QUORUM_SEGMENTS {
         return Err(QuorumError::TooLarge);
     }
-    if uncounted.is_empty() && overlaps_by_counting(first, second) {
+    if uncounted.is_empty() && overlap_proven_by_counts(first, second) {
         return Ok(true);
     }
     let place = |s: SegmentId| named.binary_search(&s).expect("both expressions' segments were collected");
@@ -238,15 +242,15 @@ pub fn overlaps(first: &QuorumSet, second: &QuorumSet, uncounted: &[SegmentId]) 
 
 /// Whether two quorum expressions provably overlap, judging only by their segment counts. This is a fast path for the
 /// common memberships. It matters because a recovery decodes and checks one membership for every segment.
-fn overlaps_by_counting(first: &QuorumSet, second: &QuorumSet) -> bool {
+fn overlap_proven_by_counts(first: &QuorumSet, second: &QuorumSet) -> bool {
     match (first, second) {
         (
             QuorumSet::AtLeast { min_count, segments },
             QuorumSet::AtLeast { min_count: other_k, segments: other },
         ) => segments == other && usize::from(*min_count) + usize::from(*other_k) > segments.len(),
-        (QuorumSet::Or(terms), _) => terms.iter().all(|term| overlaps_by_counting(term, second)),
-        (QuorumSet::And(terms), _) => terms.iter().any(|term| overlaps_by_counting(term, second)),
-        (_, QuorumSet::And(terms)) => terms.iter().any(|term| overlaps_by_counting(first, term)),
+        (QuorumSet::Or(terms), _) => terms.iter().all(|term| overlap_proven_by_counts(term, second)),
+        (QuorumSet::And(terms), _) => terms.iter().any(|term| overlap_proven_by_counts(term, second)),
+        (_, QuorumSet::And(terms)) => terms.iter().any(|term| overlap_proven_by_counts(first, term)),
         (_, QuorumSet::Or(_)) => false,
     }
 }

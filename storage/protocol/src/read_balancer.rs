@@ -14,12 +14,12 @@ const LATENCY_SAMPLES: usize = 32;
 const RECENT_LATENCY_SAMPLES: usize = 3;
 /// The longest queue, in pages, at which a response time still measures the node's latency. With a longer queue it
 /// measures throughput.
-const SHORT_QUEUE_PAGES: u64 = 16;
+const MAX_QUEUE_PAGES_FOR_LATENCY: u64 = 16;
 /// How long a read request may stay without a response before it is considered lost. It is then counted as a response
 /// with this latency.
 const REQUEST_LOST_AFTER_US: u64 = 2_000_000;
 /// One read in this many is duplicated to the least recently used node, to measure that node's latency.
-const READS_PER_PROBE: u64 = 128;
+const READS_PER_LATENCY_PROBE: u64 = 128;
 /// One read in this many is also sent to a node that was recently much faster than the chosen node, to check whether
 /// that node is still faster.
 const READS_PER_EAGER_PROBE: u64 = 8;
@@ -106,7 +106,7 @@ impl ReadBalancer {
         let node = |at: usize| self.nodes.get(&node_of(candidates.get(at)?));
         let chosen_us = node(0)?.min_latency_us(RECENT_LATENCY_SAMPLES);
         let is_due = |other: &NodeStats| {
-            self.read_count.is_multiple_of(READS_PER_PROBE)
+            self.read_count.is_multiple_of(READS_PER_LATENCY_PROBE)
                 || other.queued_pages == 0 && is_much_slower(chosen_us, other.min_latency_us(LATENCY_SAMPLES))
         };
         let due = (1..candidates.len())
@@ -118,7 +118,7 @@ impl ReadBalancer {
     pub fn on_request(&mut self, request: RequestId, node: NodeId, page_count: u64, now_us: u64) -> u64 {
         /// A read is hedged to another node after the usual latency, plus this many times the time that the pages
         /// queued ahead of it normally take.
-        const QUEUE_TIME_FACTOR: u64 = 8;
+        const HEDGE_QUEUE_TIME_FACTOR: u64 = 8;
         /// The minimum time to allow for each page in a node's queue, which is about the duration of one disk read.
         const MIN_US_PER_QUEUED_PAGE: u64 = 100;
 
@@ -137,14 +137,16 @@ impl ReadBalancer {
             OutstandingRead { node, sent_at_us: now_us, page_count, queued_pages: asked.queued_pages },
         );
         asked.p95_us()
-            + (asked.queued_pages - 1) * asked.us_per_page.max(MIN_US_PER_QUEUED_PAGE) * QUEUE_TIME_FACTOR
+            + (asked.queued_pages - 1)
+                * asked.us_per_page.max(MIN_US_PER_QUEUED_PAGE)
+                * HEDGE_QUEUE_TIME_FACTOR
     }
 
     /// Records a response with pages. Call this even if another node responded first.
     pub fn on_response(&mut self, request: RequestId, now_us: u64) {
         let Some((request, node)) = self.complete_request(request, now_us) else { return };
         let taken_us = now_us.saturating_sub(request.sent_at_us);
-        if request.queued_pages <= SHORT_QUEUE_PAGES {
+        if request.queued_pages <= MAX_QUEUE_PAGES_FOR_LATENCY {
             node.latencies_us.truncate(LATENCY_SAMPLES - 1);
             node.latencies_us.push_front(taken_us);
         } else {
@@ -172,9 +174,10 @@ impl ReadBalancer {
 
     fn expected_latency_us(&self, node: NodeId, now_us: u64) -> u64 {
         let Some(node) = self.nodes.get(&node) else { return 0 };
-        let queued_pages = if self.bugs.has(InjectedBug::ReadQueueIgnored) { 0 } else { node.queued_pages };
+        let queued_pages =
+            if self.bugs.has(InjectedBug::OutstandingReadsIgnored) { 0 } else { node.queued_pages };
         let silent_us = if queued_pages > 0 { now_us.saturating_sub(node.waiting_since_us) } else { 0 };
-        let backlog_us = queued_pages.saturating_sub(SHORT_QUEUE_PAGES) * node.us_per_page;
+        let backlog_us = queued_pages.saturating_sub(MAX_QUEUE_PAGES_FOR_LATENCY) * node.us_per_page;
         node.min_latency_us(RECENT_LATENCY_SAMPLES).max(silent_us) + backlog_us
     }
 }

@@ -92,7 +92,7 @@ impl ReaderCore {
             return Err(StreamError::Gap(last));
         }
         let is_whole = records.last().is_none_or(|record| record.header().flags.is_cpl());
-        if !is_whole || last > vdl && !self.bugs.has(InjectedBug::AppliedAboveVdl) {
+        if !is_whole || last > vdl && !self.bugs.has(InjectedBug::ReaderAppliesAboveVdl) {
             return Err(StreamError::NotDurable(last));
         }
         for record in records.iter().filter(|_| !self.bugs.has(InjectedBug::RecordsDroppedDuringFetch)) {

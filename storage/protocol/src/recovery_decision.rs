@@ -17,7 +17,7 @@ use crate::message::SealReport;
 
 /// The reports that one protection group's segments sent when a recovery sealed them.
 #[derive(Clone, Debug)]
-pub struct GroupReports {
+pub struct GroupSealReports {
     /// The membership that the recovery uses.
     pub membership: Arc<Membership>,
     /// The segments' reports. There is at most one per segment, and all have the recovery's epoch.
@@ -40,7 +40,7 @@ pub struct RecoveryDecision {
     /// The highest read floor that any segment persisted. No lower read point can be served.
     pub read_floor: Lsn,
     /// For each protection group, the LSN of its last record at or below VDL.
-    pub group_tails: Vec<Lsn>,
+    pub last_lsn_by_group: Vec<Lsn>,
     /// The highest VDL that any segment persisted. Everything up to it was acknowledged to a writer, so it stays
     /// durable even if this recovery fails. In contrast, `vdl` is only certain once the recovery has copied the records
     /// to write quorums.
@@ -79,7 +79,7 @@ pub(crate) enum RequiredSealQuorum {
 
 /// The report of a segment that counts in the recovery's quorum, with its SCL after earlier truncations are applied.
 #[derive(Clone, Debug)]
-struct VoterReport<'a> {
+struct QuorumMemberReport<'a> {
     report: &'a SealReport,
     scl: Lsn,
 }
@@ -91,9 +91,9 @@ struct VoterReport<'a> {
 pub fn decide_recovery(
     epoch: VolumeEpoch,
     allocation_limit: u64,
-    groups: &[GroupReports],
+    groups: &[GroupSealReports],
 ) -> Result<RecoveryDecision, DecisionError> {
-    decide_with_quorum(
+    decide_recovery_with_quorum(
         epoch,
         allocation_limit,
         groups,
@@ -102,20 +102,20 @@ pub fn decide_recovery(
     )
 }
 
-pub(crate) fn decide_with_quorum(
+pub(crate) fn decide_recovery_with_quorum(
     epoch: VolumeEpoch,
     allocation_limit: u64,
-    groups: &[GroupReports],
+    groups: &[GroupSealReports],
     promises: RequiredSealQuorum,
     bugs: BugInjection,
 ) -> Result<RecoveryDecision, DecisionError> {
     for (pg, group) in with_pg_ids(groups) {
-        check_group(pg, group, epoch, promises, bugs)?;
+        check_group_seal_quorum(pg, group, epoch, promises, bugs)?;
     }
-    let base = base_history(groups, epoch, bugs);
+    let base = truncation_history_to_extend(groups, epoch, bugs);
     let mut voices = Vec::with_capacity(groups.len());
     for (pg, group) in with_pg_ids(groups) {
-        voices.push(best_report(pg, group, &base, bugs)?);
+        voices.push(report_with_highest_scl(pg, group, &base, bugs)?);
     }
     let all_voters = || groups.iter().flat_map(|g| voting_reports(g, bugs));
     let persisted =
@@ -143,21 +143,25 @@ pub(crate) fn decide_with_quorum(
         base_history: base,
         history,
         read_floor,
-        group_tails,
+        last_lsn_by_group: group_tails,
         persisted_vdl,
         persisted_group_tails,
     })
 }
 
-fn with_pg_ids(groups: &[GroupReports]) -> impl Iterator<Item = (PgId, &GroupReports)> {
+fn with_pg_ids(groups: &[GroupSealReports]) -> impl Iterator<Item = (PgId, &GroupSealReports)> {
     (0_u32..).map(PgId::new).zip(groups)
 }
 
 /// The reports that count in a recovery's quorum: those of members that have caught up since joining and can read back
 /// their data.
-pub(crate) fn voting_reports(group: &GroupReports, bugs: BugInjection) -> impl Iterator<Item = &SealReport> {
+pub(crate) fn voting_reports(
+    group: &GroupSealReports,
+    bugs: BugInjection,
+) -> impl Iterator<Item = &SealReport> {
     let is_member = |r: &&SealReport| group.membership.member(r.from.segment).is_some();
-    let joined = move |r: &&SealReport| r.has_joined || bugs.has(InjectedBug::JoiningSegmentCountsEarly);
+    let joined =
+        move |r: &&SealReport| r.has_caught_up_once || bugs.has(InjectedBug::JoiningSegmentCountsEarly);
     group.reports.iter().filter(is_member).filter(joined).filter(|r| r.is_healthy())
 }
 
@@ -170,9 +174,9 @@ impl SealReport {
 
 /// Checks that a read quorum of a group's undamaged, caught-up segments has reported. Group 0 must also be sealed
 /// (reject older epochs) on a write quorum, so that two recoveries cannot both pass this check (step 2).
-fn check_group(
+fn check_group_seal_quorum(
     pg: PgId,
-    group: &GroupReports,
+    group: &GroupSealReports,
     epoch: VolumeEpoch,
     promises: RequiredSealQuorum,
     bugs: BugInjection,
@@ -200,8 +204,12 @@ fn check_group(
 /// Any newer history is missing from some group. So it was written by a recovery that never completed, because
 /// completion needs a write quorum of every group. Its range must be ignored, or it would truncate records acknowledged
 /// to a later writer (`storage/protocol/README.md`, rule 10).
-fn base_history(groups: &[GroupReports], epoch: VolumeEpoch, bugs: BugInjection) -> Arc<TruncationHistory> {
-    let highest = |g: &GroupReports| voting_reports(g, bugs).map(|r| r.history.epoch()).max();
+fn truncation_history_to_extend(
+    groups: &[GroupSealReports],
+    epoch: VolumeEpoch,
+    bugs: BugInjection,
+) -> Arc<TruncationHistory> {
+    let highest = |g: &GroupSealReports| voting_reports(g, bugs).map(|r| r.history.epoch()).max();
     // Ignore an empty last group, because writers may have opened the volume without it.
     let is_empty = |g| {
         voting_reports(g, bugs).all(|r| r.scl == Lsn::ZERO) && !bugs.has(InjectedBug::AbandonedHistoryTrusted)
@@ -212,17 +220,17 @@ fn base_history(groups: &[GroupReports], epoch: VolumeEpoch, bugs: BugInjection)
     };
     let e = witnesses.iter().filter_map(highest).min().unwrap_or(VolumeEpoch::ZERO);
     let all = || groups.iter().flat_map(|g| voting_reports(g, bugs)).map(|r| &r.history);
-    if bugs.has(InjectedBug::HistoryDropped) {
+    if bugs.has(InjectedBug::EarlierTruncationsDropped) {
         return Arc::new(TruncationHistory::new(VolumeEpoch::ZERO));
     }
-    if bugs.has(InjectedBug::HistoryMerged) {
+    if bugs.has(InjectedBug::TruncationHistoriesMerged) {
         return Arc::new(merged_history(all(), epoch));
     }
     let found = all().find(|h| h.epoch() == e);
     found.map_or_else(|| Arc::new(TruncationHistory::new(VolumeEpoch::ZERO)), Arc::clone)
 }
 
-/// The union of all ranges in all reports. Only used by the injected bug `HistoryMerged`.
+/// The union of all ranges in all reports. Only used by the injected bug `TruncationHistoriesMerged`.
 fn merged_history<'a>(
     all: impl Iterator<Item = &'a Arc<TruncationHistory>>,
     epoch: VolumeEpoch,
@@ -240,15 +248,15 @@ fn merged_history<'a>(
 /// Chooses the report that represents a group (step 3): the one with the **highest** SCL. Every acknowledged record is
 /// on a write quorum, which intersects the reporting segments, so the highest SCL covers them all. A lower one would
 /// lose acknowledged commits (README, rule 9).
-fn best_report<'a>(
+fn report_with_highest_scl<'a>(
     pg: PgId,
-    group: &'a GroupReports,
+    group: &'a GroupSealReports,
     base: &TruncationHistory,
     bugs: BugInjection,
-) -> Result<VoterReport<'a>, DecisionError> {
+) -> Result<QuorumMemberReport<'a>, DecisionError> {
     let heard = voting_reports(group, bugs).filter_map(|report| {
         is_report_consistent(report).then_some(())?;
-        Some(VoterReport { report, scl: untruncated_scl(report, base)? })
+        Some(QuorumMemberReport { report, scl: untruncated_scl(report, base)? })
     });
     let chosen = if bugs.has(InjectedBug::RecoveryUsesLowestScl) {
         heard.min_by_key(|v| v.scl)
@@ -260,11 +268,12 @@ fn best_report<'a>(
 
 /// Whether a report's positions are consistent with each other. The report comes from the network and is not trusted.
 fn is_report_consistent(report: &SealReport) -> bool {
-    let runs_link = report.chain.windows(2).all(|w| w[1].prev_volume_lsn >= w[0].last);
-    let starts = report.chain.first().is_none_or(|r| r.first > report.persisted_vdl);
-    let ends = report.chain.last().map_or(report.chain_base, |r| r.last);
-    let cpls_inside = report.cpls.iter().all(|c| report.chain.iter().any(|r| r.first <= *c && *c <= r.last));
-    let base_below = report.chain_base <= report.persisted_vdl;
+    let runs_link = report.contiguous_runs.windows(2).all(|w| w[1].prev_volume_lsn >= w[0].last);
+    let starts = report.contiguous_runs.first().is_none_or(|r| r.first > report.persisted_vdl);
+    let ends = report.contiguous_runs.last().map_or(report.chain_base_lsn, |r| r.last);
+    let cpls_inside =
+        report.cpls.iter().all(|c| report.contiguous_runs.iter().any(|r| r.first <= *c && *c <= r.last));
+    let base_below = report.chain_base_lsn <= report.persisted_vdl;
     runs_link && starts && cpls_inside && base_below && ends == report.scl
 }
 
@@ -272,11 +281,11 @@ fn is_report_consistent(report: &SealReport) -> bool {
 /// own. The first truncated record and all later ones do not count. Returns `None` if the truncation starts below the
 /// records that the report lists.
 pub(crate) fn untruncated_scl(report: &SealReport, base: &TruncationHistory) -> Option<Lsn> {
-    if base.is_truncated(report.chain_base) {
+    if base.is_truncated(report.chain_base_lsn) {
         return None;
     }
-    let mut scl = report.chain_base;
-    for run in &report.chain {
+    let mut scl = report.chain_base_lsn;
+    for run in &report.contiguous_runs {
         match base.first_truncated_lsn(run.first, run.last) {
             None => scl = run.last,
             Some(voided) if voided > run.first => return voided.checked_sub(1),
@@ -288,9 +297,9 @@ pub(crate) fn untruncated_scl(report: &SealReport, base: &TruncationHistory) -> 
 
 /// Follows the volume's record chain from the highest persisted VDL (step 4 of recovery). VCL is where the chain
 /// breaks, and VDL is the last consistency point at or below VCL.
-fn find_vcl_and_vdl(persisted_vdl: Lsn, voices: &[VoterReport<'_>]) -> (Lsn, Lsn) {
-    let runs_of = |v: &VoterReport<'_>| -> Vec<LsnRun> {
-        let live = v.report.chain.iter().filter(|r| r.first <= v.scl);
+fn find_vcl_and_vdl(persisted_vdl: Lsn, voices: &[QuorumMemberReport<'_>]) -> (Lsn, Lsn) {
+    let runs_of = |v: &QuorumMemberReport<'_>| -> Vec<LsnRun> {
+        let live = v.report.contiguous_runs.iter().filter(|r| r.first <= v.scl);
         live.map(|r| LsnRun { last: r.last.min(v.scl), ..*r }).collect()
     };
     let mut runs: Vec<LsnRun> = voices.iter().flat_map(runs_of).collect();
@@ -309,10 +318,10 @@ fn find_vcl_and_vdl(persisted_vdl: Lsn, voices: &[VoterReport<'_>]) -> (Lsn, Lsn
 }
 
 /// A group's last record at or below VDL.
-fn group_tail_at_vdl(pg: PgId, voice: &VoterReport<'_>, vdl: Lsn) -> Result<Lsn, DecisionError> {
+fn group_tail_at_vdl(pg: PgId, voice: &QuorumMemberReport<'_>, vdl: Lsn) -> Result<Lsn, DecisionError> {
     if voice.report.persisted_vdl > vdl {
         return Err(DecisionError::Contradiction(pg));
     }
-    let below = voice.report.chain.iter().rev().find(|r| r.first <= vdl);
-    Ok(below.map_or(voice.report.chain_base, |r| r.last.min(vdl).min(voice.scl)))
+    let below = voice.report.contiguous_runs.iter().rev().find(|r| r.first <= vdl);
+    Ok(below.map_or(voice.report.chain_base_lsn, |r| r.last.min(vdl).min(voice.scl)))
 }

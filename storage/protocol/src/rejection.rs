@@ -13,9 +13,9 @@ pub const DISK_FULL_NOTICE_ID: RequestId = RequestId::new(1 << 59);
 pub const DISK_LOW_NOTICE_ID: RequestId = RequestId::new(1 << 55);
 /// The ID of a status request that permits the node to use its reserved disk space. The writer sends it when records
 /// that would free space are blocked by a full disk.
-pub const USE_RESERVE_REQUEST_ID: RequestId = RequestId::new(1 << 55 | 1);
+pub const USE_DISK_RESERVE_REQUEST_ID: RequestId = RequestId::new(1 << 55 | 1);
 /// How long a node may use its reserved disk space after the writer has requested that.
-pub const USE_RESERVE_DURATION: core::time::Duration = core::time::Duration::from_secs(3);
+pub const DISK_RESERVE_USE_DURATION: core::time::Duration = core::time::Duration::from_secs(3);
 
 /// Why a segment rejects a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -9,7 +9,7 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use redoubt_page::{Lsn, PgId};
 
-use crate::geometry::{Member, Membership};
+use crate::geometry::{GroupMember, Membership};
 use crate::ids::{RequestId, SegmentId, VolumeId};
 use crate::message::{Address, CreateSegment, Status};
 use crate::quorum::QuorumError;
@@ -30,12 +30,12 @@ pub struct NewSegmentParams {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReplacementState {
     /// Send this to the joining segment's node until it responds, then call `on_created` (README, rule 13).
-    Create(Box<CreateSegment>),
+    CreateNewSegment(Box<CreateSegment>),
     /// Replace the previous membership in the metadata store with this one, by compare-and-set, then call
     /// `on_published` or `on_superseded`. After a crash, the stored value shows whether this step was already done.
-    Publish(Arc<Membership>),
+    PublishMembership(Arc<Membership>),
     /// Pass this membership to `WriterCore::change_membership`, and connect to its new segments.
-    Install(Arc<Membership>),
+    InstallMembership(Arc<Membership>),
     /// Wait until the new membership is stored on a write quorum, both when counting the leaving segment and when
     /// counting the joining one instead.
     WaitingForQuorum,
@@ -87,7 +87,7 @@ impl ReplacementCore {
         writer: &mut WriterCore,
         pg: PgId,
         failed: SegmentId,
-        joining: Member,
+        joining: GroupMember,
         new: NewSegmentParams,
     ) -> Result<ReplacementCore, QuorumError> {
         let known = writer.membership(pg).ok_or(QuorumError::NotReplaceable)?;
@@ -98,7 +98,7 @@ impl ReplacementCore {
         // A join point of zero would mark an original member, which counts from the start. That is safe for a new,
         // empty group, but here records may be durable by the time that the change takes effect.
         let join_lsn = join_point.max(Lsn::ZERO.next());
-        let joining = Member { join_lsn, ..joining };
+        let joining = GroupMember { join_lsn, ..joining };
         let target_membership = Arc::new(known.with_replacement(failed, joining)?);
         let create = CreateSegment {
             to: Address { pg, segment: joining.segment },
@@ -166,7 +166,7 @@ impl ReplacementCore {
         self.is_abandoned = true;
     }
 
-    /// Handles the `Status` response to `Create`, which shows that the joining segment durably exists.
+    /// Handles the `Status` response to `CreateNewSegment`, which shows that the joining segment durably exists.
     pub fn on_created(&mut self, status: &Status) {
         let is_it = status.from == Address { pg: self.pg, segment: self.joining_segment };
         if is_it && matches!(self.phase, Phase::Creating(_)) {
@@ -174,7 +174,7 @@ impl ReplacementCore {
         }
     }
 
-    /// Reports that the metadata store now has the membership from `Publish`.
+    /// Reports that the metadata store now has the membership from `PublishMembership`.
     pub fn on_published(&mut self) {
         if self.phase == Phase::Publishing {
             self.phase = Phase::Installing;
@@ -196,9 +196,9 @@ impl ReplacementCore {
             let in_force = writer.membership(self.pg).map(|m| m.epoch());
             match &self.phase {
                 Phase::Creating(_) if self.is_abandoned => self.phase = Phase::Superseded,
-                Phase::Creating(create) => return Ok(ReplacementState::Create(create.clone())),
+                Phase::Creating(create) => return Ok(ReplacementState::CreateNewSegment(create.clone())),
                 Phase::Publishing => {
-                    return Ok(ReplacementState::Publish(Arc::clone(&self.target_membership)));
+                    return Ok(ReplacementState::PublishMembership(Arc::clone(&self.target_membership)));
                 }
                 Phase::Superseded => {
                     writer.set_expected_membership(self.pg, None);
@@ -207,13 +207,13 @@ impl ReplacementCore {
                 Phase::Installing if in_force < Some(self.target_membership.epoch()) => {
                     let known = writer.newest_membership(self.pg).map(|m| m.epoch());
                     let is_known = known >= Some(self.target_membership.epoch());
-                    let install = || ReplacementState::Install(Arc::clone(&self.target_membership));
+                    let install = || ReplacementState::InstallMembership(Arc::clone(&self.target_membership));
                     return Ok(if is_known { ReplacementState::WaitingForQuorum } else { install() });
                 }
                 Phase::Installing => self.phase = Phase::CatchingUp,
                 Phase::CatchingUp
                     if self.target_membership.member(self.joining_segment).is_none()
-                        || !self.has_both_members() =>
+                        || !self.has_leaving_and_joining_members() =>
                 {
                     return Ok(ReplacementState::Done(Arc::clone(&self.target_membership)));
                 }
@@ -233,7 +233,7 @@ impl ReplacementCore {
     }
 
     /// Whether both the leaving and the joining segment are still members.
-    fn has_both_members(&self) -> bool {
+    fn has_leaving_and_joining_members(&self) -> bool {
         self.target_membership.member(self.leaving_segment).is_some()
             && self.target_membership.member(self.joining_segment).is_some()
     }
@@ -242,6 +242,6 @@ impl ReplacementCore {
     fn is_complete(&self, writer: &WriterCore) -> bool {
         self.target_membership
             .member(self.joining_segment)
-            .is_some_and(|member| writer.has_joined(self.pg, member))
+            .is_some_and(|member| writer.has_caught_up_since_joining(self.pg, member))
     }
 }

@@ -13,13 +13,13 @@ use crate::throttle::Pressure;
 
 /// How long a lagging reader may go without applying any record before the throttle stops slowing down writers for its
 /// sake.
-const PROGRESS_TIMEOUT_MS: u64 = 1000;
+const READER_PROGRESS_TIMEOUT_MS: u64 = 1000;
 
 /// The oldest page versions and snapshots that an instance may still need.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RetentionHorizons {
     /// The oldest LSN as of which the instance may still read pages. The nodes must retain their log from there on.
-    pub read_point: Lsn,
+    pub oldest_read_point: Lsn,
     /// The LSN of the oldest snapshot that the instance may still use. Together with `xmin`, it holds back vacuum.
     pub snapshot_lsn: Lsn,
     /// Every transaction below this ID has finished as seen by every snapshot.
@@ -28,9 +28,9 @@ pub struct RetentionHorizons {
 
 impl RetentionHorizons {
     /// Combines two sets of horizons by taking the minimum of each field.
-    pub fn oldest(self, other: Self) -> Self {
+    pub fn fieldwise_min(self, other: Self) -> Self {
         Self {
-            read_point: self.read_point.min(other.read_point),
+            oldest_read_point: self.oldest_read_point.min(other.oldest_read_point),
             snapshot_lsn: self.snapshot_lsn.min(other.snapshot_lsn),
             xmin: self.xmin.min(other.xmin),
         }
@@ -39,7 +39,7 @@ impl RetentionHorizons {
 
 #[derive(Debug)]
 struct ReaderEntry {
-    horizons: RetentionHorizons,
+    retention_horizons: RetentionHorizons,
     last_report_ms: u64,
     /// When the reader's read point last advanced.
     last_progress_ms: Option<u64>,
@@ -52,23 +52,23 @@ pub struct ReaderRegistry {
     max_lag_bytes: u64,
     /// The oldest page versions and snapshots that a reader needs if it starts at the end of the replication stream, as
     /// the next new reader will.
-    stream_end: RetentionHorizons,
+    stream_end_horizons: RetentionHorizons,
     streamed_bytes: u64,
     /// Byte offsets in the replication stream, used to measure the readers' lag. Each entry is an LSN that some reader
     /// has not passed yet, with the number of bytes streamed before that LSN.
-    stream_offsets: VecDeque<(Lsn, u64)>,
+    stream_byte_offsets_by_lsn: VecDeque<(Lsn, u64)>,
     readers: BTreeMap<u64, ReaderEntry>,
     /// For each evicted reader, the oldest snapshots and page versions that vacuum must still respect. Each entry
     /// applies until the barrier record that stops that reader is logged.
-    unlogged_barriers: VecDeque<RetentionHorizons>,
+    evicted_reader_horizons: VecDeque<RetentionHorizons>,
     /// The number of barrier records (which stop evicted readers) that the driver was asked to log and has not logged
     /// yet.
-    requested_barriers: usize,
+    pending_barrier_count: usize,
     bugs: BugInjection,
 }
 
 impl ReaderRegistry {
-    /// Creates a registry without readers, for a replication stream that currently ends at `stream_end`.
+    /// Creates a registry without readers, for a replication stream that currently ends at `stream_end_horizons`.
     pub fn new(stream_end: RetentionHorizons, timeout_ms: u64, max_lag_bytes: u64) -> Self {
         let (stream_offsets, readers, bugs) = Default::default();
         // Start with one barrier, for readers that this writer does not know about.
@@ -76,12 +76,12 @@ impl ReaderRegistry {
         Self {
             timeout_ms,
             max_lag_bytes,
-            stream_end,
+            stream_end_horizons: stream_end,
             streamed_bytes: 0,
-            stream_offsets,
+            stream_byte_offsets_by_lsn: stream_offsets,
             readers,
-            unlogged_barriers,
-            requested_barriers: 0,
+            evicted_reader_horizons: unlogged_barriers,
+            pending_barrier_count: 0,
             bugs,
         }
     }
@@ -90,8 +90,8 @@ impl ReaderRegistry {
     #[cfg(any(test, feature = "injected-bugs"))]
     pub fn inject_bug(&mut self, bug: InjectedBug) {
         self.bugs = BugInjection::with_bug(bug);
-        if self.bugs.has(InjectedBug::NoBarrierAtStart) {
-            self.unlogged_barriers.clear();
+        if self.bugs.has(InjectedBug::NoReaderBarrierAtStart) {
+            self.evicted_reader_horizons.clear();
         }
     }
 
@@ -99,17 +99,21 @@ impl ReaderRegistry {
     pub fn add_new_reader(&mut self, reader: u64, now_ms: u64) {
         self.readers.insert(
             reader,
-            ReaderEntry { horizons: self.stream_end, last_report_ms: now_ms, last_progress_ms: None },
+            ReaderEntry {
+                retention_horizons: self.stream_end_horizons,
+                last_report_ms: now_ms,
+                last_progress_ms: None,
+            },
         );
     }
 
     /// Adds a reader that was following the previous writer. All page versions and snapshots are retained for it until
     /// it reports which ones it needs.
-    pub fn add_existing_reader(&mut self, reader: u64, now_ms: u64) {
+    pub fn add_reader_of_previous_writer(&mut self, reader: u64, now_ms: u64) {
         self.readers.insert(
             reader,
             ReaderEntry {
-                horizons: RetentionHorizons::default(),
+                retention_horizons: RetentionHorizons::default(),
                 last_report_ms: now_ms,
                 last_progress_ms: None,
             },
@@ -129,9 +133,9 @@ impl ReaderRegistry {
     /// Handles a reader's report of the oldest page versions and snapshots that it needs.
     pub fn on_report(&mut self, reader: u64, horizons: RetentionHorizons, now_ms: u64) {
         if let Some(entry) = self.readers.get_mut(&reader) {
-            let has_advanced = horizons.read_point > entry.horizons.read_point;
+            let has_advanced = horizons.oldest_read_point > entry.retention_horizons.oldest_read_point;
             let last_progress_ms = if has_advanced { Some(now_ms) } else { entry.last_progress_ms };
-            *entry = ReaderEntry { horizons, last_report_ms: now_ms, last_progress_ms };
+            *entry = ReaderEntry { retention_horizons: horizons, last_report_ms: now_ms, last_progress_ms };
         }
     }
 
@@ -139,30 +143,33 @@ impl ReaderRegistry {
     /// the stream.
     pub fn on_streamed(&mut self, head: RetentionHorizons, bytes: u64) {
         if bytes > 0 {
-            self.stream_offsets.push_back((head.read_point, self.streamed_bytes));
+            self.stream_byte_offsets_by_lsn.push_back((head.oldest_read_point, self.streamed_bytes));
         }
-        (self.stream_end, self.streamed_bytes) = (head, self.streamed_bytes + bytes);
-        self.stream_offsets.drain(..self.stream_offset_index(self.horizons().read_point));
+        (self.stream_end_horizons, self.streamed_bytes) = (head, self.streamed_bytes + bytes);
+        self.stream_byte_offsets_by_lsn.drain(..self.stream_offset_index(self.horizons().oldest_read_point));
     }
 
     /// The number of bytes of records streamed after `lsn`, which must be some reader's position.
-    fn bytes_above(&self, lsn: Lsn) -> u64 {
-        self.stream_offsets
+    fn streamed_bytes_after(&self, lsn: Lsn) -> u64 {
+        self.stream_byte_offsets_by_lsn
             .get(self.stream_offset_index(lsn))
             .map_or(0, |(_, before)| self.streamed_bytes - before)
     }
 
     fn stream_offset_index(&self, lsn: Lsn) -> usize {
-        self.stream_offsets.partition_point(|(mark, _)| *mark <= lsn)
+        self.stream_byte_offsets_by_lsn.partition_point(|(mark, _)| *mark <= lsn)
     }
 
     /// The limit on the rate of bulk writes, imposed while readers are lagging but still making progress.
     pub fn pressure(&self, now_ms: u64) -> Option<Pressure> {
         let advancing = |entry: &&ReaderEntry| {
-            entry.last_progress_ms.is_some_and(|at_ms| now_ms < at_ms + PROGRESS_TIMEOUT_MS)
+            entry.last_progress_ms.is_some_and(|at_ms| now_ms < at_ms + READER_PROGRESS_TIMEOUT_MS)
         };
-        let lags =
-            self.readers.values().filter(advancing).map(|entry| self.bytes_above(entry.horizons.read_point));
+        let lags = self
+            .readers
+            .values()
+            .filter(advancing)
+            .map(|entry| self.streamed_bytes_after(entry.retention_horizons.oldest_read_point));
         Pressure::from_reader_lag(lags.max()?, self.max_lag_bytes)
     }
 
@@ -171,43 +178,44 @@ impl ReaderRegistry {
     pub fn readers_to_evict(&self, now_ms: u64) -> Vec<u64> {
         let is_overdue = |entry: &ReaderEntry| {
             now_ms > entry.last_report_ms + self.timeout_ms
-                || self.bytes_above(entry.horizons.read_point) > self.max_lag_bytes
+                || self.streamed_bytes_after(entry.retention_horizons.oldest_read_point) > self.max_lag_bytes
         };
         self.readers.iter().filter(|(_, entry)| is_overdue(entry)).map(|(reader, _)| *reader).collect()
     }
 
     /// Evicts a reader. The reader gets no further records from this writer or any later writer.
     pub fn remove(&mut self, reader: u64) {
-        self.unlogged_barriers.push_back(self.horizons());
+        self.evicted_reader_horizons.push_back(self.horizons());
         self.readers.remove(&reader);
     }
 
     /// Whether the driver must log another barrier record, which stops evicted readers. After logging it, the driver
     /// must call [`ReaderRegistry::on_barrier_logged`].
-    pub fn take_barrier_request(&mut self) -> bool {
-        let is_due = self.requested_barriers < self.unlogged_barriers.len();
-        self.requested_barriers += usize::from(is_due);
+    pub fn take_eviction_barrier_request(&mut self) -> bool {
+        let is_due = self.pending_barrier_count < self.evicted_reader_horizons.len();
+        self.pending_barrier_count += usize::from(is_due);
         is_due
     }
 
     /// Reports that the oldest requested barrier record has been assigned its LSN. A barrier record stops evicted
     /// readers.
     pub fn on_barrier_logged(&mut self) {
-        self.unlogged_barriers.pop_front();
-        self.requested_barriers = self.requested_barriers.saturating_sub(1);
+        self.evicted_reader_horizons.pop_front();
+        self.pending_barrier_count = self.pending_barrier_count.saturating_sub(1);
     }
 
     /// The horizons that vacuum must respect. An evicted reader's horizons count until the barrier record, which stops
     /// that reader, is logged. The read floor can advance without waiting for that record, because a read below the
     /// floor fails instead of returning wrong rows.
     pub fn vacuum_horizons(&self) -> RetentionHorizons {
-        let held = self.unlogged_barriers.iter().filter(|_| !self.bugs.has(InjectedBug::VacuumBeforeBarrier));
-        held.copied().fold(self.horizons(), RetentionHorizons::oldest)
+        let held =
+            self.evicted_reader_horizons.iter().filter(|_| !self.bugs.has(InjectedBug::VacuumBeforeBarrier));
+        held.copied().fold(self.horizons(), RetentionHorizons::fieldwise_min)
     }
 
     /// The oldest page versions and snapshots that current and future readers need.
     pub fn horizons(&self) -> RetentionHorizons {
         let counted = self.readers.values().filter(|_| !self.bugs.has(InjectedBug::ReaderHorizonsIgnored));
-        counted.fold(self.stream_end, |lowest, entry| lowest.oldest(entry.horizons))
+        counted.fold(self.stream_end_horizons, |lowest, entry| lowest.fieldwise_min(entry.retention_horizons))
     }
 }

@@ -15,13 +15,13 @@ use crate::catch_up::receiver::TransferReceiver;
 use crate::control::ControlState;
 use crate::ids::{ControlToken, PersistToken, RequestId, SenderId};
 use crate::injected_bugs::{BugInjection, InjectedBug};
-use crate::links::RecordLinks;
+use crate::links::RecordChainTracker;
 use crate::message::*;
 use crate::rejection::RejectReason;
 
 /// Whether the segment's log can be trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Health {
+enum LogHealth {
     Running,
     /// A flush failed. The segment's log is unusable, and no write to it is retried.
     LogFailed,
@@ -40,17 +40,17 @@ struct UnflushedWrite {
 /// A control state (the segment's epochs, history and membership) that the driver has not yet reported durable, and the
 /// request that is waiting for it.
 #[derive(Clone, Debug)]
-struct UnflushedControl {
+struct UnflushedControlState {
     token: ControlToken,
     control: ControlState,
-    reply: Option<(SenderId, RequestId, ControlReply)>,
+    reply: Option<(SenderId, RequestId, ControlWriteReplyKind)>,
     /// A seal report that was taken before the new epoch became durable. Only used by an injected bug.
-    early_report: Option<SealReport>,
+    premature_seal_report: Option<SealReport>,
 }
 
 /// The response to send once a control state is durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum ControlReply {
+enum ControlWriteReplyKind {
     Seal,
     History,
     Membership,
@@ -65,12 +65,12 @@ pub struct SegmentCore {
     /// The newest control state (the segment's epochs, history and membership), which may not be durable yet. Requests
     /// with older epochs are already rejected.
     newest_control: ControlState,
-    unflushed_control: VecDeque<UnflushedControl>,
+    unflushed_control: VecDeque<UnflushedControlState>,
     next_control_token: u64,
     /// The first seal request that carried the newest epoch. It identifies the recovery to which the segment promised
     /// that epoch (`storage/protocol/README.md`, rule 25). It is lost on restart.
     first_seal_of_epoch: Option<Seal>,
-    record_links: RecordLinks,
+    record_links: RecordChainTracker,
     unflushed_writes: VecDeque<UnflushedWrite>,
     next_persist_token: u64,
     /// The newest VDL and read floor that the segment has received.
@@ -85,20 +85,20 @@ pub struct SegmentCore {
     /// The incoming page transfer, if any.
     transfer_receiver: TransferReceiver,
     tail_state: tail::TailState,
-    health: Health,
+    health: LogHealth,
     is_undamaged: bool,
     is_out_of_space: bool,
     /// Whether the segment rejects records that leave a gap. It does so when its log has no space for the records that
     /// would close the gap.
-    rejects_gaps: bool,
-    outputs: VecDeque<CompactOutput>,
+    rejects_records_after_gap: bool,
+    outputs: VecDeque<CompactSegmentOutput>,
     bugs: BugInjection,
 }
 
 impl SegmentCore {
     /// Restores a segment from its durable control state and a restore point, which is all zero for a new segment. Pass
     /// the log's contents above that point to `restore_batch`, in log order, before any event.
-    pub fn restore(control: ControlState, point: RestorePoint) -> SegmentCore {
+    pub fn restore(control: ControlState, point: SegmentStartLsns) -> SegmentCore {
         let positions = LogPositions {
             volume_epoch: control.volume_epoch,
             vdl: point.persisted_vdl,
@@ -111,7 +111,7 @@ impl SegmentCore {
             unflushed_control: VecDeque::new(),
             next_control_token: 1,
             first_seal_of_epoch: None,
-            record_links: RecordLinks::starting_at(point.complete_lsn, point.persisted_vdl),
+            record_links: RecordChainTracker::starting_at(point.complete_lsn, point.persisted_vdl),
             unflushed_writes: VecDeque::new(),
             next_persist_token: 1,
             received_positions: positions,
@@ -122,14 +122,14 @@ impl SegmentCore {
             writer_connection: None,
             transfer_receiver: TransferReceiver::default(),
             tail_state: tail::TailState::default(),
-            health: Health::Running,
+            health: LogHealth::Running,
             is_undamaged: true,
             is_out_of_space: false,
-            rejects_gaps: false,
+            rejects_records_after_gap: false,
             outputs: VecDeque::new(),
             bugs: BugInjection::default(),
         };
-        core.check_order();
+        core.assert_lsn_order();
         core
     }
 
@@ -154,7 +154,7 @@ impl SegmentCore {
             };
             if let Some(live) = live {
                 self.record_links
-                    .collect_new_parts(&live, &mut taken)
+                    .collect_missing_parts(&live, &mut taken)
                     .map_err(|_| RejectReason::BadRecords)?;
             }
         }
@@ -166,7 +166,7 @@ impl SegmentCore {
         self.record_links.advance_scl(false);
         self.update_persisted_positions(positions);
         self.received_positions = self.persisted_positions;
-        self.check_order();
+        self.assert_lsn_order();
         Ok(taken)
     }
 
@@ -186,7 +186,7 @@ impl SegmentCore {
     pub fn on_message(&mut self, from: SenderId, message: Message) {
         // A restart may have recovered the missing records, and in an idle group nothing else would trigger the join.
         self.join_if_caught_up();
-        self.track_recovery_sender(from, &message);
+        self.record_recovery_connection(from, &message);
         match message {
             Message::Append(m) => self.on_append(from, m),
             Message::ReadPage(m) => self.on_read(from, m),
@@ -223,17 +223,19 @@ impl SegmentCore {
             return self.reject(from, RequestId::new(0), reason);
         }
         self.writer_connection = Some(from);
-        self.receive_positions(&append);
+        self.record_received_lsns(&append);
         self.join_if_caught_up();
         match append.batch {
             None => self.persist_positions_only(from),
             // A log that fills up with waiting records has no space left for the records that they wait for.
-            Some(batch) if self.is_above_transfer_gap(&batch) || self.leaves_disallowed_gap(&batch) => {
+            Some(batch)
+                if self.is_above_gap_closed_by_transfer(&batch) || self.leaves_disallowed_gap(&batch) =>
+            {
                 self.reject(from, RequestId::new(0), RejectReason::TooManyGaps);
             }
             Some(batch) => self.accept_batch(from, batch),
         }
-        self.check_order();
+        self.assert_lsn_order();
     }
 
     fn check_append(&self, append: &Append) -> Result<(), RejectReason> {
@@ -253,7 +255,7 @@ impl SegmentCore {
     pub fn on_gap_fill(&mut self, from: SenderId, fill: GapFill) {
         let admitted = self.check_gap_fill_epochs(fill.epochs, fill.source);
         match admitted {
-            _ if fill.source == FillSource::Peer && self.bugs.has(InjectedBug::StaleGossipAccepted) => {
+            _ if fill.source == GapFillSender::Peer && self.bugs.has(InjectedBug::StaleGossipAccepted) => {
                 self.accept_batch(from, fill.batch);
             }
             Err(reason) => self.reject(from, RequestId::new(0), reason),
@@ -265,12 +267,12 @@ impl SegmentCore {
                 self.accept_gap_fill(from, &fill.batch);
             }
         }
-        self.check_order();
+        self.assert_lsn_order();
     }
 
-    /// Checks the epochs of an append, a gossip request or a read (README, rules 3 and 5). They must equal the segment's
-    /// durable epochs, the segment must have that volume epoch's truncation history, and no newer epoch may be waiting
-    /// to be flushed.
+    /// Checks the epochs of an append, a gossip request or a read (README, rules 3 and 5). They must equal the
+    /// segment's durable epochs, the segment must have that volume epoch's truncation history, and no newer epoch may
+    /// be waiting to be flushed.
     #[inline]
     fn check_epochs(&self, epochs: Epochs) -> Result<(), RejectReason> {
         self.check_recovery_epoch(epochs.volume)?;
@@ -286,7 +288,7 @@ impl SegmentCore {
         if epochs.membership > installed {
             return Err(RejectReason::NeedMembership { installed });
         }
-        if self.is_retired() { Err(RejectReason::UnknownSegment) } else { Ok(()) }
+        if self.is_removed_from_group() { Err(RejectReason::UnknownSegment) } else { Ok(()) }
     }
 
     /// Accepts missing records from a peer or a recovery.
@@ -312,10 +314,10 @@ impl SegmentCore {
         }
     }
 
-    fn check_gap_fill_epochs(&self, epochs: Epochs, source: FillSource) -> Result<(), RejectReason> {
+    fn check_gap_fill_epochs(&self, epochs: Epochs, source: GapFillSender) -> Result<(), RejectReason> {
         match source {
-            FillSource::Peer => self.check_epochs(epochs),
-            FillSource::Recovery => self.check_recovery_epoch(epochs.volume),
+            GapFillSender::Peer => self.check_epochs(epochs),
+            GapFillSender::Recovery => self.check_recovery_epoch(epochs.volume),
         }
     }
 
@@ -335,12 +337,12 @@ impl SegmentCore {
 
     fn check_health(&self) -> Result<(), RejectReason> {
         match self.health {
-            Health::Running => Ok(()),
-            Health::LogFailed => Err(RejectReason::LogDead),
+            LogHealth::Running => Ok(()),
+            LogHealth::LogFailed => Err(RejectReason::LogDead),
         }
     }
 
-    fn receive_positions(&mut self, append: &Append) {
+    fn record_received_lsns(&mut self, append: &Append) {
         self.received_positions.volume_epoch = append.epochs.volume;
         self.received_positions.read_floor = self.received_positions.read_floor.max(append.read_floor);
         self.receive_vdl(append.vdl, append.pg_tail);
@@ -371,7 +373,7 @@ impl SegmentCore {
     #[cold]
     fn accept_missing_parts(&mut self, from: SenderId, batch: &RecordBatch) {
         let mut parts = Vec::new();
-        if self.record_links.collect_new_parts(batch, &mut parts).is_err() {
+        if self.record_links.collect_missing_parts(batch, &mut parts).is_err() {
             self.reject(from, RequestId::new(0), RejectReason::BadRecords);
         } else if !self.record_links.drop_parts_over_limit(&mut parts) {
             self.reject(from, RequestId::new(0), RejectReason::TooManyGaps);
@@ -397,7 +399,7 @@ impl SegmentCore {
         }
         for intent in &self.unflushed_writes {
             if self.record_links.discard_persist_request(intent.token, intent.first_lsn) {
-                self.outputs.push_back(CompactOutput::Other(
+                self.outputs.push_back(CompactSegmentOutput::Other(
                     SegmentOutput::DiscardRecords { token: intent.token }.into(),
                 ));
             }
@@ -423,19 +425,19 @@ impl SegmentCore {
     /// close would not work, because the missing records need space too. The dropped records are above SCL, so nothing
     /// relies on them.
     pub fn drop_records_above_gap(&mut self) -> bool {
-        self.rejects_gaps = true;
-        let had_any = self.record_links.drop_waiting_extents();
-        self.check_order();
+        self.rejects_records_after_gap = true;
+        let had_any = self.record_links.drop_records_above_gap();
+        self.assert_lsn_order();
         had_any
     }
 
     /// Resumes accepting records that leave a gap above SCL. Call this once the log has space for them.
     pub fn allow_gaps(&mut self) {
-        self.rejects_gaps = false;
+        self.rejects_records_after_gap = false;
     }
 
     fn leaves_disallowed_gap(&self, batch: &RecordBatch) -> bool {
-        self.rejects_gaps && batch.summary().prev_pg_lsn() > self.record_links.highest_lsn()
+        self.rejects_records_after_gap && batch.summary().prev_pg_lsn() > self.record_links.highest_lsn()
     }
 
     /// Reports that the durable page images now include every record up to `upto`, an LSN that no recovery can
@@ -451,15 +453,15 @@ impl SegmentCore {
             self.received_positions.pg_tail = self.received_positions.pg_tail.max(upto);
         }
         if upto > self.record_links.scl() {
-            self.record_links.skip_to_lsn(upto, self.persisted_positions.vdl);
+            self.record_links.advance_scl_after_page_transfer(upto, self.persisted_positions.vdl);
             self.writer_connection.into_iter().for_each(|writer| self.send_ack(writer));
             self.join_if_caught_up();
         }
         self.coalesced_lsn = self.coalesced_lsn.max(upto);
-        if self.is_tail() {
-            self.transfer_receiver.on_trimmed(self.coalesced_lsn);
+        if self.is_tail_segment() {
+            self.transfer_receiver.on_records_trimmed(self.coalesced_lsn);
         }
-        self.check_order();
+        self.assert_lsn_order();
     }
 }
 
@@ -469,6 +471,6 @@ mod outputs;
 mod persistence;
 mod promises;
 mod responses;
-pub use outputs::{CompactOutput, LogPositions, RecordRequester, RestorePoint, SegmentOutput};
+pub use outputs::{CompactSegmentOutput, LogPositions, RecordRequester, SegmentOutput, SegmentStartLsns};
 mod reads;
 mod tail;

@@ -44,7 +44,7 @@ pub struct SegmentLayoutInfo {
     /// The epoch of the segment's truncation history.
     pub history_epoch: VolumeEpoch,
     /// Whether the segment has caught up since it was added to its group.
-    pub has_joined: bool,
+    pub has_caught_up_once: bool,
     /// Whether the segment has received any record.
     pub has_records: bool,
     /// The membership of the segment's group.
@@ -61,7 +61,7 @@ impl SegmentLayoutInfo {
             segment_pages: control.geometry.segment_pages(),
             volume_epoch: control.volume_epoch,
             history_epoch: status.history_epoch,
-            has_joined: control.has_joined,
+            has_caught_up_once: control.has_caught_up_once,
             has_records: status.highest_received_lsn.max(status.scl) > Lsn::ZERO,
             membership: Arc::clone(&control.membership),
         }
@@ -97,7 +97,7 @@ impl SegmentLookupReply {
         w.u64(segment.segment_pages);
         w.u64(segment.volume_epoch.get());
         w.u64(segment.history_epoch.get());
-        w.bool(segment.has_joined);
+        w.bool(segment.has_caught_up_once);
         w.bool(segment.has_records);
         w.membership(&segment.membership);
     }
@@ -112,7 +112,7 @@ impl SegmentLookupReply {
                 segment_pages: r.u64()?,
                 volume_epoch: r.volume_epoch()?,
                 history_epoch: r.volume_epoch()?,
-                has_joined: r.bool("joined")?,
+                has_caught_up_once: r.bool("joined")?,
                 has_records: r.bool("has records")?,
                 membership: Arc::new(r.membership()?),
             }),

@@ -49,7 +49,7 @@ impl<'a> PageParts<'a> {
         Some(Self { lsn: Lsn::new(u64::from_le_bytes(*lsn)), image, compressed_records, records })
     }
 
-    fn assemble(&self, decompress: DecompressFn) -> Option<Page> {
+    fn assemble_page(&self, decompress: DecompressFn) -> Option<Page> {
         let mut image = Box::new([0; PAGE_BYTES]);
         decompress(self.image, &mut image).filter(|bytes| *bytes == PAGE_BYTES)?;
         let mut page = verify_page(Page::from_box(image))?;
@@ -70,7 +70,7 @@ impl<'a> PageParts<'a> {
 pub fn decode_served_page(expected: Option<PageId>, bytes: &[u8], decompress: DecompressFn) -> Option<Page> {
     let page = match bytes.len() {
         PAGE_BYTES => verify_page(Page::from_slice(bytes).ok()?),
-        _ => PageParts::decode(bytes)?.assemble(decompress),
+        _ => PageParts::decode(bytes)?.assemble_page(decompress),
     };
     page.filter(|page| expected.is_none_or(|id| page.page_id() == id))
 }

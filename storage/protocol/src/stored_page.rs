@@ -6,7 +6,7 @@ use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId};
 use crate::bytes::SharedBytes;
 
 /// The maximum number of stored pages in one message.
-pub const MAX_STORED_PAGES: usize = 1024;
+pub const MAX_STORED_PAGES_PER_MESSAGE: usize = 1024;
 
 /// The pages of an `Images` message, in ascending order. There may be none.
 #[derive(Clone, Debug, PartialEq, Eq)]

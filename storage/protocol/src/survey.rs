@@ -14,7 +14,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use redoubt_page::{PgId, VolumeEpoch};
 
-use crate::geometry::{CopyCount, Member, Membership};
+use crate::geometry::{CopyCount, GroupMember, Membership};
 use crate::growth::VolumeCounters;
 use crate::ids::{NodeId, RequestId, SegmentId, VolumeId, Zone};
 use crate::injected_bugs::{BugInjection, InjectedBug};
@@ -84,12 +84,12 @@ impl VolumeLayout {
     pub fn corrected_counters(&self, stored: VolumeCounters) -> Option<VolumeCounters> {
         let group_count = self.counters.group_count;
         (stored.is_behind(self.counters) || stored.group_count > group_count)
-            .then(|| VolumeCounters { group_count, ..stored.advanced_past(self.counters) })
+            .then(|| VolumeCounters { group_count, ..stored.corrected_to_at_least(self.counters) })
     }
 }
 
 /// The state of a group according to the nodes' responses.
-enum SurveyedGroup {
+enum SurveyedGroupState {
     /// No writer uses this group or any later one.
     Absent,
     /// The metadata store counts the group, but neither the store nor the nodes have its membership.
@@ -100,7 +100,7 @@ enum SurveyedGroup {
 /// The state machine that discovers a volume's layout by querying the nodes.
 #[derive(Debug)]
 pub struct LayoutSurveyCore {
-    request: RequestId,
+    request_id: RequestId,
     stored_layout: StoredLayout,
     nodes: BTreeMap<NodeId, Zone>,
     /// The nodes that the metadata store lists as active or as storing segments. Any group that was added since must
@@ -126,7 +126,7 @@ impl LayoutSurveyCore {
         let responses = alloc::vec![BTreeMap::new(); stored_layout.groups.len() + 1];
         let (nodes_in_use, sent_lookups) = (holders.into_keys().collect(), BTreeSet::new());
         Self {
-            request,
+            request_id: request,
             stored_layout,
             nodes,
             nodes_in_use,
@@ -138,7 +138,7 @@ impl LayoutSurveyCore {
     }
 
     /// Creates a layout survey that queries only the last stored group and later ones, for
-    /// [`LayoutSurveyCore::is_stored_last_group_confirmed`].
+    /// [`LayoutSurveyCore::is_stored_group_count_correct`].
     pub(crate) fn from_last_group(
         request: RequestId,
         nodes: &[(NodeId, Zone)],
@@ -155,13 +155,13 @@ impl LayoutSurveyCore {
     }
 
     /// Returns the lookups that have no response and have not been sent since the last tick.
-    pub fn poll_lookups(&mut self) -> Vec<SegmentLookup> {
+    pub fn take_unsent_lookups(&mut self) -> Vec<SegmentLookup> {
         let mut questions = Vec::new();
         for (pg, answers) in self.responses.iter().enumerate().skip(self.first_group) {
             let to = Address { pg: PgId::new(pg as u32), segment: SegmentId::new(0) };
             for &node in self.nodes.keys() {
                 if !answers.contains_key(&node) && self.sent_lookups.insert((pg, node)) {
-                    questions.push(SegmentLookup { to, request: self.request, node });
+                    questions.push(SegmentLookup { to, request: self.request_id, node });
                 }
             }
         }
@@ -176,7 +176,7 @@ impl LayoutSurveyCore {
     /// Handles a node's response to a lookup.
     pub fn on_lookup_reply(&mut self, SegmentLookupReply { lookup, segment }: SegmentLookupReply) {
         let pg = lookup.to.pg.get() as usize;
-        if lookup.request != self.request
+        if lookup.request != self.request_id
             || pg >= self.responses.len()
             || !self.nodes.contains_key(&lookup.node)
         {
@@ -208,7 +208,7 @@ impl LayoutSurveyCore {
 
     /// Whether the last group in the metadata store is really the volume's last. `None` until enough nodes have
     /// responded.
-    pub(crate) fn is_stored_last_group_confirmed(&self, accepts_tentative: bool) -> Option<bool> {
+    pub(crate) fn is_stored_group_count_correct(&self, accepts_tentative: bool) -> Option<bool> {
         let (groups, _) =
             self.surveyed_groups().filter(|(groups, _)| accepts_tentative || !self.is_tentative(groups))?;
         Some(
@@ -221,9 +221,9 @@ impl LayoutSurveyCore {
         let (mut groups, mut has_changed) = (Vec::new(), self.stored_layout.groups.is_empty());
         for pg in self.first_group..self.responses.len() {
             let group = match self.classify_group(pg, has_changed)? {
-                SurveyedGroup::Absent => break,
-                SurveyedGroup::Lost => return Some((groups, self.stored_layout.groups.len())),
-                SurveyedGroup::InUse(group) => group,
+                SurveyedGroupState::Absent => break,
+                SurveyedGroupState::Lost => return Some((groups, self.stored_layout.groups.len())),
+                SurveyedGroupState::InUse(group) => group,
             };
             let is_witnessed = self.have_all_nodes_responded(pg)
                 || !group.write_quorum().is_satisfied(|segment| !self.has_reported(pg, segment));
@@ -281,24 +281,24 @@ impl LayoutSurveyCore {
 
     /// Classifies a group from the nodes' responses, or returns `None` while they are inconclusive. `has_changed` means
     /// that the metadata store has missed a membership change of an earlier group.
-    fn classify_group(&self, pg: usize, has_changed: bool) -> Option<SurveyedGroup> {
+    fn classify_group(&self, pg: usize, has_changed: bool) -> Option<SurveyedGroupState> {
         let counted = self.stored_layout.groups.len();
-        if pg >= counted && self.bugs.has(InjectedBug::SurveyStopsAtStoredCount) {
-            return Some(SurveyedGroup::Absent);
+        if pg >= counted && self.bugs.has(InjectedBug::SurveyIgnoresUnrecordedGroups) {
+            return Some(SurveyedGroupState::Absent);
         }
         let has_records = self.reported_segments(pg).any(|held| held.has_records);
-        if !has_records && self.could_be_on_silent_nodes(pg, has_changed) {
+        if !has_records && self.could_exist_on_unresponsive_nodes(pg, has_changed) {
             return None;
         }
         let Some(group) = self.newest_membership(pg) else {
             return match pg < counted || has_records {
-                true => self.have_all_nodes_responded(pg).then_some(SurveyedGroup::Lost),
-                false => Some(SurveyedGroup::Absent),
+                true => self.have_all_nodes_responded(pg).then_some(SurveyedGroupState::Lost),
+                false => Some(SurveyedGroupState::Absent),
             };
         };
         let has_successor = pg + 1 < counted || pg + 2 < self.responses.len();
         let may_exist = |segment| {
-            let is_silent = |member: &Member| !self.responses[pg].contains_key(&member.node);
+            let is_silent = |member: &GroupMember| !self.responses[pg].contains_key(&member.node);
             self.has_reported(pg, segment) || group.member(segment).is_some_and(is_silent)
         };
         // Only a later attempt proves that a counted group was abandoned. Otherwise its segments may simply have been
@@ -310,7 +310,7 @@ impl LayoutSurveyCore {
         let is_counted = pg < counted && !self.stored_group(pg).is_some_and(is_displaced);
         let is_used =
             has_records || has_successor || is_counted || group.read_quorum().is_satisfied(may_exist);
-        Some(if is_used { SurveyedGroup::InUse(group) } else { SurveyedGroup::Absent })
+        Some(if is_used { SurveyedGroupState::InUse(group) } else { SurveyedGroupState::Absent })
     }
 
     fn newest_membership(&self, pg: usize) -> Option<Arc<Membership>> {
@@ -320,7 +320,7 @@ impl LayoutSurveyCore {
             let own = &held.membership;
             let is_settled =
                 own.member(held.id).is_none() || own.quorum_alternatives()[0].write.contains(held.id);
-            held.has_joined && is_settled && held.history_epoch > VolumeEpoch::ZERO
+            held.has_caught_up_once && is_settled && held.history_epoch > VolumeEpoch::ZERO
         };
         let witness = self.reported_segments(pg).filter(is_witness).max_by_key(|held| {
             (held.has_records, held.history_epoch, held.membership.epoch(), held.membership.max_segment_id())
@@ -329,7 +329,7 @@ impl LayoutSurveyCore {
         let found = self.follow_membership_changes(pg, &witness.membership);
         let is_ahead = |stored: &Arc<Membership>| match stored.shares_segment_with(&found) {
             true => stored.epoch() > found.epoch(),
-            false if self.bugs.has(InjectedBug::AbandonedGroupKept) => true,
+            false if self.bugs.has(InjectedBug::AbandonedGroupMembershipKept) => true,
             // Every segment has moved since the witness was last updated.
             false => {
                 witness.has_records
@@ -348,7 +348,7 @@ impl LayoutSurveyCore {
         mut newest: &'a Arc<Membership>,
     ) -> Arc<Membership> {
         while let Some(held) = self.reported_segments(pg).find(|held| {
-            held.has_joined && newest.member(held.id).is_some() && held.membership.supersedes(newest)
+            held.has_caught_up_once && newest.member(held.id).is_some() && held.membership.supersedes(newest)
         }) {
             newest = &held.membership;
         }
@@ -359,7 +359,7 @@ impl LayoutSurveyCore {
     /// all its segments were created, or a write quorum of them on nodes that store other groups
     /// (`storage/protocol/README.md`, rule 26). This checks whether the unresponsive nodes alone could have met that
     /// condition.
-    fn could_be_on_silent_nodes(&self, pg: usize, has_changed: bool) -> bool {
+    fn could_exist_on_unresponsive_nodes(&self, pg: usize, has_changed: bool) -> bool {
         let could_hold =
             |copies: CopyCount| self.could_fit_on_pending_nodes(pg, has_changed, copies.copies_per_zone());
         match self.stored_group(0).or_else(|| self.reported_segments(0).next().map(|held| &held.membership)) {

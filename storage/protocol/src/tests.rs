@@ -26,7 +26,7 @@ use alloc::vec::Vec;
 use redoubt_page::{Lsn, MembershipEpoch, OpsBuf, PageId, PageKind, PgId, RecordFlags, RecordHeader};
 
 use crate::batch::{BatchBuilder, RecordBatch};
-use crate::geometry::{Member, Membership};
+use crate::geometry::{GroupMember, Membership};
 use crate::ids::{NodeId, SegmentId, Zone};
 
 /// A small encoded operation.
@@ -68,8 +68,8 @@ fn consecutive_batch(prev_pg: u64, first: u64, last: u64) -> RecordBatch {
     batch_from_records(0, prev_pg, &records)
 }
 
-fn member(segment: u64, join_point: u64) -> Member {
-    Member {
+fn member(segment: u64, join_point: u64) -> GroupMember {
+    GroupMember {
         segment: SegmentId::new(segment),
         node: NodeId::new(segment as u16),
         zone: Zone::new((segment % 3) as u8),
@@ -79,5 +79,5 @@ fn member(segment: u64, join_point: u64) -> Member {
 
 fn six_members(first_segment: u64) -> Arc<Membership> {
     let members = (first_segment..first_segment + 6).map(|s| member(s, 0)).collect();
-    Arc::new(Membership::uniform(MembershipEpoch::new(1), members).expect("six equal members"))
+    Arc::new(Membership::with_default_quorums(MembershipEpoch::new(1), members).expect("six equal members"))
 }

@@ -20,7 +20,7 @@ use redoubt_page::Lsn;
 use crate::injected_bugs::{BugInjection, InjectedBug};
 
 pub use pressure::Pressure;
-pub use session::{BYTES_PER_ADMISSION, RecentWrites, UnadmittedWrites};
+pub use session::{BYTES_PER_ADMISSION, RecentWrites, WritesSinceAdmission};
 use window::BulkWriteWindow;
 
 /// How long a session that the throttle has just admitted is expected to take to append its next
@@ -29,32 +29,32 @@ const EXPECTED_APPEND_US: u64 = 2_000;
 /// The write rate above which a session counts as writing in bulk.
 const BULK_THRESHOLD_BYTES_PER_MS: u32 = 1 << 10;
 /// How long the cause of a session's wait keeps being reported as the current throttling cause.
-const CAUSE_REPORT_US: u64 = 1_000_000;
+const CAUSE_REPORT_DURATION_US: u64 = 1_000_000;
 
 /// The reason for which a session is throttled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ThrottleCause {
     /// Earlier records are not durable yet.
-    Durability,
+    DurabilityLag,
     /// The nodes' logs fill faster than their records are coalesced into page images.
     Coalescing,
     /// A reader is lagging.
     Reader,
     /// The archive is lagging.
-    Archive,
+    ArchiveLag,
 }
 
 impl ThrottleCause {
     /// All causes, in declaration order.
-    pub const ALL: [Self; 4] = [Self::Durability, Self::Coalescing, Self::Reader, Self::Archive];
+    pub const ALL: [Self; 4] = [Self::DurabilityLag, Self::Coalescing, Self::Reader, Self::ArchiveLag];
 
     /// The cause's name in metrics and status output.
     pub fn name(self) -> &'static str {
         match self {
-            Self::Durability => "quorum",
+            Self::DurabilityLag => "quorum",
             Self::Coalescing => "coalescing",
             Self::Reader => "reader",
-            Self::Archive => "archive",
+            Self::ArchiveLag => "archive",
         }
     }
 }
@@ -71,15 +71,15 @@ pub struct Backlog {
 /// A session's position in the admission queue. It is valid until admission or [`Throttle::cancel_ticket`].
 #[derive(Debug)]
 #[must_use = "an abandoned ticket blocks the queue"]
-pub struct Ticket {
-    number: u64,
+pub struct AdmissionTicket {
+    sequence_number: u64,
     is_bulk_writer: bool,
     /// The earliest time at which the rate limit allows the session to continue.
     earliest_start_us: u64,
     rate_limited_duration_us: u64,
 }
 
-impl Ticket {
+impl AdmissionTicket {
     /// Whether the session was classified as writing in bulk.
     pub fn is_bulk_writer(&self) -> bool {
         self.is_bulk_writer
@@ -87,7 +87,7 @@ impl Ticket {
 
     /// The ticket's number, which is unique within one throttle.
     pub fn number(&self) -> u64 {
-        self.number
+        self.sequence_number
     }
 }
 
@@ -114,27 +114,27 @@ pub struct ThrottleStatus {
     /// The cause of the most recent wait, if any session has waited within the last second.
     pub cause: Option<ThrottleCause>,
     /// The total time that sessions have waited for each cause, in the order of [`ThrottleCause::ALL`].
-    pub waited_us: [u64; 4],
+    pub waited_us_by_cause: [u64; 4],
 }
 
 /// The admission control state machine, which keeps bulk writers from delaying commits.
 #[derive(Debug)]
 pub struct Throttle {
-    window: BulkWriteWindow,
+    bulk_write_window: BulkWriteWindow,
     /// The ticket numbers of the waiting sessions that write in bulk, oldest first.
-    bulk_queue: VecDeque<u64>,
+    waiting_bulk_tickets: VecDeque<u64>,
     last_ticket_number: u64,
     /// The highest LSN that any session is known to have waited for.
-    awaited_lsn: Lsn,
+    max_awaited_lsn: Lsn,
     /// The expected size of the records that are not durable, once the sessions that were just admitted have appended
     /// theirs.
     expected_backlog_bytes: u64,
-    estimate_expires_us: u64,
+    backlog_estimate_expires_us: u64,
     /// The time at which the rate limit allows the next admission of a session that writes in bulk.
     next_bulk_start_us: u64,
     next_non_bulk_start_us: u64,
-    waited_us: [u64; 4],
-    last_wait: Option<(u64, ThrottleCause)>,
+    waited_us_by_cause: [u64; 4],
+    last_wait_time_and_cause: Option<(u64, ThrottleCause)>,
     bugs: BugInjection,
 }
 
@@ -143,16 +143,16 @@ impl Throttle {
     /// other sessions always have capacity.
     pub fn new(max_unacked_bytes: u64) -> Self {
         Self {
-            window: BulkWriteWindow::new(max_unacked_bytes / 4 * 3),
-            bulk_queue: VecDeque::new(),
+            bulk_write_window: BulkWriteWindow::new(max_unacked_bytes / 4 * 3),
+            waiting_bulk_tickets: VecDeque::new(),
             last_ticket_number: 0,
-            awaited_lsn: Lsn::ZERO,
+            max_awaited_lsn: Lsn::ZERO,
             expected_backlog_bytes: 0,
-            estimate_expires_us: 0,
+            backlog_estimate_expires_us: 0,
             next_bulk_start_us: 0,
             next_non_bulk_start_us: 0,
-            waited_us: [0; 4],
-            last_wait: None,
+            waited_us_by_cause: [0; 4],
+            last_wait_time_and_cause: None,
             bugs: BugInjection::default(),
         }
     }
@@ -170,26 +170,26 @@ impl Throttle {
         now_us: u64,
         backlog: Backlog,
         awaited: Lsn,
-        portion: UnadmittedWrites,
+        portion: WritesSinceAdmission,
         pressure: Option<Pressure>,
-    ) -> Ticket {
+    ) -> AdmissionTicket {
         let light_bytes_per_ms =
             pressure.map_or(BULK_THRESHOLD_BYTES_PER_MS, Pressure::bulk_threshold_bytes_per_ms);
         let is_bulk_writer =
             portion.is_bulk_write(light_bytes_per_ms) || self.bugs.has(InjectedBug::NonBulkSessionsThrottled);
         self.last_ticket_number += 1;
-        self.update_awaited_lsn(now_us, awaited, portion.is_in_large_transaction);
+        self.update_commit_wait_lsn(now_us, awaited, portion.is_in_large_transaction);
         if is_bulk_writer {
-            self.window.on_bulk_write(now_us, backlog, self.bugs);
-            self.bulk_queue.push_back(self.last_ticket_number);
+            self.bulk_write_window.on_bulk_write(now_us, backlog, self.bugs);
+            self.waiting_bulk_tickets.push_back(self.last_ticket_number);
         }
-        let mut ticket = Ticket {
-            number: self.last_ticket_number,
+        let mut ticket = AdmissionTicket {
+            sequence_number: self.last_ticket_number,
             is_bulk_writer,
             earliest_start_us: now_us,
             rate_limited_duration_us: 0,
         };
-        let Some(pressure) = pressure.filter(|_| !self.bugs.has(InjectedBug::PressureIgnored)) else {
+        let Some(pressure) = pressure.filter(|_| !self.bugs.has(InjectedBug::BackpressureIgnored)) else {
             (self.next_bulk_start_us, self.next_non_bulk_start_us) = (0, 0);
             return ticket;
         };
@@ -214,7 +214,7 @@ impl Throttle {
         &mut self,
         now_us: u64,
         backlog_bytes: u64,
-        ticket: &Ticket,
+        ticket: &AdmissionTicket,
         pressure: Option<Pressure>,
     ) -> Admission {
         if let Some(pressure) = pressure.filter(|_| now_us < ticket.earliest_start_us) {
@@ -226,29 +226,31 @@ impl Throttle {
         if !ticket.is_bulk_writer {
             return Admission::Granted;
         }
-        let wait = |poll_again_at_us| Admission::Wait { cause: ThrottleCause::Durability, poll_again_at_us };
-        let window_bytes = self.window.size_bytes(now_us, self.bugs);
+        let wait =
+            |poll_again_at_us| Admission::Wait { cause: ThrottleCause::DurabilityLag, poll_again_at_us };
+        let window_bytes = self.bulk_write_window.size_bytes(now_us, self.bugs);
         // Light sessions may fill the window by themselves. Heavy ones then get one portion per round trip.
-        let is_full = backlog_bytes > window_bytes && self.window.has_probes();
-        if self.bulk_queue.front() != Some(&ticket.number) || is_full {
+        let is_full = backlog_bytes > window_bytes && self.bulk_write_window.has_probes();
+        if self.waiting_bulk_tickets.front() != Some(&ticket.sequence_number) || is_full {
             return wait(None);
         }
-        if let Some(until_us) = self.window.sampling_until_us(now_us) {
+        if let Some(until_us) = self.bulk_write_window.sampling_pause_end_us(now_us) {
             return wait(Some(until_us));
         }
-        let expected_bytes = if now_us < self.estimate_expires_us { self.expected_backlog_bytes } else { 0 };
+        let expected_bytes =
+            if now_us < self.backlog_estimate_expires_us { self.expected_backlog_bytes } else { 0 };
         if expected_bytes > window_bytes {
-            return wait(Some(self.estimate_expires_us));
+            return wait(Some(self.backlog_estimate_expires_us));
         }
-        self.bulk_queue.pop_front();
+        self.waiting_bulk_tickets.pop_front();
         self.expected_backlog_bytes = expected_bytes.max(backlog_bytes) + u64::from(BYTES_PER_ADMISSION);
-        self.estimate_expires_us = now_us + EXPECTED_APPEND_US;
+        self.backlog_estimate_expires_us = now_us + EXPECTED_APPEND_US;
         Admission::Granted
     }
 
     /// Removes the ticket of a session that has stopped waiting without being admitted.
-    pub fn cancel_ticket(&mut self, ticket: Ticket) {
-        self.bulk_queue.retain(|number| *number != ticket.number);
+    pub fn cancel_ticket(&mut self, ticket: AdmissionTicket) {
+        self.waiting_bulk_tickets.retain(|number| *number != ticket.sequence_number);
         self.next_bulk_start_us = self.next_bulk_start_us.saturating_sub(ticket.rate_limited_duration_us);
         if !ticket.is_bulk_writer {
             self.next_non_bulk_start_us =
@@ -256,30 +258,30 @@ impl Throttle {
         }
     }
 
-    /// The [`Ticket::number`] of the first session in the queue of bulk writers.
+    /// The [`Ticket::sequence_number`] of the first session in the queue of bulk writers.
     pub fn next_ticket_number(&self) -> Option<u64> {
-        self.bulk_queue.front().copied()
+        self.waiting_bulk_tickets.front().copied()
     }
 
     /// Whether any session has recently written in bulk. If not, the driver need not call [`Throttle::on_send`] or
     /// [`Throttle::on_durable`].
     #[inline]
-    pub fn is_active(&self) -> bool {
-        self.window.has_probes() || !self.bulk_queue.is_empty()
+    pub fn has_recent_bulk_writes(&self) -> bool {
+        self.bulk_write_window.has_probes() || !self.waiting_bulk_tickets.is_empty()
     }
 
     /// Reports that the driver is sending the records that are not durable yet.
     pub fn on_send(&mut self, now_us: u64, backlog: Backlog) {
-        self.window.on_send(now_us, backlog);
+        self.bulk_write_window.on_send(now_us, backlog);
     }
 
     /// Reports that VDL has advanced. `awaited` is the highest LSN that a commit has waited for.
     pub fn on_durable(&mut self, now_us: u64, vdl: Lsn, awaited: Lsn) {
         self.expected_backlog_bytes = 0;
-        if !self.bulk_queue.is_empty() {
-            self.update_awaited_lsn(now_us, awaited, false);
+        if !self.waiting_bulk_tickets.is_empty() {
+            self.update_commit_wait_lsn(now_us, awaited, false);
         }
-        self.window.on_durable(now_us, vdl);
+        self.bulk_write_window.on_durable(now_us, vdl);
     }
 
     /// Updates the highest LSN that a commit has waited for, and detects commits that compete with a bulk write.
@@ -287,34 +289,37 @@ impl Throttle {
     /// A commit by another session reduces the bytes that bulk writers may have in flight. A bulk writer's own commit
     /// does not. A commit is known to be another session's if a bulk writer was queued or in mid-transaction at the
     /// time.
-    fn update_awaited_lsn(&mut self, now_us: u64, awaited: Lsn, is_within_transaction: bool) {
-        if awaited > self.awaited_lsn && (is_within_transaction || !self.bulk_queue.is_empty()) {
-            self.window.on_concurrent_commit(now_us);
+    fn update_commit_wait_lsn(&mut self, now_us: u64, awaited: Lsn, is_within_transaction: bool) {
+        if awaited > self.max_awaited_lsn && (is_within_transaction || !self.waiting_bulk_tickets.is_empty())
+        {
+            self.bulk_write_window.on_concurrent_commit(now_us);
         }
-        self.awaited_lsn = awaited;
+        self.max_awaited_lsn = awaited;
     }
 
     /// Records time that a session has spent waiting.
     pub fn record_wait(&mut self, now_us: u64, cause: ThrottleCause, waited_us: u64) {
-        self.waited_us[cause as usize] += waited_us;
+        self.waited_us_by_cause[cause as usize] += waited_us;
         // Keep reporting another recent cause, because sessions throttled for it also wait for the quorum occasionally.
-        if cause != ThrottleCause::Durability
+        if cause != ThrottleCause::DurabilityLag
             || self.recent_cause(now_us).is_none_or(|recent| recent == cause)
         {
-            self.last_wait = Some((now_us, cause));
+            self.last_wait_time_and_cause = Some((now_us, cause));
         }
     }
 
     /// The current backlog, the recent throttling cause, and the total wait times.
     pub fn status(&self, now_us: u64) -> ThrottleStatus {
         ThrottleStatus {
-            backlog_us: self.window.backlog_age_us(now_us),
+            backlog_us: self.bulk_write_window.backlog_age_us(now_us),
             cause: self.recent_cause(now_us),
-            waited_us: self.waited_us,
+            waited_us_by_cause: self.waited_us_by_cause,
         }
     }
 
     fn recent_cause(&self, now_us: u64) -> Option<ThrottleCause> {
-        self.last_wait.filter(|(at_us, _)| now_us < at_us + CAUSE_REPORT_US).map(|(_, cause)| cause)
+        self.last_wait_time_and_cause
+            .filter(|(at_us, _)| now_us < at_us + CAUSE_REPORT_DURATION_US)
+            .map(|(_, cause)| cause)
     }
 }

@@ -23,10 +23,11 @@ use crate::injected_bugs::BugInjection;
 use crate::injected_bugs::InjectedBug;
 use crate::message::*;
 use crate::recovery_decision::{
-    DecisionError, GroupReports, RecoveryDecision, RequiredSealQuorum, decide_with_quorum, untruncated_scl,
+    DecisionError, GroupSealReports, RecoveryDecision, RequiredSealQuorum, decide_recovery_with_quorum,
+    untruncated_scl,
 };
 use crate::rejection::RejectReason;
-use crate::writer::{GroupStart, WriterStart};
+use crate::writer::{InitialGroupState, WriterStart};
 use copy_pacing::CopyPacer;
 
 /// The phase of a recovery.
@@ -66,8 +67,8 @@ struct SegmentProgress {
 }
 
 #[derive(Debug)]
-struct GroupProgress {
-    reports: GroupReports,
+struct GroupRecoveryProgress {
+    reports: GroupSealReports,
     segments: Vec<SegmentProgress>,
 }
 
@@ -76,18 +77,18 @@ struct GroupProgress {
 pub struct RecoveryCore {
     epoch: VolumeEpoch,
     lsn_allocation_limit: u64,
-    groups: Vec<GroupProgress>,
+    groups: Vec<GroupRecoveryProgress>,
     state: RecoveryState,
     decision: Option<RecoveryDecision>,
     is_sealed: bool,
     is_paused: bool,
     has_progressed: bool,
-    verification: Option<verification::Verification>,
+    verification: Option<verification::LayoutVerification>,
     early_reads_requested: bool,
     /// Whether pages are already being read although the recovery is unfinished. The recovered VDL is then final, even
     /// if sealing is not complete.
     is_serving_early_reads: bool,
-    is_history_deferred: bool,
+    is_truncation_write_deferred: bool,
     next_request: u64,
     tick_count: usize,
     outputs: VecDeque<(Address, Message)>,
@@ -112,9 +113,9 @@ impl RecoveryCore {
 
     fn new(epoch: VolumeEpoch, lsn_allocation_limit: u64, memberships: Vec<Arc<Membership>>) -> RecoveryCore {
         assert!(!memberships.is_empty(), "a volume has at least one protection group");
-        let groups = memberships.into_iter().map(|membership| GroupProgress {
+        let groups = memberships.into_iter().map(|membership| GroupRecoveryProgress {
             segments: membership.members().iter().map(|m| SegmentProgress::new(m.segment)).collect(),
-            reports: GroupReports { membership, reports: Vec::new() },
+            reports: GroupSealReports { membership, reports: Vec::new() },
         });
         RecoveryCore {
             epoch,
@@ -128,7 +129,7 @@ impl RecoveryCore {
             verification: None,
             early_reads_requested: false,
             is_serving_early_reads: false,
-            is_history_deferred: false,
+            is_truncation_write_deferred: false,
             next_request: 1,
             tick_count: 0,
             outputs: VecDeque::new(),
@@ -153,7 +154,7 @@ impl RecoveryCore {
     }
 
     /// The reports collected so far for each group, for traces and for diagnosing a stuck recovery.
-    pub fn reports(&self) -> Vec<&GroupReports> {
+    pub fn reports(&self) -> Vec<&GroupSealReports> {
         self.groups.iter().map(|g| &g.reports).collect()
     }
 
@@ -168,7 +169,7 @@ impl RecoveryCore {
         self.tick_count += 1;
         self.layout_survey().into_iter().for_each(|survey| survey.on_tick());
         self.check_for_unknown_groups();
-        self.try_early_reads();
+        self.try_start_early_reads();
         if self.state == RecoveryState::Sealing {
             self.try_decide();
         } else if self.state == RecoveryState::Copying && !self.is_sealed {
@@ -189,8 +190,8 @@ impl RecoveryCore {
             Message::Records(records) => self.on_records(records),
             Message::AppendAck(ack) => self.on_copy_ack(ack),
             Message::Rejected(refused) => self.on_rejected(refused),
-            Message::Images(images) => self.relay(images.to, images.epochs, message),
-            Message::ImageRequest(ask) => self.relay(ask.to, ask.epochs, message),
+            Message::Images(images) => self.relay_page_transfer_message(images.to, images.epochs, message),
+            Message::ImageRequest(ask) => self.relay_page_transfer_message(ask.to, ask.epochs, message),
             _ => {}
         }
     }
@@ -199,7 +200,7 @@ impl RecoveryCore {
     /// retried by a tick, possibly at another segment.
     fn on_rejected(&mut self, refused: &Rejected) {
         if let RejectReason::RecordsGarbageCollected { .. } = refused.reason {
-            return self.request_images(refused);
+            return self.request_page_images(refused);
         }
         let RejectReason::Fenced { current } = refused.reason else { return };
         if current > self.epoch && self.state != RecoveryState::Open {
@@ -210,7 +211,7 @@ impl RecoveryCore {
 
     /// Requests whole pages for a segment that is being brought up to date, because the source segment's log no longer
     /// has the records that the lagging segment lacks.
-    fn request_images(&mut self, refused: &Rejected) {
+    fn request_page_images(&mut self, refused: &Rejected) {
         let Some(group) = self.groups.get_mut(refused.from.pg.get() as usize) else { return };
         let membership = group.reports.membership.epoch();
         // Leave the request outstanding: another, slower source may still have the records.
@@ -218,15 +219,15 @@ impl RecoveryCore {
         let Some(changed_after) = candidate.scl.filter(|_| self.state == RecoveryState::Copying) else {
             return;
         };
-        candidate.copy_pacer.expect_images();
+        candidate.copy_pacer.start_waiting_for_page_images();
         let ask = ImageRequest {
             to: refused.from,
             from: candidate.segment,
             epochs: Epochs { volume: self.epoch, membership },
-            source: FillSource::Recovery,
+            source: GapFillSender::Recovery,
             read_point: Lsn::ZERO,
             pg_tail: Lsn::ZERO,
-            changed_after,
+            changed_after_lsn: changed_after,
             first_page: redoubt_page::PageId::new(0),
         };
         self.outputs.push_back((refused.from, Message::ImageRequest(ask)));
@@ -234,7 +235,7 @@ impl RecoveryCore {
 
     /// Relays a page transfer message. Like records, pages travel between segments by way of the recovery, because the
     /// segments know only each other's IDs.
-    fn relay(&mut self, to: Address, epochs: Epochs, message: &Message) {
+    fn relay_page_transfer_message(&mut self, to: Address, epochs: Epochs, message: &Message) {
         if self.state != RecoveryState::Copying || epochs.volume != self.epoch {
             return;
         }
@@ -275,15 +276,21 @@ impl RecoveryCore {
     }
 
     fn try_decide(&mut self) {
-        if self.decide(RequiredSealQuorum::WriteQuorum) {
+        if self.try_decide_recovered_state(RequiredSealQuorum::WriteQuorum) {
             self.continue_copying();
         }
     }
 
     /// Tries to decide the volume's recovered state. Returns whether the segments' reports allowed a decision.
-    fn decide(&mut self, promises: RequiredSealQuorum) -> bool {
-        let reports: Vec<GroupReports> = self.groups.iter().map(|g| g.reports.clone()).collect();
-        match decide_with_quorum(self.epoch, self.lsn_allocation_limit, &reports, promises, self.bugs) {
+    fn try_decide_recovered_state(&mut self, promises: RequiredSealQuorum) -> bool {
+        let reports: Vec<GroupSealReports> = self.groups.iter().map(|g| g.reports.clone()).collect();
+        match decide_recovery_with_quorum(
+            self.epoch,
+            self.lsn_allocation_limit,
+            &reports,
+            promises,
+            self.bugs,
+        ) {
             Ok(decision) => {
                 for group in &mut self.groups {
                     group.apply_base_history(&decision);
@@ -301,13 +308,16 @@ impl RecoveryCore {
     fn continue_copying(&mut self) {
         if !self.try_end_sealing() {
             if self.is_serving_early_reads && self.state == RecoveryState::Copying {
-                self.send_copies();
+                self.copy_missing_records();
             }
             return;
         }
         let Some(decision) = &self.decision else { return };
-        let copied =
-            self.groups.iter().zip(&decision.group_tails).all(|(g, tail)| g.is_on_write_quorum(*tail));
+        let copied = self
+            .groups
+            .iter()
+            .zip(&decision.last_lsn_by_group)
+            .all(|(g, tail)| g.write_quorum_has_lsn(*tail));
         if self.state == RecoveryState::Copying && copied {
             self.state = RecoveryState::Truncating;
         }
@@ -322,14 +332,14 @@ impl RecoveryCore {
                 self.send_seals();
                 self.send_memberships();
                 if self.is_serving_early_reads {
-                    self.send_copies();
+                    self.copy_missing_records();
                 }
             }
             RecoveryState::Copying => {
                 self.resend_seals();
-                self.send_copies();
+                self.copy_missing_records();
             }
-            RecoveryState::Truncating if self.is_history_deferred => {}
+            RecoveryState::Truncating if self.is_truncation_write_deferred => {}
             RecoveryState::Truncating => self.send_histories(),
             RecoveryState::Open | RecoveryState::Fenced(_) | RecoveryState::Undecidable(_) => {}
         }
@@ -354,22 +364,26 @@ impl RecoveryCore {
 
     /// Copies missing records to the segments that lack them. This is step 5 of recovery (`storage/protocol/README.md`,
     /// rule 11).
-    fn send_copies(&mut self) {
+    fn copy_missing_records(&mut self) {
         let Some(decision) = self.decision.clone() else { return };
         let base = decision.base_history.epoch();
         // The new segments of a repair receive nothing until sealing is complete (README, rule 20).
-        let may_get = |g: &GroupProgress, segment| {
-            g.reports.reports.iter().any(|r| r.from.segment == segment && (r.has_joined || self.is_sealed))
+        let may_get = |g: &GroupRecoveryProgress, segment| {
+            g.reports
+                .reports
+                .iter()
+                .any(|r| r.from.segment == segment && (r.has_caught_up_once || self.is_sealed))
         };
         for to in self.matching_addresses(|g, c| {
             may_get(g, c.segment) && !c.copy_pacer.is_awaiting_response && c.is_undamaged
         }) {
             let group = &self.groups[to.pg.get() as usize];
-            let tail = decision.group_tails[to.pg.get() as usize];
+            let tail = decision.last_lsn_by_group[to.pg.get() as usize];
             let Some(candidate) = group.segments.iter().find(|c| c.segment == to.segment) else {
                 continue;
             };
-            let CopyPacer { request: mut open_request, max_bytes, retries, .. } = candidate.copy_pacer;
+            let CopyPacer { outstanding_request: mut open_request, max_bytes, retry_count: retries, .. } =
+                candidate.copy_pacer;
             let message = match candidate.scl {
                 scl if candidate.history_epoch < base
                     || self.is_serving_early_reads && !candidate.can_serve_reads
@@ -400,7 +414,7 @@ impl RecoveryCore {
                 _ => continue,
             };
             if let Some(candidate) = self.groups[to.pg.get() as usize].segment_mut(to.segment) {
-                (candidate.copy_pacer.is_awaiting_response, candidate.copy_pacer.request) =
+                (candidate.copy_pacer.is_awaiting_response, candidate.copy_pacer.outstanding_request) =
                     (true, open_request);
             }
             self.outputs.push_back(message);
@@ -428,7 +442,10 @@ impl RecoveryCore {
         }
     }
 
-    fn matching_addresses(&self, wanted: impl Fn(&GroupProgress, &SegmentProgress) -> bool) -> Vec<Address> {
+    fn matching_addresses(
+        &self,
+        wanted: impl Fn(&GroupRecoveryProgress, &SegmentProgress) -> bool,
+    ) -> Vec<Address> {
         let mut found = Vec::new();
         for (pg, group) in (0_u32..).map(PgId::new).zip(&self.groups) {
             let wanted = group.segments.iter().filter(|c| wanted(group, c));
@@ -443,14 +460,14 @@ impl RecoveryCore {
         };
         let Some(group) = self.groups.get_mut(records.from.pg.get() as usize) else { return };
         let Some(candidate) = group.segment_for_request(records.request) else { return };
-        candidate.copy_pacer.request = None;
+        candidate.copy_pacer.outstanding_request = None;
         let to = Address { segment: candidate.segment, ..records.from };
         let Some(decision) = &self.decision else { return };
         let membership = group.reports.membership.epoch();
         let fill = GapFill {
             to,
             epochs: Epochs { volume: self.epoch, membership },
-            source: FillSource::Recovery,
+            source: GapFillSender::Recovery,
             vdl: decision.persisted_vdl,
             pg_tail: decision.persisted_group_tails[to.pg.get() as usize],
             batch,
@@ -524,10 +541,9 @@ impl RecoveryCore {
         max_unacked_bytes: u64,
         max_straggler_bytes: u64,
     ) -> Option<WriterStart> {
-        let decision = self.decision.as_ref().filter(|_| self.is_readable())?;
-        let groups = self.groups.iter().zip(&decision.group_tails).map(|(group, tail)| GroupStart {
-            membership: Arc::clone(&group.reports.membership),
-            tail_lsn: *tail,
+        let decision = self.decision.as_ref().filter(|_| self.can_read_at_recovered_vdl())?;
+        let groups = self.groups.iter().zip(&decision.last_lsn_by_group).map(|(group, tail)| {
+            InitialGroupState { membership: Arc::clone(&group.reports.membership), tail_lsn: *tail }
         });
         Some(WriterStart {
             volume_epoch: self.epoch,
@@ -558,14 +574,14 @@ impl SegmentProgress {
     }
 }
 
-impl GroupProgress {
+impl GroupRecoveryProgress {
     fn segment_mut(&mut self, segment: SegmentId) -> Option<&mut SegmentProgress> {
         self.segments.iter_mut().find(|c| c.segment == segment)
     }
 
     /// The segment that will receive the records which this request is fetching.
     fn segment_for_request(&mut self, request: RequestId) -> Option<&mut SegmentProgress> {
-        self.segments.iter_mut().find(|c| c.copy_pacer.request == Some(request))
+        self.segments.iter_mut().find(|c| c.copy_pacer.outstanding_request == Some(request))
     }
 
     fn has_reported(&self, segment: SegmentId) -> bool {
@@ -581,7 +597,7 @@ impl GroupProgress {
     }
 
     /// Whether a write quorum has all records up to `tail`.
-    fn is_on_write_quorum(&self, tail: Lsn) -> bool {
+    fn write_quorum_has_lsn(&self, tail: Lsn) -> bool {
         let has = |s: SegmentId| {
             self.segments.iter().any(|c| c.segment == s && c.is_undamaged && c.scl.is_some_and(|l| l >= tail))
         };
@@ -594,7 +610,7 @@ impl GroupProgress {
             c.is_undamaged && c.history_epoch >= base && c.scl.is_some_and(|scl| scl >= tail)
         };
         let mut holders: Vec<SegmentId> = self.segments.iter().filter(holds).map(|c| c.segment).collect();
-        holders.sort_by_key(|segment| !self.reports.membership.is_full(*segment));
+        holders.sort_by_key(|segment| !self.reports.membership.is_full_segment(*segment));
         holders.get(attempt.checked_rem(holders.len())?).copied()
     }
 }

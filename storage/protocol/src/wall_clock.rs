@@ -71,7 +71,7 @@ impl ClockJumpDetector {
     }
 
     /// Reports that the next pending clock stamp has been archived.
-    pub fn on_archived(&mut self) {
+    pub fn on_stamp_archived(&mut self) {
         self.pending_stamps.pop_front();
     }
 }
@@ -114,7 +114,8 @@ pub fn find_time_in_log(stamps: impl IntoIterator<Item = ClockStamp>, time_us: i
     let crossing = |at: usize| {
         // Go back up to two stamps: a stamp's VDL is read after its time, much later if there is a backlog, but always
         // before the time of the stamp after next.
-        let steady = (0..at).rev().take(2).take_while(|at| readings[*at].0 == IntervalKind::Steady).count();
+        let steady =
+            (0..at).rev().take(2).take_while(|at| readings[*at].0 == ClockIntervalKind::Steady).count();
         let from = Some(at - 1 - steady).filter(|from| *from > 0).map(|from| readings[from].1);
         LogRangeForTime {
             lower_bound: from.unwrap_or_default(),
@@ -139,7 +140,8 @@ pub fn find_time_in_log(stamps: impl IntoIterator<Item = ClockStamp>, time_us: i
     };
     let all: Vec<_> =
         (1..readings.len()).filter(|at| time(at - 1) < time_us && time_us <= time(*at)).collect();
-    let shown: Vec<_> = all.iter().copied().filter(|at| readings[*at].0 == IntervalKind::Steady).collect();
+    let shown: Vec<_> =
+        all.iter().copied().filter(|at| readings[*at].0 == ClockIntervalKind::Steady).collect();
     match (&shown[..], &all[..]) {
         (_, []) => TimeLookupResult::OutOfRange,
         (&[at], _) => TimeLookupResult::Found {
@@ -156,8 +158,8 @@ pub fn find_time_in_log(stamps: impl IntoIterator<Item = ClockStamp>, time_us: i
 /// Estimates how much of the first interval in `readings` was clock error rather than real time. The evidence is later
 /// backward steps of the clock. Each such step is taken to correct the most recent downtime or clock jump that was at
 /// least as long as the step.
-fn estimate_clock_error_us(readings: &[(IntervalKind, ClockStamp)]) -> i64 {
-    let unwatched = readings.windows(2).filter(|pair| pair[1].0 != IntervalKind::Steady);
+fn estimate_clock_error_us(readings: &[(ClockIntervalKind, ClockStamp)]) -> i64 {
+    let unwatched = readings.windows(2).filter(|pair| pair[1].0 != ClockIntervalKind::Steady);
     let mut steps_us = unwatched.map(|pair| pair[1].1.time_us.saturating_sub(pair[0].1.time_us));
     let (first_us, mut longest_us, mut sum_us) = (steps_us.next().unwrap_or(0), 0, 0_i64);
     for step_us in steps_us {
@@ -181,12 +183,12 @@ pub fn min_elapsed_us(stamps: impl IntoIterator<Item = ClockStamp>, max_per_down
         end_us = end_us.min(to.time_us);
         let length_us = end_us.saturating_sub(from.time_us).max(0).cast_unsigned();
         let counted_us = match interval {
-            IntervalKind::Steady => length_us,
-            IntervalKind::Jump => 0,
-            IntervalKind::Restart if length_us > longest_us => {
+            ClockIntervalKind::Steady => length_us,
+            ClockIntervalKind::Jump => 0,
+            ClockIntervalKind::Restart if length_us > longest_us => {
                 core::mem::replace(&mut longest_us, length_us).min(max_per_downtime_us)
             }
-            IntervalKind::Restart => length_us.min(max_per_downtime_us),
+            ClockIntervalKind::Restart => length_us.min(max_per_downtime_us),
         };
         sum_us = sum_us.saturating_add(counted_us);
     }
@@ -195,7 +197,7 @@ pub fn min_elapsed_us(stamps: impl IntoIterator<Item = ClockStamp>, max_per_down
 
 /// What happened between two clock readings.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum IntervalKind {
+enum ClockIntervalKind {
     Steady,
     Restart,
     Jump,
@@ -204,8 +206,8 @@ enum IntervalKind {
 /// Returns each clock reading with the kind of interval that precedes it. Stamps that only mark a clock jump are
 /// skipped. So are the stamps of log objects that were archived late, from a backlog, because those only repeat the
 /// previous time.
-fn clock_readings(stamps: impl IntoIterator<Item = ClockStamp>) -> Vec<(IntervalKind, ClockStamp)> {
-    let (mut readings, mut is_marked) = (Vec::<(IntervalKind, ClockStamp)>::new(), false);
+fn clock_readings(stamps: impl IntoIterator<Item = ClockStamp>) -> Vec<(ClockIntervalKind, ClockStamp)> {
+    let (mut readings, mut is_marked) = (Vec::<(ClockIntervalKind, ClockStamp)>::new(), false);
     for stamp in stamps {
         let interval = match readings.last() {
             _ if stamp.time_us == ClockStamp::JUMP_MARKER_US => {
@@ -214,9 +216,9 @@ fn clock_readings(stamps: impl IntoIterator<Item = ClockStamp>) -> Vec<(Interval
             }
             // A deposed writer's objects can overlap its successor's.
             Some((_, last)) if stamp.time_us == last.time_us || stamp.lsn < last.lsn => continue,
-            Some((_, last)) if is_marked || stamp.time_us < last.time_us => IntervalKind::Jump,
-            Some((_, last)) if stamp.epoch == last.epoch => IntervalKind::Steady,
-            _ => IntervalKind::Restart,
+            Some((_, last)) if is_marked || stamp.time_us < last.time_us => ClockIntervalKind::Jump,
+            Some((_, last)) if stamp.epoch == last.epoch => ClockIntervalKind::Steady,
+            _ => ClockIntervalKind::Restart,
         };
         readings.push((interval, stamp));
         is_marked = false;

@@ -211,7 +211,7 @@ impl Message {
                 return Some(m.batch.bytes().clone());
             }
             Message::GapRequest(m) => {
-                w.u64(m.from.get());
+                w.u64(m.requesting_segment.get());
                 write_epochs(w, m.epochs);
                 w.lsn(m.scl);
                 w.lsn(m.gap_end);
@@ -224,14 +224,16 @@ impl Message {
                 w.u64(m.from.get());
                 write_epochs(w, m.epochs);
                 write_fill_source(w, m.source);
-                [m.read_point, m.pg_tail, m.changed_after].into_iter().for_each(|l| w.lsn(l));
+                [m.read_point, m.pg_tail, m.changed_after_lsn].into_iter().for_each(|l| w.lsn(l));
                 w.u64(m.first_page.get());
             }
             Message::Images(m) => {
                 w.u64(m.from.get());
                 write_epochs(w, m.epochs);
                 write_fill_source(w, m.source);
-                [m.read_point, m.pg_tail, m.changed_after].into_iter().for_each(|l| w.lsn(l));
+                [m.read_point, m.last_group_record_lsn, m.changed_after_lsn]
+                    .into_iter()
+                    .for_each(|l| w.lsn(l));
                 w.u64(m.first_page.get());
                 w.u64(m.next_page.map_or(u64::MAX, |p| p.get()));
                 return images::write_page_images(w, &m.images);
@@ -246,25 +248,25 @@ fn write_epochs(w: &mut Encoder<'_>, epochs: Epochs) {
     w.u64(epochs.membership.get());
 }
 
-fn write_fill_source(w: &mut Encoder<'_>, source: FillSource) {
+fn write_fill_source(w: &mut Encoder<'_>, source: GapFillSender) {
     w.u8(match source {
-        FillSource::Recovery => 0,
-        FillSource::Peer => 1,
+        GapFillSender::Recovery => 0,
+        GapFillSender::Peer => 1,
     });
 }
 
 fn write_seal_report(w: &mut Encoder<'_>, m: &SealReport) {
     w.u64(m.request.get());
     w.u64(m.volume_epoch.get());
-    w.bool(m.has_joined);
+    w.bool(m.has_caught_up_once);
     w.bool(m.is_undamaged);
-    [m.scl, m.persisted_vdl, m.read_floor, m.chain_base].into_iter().for_each(|l| w.lsn(l));
+    [m.scl, m.persisted_vdl, m.read_floor, m.chain_base_lsn].into_iter().for_each(|l| w.lsn(l));
     w.membership(&m.membership);
     w.history(&m.history);
     // LSNs along the chain are close together, so each is written as its distance from the previous one.
-    w.list_len(m.chain.len());
+    w.list_len(m.contiguous_runs.len());
     let mut at = Lsn::ZERO;
-    for run in &m.chain {
+    for run in &m.contiguous_runs {
         w.varint(run.first.records_since(at));
         w.varint(run.first.records_since(run.prev_volume_lsn));
         w.varint(run.last.records_since(run.first));
@@ -286,7 +288,7 @@ fn write_status(w: &mut Encoder<'_>, m: &Status) {
     [m.scl, m.highest_received_lsn, m.persisted_vdl, m.coalesced_lsn, m.read_floor]
         .into_iter()
         .for_each(|l| w.lsn(l));
-    w.bool(m.has_joined);
+    w.bool(m.has_caught_up_once);
     w.bool(m.is_undamaged);
 }
 
@@ -386,7 +388,7 @@ fn decode_body(
         }),
         16 => Message::GapRequest(GapRequest {
             to: address,
-            from: r.segment_id()?,
+            requesting_segment: r.segment_id()?,
             epochs: read_epochs(r)?,
             scl: r.lsn()?,
             gap_end: r.lsn()?,
@@ -400,7 +402,7 @@ fn decode_body(
             source: read_fill_source(r)?,
             read_point: r.lsn()?,
             pg_tail: r.lsn()?,
-            changed_after: r.lsn()?,
+            changed_after_lsn: r.lsn()?,
             first_page: read_page_id(r)?,
         }),
         20 | 26 => read_images(kind, address, r, body)?,
@@ -471,18 +473,18 @@ fn read_images(
         epochs,
         source,
         read_point,
-        pg_tail,
-        changed_after,
+        last_group_record_lsn: pg_tail,
+        changed_after_lsn: changed_after,
         first_page,
         next_page,
         images,
     }))
 }
 
-fn read_fill_source(r: &mut Decoder<'_>) -> Result<FillSource, DecodeError> {
+fn read_fill_source(r: &mut Decoder<'_>) -> Result<GapFillSender, DecodeError> {
     match r.u8()? {
-        0 => Ok(FillSource::Recovery),
-        1 => Ok(FillSource::Peer),
+        0 => Ok(GapFillSender::Recovery),
+        1 => Ok(GapFillSender::Peer),
         other => Err(DecodeError::OutOfRange { field: "fill source", value: u64::from(other) }),
     }
 }
@@ -492,15 +494,15 @@ fn read_seal_report(from: Address, r: &mut Decoder<'_>) -> Result<SealReport, De
         from,
         request: r.request_id()?,
         volume_epoch: r.volume_epoch()?,
-        has_joined: r.bool("joined")?,
+        has_caught_up_once: r.bool("joined")?,
         is_undamaged: r.bool("clean")?,
         scl: r.lsn()?,
         persisted_vdl: r.lsn()?,
         read_floor: r.lsn()?,
-        chain_base: r.lsn()?,
+        chain_base_lsn: r.lsn()?,
         membership: Arc::new(r.membership()?),
         history: Arc::new(r.history()?),
-        chain: read_chain(r)?,
+        contiguous_runs: read_lsn_runs(r)?,
         cpls: read_cpls(r)?,
     })
 }
@@ -512,7 +514,7 @@ fn read_lsn_delta(r: &mut Decoder<'_>, at: Lsn, field: &'static str) -> Result<L
     moved.ok_or(DecodeError::OutOfRange { field, value })
 }
 
-fn read_chain(r: &mut Decoder<'_>) -> Result<Vec<LsnRun>, DecodeError> {
+fn read_lsn_runs(r: &mut Decoder<'_>) -> Result<Vec<LsnRun>, DecodeError> {
     let count = r.list_len("chain runs", 3)?;
     let mut chain = Vec::with_capacity(count);
     let mut at = Lsn::ZERO;
@@ -553,7 +555,7 @@ fn read_status(from: Address, r: &mut Decoder<'_>) -> Result<Status, DecodeError
         persisted_vdl: r.lsn()?,
         coalesced_lsn: r.lsn()?,
         read_floor: r.lsn()?,
-        has_joined: r.bool("joined")?,
+        has_caught_up_once: r.bool("joined")?,
         is_undamaged: r.bool("clean")?,
     })
 }

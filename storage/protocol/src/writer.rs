@@ -22,9 +22,9 @@ mod link;
 mod quiescence;
 mod sending;
 
-use group::Group;
+use group::ProtectionGroupState;
 pub use positions::SegmentView;
-pub use sending::DueSegments;
+pub use sending::SegmentsWithDueMessages;
 
 /// The default limit on how many LSNs a writer may allocate beyond the durable end of the log (SIGMOD 2017, section
 /// 4.2.1). A recovery truncates that many, so the writer and the recovery must both use the limit with which the volume
@@ -32,7 +32,7 @@ pub use sending::DueSegments;
 pub const LSN_ALLOCATION_LIMIT: u64 = 10_000_000;
 
 /// The lowest allowed limit on unacknowledged bytes. One mini-transaction of any size must fit.
-pub const MIN_UNACKED_BYTES: u64 = 2 * MAX_MTR_BYTES as u64;
+pub const MIN_UNACKED_LIMIT_BYTES: u64 = 2 * MAX_MTR_BYTES as u64;
 
 /// The target size of a batch of records. When the batch being filled reaches it, a new one is started.
 const BATCH_TARGET_BYTES: usize = 512 * 1024;
@@ -41,8 +41,8 @@ const BATCH_TARGET_BYTES: usize = 512 * 1024;
 /// it further would gain nothing.
 const IMMEDIATE_SEND_BYTES: usize = 64 * 1024;
 
-/// Selects how many batches a driver sends at a time, and to which segments (README, rule 17). This affects when records are
-/// sent, but never when they count as durable.
+/// Selects how many batches a driver sends at a time, and to which segments (README, rule 17). This affects when
+/// records are sent, but never when they count as durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SendPacing {
     /// Send one batch at a time, and only to the write quorum that was the first to acknowledge the previous batch.
@@ -70,12 +70,12 @@ pub struct WriterStart {
     /// The initial read floor, at most `vdl`.
     pub read_floor: Lsn,
     /// The protection groups, indexed by group number.
-    pub groups: Vec<GroupStart>,
+    pub groups: Vec<InitialGroupState>,
     /// The maximum number of LSNs that the writer may allocate beyond the durable end of the log. It must be the limit
     /// with which the volume was created (see `LSN_ALLOCATION_LIMIT`).
     pub lsn_allocation_limit: u64,
-    /// The limit on bytes of records above VDL, at least `MIN_UNACKED_BYTES`. No node can free those records, so each
-    /// node's log must be large enough for them plus the records that a recovery copies.
+    /// The limit on bytes of records above VDL, at least `MIN_UNACKED_LIMIT_BYTES`. No node can free those records, so
+    /// each node's log must be large enough for them plus the records that a recovery copies.
     pub max_unacked_bytes: u64,
     /// The maximum number of bytes of records that are retained for slower segments after a write quorum has
     /// acknowledged them.
@@ -84,7 +84,7 @@ pub struct WriterStart {
 
 /// The initial state of a protection group for a writer.
 #[derive(Clone, Debug)]
-pub struct GroupStart {
+pub struct InitialGroupState {
     /// The group's segments and quorums.
     pub membership: Arc<Membership>,
     /// The LSN of the group's last record at or below the recovered VDL.
@@ -107,8 +107,8 @@ pub struct NewRecord<'a> {
 #[derive(Debug, PartialEq, Eq)]
 #[must_use = "a budget is used by `append` or given back by `release`"]
 pub struct AppendBudget {
-    records: u64,
-    bytes: u64,
+    record_count: u64,
+    byte_count: u64,
 }
 
 /// The LSNs assigned to a mini-transaction.
@@ -140,12 +140,12 @@ pub enum WriterEvent {
     SegmentFailed(Address, RejectReason),
     /// The segment reported something impossible: an SCL above the last record written, or that valid records are
     /// invalid.
-    ImpossibleReport(Address),
+    ImpossibleSegmentReport(Address),
 }
 
 /// Consecutive records of one mini-transaction in one protection group.
 #[derive(Clone, Copy, Debug)]
-struct RecordRun {
+struct MtrGroupRecords {
     group_index: u32,
     first_lsn: Lsn,
     last_lsn: Lsn,
@@ -169,19 +169,19 @@ pub struct WriterCore {
     vcl: Lsn,
     vdl: Lsn,
     read_floor: Lsn,
-    groups: Vec<Group>,
+    groups: Vec<ProtectionGroupState>,
     active_groups: Vec<PgId>,
     /// The records above VDL, in LSN order.
-    runs_above_vdl: VecDeque<RecordRun>,
+    runs_above_vdl: VecDeque<MtrGroupRecords>,
     /// The number of entries at the front of `runs` that are at or below VCL.
-    complete_run_count: usize,
+    runs_at_or_below_vcl: usize,
     /// The number of entries at the front of `runs` that are durable: those at or below VCL, up to the last one that
     /// ends a mini-transaction.
     durable_run_count: usize,
     unacked_bytes: u64,
     reserved_records: u64,
     reserved_bytes: u64,
-    fenced_by: Option<VolumeEpoch>,
+    fencing_epoch: Option<VolumeEpoch>,
     next_request_id: u64,
     bugs: BugInjection,
 }
@@ -194,11 +194,11 @@ impl WriterCore {
     /// Panics if `start` is inconsistent. It comes from the local recovery, not from a peer.
     pub fn open(start: WriterStart) -> WriterCore {
         assert!(start.history.epoch() == start.volume_epoch, "a writer opens under its own epoch's history");
-        assert!(start.max_unacked_bytes >= MIN_UNACKED_BYTES, "the cap is below one mini-transaction");
+        assert!(start.max_unacked_bytes >= MIN_UNACKED_LIMIT_BYTES, "the cap is below one mini-transaction");
         assert!(start.lsn_allocation_limit > 0, "a writer needs LSNs to allocate");
         let groups = start.groups.into_iter().enumerate().map(|(at, group)| {
             assert!(group.tail_lsn <= start.vdl, "a group's tail is above VDL");
-            Group::open(PgId::new(u32::try_from(at).expect("groups are numbered")), group)
+            ProtectionGroupState::open(PgId::new(u32::try_from(at).expect("groups are numbered")), group)
         });
         let core = WriterCore {
             volume_epoch: start.volume_epoch,
@@ -215,16 +215,16 @@ impl WriterCore {
             active_groups: Vec::new(),
             history: start.history,
             runs_above_vdl: VecDeque::new(),
-            complete_run_count: 0,
+            runs_at_or_below_vcl: 0,
             durable_run_count: 0,
             unacked_bytes: 0,
             reserved_records: 0,
             reserved_bytes: 0,
-            fenced_by: None,
+            fencing_epoch: None,
             next_request_id: 1,
             bugs: BugInjection::default(),
         };
-        core.check_order();
+        core.assert_lsn_order();
         core
     }
 
@@ -234,11 +234,11 @@ impl WriterCore {
         self.bugs = BugInjection::with_bug(bug);
     }
 
-    /// Reserves capacity for up to `records` records with up to `ops_bytes` bytes of operations. Returns `None` if too
-    /// many LSNs or bytes are not durable yet, in which case retry after VDL has advanced. This is how backpressure is
-    /// applied.
+    /// Reserves capacity for up to `record_count` records with up to `ops_bytes` bytes of operations. Returns `None` if
+    /// too many LSNs or bytes are not durable yet, in which case retry after VDL has advanced. This is how backpressure
+    /// is applied.
     #[inline]
-    pub fn reserve(&mut self, records: u32, ops_bytes: u64) -> Option<AppendBudget> {
+    pub fn reserve_append_budget(&mut self, records: u32, ops_bytes: u64) -> Option<AppendBudget> {
         let (records, headers) = (u64::from(records), u64::from(records) * MAX_RECORD_HEADER_BYTES as u64);
         let bytes = ops_bytes + headers;
         if !self.can_allocate(records, bytes) {
@@ -246,10 +246,10 @@ impl WriterCore {
         }
         self.reserved_records += records;
         self.reserved_bytes += bytes;
-        Some(AppendBudget { records, bytes })
+        Some(AppendBudget { record_count: records, byte_count: bytes })
     }
 
-    /// Whether `records` more LSNs and `bytes` more unacknowledged bytes are allowed now.
+    /// Whether `record_count` more LSNs and `bytes` more unacknowledged bytes are allowed now.
     #[inline]
     pub fn can_allocate(&self, records: u64, bytes: u64) -> bool {
         let limit = self.lsn_allocation_base().checked_add(self.lsn_allocation_limit);
@@ -265,9 +265,9 @@ impl WriterCore {
 
     /// Releases reserved append capacity that was not used.
     #[inline]
-    pub fn release(&mut self, budget: AppendBudget) {
-        self.reserved_records -= budget.records;
-        self.reserved_bytes -= budget.bytes;
+    pub fn release_unused_budget(&mut self, budget: AppendBudget) {
+        self.reserved_records -= budget.record_count;
+        self.reserved_bytes -= budget.byte_count;
     }
 
     /// Appends one mini-transaction. Its records get consecutive LSNs, and the last is a consistency point. Calls
@@ -283,7 +283,7 @@ impl WriterCore {
     ) -> AppendedMtr {
         let count = records.len();
         assert!(count > 0, "a mini-transaction has at least one record");
-        assert!(count as u64 <= budget.records, "{count} records exceed the budget of {budget:?}");
+        assert!(count as u64 <= budget.record_count, "{count} records exceed the budget of {budget:?}");
         let first_lsn = self.next_lsn;
         let mut bytes = 0;
         for (at, record) in records.enumerate() {
@@ -291,10 +291,10 @@ impl WriterCore {
             bytes += self.append_record(&record, is_last);
             stamp(at, self.last_lsn);
         }
-        assert!(bytes <= budget.bytes, "{bytes} bytes exceed the budget of {budget:?}");
+        assert!(bytes <= budget.byte_count, "{bytes} bytes exceed the budget of {budget:?}");
         self.unacked_bytes += bytes;
-        self.release(budget);
-        self.check_order();
+        self.release_unused_budget(budget);
+        self.assert_lsn_order();
         AppendedMtr { first_lsn, cpl: self.last_lsn }
     }
 
@@ -312,16 +312,16 @@ impl WriterCore {
             prev_volume_lsn: self.last_lsn,
             flags: if is_last { RecordFlags::CPL } else { RecordFlags::NONE },
         };
-        group.update_empty_lsn_range(self.read_floor, self.history.end_lsn(), self.next_lsn);
+        group.update_lsn_range_without_records(self.read_floor, self.history.end_lsn(), self.next_lsn);
         let bytes = group.push(&header, record.ops) as u64;
         self.last_lsn = self.next_lsn;
         self.next_lsn = self.next_lsn.next();
-        self.push_run(pg.get(), bytes, is_last);
+        self.add_record_to_runs(pg.get(), bytes, is_last);
         bytes
     }
 
     /// Adds the record that was just appended to the newest run of records above VDL, or starts a new run.
-    fn push_run(&mut self, group_index: u32, bytes: u64, ends_mtr: bool) {
+    fn add_record_to_runs(&mut self, group_index: u32, bytes: u64, ends_mtr: bool) {
         let lsn = self.last_lsn;
         match self.runs_above_vdl.back_mut() {
             Some(run) if run.group_index == group_index && !run.ends_mtr => {
@@ -329,7 +329,7 @@ impl WriterCore {
                 run.bytes += bytes;
                 run.ends_mtr = ends_mtr;
             }
-            _ => self.runs_above_vdl.push_back(RecordRun {
+            _ => self.runs_above_vdl.push_back(MtrGroupRecords {
                 group_index,
                 first_lsn: lsn,
                 last_lsn: lsn,
@@ -341,7 +341,7 @@ impl WriterCore {
 
     /// Advances VCL and VDL as far as the PGCLs allow. Returns whether VDL changed.
     fn advance_vcl_and_vdl(&mut self) -> bool {
-        while let Some(run) = self.runs_above_vdl.get(self.complete_run_count) {
+        while let Some(run) = self.runs_above_vdl.get(self.runs_at_or_below_vcl) {
             let pgcl = self.groups[run.group_index as usize].pgcl();
             if pgcl < run.last_lsn {
                 // Within a run, every LSN is a record of the run's own group.
@@ -351,13 +351,13 @@ impl WriterCore {
                 break;
             }
             self.vcl = run.last_lsn;
-            self.complete_run_count += 1;
+            self.runs_at_or_below_vcl += 1;
             if run.ends_mtr {
-                self.durable_run_count = self.complete_run_count;
+                self.durable_run_count = self.runs_at_or_below_vcl;
             }
         }
         let before = self.vdl;
-        self.complete_run_count -= self.durable_run_count;
+        self.runs_at_or_below_vcl -= self.durable_run_count;
         for _ in 0..core::mem::take(&mut self.durable_run_count) {
             let Some(run) = self.runs_above_vdl.pop_front() else { break };
             self.groups[run.group_index as usize].set_tail_lsn(run.last_lsn);
@@ -414,7 +414,7 @@ impl WriterCore {
 
     #[inline(always)]
     fn update_scl(&mut self, from: Address, scl: Lsn) -> WriterEvent {
-        if self.fenced_by.is_some() {
+        if self.fencing_epoch.is_some() {
             return WriterEvent::Nothing;
         }
         let Some(group) = self.groups.get_mut(from.pg.get() as usize) else {
@@ -425,7 +425,7 @@ impl WriterCore {
             return WriterEvent::Nothing;
         }
         if scl > group.last_lsn() {
-            return WriterEvent::ImpossibleReport(from);
+            return WriterEvent::ImpossibleSegmentReport(from);
         }
         // Even an unchanged SCL may advance PGCL, because the quorum may have changed.
         group.update_scl(from.segment, scl);
@@ -439,7 +439,7 @@ impl WriterCore {
     fn on_pgcl_raised(&mut self, pg: PgId) -> WriterEvent {
         self.groups[pg.get() as usize].drop_acked_batches(self.max_straggler_bytes);
         let advanced = self.advance_vcl_and_vdl();
-        self.check_order();
+        self.assert_lsn_order();
         if advanced { WriterEvent::VdlAdvanced } else { WriterEvent::Nothing }
     }
 
@@ -464,9 +464,9 @@ impl WriterCore {
             // The segment's SCL may include truncated records, so it is ignored for now (README, rule 12).
             return group.on_history_missing(status.from);
         }
-        group.update_positions(status);
+        group.record_vdl_and_read_floor(status);
         let woken = group.on_membership_reported(status.from, status.membership_epoch);
-        self.update_scl_with_default_event(status.from, status.scl, woken)
+        self.update_scl_or_return_event(status.from, status.scl, woken)
     }
 
     fn on_history_written(&mut self, written: &HistoryWritten) -> WriterEvent {
@@ -480,7 +480,7 @@ impl WriterCore {
             return WriterEvent::Nothing;
         };
         let woken = group.on_history_written(written.from);
-        self.update_scl_with_default_event(written.from, written.scl, woken)
+        self.update_scl_or_return_event(written.from, written.scl, woken)
     }
 
     fn on_membership_written(&mut self, written: &MembershipWritten) -> WriterEvent {
@@ -493,7 +493,7 @@ impl WriterCore {
         if self.advance_vcl_and_vdl() { WriterEvent::VdlAdvanced } else { woken }
     }
 
-    fn update_scl_with_default_event(&mut self, from: Address, scl: Lsn, woken: WriterEvent) -> WriterEvent {
+    fn update_scl_or_return_event(&mut self, from: Address, scl: Lsn, woken: WriterEvent) -> WriterEvent {
         match self.update_scl(from, scl) {
             WriterEvent::Nothing => woken,
             event => event,
@@ -501,7 +501,7 @@ impl WriterCore {
     }
 
     fn fence(&mut self, newer_epoch: VolumeEpoch) -> WriterEvent {
-        self.fenced_by = Some(self.fenced_by.map_or(newer_epoch, |known| known.max(newer_epoch)));
+        self.fencing_epoch = Some(self.fencing_epoch.map_or(newer_epoch, |known| known.max(newer_epoch)));
         WriterEvent::Fenced { newer_epoch }
     }
 
@@ -512,8 +512,9 @@ impl WriterCore {
     /// Panics if the group would lie beyond the highest page number.
     pub fn add_group(&mut self, membership: Arc<Membership>) -> PgId {
         let pg = PgId::new(u32::try_from(self.groups.len()).expect("groups are numbered in 32 bits"));
-        assert!(!self.geometry.pages_of(pg).is_empty(), "{pg} would hold no page");
-        self.groups.push(Group::open(pg, GroupStart { membership, tail_lsn: Lsn::ZERO }));
+        assert!(!self.geometry.page_range_of_group(pg).is_empty(), "{pg} would hold no page");
+        self.groups
+            .push(ProtectionGroupState::open(pg, InitialGroupState { membership, tail_lsn: Lsn::ZERO }));
         pg
     }
 
@@ -529,8 +530,8 @@ impl WriterCore {
 
     /// Starts a repair whose membership is already in the metadata store. The repair supersedes any change in progress,
     /// and takes effect once a read quorum of the previous membership has stored the new one (README, rule 20).
-    pub(crate) fn repair_membership(&mut self, pg: PgId, membership: Arc<Membership>) {
-        self.activate_group(pg).expect("the group exists").repair_membership(membership);
+    pub(crate) fn begin_membership_repair(&mut self, pg: PgId, membership: Arc<Membership>) {
+        self.activate_group(pg).expect("the group exists").begin_membership_repair(membership);
     }
 
     /// Replaces a group's membership at once, without a membership change. This is only allowed before the writer has
@@ -553,7 +554,7 @@ impl WriterCore {
     pub fn set_read_floor(&mut self, floor: Lsn) {
         assert!(floor >= self.read_floor, "the read floor fell from {} to {floor}", self.read_floor);
         self.read_floor = floor;
-        self.check_order();
+        self.assert_lsn_order();
     }
 }
 

@@ -8,9 +8,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use redoubt_client::{
-    MemoryMetadata, MessageReceiver, PendingRecord, Volume, VolumeParameters, WriterOptions,
+    MemoryMetadata, NodeMessageReceiver, PendingRecord, Volume, VolumeParameters, WriterOptions,
 };
-use redoubt_embedded::{Shards, ShardsConfig};
+use redoubt_embedded::{RunningShards, ShardsConfig};
 use redoubt_io::portable::PortableOptions;
 use redoubt_io::{DiskStorage, IoMethod};
 use redoubt_node::ShardOptions;
@@ -60,7 +60,7 @@ fn measure_node_load(executor_count: usize, time: Duration) -> Result<u64, Box<d
         pins_threads_to_cores: false,
         options: ShardOptions::default(),
     };
-    let shards = Shards::start(
+    let shards = RunningShards::start(
         &storage,
         &plan,
         |shard| server.add_shard(shard).map_err(std::io::Error::other),
@@ -68,7 +68,7 @@ fn measure_node_load(executor_count: usize, time: Duration) -> Result<u64, Box<d
     )?;
     listening.0.get_or_init(|| server.into_address(shards.placement()));
 
-    let (identity, receiver) = (Identity::load(home.path(), MemberName::Writer)?, MessageReceiver::new());
+    let (identity, receiver) = (Identity::load(home.path(), MemberName::Writer)?, NodeMessageReceiver::new());
     let transport = QuicTransport::start(&identity, &[NODE], listening, &receiver)?;
     let shape = VolumeParameters {
         has_tail_segments: false,
@@ -86,7 +86,7 @@ fn measure_node_load(executor_count: usize, time: Duration) -> Result<u64, Box<d
         transport.clone(),
         &receiver,
     )?;
-    volume.reserve_pages(PageId::new(CLIENT_COUNT * SEGMENT_PAGES - 1))?;
+    volume.ensure_groups_for_pages(PageId::new(CLIENT_COUNT * SEGMENT_PAGES - 1))?;
     let until = Instant::now() + time;
     let commits = std::thread::scope(|scope| {
         let clients: Vec<_> =

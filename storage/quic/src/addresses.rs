@@ -6,7 +6,7 @@ use std::sync::{Arc, mpsc};
 use std::{fmt, io};
 
 use parking_lot::Mutex;
-use redoubt_node::{MAX_SHARDS, Placement};
+use redoubt_node::{MAX_SHARDS, ShardPlacement};
 use redoubt_protocol::NodeId;
 
 /// The addresses on which a node listens during one run of its process.
@@ -16,7 +16,7 @@ pub struct NodeAddress {
     /// number, because the caller may then have an outdated assignment of protection groups to shards.
     pub incarnation: u64,
     /// The assignment of protection groups to shards.
-    pub placement: Placement,
+    pub placement: ShardPlacement,
     /// The socket address of each shard.
     pub shards: Vec<SocketAddr>,
 }
@@ -28,7 +28,7 @@ impl NodeAddress {
         let (incarnation, placement) = (words.next()?.parse().ok()?, words.next()?);
         let shards: Vec<SocketAddr> =
             words.take(MAX_SHARDS).map(|word| word.parse().ok()).collect::<Option<_>>()?;
-        Some(Self { incarnation, placement: Placement::parse(placement, shards.len())?, shards })
+        Some(Self { incarnation, placement: ShardPlacement::parse(placement, shards.len())?, shards })
     }
 }
 
@@ -78,7 +78,7 @@ impl Resolver {
     }
 
     /// Returns the node's cached address, and queues a lookup to refresh it.
-    pub(crate) fn get_and_refresh(&self, node: NodeId) -> Option<NodeAddress> {
+    pub(crate) fn cached_address_and_queue_refresh(&self, node: NodeId) -> Option<NodeAddress> {
         if self.queued_nodes.lock().insert(node) {
             let _panic_was_reported = self.lookup_sender.send(node);
         }
@@ -104,7 +104,7 @@ mod tests {
         let (tell, asked) = mpsc::sync_channel(0);
         let resolver = Resolver::start(Arc::new(SlowDirectory(tell))).expect("a thread");
         for node in [1; 100].into_iter().chain([2]) {
-            resolver.get_and_refresh(NodeId::new(node));
+            resolver.cached_address_and_queue_refresh(NodeId::new(node));
         }
         assert!(asked.iter().take(3).any(|node| node == 2));
     }

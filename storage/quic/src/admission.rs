@@ -17,7 +17,7 @@ pub struct MemberAllowlist(Arc<AllowlistState>);
 #[derive(Debug, Default)]
 struct AllowlistState {
     /// The certificate fingerprints of the allowed members, and the thread that refreshes them.
-    list: RwLock<Option<(BTreeSet<String>, Thread)>>,
+    fingerprints_and_refresher: RwLock<Option<(BTreeSet<String>, Thread)>>,
     version: AtomicU64,
 }
 
@@ -25,7 +25,7 @@ impl MemberAllowlist {
     /// Replaces the allowlist. Connections of members that are not on it are closed. The `refresher` thread is unparked
     /// when an unlisted certificate is presented, because the certificate's owner may have just joined the cluster.
     pub fn set(&self, fingerprints: BTreeSet<String>, refresher: Thread) {
-        let mut list = self.0.list.write();
+        let mut list = self.0.fingerprints_and_refresher.write();
         if list.as_ref().is_none_or(|(before, _)| *before != fingerprints) {
             self.0.version.fetch_add(1, Ordering::Release);
         }
@@ -34,7 +34,7 @@ impl MemberAllowlist {
 
     /// Whether a verified certificate chain belongs to a current member.
     pub fn contains(&self, chain: &[CertificateDer<'_>]) -> bool {
-        let Some((list, keeper)) = &*self.0.list.read() else { return true };
+        let Some((list, keeper)) = &*self.0.fingerprints_and_refresher.read() else { return true };
         let is_listed = chain.first().is_some_and(|certificate| list.contains(&fingerprint(certificate)));
         if !is_listed {
             keeper.unpark();

@@ -32,7 +32,7 @@ impl CompressionQueue {
     /// Returns the message in the form to send, or queues it and returns `None` if it must wait for a batch to be
     /// compressed.
     pub(crate) fn push(&mut self, node: NodeId, message: Message) -> Option<Message> {
-        let message = self.with_cached_blocks(message);
+        let message = self.with_cached_compressed_blocks(message);
         if self.waiting_messages.is_empty() && batch_to_compress(&message).is_none() {
             return Some(message);
         }
@@ -62,10 +62,10 @@ impl CompressionQueue {
         self.cached_bytes -= replaced.map_or(0, |(blocks, _)| blocks.len());
         let waiting = std::mem::take(&mut self.waiting_messages).into_iter();
         self.waiting_messages =
-            waiting.map(|(node, message)| (node, self.with_cached_blocks(message))).collect();
+            waiting.map(|(node, message)| (node, self.with_cached_compressed_blocks(message))).collect();
     }
 
-    fn with_cached_blocks(&self, message: Message) -> Message {
+    fn with_cached_compressed_blocks(&self, message: Message) -> Message {
         match (batch_to_compress(&message).and_then(|batch| self.cache.get(&cache_key(batch))), message) {
             (Some((blocks, _)), Message::Append(append)) => {
                 let header = Append { batch: None, ..append };

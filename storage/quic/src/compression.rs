@@ -1,7 +1,7 @@
 //! Compression of frames that carry pages or missed records (`storage/protocol/MESSAGES.md`). Most pages then fit in
 //! one or two packets instead of six.
 
-use redoubt_node::pages::transfer::to_sealed_page;
+use redoubt_node::pages::transfer::to_checksummed_page;
 use redoubt_page::PAGE_BYTES;
 use redoubt_protocol::{FRAME_HEADER_BYTES, Images, Message, PROTOCOL_VERSION, PageImages, StoredPage};
 
@@ -55,7 +55,7 @@ pub(crate) fn decompress(frame: Vec<u8>) -> Result<Vec<u8>, LinkError> {
 pub(crate) fn with_uncompressed_pages(head: &Images, pages: &[StoredPage]) -> Option<Message> {
     let mut whole = Vec::new();
     for page in pages {
-        whole.extend_from_slice(to_sealed_page(page)?.bytes());
+        whole.extend_from_slice(to_checksummed_page(page)?.bytes());
     }
     Some(Message::Images(Images { images: PageImages::FullImages(whole.into()), ..head.clone() }))
 }

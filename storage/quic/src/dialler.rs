@@ -77,7 +77,7 @@ impl NodeConnector {
                 LOOKUP_INTERVAL_BOUNDS.0,
                 (away / 300).clamp(LOOKUP_INTERVAL_BOUNDS.1, MAX_LOOKUP_INTERVAL),
             );
-        let Some(address) = resolver.get_and_refresh(self.node) else { return };
+        let Some(address) = resolver.cached_address_and_queue_refresh(self.node) else { return };
         if self.address.as_ref() == Some(&address) && (!self.links.is_empty() || now < self.next_connect_at) {
             return;
         }
@@ -126,9 +126,9 @@ mod tests {
     use crate::socket::Socket;
     use crate::{AddressDirectory, Identity, MemberName, tls};
 
-    struct ChangingAddress(AtomicU16);
+    struct ChangingAddressDirectory(AtomicU16);
 
-    impl AddressDirectory for ChangingAddress {
+    impl AddressDirectory for ChangingAddressDirectory {
         fn address(&self, _: NodeId) -> Option<NodeAddress> {
             NodeAddress::parse(&format!("7 1 127.0.0.1:{}", self.0.load(Ordering::Relaxed)))
         }
@@ -143,7 +143,7 @@ mod tests {
         let identity = Identity::load(home.path(), MemberName::Writer).expect("issued");
         let socket = Socket::bind(([127, 0, 0, 1], 0).into()).expect("a socket");
         let mut endpoint = Endpoint::new(&identity, &socket, None).expect("an endpoint");
-        let moving = Arc::new(ChangingAddress(AtomicU16::new(0)));
+        let moving = Arc::new(ChangingAddressDirectory(AtomicU16::new(0)));
         let (resolver, mut dialler) =
             (Resolver::start(moving.clone()).expect("a thread"), NodeConnector::new(NodeId::new(1)));
         let deadline = Instant::now() + Duration::from_secs(60);

@@ -116,7 +116,7 @@ impl Endpoint {
         for (_, link) in self.links.active_mut() {
             if link.deadline.take_if(|deadline| *deadline <= now).is_some() {
                 link.connection.handle_timeout(now);
-                link.advance(now);
+                link.advance_state(now);
             }
             link.close_if_not_member(&self.allowlist);
         }
@@ -132,7 +132,7 @@ impl Endpoint {
             DatagramEvent::ConnectionEvent(handle, event) => {
                 let link = self.links.get_mut(*self.link_ids.get(&handle)?)?;
                 link.connection.handle_event(event);
-                link.advance(now);
+                link.advance_state(now);
                 None
             }
             DatagramEvent::NewConnection(caller) if self.links.len() >= MAX_LINKS => {
@@ -177,7 +177,7 @@ impl Endpoint {
     ) -> Instant {
         let now = Instant::now();
         self.links.retain_active(now, |link| {
-            if link.needs_poll {
+            if link.needs_transmit_poll {
                 link.write_queued_messages();
                 while let Some(event) = link.connection.poll_endpoint_events() {
                     if event.is_drained() {
@@ -191,13 +191,13 @@ impl Endpoint {
                 let segments = socket
                     .max_datagrams_per_send()
                     .min(MAX_SYSCALL_BYTES / usize::from(link.connection.current_mtu()));
-                link.needs_poll = (0..MAX_SENDS_PER_POLL)
+                link.needs_transmit_poll = (0..MAX_SENDS_PER_POLL)
                     .all(|_| outgoing.add(|bytes| link.connection.poll_transmit(now, segments, bytes)));
                 link.deadline = link.connection.poll_timeout();
                 // The connection may have ended while producing datagrams. The next poll handles that.
-                link.needs_poll |= link.connection.is_drained() && link.is_open();
+                link.needs_transmit_poll |= link.connection.is_drained() && link.is_open();
             }
-            let is_due = link.needs_poll || !link.events.is_empty();
+            let is_due = link.needs_transmit_poll || !link.events.is_empty();
             latest = latest.min(if is_due { now } else { link.deadline.unwrap_or(latest) });
             is_due || !link.connection.is_drained()
         });

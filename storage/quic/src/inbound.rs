@@ -18,11 +18,11 @@ const MAX_QUEUED_MESSAGES: usize = 4096;
 /// The queue of one member's messages that the shard has not fetched yet.
 #[derive(Default)]
 pub(crate) struct InboundQueue {
-    queue: Mutex<Queue>,
+    queue: Mutex<MessageQueue>,
 }
 
 #[derive(Default)]
-struct Queue {
+struct MessageQueue {
     messages: VecDeque<Message>,
     bytes: usize,
 }

@@ -25,9 +25,9 @@ use crate::tls::{MemberName, is_issued_to, negotiated_version, peer_chain};
 
 const MAGIC: [u8; 4] = *b"RdQL";
 /// The connection protocol version that introduced compressed frames.
-const COMPRESSION_VERSION: u8 = 4;
-const PAGE_PARTS_VERSION: u8 = 5;
-const COPY_REPORTS_VERSION: u8 = 6;
+const MIN_VERSION_FOR_COMPRESSION: u8 = 4;
+const MIN_VERSION_FOR_PAGE_PARTS: u8 = 5;
+const MIN_VERSION_FOR_COPY_REPORTS: u8 = 6;
 const HELLO_BYTES: usize = 32;
 /// How long a member may take to connect and identify itself.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
@@ -81,7 +81,7 @@ pub(crate) struct Link {
     pub(crate) handle: ConnectionHandle,
     pub(crate) connection: Connection,
     /// Whether anything has happened on the connection since it was last polled for datagrams to send.
-    pub(crate) needs_poll: bool,
+    pub(crate) needs_transmit_poll: bool,
     /// The time at which the connection's earliest timer expires.
     pub(crate) deadline: Option<Instant>,
     pub(crate) events: VecDeque<LinkEvent>,
@@ -113,7 +113,7 @@ impl Link {
         Self {
             handle,
             connection,
-            needs_poll: true,
+            needs_transmit_poll: true,
             deadline: None,
             events: VecDeque::new(),
             state,
@@ -127,8 +127,8 @@ impl Link {
     }
 
     /// Processes the events caused by received datagrams and expired timers.
-    pub(crate) fn advance(&mut self, now: Instant) {
-        self.needs_poll = true;
+    pub(crate) fn advance_state(&mut self, now: Instant) {
+        self.needs_transmit_poll = true;
         if let Err(error) = self.process_events(now) {
             self.close(error);
         }
@@ -179,7 +179,7 @@ impl Link {
         greeting.resize(HELLO_BYTES, 0);
         self.streams[StreamKind::StateChanges as usize].writer.chunks().push_back(greeting.into());
         // Page requests have priority over records.
-        self.open(peer_name, [self.range_read_stream, StreamKind::PageReads])
+        self.verify_peer_and_open(peer_name, [self.range_read_stream, StreamKind::PageReads])
     }
 
     fn receive_hello(&mut self) -> Result<(), LinkError> {
@@ -208,7 +208,7 @@ impl Link {
         let name =
             std::str::from_utf8(name).ok().and_then(|name| MemberName::parse(name.trim_end_matches('\0')));
         // Acknowledgements have priority over pages, and single pages over ranges.
-        self.open(
+        self.verify_peer_and_open(
             name.ok_or(LinkError::WrongIdentity("its name is not a member name"))?,
             [StreamKind::PageReads, StreamKind::StateChanges],
         )
@@ -216,7 +216,7 @@ impl Link {
 
     /// Verifies the peer's identity and marks the connection open. `urgent` names the two streams that get priority
     /// over the third, with the highest priority last.
-    fn open(&mut self, other: MemberName, urgent: [StreamKind; 2]) -> Result<(), LinkError> {
+    fn verify_peer_and_open(&mut self, other: MemberName, urgent: [StreamKind; 2]) -> Result<(), LinkError> {
         if !is_issued_to(&peer_chain(&self.connection), other) {
             return Err(LinkError::WrongIdentity("its certificate is another member's"));
         }
@@ -229,9 +229,9 @@ impl Link {
         let version = negotiated_version(&self.connection);
         self.streams
             .iter_mut()
-            .for_each(|stream| stream.writer.uses_compression = version >= COMPRESSION_VERSION);
-        self.supports_page_parts = version >= PAGE_PARTS_VERSION;
-        self.supports_copy_reports = version >= COPY_REPORTS_VERSION;
+            .for_each(|stream| stream.writer.uses_compression = version >= MIN_VERSION_FOR_COMPRESSION);
+        self.supports_page_parts = version >= MIN_VERSION_FOR_PAGE_PARTS;
+        self.supports_copy_reports = version >= MIN_VERSION_FOR_COPY_REPORTS;
         self.state = LinkSetupState::Open;
         self.events.push_back(LinkEvent::Opened(other));
         Ok(())
@@ -254,7 +254,7 @@ impl Link {
         if !matches!(std::mem::replace(&mut self.state, LinkSetupState::Closed), LinkSetupState::Closed) {
             self.connection.close(Instant::now(), 0_u32.into(), Bytes::new());
             self.streams = Default::default();
-            self.needs_poll = true;
+            self.needs_transmit_poll = true;
             self.events.push_back(LinkEvent::Closed(why));
         }
     }
@@ -266,7 +266,10 @@ impl Link {
     /// Whether the connection has no work until a datagram arrives, a timer expires or a message is queued.
     pub(crate) fn is_idle(&self) -> bool {
         let is_waiting = |stream: &FramedStream| stream.may_have_bytes || stream.writer.is_blocked;
-        self.is_open() && !self.needs_poll && self.events.is_empty() && !self.streams.iter().any(is_waiting)
+        self.is_open()
+            && !self.needs_transmit_poll
+            && self.events.is_empty()
+            && !self.streams.iter().any(is_waiting)
     }
 
     /// Whether a stream may have bytes that were not read.
@@ -286,7 +289,7 @@ impl Link {
         if !self.is_readable(lane) {
             return;
         }
-        self.needs_poll = true;
+        self.needs_transmit_poll = true;
         let (stream, first) = (&mut self.streams[lane as usize], messages.len());
         match read_stream(&mut self.connection, lane, max_bytes, |bytes| stream.reader.push(bytes, messages))
         {
@@ -304,7 +307,7 @@ impl Link {
     pub(crate) fn send(&mut self, lane: StreamKind, message: &Message) {
         if self.is_open() {
             self.streams[lane as usize].writer.push(message);
-            self.needs_poll = true;
+            self.needs_transmit_poll = true;
         }
     }
 

@@ -27,19 +27,19 @@ impl Links {
     }
 
     pub(crate) fn insert(&mut self, origin: SenderId, link: Box<Link>) {
-        let at = self.active_index(origin).expect_err("a number is not used again");
+        let at = self.find_active_link_index(origin).expect_err("a number is not used again");
         self.active.insert(at, (origin, link));
     }
 
     pub(crate) fn get(&self, origin: SenderId) -> Option<&Link> {
-        self.active_index(origin)
+        self.find_active_link_index(origin)
             .map_or_else(|_| self.idle.get(&origin), |at| Some(&self.active[at].1))
             .map(|link| &**link)
     }
 
     /// Returns the connection with this ID for modification, and moves it from the idle to the active connections.
     pub(crate) fn get_mut(&mut self, origin: SenderId) -> Option<&mut Link> {
-        let place = self.active_index(origin);
+        let place = self.find_active_link_index(origin);
         if let Err(at) = place {
             self.active.insert(at, self.idle.remove_entry(&origin)?);
         }
@@ -82,7 +82,7 @@ impl Links {
         }
     }
 
-    fn active_index(&self, origin: SenderId) -> Result<usize, usize> {
+    fn find_active_link_index(&self, origin: SenderId) -> Result<usize, usize> {
         self.active.binary_search_by_key(&origin, |(origin, _)| *origin)
     }
 }

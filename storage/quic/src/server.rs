@@ -13,9 +13,9 @@ use std::time::{Duration, Instant};
 
 use quinn_proto::ConnectionError;
 use redoubt_io::SocketWatch;
-use redoubt_node::{Outbound, Placement, ShardHandle};
+use redoubt_node::{OutboundTransport, ShardHandle, ShardPlacement};
 use redoubt_page::PgId;
-use redoubt_protocol::{FillSource, Message, NodeId, RequestId, SenderId};
+use redoubt_protocol::{GapFillSender, Message, NodeId, RequestId, SenderId};
 
 use crate::addresses::{AddressDirectory, NodeAddress, Resolver};
 use crate::dialler::NodeConnector;
@@ -74,7 +74,7 @@ impl NodeServer {
     pub fn add_shard(
         &mut self,
         shard: ShardHandle,
-    ) -> Result<impl FnOnce() -> io::Result<Box<dyn Outbound>> + Send + use<>, QuicError> {
+    ) -> Result<impl FnOnce() -> io::Result<Box<dyn OutboundTransport>> + Send + use<>, QuicError> {
         let socket = Socket::bind(self.listen_address)?;
         self.listen_address.set_port(0);
         self.shard_addresses.push(socket.udp.local_addr()?);
@@ -95,12 +95,12 @@ impl NodeServer {
                 outgoing: OutgoingDatagrams::default(),
                 message_buffer: Vec::new(),
             };
-            Ok(Box::new(ShardServer(RefCell::new(network))) as Box<dyn Outbound>)
+            Ok(Box::new(ShardServer(RefCell::new(network))) as Box<dyn OutboundTransport>)
         })
     }
 
     /// Returns the address that other members need in order to reach the shards.
-    pub fn into_address(self, placement: Placement) -> NodeAddress {
+    pub fn into_address(self, placement: ShardPlacement) -> NodeAddress {
         NodeAddress { incarnation: self.incarnation, placement, shards: self.shard_addresses }
     }
 }
@@ -126,14 +126,14 @@ struct ShardNetwork {
 struct RemoteMember {
     name: MemberName,
     /// Whether this node initiated the connection, in order to request data that it is missing.
-    is_outgoing: bool,
-    inbound: Arc<InboundQueue>,
+    is_outgoing_connection: bool,
+    inbound_queue: Arc<InboundQueue>,
     /// The outstanding page reads, each with its stream and number of pages.
     pending_reads: BTreeMap<RequestId, (StreamKind, u32)>,
     pending_pages: [u32; StreamKind::ALL.len()],
 }
 
-impl Outbound for ShardServer {
+impl OutboundTransport for ShardServer {
     fn deliver(&self, to: SenderId, messages: &mut Vec<Message>) {
         let network = &mut *self.0.borrow_mut();
         let (Some(member), Some(link)) = (network.members.get_mut(&to), network.endpoint.links.get_mut(to))
@@ -214,12 +214,12 @@ impl ShardNetwork {
                     let is_outgoing = peer.map(|peer| peer.on_link_opened(&self.endpoint)).is_some();
                     let member = RemoteMember {
                         name,
-                        is_outgoing,
-                        inbound: Arc::default(),
+                        is_outgoing_connection: is_outgoing,
+                        inbound_queue: Arc::default(),
                         pending_reads: BTreeMap::new(),
                         pending_pages: Default::default(),
                     };
-                    self.shard.set_batch_source(origin, Arc::clone(&member.inbound) as _);
+                    self.shard.set_batch_source(origin, Arc::clone(&member.inbound_queue) as _);
                     self.members.insert(origin, member);
                 }
                 LinkEvent::Closed(ended) => {
@@ -248,7 +248,7 @@ impl ShardNetwork {
             for lane in StreamKind::ALL {
                 while member.may_read(link, lane) {
                     let is_allowed = |message: &Message| {
-                        member.is_outgoing && lane == StreamKind::StateChanges
+                        member.is_outgoing_connection && lane == StreamKind::StateChanges
                             || is_message_allowed(member.name, lane, message)
                     };
                     link.receive(lane, READ_STEP_BYTES, is_allowed, &mut self.message_buffer);
@@ -269,7 +269,7 @@ impl RemoteMember {
     fn may_read(&self, link: &Link, lane: StreamKind) -> bool {
         link.is_readable(lane)
             && match lane {
-                StreamKind::StateChanges => self.inbound.has_capacity(),
+                StreamKind::StateChanges => self.inbound_queue.has_capacity(),
                 StreamKind::PageReads | StreamKind::RangeReads => {
                     self.pending_pages[lane as usize] < MAX_PENDING_READ_PAGES && !link.is_blocked(lane)
                 }
@@ -284,15 +284,17 @@ impl RemoteMember {
         origin: SenderId,
     ) {
         messages.retain(|message| match message {
-            Message::GapFill(fill) if self.is_outgoing => fill.source == FillSource::Peer,
-            Message::Images(images) if self.is_outgoing => images.source == FillSource::Peer,
-            Message::WriteMembership(write) if self.is_outgoing => write.is_retirement_notice(),
-            _ if self.is_outgoing => matches!(message, Message::PageReply(_) | Message::Status(_)),
+            Message::GapFill(fill) if self.is_outgoing_connection => fill.source == GapFillSender::Peer,
+            Message::Images(images) if self.is_outgoing_connection => images.source == GapFillSender::Peer,
+            Message::WriteMembership(write) if self.is_outgoing_connection => {
+                write.is_segment_removal_notice()
+            }
+            _ if self.is_outgoing_connection => matches!(message, Message::PageReply(_) | Message::Status(_)),
             Message::ReadPage(read) if lane == StreamKind::PageReads => {
                 self.register_read(lane, read.request, 1)
             }
             Message::ReadRange(range) => {
-                self.register_read(lane, range.first_read.request, range.page_mask.count_ones())
+                self.register_read(lane, range.first_page_request.request, range.page_mask.count_ones())
             }
             // Responses to a fill are of no use to a peer, so drop them.
             message => !matches!(message, Message::AppendAck(_) | Message::Rejected(_)),
@@ -301,7 +303,7 @@ impl RemoteMember {
             _ if messages.is_empty() => {}
             StreamKind::PageReads | StreamKind::RangeReads => shard.send_reads(origin, messages.drain(..)),
             StreamKind::StateChanges => {
-                self.inbound.push_all(messages);
+                self.inbound_queue.push_all(messages);
                 shard.notify_batches_ready(origin);
             }
         }
@@ -352,10 +354,10 @@ fn is_message_allowed(member: MemberName, lane: StreamKind, message: &Message) -
         }
         (MemberName::Writer, StreamKind::RangeReads) => matches!(message, Message::ReadRange(_)),
         (MemberName::Writer, StreamKind::StateChanges) => match message {
-            Message::GapFill(fill) => fill.source == FillSource::Recovery,
+            Message::GapFill(fill) => fill.source == GapFillSender::Recovery,
             // During recovery, the writer relays one node's request to another, and relays the response back.
-            Message::ImageRequest(ask) => ask.source == FillSource::Recovery,
-            Message::Images(images) => images.source == FillSource::Recovery,
+            Message::ImageRequest(ask) => ask.source == GapFillSender::Recovery,
+            Message::Images(images) => images.source == GapFillSender::Recovery,
             Message::Append(_)
             | Message::Seal(_)
             | Message::WriteHistory(_)
@@ -367,7 +369,7 @@ fn is_message_allowed(member: MemberName, lane: StreamKind, message: &Message) -
             _ => false,
         },
         (MemberName::Node(_), StreamKind::StateChanges) => match message {
-            Message::ImageRequest(ask) => ask.source == FillSource::Peer,
+            Message::ImageRequest(ask) => ask.source == GapFillSender::Peer,
             Message::ReadPage(read) => read.read_point == redoubt_page::Lsn::MAX,
             Message::GapRequest(_)
             | Message::StatusRequest(_)

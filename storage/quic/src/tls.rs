@@ -34,7 +34,7 @@ use crate::error::QuicError;
 const ALPN_PROTOCOLS: [&[u8]; 4] =
     [b"redoubt-storage/6", b"redoubt-storage/5", b"redoubt-storage/4", b"redoubt-storage/3"];
 const CA_FILE_STEM: &str = "ca";
-const BACKUP_SEPARATOR: &str = "\x0c";
+const PEM_FILE_SEPARATOR: &str = "\x0c";
 
 /// A member of a cluster, as its certificate names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -84,7 +84,7 @@ pub fn issue_certificates(directory: &Path, members: &[MemberName]) -> Result<()
     let key = new_authority_key()?;
     fs::create_dir_all(directory).map_err(|source| QuicError::File { path: directory.to_owned(), source })?;
     write_file(file_path(directory, CA_FILE_STEM, "key"), &key, 0o600)?;
-    issue_with_key(directory, &key, members)
+    issue_certificates_with_ca_key(directory, &key, members)
 }
 
 /// Generates a private key, in PEM format. The key alone defines a certificate authority.
@@ -99,7 +99,7 @@ pub fn new_authority_key() -> Result<String, QuicError> {
 ///
 /// # Errors
 /// Fails like [`issue_certificates`], or if the key is invalid.
-pub fn issue_with_key(
+pub fn issue_certificates_with_ca_key(
     directory: &Path,
     authority_key: &str,
     members: &[MemberName],
@@ -164,7 +164,7 @@ impl Identity {
         let (paths, copy_path) =
             ([file_path(directory, CA_FILE_STEM, "pem"), own("pem"), own("key")], own("copy"));
         let (texts, copy) = (paths.each_ref().map(read), read(&copy_path));
-        let joined = texts.join(BACKUP_SEPARATOR);
+        let joined = texts.join(PEM_FILE_SEPARATOR);
         let error = match Self::parse(&joined, name) {
             Ok(identity) if joined == copy => return Ok(identity),
             Ok(identity) => {
@@ -179,7 +179,7 @@ impl Identity {
             }
         };
         let identity = Self::parse(&copy, name).map_err(|_| QuicError::Certificates(error))?;
-        for ((path, text), sound) in paths.iter().zip(texts).zip(copy.split(BACKUP_SEPARATOR)) {
+        for ((path, text), sound) in paths.iter().zip(texts).zip(copy.split(PEM_FILE_SEPARATOR)) {
             if text != sound {
                 tracing::warn!(file = %path.display(), "restoring a damaged file from its copy");
                 replace_file(path, sound);
@@ -190,7 +190,7 @@ impl Identity {
 
     /// Parses an identity. Fails unless the authority signed the certificate for this member and the key matches it.
     fn parse(joined: &str, name: MemberName) -> Result<Self, Box<dyn std::error::Error>> {
-        let mut texts = joined.split(BACKUP_SEPARATOR);
+        let mut texts = joined.split(PEM_FILE_SEPARATOR);
         let mut next = || texts.next().unwrap_or_default().as_bytes();
         let (ca_certificate, certificate) =
             (PemObject::from_pem_slice(next())?, PemObject::from_pem_slice(next())?);
@@ -234,7 +234,7 @@ impl Identity {
     }
 
     /// A symmetric key that only the holder of this member's private key can derive.
-    pub fn derived_key(&self) -> [u8; 32] {
+    pub fn derived_symmetric_key(&self) -> [u8; 32] {
         Sha256::new()
             .chain_update(b"redoubt member key")
             .chain_update(self.key.secret_der())

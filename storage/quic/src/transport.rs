@@ -16,10 +16,10 @@ use std::time::{Duration, Instant};
 
 use futures_util::task::AtomicWaker;
 use parking_lot::{Condvar, Mutex, MutexGuard};
-use redoubt_client::{DrainOptions, MessageReceiver, Transport};
-use redoubt_io::{SocketWatch, drive_with_poll};
+use redoubt_client::{DrainOptions, NodeMessageReceiver, Transport};
+use redoubt_io::{SocketWatch, block_on_with_poll};
 use redoubt_node::log::compression::BlockCompressor;
-use redoubt_protocol::{FillSource, Message, NodeId, SendPacing};
+use redoubt_protocol::{GapFillSender, Message, NodeId, SendPacing};
 
 use crate::addresses::{AddressDirectory, Resolver};
 use crate::batch_compression::CompressionQueue;
@@ -67,7 +67,7 @@ pub struct QuicTransport {
 
 struct TransportShared {
     socket: Socket,
-    receiver: MessageReceiver,
+    receiver: NodeMessageReceiver,
     connections: Mutex<Connections>,
     /// The condition variable that wakes the thread which compresses batches.
     compression_needed: Condvar,
@@ -84,13 +84,13 @@ struct Connections {
     nodes: Vec<(NodeConnector, Vec<Message>)>,
     /// When records are next sent to the segments outside the fastest write quorum, or `None` if they have been sent
     /// everything.
-    slow_segment_deadline: Option<Instant>,
+    next_slow_segment_send_at: Option<Instant>,
     /// When the receive thread's timer wakes it, or `None` while it is awake.
     receive_thread_wake_at: Option<Instant>,
-    drained_messages: Vec<(NodeId, Message)>,
+    outgoing_message_buffer: Vec<(NodeId, Message)>,
     /// The pending requests to take outgoing messages from the volume. They are deferred while a batch is waiting to be
     /// compressed, so that the volume collects more records into its next batches meanwhile.
-    pending_drains: VecDeque<SendPacing>,
+    deferred_message_drains: VecDeque<SendPacing>,
     compression_queue: CompressionQueue,
     /// The batch compressor, or `None` while a thread is using it.
     compressor: Option<BlockCompressor>,
@@ -105,17 +105,17 @@ impl QuicTransport {
         identity: &Identity,
         nodes: &[NodeId],
         addresses: Arc<dyn AddressDirectory>,
-        receiver: &MessageReceiver,
+        receiver: &NodeMessageReceiver,
     ) -> Result<Arc<Self>, QuicError> {
         let socket = Socket::bind((addresses.local_address(), 0).into())?;
         nodes.iter().for_each(|node| receiver.on_disconnected(*node));
         let connections = Mutex::new(Connections {
             endpoint: Endpoint::new(identity, &socket, None)?,
             nodes: nodes.iter().map(|node| (NodeConnector::new(*node), Vec::new())).collect(),
-            slow_segment_deadline: None,
+            next_slow_segment_send_at: None,
             receive_thread_wake_at: None,
-            drained_messages: Vec::new(),
-            pending_drains: VecDeque::new(),
+            outgoing_message_buffer: Vec::new(),
+            deferred_message_drains: VecDeque::new(),
             compression_queue: CompressionQueue::default(),
             compressor: Some(BlockCompressor::default()),
         });
@@ -194,7 +194,7 @@ impl Transport for QuicTransport {
         true
     }
 
-    fn supports_comparison(&self, node: NodeId, pg: redoubt_page::PgId) -> bool {
+    fn supports_page_comparison(&self, node: NodeId, pg: redoubt_page::PgId) -> bool {
         let connections = self.shared.connections.lock();
         let dialler = connections.nodes.iter().find(|(dialler, _)| dialler.node == node);
         let link =
@@ -212,7 +212,7 @@ impl Transport for QuicTransport {
 
     fn notify_outgoing_inline(&self) {
         self.shared.transmit(INLINE_COMPRESSION_BYTES, |connections| {
-            connections.request_drain(self.shared.send_pacing())
+            connections.schedule_drain(self.shared.send_pacing())
         });
     }
 }
@@ -236,7 +236,7 @@ impl TransportShared {
         OUTGOING_DATAGRAMS.with_borrow_mut(|outgoing| {
             let mut connections = self.connections.lock();
             queue(&mut connections);
-            self.drain_and_compress(&mut connections, pack_bytes);
+            self.drain_and_compress_outgoing(&mut connections, pack_bytes);
             let latest = connections.receive_thread_wake_at.unwrap_or_else(Instant::now);
             let deadline = connections.transmit(&self.socket, outgoing, latest);
             let is_sooner =
@@ -251,7 +251,11 @@ impl TransportShared {
 
     /// Takes the pending outgoing messages from the volume, and compresses up to `pack_bytes` bytes of their record
     /// batches on this thread. The compression thread compresses the remaining batches.
-    fn drain_and_compress(&self, connections: &mut MutexGuard<'_, Connections>, mut pack_bytes: usize) {
+    fn drain_and_compress_outgoing(
+        &self,
+        connections: &mut MutexGuard<'_, Connections>,
+        mut pack_bytes: usize,
+    ) {
         while connections.compressor.is_some() {
             if let Some(batch) = connections.compression_queue.next_batch_to_compress() {
                 let Some(left_bytes) = pack_bytes.checked_sub(batch.bytes().len()) else {
@@ -260,8 +264,8 @@ impl TransportShared {
                 };
                 pack_bytes = left_bytes;
                 compress_next_batch(connections);
-            } else if let Some(pace) = connections.pending_drains.pop_front() {
-                self.drain_volume(connections, pace);
+            } else if let Some(pace) = connections.deferred_message_drains.pop_front() {
+                self.take_outgoing_batches(connections, pace);
             } else {
                 return;
             }
@@ -269,8 +273,8 @@ impl TransportShared {
     }
 
     /// Takes outgoing record batches from the volume, for the connections that are not blocked by flow control.
-    fn drain_volume(&self, connections: &mut Connections, pace: SendPacing) {
-        let mut loaded = std::mem::take(&mut connections.drained_messages);
+    fn take_outgoing_batches(&self, connections: &mut Connections, pace: SendPacing) {
+        let mut loaded = std::mem::take(&mut connections.outgoing_message_buffer);
         let Connections { nodes, endpoint, .. } = &*connections;
         let wanted = |node, pg| {
             let link = nodes
@@ -280,18 +284,18 @@ impl TransportShared {
             link.and_then(|link| endpoint.links.get(link))
                 .is_some_and(|link| !link.is_blocked(StreamKind::StateChanges))
         };
-        let load = DrainOptions { accepts_messages: &wanted, pace, max_bytes: MAX_DRAIN_BYTES };
+        let load = DrainOptions { accepts_messages: &wanted, pacing: pace, max_bytes: MAX_DRAIN_BYTES };
         if self.receiver.drain_outgoing(load, &mut |node, message| loaded.push((node, message))) {
-            connections.request_drain(pace);
+            connections.schedule_drain(pace);
         }
         if !loaded.is_empty() || connections.blocked_link_count() > 0 {
             connections
-                .slow_segment_deadline
+                .next_slow_segment_send_at
                 .get_or_insert_with(|| Instant::now() + SLOW_SEGMENT_SEND_INTERVAL);
         }
         loaded.drain(..).for_each(|(node, message)| connections.queue_message(node, message));
         connections.write_queued_messages();
-        connections.drained_messages = loaded;
+        connections.outgoing_message_buffer = loaded;
     }
 
     /// The compression thread's main loop. It sends each batch before it compresses the next.
@@ -323,9 +327,9 @@ fn compress_next_batch(connections: &mut MutexGuard<'_, Connections>) {
 }
 
 impl Connections {
-    fn request_drain(&mut self, pace: SendPacing) {
-        if !self.pending_drains.contains(&pace) {
-            self.pending_drains.push_back(pace);
+    fn schedule_drain(&mut self, pace: SendPacing) {
+        if !self.deferred_message_drains.contains(&pace) {
+            self.deferred_message_drains.push_back(pace);
         }
     }
 
@@ -366,7 +370,7 @@ impl Connections {
         self.endpoint
             .links
             .active_mut()
-            .filter(|(_, link)| link.needs_poll)
+            .filter(|(_, link)| link.needs_transmit_poll)
             .for_each(|(_, link)| link.write_queued_messages());
     }
 
@@ -389,13 +393,16 @@ impl Connections {
 
     /// Produces the datagrams that are ready to send. Returns the time of the next deadline, at most `latest`.
     fn transmit(&mut self, socket: &Socket, outgoing: &mut OutgoingDatagrams, latest: Instant) -> Instant {
-        let timers =
-            self.nodes.iter().filter_map(|(dialler, _)| dialler.deadline()).chain(self.slow_segment_deadline);
+        let timers = self
+            .nodes
+            .iter()
+            .filter_map(|(dialler, _)| dialler.deadline())
+            .chain(self.next_slow_segment_send_at);
         self.endpoint.transmit(socket, outgoing, timers.fold(latest, Instant::min))
     }
 
     /// Connects to nodes as needed, and notifies the volume of nodes that have connected or disconnected.
-    fn maintain_connections(&mut self, receiver: &MessageReceiver, resolver: &Resolver, now: Instant) {
+    fn maintain_connections(&mut self, receiver: &NodeMessageReceiver, resolver: &Resolver, now: Instant) {
         while let Some((link, _, news)) = self.endpoint.next_event() {
             let Some((dialler, waiting)) = self.nodes.iter_mut().find(|(dialler, _)| dialler.has_link(link))
             else {
@@ -458,7 +465,7 @@ impl ReceiveLoop<'_> {
             next_tick_at: Instant::now(),
             tick_count: 0,
         };
-        drive_with_poll(poll_fn(|context| {
+        block_on_with_poll(poll_fn(|context| {
             // A notification that arrives while responses are processed is seen by `send`, and needs no further
             // iteration.
             shared.receive_thread_waker.take();
@@ -504,13 +511,13 @@ impl ReceiveLoop<'_> {
         if is_tick {
             self.shared.max_batches_in_flight.store(connections.batches_per_round_trip(), Ordering::Relaxed);
         }
-        if connections.slow_segment_deadline.take_if(|trail_at| *trail_at <= now).is_some() {
-            connections.request_drain(SendPacing::RemainingSegments);
+        if connections.next_slow_segment_send_at.take_if(|trail_at| *trail_at <= now).is_some() {
+            connections.schedule_drain(SendPacing::RemainingSegments);
         }
         if self.shared.is_receive_thread_notified.swap(false, Ordering::AcqRel) || is_tick {
-            connections.request_drain(if is_tick { SendPacing::All } else { self.shared.send_pacing() });
+            connections.schedule_drain(if is_tick { SendPacing::All } else { self.shared.send_pacing() });
         }
-        self.shared.drain_and_compress(&mut connections, INLINE_COMPRESSION_BYTES);
+        self.shared.drain_and_compress_outgoing(&mut connections, INLINE_COMPRESSION_BYTES);
         let deadline = connections.transmit(&self.shared.socket, &mut self.outgoing, self.next_tick_at);
         connections.receive_thread_wake_at = Some(deadline);
         drop(connections);
@@ -523,8 +530,8 @@ impl ReceiveLoop<'_> {
 /// writer relays to another segment.
 fn is_allowed_from_node(message: &Message) -> bool {
     match message {
-        Message::ImageRequest(ask) => ask.source == FillSource::Recovery,
-        Message::Images(images) => images.source == FillSource::Recovery,
+        Message::ImageRequest(ask) => ask.source == GapFillSender::Recovery,
+        Message::Images(images) => images.source == GapFillSender::Recovery,
         message => !message.is_to_segment(),
     }
 }

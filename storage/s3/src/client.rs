@@ -13,9 +13,9 @@ use parking_lot::Mutex;
 use url::Url;
 
 use crate::credentials::Credentials;
-use crate::error_response::Connector;
+use crate::error_response::ErrorCheckingConnector;
 use crate::retry::RetryPolicy;
-use crate::upload::UploadTuning;
+use crate::upload::AdaptiveUploadOptions;
 
 /// The number of immediate retries of a request, which is enough for a busy store's transient errors.
 /// [`Client::with_retries`] handles longer outages.
@@ -53,7 +53,7 @@ pub(crate) struct ClientShared {
     is_plain_http: bool,
     stores: Mutex<BTreeMap<RequestOptions, Arc<AmazonS3>>>,
     pub(crate) request_timeout: Duration,
-    pub(crate) upload_tuning: Mutex<UploadTuning>,
+    pub(crate) upload_tuning: Mutex<AdaptiveUploadOptions>,
     /// Whether any request has succeeded. Before the first success, a rejection or connection failure probably means a
     /// mistyped key or URL rather than an outage.
     pub(crate) has_succeeded: AtomicBool,
@@ -107,16 +107,17 @@ impl Client {
     pub(crate) fn store_with_options(&self, options: RequestOptions) -> Result<Arc<AmazonS3>> {
         match self.shared.stores.lock().entry(options) {
             Entry::Occupied(known) => Ok(known.get().clone()),
-            Entry::Vacant(new) => Ok(new.insert(Arc::new(self.shared.build(options)?)).clone()),
+            Entry::Vacant(new) => Ok(new.insert(Arc::new(self.shared.build_s3_client(options)?)).clone()),
         }
     }
 }
 
 impl ClientShared {
-    fn build(&self, options: RequestOptions) -> Result<AmazonS3> {
+    fn build_s3_client(&self, options: RequestOptions) -> Result<AmazonS3> {
         let limit = self.request_timeout * (1 << options.timeout_doublings);
         let http = ClientOptions::new().with_allow_http(self.is_plain_http).with_timeout(limit);
-        let builder = self.builder.clone().with_client_options(http).with_http_connector(Connector);
+        let builder =
+            self.builder.clone().with_client_options(http).with_http_connector(ErrorCheckingConnector);
         if options.has_checksum { builder.with_checksum_algorithm(Checksum::SHA256) } else { builder }.build()
     }
 }

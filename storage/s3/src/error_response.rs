@@ -61,7 +61,7 @@ pub fn http_status(error: &Error) -> Option<u16> {
 
 /// Whether an error message shows that the store rejected the request or its credentials, as opposed to being busy,
 /// full or unreachable.
-pub fn is_rejection(text: &str) -> bool {
+pub fn is_client_error_message(text: &str) -> bool {
     let answer = text.split_once(STATUS_PREFIX).and_then(|(_, rest)| S3ErrorResponse::parse(rest));
     answer.is_some_and(|answer| (400..500).contains(&answer.status) && !answer.is_transient())
 }
@@ -72,9 +72,9 @@ pub fn is_rejection(text: &str) -> bool {
 /// the body. `object_store` only searches such a body for two error codes. It would miss other errors, and mistake the
 /// success of an object named `SlowDown.csv` for a failure.
 #[derive(Debug)]
-pub(crate) struct Connector;
+pub(crate) struct ErrorCheckingConnector;
 
-impl HttpConnector for Connector {
+impl HttpConnector for ErrorCheckingConnector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         Ok(HttpClient::new(ErrorInSuccessBodyService(ReqwestConnector::default().connect(options)?)))
     }
@@ -170,10 +170,11 @@ mod tests {
 
     #[test]
     fn a_response_is_classified_by_its_code_not_the_object_name() {
-        const KEY: &str = "RequestTimeout ExpiredToken SlowDown status code: 503.csv";
-        let error = |code: &str| format!("<Error><Code>{code}</Code><Key>{KEY}</Key></Error>");
+        const KEY_RESEMBLING_ERROR: &str = "RequestTimeout ExpiredToken SlowDown status code: 503.csv";
+        let error =
+            |code: &str| format!("<Error><Code>{code}</Code><Key>{KEY_RESEMBLING_ERROR}</Key></Error>");
         let done = format!(
-            "<CompleteMultipartUploadResult><Key>{KEY}</Key><ETag>1</ETag></CompleteMultipartUploadResult>"
+            "<CompleteMultipartUploadResult><Key>{KEY_RESEMBLING_ERROR}</Key><ETag>1</ETag></CompleteMultipartUploadResult>"
         );
         let client = client(vec![
             (200, error("InternalError")),
@@ -185,7 +186,7 @@ mod tests {
             (400, error("RequestTimeout")),
         ]);
         let (store, path, id) =
-            (client.default_store().expect("a store"), Path::from(KEY), String::from("1"));
+            (client.default_store().expect("a store"), Path::from(KEY_RESEMBLING_ERROR), String::from("1"));
         let complete = || store.complete_multipart(&path, &id, vec![PartId { content_id: "1".into() }]);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         runtime.block_on(async {
@@ -195,11 +196,14 @@ mod tests {
             let denied = client.with_retries(|| store.copy(&path, &path)).await.expect_err("denied");
             assert_eq!(http_status(&denied), Some(403));
             let missing = client.with_retries(|| store.get(&path)).await.expect_err("missing");
-            assert!(http_status(&missing) == Some(404) && is_rejection(&missing.to_string()), "{missing}");
+            assert!(
+                http_status(&missing) == Some(404) && is_client_error_message(&missing.to_string()),
+                "{missing}"
+            );
             let late = store.get(&path).await.expect_err("timed out");
             assert!(
                 S3ErrorResponse::from_error(&late).expect("an answer").is_transient()
-                    && !is_rejection(&late.to_string())
+                    && !is_client_error_message(&late.to_string())
             );
         });
     }

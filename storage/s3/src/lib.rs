@@ -15,7 +15,7 @@ mod upload;
 pub use client::{Client, Config, parse_endpoint};
 pub use credentials::{Credentials, is_valid_header_value};
 pub use download::Download;
-pub use error_response::{http_status, is_rejection};
+pub use error_response::{http_status, is_client_error_message};
 pub use multipart::MultipartUploader;
 
 /// Creates an error for a failure that is not a response from the store.

@@ -16,10 +16,10 @@ const SMALL_UPLOAD_BYTES: usize = 16 << 10;
 const MAX_TIMEOUT_DOUBLINGS: u32 = 6;
 
 #[derive(Clone, Copy, Default)]
-pub(crate) struct UploadTuning {
+pub(crate) struct AdaptiveUploadOptions {
     options: RequestOptions,
     /// The size of the upload that last caused the timeout to be raised.
-    timed_out_bytes: usize,
+    last_timed_out_upload_bytes: usize,
 }
 
 impl Client {
@@ -63,7 +63,7 @@ impl Client {
         match &answer {
             Ok(_) => {
                 learned.options.has_checksum = options.has_checksum;
-                if bytes >= learned.timed_out_bytes && begun.elapsed() < limit / 2 {
+                if bytes >= learned.last_timed_out_upload_bytes && begun.elapsed() < limit / 2 {
                     learned.options.timeout_doublings = 0;
                 }
             }
@@ -74,7 +74,7 @@ impl Client {
                     && (learned.options.timeout_doublings..most_doublings)
                         .contains(&options.timeout_doublings)
                 {
-                    (learned.options.timeout_doublings, learned.timed_out_bytes) =
+                    (learned.options.timeout_doublings, learned.last_timed_out_upload_bytes) =
                         (options.timeout_doublings + 1, bytes);
                 }
             }

@@ -8,19 +8,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use redoubt_page::{Lsn, VolumeEpoch};
 use redoubt_protocol::{
-    ArchiveClaim, ArchiveWriter, ClusterLocation, FolderListing, LogPrefixMatch, OwnerRecord, OwnershipCore,
-    OwnershipStep,
+    ArchiveClaim, ArchiveWriter, ClusterLocation, FolderListing, FolderOwnershipCore, LogPrefixMatch,
+    OwnerRecord, OwnershipStep,
 };
 
 use crate::metadata_store::{SimulatedStore, StoreFaults, StoreResponse};
 use crate::readers::ensure;
 use crate::rng::Rng;
-use crate::run::SimBugs;
+use crate::run::InjectedBugs;
 
 const FAULTS_END_MS: u64 = 2000;
 const END_MS: u64 = 4000;
 /// The number of LSNs that a recovery truncates. It exceeds the number that a writer appends in a whole run.
-const TRUNCATED_LSNS: u64 = 10_000;
+const LSNS_TRUNCATED_PER_RECOVERY: u64 = 10_000;
 const MAX_CLUSTERS: usize = 5;
 
 /// A log record: its LSN and its content.
@@ -33,7 +33,7 @@ struct Cluster {
     log: Vec<LogRecord>,
     next_lsn: u64,
     /// The archive folder that the cluster last owned.
-    folder: Option<u64>,
+    last_owned_folder: Option<u64>,
 }
 
 /// An archived log object. The model remembers it, but it counts as stored only while the simulated object store
@@ -77,18 +77,18 @@ struct Writer {
     /// Set once another writer has replaced this one: the log's length at that time, and the time when this writer's
     /// process exits.
     deposed_log_len_and_exit_ms: Option<(usize, u64)>,
-    ownership_core: Option<OwnershipCore>,
+    ownership_core: Option<FolderOwnershipCore>,
     pending_request: Option<PendingRequest>,
     archive_claim_revision: Option<u64>,
     owner_revision_and_record: (Option<u64>, OwnerRecord),
     /// The number of records that the writer considers archived, and the object that contains the last of them.
-    archived_count_and_object: (usize, Option<usize>),
+    archived_record_count_and_last_object: (usize, Option<usize>),
 }
 
 struct World {
     rng: Rng,
     #[cfg_attr(not(feature = "injected-bugs"), expect(dead_code, reason = "bug only"))]
-    bugs: SimBugs,
+    injected_bugs: InjectedBugs,
     now_ms: u64,
     has_identical_copies: bool,
     metadata_store: SimulatedStore<usize, StoredValue>,
@@ -107,7 +107,7 @@ struct World {
 /// # Errors
 /// Fails if a folder mixes histories, loses confirmed objects or is taken over by a copy, or if a cluster is not fully
 /// archived in the end.
-pub fn run_archives(seed: u64, bugs: SimBugs) -> Result<(), String> {
+pub fn run_archives(seed: u64, bugs: InjectedBugs) -> Result<(), String> {
     let faults = |goes_back: bool| StoreFaults {
         rollback_permille: 10 * u64::from(goes_back),
         ..StoreFaults::UNRELIABLE
@@ -117,11 +117,11 @@ pub fn run_archives(seed: u64, bugs: SimBugs) -> Result<(), String> {
         epoch: 0,
         log: Vec::new(),
         next_lsn: 1,
-        folder: None,
+        last_owned_folder: None,
     };
     let mut world = World {
         rng: Rng::new(seed, 0),
-        bugs,
+        injected_bugs: bugs,
         now_ms: 0,
         has_identical_copies: seed.is_multiple_of(2),
         metadata_store: SimulatedStore::new(seed, faults(seed.is_multiple_of(3))),
@@ -151,9 +151,9 @@ pub fn run_archives(seed: u64, bugs: SimBugs) -> Result<(), String> {
         }
     }
     let is_archived = |cluster: &Cluster| {
-        let folder = cluster.folder.unwrap_or(0);
+        let folder = cluster.last_owned_folder.unwrap_or(0);
         let listed = world.restorable_objects(folder, &world.owner_record(folder));
-        world.contiguous_prefix(&listed).0 == cluster.log.len()
+        world.contiguous_record_prefix(&listed).0 == cluster.log.len()
             && listed.iter().all(|at| world.objects[*at].is_part_of_log(&cluster.log))
     };
     ensure(world.clusters.iter().all(is_archived), "a cluster's log is not in its folder")
@@ -204,7 +204,7 @@ impl World {
         }
         // Failed attempts to open the volume also consume epochs.
         cluster.epoch += self.rng.next_between(1, 2);
-        cluster.next_lsn += TRUNCATED_LSNS;
+        cluster.next_lsn += LSNS_TRUNCATED_PER_RECOVERY;
         let (writer_id, epoch) = (self.rng.next(), VolumeEpoch::new(cluster.epoch));
         self.writers.push(Writer {
             cluster_index: at,
@@ -214,7 +214,7 @@ impl World {
             pending_request: None,
             archive_claim_revision: None,
             owner_revision_and_record: Default::default(),
-            archived_count_and_object: (0, None),
+            archived_record_count_and_last_object: (0, None),
         });
     }
 
@@ -229,13 +229,14 @@ impl World {
         if writer.pending_request.is_some() || has_ended || self.rng.chance_permille(700) {
             return Ok(());
         }
-        let core =
-            writer.ownership_core.get_or_insert_with(|| OwnershipCore::new(writer.identity, self.rng.next()));
+        let core = writer
+            .ownership_core
+            .get_or_insert_with(|| FolderOwnershipCore::new(writer.identity, self.rng.next()));
         #[cfg(feature = "injected-bugs")]
-        core.inject_bug(self.bugs.protocol);
+        core.inject_bug(self.injected_bugs.protocol);
         let (step, key) = (core.next_step(), claim_key(writer.cluster_index));
         match step.clone() {
-            OwnershipStep::ReadClaim => self.metadata_store.read(now_ms, id, &key),
+            OwnershipStep::ReadArchiveClaim => self.metadata_store.read(now_ms, id, &key),
             OwnershipStep::WriteClaim(claim) => {
                 self.metadata_store.compare_and_set(
                     now_ms,
@@ -245,7 +246,7 @@ impl World {
                     StoredValue::Claim(claim),
                 );
             }
-            OwnershipStep::SearchFolders | OwnershipStep::ListFolder { .. } => {
+            OwnershipStep::ReadAllFolderOwners | OwnershipStep::ListFolder { .. } => {
                 self.object_store.read(now_ms, id, "")
             }
             OwnershipStep::ReadOwnerRecord(folder) => {
@@ -274,14 +275,16 @@ impl World {
             cluster_index,
             identity,
             deposed_log_len_and_exit_ms,
-            archived_count_and_object: (first_record_index, _),
+            archived_record_count_and_last_object: (first_record_index, _),
             ..
         } = self.writers[id];
         let home = *self.first_owner_by_folder.entry(folder).or_insert(identity.location);
         ensure(home == identity.location, "a copy owns its original's folder")?;
         if deposed_log_len_and_exit_ms.is_none()
-            && let Some(former) =
-                self.clusters[cluster_index].folder.replace(folder).filter(|former| *former != folder)
+            && let Some(former) = self.clusters[cluster_index]
+                .last_owned_folder
+                .replace(folder)
+                .filter(|former| *former != folder)
             && self.metadata_store.rollback_count() + self.object_store.rollback_count() == 0
         {
             ensure(self.abandoned_folders.contains(&former), "a folder is left without a note")?;
@@ -327,7 +330,7 @@ impl World {
             Some(StoredValue::Object) | None => Default::default(),
         };
         match pending {
-            PendingRequest::Ownership(OwnershipStep::ReadClaim) => {
+            PendingRequest::Ownership(OwnershipStep::ReadArchiveClaim) => {
                 writer.archive_claim_revision = revision;
                 core.on_claim(claim);
             }
@@ -348,7 +351,7 @@ impl World {
             PendingRequest::Ownership(OwnershipStep::ListFolder { folder_id, must_compare_records }) => {
                 core.on_listing(self.folder_listing(id, folder_id, must_compare_records));
             }
-            PendingRequest::Ownership(_) => core.on_folders(
+            PendingRequest::Ownership(_) => core.on_archive_folders_listed(
                 self.first_owner_by_folder.keys().map(|folder| (*folder, self.owner_record(*folder))),
             ),
             PendingRequest::Put(at) => {
@@ -357,7 +360,7 @@ impl World {
             }
             PendingRequest::Confirmation(put) => {
                 let has_previous = writer
-                    .archived_count_and_object
+                    .archived_record_count_and_last_object
                     .1
                     .is_none_or(|at| self.object_store.peek(&self.objects[at].key).is_some());
                 if !core.is_upload_archived(&record, has_previous) {
@@ -365,7 +368,7 @@ impl World {
                 }
                 if let Some(object) = put.map(|at| &mut self.objects[at]) {
                     object.is_confirmed = true;
-                    writer.archived_count_and_object =
+                    writer.archived_record_count_and_last_object =
                         (object.first_record_index + object.records.len(), put);
                 }
             }
@@ -375,24 +378,25 @@ impl World {
 
     fn folder_listing(&mut self, id: usize, folder: u64, needs_proof: bool) -> FolderListing {
         let listed = self.restorable_objects(folder, &self.writers[id].owner_revision_and_record.1);
-        self.writers[id].archived_count_and_object = self.contiguous_prefix(&listed);
+        self.writers[id].archived_record_count_and_last_object = self.contiguous_record_prefix(&listed);
         // The nodes may no longer have the records needed for a comparison.
         let can_compare = needs_proof && self.rng.chance_permille(500);
         let (objects, log) = (listed.iter().map(|at| &self.objects[*at]), self.writer_log(id));
         let last = objects.clone().max_by_key(|object| object.last_lsn());
         let prefix_match = match last {
-            None => LogPrefixMatch::Proven,
-            Some(last) if can_compare && last.is_part_of_log(log) => LogPrefixMatch::Proven,
+            None => LogPrefixMatch::MatchesVolume,
+            Some(last) if can_compare && last.is_part_of_log(log) => LogPrefixMatch::MatchesVolume,
             Some(last) if !can_compare && log.iter().any(|(lsn, _)| *lsn == last.last_lsn().get()) => {
-                LogPrefixMatch::Plausible
+                LogPrefixMatch::Unproven
             }
             Some(_) => LogPrefixMatch::Diverged,
         };
         FolderListing {
             newest_epoch: objects.map(|object| object.epoch).max(),
             end_lsn: last.map_or(Lsn::ZERO, ArchivedObject::last_lsn),
-            prefix_match,
-            has_fenced_objects: self.restorable_objects(folder, &OwnerRecord::default()).len() > listed.len(),
+            log_prefix_match: prefix_match,
+            has_objects_from_former_owners: self.restorable_objects(folder, &OwnerRecord::default()).len()
+                > listed.len(),
         }
     }
 
@@ -416,7 +420,7 @@ impl World {
     }
 
     /// Returns the number of records before the first gap, and the object that contains the last of them.
-    fn contiguous_prefix(&self, listed: &[usize]) -> (usize, Option<usize>) {
+    fn contiguous_record_prefix(&self, listed: &[usize]) -> (usize, Option<usize>) {
         listed.iter().fold((0, None), |(length, last), at| {
             let ArchivedObject { first_record_index, records, .. } = &self.objects[*at];
             let end = first_record_index + records.len();

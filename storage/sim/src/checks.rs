@@ -14,12 +14,12 @@ const CONVERGENCE_TIMEOUT_US: u64 = 20_000_000;
 impl World {
     /// Advances a host's clock by one step and requests the status of its segments. Host clocks run unevenly and about
     /// twelve times as fast as simulated time, so that their timeouts expire within a run.
-    pub(crate) fn step_clock(&mut self, host: usize) {
+    pub(crate) fn advance_host_clock(&mut self, host: usize) {
         self.host_states[host].host.advance_clock();
         if self.host_states[host].host.is_running() && !self.host_states[host].is_paused {
             for to in self.segments_on_host(host) {
                 let ask = Message::StatusRequest(StatusRequest { to, request: RequestId::new(0) });
-                self.host_states[host].host.deliver(Endpoint::StatusPoller(host).to_origin(), ask);
+                self.host_states[host].host.deliver(Endpoint::StatusPoller(host).to_sender_id(), ask);
             }
             self.host_states[host].host.tick();
             self.run_host(host);
@@ -35,7 +35,7 @@ impl World {
     }
 
     /// Requests all records from one segment of every host, to check that their backlinks form a valid chain.
-    pub(crate) fn probe_record_chains(&mut self) {
+    pub(crate) fn check_record_backlinks(&mut self) {
         for host in 0..self.host_states.len() {
             if !self.host_states[host].host.is_running() || self.host_states[host].is_paused {
                 continue;
@@ -46,10 +46,11 @@ impl World {
             let epochs =
                 redoubt_protocol::Epochs { volume: status.volume_epoch, membership: status.membership_epoch };
             // The request names the segment itself as its sender, so that the response identifies the segment.
-            let ask = GapRequest { to, from: to.segment, epochs, scl: Lsn::ZERO, gap_end: Lsn::MAX };
+            let ask =
+                GapRequest { to, requesting_segment: to.segment, epochs, scl: Lsn::ZERO, gap_end: Lsn::MAX };
             self.host_states[host]
                 .host
-                .deliver(Endpoint::RecordChecker(host).to_origin(), Message::GapRequest(ask));
+                .deliver(Endpoint::RecordChecker(host).to_sender_id(), Message::GapRequest(ask));
             self.run_host(host);
         }
         let delay_us = self.rng.next_between(10_000, 40_000);
@@ -64,15 +65,15 @@ impl World {
         }
         let Message::GapFill(fill) = message else { return };
         self.coverage.count_event("chain of a segment checked");
-        self.ground_truth.check_chain(fill.to, fill.epochs.volume, Lsn::ZERO, &fill.batch);
+        self.ground_truth.check_record_chain(fill.to, fill.epochs.volume, Lsn::ZERO, &fill.batch);
     }
 
     /// Stops all faults and checks convergence. A recovery must open the volume, its writer's records must be
     /// acknowledged, every segment must have all surviving records, and every page read from every full segment must be
     /// correct.
-    pub(crate) fn heal_and_check(&mut self) {
+    pub(crate) fn stop_faults_and_check(&mut self) {
         self.trace_major(&"world", format_args!("heals"));
-        self.is_healing = true;
+        self.is_in_fault_free_phase = true;
         self.network.heal();
         self.metadata.store.faults = crate::metadata_store::StoreFaults::default();
         for host in 0..self.host_states.len() {
@@ -86,7 +87,7 @@ impl World {
             self.start_host(host);
         }
         self.computes.iter_mut().for_each(|c| c.is_alive = false);
-        let end_us = self.now_us + CONVERGENCE_TIMEOUT_US * self.plan.slowdown_factor.isqrt();
+        let end_us = self.now_us + CONVERGENCE_TIMEOUT_US * self.fault_plan.slowdown_factor.isqrt();
         while !self.is_volume_open() {
             assert!(
                 self.now_us < end_us,
@@ -104,17 +105,17 @@ impl World {
         let epoch = self.computes.last().expect("one is open").epoch;
         self.ground_truth.check_all_acknowledged(epoch);
         let (_, history) = self.ground_truth.newest_history().expect("one is open");
-        let void = self.ground_truth.check_acknowledged_survive(&history);
+        let void = self.ground_truth.assert_acknowledged_not_truncated(&history);
         self.coverage.add("records void in the end", void);
-        self.read_everything(end_us);
+        self.read_all_pages(end_us);
         if self.undamaged_members().is_empty() {
-            self.read_from_any_copy();
+            self.check_pages_readable_from_any_copy();
         }
     }
 
     /// Checks that at least one copy still serves each page. This is for runs in which a log shared by all nodes was
     /// corrupted, so that any segment may be damaged.
-    fn read_from_any_copy(&mut self) {
+    fn check_pages_readable_from_any_copy(&mut self) {
         let at = self.computes.len() - 1;
         let (epoch, geometry) = (self.computes[at].epoch, self.geometry);
         let vdl = self.computes[at].writer.as_ref().expect("it is open").vdl();
@@ -140,7 +141,7 @@ impl World {
         let at = self.computes.len() - 1;
         for pg in 0..u64::from(self.config.group_count) {
             let pages = [PageId::new(pg * self.config.segment_pages)];
-            let appended = self.computes[at].append(&pages, 10, &mut self.ground_truth);
+            let appended = self.computes[at].append_mtr(&pages, 10, &mut self.ground_truth);
             assert!(appended, "a writer that has just opened has no room");
         }
         let epoch = self.computes[at].epoch;
@@ -171,7 +172,7 @@ impl World {
         };
         is_acknowledged
             && is_whole
-            && (!self.plan.has_spares || self.is_balanced())
+            && (!self.fault_plan.has_spare_hosts || self.are_segments_balanced())
             && self.undamaged_members().iter().all(is_installed)
             && self.undamaged_members().iter().all(is_at_tail)
     }
@@ -205,17 +206,17 @@ impl World {
         )
     }
 
-    fn read_everything(&mut self, end_us: u64) {
+    fn read_all_pages(&mut self, end_us: u64) {
         let at = self.computes.len() - 1;
         let epoch = self.computes[at].epoch;
         let vdl = self.computes[at].writer.as_ref().expect("it is open").vdl();
         self.computes[at].abandon_reads();
-        let before = self.coverage.count("page read and compared");
+        let before = self.coverage.event_count("page read and compared");
         let mut asked = 0;
         let pages: Vec<PageId> = self.ground_truth.pages().collect();
         let geometry = self.geometry;
         let mut full = self.undamaged_members();
-        full.retain(|a| self.metadata.memberships[a.pg.get() as usize].is_full(a.segment));
+        full.retain(|a| self.metadata.memberships[a.pg.get() as usize].is_full_segment(a.segment));
         for to in full {
             for page in pages.iter().filter(|page| geometry.pg_of(**page) == to.pg) {
                 let Some(host) = self.host_of_segment(to) else { continue };
@@ -228,7 +229,7 @@ impl World {
             assert!(self.now_us < end_us + 5_000_000, "reads are not answered");
             self.run_until(self.now_us + 10_000);
         }
-        let compared = self.coverage.count("page read and compared") - before;
+        let compared = self.coverage.event_count("page read and compared") - before;
         assert!(compared >= asked, "{} of {asked} reads were refused at the end", asked - compared);
     }
 }

@@ -28,7 +28,7 @@ pub enum ClockBug {
 }
 
 /// An interval between two clock readings in which the clock did not jump.
-struct Tick {
+struct ClockInterval {
     start_us: i64,
     /// The number of commits at the middle of the interval.
     commit_count: usize,
@@ -45,10 +45,10 @@ struct World {
     archived_stamps: Vec<ClockStamp>,
     /// Every clock reading, with the true time at which it was taken.
     clock_readings: Vec<(ClockStamp, i64)>,
-    ticks: Vec<Tick>,
+    ticks: Vec<ClockInterval>,
     /// The true times of the restarts at which the wall clock had jumped forward.
-    skewed_restarts_us: Vec<i64>,
-    steady_since_us: i64,
+    clock_jump_restart_times_us: Vec<i64>,
+    steady_clock_since_us: i64,
 }
 
 /// Runs the clock simulation for one seed.
@@ -69,7 +69,7 @@ pub fn run_clocks(seed: u64, bug: Option<ClockBug>) -> Result<(), String> {
         world.tick(&mut rng);
         if tick >= away_until && rng.chance_permille(400) {
             world.archive_clock_stamps(bug);
-            world.check_age(rng.next_below(world.archived_stamps.len()), bug)?;
+            world.check_stamp_age(rng.next_below(world.archived_stamps.len()), bug)?;
         }
     }
     world.archive_clock_stamps(bug);
@@ -88,7 +88,7 @@ impl World {
             true if self.wall_clock_offset_us.abs() >= TICK_US => 0,
             _ => self.wall_clock_offset_us + if rng.chance_permille(500) { by_us } else { -by_us },
         };
-        self.steady_since_us = self.true_time_us;
+        self.steady_clock_since_us = self.true_time_us;
     }
 
     fn restart(&mut self, rng: &mut Rng, bug: Option<ClockBug>) {
@@ -98,8 +98,9 @@ impl World {
         if rng.chance_permille(500) {
             self.jump_clock(rng);
         }
-        self.skewed_restarts_us.extend((self.wall_clock_offset_us > before_us).then_some(self.true_time_us));
-        (self.epoch, self.jump_detector, self.steady_since_us) =
+        self.clock_jump_restart_times_us
+            .extend((self.wall_clock_offset_us > before_us).then_some(self.true_time_us));
+        (self.epoch, self.jump_detector, self.steady_clock_since_us) =
             (self.epoch + 1, ClockJumpDetector::default(), self.true_time_us);
         self.archive_clock_stamps(bug);
     }
@@ -109,7 +110,7 @@ impl World {
         self.advance_half_tick(rng);
         match rng.chance_permille(15) {
             true => self.jump_clock(rng),
-            false => self.ticks.push(Tick { start_us, commit_count: self.commit_times_us.len() }),
+            false => self.ticks.push(ClockInterval { start_us, commit_count: self.commit_times_us.len() }),
         }
         self.advance_half_tick(rng);
         self.read_clock();
@@ -132,12 +133,12 @@ impl World {
         let now = self.read_clock();
         while let Some(owed) = self.jump_detector.next_pending_stamp() {
             self.archived_stamps.extend((bug != Some(ClockBug::JumpsNotRecorded)).then_some(owed));
-            self.jump_detector.on_archived();
+            self.jump_detector.on_stamp_archived();
         }
         self.archived_stamps.push(now);
     }
 
-    fn check_age(&self, first: usize, bug: Option<ClockBug>) -> Result<(), String> {
+    fn check_stamp_age(&self, first: usize, bug: Option<ClockBug>) -> Result<(), String> {
         let stamps = &self.archived_stamps[first..];
         let Some((_, then_us)) = self.clock_readings.iter().find(|(read, _)| *read == stamps[0]) else {
             return Ok(());
@@ -146,18 +147,19 @@ impl World {
             Some(ClockBug::AgeFromWallClock) => (self.wall_us() - stamps[0].time_us).max(0),
             _ => min_elapsed_us(stamps.iter().copied(), MAX_AGE_PER_RESTART_US.cast_unsigned()).cast_signed(),
         };
-        let further_wrong_starts = self.skewed_restarts_us.iter().filter(|at_us| *at_us > then_us).skip(1);
+        let further_wrong_starts =
+            self.clock_jump_restart_times_us.iter().filter(|at_us| *at_us > then_us).skip(1);
         let error_us: i64 = further_wrong_starts.map(|_| MAX_AGE_PER_RESTART_US).sum();
         ensure(age_us <= self.true_time_us - then_us + error_us, "something expires early")?;
         ensure(
-            age_us + TICK_US >= self.true_time_us - self.steady_since_us.max(*then_us),
+            age_us + TICK_US >= self.true_time_us - self.steady_clock_since_us.max(*then_us),
             "something does not age",
         )
     }
 
-    fn check_restore(&self, tick: &Tick, bug: Option<ClockBug>) -> Result<(), String> {
+    fn check_restore(&self, tick: &ClockInterval, bug: Option<ClockBug>) -> Result<(), String> {
         let target_us = tick.start_us + TICK_US / 2;
-        let shows = |other: &&Tick| (1..=TICK_US).contains(&(target_us - other.start_us));
+        let shows = |other: &&ClockInterval| (1..=TICK_US).contains(&(target_us - other.start_us));
         let crossing = match find_time_in_log(self.archived_stamps.iter().copied(), target_us) {
             TimeLookupResult::Found { range, .. } => range,
             TimeLookupResult::Ambiguous(all) if bug == Some(ClockBug::FirstAmbiguousMatchUsed) => all[0],

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use redoubt_node::pages::blob::decompress;
-use redoubt_page::{Lsn, Op, OpsBuf, Page, PageId, PageKind, VolumeEpoch, apply_op, finish_record};
+use redoubt_page::{Lsn, Op, OpsBuf, Page, PageId, PageKind, VolumeEpoch, apply_op, set_lsn_after_record};
 use redoubt_protocol::{
     Address, Membership, MembershipCore, Message, NewRecord, NodeId, NodePool, ReadPage, RecoveryCore,
     RecoveryState, RequestId, TruncationHistory, VolumeGeometry, WriterCore, WriterEvent,
@@ -17,7 +17,7 @@ use crate::rng::Rng;
 /// This bit is set in the IDs of read requests, to separate them from the writer's request IDs, which start at one.
 const READ_REQUEST_BIT: u64 = 1 << 63;
 /// One in this many records discards its page.
-const DISCARD_ONE_IN: u64 = 7;
+const RECORDS_PER_PAGE_DISCARD: u64 = 7;
 
 /// A page read that has been requested but has no response yet.
 #[derive(Clone, Copy, Debug)]
@@ -33,16 +33,16 @@ const SEND_WINDOW_DURATION_US: u64 = 400;
 
 /// Limits the rate at which a connection accepts messages.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct SendWindow {
+pub struct SendRateWindow {
     start_us: u64,
     send_attempts: u32,
 }
 
-impl SendWindow {
+impl SendRateWindow {
     /// Reserves capacity for one message. Returns whether there was any.
     pub fn try_reserve(&mut self, now_us: u64) -> bool {
         if now_us >= self.start_us + SEND_WINDOW_DURATION_US {
-            *self = SendWindow { start_us: now_us, send_attempts: 0 };
+            *self = SendRateWindow { start_us: now_us, send_attempts: 0 };
         }
         self.send_attempts += 1;
         self.send_attempts <= SEND_WINDOW_MESSAGES
@@ -50,7 +50,7 @@ impl SendWindow {
 }
 
 /// A simulated compute process that recovers the volume and then acts as its writer.
-pub struct Compute {
+pub struct ComputeProcess {
     /// The volume epoch that the process has taken.
     pub epoch: VolumeEpoch,
     /// Whether the process is running.
@@ -65,7 +65,7 @@ pub struct Compute {
     /// Whether a tick has occurred since the writer last sent its pending messages.
     pub has_ticked: bool,
     /// The send window of the connection to each segment.
-    pub send_windows: BTreeMap<Address, SendWindow>,
+    pub send_windows: BTreeMap<Address, SendRateWindow>,
     /// The writer state machine, once the volume is open.
     pub writer: Option<WriterCore>,
     history: Arc<TruncationHistory>,
@@ -86,7 +86,7 @@ pub struct Compute {
     /// finished sealing the segments.
     pub may_have_stale_metadata: bool,
     /// Whether some of the process's records discard their page.
-    pub has_discards: bool,
+    pub has_page_discards: bool,
     next_value: u64,
 }
 
@@ -105,7 +105,7 @@ pub enum MessageOutcome {
     ReadRejected(&'static str),
 }
 
-impl Compute {
+impl ComputeProcess {
     /// Creates a process that has taken `epoch` and starts recovering the volume.
     pub fn start(
         epoch: VolumeEpoch,
@@ -114,8 +114,8 @@ impl Compute {
         geometry: VolumeGeometry,
         memberships: Vec<Arc<Membership>>,
         membership_core: MembershipCore,
-    ) -> Compute {
-        Compute {
+    ) -> ComputeProcess {
+        ComputeProcess {
             epoch,
             is_alive: true,
             sends_to_quorum_first: epoch.get().is_multiple_of(3),
@@ -135,7 +135,7 @@ impl Compute {
             membership_core,
             started_us: 0,
             may_have_stale_metadata: false,
-            has_discards: false,
+            has_page_discards: false,
             next_value: 0,
         }
     }
@@ -171,7 +171,7 @@ impl Compute {
         }
         let start = self.recovery.writer_start(
             self.geometry,
-            redoubt_protocol::MIN_UNACKED_BYTES,
+            redoubt_protocol::MIN_UNACKED_LIMIT_BYTES,
             max_straggler_bytes,
         );
         let start = start.expect("an open volume has a start");
@@ -199,8 +199,8 @@ impl Compute {
         self.membership_core.set_node_pool(Some(pool));
         self.membership_core.update_reachability((now_us - self.started_us) / 1000, unreachable.into_iter());
         match &mut self.writer {
-            Some(writer) => self.membership_core.tick_writer(writer),
-            None => self.membership_core.tick_recovery(&mut self.recovery),
+            Some(writer) => self.membership_core.advance_membership_changes(writer),
+            None => self.membership_core.assist_stalled_recovery(&mut self.recovery),
         }
         self.has_recovery_decided &= self.recovery.decision().is_some();
     }
@@ -226,7 +226,7 @@ impl Compute {
                 MessageOutcome::VdlAdvanced(truth.on_acknowledged(self.epoch, writer.vdl()))
             }
             WriterEvent::Fenced { .. } => MessageOutcome::Fenced,
-            WriterEvent::ImpossibleReport(from) if !truth.is_damaged(from.segment) => {
+            WriterEvent::ImpossibleSegmentReport(from) if !truth.is_damaged(from.segment) => {
                 panic!("a segment contradicts the writer of epoch {}: {message:?}", self.epoch)
             }
             _ => MessageOutcome::Nothing,
@@ -270,13 +270,14 @@ impl Compute {
 
     /// Appends one MTR that changes these pages. Returns false if the writer has no capacity for it. Each page is
     /// either discarded or gets an item that identifies the writer, the MTR and the page.
-    pub fn append(&mut self, pages: &[PageId], padding: usize, truth: &mut GroundTruth) -> bool {
+    pub fn append_mtr(&mut self, pages: &[PageId], padding: usize, truth: &mut GroundTruth) -> bool {
         let Some(writer) = &mut self.writer else { return false };
         let mut records = Vec::new();
         self.next_value += 1;
         for page in pages {
             let mut image = self.pages.get(page).cloned().unwrap_or_else(|| Page::never_written(*page));
-            let is_freed = self.has_discards && (self.next_value + page.get()).is_multiple_of(DISCARD_ONE_IN);
+            let is_freed = self.has_page_discards
+                && (self.next_value + page.get()).is_multiple_of(RECORDS_PER_PAGE_DISCARD);
             let prev_page_lsn = if is_freed || image.is_blank() { Lsn::ZERO } else { image.lsn() };
             let mut text = format!("e{} m{} p{page} ", self.epoch, self.next_value).into_bytes();
             text.resize(text.len() + padding, b'.');
@@ -284,7 +285,9 @@ impl Compute {
             records.push((*page, prev_page_lsn, ops, image));
         }
         let bytes: usize = records.iter().map(|(_, _, ops, _)| ops.len_bytes()).sum();
-        let Some(budget) = writer.reserve(records.len() as u32, bytes as u64) else { return false };
+        let Some(budget) = writer.reserve_append_budget(records.len() as u32, bytes as u64) else {
+            return false;
+        };
         let new = records.iter().map(|(page, prev_page_lsn, ops, _)| NewRecord {
             page: *page,
             prev_page_lsn: *prev_page_lsn,
@@ -294,7 +297,7 @@ impl Compute {
         writer.append(budget, new, |_, lsn| numbers.push(lsn));
         let mut told = Vec::new();
         for ((page, _, _, mut image), lsn) in records.into_iter().zip(numbers) {
-            finish_record(&mut image, lsn);
+            set_lsn_after_record(&mut image, lsn);
             let pg = self.geometry.pg_of(page);
             self.pages.insert(page, image.clone());
             told.push((lsn, pg, image));

@@ -26,11 +26,11 @@ pub enum FlushBug {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct FailureCounts {
     /// The number of failed flushes.
-    pub flushes: u64,
+    pub failed_flushes: u64,
     /// The number of failed writes.
-    pub writes: u64,
+    pub failed_writes: u64,
     /// The number of failed reads.
-    pub reads: u64,
+    pub failed_reads: u64,
     /// The number of times that a file could not be grown or created because the disk was full.
     pub disk_full_errors: u64,
 }
@@ -108,10 +108,10 @@ impl SimDisk {
 
     async fn flush(&self, flush: impl Future<Output = io::Result<()>>) -> io::Result<()> {
         match self.flush_bug {
-            FlushBug::None => self.count_failure(flush.await, |f| f.flushes += 1),
+            FlushBug::None => self.count_failure(flush.await, |f| f.failed_flushes += 1),
             FlushBug::NeverFlushed => Ok(()),
             FlushBug::ErrorIgnored => {
-                let _ = self.count_failure(flush.await, |f| f.flushes += 1);
+                let _ = self.count_failure(flush.await, |f| f.failed_flushes += 1);
                 Ok(())
             }
         }
@@ -120,7 +120,7 @@ impl SimDisk {
 
 impl LogDevice for SimFile<CrashSimLog> {
     async fn write_at(&self, offset: u64, bytes: IoBuf) -> io::Result<()> {
-        self.disk.count_failure(self.inner.write_at(offset, bytes).await, |f| f.writes += 1)
+        self.disk.count_failure(self.inner.write_at(offset, bytes).await, |f| f.failed_writes += 1)
     }
 
     async fn flush(&self) -> io::Result<()> {
@@ -128,7 +128,7 @@ impl LogDevice for SimFile<CrashSimLog> {
     }
 
     async fn read_at(&self, offset: u64, len: usize) -> io::Result<IoBuf> {
-        self.disk.count_failure(self.inner.read_at(offset, len).await, |f| f.reads += 1)
+        self.disk.count_failure(self.inner.read_at(offset, len).await, |f| f.failed_reads += 1)
     }
 
     fn len_bytes(&self) -> u64 {
@@ -138,7 +138,7 @@ impl LogDevice for SimFile<CrashSimLog> {
 
 impl PageDevice for SimFile<CrashSimPages> {
     async fn write_at(&self, offset: u64, bytes: IoBuf) -> io::Result<()> {
-        self.disk.count_failure(self.inner.write_at(offset, bytes).await, |f| f.writes += 1)
+        self.disk.count_failure(self.inner.write_at(offset, bytes).await, |f| f.failed_writes += 1)
     }
 
     async fn flush(&self) -> io::Result<()> {
@@ -146,25 +146,25 @@ impl PageDevice for SimFile<CrashSimPages> {
     }
 
     async fn read_at(&self, offset: u64, len: usize) -> io::Result<IoBuf> {
-        self.disk.count_failure(self.inner.read_at(offset, len).await, |f| f.reads += 1)
+        self.disk.count_failure(self.inner.read_at(offset, len).await, |f| f.failed_reads += 1)
     }
 
     async fn read_ranges(&self, stretches: &[FileRange]) -> io::Result<Vec<Vec<u8>>> {
         let shipped = &self.disk.pages_read_for_peers;
         shipped.set(shipped.get() + stretches.len() as u64);
-        self.disk.count_failure(self.inner.read_ranges(stretches).await, |f| f.reads += 1)
+        self.disk.count_failure(self.inner.read_ranges(stretches).await, |f| f.failed_reads += 1)
     }
 
     async fn grow(&self, len_bytes: u64) -> io::Result<()> {
-        self.disk.count_failure(self.inner.grow(len_bytes).await, |f| f.writes += 1)
+        self.disk.count_failure(self.inner.grow(len_bytes).await, |f| f.failed_writes += 1)
     }
 
     async fn punch_hole(&self, offset: u64, len: u64) -> io::Result<bool> {
-        self.disk.count_failure(self.inner.punch_hole(offset, len).await, |f| f.writes += 1)
+        self.disk.count_failure(self.inner.punch_hole(offset, len).await, |f| f.failed_writes += 1)
     }
 
     async fn fill_hole(&self, offset: u64, len: u64) -> io::Result<()> {
-        self.disk.count_failure(self.inner.fill_hole(offset, len).await, |f| f.writes += 1)
+        self.disk.count_failure(self.inner.fill_hole(offset, len).await, |f| f.failed_writes += 1)
     }
 
     fn len_bytes(&self) -> u64 {
@@ -177,7 +177,8 @@ impl Storage for SimDisk {
     type Pages = SimFile<CrashSimPages>;
 
     async fn open_log(&self, name: &str, len_bytes: u64) -> io::Result<Self::Log> {
-        let inner = self.count_failure(self.inner.open_log(name, len_bytes).await, |f| f.writes += 1)?;
+        let inner =
+            self.count_failure(self.inner.open_log(name, len_bytes).await, |f| f.failed_writes += 1)?;
         Ok(SimFile { inner, disk: Rc::new(self.clone()) })
     }
 

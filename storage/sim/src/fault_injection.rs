@@ -14,10 +14,10 @@ use crate::world::{Event, World, ZONE_COUNT};
 impl World {
     /// Injects a fault now, and schedules the next fault of the same kind.
     pub(crate) fn inject_fault(&mut self, fault: Fault) {
-        if self.is_healing {
+        if self.is_in_fault_free_phase {
             return;
         }
-        if let Some(mean_us) = self.plan.mean_interval_us(fault) {
+        if let Some(mean_us) = self.fault_plan.mean_interval_us(fault) {
             let delay_us = self.fault_rng.next_interval(mean_us);
             self.schedule(delay_us, Event::InjectFault(fault));
         }
@@ -25,7 +25,7 @@ impl World {
         let for_us = self.fault_rng.next_between(20_000, 200_000);
         match fault {
             Fault::Loss | Fault::Duplicate | Fault::Delay => {}
-            Fault::Partition => self.partition(for_us),
+            Fault::Partition => self.partition_network(for_us),
             Fault::OneWay => self.block_one_way(host, for_us),
             Fault::Kill => self.kill_host_temporarily(host, for_us / 4, "host killed"),
             Fault::ZoneLoss => self.lose_zone(for_us),
@@ -46,8 +46,8 @@ impl World {
         }
     }
 
-    fn partition(&mut self, for_us: u64) {
-        let id = self.network.new_block_id();
+    fn partition_network(&mut self, for_us: u64) {
+        let id = self.network.new_block_rule_id();
         let count = 1 + self.fault_rng.next_below((self.host_states.len() / 2).max(1));
         let apart: Vec<usize> =
             (0..count).map(|_| self.fault_rng.next_below(self.host_states.len())).collect();
@@ -58,13 +58,15 @@ impl World {
             .chain(self.computes.iter().filter(|c| c.is_alive).map(|c| Endpoint::Compute(c.epoch)))
             .collect();
         for host in apart {
-            parties.iter().for_each(|other| self.network.block(id, Endpoint::Host(host), *other, None));
+            parties.iter().for_each(|other| {
+                self.network.block_messages_between(id, Endpoint::Host(host), *other, None)
+            });
         }
         self.schedule(for_us, Event::Unblock(id));
     }
 
     fn block_one_way(&mut self, host: usize, for_us: u64) {
-        let id = self.network.new_block_id();
+        let id = self.network.new_block_rule_id();
         let computes: Vec<Endpoint> =
             self.computes.iter().filter(|c| c.is_alive).map(|c| Endpoint::Compute(c.epoch)).collect();
         let peer = Endpoint::Host(self.fault_rng.next_below(self.host_states.len()));
@@ -87,11 +89,11 @@ impl World {
     /// Randomly cuts a recovering process off from some segments, while the old writer can still reach them and remains
     /// unaware of the recovery. The worst case is to cut it off from the segments with the most records.
     pub(crate) fn partition_recovery(&mut self, epoch: redoubt_page::VolumeEpoch) {
-        let is_on = self.plan.strength(Fault::Partition) + self.plan.strength(Fault::OneWay) > 0;
-        if self.is_healing || !is_on || self.fault_rng.chance_permille(300) {
+        let is_on = self.fault_plan.strength(Fault::Partition) + self.fault_plan.strength(Fault::OneWay) > 0;
+        if self.is_in_fault_free_phase || !is_on || self.fault_rng.chance_permille(300) {
             return;
         }
-        let id = self.network.new_block_id();
+        let id = self.network.new_block_rule_id();
         let by_progress = self.fault_rng.chance_permille(500);
         let hides = self.fault_rng.chance_permille(700);
         let older = self.computes.iter().rev().find(|c| c.is_alive && c.epoch < epoch).map(|c| c.epoch);
@@ -103,16 +105,16 @@ impl World {
                 order.swap(at, self.fault_rng.next_below(at + 1));
             }
             if by_progress {
-                let scl = |m: &redoubt_protocol::Member| self.statuses.get(&m.segment).map(|s| s.scl);
+                let scl = |m: &redoubt_protocol::GroupMember| self.statuses.get(&m.segment).map(|s| s.scl);
                 order.sort_by_key(|m| std::cmp::Reverse(scl(m)));
             }
             let count = self.fault_rng.next_below(most + 1);
             for (at, member) in order.iter().enumerate() {
                 let host = Endpoint::Host(self.host_of_node(member.node));
                 if at < count {
-                    self.network.block(id, Endpoint::Compute(epoch), host, Some(pg));
+                    self.network.block_messages_between(id, Endpoint::Compute(epoch), host, Some(pg));
                 } else if let Some(older) = older.filter(|_| hides) {
-                    self.network.block(id, Endpoint::Compute(older), host, Some(pg));
+                    self.network.block_messages_between(id, Endpoint::Compute(older), host, Some(pg));
                 }
             }
         }
@@ -169,7 +171,7 @@ impl World {
     /// Returns the maximum number of single-node hosts whose disks may be damaged in one run. The volume must keep
     /// working with that many damaged hosts.
     fn max_damaged_hosts(&self) -> usize {
-        (self.plan.copies.count() - 1) / 2
+        (self.fault_plan.copy_count.count() - 1) / 2
     }
 
     /// Returns the number of hosts that are damaged, or were wiped and are not fully repaired yet.
@@ -201,7 +203,7 @@ impl World {
         }
         // Nodes that share a disk store their copies next to each other. Corrupt at most two sectors, so that four
         // copies stay intact.
-        if !is_alone && self.coverage.count("sector rotted") >= self.max_damaged_hosts() as u64 {
+        if !is_alone && self.coverage.event_count("sector rotted") >= self.max_damaged_hosts() as u64 {
             return;
         }
         let files = self.host_states[host].host.disk().files();

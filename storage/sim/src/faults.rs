@@ -87,27 +87,27 @@ pub struct FaultPlan {
     pub has_small_logs: bool,
     /// Whether all nodes share one small log, as in an embedded cluster. Segments that share a log never fall behind
     /// each other by more than the log holds, so their host may be killed while the log wraps around.
-    pub shares_log: bool,
+    pub nodes_share_one_log: bool,
     /// Whether a script drives the run. A scripted run has no random faults, one host per node, and several protection
     /// groups.
     pub is_scripted: bool,
     /// Whether nodes 3 to 5 have tail (log-only) segments. Each node then has its own host.
     pub has_tail_segments: bool,
     /// Whether there are six spare hosts, which start without segments.
-    pub has_spares: bool,
+    pub has_spare_hosts: bool,
     /// Whether writers discard pages.
-    pub has_discards: bool,
+    pub has_page_discards: bool,
     /// Whether most pages are rarely changed.
     pub has_cold_pages: bool,
     /// Whether background jobs on pages are delayed like flushes, as if another thread ran them.
     pub offloads_page_work: bool,
     /// Whether writers keep several batches in flight.
-    pub is_pipelined: bool,
+    pub pipelines_write_batches: bool,
     /// The factor by which all links and disks are slowed down for the whole run. Timers are not slowed.
     pub slowdown_factor: u64,
     /// The number of copies, `n`. Each group starts on the first `n` nodes. If each node has its own host, the segments
     /// are later rebalanced over the other nodes of their zones.
-    pub copies: CopyCount,
+    pub copy_count: CopyCount,
 }
 
 /// The faults allowed in seeds with small logs.
@@ -150,16 +150,16 @@ impl FaultPlan {
         FaultPlan {
             strength,
             has_small_logs,
-            shares_log,
+            nodes_share_one_log: shares_log,
             is_scripted: false,
             has_tail_segments: false,
-            has_spares: false,
-            has_discards: false,
+            has_spare_hosts: false,
+            has_page_discards: false,
             has_cold_pages: false,
             offloads_page_work: false,
-            is_pipelined: false,
+            pipelines_write_batches: false,
             slowdown_factor: 1,
-            copies: CopyCount::Six,
+            copy_count: CopyCount::Six,
         }
     }
 
@@ -170,7 +170,12 @@ impl FaultPlan {
         let drawn =
             SHARED_LOG_FAULTS.iter().chain(&[Fault::Rot]).map(|fault| (*fault, rng.next_below(4) as u64));
         let strength = drawn.filter(|(fault, how)| *how > 0 && !without.contains(fault)).collect();
-        FaultPlan { strength, has_small_logs: true, shares_log: true, ..Self::from_seed(seed, without) }
+        FaultPlan {
+            strength,
+            has_small_logs: true,
+            nodes_share_one_log: true,
+            ..Self::from_seed(seed, without)
+        }
     }
 
     /// Returns a fault plan without random faults, for a scripted scenario. With half of the seeds, the nodes have
@@ -180,16 +185,16 @@ impl FaultPlan {
         FaultPlan {
             strength: BTreeMap::new(),
             has_small_logs,
-            shares_log: false,
+            nodes_share_one_log: false,
             is_scripted: true,
             has_tail_segments: false,
-            has_spares: false,
-            has_discards: false,
+            has_spare_hosts: false,
+            has_page_discards: false,
             has_cold_pages: false,
             offloads_page_work: false,
-            is_pipelined: false,
+            pipelines_write_batches: false,
             slowdown_factor: 1,
-            copies: CopyCount::Six,
+            copy_count: CopyCount::Six,
         }
     }
 
@@ -223,11 +228,11 @@ impl fmt::Display for FaultPlan {
 
 /// Counts how often each named event occurred in a run.
 #[derive(Clone, Debug, Default)]
-pub struct Coverage {
+pub struct EventCoverage {
     counts: BTreeMap<&'static str, u64>,
 }
 
-impl Coverage {
+impl EventCoverage {
     /// Counts one occurrence of an event.
     pub fn count_event(&mut self, what: &'static str) {
         self.add(what, 1);
@@ -239,12 +244,12 @@ impl Coverage {
     }
 
     /// Returns how often an event occurred.
-    pub fn count(&self, what: &str) -> u64 {
+    pub fn event_count(&self, what: &str) -> u64 {
         self.counts.get(what).copied().unwrap_or(0)
     }
 
     /// Adds the counts of another run.
-    pub fn merge(&mut self, other: &Coverage) {
+    pub fn merge(&mut self, other: &EventCoverage) {
         other.counts.iter().for_each(|(what, count)| self.add(what, *count));
     }
 

@@ -25,14 +25,14 @@ use std::sync::Arc;
 
 use redoubt_page::{Lsn, MembershipEpoch, PageId, PgId, VolumeEpoch};
 use redoubt_protocol::{
-    AddGroupStep, Address, CreateSegment, Member, Membership, Message, NodeId, RequestId, SegmentId,
+    AddGroupStep, Address, CreateSegment, GroupMember, Membership, Message, NodeId, RequestId, SegmentId,
     SenderId, TruncationHistory, VolumeCounters, VolumeId, Zone,
 };
 
 use crate::metadata_store::{SimulatedStore, StoreBackup, StoreFaults, StoreResponse};
 use crate::readers::ensure;
 use crate::rng::Rng;
-use crate::run::SimBugs;
+use crate::run::InjectedBugs;
 use nodes::{Node, Segment};
 use process::Process;
 use store::StoredValue;
@@ -42,13 +42,13 @@ const VOLUME: VolumeId = VolumeId::new([1; 16]);
 const NODE_ZONES: [u8; 9] = [0, 0, 1, 1, 2, 2, 0, 0, 1];
 /// Process IDs are above this value, and node IDs are below it.
 const PROCESS_ID_BASE: u32 = 100;
-const FAULTY_TICKS: u64 = 2000;
+const FAULT_INJECTION_TICKS: u64 = 2000;
 const FAULT_FREE_TICKS: u64 = 4000;
 
 struct World {
     now_tick: u64,
     rng: Rng,
-    bugs: SimBugs,
+    bugs: InjectedBugs,
     is_traced: bool,
     wipes_disks: bool,
     /// A scripted step that runs at each tick in place of random faults, until it finishes.
@@ -59,14 +59,14 @@ struct World {
     /// Every segment that has been in a writer's membership.
     used_segments: BTreeSet<SegmentId>,
     store: SimulatedStore<(u32, AddGroupStep), StoredValue>,
-    backups: Vec<StoreBackup<StoredValue>>,
+    metadata_store_backups: Vec<StoreBackup<StoredValue>>,
     joined_nodes: Vec<(NodeId, Zone)>,
     nodes: Vec<Node>,
     /// The messages in flight, as (sender, receiver, message), keyed by arrival time.
     messages_in_flight: BTreeMap<u64, Vec<(u32, u32, Message)>>,
-    processes: Vec<Process>,
+    simulated_processes: Vec<Process>,
     last_process_id: u32,
-    recovered_by_epoch: BTreeMap<VolumeEpoch, checks::RecoveredState>,
+    recovered_state_by_epoch: BTreeMap<VolumeEpoch, checks::RecoveredState>,
     group_count_by_epoch: BTreeMap<VolumeEpoch, usize>,
     acknowledged_records: BTreeMap<Lsn, (VolumeEpoch, PgId)>,
     last_open_tick: u64,
@@ -79,7 +79,7 @@ struct World {
 /// # Errors
 /// Fails if a commit or a group is lost, an epoch is used twice, a read is wrong, or the volume does not recover in the
 /// end.
-pub fn run_growth(seed: u64, bugs: SimBugs) -> Result<(), String> {
+pub fn run_growth(seed: u64, bugs: InjectedBugs) -> Result<(), String> {
     let mut world = World::new(seed, bugs);
     world.create_volume();
     let outcome = world.run();
@@ -91,14 +91,14 @@ pub fn run_growth(seed: u64, bugs: SimBugs) -> Result<(), String> {
             control.membership.members().iter().map(|member| member.segment.get()).collect();
         let (Address { pg, segment }, epochs, history) =
             (control.address, control.epochs(), control.history.epoch());
-        let (volume, membership, joined) = (epochs.volume, epochs.membership, control.has_joined);
+        let (volume, membership, joined) = (epochs.volume, epochs.membership, control.has_caught_up_once);
         world.trace(format_args!("g{pg} node {node} s{segment} e{volume} h{history} scl {scl} joined {joined} m{membership} {members:?}"));
     }
     outcome
 }
 
 impl World {
-    fn new(seed: u64, bugs: SimBugs) -> Self {
+    fn new(seed: u64, bugs: InjectedBugs) -> Self {
         let zones = &NODE_ZONES[..if seed.is_multiple_of(2) { 6 } else { NODE_ZONES.len() }];
         Self {
             now_tick: 0,
@@ -108,22 +108,22 @@ impl World {
             wipes_disks: seed.is_multiple_of(3),
             scripted_start: match seed % 16 {
                 1 | 9 => Some(Self::grow_onto_spares_then_roll_back),
-                2 => Some(Self::abandon_a_group),
+                2 => Some(Self::script_abandoned_group),
                 _ => None,
             },
             used_segments: BTreeSet::new(),
             is_traced: std::env::var_os("REDOUBT_TRACE").is_some(),
             store: SimulatedStore::new(seed, StoreFaults::UNRELIABLE),
-            backups: vec![StoreBackup::default()],
+            metadata_store_backups: vec![StoreBackup::default()],
             joined_nodes: (0..)
                 .zip(zones)
                 .map(|(node, zone)| (NodeId::new(node), Zone::new(*zone)))
                 .collect(),
             nodes: zones.iter().map(|_| Node::default()).collect(),
             messages_in_flight: BTreeMap::new(),
-            processes: Vec::new(),
+            simulated_processes: Vec::new(),
             last_process_id: PROCESS_ID_BASE,
-            recovered_by_epoch: BTreeMap::new(),
+            recovered_state_by_epoch: BTreeMap::new(),
             group_count_by_epoch: BTreeMap::new(),
             acknowledged_records: BTreeMap::new(),
             last_open_tick: 0,
@@ -133,13 +133,13 @@ impl World {
     }
 
     fn create_volume(&mut self) {
-        let member = |(segment, (node, zone))| Member {
+        let member = |(segment, (node, zone))| GroupMember {
             segment: SegmentId::new(segment),
             node,
             zone,
             join_lsn: Lsn::ZERO,
         };
-        let group = Membership::uniform(
+        let group = Membership::with_default_quorums(
             MembershipEpoch::new(1),
             (1..).zip(self.active_nodes()).map(member).collect(),
         );
@@ -163,32 +163,32 @@ impl World {
     }
 
     fn run(&mut self) -> Result<(), String> {
-        while self.last_open_tick < FAULTY_TICKS
+        while self.last_open_tick < FAULT_INJECTION_TICKS
             || self.last_growth_tick < self.last_open_tick
             || self.last_commit_tick < self.last_growth_tick
         {
             ensure(
-                self.now_tick < FAULTY_TICKS + FAULT_FREE_TICKS,
+                self.now_tick < FAULT_INJECTION_TICKS + FAULT_FREE_TICKS,
                 "the volume does not open, grow and commit in the end",
             )?;
             self.now_tick += 1;
-            if self.now_tick == FAULTY_TICKS {
+            if self.now_tick == FAULT_INJECTION_TICKS {
                 self.store.faults = StoreFaults::default();
-                self.processes.clear();
-            } else if self.are_faults_enabled() && !self.recovered_by_epoch.is_empty() {
+                self.simulated_processes.clear();
+            } else if self.are_faults_enabled() && !self.recovered_state_by_epoch.is_empty() {
                 self.scripted_start.unwrap_or(Self::inject_fault)(self);
             }
-            if self.processes.iter().all(|process| {
+            if self.simulated_processes.iter().all(|process| {
                 process.paused_until_tick > self.now_tick || process.frozen_until_and_store.is_some()
             }) {
                 self.start_process();
             }
             self.deliver_messages();
-            for mut process in std::mem::take(&mut self.processes) {
+            for mut process in std::mem::take(&mut self.simulated_processes) {
                 if let Some((_, backup)) =
                     process.frozen_until_and_store.take_if(|(until, _)| self.now_tick >= *until)
                 {
-                    self.backups.push(self.store.backup());
+                    self.metadata_store_backups.push(self.store.backup());
                     self.store.restore(backup);
                     if process.recovery.is_some() && self.rng.chance_permille(500) {
                         self.start_process();
@@ -202,14 +202,14 @@ impl World {
                 if self.now_tick >= process.paused_until_tick && process.frozen_until_and_store.is_none() {
                     self.step_process(&mut process)?;
                 }
-                self.processes.extend(Some(process).filter(|process| !process.has_ended));
+                self.simulated_processes.extend(Some(process).filter(|process| !process.has_ended));
             }
         }
         Ok(())
     }
 
     fn are_faults_enabled(&self) -> bool {
-        self.now_tick < FAULTY_TICKS
+        self.now_tick < FAULT_INJECTION_TICKS
     }
 
     fn trace(&self, what: std::fmt::Arguments<'_>) {
@@ -223,7 +223,7 @@ impl World {
     fn inject_fault(&mut self) {
         let is_busy = |process: &Process| process.add_group_core.is_some() || process.recovery.is_some();
         let busy = self
-            .processes
+            .simulated_processes
             .iter()
             .position(|process| is_busy(process) && process.paused_until_tick <= self.now_tick);
         let (node, until) =
@@ -242,16 +242,18 @@ impl World {
             (9..11, _) => self.start_process(),
             (11..15, _) => {
                 let back = if self.rng.chance_permille(700) { 3 } else { usize::MAX };
-                let chosen = self.backups.len() - 1 - self.rng.next_below(self.backups.len().min(back));
-                self.store.restore(self.backups[chosen].clone());
+                let chosen = self.metadata_store_backups.len()
+                    - 1
+                    - self.rng.next_below(self.metadata_store_backups.len().min(back));
+                self.store.restore(self.metadata_store_backups[chosen].clone());
                 self.trace(format_args!("the store goes back to {:?}", self.stored_volume_counters()));
                 if self.rng.chance_permille(500) {
                     self.start_process();
                 }
             }
             (60..160, _) if self.wipes_disks => self.wipe_disks(),
-            (18..20, _) | (20..45, Some(_)) => self.backups.push(self.store.backup()),
-            (45..50, Some(at)) => self.processes[at].paused_until_tick = until,
+            (18..20, _) | (20..45, Some(_)) => self.metadata_store_backups.push(self.store.backup()),
+            (45..50, Some(at)) => self.simulated_processes[at].paused_until_tick = until,
             (50..52, _) => {
                 self.nodes.iter_mut().skip(node % 4).take(3).for_each(|node| node.down_until_tick = until)
             }
@@ -265,7 +267,7 @@ impl World {
     fn maybe_freeze_process(&mut self, permille: u64) -> Option<(u64, StoreBackup<StoredValue>)> {
         let longest = if self.rng.chance_permille(300) { 12 } else { 150 };
         (self.are_faults_enabled()
-            && !self.recovered_by_epoch.is_empty()
+            && !self.recovered_state_by_epoch.is_empty()
             && self.scripted_start.is_none()
             && self.rng.chance_permille(permille))
         .then(|| (self.now_tick + self.rng.next_between(longest / 3, longest), self.store.backup()))
@@ -280,12 +282,12 @@ impl World {
             let is_away = if has_grown { matches!(at, 2 | 3 | 6 | 7) } else { NODE_ZONES[at] == 2 };
             node.down_until_tick = if is_away { self.now_tick + 100 } else { 0 };
         }
-        if self.backups.len() == 1 {
-            self.backups.push(self.store.backup());
+        if self.metadata_store_backups.len() == 1 {
+            self.metadata_store_backups.push(self.store.backup());
             [6, 7].into_iter().for_each(|node| self.set_node_active(NodeId::new(node), true));
         } else if has_grown {
-            self.store.restore(self.backups[1].clone());
-            self.processes.clear();
+            self.store.restore(self.metadata_store_backups[1].clone());
+            self.simulated_processes.clear();
             self.scripted_start = None;
         }
     }
@@ -293,8 +295,8 @@ impl World {
     /// A scripted start for some seeds. A new protection group is activated on node 0 only, and a process that rebuilds
     /// the layout from the nodes writes it to the metadata store. The store is rolled back, and a writer recreates the
     /// group without node 0 and commits to it. Then the store is restored to the state that has the abandoned group.
-    fn abandon_a_group(&mut self) {
-        let (pg, stage) = (PgId::new(1), self.backups.len());
+    fn script_abandoned_group(&mut self) {
+        let (pg, stage) = (PgId::new(1), self.metadata_store_backups.len());
         let is_active = |held: &Segment| held.core.control_state().history.epoch() > VolumeEpoch::ZERO;
         let (away, is_over) = match stage {
             1 => (0..0, self.nodes[0].segments.get(&pg).is_some_and(is_active)),
@@ -308,11 +310,11 @@ impl World {
             due.retain(|(_, to, message)| *to == 0 || !activates(message));
         }
         if is_over {
-            self.backups.push(self.store.backup());
+            self.metadata_store_backups.push(self.store.backup());
             if stage > 1 {
-                self.store.restore(self.backups[stage - 1].clone());
+                self.store.restore(self.metadata_store_backups[stage - 1].clone());
             }
-            self.processes.clear();
+            self.simulated_processes.clear();
             self.scripted_start = self.scripted_start.filter(|_| stage < 3);
         }
     }
@@ -320,7 +322,7 @@ impl World {
     /// Wipes up to three disks, provided that every group keeps a read quorum that has all its records.
     fn wipe_disks(&mut self) {
         let [Process { writer: Some(writer), recovery: None, add_group_core: None, .. }] =
-            &self.processes[..]
+            &self.simulated_processes[..]
         else {
             return;
         };
@@ -332,7 +334,7 @@ impl World {
                 let is_current =
                     [control.volume_epoch, control.history.epoch()] == [writer.volume_epoch(); 2];
                 is_current
-                    && control.has_joined
+                    && control.has_caught_up_once
                     && control.membership == group
                     && Some(core.scl()) >= writer.pg_tail(pg)
             };
@@ -377,7 +379,7 @@ impl World {
 
     fn deliver_messages(&mut self) {
         for (from, to, message) in self.messages_in_flight.remove(&self.now_tick).unwrap_or_default() {
-            if let Some(process) = self.processes.iter_mut().find(|process| process.id == to) {
+            if let Some(process) = self.simulated_processes.iter_mut().find(|process| process.id == to) {
                 process.inbox.push(message);
             } else if let Some(node) =
                 self.nodes.get_mut(to as usize).filter(|node| self.now_tick >= node.down_until_tick)
@@ -388,7 +390,7 @@ impl World {
             }
         }
         while let Some(((id, step), answer)) = self.store.poll(self.now_tick) {
-            if let Some(process) = self.processes.iter_mut().find(|process| process.id == id) {
+            if let Some(process) = self.simulated_processes.iter_mut().find(|process| process.id == id) {
                 process.store_response = Some((step, answer));
             }
         }

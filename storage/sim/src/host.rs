@@ -11,7 +11,9 @@ use std::time::Duration;
 
 use redoubt_crash_sim::CrashSimStorage;
 use redoubt_io::Storage;
-use redoubt_node::{Outbound, PageJobPool, Shard, ShardError, ShardHandle, ShardIdentity, ShardOptions};
+use redoubt_node::{
+    OutboundTransport, PageJobPool, Shard, ShardError, ShardHandle, ShardIdentity, ShardOptions,
+};
 use redoubt_protocol::{CATCH_UP_TICK_MS, Message, NodeId, SenderId};
 
 #[cfg(feature = "injected-bugs")]
@@ -26,13 +28,13 @@ type Outbox = Rc<RefCell<Vec<(SenderId, Message)>>>;
 type StartupFuture = Pin<Box<dyn Future<Output = Result<Shard<SimDisk>, ShardError>>>>;
 type ShardFuture = Pin<Box<dyn Future<Output = Result<(), ShardError>>>>;
 
-/// An `Outbound` that queues the nodes' messages in the outbox and maps peer nodes to their hosts.
+/// An `OutboundTransport` that queues the nodes' messages in the outbox and maps peer nodes to their hosts.
 struct OutboxSender {
     outbox: Outbox,
     nodes_by_host: Rc<Vec<Vec<NodeId>>>,
 }
 
-impl Outbound for OutboxSender {
+impl OutboundTransport for OutboxSender {
     fn deliver(&self, to: SenderId, messages: &mut Vec<Message>) {
         self.outbox.borrow_mut().extend(messages.drain(..).map(|message| (to, message)));
     }
@@ -46,7 +48,7 @@ impl Outbound for OutboxSender {
         self.nodes_by_host
             .iter()
             .position(|nodes| nodes.contains(&node))
-            .map(|host| Endpoint::Host(host).to_origin())
+            .map(|host| Endpoint::Host(host).to_sender_id())
     }
 }
 
@@ -90,10 +92,10 @@ pub struct Host {
     process: ProcessState,
     handle: ShardHandle,
     /// The time since the process started, by the host's own clock.
-    clock: Duration,
+    process_uptime: Duration,
     /// The time of the shard's next requested tick.
     next_tick_at: Duration,
-    page_work: PageJobPool,
+    page_job_pool: PageJobPool,
     outbox: Outbox,
     wake_flag: Arc<WakeFlag>,
     #[cfg(feature = "injected-bugs")]
@@ -112,9 +114,9 @@ impl Host {
             options,
             process: ProcessState::Down,
             handle: ShardHandle::new(),
-            clock: Duration::ZERO,
+            process_uptime: Duration::ZERO,
             next_tick_at: Duration::ZERO,
-            page_work: PageJobPool::default(),
+            page_job_pool: PageJobPool::default(),
             outbox: Outbox::default(),
             wake_flag: Arc::new(WakeFlag(AtomicBool::new(false))),
             #[cfg(feature = "injected-bugs")]
@@ -151,9 +153,9 @@ impl Host {
     /// Starts the process. If the disk is empty, it creates the shard with IDs derived from `log_id`.
     pub fn start(&mut self, log_id: u64, offloads_page_work: bool) {
         assert!(!self.is_up(), "a host has one process");
-        self.page_work = PageJobPool::for_threads(1 + usize::from(offloads_page_work)).swap_remove(0);
-        self.handle = ShardHandle::with_shared_page_work(self.page_work.clone());
-        (self.clock, self.next_tick_at) = (Duration::ZERO, Duration::ZERO);
+        self.page_job_pool = PageJobPool::for_threads(1 + usize::from(offloads_page_work)).swap_remove(0);
+        self.handle = ShardHandle::with_shared_page_work(self.page_job_pool.clone());
+        (self.process_uptime, self.next_tick_at) = (Duration::ZERO, Duration::ZERO);
         self.outbox = Outbox::default();
         self.wake_flag = Arc::new(WakeFlag(AtomicBool::new(true)));
         let (disk, options, handle) = (Rc::clone(&self.disk), self.options, self.handle.clone());
@@ -164,7 +166,7 @@ impl Host {
         let nodes = self.nodes.iter().zip(1..).map(|(node, n)| (*node, log_id ^ n)).collect();
         // In most runs, nodes that share a log also share page stores, two nodes per store.
         let store_count = if log_id.is_multiple_of(4) { self.nodes.len() } else { self.nodes.len().min(3) };
-        let identity = ShardIdentity { log_id, chunk_bytes: options.chunk_bytes, nodes, store_count };
+        let identity = ShardIdentity { log_id, log_chunk_bytes: options.chunk_bytes, nodes, store_count };
         self.process = ProcessState::Starting(Box::pin(async move {
             match ShardIdentity::read(&*disk).await? {
                 Some(_) => Shard::open(disk, options, handle, outbound).await,
@@ -198,18 +200,18 @@ impl Host {
 
     /// Returns the time since the process started, by the host's own clock.
     pub fn clock(&self) -> Duration {
-        self.clock
+        self.process_uptime
     }
 
     /// Advances the host's clock by one step. The clock also advances while the process is paused.
     pub fn advance_clock(&mut self) {
-        self.clock += Duration::from_millis(CATCH_UP_TICK_MS);
+        self.process_uptime += Duration::from_millis(CATCH_UP_TICK_MS);
     }
 
     /// Ticks the shard if its next tick is due, as the real server's clock thread does.
     pub fn tick(&mut self) {
-        if self.clock >= self.next_tick_at {
-            self.next_tick_at = self.handle.tick(self.clock, Duration::default);
+        if self.process_uptime >= self.next_tick_at {
+            self.next_tick_at = self.handle.tick(self.process_uptime, Duration::default);
         }
     }
 
@@ -220,13 +222,13 @@ impl Host {
 
     /// Whether any flushes or page jobs are pending.
     pub fn has_pending_work(&self) -> bool {
-        self.pending_flushes() + self.page_work.waiting_job_count() > 0
+        self.pending_flushes() + self.page_job_pool.waiting_job_count() > 0
     }
 
     /// Completes all pending flushes and page jobs. Those that the process starts afterwards stay pending until the
     /// next call.
     pub fn complete_pending_work(&self) {
-        while self.page_work.run_next_job().is_some() {}
+        while self.page_job_pool.run_next_job().is_some() {}
         self.storage.resume_flushes();
         self.storage.pause_flushes();
     }
@@ -240,7 +242,7 @@ impl Host {
     ///
     /// # Errors
     /// The second result is an error if the process has exited.
-    pub fn run(&mut self) -> (Vec<(SenderId, Message)>, Result<(), ExitReason>) {
+    pub fn run_until_blocked(&mut self) -> (Vec<(SenderId, Message)>, Result<(), ExitReason>) {
         let waker = Waker::from(Arc::clone(&self.wake_flag));
         let mut context = Context::from_waker(&waker);
         let mut result = Ok(());

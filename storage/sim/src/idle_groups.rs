@@ -8,18 +8,18 @@ use crate::party::Endpoint;
 use crate::world::World;
 
 /// A time that is long enough for the read floor to reach the VDL, and for the segments to confirm the new floor.
-const SETTLE_US: u64 = 1_000_000;
+const READ_FLOOR_SETTLE_US: u64 = 1_000_000;
 
 impl World {
     pub(crate) fn check_idle_groups(&mut self) {
         let at = self.computes.len() - 1;
         let epoch = self.computes[at].epoch;
         self.config.retained_read_points = 1;
-        self.network.drops_position_updates = true;
+        self.network.drops_recordless_appends = true;
         self.append_to_every_group();
-        self.run_until(self.now_us + SETTLE_US);
-        self.network.drops_position_updates = false;
-        self.run_until(self.now_us + SETTLE_US);
+        self.run_until(self.now_us + READ_FLOOR_SETTLE_US);
+        self.network.drops_recordless_appends = false;
+        self.run_until(self.now_us + READ_FLOOR_SETTLE_US);
         let mut idle = self.undamaged_members();
         idle.retain(|member| member.pg > PgId::new(0));
         for status in idle.iter().map(|member| self.statuses[&member.segment]) {
@@ -30,7 +30,10 @@ impl World {
         }
         self.network.traffic_log = Some(Vec::new());
         for _ in 0..20 {
-            assert!(self.computes[at].append(&[PageId::new(0)], 10, &mut self.ground_truth), "there is room");
+            assert!(
+                self.computes[at].append_mtr(&[PageId::new(0)], 10, &mut self.ground_truth),
+                "there is room"
+            );
             self.send_writer_messages(epoch);
             self.run_until(self.now_us + 10_000);
         }

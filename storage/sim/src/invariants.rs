@@ -24,7 +24,7 @@ struct WrittenRecord {
 
 /// The state that a segment has reported. Its later reports must be consistent with it.
 #[derive(Clone, Debug, Default)]
-struct ReportedState {
+struct ReportedSegmentState {
     promised_epoch: VolumeEpoch,
     /// For each truncation history, by epoch: the lowest and highest SCL that the segment reported in its latest batch
     /// of messages with an SCL under that history.
@@ -32,7 +32,7 @@ struct ReportedState {
     counts_in_quorums: bool,
 }
 
-impl ReportedState {
+impl ReportedSegmentState {
     /// Checks that a segment's reports from one batch of messages are consistent with its earlier ones, and merges them
     /// in.
     ///
@@ -40,7 +40,7 @@ impl ReportedState {
     /// writer never opened the volume, and the next recovery overwrites it (`storage/protocol/README.md`, rule 6).
     /// Records that the later history truncated do not come back. The SCL may then be lower than it first was under the
     /// earlier history, but not lower than under the later one.
-    fn check_and_merge(&mut self, segment: SegmentId, new: ReportedState) {
+    fn check_and_merge(&mut self, segment: SegmentId, new: ReportedSegmentState) {
         for (history, (scl, _)) in &new.scl_range_by_epoch {
             let later = (Bound::Excluded(*history), Bound::Unbounded);
             let taken_back = self
@@ -75,13 +75,13 @@ pub struct GroundTruth {
     /// The LSN of each group's last record, as each writer sees it.
     tail_lsns: BTreeMap<(VolumeEpoch, PgId), Lsn>,
     /// The LSN of each MTR's last record, with the number of groups that the MTR spans.
-    group_count_by_mtr_end: BTreeMap<Lsn, usize>,
+    group_count_by_mtr_end_lsn: BTreeMap<Lsn, usize>,
     /// The highest LSN that each writer has reported to its clients as durable.
     acknowledged_lsns: BTreeMap<VolumeEpoch, Lsn>,
     vcl_by_epoch: BTreeMap<VolumeEpoch, Lsn>,
     /// The VDL and truncation history with which each epoch opened the volume.
-    opened_by_epoch: BTreeMap<VolumeEpoch, (Lsn, Arc<TruncationHistory>)>,
-    reported_states: BTreeMap<SegmentId, ReportedState>,
+    opening_vdl_and_history_by_epoch: BTreeMap<VolumeEpoch, (Lsn, Arc<TruncationHistory>)>,
+    reported_states: BTreeMap<SegmentId, ReportedSegmentState>,
     /// Segments whose disk was damaged. They may have lost records that they reported earlier.
     damaged_segments: BTreeSet<SegmentId>,
     /// Segments that have left their protection groups. They may have dropped records that they reported earlier.
@@ -105,7 +105,7 @@ impl GroundTruth {
             self.lsns_by_page.entry(page).or_default().insert(lsn);
             self.lsns_by_group.entry(pg).or_default().insert(lsn);
         }
-        self.group_count_by_mtr_end.insert(cpl, groups.len());
+        self.group_count_by_mtr_end_lsn.insert(cpl, groups.len());
     }
 
     /// Records that a writer reported everything up to `vdl` as durable. Asserts that no later recovery has truncated
@@ -117,8 +117,8 @@ impl GroundTruth {
                 "epoch {epoch} acknowledged {vdl} after epoch {later} had found {recovered}"
             );
         }
-        assert!(self.group_count_by_mtr_end.contains_key(&vdl), "VDL {vdl} is inside a mini-transaction");
-        for (later, (recovered, history)) in self.opened_by_epoch.range(epoch.next()..) {
+        assert!(self.group_count_by_mtr_end_lsn.contains_key(&vdl), "VDL {vdl} is inside a mini-transaction");
+        for (later, (recovered, history)) in self.opening_vdl_and_history_by_epoch.range(epoch.next()..) {
             assert!(
                 vdl <= *recovered && !history.is_truncated(vdl),
                 "epoch {epoch} acknowledged {vdl} although epoch {later} had opened at {recovered}"
@@ -127,7 +127,7 @@ impl GroundTruth {
         let known = self.acknowledged_lsns.entry(epoch).or_default();
         assert!(*known <= vdl, "VDL of epoch {epoch} fell from {known} to {vdl}");
         let before = std::mem::replace(known, vdl);
-        self.group_count_by_mtr_end.range(before.next()..=vdl).filter(|(_, groups)| **groups > 1).count()
+        self.group_count_by_mtr_end_lsn.range(before.next()..=vdl).filter(|(_, groups)| **groups > 1).count()
             as u64
     }
 
@@ -154,13 +154,16 @@ impl GroundTruth {
                 assert!(!is_dead, "recovery {epoch} voids {lsn}, acknowledged by epoch {writer}");
             }
         }
-        for (pg, tail) in (0_u32..).map(PgId::new).zip(&decision.group_tails) {
+        for (pg, tail) in (0_u32..).map(PgId::new).zip(&decision.last_lsn_by_group) {
             let expected = self.tail_lsn_at(&decision.history, pg, decision.vdl);
             assert_eq!(*tail, expected, "recovery {epoch}: tail of group {pg} at {}", decision.vdl);
         }
-        let at_cpl = decision.vdl == Lsn::ZERO || self.group_count_by_mtr_end.contains_key(&decision.vdl);
+        let at_cpl = decision.vdl == Lsn::ZERO || self.group_count_by_mtr_end_lsn.contains_key(&decision.vdl);
         assert!(at_cpl, "recovery {epoch} found VDL {} inside a mini-transaction", decision.vdl);
-        let Some((opened, (_, before))) = self.opened_by_epoch.range(..epoch).next_back() else { return };
+        let Some((opened, (_, before))) = self.opening_vdl_and_history_by_epoch.range(..epoch).next_back()
+        else {
+            return;
+        };
         for range in before.ranges() {
             let (first, last) = (range.start_lsn.next(), range.end_lsn);
             let still = decision.history.is_truncated(first) && decision.history.is_truncated(last);
@@ -171,7 +174,7 @@ impl GroundTruth {
     /// Records and checks the state with which a recovery opened the volume.
     pub fn on_volume_opened(&mut self, start: &WriterStart) {
         let epoch = start.volume_epoch;
-        if let Some((_, (vdl, _))) = self.opened_by_epoch.range(..epoch).next_back() {
+        if let Some((_, (vdl, _))) = self.opening_vdl_and_history_by_epoch.range(..epoch).next_back() {
             assert!(*vdl <= start.vdl, "VDL fell from {vdl} to {} across a recovery", start.vdl);
         }
         // A writer that is being fenced may receive old acknowledgements after the decision, but no new ones.
@@ -187,7 +190,7 @@ impl GroundTruth {
             assert_eq!(group.tail_lsn, expected, "tail of group {pg} at {} in epoch {epoch}", start.vdl);
             self.tail_lsns.insert((epoch, pg), group.tail_lsn);
         }
-        self.opened_by_epoch.insert(epoch, (start.vdl, Arc::clone(&start.history)));
+        self.opening_vdl_and_history_by_epoch.insert(epoch, (start.vdl, Arc::clone(&start.history)));
     }
 
     /// Returns the LSN of a group's last record at or below `upto` that survives in `history`.
@@ -231,7 +234,7 @@ impl GroundTruth {
     /// - A segment that counts in quorums never stops counting.
     /// - An SCL is the LSN of a record of the segment's group.
     pub fn check_segment_messages<'a>(&mut self, messages: impl Iterator<Item = &'a Message>) {
-        let mut news: BTreeMap<SegmentId, ReportedState> = BTreeMap::new();
+        let mut news: BTreeMap<SegmentId, ReportedSegmentState> = BTreeMap::new();
         for message in messages {
             let from = message.address();
             if self.damaged_segments.contains(&from.segment) || self.retired_segments.contains(&from.segment)
@@ -242,10 +245,12 @@ impl GroundTruth {
                 // An acknowledgement carries the newest epoch that the segment has seen, which may not be durable yet.
                 Message::AppendAck(m) => (VolumeEpoch::ZERO, None, m.scl, None),
                 Message::SealReport(m) => {
-                    (m.volume_epoch, Some(m.history.epoch()), m.scl, Some(m.has_joined))
+                    (m.volume_epoch, Some(m.history.epoch()), m.scl, Some(m.has_caught_up_once))
                 }
                 Message::HistoryWritten(m) => (m.volume_epoch, Some(m.history_epoch), m.scl, None),
-                Message::Status(m) => (m.volume_epoch, Some(m.history_epoch), m.scl, Some(m.has_joined)),
+                Message::Status(m) => {
+                    (m.volume_epoch, Some(m.history_epoch), m.scl, Some(m.has_caught_up_once))
+                }
                 _ => continue,
             };
             let is_record =
@@ -275,8 +280,11 @@ impl GroundTruth {
 
     /// Checks the first batch of a segment's response to a request for all its records above `after`. Each record in
     /// the chain must be one that was written and that survives in the history of `epoch`.
-    pub fn check_chain(&self, from: Address, epoch: VolumeEpoch, after: Lsn, batch: &RecordBatch) {
-        let Some((_, (_, history))) = self.opened_by_epoch.range(..=epoch).next_back() else { return };
+    pub fn check_record_chain(&self, from: Address, epoch: VolumeEpoch, after: Lsn, batch: &RecordBatch) {
+        let Some((_, (_, history))) = self.opening_vdl_and_history_by_epoch.range(..=epoch).next_back()
+        else {
+            return;
+        };
         let mut at = batch.summary().prev_pg_lsn();
         assert!(at <= after, "{from:?} leaves out what follows {after}: the first follows {at}");
         for record in redoubt_page::records(batch.bytes()) {
@@ -303,7 +311,7 @@ impl GroundTruth {
 
     /// Asserts that no MTR that any writer acknowledged is truncated by this history. Returns the number of records
     /// that it does truncate.
-    pub fn check_acknowledged_survive(&self, history: &TruncationHistory) -> u64 {
+    pub fn assert_acknowledged_not_truncated(&self, history: &TruncationHistory) -> u64 {
         for (writer, acknowledged) in &self.acknowledged_lsns {
             for (lsn, written) in self.written_records.range(..=*acknowledged) {
                 let is_lost = written.epoch == *writer && !self.survives_in_history(history, *lsn);
@@ -320,6 +328,8 @@ impl GroundTruth {
 
     /// Returns the epoch and truncation history with which the volume was last opened.
     pub fn newest_history(&self) -> Option<(VolumeEpoch, Arc<TruncationHistory>)> {
-        self.opened_by_epoch.last_key_value().map(|(epoch, (_, history))| (*epoch, Arc::clone(history)))
+        self.opening_vdl_and_history_by_epoch
+            .last_key_value()
+            .map(|(epoch, (_, history))| (*epoch, Arc::clone(history)))
     }
 }

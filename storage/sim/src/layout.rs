@@ -165,7 +165,7 @@ impl World {
                 MembershipOutput::CreateSegment(node, create) => {
                     self.send(party, Endpoint::Host(self.host_of_node(node)), Message::CreateSegment(create));
                 }
-                MembershipOutput::SendPending(pg, membership) => {
+                MembershipOutput::SendPendingMessages(pg, membership) => {
                     self.metadata.check_published(pg, &membership, epoch);
                     self.mark_retired_segments(pg, &membership);
                 }

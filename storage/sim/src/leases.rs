@@ -7,14 +7,14 @@ use std::collections::{BTreeMap, VecDeque};
 
 use redoubt_page::{Lsn, MembershipEpoch, VolumeEpoch};
 use redoubt_protocol::{
-    Announcement, Election, ElectionRecord, ElectionRequest, LeaseRenewal, Member, Membership, NodeId,
-    ReadLease, RoleChange, SegmentId, Takeover, Zone, heartbeat_interval_ms, usable_lease_ms,
+    Election, ElectionRecord, ElectionRequest, GroupMember, LeaseRenewal, Membership, NodeId, ReadLease,
+    RoleChange, RouterElectionState, SegmentId, WriterTakeover, Zone, heartbeat_interval_ms, usable_lease_ms,
 };
 
 use crate::metadata_store::{SimulatedStore, StoreBackup, StoreFaults, StoreResponse};
 use crate::readers::ensure;
 use crate::rng::Rng;
-use crate::run::SimBugs;
+use crate::run::InjectedBugs;
 
 const ELECTION_KEY: &str = "election";
 const LEASE_MS: u64 = 160;
@@ -25,7 +25,7 @@ const WRITE_QUORUM: usize = 4;
 const FAULTS_END_MS: u64 = 6000;
 /// The time at which the run's second phase, which has no faults, ends. From then on, one writer must serve without
 /// interruption.
-const HEALING_END_MS: u64 = 8000;
+const HEALING_PHASE_END_MS: u64 = 8000;
 /// The end of the metadata store's faults in the run's third phase. There are then no faults until
 /// `PARTITION_START_MS`.
 const STORE_FAULTS_END_MS: u64 = 9000;
@@ -39,7 +39,7 @@ enum InstanceStage {
     #[default]
     Reading,
     Appointed,
-    TakingOver(Takeover),
+    TakingOver(WriterTakeover),
     Writing,
 }
 
@@ -76,13 +76,13 @@ struct Machine {
     peers_unreachable_until_ms: u64,
     store_unreachable_until_ms: u64,
     segment_unreachable_until_ms: [u64; SEGMENT_COUNT],
-    announcements: Vec<(u16, Announcement)>,
+    announcements: Vec<(u16, RouterElectionState)>,
     store_response: Option<(ElectionRequest, StoreResponse<ElectionRecord>)>,
 }
 
 struct World {
     #[cfg_attr(not(feature = "injected-bugs"), expect(dead_code, reason = "bug only"))]
-    bugs: SimBugs,
+    bugs: InjectedBugs,
     rng: Rng,
     now_ms: u64,
     store: SimulatedStore<(u64, ElectionRequest), ElectionRecord>,
@@ -101,8 +101,8 @@ fn segment_id(index: usize) -> SegmentId {
 }
 
 impl World {
-    fn new(seed: u64, bugs: SimBugs) -> Self {
-        let member = |index: usize| Member {
+    fn new(seed: u64, bugs: InjectedBugs) -> Self {
+        let member = |index: usize| GroupMember {
             segment: segment_id(index),
             node: NodeId::new(index as u16),
             zone: Zone::new(index as u8 / 2),
@@ -121,7 +121,8 @@ impl World {
             machines: (0..machines).map(|_| Machine::default()).collect(),
             instances: std::array::from_fn(|id| Instance { machine: id % machines, ..Instance::default() }),
             last_run_id: 0,
-            membership: Membership::uniform(MembershipEpoch::new(1), members).expect("two in each zone"),
+            membership: Membership::with_default_quorums(MembershipEpoch::new(1), members)
+                .expect("two in each zone"),
             sealed_epochs: Default::default(),
             last_write_epoch: VolumeEpoch::default(),
             leaders_by_term: BTreeMap::new(),
@@ -178,12 +179,12 @@ impl World {
                     (until_ms, until_ms)
             }
             16..24 => machine.segment_unreachable_until_ms[self.rng.next_below(SEGMENT_COUNT)] = until_ms,
-            24 => machine.election.prefer_successor(self.instances[self.rng.next_below(3)].run_id),
+            24 => machine.election.set_preferred_successor(self.instances[self.rng.next_below(3)].run_id),
             _ => {}
         }
     }
 
-    fn step_store(&mut self, at: usize) {
+    fn step_metadata_store(&mut self, at: usize) {
         let (own_ms, machine) = (self.clock_ms(at), &mut self.machines[at]);
         match machine.store_response.take() {
             Some((_, StoreResponse::Read(stored))) => machine.election.on_stored_record(stored, own_ms),
@@ -212,7 +213,7 @@ impl World {
     }
 
     fn step_router(&mut self, at: usize) -> Result<(), String> {
-        self.step_store(at);
+        self.step_metadata_store(at);
         let (own_ms, machine) = (self.clock_ms(at), &mut self.machines[at]);
         for (from, said) in machine.announcements.extract_if(.., |_| self.rng.chance_permille(400)) {
             machine.election.on_announcement(from, &said, own_ms);
@@ -263,7 +264,7 @@ impl World {
         if reached.len() >= WRITE_QUORUM {
             let read_lease_ms = if self.machines.len() > 1 { READ_LEASE_MS } else { 0 };
             #[cfg_attr(not(feature = "injected-bugs"), expect(unused_mut, reason = "bug only"))]
-            let mut takeover = Takeover::new(epoch, own_ms, read_lease_ms);
+            let mut takeover = WriterTakeover::new(epoch, own_ms, read_lease_ms);
             #[cfg(feature = "injected-bugs")]
             takeover.inject_bug(self.bugs.protocol);
             (self.instances[id].epoch, self.instances[id].stage) =
@@ -333,7 +334,8 @@ impl World {
         };
         matches!(instance.stage, InstanceStage::Writing)
             && runs(instance.lease_renewal.map(|renewal| renewal.heartbeat_sent_ms), LEASE_MS)
-            && (self.machines.len() == 1 || runs(instance.read_lease.confirmed_ms(), READ_LEASE_MS))
+            && (self.machines.len() == 1
+                || runs(instance.read_lease.confirmed_request_sent_ms(), READ_LEASE_MS))
     }
 
     fn step(&mut self) -> Result<(), String> {
@@ -364,7 +366,7 @@ impl World {
 /// # Errors
 /// Fails if an instance would serve clients after a newer writer has started, if no writer emerges, or if a healthy
 /// writer is deposed.
-pub fn run_leases(seed: u64, bugs: SimBugs) -> Result<(), String> {
+pub fn run_leases(seed: u64, bugs: InjectedBugs) -> Result<(), String> {
     let (mut world, mut backup, mut settled) = (World::new(seed, bugs), StoreBackup::default(), None);
     let backup_ms = world.rng.next_between(0, FAULTS_END_MS - 1);
     for now_ms in 0..END_MS {
@@ -373,7 +375,7 @@ pub fn run_leases(seed: u64, bugs: SimBugs) -> Result<(), String> {
             _ if now_ms == backup_ms => backup = world.store.backup(),
             0..FAULTS_END_MS => world.inject_fault(),
             FAULTS_END_MS | STORE_FAULTS_END_MS => world.store.faults = StoreFaults::default(),
-            HEALING_END_MS => {
+            HEALING_PHASE_END_MS => {
                 // A backup from a history that was itself rolled back may contain a term that no router has retained.
                 let is_one_history = world.store.rollback_count() == 0;
                 world.store.restore(if is_one_history { backup.clone() } else { StoreBackup::default() });
@@ -385,7 +387,7 @@ pub fn run_leases(seed: u64, bugs: SimBugs) -> Result<(), String> {
             _ => {}
         }
         world.step()?;
-        if now_ms >= HEALING_END_MS {
+        if now_ms >= HEALING_PHASE_END_MS {
             let writer = world
                 .instances
                 .iter()

@@ -6,19 +6,19 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use redoubt_sim::{Coverage, Fault, Options, REQUIRED_EVENTS, Script, Trace, find_unneeded_faults, run};
+use redoubt_sim::{EventCoverage, Fault, Options, REQUIRED_EVENTS, Script, Trace, find_unneeded_faults, run};
 
 const USAGE: &str = "redoubt-sim (--seed N | --seeds A..B) [--without fault,fault] [--script name] [--tails | --copies N] [--discards] [--cold-pages] [--shared-log] [--shared-work] [--pipelined]";
 
 enum SeedSelection {
     One(u64),
-    Many(Range<u64>),
+    SeedRange(Range<u64>),
 }
 
 fn main() -> ExitCode {
     match parse_arguments(std::env::args().skip(1)) {
         Ok((SeedSelection::One(seed), options)) => run_one_seed(seed, &options),
-        Ok((SeedSelection::Many(seeds), options)) => run_seed_range(seeds, &options),
+        Ok((SeedSelection::SeedRange(seeds), options)) => run_seed_range(seeds, &options),
         Err(why) => {
             eprintln!("{why}\n{USAGE}");
             ExitCode::from(2)
@@ -32,9 +32,9 @@ fn parse_arguments(mut arguments: impl Iterator<Item = String>) -> Result<(SeedS
         let switch = match name.as_str() {
             "--tails" => Some(&mut options.has_tail_segments),
             "--cold-pages" => Some(&mut options.has_cold_pages),
-            "--discards" => Some(&mut options.has_discards),
-            "--shared-log" => Some(&mut options.shares_log),
-            "--pipelined" => Some(&mut options.is_pipelined),
+            "--discards" => Some(&mut options.has_page_discards),
+            "--shared-log" => Some(&mut options.nodes_share_one_log),
+            "--pipelined" => Some(&mut options.pipelines_write_batches),
             "--shared-work" => Some(&mut options.offloads_page_work),
             _ => None,
         };
@@ -48,7 +48,7 @@ fn parse_arguments(mut arguments: impl Iterator<Item = String>) -> Result<(SeedS
             "--seed" => wanted = Some(SeedSelection::One(number(&value)?)),
             "--seeds" => {
                 let (first, end) = value.split_once("..").ok_or_else(|| format!("{value:?} is no range"))?;
-                wanted = Some(SeedSelection::Many(number(first)?..number(end)?));
+                wanted = Some(SeedSelection::SeedRange(number(first)?..number(end)?));
             }
             "--copies" => {
                 options.copies =
@@ -103,7 +103,7 @@ fn run_one_seed(seed: u64, options: &Options) -> ExitCode {
 /// Runs a range of seeds on all CPUs.
 fn run_seed_range(seeds: Range<u64>, options: &Options) -> ExitCode {
     let (next, started) = (AtomicU64::new(seeds.start), Instant::now());
-    let total = Mutex::new((Coverage::default(), 0_u64, Vec::new()));
+    let total = Mutex::new((EventCoverage::default(), 0_u64, Vec::new()));
     let threads = std::thread::available_parallelism().map_or(1, |n| n.get());
     std::thread::scope(|scope| {
         for _ in 0..threads {
@@ -134,10 +134,10 @@ fn run_seed_range(seeds: Range<u64>, options: &Options) -> ExitCode {
         events as f64 / seconds
     );
     let absent: Vec<&str> =
-        REQUIRED_EVENTS.iter().copied().filter(|what| coverage.count(what) == 0).collect();
+        REQUIRED_EVENTS.iter().copied().filter(|what| coverage.event_count(what) == 0).collect();
     let is_drawn = options.disabled_faults.is_empty()
         && options.script.is_none()
-        && !options.shares_log
+        && !options.nodes_share_one_log
         && options.copies.count() == 6;
     if !absent.is_empty() && is_drawn && count >= 100 {
         println!("never happened: {}", absent.join("; "));
@@ -152,7 +152,7 @@ fn run_seed_range(seeds: Range<u64>, options: &Options) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn print_coverage(coverage: &Coverage) {
+fn print_coverage(coverage: &EventCoverage) {
     let happened = coverage.iter().filter(|(_, count)| *count > 0);
     happened.for_each(|(what, count)| println!("{count:>10}  {what}"));
 }

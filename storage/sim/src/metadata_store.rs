@@ -86,7 +86,7 @@ pub struct SimulatedStore<T, V> {
     rollback_count: u64,
     hangs_until_ms: u64,
     /// The scheduled events, ordered by time and then by order of scheduling.
-    events: BTreeMap<(u64, u64), Event<T, V>>,
+    scheduled_events: BTreeMap<(u64, u64), Event<T, V>>,
     scheduled_event_count: u64,
 }
 
@@ -100,7 +100,7 @@ impl<T, V: Clone> SimulatedStore<T, V> {
             rollback_target: StoreBackup::default(),
             rollback_count: 0,
             hangs_until_ms: 0,
-            events: BTreeMap::new(),
+            scheduled_events: BTreeMap::new(),
             scheduled_event_count: 0,
         }
     }
@@ -118,7 +118,7 @@ impl<T, V: Clone> SimulatedStore<T, V> {
     /// Applies the requests that are due, and returns the next response that is due.
     pub fn poll(&mut self, now_ms: u64) -> Option<(T, StoreResponse<V>)> {
         loop {
-            match self.events.first_entry().filter(|first| first.key().0 <= now_ms)?.remove() {
+            match self.scheduled_events.first_entry().filter(|first| first.key().0 <= now_ms)?.remove() {
                 Event::Respond(tag, answer) => return Some((tag, answer)),
                 Event::Apply(request, tag) => {
                     let answer = self.apply(request);
@@ -200,6 +200,6 @@ impl<T, V: Clone> SimulatedStore<T, V> {
 
     fn schedule(&mut self, at_ms: u64, event: Event<T, V>) {
         self.scheduled_event_count += 1;
-        self.events.insert((at_ms, self.scheduled_event_count), event);
+        self.scheduled_events.insert((at_ms, self.scheduled_event_count), event);
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use redoubt_page::PgId;
 use redoubt_protocol::{Message, SegmentId};
 
-use crate::faults::{Coverage, Fault, FaultPlan};
+use crate::faults::{EventCoverage, Fault, FaultPlan};
 use crate::party::Endpoint;
 use crate::rng::Rng;
 
@@ -23,7 +23,7 @@ pub struct BlockRule {
     pg: Option<PgId>,
     is_one_way: bool,
     /// Whether only messages with records or pages are blocked, as on a path that drops large packets.
-    is_bulk_only: bool,
+    blocks_only_large_messages: bool,
 }
 
 /// The simulated network, which decides whether and when each message arrives.
@@ -39,9 +39,9 @@ pub struct Network {
     block_rules: Vec<BlockRule>,
     next_block_id: u64,
     /// Whether to drop `Append` messages that carry only positions such as the VDL, and no records.
-    pub drops_position_updates: bool,
+    pub drops_recordless_appends: bool,
     /// A segment to which the writer's records are not delivered.
-    pub segment_denied_records: Option<SegmentId>,
+    pub segment_cut_off_from_writer: Option<SegmentId>,
     /// If set, collects the sender and the segment of every message other than page reads.
     pub traffic_log: Option<Vec<(Endpoint, redoubt_protocol::Address)>>,
     /// The sequence number of the newest message delivered in each direction.
@@ -63,8 +63,8 @@ impl Network {
             busy_until_us: BTreeMap::new(),
             block_rules: Vec::new(),
             next_block_id: 1,
-            drops_position_updates: false,
-            segment_denied_records: None,
+            drops_recordless_appends: false,
+            segment_cut_off_from_writer: None,
             traffic_log: None,
             last_delivered_numbers: BTreeMap::new(),
         }
@@ -72,7 +72,7 @@ impl Network {
 
     /// Decides what happens to one message. Returns its delay, or `None` if it is lost, and the delay of its duplicate,
     /// if any.
-    pub fn choose_delays(&mut self, coverage: &mut Coverage) -> (Option<u64>, Option<u64>) {
+    pub fn choose_delivery_delays(&mut self, coverage: &mut EventCoverage) -> (Option<u64>, Option<u64>) {
         if self.rng.chance_permille(self.loss_permille) {
             coverage.count_event("message lost");
             return (None, None);
@@ -88,7 +88,7 @@ impl Network {
     /// Returns how long a transfer of records or pages takes to cross a slow link, including the wait behind earlier
     /// transfers. A writer's batches are not delayed, because they have their own limit.
     pub fn transfer_delay_us(&mut self, from: Endpoint, to: Endpoint, message: &Message, now_us: u64) -> u64 {
-        if self.slowdown_factor == 1 || !is_bulk(message) || matches!(message, Message::Append(_)) {
+        if self.slowdown_factor == 1 || !is_bulk_message(message) || matches!(message, Message::Append(_)) {
             return 0;
         }
         let until_us = self.busy_until_us.entry((from, to)).or_default();
@@ -112,26 +112,27 @@ impl Network {
         from: Endpoint,
         to: Endpoint,
         message: &Message,
-        coverage: &mut Coverage,
+        coverage: &mut EventCoverage,
     ) -> bool {
         if let Some(addressed) =
             self.traffic_log.as_mut().filter(|_| !matches!(message, Message::ReadPage(_)))
         {
             addressed.push((from, message.address()));
         }
-        if self.drops_position_updates && matches!(message, Message::Append(append) if append.batch.is_none())
+        if self.drops_recordless_appends
+            && matches!(message, Message::Append(append) if append.batch.is_none())
         {
             return false;
         }
         if let Message::Append(append) = message
             && append.batch.is_some()
-            && self.segment_denied_records == Some(append.to.segment)
+            && self.segment_cut_off_from_writer == Some(append.to.segment)
         {
             return false;
         }
-        let (pg, is_long) = (message.address().pg, is_bulk(message));
+        let (pg, is_long) = (message.address().pg, is_bulk_message(message));
         let is_blocked = |b: &&BlockRule| {
-            let is_meant = b.pg.is_none_or(|only| only == pg) && (is_long || !b.is_bulk_only);
+            let is_meant = b.pg.is_none_or(|only| only == pg) && (is_long || !b.blocks_only_large_messages);
             b.from == from && b.to == to && is_meant
         };
         match self.block_rules.iter().find(is_blocked) {
@@ -149,11 +150,19 @@ impl Network {
 
     /// Whether all messages from `from` to `to` are blocked, so that a connection would break.
     pub fn is_fully_blocked(&self, from: Endpoint, to: Endpoint) -> bool {
-        self.block_rules.iter().any(|b| b.from == from && b.to == to && b.pg.is_none() && !b.is_bulk_only)
+        self.block_rules
+            .iter()
+            .any(|b| b.from == from && b.to == to && b.pg.is_none() && !b.blocks_only_large_messages)
     }
 
     /// Records a message's arrival, to count reordering. `number` increases in the order of sending.
-    pub fn record_arrival(&mut self, from: Endpoint, to: Endpoint, number: u64, coverage: &mut Coverage) {
+    pub fn record_arrival(
+        &mut self,
+        from: Endpoint,
+        to: Endpoint,
+        number: u64,
+        coverage: &mut EventCoverage,
+    ) {
         let newest = self.last_delivered_numbers.entry((from, to)).or_default();
         if number < *newest {
             coverage.count_event("message overtaken");
@@ -162,19 +171,26 @@ impl Network {
     }
 
     /// Returns a new ID for a set of block rules that are removed together.
-    pub fn new_block_id(&mut self) -> u64 {
+    pub fn new_block_rule_id(&mut self) -> u64 {
         self.next_block_id += 1;
         self.next_block_id
     }
 
     /// Blocks messages from `from` to `to`.
     pub fn block_one_way(&mut self, id: u64, from: Endpoint, to: Endpoint, pg: Option<PgId>) {
-        self.block_rules.push(BlockRule { id, from, to, pg, is_one_way: true, is_bulk_only: false });
+        self.block_rules.push(BlockRule {
+            id,
+            from,
+            to,
+            pg,
+            is_one_way: true,
+            blocks_only_large_messages: false,
+        });
     }
 
     /// Blocks a protection group's records and pages between two endpoints, in both directions. Other messages still
     /// pass.
-    pub fn block_bulk(&mut self, id: u64, a: Endpoint, b: Endpoint, pg: PgId) {
+    pub fn block_records_and_pages(&mut self, id: u64, a: Endpoint, b: Endpoint, pg: PgId) {
         for (from, to) in [(a, b), (b, a)] {
             self.block_rules.push(BlockRule {
                 id,
@@ -182,15 +198,22 @@ impl Network {
                 to,
                 pg: Some(pg),
                 is_one_way: false,
-                is_bulk_only: true,
+                blocks_only_large_messages: true,
             });
         }
     }
 
     /// Blocks messages between two endpoints, in both directions.
-    pub fn block(&mut self, id: u64, a: Endpoint, b: Endpoint, pg: Option<PgId>) {
+    pub fn block_messages_between(&mut self, id: u64, a: Endpoint, b: Endpoint, pg: Option<PgId>) {
         for (from, to) in [(a, b), (b, a)] {
-            self.block_rules.push(BlockRule { id, from, to, pg, is_one_way: false, is_bulk_only: false });
+            self.block_rules.push(BlockRule {
+                id,
+                from,
+                to,
+                pg,
+                is_one_way: false,
+                blocks_only_large_messages: false,
+            });
         }
     }
 
@@ -206,7 +229,7 @@ impl Network {
     }
 }
 
-fn is_bulk(message: &Message) -> bool {
+fn is_bulk_message(message: &Message) -> bool {
     match message {
         Message::Append(append) => append.batch.is_some(),
         Message::GapFill(_) | Message::Records(_) | Message::Images(_) => true,

@@ -22,7 +22,7 @@ const IDS_PER_ENDPOINT_KIND: u64 = 1 << 40;
 
 impl Endpoint {
     /// Returns the sender ID by which nodes identify this endpoint.
-    pub fn to_origin(self) -> SenderId {
+    pub fn to_sender_id(self) -> SenderId {
         SenderId::new(match self {
             Endpoint::Compute(epoch) => epoch.get(),
             Endpoint::Host(at) => IDS_PER_ENDPOINT_KIND + at as u64,

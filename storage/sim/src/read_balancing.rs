@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 use redoubt_protocol::{NodeId, ReadBalancer, RequestId};
 
 use crate::rng::Rng;
-use crate::run::SimBugs;
+use crate::run::InjectedBugs;
 
-const NEAR_ROUND_TRIP_US: u64 = 200;
-const FAR_ROUND_TRIP_US: u64 = 1000;
+const NEAR_NODE_ROUND_TRIP_US: u64 = 200;
+const FAR_NODE_ROUND_TRIP_US: u64 = 1000;
 const UNRESPONSIVE_ROUND_TRIP_US: u64 = 1 << 40;
 const SERVICE_US_PER_PAGE: u64 = 20;
 const READS_PER_PHASE: u64 = 20_000;
@@ -61,7 +61,7 @@ impl ReadModel {
 /// # Errors
 /// Describes the first phase in which the first node got too large or too small a share of the reads.
 #[cfg_attr(not(feature = "injected-bugs"), expect(unused_variables, reason = "bug only"))]
-pub fn run_read_balancing(seed: u64, bugs: SimBugs) -> Result<(), String> {
+pub fn run_read_balancing(seed: u64, bugs: InjectedBugs) -> Result<(), String> {
     let mut zones = ReadModel {
         rng: Rng::new(seed, 0),
         balancer: ReadBalancer::default(),
@@ -73,15 +73,15 @@ pub fn run_read_balancing(seed: u64, bugs: SimBugs) -> Result<(), String> {
     #[cfg(feature = "injected-bugs")]
     zones.balancer.inject_bug(bugs.protocol);
     for (phase, trip_us, pages, percent) in [
-        ("as far as the others", FAR_ROUND_TRIP_US, 1, 28..40),
-        ("in the own zone", NEAR_ROUND_TRIP_US, 1, 95..101),
-        ("five times slower", 5 * FAR_ROUND_TRIP_US, 1, 0..2),
-        ("recovered", NEAR_ROUND_TRIP_US, 1, 95..101),
-        ("asked for twice what it can serve", NEAR_ROUND_TRIP_US, 10, 30..52),
-        ("relieved", NEAR_ROUND_TRIP_US, 1, 95..101),
+        ("as far as the others", FAR_NODE_ROUND_TRIP_US, 1, 28..40),
+        ("in the own zone", NEAR_NODE_ROUND_TRIP_US, 1, 95..101),
+        ("five times slower", 5 * FAR_NODE_ROUND_TRIP_US, 1, 0..2),
+        ("recovered", NEAR_NODE_ROUND_TRIP_US, 1, 95..101),
+        ("asked for twice what it can serve", NEAR_NODE_ROUND_TRIP_US, 10, 30..52),
+        ("relieved", NEAR_NODE_ROUND_TRIP_US, 1, 95..101),
         ("silent", UNRESPONSIVE_ROUND_TRIP_US, 1, 0..2),
     ] {
-        let shares = zones.run_reads([trip_us, FAR_ROUND_TRIP_US, FAR_ROUND_TRIP_US], pages);
+        let shares = zones.run_reads([trip_us, FAR_NODE_ROUND_TRIP_US, FAR_NODE_ROUND_TRIP_US], pages);
         if !percent.contains(&shares[0]) {
             return Err(format!("the first node is {phase}, and the shares are {shares:?} %"));
         }

@@ -10,7 +10,7 @@ use redoubt_page::{apply, decode_record, encode_record};
 use redoubt_protocol::{ReaderCore, ReaderRegistry, RetentionHorizons};
 
 use crate::rng::Rng;
-use crate::run::SimBugs;
+use crate::run::InjectedBugs;
 
 const PAGE_COUNT: u64 = 6;
 const STEP_COUNT: u64 = 3000;
@@ -18,14 +18,14 @@ const TIMEOUT_MS: u64 = 400;
 const MAX_LAG_BYTES: u64 = 8000;
 
 /// A frame of the redo stream that a reader receives: encoded records, and the VDL at which they are said to end.
-type Frame = (Vec<u8>, Lsn);
+type RedoFrame = (Vec<u8>, Lsn);
 
 struct Reader {
     core: ReaderCore,
     pages: BTreeMap<PageId, Page>,
-    fetches: BTreeMap<PageId, Lsn>,
-    frames: VecDeque<Frame>,
-    reports: VecDeque<RetentionHorizons>,
+    in_flight_fetch_lsns: BTreeMap<PageId, Lsn>,
+    frames: VecDeque<RedoFrame>,
+    horizon_reports: VecDeque<RetentionHorizons>,
     paused_until_ms: u64,
     /// The LSN of the reader's oldest snapshot.
     oldest_snapshot_lsn: Lsn,
@@ -33,7 +33,7 @@ struct Reader {
 
 /// The model log, which contains the records that were not truncated.
 #[derive(Default)]
-struct Log {
+struct ModelLog {
     records: BTreeMap<Lsn, (RecordHeader, Vec<u8>)>,
     allocated_lsn: Lsn,
     vdl: Lsn,
@@ -43,7 +43,7 @@ struct Log {
     vacuum_records: BTreeMap<Lsn, Lsn>,
 }
 
-impl Log {
+impl ModelLog {
     fn last_lsn(&self) -> Lsn {
         self.records.keys().next_back().copied().unwrap_or_default()
     }
@@ -88,12 +88,12 @@ pub(crate) fn ensure(condition: bool, message: &str) -> Result<(), String> {
 }
 
 fn floors_at_lsn(lsn: Lsn) -> RetentionHorizons {
-    RetentionHorizons { read_point: lsn, snapshot_lsn: lsn, xmin: 0 }
+    RetentionHorizons { oldest_read_point: lsn, snapshot_lsn: lsn, xmin: 0 }
 }
 
 impl Reader {
     /// Checks the state that a query on this reader would see at LSN `at`.
-    fn check_visible_state(&self, log: &Log, at: Lsn) -> Result<(), String> {
+    fn check_visible_state(&self, log: &ModelLog, at: Lsn) -> Result<(), String> {
         ensure(at <= log.vdl, "a reader shows what is not durable")?;
         ensure(
             log.vacuum_records.range(..=at).all(|(_, spared)| *spared <= self.oldest_snapshot_lsn),
@@ -110,7 +110,7 @@ impl Reader {
     }
 
     /// Applies a frame. Returns whether the frame was accepted.
-    fn apply_frame(&mut self, (bytes, vdl): &Frame, log: &Log) -> Result<bool, String> {
+    fn apply_frame(&mut self, (bytes, vdl): &RedoFrame, log: &ModelLog) -> Result<bool, String> {
         let Ok(accepted) = self.core.accept(bytes, *vdl) else { return Ok(false) };
         for mtr in accepted.mtrs() {
             for record in mtr {
@@ -119,20 +119,23 @@ impl Reader {
             }
             self.check_visible_state(log, mtr[mtr.len() - 1].lsn())?;
         }
-        let read_point = self.fetches.values().copied().fold(*vdl, Lsn::min);
-        self.reports.push_back(RetentionHorizons { read_point, ..floors_at_lsn(self.oldest_snapshot_lsn) });
+        let read_point = self.in_flight_fetch_lsns.values().copied().fold(*vdl, Lsn::min);
+        self.horizon_reports.push_back(RetentionHorizons {
+            oldest_read_point: read_point,
+            ..floors_at_lsn(self.oldest_snapshot_lsn)
+        });
         Ok(true)
     }
 
     /// Advances a page one step through the cycle of absent, being fetched, and cached.
-    fn cycle_page(&mut self, id: PageId, log: &Log) -> Result<(), String> {
-        if let Some(at) = self.fetches.remove(&id) {
+    fn advance_page_cache_state(&mut self, id: PageId, log: &ModelLog) -> Result<(), String> {
+        if let Some(at) = self.in_flight_fetch_lsns.remove(&id) {
             let mut page = log.read(id, at)?;
             self.core.finish_fetch(&mut page).map_err(|error| error.to_string())?;
             self.pages.insert(id, page);
         } else if self.pages.remove(&id).is_none() {
             self.core.begin_fetch(id);
-            self.fetches.insert(id, self.core.applied_lsn());
+            self.in_flight_fetch_lsns.insert(id, self.core.applied_lsn());
         }
         self.check_visible_state(log, self.core.applied_lsn())
     }
@@ -140,9 +143,9 @@ impl Reader {
 
 struct World {
     #[cfg_attr(not(feature = "injected-bugs"), expect(dead_code, reason = "bug only"))]
-    bugs: SimBugs,
+    bugs: InjectedBugs,
     rng: Rng,
-    model_log: Log,
+    model_log: ModelLog,
     reader_registry: ReaderRegistry,
     streamed_lsn: Lsn,
     readers: BTreeMap<u64, Reader>,
@@ -165,7 +168,7 @@ impl World {
         let is_kept = |reader: &Reader| reader.core.applied_lsn() >= log.read_floor;
         ensure(self.readers.values().all(is_kept), "the nodes have dropped a reader's next records")?;
         // Nodes may still have the records below the read floor, although they serve no pages there.
-        self.untracked_readers.values_mut().for_each(|reader| reader.fetches.clear());
+        self.untracked_readers.values_mut().for_each(|reader| reader.in_flight_fetch_lsns.clear());
         let returning = std::mem::take(&mut self.untracked_readers).into_iter();
         let may_bridge = |reader: &Reader| log.barriers.last() <= Some(&reader.core.applied_lsn());
         for (id, mut reader) in returning.filter(|(_, reader)| may_bridge(reader)) {
@@ -176,9 +179,9 @@ impl World {
         self.readers.retain(|_, reader| may_bridge(reader));
         self.untracked_readers.extend(self.readers.extract_if(.., |_, _| self.rng.chance_permille(200)));
         for (id, reader) in &mut self.readers {
-            self.reader_registry.add_existing_reader(*id, now_ms);
+            self.reader_registry.add_reader_of_previous_writer(*id, now_ms);
             reader.frames = [(log.records_between(reader.core.applied_lsn(), log.vdl), log.vdl)].into();
-            reader.reports.clear();
+            reader.horizon_reports.clear();
         }
         Ok(())
     }
@@ -193,7 +196,8 @@ impl World {
             self.reader_registry.remove(id);
             self.untracked_readers.extend(self.readers.remove_entry(&id));
         }
-        self.model_log.read_floor = self.model_log.read_floor.max(self.reader_registry.horizons().read_point);
+        self.model_log.read_floor =
+            self.model_log.read_floor.max(self.reader_registry.horizons().oldest_read_point);
     }
 
     fn step_reader(&mut self, id: u64, now_ms: u64) -> Result<(), String> {
@@ -203,9 +207,9 @@ impl World {
             Reader {
                 core: ReaderCore::new(self.streamed_lsn),
                 pages,
-                fetches,
+                in_flight_fetch_lsns: fetches,
                 frames,
-                reports,
+                horizon_reports: reports,
                 paused_until_ms,
                 oldest_snapshot_lsn: self.streamed_lsn,
             }
@@ -231,12 +235,12 @@ impl World {
                 ensure(taken != Some(false), "a good frame was refused")?;
             }
             70..130 => reader
-                .reports
+                .horizon_reports
                 .pop_front()
                 .into_iter()
                 .for_each(|floors| self.reader_registry.on_report(id, floors, now_ms)),
             130..140 => reader.oldest_snapshot_lsn = reader.core.applied_lsn(),
-            _ => reader.cycle_page(PageId::new(self.rng.next() % PAGE_COUNT), log)?,
+            _ => reader.advance_page_cache_state(PageId::new(self.rng.next() % PAGE_COUNT), log)?,
         }
         Ok(())
     }
@@ -246,14 +250,14 @@ impl World {
 ///
 /// # Errors
 /// Describes the first violated invariant.
-pub fn run_readers(seed: u64, bugs: SimBugs) -> Result<(), String> {
+pub fn run_readers(seed: u64, bugs: InjectedBugs) -> Result<(), String> {
     let (rng, reader_registry) =
         (Rng::new(seed, 0), ReaderRegistry::new(RetentionHorizons::default(), TIMEOUT_MS, MAX_LAG_BYTES));
     let mut world = World {
         bugs,
         rng,
         reader_registry,
-        model_log: Log::default(),
+        model_log: ModelLog::default(),
         streamed_lsn: Lsn::ZERO,
         readers: BTreeMap::new(),
         untracked_readers: BTreeMap::new(),
@@ -272,7 +276,7 @@ pub fn run_readers(seed: u64, bugs: SimBugs) -> Result<(), String> {
             }
             40..60 => world.model_log.vdl = world.model_log.last_lsn(),
             60..80 => world.stream_records(now_ms),
-            80..82 if world.reader_registry.take_barrier_request() => {
+            80..82 if world.reader_registry.take_eviction_barrier_request() => {
                 world.model_log.append(PageId::new(0), RecordFlags::CPL);
                 world.model_log.barriers.insert(world.model_log.last_lsn());
                 world.reader_registry.on_barrier_logged();

@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Once;
 
 use crate::disk::FlushBug;
-use crate::faults::{Coverage, Fault, FaultPlan};
+use crate::faults::{EventCoverage, Fault, FaultPlan};
 use crate::scripts::Script;
 use crate::trace::Trace;
 use crate::world::World;
@@ -15,7 +15,7 @@ const FAULT_PHASE_US: u64 = 1_000_000;
 
 /// The bugs that are deliberately injected into a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct SimBugs {
+pub struct InjectedBugs {
     /// The bug injected into the protocol's state machines.
     #[cfg(feature = "injected-bugs")]
     pub protocol: redoubt_protocol::InjectedBug,
@@ -29,22 +29,22 @@ pub struct Options {
     /// The faults to disable.
     pub disabled_faults: Vec<Fault>,
     /// Whether writers discard pages.
-    pub has_discards: bool,
+    pub has_page_discards: bool,
     /// Whether most pages are rarely changed. The loss of a record then stays visible, because no later change to the
     /// same page hides it.
     pub has_cold_pages: bool,
     /// The bugs to inject.
-    pub bugs: SimBugs,
+    pub injected_bugs: InjectedBugs,
     /// The script to run in place of random faults, if any.
     pub script: Option<Script>,
     /// Whether three of the six segments are tail (log-only) segments.
     pub has_tail_segments: bool,
     /// Whether all nodes share one small log, as in an embedded cluster, on a disk that also suffers corruption.
-    pub shares_log: bool,
+    pub nodes_share_one_log: bool,
     /// Whether the nodes' page jobs are delayed, as if another thread ran them.
     pub offloads_page_work: bool,
     /// Whether writers keep several batches in flight, as they do across zones.
-    pub is_pipelined: bool,
+    pub pipelines_write_batches: bool,
     /// Whether the run ends by checking that idle protection groups stop receiving messages.
     pub checks_idle_groups: bool,
     /// The number of segments in each group. Scripts and tail segments require six.
@@ -59,7 +59,7 @@ pub struct Outcome {
     /// The faults that were enabled.
     pub plan: FaultPlan,
     /// How often each event occurred.
-    pub coverage: Coverage,
+    pub coverage: EventCoverage,
     /// The number of simulation events handled.
     pub event_count: u64,
     /// The last lines of the trace, if it was kept in memory.
@@ -74,8 +74,8 @@ thread_local! {
 
 /// Installs a panic hook that captures the panics of simulated runs instead of printing them.
 fn capture_panics() {
-    static ONCE: Once = Once::new();
-    ONCE.call_once(|| {
+    static INSTALL_HOOK_ONCE: Once = Once::new();
+    INSTALL_HOOK_ONCE.call_once(|| {
         let usual = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |info| {
             let is_ours = LAST_PANIC.with(|last| last.borrow().is_some());
@@ -94,34 +94,35 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
     capture_panics();
     let mut plan = match options.script {
         Some(_) => FaultPlan::scripted(seed),
-        None if options.shares_log => FaultPlan::with_shared_log(seed, &options.disabled_faults),
+        None if options.nodes_share_one_log => FaultPlan::with_shared_log(seed, &options.disabled_faults),
         None => FaultPlan::from_seed(seed, &options.disabled_faults),
     };
     if options.has_tail_segments || options.script == Some(Script::FullSegmentsDown) {
-        (plan.has_tail_segments, plan.shares_log) = (true, false);
+        (plan.has_tail_segments, plan.nodes_share_one_log) = (true, false);
     }
     if options.script.is_some_and(|script| Script::SCRIPTS_WITH_SPARES.contains(&script)) {
-        (plan.has_spares, plan.has_tail_segments) = (true, plan.has_tail_segments || !seed.is_multiple_of(3));
+        (plan.has_spare_hosts, plan.has_tail_segments) =
+            (true, plan.has_tail_segments || !seed.is_multiple_of(3));
     }
     if options.script == Some(Script::SlowLinksAndDisks) {
         plan.slowdown_factor = 100;
     }
-    plan.has_discards = options.has_discards;
+    plan.has_page_discards = options.has_page_discards;
     plan.has_cold_pages = options.has_cold_pages;
-    if options.script == Some(Script::DownWhileLogsWrap) {
+    if options.script == Some(Script::NodesDownWhileLogsWrap) {
         (plan.has_cold_pages, plan.has_small_logs) = (true, true);
     }
     if options.script.is_some_and(|script| Script::EMBEDDED_SCRIPTS.contains(&script)) {
         // Use a large log, because wrapping around would by itself give the lagging segment its neighbours' page
         // images.
-        (plan.shares_log, plan.has_small_logs, plan.has_tail_segments) = (true, false, false);
+        (plan.nodes_share_one_log, plan.has_small_logs, plan.has_tail_segments) = (true, false, false);
     }
-    plan.is_pipelined = options.is_pipelined;
+    plan.pipelines_write_batches = options.pipelines_write_batches;
     plan.offloads_page_work = options.offloads_page_work;
-    plan.copies = options.copies;
-    let mut world = World::new(seed, plan.clone(), options.bugs.flush, trace);
+    plan.copy_count = options.copies;
+    let mut world = World::new(seed, plan.clone(), options.injected_bugs.flush, trace);
     #[cfg(feature = "injected-bugs")]
-    world.inject_bug(options.bugs.protocol);
+    world.inject_bug(options.injected_bugs.protocol);
     LAST_PANIC.with(|last| *last.borrow_mut() = Some(String::new()));
     let result = catch_unwind(AssertUnwindSafe(|| {
         world.create_cluster();
@@ -130,7 +131,7 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
             Some(script) => world.run_script(script),
             None => world.run_until(FAULT_PHASE_US),
         }
-        world.heal_and_check();
+        world.stop_faults_and_check();
         if options.checks_idle_groups {
             world.check_idle_groups();
         }

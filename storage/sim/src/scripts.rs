@@ -5,7 +5,7 @@ mod losses;
 mod stalls;
 
 use redoubt_page::{PgId, VolumeEpoch};
-use redoubt_protocol::FillSource;
+use redoubt_protocol::GapFillSender;
 
 use crate::party::Endpoint;
 use crate::world::World;
@@ -16,10 +16,10 @@ pub enum Script {
     /// Two nodes lag, and a third loses its disk and returns with empty replacement segments. For one protection group,
     /// the next recovery can reach only these three nodes. Then the replacement segments catch up from their peers,
     /// while both sending and receiving hosts are killed.
-    WipedWhileTwoLag,
+    NodeWipedWhileTwoLag,
     /// The six nodes of a protection group are partitioned: a writer reaches three of them, and the next recovery
     /// reaches the other three.
-    ThreeThreePartition,
+    ThreeVsThreeNetworkSplit,
     /// A writer's quorum in one protection group depends on a node with a slow disk. The next recovery seals that node
     /// while it is still flushing records, and also seals two nodes that have none of those records. The writer is not
     /// notified.
@@ -27,7 +27,7 @@ pub enum Script {
     /// Two nodes stop receiving a protection group's records, a third pauses, and a fourth loses its disk. The third
     /// resumes once a new segment has begun to replace the lost one. The next recovery reaches that new segment and the
     /// two lagging nodes.
-    ReplacedWhileOnePauses,
+    SegmentReplacedWhileNodePaused,
     /// Two of the three full segments are down while logs wrap around and writers change. Then the third loses its
     /// disk.
     FullSegmentsDown,
@@ -47,43 +47,44 @@ pub enum Script {
     FourAbandonedNodesReturn,
     /// Up to three nodes stay down and spares replace them. Then the original nodes return, and segments are rebalanced
     /// onto them.
-    SparesTakeOver,
+    SpareNodesReplaceFailed,
     /// Links and disks are a hundred times slower. A recovery must copy records to two nodes that were down, and then a
     /// disk is lost.
     SlowLinksAndDisks,
     /// Two nodes are down while the other nodes' logs wrap around, and most pages stay unchanged. Peers or a recovery
     /// must then send the two nodes the changed pages.
-    DownWhileLogsWrap,
+    NodesDownWhileLogsWrap,
     /// In an idle embedded cluster, one segment lags. Its request for the next pages from a neighbouring segment is
     /// lost.
-    EmbeddedRequestLost,
+    EmbeddedPageRequestLost,
     /// In an idle embedded cluster, one segment lags. A recovering process relays a neighbouring segment's pages to it,
     /// and dies during the transfer.
-    EmbeddedDonorGone,
+    PageDonorDiesInEmbeddedCluster,
 }
 
 impl Script {
     /// All scripts.
     pub const ALL: &'static [Script] = &[
-        Script::WipedWhileTwoLag,
-        Script::ThreeThreePartition,
+        Script::NodeWipedWhileTwoLag,
+        Script::ThreeVsThreeNetworkSplit,
         Script::SealedWhileDiskIsSlow,
-        Script::ReplacedWhileOnePauses,
+        Script::SegmentReplacedWhileNodePaused,
         Script::FullSegmentsDown,
         Script::FastestSegmentsUnresponsive,
         Script::DeposedWhileReplacing,
         Script::ZonePlusOneLost,
         Script::ThreeAbandonedNodesReturn,
         Script::FourAbandonedNodesReturn,
-        Script::SparesTakeOver,
+        Script::SpareNodesReplaceFailed,
         Script::SlowLinksAndDisks,
-        Script::DownWhileLogsWrap,
-        Script::EmbeddedRequestLost,
-        Script::EmbeddedDonorGone,
+        Script::NodesDownWhileLogsWrap,
+        Script::EmbeddedPageRequestLost,
+        Script::PageDonorDiesInEmbeddedCluster,
     ];
 
     /// The scripts in which all nodes share one log.
-    pub const EMBEDDED_SCRIPTS: [Script; 2] = [Script::EmbeddedRequestLost, Script::EmbeddedDonorGone];
+    pub const EMBEDDED_SCRIPTS: [Script; 2] =
+        [Script::EmbeddedPageRequestLost, Script::PageDonorDiesInEmbeddedCluster];
 
     /// The scripts that use twelve hosts, six of which are spares. With two thirds of the seeds, they have tail
     /// segments.
@@ -91,27 +92,27 @@ impl Script {
         Script::ZonePlusOneLost,
         Script::ThreeAbandonedNodesReturn,
         Script::FourAbandonedNodesReturn,
-        Script::SparesTakeOver,
+        Script::SpareNodesReplaceFailed,
     ];
 
     /// Returns the script's name on the command line.
     pub fn name(self) -> &'static str {
         match self {
-            Script::WipedWhileTwoLag => "wiped-while-two-lag",
-            Script::ThreeThreePartition => "three-and-three",
+            Script::NodeWipedWhileTwoLag => "wiped-while-two-lag",
+            Script::ThreeVsThreeNetworkSplit => "three-and-three",
             Script::SealedWhileDiskIsSlow => "sealed-while-slow",
-            Script::ReplacedWhileOnePauses => "replaced-while-one-pauses",
+            Script::SegmentReplacedWhileNodePaused => "replaced-while-one-pauses",
             Script::FullSegmentsDown => "full-segments-away",
             Script::FastestSegmentsUnresponsive => "leaders-fall-silent",
             Script::DeposedWhileReplacing => "deposed-while-replacing",
             Script::ZonePlusOneLost => "zone-plus-one-lost",
             Script::ThreeAbandonedNodesReturn => "given-up-come-back",
             Script::FourAbandonedNodesReturn => "too-many-given-up",
-            Script::SparesTakeOver => "spares-take-over",
+            Script::SpareNodesReplaceFailed => "spares-take-over",
             Script::SlowLinksAndDisks => "slow-links-and-disks",
-            Script::DownWhileLogsWrap => "away-for-a-round",
-            Script::EmbeddedRequestLost => "embedded-request-lost",
-            Script::EmbeddedDonorGone => "embedded-donor-gone",
+            Script::NodesDownWhileLogsWrap => "away-for-a-round",
+            Script::EmbeddedPageRequestLost => "embedded-request-lost",
+            Script::PageDonorDiesInEmbeddedCluster => "embedded-donor-gone",
         }
     }
 }
@@ -133,26 +134,26 @@ impl World {
             self.config.slow_segment_buffer_bytes = u64::MAX;
         }
         self.run_until(100_000);
-        while self.writer_epoch().is_none() && self.now_us < 100_000 * self.plan.slowdown_factor {
+        while self.writer_epoch().is_none() && self.now_us < 100_000 * self.fault_plan.slowdown_factor {
             self.run_for_duration(100_000);
         }
         assert!(self.writer_epoch().is_some(), "nothing is wrong, and the volume does not open");
         match script {
-            Script::WipedWhileTwoLag => self.wipe_node_while_two_lag(),
-            Script::ThreeThreePartition => self.three_three_partition(),
+            Script::NodeWipedWhileTwoLag => self.wipe_node_while_two_lag(),
+            Script::ThreeVsThreeNetworkSplit => self.partition_three_hosts_from_three(),
             Script::SealedWhileDiskIsSlow => self.seal_while_disk_is_slow(),
-            Script::ReplacedWhileOnePauses => self.replace_segment_while_node_pauses(),
-            Script::FullSegmentsDown => self.full_segments_down(),
-            Script::FastestSegmentsUnresponsive => self.fastest_segments_unresponsive(),
+            Script::SegmentReplacedWhileNodePaused => self.replace_segment_while_node_pauses(),
+            Script::FullSegmentsDown => self.run_full_segments_down_script(),
+            Script::FastestSegmentsUnresponsive => self.make_fastest_segments_unresponsive(),
             Script::DeposedWhileReplacing => self.depose_writer_during_replacement(),
             Script::ZonePlusOneLost => self.lose_zone_plus_one_node(),
             Script::ThreeAbandonedNodesReturn => self.three_abandoned_nodes_return(),
-            Script::FourAbandonedNodesReturn => self.four_abandoned_nodes_return(),
-            Script::SparesTakeOver => self.spares_take_over(),
-            Script::SlowLinksAndDisks => self.slow_links_and_disks(),
-            Script::DownWhileLogsWrap => self.down_while_logs_wrap(),
-            Script::EmbeddedRequestLost => self.stall_transfer(FillSource::Peer),
-            Script::EmbeddedDonorGone => self.stall_transfer(FillSource::Recovery),
+            Script::FourAbandonedNodesReturn => self.run_four_abandoned_nodes_return_script(),
+            Script::SpareNodesReplaceFailed => self.run_spares_take_over_script(),
+            Script::SlowLinksAndDisks => self.run_slow_links_and_disks_script(),
+            Script::NodesDownWhileLogsWrap => self.kill_hosts_while_logs_wrap(),
+            Script::EmbeddedPageRequestLost => self.stall_transfer(GapFillSender::Peer),
+            Script::PageDonorDiesInEmbeddedCluster => self.stall_transfer(GapFillSender::Recovery),
         }
     }
 
@@ -170,18 +171,20 @@ impl World {
     fn partition_group(&mut self, id: u64, hosts: &[usize], others: &[Endpoint]) {
         for host in hosts {
             let apart = others.iter().filter(|other| **other != Endpoint::Host(*host));
-            apart.for_each(|other| self.network.block(id, Endpoint::Host(*host), *other, Some(TARGET_GROUP)));
+            apart.for_each(|other| {
+                self.network.block_messages_between(id, Endpoint::Host(*host), *other, Some(TARGET_GROUP))
+            });
         }
     }
 
     fn wipe_node_while_two_lag(&mut self) {
         let writer = Endpoint::Compute(self.writer_epoch().expect("it was looked at"));
         let all: Vec<Endpoint> = (0..self.host_states.len()).map(Endpoint::Host).collect();
-        let lag = self.network.new_block_id();
+        let lag = self.network.new_block_rule_id();
         self.partition_group(lag, &LAGGING_HOSTS, &all);
         self.partition_group(lag, &LAGGING_HOSTS, &[writer]);
         self.run_for_duration(150_000);
-        let empty = self.network.new_block_id();
+        let empty = self.network.new_block_rule_id();
         self.partition_group(empty, &[WIPED_HOST], &all);
         self.wipe_disk_if_tolerable(WIPED_HOST);
         let is_named =
@@ -195,7 +198,7 @@ impl World {
         assert!(is_named(self), "the lost segments are not replaced");
         // The next recovery can reach the up-to-date hosts only in the other groups.
         let next = Endpoint::Compute(self.metadata.epoch.next());
-        let hidden = self.network.new_block_id();
+        let hidden = self.network.new_block_rule_id();
         self.partition_group(hidden, &UP_TO_DATE_HOSTS, &[next]);
         self.start_compute();
         self.run_for_duration(200_000);
@@ -214,7 +217,7 @@ impl World {
         let writer = Endpoint::Compute(self.writer_epoch().expect("it was looked at"));
         let [slow, without @ ..] = UP_TO_DATE_HOSTS;
         let all: Vec<Endpoint> = (0..self.host_states.len()).map(Endpoint::Host).collect();
-        let apart = self.network.new_block_id();
+        let apart = self.network.new_block_rule_id();
         self.partition_group(apart, &without, &all);
         self.partition_group(apart, &without, &[writer]);
         self.host_states[slow].flush_slowdown_factor = self.fault_rng.next_between(50, 300);
@@ -228,7 +231,7 @@ impl World {
             }
         }
         let next = Endpoint::Compute(self.metadata.epoch.next());
-        let hidden = self.network.new_block_id();
+        let hidden = self.network.new_block_rule_id();
         self.partition_group(hidden, &LAGGING_HOSTS, &[next]);
         self.partition_group(hidden, &[WIPED_HOST], &[next]);
         self.start_compute();
@@ -243,21 +246,26 @@ impl World {
         let writer = Endpoint::Compute(self.writer_epoch().expect("it was looked at"));
         let [.., paused] = UP_TO_DATE_HOSTS;
         let ahead: Vec<Endpoint> = UP_TO_DATE_HOSTS.into_iter().map(Endpoint::Host).chain([writer]).collect();
-        let thin = self.network.new_block_id();
+        let thin = self.network.new_block_rule_id();
         for host in LAGGING_HOSTS {
-            ahead
-                .iter()
-                .for_each(|other| self.network.block_bulk(thin, Endpoint::Host(host), *other, TARGET_GROUP));
-            self.network.block_bulk(thin, Endpoint::Host(host), Endpoint::Host(WIPED_HOST), TARGET_GROUP);
+            ahead.iter().for_each(|other| {
+                self.network.block_records_and_pages(thin, Endpoint::Host(host), *other, TARGET_GROUP)
+            });
+            self.network.block_records_and_pages(
+                thin,
+                Endpoint::Host(host),
+                Endpoint::Host(WIPED_HOST),
+                TARGET_GROUP,
+            );
         }
         self.host_states[paused].is_paused = true;
         self.run_for_duration(20_000);
         self.wipe_disk_if_tolerable(WIPED_HOST);
         self.network.unblock(thin);
         for host in LAGGING_HOSTS.into_iter().chain([WIPED_HOST]) {
-            ahead
-                .iter()
-                .for_each(|other| self.network.block_bulk(thin, Endpoint::Host(host), *other, TARGET_GROUP));
+            ahead.iter().for_each(|other| {
+                self.network.block_records_and_pages(thin, Endpoint::Host(host), *other, TARGET_GROUP)
+            });
         }
         let has_begun = |world: &World| {
             world
@@ -278,7 +286,7 @@ impl World {
         // its copies.
         self.run_for_duration(300_000);
         let next = Endpoint::Compute(self.metadata.epoch.next());
-        let hidden = self.network.new_block_id();
+        let hidden = self.network.new_block_rule_id();
         self.partition_group(hidden, &UP_TO_DATE_HOSTS, &[next]);
         self.start_compute();
         self.run_for_duration(200_000);
@@ -300,7 +308,7 @@ impl World {
         }
     }
 
-    fn full_segments_down(&mut self) {
+    fn run_full_segments_down_script(&mut self) {
         let [away @ .., last] = UP_TO_DATE_HOSTS;
         self.run_for_duration(150_000);
         away.into_iter().for_each(|host| self.kill_host(host));
@@ -316,7 +324,7 @@ impl World {
         self.wipe_disk_if_tolerable(last);
     }
 
-    fn down_while_logs_wrap(&mut self) {
+    fn kill_hosts_while_logs_wrap(&mut self) {
         let [away @ .., _] = UP_TO_DATE_HOSTS;
         for host in away {
             let delay_us = self.fault_rng.next_between(50_000, 300_000);
@@ -337,7 +345,7 @@ impl World {
         self.run_for_duration(200_000);
     }
 
-    fn slow_links_and_disks(&mut self) {
+    fn run_slow_links_and_disks_script(&mut self) {
         const DEADLINE_US: u64 = 60_000_000;
         self.config.mtr_interval_us *= 4;
         self.expect_commit(DEADLINE_US);
@@ -356,10 +364,10 @@ impl World {
         self.config.mtr_interval_us = 200_000;
     }
 
-    fn fastest_segments_unresponsive(&mut self) {
+    fn make_fastest_segments_unresponsive(&mut self) {
         self.computes.iter_mut().for_each(|compute| compute.sends_to_quorum_first = true);
         let hosts: Vec<usize> = (0..self.host_states.len()).collect();
-        let apart = self.network.new_block_id();
+        let apart = self.network.new_block_rule_id();
         self.partition_group(apart, &hosts, &Vec::from_iter(hosts.iter().copied().map(Endpoint::Host)));
         for host in hosts {
             self.host_states[host].is_paused = true;
@@ -370,11 +378,11 @@ impl World {
         }
     }
 
-    fn three_three_partition(&mut self) {
+    fn partition_three_hosts_from_three(&mut self) {
         let writer = Endpoint::Compute(self.writer_epoch().expect("it was looked at"));
         let far: Vec<usize> = LAGGING_HOSTS.into_iter().chain([WIPED_HOST]).collect();
         let others: Vec<Endpoint> = far.iter().copied().map(Endpoint::Host).collect();
-        let apart = self.network.new_block_id();
+        let apart = self.network.new_block_rule_id();
         self.partition_group(apart, &UP_TO_DATE_HOSTS, &others);
         self.partition_group(apart, &UP_TO_DATE_HOSTS, &[writer]);
         self.run_for_duration(100_000);

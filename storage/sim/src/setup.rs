@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use redoubt_page::{Lsn, MembershipEpoch, PageId, PgId, VolumeEpoch};
 use redoubt_protocol::{
-    Address, CreateSegment, DecisionError, Member, Membership, MembershipCore, Message, NewSegmentParams,
-    NodeId, RecoveryState, RequestId, SegmentId, TruncationHistory, Zone,
+    Address, CreateSegment, DecisionError, GroupMember, Membership, MembershipCore, Message,
+    NewSegmentParams, NodeId, RecoveryState, RequestId, SegmentId, TruncationHistory, Zone,
 };
 
-use crate::compute::Compute;
+use crate::compute::ComputeProcess;
 use crate::faults::Fault;
 use crate::layout::MEMBERSHIP_TIMEOUT_MS;
 use crate::party::Endpoint;
@@ -27,20 +27,20 @@ impl World {
         for pg in (0..self.config.group_count).map(PgId::new) {
             let first = self.metadata.next_segment_id;
             self.metadata.next_segment_id += u64::from(NODE_COUNT);
-            let members = (0..NODE_COUNT).zip(first..).map(|(node, segment)| Member {
+            let members = (0..NODE_COUNT).zip(first..).map(|(node, segment)| GroupMember {
                 segment: SegmentId::new(segment),
                 node: NodeId::new(node),
                 zone: Zone::new((node % ZONE_COUNT) as u8),
                 join_lsn: Lsn::ZERO,
             });
-            let make = if self.plan.has_tail_segments {
+            let make = if self.fault_plan.has_tail_segments {
                 Membership::with_tail_segments
             } else {
-                Membership::uniform
+                Membership::with_default_quorums
             };
-            let mut members = Vec::from_iter(members.take(self.plan.copies.count()));
+            let mut members = Vec::from_iter(members.take(self.fault_plan.copy_count.count()));
             // Alternate which node of a zone has the full segment, except in scripts, which rely on fixed nodes.
-            if self.plan.has_tail_segments && !self.plan.is_scripted && pg.get() % 2 == 1 {
+            if self.fault_plan.has_tail_segments && !self.fault_plan.is_scripted && pg.get() % 2 == 1 {
                 members.reverse();
             }
             let membership = make(MembershipEpoch::new(1), members);
@@ -56,7 +56,7 @@ impl World {
                     membership: Arc::clone(&membership),
                 };
                 let host = self.host_of_node(member.node);
-                let from = Endpoint::RecordChecker(host).to_origin();
+                let from = Endpoint::RecordChecker(host).to_sender_id();
                 self.host_states[host].host.deliver(from, Message::CreateSegment(Box::new(create)));
                 self.run_host(host);
             }
@@ -74,10 +74,10 @@ impl World {
             let delay_us = self.rng.next_between(1_000, 15_000);
             self.schedule(delay_us, Event::ClockStep { host });
         }
-        self.schedule(0, Event::EnsureWriter);
+        self.schedule(0, Event::StartWriterIfNone);
         self.schedule(10_000, Event::ProbeRecordChains);
         for fault in Fault::ALL {
-            if let Some(mean_us) = self.plan.mean_interval_us(*fault) {
+            if let Some(mean_us) = self.fault_plan.mean_interval_us(*fault) {
                 let delay_us = self.fault_rng.next_interval(mean_us);
                 self.schedule(delay_us, Event::InjectFault(*fault));
             }
@@ -93,7 +93,7 @@ impl World {
             self.start_compute();
         }
         let delay_us = self.rng.next_between(10_000, 40_000);
-        self.schedule(delay_us, Event::EnsureWriter);
+        self.schedule(delay_us, Event::StartWriterIfNone);
     }
 
     /// Starts a compute process, which takes the next epoch by compare-and-set and begins to recover the volume.
@@ -102,7 +102,7 @@ impl World {
         let epoch = self.metadata.epoch;
         let tick_us = self.rng.next_between(3_000, 12_000);
         let memberships = self.metadata.memberships.clone();
-        let limit = self.config.allocation_limit;
+        let limit = self.config.lsn_allocation_limit;
         (0_u32..)
             .map(PgId::new)
             .zip(&memberships)
@@ -113,8 +113,8 @@ impl World {
             request: RequestId::new(0),
         };
         let members = MembershipCore::new(epoch, new, MEMBERSHIP_TIMEOUT_MS);
-        let mut compute = Compute::start(epoch, tick_us, limit, self.geometry, memberships, members);
-        compute.has_discards = self.plan.has_discards;
+        let mut compute = ComputeProcess::start(epoch, tick_us, limit, self.geometry, memberships, members);
+        compute.has_page_discards = self.fault_plan.has_page_discards;
         (compute.started_us, compute.may_have_stale_metadata) =
             (self.now_us, self.metadata.store.rollback_count() > 0);
         #[cfg(feature = "injected-bugs")]
@@ -164,7 +164,7 @@ impl World {
         let keep = self.config.retained_read_points;
         self.computes[at].advance_read_floor(keep);
         if self.rng.chance_permille(300) {
-            self.computes[at].writer.iter_mut().for_each(|w| w.announce_positions());
+            self.computes[at].writer.iter_mut().for_each(|w| w.announce_lsns());
         }
         self.poll_compute(at);
         let tick_us = self.computes[at].tick_us;
@@ -176,7 +176,9 @@ impl World {
         let Some(at) = self.computes.iter().position(|c| c.epoch == epoch && c.is_alive) else { return };
         let pages = self.pages_to_change();
         let padding = self.rng.next_below(self.config.max_padding_bytes + 1);
-        if !self.is_healing && self.computes[at].append(&pages, padding, &mut self.ground_truth) {
+        if !self.is_in_fault_free_phase
+            && self.computes[at].append_mtr(&pages, padding, &mut self.ground_truth)
+        {
             self.coverage.count_event("mini-transaction appended");
             let newest = self.computes.iter().filter(|c| c.writer.is_some()).map(|c| c.epoch).max();
             if newest > Some(epoch) {
@@ -184,7 +186,7 @@ impl World {
             }
             if self.trace.is_on() {
                 let next = self.computes[at].writer.as_ref().map(|w| w.next_lsn());
-                self.trace_minor(
+                self.trace_minor_event(
                     &Endpoint::Compute(epoch),
                     format_args!("appends to {pages:?}, next LSN {next:?}"),
                 );
@@ -200,7 +202,7 @@ impl World {
 
     fn pages_to_change(&mut self) -> Vec<PageId> {
         let mut pages = self.random_pages();
-        if self.plan.has_cold_pages {
+        if self.fault_plan.has_cold_pages {
             for page in pages.iter_mut().filter(|_| !self.rng.chance_permille(COLD_PAGE_PERMILLE)) {
                 let within = page.get() % self.config.segment_pages;
                 *page = PageId::new(page.get() - within + within % HOT_PAGES_PER_GROUP);

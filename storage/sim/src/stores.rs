@@ -19,11 +19,11 @@ use redoubt_node::pages::staging::{PageUpdate, StagedUpdates};
 use redoubt_node::pages::store::{PageStore, StoreOptions};
 use redoubt_page::{
     Lsn, Op, OpsBuf, Page, PageId, PageKind, PgId, RecordFlags, RecordHeader, apply_op, encode_record,
-    finish_record,
+    set_lsn_after_record,
 };
 use redoubt_protocol::SegmentId;
 
-use crate::faults::Coverage;
+use crate::faults::EventCoverage;
 use crate::rng::Rng;
 use device::{Device, Machine};
 
@@ -44,7 +44,7 @@ type SlowRead = Pin<Box<dyn Future<Output = bool>>>;
 ///
 /// # Errors
 /// Describes the first violation found.
-pub fn run_store(seed: u64, bug: Option<StoreBug>) -> Result<Coverage, String> {
+pub fn run_store(seed: u64, bug: Option<StoreBug>) -> Result<EventCoverage, String> {
     let run = async {
         let mut run = StoreSimulation::new(seed, bug).await?;
         for step in 0..STEP_COUNT {
@@ -82,7 +82,7 @@ impl Model {
             apply_op(page, &op).expect("the operation fits");
             ops.push(&op);
         }
-        finish_record(page, lsn);
+        set_lsn_after_record(page, lsn);
         self.applied_lsn = lsn;
         let (pg, flags) = (PgId::new(0), RecordFlags::CPL);
         let header = RecordHeader {
@@ -102,10 +102,10 @@ impl Model {
         self.applied_lsn = Lsn::new(self.applied_lsn.get() + 1);
         self.pages.insert(id, Page::blank(id, self.applied_lsn).into());
         self.corrupted_pages.remove(&id);
-        PageUpdate::image(&sealed_copy(&self.pages[&id]))
+        PageUpdate::from_full_image(&copy_with_checksum(&self.pages[&id]))
     }
 
-    fn allows_read_result(&self, id: PageId, read: &ReadResult) -> bool {
+    fn is_acceptable_read_result(&self, id: PageId, read: &ReadResult) -> bool {
         match read {
             Ok(page) => page.as_ref() == self.pages.get(&id).map(Rc::as_ref),
             Err(error) => matches!(error, StoreError::Corrupt(_)) && self.corrupted_pages.contains(&id),
@@ -124,7 +124,7 @@ struct StoreSimulation {
     /// A read that is blocked on the device while the store changes. Its output is whether it returned the correct
     /// page.
     slow_read: Option<SlowRead>,
-    coverage: Coverage,
+    coverage: EventCoverage,
 }
 
 impl StoreSimulation {
@@ -154,7 +154,7 @@ impl StoreSimulation {
             bug,
             model,
             slow_read: None,
-            coverage: Coverage::default(),
+            coverage: EventCoverage::default(),
         };
         run.store = run.open().await?.into();
         run.check_pages().await?;
@@ -168,16 +168,16 @@ impl StoreSimulation {
         let mut store = PageStore::open(device, STORE_ID, self.options).await?;
         #[cfg(feature = "injected-bugs")]
         store.inject_bug(self.bug);
-        store.find_free_space().await?;
+        store.scan_index_for_free_space().await?;
         Ok(store)
     }
 
     async fn step(&mut self, step: usize) -> CheckResult {
         // Inject more faults in the first steps, because the migration happens then and is short.
         self.inject_faults(if step < 4 { 400 } else { 50 }).await?;
-        let (mut next, was_migrating) = (self.model.clone(), self.store.is_migrating());
+        let (mut next, was_migrating) = (self.model.clone(), self.store.has_version_1_pages());
         let (done, killed) = match self.rng.next_below(10) {
-            0 | 1 => (self.store.sweep_step(u64::MAX).await.map(drop), "killed while cleaning"),
+            0 | 1 => (self.store.run_gc_sweep_step(u64::MAX).await.map(drop), "killed while cleaning"),
             2 => (self.store.punch_holes().await, "killed while punching"),
             _ => match self.rng.next_below(12) {
                 kind @ (0 | 1) => {
@@ -232,7 +232,7 @@ impl StoreSimulation {
                     b"it rots!",
                 );
                 self.model.corrupted_pages.insert(id);
-                self.coverage.count_event(if self.store.is_migrating() {
+                self.coverage.count_event(if self.store.has_version_1_pages() {
                     "rot while migrating"
                 } else {
                     "sector rotted"
@@ -241,11 +241,11 @@ impl StoreSimulation {
         } else if self.slow_read.is_none() && self.rng.chance_permille(50) {
             let (store, model) = (Rc::clone(&self.store), self.model.clone());
             let mut read: SlowRead =
-                Box::pin(async move { model.allows_read_result(id, &store.read(id).await) });
-            machine.blocks_reads.set(true);
+                Box::pin(async move { model.is_acceptable_read_result(id, &store.read(id).await) });
+            machine.are_reads_blocked.set(true);
             self.slow_read =
                 read.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending().then_some(read);
-            machine.blocks_reads.set(false);
+            machine.are_reads_blocked.set(false);
         }
         Ok(())
     }
@@ -287,7 +287,7 @@ impl StoreSimulation {
             Err(error) => return Err(error),
         }
         next.corrupted_pages.remove(&id);
-        Ok(PageUpdate::image(&sealed_copy(&next.pages[&id])))
+        Ok(PageUpdate::from_full_image(&copy_with_checksum(&next.pages[&id])))
     }
 
     async fn commit_updates(&self, updates: &[PageUpdate], applied: Lsn) -> Result<(), StoreError> {
@@ -301,7 +301,7 @@ impl StoreSimulation {
         ensure(self.store.page_ids().await?.iter().eq(self.model.pages.keys()), "other pages are stored")?;
         for id in self.model.pages.keys() {
             ensure(
-                self.model.allows_read_result(*id, &self.store.read(*id).await),
+                self.model.is_acceptable_read_result(*id, &self.store.read(*id).await),
                 "a page is not what was written",
             )?;
         }
@@ -318,12 +318,12 @@ impl StoreSimulation {
     }
 
     /// Ends the run by discarding all pages on a full disk, or by corrupting random parts of the file.
-    async fn finish(mut self) -> CheckResult<Coverage> {
+    async fn finish(mut self) -> CheckResult<EventCoverage> {
         let storage = self.machine.storage.clone();
         self.machine.kill_countdown_and_seed.set(None);
         storage.set_capacity_bytes(None);
         self.end_slow_read().await?;
-        self.store.sweep_step(u64::MAX).await?;
+        self.store.run_gc_sweep_step(u64::MAX).await?;
         self.check_space().await?;
         self.check_pages().await?;
         let ids: Vec<PageId> = self.model.pages.keys().copied().collect();
@@ -337,20 +337,20 @@ impl StoreSimulation {
             .await
             .map_err(|error| format!("discarding: {error}"))?;
         for _ in 0..8 {
-            if self.store.is_sweeping() || self.store.needs_sweep(true) {
-                self.store.sweep_step(u64::MAX).await?;
+            if self.store.is_gc_pass_running() || self.store.needs_garbage_collection(true) {
+                self.store.run_gc_sweep_step(u64::MAX).await?;
             }
             self.store.punch_holes().await?;
         }
         ensure(storage.used_bytes() <= MAX_EMPTY_STORE_BYTES, "space does not come back")?;
-        ensure(!self.store.needs_sweep(true), "the cleaner finds no end")?;
+        ensure(!self.store.needs_garbage_collection(true), "the cleaner finds no end")?;
         storage.kill(self.rng.next());
         self.store = self.open().await?.into();
         self.check_pages().await?;
         Ok(self.coverage)
     }
 
-    async fn corrupt_randomly(mut self, ids: &[PageId]) -> CheckResult<Coverage> {
+    async fn corrupt_randomly(mut self, ids: &[PageId]) -> CheckResult<EventCoverage> {
         let len = self.machine.storage.open_pages(STORE_FILE_NAME).await?.len_bytes();
         for _ in 0..200 {
             self.machine.storage.damage(STORE_FILE_NAME, self.rng.next_between(20_000, len - 8), b"it rots!");
@@ -360,7 +360,7 @@ impl StoreSimulation {
             Err(StoreError::Lost(_)) => self.coverage.count_event("index rotted"),
             store => {
                 self.store = store?.into();
-                self.store.sweep_step(u64::MAX).await?;
+                self.store.run_gc_sweep_step(u64::MAX).await?;
                 self.check_pages().await?;
             }
         }
@@ -378,7 +378,7 @@ fn random_page(rng: &mut Rng) -> PageId {
     })
 }
 
-fn sealed_copy(page: &Page) -> Page {
+fn copy_with_checksum(page: &Page) -> Page {
     let mut sealed = page.clone();
     sealed.set_checksum(page.page_id());
     sealed

@@ -92,7 +92,7 @@ impl fmt::Display for MessageSummary<'_> {
             Message::ReadPage(m) => write!(f, "ReadPage {} at {} tail {}", m.page, m.read_point, m.pg_tail),
             Message::PageReply(_) => f.write_str("PageReply"),
             Message::ReadRange(m) => {
-                write!(f, "ReadRange {} at {}", m.first_read.page, m.first_read.read_point)
+                write!(f, "ReadRange {} at {}", m.first_page_request.page, m.first_page_request.read_point)
             }
             Message::RangeReply(_) => f.write_str("RangeReply"),
             Message::CompressedAppend(_) => f.write_str("CompressedAppend"),
@@ -105,7 +105,7 @@ impl fmt::Display for MessageSummary<'_> {
                 m.persisted_vdl,
                 m.history.epoch(),
                 if m.is_undamaged { "" } else { " damaged" },
-                if m.has_joined { "" } else { " joining" }
+                if m.has_caught_up_once { "" } else { " joining" }
             ),
             Message::WriteHistory(m) => {
                 write!(f, "WriteHistory e{} of e{}", m.history.epoch(), m.volume_epoch)
@@ -133,7 +133,7 @@ impl fmt::Display for MessageSummary<'_> {
                 )
             }
             Message::GapRequest(m) => {
-                write!(f, "GapRequest e{} from s{} above {}", m.epochs.volume, m.from, m.scl)
+                write!(f, "GapRequest e{} from s{} above {}", m.epochs.volume, m.requesting_segment, m.scl)
             }
             Message::StatusRequest(_) => f.write_str("StatusRequest"),
             Message::SegmentLookup(_) => f.write_str("SegmentLookup"),
@@ -143,7 +143,11 @@ impl fmt::Display for MessageSummary<'_> {
                 write!(f, "ImageRequest at {} from page {}", m.read_point, m.first_page)
             }
             Message::Images(m) => {
-                write!(f, "Images at {} tail {} from page {}", m.read_point, m.pg_tail, m.first_page)
+                write!(
+                    f,
+                    "Images at {} tail {} from page {}",
+                    m.read_point, m.last_group_record_lsn, m.first_page
+                )
             }
         }
     }

@@ -13,9 +13,9 @@ use redoubt_node::ShardOptions;
 use redoubt_page::{PageId, PgId, VolumeEpoch};
 use redoubt_protocol::{Address, Message, NodeId, SegmentId, SendPacing, SenderId, VolumeGeometry, VolumeId};
 
-use crate::compute::{Compute, MessageOutcome};
+use crate::compute::{ComputeProcess, MessageOutcome};
 use crate::disk::{FlushBug, SimDisk};
-use crate::faults::{Coverage, Fault, FaultPlan};
+use crate::faults::{EventCoverage, Fault, FaultPlan};
 use crate::host::{ExitReason, Host};
 use crate::invariants::GroundTruth;
 use crate::layout::Metadata;
@@ -40,7 +40,7 @@ pub(crate) enum Event {
         message: Box<Message>,
     },
     /// A host's pending flushes complete, unless it has been killed in the meantime.
-    Flushed {
+    FlushesCompleted {
         host: usize,
         boot_number: u64,
     },
@@ -61,7 +61,7 @@ pub(crate) enum Event {
     },
     ProbeRecordChains,
     /// Starts a compute process unless one is already writing or recovering.
-    EnsureWriter,
+    StartWriterIfNone,
     InjectFault(Fault),
     Unblock(u64),
     EndSlowdown {
@@ -95,25 +95,25 @@ pub struct World {
     pub(crate) now_us: u64,
     event_queue: BinaryHeap<Reverse<(u64, u64)>>,
     events: BTreeMap<u64, Event>,
-    next_sequence: u64,
+    next_event_sequence: u64,
     pub(crate) rng: Rng,
     pub(crate) fault_rng: Rng,
-    pub(crate) plan: FaultPlan,
+    pub(crate) fault_plan: FaultPlan,
     pub(crate) config: WorldConfig,
     pub(crate) geometry: VolumeGeometry,
     pub(crate) volume: VolumeId,
     pub(crate) network: Network,
     pub(crate) host_states: Vec<HostState>,
-    pub(crate) computes: Vec<Compute>,
+    pub(crate) computes: Vec<ComputeProcess>,
     pub(crate) metadata: Metadata,
     pub(crate) store_last_served_ms: u64,
     pub(crate) ground_truth: GroundTruth,
     /// How often each event has occurred.
-    pub coverage: Coverage,
+    pub coverage: EventCoverage,
     pub(crate) trace: Trace,
     /// The number of events handled so far.
     pub events_handled: u64,
-    pub(crate) is_healing: bool,
+    pub(crate) is_in_fault_free_phase: bool,
     pub(crate) flush_bug: FlushBug,
     /// The last status that each segment reported to the simulation.
     pub(crate) statuses: BTreeMap<SegmentId, redoubt_protocol::Status>,
@@ -158,7 +158,7 @@ impl World {
             now_us: 0,
             event_queue: BinaryHeap::new(),
             events: BTreeMap::new(),
-            next_sequence: 1,
+            next_event_sequence: 1,
             rng: Rng::new(seed, 4),
             fault_rng: Rng::new(seed, 5),
             geometry: VolumeGeometry::new(config.segment_pages).expect("segments have pages"),
@@ -173,13 +173,13 @@ impl World {
             ),
             store_last_served_ms: 0,
             ground_truth: GroundTruth::default(),
-            coverage: Coverage::default(),
+            coverage: EventCoverage::default(),
             trace,
             events_handled: 0,
-            is_healing: false,
+            is_in_fault_free_phase: false,
             flush_bug,
             statuses: BTreeMap::new(),
-            plan,
+            fault_plan: plan,
             config,
             #[cfg(feature = "injected-bugs")]
             injected_bug: redoubt_protocol::InjectedBug::None,
@@ -196,9 +196,9 @@ impl World {
     pub(crate) fn collect_host_counters(&mut self) {
         for place in &self.host_states {
             let failures = place.host.disk().failures();
-            self.coverage.add("flush failed", failures.flushes);
-            self.coverage.add("write failed", failures.writes);
-            self.coverage.add("read failed", failures.reads);
+            self.coverage.add("flush failed", failures.failed_flushes);
+            self.coverage.add("write failed", failures.failed_writes);
+            self.coverage.add("read failed", failures.failed_reads);
             self.coverage.add("disk full", failures.disk_full_errors);
             self.coverage.add("image read for a peer", place.host.disk().pages_read_for_peers());
             let counters = place.host.counters();
@@ -216,8 +216,8 @@ impl World {
     }
 
     fn next_sequence_number(&mut self) -> u64 {
-        self.next_sequence += 1;
-        self.next_sequence
+        self.next_event_sequence += 1;
+        self.next_event_sequence
     }
 
     /// Handles events until the given time.
@@ -241,7 +241,7 @@ impl World {
             Event::Deliver { from, to, sequence_number, message } => {
                 self.deliver(from, to, sequence_number, *message)
             }
-            Event::Flushed { host, boot_number } => self.finish_flushes(host, boot_number),
+            Event::FlushesCompleted { host, boot_number } => self.finish_flushes(host, boot_number),
             Event::StartHost { host } => self.start_host(host),
             Event::Resume { host } => {
                 self.host_states[host].is_paused = false;
@@ -249,9 +249,9 @@ impl World {
             }
             Event::Tick { epoch } => self.tick_compute(epoch),
             Event::WorkloadStep { epoch } => self.run_workload_step(epoch),
-            Event::ClockStep { host } => self.step_clock(host),
-            Event::ProbeRecordChains => self.probe_record_chains(),
-            Event::EnsureWriter => self.ensure_writer(),
+            Event::ClockStep { host } => self.advance_host_clock(host),
+            Event::ProbeRecordChains => self.check_record_backlinks(),
+            Event::StartWriterIfNone => self.ensure_writer(),
             Event::InjectFault(fault) => self.inject_fault(fault),
             Event::Unblock(id) => self.network.unblock(id),
             Event::EndSlowdown { host } => self.host_states[host].flush_slowdown_factor = 1,
@@ -267,7 +267,7 @@ impl World {
     }
 
     /// Traces a minor event, such as a message or a flush.
-    pub(crate) fn trace_minor(&self, who: &dyn std::fmt::Display, what: std::fmt::Arguments<'_>) {
+    pub(crate) fn trace_minor_event(&self, who: &dyn std::fmt::Display, what: std::fmt::Arguments<'_>) {
         self.trace.record(self.now_us, false, who, what);
     }
 
@@ -280,7 +280,7 @@ impl World {
         #[cfg(feature = "injected-bugs")]
         place.host.inject_bug(self.injected_bug);
         place.start_count += 1;
-        place.host.start(log_id, self.plan.offloads_page_work);
+        place.host.start(log_id, self.fault_plan.offloads_page_work);
         self.trace_major(&Endpoint::Host(host), format_args!("starts"));
         self.run_host(host);
     }
@@ -291,7 +291,7 @@ impl World {
             return;
         }
         let was_running = self.host_states[host].host.is_running();
-        let (messages, result) = self.host_states[host].host.run();
+        let (messages, result) = self.host_states[host].host.run_until_blocked();
         if let Err(ended) = result {
             self.on_host_exited(host, &ended);
         } else if !was_running && self.host_states[host].host.is_running() {
@@ -310,7 +310,7 @@ impl World {
             if slowness > 1 {
                 self.coverage.count_event("slow host flushed");
             }
-            self.schedule(usual * slowness, Event::Flushed { host, boot_number });
+            self.schedule(usual * slowness, Event::FlushesCompleted { host, boot_number });
         }
     }
 
@@ -323,11 +323,11 @@ impl World {
         if place.is_paused {
             // The device has finished, but the paused process will only notice later.
             place.is_flush_scheduled = true;
-            return self.schedule(2_000, Event::Flushed { host, boot_number });
+            return self.schedule(2_000, Event::FlushesCompleted { host, boot_number });
         }
         let count = place.host.pending_flushes();
         place.host.complete_pending_work();
-        self.trace_minor(&Endpoint::Host(host), format_args!("has {count} flushes done"));
+        self.trace_minor_event(&Endpoint::Host(host), format_args!("has {count} flushes done"));
         self.run_host(host);
     }
 
@@ -414,9 +414,9 @@ impl World {
     }
 
     pub(crate) fn send(&mut self, from: Endpoint, to: Endpoint, message: Message) {
-        let (first, again) = self.network.choose_delays(&mut self.coverage);
+        let (first, again) = self.network.choose_delivery_delays(&mut self.coverage);
         if first.is_none() && self.trace.is_on() {
-            self.trace_minor(&from, format_args!("-> {to}: {} LOST", MessageSummary(&message)));
+            self.trace_minor_event(&from, format_args!("-> {to}: {} LOST", MessageSummary(&message)));
         }
         let queue_us = self.network.transfer_delay_us(from, to, &message, self.now_us);
         for delay_us in [first, again].into_iter().flatten() {
@@ -432,7 +432,7 @@ impl World {
         }
         self.network.record_arrival(from, to, number, &mut self.coverage);
         if self.trace.is_on() {
-            self.trace_minor(&to, format_args!("<- {from}: {}", MessageSummary(&message)));
+            self.trace_minor_event(&to, format_args!("<- {from}: {}", MessageSummary(&message)));
         }
         match to {
             Endpoint::Host(host) => {
@@ -443,7 +443,7 @@ impl World {
                     if matches!(message, Message::Images(_)) {
                         self.coverage.count_event("pages given in the place of records");
                     }
-                    self.host_states[host].host.deliver(from.to_origin(), message);
+                    self.host_states[host].host.deliver(from.to_sender_id(), message);
                     self.run_host(host);
                 }
             }
@@ -461,7 +461,7 @@ impl World {
                 self.coverage.add("mini-transaction over several groups acknowledged", over_groups);
                 if let (true, Some(writer)) = (self.trace.is_on(), &self.computes[at].writer) {
                     let (vdl, vcl) = (writer.vdl(), writer.vcl());
-                    self.trace_minor(
+                    self.trace_minor_event(
                         &Endpoint::Compute(epoch),
                         format_args!("VDL {before:?} -> {vdl}, VCL {vcl}"),
                     );
@@ -500,14 +500,15 @@ impl World {
     pub(crate) fn send_writer_messages(&mut self, epoch: VolumeEpoch) {
         let now_us = self.now_us;
         let Some(at) = self.computes.iter().position(|c| c.epoch == epoch && c.is_alive) else { return };
-        let Compute { writer, send_windows, sends_to_quorum_first, has_ticked, .. } = &mut self.computes[at];
+        let ComputeProcess { writer, send_windows, sends_to_quorum_first, has_ticked, .. } =
+            &mut self.computes[at];
         let Some(writer) = writer else { return };
         let pace = if *sends_to_quorum_first && !std::mem::take(has_ticked) {
             SendPacing::FastestQuorum
         } else {
             SendPacing::All
         };
-        let pace = if self.plan.is_pipelined { SendPacing::Pipelined(3) } else { pace };
+        let pace = if self.fault_plan.pipelines_write_batches { SendPacing::Pipelined(3) } else { pace };
         let mut out = Vec::new();
         for pg in (0..writer.group_count() as u32).map(PgId::new) {
             let segments: Vec<SegmentId> = writer.segments(pg).map(|s| s.segment).collect();

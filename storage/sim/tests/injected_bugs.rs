@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use redoubt_protocol::InjectedBug;
-use redoubt_sim::{FlushBug, Options, Script, SimBugs, Trace, run, run_leases, run_readers};
+use redoubt_sim::{FlushBug, InjectedBugs, Options, Script, Trace, run, run_leases, run_readers};
 
 /// The seeds that are tried for each injected bug. `tests/sim/clean.rs` checks that they pass without the bug.
 const SEEDS: Range<u64> = 0..40;
@@ -14,8 +14,8 @@ const SCRIPT_SEEDS: Range<u64> = 0..20;
 
 /// Returns the first seed in the range that fails with the given bugs injected. No seed in these ranges fails without
 /// them.
-fn first_failing_seed(bugs: SimBugs, script: Option<Script>, mut seeds: Range<u64>) -> Option<u64> {
-    let options = Options { bugs, script, ..Options::default() };
+fn first_failing_seed(bugs: InjectedBugs, script: Option<Script>, mut seeds: Range<u64>) -> Option<u64> {
+    let options = Options { injected_bugs: bugs, script, ..Options::default() };
     seeds.find(|seed| run(*seed, &options, Trace::Off).failure.is_some())
 }
 
@@ -27,7 +27,7 @@ fn page_store_bugs_are_caught() {
         SuperblockBeforeFlush,
         CleanerDropsCorruptPage,
         FailedCommitFreesLiveBlobs,
-        ReadersIgnored,
+        SpaceFreedDuringRead,
         MigrationFreesEarly,
     ] {
         assert!(SEEDS.into_iter().any(|seed| redoubt_sim::run_store(seed, Some(bug)).is_err()), "{bug:?}");
@@ -36,9 +36,9 @@ fn page_store_bugs_are_caught() {
 
 #[test]
 fn discard_bugs_are_caught() {
-    for bug in [InjectedBug::PageDiscardedEarly, InjectedBug::TruncatedDiscardStored] {
-        let bugs = SimBugs { protocol: bug, flush: FlushBug::None };
-        let options = Options { bugs, has_discards: true, ..Options::default() };
+    for bug in [InjectedBug::PageDiscardedEarly, InjectedBug::TruncatedPageDiscardApplied] {
+        let bugs = InjectedBugs { protocol: bug, flush: FlushBug::None };
+        let options = Options { injected_bugs: bugs, has_page_discards: true, ..Options::default() };
         let found = SEEDS.into_iter().find_map(|seed| Some((seed, run(seed, &options, Trace::Off).failure?)));
         println!("{bug:?}: {found:?}");
         assert!(found.is_some(), "{bug:?} is not caught");
@@ -47,15 +47,15 @@ fn discard_bugs_are_caught() {
 
 #[test]
 fn a_pipelining_bug_is_caught() {
-    let bugs = SimBugs { protocol: InjectedBug::FirstAckCoversAllBatches, flush: FlushBug::None };
-    let options = Options { bugs, is_pipelined: true, ..Options::default() };
+    let bugs = InjectedBugs { protocol: InjectedBug::FirstAckCoversAllBatches, flush: FlushBug::None };
+    let options = Options { injected_bugs: bugs, pipelines_write_batches: true, ..Options::default() };
     assert!(SEEDS.into_iter().any(|seed| run(seed, &options, Trace::Off).failure.is_some()));
 }
 
 #[test]
 fn read_balancing_bugs_are_caught() {
-    for bug in [InjectedBug::SlowNodeNeverProbed, InjectedBug::ReadQueueIgnored] {
-        let wrong = SimBugs { protocol: bug, flush: FlushBug::None };
+    for bug in [InjectedBug::SlowNodeNeverProbed, InjectedBug::OutstandingReadsIgnored] {
+        let wrong = InjectedBugs { protocol: bug, flush: FlushBug::None };
         assert!(redoubt_sim::run_read_balancing(0, wrong).is_err(), "{bug:?} is not caught");
     }
 }
@@ -66,9 +66,9 @@ fn throttling_bugs_are_caught() {
         InjectedBug::FixedThrottleWindow,
         InjectedBug::BaseDelayNeverRemeasured,
         InjectedBug::NonBulkSessionsThrottled,
-        InjectedBug::PressureIgnored,
+        InjectedBug::BackpressureIgnored,
     ] {
-        let wrong = SimBugs { protocol: bug, flush: FlushBug::None };
+        let wrong = InjectedBugs { protocol: bug, flush: FlushBug::None };
         assert!(redoubt_sim::run_throttling(0, wrong).is_err(), "{bug:?} is not caught");
     }
 }
@@ -76,12 +76,12 @@ fn throttling_bugs_are_caught() {
 #[test]
 fn state_machine_bugs_are_caught() {
     let by_chance = [
-        InjectedBug::SclOverGaps,
+        InjectedBug::SclSkipsGaps,
         InjectedBug::AckBeforeFlush,
         InjectedBug::EpochNotPersisted,
         InjectedBug::RecoveryUsesLowestScl,
-        InjectedBug::HistoryMerged,
-        InjectedBug::HistoryDropped,
+        InjectedBug::TruncationHistoriesMerged,
+        InjectedBug::EarlierTruncationsDropped,
         InjectedBug::StaleGossipAccepted,
         InjectedBug::TruncateOnlySeenLsns,
         InjectedBug::LaggingSegmentServesReads,
@@ -89,20 +89,20 @@ fn state_machine_bugs_are_caught() {
     ];
     // These bugs need several faults to coincide.
     let by_scripts = [
-        (InjectedBug::AckAtReadQuorum, Script::ThreeThreePartition),
+        (InjectedBug::ReadQuorumTreatedAsWriteQuorum, Script::ThreeVsThreeNetworkSplit),
         (InjectedBug::ReportBeforeSeal, Script::SealedWhileDiskIsSlow),
         (InjectedBug::EpochCheckedOnlyAtReceipt, Script::SealedWhileDiskIsSlow),
-        (InjectedBug::JoiningSegmentCountsEarly, Script::WipedWhileTwoLag),
-        (InjectedBug::TransferCommittedEarly, Script::WipedWhileTwoLag),
-        (InjectedBug::PgclPassesJoinLsn, Script::ReplacedWhileOnePauses),
+        (InjectedBug::JoiningSegmentCountsEarly, Script::NodeWipedWhileTwoLag),
+        (InjectedBug::TransferCommittedEarly, Script::NodeWipedWhileTwoLag),
+        (InjectedBug::PgclPassesJoinLsn, Script::SegmentReplacedWhileNodePaused),
         (InjectedBug::SlowerSegmentsSkipped, Script::FastestSegmentsUnresponsive),
-        (InjectedBug::TrimAfterOneFullSegment, Script::FullSegmentsDown),
+        (InjectedBug::TailDropsRecordsOnOneFullSegment, Script::FullSegmentsDown),
         (InjectedBug::ImagesUsedAfterTrimming, Script::FullSegmentsDown),
     ];
     let by_scripts = by_scripts.map(|(bug, script)| (bug, Some(script)));
     let mut missed = Vec::new();
     for (bug, script) in by_chance.map(|bug| (bug, None)).into_iter().chain(by_scripts) {
-        let wrong = SimBugs { protocol: bug, flush: FlushBug::None };
+        let wrong = InjectedBugs { protocol: bug, flush: FlushBug::None };
         let seed = first_failing_seed(wrong, script, if script.is_some() { SCRIPT_SEEDS } else { SEEDS });
         println!("{bug:?} ({script:?}): seed {seed:?}");
         missed.extend(seed.is_none().then_some(bug));
@@ -112,8 +112,8 @@ fn state_machine_bugs_are_caught() {
 
 #[test]
 fn a_bug_in_transfers_from_several_peers_is_caught() {
-    let wrong = SimBugs { protocol: InjectedBug::TransferCommittedAfterOneRange, flush: FlushBug::None };
-    let scripts = [Script::ZonePlusOneLost, Script::WipedWhileTwoLag, Script::SparesTakeOver];
+    let wrong = InjectedBugs { protocol: InjectedBug::TransferCommittedAfterOneRange, flush: FlushBug::None };
+    let scripts = [Script::ZonePlusOneLost, Script::NodeWipedWhileTwoLag, Script::SpareNodesReplaceFailed];
     let found = scripts
         .into_iter()
         .find_map(|script| Some((script, first_failing_seed(wrong, Some(script), SCRIPT_SEEDS)?)));
@@ -123,18 +123,18 @@ fn a_bug_in_transfers_from_several_peers_is_caught() {
 
 #[test]
 fn a_transfer_that_omits_pages_in_the_receivers_log_is_caught() {
-    let wrong = SimBugs { protocol: InjectedBug::TransferOmitsUncoalescedPages, flush: FlushBug::None };
-    assert!(first_failing_seed(wrong, Some(Script::DownWhileLogsWrap), SCRIPT_SEEDS).is_some());
+    let wrong = InjectedBugs { protocol: InjectedBug::TransferOmitsUncoalescedPages, flush: FlushBug::None };
+    assert!(first_failing_seed(wrong, Some(Script::NodesDownWhileLogsWrap), SCRIPT_SEEDS).is_some());
 }
 
 #[test]
 fn stalled_transfers_in_an_embedded_cluster_are_caught() {
     for (bug, script) in [
-        (InjectedBug::EmbeddedRequestNotRepeated, Script::EmbeddedRequestLost),
-        (InjectedBug::EmbeddedTransferNotRestarted, Script::EmbeddedDonorGone),
+        (InjectedBug::EmbeddedRequestNotRepeated, Script::EmbeddedPageRequestLost),
+        (InjectedBug::EmbeddedTransferNotRestarted, Script::PageDonorDiesInEmbeddedCluster),
     ] {
-        let bugs = SimBugs { protocol: bug, flush: FlushBug::None };
-        let options = Options { bugs, script: Some(script), ..Options::default() };
+        let bugs = InjectedBugs { protocol: bug, flush: FlushBug::None };
+        let options = Options { injected_bugs: bugs, script: Some(script), ..Options::default() };
         let found = (0..6).find_map(|seed| run(seed, &options, Trace::Off).failure);
         assert!(found.as_ref().is_some_and(|failure| failure.contains("still lags")), "{bug:?}: {found:?}");
     }
@@ -145,13 +145,13 @@ fn repair_bugs_are_caught() {
     for (bug, script) in [
         (InjectedBug::RepairedSegmentsVoteEarly, Script::ZonePlusOneLost),
         (InjectedBug::TimeoutTreatedAsPublished, Script::ZonePlusOneLost),
-        (InjectedBug::DeposedWriterPublishes, Script::DeposedWhileReplacing),
+        (InjectedBug::DeposedWriterPublishesMembership, Script::DeposedWhileReplacing),
         (InjectedBug::RepairWithoutReadQuorum, Script::FourAbandonedNodesReturn),
         (InjectedBug::UnresponsiveTreatedAsLost, Script::ThreeAbandonedNodesReturn),
         (InjectedBug::StaleMembershipTrusted, Script::ThreeAbandonedNodesReturn),
     ] {
         let options = Options {
-            bugs: SimBugs { protocol: bug, flush: FlushBug::None },
+            injected_bugs: InjectedBugs { protocol: bug, flush: FlushBug::None },
             script: Some(script),
             ..Options::default()
         };
@@ -165,15 +165,15 @@ fn repair_bugs_are_caught() {
 #[test]
 fn archive_ownership_bugs_are_caught() {
     for (bug, expect) in [
-        (InjectedBug::ArchiveTakenByCopy, "a copy owns its original's folder"),
+        (InjectedBug::DirectoryCopyTakesOverArchive, "a copy owns its original's folder"),
         (InjectedBug::ArchiveListedBeforeSeal, "a confirmed object is void"),
         (InjectedBug::ArchiveSealIgnored, "a confirmed object is void"),
         (InjectedBug::ArchiveFenceOmitted, "a folder mixes two histories"),
-        (InjectedBug::ArchiveLsnTrusted, "a folder mixes two histories"),
+        (InjectedBug::ArchiveAdoptedByLsnAlone, "a folder mixes two histories"),
         (InjectedBug::ArchiveSwitchNotRecorded, "a folder is left without a note"),
         (InjectedBug::ArchiveRollbackIgnored, "a cluster's log is not in its folder"),
     ] {
-        let wrong = SimBugs { protocol: bug, flush: FlushBug::None };
+        let wrong = InjectedBugs { protocol: bug, flush: FlushBug::None };
         let seed = (0..400).find(|seed| redoubt_sim::run_archives(*seed, wrong) == Err(expect.into()));
         println!("{bug:?}: seed {seed:?}");
         assert!(seed.is_some(), "{bug:?} is not caught");
@@ -187,12 +187,12 @@ fn growth_and_survey_bugs_are_caught() {
         InjectedBug::LostResponseTreatedAsFailure,
         InjectedBug::DeposedWriterAddsGroup,
         InjectedBug::AddGroupTrustsStaleStore,
-        InjectedBug::GroupCountedWithoutQuorum,
-        InjectedBug::SurveyStopsAtStoredCount,
+        InjectedBug::GroupAddedWithoutQuorum,
+        InjectedBug::SurveyIgnoresUnrecordedGroups,
         InjectedBug::SurveyKeepsStoredEpoch,
         InjectedBug::SurveyEndsEarly,
         InjectedBug::AbandonedHistoryTrusted,
-        InjectedBug::AbandonedGroupKept,
+        InjectedBug::AbandonedGroupMembershipKept,
         InjectedBug::NoSurveyAfterSealing,
         InjectedBug::AddGroupSkipsEpochCheck,
         InjectedBug::AddGroupCountsSpareNodes,
@@ -200,7 +200,7 @@ fn growth_and_survey_bugs_are_caught() {
         InjectedBug::ReadBeforeRecordsCopied,
         InjectedBug::RepairReusesSegmentIds,
     ] {
-        let wrong = SimBugs { protocol: bug, flush: FlushBug::None };
+        let wrong = InjectedBugs { protocol: bug, flush: FlushBug::None };
         let found = (0..400).find_map(|seed| Some((seed, redoubt_sim::run_growth(seed, wrong).err()?)));
         println!("{bug:?}: {found:?}");
         missed.extend(found.is_none().then_some(bug));
@@ -212,7 +212,7 @@ fn growth_and_survey_bugs_are_caught() {
 fn idle_groups_get_no_messages_and_idling_bugs_are_caught() {
     let failure = |bug| {
         let options = Options {
-            bugs: SimBugs { protocol: bug, flush: FlushBug::None },
+            injected_bugs: InjectedBugs { protocol: bug, flush: FlushBug::None },
             checks_idle_groups: true,
             ..Options::default()
         };
@@ -228,7 +228,7 @@ fn idle_groups_get_no_messages_and_idling_bugs_are_caught() {
 #[test]
 fn flush_bugs_are_caught() {
     for flush in [FlushBug::NeverFlushed, FlushBug::ErrorIgnored] {
-        let wrong = SimBugs { protocol: InjectedBug::None, flush };
+        let wrong = InjectedBugs { protocol: InjectedBug::None, flush };
         assert!(
             first_failing_seed(wrong, None, SEEDS).is_some(),
             "{flush:?} is not caught by seeds {SEEDS:?}"
@@ -239,22 +239,22 @@ fn flush_bugs_are_caught() {
 #[test]
 fn reader_and_lease_bugs_are_caught() {
     let check = |bug, expect: &str| {
-        let wrong = SimBugs { protocol: bug, flush: FlushBug::None };
+        let wrong = InjectedBugs { protocol: bug, flush: FlushBug::None };
         let mut found = SEEDS.filter_map(|seed| run_readers(seed, wrong).and(run_leases(seed, wrong)).err());
         assert!(found.any(|found| found == expect), "{bug:?} is not caught");
     };
     check(InjectedBug::PartialMtrVisible, "a reader shows half a mini-transaction");
-    check(InjectedBug::AppliedAboveVdl, "a reader shows what is not durable");
+    check(InjectedBug::ReaderAppliesAboveVdl, "a reader shows what is not durable");
     check(InjectedBug::RecordsDroppedDuringFetch, "a reader's page is of another time");
     check(InjectedBug::ReaderHorizonsIgnored, "a reader reads below the floor");
     check(InjectedBug::VacuumBeforeBarrier, "a reader's snapshot has lost rows");
-    check(InjectedBug::NoBarrierAtStart, "a reader's snapshot has lost rows");
-    check(InjectedBug::OldAppointmentObeyed, "a sound writer is deposed");
-    check(InjectedBug::FailedAppointmentAdopted, "two instances lead in one term");
+    check(InjectedBug::NoReaderBarrierAtStart, "a reader's snapshot has lost rows");
+    check(InjectedBug::StaleElectionResultObeyed, "a sound writer is deposed");
+    check(InjectedBug::FailedElectionWriteAccepted, "two instances lead in one term");
     check(InjectedBug::DeposedWithoutChallenge, "a sound writer is deposed");
     check(InjectedBug::ReadLeaseNotAwaited, "an instance answers that is not the writer");
-    check(InjectedBug::LeaseConfirmedUnderAnyEpoch, "an instance answers that is not the writer");
+    check(InjectedBug::LeaseRenewedBySealedSegments, "an instance answers that is not the writer");
     check(InjectedBug::LeaseConfirmedByOldResponses, "an instance answers that is not the writer");
-    check(InjectedBug::LeaseCutShort, "an instance answers that is not the writer");
-    check(InjectedBug::DeposedLeaseRenewed, "an instance answers that is not the writer");
+    check(InjectedBug::WriterAppointedBeforeLeaseEnds, "an instance answers that is not the writer");
+    check(InjectedBug::DeposedWriterLeaseRenewed, "an instance answers that is not the writer");
 }

@@ -49,7 +49,12 @@ fn describe_extension(number: &str, bytes: &[u8]) -> Option<(&'static str, Vec<S
         }
         "17" => (
             "subjectAltName",
-            SubjectAltName::from_der(bytes).ok()?.0.iter().map(alternative_name).collect::<Option<_>>()?,
+            SubjectAltName::from_der(bytes)
+                .ok()?
+                .0
+                .iter()
+                .map(format_subject_alt_name)
+                .collect::<Option<_>>()?,
         ),
         "19" => {
             let BasicConstraints { ca, path_len_constraint } = BasicConstraints::from_der(bytes).ok()?;
@@ -74,7 +79,7 @@ fn describe_extension(number: &str, bytes: &[u8]) -> Option<(&'static str, Vec<S
     })
 }
 
-fn alternative_name(name: &GeneralName) -> Option<String> {
+fn format_subject_alt_name(name: &GeneralName) -> Option<String> {
     Some(match name {
         GeneralName::DnsName(name) => format!("DNS:{name}"),
         GeneralName::Rfc822Name(name) => format!("email:{name}"),

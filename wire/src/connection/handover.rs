@@ -19,7 +19,7 @@ impl<S: Transport> Connection<S> {
         self.session.log_disconnection();
         drop(self.session);
         drop(self.handover);
-        let (mut outgoing, mut incoming) = self.output.into_parts();
+        let (mut outgoing, mut incoming) = self.output.into_sink_and_input();
         let closed = async {
             outgoing.write_half.shutdown().await?;
             tokio::io::copy(&mut incoming.read_half, &mut tokio::io::sink()).await
@@ -65,7 +65,7 @@ impl<S: Transport> Connection<S> {
         session.log_disconnection();
         drop(session);
         // The stream is consumed here, so this process cannot encrypt another record.
-        let (outgoing, incoming) = output.into_parts();
+        let (outgoing, incoming) = output.into_sink_and_input();
         let detached =
             if is_ready { incoming.read_half.unsplit(outgoing.write_half).detach().ok() } else { None };
         let (input, routers) = (incoming.bytes.into(), handover.routers());

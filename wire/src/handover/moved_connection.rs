@@ -2,7 +2,7 @@
 //! of it is logged.
 
 use crate::SecretBytes;
-use crate::tls::MovedTls;
+use crate::tls::SerializedTlsState;
 use redoubt_session::MovedSession;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -17,7 +17,7 @@ const INCOMPATIBLE_FORMAT_PREFIX: &[u8] = b"!";
 pub(crate) struct MovedConnection {
     #[serde(flatten)]
     pub(crate) session: MovedSession,
-    pub(crate) tls: Option<MovedTls>,
+    pub(crate) tls: Option<SerializedTlsState>,
     /// The random ID of the handover, from its [`super::HandoverManifest`]. Release 0.4.0 does not send it.
     pub(crate) manifest: Option<u64>,
     /// The routers that have forwarded the connection so far. Release 0.4.0 does not send them.

@@ -58,7 +58,7 @@ pub(crate) struct HandoverReceiver {
 }
 
 impl HandoverReport {
-    pub(super) fn record_ended(&mut self, session: String, reason: &str) {
+    pub(super) fn record_ended_session(&mut self, session: String, reason: &str) {
         tracing::info!(%session, reason, "a session could not move");
         let ended = self.ended.entry(reason.into()).or_default();
         ended.count += 1;
@@ -78,7 +78,7 @@ impl HandoverReceiver {
         }
         match &manifest {
             Some(manifest) if manifest.has_listening_sessions() => instance.retain_notifications(),
-            _ => instance.release_notifications(),
+            _ => instance.stop_retaining_notifications(),
         }
         // Without this, a server that has no router would number its process IDs from 1 again.
         if let Some(HandoverManifest { number, sessions: 1.., .. }) = &manifest {
@@ -123,7 +123,7 @@ impl HandoverReceiver {
         };
         match &session {
             Ok(_) => manifest.report.moved += 1,
-            Err(error) => manifest.report.record_ended(name, error.message()),
+            Err(error) => manifest.report.record_ended_session(name, error.message()),
         }
         manifest.sessions = manifest.sessions.saturating_sub(1);
         manifest.lock_holders -= usize::from(holds_locks);
@@ -132,7 +132,7 @@ impl HandoverReceiver {
         }
         manifest.listeners = manifest.listeners.map(|count| count.saturating_sub(usize::from(listens)));
         if !manifest.has_listening_sessions() {
-            instance.release_notifications();
+            instance.stop_retaining_notifications();
         }
         self.state_changed.notify_all();
         session
@@ -153,7 +153,7 @@ impl HandoverReceiver {
         let HandoverManifest { sessions, mut report, .. } =
             expected.take_if(|now| now.number == manifest.number)?;
         instance.thaw_advisory_locks();
-        instance.release_notifications();
+        instance.stop_retaining_notifications();
         if sessions > 0 {
             report.ended.entry("did not reach the next instance in time".into()).or_default().count +=
                 sessions;

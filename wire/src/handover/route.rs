@@ -5,7 +5,7 @@ use super::{Handover, HandoverHandle};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-pub(super) struct Route {
+pub(super) struct ForwardingRoute {
     /// The routers that have forwarded the connection to another machine. Each handover of the session can add a
     /// router.
     pub(super) routers: BTreeSet<u16>,

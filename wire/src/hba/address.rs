@@ -81,7 +81,7 @@ impl AddressMatch {
             Self::Network { address, mask } => is_in_network(client, *address, *mask),
             Self::Name(pattern) => {
                 let name =
-                    client_name.get_or_init(|| redoubt_session::blocking(|| verified_host_name(client)));
+                    client_name.get_or_init(|| redoubt_session::run_blocking(|| verified_host_name(client)));
                 let pattern = pattern.to_ascii_lowercase();
                 name.as_ref().is_some_and(|name| {
                     *name == pattern || pattern.starts_with('.') && name.ends_with(&pattern)

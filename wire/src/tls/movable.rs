@@ -3,7 +3,7 @@
 
 use super::cipher::{HEADER_BYTES, record_bytes};
 use super::keys::{TrafficKeys, TrafficSecrets};
-use super::records::{MovableRecordLayer, MovedTls};
+use super::records::{MovableRecordLayer, SerializedTlsState};
 use crate::socket::Socket;
 use rustls::{AlertDescription, ServerConfig, ServerConnection};
 use std::io;
@@ -79,12 +79,12 @@ impl Handshake {
         let sending = TrafficKeys::new(keys.tx, take(&mut self.secrets.server.lock()));
         let ((suite, receiving), sending) =
             suite.zip(receiving).zip(sending).ok_or(io::ErrorKind::Unsupported)?;
-        MovableSocket::resume(socket, MovedTls::new(suite, receiving, sending))
+        MovableSocket::resume(socket, SerializedTlsState::new(suite, receiving, sending))
     }
 }
 
 impl MovableSocket {
-    pub(super) fn resume(socket: Socket, moved: MovedTls) -> io::Result<Self> {
+    pub(super) fn resume(socket: Socket, moved: SerializedTlsState) -> io::Result<Self> {
         Ok(Self { socket, record_layer: MovableRecordLayer::resume(moved)? })
     }
 

@@ -27,7 +27,7 @@ const ALERT_LEVEL_FATAL: u8 = 2;
 
 /// The cryptographic state of a TLS connection, for both directions.
 #[derive(Serialize, Deserialize)]
-struct RecordState {
+struct RecordCryptoState {
     receiving: TrafficKeys,
     sending: TrafficKeys,
     /// The part received so far of a KeyUpdate message that spans records.
@@ -40,9 +40,9 @@ struct RecordState {
 /// A connection's TLS state, serialized for handover to another process. It must be resumed at most once. The fields
 /// are the same as those that release 0.5.0 serializes.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct MovedTls {
+pub(crate) struct SerializedTlsState {
     suite: u16,
-    state: RecordState,
+    state: RecordCryptoState,
     received: Vec<u8>,
     plaintext: Vec<u8>,
 }
@@ -50,7 +50,7 @@ pub(crate) struct MovedTls {
 /// The state of TLS 1.2 messages that span records. Release 0.5.0 cannot resume them, so a connection is not handed
 /// over in the middle of one.
 #[derive(Default, PartialEq)]
-struct PartialMessages {
+struct PartialTls12Messages {
     /// The level (first byte) of an alert whose second byte has not arrived yet.
     partial_alert_level: Option<u8>,
     /// The number of bytes of a renegotiation ClientHello received so far.
@@ -60,7 +60,7 @@ struct PartialMessages {
 
 pub(super) struct MovableRecordLayer {
     suite: SupportedCipherSuite,
-    state: RecordState,
+    state: RecordCryptoState,
     decrypter: Cipher,
     encrypter: Cipher,
     /// Records that are not decrypted yet; the last may be incomplete.
@@ -69,22 +69,24 @@ pub(super) struct MovableRecordLayer {
     plaintext: BytesMut,
     /// Encrypted records waiting to be written to the socket.
     pub(super) unsent_ciphertext: Vec<u8>,
-    partial_messages: PartialMessages,
+    partial_messages: PartialTls12Messages,
     is_read_closed: bool,
     /// The alert, from either end, that ended the connection. Nothing is encrypted or decrypted after it.
     final_alert: Option<AlertDescription>,
 }
 
-impl MovedTls {
+impl SerializedTlsState {
     /// Creates the state at the end of a handshake.
     pub(super) fn new(suite: SupportedCipherSuite, receiving: TrafficKeys, sending: TrafficKeys) -> Self {
-        let state = RecordState { receiving, sending, handshake: Vec::new(), owes_key_update: false };
+        let state = RecordCryptoState { receiving, sending, handshake: Vec::new(), owes_key_update: false };
         Self { suite: suite.suite().into(), state, received: Vec::new(), plaintext: Vec::new() }
     }
 }
 
 impl MovableRecordLayer {
-    pub(super) fn resume(MovedTls { suite, state, received, plaintext }: MovedTls) -> io::Result<Self> {
+    pub(super) fn resume(
+        SerializedTlsState { suite, state, received, plaintext }: SerializedTlsState,
+    ) -> io::Result<Self> {
         let suite = ALL_CIPHER_SUITES.iter().copied().find(|known| known.suite() == suite.into());
         let unsupported = || io::Error::other("the cipher suite is not supported");
         let suite = suite.ok_or_else(unsupported)?;
@@ -96,7 +98,7 @@ impl MovableRecordLayer {
             received_ciphertext: received[..].into(),
             plaintext: plaintext[..].into(),
             unsent_ciphertext: Vec::new(),
-            partial_messages: PartialMessages::default(),
+            partial_messages: PartialTls12Messages::default(),
             is_read_closed: false,
             final_alert: None,
         })
@@ -108,14 +110,14 @@ impl MovableRecordLayer {
         self.final_alert.is_none()
             && !self.is_read_closed
             && self.unsent_ciphertext.is_empty()
-            && self.partial_messages == PartialMessages::default()
+            && self.partial_messages == PartialTls12Messages::default()
     }
 
     /// Consumes the record layer, and returns its state and keys for another process.
-    pub(super) fn suspend(self) -> MovedTls {
+    pub(super) fn suspend(self) -> SerializedTlsState {
         assert!(self.can_suspend(), "the next process could not continue");
         let (received, plaintext) = (self.received_ciphertext.into(), self.plaintext.into());
-        MovedTls { suite: self.suite.suite().into(), state: self.state, received, plaintext }
+        SerializedTlsState { suite: self.suite.suite().into(), state: self.state, received, plaintext }
     }
 
     /// Returns the buffer for bytes from the socket, with enough capacity for the current record.
@@ -132,7 +134,7 @@ impl MovableRecordLayer {
         output.put_slice(&self.plaintext[..kept]);
         self.plaintext.advance(kept);
         while output.remaining() > 0 && !self.is_read_closed && self.final_alert.is_none() {
-            match self.open_record(output) {
+            match self.decrypt_next_record(output) {
                 Ok(true) => {}
                 Ok(false) => return Ok(output.remaining() < room),
                 Err(alert) => self.close_with_alert(alert),
@@ -148,7 +150,7 @@ impl MovableRecordLayer {
             if self.state.owes_key_update || self.state.sending.is_exhausted(self.suite) {
                 self.update_sending_key()?;
             }
-            self.seal(ContentType::ApplicationData, piece)?;
+            self.encrypt_record(ContentType::ApplicationData, piece)?;
         }
         Ok(())
     }
@@ -157,7 +159,7 @@ impl MovableRecordLayer {
     pub(super) fn close_with_alert(&mut self, alert: AlertDescription) {
         let level =
             if alert == AlertDescription::CloseNotify { ALERT_LEVEL_WARNING } else { ALERT_LEVEL_FATAL };
-        let _has_ended_before = self.seal(ContentType::Alert, &[level, alert.into()]);
+        let _has_ended_before = self.encrypt_record(ContentType::Alert, &[level, alert.into()]);
         self.final_alert.get_or_insert(alert);
     }
 
@@ -166,7 +168,7 @@ impl MovableRecordLayer {
         Err(io::Error::new(io::ErrorKind::InvalidData, format!("TLS has ended with alert {alert:?}")))
     }
 
-    fn seal(&mut self, typ: ContentType, payload: &[u8]) -> io::Result<()> {
+    fn encrypt_record(&mut self, typ: ContentType, payload: &[u8]) -> io::Result<()> {
         self.check_not_closed()?;
         let sequence = self.state.sending.next_sequence().ok_or(io::ErrorKind::InvalidData)?;
         self.encrypter.seal(sequence, typ, payload, &mut self.unsent_ciphertext);
@@ -180,7 +182,7 @@ impl MovableRecordLayer {
             self.close_with_alert(AlertDescription::CloseNotify);
             return self.check_not_closed();
         };
-        self.seal(ContentType::Handshake, &[KEY_UPDATE, 0, 0, 1, 0])?;
+        self.encrypt_record(ContentType::Handshake, &[KEY_UPDATE, 0, 0, 1, 0])?;
         (self.encrypter, self.state.owes_key_update) = (self.state.sending.update(suite), false);
         Ok(())
     }
@@ -188,7 +190,7 @@ impl MovableRecordLayer {
     /// Decrypts the next record, and returns whether a complete one was available. There is no limit on the number of
     /// records without data. The RFCs set none, and Java clients request a key update after every record until the
     /// server's response arrives.
-    fn open_record(&mut self, output: &mut ReadBuf<'_>) -> Result<bool, AlertDescription> {
+    fn decrypt_next_record(&mut self, output: &mut ReadBuf<'_>) -> Result<bool, AlertDescription> {
         let Some(&header) = self.received_ciphertext.first_chunk::<HEADER_BYTES>() else { return Ok(false) };
         self.decrypter.check_header(&header)?;
         let length = record_bytes(&header);
@@ -243,7 +245,7 @@ impl MovableRecordLayer {
     /// and the client decides whether to continue.
     fn on_renegotiation(&mut self, fragment: &[u8]) -> Result<(), AlertDescription> {
         for &byte in fragment {
-            let PartialMessages { hello_received_bytes: received, hello_body_bytes: body, .. } =
+            let PartialTls12Messages { hello_received_bytes: received, hello_body_bytes: body, .. } =
                 &mut self.partial_messages;
             match *received {
                 0 if byte != CLIENT_HELLO => return Err(AlertDescription::UnexpectedMessage),
@@ -259,7 +261,7 @@ impl MovableRecordLayer {
                 return Err(AlertDescription::CloseNotify);
             }
             if self.unsent_ciphertext.len() < MAX_UNSENT_BYTES {
-                self.seal(
+                self.encrypt_record(
                     ContentType::Alert,
                     &[ALERT_LEVEL_WARNING, AlertDescription::NoRenegotiation.into()],
                 )

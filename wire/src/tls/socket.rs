@@ -1,6 +1,6 @@
 //! A session's TLS socket, served by either rustls or the movable record layer.
 
-use super::MovedTls;
+use super::SerializedTlsState;
 use super::movable::MovableSocket;
 use crate::handover::Transport;
 use crate::socket::Socket;
@@ -37,7 +37,7 @@ impl TlsSocket {
     }
 
     /// Resumes a connection handed over by another process, regardless of this process's `redoubt.movable_tls`.
-    pub(crate) fn resume(socket: Socket, moved: MovedTls) -> io::Result<Self> {
+    pub(crate) fn resume(socket: Socket, moved: SerializedTlsState) -> io::Result<Self> {
         MovableSocket::resume(socket, moved).map(Self::from_movable)
     }
 
@@ -69,7 +69,7 @@ impl Transport for TlsSocket {
         }
     }
 
-    fn detach(mut self) -> io::Result<(OwnedFd, Option<MovedTls>)> {
+    fn detach(mut self) -> io::Result<(OwnedFd, Option<SerializedTlsState>)> {
         match self.layer.take() {
             Some(RecordLayer::Movable(movable)) if movable.record_layer.can_suspend() => {
                 match movable.socket.duplicate_fd() {

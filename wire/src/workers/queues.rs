@@ -6,15 +6,15 @@ use std::collections::VecDeque;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 
-pub(super) struct Queues {
+pub(super) struct WorkerRunQueues {
     by_slot: Box<[RunQueue]>,
-    nonempty_count: NonEmptyCount,
+    nonempty_count: NonEmptyQueueCount,
 }
 
 /// How many queues are not empty.
 #[derive(Default)]
 #[repr(align(64))]
-struct NonEmptyCount(AtomicUsize);
+struct NonEmptyQueueCount(AtomicUsize);
 
 #[derive(Default)]
 #[repr(align(64))]
@@ -29,11 +29,11 @@ struct RunQueue {
     runs_since_socket_poll: AtomicU64,
 }
 
-impl Queues {
-    pub(super) fn new(slots: usize) -> Queues {
-        Queues {
+impl WorkerRunQueues {
+    pub(super) fn new(slots: usize) -> WorkerRunQueues {
+        WorkerRunQueues {
             by_slot: (0..slots).map(|_| RunQueue::default()).collect(),
-            nonempty_count: NonEmptyCount::default(),
+            nonempty_count: NonEmptyQueueCount::default(),
         }
     }
 

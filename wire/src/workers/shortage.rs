@@ -59,13 +59,13 @@ impl WorkerPool {
         if stalled < WAITING_STATEMENT_TIMEOUT {
             return;
         }
-        let mut turns: Vec<_> = state.current_runs().collect();
+        let mut turns: Vec<_> = state.running_tasks().collect();
         let is_relieved = MutexGuard::unlocked(state, || {
             turns.sort_unstable_by_key(|turn| Reverse(turn.started_us));
             let sessions: Vec<_> = turns.iter().filter_map(|turn| turn.task.monitor.session()).collect();
             sessions.iter().any(SessionHandle::abort_if_waiting)
                 || stalled >= RUNNING_STATEMENT_TIMEOUT
-                    && sessions.first().map(SessionHandle::reclaim_thread).is_some()
+                    && sessions.first().map(SessionHandle::abort_to_free_thread).is_some()
         });
         if is_relieved {
             state.thread_shortage.last_progress_us = now_us();

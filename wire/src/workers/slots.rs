@@ -1,7 +1,7 @@
 //! Assigns worker slots to threads, and wakes or starts more threads. A thread that holds a slot and has tasks to run
 //! does not call this code, and so does not take the pool's mutex.
 
-use super::watcher::CheckRate;
+use super::watcher::MonitorCheckRate;
 use super::{PoolState, STACK_BYTES, Worker, WorkerPool};
 use parking_lot::{Mutex, MutexGuard};
 use std::sync::Arc;
@@ -28,7 +28,7 @@ impl WorkerPool {
     /// Wakes or starts a thread if tasks are queued, or, with `for_sockets`, to poll the sockets.
     pub(super) fn wake_worker_if_needed(self: &Arc<Self>, for_sockets: bool) {
         let has_work = self.queues.has_work();
-        if self.reactor.has_sleeper() {
+        if self.reactor.has_thread_blocked_in_epoll() {
             if has_work {
                 self.reactor.interrupt();
             }
@@ -136,7 +136,7 @@ impl WorkerPool {
             self.worker_idle.notify_all();
             drop(state);
             // The watcher tries again.
-            self.raise_check_rate(CheckRate::EveryMonitorInterval);
+            self.raise_check_rate(MonitorCheckRate::EveryMonitorInterval);
         }
     }
 }

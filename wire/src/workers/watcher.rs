@@ -24,7 +24,7 @@ const MAX_THREADS_PER_PASS: usize = 128;
 
 /// How often the pool's monitoring thread checks the running tasks.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum CheckRate {
+pub(super) enum MonitorCheckRate {
     /// No checks, because nothing is running.
     #[default]
     Never,
@@ -77,19 +77,19 @@ impl PoolActivity {
         self.task_count.load(Relaxed) > 1 && is_recent(&self.last_task_switch_us, MONITOR_INTERVAL_US, now_us)
     }
 
-    pub(super) fn needed_check_rate(&self, now_us: u64) -> CheckRate {
+    pub(super) fn needed_check_rate(&self, now_us: u64) -> MonitorCheckRate {
         match self.task_count.load(Relaxed) {
-            0 | 1 => CheckRate::EveryMonitorInterval,
+            0 | 1 => MonitorCheckRate::EveryMonitorInterval,
             _ if is_recent(&self.last_long_run_us, FREQUENT_CHECK_DURATION_US, now_us) => {
-                CheckRate::EveryTimeSlice
+                MonitorCheckRate::EveryTimeSlice
             }
-            _ => CheckRate::EverySlowInterval,
+            _ => MonitorCheckRate::EverySlowInterval,
         }
     }
 }
 
 impl TaskRun {
-    fn is_long(&self, now_us: u64) -> bool {
+    fn has_exceeded_time_slice(&self, now_us: u64) -> bool {
         now_us >= self.started_us + TIME_SLICE_US
     }
 }
@@ -97,12 +97,12 @@ impl TaskRun {
 impl WorkerPool {
     /// Makes the monitoring thread check the running tasks at least as often as `rate`.
     #[inline]
-    pub(super) fn raise_check_rate(&self, rate: CheckRate) {
+    pub(super) fn raise_check_rate(&self, rate: MonitorCheckRate) {
         if self.activity.check_rate.load(SeqCst) < rate as u8 {
             let mut state = self.state.lock();
             if state.check_rate < rate {
                 self.set_check_rate(&mut state, rate);
-                self.check_rate_changed.notify_one();
+                self.monitor_wakeup.notify_one();
             }
         }
     }
@@ -117,7 +117,7 @@ impl WorkerPool {
                 let Some(worker) = state.slot_holders[slot].clone() else { continue };
                 // While this lock is held the run cannot end, so a thread never loses its slot between runs.
                 let run = worker.current_run.lock();
-                if run.as_ref().is_some_and(|turn| turn.is_long(now_us)) {
+                if run.as_ref().is_some_and(|turn| turn.has_exceeded_time_slice(now_us)) {
                     self.release_slot(&mut state, &worker);
                 }
             }
@@ -126,7 +126,9 @@ impl WorkerPool {
                 // Idle threads do not count.
                 let mut workers = state.workers.get(first..).unwrap_or_default().iter();
                 let runs = workers.by_ref().filter_map(|worker| worker.current_run.lock().clone());
-                long.extend(runs.take(MAX_THREADS_PER_PASS).filter(|turn| turn.is_long(now_us)));
+                long.extend(
+                    runs.take(MAX_THREADS_PER_PASS).filter(|turn| turn.has_exceeded_time_slice(now_us)),
+                );
                 first = if workers.as_slice().is_empty() { 0 } else { state.workers.len() - workers.len() };
             }
             self.choose_check_rate(&mut state, now_us);
@@ -134,7 +136,7 @@ impl WorkerPool {
             MutexGuard::unlocked(&mut state, || {
                 self.wake_worker_if_needed(for_sockets);
                 for turn in long.drain(..) {
-                    turn.task.monitor.on_long_run(Duration::from_micros(now_us - turn.started_us));
+                    turn.task.monitor.on_long_poll(Duration::from_micros(now_us - turn.started_us));
                 }
             });
             self.handle_thread_shortage(&mut state);
@@ -143,28 +145,28 @@ impl WorkerPool {
 
     fn wait_for_next_check(&self, state: &mut MutexGuard<'_, PoolState>) {
         let pause_us = match state.check_rate {
-            CheckRate::Never => return self.check_rate_changed.wait(state),
-            CheckRate::EveryMonitorInterval => MONITOR_INTERVAL_US,
-            CheckRate::EverySlowInterval => SLOW_CHECK_INTERVAL_US,
-            CheckRate::EveryTimeSlice => TIME_SLICE_US,
+            MonitorCheckRate::Never => return self.monitor_wakeup.wait(state),
+            MonitorCheckRate::EveryMonitorInterval => MONITOR_INTERVAL_US,
+            MonitorCheckRate::EverySlowInterval => SLOW_CHECK_INTERVAL_US,
+            MonitorCheckRate::EveryTimeSlice => TIME_SLICE_US,
         };
-        self.check_rate_changed.wait_for(state, Duration::from_micros(pause_us));
+        self.monitor_wakeup.wait_for(state, Duration::from_micros(pause_us));
     }
 
     fn choose_check_rate(&self, state: &mut PoolState, now_us: u64) {
         let is_busy = || is_recent(&self.activity.last_run_start_us, MONITOR_INTERVAL_US, now_us);
         if !is_busy() {
             // A run that begins now is either seen below, or sees this value and raises the rate.
-            self.set_check_rate(state, CheckRate::Never);
+            self.set_check_rate(state, MonitorCheckRate::Never);
         }
         if is_busy() {
             self.set_check_rate(state, self.activity.needed_check_rate(now_us));
-        } else if state.current_runs().next().is_some() {
-            self.set_check_rate(state, CheckRate::EveryMonitorInterval);
+        } else if state.running_tasks().next().is_some() {
+            self.set_check_rate(state, MonitorCheckRate::EveryMonitorInterval);
         }
     }
 
-    fn set_check_rate(&self, state: &mut PoolState, rate: CheckRate) {
+    fn set_check_rate(&self, state: &mut PoolState, rate: MonitorCheckRate) {
         state.check_rate = rate;
         self.activity.check_rate.store(rate as u8, SeqCst);
     }

@@ -5,7 +5,9 @@ mod memory;
 mod unrelated_objects;
 
 use redoubt_conformance::raw_client::{RawClient, encode_startup};
-use redoubt_conformance::{Suite, TestServer, readable_copy, redoubt_binary, scratch_dir, unused_port};
+use redoubt_conformance::{
+    Suite, TestServer, copy_suite_for_postgres_user, redoubt_binary, scratch_dir, unused_port,
+};
 use std::net::TcpStream;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -36,14 +38,14 @@ impl Options {
     }
 
     fn scaled_job_size(&self, job: &Job) -> u64 {
-        (job.base_size * self.scale).ceil() as u64
+        (job.base_input_size * self.scale).ceil() as u64
     }
 }
 
 #[derive(Default)]
 struct Job {
     name: &'static str,
-    base_size: f64,
+    base_input_size: f64,
     set_up: Vec<String>,
     /// The statements that run after the set-up and are timed. For a job from `others.sql`, this field holds the
     /// clean-up statements instead.
@@ -51,7 +53,7 @@ struct Job {
 }
 
 /// The elapsed seconds and the sorted result rows, or an error message.
-type TimedResult = Result<(f64, Vec<String>), String>;
+type TimedQueryResult = Result<(f64, Vec<String>), String>;
 
 fn main() -> ExitCode {
     match parse_options().and_then(|options| run(&options)) {
@@ -96,7 +98,7 @@ fn parse_jobs(text: &'static str) -> Vec<Job> {
         let mut lines = text.lines().filter(|line| !line.is_empty());
         let head = lines.next().unwrap_or_default();
         let (name, n) = head.split_once(", n = ").unwrap_or((head, "0"));
-        let mut job = Job { name, base_size: n.parse().expect("n is a number"), ..Job::default() };
+        let mut job = Job { name, base_input_size: n.parse().expect("n is a number"), ..Job::default() };
         for line in lines {
             match job.timed_statements.last_mut() {
                 _ if matches!(line, "-- timed" | "-- clean up") => {
@@ -117,8 +119,12 @@ fn run(options: &Options) -> Result<bool, String> {
     }
     let suite = Suite::fetch()?;
     let home = scratch_dir("growth");
-    let mut theirs =
-        TestServer::postgres(&readable_copy(&suite, &home)?, &[], home.join("postgresql"), unused_port());
+    let mut theirs = TestServer::postgres(
+        &copy_suite_for_postgres_user(&suite, &home)?,
+        &[],
+        home.join("postgresql"),
+        unused_port(),
+    );
     let mut ours = TestServer::redoubt(&suite, redoubt_binary(), home.join("redoubt"), unused_port());
     theirs.fsync = true;
     ours.settings = match options.row_count {
@@ -187,15 +193,15 @@ fn print_summary(verdicts: &[bool]) -> bool {
 fn report_job<const SIZES: usize>(
     job: &Job,
     n: u64,
-    [theirs, ours]: &[[TimedResult; SIZES]; 2],
+    [theirs, ours]: &[[TimedQueryResult; SIZES]; 2],
     peaks_mb: &[f64],
     bar: f64,
 ) -> bool {
-    let time = |outcome: &TimedResult| match outcome {
+    let time = |outcome: &TimedQueryResult| match outcome {
         Ok((seconds, _)) => format!("{:10.1}", seconds * 1e3),
         Err(_) => format!("{:>10}", "-"),
     };
-    let times = |outcomes: &[TimedResult]| outcomes.iter().map(time).collect::<String>();
+    let times = |outcomes: &[TimedQueryResult]| outcomes.iter().map(time).collect::<String>();
     let verdict = theirs.iter().zip(ours).try_fold(0.0, |_, pair| match pair {
         (Err(error), _) => Err(format!("PostgreSQL: {error}")),
         (_, Err(error)) => Err(format!("Redoubt: {error}")),
@@ -244,7 +250,7 @@ impl JobSession {
         Ok(database)
     }
 
-    fn time_statements(&mut self, statements: &[String]) -> TimedResult {
+    fn time_statements(&mut self, statements: &[String]) -> TimedQueryResult {
         let (mut seconds, mut rows) = (0.0, Vec::new());
         for statement in statements {
             let statement = statement.replace("{n}", &self.job_size.to_string());
@@ -269,7 +275,7 @@ impl JobSession {
         Ok((seconds, rows))
     }
 
-    fn best_time(&mut self, statements: &[String]) -> TimedResult {
+    fn best_time(&mut self, statements: &[String]) -> TimedQueryResult {
         let (mut best, rows) = self.time_statements(statements)?;
         for _ in 1..MAX_TIMING_RUNS {
             best = best.min(self.time_statements(statements)?.0);

@@ -1,6 +1,6 @@
 //! Measures the memory that Redoubt uses for a job, and runs jobs whose data exceeds its memory limit.
 
-use crate::{JOBS_SQL, Job, JobSession, Options, TimedResult, parse_jobs, query_summary};
+use crate::{JOBS_SQL, Job, JobSession, Options, TimedQueryResult, parse_jobs, query_summary};
 
 /// The maximum memory that any statement of a benchmark job may use when the job runs at ten times its usual size.
 pub(crate) const MAX_PEAK_MB: f64 = 128.0;
@@ -16,7 +16,7 @@ pub(crate) fn measure_peak_memory(
     n: u64,
     options: &Options,
     peaks_mb: &mut Vec<f64>,
-) -> TimedResult {
+) -> TimedQueryResult {
     const PEAK_MEMORY_SQL: &str =
         "SELECT peak_statement_bytes / 2 ^ 20 FROM redoubt_session_memory() WHERE pid = pg_backend_pid()";
     let mut database = JobSession::new(port, job, n, options)?;

@@ -10,19 +10,19 @@ pub(in crate::generators) struct StepKind {
     pub name: &'static str,
     /// How often this kind of step is chosen, relative to the other kinds.
     pub weight: usize,
-    pub effect: Effect,
+    pub effect: StepEffect,
     pub templates: &'static [&'static str],
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::generators) enum Effect {
+pub(in crate::generators) enum StepEffect {
     /// The step reads or writes rows, either as the table's owner or as a role that is subject to policies. If it fails
     /// in PostgreSQL, it must fail in Redoubt too.
     Rows,
     /// The step adds or drops a column, so the logical replication subscriber has to do the same.
-    Columns,
+    AddsOrDropsColumn,
     /// The step may change values in a way that is not replicated to a subscriber.
-    Unpublished,
+    MayNotReplicate,
     Other,
 }
 
@@ -34,7 +34,7 @@ pub(in crate::generators) const ROW_PRESERVING_STEPS: &[StepKind] = &[
     StepKind {
         name: "added column",
         weight: 7,
-        effect: Effect::Columns,
+        effect: StepEffect::AddsOrDropsColumn,
         templates: &[
             "ALTER TABLE <table> ADD <new> <type>{| DEFAULT <short>| NOT NULL DEFAULT <short>}",
             "ALTER TABLE <table> ADD <new> <type>{| DEFAULT <short>}; CREATE INDEX ON <table> (<new>)",
@@ -44,14 +44,14 @@ pub(in crate::generators) const ROW_PRESERVING_STEPS: &[StepKind] = &[
     StepKind {
         name: "dropped column",
         weight: 3,
-        effect: Effect::Columns,
+        effect: StepEffect::AddsOrDropsColumn,
         templates: &["ALTER TABLE <table> DROP <added> CASCADE"],
     },
     // After this step, the generator's statements use a column that some rows do not store.
     StepKind {
         name: "replaced column",
         weight: 2,
-        effect: Effect::Unpublished,
+        effect: StepEffect::MayNotReplicate,
         templates: &["ALTER TABLE <table> ADD successor <type> DEFAULT <present>; \
             UPDATE <table> SET successor = <last> WHERE ROW(successor)::text COLLATE \"C\" <> ROW(<last>)::text; \
             ALTER TABLE <table> DROP <last>, ALTER successor DROP DEFAULT; ALTER TABLE <table> RENAME successor TO <last>"],
@@ -59,13 +59,13 @@ pub(in crate::generators) const ROW_PRESERVING_STEPS: &[StepKind] = &[
     StepKind {
         name: "retyped column",
         weight: 5,
-        effect: Effect::Unpublished,
+        effect: StepEffect::MayNotReplicate,
         templates: &["ALTER TABLE <table> ALTER <narrow> TYPE <wider>"],
     },
     StepKind {
         name: "generated column",
         weight: 1,
-        effect: Effect::Unpublished,
+        effect: StepEffect::MayNotReplicate,
         templates: &["ALTER TABLE <table> ADD aged_# \
             {<type> GENERATED ALWAYS AS (<written>)|text GENERATED ALWAYS AS (md5(<written>::text))} {STORED|STORED|VIRTUAL}"],
     },
@@ -73,7 +73,7 @@ pub(in crate::generators) const ROW_PRESERVING_STEPS: &[StepKind] = &[
     StepKind {
         name: "index",
         weight: 3,
-        effect: Effect::Other,
+        effect: StepEffect::Other,
         templates: &["DROP INDEX IF EXISTS <schema>.<index>; CREATE INDEX <index> ON <table> \
              {(<integer> DESC)|USING brin (<integer>)|USING hash (<any>)|USING gin (<added>)|(md5(<any>::text))\
              |(<any>) WHERE length(<any>::text) < 500|((<key>)) WHERE <any> IS NOT NULL}"],
@@ -82,7 +82,7 @@ pub(in crate::generators) const ROW_PRESERVING_STEPS: &[StepKind] = &[
     StepKind {
         name: "policy",
         weight: 3,
-        effect: Effect::Other,
+        effect: StepEffect::Other,
         templates: &[
             "<policy> {USING|USING (true) WITH CHECK|USING (true) WITH CHECK} \
              ({<extensible> IS NOT DISTINCT FROM <extensible>|<extensible>::text COLLATE \"C\" IS DISTINCT FROM 'secret'\
@@ -93,7 +93,7 @@ pub(in crate::generators) const ROW_PRESERVING_STEPS: &[StepKind] = &[
     StepKind {
         name: "trigger",
         weight: 2,
-        effect: Effect::Other,
+        effect: StepEffect::Other,
         templates: &[
             "CREATE OR REPLACE TRIGGER aged {AFTER INSERT OR UPDATE OR DELETE ON <table> FOR ROW\
              |AFTER UPDATE ON <table> FOR ROW WHEN (OLD.<any>::text = NEW.<any>::text)} EXECUTE FUNCTION ageing.log_row()",
@@ -105,19 +105,19 @@ pub(in crate::generators) const ROW_PRESERVING_STEPS: &[StepKind] = &[
     StepKind {
         name: "dropped policy",
         weight: 1,
-        effect: Effect::Other,
+        effect: StepEffect::Other,
         templates: &["DROP POLICY aged_{0|1} ON <table>"],
     },
     StepKind {
         name: "dropped trigger",
         weight: 4,
-        effect: Effect::Other,
+        effect: StepEffect::Other,
         templates: &["DROP TRIGGER aged ON <table>"],
     },
     StepKind {
         name: "storage",
         weight: 2,
-        effect: Effect::Other,
+        effect: StepEffect::Other,
         templates: &[
             "ALTER TABLE <table> ALTER <extensible> SET {STORAGE EXTERNAL|STORAGE MAIN|STORAGE EXTENDED|COMPRESSION lz4}",
             // With this target, even the short values of a long row are moved out of line, whatever their type.
@@ -130,14 +130,14 @@ pub(in crate::generators) const ROW_PRESERVING_STEPS: &[StepKind] = &[
 pub(in crate::generators) const TOASTED_VALUE_STEPS: StepKind = StepKind {
     name: "long values",
     weight: 9,
-    effect: Effect::Rows,
+    effect: StepEffect::Rows,
     templates: &["UPDATE <table> x SET <extensible> = <long> WHERE <some>"],
 };
 
 pub(in crate::generators) const UPDATE_STEPS: StepKind = StepKind {
     name: "update",
     weight: 3,
-    effect: Effect::Rows,
+    effect: StepEffect::Rows,
     templates: &[
         "UPDATE <table> x SET <written> = <written> WHERE <some>{|| RETURNING *}",
         "UPDATE <table> x SET <added> = {<short>|<short>|DEFAULT} WHERE <some>",
@@ -150,7 +150,7 @@ pub(in crate::generators) const UPDATE_STEPS: StepKind = StepKind {
 pub(in crate::generators) const MAINTENANCE_STEPS: StepKind = StepKind {
     name: "upkeep",
     weight: 1,
-    effect: Effect::Other,
+    effect: StepEffect::Other,
     templates: &["VACUUM <table>", "ANALYZE <table>", "VACUUM {FULL|ANALYZE} <table>"],
 };
 
@@ -159,7 +159,7 @@ pub(in crate::generators) const MAINTENANCE_STEPS: StepKind = StepKind {
 pub(in crate::generators) const INTEGER_WIDENING_STEPS: StepKind = StepKind {
     name: "wider integer",
     weight: 1,
-    effect: Effect::Other,
+    effect: StepEffect::Other,
     templates: &["ALTER TABLE <table> ALTER <integer> TYPE int8"],
 };
 
@@ -167,7 +167,7 @@ pub(in crate::generators) const INTEGER_WIDENING_STEPS: StepKind = StepKind {
 pub(in crate::generators) const STRICT_POLICY_STEPS: StepKind = StepKind {
     name: "strict policy",
     weight: 1,
-    effect: Effect::Other,
+    effect: StepEffect::Other,
     templates: &[
         "<policy> {USING|USING (true) WITH CHECK} ({md5(concat(<any>, #)) < 'f'|length(concat(<extensible>)) < 2000})",
     ],
@@ -177,7 +177,7 @@ pub(in crate::generators) const STRICT_POLICY_STEPS: StepKind = StepKind {
 pub(in crate::generators) const OTHER_WRITE_STEPS: StepKind = StepKind {
     name: "other write",
     weight: 8,
-    effect: Effect::Rows,
+    effect: StepEffect::Rows,
     templates: &[
         "SELECT * FROM <table> x WHERE <some> FOR {UPDATE|KEY SHARE}",
         "INSERT INTO <table> (<columns>) OVERRIDING SYSTEM VALUE SELECT <fresh> FROM <table> x WHERE <some> RETURNING *",
@@ -200,7 +200,7 @@ pub(in crate::generators) const OTHER_WRITE_STEPS: StepKind = StepKind {
 pub(in crate::generators) const REBUILD_STEPS: StepKind = StepKind {
     name: "rebuild",
     weight: 1,
-    effect: Effect::Other,
+    effect: StepEffect::Other,
     templates: &[
         "REINDEX TABLE {|CONCURRENTLY} <table>",
         "{CLUSTER <table> USING <constraint>|VACUUM FULL <table>}",

@@ -34,7 +34,7 @@ type ColumnFilter = fn(&Table, &Column) -> bool;
 const COLUMN_PLACEHOLDERS: &[(&str, ColumnFilter)] = &[
     ("<any>", |_, _| true),
     ("<written>", |_, column| !column.is_generated),
-    ("<added>", |_, column| column.is_added()),
+    ("<added>", |_, column| column.is_added_by_aging()),
     ("<integer>", |_, column| values::is_integer(&column.declared)),
     ("<extensible>", |_, column| !column.is_generated && values::large_value_expr(&column.base).is_some()),
     ("<narrow>", |_, column| !column.rewrite_free_target_types().is_empty()),
@@ -88,7 +88,7 @@ impl Table {
         theirs: &mut RawClient,
     ) -> Result<Option<String>, String> {
         let Some((class, column)) = self.random_column(template, rng) else { return Ok(None) };
-        let index = format!("{}_aged_{}", self.bare_name, rng.below(OBJECT_NAME_COUNT));
+        let index = format!("{}_aged_{}", self.bare_name, rng.next_below(OBJECT_NAME_COUNT));
         let template = template.replace(class, &column.name).replace("<index>", &index);
         let mut parts = template.split('<');
         let mut text = parts.next().unwrap_or_default().to_owned();
@@ -108,9 +108,12 @@ impl Table {
 
     fn random_column(&self, template: &str, rng: &mut SeededRng) -> Option<(&'static str, Column)> {
         if template.contains("<new>") {
-            let (name, declared) =
-                (format!("aged_{}", rng.below(1_000_000)), rng.pick(values::ADDED_COLUMN_TYPES).0.to_owned());
-            let has_room = self.columns.iter().filter(|column| column.is_added()).count() < MAX_ADDED_COLUMNS;
+            let (name, declared) = (
+                format!("aged_{}", rng.next_below(1_000_000)),
+                rng.pick(values::ADDED_COLUMN_TYPES).0.to_owned(),
+            );
+            let has_room =
+                self.columns.iter().filter(|column| column.is_added_by_aging()).count() < MAX_ADDED_COLUMNS;
             return has_room
                 .then(|| ("<new>", Column { name, base: declared.clone(), declared, ..Column::default() }));
         }
@@ -119,7 +122,7 @@ impl Table {
             .find(|(class, _)| template.contains(class))
             .unwrap_or(&COLUMN_PLACEHOLDERS[0]);
         let columns = Vec::from_iter(self.columns.iter().filter(|column| admits(self, column)));
-        (!columns.is_empty()).then(|| (*class, columns[rng.below(columns.len())].clone()))
+        (!columns.is_empty()).then(|| (*class, columns[rng.next_below(columns.len())].clone()))
     }
 
     fn placeholder_value(
@@ -148,7 +151,7 @@ impl Table {
                 let so_far = if self.columns.contains(column) { name } else { "NULL" };
                 format!(
                     "({})::{}",
-                    long.replace('@', so_far).replace('?', &rng.below(6).to_string()),
+                    long.replace('@', so_far).replace('?', &rng.next_below(6).to_string()),
                     column.base
                 )
             }
@@ -181,8 +184,10 @@ impl Table {
     /// Returns the expression by which rows are selected. It need not be unique. An integer column is preferred,
     /// because it avoids reading TOASTed values.
     fn key_expression(&self) -> String {
-        let integer =
-            self.columns.iter().find(|column| values::is_integer(&column.base) && !column.is_added());
+        let integer = self
+            .columns
+            .iter()
+            .find(|column| values::is_integer(&column.base) && !column.is_added_by_aging());
         integer.map_or_else(|| format!("md5({}::text)", self.columns[0].name), |column| column.name.clone())
     }
 
@@ -190,7 +195,7 @@ impl Table {
     /// different statements touch the same rows.
     fn random_row_filter(&self, rng: &mut SeededRng, theirs: &mut RawClient) -> Result<String, String> {
         let (key, table, among, salt) =
-            (self.key_expression(), &self.name, *rng.pick(&["5", "5", "ALL"]), rng.below(1000));
+            (self.key_expression(), &self.name, *rng.pick(&["5", "5", "ALL"]), rng.next_below(1000));
         let keys = format!("SELECT DISTINCT {key} AS k FROM {table} ORDER BY 1 LIMIT {among}");
         let query =
             format!("SELECT quote_nullable(k) FROM ({keys}) s ORDER BY md5(concat(k, {salt})) LIMIT 3");
@@ -209,7 +214,7 @@ impl Table {
 
     /// Returns a select list that copies a row, with new values in its unique columns.
     fn copied_row_select_list(&self, rng: &mut SeededRng) -> String {
-        let shift = 100_000 + rng.below(10_000_000);
+        let shift = 100_000 + rng.next_below(10_000_000);
         let value = |Column { name, base, is_unique, .. }: &Column| match base.split('(').next() {
             _ if !is_unique => name.clone(),
             Some("integer" | "bigint" | "numeric") => format!("{name} + {shift}"),
@@ -224,7 +229,7 @@ impl Table {
     /// Returns a CREATE POLICY statement without its conditions. The policy restricts only the test role `bound`; other
     /// roles can still access the same rows as before.
     fn random_policy_prefix(&self, rng: &mut SeededRng) -> String {
-        let (table, name) = (&self.name, format!("aged_{}", rng.below(OBJECT_NAME_COUNT)));
+        let (table, name) = (&self.name, format!("aged_{}", rng.next_below(OBJECT_NAME_COUNT)));
         let first = match self.has_row_security {
             true => format!("DROP POLICY IF EXISTS {name} ON {table}"),
             false => format!("CREATE POLICY everybody ON {table} USING (true)"),
@@ -238,11 +243,11 @@ impl Table {
 }
 
 impl Column {
-    fn is_added(&self) -> bool {
+    fn is_added_by_aging(&self) -> bool {
         self.name.starts_with("aged_")
     }
 
     fn rewrite_free_target_types(&self) -> &'static [&'static str] {
-        values::rewrite_free_target_types(&self.declared, self.is_added())
+        values::rewrite_free_target_types(&self.declared, self.is_added_by_aging())
     }
 }

@@ -108,7 +108,7 @@ pub(super) struct CaseTables {
 impl CaseTables {
     pub(super) fn choose(rng: &mut SeededRng) -> CaseTables {
         if rng.chance(70) {
-            return CaseTables { table: TARGET_TABLES[rng.below(TARGET_TABLES.len())], parent: None };
+            return CaseTables { table: TARGET_TABLES[rng.next_below(TARGET_TABLES.len())], parent: None };
         }
         let (parent, table) = *rng.pick(FOREIGN_KEY_TABLE_PAIRS);
         CaseTables { table, parent: Some(parent) }
@@ -132,7 +132,7 @@ impl CaseTables {
         )
     }
 
-    pub(super) fn tables(&self) -> Vec<&'static str> {
+    pub(super) fn table_names(&self) -> Vec<&'static str> {
         self.parent.into_iter().chain([self.base_table()]).collect()
     }
 
@@ -190,6 +190,6 @@ impl CaseTables {
             "next" => &["SELECT id FROM {table} WHERE n < 3 ORDER BY id LIMIT 1 FOR UPDATE {wait}"],
             _ => unreachable!("no list is called {list}"),
         };
-        words[rng.below(words.len())]
+        words[rng.next_below(words.len())]
     }
 }

@@ -9,7 +9,7 @@ use super::commands::{COMMAND_GROUPS, CommandGroup};
 use super::schema::{self, COLUMNS, Column, OPTIONAL_OBJECTS, ROWS_PER_TABLE, TABLE_NAMES};
 use super::script::{SessionRole, Step};
 use super::statements::{
-    AccessKind, FEW_ROW_CHANGES, MANY_ROW_UPDATE, READ_BACK_QUERIES, STATEMENTS_BY_OBJECT,
+    MANY_ROW_UPDATE, READ_BACK_QUERIES, SMALL_DML_STATEMENTS, STATEMENTS_BY_OBJECT, TableAccessKind,
 };
 use crate::rng::SeededRng;
 
@@ -33,7 +33,7 @@ pub(super) enum PausePoint {
 }
 
 impl PausePoint {
-    fn random(rng: &mut SeededRng, access: AccessKind) -> PausePoint {
+    fn random(rng: &mut SeededRng, access: TableAccessKind) -> PausePoint {
         use PausePoint::*;
         let of_all = [
             AfterSnapshot,
@@ -47,9 +47,11 @@ impl PausePoint {
             AfterUncommittedCommand,
         ];
         let own: &[PausePoint] = match access {
-            AccessKind::Query | AccessKind::Function => &[InCursor, InCursor, InCursor],
-            AccessKind::Update | AccessKind::OtherChange => &[AtRowLock, AtRowLock, InTrigger, InTrigger],
-            AccessKind::Cascade => &[AtRowLock, InTrigger, InCascade, InCascade],
+            TableAccessKind::Query | TableAccessKind::Function => &[InCursor, InCursor, InCursor],
+            TableAccessKind::Update | TableAccessKind::OtherChange => {
+                &[AtRowLock, AtRowLock, InTrigger, InTrigger]
+            }
+            TableAccessKind::Cascade => &[AtRowLock, InTrigger, InCascade, InCascade],
         };
         *rng.pick(&[&of_all, own].concat())
     }
@@ -59,7 +61,7 @@ const BEGIN_TEMPLATE: &str = "BEGIN ISOLATION LEVEL <level>";
 const END_TRANSACTION_TEMPLATE: &str = "{COMMIT|COMMIT|COMMIT|COMMIT|COMMIT|ROLLBACK}";
 const SCAN_SETTINGS_TEMPLATE: &str = "{SET enable_seqscan = off; SET enable_bitmapscan = off|SET enable_seqscan = off; SET enable_bitmapscan = off\
     |SET enable_seqscan = off; SET enable_indexscan = off|SET enable_indexscan = off; SET enable_bitmapscan = off}";
-const STOP_TRIGGER_TEMPLATE: &str = "CREATE {TRIGGER stop <timing> <events> FOR EACH ROW|TRIGGER stop <timing> <events>\
+const PAUSE_TRIGGER_TEMPLATE: &str = "CREATE {TRIGGER stop <timing> <events> FOR EACH ROW|TRIGGER stop <timing> <events>\
     |CONSTRAINT TRIGGER stop AFTER <events> INITIALLY DEFERRED FOR EACH ROW} EXECUTE FUNCTION stop_trigger(<row>)";
 
 struct CaseBuilder<'a> {
@@ -89,12 +91,12 @@ pub(super) fn generate_case(rng: &mut SeededRng) -> GeneratedCase {
     let families: Vec<&CommandGroup> =
         COMMAND_GROUPS.iter().flat_map(|family| std::iter::repeat_n(family, family.weight)).collect();
     let family = *rng.pick(&families);
-    let access = if rng.chance(50) { family.least_blocked_access } else { *rng.pick(AccessKind::ALL) };
-    let (mut point, any) = (PausePoint::random(rng, access), rng.below(3));
+    let access = if rng.chance(50) { family.least_blocked_access } else { *rng.pick(TableAccessKind::ALL) };
+    let (mut point, any) = (PausePoint::random(rng, access), rng.next_below(3));
     let (worker_table_index, command_table_index) = match access {
-        AccessKind::Cascade => *rng.pick(&[(0, 1), (0, 2), (0, 2), (1, 2)]),
-        AccessKind::Function => (rng.below(3), any),
-        _ => (if rng.chance(75) { any } else { rng.below(3) }, any),
+        TableAccessKind::Cascade => *rng.pick(&[(0, 1), (0, 2), (0, 2), (1, 2)]),
+        TableAccessKind::Function => (rng.next_below(3), any),
+        _ => (if rng.chance(75) { any } else { rng.next_below(3) }, any),
     };
     let mut is_partitioned = [(); 3].map(|()| rng.chance(12));
     is_partitioned[command_table_index] =
@@ -126,7 +128,7 @@ pub(super) fn generate_case(rng: &mut SeededRng) -> GeneratedCase {
 }
 
 impl CaseBuilder<'_> {
-    fn generate_sessions(&mut self, access: AccessKind, point: PausePoint) {
+    fn generate_sessions(&mut self, access: TableAccessKind, point: PausePoint) {
         self.add_step(SessionRole::Application, SCAN_SETTINGS_TEMPLATE);
         self.add_step(SessionRole::Third, SCAN_SETTINGS_TEMPLATE);
         let statement = self.paused_statement(access, point);
@@ -151,7 +153,7 @@ impl CaseBuilder<'_> {
 
     /// Returns the application statement that the case pauses. Steps may be added that prepare it or run it beforehand,
     /// so that its plans are cached.
-    fn paused_statement(&mut self, access: AccessKind, point: PausePoint) -> String {
+    fn paused_statement(&mut self, access: TableAccessKind, point: PausePoint) -> String {
         let template = self.random_statement(access);
         let stop = match point {
             PausePoint::BeforeFirstRow => "AND (SELECT stop_if(true))",
@@ -174,7 +176,7 @@ impl CaseBuilder<'_> {
         match point {
             PausePoint::BeforeFirstRow | PausePoint::BetweenRows => self.add_blocking_steps(SessionRole::Application),
             PausePoint::InTrigger => {
-                self.add_step(SessionRole::Setup, STOP_TRIGGER_TEMPLATE);
+                self.add_step(SessionRole::Setup, PAUSE_TRIGGER_TEMPLATE);
                 self.add_blocking_steps(SessionRole::Application);
             }
             PausePoint::AtTableLock => {
@@ -263,7 +265,7 @@ impl CaseBuilder<'_> {
                 self.add_step(SessionRole::Third, BEGIN_TEMPLATE);
             }
             let template = if self.rng.chance(80) {
-                *self.rng.pick(FEW_ROW_CHANGES)
+                *self.rng.pick(SMALL_DML_STATEMENTS)
             } else {
                 self.random_statement_of_any_kind()
             };
@@ -271,7 +273,7 @@ impl CaseBuilder<'_> {
         }
     }
 
-    fn random_statement(&mut self, access: AccessKind) -> &'static str {
+    fn random_statement(&mut self, access: TableAccessKind) -> &'static str {
         let uses: Vec<_> = STATEMENTS_BY_OBJECT
             .iter()
             .filter(|(object, _)| any_step_mentions(&self.command_steps, object))
@@ -279,11 +281,11 @@ impl CaseBuilder<'_> {
         if !uses.is_empty() && self.rng.chance(60) {
             return self.rng.pick(&uses).1;
         }
-        access.statements()[self.rng.below(access.statements().len())]
+        access.statements()[self.rng.next_below(access.statements().len())]
     }
 
     fn random_statement_of_any_kind(&mut self) -> &'static str {
-        let access = *self.rng.pick(AccessKind::ALL);
+        let access = *self.rng.pick(TableAccessKind::ALL);
         self.random_statement(access)
     }
 
@@ -334,7 +336,7 @@ impl CaseBuilder<'_> {
             ("<events>", "INSERT OR UPDATE OR DELETE ON <table or child>"),
             ("<table or child>", *self.rng.pick(&["<table>", "<table>", "<child>"])),
             ("<change>", "<column> = <changed>"),
-            ("<changed>", self.column.new_value),
+            ("<changed>", self.column.new_value_sql),
             ("<column>", self.column.name),
             ("<condition>", self.column.indexable_condition),
             ("<index>", *self.rng.pick(self.column.index_definitions)),

@@ -2,7 +2,7 @@
 //! multi-step migration.
 
 use super::script::SessionRole;
-use super::statements::AccessKind;
+use super::statements::TableAccessKind;
 
 /// A group of commands of the same kind.
 pub(super) struct CommandGroup {
@@ -13,7 +13,7 @@ pub(super) struct CommandGroup {
     pub requires_partitioned: Option<bool>,
     /// The kind of application statement that is least likely to be blocked by the locks of this group of DDL commands.
     /// Half of the test cases for the group use that kind of statement.
-    pub least_blocked_access: AccessKind,
+    pub least_blocked_access: TableAccessKind,
     pub commands: &'static [&'static str],
 }
 
@@ -22,63 +22,63 @@ pub(super) const COMMAND_GROUPS: &[CommandGroup] = &[
         weight: 7,
         role: SessionRole::Maintenance,
         requires_partitioned: None,
-        least_blocked_access: AccessKind::Update,
+        least_blocked_access: TableAccessKind::Update,
         commands: CONCURRENT_COMMANDS,
     },
     CommandGroup {
         weight: 2,
         role: SessionRole::Maintenance,
         requires_partitioned: None,
-        least_blocked_access: AccessKind::Cascade,
+        least_blocked_access: TableAccessKind::Cascade,
         commands: COMPACTION_COMMANDS,
     },
     CommandGroup {
         weight: 2,
         role: SessionRole::Maintenance,
         requires_partitioned: None,
-        least_blocked_access: AccessKind::Function,
+        least_blocked_access: TableAccessKind::Function,
         commands: MAINTENANCE_COMMANDS,
     },
     CommandGroup {
         weight: 2,
         role: SessionRole::Migration,
         requires_partitioned: None,
-        least_blocked_access: AccessKind::Cascade,
+        least_blocked_access: TableAccessKind::Cascade,
         commands: REWRITE_COMMANDS,
     },
     CommandGroup {
         weight: 3,
         role: SessionRole::Migration,
         requires_partitioned: None,
-        least_blocked_access: AccessKind::Function,
+        least_blocked_access: TableAccessKind::Function,
         commands: COLUMN_COMMANDS,
     },
     CommandGroup {
         weight: 3,
         role: SessionRole::Migration,
         requires_partitioned: Some(false),
-        least_blocked_access: AccessKind::OtherChange,
+        least_blocked_access: TableAccessKind::OtherChange,
         commands: CONSTRAINT_COMMANDS,
     },
     CommandGroup {
         weight: 2,
         role: SessionRole::Migration,
         requires_partitioned: Some(true),
-        least_blocked_access: AccessKind::Cascade,
+        least_blocked_access: TableAccessKind::Cascade,
         commands: PARTITION_COMMANDS,
     },
     CommandGroup {
         weight: 1,
         role: SessionRole::Migration,
         requires_partitioned: Some(false),
-        least_blocked_access: AccessKind::Function,
+        least_blocked_access: TableAccessKind::Function,
         commands: TABLE_COMMANDS,
     },
     CommandGroup {
         weight: 3,
         role: SessionRole::Migration,
         requires_partitioned: None,
-        least_blocked_access: AccessKind::OtherChange,
+        least_blocked_access: TableAccessKind::OtherChange,
         commands: OTHER_OBJECT_COMMANDS,
     },
 ];

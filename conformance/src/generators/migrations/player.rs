@@ -13,7 +13,8 @@ use crate::side_by_side::{
 };
 use std::collections::BTreeMap;
 
-pub(in crate::generators) const NEW_SCHEMA: &str = "DROP SCHEMA IF EXISTS app CASCADE; CREATE SCHEMA app";
+pub(in crate::generators) const RECREATE_SCHEMA_SQL: &str =
+    "DROP SCHEMA IF EXISTS app CASCADE; CREATE SCHEMA app";
 const DEADLOCK_DETECTED: &str = "40P01";
 /// The class of SQLSTATEs for internal errors and corruption.
 const INTERNAL_ERROR_CLASS: &str = "XX";
@@ -73,8 +74,8 @@ impl<'a> CaseRunner<'a> {
     /// Checks the invariants that must hold regardless of the order in which the sessions ran.
     fn check_invariants(&mut self) -> Result<(), String> {
         self.internal_error.take().map_or(Ok(()), Err)?;
-        probes::check(&mut self.observer.redoubt)?;
-        self.servers.check_tables(&probes::tables(&mut self.observer.redoubt)?)
+        probes::check_indexes_and_foreign_keys(&mut self.observer.redoubt)?;
+        self.servers.check_tables(&probes::list_tables(&mut self.observer.redoubt)?)
     }
 
     fn run_steps(&mut self, steps: &[Step], with_alternatives: bool) -> Result<Comparison, String> {
@@ -101,11 +102,11 @@ impl<'a> CaseRunner<'a> {
             self.run_step(pending.remove(at), with_alternatives)?;
         }
         if !self.running_steps.is_empty() {
-            self.finish_separately(&pending)?;
+            self.finish_on_each_server_separately(&pending)?;
         }
-        for query in probes::contents(&mut self.observer.postgres)? {
+        for query in probes::content_dump_queries(&mut self.observer.postgres)? {
             let outcome = self.observer.compare_query(&query, sorted_rows)?;
-            self.verdict.keep_first(&query, outcome);
+            self.verdict.keep_first_mismatch(&query, outcome);
         }
         Ok(self.verdict.clone())
     }
@@ -114,7 +115,7 @@ impl<'a> CaseRunner<'a> {
         let settings = "RESET ROLE; RESET ALL; DEALLOCATE ALL; SET search_path = app, public; SET deadlock_timeout = '20ms'";
         self.observer.execute(settings)?;
         let schema = setup.iter().map(|step| step.sql.as_str()).collect::<Vec<_>>().join("; ");
-        let schema = [NEW_SCHEMA, &schema].map(|sql| (SessionRole::Setup, sql));
+        let schema = [RECREATE_SCHEMA_SQL, &schema].map(|sql| (SessionRole::Setup, sql));
         for (role, sql) in roles.iter().map(|role| (*role, settings)).chain(schema) {
             self.postgres_sessions.send(role, sql)?;
             self.redoubt_sessions.send(role, sql)?;
@@ -123,14 +124,14 @@ impl<'a> CaseRunner<'a> {
                 &self.redoubt_sessions.wait_for_response(role)?,
                 sorted_rows,
             );
-            self.verdict.keep_first("the setup", outcome);
+            self.verdict.keep_first_mismatch("the setup", outcome);
         }
         Ok(())
     }
 
     fn run_step(&mut self, step: Step, with_alternatives: bool) -> Result<(), String> {
         self.steps_compared += usize::from(self.verdict == Comparison::Same);
-        let before = [self.postgres_sessions.waits.clone(), self.redoubt_sessions.waits.clone()];
+        let before = [self.postgres_sessions.lock_waits.clone(), self.redoubt_sessions.lock_waits.clone()];
         self.postgres_sessions.send(
             step.role,
             step.alternative_sql.as_ref().filter(|_| with_alternatives).unwrap_or(&step.sql),
@@ -145,7 +146,7 @@ impl<'a> CaseRunner<'a> {
         self.redoubt_sessions
             .wait_until_settled(&mut self.observer.redoubt)
             .map_err(|error| format!("Redoubt: {error}"))?;
-        let (theirs, ours) = (&self.postgres_sessions.waits, &self.redoubt_sessions.waits);
+        let (theirs, ours) = (&self.postgres_sessions.lock_waits, &self.redoubt_sessions.lock_waits);
         if [theirs, ours] != before.each_ref() {
             self.trace.push(format!("-- waiting in PostgreSQL: {theirs:?}; in Redoubt: {ours:?}"));
         }
@@ -157,7 +158,7 @@ impl<'a> CaseRunner<'a> {
             && self.postgres_sessions.responses.get(&role).is_some_and(|answer| first_error(answer).is_none())
             && self.redoubt_sessions.waits_for_row(role, &mut self.observer.redoubt)
         {
-            self.verdict.keep_first(
+            self.verdict.keep_first_mismatch(
                 &self.running_steps[&role].to_string(),
                 Comparison::Different("only Redoubt waits for a row".into()),
             );
@@ -179,10 +180,10 @@ impl<'a> CaseRunner<'a> {
 
     /// Finishes the case on each server separately. Used when sessions block each other in one direction in PostgreSQL
     /// and in the opposite direction in Redoubt.
-    fn finish_separately(&mut self, pending: &[Step]) -> Result<(), String> {
+    fn finish_on_each_server_separately(&mut self, pending: &[Step]) -> Result<(), String> {
         self.running_steps.clear();
         self.trace.extend(pending.iter().map(Step::to_string));
-        self.verdict.keep_first("", Comparison::RanInDifferentOrder);
+        self.verdict.keep_first_mismatch("", Comparison::RanInDifferentOrder);
         self.postgres_sessions.run_remaining_steps(pending.to_vec(), &mut self.observer.postgres)?;
         let answers =
             self.redoubt_sessions.run_remaining_steps(pending.to_vec(), &mut self.observer.redoubt)?;
@@ -198,8 +199,8 @@ impl<'a> CaseRunner<'a> {
             sessions.responses.values().filter_map(|answer| first_error(answer)).collect::<Vec<_>>()
         };
         let (theirs, ours) = (errors(&self.postgres_sessions), errors(&self.redoubt_sessions));
-        if unblocked_sessions_race(&before[0], &self.postgres_sessions.waits)
-            || unblocked_sessions_race(&before[1], &self.redoubt_sessions.waits)
+        if has_race_between_unblocked_sessions(&before[0], &self.postgres_sessions.lock_waits)
+            || has_race_between_unblocked_sessions(&before[1], &self.redoubt_sessions.lock_waits)
         {
             Some("two sessions went on at once")
         } else if theirs.iter().chain(&ours).any(|error| error.starts_with(DEADLOCK_DETECTED)) {
@@ -210,15 +211,15 @@ impl<'a> CaseRunner<'a> {
             Some("PostgreSQL has an internal error")
         } else if self.is_detaching_referencing_table() {
             Some("in PostgreSQL, foreign keys do not act on a half-detached partition")
-        } else if !blocked_sessions(&self.postgres_sessions.waits)
-            .eq(blocked_sessions(&self.redoubt_sessions.waits))
+        } else if !blocked_sessions(&self.postgres_sessions.lock_waits)
+            .eq(blocked_sessions(&self.redoubt_sessions.lock_waits))
         {
             Some("other sessions wait")
-        } else if !blocked_by_maintenance(&self.postgres_sessions.waits)
-            .eq(blocked_by_maintenance(&self.redoubt_sessions.waits))
+        } else if !blocked_by_maintenance(&self.postgres_sessions.lock_waits)
+            .eq(blocked_by_maintenance(&self.redoubt_sessions.lock_waits))
         {
             Some("maintenance holds up other sessions")
-        } else if are_waits_reversed(&self.postgres_sessions.waits, &self.redoubt_sessions.waits) {
+        } else if are_waits_reversed(&self.postgres_sessions.lock_waits, &self.redoubt_sessions.lock_waits) {
             Some("sessions are queued in another order")
         } else {
             None
@@ -226,7 +227,8 @@ impl<'a> CaseRunner<'a> {
     }
 
     fn is_detaching_referencing_table(&self) -> bool {
-        let waiting = self.postgres_sessions.waits.keys().filter_map(|role| self.running_steps.get(role));
+        let waiting =
+            self.postgres_sessions.lock_waits.keys().filter_map(|role| self.running_steps.get(role));
         let mut detaches = waiting.filter_map(|step| step.sql.split_once(" DETACH "));
         detaches.any(|(alter, rest)| {
             let key = format!("{alter} ADD FOREIGN KEY");
@@ -256,7 +258,7 @@ impl<'a> CaseRunner<'a> {
                 if step.alternative_sql.is_some() { sorted_rows } else { rows_and_tags },
             ),
         };
-        self.verdict.keep_first(&step.to_string(), outcome);
+        self.verdict.keep_first_mismatch(&step.to_string(), outcome);
     }
 }
 
@@ -275,7 +277,7 @@ fn are_waits_reversed(theirs: &LockWaits, ours: &LockWaits) -> bool {
 }
 
 /// Whether a step has unblocked two sessions that now race, because neither was queued behind the other.
-fn unblocked_sessions_race(before: &LockWaits, after: &LockWaits) -> bool {
+fn has_race_between_unblocked_sessions(before: &LockWaits, after: &LockWaits) -> bool {
     let has_moved =
         |role: &SessionRole| after.get(role).is_none_or(|blockers| blockers.is_disjoint(&before[role]));
     let moved: Vec<SessionRole> = blocked_sessions(before).filter(has_moved).collect();

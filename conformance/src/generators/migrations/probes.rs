@@ -31,17 +31,17 @@ const FORCE_INDEX_SCAN: &str = "SET LOCAL enable_seqscan = off; SET LOCAL enable
 
 /// Returns queries that show the database's contents: one that lists the relations, and one per table that returns all
 /// its rows.
-pub(in crate::generators) fn contents(client: &mut RawClient) -> Result<Vec<String>, String> {
-    let rows = tables(client)?.into_iter().map(|table| format!("TABLE ONLY {table}"));
+pub(in crate::generators) fn content_dump_queries(client: &mut RawClient) -> Result<Vec<String>, String> {
+    let rows = list_tables(client)?.into_iter().map(|table| format!("TABLE ONLY {table}"));
     Ok([LIST_RELATIONS_SQL.to_owned()].into_iter().chain(rows).collect())
 }
 
-pub(in crate::generators) fn tables(client: &mut RawClient) -> Result<Vec<String>, String> {
+pub(in crate::generators) fn list_tables(client: &mut RawClient) -> Result<Vec<String>, String> {
     query_rows(client, LIST_TABLES_SQL)
 }
 
 /// Fails if an index scan returns different rows than a table scan, or if a row's referenced row is missing.
-pub(in crate::generators) fn check(client: &mut RawClient) -> Result<(), String> {
+pub(in crate::generators) fn check_indexes_and_foreign_keys(client: &mut RawClient) -> Result<(), String> {
     for query in query_rows(client, GENERATE_INDEX_QUERIES_SQL)? {
         let by_table = query_rows(client, &format!("{FORCE_SEQ_SCAN}; {query}"))?;
         let by_index = query_rows(client, &format!("{FORCE_INDEX_SCAN}; {query}"))?;

@@ -10,7 +10,7 @@ pub(super) const ROWS_PER_TABLE: i32 = 10;
 pub(super) struct Column {
     pub name: &'static str,
     /// An expression for a new value of the column.
-    pub new_value: &'static str,
+    pub new_value_sql: &'static str,
     /// A condition that the column's indexes can serve.
     pub indexable_condition: &'static str,
     /// Index definitions for the column: the text after `CREATE INDEX ON table`.
@@ -20,7 +20,7 @@ pub(super) struct Column {
 pub(super) const COLUMNS: &[Column] = &[
     Column {
         name: "amount",
-        new_value: "amount + 7",
+        new_value_sql: "amount + 7",
         indexable_condition: "amount > 20",
         index_definitions: &[
             "(amount)",
@@ -31,31 +31,31 @@ pub(super) const COLUMNS: &[Column] = &[
     },
     Column {
         name: "code",
-        new_value: "code + 1000",
+        new_value_sql: "code + 1000",
         indexable_condition: "code IN (<row>, <id>, 1000 + <id>)",
         index_definitions: &["(code)", "(code) INCLUDE (id)", "USING hash (code)", "((code + 1))"],
     },
     Column {
         name: "note",
-        new_value: "note || 'x'",
+        new_value_sql: "note || 'x'",
         indexable_condition: "note >= 'n3'",
         index_definitions: &["(note)", "(note)", "(lower(note))", "USING spgist (note)"],
     },
     Column {
         name: "state",
-        new_value: "enum_last(state)",
+        new_value_sql: "enum_last(state)",
         indexable_condition: "state = 'new'",
         index_definitions: &["(state)", "(state, id)"],
     },
     Column {
         name: "tags",
-        new_value: "ARRAY[tags[1] + 20, 0]",
+        new_value_sql: "ARRAY[tags[1] + 20, 0]",
         indexable_condition: "tags && ARRAY[<row>, <id>, 0]",
         index_definitions: &["USING gin (tags)", "(tags)"],
     },
     Column {
         name: "span",
-        new_value: "int4range(lower(span) + 1000, upper(span) + 1000)",
+        new_value_sql: "int4range(lower(span) + 1000, upper(span) + 1000)",
         indexable_condition: "span && '[3, 1005)'",
         index_definitions: &["USING gist (span)", "USING spgist (span)"],
     },

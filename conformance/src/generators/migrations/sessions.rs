@@ -19,7 +19,7 @@ pub(super) struct Sessions {
     /// Responses that have arrived but have not been consumed.
     pub responses: BTreeMap<SessionRole, Vec<Message>>,
     /// The lock waits as of the last [`Sessions::wait_until_settled`].
-    pub waits: LockWaits,
+    pub lock_waits: LockWaits,
 }
 
 impl Sessions {
@@ -29,7 +29,7 @@ impl Sessions {
             sessions,
             busy_sessions: BTreeSet::new(),
             responses: BTreeMap::new(),
-            waits: LockWaits::new(),
+            lock_waits: LockWaits::new(),
         }
     }
 
@@ -52,23 +52,23 @@ impl Sessions {
             for role in self.busy_sessions.clone() {
                 // Polling costs the server time, so a long statement is polled less often.
                 let patience = Duration::from_millis(3) + started.elapsed() / 4;
-                let patience = if self.waits.contains_key(&role) { Duration::ZERO } else { patience };
+                let patience = if self.lock_waits.contains_key(&role) { Duration::ZERO } else { patience };
                 if self.sessions[role as usize].finishes_within(patience)? {
                     let answer = self.wait_for_response(role)?;
                     self.responses.insert(role, answer);
                 }
             }
-            self.waits = self.read_waits(observer);
+            self.lock_waits = self.read_lock_waits(observer);
             // One poll is not an atomic snapshot, so two consecutive polls have to agree.
-            if self.waits.len() == self.busy_sessions.len()
-                && self.waits == earlier
-                && !has_cycle(&self.waits)
+            if self.lock_waits.len() == self.busy_sessions.len()
+                && self.lock_waits == earlier
+                && !has_cycle(&self.lock_waits)
             {
                 return Ok(());
             }
-            earlier = self.waits.clone();
+            earlier = self.lock_waits.clone();
         }
-        Err(format!("{:?} run for {HANG_TIMEOUT:?}; these wait: {:?}", self.busy_sessions, self.waits))
+        Err(format!("{:?} run for {HANG_TIMEOUT:?}; these wait: {:?}", self.busy_sessions, self.lock_waits))
     }
 
     /// Runs the remaining steps, each as soon as its session is idle, and returns all responses.
@@ -90,7 +90,7 @@ impl Sessions {
         if self.busy_sessions.is_empty() {
             Ok(answers)
         } else {
-            Err(format!("these wait for ever: {:?}", self.waits))
+            Err(format!("these wait for ever: {:?}", self.lock_waits))
         }
     }
 
@@ -102,7 +102,7 @@ impl Sessions {
         kinds == ["tuple"] || kinds == ["transactionid"]
     }
 
-    fn read_waits(&self, observer: &mut RawClient) -> LockWaits {
+    fn read_lock_waits(&self, observer: &mut RawClient) -> LockWaits {
         let pid = |role: SessionRole| &self.sessions[role as usize].pid;
         let blockers = self.busy_sessions.iter().map(|role| {
             let pids =

@@ -2,7 +2,7 @@
 
 /// How an application statement accesses the table that the concurrent DDL or maintenance command works on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum AccessKind {
+pub(super) enum TableAccessKind {
     Query,
     /// The statement updates the test column in many rows.
     Update,
@@ -13,23 +13,23 @@ pub(super) enum AccessKind {
     Function,
 }
 
-impl AccessKind {
-    pub(super) const ALL: &[AccessKind] = &[
-        AccessKind::Query,
-        AccessKind::Update,
-        AccessKind::OtherChange,
-        AccessKind::OtherChange,
-        AccessKind::Cascade,
-        AccessKind::Function,
+impl TableAccessKind {
+    pub(super) const ALL: &[TableAccessKind] = &[
+        TableAccessKind::Query,
+        TableAccessKind::Update,
+        TableAccessKind::OtherChange,
+        TableAccessKind::OtherChange,
+        TableAccessKind::Cascade,
+        TableAccessKind::Function,
     ];
 
     pub(super) fn statements(self) -> &'static [&'static str] {
         match self {
-            AccessKind::Query => QUERIES,
-            AccessKind::Update => UPDATES,
-            AccessKind::OtherChange => OTHER_CHANGES,
-            AccessKind::Cascade => CASCADING_STATEMENTS,
-            AccessKind::Function => FUNCTION_CALLS,
+            TableAccessKind::Query => QUERIES,
+            TableAccessKind::Update => UPDATES,
+            TableAccessKind::OtherChange => OTHER_CHANGES,
+            TableAccessKind::Cascade => CASCADING_STATEMENTS,
+            TableAccessKind::Function => FUNCTION_CALLS,
         }
     }
 }
@@ -86,7 +86,7 @@ pub(super) const MANY_ROW_UPDATE: &str =
     "UPDATE <target> SET {shelf = shelf + 1|shelf = shelf + 1, <change>|<change>} WHERE id >= <late id>";
 
 /// Statements that change only a few rows, and so are usually not blocked by another session's paused statement.
-pub(super) const FEW_ROW_CHANGES: &[&str] = &[
+pub(super) const SMALL_DML_STATEMENTS: &[&str] = &[
     "UPDATE <target> SET <change> WHERE id = <late id>",
     "UPDATE <target> SET shelf = shelf + 1 WHERE id = <late id>",
     "UPDATE <target> SET shelf = shelf + 1 WHERE id >= <late id>",

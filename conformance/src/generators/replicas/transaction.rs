@@ -50,10 +50,10 @@ impl Table {
             ask(format!("SELECT relkind FROM pg_class WHERE oid = '{name}'::regclass")) == ["p"];
         let (name_without_children, list) =
             (format!("{}{name}", if is_partitioned { "" } else { "ONLY " }), columns.join(", "));
-        let hash = format!("md5(concat(ROW({list}), {})) COLLATE \"C\"", rng.below(1000));
+        let hash = format!("md5(concat(ROW({list}), {})) COLLATE \"C\"", rng.next_below(1000));
         let last = ask(format!(
             "SELECT {hash} FROM {name_without_children} ORDER BY 1 LIMIT {}",
-            1 + rng.below(MAX_COPIED_ROWS)
+            1 + rng.next_below(MAX_COPIED_ROWS)
         ))
         .pop();
         let copied_rows_condition = format!("{hash} <= '{}'", last.unwrap_or_default());
@@ -81,7 +81,7 @@ impl Table {
         );
         let update =
             format!("UPDATE {name_without_children} SET {column} = {column} WHERE {copied_rows_condition}; ");
-        match rng.below(5) {
+        match rng.next_below(5) {
             0 => update + &delete,
             1 => format!("SAVEPOINT s; {delete}RELEASE s; "),
             2 => format!("{delete}SAVEPOINT s; {}ROLLBACK TO s; ", self.reinsert_rows_sql()),

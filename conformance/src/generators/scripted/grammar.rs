@@ -21,7 +21,7 @@ struct Alternative {
     weight: usize,
     /// The conditions on variables under which this alternative may be chosen. Each is `name` or `name=value`,
     /// optionally negated by `!`.
-    guards: Vec<String>,
+    guard_conditions: Vec<String>,
     text: String,
 }
 
@@ -84,7 +84,7 @@ impl Alternative {
         let (guards, text) =
             rest.strip_prefix('[').and_then(|rest| rest.split_once(']')).unwrap_or(("", rest));
         let guards = guards.split_whitespace().map(str::to_owned).collect();
-        Ok(Alternative { weight, guards, text: text.trim().into() })
+        Ok(Alternative { weight, guard_conditions: guards, text: text.trim().into() })
     }
 }
 
@@ -93,9 +93,9 @@ impl Expansion<'_> {
         self.variables.iter().rev().find(|(bound, _)| bound == name).map(|(_, value)| value.as_str())
     }
 
-    fn is_satisfied(&self, guard: &str) -> bool {
+    fn is_guard_satisfied(&self, guard: &str) -> bool {
         if let Some(opposite) = guard.strip_prefix('!') {
-            return !self.is_satisfied(opposite);
+            return !self.is_guard_satisfied(opposite);
         }
         match guard.split_once('=') {
             Some((name, value)) => self.variable(name) == Some(value),
@@ -113,7 +113,8 @@ impl Expansion<'_> {
             return Ok(self.next_placeholder_value.to_string());
         }
         let rule = self.grammar.rules.get(name).ok_or_else(|| format!("the grammar has no rule {name}"))?;
-        let allowed = rule.iter().filter(|it| it.guards.iter().all(|guard| self.is_satisfied(guard)));
+        let allowed =
+            rule.iter().filter(|it| it.guard_conditions.iter().all(|guard| self.is_guard_satisfied(guard)));
         let weighted = Vec::from_iter(allowed.flat_map(|it| std::iter::repeat_n(it, it.weight)));
         if weighted.is_empty() {
             return Err(format!("the rule {name} has no alternative for {:?}", self.variables));
@@ -157,19 +158,19 @@ impl Expansion<'_> {
             self.variables.push((name.into(), value));
             return Ok((String::new(), rest));
         }
-        if let Some((number, rest)) = self.pick_from_range(text) {
+        if let Some((number, rest)) = self.pick_number_from_range(text) {
             return Ok((number.to_string(), rest));
         }
         let (name, rest) = split_while(text, |letter| letter.is_ascii_alphanumeric() || letter == '_');
         let (count, rest) =
-            rest.strip_prefix('*').and_then(|range| self.pick_from_range(range)).unwrap_or((1, rest));
+            rest.strip_prefix('*').and_then(|range| self.pick_number_from_range(range)).unwrap_or((1, rest));
         let pieces = (0..count).map(|_| self.expand_name(name)).collect::<Result<Vec<_>, _>>()?;
         Ok((pieces.join(" "), rest))
     }
 
     /// Picks a random number from the range, such as `1..5`, at the start of the text. Returns the number and the
     /// remaining text.
-    fn pick_from_range<'t>(&mut self, text: &'t str) -> Option<(i32, &'t str)> {
+    fn pick_number_from_range<'t>(&mut self, text: &'t str) -> Option<(i32, &'t str)> {
         let (low, rest) = split_while(text, |letter| letter.is_ascii_digit());
         let (high, rest) = split_while(rest.strip_prefix("..")?, |letter| letter.is_ascii_digit());
         Some((self.rng.between(low.parse().ok()?, high.parse().ok()?), rest))

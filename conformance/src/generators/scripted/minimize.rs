@@ -37,7 +37,8 @@ impl Minimizer<'_> {
     /// Runs the steps, and keeps them if they fail in the same way as the best script so far. Returns whether they did.
     fn try_steps(&mut self, steps: &[Step]) -> Result<bool, String> {
         let outcome = self.runner.run_script(steps)?;
-        let kind = |outcome: &ScriptOutcome| outcome.failure.as_ref().map(|failure| failure.kind.clone());
+        let kind =
+            |outcome: &ScriptOutcome| outcome.failure.as_ref().map(|failure| failure.failure_class.clone());
         let fails_alike = kind(&outcome) == kind(&self.shortest_failure);
         if fails_alike {
             self.shortest_failure = outcome;

@@ -9,7 +9,7 @@ use super::responses::{self, Failure, find_error};
 use super::script::{Action, MAINTENANCE_SESSION, SCHEMA_SESSION, Step};
 use super::server::{BlockingSessions, ScriptServer};
 use crate::generators::Servers;
-use crate::generators::migrations::{NEW_SCHEMA, probes};
+use crate::generators::migrations::{RECREATE_SCHEMA_SQL, probes};
 use crate::raw_client::{Message, encode_message};
 use crate::side_by_side::{Comparison, compare_responses, query_rows, sorted_rows};
 use std::collections::BTreeMap;
@@ -19,8 +19,8 @@ use std::time::Duration;
 const BLOCKED_GRACE_PERIOD: Duration = Duration::from_secs(2);
 /// The class of SQLSTATEs for internal errors and corruption.
 const INTERNAL_ERROR_CLASS: &str = "XX";
-const REDOUBT_INDEX: usize = 0;
-const POSTGRES_INDEX: usize = 1;
+const REDOUBT_SERVER_INDEX: usize = 0;
+const POSTGRES_SERVER_INDEX: usize = 1;
 
 pub(super) struct ScriptRunner {
     servers: [ScriptServer; 2],
@@ -103,7 +103,7 @@ impl ScriptRunner {
     pub(super) fn run_script(&mut self, steps: &[Step]) -> Result<ScriptOutcome, String> {
         for server in &mut self.servers {
             server.is_strict = true;
-            query_rows(&mut server.observer, NEW_SCHEMA)?;
+            query_rows(&mut server.observer, RECREATE_SCHEMA_SQL)?;
         }
         let mut play = ScriptRun {
             servers: &mut self.servers,
@@ -166,18 +166,18 @@ impl ScriptRun<'_> {
                         .concat();
                 self.send_request(step, &messages)
             }
-            Action::AgeTable(_) => Ok(()),
+            Action::RandomlyAlterTable(_) => Ok(()),
             Action::DisableStrictMode => {
                 self.check_tables()?;
                 self.stop_comparing();
-                self.servers[REDOUBT_INDEX].is_strict = false;
+                self.servers[REDOUBT_SERVER_INDEX].is_strict = false;
                 Ok(())
             }
         }
     }
 
     fn stop_comparing(&mut self) {
-        self.servers = &mut std::mem::take(&mut self.servers)[..=REDOUBT_INDEX];
+        self.servers = &mut std::mem::take(&mut self.servers)[..=REDOUBT_SERVER_INDEX];
     }
 
     fn add_comment(&mut self, remark: &str) {
@@ -186,7 +186,7 @@ impl ScriptRun<'_> {
 
     /// Returns the servers on which a session runs.
     fn servers_for_session(&mut self, session: &str) -> &mut [ScriptServer] {
-        if session == MAINTENANCE_SESSION { &mut self.servers[..=REDOUBT_INDEX] } else { self.servers }
+        if session == MAINTENANCE_SESSION { &mut self.servers[..=REDOUBT_SERVER_INDEX] } else { self.servers }
     }
 
     /// Sends a request and waits until it has finished or blocked. Then waits in the same way for any earlier request
@@ -199,10 +199,10 @@ impl ScriptRun<'_> {
         let blockers = self.wait_until_done_or_blocked(step)?;
         if blockers.is_empty() {
             self.collect_responses(step)?;
-        } else if self.blocked_step.is_some() || step.has_any_order() {
+        } else if self.blocked_step.is_some() || step.ignores_row_order() {
             self.cancel(step)?;
         } else {
-            self.add_comment(&format!("{} waits for {:?}", step.session, blockers[REDOUBT_INDEX]));
+            self.add_comment(&format!("{} waits for {:?}", step.session, blockers[REDOUBT_SERVER_INDEX]));
             self.outcome.events.push("waits".into());
             self.blocked_step = Some(step.clone());
             return self.check_blockers(&blockers);
@@ -225,7 +225,7 @@ impl ScriptRun<'_> {
         let waits = servers.iter_mut().map(|server| server.wait_until_done_or_blocked(step.session));
         let waits = waits.collect::<Result<Vec<_>, _>>()?;
         // A statement that visits rows in any order may fail at one of them before it would wait for another.
-        if waits.iter().any(Option::is_none) && !step.has_any_order() {
+        if waits.iter().any(Option::is_none) && !step.ignores_row_order() {
             for (server, blockers) in servers.iter_mut().zip(waits) {
                 if !server.ends_within(step.session, BLOCKED_GRACE_PERIOD)? {
                     let detail = format!("{step}, for {:?}", blockers.unwrap_or_default());
@@ -270,10 +270,10 @@ impl ScriptRun<'_> {
             .iter_mut()
             .map(|server| server.wait_for_response(step.session));
         let answers = answers.collect::<Result<Vec<_>, _>>()?;
-        self.record_response(step.session, &answers[REDOUBT_INDEX]);
+        self.record_response(step.session, &answers[REDOUBT_SERVER_INDEX]);
         let errors = Vec::from_iter(answers.iter().map(|answer| find_error(answer).map(Message::error_text)));
         // A routine's handler reports the error that it has caught as a notice.
-        if let Some(error) = errors_and_notices(&answers[REDOUBT_INDEX])
+        if let Some(error) = errors_and_notices(&answers[REDOUBT_SERVER_INDEX])
             .find(|report| report.starts_with(INTERNAL_ERROR_CLASS))
         {
             return Err(Failure::new("Redoubt has an internal error", &error).into());
@@ -288,7 +288,7 @@ impl ScriptRun<'_> {
         }
         let [ours, theirs] = &answers[..] else { return Ok(()) };
         // The order of the rows decides which error comes first.
-        if step.has_any_order() && errors.iter().all(Option::is_some) {
+        if step.ignores_row_order() && errors.iter().all(Option::is_some) {
             return Ok(());
         }
         let Err(failure) = responses::compare(theirs, ours) else { return Ok(()) };
@@ -320,16 +320,16 @@ impl ScriptRun<'_> {
     fn check_tables(&mut self) -> Result<(), StopReason> {
         self.servers.iter_mut().try_for_each(ScriptServer::close_sessions)?;
         (self.unsent_messages, self.transaction_statuses, self.blocked_step) = Default::default();
-        if self.servers.len() > POSTGRES_INDEX {
-            for question in probes::contents(&mut self.servers[POSTGRES_INDEX].observer)? {
-                let [theirs, ours] =
-                    [POSTGRES_INDEX, REDOUBT_INDEX].map(|at| self.servers[at].observer.query(&question));
+        if self.servers.len() > POSTGRES_SERVER_INDEX {
+            for question in probes::content_dump_queries(&mut self.servers[POSTGRES_SERVER_INDEX].observer)? {
+                let [theirs, ours] = [POSTGRES_SERVER_INDEX, REDOUBT_SERVER_INDEX]
+                    .map(|at| self.servers[at].observer.query(&question));
                 if let Comparison::Different(what) = compare_responses(&theirs, &ours, sorted_rows) {
                     return Err(Failure::new("the tables differ", &format!("{question}: {what}")).into());
                 }
             }
         }
-        probes::check(&mut self.servers[REDOUBT_INDEX].observer)
+        probes::check_indexes_and_foreign_keys(&mut self.servers[REDOUBT_SERVER_INDEX].observer)
             .map_err(|report| Failure::new("a table of Redoubt is damaged", &report).into())
     }
 }

@@ -10,18 +10,18 @@ const MAX_SHOWN_BYTES: usize = 200;
 pub(super) struct Failure {
     /// The class of the failure. While a script is minimized, a shorter script counts only if it fails with the same
     /// class.
-    pub kind: String,
+    pub failure_class: String,
     pub report: String,
 }
 
 impl Failure {
     pub(super) fn new(kind: &str, detail: &str) -> Failure {
-        Failure { kind: kind.into(), report: format!("{kind}: {detail}") }
+        Failure { failure_class: kind.into(), report: format!("{kind}: {detail}") }
     }
 }
 
 /// One protocol message as text.
-struct MessageLine {
+struct FormattedMessage {
     /// The message's type, with the SQLSTATE of an error.
     kind_and_sqlstate: String,
     contents: String,
@@ -36,17 +36,17 @@ pub(super) fn find_error(answer: &[Message]) -> Option<&Message> {
 /// Fails with the first difference between PostgreSQL's and Redoubt's responses.
 pub(super) fn compare(theirs: &[Message], ours: &[Message]) -> Result<(), Failure> {
     let (theirs, ours) = (comparable_lines(theirs), comparable_lines(ours));
-    let differ = |(a, b): (&MessageLine, &MessageLine)| {
+    let differ = |(a, b): (&FormattedMessage, &FormattedMessage)| {
         (&a.kind_and_sqlstate, &a.contents) != (&b.kind_and_sqlstate, &b.contents)
     };
     // Each response ends with its only ReadyForQuery, so neither is a prefix of the other.
     let Some(at) = theirs.iter().zip(&ours).position(differ) else { return Ok(()) };
-    let shown = |line: &MessageLine| {
+    let shown = |line: &FormattedMessage| {
         format!("{} {:.MAX_SHOWN_BYTES$}{}", line.kind_and_sqlstate, line.contents, line.error_text)
     };
     let (theirs, ours) = (&theirs[at], &ours[at]);
     Err(Failure {
-        kind: format!("{} against {}", theirs.kind_and_sqlstate, ours.kind_and_sqlstate),
+        failure_class: format!("{} against {}", theirs.kind_and_sqlstate, ours.kind_and_sqlstate),
         report: format!(
             "message {} differs: PostgreSQL: {}; Redoubt: {}",
             at + 1,
@@ -58,7 +58,7 @@ pub(super) fn compare(theirs: &[Message], ours: &[Message]) -> Result<(), Failur
 
 /// Converts a response to comparable lines. A server may compute rows before it sends them, so a result's notices are
 /// moved before its rows. If a result ends in an error, its rows and their description are omitted.
-fn comparable_lines(answer: &[Message]) -> Vec<MessageLine> {
+fn comparable_lines(answer: &[Message]) -> Vec<FormattedMessage> {
     let (mut lines, mut result) = (Vec::new(), Vec::new());
     for message in answer {
         match message.kind {
@@ -75,12 +75,12 @@ fn comparable_lines(answer: &[Message]) -> Vec<MessageLine> {
     lines
 }
 
-fn message_to_line(message: &Message) -> MessageLine {
+fn message_to_line(message: &Message) -> FormattedMessage {
     let field = |name| message.error_field(name).unwrap_or_default();
     let text = |bytes: &[u8]| bytes.escape_ascii().to_string();
     let (kind, contents) = match message.kind {
         b'E' => {
-            return MessageLine {
+            return FormattedMessage {
                 kind_and_sqlstate: format!("error {}", field(b'C')),
                 contents: String::new(),
                 error_text: field(b'M'),
@@ -101,7 +101,7 @@ fn message_to_line(message: &Message) -> MessageLine {
         b'Z' => ("ReadyForQuery", text(&message.body)),
         other => ("message", format!("{} {}", other as char, text(&message.body))),
     };
-    MessageLine { kind_and_sqlstate: kind.into(), contents, error_text: String::new() }
+    FormattedMessage { kind_and_sqlstate: kind.into(), contents, error_text: String::new() }
 }
 
 /// Formats the name, type and format of each column in a RowDescription. OIDs of tables and user-defined types are

@@ -33,7 +33,7 @@ pub(super) enum Action {
     Message(Vec<u8>),
     Sync,
     /// Marks the point in the script at which random schema changes and maintenance are applied to the named table.
-    AgeTable(String),
+    RandomlyAlterTable(String),
     /// Ends the comparison. Only Redoubt runs the remaining steps, with `redoubt.strict` off.
     DisableStrictMode,
 }
@@ -45,7 +45,7 @@ impl Step {
         Ok(Step { session, required_status: None, text: words.join(" "), action })
     }
 
-    pub(super) fn has_any_order(&self) -> bool {
+    pub(super) fn ignores_row_order(&self) -> bool {
         self.text.ends_with(ANY_ORDER_MARKER)
     }
 }
@@ -86,7 +86,7 @@ fn parse_action(words: &[&str]) -> Option<Action> {
     let (kind, body) = match words {
         ["\\sync"] => return Some(Action::Sync),
         ["\\lenient"] => return Some(Action::DisableStrictMode),
-        ["\\age", table] => return Some(Action::AgeTable(table.to_string())),
+        ["\\age", table] => return Some(Action::RandomlyAlterTable(table.to_string())),
         ["\\parse", name, sql @ ..] => (b'P', [string(name), string(&sql.join(" ")), vec![0; 2]].concat()),
         ["\\bind", portal, statement, rest @ ..] => {
             (b'B', [string(portal), string(statement), encode_values_and_format(rest)].concat())

@@ -1,6 +1,6 @@
 //! The expressions that are evaluated on the shapes `a` and `b`, and how closely their results must agree.
 
-use Tolerance::{Exact, Number, PointSet};
+use Tolerance::{Exact, Number, ShapeDistance};
 
 #[derive(Clone, Copy)]
 pub enum Tolerance {
@@ -9,7 +9,7 @@ pub enum Tolerance {
     Number(f64),
     /// Redoubt's shape must be valid and have the same dimension, and each shape must lie within this distance of the
     /// other. PostGIS evaluates this.
-    PointSet(f64),
+    ShapeDistance(f64),
 }
 
 pub type ExpressionGroups = &'static [(Tolerance, &'static [&'static str])];
@@ -80,7 +80,7 @@ pub const VALIDITY_EXPRESSIONS: ExpressionGroups = &[
 ];
 
 /// Expressions that repair an invalid shape. They are skipped for shapes for which [`HAS_SLIVERS_SQL`] is true.
-pub const REPAIR_EXPRESSIONS: ExpressionGroups = &[(PointSet(1e-9), &["ST_MakeValid(filled(a))"])];
+pub const REPAIR_EXPRESSIONS: ExpressionGroups = &[(ShapeDistance(1e-9), &["ST_MakeValid(filled(a))"])];
 
 /// An SQL condition that is true if PostGIS rounds one self-intersection of an invalid shape to two distinct points.
 /// That creates a tiny polygon between the points. When PostGIS repairs such a shape, it swaps the inside and outside
@@ -123,7 +123,7 @@ pub const COLLECTION_EXPRESSIONS: ExpressionGroups = &[
     (Exact, &["ST_Intersects(united(a), united(b))", "ST_DWithin(filled(a), filled(b), 1.2345)"]),
     (Number(1e-9), &["ST_Distance(filled(a), filled(b))", "ST_Area(a)", "ST_Length(a) + ST_Perimeter(b)"]),
     (
-        PointSet(1e-9),
+        ShapeDistance(1e-9),
         &[
             "ST_UnaryUnion(filled(a))",
             "ST_Union(ARRAY[filled(a), filled(b)])",
@@ -135,7 +135,7 @@ pub const COLLECTION_EXPRESSIONS: ExpressionGroups = &[
             "ST_Centroid(a)",
         ],
     ),
-    (PointSet(0.02), &["ST_Buffer(a, 0.77)"]),
+    (ShapeDistance(0.02), &["ST_Buffer(a, 0.77)"]),
 ];
 
 pub const PLANAR_EXPRESSIONS: ExpressionGroups = &[
@@ -169,7 +169,7 @@ pub const PLANAR_EXPRESSIONS: ExpressionGroups = &[
         ],
     ),
     (
-        PointSet(1e-9),
+        ShapeDistance(1e-9),
         &[
             "ST_Intersection(a, b)",
             "ST_Union(a, b)",
@@ -181,14 +181,14 @@ pub const PLANAR_EXPRESSIONS: ExpressionGroups = &[
         ],
     ),
     // PostGIS's buffers omit concavities of a hundredth of their width.
-    (PointSet(0.02), &["ST_Buffer(a, 0.77)", "ST_Buffer(a, -0.33)"]),
+    (ShapeDistance(0.02), &["ST_Buffer(a, 0.77)", "ST_Buffer(a, -0.33)"]),
     // PostGIS leaves a hole in the wide buffer of a line that doubles back on itself.
-    (PointSet(0.1), &["ST_Buffer(ST_CollectionExtract(a, 3), 6)"]),
+    (ShapeDistance(0.1), &["ST_Buffer(ST_CollectionExtract(a, 3), 6)"]),
 ];
 
 /// Functions that may choose any of several equal candidates, so they are compared only on shapes without ties.
 pub const TIE_SENSITIVE_EXPRESSIONS: ExpressionGroups = &[(
-    PointSet(1e-9),
+    ShapeDistance(1e-9),
     &[
         "ST_LongestLine(a, ST_Translate(b, 20, 3))",
         "CASE WHEN ST_Disjoint(a, b) THEN ST_ShortestLine(a, b) END",

@@ -16,7 +16,7 @@ pub enum CoordinateSpace {
 
 impl CoordinateSpace {
     pub fn random(rng: &mut SeededRng) -> CoordinateSpace {
-        match rng.below(4) {
+        match rng.next_below(4) {
             0 => CoordinateSpace::Plane { offset: *rng.pick(&[-4.0, 0.0, 1000.0]) },
             1 => CoordinateSpace::Globe {
                 longitude: *rng.pick(&[0.0, 100.0, 180.0]),
@@ -50,7 +50,7 @@ impl CoordinateSpace {
 
 /// Returns a random WKT dimension suffix, such as `Z` or `ZM`. All shapes of one test case use the same suffix.
 pub fn random_dimension_suffix(rng: &mut SeededRng) -> &'static str {
-    ["", "", "", "Z", "M", "ZM"][rng.below(6)]
+    ["", "", "", "Z", "M", "ZM"][rng.next_below(6)]
 }
 
 /// Returns a random shape as a literal, with collections nested at most `depth` levels deep.
@@ -66,7 +66,7 @@ pub fn random_shape(rng: &mut SeededRng, space: CoordinateSpace, dims: &str, dep
 fn random_shape_wkt(rng: &mut SeededRng, space: CoordinateSpace, dims: &str, depth: usize) -> String {
     if depth > 0 && rng.chance(if depth > 1 { 80 } else { 20 }) {
         let members =
-            Vec::from_iter((0..rng.below(5)).map(|_| random_shape_wkt(rng, space, dims, depth - 1)));
+            Vec::from_iter((0..rng.next_below(5)).map(|_| random_shape_wkt(rng, space, dims, depth - 1)));
         return format!(
             "GEOMETRYCOLLECTION {dims} {}",
             if members.is_empty() { "EMPTY".into() } else { format_list(members) }
@@ -76,7 +76,7 @@ fn random_shape_wkt(rng: &mut SeededRng, space: CoordinateSpace, dims: &str, dep
     let part = |dice: &mut SeededRng| {
         if depth > 0 && dice.chance(15) { "EMPTY".into() } else { random_member_wkt(dice, space, dims, kind) }
     };
-    match rng.below(40) {
+    match rng.next_below(40) {
         0 => format!("{kind} {dims} EMPTY"),
         1..15 if !matches!((space, kind), (CoordinateSpace::Globe { .. }, "POLYGON")) => {
             format!("MULTI{kind} {dims} {}", format_list((0..rng.between(2, 3)).map(|_| part(rng))))
@@ -98,16 +98,16 @@ fn random_member_wkt(rng: &mut SeededRng, space: CoordinateSpace, dims: &str, ki
     match kind {
         "POINT" => path(&scattered[..1]),
         "LINESTRING" if rng.chance(15) => ring(&scattered[..3]),
-        "LINESTRING" => path(&scattered[rng.below(5)..]),
+        "LINESTRING" => path(&scattered[rng.next_below(5)..]),
         _ if matches!(space, CoordinateSpace::Globe { .. }) => {
             format_list([ring(&random_ring_vertices(rng, scattered[0], 4.0))])
         }
-        _ => match rng.below(3) {
-            0 => format_list([ring(&scattered[rng.below(4)..])]),
+        _ => match rng.next_below(3) {
+            0 => format_list([ring(&scattered[rng.next_below(4)..])]),
             1 => format_list([ring(&random_ring_vertices(rng, scattered[0], 3.0))]),
             _ => {
                 let mut rings = vec![ring(&random_ring_vertices(rng, [4.0, 4.0], 7.0))];
-                for center in &scattered[..rng.below(3)] {
+                for center in &scattered[..rng.next_below(3)] {
                     rings.push(ring(&random_ring_vertices(rng, center.map(|along| 2.0 + along / 2.0), 1.5)));
                 }
                 format_list(rings)
@@ -129,7 +129,7 @@ fn random_ring_vertices(rng: &mut SeededRng, [x, y]: [f64; 2], radius: f64) -> V
 }
 
 fn random_fraction(rng: &mut SeededRng) -> f64 {
-    rng.below(1_000_000) as f64 / 1e6
+    rng.next_below(1_000_000) as f64 / 1e6
 }
 
 fn format_list(items: impl IntoIterator<Item = String>) -> String {

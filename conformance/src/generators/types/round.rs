@@ -22,7 +22,7 @@ impl<'a> FamilyGenerator<'a> {
     }
 
     pub fn random_statement(&mut self) -> String {
-        let templates = match self.rng.below(12) {
+        let templates = match self.rng.next_below(12) {
             // PostgreSQL fails on foreign keys of arrays with a type modifier.
             0 if self.family.is_tested_in_keys
                 && !self.family.type_names.contains(")[]")
@@ -39,27 +39,30 @@ impl<'a> FamilyGenerator<'a> {
         let template = *self.rng.pick(templates);
         // Every `{key}` is replaced with the same expression, as GROUP BY requires.
         let key = self.random_operand("a");
-        self.expand(&template.replace("{key}", &key))
+        self.fill_placeholders(&template.replace("{key}", &key))
     }
 
     fn create_table_sql(&mut self, name: &str) -> String {
         let key_type = self.fill_placeholder("column");
-        let mut text = self.expand(&format!("CREATE TABLE {name} (id int, k {key_type}, j {{column}})"));
+        let mut text =
+            self.fill_placeholders(&format!("CREATE TABLE {name} (id int, k {key_type}, j {{column}})"));
         text += &if self.family.is_tested_in_keys && self.rng.chance(30) {
             self.partitions_sql(name)
         } else {
             "; ".into()
         };
         let method = self.rng.pick(self.family.index_methods);
-        text += &match self.rng.below(7) {
+        text += &match self.rng.next_below(7) {
             0 | 1 if self.family.is_tested_in_keys => format!("CREATE UNIQUE INDEX ON {name} (k); "),
             2 => format!("CREATE INDEX ON {name} (k DESC, j DESC); "),
-            3 => self.expand(&format!("CREATE INDEX ON {name} (j) WHERE k {{op}} {{literal}}::{key_type}; ")),
+            3 => self.fill_placeholders(&format!(
+                "CREATE INDEX ON {name} (j) WHERE k {{op}} {{literal}}::{key_type}; "
+            )),
             4 => String::new(),
             _ => format!("CREATE INDEX ON {name} USING {method} (k); "),
         };
         let rows: Vec<String> =
-            (1..=12).map(|id| self.expand(&format!("({id}, {{stored}}, {{stored}})"))).collect();
+            (1..=12).map(|id| self.fill_placeholders(&format!("({id}, {{stored}}, {{stored}})"))).collect();
         text += &format!("INSERT INTO {name} VALUES {} ON CONFLICT DO NOTHING; ", rows.join(", "));
         if self.rng.chance(50) { format!("{text}ANALYZE {name}; ") } else { text }
     }
@@ -68,7 +71,7 @@ impl<'a> FamilyGenerator<'a> {
         let first_spelling = |value: &str| format!("'{}'", value.split('~').next().unwrap_or(value));
         let values: Vec<String> = self.family.values.split('|').map(first_spelling).collect();
         let (low, middle, high) = (&values[1], &values[2], &values[3]);
-        let (strategy, bounds) = match self.rng.below(3) {
+        let (strategy, bounds) = match self.rng.next_below(3) {
             0 if self.family.index_methods.contains(&"hash") => {
                 ("HASH", [0, 1, 2].map(|at| format!("FOR VALUES WITH (MODULUS 3, REMAINDER {at})")))
             }
@@ -94,7 +97,7 @@ impl<'a> FamilyGenerator<'a> {
     }
 
     /// Fills in each `{placeholder}` of a template.
-    fn expand(&mut self, mut template: &str) -> String {
+    fn fill_placeholders(&mut self, mut template: &str) -> String {
         let mut text = String::new();
         while let Some((before, rest)) = template.split_once('{') {
             let (hole, rest) = rest.split_once('}').expect("holes are closed");
@@ -113,7 +116,7 @@ impl<'a> FamilyGenerator<'a> {
             // PostgreSQL's referential actions affect the rows of other keys if only the referencing column ignores
             // case.
             "referenced" if self.family.type_names.contains("caseless") => {
-                self.expand("{type} COLLATE caseless")
+                self.fill_placeholders("{type} COLLATE caseless")
             }
             "referenced" => self.fill_placeholder("column"),
             "type" => {
@@ -131,17 +134,18 @@ impl<'a> FamilyGenerator<'a> {
                 let value = self.pick_from_list(self.family.values, '|');
                 format!("'{}'::{source}", self.pick_from_list(value, '~'))
             }
-            "value" if self.rng.chance(20) => self.expand("(SELECT {stored}::{type})"),
-            "value" => self.expand("{stored}::{type}"),
+            "value" if self.rng.chance(20) => self.fill_placeholders("(SELECT {stored}::{type})"),
+            "value" => self.fill_placeholders("{stored}::{type}"),
             "list" => {
                 let count = *self.rng.pick(&[2, 3, 14]);
-                let values = [self.expand("{stored}::{type}"), self.expand("{stored}::{type}")];
+                let values =
+                    [self.fill_placeholders("{stored}::{type}"), self.fill_placeholders("{stored}::{type}")];
                 values.iter().map(String::as_str).cycle().take(count).collect::<Vec<_>>().join(", ")
             }
             "op" => self.fill_placeholder("=|=|<|<=|>|>=|<>"),
             "condition" => {
                 let template = *self.rng.pick(CONDITIONS);
-                self.expand(template)
+                self.fill_placeholders(template)
             }
             choices => self.pick_from_list(choices, '|').into(),
         }
@@ -149,11 +153,11 @@ impl<'a> FamilyGenerator<'a> {
 
     fn random_operand(&mut self, table: &str) -> String {
         let cast = if self.rng.chance(15) { "::{column}" } else { "" };
-        self.expand(&format!("{table}.{{k|k|j}}{cast}"))
+        self.fill_placeholders(&format!("{table}.{{k|k|j}}{cast}"))
     }
 
     fn pick_from_list<'t>(&mut self, all: &'t str, separator: char) -> &'t str {
         let all: Vec<&str> = all.split(separator).collect();
-        all[self.rng.below(all.len())]
+        all[self.rng.next_below(all.len())]
     }
 }

@@ -17,7 +17,7 @@ fn tables_are_exported_to_and_imported_from_s3() {
         );
         formats_and_columns_work_as_in_copy(server, store);
         arguments_cannot_inject_sql(server);
-        the_audit_shows_what_is_copied(server);
+        audit_log_records_imports_and_exports(server);
         a_large_object_appears_whole_or_not_at_all(server, store);
         set_link(ProxyMode::Unresponsive);
         check_error(
@@ -153,7 +153,7 @@ fn arguments_cannot_inject_sql(server: &Server) {
     }
 }
 
-fn the_audit_shows_what_is_copied(server: &Server) {
+fn audit_log_records_imports_and_exports(server: &Server) {
     let (export, import) = (export_sql("TABLE t", "audited", ""), import_sql("'t', '', ''", "audited"));
     server.psql(&format!("SET pgaudit.log = 'read, write'; {export}; {import}"));
     let log = Server::read_log(&server.dir);

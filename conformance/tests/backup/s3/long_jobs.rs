@@ -21,7 +21,7 @@ fn long_jobs_survive_failures_of_seaweedfs() {
             a_restore_waits_for_a_store_that_throttles,
             a_download_may_take_longer_than_a_request,
             a_restore_resumes_with_the_objects_it_has_fetched,
-            an_upload_may_take_longer_than_a_request,
+            check_upload_may_exceed_request_timeout,
             uploads_have_checksums_if_the_store_requires_them,
             rotated_credentials_are_reloaded,
             the_endpoint_in_the_url_takes_precedence,
@@ -89,7 +89,7 @@ fn a_restore_resumes_with_the_objects_it_has_fetched(store: &S3Server) {
     assert_eq!(start_and_query(&home, &[], ROW_COUNT_QUERY), "100");
 }
 
-fn an_upload_may_take_longer_than_a_request(store: &S3Server) {
+fn check_upload_may_exceed_request_timeout(store: &S3Server) {
     let (home, (url, link)) = (DataDir::new("crawling"), store.proxied_url("crawling"));
     link(ProxyMode::SlowFirstPart);
     let server = start(&home.0, &["--copies=1", &location_setting(&url)]);

@@ -112,7 +112,7 @@ fn a_restore_serves_queries_while_it_fills_its_nodes() {
         assert_eq!(server.psql(&sql), parent.psql(&sql));
     };
     change_both(&server, "DELETE FROM t WHERE n % 100 = 1");
-    assert_eq!(unpacked_mb(&server), 64);
+    assert_eq!(origin_cache_size_mb(&server), 64);
 
     server.kill();
     let server = start_paused_at(&new, "clone-partly-detached");
@@ -128,7 +128,7 @@ fn a_restore_serves_queries_while_it_fills_its_nodes() {
 
 /// Returns the total size, in megabytes, of the files that a server has open in its `origin` directory, which holds a
 /// clone's base image. Each file is rounded up to a multiple of 4 MB.
-fn unpacked_mb(server: &Server) -> u64 {
+fn origin_cache_size_mb(server: &Server) -> u64 {
     let open = fs::read_dir(format!("/proc/{}/fd", server.pid())).expect("a process").flatten();
     let is_in_origin = |file: &fs::DirEntry| {
         fs::read_link(file.path()).is_ok_and(|path| path.starts_with(server.dir.join("origin")))

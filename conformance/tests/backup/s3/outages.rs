@@ -24,7 +24,7 @@ pub(super) fn rejected_deletes_do_not_stop_log_archiving(store: &S3Server) {
     wait_until("it expires", || !is_failing() && count_backup_entries(&url, "base_backups") == 1);
 }
 
-pub(super) fn a_bulk_load_does_not_outrun_a_slow_store(store: &S3Server) {
+pub(super) fn check_bulk_load_waits_for_slow_store(store: &S3Server) {
     let (home, (url, link)) = (DataDir::new("outrun"), store.proxied_url("outrun"));
     let settings = [
         &location_setting(&url),
@@ -66,7 +66,7 @@ pub(super) fn a_store_without_conditional_writes_works(store: &S3Server) {
     assert_eq!(query_restored(&url, &[], ROW_COUNT_QUERY), "1");
 }
 
-pub(super) fn a_base_backup_resumes(store: &S3Server) {
+pub(super) fn check_base_backup_resumes(store: &S3Server) {
     let (home, (url, link)) = (DataDir::new("throttled"), store.proxied_url("throttled"));
     let server = start(&home.0, &["archive_mode=off"]);
     server.psql("CREATE TABLE t AS SELECT n, repeat('x', 1800) FROM generate_series(1, 6000) n");
@@ -101,7 +101,7 @@ pub(super) fn a_base_backup_resumes(store: &S3Server) {
 /// Checks that a conditional write fails if the object has changed since it was read. A copy of the server reads the
 /// object that records the archive's owner. The original server is then restarted, and only after that does the copy's
 /// write take place.
-pub(super) fn a_late_conditional_write_fails(store: &S3Server) {
+pub(super) fn check_late_conditional_write_fails(store: &S3Server) {
     let (home, (url, link)) =
         (DataDir::new("late"), store.proxied_url_with_shared_mode(bind_listener(), "late"));
     let (state, other) = (|| link.lock().expect("no panic"), home.0.with_file_name("copy"));

@@ -84,7 +84,7 @@ fn owner_settings_apply_and_objects_missing_from_dumps_are_reported() {
 #[test]
 fn a_modules_own_settings_are_not_shown_on_the_target() {
     let (servers, old, mut new) = Servers::start();
-    old.after_running("LOAD 'auth_delay'; ALTER ROLE postgres SET session_preload_libraries = auth_delay")
+    old.with_setup_sql("LOAD 'auth_delay'; ALTER ROLE postgres SET session_preload_libraries = auth_delay")
         .run("ALTER SYSTEM SET auth_delay.milliseconds = 1");
     servers.assert_succeeds(&[], &[]);
     new.assert_result("SELECT count(*) FROM pg_db_role_setting WHERE setconfig::text ~ 'auth_delay'", "0");

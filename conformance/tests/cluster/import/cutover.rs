@@ -61,8 +61,8 @@ fn a_cutover_reports_every_difference() {
 fn users_code_runs_under_the_databases_settings() {
     let (servers, old, mut new) = Servers::start();
     let mut old = old
-        .after_running("ALTER SYSTEM SET timezone = 'America/Los_Angeles'")
-        .after_running("SELECT pg_reload_conf()");
+        .with_setup_sql("ALTER SYSTEM SET timezone = 'America/Los_Angeles'")
+        .with_setup_sql("SELECT pg_reload_conf()");
     wait("the zone is set", || old.run("SHOW timezone") == "America/Los_Angeles");
     old.run(&format!(
         "{CREATE_LOCAL_DAY_SQL}; ALTER DATABASE postgres SET app.rate = 3; SET app.rate = 3; ALTER DATABASE postgres SET array_nulls = off;

@@ -97,7 +97,7 @@ fn run_on_random_table(server: &mut Client, rng: &mut SeededRng, templates: &[&s
         .pick(templates)
         .replace("$t", table)
         .replace("$c", column)
-        .replace("$n", &rng.below(50).to_string());
+        .replace("$n", &rng.next_below(50).to_string());
     assert!(!server.try_run(&sql).is_err_and(|error| error.starts_with("55000")), "{sql}");
 }
 

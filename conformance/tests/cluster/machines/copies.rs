@@ -75,7 +75,7 @@ fn three_node_processes_tolerate_losing_one_and_repair_it() {
         wait("three copies", || {
             (1..=3).all(|node| members::is_caught_up(&members::cluster_status(&server.dir), node))
         });
-        members::kill_9(&server.dir, node);
+        members::kill_with_sigkill(&server.dir, node);
         site.run_shell(&format!("rm -r data/{node}")).expect("removed");
         server.psql("INSERT INTO t VALUES (0)");
         wait_for_status(&server.dir, 3, 1, 0);

@@ -41,8 +41,8 @@ fn transactions_end_before_their_machine_stops() {
     site.run("ctl failover -D i1").expect("switched");
     wait_for_reader(&site, "instance-1|t");
     let writing = [moved, returned, Client::connect(site.port(1))]
-        .map(|client| client.after_running(OPEN_TRANSACTION_SQL));
-    let reading = [2, 1].map(|id| Client::connect(site.port(id) + 1).after_running("BEGIN; TABLE t"));
+        .map(|client| client.with_setup_sql(OPEN_TRANSACTION_SQL));
+    let reading = [2, 1].map(|id| Client::connect(site.port(id) + 1).with_setup_sql("BEGIN; TABLE t"));
     let mut idle = [site.port(1), site.port(1) + 1].map(Client::connect);
     let mut elsewhere = Client::connect(site.port(2));
 
@@ -65,7 +65,7 @@ fn transactions_end_before_their_machine_stops() {
 #[test]
 fn an_open_transaction_delays_a_stop_only_until_the_drain_timeout() {
     let mut site = start_two_machines(1);
-    let mut open = Client::connect(site.port(2)).after_running(OPEN_TRANSACTION_SQL);
+    let mut open = Client::connect(site.port(2)).with_setup_sql(OPEN_TRANSACTION_SQL);
     site.stop("i2");
     assert!(site.read_log("i2").contains("still open after --drain-seconds"));
     open.assert_result("COMMIT", "closed");

@@ -61,7 +61,7 @@ fn three_wiped_nodes_are_refilled_at_startup_and_while_the_writer_runs() {
 
     // Remove the other three nodes, so that only the new segments remain.
     let mut client = Client::connect(server.port);
-    (4..=6).for_each(|node| members::kill_9(&dir, &format!("node-{node}")));
+    (4..=6).for_each(|node| members::kill_with_sigkill(&dir, &format!("node-{node}")));
     site.run_shell("rm -r data/node-{4,5,6}").expect("removed");
     client.send_query("INSERT INTO t VALUES (1)");
     let nodes = ["4", "5", "6"].map(|node| members::MemberProcess::start(&dir, &["--node", node]));
@@ -77,7 +77,7 @@ fn three_wiped_nodes_are_refilled_at_startup_and_while_the_writer_runs() {
 fn three_drained_nodes_are_replaced_during_recovery_and_then_rejoin() {
     let mut site = start_filled_cluster();
     // The temporary table is left over, and dropping it at the next start needs a commit.
-    let temporary = Client::connect(site.port(1)).after_running("CREATE TEMP TABLE left_over ()");
+    let temporary = Client::connect(site.port(1)).with_setup_sql("CREATE TEMP TABLE left_over ()");
     site.stop("n1 n2 n3 i1");
     drop(temporary);
     site.start("i1 n7 n8 n9");
@@ -165,8 +165,8 @@ fn reads_continue_while_maintenance_waits_for_a_write_quorum() {
     let cluster = Cluster::start(0, &["autovacuum=off"]);
     let mut client = cluster
         .connect_writer()
-        .after_running(FILL_GROUPS_SQL)
-        .after_running("CREATE TABLE emptied AS TABLE t; CREATE TABLE indexed AS TABLE t");
+        .with_setup_sql(FILL_GROUPS_SQL)
+        .with_setup_sql("CREATE TABLE emptied AS TABLE t; CREATE TABLE indexed AS TABLE t");
     client.run("DELETE FROM emptied");
     let paused = ["node-4", "node-5", "node-6"].map(|node| cluster.pause(node));
     let waiting = ["VACUUM emptied", "ANALYZE t", "CREATE INDEX ON indexed (i)"].map(|sql| {
@@ -193,7 +193,7 @@ fn lose_two_zones(site: &LoopbackCluster, words: &[&str]) {
     server.psql(FILL_GROUPS_SQL);
     wait("six copies", || (1..=6).all(|node| members::is_caught_up(&members::cluster_status(&dir), node)));
     assert_fails_with(site.run("salvage --from data -D new"), "stop the storage nodes first");
-    ["node-1", "node-4"].into_iter().for_each(|node| members::kill_9(&dir, node));
+    ["node-1", "node-4"].into_iter().for_each(|node| members::kill_with_sigkill(&dir, node));
     server.psql("UPDATE t SET i = 0 WHERE i IN (1, 1500)");
     server.stop();
     site.run_shell("rm -r data/node-{3,4,5,6}").expect("removed");

@@ -42,7 +42,7 @@ impl Drop for Pgbench {
 #[test]
 fn every_build_under_pgbench_agrees_with_its_table() {
     let server = Server::start(&scratch_dir("index-builds").join("data"));
-    let mut client = Client::connect(server.port).after_running(CREATE_TABLE_SQL);
+    let mut client = Client::connect(server.port).with_setup_sql(CREATE_TABLE_SQL);
     let mut load: Vec<Pgbench> =
         (0..PGBENCH_SCRIPTS.len()).map(|number| start_pgbench(&server, number)).collect();
     for (number, build) in (0..number_from_env("REDOUBT_INDEX_BUILDS", 30)).zip(INDEX_BUILDS.iter().cycle()) {

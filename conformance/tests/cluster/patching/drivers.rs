@@ -24,7 +24,7 @@ fn jdbc_and_pgx_survive_twenty_switchovers_and_an_upgrade() {
     let cluster = Cluster::start_with(1, |_| [certificates.settings(), vec!["--copies=1".into()]].concat());
     cluster.server.psql("CREATE DATABASE redoubt_clients");
     let watcher = crate::Client::connect_at(crate::loopback_address(cluster.server.port), "redoubt_clients");
-    let mut watcher = watcher.expect("connected").after_running(SCHEMA_SQL);
+    let mut watcher = watcher.expect("connected").with_setup_sql(SCHEMA_SQL);
     let mut drivers = LOAD_PROGRAMS.map(|program| {
         let mut run = Command::new(project_path("conformance/clients/run"));
         run.arg(program).env_remove("REDOUBT_BIN").env("PGPORT", cluster.server.port.to_string());
@@ -44,7 +44,7 @@ fn jdbc_and_pgx_survive_twenty_switchovers_and_an_upgrade() {
     wait_for_commits();
     for words in ["ctl failover"; 20].into_iter().chain(["ctl upgrade"]) {
         wait("there is a reader", || cluster.instances_with_role("reader").len() == 1);
-        let said = cluster.run_unfiltered(words);
+        let said = cluster.run_and_capture_output(words);
         assert!(said.contains(": 9 moved, 0 ended"), "{said}");
         wait_for_commits();
     }

@@ -43,7 +43,7 @@ impl Archive {
     }
 
     /// Injects a store fault. A directory cannot hang, throttle or lose a response, so it becomes unavailable instead.
-    pub fn inject(&mut self, accident: Fault) {
+    pub fn inject_store_fault(&mut self, accident: Fault) {
         match &mut self.store {
             ArchiveStore::S3 { set_link, .. } => set_link(match accident {
                 Fault::StoreFull => ProxyMode::RejectUploads("507 Insufficient Storage"),
@@ -53,7 +53,7 @@ impl Archive {
                 _ => ProxyMode::Down,
             }),
             ArchiveStore::Directory { disk, filling } if accident == Fault::StoreFull => {
-                *filling = Some(disk.fill(0))
+                *filling = Some(disk.fill_leaving_free(0))
             }
             ArchiveStore::Directory { disk, .. } => rename_if_exists(disk, "store", "away"),
         }

@@ -42,7 +42,7 @@ impl RowWriters {
         }
     }
 
-    pub fn wait_for_commits_everywhere(&self) {
+    pub fn wait_for_commits_on_every_machine(&self) {
         let before = self.acked_numbers();
         retry_until_ok("every machine takes commits", || {
             let now = self.acked_numbers();

@@ -123,7 +123,7 @@ impl ThreeMachineCluster {
     /// Returns a random machine, and the directory of its instance or of one of its nodes.
     pub fn random_member(&self, rng: &mut SeededRng) -> (usize, String) {
         let (id, at) =
-            self.machine_by_node.iter().nth(rng.below(self.machine_by_node.len())).expect("a node");
+            self.machine_by_node.iter().nth(rng.next_below(self.machine_by_node.len())).expect("a node");
         (*at, if rng.chance(50) { self.node_dir(*id) } else { instance_dir(*at) })
     }
 

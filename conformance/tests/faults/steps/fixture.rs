@@ -60,12 +60,12 @@ impl SharedSetup {
             source_dir: self.source_dir.clone(),
             layout_args: self.cluster_layout,
             port: unused_port_range(5),
-            home,
+            root_dir: home,
             target_dir,
             steps_dir,
             server: None,
             standby: None,
-            lsn_before: String::new(),
+            lsn_before_operation: String::new(),
         };
         prepare(&mut stage);
         stage
@@ -75,12 +75,13 @@ impl SharedSetup {
     /// disk.
     pub fn fill_disk(&self, spare_mb: i64) -> File {
         let space = rustix::fs::statvfs(&self.disk.0).expect("a file system");
-        self.disk.fill((space.f_blocks * space.f_frsize / 16).saturating_add_signed(spare_mb << 20))
+        self.disk
+            .fill_leaving_free((space.f_blocks * space.f_frsize / 16).saturating_add_signed(spare_mb << 20))
     }
 }
 
 pub struct Fixture {
-    home: PathBuf,
+    root_dir: PathBuf,
     source_dir: PathBuf,
     pub target_dir: PathBuf,
     /// The directory in which the steps are reported.
@@ -91,7 +92,7 @@ pub struct Fixture {
     /// The server that runs in the target directory, if any.
     server: Option<Server>,
     standby: Option<Server>,
-    pub lsn_before: String,
+    pub lsn_before_operation: String,
 }
 
 fn start(dir: &Path, arguments: &str, steps: Option<&Path>) -> Server {
@@ -119,8 +120,8 @@ impl Fixture {
             .args([self.source_dir.join("."), self.target_dir.join(".")])
             .status();
         assert!(copied.expect("cp runs").success());
-        self.lsn_before = self.server().psql("SELECT pg_switch_wal()");
-        let there = self.home.join("standby");
+        self.lsn_before_operation = self.server().psql("SELECT pg_switch_wal()");
+        let there = self.root_dir.join("standby");
         self.run(&format!("restore --standby --from TARGET -D {}", there.display())).expect("a standby");
         self.standby = Some(start(&there, "", None));
     }
@@ -195,7 +196,7 @@ impl Fixture {
     }
 
     fn spawn(&self, words: &str) -> Child {
-        let log = File::create(self.home.join("command.log")).expect("a log");
+        let log = File::create(self.root_dir.join("command.log")).expect("a log");
         let mut command = self.command(words);
         command
             .env(STEPS_ENV_VAR, &self.steps_dir)
@@ -206,7 +207,7 @@ impl Fixture {
     }
 
     fn command_log(&self) -> String {
-        let said = fs::read_to_string(self.home.join("command.log")).expect("a log");
+        let said = fs::read_to_string(self.root_dir.join("command.log")).expect("a log");
         assert!(!said.contains("panicked"), "{said}");
         said
     }
@@ -289,7 +290,7 @@ impl Drop for Fixture {
         if !std::thread::panicking() {
             self.kill_all_in_target();
             self.standby = None;
-            fs::remove_dir_all(&self.home).expect("removed");
+            fs::remove_dir_all(&self.root_dir).expect("removed");
         }
     }
 }

@@ -42,7 +42,7 @@ impl Console {
         found.unwrap()
     }
 
-    fn request_plan(&self, role: &str, statement: &Value) -> Value {
+    fn fetch_statement_plan(&self, role: &str, statement: &Value) -> Value {
         let plan = statement["plans"].as_object().unwrap().keys().next().expect("a plan");
         let mut question = statement.clone();
         (question["ask"], question["plan"]) = ("plan".into(), plan.parse::<u32>().unwrap().into());
@@ -71,13 +71,13 @@ fn statements_and_plans_survive_a_restart() {
             hidden["statements"],
             hidden["layers"],
             hidden["charts"],
-            console.request_plan("ann", &after)
+            console.fetch_statement_plan("ann", &after)
         ]),
         json!([[], [], null, null])
     );
     console.server.psql("GRANT pg_read_all_stats TO ann; DROP TABLE t");
     assert_contains(&console.request_load("ann", "wait").to_string(), query);
-    assert_contains(&console.request_plan("ann", &after).to_string(), "Seq Scan on t");
+    assert_contains(&console.fetch_statement_plan("ann", &after).to_string(), "Seq Scan on t");
     for (window_s, to_s) in [(0, 0), (u64::MAX, u64::MAX), (u64::MAX, 1)] {
         let load = console.request_as("ann", json!({ "ask": "load", "window_s": window_s, "to_s": to_s }));
         assert!(load["bars"].as_u64().is_some_and(|bars| (1..=121).contains(&bars)), "{load}");

@@ -12,9 +12,9 @@ use std::time::{Duration, Instant};
 
 /// A statement that still runs after using this much CPU time since a stop request is considered to have ignored the
 /// request.
-const STOP_CPU_LIMIT: Duration = Duration::from_secs(1);
+const MAX_CPU_TIME_AFTER_STOP: Duration = Duration::from_secs(1);
 /// The CPU time after which a statement is considered endless.
-const RESULT_CPU_LIMIT: Duration = Duration::from_secs(10);
+const MAX_STATEMENT_CPU_TIME: Duration = Duration::from_secs(10);
 /// The wall-clock time after which a statement is considered stuck in a wait.
 const WAIT_LIMIT: Duration = Duration::from_secs(100);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -85,7 +85,7 @@ impl CancelServer {
     /// Runs a statement to completion, and returns the first value of its last row.
     pub fn run_to_completion(&mut self, before: &str, statement: &str) -> Result<String, String> {
         let running = self.start_statement(before, statement)?;
-        let Some(answer) = self.wait_for_result(&running, RESULT_CPU_LIMIT, WAIT_LIMIT) else {
+        let Some(answer) = self.wait_for_result(&running, MAX_STATEMENT_CPU_TIME, WAIT_LIMIT) else {
             self.restart();
             return Err("does not end".into());
         };
@@ -118,7 +118,7 @@ impl CancelServer {
             );
         }
         let stopped_at = self.cpu_time();
-        answer = answer.or_else(|| self.wait_for_result(&running, STOP_CPU_LIMIT, WAIT_LIMIT));
+        answer = answer.or_else(|| self.wait_for_result(&running, MAX_CPU_TIME_AFTER_STOP, WAIT_LIMIT));
         let time = self.cpu_time().saturating_sub(stopped_at);
         let Some(answer) = answer else {
             self.restart();

@@ -37,11 +37,11 @@ pub struct SweepServer {
     limit_kb: u64,
     socket: TcpStream,
     client: RawClient,
-    canceller: RawClient,
+    cancel_client: RawClient,
 }
 
 impl SweepServer {
-    pub fn start_with_headroom(dir: PathBuf) -> SweepServer {
+    pub fn start_with_memory_headroom(dir: PathBuf) -> SweepServer {
         let mut unlimited = SweepServer::start(dir, 0);
         unlimited.client.query("SELECT sweep.read_arguments()");
         let limit_kb = unlimited.status_kb("RssAnon") + STATEMENT_MEMORY_KB;
@@ -57,8 +57,13 @@ impl SweepServer {
         let server = Server::start_from_command(command, &dir, port);
         let socket = TcpStream::connect(("127.0.0.1", server.port)).expect("the server listens");
         let client = log_in(&socket);
-        let subject =
-            SweepServer { canceller: RawClient::open_session(server.port), server, limit_kb, socket, client };
+        let subject = SweepServer {
+            cancel_client: RawClient::open_session(server.port),
+            server,
+            limit_kb,
+            socket,
+            client,
+        };
         let cap = format!("--data={}", (subject.status_kb("VmData") + HARD_OVERSHOOT_LIMIT_KB) << 10);
         let capped =
             Command::new("prlimit").args(["--pid", &subject.server.pid().to_string(), &cap]).status();
@@ -95,8 +100,8 @@ impl SweepServer {
     /// Runs a statement and measures it. An error means that the server failed a check.
     pub fn run(&mut self, statement: &str, cancel_after: Duration) -> Result<RunStats, String> {
         let request = self.encode_request(statement);
-        let (resident_kb, held) = (self.status_kb("RssAnon"), self.held_resources());
-        fs::write(self.process_file("clear_refs"), "5").expect("the peak can be reset");
+        let (resident_kb, held) = (self.status_kb("RssAnon"), self.open_file_and_thread_counts());
+        fs::write(self.proc_file_path("clear_refs"), "5").expect("the peak can be reset");
         let (started, time_before) = (Instant::now(), processor_time(self.server.pid()));
         self.client.send_bytes(&request);
         let mut cancelled_at = None;
@@ -108,8 +113,8 @@ impl SweepServer {
                 {
                     let cancel =
                         "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE usename = 'sweeper'\0";
-                    self.canceller.send(b'Q', cancel.as_bytes());
-                    self.canceller.read_until_ready();
+                    self.cancel_client.send(b'Q', cancel.as_bytes());
+                    self.cancel_client.read_until_ready();
                     cancelled_at = Some(processor_time(self.server.pid()).saturating_sub(time_before));
                 }
                 Some(at) if time > at + STOP_CPU_LIMIT => return Err("ignores a cancel".into()),
@@ -152,8 +157,8 @@ impl SweepServer {
 
     /// Returns two counts: the server's open sockets and temporary files, and its threads other than the permanent and
     /// pooled ones.
-    fn held_resources(&self) -> [usize; 2] {
-        let entries = |name| fs::read_dir(self.process_file(name)).into_iter().flatten().flatten();
+    fn open_file_and_thread_counts(&self) -> [usize; 2] {
+        let entries = |name| fs::read_dir(self.proc_file_path(name)).into_iter().flatten().flatten();
         let is_statements = |target: &PathBuf| {
             ["socket:", "pgsql_tmp"].iter().any(|part| target.to_string_lossy().contains(part))
         };
@@ -167,7 +172,7 @@ impl SweepServer {
     fn wait_for_resource_release(&self, before: [usize; 2]) -> Result<(), String> {
         let deadline = Instant::now() + Duration::from_secs(10);
         loop {
-            match self.held_resources() {
+            match self.open_file_and_thread_counts() {
                 [descriptors, threads] if descriptors <= before[0] && threads <= before[1] => return Ok(()),
                 after if Instant::now() > deadline => {
                     return Err(format!("leaves {after:?} descriptors and threads, of {before:?}"));
@@ -177,13 +182,13 @@ impl SweepServer {
         }
     }
 
-    fn process_file(&self, name: &str) -> PathBuf {
+    fn proc_file_path(&self, name: &str) -> PathBuf {
         format!("/proc/{}/{name}", self.server.pid()).into()
     }
 
     /// Returns a field of `/proc/PID/status`, or zero if the server has exited.
     fn status_kb(&self, field: &str) -> u64 {
-        let status = fs::read_to_string(self.process_file("status")).unwrap_or_default();
+        let status = fs::read_to_string(self.proc_file_path("status")).unwrap_or_default();
         let value =
             status.lines().find_map(|line| line.strip_prefix(field)?.split_whitespace().nth(1)?.parse().ok());
         value.unwrap_or(0)

@@ -96,7 +96,7 @@ fn random_changes_decode_the_same_as_with_debians_plugin() {
 fn random_changes(rng: &mut SeededRng) -> String {
     let mut script = String::new();
     for (id, (type_name, values)) in TYPES.iter().cycle().take(TYPES.len() * 2).enumerate() {
-        let (table, origin) = (rng.pick(&TABLE_NAMES), rng.below(8));
+        let (table, origin) = (rng.pick(&TABLE_NAMES), rng.next_below(8));
         let has_origin = matches!(origin, 1 | 2);
         script
             .extend(has_origin.then(|| format!("SELECT pg_replication_origin_session_setup('o{origin}');")));
@@ -105,8 +105,8 @@ fn random_changes(rng: &mut SeededRng) -> String {
             rng.pick(values)
         );
         let row = format!("WHERE id = (SELECT max(id) FROM {table})");
-        for _ in 0..rng.below(4) {
-            script += &match rng.below(8) {
+        for _ in 0..rng.next_below(4) {
+            script += &match rng.next_below(8) {
                 0 | 1 => format!("UPDATE {table} SET c{id} = '{}' {row};", rng.pick(values)),
                 2 | 3 => format!("UPDATE {table} SET id = -id {row};"),
                 4 => format!("DELETE FROM {table} {row};"),
@@ -125,7 +125,7 @@ fn random_changes(rng: &mut SeededRng) -> String {
 }
 
 fn random_options(rng: &mut SeededRng) -> String {
-    let mut options = format!("'format-version', '{}'", 1 + rng.below(2));
+    let mut options = format!("'format-version', '{}'", 1 + rng.next_below(2));
     for name in BOOLEAN_OPTIONS.split(' ') {
         options.extend(rng.chance(70).then(|| format!(", '{name}', '{}'", rng.chance(65))));
     }

@@ -34,7 +34,7 @@ const SAMPLE_SYSTEMS_QUERY: &str = "
 
 /// The spatial reference systems for which EPSG has several equally accurate datum shifts, and PROJ picks a different
 /// shift than Redoubt.
-const AMBIGUOUS_SYSTEMS: [&str; 8] =
+const SRIDS_WITH_AMBIGUOUS_DATUM_SHIFT: [&str; 8] =
     ["3063|", "3110|", "3912|", "5643|", "5825|", "28600|", "29849|", "29874|"];
 
 /// Returns the rows in which a number differs by more than the tolerance, or anything else differs at all.
@@ -105,7 +105,9 @@ fn transformations_agree_with_proj_to_two_centimeters() {
     let ours = Server::start(&home.join("data")).psql(&query);
     let theirs = postgis.run_sql("postgres", &query).expect("PostGIS answers");
     let (mut found, far) = (differing_rows(&theirs, &ours, 0.02), differing_rows(&theirs, &ours, 4.0));
-    found.retain(|line| far.contains(line) || !AMBIGUOUS_SYSTEMS.iter().any(|code| line.starts_with(code)));
+    found.retain(|line| {
+        far.contains(line) || !SRIDS_WITH_AMBIGUOUS_DATUM_SHIFT.iter().any(|code| line.starts_with(code))
+    });
     let (refused, wrong): (Vec<_>, Vec<_>) = found.iter().partition(|line| line.contains("0A000"));
     assert!(wrong.is_empty(), "{wrong:#?}");
     assert!(refused.len() < ours.lines().count() / 10, "{refused:#?}");

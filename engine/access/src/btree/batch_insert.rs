@@ -26,8 +26,9 @@ impl BTree {
             .map_while(|(key, tid, payload)| Some((key, Entry::new(key, tid, payload).ok()?)))
             .peekable();
         // A leaf does not store its lower bound, but the bound cannot be above the key used to find the leaf.
-        let Some(floor) =
-            entries.peek().map(|(key, entry)| if unique { key.to_vec() } else { entry.full_key().to_vec() })
+        let Some(floor) = entries
+            .peek()
+            .map(|(key, entry)| if unique { key.to_vec() } else { entry.key_with_tid().to_vec() })
         else {
             return Ok(0);
         };
@@ -38,9 +39,9 @@ impl BTree {
         let mut count = 0;
         for (key, entry) in entries {
             let Ok(node) = Node::new(mtr.page(page)) else { break };
-            if mtr.operation_bytes() + entry.mtr_bytes() > 2 * PAGE_BYTES
-                || entry.full_key() < &floor[..]
-                || node.is_left_of_key(entry.full_key())
+            if mtr.operation_bytes() + entry.mtr_bytes_needed() > 2 * PAGE_BYTES
+                || entry.key_with_tid() < &floor[..]
+                || node.is_left_of_key(entry.key_with_tid())
                 || unique && may_contain_key(node, key)
             {
                 break;

@@ -10,7 +10,9 @@ use redoubt_page::{Op, PAGE_BYTES, PAGE_HEADER_BYTES, PatchTarget, SLOT_BYTES};
 
 use crate::btree::insert::Entry;
 use crate::btree::item::{LeafItem, PostingListBuilder, first_full_key};
-use crate::btree::node::{CHILD_BYTES, NO_SIBLING, SPECIAL_BYTES, inner_item, separator, write_node};
+use crate::btree::node::{
+    CHILD_BLOCK_NUMBER_BYTES, NO_SIBLING, SPECIAL_BYTES, inner_item, separator, write_node,
+};
 use crate::btree::{BTree, META_ROOT_OFFSET, encode_root};
 use crate::tuple::Tid;
 
@@ -143,7 +145,7 @@ impl BulkBuilder {
             filling.used_bytes -= moved.len() + SLOT_BYTES;
             bound = match (level, filling.items.last()) {
                 (0, Some(last)) => separator_between_items(last, &moved),
-                _ => moved[CHILD_BYTES..].to_vec(),
+                _ => moved[CHILD_BLOCK_NUMBER_BYTES..].to_vec(),
             };
             next.used_bytes += moved.len() + SLOT_BYTES;
             next.items.insert(0, moved);

@@ -4,7 +4,7 @@
 //! inconsistent, that proves corruption only if the node that was copied first is still unchanged. The caller's
 //! snapshot prevents blocks from being reused.
 
-use redoubt_buffer::{Access, BlockNo, ReadAhead};
+use redoubt_buffer::{AccessHint, BlockNo, ReadAhead};
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
 use redoubt_page::{Page, PageId};
@@ -86,24 +86,30 @@ impl BTree {
     /// `XX002` if the index is corrupt, or an error from the volume.
     pub fn page_stats(&self) -> PgResult<RelationPageStats> {
         let mut census = RelationPageStats {
-            blocks: self.nblocks(),
+            block_count: self.nblocks(),
             root_block_and_level: self.reload_root()?,
             ..RelationPageStats::default()
         };
-        visit_blocks(&self.space, &self.main_fork, 1..census.blocks, Access::Once, |block, page| {
-            match Node::new(page)? {
-                node if node.is_deleted() || node.is_free() => census.deleted_pages += 1,
-                node if node.level() > 0 => census.inner_pages += 1,
-                node => {
-                    census.add_leaf(page, (FIRST_SLOT..node.end_slot()).map(|slot| node.item(slot)));
-                    census.entry_count +=
-                        node.leaf_items(FIRST_SLOT).flat_map(|item| item.tids()).count() as u64;
-                    census.leaves_out_of_order +=
-                        u64::from(node.right_link() != NO_SIBLING && node.right_link() < block);
+        visit_blocks(
+            &self.space,
+            &self.main_fork,
+            1..census.block_count,
+            AccessHint::Once,
+            |block, page| {
+                match Node::new(page)? {
+                    node if node.is_deleted() || node.is_free() => census.deleted_pages += 1,
+                    node if node.level() > 0 => census.inner_pages += 1,
+                    node => {
+                        census.add_leaf(page, (FIRST_SLOT..node.end_slot()).map(|slot| node.item(slot)));
+                        census.entry_count +=
+                            node.leaf_items(FIRST_SLOT).flat_map(|item| item.tids()).count() as u64;
+                        census.leaves_out_of_order +=
+                            u64::from(node.right_link() != NO_SIBLING && node.right_link() < block);
+                    }
                 }
-            }
-            Ok(())
-        })?;
+                Ok(())
+            },
+        )?;
         Ok(census)
     }
 
@@ -125,7 +131,7 @@ impl BTree {
         if let (window @ 1.., Some(high)) = (ahead.next_prefetch_count(self.pool()), leaf.high_key()) {
             let leaves = self.upcoming_leaves(high, &KeyRange::all(), Direction::Forward);
             ahead.shorten_window(leaves.len());
-            self.space.read_ahead(&self.main_fork, leaves.into_iter().take(window), Access::Normal);
+            self.space.read_ahead(&self.main_fork, leaves.into_iter().take(window), AccessHint::Normal);
         }
     }
 
@@ -186,7 +192,7 @@ impl BTree {
             if let window @ 1.. = ahead.next_prefetch_count(self.pool()) {
                 ahead.shorten_window(usize::from(node.end_slot() - slot));
                 let children = (slot..node.end_slot()).take(window).map(|slot| node.child(slot));
-                self.space.read_ahead(&self.main_fork, children, Access::Normal);
+                self.space.read_ahead(&self.main_fork, children, AccessHint::Normal);
             }
             let expected = match &sibling {
                 _ if slot + 1 < node.end_slot() => (Some(node.child_bound(slot + 1)), node.child(slot + 1)),

@@ -20,31 +20,35 @@ pub(super) const LEAF_EDIT_MTR_BYTES: usize = 2 * PAGE_BYTES;
 pub(super) const MIN_DEAD_CANDIDATES: usize = 8;
 /// The free space that a full leaf must have after dead entries are deleted and duplicates merged, beyond the space for
 /// the new entry. With less, the leaf is split, since it would soon be full again.
-const MIN_EXTRA_FREE_BYTES: usize = 256;
-/// The number of rows to sample when deciding whether to check all rows of an [`ItemClass`] on a leaf.
-const SAMPLE_ROWS_PER_CLASS: usize = 8;
+const MIN_FREE_BYTES_TO_AVOID_SPLIT: usize = 256;
+/// The number of rows to sample when deciding whether to check all rows of an [`LeafItemClass`] on a leaf.
+const SAMPLE_ROWS_PER_ITEM_CLASS: usize = 8;
 
 /// The classes of leaf items. To find dead entries, the rows of each class are sampled and checked for liveness
 /// separately.
 #[derive(Clone, Copy, PartialEq)]
-enum ItemClass {
+enum LeafItemClass {
     /// Items with one TID whose key equals that of an adjacent item. Updates and rollbacks leave such duplicates
     /// behind.
     Duplicates,
     Unique,
-    ShortLists,
+    ShortPostingLists,
     /// Long posting lists. Their rows are sampled separately, because they can reference thousands of rows per leaf,
     /// and a dead row in another kind of item does not suggest that any of those rows is dead.
-    LongLists,
+    LongPostingLists,
 }
 
-impl ItemClass {
+impl LeafItemClass {
     /// All classes, in the order in which cleanup tries them.
-    const ALL: [ItemClass; 4] =
-        [ItemClass::Duplicates, ItemClass::ShortLists, ItemClass::LongLists, ItemClass::Unique];
+    const ALL: [LeafItemClass; 4] = [
+        LeafItemClass::Duplicates,
+        LeafItemClass::ShortPostingLists,
+        LeafItemClass::LongPostingLists,
+        LeafItemClass::Unique,
+    ];
 
     fn is_posting_list(self) -> bool {
-        matches!(self, ItemClass::ShortLists | ItemClass::LongLists)
+        matches!(self, LeafItemClass::ShortPostingLists | LeafItemClass::LongPostingLists)
     }
 }
 
@@ -64,12 +68,12 @@ impl BTree {
         }
     }
 
-    pub(super) fn vacuum_cycle(&self) -> VacuumCycle {
-        VacuumCycle(self.vacuum_cycles.load(Ordering::SeqCst))
+    pub(super) fn current_vacuum_cycle(&self) -> VacuumCycle {
+        VacuumCycle(self.completed_vacuum_cycles.load(Ordering::SeqCst))
     }
 
     pub(crate) fn end_vacuum_cycle(&self) {
-        self.vacuum_cycles.fetch_add(1, Ordering::SeqCst);
+        self.completed_vacuum_cycles.fetch_add(1, Ordering::SeqCst);
     }
 
     /// Makes `bytes` of space available on the full leaf that `key` belongs to, by deleting dead entries, by
@@ -81,20 +85,20 @@ impl BTree {
         key: &[u8],
         bytes: usize,
     ) -> PgResult<()> {
-        let wanted = bytes + MIN_EXTRA_FREE_BYTES;
+        let wanted = bytes + MIN_FREE_BYTES_TO_AVOID_SPLIT;
         let has_room = || leaf.pin.read().fits(wanted);
-        let mut samples = sample_rows(leaf)?;
-        let has_duplicates = ItemClass::ALL
+        let mut samples = sample_tids_by_class(leaf)?;
+        let has_duplicates = LeafItemClass::ALL
             .iter()
-            .any(|class| *class != ItemClass::Unique && !samples[*class as usize].is_empty());
-        for class in ItemClass::ALL {
+            .any(|class| *class != LeafItemClass::Unique && !samples[*class as usize].is_empty());
+        for class in LeafItemClass::ALL {
             let sample = std::mem::take(&mut samples[class as usize]);
             if let Some(heap) = heap.filter(|_| !sample.is_empty() && !has_room())
                 && self.delete_bottom_up(leaf, heap, class, sample)?
                 && !has_room()
             {
                 // The remaining items may belong to a different class now.
-                samples = sample_rows(leaf)?;
+                samples = sample_tids_by_class(leaf)?;
             }
         }
         if has_duplicates && !has_room() && self.is_deduplication_on.load(Ordering::Relaxed) {
@@ -103,13 +107,13 @@ impl BTree {
         if has_room() { Ok(()) } else { self.split(leaf.block, key, wanted) }
     }
 
-    /// Deletes a leaf's dead entries of one [`ItemClass`]. Checks the rows in `sample` first, and returns false without
+    /// Deletes a leaf's dead entries of one [`LeafItemClass`]. Checks the rows in `sample` first, and returns false without
     /// deleting if none of them is dead. That avoids checking many rows for little gain.
     fn delete_bottom_up(
         &self,
         leaf: &FoundNode,
         heap: &Heap,
-        class: ItemClass,
+        class: LeafItemClass,
         mut sample: Vec<Tid>,
     ) -> PgResult<bool> {
         let horizon = self.txns.horizon();
@@ -117,11 +121,11 @@ impl BTree {
         if sample.is_empty() {
             return Ok(false);
         }
-        let cycle = self.vacuum_cycle();
+        let cycle = self.current_vacuum_cycle();
         let mut rows: Vec<Tid> =
             items_of_class(Node::new(&leaf.pin.read())?, class).flat_map(LeafItem::tids).collect();
         heap.retain_dead_roots(&mut rows, &horizon);
-        self.delete_dead_tids(leaf, &rows, cycle, |item| class.is_posting_list() || !item.is_list())?;
+        self.delete_dead_tids(leaf, &rows, cycle, |item| class.is_posting_list() || !item.is_posting_list())?;
         Ok(true)
     }
 
@@ -165,7 +169,7 @@ impl BTree {
         item_filter: impl Fn(LeafItem<'_>) -> bool,
     ) -> PgResult<()> {
         let Some(first) = dead.first() else { return Ok(()) };
-        self.edit_leaf(leaf, |node| match self.vacuum_cycle() == cycle {
+        self.edit_leaf(leaf, |node| match self.current_vacuum_cycle() == cycle {
             true => {
                 removal_edits(node, item_filter, &mut |tid| tid >= *first && dead.binary_search(&tid).is_ok())
             }
@@ -199,7 +203,7 @@ pub(super) fn removal_edits(
     let (mut edits, mut tids) = (LeafEdits::new(), Vec::new());
     for (slot, item) in (FIRST_SLOT..).zip(node.leaf_items(FIRST_SLOT)).filter(|(_, item)| item_filter(*item))
     {
-        if !item.is_list() {
+        if !item.is_posting_list() {
             if is_dead(item.first_tid) {
                 edits.push((slot, None));
             }
@@ -248,12 +252,12 @@ fn apply_edits(mtr: &mut Mtr<'_>, page: LatchHandle, edits: &LeafEdits) {
     }
 }
 
-/// Returns a sample of up to [`SAMPLE_ROWS_PER_CLASS`] TIDs for each [`ItemClass`], spread over the leaf's items of
+/// Returns a sample of up to [`SAMPLE_ROWS_PER_ITEM_CLASS`] TIDs for each [`LeafItemClass`], spread over the leaf's items of
 /// that class.
-fn sample_rows(leaf: &FoundNode) -> PgResult<[Vec<Tid>; ItemClass::ALL.len()]> {
+fn sample_tids_by_class(leaf: &FoundNode) -> PgResult<[Vec<Tid>; LeafItemClass::ALL.len()]> {
     let page = leaf.pin.read();
     let node = Node::new(&page)?;
-    let mut slots = ItemClass::ALL.map(|_| Vec::with_capacity(usize::from(node.end_slot())));
+    let mut slots = LeafItemClass::ALL.map(|_| Vec::with_capacity(usize::from(node.end_slot())));
     (FIRST_SLOT..).zip(classify_items(node)).for_each(|(slot, (class, _))| slots[class as usize].push(slot));
     Ok(slots.map(|slots| {
         let mut random = page.lsn().get();
@@ -265,25 +269,25 @@ fn sample_rows(leaf: &FoundNode) -> PgResult<[Vec<Tid>; ItemClass::ALL.len()]> {
             let item = node.leaf_item(part[below(part.len())]);
             item.tids().nth(below(item.tids().count()))
         };
-        slots.chunks(slots.len().div_ceil(SAMPLE_ROWS_PER_CLASS).max(1)).filter_map(pick).collect()
+        slots.chunks(slots.len().div_ceil(SAMPLE_ROWS_PER_ITEM_CLASS).max(1)).filter_map(pick).collect()
     }))
 }
 
-fn items_of_class(node: Node<'_>, class: ItemClass) -> impl Iterator<Item = LeafItem<'_>> {
+fn items_of_class(node: Node<'_>, class: LeafItemClass) -> impl Iterator<Item = LeafItem<'_>> {
     classify_items(node).filter(move |(own, _)| *own == class).map(|(_, item)| item)
 }
 
-fn classify_items(node: Node<'_>) -> impl Iterator<Item = (ItemClass, LeafItem<'_>)> {
+fn classify_items(node: Node<'_>) -> impl Iterator<Item = (LeafItemClass, LeafItem<'_>)> {
     let (mut items, mut equals_last) = (node.leaf_items(FIRST_SLOT).peekable(), false);
     std::iter::from_fn(move || {
         let item = items.next()?;
         let equals_next = items.peek().is_some_and(|next| next.key == item.key);
         let shares_key = std::mem::replace(&mut equals_last, equals_next) || equals_next;
-        let class = match item.is_list() {
-            true if item.is_long_list() => ItemClass::LongLists,
-            true => ItemClass::ShortLists,
-            false if !shares_key => ItemClass::Unique,
-            false => ItemClass::Duplicates,
+        let class = match item.is_posting_list() {
+            true if item.has_long_posting_list() => LeafItemClass::LongPostingLists,
+            true => LeafItemClass::ShortPostingLists,
+            false if !shares_key => LeafItemClass::Unique,
+            false => LeafItemClass::Duplicates,
         };
         Some((class, item))
     })

@@ -6,7 +6,7 @@ use redoubt_page::{Op, SLOT_BYTES};
 
 use crate::btree::descend::right_sibling;
 use crate::btree::item::{LeafItem, MAX_LIST_BYTES, first_full_key};
-use crate::btree::long_keys::{KEY_HEAD_BYTES, LongKey, equality_key};
+use crate::btree::long_keys::{LONG_KEY_PREFIX_BYTES, LongKey, equality_lookup_key};
 use crate::btree::node::Node;
 use crate::btree::{BTree, LeafHint, MAX_ENTRY_BYTES, corruption_error, write_full_key};
 use crate::cycle_detector::CycleDetector;
@@ -65,7 +65,7 @@ impl Entry {
     pub(super) fn check_size(key: &[u8], payload: &[u8]) -> PgResult<()> {
         let bytes = key.len() + crate::btree::TID_BYTES + payload.len();
         // The head of a long key exceeds the limit by one byte. Two entries and a high key still fit on a node.
-        if bytes > MAX_ENTRY_BYTES && (key.len(), payload.len()) != (KEY_HEAD_BYTES, 0) {
+        if bytes > MAX_ENTRY_BYTES && (key.len(), payload.len()) != (LONG_KEY_PREFIX_BYTES, 0) {
             let message = format!("index row size {bytes} exceeds btree version 4 maximum {MAX_ENTRY_BYTES}");
             return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
         }
@@ -73,13 +73,13 @@ impl Entry {
     }
 
     /// Returns the entry's key followed by its TID.
-    pub(super) fn full_key(&self) -> &[u8] {
+    pub(super) fn key_with_tid(&self) -> &[u8] {
         first_full_key(&self.item)
     }
 
     /// Returns the mini-transaction (MTR) space needed to insert the entry, allowing for a posting list being split in
     /// two.
-    pub(super) fn mtr_bytes(&self) -> usize {
+    pub(super) fn mtr_bytes_needed(&self) -> usize {
         self.item.len() + 2 * MAX_LIST_BYTES + 32
     }
 }
@@ -139,12 +139,12 @@ impl BTree {
         self.pool().throttle()?;
         let entry = &Entry::new(new.key, new.tid, new.payload)?;
         let mut steps = CycleDetector::default();
-        let mut found = self.find_with_hint(entry.full_key(), hint)?;
+        let mut found = self.find_with_hint(entry.key_with_tid(), hint)?;
         loop {
-            let mut mtr = self.pool().begin_mtr(1, entry.mtr_bytes())?;
+            let mut mtr = self.pool().begin_mtr(1, entry.mtr_bytes_needed())?;
             let page = mtr.latch(&found.pin);
             let node = Node::new(mtr.page(page))?;
-            if node.is_left_of_key(entry.full_key()) {
+            if node.is_left_of_key(entry.key_with_tid()) {
                 let right = right_sibling(node, mtr.page(page))?;
                 drop(mtr);
                 found = self.step_right(right, &mut steps)?;
@@ -161,7 +161,7 @@ impl BTree {
                 }
                 LeafInsertResult::NeedsFreeBytes(bytes) => {
                     drop(mtr);
-                    self.free_space_or_split(&found, heap, entry.full_key(), bytes)?;
+                    self.free_space_or_split(&found, heap, entry.key_with_tid(), bytes)?;
                 }
             }
         }
@@ -172,7 +172,7 @@ impl BTree {
     /// # Errors
     /// `XX002` if the index is corrupt, or an error from the volume.
     pub fn contains(&self, key: &[u8], tid: Tid) -> PgResult<bool> {
-        let key = &*equality_key(key);
+        let key = &*equality_lookup_key(key);
         let mut full = Vec::with_capacity(key.len() + crate::btree::TID_BYTES);
         write_full_key(key, tid, &mut full);
         let mut steps = CycleDetector::default();
@@ -200,7 +200,7 @@ impl BTree {
         page: LatchHandle,
         entry: &Entry,
     ) -> PgResult<LeafInsertResult> {
-        let slot = Node::new(mtr.page(page))?.seek(entry.full_key());
+        let slot = Node::new(mtr.page(page))?.seek(entry.key_with_tid());
         self.try_insert_at_slot(mtr, page, slot, entry)
     }
 
@@ -216,8 +216,8 @@ impl BTree {
         if node.has_incomplete_split() {
             return Ok(LeafInsertResult::IncompleteSplit);
         }
-        if slot < node.end_slot() && node.leaf_key(slot) <= entry.full_key() {
-            return insert_into_list(mtr, page, slot, entry);
+        if slot < node.end_slot() && node.leaf_key(slot) <= entry.key_with_tid() {
+            return insert_into_posting_list(mtr, page, slot, entry);
         }
         if !mtr.page(page).fits(entry.item.len()) {
             return Ok(LeafInsertResult::NeedsFreeBytes(entry.item.len()));
@@ -228,7 +228,7 @@ impl BTree {
 }
 
 /// Inserts an entry into the posting list in `slot`. The entry must sort between the list's first and last entries.
-fn insert_into_list(
+fn insert_into_posting_list(
     mtr: &mut Mtr<'_>,
     page: LatchHandle,
     slot: u16,

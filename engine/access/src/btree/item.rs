@@ -19,7 +19,7 @@ use crate::tuple::Tid;
 pub(super) const MAX_LIST_BYTES: usize = MAX_ENTRY_BYTES / 2 - 8;
 /// The size limit for the delta-encoded TIDs of a posting list with a short key. An insertion into a list logs the
 /// whole list, so lists are kept short.
-const MAX_DELTAS_BYTES: usize = 256;
+const MAX_TID_DELTA_BYTES: usize = 256;
 /// The maximum number of bytes by which an item grows when a TID is appended: one delta-encoded TID, plus the encoded
 /// payload length if the item becomes a posting list.
 const MAX_BYTES_PER_ADDED_TID: usize = 8 + 2;
@@ -57,21 +57,21 @@ impl<'a> LeafItem<'a> {
         Some(Self { key, first_tid: tid_from_full_key(full), payload, tid_deltas })
     }
 
-    pub(super) fn is_list(self) -> bool {
+    pub(super) fn is_posting_list(self) -> bool {
         !self.tid_deltas.is_empty()
     }
 
     /// Whether the item has more than about a dozen TIDs, estimated without decoding them.
-    pub(super) fn is_long_list(self) -> bool {
-        const SHORT_LIST_BYTES: usize = 24;
-        self.tid_deltas.len() > SHORT_LIST_BYTES
+    pub(super) fn has_long_posting_list(self) -> bool {
+        const SHORT_POSTING_LIST_BYTES: usize = 24;
+        self.tid_deltas.len() > SHORT_POSTING_LIST_BYTES
     }
 
     /// Returns the item's TIDs in ascending order.
     #[inline]
     pub(super) fn tids(self) -> impl Iterator<Item = Tid> {
         let mut deltas = self.tid_deltas;
-        std::iter::successors(Some(self.first_tid), move |last| take_delta(&mut deltas, *last))
+        std::iter::successors(Some(self.first_tid), move |last| decode_next_tid(&mut deltas, *last))
     }
 
     pub(super) fn last_tid(self) -> Tid {
@@ -98,7 +98,7 @@ impl<'a> LeafItem<'a> {
             (self.key.len() + self.payload.len(), self.tid_deltas.len() + next.tid_deltas.len());
         self.key == next.key
             && self.payload == next.payload
-            && deltas < MAX_DELTAS_BYTES + 2 * shared
+            && deltas < MAX_TID_DELTA_BYTES + 2 * shared
             && 2 + shared + TID_BYTES + deltas + MAX_BYTES_PER_ADDED_TID <= MAX_LIST_BYTES
     }
 
@@ -114,10 +114,10 @@ impl<'a> LeafItem<'a> {
         let mut bytes =
             Vec::with_capacity(4 + self.key.len() + TID_BYTES + self.payload.len() + self.tid_deltas.len());
         let length = u16::try_from(self.key.len() + TID_BYTES).expect("the length was checked");
-        bytes.extend((length | if self.is_list() { POSTING_LIST_FLAG } else { 0 }).to_le_bytes());
+        bytes.extend((length | if self.is_posting_list() { POSTING_LIST_FLAG } else { 0 }).to_le_bytes());
         bytes.extend_from_slice(self.key);
         bytes.extend(tid_bytes(self.first_tid));
-        if self.is_list() {
+        if self.is_posting_list() {
             put_varint(&mut bytes, self.payload.len() as u64);
         }
         bytes.extend_from_slice(self.payload);
@@ -189,7 +189,7 @@ fn put_tid_delta(out: &mut Vec<u8>, last: Tid, next: Tid) {
 }
 
 #[inline]
-fn take_delta(bytes: &mut &[u8], last: Tid) -> Option<Tid> {
+fn decode_next_tid(bytes: &mut &[u8], last: Tid) -> Option<Tid> {
     let delta = take_varint(bytes).filter(|delta| *delta > 1)?;
     Some(match delta & 1 {
         0 => Tid::new(last.block, last.slot.checked_add((delta >> 1).try_into().ok()?)?),

@@ -15,20 +15,20 @@ pub struct LeafHint {
     block: BlockNo,
     /// Whether the last two insertions started at the same leaf. The hint is tried only in that case, so that
     /// insertions of random keys do not waste time reading the wrong leaf.
-    is_same_as_previous: bool,
+    hit_same_leaf_twice: bool,
 }
 
 impl BTree {
     /// Returns the leaf for `key`, trying the hinted leaf first.
     pub(super) fn find_with_hint(&self, key: &[u8], hint: &mut LeafHint) -> PgResult<FoundNode> {
-        if hint.is_same_as_previous && hint.block < self.nblocks() {
+        if hint.hit_same_leaf_twice && hint.block < self.nblocks() {
             let pin = self.pin(hint.block)?;
             if Node::new(&pin.read()).is_ok_and(|node| is_leaf_for_key(node, key)) {
                 return Ok(FoundNode { block: hint.block, pin });
             }
         }
         let found = self.find_node(key, 0)?;
-        *hint = LeafHint { block: found.block, is_same_as_previous: found.block == hint.block };
+        *hint = LeafHint { block: found.block, hit_same_leaf_twice: found.block == hint.block };
         Ok(found)
     }
 }

@@ -1,7 +1,7 @@
 //! Keys that are too long for one entry. Each is stored as several entries, all with the row's TID:
 //!
 //! ```text
-//! head     the key's first KEY_HEAD_BYTES, one byte more than the longest ordinary key
+//! head     the key's first LONG_KEY_PREFIX_BYTES, one byte more than the longest ordinary key
 //! digest   AUXILIARY_KEY_PREFIX, 'd', the key's SHA-256
 //! chunks   AUXILIARY_KEY_PREFIX, 'k', TID, u32 number; their payloads together are the SHA-256 and the compressed key
 //! ```
@@ -26,7 +26,7 @@ use crate::tuple::Tid;
 
 /// The length of a long key's head, the prefix that determines its position in the tree. Keys of at least this length
 /// are stored as long keys, in several entries.
-pub(super) const KEY_HEAD_BYTES: usize = MAX_ENTRY_BYTES - TID_BYTES + 1;
+pub(super) const LONG_KEY_PREFIX_BYTES: usize = MAX_ENTRY_BYTES - TID_BYTES + 1;
 /// The key prefix of the auxiliary entries that store the digest and the chunks of a long key. It sorts above every key
 /// of every index method.
 pub(super) const AUXILIARY_KEY_PREFIX: &[u8] = &[0xff; 12];
@@ -41,13 +41,13 @@ impl<'a> LongKey<'a> {
     /// Wraps `key` as a long key, or returns `None` if it fits in one entry.
     #[inline]
     pub fn new(key: &'a [u8]) -> Option<Self> {
-        (key.len() >= KEY_HEAD_BYTES).then_some(Self(key))
+        (key.len() >= LONG_KEY_PREFIX_BYTES).then_some(Self(key))
     }
 
     /// Whether an entry with this key stores the digest or a chunk of a long key. Such an entry does not count as a row
     /// of the index.
     #[inline]
-    pub fn is_auxiliary(key: &[u8]) -> bool {
+    pub fn is_digest_or_chunk_entry(key: &[u8]) -> bool {
         key.starts_with(AUXILIARY_KEY_PREFIX)
     }
 
@@ -68,21 +68,21 @@ impl<'a> LongKey<'a> {
             .map(|(number, chunk)| {
                 ([&chunk_key_prefix(tid), &number.to_be_bytes()[..]].concat(), chunk.to_vec())
             })
-            .chain([(key_head(self.0).to_vec(), Vec::new())])
+            .chain([(truncated_key_prefix(self.0).to_vec(), Vec::new())])
             .collect()
     }
 }
 
 /// Returns the key to use for equality lookups: the digest of a long key, otherwise the key itself.
 #[inline]
-pub(super) fn equality_key(key: &[u8]) -> Cow<'_, [u8]> {
+pub(super) fn equality_lookup_key(key: &[u8]) -> Cow<'_, [u8]> {
     LongKey::new(key).map_or(Cow::Borrowed(key), |long| Cow::Owned(long.digest_key()))
 }
 
-/// Returns a short key unchanged, or the first [`KEY_HEAD_BYTES`] bytes of a long key.
+/// Returns a short key unchanged, or the first [`LONG_KEY_PREFIX_BYTES`] bytes of a long key.
 #[inline]
-pub(super) fn key_head(key: &[u8]) -> &[u8] {
-    &key[..key.len().min(KEY_HEAD_BYTES)]
+pub(super) fn truncated_key_prefix(key: &[u8]) -> &[u8] {
+    &key[..key.len().min(LONG_KEY_PREFIX_BYTES)]
 }
 
 fn chunk_key_prefix(tid: Tid) -> Vec<u8> {
@@ -120,7 +120,7 @@ impl BTree {
     }
 
     /// Returns the long keys that start with `head` in ascending order, each with those of its TIDs that pass `filter`.
-    pub(super) fn long_keys_with_head(
+    pub(super) fn long_keys_with_prefix(
         &self,
         head: &[u8],
         filter: impl Fn(&[u8], Tid) -> bool,
@@ -132,7 +132,7 @@ impl BTree {
             if let Some(key) =
                 self.read_long_key(tid)?.filter(|key| key.starts_with(head) && filter(key, tid))
             {
-                memory::check()?;
+                memory::check_memory_limit()?;
                 keys.entry(key).or_default().push(tid);
             }
         }
@@ -145,7 +145,7 @@ impl BTree {
         self.visit_items_with_prefix(&chunk_key_prefix(tid), |item| stored.extend_from_slice(item.payload))?;
         let Some((digest, rest)) = stored.split_at_checked(DIGEST_BYTES) else { return Ok(None) };
         let plain =
-            redoubt_error::propagate_transient(decompress_if_needed(rest.into()))?.unwrap_or_default();
+            redoubt_error::propagate_transient_error(decompress_if_needed(rest.into()))?.unwrap_or_default();
         Ok(plain.get(1..).filter(|key| Sha256::digest(key)[..] == *digest).map(<[u8]>::to_vec))
     }
 }

@@ -22,21 +22,21 @@ const HINTS_PER_BLOCK: usize = 32;
 const MAX_HINTS: usize = 1 << 21;
 /// The associativity of the hint table: the number of cells in which a key's hint may be stored. With only one cell per
 /// key, a quarter of the keys would evict each other.
-const CELLS_PER_KEY: usize = 8;
+const HINT_TABLE_ASSOCIATIVITY: usize = 8;
 const HASH_TAG_MASK: u64 = 0xffff << 48;
 
 /// A table of hints at the positions of index entries. A key's hash selects the cell. Each cell holds 16 other bits of
 /// that hash, and the entry's block number and slot. Zero marks an empty cell.
 #[derive(Clone, Default)]
-pub(crate) struct LookupHints(Arc<[AtomicU64]>);
+pub(crate) struct EntryPositionHints(Arc<[AtomicU64]>);
 
-impl LookupHints {
+impl EntryPositionHints {
     /// Returns the hint table cell to use for a key's hash: the cell that already holds the key's hint, otherwise an
     /// empty cell, otherwise a cell to overwrite.
     fn cell_for_hash(&self, hash: u64) -> &AtomicU64 {
         let at = hash as usize & (self.0.len() - 1);
         let is_usable = |hint: u64| hint == 0 || hint & HASH_TAG_MASK == hash & HASH_TAG_MASK;
-        let mut cells = (0..CELLS_PER_KEY).map(|way| &self.0[at ^ way]);
+        let mut cells = (0..HINT_TABLE_ASSOCIATIVITY).map(|way| &self.0[at ^ way]);
         cells.find(|cell| is_usable(cell.load(Ordering::Relaxed))).unwrap_or(&self.0[at])
     }
 }
@@ -44,12 +44,13 @@ impl LookupHints {
 impl BTree {
     /// Returns the tree's shared hint table. It is replaced by an empty, larger one whenever the tree has doubled in
     /// size.
-    pub(crate) fn lookup_hints(&self) -> LookupHints {
-        let wanted =
-            (self.nblocks() as usize * HINTS_PER_BLOCK).next_power_of_two().clamp(CELLS_PER_KEY, MAX_HINTS);
+    pub(crate) fn lookup_hints(&self) -> EntryPositionHints {
+        let wanted = (self.nblocks() as usize * HINTS_PER_BLOCK)
+            .next_power_of_two()
+            .clamp(HINT_TABLE_ASSOCIATIVITY, MAX_HINTS);
         let mut hints = self.lookup_hints.lock();
         if hints.0.len() < wanted {
-            *hints = LookupHints((0..wanted).map(|_| AtomicU64::new(0)).collect());
+            *hints = EntryPositionHints((0..wanted).map(|_| AtomicU64::new(0)).collect());
         }
         hints.clone()
     }
@@ -57,7 +58,7 @@ impl BTree {
     /// Calls `read`, under a latch, with the key and payload of the single entry that starts with `prefix`.
     pub(crate) fn read_with_hint<T>(
         &self,
-        hints: &LookupHints,
+        hints: &EntryPositionHints,
         prefix: &[u8],
         read: impl FnOnce(&[u8], &[u8]) -> T,
     ) -> PgResult<Option<T>> {
@@ -111,7 +112,7 @@ mod tests {
 
     #[test]
     fn keys_that_hash_to_one_cell_keep_their_hints() {
-        let hints = LookupHints((0..64).map(|_| AtomicU64::new(0)).collect());
+        let hints = EntryPositionHints((0..64).map(|_| AtomicU64::new(0)).collect());
         let hashes = [1, 2, 3, 4].map(|tag| tag << 48 | 63);
         for hash in hashes {
             hints.cell_for_hash(hash).store(hash, Ordering::Relaxed);

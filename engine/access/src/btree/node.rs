@@ -29,7 +29,7 @@ pub(super) const SPECIAL_BYTES: usize = 16;
 /// format 3 still have the field and the bound.
 const INNER_SPECIAL_BYTES: usize = 8;
 /// The size of the child block number that precedes the bound in an inner item.
-pub(super) const CHILD_BYTES: usize = 4;
+pub(super) const CHILD_BLOCK_NUMBER_BYTES: usize = 4;
 /// The right link of a node without a right sibling. Block 0 is the meta page, so it is never a sibling.
 pub(super) const NO_SIBLING: BlockNo = 0;
 
@@ -68,13 +68,14 @@ pub(super) fn write_node(
     mtr.change(page, &Op::Initialise { kind: kinds::BTREE_NODE, special });
     mtr.change(page, &Op::InsertItem { slot: 0, bytes: high, shifts_slots: false });
     for (slot, item) in (FIRST_SLOT..).zip(items) {
-        let bytes = item.get(..CHILD_BYTES).filter(|_| level > 0 && slot == FIRST_SLOT).unwrap_or(item);
+        let bytes =
+            item.get(..CHILD_BLOCK_NUMBER_BYTES).filter(|_| level > 0 && slot == FIRST_SLOT).unwrap_or(item);
         mtr.change(page, &Op::InsertItem { slot, bytes, shifts_slots: false });
     }
 }
 
 /// Encodes the special area of an unused block. `next_xid` is the next transaction ID to be assigned.
-pub(super) fn encode_free_special(next_xid: Xid) -> [u8; SPECIAL_BYTES] {
+pub(super) fn encode_free_block_special_area(next_xid: Xid) -> [u8; SPECIAL_BYTES] {
     let mut special = encode_special(NO_SIBLING, 0, FLAG_FREE);
     special[8..].copy_from_slice(&next_xid.get().to_le_bytes());
     special
@@ -145,7 +146,7 @@ impl<'a> Node<'a> {
     /// Whether `key` belongs to a node further right.
     #[inline]
     pub(super) fn is_left_of_key(self, key: &[u8]) -> bool {
-        self.is_deleted() || self.high_key().is_some_and(|high| !is_below(key, high))
+        self.is_deleted() || self.high_key().is_some_and(|high| !is_key_less(key, high))
     }
 
     /// Whether the last entry below `key` (or the last entry of all, if `key` is `None`) is on a node further right.
@@ -191,7 +192,7 @@ impl<'a> Node<'a> {
     pub(super) fn seek(self, key: &[u8]) -> u16 {
         let slot = self.lower_bound(key);
         let reaches = |item: LeafItem<'_>| {
-            item.is_list()
+            item.is_posting_list()
                 && key
                     .strip_prefix(item.key)
                     .is_some_and(|place| place <= &super::tid_bytes(item.last_tid())[..])
@@ -227,7 +228,7 @@ impl<'a> Node<'a> {
     /// Like [`Node::lower_bound`] on a leaf, but searches only from slot `from` onwards. Tries `from` and the next slot
     /// first, since the result is often one of the two.
     pub(super) fn lower_bound_from_slot(self, from: u16, key: &[u8]) -> u16 {
-        let is_before = |slot| slot < self.end_slot() && is_below(self.leaf_key(slot), key);
+        let is_before = |slot| slot < self.end_slot() && is_key_less(self.leaf_key(slot), key);
         let near = from..from.saturating_add(2);
         near.clone().find(|slot| !is_before(*slot)).unwrap_or_else(|| self.lower_bound(key).max(near.end))
     }
@@ -262,7 +263,7 @@ impl<'a> Node<'a> {
 
 /// Computes `left < right`, usually without calling `memcmp`.
 #[inline(always)]
-pub(super) fn is_below(left: &[u8], right: &[u8]) -> bool {
+pub(super) fn is_key_less(left: &[u8], right: &[u8]) -> bool {
     AbbreviatedKey::new(left).is_below(AbbreviatedKey::new(right))
 }
 
@@ -307,7 +308,12 @@ pub(super) fn separator<'a>(left: &[u8], right: &'a [u8]) -> &'a [u8] {
 }
 
 /// Sets a node's right sibling and flags.
-pub(super) fn patch_links(right: BlockNo, level: u16, flags: u16, apply: impl FnOnce(&Op<'_>)) {
+pub(super) fn patch_right_link_and_flags(
+    right: BlockNo,
+    level: u16,
+    flags: u16,
+    apply: impl FnOnce(&Op<'_>),
+) {
     let special = encode_special(right, level, flags);
     apply(&Op::PatchBytes { target: PatchTarget::Special, offset: 0, bytes: &special[..8] });
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use redoubt_buffer::{Access, BlockNo, PageId, ReadAhead};
+use redoubt_buffer::{AccessHint, BlockNo, PageId, ReadAhead};
 
 use crate::btree::node::{FIRST_SLOT, Node};
 use crate::btree::{BTree, KeyRange};
@@ -59,14 +59,14 @@ impl IndexPrefetcher {
 
     /// Runs the queued searches down their trees, waiting for the index pages on the way. Then starts fetching the
     /// pages at which the searches end, without waiting for those. The caller must not hold a latch.
-    pub fn start(self) {
+    pub fn start_prefetch(self) {
         let mut lookups = self.0;
         let Some(pool) = lookups.first().map(|first| first.tree.pool().clone()) else { return };
         let max_rows = (4 * ReadAhead::max_window(&pool) / lookups.len()).clamp(1, MAX_PREFETCH_ROWS);
         let mut pages = Vec::new();
         while !lookups.is_empty() || !pages.is_empty() {
             pages.extend(lookups.iter().filter_map(PrefetchSearch::current_page_id));
-            pool.start_fetch(&std::mem::take(&mut pages), Access::Normal);
+            pool.start_fetch(&std::mem::take(&mut pages), AccessHint::Normal);
             lookups.retain_mut(|lookup| lookup.descend(max_rows, &mut pages).is_some());
         }
     }
@@ -82,11 +82,11 @@ impl PrefetchSearch {
 
     /// Descends one level. At a leaf, adds the heap pages of the first rows to `pages` and returns `None`.
     fn descend(&mut self, max_rows: usize, pages: &mut Vec<PageId>) -> Option<()> {
-        let pin = self.tree.pool().pin_without_counting(
+        let pin = self.tree.pool().pin_without_marking_used(
             self.current_page_id().filter(|_| self.level > 0 || self.heap.is_some())?,
         )?;
         let page = pin.read();
-        let node = usable_node(&page, self.level)?;
+        let node = as_live_nonempty_node(&page, self.level)?;
         let (start, end) = (self.range.lower_bound(), self.range.upper_bound());
         if self.level > 0 {
             let is_forward = self.direction == Direction::Forward;
@@ -107,7 +107,7 @@ impl PrefetchSearch {
     }
 }
 
-fn usable_node(page: &redoubt_page::Page, level: u16) -> Option<Node<'_>> {
+fn as_live_nonempty_node(page: &redoubt_page::Page, level: u16) -> Option<Node<'_>> {
     Node::new(page)
         .ok()
         .filter(|node| node.level() == level && !node.is_deleted() && !node.is_free() && node.len() > 0)
@@ -119,7 +119,7 @@ impl BTree {
     pub(super) fn upcoming_leaves(&self, key: &[u8], range: &KeyRange, direction: Direction) -> Vec<BlockNo> {
         let Ok(parent) = self.find_node(key, 1) else { return Vec::new() };
         let page = parent.pin.read();
-        let Some(node) = usable_node(&page, 1) else { return Vec::new() };
+        let Some(node) = as_live_nonempty_node(&page, 1) else { return Vec::new() };
         let (at, child) = (node.child_slot(key), |slot| node.child(slot));
         match direction {
             Direction::Forward => (at..=node.child_slot_before_key(range.upper_bound())).map(child).collect(),

@@ -8,19 +8,19 @@ mod batch;
 mod long;
 mod skip;
 
-pub use skip::{ColumnEnd, ColumnFilter, SkipAction};
+pub use skip::{ColumnFilter, ColumnLengthSource, SkipAction};
 
 use std::ops::Bound;
 use std::sync::Arc;
 
-use redoubt_buffer::{Access, BlockNo, ReadAhead};
+use redoubt_buffer::{AccessHint, BlockNo, ReadAhead};
 use redoubt_error::PgResult;
 use redoubt_txn::IndexKeySet;
 
 use crate::btree::cleanup::MIN_DEAD_CANDIDATES;
 use crate::btree::descend::{FoundNode, right_sibling};
-use crate::btree::long_keys::{AUXILIARY_KEY_PREFIX, KEY_HEAD_BYTES, key_head};
-use crate::btree::node::{FIRST_SLOT, NO_SIBLING, Node, is_below};
+use crate::btree::long_keys::{AUXILIARY_KEY_PREFIX, LONG_KEY_PREFIX_BYTES, truncated_key_prefix};
+use crate::btree::node::{FIRST_SLOT, NO_SIBLING, Node, is_key_less};
 use crate::btree::{BTree, MAX_ENTRY_BYTES, tid_bytes, write_full_key};
 use crate::cycle_detector::CycleDetector;
 use crate::heap::{Direction, Heap};
@@ -38,7 +38,7 @@ pub struct KeyRange {
     high: Option<Vec<u8>>,
     is_empty: bool,
     /// The range originally requested, if this one was widened because its bounds were long keys.
-    original_range: Option<Box<KeyRange>>,
+    range_before_widening: Option<Box<KeyRange>>,
 }
 
 impl KeyRange {
@@ -73,34 +73,36 @@ impl KeyRange {
             Bound::Included(high) => set_to_prefix_successor(&mut self.high, high),
         }
         self.is_empty = match (&self.low, &self.high) {
-            (Some(low), Some(high)) => !is_below(low, high),
+            (Some(low), Some(high)) => !is_key_less(low, high),
             (Some(_), None) => false,
             (None, _) => matches!(low, Bound::Excluded(_)),
         };
-        self.original_range = None;
-        if self.lower_bound().len() > KEY_HEAD_BYTES || self.upper_bound().len() > KEY_HEAD_BYTES {
+        self.range_before_widening = None;
+        if self.lower_bound().len() > LONG_KEY_PREFIX_BYTES
+            || self.upper_bound().len() > LONG_KEY_PREFIX_BYTES
+        {
             *self = std::mem::take(self).widen_long_bounds();
         }
     }
 
     /// Whether a bound is so long that the range was widened, so that a scan may find more than was requested.
     #[inline]
-    pub fn is_widened(&self) -> bool {
-        self.original_range.is_some()
+    pub fn has_widened_bounds(&self) -> bool {
+        self.range_before_widening.is_some()
     }
 
     /// Returns the memory allocated for the bounds, in bytes.
     #[inline]
     pub fn allocated_bytes(&self) -> usize {
-        let KeyRange { low, high, .. } = self.original_range();
+        let KeyRange { low, high, .. } = self.requested_range();
         low.as_ref().map_or(0, Vec::capacity) + high.as_ref().map_or(0, Vec::capacity)
     }
 
     /// Returns the range in the form used by predicate locks.
     pub fn to_key_set(&self) -> IndexKeySet<'_> {
         IndexKeySet::Range(
-            self.original_range().low.as_deref().unwrap_or_default(),
-            self.original_range().high.as_deref(),
+            self.requested_range().low.as_deref().unwrap_or_default(),
+            self.requested_range().high.as_deref(),
         )
     }
 
@@ -164,9 +166,9 @@ pub struct BTreeScan {
     next_batch_entries: usize,
     /// How many more entries without a visible row the scan ignores before it resumes checking whether such rows are
     /// dead.
-    dead_check_backoff: usize,
+    dead_checks_to_skip: usize,
     /// The number of consecutive checks for dead rows that found too few to delete their index entries.
-    unproductive_dead_checks: u32,
+    unproductive_dead_row_checks: u32,
     /// The head (the prefix stored in the tree) of the last group of long keys that the scan has read. Only keys read
     /// since the scan started moving forward count.
     last_long_key_head: Vec<u8>,
@@ -180,14 +182,14 @@ enum ScanState {
     NotStarted,
     /// The scan is returning the entries copied from one leaf. The value gives the direction and where to continue
     /// afterwards.
-    InBatch(Continuation),
+    InBatch(ScanContinuation),
     /// The scan is positioned at this key and TID, and continues after it (forward) or before it (backward).
     AtKey(Vec<u8>),
     /// All entries in this direction have been returned.
     End(Direction),
 }
 
-enum Continuation {
+enum ScanContinuation {
     /// Continue forward at this block, unless it is [`NO_SIBLING`].
     Forward(BlockNo),
     /// Continue forward from this key and TID, in the middle of a leaf.
@@ -198,12 +200,12 @@ enum Continuation {
     LongKeys(Vec<u8>, Direction),
 }
 
-impl Continuation {
+impl ScanContinuation {
     fn direction(&self) -> Direction {
         match self {
-            Continuation::Forward(_) | Continuation::ForwardFrom(_) => Direction::Forward,
-            Continuation::Backward(_) => Direction::Backward,
-            Continuation::LongKeys(_, direction) => *direction,
+            ScanContinuation::Forward(_) | ScanContinuation::ForwardFrom(_) => Direction::Forward,
+            ScanContinuation::Backward(_) => Direction::Backward,
+            ScanContinuation::LongKeys(_, direction) => *direction,
         }
     }
 }
@@ -218,8 +220,8 @@ impl BTreeScan {
             next_in_batch: 0,
             state: ScanState::NotStarted,
             next_batch_entries: BATCH_ENTRY_LIMIT,
-            dead_check_backoff: 0,
-            unproductive_dead_checks: 0,
+            dead_checks_to_skip: 0,
+            unproductive_dead_row_checks: 0,
             last_long_key_head: Vec::new(),
             cycle_detector: CycleDetector::default(),
             read_ahead: ReadAhead::default(),
@@ -228,7 +230,7 @@ impl BTreeScan {
 
     /// Returns a counter that changes whenever the scan moves to another leaf or reads the same leaf again.
     pub fn batch_generation(&self) -> u64 {
-        self.batch.generation
+        self.batch.refill_count
     }
 
     /// Restarts the scan with another range, reusing its allocations. Used for the inner side of a join.
@@ -262,7 +264,7 @@ impl BTreeScan {
     /// exceed `max_retained_bytes`. The caller must rescan afterwards.
     #[inline]
     pub fn reset(&mut self, max_retained_bytes: usize) {
-        (self.dead_check_backoff, self.unproductive_dead_checks) = (0, 0);
+        (self.dead_checks_to_skip, self.unproductive_dead_row_checks) = (0, 0);
         if self.batch.allocated_bytes() + self.range.allocated_bytes() > max_retained_bytes {
             *self = Self::new(self.tree.clone(), KeyRange::all());
         }
@@ -296,7 +298,7 @@ impl BTreeScan {
     /// current leaf, searches from the root so that the leaves in between are not read.
     pub(crate) fn skip_to(&mut self, key: &[u8], from: Tid) -> PgResult<Option<Tid>> {
         let last = self.batch.tids.last().copied();
-        let goes_on = matches!(&self.state, ScanState::InBatch(next) if !matches!(next, Continuation::Forward(NO_SIBLING)));
+        let goes_on = matches!(&self.state, ScanState::InBatch(next) if !matches!(next, ScanContinuation::Forward(NO_SIBLING)));
         if goes_on && last.is_some_and(|last| last < from) {
             write_full_key(key, from, self.range.low.get_or_insert_default());
             self.state = ScanState::NotStarted;
@@ -355,37 +357,39 @@ impl BTreeScan {
     /// # Errors
     /// Same as [`BTreeScan::next`].
     pub fn report_earlier_invisible_row(&mut self, heap: &Heap, before: usize) -> PgResult<()> {
-        if self.dead_check_backoff > 0 {
-            self.dead_check_backoff -= 1;
+        if self.dead_checks_to_skip > 0 {
+            self.dead_checks_to_skip -= 1;
             return Ok(());
         }
         let (batch, at) = (&mut self.batch, self.next_in_batch - 1 - before);
         batch.invisible_tids.push(batch.tids[at]);
         let is_last = matches!(
             self.state,
-            ScanState::InBatch(Continuation::Forward(NO_SIBLING) | Continuation::Backward(None))
+            ScanState::InBatch(ScanContinuation::Forward(NO_SIBLING) | ScanContinuation::Backward(None))
         );
         let is_whole_leaf =
-            batch.dead_check_count + batch.invisible_tids.len() == batch.tids.len() && !is_last;
+            batch.dead_checked_tid_count + batch.invisible_tids.len() == batch.tids.len() && !is_last;
         // The caller may stop at any entry, so this cannot wait until the end of the leaf. Doubling the threshold keeps
         // the number of redo records low.
-        if batch.invisible_tids.len() >= batch.dead_check_count.max(MIN_DEAD_CANDIDATES) || is_whole_leaf {
+        if batch.invisible_tids.len() >= batch.dead_checked_tid_count.max(MIN_DEAD_CANDIDATES)
+            || is_whole_leaf
+        {
             let rows = std::mem::take(&mut batch.invisible_tids);
-            batch.dead_check_count += rows.len();
+            batch.dead_checked_tid_count += rows.len();
             let entry = batch.entry(at.min(batch.spans.len() - 1));
-            let stored = [key_head(entry.key), &tid_bytes(entry.tid)].concat();
+            let stored = [truncated_key_prefix(entry.key), &tid_bytes(entry.tid)].concat();
             if self.tree.delete_dead_entries(heap, &stored, rows, batch.vacuum_cycle)? {
-                self.unproductive_dead_checks = 0;
+                self.unproductive_dead_row_checks = 0;
             } else {
-                self.unproductive_dead_checks = (self.unproductive_dead_checks + 1).min(8);
-                self.dead_check_backoff = MIN_DEAD_CANDIDATES << (2 * self.unproductive_dead_checks);
+                self.unproductive_dead_row_checks = (self.unproductive_dead_row_checks + 1).min(8);
+                self.dead_checks_to_skip = MIN_DEAD_CANDIDATES << (2 * self.unproductive_dead_row_checks);
             }
         }
         Ok(())
     }
 
-    /// Saves the current position, for [`BTreeScan::restore`].
-    pub fn mark(&self) -> ScanMark {
+    /// Saves the current position, for [`BTreeScan::restore_position`].
+    pub fn mark_position(&self) -> ScanMark {
         ScanMark(match &self.state {
             ScanState::InBatch(_) if self.next_in_batch > 0 => {
                 Some(self.batch.full_key(self.next_in_batch - 1))
@@ -396,7 +400,7 @@ impl BTreeScan {
     }
 
     /// Returns to a marked position. The next entry forward is the one after the marked entry.
-    pub fn restore(&mut self, mark: &ScanMark) {
+    pub fn restore_position(&mut self, mark: &ScanMark) {
         self.state = mark.0.clone().map_or(ScanState::NotStarted, ScanState::AtKey);
         self.batch.clear();
     }
@@ -408,8 +412,8 @@ impl BTreeScan {
         }
         match (&self.state, direction) {
             (ScanState::End(ended), _) if *ended == direction => return Ok(false),
-            (ScanState::InBatch(Continuation::Forward(NO_SIBLING)), Direction::Forward)
-            | (ScanState::InBatch(Continuation::Backward(None)), Direction::Backward) => {
+            (ScanState::InBatch(ScanContinuation::Forward(NO_SIBLING)), Direction::Forward)
+            | (ScanState::InBatch(ScanContinuation::Backward(None)), Direction::Backward) => {
                 self.batch.clear();
                 (self.state, self.next_in_batch) = (ScanState::End(direction), 0);
                 return Ok(false);
@@ -424,7 +428,7 @@ impl BTreeScan {
                 return Ok(true);
             }
             next = match next {
-                Continuation::Forward(block) if block != NO_SIBLING => {
+                ScanContinuation::Forward(block) if block != NO_SIBLING => {
                     let found = self.tree.step_right(block, &mut self.cycle_detector)?;
                     if let window @ 1.. = self.read_ahead.next_prefetch_count(self.tree.pool()) {
                         let high = Node::new(&found.pin.read())?.high_key().map(<[u8]>::to_vec);
@@ -432,18 +436,18 @@ impl BTreeScan {
                     }
                     self.load_batch_forward(found, None)?
                 }
-                Continuation::ForwardFrom(from) => {
+                ScanContinuation::ForwardFrom(from) => {
                     self.load_batch_forward(self.tree.find_node(&from, 0)?, Some(&from))?
                 }
-                Continuation::Backward(Some(bound)) => {
+                ScanContinuation::Backward(Some(bound)) => {
                     if let window @ 1.. = self.read_ahead.next_prefetch_count(self.tree.pool()) {
                         // The window includes the leaf that was just read, so extend it by one.
                         self.prefetch_leaves(&bound, direction, window + 1);
                     }
                     self.load_batch_backward(Some(&bound))?
                 }
-                Continuation::LongKeys(head, _) => self.load_long_keys(&head, direction, None)?,
-                Continuation::Forward(_) | Continuation::Backward(None) => {
+                ScanContinuation::LongKeys(head, _) => self.load_long_keys(&head, direction, None)?,
+                ScanContinuation::Forward(_) | ScanContinuation::Backward(None) => {
                     self.state = ScanState::End(direction);
                     return Ok(false);
                 }
@@ -457,11 +461,11 @@ impl BTreeScan {
         self.read_ahead.shorten_window(
             leaves.len() - usize::from(direction == Direction::Backward && !leaves.is_empty()),
         );
-        self.tree.space.read_ahead(&self.tree.main_fork, leaves.into_iter().take(window), Access::Normal);
+        self.tree.space.read_ahead(&self.tree.main_fork, leaves.into_iter().take(window), AccessHint::Normal);
     }
 
     /// Starts or resumes the scan from its current position, and returns where to continue.
-    fn start_or_resume(&mut self, direction: Direction) -> PgResult<Continuation> {
+    fn start_or_resume(&mut self, direction: Direction) -> PgResult<ScanContinuation> {
         let state = std::mem::replace(&mut self.state, ScanState::NotStarted);
         let position = match state {
             ScanState::InBatch(next) if next.direction() == direction => {
@@ -478,7 +482,7 @@ impl BTreeScan {
         self.cycle_detector = CycleDetector::default();
         match (direction, position) {
             (_, Some(long)) if long.len() > MAX_ENTRY_BYTES => {
-                self.load_long_keys(key_head(&long), direction, Some(&long))
+                self.load_long_keys(truncated_key_prefix(&long), direction, Some(&long))
             }
             (Direction::Forward, Some(mut after)) => {
                 // Appending a zero gives the smallest byte string above the entry.
@@ -498,9 +502,13 @@ impl BTreeScan {
     }
 
     /// Copies a leaf's entries that are in the range and, if `from` is given, at or above it.
-    fn load_batch_forward(&mut self, mut found: FoundNode, from: Option<&[u8]>) -> PgResult<Continuation> {
+    fn load_batch_forward(
+        &mut self,
+        mut found: FoundNode,
+        from: Option<&[u8]>,
+    ) -> PgResult<ScanContinuation> {
         self.batch.clear();
-        self.batch.vacuum_cycle = self.tree.vacuum_cycle();
+        self.batch.vacuum_cycle = self.tree.current_vacuum_cycle();
         let mut page = found.pin.read();
         // The leaf may have been split since it was found, and entries below `from` moved right.
         while Node::new(&page)?.is_left_of_key(from.unwrap_or(&[])) {
@@ -513,25 +521,25 @@ impl BTreeScan {
         let low = from.or(self.range.low.as_deref()).unwrap_or(&[]);
         // If the right sibling starts above the range, no leaf further right has entries in it.
         let high = Some(self.range.upper_bound())
-            .filter(|end| node.high_key().is_none_or(|bound| !is_below(bound, end)));
+            .filter(|end| node.high_key().is_none_or(|bound| !is_key_less(bound, end)));
         let first = node.seek(low);
         let end = high.map_or(node.end_slot(), |high| node.lower_bound_from_slot(first, high));
         let max_entries = std::mem::replace(&mut self.next_batch_entries, BATCH_ENTRY_LIMIT);
         let stop = self.batch.fill(node, first..end, (low, high), Direction::Forward, max_entries);
         Ok(match stop.map(|slot| node.leaf_key(slot)) {
             Some(full) if full.len() > MAX_ENTRY_BYTES => {
-                Continuation::LongKeys(full[..KEY_HEAD_BYTES].to_vec(), Direction::Forward)
+                ScanContinuation::LongKeys(full[..LONG_KEY_PREFIX_BYTES].to_vec(), Direction::Forward)
             }
-            Some(full) => Continuation::ForwardFrom(full.to_vec()),
-            None => Continuation::Forward(if high.is_some() { NO_SIBLING } else { node.right_link() }),
+            Some(full) => ScanContinuation::ForwardFrom(full.to_vec()),
+            None => ScanContinuation::Forward(if high.is_some() { NO_SIBLING } else { node.right_link() }),
         })
     }
 
     /// Finds the leaf with the last entry below `before`, and copies those of its entries that are in the scan's range
     /// into the batch, in descending order.
-    fn load_batch_backward(&mut self, before: Option<&[u8]>) -> PgResult<Continuation> {
+    fn load_batch_backward(&mut self, before: Option<&[u8]>) -> PgResult<ScanContinuation> {
         self.batch.clear();
-        self.batch.vacuum_cycle = self.tree.vacuum_cycle();
+        self.batch.vacuum_cycle = self.tree.current_vacuum_cycle();
         let (mut found, mut bound) = self.tree.find_leaf_before(before)?;
         let mut page = found.pin.read();
         // Between finding the leaf and latching it again, it may have been deleted, or split so that the requested
@@ -555,20 +563,20 @@ impl BTreeScan {
         {
             return Ok(match node.leaf_key(slot) {
                 full if full.len() > MAX_ENTRY_BYTES => {
-                    Continuation::LongKeys(full[..KEY_HEAD_BYTES].to_vec(), Direction::Backward)
+                    ScanContinuation::LongKeys(full[..LONG_KEY_PREFIX_BYTES].to_vec(), Direction::Backward)
                 }
-                _ => Continuation::Backward(Some(node.leaf_key(slot + 1).to_vec())),
+                _ => ScanContinuation::Backward(Some(node.leaf_key(slot + 1).to_vec())),
             });
         }
         if first > FIRST_SLOT {
-            return Ok(Continuation::Backward(None));
+            return Ok(ScanContinuation::Backward(None));
         }
         let ends = low.is_some_and(|low| bound.as_deref().is_none_or(|bound| bound <= low));
-        Ok(Continuation::Backward(if ends { None } else { bound }))
+        Ok(ScanContinuation::Backward(if ends { None } else { bound }))
     }
 }
 
-/// A saved scan position; see [`BTreeScan::mark`].
+/// A saved scan position; see [`BTreeScan::mark_position`].
 #[derive(Clone, Debug)]
 pub struct ScanMark(Option<Vec<u8>>);
 

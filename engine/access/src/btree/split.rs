@@ -8,8 +8,8 @@ use redoubt_error::PgResult;
 use redoubt_page::{Op, PAGE_BYTES, PatchTarget, SLOT_BYTES};
 
 use crate::btree::node::{
-    FIRST_SLOT, FLAG_INCOMPLETE_SPLIT, NO_SIBLING, Node, inner_item, patch_flags, patch_links, separator,
-    write_node,
+    FIRST_SLOT, FLAG_INCOMPLETE_SPLIT, NO_SIBLING, Node, inner_item, patch_flags, patch_right_link_and_flags,
+    separator, write_node,
 };
 use crate::btree::unique::key_may_continue_right;
 use crate::btree::{BTree, META_ROOT_OFFSET, decode_root, encode_root};
@@ -52,7 +52,7 @@ impl BTree {
         write_node(&mut mtr, new, right, level, &high, &moved);
         mtr.change(left, &Op::TruncateItems { from_slot: at });
         mtr.change(left, &Op::ReplaceItem { slot: 0, bytes: &bound });
-        patch_links(new_block, level, FLAG_INCOMPLETE_SPLIT, |op| mtr.change(left, op));
+        patch_right_link_and_flags(new_block, level, FLAG_INCOMPLETE_SPLIT, |op| mtr.change(left, op));
         mtr.commit();
         self.mark_block_used(new_block);
         self.finish_split(block)
@@ -80,7 +80,7 @@ impl BTree {
                 }
                 continue;
             }
-            if self.add_to_parent(block, &bound, right, level)? {
+            if self.insert_downlink_in_parent(block, &bound, right, level)? {
                 return Ok(());
             }
         }
@@ -88,7 +88,13 @@ impl BTree {
 
     /// Inserts the right sibling of `block` into the parent. Returns false if the caller must retry, because the parent
     /// has changed or had to be split first.
-    fn add_to_parent(&self, block: BlockNo, bound: &[u8], right: BlockNo, level: u16) -> PgResult<bool> {
+    fn insert_downlink_in_parent(
+        &self,
+        block: BlockNo,
+        bound: &[u8],
+        right: BlockNo,
+        level: u16,
+    ) -> PgResult<bool> {
         let parent = self.find_node(bound, level + 1)?;
         let pin = self.pin(block)?;
         let item = inner_item(right, bound);

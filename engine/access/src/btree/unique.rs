@@ -15,7 +15,7 @@ use crate::btree::cleanup::{MIN_DEAD_CANDIDATES, VacuumCycle};
 use crate::btree::descend::{FoundNode, right_sibling};
 use crate::btree::insert::{Entry, IndexInsertResult, LeafInsertResult};
 use crate::btree::item::LeafItem;
-use crate::btree::long_keys::{LongKey, equality_key};
+use crate::btree::long_keys::{LongKey, equality_lookup_key};
 use crate::btree::node::Node;
 use crate::btree::{BTree, LeafHint, NewEntry};
 use crate::cycle_detector::CycleDetector;
@@ -40,13 +40,13 @@ struct LatchedLeaves<'p> {
 
 /// The index entries that have a given key, as found in a set of [`LatchedLeaves`].
 #[derive(Default)]
-struct EqualEntries {
+struct EntriesWithKey {
     /// The TIDs of the entries, in ascending order.
     tids: Vec<Tid>,
     /// The slot after the last entry with the key, on the last of the latched leaves.
     end_slot: u16,
     /// The page ID and LSN of the leaf that was searched, if only one leaf can hold the key.
-    single_leaf: Option<(PageId, Lsn)>,
+    single_leaf_id_and_lsn: Option<(PageId, Lsn)>,
 }
 
 /// The rows that one uniqueness check has found to be dead.
@@ -57,14 +57,14 @@ struct KnownDeadRows {
 
 impl KnownDeadRows {
     fn new(tree: &BTree) -> Self {
-        Self { tids: FxHashSet::default(), vacuum_cycle: tree.vacuum_cycle() }
+        Self { tids: FxHashSet::default(), vacuum_cycle: tree.current_vacuum_cycle() }
     }
 
     /// Returns those of `tids` whose rows must still be checked for liveness, because they are neither known to be dead
     /// nor in `except`. Returns `None` if a vacuum pass has completed meanwhile: the TID of a dead row may have been
     /// reused, so the uniqueness check must start over.
     fn unchecked_tids(&mut self, tree: &BTree, tids: &[Tid], except: [Tid; 2]) -> Option<Vec<Tid>> {
-        if self.vacuum_cycle != tree.vacuum_cycle() {
+        if self.vacuum_cycle != tree.current_vacuum_cycle() {
             *self = Self::new(tree);
             return None;
         }
@@ -119,20 +119,20 @@ impl BTree {
         let entry = Entry::new(key, tid, payload)?;
         let mut judged = KnownDeadRows::new(self);
         let mut found = vec![self.find_with_hint(key, hint)?];
-        let mut equal = EqualEntries::default();
+        let mut equal = EntriesWithKey::default();
         loop {
-            let mut run = self.latch_leaves_for_key(key, &mut found, entry.mtr_bytes())?;
+            let mut run = self.latch_leaves_for_key(key, &mut found, entry.mtr_bytes_needed())?;
             run.search(key, &mut equal)?;
             let is_last = run.pages.len() == 1 && equal.tids.last().is_none_or(|last| *last < tid);
             let Some(new) = judged.unchecked_tids(self, &equal.tids, [tid, replaced_tid]) else { continue };
             if new.is_empty() || unique == UniqueCheckMode::Deferred {
                 let (at, slot) =
-                    if is_last { (0, equal.end_slot) } else { run.insert_position(entry.full_key())? };
+                    if is_last { (0, equal.end_slot) } else { run.insert_position(entry.key_with_tid())? };
                 match self.try_insert_at_slot(&mut run.mtr, run.pages[at], slot, &entry)? {
                     LeafInsertResult::Done => {
                         run.mtr.commit();
                         let duplicate = unique == UniqueCheckMode::Deferred
-                            && self.any_may_be_live(txn, heap, &new, &mut judged.tids)?;
+                            && self.any_row_may_be_live(txn, heap, &new, &mut judged.tids)?;
                         if judged.tids.len() >= MIN_DEAD_CANDIDATES {
                             let rows = judged.tids.into_iter().take(2 * MIN_DEAD_CANDIDATES).collect();
                             self.delete_dead_entries(heap, key, rows, judged.vacuum_cycle)?;
@@ -149,7 +149,7 @@ impl BTree {
                     }
                     LeafInsertResult::NeedsFreeBytes(bytes) => {
                         drop(run);
-                        self.free_space_or_split(&found[at], Some(heap), entry.full_key(), bytes)?;
+                        self.free_space_or_split(&found[at], Some(heap), entry.key_with_tid(), bytes)?;
                     }
                 }
                 continue;
@@ -167,7 +167,7 @@ impl BTree {
     /// # Errors
     /// A deadlock, `lock_timeout` or an interrupt while waiting, or an error from the volume.
     pub fn find_conflict(&self, txn: &Txn, heap: &Heap, key: &[u8], except: Tid) -> PgResult<Option<Tid>> {
-        let key = &*equality_key(key);
+        let key = &*equality_lookup_key(key);
         let mut judged = KnownDeadRows::new(self);
         loop {
             let Some(new) = judged.unchecked_tids(self, &self.tids_for_key(key)?, [except; 2]) else {
@@ -195,13 +195,13 @@ impl BTree {
         key: &[u8],
         except: Tid,
     ) -> PgResult<Option<(Tid, Option<Xid>)>> {
-        let key = &*equality_key(key);
-        let cycle = self.vacuum_cycle();
+        let key = &*equality_lookup_key(key);
+        let cycle = self.current_vacuum_cycle();
         for tid in self.tids_for_key(key)? {
-            match heap.liveness(txn, tid)? {
+            match heap.row_liveness(txn, tid)? {
                 _ if tid == except => {}
                 Liveness::Dead => {}
-                Liveness::Live(_) if !self.is_same_row(key, tid, cycle)? => {
+                Liveness::Live(_) if !self.is_tid_still_same_row(key, tid, cycle)? => {
                     return self.find_conflict_nowait(txn, heap, key, except);
                 }
                 Liveness::Live(at) => return Ok(Some((at, None))),
@@ -223,15 +223,15 @@ impl BTree {
         known_dead: &mut KnownDeadRows,
     ) -> PgResult<Option<Tid>> {
         for &tid in rows {
-            match heap.liveness(txn, tid)? {
+            match heap.row_liveness(txn, tid)? {
                 Liveness::Dead => drop(known_dead.tids.insert(tid)),
-                Liveness::Live(at) if self.is_same_row(key, tid, known_dead.vacuum_cycle)? => {
+                Liveness::Live(at) if self.is_tid_still_same_row(key, tid, known_dead.vacuum_cycle)? => {
                     return Ok(Some(at));
                 }
                 Liveness::Live(_) => return Ok(None),
                 Liveness::InProgress(xid, _) => {
                     let action = RowAction::Insert { index_file_number: Some(self.rel_node().0) };
-                    txn.with_row_wait(heap.row_wait_info(inserted_tid, action), || txn.wait_for_xid(xid))?;
+                    txn.with_awaited_row(heap.row_wait_info(inserted_tid, action), || txn.wait_for_xid(xid))?;
                     return Ok(None);
                 }
             }
@@ -242,12 +242,12 @@ impl BTree {
     /// Whether `tid` still refers to the same row as when it was read from an index entry. `cycle` is the number of
     /// vacuum passes completed at that time. Vacuum may have freed the TID for reuse since then (`btree/README.md`,
     /// rules 7 and 8).
-    fn is_same_row(&self, key: &[u8], tid: Tid, cycle: VacuumCycle) -> PgResult<bool> {
-        Ok(self.vacuum_cycle() == cycle || self.tids_for_key(key)?.contains(&tid))
+    fn is_tid_still_same_row(&self, key: &[u8], tid: Tid, cycle: VacuumCycle) -> PgResult<bool> {
+        Ok(self.current_vacuum_cycle() == cycle || self.tids_for_key(key)?.contains(&tid))
     }
 
     /// Whether any of `rows` is or may be live. Does not wait, and adds dead rows to `dead`.
-    fn any_may_be_live(
+    fn any_row_may_be_live(
         &self,
         txn: &Txn,
         heap: &Heap,
@@ -255,7 +255,7 @@ impl BTree {
         dead: &mut FxHashSet<Tid>,
     ) -> PgResult<bool> {
         for &tid in rows {
-            if heap.liveness(txn, tid)? != Liveness::Dead {
+            if heap.row_liveness(txn, tid)? != Liveness::Dead {
                 return Ok(true);
             }
             dead.insert(tid);
@@ -364,10 +364,10 @@ fn are_all_leaves_for_key(
 impl LatchedLeaves<'_> {
     /// Updates `equal` with the entries for `key`. A leaf that has not changed since the last search is not searched
     /// again.
-    fn search(&self, key: &[u8], equal: &mut EqualEntries) -> PgResult<()> {
+    fn search(&self, key: &[u8], equal: &mut EntriesWithKey) -> PgResult<()> {
         let first = self.mtr.page(self.pages[0]);
         let leaf = (self.pages.len() == 1).then(|| (first.page_id(), first.lsn()));
-        if leaf.is_some() && leaf == equal.single_leaf {
+        if leaf.is_some() && leaf == equal.single_leaf_id_and_lsn {
             return Ok(());
         }
         equal.tids.clear();
@@ -379,7 +379,7 @@ impl LatchedLeaves<'_> {
                 equal.end_slot += 1;
             }
         }
-        equal.single_leaf = leaf;
+        equal.single_leaf_id_and_lsn = leaf;
         Ok(())
     }
 
@@ -397,7 +397,7 @@ impl LatchedLeaves<'_> {
 
 #[inline]
 fn append_tids(item: LeafItem<'_>, tids: &mut Vec<Tid>) {
-    if item.is_list() { tids.extend(item.tids()) } else { tids.push(item.first_tid) }
+    if item.is_posting_list() { tids.extend(item.tids()) } else { tids.push(item.first_tid) }
 }
 
 /// Returns the items whose keys start with `key`. Keys are prefix-free, so a complete key matches only its own items.

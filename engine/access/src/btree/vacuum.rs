@@ -5,7 +5,7 @@
 //! from there. The block is reused only when no search can still reach it. The last child of a parent is never deleted.
 
 use parking_lot::MutexGuard;
-use redoubt_buffer::{Access, BlockNo, PinnedPage, ReadAhead};
+use redoubt_buffer::{AccessHint, BlockNo, PinnedPage, ReadAhead};
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
 use redoubt_page::{Op, PatchTarget};
@@ -16,7 +16,9 @@ use crate::btree::cleanup::{LeafEdits, removal_edits};
 use crate::btree::descend::FoundNode;
 use crate::btree::item::LeafItem;
 use crate::btree::long_keys::AUXILIARY_KEY_PREFIX;
-use crate::btree::node::{FIRST_SLOT, FLAG_DELETED, NO_SIBLING, Node, encode_special, patch_links};
+use crate::btree::node::{
+    FIRST_SLOT, FLAG_DELETED, NO_SIBLING, Node, encode_special, patch_right_link_and_flags,
+};
 use crate::cycle_detector::CycleDetector;
 use crate::tuple::Tid;
 
@@ -70,7 +72,7 @@ impl BTree {
             (1..visited.len() as BlockNo).filter(|block| !visited[*block as usize]).collect();
         for blocks in others.chunks(ReadAhead::max_window(self.pool())) {
             interrupts::check()?;
-            self.find_free_blocks(blocks, horizon)?;
+            self.collect_free_blocks(blocks, horizon)?;
         }
         stats.pages_free = self.free_blocks.len();
         Ok(stats)
@@ -88,7 +90,7 @@ impl BTree {
         };
         let mut blocks = self.upcoming_leaves(&high, &super::KeyRange::all(), crate::Direction::Forward);
         blocks.truncate(ReadAhead::max_window(self.pool()));
-        self.space.read_ahead(&self.main_fork, blocks.iter().copied(), Access::Normal);
+        self.space.read_ahead(&self.main_fork, blocks.iter().copied(), AccessHint::Normal);
         Ok(blocks)
     }
 
@@ -128,7 +130,7 @@ impl BTree {
             (
                 tids.try_fold(0, |count, tid| (!is_dead(tid)).then_some(count + 1)),
                 node.right_link(),
-                auxiliary_tids(node).count() as u64,
+                long_key_entry_tids(node).count() as u64,
             )
         };
         let mut left = clean_entries.unwrap_or(0);
@@ -137,7 +139,7 @@ impl BTree {
                 right = node.right_link();
                 // The callback sees the entries in order, so the auxiliary ones come last.
                 let mut keys = node.leaf_items(FIRST_SLOT).flat_map(LeafItem::tids).count()
-                    - auxiliary_tids(node).count();
+                    - long_key_entry_tids(node).count();
                 auxiliary = 0;
                 removal_edits(node, |_| true, &mut |tid| {
                     let goes = is_dead(tid);
@@ -205,7 +207,7 @@ impl BTree {
         mtr.change(parent_page, &Op::PatchBytes { target, offset: 0, bytes: &right.to_le_bytes() });
         mtr.change(parent_page, &Op::DeleteItem { slot: slot + 1, shifts_slots: true });
         if let Some(left_page) = left_page {
-            patch_links(right, 0, 0, |op| mtr.change(left_page, op));
+            patch_right_link_and_flags(right, 0, 0, |op| mtr.change(left_page, op));
         }
         let mut special = encode_special(right, 0, FLAG_DELETED);
         special[8..].copy_from_slice(&self.txns.next_xid().get().to_le_bytes());
@@ -221,8 +223,8 @@ impl BTree {
     }
 
     /// Adds to the free list those of `blocks` that are outside the tree and that no search can still reach.
-    fn find_free_blocks(&self, blocks: &[BlockNo], horizon: &Horizon) -> PgResult<()> {
-        self.space.read_ahead(&self.main_fork, blocks.iter().copied(), Access::Normal);
+    fn collect_free_blocks(&self, blocks: &[BlockNo], horizon: &Horizon) -> PgResult<()> {
+        self.space.read_ahead(&self.main_fork, blocks.iter().copied(), AccessHint::Normal);
         for &block in blocks {
             let pin = self.pin(block)?;
             // Lock the free list while reading the page, so that a block being allocated right now is not listed again,
@@ -241,6 +243,6 @@ impl BTree {
 }
 
 /// Returns the TIDs of a leaf's auxiliary entries (the digests and chunks of long keys).
-fn auxiliary_tids(node: Node<'_>) -> impl Iterator<Item = Tid> {
+fn long_key_entry_tids(node: Node<'_>) -> impl Iterator<Item = Tid> {
     node.leaf_items(node.lower_bound(AUXILIARY_KEY_PREFIX)).flat_map(LeafItem::tids)
 }

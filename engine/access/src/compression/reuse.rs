@@ -19,7 +19,7 @@ const MAX_CACHED_VALUE_BYTES: usize = 1 << 20;
 
 thread_local! {
     /// The total size in bytes of [`COMPRESSED_CACHE`], or `None` if no [`CompressionReuseGuard`] is active.
-    static CACHED_BYTES: Cell<Option<usize>> = const { Cell::new(None) };
+    static COMPRESSED_CACHE_BYTES: Cell<Option<usize>> = const { Cell::new(None) };
     /// The cached compressed values, each with the hash of its uncompressed form, most recent first.
     static COMPRESSED_CACHE: RefCell<VecDeque<(u64, Vec<u8>)>> = const { RefCell::new(VecDeque::new()) };
 }
@@ -36,9 +36,9 @@ impl CompressionReuseGuard {
     /// Starts caching the compressed values that this thread reads.
     #[inline]
     pub fn begin() -> Self {
-        let is_outermost = CACHED_BYTES.get().is_none();
+        let is_outermost = COMPRESSED_CACHE_BYTES.get().is_none();
         if is_outermost {
-            CACHED_BYTES.set(Some(0));
+            COMPRESSED_CACHE_BYTES.set(Some(0));
         }
         Self { is_outermost, not_send: PhantomData }
     }
@@ -47,7 +47,7 @@ impl CompressionReuseGuard {
 impl Drop for CompressionReuseGuard {
     #[inline]
     fn drop(&mut self) {
-        if self.is_outermost && CACHED_BYTES.take() != Some(0) {
+        if self.is_outermost && COMPRESSED_CACHE_BYTES.take() != Some(0) {
             COMPRESSED_CACHE.take();
         }
     }
@@ -55,14 +55,15 @@ impl Drop for CompressionReuseGuard {
 
 /// Runs `read` with caching disabled, for values that are about to be replaced rather than copied.
 pub(crate) fn without_caching<T>(read: impl FnOnce() -> T) -> T {
-    let kept = CACHED_BYTES.take();
+    let kept = COMPRESSED_CACHE_BYTES.take();
     let result = read();
-    CACHED_BYTES.set(kept);
+    COMPRESSED_CACHE_BYTES.set(kept);
     result
 }
 
 pub(super) fn cache_compressed(value: &[u8], compressed: Cow<'_, [u8]>) {
-    let Some(mut bytes) = CACHED_BYTES.get().filter(|_| value.len() <= MAX_CACHED_VALUE_BYTES) else {
+    let Some(mut bytes) = COMPRESSED_CACHE_BYTES.get().filter(|_| value.len() <= MAX_CACHED_VALUE_BYTES)
+    else {
         return;
     };
     COMPRESSED_CACHE.with_borrow_mut(|forms| {
@@ -71,15 +72,19 @@ pub(super) fn cache_compressed(value: &[u8], compressed: Cow<'_, [u8]>) {
         {
             bytes = bytes.saturating_sub(oldest.len());
         }
-        CACHED_BYTES.set(Some(bytes + compressed.len()));
+        COMPRESSED_CACHE_BYTES.set(Some(bytes + compressed.len()));
         forms.push_front((FxBuildHasher.hash_one(value), compressed.into_owned()));
     });
 }
 
 /// Returns a cached compressed form of `value`. If there are several, chooses the one equal to `preferred`, then one
 /// compressed with `method`, then the most recent.
-pub(crate) fn find_cached(value: &[u8], preferred: Option<&[u8]>, method: char) -> PgResult<Option<Vec<u8>>> {
-    if CACHED_BYTES.get().unwrap_or(0) == 0 || value.len() > MAX_CACHED_VALUE_BYTES {
+pub(crate) fn find_cached_compressed_value(
+    value: &[u8],
+    preferred: Option<&[u8]>,
+    method: char,
+) -> PgResult<Option<Vec<u8>>> {
+    if COMPRESSED_CACHE_BYTES.get().unwrap_or(0) == 0 || value.len() > MAX_CACHED_VALUE_BYTES {
         return Ok(None);
     }
     let hash = FxBuildHasher.hash_one(value);
@@ -87,5 +92,5 @@ pub(crate) fn find_cached(value: &[u8], preferred: Option<&[u8]>, method: char) 
         let matching = forms.iter().filter(|(known, _)| *known == hash).map(|(_, form)| form);
         matching.min_by_key(|form| (preferred != Some(&form[..]), form[1] != method as u8)).cloned()
     });
-    found.map_or(Ok(None), |form| Ok(super::stored_equals(&form, value)?.then_some(form)))
+    found.map_or(Ok(None), |form| Ok(super::decompressed_equals(&form, value)?.then_some(form)))
 }

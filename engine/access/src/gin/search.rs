@@ -36,11 +36,11 @@ impl GinSearch {
         queries: &[(usize, GinQuery)],
         memory_bytes: usize,
     ) -> PgResult<Option<Self>> {
-        let mut opener = StreamBuilder {
+        let mut opener = TidStreamBuilder {
             tree,
             scans_left: MAX_OPEN_SCANS,
-            tids_left: memory_bytes / size_of::<Tid>(),
-            is_complete: true,
+            remaining_tid_budget: memory_bytes / size_of::<Tid>(),
+            covers_entire_query: true,
         };
         let rows = opener.open_threshold_merge(
             queries.len(),
@@ -49,7 +49,7 @@ impl GinSearch {
         Ok(rows.map(|rows| GinSearch {
             rows,
             resume_tid: Tid::new(0, 0),
-            covers_whole_query: opener.is_complete,
+            covers_whole_query: opener.covers_entire_query,
         }))
     }
 
@@ -166,16 +166,16 @@ impl TidMerge {
 
 /// Opens the TID streams of a search, within its limits on open scans and memory. Its methods return `None` instead of
 /// a stream if every row must be treated as a candidate.
-struct StreamBuilder {
+struct TidStreamBuilder {
     tree: Arc<BTree>,
     scans_left: usize,
-    tids_left: usize,
-    is_complete: bool,
+    remaining_tid_budget: usize,
+    covers_entire_query: bool,
 }
 
-impl StreamBuilder {
+impl TidStreamBuilder {
     fn open(&mut self, column: usize, query: &GinQuery) -> PgResult<Option<TidStream>> {
-        self.is_complete &= match query {
+        self.covers_entire_query &= match query {
             GinQuery::Key(key) | GinQuery::Prefix(key) => key.len() < super::MAX_KEY_BYTES,
             other => matches!(other, GinQuery::AtLeast(..)),
         };
@@ -190,7 +190,7 @@ impl StreamBuilder {
                 )))
             }
             GinQuery::Key(_) | GinQuery::Prefix(_) | GinQuery::Between(..) => {
-                self.collect_range(query_key_range(column, query))
+                self.collect_tids_in_range(query_key_range(column, query))
             }
             GinQuery::AtLeast(needed, parts) => {
                 self.open_threshold_merge(*needed, &mut parts.iter().map(|part| (column, part)))
@@ -210,7 +210,7 @@ impl StreamBuilder {
             interrupts::check()?;
             match self.open(column, query)? {
                 Some(part) => parts.push(part),
-                None => (needed, self.is_complete) = (needed - 1, false),
+                None => (needed, self.covers_entire_query) = (needed - 1, false),
             }
         }
         Ok(match (needed, parts.len()) {
@@ -220,17 +220,17 @@ impl StreamBuilder {
         })
     }
 
-    fn collect_range(&mut self, range: KeyRange) -> PgResult<Option<TidStream>> {
+    fn collect_tids_in_range(&mut self, range: KeyRange) -> PgResult<Option<TidStream>> {
         let mut scan = BTreeScan::new(self.tree.clone(), range);
         let mut places = Vec::new();
         while let Some(entry) = scan.next(Direction::Forward)? {
             interrupts::check()?;
-            if places.len() == self.tids_left {
+            if places.len() == self.remaining_tid_budget {
                 return Ok(None);
             }
             places.push(entry.tid);
         }
-        self.tids_left -= places.len();
+        self.remaining_tid_budget -= places.len();
         places.sort_unstable();
         Ok(Some(TidStream::Collected(places)))
     }

@@ -7,7 +7,7 @@ use redoubt_page::{PAGE_BYTES, SLOT_BYTES};
 use crate::gist::insert::try_encode_leaf_item;
 use crate::gist::keys::GistColumns;
 use crate::gist::node::{NodeHeader, inner_item};
-use crate::gist::split::{Items, NODE_CAPACITY_BYTES, check_items_fit, covering_key, init_node};
+use crate::gist::split::{NODE_CAPACITY_BYTES, NodeItems, check_items_fit, covering_key, init_node};
 use crate::gist::{Gist, ROOT_BLOCK};
 use crate::tuple::Tid;
 
@@ -17,7 +17,7 @@ pub struct GistBuilder<'a> {
     columns: &'a GistColumns,
     free_bytes_per_node: usize,
     /// For each level, starting with the leaves: the items of the node being filled, and their total size.
-    pending_nodes: Vec<(Items, usize)>,
+    pending_nodes: Vec<(NodeItems, usize)>,
 }
 
 impl<'a> GistBuilder<'a> {
@@ -64,7 +64,7 @@ impl<'a> GistBuilder<'a> {
     fn finish_node(&mut self, level: usize) -> PgResult<()> {
         let (block, pin) = self.tree.allocate_block()?;
         self.write_node(&pin, level)?;
-        self.tree.free_blocks.mark_used(block);
+        self.tree.free_blocks.mark_linked_into_tree(block);
         let (items, _) = std::mem::take(&mut self.pending_nodes[level]);
         self.push(level + 1, inner_item(block, &covering_key(self.columns, &items)))
     }

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use redoubt_buffer::{Access, BlockNo, ReadAhead};
+use redoubt_buffer::{AccessHint, BlockNo, ReadAhead};
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
 use redoubt_page::{Page, PageId};
 
-use crate::gist::keys::{GistColumns, payload, union_of_two_keys};
+use crate::gist::keys::{GistColumns, leaf_key_payload, union_of_two_keys};
 use crate::gist::node::Node;
 use crate::gist::{Gist, ROOT_BLOCK, corruption_error};
 use crate::page_stats::{RelationPageStats, visit_blocks};
@@ -19,15 +19,21 @@ impl Gist {
     /// # Errors
     /// `XX002` if the index is corrupt, or an error from the volume.
     pub fn page_stats(&self) -> PgResult<RelationPageStats> {
-        let mut census = RelationPageStats { blocks: self.nblocks(), ..RelationPageStats::default() };
-        visit_blocks(&self.space, &self.main_fork, ROOT_BLOCK..census.blocks, Access::Once, |_, page| {
-            match Node::new(page)? {
-                node if node.is_deleted() => census.deleted_pages += 1,
-                node if node.is_leaf() => census.add_leaf(page, node.items()),
-                _ => census.inner_pages += 1,
-            }
-            Ok(())
-        })?;
+        let mut census = RelationPageStats { block_count: self.nblocks(), ..RelationPageStats::default() };
+        visit_blocks(
+            &self.space,
+            &self.main_fork,
+            ROOT_BLOCK..census.block_count,
+            AccessHint::Once,
+            |_, page| {
+                match Node::new(page)? {
+                    node if node.is_deleted() => census.deleted_pages += 1,
+                    node if node.is_leaf() => census.add_leaf(page, node.items()),
+                    _ => census.inner_pages += 1,
+                }
+                Ok(())
+            },
+        )?;
         Ok(census)
     }
 
@@ -91,7 +97,7 @@ impl Gist {
                         Downlink { parent: block, parent_lsn: page.lsn().get(), level, key: key.to_vec() };
                     nodes.push((node.child(slot), Some(downlink)));
                 } else {
-                    let (key, payload) = key.split_at(key.len() - payload(columns, key).len());
+                    let (key, payload) = key.split_at(key.len() - leaf_key_payload(columns, key).len());
                     visit(key, payload, node.tid(slot))?;
                 }
             }

@@ -4,7 +4,7 @@
 //! Such insertions run concurrently. All other insertions run one at a time. Each uses a single mini-transaction for
 //! the leaf and all ancestors that change (`split.rs`).
 
-use redoubt_buffer::{BlockNo, PinnedPage, blocking};
+use redoubt_buffer::{BlockNo, PinnedPage, run_blocking};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::Op;
 
@@ -39,7 +39,7 @@ impl Gist {
         }
         let _structure = match self.structure_lock.try_lock() {
             Some(guard) => guard,
-            None => blocking(|| self.structure_lock.lock()),
+            None => run_blocking(|| self.structure_lock.lock()),
         };
         self.insert_with_structure_lock(columns, key, &item, spare_bytes)
     }
@@ -95,7 +95,7 @@ impl Gist {
                 path.push(PathStep { block, pin, parent_lsn, slot: 0, covers_new_key: true });
                 return Ok(Some(path));
             }
-            let slot = best_child(columns, node, key)
+            let slot = lowest_penalty_child(columns, node, key)
                 .ok_or_else(|| corruption_error(&page, "it has no children"))?;
             let covers_new_key = union_of_two_keys(columns, node.key(slot), key) == node.key(slot);
             let child = node.child(slot);
@@ -119,7 +119,7 @@ pub(super) fn try_encode_leaf_item(tid: Tid, key: &[u8]) -> PgResult<Vec<u8>> {
 }
 
 /// Returns the slot of the child with the lowest penalty for `key`.
-fn best_child(columns: &GistColumns, node: Node<'_>, key: &[u8]) -> Option<u16> {
+fn lowest_penalty_child(columns: &GistColumns, node: Node<'_>, key: &[u8]) -> Option<u16> {
     (0..node.len()).reduce(|best, slot| {
         match has_lower_penalty(columns, node.key(slot), node.key(best), key) {
             true => slot,

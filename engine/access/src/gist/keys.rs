@@ -4,7 +4,7 @@
 //! inner key is not NULL.
 
 use redoubt_error::PgResult;
-use redoubt_functions::{Datum, GistClass, Penalty};
+use redoubt_functions::{Datum, GistClass, InsertPenalty};
 
 /// The operator classes of an index's columns.
 pub type GistColumns = [&'static dyn GistClass];
@@ -146,7 +146,7 @@ pub(super) fn has_lower_penalty(columns: &GistColumns, a: &[u8], b: &[u8], added
     for ((class, added), (a, b)) in
         columns.iter().zip(key_columns(added)).zip(key_columns(a).zip(key_columns(b)))
     {
-        let penalty = |key: Option<&[u8]>| -> Penalty {
+        let penalty = |key: Option<&[u8]>| -> InsertPenalty {
             match (key, added) {
                 (Some(key), Some(added)) => class.penalty(key, added),
                 (None, None) => (0.0, 0.0),
@@ -202,6 +202,6 @@ pub(super) fn consistent(
 }
 
 /// Returns the payload that follows the columns in a leaf's key.
-pub(super) fn payload<'k>(columns: &GistColumns, key: &'k [u8]) -> &'k [u8] {
+pub(super) fn leaf_key_payload<'k>(columns: &GistColumns, key: &'k [u8]) -> &'k [u8] {
     &key[key_columns(key).take(columns.len()).map(|part| 2 + part.map_or(0, <[u8]>::len)).sum()..]
 }

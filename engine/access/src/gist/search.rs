@@ -14,7 +14,7 @@ use redoubt_page::Page;
 use redoubt_txn::IndexKeySet;
 
 use crate::cycle_detector::CycleDetector;
-use crate::gist::keys::{GistColumns, GistCondition, GistTest, consistent, key_columns, payload};
+use crate::gist::keys::{GistColumns, GistCondition, GistTest, consistent, key_columns, leaf_key_payload};
 use crate::gist::node::Node;
 use crate::gist::{Gist, ROOT_BLOCK};
 use crate::tuple::Tid;
@@ -106,12 +106,12 @@ pub struct GistEntry {
 
 /// Maps a distance to an integer that sorts in SQL order: numbers, then NaN, then NULL.
 pub fn gist_distance_rank(distance: Option<f64>) -> u64 {
-    const RANK_OF_ZERO: u64 = 1 << 63;
+    const DISTANCE_RANK_OF_ZERO: u64 = 1 << 63;
     match distance {
         None => u64::MAX,
         Some(distance) if distance.is_nan() => u64::MAX - 1,
-        Some(distance) if distance < 0.0 => RANK_OF_ZERO - distance.abs().to_bits(),
-        Some(distance) => RANK_OF_ZERO + distance.abs().to_bits(),
+        Some(distance) if distance < 0.0 => DISTANCE_RANK_OF_ZERO - distance.abs().to_bits(),
+        Some(distance) => DISTANCE_RANK_OF_ZERO + distance.abs().to_bits(),
     }
 }
 
@@ -205,8 +205,11 @@ impl GistSearch {
             let Some(leaf) = leaf else { continue };
             for slot in (0..leaf.len()).filter(|&slot| consistent(columns, leaf.key(slot), conditions, true))
             {
-                let payload =
-                    if *returns_payloads { payload(columns, leaf.key(slot)).to_vec() } else { Vec::new() };
+                let payload = if *returns_payloads {
+                    leaf_key_payload(columns, leaf.key(slot)).to_vec()
+                } else {
+                    Vec::new()
+                };
                 pending_entries.push(Reverse(GistEntry {
                     distance_rank: rank_of(leaf.key(slot)),
                     tid: leaf.tid(slot),

@@ -20,7 +20,7 @@ pub(super) const NODE_CAPACITY_BYTES: usize = PAGE_BYTES - PAGE_HEADER_BYTES - S
 /// An upper bound on the height of any valid index.
 const MAX_LEVELS: usize = 24;
 
-pub(super) type Items = Vec<Vec<u8>>;
+pub(super) type NodeItems = Vec<Vec<u8>>;
 
 /// The entry being inserted: its key, its leaf item, and the number of bytes to leave free on the leaf.
 type NewEntry<'e> = (&'e [u8], &'e [u8], usize);
@@ -30,9 +30,9 @@ enum NodeChange {
     /// Replace an entry's key, append an item, or both.
     Edit { replace: Option<(u16, Vec<u8>)>, append: Option<Vec<u8>> },
     /// Split the node in two. The right half goes to a new block.
-    Split { left: Items, right: Items },
+    Split { left: NodeItems, right: NodeItems },
     /// Split the root, moving its entries to two new nodes.
-    SplitRoot { left: Items, right: Items },
+    SplitRoot { left: NodeItems, right: NodeItems },
 }
 
 impl NodeChange {
@@ -59,7 +59,11 @@ impl Gist {
         let done = self.insert_allocating_blocks(columns, (key, item, spare_bytes), &mut blocks);
         let used = *done.as_ref().unwrap_or(&0);
         for (at, (block, _)) in blocks.iter().enumerate() {
-            if at < used { self.free_blocks.mark_used(*block) } else { self.free_blocks.release(*block) }
+            if at < used {
+                self.free_blocks.mark_linked_into_tree(*block)
+            } else {
+                self.free_blocks.release(*block)
+            }
         }
         done.map(|_| ())
     }
@@ -170,7 +174,7 @@ fn plan_changes(
             replace = Some((parent.slot, inner_item(step.block, &wider)));
             continue;
         }
-        let mut items: Items = node.items().map(<[u8]>::to_vec).collect();
+        let mut items: NodeItems = node.items().map(<[u8]>::to_vec).collect();
         if let Some((slot, item)) = replace.take() {
             items[usize::from(slot)] = item;
         }
@@ -208,18 +212,18 @@ pub(super) fn check_items_fit(items: &[Vec<u8>]) -> PgResult<()> {
     Ok(())
 }
 
-pub(super) fn covering_key(columns: &GistColumns, items: &Items) -> Vec<u8> {
+pub(super) fn covering_key(columns: &GistColumns, items: &NodeItems) -> Vec<u8> {
     union_of_keys(columns, items.iter().map(|item| item_key(item)))
 }
 
 /// Splits a node's items as the operator classes propose, provided that both halves fit on a node. Otherwise splits
 /// them in the middle.
-fn split_items(columns: &GistColumns, items: Items) -> (Items, Items) {
+fn split_items(columns: &GistColumns, items: NodeItems) -> (NodeItems, NodeItems) {
     let keys: Vec<&[u8]> = items.iter().map(|item| item_key(item)).collect();
     let sides = pick_split(columns, &keys);
     let part = |wanted: bool| {
         let of_side = items.iter().zip(&sides).filter(|(_, side)| **side == wanted);
-        of_side.map(|(item, _)| item.clone()).collect::<Items>()
+        of_side.map(|(item, _)| item.clone()).collect::<NodeItems>()
     };
     let (left, right) = (part(false), part(true));
     if !left.is_empty()
@@ -259,7 +263,7 @@ fn split_node(
     page: LatchHandle,
     (new_pin, new_block): (&PinnedPage, BlockNo),
     split_lsn: u64,
-    (left, right): (&Items, &Items),
+    (left, right): (&NodeItems, &NodeItems),
 ) -> PgResult<()> {
     let links = Node::new(mtr.page(page))?.header();
     let new = mtr.latch(new_pin);
@@ -277,7 +281,7 @@ fn split_root(
     columns: &GistColumns,
     mtr: &mut Mtr<'_>,
     root: LatchHandle,
-    halves: [(&PinnedPage, BlockNo, &Items); 2],
+    halves: [(&PinnedPage, BlockNo, &NodeItems); 2],
 ) -> PgResult<()> {
     let level = Node::new(mtr.page(root))?.header().level;
     let mut entries = Vec::with_capacity(halves.len());
@@ -291,12 +295,12 @@ fn split_root(
     Ok(())
 }
 
-pub(super) fn init_node(mtr: &mut Mtr<'_>, page: LatchHandle, links: NodeHeader, items: &Items) {
+pub(super) fn init_node(mtr: &mut Mtr<'_>, page: LatchHandle, links: NodeHeader, items: &NodeItems) {
     mtr.change(page, &Op::Initialise { kind: kinds::GIST_NODE, special: &links.encode() });
     replace_items(mtr, page, items);
 }
 
-fn replace_items(mtr: &mut Mtr<'_>, page: LatchHandle, items: &Items) {
+fn replace_items(mtr: &mut Mtr<'_>, page: LatchHandle, items: &NodeItems) {
     mtr.change(page, &Op::TruncateItems { from_slot: 0 });
     for (slot, item) in (0..).zip(items) {
         mtr.change(page, &Op::InsertItem { slot, bytes: item, shifts_slots: false });

@@ -7,7 +7,7 @@
 
 use std::collections::HashSet;
 
-use redoubt_buffer::{BlockNo, blocking};
+use redoubt_buffer::{BlockNo, run_blocking};
 use redoubt_error::PgResult;
 use redoubt_page::{Op, PAGE_BYTES, PatchTarget};
 use redoubt_txn::Horizon;
@@ -35,7 +35,7 @@ impl Gist {
         while let Some(visit) = walk.next(self)? {
             let left = match self.inspect_node(&mut walk, &visit, is_dead)? {
                 NodeInspection::NotLeaf => continue,
-                NodeInspection::AllLive(entries) => entries,
+                NodeInspection::AllLiveLeaf(entries) => entries,
                 NodeInspection::HasDeadEntries => self.vacuum_leaf(&mut walk, &visit, is_dead, &mut stats)?,
             };
             stats.entries_remaining += left;
@@ -64,7 +64,7 @@ impl Gist {
             return Ok(NodeInspection::HasDeadEntries);
         }
         let leaf = walk.enter_node(visit, &page, &mut |_| true)?;
-        Ok(leaf.map_or(NodeInspection::NotLeaf, |leaf| NodeInspection::AllLive(u64::from(leaf.len()))))
+        Ok(leaf.map_or(NodeInspection::NotLeaf, |leaf| NodeInspection::AllLiveLeaf(u64::from(leaf.len()))))
     }
 
     /// Visits a node and, if it is a leaf, removes the entries of dead rows under the same latch, so that a concurrent
@@ -98,10 +98,10 @@ impl Gist {
         let mut deleted = 0;
         let mut inner = vec![ROOT_BLOCK];
         while let Some(block) = inner.pop() {
-            let _deferred = self.pool().throttle_then_defer()?;
+            let _deferred = self.pool().throttle_now_then_exempt()?;
             let _structure = match self.structure_lock.try_lock() {
                 Some(guard) => guard,
-                None => blocking(|| self.structure_lock.lock()),
+                None => run_blocking(|| self.structure_lock.lock()),
             };
             let (level, children) = {
                 let pin = self.pin(block)?;
@@ -167,7 +167,7 @@ enum NodeInspection {
     /// The node is not a leaf of the tree.
     NotLeaf,
     /// A leaf with this many entries, all for live rows.
-    AllLive(u64),
+    AllLiveLeaf(u64),
     /// A leaf with entries for dead rows.
     HasDeadEntries,
 }

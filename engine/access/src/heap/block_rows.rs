@@ -6,7 +6,7 @@ use redoubt_txn::{Snapshot, StatusPageMissing, VisibilityCache};
 
 use crate::heap::Heap;
 use crate::heap::fetch::{FetchBuf, HotChain, find_in_hot_chain};
-use crate::heap::partial::{MaybeToasted, PartialTuple};
+use crate::heap::partial::{MaybeToastedRow, MaybeToastedTuple};
 use crate::tuple::{Tid, TupleRef};
 
 /// The maximum capacity that each buffer retains between scans.
@@ -18,7 +18,7 @@ pub struct BlockRows {
     bytes: Vec<u8>,
     /// For each index entry: the TID of its row, and the row's start and end in `bytes`. The range is empty if no
     /// version is visible.
-    rows: Vec<(Tid, u32, u32)>,
+    tids_and_row_ranges: Vec<(Tid, u32, u32)>,
     consumed_count: usize,
 }
 
@@ -33,13 +33,13 @@ impl BlockRows {
         heap: &Heap,
         roots: &[Tid],
         snapshot: &Snapshot,
-        buf: &mut FetchBuf<MaybeToasted>,
+        buf: &mut FetchBuf<MaybeToastedRow>,
     ) -> PgResult<usize> {
         self.clear();
         let Some(first) = roots.first() else { return Ok(0) };
         let roots = &roots[..roots.iter().take_while(|root| root.block == first.block).count()];
-        let Some(pin) = heap.pin_indexed_block(first.block, buf)? else {
-            self.rows.resize(roots.len(), (Tid::INVALID, 0, 0));
+        let Some(pin) = heap.pin_block_for_index_fetch(first.block, buf)? else {
+            self.tids_and_row_ranges.resize(roots.len(), (Tid::INVALID, 0, 0));
             return Ok(roots.len());
         };
         heap.retry_with_status_pages(|| {
@@ -48,7 +48,7 @@ impl BlockRows {
             if snapshot.serializable_reader(heap.table).is_none() {
                 return Ok(Ok(()));
             }
-            Ok(roots.iter().zip(&self.rows).try_for_each(|(root, (tid, ..))| {
+            Ok(roots.iter().zip(&self.tids_and_row_ranges).try_for_each(|(root, (tid, ..))| {
                 heap.record_serializable_read(
                     snapshot,
                     HotChain::new(&page, root.slot),
@@ -70,8 +70,8 @@ impl BlockRows {
         snapshot: &Snapshot,
         cache: &mut VisibilityCache,
     ) -> Result<(), StatusPageMissing> {
-        self.rows.reserve(roots.len());
-        for root in &roots[self.rows.len()..] {
+        self.tids_and_row_ranges.reserve(roots.len());
+        for root in &roots[self.tids_and_row_ranges.len()..] {
             let (mut tid, start) = (Tid::INVALID, self.bytes.len());
             if let Some((slot, row)) =
                 find_in_hot_chain(page, root.slot, |row| snapshot.is_visible(&row.mvcc_header(), cache))?
@@ -82,7 +82,7 @@ impl BlockRows {
                 self.bytes.extend_from_slice(row.bytes());
                 tid = Tid::new(root.block, slot);
             }
-            self.rows.push((tid, start as u32, self.bytes.len() as u32));
+            self.tids_and_row_ranges.push((tid, start as u32, self.bytes.len() as u32));
         }
         Ok(())
     }
@@ -97,21 +97,21 @@ impl BlockRows {
     /// Returns the number of entries not yet consumed.
     #[inline]
     pub fn remaining_count(&self) -> usize {
-        self.rows.len().saturating_sub(self.consumed_count)
+        self.tids_and_row_ranges.len().saturating_sub(self.consumed_count)
     }
 
     /// Advances to the next index entry, and returns its row if that has a visible version.
     #[inline]
-    pub fn pop(&mut self) -> Option<(Tid, PartialTuple<'_>)> {
-        let &(tid, start, end) = self.rows.get(self.consumed_count)?;
+    pub fn pop(&mut self) -> Option<(Tid, MaybeToastedTuple<'_>)> {
+        let &(tid, start, end) = self.tids_and_row_ranges.get(self.consumed_count)?;
         self.consumed_count += 1;
         Some((tid, TupleRef::new(&self.bytes[start as usize..end as usize])?.into()))
     }
 
     /// Returns the row of the index entry that was most recently consumed.
     #[inline]
-    pub fn current(&self) -> Option<PartialTuple<'_>> {
-        let &(_, start, end) = self.rows[..self.consumed_count].last()?;
+    pub fn current(&self) -> Option<MaybeToastedTuple<'_>> {
+        let &(_, start, end) = self.tids_and_row_ranges[..self.consumed_count].last()?;
         TupleRef::new(&self.bytes[start as usize..end as usize]).map(Into::into)
     }
 
@@ -122,8 +122,8 @@ impl BlockRows {
         if self.bytes.capacity() > MAX_RETAINED_BYTES {
             self.bytes = Vec::new();
         }
-        if self.rows.capacity() > MAX_RETAINED_BYTES / size_of::<(Tid, u32, u32)>() {
-            self.rows = Vec::new();
+        if self.tids_and_row_ranges.capacity() > MAX_RETAINED_BYTES / size_of::<(Tid, u32, u32)>() {
+            self.tids_and_row_ranges = Vec::new();
         }
     }
 
@@ -131,7 +131,7 @@ impl BlockRows {
     #[inline]
     pub fn clear(&mut self) {
         self.bytes.clear();
-        self.rows.clear();
+        self.tids_and_row_ranges.clear();
         self.consumed_count = 0;
     }
 }

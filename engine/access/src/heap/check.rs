@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use redoubt_buffer::{Access, BlockNo, ReservedLimit, kinds};
+use redoubt_buffer::{AccessHint, BlockNo, ReservedIdKind, kinds};
 use redoubt_error::{ErrorClass, PgError, PgResult};
 use redoubt_page::Page;
 use redoubt_txn::{Snapshot, StatusPageMissing, VisibilityCache, XidState};
@@ -53,7 +53,7 @@ impl Heap {
         check: &HeapCheckOptions<'_>,
     ) -> PgResult<Vec<HeapCorruption>> {
         let mut found = Vec::new();
-        visit_blocks(&self.space, &self.main_fork, blocks, Access::Once, |block, page| {
+        visit_blocks(&self.space, &self.main_fork, blocks, AccessHint::Once, |block, page| {
             if let Some(message) = self.check_page(block, page)? {
                 found.push(HeapCorruption { block, slot: None, column: None, message: message.into() });
                 return Ok(());
@@ -83,7 +83,7 @@ impl Heap {
         visit: &mut dyn FnMut(Tid, TupleRef<'_>) -> PgResult<()>,
     ) -> PgResult<()> {
         let (mut bytes, mut cache) = (Vec::new(), VisibilityCache::default());
-        visit_blocks(&self.space, &self.main_fork, 0..self.nblocks(), Access::Once, |block, page| {
+        visit_blocks(&self.space, &self.main_fork, 0..self.nblocks(), AccessHint::Once, |block, page| {
             for root in (1..=page.slot_count()).map(|slot| Tid::new(block, slot)) {
                 let seen = self.retry_with_status_pages(|| {
                     find_in_hot_chain(page, root.slot, |row| {
@@ -104,8 +104,8 @@ impl Heap {
     /// # Errors
     /// Returns any error from the volume.
     pub fn page_stats(&self) -> PgResult<RelationPageStats> {
-        let mut census = RelationPageStats { blocks: self.nblocks(), ..RelationPageStats::default() };
-        visit_blocks(&self.space, &self.main_fork, 0..census.blocks, Access::Once, |_, page| {
+        let mut census = RelationPageStats { block_count: self.nblocks(), ..RelationPageStats::default() };
+        visit_blocks(&self.space, &self.main_fork, 0..census.block_count, AccessHint::Once, |_, page| {
             census.free_bytes += page.reclaimable_free_bytes() as u64;
             for row in (1..=page.slot_count()).filter_map(|slot| tuple(page, slot)) {
                 let items = if self.retry_with_status_pages(|| self.is_aborted_or_deleted(row))? {
@@ -159,7 +159,7 @@ impl Heap {
         };
         // On a read replica, pages can be newer than its view of transactions.
         let next = if self.pool().is_replaying() {
-            self.space.reserved_limit(ReservedLimit::Xid)
+            self.space.reserved_id_limit(ReservedIdKind::Xid)
         } else {
             self.txns.next_xid().get()
         };
@@ -174,7 +174,7 @@ impl Heap {
         if is_all_visible(page) && self.retry_with_status_pages(|| self.is_aborted_or_deleted(row))? {
             return of_row("tuple is dead, but its page is marked all-visible".into());
         }
-        if self.is_overflow
+        if self.is_overflow_fork
             || !self.retry_with_status_pages(|| {
                 check.snapshot.is_visible(&row.mvcc_header(), &mut VisibilityCache::default())
             })?

@@ -2,10 +2,10 @@
 
 use redoubt_error::PgResult;
 use redoubt_page::{Op, PatchTarget};
-use redoubt_txn::{LockWait, RowAction, RowLockMode, Txn, WriteTarget, Xid};
+use redoubt_txn::{LockWait, PredicateCheckTarget, RowAction, RowLockMode, Txn, Xid};
 
 use crate::heap::Heap;
-use crate::heap::modify::{AttemptFailure, RowQueueEntry, TmResult, no_such_row_error, satisfies_update};
+use crate::heap::modify::{AttemptFailure, RowLockQueueEntry, TmResult, no_such_row_error, satisfies_update};
 use crate::heap::overflow::{StoredToastPointer, toast_pointers};
 use crate::heap::page::{mark_prunable, tuple};
 use crate::tuple::{Tid, XMAX_OFFSET, encode_xmax_fields, mask};
@@ -18,7 +18,7 @@ impl Heap {
     /// A deadlock, `lock_timeout` or an interrupt while waiting, or an error from the volume.
     pub fn delete(&self, txn: &Txn, tid: Tid, wait: LockWait) -> PgResult<TmResult> {
         self.delete_with_queue_entry(
-            &mut RowQueueEntry::for_version(self, txn, tid, RowLockMode::Update),
+            &mut RowLockQueueEntry::for_version(self, txn, tid, RowLockMode::Update),
             wait,
         )
     }
@@ -30,7 +30,7 @@ impl Heap {
     /// Same as [`Heap::delete`].
     pub fn delete_with_queue_entry(
         &self,
-        queue: &mut RowQueueEntry<'_>,
+        queue: &mut RowLockQueueEntry<'_>,
         wait: LockWait,
     ) -> PgResult<TmResult> {
         self.delete_version(queue, Tid::INVALID, wait)
@@ -43,7 +43,7 @@ impl Heap {
     /// Same as [`Heap::delete`].
     pub fn delete_for_partition_move(
         &self,
-        queue: &mut RowQueueEntry<'_>,
+        queue: &mut RowLockQueueEntry<'_>,
         wait: LockWait,
     ) -> PgResult<TmResult> {
         self.delete_version(queue, Tid::MOVED_PARTITIONS, wait)
@@ -51,17 +51,17 @@ impl Heap {
 
     fn delete_version(
         &self,
-        queue: &mut RowQueueEntry<'_>,
+        queue: &mut RowLockQueueEntry<'_>,
         successor: Tid,
         wait: LockWait,
     ) -> PgResult<TmResult> {
-        let RowQueueEntry { txn, tid, .. } = *queue;
+        let RowLockQueueEntry { txn, tid, .. } = *queue;
         let xid = self.xid_for_write(txn)?;
         match self
             .retry_with_waits(queue, wait, RowAction::Delete, || self.try_delete(txn, tid, successor, xid))?
         {
             Ok(references) => {
-                self.record_serializable_write(txn, WriteTarget::Row(self.row_key(tid)))?;
+                self.record_serializable_write(txn, PredicateCheckTarget::Row(self.row_key(tid)))?;
                 self.delete_toast_values(txn, &references)?;
                 Ok(TmResult::Ok)
             }
@@ -85,7 +85,7 @@ impl Heap {
         satisfies_update(txn, old, txn.command(), |_| false)?;
         let busy = self.txns.row_locks().conflicting_lockers(txn, self.row_key(tid), RowLockMode::Update);
         if !busy.is_empty() {
-            return Err(AttemptFailure::Busy(busy));
+            return Err(AttemptFailure::MustWaitFor(busy));
         }
         let references = toast_pointers(old)?;
         let infomask = old.infomask() & !mask::HOT_UPDATED | mask::KEYS_UPDATED;

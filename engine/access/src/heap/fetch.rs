@@ -2,7 +2,7 @@
 
 use std::marker::PhantomData;
 
-use redoubt_buffer::{Access, BlockNo, PinnedPage, ReadAhead};
+use redoubt_buffer::{AccessHint, BlockNo, PinnedPage, ReadAhead};
 use redoubt_error::PgResult;
 use redoubt_page::Page;
 use redoubt_txn::{
@@ -11,12 +11,12 @@ use redoubt_txn::{
 
 use crate::heap::Heap;
 use crate::heap::page::{Item, item};
-use crate::heap::partial::{Detoasted, MaybeToasted, PartialTuple};
+use crate::heap::partial::{DetoastedRow, MaybeToastedRow, MaybeToastedTuple};
 use crate::tuple::{Tid, TupleRef, mask};
 
 /// A reusable buffer that a fetched row version is copied into.
 #[derive(Clone, Debug)]
-pub struct FetchBuf<Row = Detoasted> {
+pub struct FetchBuf<Row = DetoastedRow> {
     bytes: Vec<u8>,
     pub(super) visibility_cache: VisibilityCache,
     /// Whether the last row's page was not in the buffer pool.
@@ -49,7 +49,7 @@ impl FetchBuf {
     }
 }
 
-impl FetchBuf<MaybeToasted> {
+impl FetchBuf<MaybeToastedRow> {
     /// Creates a buffer for rows that are fetched without reading all of their TOASTed values.
     pub fn without_detoasting() -> Self {
         Self::empty()
@@ -59,7 +59,7 @@ impl FetchBuf<MaybeToasted> {
     ///
     /// # Panics
     /// If nothing has been fetched.
-    pub fn tuple(&self) -> PartialTuple<'_> {
+    pub fn tuple(&self) -> MaybeToastedTuple<'_> {
         TupleRef::new(&self.bytes).expect("a row version was fetched").into()
     }
 }
@@ -157,11 +157,11 @@ impl Heap {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn fetch_partial_from_index(
+    pub fn fetch_from_index_without_detoasting(
         &self,
         root: Tid,
         snapshot: &Snapshot,
-        buf: &mut FetchBuf<MaybeToasted>,
+        buf: &mut FetchBuf<MaybeToastedRow>,
     ) -> PgResult<Option<Tid>> {
         self.copy_visible_version(root, snapshot, buf)
     }
@@ -173,7 +173,7 @@ impl Heap {
         snapshot: &Snapshot,
         buf: &mut FetchBuf<Row>,
     ) -> PgResult<Option<Tid>> {
-        let Some(pin) = self.pin_indexed_block(root.block, buf)? else { return Ok(None) };
+        let Some(pin) = self.pin_block_for_index_fetch(root.block, buf)? else { return Ok(None) };
         let found = self.retry_with_status_pages(|| {
             let page = pin.read();
             let cache = &mut buf.visibility_cache;
@@ -195,7 +195,7 @@ impl Heap {
     /// Pins the block that an index entry points to, if the table still has it. If the block was not in the buffer
     /// pool, records that for [`Heap::prefetch_after_miss`].
     #[inline]
-    pub(super) fn pin_indexed_block<Row>(
+    pub(super) fn pin_block_for_index_fetch<Row>(
         &self,
         block: BlockNo,
         buf: &mut FetchBuf<Row>,
@@ -206,7 +206,9 @@ impl Heap {
         let id = self.space.block_page_id(&self.main_fork, block)?;
         let kept = buf.last_page.take().filter(|pin| pin.id() == id);
         let cached = kept.or_else(|| {
-            self.read_stats().count_pin(|| self.pool().pin_cached(id, Access::Normal).ok_or(())).ok()
+            self.read_stats()
+                .count_block_hit_or_read(|| self.pool().pin_cached(id, AccessHint::Normal).ok_or(()))
+                .ok()
         });
         buf.had_cache_miss = cached.is_none();
         cached.map_or_else(|| self.pin(block), Ok).map(Some)
@@ -254,7 +256,9 @@ impl Heap {
     /// # Errors
     /// Returns any error from the volume.
     pub fn successor_tid(&self, tid: Tid) -> PgResult<Option<Tid>> {
-        let Some(RowVersion { xmax, next: Some(next), .. }) = self.version_at(tid)? else { return Ok(None) };
+        let Some(RowVersion { xmax, next_version: Some(next), .. }) = self.version_at(tid)? else {
+            return Ok(None);
+        };
         let next = Tid::new(next.block, next.slot);
         let is_successor = self.txns.xid_state_blocking(xmax)? != XidState::Aborted
             && self.version_at(next)?.is_some_and(|version| version.xmin == xmax);
@@ -270,7 +274,7 @@ impl Heap {
         let page = pin.read();
         let Item::Tuple(row) = item(&page, tid.slot) else { return Ok(None) };
         let next = row.ctid().is_valid().then(|| self.row_key(row.ctid()));
-        Ok(Some(RowVersion { xmin: row.xmin(), xmax: row.xmax(), next }))
+        Ok(Some(RowVersion { xmin: row.xmin(), xmax: row.xmax(), next_version: next }))
     }
 
     /// Prefetches the first several of the `next` blocks, if the last [`Heap::fetch_from_index`] did not find its page
@@ -284,7 +288,7 @@ impl Heap {
                 .take(buf.read_ahead.grow_window(self.pool()));
             self.pool().fetch_ahead(
                 &Vec::from_iter(self.space.block_page_ids(&self.main_fork, blocks)),
-                Access::Normal,
+                AccessHint::Normal,
             );
         }
     }

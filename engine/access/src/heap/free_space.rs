@@ -35,7 +35,7 @@ struct FreeSpaceState {
     /// The highest free-space category in each group of blocks, as of the last [`FreeSpaceMap::update_group_maximums`].
     group_maximums: Vec<u8>,
     /// The group of blocks at which the next search over all groups starts, which is where the last one ended.
-    next_group: usize,
+    next_block_group: usize,
 }
 
 impl FreeSpaceMap {
@@ -84,12 +84,12 @@ impl FreeSpaceMap {
         let mut state = self.state.lock();
         let groups = state.group_maximums.len();
         for step in 0..groups {
-            let group = (state.next_group + step) % groups;
+            let group = (state.next_block_group + step) % groups;
             if state.group_maximums[group] < wanted {
                 continue;
             }
             if let Some(found) = state.find_in_group(group, wanted) {
-                state.next_group = group;
+                state.next_block_group = group;
                 return Some(found);
             }
             // The group's free space has been used up since it was published.
@@ -109,7 +109,7 @@ impl FreeSpaceMap {
         let mut state = self.state.lock();
         let groups = state.block_categories.len().div_ceil(BLOCKS_PER_GROUP);
         state.group_maximums = (0..groups).map(|group| state.max_category_in_group(group)).collect();
-        state.next_group = 0;
+        state.next_block_group = 0;
     }
 
     /// Removes the entries of truncated blocks.
@@ -145,7 +145,7 @@ const MAP_BYTES_PER_PAGE: usize = 8000;
 impl Heap {
     /// Loads the free-space map that an earlier writer instance saved, unless it is already loaded.
     pub(super) fn load_free_space(&self) -> PgResult<()> {
-        if self.free_space.is_loaded() || self.is_overflow {
+        if self.free_space.is_loaded() || self.is_overflow_fork {
             return Ok(());
         }
         let mut steps = Vec::new();

@@ -20,7 +20,7 @@ impl Heap {
     /// # Errors
     /// Returns any error from the volume.
     pub fn update_in_place(&self, tid: Tid, xmin: Option<Xid>, row: &[u8]) -> PgResult<bool> {
-        redoubt_txn::mark_time_unless_recent(&self.space)?;
+        redoubt_txn::log_timestamp_record_unless_recent(&self.space)?;
         let pin = self.pin(tid.block)?;
         let mut mtr = self.pool().begin_mtr(1, row.len() + 64)?;
         let page = mtr.latch(&pin);
@@ -36,12 +36,12 @@ impl Heap {
     }
 
     /// Atomically reads a row and replaces it with the result of `change`. Returns the LSN of the change (for
-    /// [`redoubt_txn::Backend::record_permanent_change`]), or `None` if there was none.
+    /// [`redoubt_txn::Backend::record_nontransactional_change`]), or `None` if there was none.
     ///
     /// `change` returns the new row, built by [`crate::form_tuple`] and at most `max_bytes` long, or `None` to leave
     /// the row unchanged. It runs under the page's latch, so it must be fast and must not block.
     ///
-    /// The caller must first log the current time with [`redoubt_txn::mark_time`], so that a restore to an earlier time
+    /// The caller must first log the current time with [`redoubt_txn::log_current_timestamp_record`], so that a restore to an earlier time
     /// excludes the change.
     ///
     /// # Errors

@@ -1,9 +1,9 @@
 //! Insertion: finds a page with enough free space, and stores rows on it.
 
-use redoubt_buffer::{Access, BlockNo, LatchHandle, Mtr};
+use redoubt_buffer::{AccessHint, BlockNo, LatchHandle, Mtr};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{MAX_ITEM_BYTES, Op, PAGE_BYTES, SLOT_BYTES};
-use redoubt_txn::{CommandId, Txn, WriteTarget, Xid};
+use redoubt_txn::{CommandId, PredicateCheckTarget, Txn, Xid};
 
 use crate::heap::page::{SPECIAL_BYTES, first_free_slot, has_free_space};
 use crate::heap::visibility_map::BlockToModify;
@@ -37,9 +37,9 @@ impl InsertOptions<'_> {
 
     fn fillfactor_reserve_bytes(self, row_bytes: usize) -> usize {
         // A row that is larger than the fill factor allows may use a nearly empty page.
-        const NEARLY_EMPTY_BYTES: usize = MAX_TUPLE_BYTES - PAGE_BYTES / 64;
+        const NEARLY_EMPTY_PAGE_FREE_BYTES: usize = MAX_TUPLE_BYTES - PAGE_BYTES / 64;
         let reserve = PAGE_BYTES * (100 - usize::from(self.fillfactor.clamp(10, 100))) / 100;
-        reserve.min(NEARLY_EMPTY_BYTES.saturating_sub(row_bytes))
+        reserve.min(NEARLY_EMPTY_PAGE_FREE_BYTES.saturating_sub(row_bytes))
     }
 }
 
@@ -85,9 +85,9 @@ impl Heap {
     /// # Errors
     /// `54000` if the row does not fit on a page, or an error from the volume.
     pub fn insert(&self, txn: &Txn, tuple: &mut [u8], options: InsertOptions) -> PgResult<Tid> {
-        init_header(tuple, self.xid_for_write(txn)?, txn.command_for_write(), 0);
+        init_header(tuple, self.xid_for_write(txn)?, txn.command_id_for_write(), 0);
         let tid = self.insert_with_header(txn, tuple, options)?;
-        self.record_serializable_write(txn, WriteTarget::NewRow)?;
+        self.record_serializable_write(txn, PredicateCheckTarget::NewRow)?;
         Ok(tid)
     }
 
@@ -108,7 +108,7 @@ impl Heap {
         options: InsertOptions,
     ) -> PgResult<Tid> {
         let shortened = self.toast_row(txn, tuple, None, options.toast)?;
-        let stored = shortened.row.as_deref().unwrap_or(tuple);
+        let stored = shortened.toasted_row.as_deref().unwrap_or(tuple);
         check_size(stored)?;
         let mut roomy = self.latch_page_for_insert(txn, stored.len(), options, 1, false)?;
         let tid = roomy.add_row(stored);
@@ -156,7 +156,7 @@ impl Heap {
         options: InsertOptions,
         tids: &mut Vec<Tid>,
     ) -> PgResult<()> {
-        let command = txn.command_for_write();
+        let command = txn.command_id_for_write();
         tuples.iter_mut().for_each(|tuple| init_header(tuple, xid, command, 0));
         let rows = if xid == Xid::FROZEN { MultiInsertKind::AllVisible } else { MultiInsertKind::New };
         self.multi_insert_with_headers(txn, rows, tuples, options, tids)
@@ -174,7 +174,7 @@ impl Heap {
         let is_frozen = rows == MultiInsertKind::AllVisible;
         let mut whole = Vec::new();
         for (at, tuple) in tuples.iter_mut().enumerate() {
-            if let Some(short) = self.toast_row(txn, tuple, None, options.toast)?.row {
+            if let Some(short) = self.toast_row(txn, tuple, None, options.toast)?.toasted_row {
                 whole.push((at, std::mem::replace(tuple, short)));
             }
             check_size(tuple)?;
@@ -204,7 +204,7 @@ impl Heap {
                 roomy.commit();
             }
             if rows != MultiInsertKind::Copied {
-                self.record_serializable_write(txn, WriteTarget::NewRow)?;
+                self.record_serializable_write(txn, PredicateCheckTarget::NewRow)?;
             }
         }
         // Restore the untoasted rows, because the caller may read them again and cannot decode TOAST pointers.
@@ -255,7 +255,7 @@ impl Heap {
         loop {
             let block = self.next_candidate_block(txn, len, options, tried)?;
             let mut target = BlockToModify { pin: self.pin(block)?, block, visibility_map_page: None };
-            let (fits, free) = self.inspect_before_change(&mut target, |page| {
+            let (fits, free) = self.inspect_block_and_pin_vm_page(&mut target, |page| {
                 (
                     has_free_space(page, len, options.fillfactor_reserve_bytes(len)),
                     page.reclaimable_free_bytes(),
@@ -306,7 +306,7 @@ impl Heap {
                                 wanted,
                                 self.max_read_ahead_blocks() / 2,
                             ),
-                            Access::Normal,
+                            AccessHint::Normal,
                         );
                     }
                 })

@@ -17,7 +17,7 @@ const MAX_BUFFERED_BYTES: usize = 8 * PAGE_BYTES;
 
 /// How the headers of the rows are filled in.
 #[derive(Clone, Copy)]
-enum HeaderMode {
+enum TupleHeaderMode {
     CurrentTxn,
     Frozen,
     Preserved,
@@ -28,7 +28,7 @@ pub struct InsertBuffer<'a> {
     heap: &'a Heap,
     txn: &'a Txn,
     options: InsertOptions<'a>,
-    header_mode: HeaderMode,
+    header_mode: TupleHeaderMode,
     /// One buffer per row. The first `pending_rows` of them hold rows that have not been inserted yet.
     tuples: Vec<Vec<u8>>,
     pending_rows: usize,
@@ -44,7 +44,7 @@ impl<'a> InsertBuffer<'a> {
             heap,
             txn,
             options,
-            header_mode: HeaderMode::CurrentTxn,
+            header_mode: TupleHeaderMode::CurrentTxn,
             tuples,
             pending_rows: 0,
             pending_bytes: 0,
@@ -55,12 +55,12 @@ impl<'a> InsertBuffer<'a> {
     /// Makes the rows visible to every snapshot, as [`Heap::insert_frozen`] does.
     #[must_use]
     pub fn with_frozen_rows(self) -> Self {
-        Self { header_mode: HeaderMode::Frozen, ..self }
+        Self { header_mode: TupleHeaderMode::Frozen, ..self }
     }
 
     /// Makes the buffer store the rows with their existing MVCC headers, instead of filling in new ones.
     pub(super) fn with_preserved_headers(self) -> Self {
-        Self { header_mode: HeaderMode::Preserved, ..self }
+        Self { header_mode: TupleHeaderMode::Preserved, ..self }
     }
 
     /// Adds a row. A large row is stored immediately, so that its errors are reported before those of later rows.
@@ -69,7 +69,7 @@ impl<'a> InsertBuffer<'a> {
     /// Same as [`form_tuple`] and [`Heap::multi_insert`].
     pub fn push(&mut self, desc: &TupleDesc, values: &[Datum]) -> PgResult<()> {
         form_tuple(desc, values, &mut self.tuples[self.pending_rows])?;
-        self.finish_push()
+        self.count_row_and_flush_if_full()
     }
 
     /// Adds a row built by [`form_tuple`]. Takes the contents of `tuple`, and leaves a previously used vector in its
@@ -79,10 +79,10 @@ impl<'a> InsertBuffer<'a> {
     /// Same as [`Heap::multi_insert`].
     pub fn push_tuple(&mut self, tuple: &mut Vec<u8>) -> PgResult<()> {
         std::mem::swap(tuple, &mut self.tuples[self.pending_rows]);
-        self.finish_push()
+        self.count_row_and_flush_if_full()
     }
 
-    fn finish_push(&mut self) -> PgResult<()> {
+    fn count_row_and_flush_if_full(&mut self) -> PgResult<()> {
         let at = self.pending_rows;
         let bytes = self.tuples[at].len();
         (self.pending_rows, self.pending_bytes) = (at + 1, self.pending_bytes + bytes);
@@ -106,13 +106,13 @@ impl<'a> InsertBuffer<'a> {
         let tuples = &mut self.tuples[..rows];
         match self.header_mode {
             _ if tuples.is_empty() => return Ok(()),
-            HeaderMode::CurrentTxn => {
+            TupleHeaderMode::CurrentTxn => {
                 return self.heap.multi_insert(self.txn, tuples, self.options, &mut self.tids);
             }
-            HeaderMode::Frozen => {
+            TupleHeaderMode::Frozen => {
                 tuples.iter_mut().for_each(|tuple| init_header(tuple, Xid::FROZEN, CommandId::FIRST, 0))
             }
-            HeaderMode::Preserved => {}
+            TupleHeaderMode::Preserved => {}
         }
         self.heap.multi_insert_with_headers(
             self.txn,

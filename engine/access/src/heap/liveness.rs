@@ -26,7 +26,7 @@ impl Heap {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn liveness(&self, txn: &Txn, root: Tid) -> PgResult<Liveness> {
+    pub fn row_liveness(&self, txn: &Txn, root: Tid) -> PgResult<Liveness> {
         if root.block >= self.nblocks() {
             return Ok(Liveness::Dead);
         }

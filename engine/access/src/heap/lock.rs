@@ -7,7 +7,7 @@ use redoubt_txn::{LockWait, RowAction, RowLockMode, Txn, Xid, XidState};
 use crate::heap::Heap;
 use crate::heap::fetch::FetchBuf;
 use crate::heap::modify::{
-    AttemptFailure, RowQueueEntry, TmResult, check_xmax, no_such_row_error, satisfies_update,
+    AttemptFailure, RowLockQueueEntry, TmResult, check_xmax, no_such_row_error, satisfies_update,
 };
 use crate::heap::page::tuple;
 use crate::tuple::{Tid, TupleRef, mask};
@@ -42,7 +42,7 @@ impl Heap {
         wait: LockWait,
         buf: &mut FetchBuf,
     ) -> PgResult<TmResult> {
-        self.lock_with_queue_entry(&mut RowQueueEntry::for_version(self, txn, tid, mode), wait, buf)
+        self.lock_with_queue_entry(&mut RowLockQueueEntry::for_version(self, txn, tid, mode), wait, buf)
     }
 
     /// Like [`Heap::lock_tuple`], but uses the caller's position in the row's wait queue.
@@ -51,20 +51,20 @@ impl Heap {
     /// Same as [`Heap::lock_tuple`].
     pub fn lock_with_queue_entry(
         &self,
-        queue: &mut RowQueueEntry<'_>,
+        queue: &mut RowLockQueueEntry<'_>,
         wait: LockWait,
         buf: &mut FetchBuf,
     ) -> PgResult<TmResult> {
-        redoubt_functions::memory::check()?;
-        let RowQueueEntry { txn, tid, mode, .. } = *queue;
+        redoubt_functions::memory::check_memory_limit()?;
+        let RowLockQueueEntry { txn, tid, mode, .. } = *queue;
         let xid = txn.xid_for_row_locks(self.is_temporary())?;
         let outcome = self.retry_with_waits(queue, wait, RowAction::Lock, || {
             // If the row was updated without a change of its key, FOR KEY SHARE locks the later versions first. So this
             // version stays unlocked if one of them cannot be locked.
             let mut followed = Xid::INVALID;
             while let Some((next, maker)) = self.try_lock((txn, xid), tid, mode, wait, followed, buf)? {
-                self.lock_successors(txn, next, maker, xid).map_err(|stop| match stop {
-                    AttemptFailure::Busy(busy) => AttemptFailure::LaterVersionBusy(busy),
+                self.lock_later_row_versions(txn, next, maker, xid).map_err(|stop| match stop {
+                    AttemptFailure::MustWaitFor(busy) => AttemptFailure::LaterVersionBusy(busy),
                     other => other,
                 })?;
                 followed = maker;
@@ -82,7 +82,7 @@ impl Heap {
     ///
     /// # Errors
     /// Same as [`Heap::lock_tuple`], or `40001` if the row has moved to another partition.
-    pub fn lock_latest(
+    pub fn lock_latest_version(
         &self,
         txn: &Txn,
         tid: Tid,
@@ -90,20 +90,24 @@ impl Heap {
         wait: LockWait,
         buf: &mut FetchBuf,
     ) -> PgResult<RowLockResult> {
-        self.lock_latest_with_queue_entry(RowQueueEntry::following_updates(self, txn, tid, mode), wait, buf)
+        self.lock_latest_with_queue_entry(
+            RowLockQueueEntry::with_follow_updates(self, txn, tid, mode),
+            wait,
+            buf,
+        )
     }
 
-    /// Like [`Heap::lock_latest`], but uses the caller's position in the row's wait queue.
+    /// Like [`Heap::lock_latest_version`], but uses the caller's position in the row's wait queue.
     ///
     /// # Errors
-    /// Same as [`Heap::lock_latest`].
+    /// Same as [`Heap::lock_latest_version`].
     pub fn lock_latest_with_queue_entry(
         &self,
-        mut queue: RowQueueEntry<'_>,
+        mut queue: RowLockQueueEntry<'_>,
         wait: LockWait,
         buf: &mut FetchBuf,
     ) -> PgResult<RowLockResult> {
-        let RowQueueEntry { txn, tid, mode, .. } = queue;
+        let RowLockQueueEntry { txn, tid, mode, .. } = queue;
         loop {
             // Any versions skipped here were replaced by committed transactions.
             queue.tid = queue.moved_to_version.take().unwrap_or(queue.tid);
@@ -118,7 +122,7 @@ impl Heap {
                 let has_committed =
                     || Ok(xmax.is_valid() && matches!(txn.xid_state(xmax)?, XidState::Committed(_)));
                 if self.retry_with_waits(&mut queue, wait, RowAction::Recheck, has_committed)? == Ok(true) {
-                    txn.depend_on_xid(xmax);
+                    txn.add_commit_dependency(xmax);
                     result = TmResult::Updated { ctid, xmax };
                 }
             }
@@ -182,18 +186,18 @@ impl Heap {
             && !compatible(row.has_flag(mask::KEYS_UPDATED))
             && txn.is_committing(row.xmax())
         {
-            return Err(AttemptFailure::Busy(vec![row.xmax()]));
+            return Err(AttemptFailure::MustWaitFor(vec![row.xmax()]));
         }
         satisfies_update(txn, row, txn.command(), compatible)?;
         if keys_only
             && row.xmax() != followed_updater
-            && let Some(update) = non_aborted_update(txn, row)?
+            && let Some(update) = non_aborted_successor(txn, row)?
         {
             return Ok(Some(update));
         }
         let busy = self.txns.row_locks().try_lock(txn, xid, self.row_key(tid), mode);
         if !busy.is_empty() {
-            return Err(AttemptFailure::Busy(busy));
+            return Err(AttemptFailure::MustWaitFor(busy));
         }
         buf.fill(row);
         Ok(None)
@@ -201,7 +205,7 @@ impl Heap {
 
     /// Takes a FOR KEY SHARE lock on the row version that transaction `creator` created at `tid`, and on all later
     /// versions. Fails if a later version was deleted or had its key changed.
-    fn lock_successors(
+    fn lock_later_row_versions(
         &self,
         txn: &Txn,
         mut tid: Tid,
@@ -222,9 +226,9 @@ impl Heap {
             check_xmax(txn, row, |keys_updated| !keys_updated)?;
             let busy = self.txns.row_locks().try_lock(txn, xid, self.row_key(tid), RowLockMode::KeyShare);
             if !busy.is_empty() {
-                return Err(AttemptFailure::Busy(busy));
+                return Err(AttemptFailure::MustWaitFor(busy));
             }
-            let Some(update) = non_aborted_update(txn, row)? else { return Ok(()) };
+            let Some(update) = non_aborted_successor(txn, row)? else { return Ok(()) };
             (tid, creator) = update;
         }
     }
@@ -234,7 +238,7 @@ impl Heap {
 /// not rolled back. The `ctid` alone does not show this: a rolled-back update leaves it set, even after VACUUM has
 /// freed the slot that it points to or truncated that block.
 #[inline]
-fn non_aborted_update(txn: &Txn, row: TupleRef<'_>) -> Result<Option<(Tid, Xid)>, AttemptFailure> {
+fn non_aborted_successor(txn: &Txn, row: TupleRef<'_>) -> Result<Option<(Tid, Xid)>, AttemptFailure> {
     let (next, maker) = (row.ctid(), row.xmax());
     let stands = maker.is_valid() && next.is_valid() && txn.xid_state(maker)? != XidState::Aborted;
     Ok(stands.then_some((next, maker)))

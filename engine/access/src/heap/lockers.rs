@@ -1,6 +1,6 @@
 //! Lists a table's locked rows and their lockers, for `pgrowlocks`.
 
-use redoubt_buffer::Access;
+use redoubt_buffer::AccessHint;
 use redoubt_error::PgResult;
 use redoubt_txn::{BackendId, RowLockMode, Snapshot, VisibilityCache, Xid, XidState};
 
@@ -30,7 +30,7 @@ impl Heap {
         mut visit: impl FnMut(Tid, &[Locker]) -> PgResult<()>,
     ) -> PgResult<()> {
         let mut cache = VisibilityCache::default();
-        visit_blocks(&self.space, &self.main_fork, 0..self.nblocks(), Access::Once, |block, page| {
+        visit_blocks(&self.space, &self.main_fork, 0..self.nblocks(), AccessHint::Once, |block, page| {
             for (slot, row) in (1..=page.slot_count()).filter_map(|slot| Some((slot, tuple(page, slot)?))) {
                 let (tid, mut lockers) = (Tid::new(block, slot), Vec::<Locker>::new());
                 let mut locks = self.txns.row_locks().holders(self.row_key(tid));

@@ -3,8 +3,8 @@
 use redoubt_error::{PgError, PgResult};
 use redoubt_page::Lsn;
 use redoubt_txn::{
-    CommandId, Isolation, LockMode, LockTag, LockWait, RowAction, RowKey, RowLockMode, RowWait,
-    StatusPageMissing, TupleLock, Txn, WriteTarget, Xid, XidState,
+    CommandId, Isolation, LockMode, LockTag, LockWait, PredicateCheckTarget, RowAction, RowKey, RowLockMode,
+    RowWait, StatusPageMissing, TupleLock, Txn, Xid, XidState,
 };
 
 use crate::heap::Heap;
@@ -42,7 +42,7 @@ pub enum TmResult {
 #[derive(Debug)]
 pub(super) enum AttemptFailure {
     /// The caller must wait for these transactions to end.
-    Busy(Vec<Xid>),
+    MustWaitFor(Vec<Xid>),
     /// These transactions hold conflicting locks on a later version of the row. The caller must wait for them without
     /// joining the row's wait queue. The transactions in that queue may be waiting for another lock, on this version,
     /// that is held for longer.
@@ -102,12 +102,12 @@ pub(super) fn satisfies_update(
     check_xmax(txn, tuple, compatible)
 }
 
-/// Makes `txn` depend on the durability of the commit of `xid`, like [`Txn::depend_on_xid`], when the commit's LSN is
+/// Makes `txn` depend on the durability of the commit of `xid`, like [`Txn::add_commit_dependency`], when the commit's LSN is
 /// already known. Does nothing if the commit is already durable.
 #[inline]
 pub(super) fn depend_on_commit(txn: &Txn, xid: Xid, lsn: Lsn) {
     if lsn > txn.manager().space().pool().vdl() {
-        txn.depend_on_xid(xid);
+        txn.add_commit_dependency(xid);
     }
 }
 
@@ -123,7 +123,7 @@ pub(super) fn check_xmax(
     }
     let state = txn.xid_state(xmax)?;
     if matches!(state, XidState::Committed(_)) {
-        txn.depend_on_xid(xmax);
+        txn.add_commit_dependency(xmax);
     }
     match state {
         XidState::Aborted => Ok(()),
@@ -131,7 +131,7 @@ pub(super) fn check_xmax(
         XidState::Running(_) | XidState::Committed(_) if compatible(tuple.has_flag(mask::KEYS_UPDATED)) => {
             Ok(())
         }
-        XidState::Running(_) => Err(AttemptFailure::Busy(vec![xmax])),
+        XidState::Running(_) => Err(AttemptFailure::MustWaitFor(vec![xmax])),
         XidState::Committed(_) => Err(AttemptFailure::Permanent(match tuple.ctid() {
             ctid if ctid.is_valid() || ctid == Tid::MOVED_PARTITIONS => TmResult::Updated { ctid, xmax },
             _ => TmResult::Deleted { xmax },
@@ -141,7 +141,7 @@ pub(super) fn check_xmax(
 
 /// A transaction's position in the wait queue for one row. Waiters get the row in arrival order, because each takes the
 /// row's heavyweight tuple lock before it waits for other transactions (see PostgreSQL's `README.tuplock`).
-pub struct RowQueueEntry<'a> {
+pub struct RowLockQueueEntry<'a> {
     pub(super) heap: &'a Heap,
     pub(super) txn: &'a Txn,
     pub(super) tid: Tid,
@@ -152,12 +152,12 @@ pub struct RowQueueEntry<'a> {
     lock: TupleLock<'a>,
 }
 
-impl<'a> RowQueueEntry<'a> {
+impl<'a> RowLockQueueEntry<'a> {
     /// Creates a queue entry that moves to the row's new version if the row is updated. Under READ COMMITTED, the
     /// caller can then handle [`TmResult::Updated`] by calling [`Heap::lock_latest_with_queue_entry`], without losing
     /// its position in the queue.
     #[inline]
-    pub fn following_updates(heap: &'a Heap, txn: &'a Txn, tid: Tid, mode: RowLockMode) -> Self {
+    pub fn with_follow_updates(heap: &'a Heap, txn: &'a Txn, tid: Tid, mode: RowLockMode) -> Self {
         // FOR KEY SHARE may be able to lock a version that was replaced.
         let follows_updates = txn.isolation() == Isolation::ReadCommitted && mode != RowLockMode::KeyShare;
         Self {
@@ -219,7 +219,7 @@ impl<'a> RowQueueEntry<'a> {
 
     fn wait_for_all(&self, busy: &[Xid], action: RowAction) -> PgResult<()> {
         let row = self.heap.row_wait_info(self.tid, action);
-        self.txn.with_row_wait(row, || busy.iter().try_for_each(|xid| self.txn.wait_for_xid(*xid)))
+        self.txn.with_awaited_row(row, || busy.iter().try_for_each(|xid| self.txn.wait_for_xid(*xid)))
     }
 }
 
@@ -238,7 +238,7 @@ impl Heap {
     #[inline]
     pub(super) fn retry_with_waits<T>(
         &self,
-        queue: &mut RowQueueEntry<'_>,
+        queue: &mut RowLockQueueEntry<'_>,
         wait: LockWait,
         action: RowAction,
         mut attempt: impl FnMut() -> Result<T, AttemptFailure>,
@@ -251,13 +251,13 @@ impl Heap {
                 }
                 Err(AttemptFailure::Permanent(result)) => return Ok(Err(result)),
                 Err(AttemptFailure::Retry) => (),
-                Err(AttemptFailure::NeedsStatusPage(missing)) => self.txns.load_status(missing)?,
+                Err(AttemptFailure::NeedsStatusPage(missing)) => self.txns.load_status_page(missing)?,
                 Err(AttemptFailure::Failed(error)) => return Err(error),
                 Err(AttemptFailure::LaterVersionBusy(_)) if wait == LockWait::NoWait => {
                     return Ok(Err(TmResult::WouldBlock));
                 }
                 Err(AttemptFailure::LaterVersionBusy(busy)) => queue.wait_for_all(&busy, action)?,
-                Err(AttemptFailure::Busy(busy)) => {
+                Err(AttemptFailure::MustWaitFor(busy)) => {
                     if !queue.wait(&busy, wait, action)? {
                         return Ok(Err(TmResult::WouldBlock));
                     }
@@ -266,7 +266,7 @@ impl Heap {
         }
     }
 
-    /// Describes a wait for a row of this table; see [`Txn::with_row_wait`].
+    /// Describes a wait for a row of this table; see [`Txn::with_awaited_row`].
     pub fn row_wait_info(&self, tid: Tid, action: RowAction) -> RowWait {
         RowWait { action, table_oid: self.table.relation, block: tid.block, slot: tid.slot }
     }
@@ -274,8 +274,12 @@ impl Heap {
     /// Records a write for serializable conflict detection. Writes to the overflow fork are ignored, because TOAST
     /// values are reached only through their rows.
     #[inline]
-    pub(super) fn record_serializable_write(&self, txn: &Txn, write: WriteTarget<'_>) -> PgResult<()> {
-        if self.is_overflow { Ok(()) } else { txn.record_serializable_write(self.table, write) }
+    pub(super) fn record_serializable_write(
+        &self,
+        txn: &Txn,
+        write: PredicateCheckTarget<'_>,
+    ) -> PgResult<()> {
+        if self.is_overflow_fork { Ok(()) } else { txn.record_serializable_write(self.table, write) }
     }
 
     #[inline]

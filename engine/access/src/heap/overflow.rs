@@ -5,7 +5,7 @@
 //! that stores the value, and deleted by the one that deletes or replaces the last row version that points to it. An
 //! update that does not change a value copies the pointer. The chunks of a visible row version always exist, because
 //! vacuum removes a chunk only when the row version that was deleted with it is invisible to everyone. Pointers are
-//! resolved before a row leaves this crate, unless it leaves as a [`crate::PartialTuple`].
+//! resolved before a row leaves this crate, unless it leaves as a [`crate::MaybeToastedTuple`].
 //!
 //! ```text
 //! pointer   0x50, u32 length of the stored value, u32 block and u16 slot of the first chunk
@@ -19,7 +19,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use redoubt_buffer::fields::{u16_at, u32_at};
-use redoubt_buffer::{Access, Fork, RelKey};
+use redoubt_buffer::{AccessHint, Fork, RelKey};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{Op, Page, PageId, PatchTarget};
 use redoubt_txn::{Snapshot, Txn, VisibilityCache, Xid, XidState};
@@ -80,7 +80,7 @@ impl Heap {
     ///
     /// # Errors
     /// Fails if a page cannot be read.
-    pub fn overflow_blocks(&self) -> PgResult<u32> {
+    pub fn toast_block_count(&self) -> PgResult<u32> {
         Ok(self.overflow_fork()?.map_or(0, |overflow| overflow.nblocks()))
     }
 
@@ -91,33 +91,42 @@ impl Heap {
     /// `XX001` for a broken link. Also fails if waiting fails or a page cannot be read.
     pub fn verify_toast_chunks(&self, txn: &Txn, wait_for_writers: bool) -> PgResult<()> {
         let Some(overflow) = self.overflow_fork()? else { return Ok(()) };
-        visit_blocks(&self.space, &overflow.main_fork, 0..overflow.nblocks(), Access::Once, |block, page| {
-            for piece in (1..=page.slot_count()).filter_map(|slot| tuple(page, slot)) {
-                for xid in
-                    [piece.xmin(), piece.xmax()].into_iter().filter(|xid| wait_for_writers && xid.is_valid())
-                {
-                    if matches!(self.retry_with_status_pages(|| txn.xid_state(xid))?, XidState::Running(_))
-                        && !txn.is_current_xid(xid)
+        visit_blocks(
+            &self.space,
+            &overflow.main_fork,
+            0..overflow.nblocks(),
+            AccessHint::Once,
+            |block, page| {
+                for piece in (1..=page.slot_count()).filter_map(|slot| tuple(page, slot)) {
+                    for xid in [piece.xmin(), piece.xmax()]
+                        .into_iter()
+                        .filter(|xid| wait_for_writers && xid.is_valid())
                     {
-                        txn.wait_for_xid(xid)?;
+                        if matches!(
+                            self.retry_with_status_pages(|| txn.xid_state(xid))?,
+                            XidState::Running(_)
+                        ) && !txn.is_current_xid(xid)
+                        {
+                            txn.wait_for_xid(xid)?;
+                        }
                     }
                 }
-            }
-            overflow.verify_chunk_links(block, &txn.latest_snapshot()?)
-        })
+                overflow.verify_chunk_links(block, &txn.latest_snapshot()?)
+            },
+        )
     }
 
     /// Checks the links between the visible TOAST chunks in one block and their successors. The block is read after the
     /// snapshot was taken, so those successors cannot have been removed.
     fn verify_chunk_links(&self, block: u32, snapshot: &Snapshot) -> PgResult<()> {
         let (mut page, mut cache) = (Page::never_written(PageId::new(0)), VisibilityCache::default());
-        page.copy_from(&self.pin_with_access(block, Access::Once)?.read());
+        page.copy_from(&self.pin_with_access(block, AccessHint::Once)?.read());
         for piece in (1..=page.slot_count()).filter_map(|slot| tuple(&page, slot)) {
             let next = next_chunk_tid(piece)?;
             if next.is_valid()
                 && self.retry_with_status_pages(|| snapshot.is_visible(&piece.mvcc_header(), &mut cache))?
             {
-                let pin = self.pin_with_access(next.block, Access::Once)?;
+                let pin = self.pin_with_access(next.block, AccessHint::Once)?;
                 let maker = tuple(&pin.read(), next.slot).map(TupleRef::xmin);
                 if maker != Some(piece.xmin()) {
                     return Err(missing_chunk_error());
@@ -177,7 +186,7 @@ impl Heap {
         let page = mtr.latch(&pin);
         let piece = tuple(mtr.page(page), at.slot).ok_or_else(missing_chunk_error)?;
         let next = next_chunk_tid(piece)?;
-        let end = encode_xmax_fields(xid, txn.command_for_write().into(), Tid::INVALID, piece.infomask());
+        let end = encode_xmax_fields(xid, txn.command_id_for_write().into(), Tid::INVALID, piece.infomask());
         let target = PatchTarget::Slot(at.slot - 1);
         mtr.change(page, &Op::PatchBytes { target, offset: XMAX_OFFSET, bytes: &end });
         mark_prunable(&mut mtr, page, xid);
@@ -245,11 +254,11 @@ impl Heap {
     /// # Errors
     /// Fails if a page cannot be read.
     pub fn overflow_fork(&self) -> PgResult<Option<Arc<Heap>>> {
-        if self.is_overflow {
+        if self.is_overflow_fork {
             return Ok(None);
         }
         let mut overflow = self.overflow_fork.lock();
-        if overflow.is_none() && self.space.relation(self.overflow_key())?.is_some() {
+        if overflow.is_none() && self.space.relation(self.overflow_fork_key())?.is_some() {
             *overflow = Some(Arc::new(self.open_overflow_fork()?));
         }
         Ok(overflow.clone())
@@ -262,17 +271,17 @@ impl Heap {
         let mut overflow = self.overflow_fork.lock();
         if overflow.is_none() {
             // The fork has no creating transaction of its own. It is removed together with the table.
-            self.space.create_relation(self.overflow_key(), 0)?;
+            self.space.create_relation(self.overflow_fork_key(), 0)?;
             *overflow = Some(Arc::new(self.open_overflow_fork()?));
         }
         Ok(overflow.clone().expect("it was just made"))
     }
 
     fn open_overflow_fork(&self) -> PgResult<Heap> {
-        Heap::open_fork(self.space.clone(), self.txns.clone(), self.overflow_key(), self.table)
+        Heap::open_fork(self.space.clone(), self.txns.clone(), self.overflow_fork_key(), self.table)
     }
 
-    fn overflow_key(&self) -> RelKey {
+    fn overflow_fork_key(&self) -> RelKey {
         RelKey { node: self.rel_node(), fork: Fork::Overflow }
     }
 }

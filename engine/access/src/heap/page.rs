@@ -22,7 +22,7 @@ const DEAD_TAG: u8 = 2;
 pub(super) const DEAD_ITEM: &[u8] = &[DEAD_TAG];
 
 /// Encodes a redirect to a one-based slot.
-pub(super) fn redirect_item(slot: u16) -> [u8; 3] {
+pub(super) fn encode_redirect_item(slot: u16) -> [u8; 3] {
     let [low, high] = slot.to_le_bytes();
     [REDIRECT_TAG, low, high]
 }

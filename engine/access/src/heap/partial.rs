@@ -1,7 +1,7 @@
 //! Row versions that may not have been detoasted.
 //!
 //! Outside this crate, a [`TupleRef`] always has plain values. A row that may still contain TOAST pointers is a
-//! [`PartialTuple`], which the functions that decode a whole row do not accept.
+//! [`MaybeToastedTuple`], which the functions that decode a whole row do not accept.
 
 use std::borrow::Cow;
 
@@ -17,9 +17,9 @@ use crate::value::{self, ValueReader, compressed};
 
 /// A row version in which some values may still be TOAST pointers or compressed.
 #[derive(Clone, Copy, Debug)]
-pub struct PartialTuple<'a>(TupleRef<'a>);
+pub struct MaybeToastedTuple<'a>(TupleRef<'a>);
 
-/// The stored form of one column of a [`PartialTuple`].
+/// The stored form of one column of a [`MaybeToastedTuple`].
 #[derive(Clone, Copy, Debug)]
 pub enum StoredValue<'a> {
     /// A plain value, which [`ValueReader`] can decode.
@@ -30,14 +30,14 @@ pub enum StoredValue<'a> {
     OutOfLine(ToastPointer),
 }
 
-impl<'a> From<TupleRef<'a>> for PartialTuple<'a> {
+impl<'a> From<TupleRef<'a>> for MaybeToastedTuple<'a> {
     #[inline]
     fn from(tuple: TupleRef<'a>) -> Self {
         Self(tuple)
     }
 }
 
-impl<'a> PartialTuple<'a> {
+impl<'a> MaybeToastedTuple<'a> {
     /// Returns the row as a plain tuple if it has no TOASTed values.
     #[inline]
     pub fn as_plain(self) -> Option<TupleRef<'a>> {
@@ -63,7 +63,7 @@ impl<'a> PartialTuple<'a> {
     /// `XX001` if the data is corrupt.
     pub fn has_same_column_values(
         self,
-        new: PartialTuple<'_>,
+        new: MaybeToastedTuple<'_>,
         desc: &TupleDesc,
         columns: &[bool],
     ) -> PgResult<bool> {
@@ -77,7 +77,7 @@ impl<'a> PartialTuple<'a> {
                 continue;
             }
             if let Some(form) = stored.and_then(compressed::decode) {
-                if !compression::stored_equals(form, bytes)? {
+                if !compression::decompressed_equals(form, bytes)? {
                     return Ok(false);
                 }
                 continue;
@@ -111,7 +111,7 @@ impl Heap {
     ///
     /// # Errors
     /// `XX001` if the row is corrupt.
-    pub fn stored_values<'a>(&self, row: PartialTuple<'a>) -> PgResult<Vec<StoredValue<'a>>> {
+    pub fn stored_column_values<'a>(&self, row: MaybeToastedTuple<'a>) -> PgResult<Vec<StoredValue<'a>>> {
         let (mut values, storage_number) = (row.0.values(), self.rel_node().0);
         let classify = |bytes| match StoredToastPointer::decode(bytes) {
             Some(StoredToastPointer { len, first_chunk: Tid { block, slot } }) => {
@@ -156,7 +156,7 @@ impl Heap {
         &self,
         tid: Tid,
         is_wanted: impl Fn(usize) -> bool,
-        buf: &mut FetchBuf<MaybeToasted>,
+        buf: &mut FetchBuf<MaybeToastedRow>,
     ) -> PgResult<bool> {
         let found = self.fetch_without_detoasting(tid, buf)?;
         if found && buf.tuple().as_plain().is_none() {
@@ -192,8 +192,8 @@ impl Heap {
 
 /// Marks a [`FetchBuf`] whose row is fully detoasted.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Detoasted;
+pub struct DetoastedRow;
 
 /// Marks a [`FetchBuf`] whose row may contain TOASTed values.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct MaybeToasted;
+pub struct MaybeToastedRow;

@@ -10,7 +10,7 @@ use redoubt_txn::{Horizon, StatusPageMissing, Xid};
 
 use crate::heap::Heap;
 use crate::heap::fetch::HotChain;
-use crate::heap::page::{DEAD_ITEM, Item, item, items, prune_hint, redirect_item, set_prune_hint};
+use crate::heap::page::{DEAD_ITEM, Item, encode_redirect_item, item, items, prune_hint, set_prune_hint};
 use crate::tuple::{Tid, TupleRef, mask};
 
 /// The changes that pruning makes to a page. Slots are one-based.
@@ -48,10 +48,10 @@ pub(super) const PRUNING_MTR_BYTES: usize = 4096;
 /// Determines how much space a pruned page reserves for future updates: one row version for every this many slots.
 /// Pruning and compaction cost more on a page with many slots, so such a page gets a larger reserve and is pruned less
 /// often.
-const SLOTS_PER_RESERVED_VERSION: u16 = 40;
+const SLOTS_PER_SPARE_ROW_VERSION: u16 = 40;
 /// The maximum space that is kept free for future HOT updates after a page is pruned, as a percentage of the page.
-pub(super) const MAX_HOT_RESERVE_PERCENT: u8 = 3;
-const MAX_HOT_RESERVE_BYTES: usize = PAGE_BYTES * MAX_HOT_RESERVE_PERCENT as usize / 100;
+pub(super) const MAX_HOT_UPDATE_RESERVE_PERCENT: u8 = 3;
+const MAX_HOT_RESERVE_BYTES: usize = PAGE_BYTES * MAX_HOT_UPDATE_RESERVE_PERCENT as usize / 100;
 
 impl PrunePlan {
     /// Determines which versions to remove. Never blocks.
@@ -156,13 +156,13 @@ impl PrunePlan {
     /// locks on the removed versions.
     pub(super) fn apply(&self, heap: &Heap, block: BlockNo, mtr: &mut Mtr<'_>, page: LatchHandle) {
         // TOAST chunks have no locks, and their TIDs overlap with those of the table's rows.
-        if !heap.is_overflow {
+        if !heap.is_overflow_fork {
             let slots =
                 self.redirects.iter().map(|(root, _)| root).chain(&self.dead_slots).chain(&self.unused_slots);
             heap.txns.row_locks().clear_locks(slots.map(|&slot| heap.row_key(Tid::new(block, slot))));
         }
         for &(slot, target) in &self.redirects {
-            mtr.change(page, &Op::ReplaceItem { slot: slot - 1, bytes: &redirect_item(target) });
+            mtr.change(page, &Op::ReplaceItem { slot: slot - 1, bytes: &encode_redirect_item(target) });
         }
         for &slot in &self.dead_slots {
             mtr.change(page, &Op::ReplaceItem { slot: slot - 1, bytes: DEAD_ITEM });
@@ -176,9 +176,9 @@ impl PrunePlan {
 
 /// Returns the space that should stay free on a page after it was pruned to fit a new row version of `len` bytes. This
 /// reserve saves the next updates from pruning again.
-pub(super) fn hot_reserve_bytes(page: &Page, len: usize) -> usize {
+pub(super) fn hot_update_reserve_bytes(page: &Page, len: usize) -> usize {
     let most_versions = MAX_HOT_RESERVE_BYTES / len;
-    len * usize::from(page.slot_count() / SLOTS_PER_RESERVED_VERSION).min(most_versions)
+    len * usize::from(page.slot_count() / SLOTS_PER_SPARE_ROW_VERSION).min(most_versions)
 }
 
 /// Returns the free space that vacuum records for a page in the free-space map. Returns zero if the page has little
@@ -187,7 +187,7 @@ pub(super) fn hot_reserve_bytes(page: &Page, len: usize) -> usize {
 pub(super) fn free_bytes_for_map(page: &Page) -> usize {
     let free = page.reclaimable_free_bytes();
     let is_spare = free < 2 * MAX_HOT_RESERVE_BYTES
-        && page.slot_count() >= SLOTS_PER_RESERVED_VERSION
+        && page.slot_count() >= SLOTS_PER_SPARE_ROW_VERSION
         && items(page).any(|(_, item)| matches!(item, Item::Redirect(_)));
     if is_spare { 0 } else { free }
 }

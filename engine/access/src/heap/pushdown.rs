@@ -6,13 +6,13 @@
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 
-use redoubt_buffer::{BlockNo, FilteredScan, kinds};
+use redoubt_buffer::{BlockNo, FilteredScanState, kinds};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_page::Page;
 use redoubt_page::filter::{
-    Comparison, DROP_ROW, FieldRole, FieldTest, KEEP_ROW, MAX_OPERAND_BYTES, MAX_TESTS, PageAggregation,
-    RowFilter, RowLayout,
+    Comparison, DROP_ROW_JUMP_TARGET, FieldRole, FieldTest, KEEP_ROW_JUMP_TARGET, MAX_OPERAND_BYTES,
+    MAX_TESTS, PageAggregation, RowFilter, RowLayout,
 };
 
 use crate::heap::Heap;
@@ -30,7 +30,7 @@ const MAX_REQUEST_BLOCKS: usize = 768;
 static HEAP_ROW_LAYOUT: LazyLock<RowLayout> = LazyLock::new(|| RowLayout {
     kind: kinds::HEAP,
     header_bytes: HEADER_BYTES as u8,
-    value_lengths: value::filter::lengths_by_tag(),
+    value_length_by_tag: value::filter::value_length_by_type_tag(),
 });
 
 /// A condition that a row must satisfy.
@@ -57,7 +57,7 @@ pub enum PushdownCondition {
 /// Describes the rows and columns that storage may omit from a scan. The parts of a parallel scan share it by cloning.
 #[derive(Clone, Debug)]
 pub struct Pushdown {
-    filtered_scan: Arc<FilteredScan>,
+    filtered_scan: Arc<FilteredScanState>,
     can_filter_rows: bool,
     can_pre_aggregate: bool,
 }
@@ -89,13 +89,13 @@ impl Pushdown {
         roles: Option<Vec<FieldRole>>,
     ) -> Option<Self> {
         let (mut tests, mut wanted) = (Vec::new(), Vec::new());
-        compile_conjunction(conditions, KEEP_ROW, DROP_ROW, &mut tests);
+        compile_conjunction(conditions, KEEP_ROW_JUMP_TARGET, DROP_ROW_JUMP_TARGET, &mut tests);
         tests.reverse();
         let count = tests.len() as u8;
         for to in tests
             .iter_mut()
-            .flat_map(|test| [&mut test.pass_target, &mut test.fail_target])
-            .filter(|to| **to < KEEP_ROW)
+            .flat_map(|test| [&mut test.jump_target_on_pass, &mut test.jump_target_on_fail])
+            .filter(|to| **to < KEEP_ROW_JUMP_TARGET)
         {
             *to = count - 1 - *to;
         }
@@ -116,11 +116,13 @@ impl Pushdown {
                     .into_iter()
                     .for_each(|role| *role = FieldRole::GroupKey);
             }
-            filter.clone().with_aggregation(PageAggregation { page_flag_mask: ALL_VISIBLE_FLAG, roles })
+            filter
+                .clone()
+                .with_aggregation(PageAggregation { aggregatable_page_flags: ALL_VISIBLE_FLAG, roles })
         });
         let can_pre_aggregate = folding.is_some();
         Some(Self {
-            filtered_scan: Arc::new(FilteredScan::new(folding.unwrap_or(filter))),
+            filtered_scan: Arc::new(FilteredScanState::new(folding.unwrap_or(filter))),
             can_filter_rows: count > 0,
             can_pre_aggregate,
         })
@@ -138,7 +140,7 @@ impl Pushdown {
 
     /// Returns the filter that is sent to the storage nodes, with statistics on the work that they have done for it so
     /// far.
-    pub fn filtered_scan(&self) -> &FilteredScan {
+    pub fn filtered_scan(&self) -> &FilteredScanState {
         &self.filtered_scan
     }
 }
@@ -162,13 +164,13 @@ impl Heap {
 }
 
 /// The filtered pages that have been fetched ahead of a scan.
-pub(super) struct FilteredPageWindow {
+pub(super) struct PrefetchedFilteredPages {
     pushdown: Pushdown,
     first_block: BlockNo,
     pages: Vec<Option<Page>>,
 }
 
-impl FilteredPageWindow {
+impl PrefetchedFilteredPages {
     pub(super) fn new(pushdown: Pushdown) -> Self {
         Self { pushdown, first_block: 0, pages: Vec::new() }
     }
@@ -216,10 +218,10 @@ fn compile_condition(
             let stored = value::encode_if_short(value, MAX_OPERAND_BYTES)?;
             let (tag, body) = HEAP_ROW_LAYOUT.take_field(&mut stored.as_slice())?;
             let (comparable_tags, comparison) = match value {
-                Datum::Null => (0..=u8::MAX, Comparison::Tag),
+                Datum::Null => (0..=u8::MAX, Comparison::FieldTag),
                 _ => value::filter::comparison_for_tag(tag)?,
             };
-            let operand = if comparison == Comparison::Tag { vec![tag] } else { body.to_vec() };
+            let operand = if comparison == Comparison::FieldTag { vec![tag] } else { body.to_vec() };
             let comparison = if ignores_trailing_spaces { Comparison::BlankPadded } else { comparison };
             (tests.len() < MAX_TESTS).then(|| {
                 tests.push(FieldTest {
@@ -227,9 +229,9 @@ fn compile_condition(
                     comparable_tags,
                     comparison,
                     operand,
-                    passing_outcomes: accepted_orderings,
-                    pass_target,
-                    fail_target,
+                    passing_outcome_mask: accepted_orderings,
+                    jump_target_on_pass: pass_target,
+                    jump_target_on_fail: fail_target,
                 });
                 tests.len() as u8 - 1
             })

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use redoubt_buffer::{Access, BlockNo, ColdReadCount, PageId, PinnedPage, ReadAhead};
+use redoubt_buffer::{AccessHint, BlockNo, ColdReadCount, PageId, PinnedPage, ReadAhead};
 use redoubt_error::PgResult;
 
 use crate::heap::Heap;
@@ -14,7 +14,7 @@ impl Heap {
     }
 
     /// Starts fetching those of `blocks` that are not cached.
-    pub fn read_ahead(&self, blocks: impl IntoIterator<Item = BlockNo>, access: Access) {
+    pub fn read_ahead(&self, blocks: impl IntoIterator<Item = BlockNo>, access: AccessHint) {
         self.space.read_ahead(&self.main_fork, blocks, access);
     }
 
@@ -29,11 +29,11 @@ impl Heap {
 
     /// Pins the block of a TOAST chunk, and reads ahead for the value's `remaining_chunks`.
     pub(super) fn pin_toast_chunk(&self, block: BlockNo, remaining_chunks: usize) -> PgResult<PinnedPage> {
-        let before = ColdReadCount::now();
+        let before = ColdReadCount::current();
         let pin = self.pin(block)?;
         if before.has_increased() {
             let blocks = self.chunk_read_ahead.lock().blocks_to_prefetch(self, block, remaining_chunks);
-            self.read_ahead(blocks, Access::Normal);
+            self.read_ahead(blocks, AccessHint::Normal);
         }
         Ok(pin)
     }
@@ -83,7 +83,13 @@ impl ScanReadAhead {
     }
 
     /// Reads ahead as needed. Call this before reading each block of a pass that ends at `end`.
-    pub(super) fn prefetch_before_read(&mut self, heap: &Heap, block: BlockNo, end: BlockNo, access: Access) {
+    pub(super) fn prefetch_before_read(
+        &mut self,
+        heap: &Heap,
+        block: BlockNo,
+        end: BlockNo,
+        access: AccessHint,
+    ) {
         let window = if self.is_stopped { 0 } else { self.window.next_prefetch_count(heap.pool()) };
         if window > 0 {
             // A scan that has come this far will probably need the next window too, so let storage fetch it in the

@@ -10,7 +10,9 @@ use rustc_hash::FxHashMap;
 
 use crate::heap::page::tuple;
 use crate::heap::{Heap, InsertBuffer, InsertOptions};
-use crate::tuple::{Tid, TupleRef, XMAX_OFFSET, copy_header, detach_from_chain, encode_xmax_fields, mask};
+use crate::tuple::{
+    Tid, TupleRef, XMAX_OFFSET, copy_header, detach_from_update_chain, encode_xmax_fields, mask,
+};
 
 /// The maximum number of updates for which a table rewrite has copied one row version and is still waiting for the
 /// other. Tracking that many takes 17 MB. The versions of further updates are not linked, so the updates look like
@@ -35,7 +37,7 @@ pub struct HeapRewrite<'a> {
     buffer: InsertBuffer<'a>,
     /// The copied row versions that still have to be linked to the other version of their update. The key identifies
     /// the update: the original TID of its new version, and the updating transaction.
-    unresolved_links: FxHashMap<(Tid, Xid), UnpairedVersion>,
+    unpaired_versions: FxHashMap<(Tid, Xid), UnpairedVersion>,
 }
 
 impl<'a> HeapRewrite<'a> {
@@ -48,7 +50,7 @@ impl<'a> HeapRewrite<'a> {
             options,
             buffer,
             horizon: heap.txns.horizon(),
-            unresolved_links: FxHashMap::default(),
+            unpaired_versions: FxHashMap::default(),
         }
     }
 
@@ -59,7 +61,7 @@ impl<'a> HeapRewrite<'a> {
     /// Same as [`Heap::insert`].
     pub fn insert(&mut self, from: Tid, version: TupleRef<'_>, row: &mut Vec<u8>) -> PgResult<()> {
         copy_header(version, row);
-        detach_from_chain(row);
+        detach_from_update_chain(row);
         let heap = self.heap;
         let (xmin, xmax) = (version.xmin(), version.xmax());
         // If its `xmin` is visible to every snapshot, the previous version is dead and is not copied.
@@ -96,14 +98,14 @@ impl<'a> HeapRewrite<'a> {
     /// Records that one of an update's two row versions has been copied. If the other was copied earlier, links the old
     /// version to the new one.
     fn link_or_record_version(&mut self, update: (Tid, Xid), version: UnpairedVersion) -> PgResult<()> {
-        match (self.unresolved_links.remove(&update), version) {
+        match (self.unpaired_versions.remove(&update), version) {
             (Some(UnpairedVersion::OldVersion { tid, changes_key }), UnpairedVersion::NewVersion(next))
             | (Some(UnpairedVersion::NewVersion(next)), UnpairedVersion::OldVersion { tid, changes_key }) => {
                 self.link_versions(tid, next, changes_key)
             }
             (_, half) => {
-                if self.unresolved_links.len() < MAX_UNRESOLVED_LINKS {
-                    self.unresolved_links.insert(update, half);
+                if self.unpaired_versions.len() < MAX_UNRESOLVED_LINKS {
+                    self.unpaired_versions.insert(update, half);
                 }
                 Ok(())
             }

@@ -6,15 +6,15 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
-use redoubt_buffer::{Access, BlockNo};
+use redoubt_buffer::{AccessHint, BlockNo};
 use redoubt_error::PgResult;
 use redoubt_page::{Lsn, Page, PageId};
 use redoubt_txn::{ReadTarget, Snapshot, VisibilityCache, XidVisibility};
 
 use crate::heap::Heap;
 use crate::heap::page::{Item, item, items};
-use crate::heap::partial::PartialTuple;
-use crate::heap::pushdown::{FilteredPageWindow, Pushdown};
+use crate::heap::partial::MaybeToastedTuple;
+use crate::heap::pushdown::{PrefetchedFilteredPages, Pushdown};
 use crate::heap::read_ahead::ScanReadAhead;
 use crate::heap::synthetic_rows::SyntheticRows;
 use crate::tuple::{Tid, TupleRef, mask};
@@ -39,7 +39,7 @@ pub enum Direction {
 pub struct HeapScan {
     heap: Arc<Heap>,
     snapshot: Snapshot,
-    access_strategy: Access,
+    access_strategy: AccessHint,
     first_block: BlockNo,
     /// The block after the last one to scan.
     end_block: BlockNo,
@@ -51,9 +51,9 @@ pub struct HeapScan {
     /// The one-based slots of the current block that are visible to the snapshot.
     visible_slots: Vec<u16>,
     /// The index in `visible_slots` of the last returned row. It is out of range when the block is finished.
-    position: isize,
+    visible_slot_index: isize,
     read_ahead: ScanReadAhead,
-    filtered_pages: Option<FilteredPageWindow>,
+    filtered_pages: Option<PrefetchedFilteredPages>,
     /// If a storage node has pre-aggregated the current block, the generated rows that the scan returns instead of the
     /// real ones. There is one for each element of `visible_slots`.
     synthetic_rows: SyntheticRows,
@@ -71,7 +71,7 @@ impl Heap {
     /// # Errors
     /// Fails if the relation's block map cannot be read from the volume.
     pub fn last_change_lsns(&self, blocks: std::ops::Range<BlockNo>) -> PgResult<Vec<Lsn>> {
-        let changes = self.pool().last_changes();
+        let changes = self.pool().last_change_lsns();
         blocks.map(|block| Ok(changes.get(self.space.block_page_id(&self.main_fork, block)?))).collect()
     }
 
@@ -101,7 +101,7 @@ impl HeapScan {
     pub fn for_blocks(heap: Arc<Heap>, snapshot: Snapshot, first: BlockNo, end: BlockNo) -> Self {
         let end_block = end.min(heap.nblocks());
         let is_large = heap.is_large_scan(end_block.saturating_sub(first));
-        let access_strategy = if is_large { Access::Once } else { Access::Normal };
+        let access_strategy = if is_large { AccessHint::Once } else { AccessHint::Normal };
         let read_ahead = ScanReadAhead::default();
         Self {
             heap,
@@ -113,7 +113,7 @@ impl HeapScan {
             page: REUSABLE_PAGE_BUFFER.take().unwrap_or_else(|| Page::never_written(PageId::new(0))),
             detoasted_row: Vec::new(),
             visible_slots: Vec::new(),
-            position: 0,
+            visible_slot_index: 0,
             read_ahead,
             filtered_pages: None,
             synthetic_rows: SyntheticRows::default(),
@@ -125,7 +125,7 @@ impl HeapScan {
 
     /// Prevents the scan from evicting other pages from the buffer pool, even if the scan is small.
     pub fn with_bulk_read(mut self) -> Self {
-        self.access_strategy = Access::Once;
+        self.access_strategy = AccessHint::Once;
         self
     }
 
@@ -134,7 +134,7 @@ impl HeapScan {
     pub fn enable_pushdown(&mut self, pushdown: &Pushdown) {
         if self.snapshot.serializable_reader(self.heap.table).is_none() {
             self.read_ahead.stop();
-            self.filtered_pages = Some(FilteredPageWindow::new(pushdown.clone()));
+            self.filtered_pages = Some(PrefetchedFilteredPages::new(pushdown.clone()));
         }
     }
 
@@ -167,7 +167,7 @@ impl HeapScan {
     #[inline]
     pub fn next(&mut self, direction: Direction) -> PgResult<Option<(Tid, TupleRef<'_>)>> {
         let Some(tid) = self.advance(direction)? else { return Ok(None) };
-        let mut tuple = row_at(&self.page, tid, self.synthetic_rows.get(self.position as usize));
+        let mut tuple = row_at(&self.page, tid, self.synthetic_rows.get(self.visible_slot_index as usize));
         if tuple.has_flag(mask::HAS_EXTERNAL) {
             self.detoasted_row.clear();
             self.detoasted_row.extend_from_slice(tuple.bytes());
@@ -185,23 +185,26 @@ impl HeapScan {
     pub fn next_without_detoasting(
         &mut self,
         direction: Direction,
-    ) -> PgResult<Option<(Tid, PartialTuple<'_>)>> {
+    ) -> PgResult<Option<(Tid, MaybeToastedTuple<'_>)>> {
         let Some(tid) = self.advance(direction)? else { return Ok(None) };
-        Ok(Some((tid, row_at(&self.page, tid, self.synthetic_rows.get(self.position as usize)).into())))
+        Ok(Some((
+            tid,
+            row_at(&self.page, tid, self.synthetic_rows.get(self.visible_slot_index as usize)).into(),
+        )))
     }
 
     /// Returns the row that [`HeapScan::next_without_detoasting`] returned last.
     #[inline]
-    pub fn current(&self) -> Option<PartialTuple<'_>> {
+    pub fn current(&self) -> Option<MaybeToastedTuple<'_>> {
         let tid = Tid::new(self.block?, self.current_slot()?);
-        Some(row_at(&self.page, tid, self.synthetic_rows.get(self.position as usize)).into())
+        Some(row_at(&self.page, tid, self.synthetic_rows.get(self.visible_slot_index as usize)).into())
     }
 
     #[inline]
     fn advance(&mut self, direction: Direction) -> PgResult<Option<Tid>> {
         let step = if direction == Direction::Forward { 1 } else { -1 };
-        self.position += step;
-        match self.block.zip(self.visible_slots.get(self.position as usize)) {
+        self.visible_slot_index += step;
+        match self.block.zip(self.visible_slots.get(self.visible_slot_index as usize)) {
             Some((block, slot)) => Ok(Some(Tid::new(block, *slot))),
             None => self.advance_to_next_page_row(direction),
         }
@@ -229,14 +232,14 @@ impl HeapScan {
         if self.current_slot().is_none() || self.synthetic_rows.get(0).is_some() {
             return 0;
         }
-        let rows = self.visible_slots[self.position as usize + 1..].iter().map_while(|slot| {
+        let rows = self.visible_slots[self.visible_slot_index as usize + 1..].iter().map_while(|slot| {
             match item(&self.page, *slot) {
                 Item::Tuple(tuple) => Some(tuple.bytes()),
                 _ => None,
             }
         });
         let count = conditions.filtered_scan().filter().count_failing_rows(rows);
-        self.position += count as isize;
+        self.visible_slot_index += count as isize;
         count
     }
 
@@ -247,9 +250,9 @@ impl HeapScan {
     /// Returns any error from the volume.
     pub fn seek_to_block(&mut self, block: BlockNo) -> PgResult<(usize, bool)> {
         self.load_block(block)?;
-        self.position = -1;
+        self.visible_slot_index = -1;
         let snapshot = &self.snapshot;
-        let mut is_settled = !(self.heap.is_temporary() && snapshot.has_temporary_commits());
+        let mut is_settled = !(self.heap.is_temporary() && snapshot.may_see_temp_table_commits());
         for slot in 1..=self.page.slot_count() {
             if let Item::Tuple(tuple) = item(&self.page, slot) {
                 let stamps = tuple.mvcc_header();
@@ -265,7 +268,7 @@ impl HeapScan {
     #[inline]
     fn current_slot(&self) -> Option<u16> {
         self.block?;
-        usize::try_from(self.position).ok().and_then(|at| self.visible_slots.get(at)).copied()
+        usize::try_from(self.visible_slot_index).ok().and_then(|at| self.visible_slots.get(at)).copied()
     }
 
     /// Loads the next block in `direction`. Returns false if there is none.
@@ -293,7 +296,7 @@ impl HeapScan {
                     );
                 }
                 self.load_block(block)?;
-                self.position =
+                self.visible_slot_index =
                     if direction == Direction::Forward { 0 } else { self.visible_slots.len() as isize - 1 };
                 Ok(true)
             }
@@ -333,7 +336,7 @@ impl HeapScan {
                 }
             }
         }
-        self.synthetic_rows.load(page, visible)
+        self.synthetic_rows.generate_from_aggregates(page, visible)
     }
 }
 

@@ -23,7 +23,7 @@ impl SyntheticRows {
     /// Generates rows from a page that a storage node has pre-aggregated, and does nothing for other pages. Each of the
     /// one-based `slots` holds one aggregated group. It is repeated in `slots` once for each row generated from that
     /// group.
-    pub(super) fn load(&mut self, page: &Page, slots: &mut Vec<u16>) -> PgResult<()> {
+    pub(super) fn generate_from_aggregates(&mut self, page: &Page, slots: &mut Vec<u16>) -> PgResult<()> {
         self.bytes.clear();
         self.row_ranges.clear();
         if !Group::is_aggregated_page(page) {

@@ -54,7 +54,7 @@ impl ToastOptions {
 #[derive(Default)]
 pub(super) struct ToastResult {
     /// The row with TOAST pointers and compressed values, or `None` if it is stored unchanged.
-    pub(super) row: Option<Vec<u8>>,
+    pub(super) toasted_row: Option<Vec<u8>>,
     /// The out-of-line values that were stored for the row.
     pub(super) created_values: Vec<StoredToastPointer>,
     /// The out-of-line values of the replaced version that the new row does not point to.
@@ -62,7 +62,7 @@ pub(super) struct ToastResult {
 }
 
 impl Heap {
-    /// Toasts `row` if necessary. `old` is the version that `row` replaces. Its stored values are reused for the
+    /// Toasts `toasted_row` if necessary. `old` is the version that `toasted_row` replaces. Its stored values are reused for the
     /// columns that are unchanged.
     #[inline]
     pub(super) fn toast_row(
@@ -75,7 +75,7 @@ impl Heap {
         let is_plain = old.is_none()
             && row.len() <= TOAST_THRESHOLD_BYTES
             && TupleRef::new(row).is_some_and(|row| !row.has_flag(mask::HAS_EXTERNAL));
-        if is_plain || self.is_overflow {
+        if is_plain || self.is_overflow_fork {
             return Ok(ToastResult::default());
         }
         self.toast_row_slow(txn, row, old, options)
@@ -103,13 +103,13 @@ impl Heap {
                 stored_values,
                 old_values,
                 row_bytes: row.len(),
-                created_values: Vec::new(),
+                created_toast_pointers: Vec::new(),
             };
             draft.shrink_to_target(options)?;
-            result.row = (draft.row_bytes < row.len()).then(|| draft.to_row(&row[..HEADER_BYTES]));
-            result.created_values = draft.created_values;
+            result.toasted_row = (draft.row_bytes < row.len()).then(|| draft.to_row(&row[..HEADER_BYTES]));
+            result.created_values = draft.created_toast_pointers;
         }
-        let kept = toast_pointers_by_column(result.row.as_deref().unwrap_or(row))?;
+        let kept = toast_pointers_by_column(result.toasted_row.as_deref().unwrap_or(row))?;
         result.unreferenced_values =
             old_references.into_iter().filter(|old| !kept.contains(old)).map(|(_, old)| old).collect();
         Ok(result)
@@ -124,7 +124,7 @@ struct RowToaster<'a> {
     /// The stored values of the version that the row replaces.
     old_values: Vec<&'a [u8]>,
     row_bytes: usize,
-    created_values: Vec<StoredToastPointer>,
+    created_toast_pointers: Vec<StoredToastPointer>,
 }
 
 impl<'a> RowToaster<'a> {
@@ -186,17 +186,18 @@ impl<'a> RowToaster<'a> {
         let (value, old) = (&*self.stored_values[at], self.old_values.get(at).copied().unwrap_or_default());
         let is_longer = StoredToastPointer::decode(old).is_some_and(|reference| reference.len > value.len());
         let own = if is_longer { None } else { self.heap.fetch_without_decompressing(old)? };
-        let read =
-            method.map_or(Ok(None), |method| compression::find_cached(value, own.as_deref(), method))?;
+        let read = method.map_or(Ok(None), |method| {
+            compression::find_cached_compressed_value(value, own.as_deref(), method)
+        })?;
         let is_unchanged = match (own.as_deref(), read.as_deref()) {
             (Some(own), Some(read)) => own == read,
-            (Some(own), None) => compression::stored_equals(own, value)?,
+            (Some(own), None) => compression::decompressed_equals(own, value)?,
             (None, _) => false,
         };
         if is_unchanged {
             self.replace_value(at, old.into());
         } else if let Some(form) = read.or_else(|| compression::compress(value, method?)) {
-            self.replace_value(at, compressed::encode(&form).into());
+            self.replace_value(at, compressed::encode_compressed_value(&form).into());
         }
         Ok(())
     }
@@ -206,7 +207,7 @@ impl<'a> RowToaster<'a> {
         if value.len() > TOAST_POINTER_BYTES {
             let reference =
                 self.heap.store_toast_value(self.txn, compressed::decode(value).unwrap_or(value))?;
-            self.created_values.push(reference);
+            self.created_toast_pointers.push(reference);
             self.replace_value(at, reference.encode().to_vec().into());
         }
         Ok(())

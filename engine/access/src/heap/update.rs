@@ -7,15 +7,15 @@ use redoubt_buffer::{LatchHandle, Mtr};
 use redoubt_error::PgResult;
 use redoubt_page::{Op, Page, PatchTarget};
 use redoubt_txn::progress::Command;
-use redoubt_txn::{LockWait, RowAction, RowLockMode, Txn, WriteTarget, Xid, XidState};
+use redoubt_txn::{LockWait, PredicateCheckTarget, RowAction, RowLockMode, Txn, Xid, XidState};
 
 use crate::heap::Heap;
 use crate::heap::fetch::FetchBuf;
 use crate::heap::insert::{InsertOptions, REDO_OP_OVERHEAD_BYTES, check_size};
-use crate::heap::modify::{AttemptFailure, RowQueueEntry, TmResult, no_such_row_error, satisfies_update};
+use crate::heap::modify::{AttemptFailure, RowLockQueueEntry, TmResult, no_such_row_error, satisfies_update};
 use crate::heap::page::{Item, first_free_slot, has_free_space, items, mark_prunable, prune_hint, tuple};
 use crate::heap::prune::{
-    MAX_HOT_RESERVE_PERCENT, PRUNING_MTR_BYTES, PrunePlan, hot_reserve_bytes, is_worth_pruning,
+    MAX_HOT_UPDATE_RESERVE_PERCENT, PRUNING_MTR_BYTES, PrunePlan, hot_update_reserve_bytes, is_worth_pruning,
 };
 use crate::heap::toast::TOAST_THRESHOLD_BYTES;
 use crate::heap::visibility_map::BlockToModify;
@@ -91,7 +91,7 @@ impl Heap {
         wait: LockWait,
     ) -> PgResult<HeapUpdateResult> {
         self.update_with_queue_entry(
-            &mut RowQueueEntry::for_version(self, txn, tid, options.lock_mode()),
+            &mut RowLockQueueEntry::for_version(self, txn, tid, options.lock_mode()),
             row,
             options,
             wait,
@@ -105,24 +105,24 @@ impl Heap {
     /// Same as [`Heap::update`].
     pub fn update_with_queue_entry(
         &self,
-        queue: &mut RowQueueEntry<'_>,
+        queue: &mut RowLockQueueEntry<'_>,
         row: &mut [u8],
         mut options: UpdateOptions,
         wait: LockWait,
     ) -> PgResult<HeapUpdateResult> {
         self.pool().throttle()?;
-        let RowQueueEntry { txn, tid, .. } = *queue;
+        let RowLockQueueEntry { txn, tid, .. } = *queue;
         let xid = self.xid_for_write(txn)?;
         let held = self.txns.row_locks().strongest_mode_held_by(txn, self.row_key(tid));
         // FOR KEY SHARE has to wait for a lock FOR UPDATE, and must then see what was changed under it.
         options.key_changed |= held == Some(RowLockMode::Update);
-        let infomask = mask::UPDATED | if held.is_some() { mask::LOCKED_BY_UPDATER } else { 0 };
+        let infomask = mask::UPDATED | if held.is_some() { mask::PRIOR_VERSION_LOCKED_BY_UPDATER } else { 0 };
         // Fill in the header of the caller's row too, since a toasted copy may be stored instead.
-        init_header(row, xid, txn.command_for_write(), infomask);
+        init_header(row, xid, txn.command_id_for_write(), infomask);
         let mut target =
             BlockToModify { pin: self.pin(tid.block)?, block: tid.block, visibility_map_page: None };
         let look = |target: &mut BlockToModify, len| {
-            self.inspect_before_change(target, |page| PagePrecheck::read(page, tid.slot, len))
+            self.inspect_block_and_pin_vm_page(target, |page| PagePrecheck::read(page, tid.slot, len))
         };
         let preview = look(&mut target, row.len())?;
         let shortened = if row.len() > TOAST_THRESHOLD_BYTES || preview.has_toasted_values {
@@ -133,8 +133,8 @@ impl Heap {
         } else {
             self.toast_row(txn, row, None, options.insert_options.toast)?
         };
-        let mut preview = shortened.row.is_none().then_some(preview);
-        let mut short = shortened.row;
+        let mut preview = shortened.toasted_row.is_none().then_some(preview);
+        let mut short = shortened.toasted_row;
         let row = short.as_deref_mut().unwrap_or(row);
         check_size(row)?;
         let mode = options.lock_mode();
@@ -146,11 +146,11 @@ impl Heap {
                 return Ok(done);
             }
             leaves_page = true;
-            update.try_on_other_page(&target, row)
+            update.try_update_on_other_page(&target, row)
         })?;
         match outcome {
             Ok(updated) => {
-                self.record_serializable_write(txn, WriteTarget::Row(self.row_key(tid)))?;
+                self.record_serializable_write(txn, PredicateCheckTarget::Row(self.row_key(tid)))?;
                 self.delete_toast_values(txn, &shortened.unreferenced_values)?;
                 Ok(updated)
             }
@@ -208,12 +208,13 @@ impl UpdateState<'_> {
             heap.pruned_version_count
                 .fetch_add(pruning.fully_removed_count(mtr.page(page)), std::sync::atomic::Ordering::Relaxed);
             pruning.apply(heap, self.tid.block, &mut mtr, page);
-            if !has_free_space(mtr.page(page), row.len(), hot_reserve_bytes(mtr.page(page), row.len())) {
+            if !has_free_space(mtr.page(page), row.len(), hot_update_reserve_bytes(mtr.page(page), row.len()))
+            {
                 if has_free_space(mtr.page(page), row.len(), 0) {
                     // The row moves in order to leave spare space on this page, so it must not use up another page's
                     // spare space.
                     let fillfactor = &mut self.options.insert_options.fillfactor;
-                    *fillfactor = (100 - MAX_HOT_RESERVE_PERCENT).min(*fillfactor);
+                    *fillfactor = (100 - MAX_HOT_UPDATE_RESERVE_PERCENT).min(*fillfactor);
                 }
                 if mtr.is_changed() {
                     target.clear_all_visible(&mut mtr, page);
@@ -224,7 +225,7 @@ impl UpdateState<'_> {
         }
         let is_hot = !self.options.indexed_column_changed;
         let infomask = self.infomask | if is_hot { mask::HEAP_ONLY } else { 0 };
-        init_header(row, self.xid, self.txn.command_for_write(), infomask);
+        init_header(row, self.xid, self.txn.command_id_for_write(), infomask);
         let slot = first_free_slot(mtr.page(page));
         mtr.insert_with_delta(page, slot - 1, self.tid.slot - 1, row);
         let tid = Tid::new(self.tid.block, slot);
@@ -244,7 +245,7 @@ impl UpdateState<'_> {
     }
 
     /// Tries to store the new version on another page.
-    fn try_on_other_page(
+    fn try_update_on_other_page(
         &self,
         old: &BlockToModify,
         row: &mut [u8],
@@ -266,7 +267,7 @@ impl UpdateState<'_> {
         if !has_free_space(mtr.page(new_page), row.len(), 0) {
             return Err(AttemptFailure::Retry);
         }
-        init_header(row, self.xid, self.txn.command_for_write(), self.infomask);
+        init_header(row, self.xid, self.txn.command_id_for_write(), self.infomask);
         let slot = first_free_slot(mtr.page(new_page));
         mtr.change(new_page, &Op::InsertItem { slot: slot - 1, bytes: row, shifts_slots: false });
         let tid = Tid::new(block, slot);
@@ -289,7 +290,7 @@ impl UpdateState<'_> {
         satisfies_update(self.txn, old, self.txn.command(), |_| false)?;
         let key = self.heap.row_key(self.tid);
         let busy = self.heap.txns.row_locks().conflicting_lockers(self.txn, key, self.mode);
-        if busy.is_empty() { Ok(()) } else { Err(AttemptFailure::Busy(busy)) }
+        if busy.is_empty() { Ok(()) } else { Err(AttemptFailure::MustWaitFor(busy)) }
     }
 
     /// Sets the old version's `xmax` and points its `ctid` to the new version.
@@ -308,6 +309,6 @@ impl UpdateState<'_> {
         mtr.change(page, &Op::PatchBytes { target: slot, offset: XMAX_OFFSET, bytes: &end });
         mark_prunable(mtr, page, self.xid);
         let heap = self.heap;
-        heap.txns.row_locks().copy_locks_to_successor(self.txn, heap.row_key(self.tid), heap.row_key(new));
+        heap.txns.row_locks().copy_locks_to_new_version(self.txn, heap.row_key(self.tid), heap.row_key(new));
     }
 }

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use redoubt_buffer::{Access, BlockNo, LatchHandle, Mtr};
+use redoubt_buffer::{AccessHint, BlockNo, LatchHandle, Mtr};
 use redoubt_error::PgResult;
 use redoubt_page::{Op, Page};
 use redoubt_txn::progress::ProgressParam;
@@ -53,7 +53,7 @@ pub struct VacuumOptions {
     /// limit depends on the size of the pool.
     pub buffer_limit_pages: Option<u32>,
     /// The number of pages after which to pause, and the length of the pause.
-    pub throttling: Option<(u32, std::time::Duration)>,
+    pub throttle_page_count_and_pause: Option<(u32, std::time::Duration)>,
 }
 
 impl Default for VacuumOptions {
@@ -65,7 +65,7 @@ impl Default for VacuumOptions {
             workers: WorkerCount(0),
             process_toast: true,
             buffer_limit_pages: None,
-            throttling: None,
+            throttle_page_count_and_pause: None,
         }
     }
 }
@@ -98,7 +98,7 @@ struct Vacuum<'a> {
     indexes: &'a [Arc<dyn AccessMethod>],
     horizon: Horizon,
     /// The buffer access strategy, which keeps a large table from evicting all other pages.
-    access_strategy: Access,
+    access_strategy: AccessHint,
     /// The sorted TIDs of the dead rows that index entries still point to.
     dead_tids: Vec<Tid>,
     stats: VacuumStats,
@@ -131,7 +131,7 @@ impl Heap {
         let is_large = options
             .buffer_limit_pages
             .map_or(self.is_large_scan(stats.total_pages), |limit| stats.total_pages > limit);
-        let access_strategy = if is_large { Access::Once } else { Access::Normal };
+        let access_strategy = if is_large { AccessHint::Once } else { AccessHint::Normal };
         let mut vacuum =
             Vacuum { heap: self, backend, indexes, horizon, access_strategy, dead_tids: Vec::new(), stats };
         let mut fetched_to = 0;
@@ -145,7 +145,7 @@ impl Heap {
                     fetched_to = vacuum.prefetch_blocks(block, options.scan_all_pages)?;
                 }
                 vacuum.prune_block(block)?;
-                if let Some((pages, time)) = options.throttling
+                if let Some((pages, time)) = options.throttle_page_count_and_pause
                     && vacuum.stats.pages_scanned.is_multiple_of(pages)
                 {
                     backend.interrupts().wait(Some(std::time::Instant::now() + time), || false);
@@ -166,12 +166,12 @@ impl Heap {
         vacuum.report_progress(ProgressParam::VACUUM_HEAP_BLKS_VACUUMED, stats.total_pages as usize);
         vacuum.report_progress(ProgressParam::VACUUM_PHASE, PHASE_FINAL_CLEANUP);
         self.free_space.update_group_maximums();
-        if !self.is_overflow {
+        if !self.is_overflow_fork {
             self.save_free_space()?;
         }
         self.vacuum_toast(backend, options)?;
         vacuum.stats.empty_tail_pages =
-            self.count_empty_tail_with_check(u32::MAX, || backend.check_for_interrupts())?;
+            self.count_empty_tail_blocks_interruptibly(u32::MAX, || backend.check_for_interrupts())?;
         Ok(vacuum.stats)
     }
 
@@ -190,11 +190,11 @@ impl Heap {
     /// # Errors
     /// Returns any error from the volume.
     pub fn count_empty_tail_blocks(&self, max_blocks: u32) -> PgResult<u32> {
-        self.count_empty_tail_with_check(max_blocks, || Ok(()))
+        self.count_empty_tail_blocks_interruptibly(max_blocks, || Ok(()))
     }
 
     /// Like [`Heap::count_empty_tail_blocks`], but calls `check` before each block and stops at its first error.
-    fn count_empty_tail_with_check(
+    fn count_empty_tail_blocks_interruptibly(
         &self,
         max_blocks: u32,
         check: impl Fn() -> PgResult<()>,
@@ -204,7 +204,7 @@ impl Heap {
         for (count, block) in (0..).zip((first..end).rev()) {
             check()?;
             if count > 0 && (count as usize - 1).is_multiple_of(window) {
-                self.read_ahead((first..=block).rev().take(window), Access::Normal);
+                self.read_ahead((first..=block).rev().take(window), AccessHint::Normal);
             }
             if self.pin(block)?.read().slot_count() > 0 {
                 return Ok(count);
@@ -235,7 +235,7 @@ impl Heap {
 
 impl Vacuum<'_> {
     fn report_progress(&self, param: ProgressParam, value: usize) {
-        if !self.heap.is_overflow {
+        if !self.heap.is_overflow_fork {
             self.backend.progress.set(param, value);
         }
     }
@@ -245,7 +245,7 @@ impl Vacuum<'_> {
         let heap = self.heap;
         heap.pool().throttle()?;
         let pin = heap.pin_with_access(block, self.access_strategy)?;
-        let map = if heap.is_overflow { None } else { Some(heap.pin_visibility_map(block)?) };
+        let map = if heap.is_overflow_fork { None } else { Some(heap.pin_visibility_map(block)?) };
         let (mut mtr, page, plan, mut content) = loop {
             let mut mtr = heap.pool().begin_mtr(2, PRUNING_MTR_BYTES + 64)?;
             let page = mtr.latch(&pin);
@@ -253,7 +253,7 @@ impl Vacuum<'_> {
                 Ok((plan, content)) => break (mtr, page, plan, content),
                 Err(missing) => {
                     drop(mtr);
-                    heap.txns.load_status(missing)?;
+                    heap.txns.load_status_page(missing)?;
                 }
             }
         };
@@ -361,7 +361,7 @@ impl Vacuum<'_> {
                 Ok(content) => break (mtr, page, content),
                 Err(missing) => {
                     drop(mtr);
-                    heap.txns.load_status(missing)?;
+                    heap.txns.load_status_page(missing)?;
                 }
             }
         };

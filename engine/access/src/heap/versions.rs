@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use redoubt_buffer::{Access, BlockNo};
+use redoubt_buffer::{AccessHint, BlockNo};
 use redoubt_error::PgResult;
 use redoubt_page::{Page, PageId};
 use redoubt_txn::{Horizon, Snapshot, StatusPageMissing, Txn, VisibilityCache, XidState, XidVisibility};
@@ -19,7 +19,7 @@ use crate::tuple::{Tid, TupleRef, mask};
 
 /// A row version that is or may become visible to some snapshot.
 #[derive(Clone, Copy, Debug)]
-struct VersionSlot {
+struct PossiblyVisibleVersion {
     slot: u16,
     /// Whether the version has been neither deleted nor updated.
     is_live: bool,
@@ -29,18 +29,18 @@ struct VersionSlot {
 #[derive(Debug)]
 pub struct RowWithVersions<'a> {
     /// The root of the row's HOT chain, which index entries point to.
-    pub root: Tid,
+    pub hot_chain_root: Tid,
     /// The versions that some snapshot may see, oldest first. Never empty.
     pub versions: &'a [Vec<u8>],
     /// Whether the newest version is live, and therefore subject to uniqueness checks.
     pub is_live: bool,
-    version_slots: &'a [VersionSlot],
+    version_slots: &'a [PossiblyVisibleVersion],
 }
 
 impl RowWithVersions<'_> {
     /// Returns the TID of the version at this index in `versions`.
     pub fn version_tid(&self, version: usize) -> Tid {
-        Tid::new(self.root.block, self.version_slots[version].slot)
+        Tid::new(self.hot_chain_root.block, self.version_slots[version].slot)
     }
 }
 
@@ -57,7 +57,7 @@ pub struct RowVersionScan<'a> {
     /// The next one-based slot of the page to examine.
     next_slot: u16,
     versions: Vec<Vec<u8>>,
-    version_slots: Vec<VersionSlot>,
+    version_slots: Vec<PossiblyVisibleVersion>,
     filter: VersionFilter,
 }
 
@@ -124,9 +124,9 @@ impl<'a> RowVersionScan<'a> {
                     &self.heap,
                     self.current_block,
                     self.end_block,
-                    Access::Once,
+                    AccessHint::Once,
                 );
-                self.load_block(self.current_block, Access::Once)?;
+                self.load_block(self.current_block, AccessHint::Once)?;
                 continue;
             }
             let root = self.next_slot;
@@ -134,7 +134,7 @@ impl<'a> RowVersionScan<'a> {
             if let Some(is_live) = self.read_chain_versions(root)? {
                 let root = Tid::new(self.current_block - 1, root);
                 return Ok(Some(RowWithVersions {
-                    root,
+                    hot_chain_root: root,
                     versions: &self.versions,
                     is_live,
                     version_slots: &self.version_slots,
@@ -143,25 +143,25 @@ impl<'a> RowVersionScan<'a> {
         }
     }
 
-    /// Returns the row whose HOT chain starts at `root`, for callers that do not read rows in physical order. Returns
+    /// Returns the row whose HOT chain starts at `hot_chain_root`, for callers that do not read rows in physical order. Returns
     /// `None` if [`RowVersionScan::next_row`] would skip the row.
     ///
     /// # Errors
     /// Same as [`RowVersionScan::next_row`].
-    pub fn row_at_root(&mut self, root: Tid) -> PgResult<Option<RowWithVersions<'_>>> {
+    pub fn row_at_hot_chain_root(&mut self, root: Tid) -> PgResult<Option<RowWithVersions<'_>>> {
         if self.next_slot == u16::MAX || self.current_block != root.block + 1 {
-            self.load_block(root.block, Access::Normal)?;
+            self.load_block(root.block, AccessHint::Normal)?;
         }
         let live = self.read_chain_versions(root.slot)?;
         Ok(live.map(|is_live| RowWithVersions {
-            root,
+            hot_chain_root: root,
             versions: &self.versions,
             is_live,
             version_slots: &self.version_slots,
         }))
     }
 
-    fn load_block(&mut self, block: BlockNo, access: Access) -> PgResult<()> {
+    fn load_block(&mut self, block: BlockNo, access: AccessHint) -> PgResult<()> {
         let pin = self.heap.pin_with_access(block, access)?;
         self.page.copy_from(&pin.read());
         (self.current_block, self.next_slot) = (block + 1, 1);
@@ -204,18 +204,18 @@ fn versions_up_to_snapshot(
     root: u16,
     snapshot: &Snapshot,
     horizon: Option<&Horizon>,
-) -> Result<Vec<VersionSlot>, StatusPageMissing> {
+) -> Result<Vec<PossiblyVisibleVersion>, StatusPageMissing> {
     let (mut found, mut cache) = (Vec::new(), VisibilityCache::default());
     for (slot, tuple) in HotChain::new(page, root) {
         if snapshot.is_visible(&tuple.mvcc_header(), &mut cache)? {
-            found.push(VersionSlot { slot, is_live: true });
+            found.push(PossiblyVisibleVersion { slot, is_live: true });
             break;
         }
         if let Some(horizon) = horizon
             && snapshot.xid_visibility(tuple.xmin())? == XidVisibility::Committed
             && !is_dead(tuple, horizon)?
         {
-            found.push(VersionSlot { slot, is_live: false });
+            found.push(PossiblyVisibleVersion { slot, is_live: false });
         }
     }
     Ok(found)
@@ -227,11 +227,11 @@ fn possibly_visible_versions(
     root: u16,
     txn: &Txn,
     horizon: &Horizon,
-) -> Result<Vec<VersionSlot>, StatusPageMissing> {
+) -> Result<Vec<PossiblyVisibleVersion>, StatusPageMissing> {
     let mut found = Vec::with_capacity(1);
     for (slot, tuple) in HotChain::new(page, root) {
         if !is_dead(tuple, horizon)? && !is_xmin_aborted(tuple, txn)? {
-            found.push(VersionSlot { slot, is_live: is_live(tuple, txn)? });
+            found.push(PossiblyVisibleVersion { slot, is_live: is_live(tuple, txn)? });
         }
     }
     Ok(found)

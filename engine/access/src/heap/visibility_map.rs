@@ -29,13 +29,13 @@ pub struct VisibilityMapPin(Option<(u32, PinnedPage)>);
 pub(super) struct VisibilityMap {
     relation: RwLock<Option<Arc<Relation>>>,
     /// The number of times that a bit has been set.
-    bits_set_count: AtomicU64,
+    bit_set_operation_count: AtomicU64,
 }
 
 impl VisibilityMap {
     pub(super) fn open(space: &Space, node: RelNode) -> PgResult<Self> {
         let relation = space.relation(RelKey { node, fork: Fork::Visibility })?;
-        Ok(Self { relation: RwLock::new(relation), bits_set_count: AtomicU64::new(0) })
+        Ok(Self { relation: RwLock::new(relation), bit_set_operation_count: AtomicU64::new(0) })
     }
 
     /// Pins the map page that holds the bit for `block`, if that page exists.
@@ -135,13 +135,13 @@ impl Heap {
     pub(super) fn pin_for_change(&self, block: BlockNo) -> PgResult<BlockToModify> {
         let pin = self.pin(block)?;
         let mut target = BlockToModify { pin, block, visibility_map_page: None };
-        self.inspect_before_change(&mut target, |_| ())?;
+        self.inspect_block_and_pin_vm_page(&mut target, |_| ())?;
         Ok(target)
     }
 
     /// Calls `inspect` on a block that is about to be modified, and pins its visibility map page if that must be
     /// modified too.
-    pub(super) fn inspect_before_change<T>(
+    pub(super) fn inspect_block_and_pin_vm_page<T>(
         &self,
         target: &mut BlockToModify,
         inspect: impl FnOnce(&Page) -> T,
@@ -186,7 +186,8 @@ impl Heap {
     /// counter did not change in between. Otherwise vacuum may have removed the entry and its row, and marked the
     /// block, after the entry was read.
     pub fn visibility_map_generation(&self) -> u64 {
-        self.visibility_map.bits_set_count.load(Ordering::SeqCst) + self.pool().visibility_map_change_count()
+        self.visibility_map.bit_set_operation_count.load(Ordering::SeqCst)
+            + self.pool().visibility_map_change_count()
     }
 
     pub(crate) fn has_visibility_map(&self) -> bool {
@@ -214,7 +215,7 @@ impl Heap {
         block: BlockNo,
     ) {
         // This must happen before the bit can be seen; see `visibility_map_generation`.
-        self.visibility_map.bits_set_count.fetch_add(1, Ordering::SeqCst);
+        self.visibility_map.bit_set_operation_count.fetch_add(1, Ordering::SeqCst);
         set_all_visible_flag(mtr, page, true);
         let map = mtr.latch(map);
         set_map_bit(mtr, map, block, true);

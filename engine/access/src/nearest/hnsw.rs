@@ -6,14 +6,14 @@ mod vacuum;
 
 pub use build::GraphBuilder;
 
-use super::{DUMMY_TID, Distance, SearchRound, VectorIndex, corrupt_entry_error};
+use super::{DUMMY_TID, NearestSearchRound, SortableDistance, VectorIndex, corrupt_entry_error};
 use crate::heap::Direction;
 use crate::tuple::Tid;
 use graph::{Candidate, Graph};
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockWriteGuard};
-use redoubt_buffer::blocking;
+use redoubt_buffer::run_blocking;
 use redoubt_error::PgResult;
-use redoubt_functions::extension::VectorClass;
+use redoubt_functions::extension::VectorOperatorClass;
 use rustc_hash::FxHashSet;
 use std::hash::{DefaultHasher, Hasher};
 use std::sync::Arc;
@@ -32,7 +32,7 @@ const MAX_SEARCH_WIDTH: usize = 20_000;
 const CACHE_ENTRY_OVERHEAD_BYTES: usize = 64;
 
 /// A set of nodes that vacuum is removing.
-pub(super) type RemovalSet = FxHashSet<u64>;
+pub(super) type NodesToRemove = FxHashSet<u64>;
 
 /// The locks for modifying a graph. They are taken in field order, with no page latched. The mutexes are striped by
 /// node.
@@ -40,7 +40,7 @@ pub(super) type RemovalSet = FxHashSet<u64>;
 pub(crate) struct GraphLocks {
     /// The nodes that vacuum is removing. Insertions hold this lock in shared mode. It is held exclusively to add an
     /// entry point (a node at which searches start) or to change this set of nodes.
-    nodes_being_removed: RwLock<Arc<RemovalSet>>,
+    nodes_being_removed: RwLock<Arc<NodesToRemove>>,
     /// Held while a node is created or a row is added to it.
     node_locks: [Mutex<()>; 32],
     /// Held while a node's links are replaced.
@@ -48,23 +48,25 @@ pub(crate) struct GraphLocks {
 }
 
 impl GraphLocks {
-    fn lock_exclusive(&self) -> RwLockWriteGuard<'_, Arc<RemovalSet>> {
-        self.nodes_being_removed.try_write().unwrap_or_else(|| blocking(|| self.nodes_being_removed.write()))
+    fn lock_exclusive(&self) -> RwLockWriteGuard<'_, Arc<NodesToRemove>> {
+        self.nodes_being_removed
+            .try_write()
+            .unwrap_or_else(|| run_blocking(|| self.nodes_being_removed.write()))
     }
 }
 
 impl VectorIndex {
     pub(super) fn add_to_graph(&mut self, bytes: &[u8], row: Tid, m: usize, width: usize) -> PgResult<()> {
         let (tree, mut node) = (self.tree.clone(), hash_vector(bytes));
-        let _deferred = tree.pool().throttle_then_defer()?;
-        let locks = &tree.graph_locks;
+        let _deferred = tree.pool().throttle_now_then_exempt()?;
+        let locks = &tree.hnsw_graph_locks;
         let (shared, exclusive);
         self.nodes_being_removed =
             if self.entry_point()?.is_some_and(|(_, level)| level >= node_level(node, m)) {
                 shared = locks
                     .nodes_being_removed
                     .try_read()
-                    .unwrap_or_else(|| blocking(|| locks.nodes_being_removed.read()));
+                    .unwrap_or_else(|| run_blocking(|| locks.nodes_being_removed.read()));
                 shared.clone()
             } else {
                 exclusive = locks.lock_exclusive();
@@ -102,10 +104,13 @@ impl VectorIndex {
         &mut self,
         query: &[u8],
         width: usize,
-        round: &mut SearchRound,
+        round: &mut NearestSearchRound,
     ) -> PgResult<bool> {
-        let found =
-            if width > MAX_SEARCH_WIDTH { None } else { self.search_all_levels(query, 0, width)?.pop() };
+        let found = if width > MAX_SEARCH_WIDTH {
+            None
+        } else {
+            self.nearest_nodes_per_level(query, 0, width)?.pop()
+        };
         let mut offer = |(distance, node): Candidate| {
             let mut scan = self.scan_prefix(&node_key(ROW_KEY_TAG, node, &[]));
             while let Some(entry) = scan.next(Direction::Forward)? {
@@ -117,7 +122,7 @@ impl VectorIndex {
             return found.into_iter().try_for_each(offer).map(|()| false);
         }
         self.read_vectors(&[VECTOR_KEY_TAG], |name, _, vector| {
-            offer((Distance::between(self.class, vector, query)?, trailing_u64(name)?))
+            offer((SortableDistance::between(self.class, vector, query)?, trailing_u64(name)?))
         })?;
         Ok(true)
     }
@@ -141,7 +146,7 @@ impl VectorIndex {
     fn link_node(&mut self, node: u64, vector: &[u8], m: usize, width: usize) -> PgResult<usize> {
         let mut levels = Vec::new();
         for (level, mut candidates) in
-            (0..).zip(self.search_all_levels(vector, node_level(node, m), width)?)
+            (0..).zip(self.nearest_nodes_per_level(vector, node_level(node, m), width)?)
         {
             candidates.retain(|candidate| candidate.1 != node);
             let neighbours = self.select_neighbours(candidates, level, m)?;
@@ -163,8 +168,8 @@ impl VectorIndex {
         drop_removed_links: bool,
     ) -> PgResult<()> {
         let tree = self.tree.clone();
-        let _deferred = tree.pool().throttle_then_defer()?;
-        let _alone = lock_node_stripe(&tree.graph_locks.link_locks, from);
+        let _deferred = tree.pool().throttle_now_then_exempt()?;
+        let _alone = lock_node_stripe(&tree.hnsw_graph_locks.link_locks, from);
         let (version, old) = self.newest_links(from, level)?;
         let kept = old.iter().filter(|link| !(drop_removed_links && self.is_being_removed(**link)));
         let links = kept.chain(to.iter().filter(|link| !old.contains(link))).copied().collect();
@@ -222,7 +227,7 @@ impl Graph for VectorIndex {
     type Vector = Arc<[u8]>;
     type Links = Vec<u64>;
 
-    fn class(&self) -> &'static VectorClass {
+    fn class(&self) -> &'static VectorOperatorClass {
         self.class
     }
 
@@ -246,7 +251,7 @@ impl Graph for VectorIndex {
         vectors
             .chain(links.map(|node| node_key(LINKS_KEY_TAG, node, &[level])))
             .for_each(|key| lookups.add_key(&self.tree, &key, None));
-        lookups.start();
+        lookups.start_prefetch();
     }
 
     /// Returns a node with its distance from `query`. Most candidates are examined only once, so their vectors are not
@@ -254,7 +259,7 @@ impl Graph for VectorIndex {
     fn make_candidate(&mut self, node: u64, query: &[u8]) -> PgResult<Option<Candidate>> {
         let class = self.class;
         let measure =
-            |vector: &[u8]| Distance::between(class, vector, query).map(|distance| (distance, node));
+            |vector: &[u8]| SortableDistance::between(class, vector, query).map(|distance| (distance, node));
         if let Some(known) = self.vector_cache.get(&node) {
             return measure(known).map(Some);
         }
@@ -277,7 +282,7 @@ impl Graph for VectorIndex {
 
 fn lock_node_stripe(locks: &[Mutex<()>], node: u64) -> MutexGuard<'_, ()> {
     let lock = &locks[node as usize % locks.len()];
-    lock.try_lock().unwrap_or_else(|| blocking(|| lock.lock()))
+    lock.try_lock().unwrap_or_else(|| run_blocking(|| lock.lock()))
 }
 
 fn hash_vector(vector: &[u8]) -> u64 {

@@ -1,9 +1,9 @@
 //! IVFFlat indexes. Each row is stored in the list of its nearest centre, and the centres are computed with k-means.
 
-use super::{DUMMY_TID, Distance, SearchRound, VectorIndex};
+use super::{DUMMY_TID, NearestSearchRound, SortableDistance, VectorIndex};
 use crate::tuple::Tid;
 use redoubt_error::PgResult;
-use redoubt_functions::extension::{CoordinateCodec, VectorClass};
+use redoubt_functions::extension::{CoordinateCodec, VectorOperatorClass};
 use redoubt_functions::interrupts;
 use redoubt_functions::random::Prng;
 
@@ -71,12 +71,12 @@ impl VectorIndex {
         &mut self,
         query: &[u8],
         probes: usize,
-        round: &mut SearchRound,
+        round: &mut NearestSearchRound,
     ) -> PgResult<bool> {
         let lists = self.nearest_lists(query, probes)?;
         for list in lists.iter().chain(&[UNASSIGNED_LIST]) {
             self.read_vectors(&list_key(LIST_MEMBER_KEY_TAG, *list), |_, row, vector| {
-                Distance::between(self.class, vector, query)
+                SortableDistance::between(self.class, vector, query)
                     .map(|distance| round.add_candidate(distance, row))
             })?;
         }
@@ -103,15 +103,17 @@ fn list_key(kind: u8, list: usize) -> [u8; 3] {
 
 /// Returns the indexes of the `count` nearest centres, in no particular order.
 fn nearest_centres(
-    class: &VectorClass,
+    class: &VectorOperatorClass,
     centres: &[Vec<u8>],
     vector: &[u8],
     count: usize,
 ) -> PgResult<Vec<usize>> {
     interrupts::check()?;
-    let distances =
-        centres.iter().zip(0..).map(|(centre, list)| Ok((Distance::between(class, centre, vector)?, list)));
-    let mut distances: Vec<(Distance, usize)> = distances.collect::<PgResult<_>>()?;
+    let distances = centres
+        .iter()
+        .zip(0..)
+        .map(|(centre, list)| Ok((SortableDistance::between(class, centre, vector)?, list)));
+    let mut distances: Vec<(SortableDistance, usize)> = distances.collect::<PgResult<_>>()?;
     if count < distances.len() {
         distances.select_nth_unstable(count);
     }
@@ -119,7 +121,7 @@ fn nearest_centres(
 }
 
 /// Normalizes a vector to unit length if the operator class clusters vectors by direction.
-fn normalize_if_needed(class: &VectorClass, mut vector: Vec<f32>) -> Vec<f32> {
+fn normalize_if_needed(class: &VectorOperatorClass, mut vector: Vec<f32>) -> Vec<f32> {
     let length = vector.iter().map(|number| number * number).sum::<f32>().sqrt();
     if class.clusters_by_direction && length.is_normal() {
         vector.iter_mut().for_each(|number| *number /= length);

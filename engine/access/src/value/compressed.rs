@@ -2,7 +2,7 @@
 
 use super::{TAG_COMPRESSED, ValueReader, put_length_prefixed};
 
-pub(crate) fn encode(compressed: &[u8]) -> Vec<u8> {
+pub(crate) fn encode_compressed_value(compressed: &[u8]) -> Vec<u8> {
     let mut value = Vec::with_capacity(compressed.len() + 4);
     put_length_prefixed(&mut value, TAG_COMPRESSED, compressed);
     value

@@ -93,7 +93,7 @@ pub(super) fn reserve_output(out: &mut Vec<u8>, more_bytes: usize) -> PgResult<(
     }
     /// The maximum size of a tag and a length.
     pub(super) const MAX_VALUE_HEADER_BYTES: usize = 16;
-    if out.len() + more_bytes < redoubt_functions::memory::MEASUREMENT_STEP_BYTES {
+    if out.len() + more_bytes < redoubt_functions::memory::MEMORY_MEASUREMENT_INTERVAL_BYTES {
         Ok(())
     } else {
         grow_output(out, more_bytes + MAX_VALUE_HEADER_BYTES)

@@ -2,17 +2,17 @@
 
 use std::ops::RangeInclusive;
 
-use redoubt_page::filter::{Comparison, LENGTH_PREFIXED_MARKER, UNUSED_TAG};
+use redoubt_page::filter::{Comparison, LENGTH_PREFIXED_MARKER, UNUSED_TAG_MARKER};
 
 use super::*;
 
 /// Returns, for each type tag of a stored value, the number of bytes that follow the tag, as [`ValueReader::skip`]
 /// would skip them.
-pub(crate) fn lengths_by_tag() -> [u8; 256] {
+pub(crate) fn value_length_by_type_tag() -> [u8; 256] {
     let length = |tag: usize, filler: u8| {
         let mut value = [filler; 128];
         value[0] = tag as u8;
-        ValueReader::new(&value).next_stored_bytes().map_or(UNUSED_TAG, |raw| raw.len() as u8 - 1)
+        ValueReader::new(&value).next_stored_bytes().map_or(UNUSED_TAG_MARKER, |raw| raw.len() as u8 - 1)
     };
     std::array::from_fn(|tag| {
         if length(tag, 0) == length(tag, 1) { length(tag, 0) } else { LENGTH_PREFIXED_MARKER }
@@ -23,10 +23,10 @@ pub(crate) fn lengths_by_tag() -> [u8; 256] {
 /// comparison method.
 pub(crate) fn comparison_for_tag(tag: u8) -> Option<(RangeInclusive<u8>, Comparison)> {
     Some(match tag {
-        TAG_FALSE | TAG_TRUE => (TAG_FALSE..=TAG_TRUE, Comparison::Tag),
-        TAG_INT2..=0x18 => (TAG_INT2..=TAG_INT8 + 8, Comparison::Signed),
-        TAG_DATE..=0x2c => (TAG_DATE..=TAG_DATE + 4, Comparison::Signed),
-        TAG_TIMESTAMP | TAG_TIMESTAMPTZ => (tag..=tag, Comparison::Signed),
+        TAG_FALSE | TAG_TRUE => (TAG_FALSE..=TAG_TRUE, Comparison::FieldTag),
+        TAG_INT2..=0x18 => (TAG_INT2..=TAG_INT8 + 8, Comparison::SignedInteger),
+        TAG_DATE..=0x2c => (TAG_DATE..=TAG_DATE + 4, Comparison::SignedInteger),
+        TAG_TIMESTAMP | TAG_TIMESTAMPTZ => (tag..=tag, Comparison::SignedInteger),
         TAG_FLOAT8 => (tag..=tag, Comparison::Float),
         TAG_UUID => (tag..=tag, Comparison::Bytes),
         TAG_NUMERIC => (tag..=tag, Comparison::Decimal),

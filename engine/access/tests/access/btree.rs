@@ -180,11 +180,11 @@ fn restore_returns_to_the_marked_position() {
     let mut scan = BTreeScan::new(tree, KeyRange::new(Bound::Included(&make_key(100, 6)), Bound::Unbounded));
     let next = |scan: &mut BTreeScan| scan.next(Direction::Forward).unwrap().map(|entry| entry.tid);
     assert_eq!(next(&mut scan), Some(tid(100)));
-    let mark = scan.mark();
+    let mark = scan.mark_position();
     let after: Vec<_> = (0..899).map(|_| next(&mut scan)).collect();
     assert_eq!(after.last(), Some(&Some(tid(999))));
     assert_eq!(next(&mut scan), None);
-    scan.restore(&mark);
+    scan.restore_position(&mark);
     assert_eq!(next(&mut scan), Some(tid(101)));
 }
 

@@ -1,6 +1,6 @@
 //! Tests that index entries of dead rows are removed without vacuum, and that those of live rows never are.
 
-use crate::common::{KEY_UPDATE, begin, create_table, fetch_via_index, form_row, insert};
+use crate::common::{KEY_UPDATE_OPTIONS, begin, create_table, fetch_via_index, form_row, insert};
 use redoubt_access::{
     AccessMethod, BTree, BTreeScan, Direction, Engine, Heap, IndexInsertResult, KeyRange, Tid,
     UniqueCheckMode, VacuumOptions, VacuumStats,
@@ -48,7 +48,7 @@ impl IndexedTable {
             for (id, tid) in (first..).zip(rows) {
                 let updated = self
                     .heap
-                    .update(txn, *tid, &mut form_row(id, id, ""), KEY_UPDATE, LockWait::Block)
+                    .update(txn, *tid, &mut form_row(id, id, ""), KEY_UPDATE_OPTIONS, LockWait::Block)
                     .unwrap();
                 *tid = self.insert_index_entry(txn, id, updated.tid);
             }

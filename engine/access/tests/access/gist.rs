@@ -60,7 +60,7 @@ fn tid(number: u64) -> Tid {
 struct Query {
     x: f64,
     y: f64,
-    side: f64,
+    square_side_length: f64,
     has_point: Option<bool>,
 }
 
@@ -69,19 +69,23 @@ impl Query {
         let mut number = |below: u64| rng.next_below(below) as f64 + 0.5;
         let (x, y, side) = (number(range), number(range), number(range / 4).floor());
         let has_point = [None, None, Some(true), Some(false)][rng.next_below(4) as usize];
-        Query { x, y, side, has_point }
+        Query { x, y, square_side_length: side, has_point }
     }
 
     fn matches(self, ((x, y, side), at): Row) -> bool {
         let (x, y, side) = (x as f64, y as f64, side as f64);
-        let overlaps =
-            x < self.x + self.side && self.x < x + side && y < self.y + self.side && self.y < y + side;
+        let overlaps = x < self.x + self.square_side_length
+            && self.x < x + side
+            && y < self.y + self.square_side_length
+            && self.y < y + side;
         overlaps && self.has_point.is_none_or(|wanted| at.is_some() == wanted)
     }
 
     fn conditions(self) -> Vec<GistCondition> {
         let mut query = Vec::new();
-        index_columns()[0].compress(&square_datum((self.x, self.y, self.side)), &mut query).unwrap();
+        index_columns()[0]
+            .compress(&square_datum((self.x, self.y, self.square_side_length)), &mut query)
+            .unwrap();
         let mut conditions = vec![GistCondition {
             column: 0,
             test: GistTest::Operator { strategy: OVERLAPS_STRATEGY, query },

@@ -7,8 +7,8 @@ use std::thread;
 use std::time::Duration;
 
 use crate::common::{
-    HEAP_NODE, HOT_UPDATE, KEY_UPDATE, TABLE_ID, TestRng, begin, create_table, fetch_via_index, form_row,
-    read_id_and_amount, scan_all,
+    HEAP_NODE, HOT_UPDATE, KEY_UPDATE_OPTIONS, TABLE_ID, TestRng, begin, create_table, fetch_via_index,
+    form_row, read_id_and_amount, scan_all,
 };
 use redoubt_access::{Engine, FetchBuf, Heap, InsertOptions, Tid, TmResult};
 use redoubt_error::PgResult;
@@ -41,7 +41,8 @@ impl Bank {
         let mut buf = FetchBuf::default();
         let at = self.heap.fetch_from_index(self.root_tids[account], snapshot, &mut buf)?;
         let Some(tid) = at else { return Ok(Outcome::Conflict) };
-        let locked = self.heap.lock_latest(txn, tid, RowLockMode::NoKeyUpdate, LockWait::Block, &mut buf)?;
+        let locked =
+            self.heap.lock_latest_version(txn, tid, RowLockMode::NoKeyUpdate, LockWait::Block, &mut buf)?;
         assert_eq!(locked.result, TmResult::Ok, "nobody deletes accounts");
         self.update_balance(txn, locked.tid, read_id_and_amount(buf.tuple()), delta, with_long_note)
     }
@@ -217,7 +218,7 @@ fn the_total_never_changes() {
             let id = scan_all(&bank.heap, snapshot.clone()).iter().find(|row| row.0 == tid).unwrap().1;
             let changed = bank
                 .heap
-                .update(&txn, tid, &mut form_row(id, amount, ""), KEY_UPDATE, LockWait::NoWait)
+                .update(&txn, tid, &mut form_row(id, amount, ""), KEY_UPDATE_OPTIONS, LockWait::NoWait)
                 .unwrap();
             assert_eq!(changed.result, TmResult::Ok);
         }

@@ -177,7 +177,7 @@ fn a_table_is_removed_when_its_creating_transaction_aborts() {
     let other = TableId { relation: 16_385, ..TABLE_ID };
     engine.create_heap(RelNode(20_001), other, txn.xid().unwrap()).unwrap();
     txn.abort();
-    assert_eq!(engine.sweep_storage().unwrap(), 1);
+    assert_eq!(engine.free_dead_storage().unwrap(), 1);
     assert_eq!(engine.heap(RelNode(20_001), other).unwrap_err().code().as_str(), "58P01");
     engine.create_heap(RelNode(20_001), other, Xid::INVALID).unwrap();
 }

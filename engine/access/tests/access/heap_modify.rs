@@ -3,7 +3,7 @@
 use std::thread;
 
 use crate::common::{
-    HOT_UPDATE, KEY_UPDATE, begin, create_table, fetch_via_index, form_row, insert, scan_all,
+    HOT_UPDATE, KEY_UPDATE_OPTIONS, begin, create_table, fetch_via_index, form_row, insert, scan_all,
 };
 use redoubt_access::{FetchBuf, Heap, HeapUpdateResult, Tid, TmResult};
 use redoubt_buffer::PageVolume;
@@ -219,7 +219,7 @@ fn locks_and_updates_exclude_each_other_by_mode() {
             b.abort();
             // Updates and deletions conflict like locks.
             let b = begin(&engine);
-            for (mode, options) in [(NoKeyUpdate, HOT_UPDATE), (Update, KEY_UPDATE)] {
+            for (mode, options) in [(NoKeyUpdate, HOT_UPDATE), (Update, KEY_UPDATE_OPTIONS)] {
                 b.begin_sub().unwrap();
                 let expect = if held.conflicts_with(mode) { TmResult::WouldBlock } else { TmResult::Ok };
                 let found =
@@ -270,8 +270,9 @@ fn a_waiter_continues_with_the_latest_version() {
     thread::scope(|scope| {
         let waiter = scope.spawn(|| {
             let mut buf = FetchBuf::default();
-            let locked =
-                heap.lock_latest(&second, tid, RowLockMode::Update, LockWait::Block, &mut buf).unwrap();
+            let locked = heap
+                .lock_latest_version(&second, tid, RowLockMode::Update, LockWait::Block, &mut buf)
+                .unwrap();
             (locked, crate::common::read_id_and_amount(buf.tuple()))
         });
         while engine.locks().blockers(second.backend()).is_empty() {
@@ -291,7 +292,7 @@ fn a_waiter_continues_with_the_latest_version() {
     second.commit().unwrap();
     let third = begin(&engine);
     let mut buf = FetchBuf::default();
-    let gone = heap.lock_latest(&third, tid, RowLockMode::Share, LockWait::Block, &mut buf).unwrap();
+    let gone = heap.lock_latest_version(&third, tid, RowLockMode::Share, LockWait::Block, &mut buf).unwrap();
     assert!(matches!(gone.result, TmResult::Deleted { .. }), "{gone:?}");
 }
 

@@ -4,7 +4,7 @@ use crate::common::{TestRng, begin};
 use redoubt_access::{BTree, Engine, GraphBuilder, NearestSearch, Tid, VectorIndex, WorkerCount};
 use redoubt_buffer::RelNode;
 use redoubt_functions::Datum;
-use redoubt_functions::extension::{VectorClass, VectorFormat, VectorIndexMethod};
+use redoubt_functions::extension::{VectorFormat, VectorIndexMethod, VectorOperatorClass};
 use redoubt_txn::Xid;
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 const INDEX_NODE: RelNode = RelNode(30_000);
 
 /// An operator class that maps each integer to a pseudo-random point.
-static TEST_OPCLASS: VectorClass = VectorClass {
+static TEST_OPCLASS: VectorOperatorClass = VectorOperatorClass {
     format: &VectorFormat {
         encode: |value| {
             let mut dice = TestRng((value.as_int8()? as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15));

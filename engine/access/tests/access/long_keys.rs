@@ -49,7 +49,7 @@ fn scans_agree_with_a_model() {
                 scan.next(if is_back { Direction::Backward } else { Direction::Forward }).unwrap().unwrap();
             assert!((entry.key, entry.tid) == (&all[at - 1].0[..], all[at - 1].1));
             if dice.next_below(20) == 0 {
-                scan.restore(&scan.mark());
+                scan.restore_position(&scan.mark_position());
             }
         }
         assert!(scan.next(Direction::Forward).unwrap().is_none());

@@ -41,7 +41,7 @@ fn check_range(tree: &Arc<BTree>, range: KeyRange, expect: &[Entry], rng: &mut T
             at = if at < goal { at + 1 } else { at - 1 };
             assert_eq!(next_entry(&mut scan, direction).as_ref(), Some(&expect[at]));
         }
-        scan.restore(&scan.mark());
+        scan.restore_position(&scan.mark_position());
     }
 }
 

@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use crate::common::{HOT_UPDATE, KEY_UPDATE, TestRng, begin, create_table, form_row, insert, scan_all};
+use crate::common::{
+    HOT_UPDATE, KEY_UPDATE_OPTIONS, TestRng, begin, create_table, form_row, insert, scan_all,
+};
 use redoubt_access::{BTree, Engine, Heap, IndexInsertResult, Tid, TmResult, UniqueCheckMode};
 use redoubt_buffer::{MemVolume, RelNode};
 use redoubt_error::PgResult;
@@ -210,8 +212,13 @@ fn races_leave_one_row_per_key() {
                 }
                 Some(&(tid, _, _)) => {
                     let moved_to = rng.next_below(KEY_COUNT) as i64;
-                    let updated =
-                        heap.update(txn, tid, &mut form_row(moved_to, 0, ""), KEY_UPDATE, LockWait::Block)?;
+                    let updated = heap.update(
+                        txn,
+                        tid,
+                        &mut form_row(moved_to, 0, ""),
+                        KEY_UPDATE_OPTIONS,
+                        LockWait::Block,
+                    )?;
                     if updated.result != TmResult::Ok {
                         return Ok(false);
                     }

@@ -7,8 +7,8 @@ use std::thread;
 use std::time::Duration;
 
 use crate::common::{
-    HEAP_NODE, HOT_UPDATE, KEY_UPDATE, TABLE_ID, TestRng, begin, form_row, insert, read_id_and_amount,
-    scan_all,
+    HEAP_NODE, HOT_UPDATE, KEY_UPDATE_OPTIONS, TABLE_ID, TestRng, begin, form_row, insert,
+    read_id_and_amount, scan_all,
 };
 use redoubt_access::{
     AccessMethod, BTree, BTreeScan, Direction, Engine, FetchBuf, Heap, InsertOptions, KeyRange, Tid,
@@ -328,7 +328,7 @@ fn vacuum_runs_concurrently_with_readers_and_writers() {
                     tid,
                     id,
                     amount + 1,
-                    UpdateOptions { key_changed: false, ..KEY_UPDATE },
+                    UpdateOptions { key_changed: false, ..KEY_UPDATE_OPTIONS },
                 )?,
                 _ => table.update(txn, tid, id, amount, HOT_UPDATE)?,
             };

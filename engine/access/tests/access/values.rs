@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use redoubt_access::value::{ValueReader, encode};
-use redoubt_access::{PartialTuple, TupleRef, deform, deform_needed, form_tuple};
+use redoubt_access::{MaybeToastedTuple, TupleRef, deform, deform_needed_columns, form_tuple};
 use redoubt_functions::{
     ArrayValue, Attribute, BitString, Datum, Dimension, EnumValue, Interval, PlainEnv, RecordValue, TidValue,
     TimeTz, TupleDesc, io, types,
@@ -207,7 +207,7 @@ fn rows_are_decoded_according_to_their_descriptor() {
         let mut out = Vec::new();
         match needed {
             None => deform(tuple, &new, 5, &mut out).unwrap(),
-            Some(needed) => deform_needed(tuple, &new, needed, &mut out).unwrap(),
+            Some(needed) => deform_needed_columns(tuple, &new, needed, &mut out).unwrap(),
         }
         format!("{out:?}")
     };
@@ -218,7 +218,7 @@ fn rows_are_decoded_according_to_their_descriptor() {
     let mut other = Vec::new();
     form_tuple(&new, &[1, 2, 3, 42, 5].map(Datum::Int4), &mut other).unwrap();
     let same = |columns: &[bool]| {
-        PartialTuple::from(tuple)
+        MaybeToastedTuple::from(tuple)
             .has_same_column_values(TupleRef::new(&other).unwrap().into(), &new, columns)
             .unwrap()
     };

@@ -80,7 +80,7 @@ impl Analyzer<'_> {
         if candidates.len() == 1 {
             return Ok(candidates.pop());
         }
-        let chosen = match self.select_assuming_same_type(&inputs, &known, &candidates)? {
+        let chosen = match self.select_assuming_uniform_arg_type(&inputs, &known, &candidates)? {
             None => self.prefer_vector_overload(&candidates)?,
             chosen => chosen,
         };
@@ -136,7 +136,7 @@ impl Analyzer<'_> {
 
     /// Selects a candidate by assuming that the arguments of unknown type have the same type as the other arguments.
     /// Applies only if all arguments of known type have one type.
-    fn select_assuming_same_type<T>(
+    fn select_assuming_uniform_arg_type<T>(
         &self,
         inputs: &[Oid],
         known: &[usize],

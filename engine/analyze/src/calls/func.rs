@@ -9,7 +9,7 @@ use crate::query::{Call, CallForm, Expr, OrderKey, WindowFunc};
 use crate::types::coerce::{CoercionContext, CoercionPath};
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::{Oid, builtin, types};
+use redoubt_functions::{Oid, find_builtin_by_prosrc, types};
 use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
@@ -42,7 +42,7 @@ pub(crate) struct FunctionMatch {
 enum FunctionLookup {
     Function(Candidate<FunctionMatch>),
     /// The call has the form `typename(x)`, and is a cast to this type.
-    Cast(Oid),
+    TypeCast(Oid),
     NotFound,
     Ambiguous,
 }
@@ -59,7 +59,7 @@ impl Analyzer<'_> {
         Call {
             proc_oid: proc.oid,
             function: if matches!(proc.prolang, INTERNAL_LANGUAGE | C_LANGUAGE) {
-                builtin(&proc.prosrc)
+                find_builtin_by_prosrc(&proc.prosrc)
             } else {
                 None
             },
@@ -109,7 +109,7 @@ impl Analyzer<'_> {
             FunctionLookup::Function(candidate) if !candidate.function_or_operator.is_ambiguous => {
                 self.build_resolved_call(call, candidate, args, positions)
             }
-            FunctionLookup::Cast(target) => {
+            FunctionLookup::TypeCast(target) => {
                 let arg = args.pop().expect("a cast has one argument");
                 let coerced = self.coerce_to_target(
                     arg,
@@ -239,7 +239,7 @@ impl Analyzer<'_> {
             && names[0].is_none()
             && let Some(target) = self.try_call_as_cast(name, actual[0])?
         {
-            return Ok(FunctionLookup::Cast(target));
+            return Ok(FunctionLookup::TypeCast(target));
         }
         let mut matching = self.matching_candidates(actual, candidates)?;
         match matching.len() {
@@ -293,7 +293,7 @@ impl Analyzer<'_> {
             Some(schema) => vec![self.lookup_explicit_namespace(&schema.name, schema.pos)?],
             None => self.search_path.to_vec(),
         };
-        let procs = self.catalog.procs_for_path(&name.last_part().name, &path)?;
+        let procs = self.catalog.procs_by_name_with_overrides(&name.last_part().name, &path)?;
         let mut found: Vec<Candidate<FunctionMatch>> = Vec::new();
         for schema in path {
             if name.schema().is_none()
@@ -362,7 +362,7 @@ impl Analyzer<'_> {
         let collation =
             if call.within_group && call.order_by.len() > 1 { 0 } else { self.common_collation(&args)? };
         let ty = self.default_column_type(result)?.with_collation(collation);
-        self.add_compression_args(proc.oid, &mut args);
+        self.add_pg_column_compression_args(proc.oid, &mut args);
         let arg_types: Vec<Oid> = args.iter().map(|arg| arg.ty().type_oid).collect();
         if call.over.is_some() {
             return self.transform_window_call(call, &proc, args, arg_types, ty, collation);

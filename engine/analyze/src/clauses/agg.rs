@@ -44,7 +44,7 @@ impl CallKind {
 }
 
 /// The clause name for the error message if this kind of call is not allowed in `expr_kind`; `None` if it is allowed.
-fn forbidding_clause(expr_kind: ParseExprKind, call_kind: CallKind) -> Option<&'static str> {
+fn forbidding_clause_name(expr_kind: ParseExprKind, call_kind: CallKind) -> Option<&'static str> {
     let window = call_kind == CallKind::Window;
     Some(match expr_kind {
         ParseExprKind::SelectTarget
@@ -71,7 +71,7 @@ fn forbidding_clause(expr_kind: ParseExprKind, call_kind: CallKind) -> Option<&'
         ParseExprKind::Limit => "LIMIT",
         ParseExprKind::Offset => "OFFSET",
         ParseExprKind::Returning => "RETURNING",
-        ParseExprKind::Values | ParseExprKind::SingleValues => "VALUES",
+        ParseExprKind::Values | ParseExprKind::ValuesSingleRow => "VALUES",
         ParseExprKind::CheckConstraint => "check constraints",
         ParseExprKind::ColumnDefault => "DEFAULT expressions",
         ParseExprKind::GeneratedColumn => "column generation expressions",
@@ -93,9 +93,9 @@ impl Analyzer<'_> {
     /// Fails if this kind of call is not allowed in the clause being analyzed. The clause is that of the query `up`
     /// levels above the current one.
     pub(crate) fn check_call_allowed(&self, call_kind: CallKind, up: usize, position: usize) -> PgResult<()> {
-        let level = self.level_up(up);
+        let level = self.enclosing_level(up);
         let expr_kind = level.expr_kind.unwrap_or(ParseExprKind::Other);
-        let Some(refused) = forbidding_clause(expr_kind, call_kind) else { return Ok(()) };
+        let Some(refused) = forbidding_clause_name(expr_kind, call_kind) else { return Ok(()) };
         let refused = if refused.is_empty() { level.scope.frame_clause_name } else { refused };
         let code = if call_kind == CallKind::Window { code::WINDOWING_ERROR } else { code::GROUPING_ERROR };
         let message = format!("{} are not allowed in {refused}", call_kind.plural_name());
@@ -112,7 +112,7 @@ impl Analyzer<'_> {
         let up = self.innermost_argument_level(&parts)?;
         direct.iter().try_for_each(|arg| check_direct_argument(arg, up))?;
         if up > 0
-            && self.env.rejects_leniency(Leniency::OuterAggregateOverInnerCte)
+            && self.env.strict_mode_rejects(Leniency::OuterAggregateOverInnerCte)
             && let Some(name) =
                 parts.iter().copied().chain(direct).find_map(|part| find_lower_level_cte(part, up))
         {
@@ -144,7 +144,7 @@ impl Analyzer<'_> {
             let expr = self.resolve_unknown_to_text(expr, Some(position))?;
             let argument = self.find_argument_for_sort_key(call, args, &expr)?;
             let is_refused = |arg: &Expr| {
-                self.env.rejects_leniency(Leniency::DistinctOrderedByCast)
+                self.env.strict_mode_rejects(Leniency::DistinctOrderedByCast)
                     && without_implicit_casts(arg) != without_implicit_casts(&expr)
             };
             if call.distinct && argument.is_none_or(is_refused) {
@@ -182,7 +182,7 @@ impl Analyzer<'_> {
             }
         }
         let side = args.iter().position(|arg| arg == key || without_implicit_casts(arg) == key);
-        Ok(self.choose_by_using_rules(found, side).map(|index| &args[index]))
+        Ok(self.choose_by_join_using_rules(found, side).map(|index| &args[index]))
     }
 
     /// Rejects grouping sets with unsortable keys in the same cases as PostgreSQL. PostgreSQL must compute such sets by
@@ -191,7 +191,7 @@ impl Analyzer<'_> {
         let sets = query
             .grouping_sets
             .as_ref()
-            .filter(|_| self.env.rejects_leniency(Leniency::UnsortableGroupingSets));
+            .filter(|_| self.env.strict_mode_rejects(Leniency::UnsortableGroupingSets));
         let Some(sets) = sets else { return Ok(()) };
         let types = query.group_by.iter().map(|key| query.target_list[key.target].expr.ty().type_oid);
         let keys = types.map(|oid| self.catalog.sort_operators(oid)).collect::<PgResult<Vec<_>>>()?;
@@ -270,7 +270,7 @@ impl Analyzer<'_> {
             if let Expr::Grouping { keys, levels_up } = node
                 && *levels_up == up + depth
             {
-                found = self.level_up(up).scope.grouping_calls.get(keys[0]).map(|call| call.position);
+                found = self.enclosing_level(up).scope.grouping_calls.get(keys[0]).map(|call| call.position);
             }
             found.is_none()
         });

@@ -36,7 +36,7 @@ enum CteLookup {
     /// A CTE that is already analyzed, with its index among the CTEs of its query level.
     Analyzed(usize),
     /// The CTE currently being analyzed.
-    Current,
+    BeingAnalyzed,
     /// A CTE that comes later in the WITH RECURSIVE clause and is not analyzed yet. Holds its index among the
     /// unanalyzed CTEs.
     NotYetAnalyzed(usize),
@@ -169,7 +169,7 @@ impl Analyzer<'_> {
                 ast::DmlStatement::Update(update) => analyzer.transform_update(update),
                 ast::DmlStatement::Delete(delete) => analyzer.transform_delete(delete),
                 ast::DmlStatement::Stored(_) => unreachable!("the grammar makes no stored statements"),
-                ast::DmlStatement::Merge(merge) if Behavior::ExtendedMerge.is_on() => {
+                ast::DmlStatement::Merge(merge) if Behavior::ExtendedMerge.is_enabled() => {
                     analyzer.transform_merge(merge)
                 }
                 ast::DmlStatement::Merge(_) => {
@@ -276,7 +276,7 @@ impl Analyzer<'_> {
 
     fn lookup_cte(&self, name: &str) -> Option<(usize, CteLookup)> {
         for up in 0..self.levels.len() {
-            let level = self.level_up(up);
+            let level = self.enclosing_level(up);
             if let Some(index) = level.ctes.iter().position(|cte| &*cte.name == name) {
                 return Some((up, CteLookup::Analyzed(index)));
             }
@@ -286,7 +286,7 @@ impl Analyzer<'_> {
             }
             if let Some((last, others)) = level.scope.recursive_ctes.split_last() {
                 if &*last.name == name {
-                    return Some((up, CteLookup::Current));
+                    return Some((up, CteLookup::BeingAnalyzed));
                 }
                 if let Some(other) = others.iter().find(|recursion| &*recursion.name == name) {
                     return Some((up, CteLookup::MutuallyRecursive(other.position)));
@@ -328,13 +328,18 @@ impl Analyzer<'_> {
                 let message = "mutual recursion between WITH items is not implemented";
                 return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(position)));
             }
-            CteLookup::Current => {
+            CteLookup::BeingAnalyzed => {
                 let (names, columns) = self.resolve_recursive_reference(at, name)?;
                 (self.levels[at].ctes.len(), names, columns, true)
             }
         };
-        let kind =
-            RteKind::Cte { name: name.name.clone(), levels_up: up, index, self_reference, outer: Vec::new() };
+        let kind = RteKind::Cte {
+            name: name.name.clone(),
+            levels_up: up,
+            index,
+            self_reference,
+            outer_references: Vec::new(),
+        };
         let item = self.add_range_table_entry(kind, &name.name, names, columns, alias)?;
         if self_reference {
             self.reserve_search_cycle_columns(item.rt_index);

@@ -49,7 +49,7 @@ impl Analyzer<'_> {
                 "WHERE CURRENT OF on a view is not implemented",
             ));
         }
-        let name = match self.resolve_whole_variable(&ast::ColumnRef {
+        let name = match self.resolve_variable_star(&ast::ColumnRef {
             parts: vec![cursor.clone()],
             star: false,
             pos,

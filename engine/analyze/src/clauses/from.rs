@@ -36,11 +36,11 @@ impl Analyzer<'_> {
             let AnalyzedFromItem { item, mut namespace, .. } = self.transform_from_item(raw)?;
             Self::check_namespace_conflicts(&self.current_level().scope.items, &namespace)?;
             // Later FROM items can see this one only if they are LATERAL.
-            set_lateral(&mut namespace, true, true);
+            set_lateral_flags(&mut namespace, true, true);
             self.current_level().scope.items.append(&mut namespace);
             items.push(item);
         }
-        set_lateral(&mut self.current_level().scope.items, false, true);
+        set_lateral_flags(&mut self.current_level().scope.items, false, true);
         Ok(items)
     }
 
@@ -117,7 +117,7 @@ impl Analyzer<'_> {
 }
 
 /// Sets `lateral_only` and `lateral_ok` on `items`. These flags control whether later FROM items may refer to them.
-pub(crate) fn set_lateral(items: &mut [NamespaceItem], lateral_only: bool, lateral_ok: bool) {
+pub(crate) fn set_lateral_flags(items: &mut [NamespaceItem], lateral_only: bool, lateral_ok: bool) {
     for item in items {
         item.lateral_only = lateral_only;
         item.lateral_ok = lateral_ok;

@@ -4,7 +4,7 @@
 use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::clauses::sort_group::contains_node;
 use crate::clauses::target::default_column_name;
-use crate::names::replica_status::star_includes_column;
+use crate::names::replica_status::is_column_in_star_expansion;
 use crate::names::scope::NamespaceItem;
 use crate::query::{ColumnType, Expr, RangeFunction, RteKind};
 use crate::visit;
@@ -78,8 +78,9 @@ impl Analyzer<'_> {
                 row_type = yielded.row_type;
             } else {
                 // Aliases name the following columns by position, so those positions must not shift.
-                let count =
-                    (0..yielded.names.len()).take_while(|index| star_includes_column(&value, *index)).count();
+                let count = (0..yielded.names.len())
+                    .take_while(|index| is_column_in_star_expansion(&value, *index))
+                    .count();
                 yielded.names.truncate(count);
                 yielded.column_types.truncate(count);
             }
@@ -113,14 +114,14 @@ impl Analyzer<'_> {
         let mut columns = self.expand_item(up, item, position);
         columns.retain(|(_, value)| {
             let Expr::Var(var) = value else { return true };
-            let kind = self.level_up(var.levels_up).rtable.get(var.rt).map(|entry| &entry.kind);
+            let kind = self.enclosing_level(var.levels_up).rtable.get(var.rt).map(|entry| &entry.kind);
             let Some(RteKind::Function { functions, .. }) = kind else {
                 return true;
             };
             let mut all =
                 functions.iter().flat_map(|f| (0..f.columns.len()).map(move |index| (&f.call, index)));
             all.nth((var.attno as usize).wrapping_sub(1))
-                .is_none_or(|(call, index)| star_includes_column(call, index))
+                .is_none_or(|(call, index)| is_column_in_star_expansion(call, index))
         });
         columns
     }

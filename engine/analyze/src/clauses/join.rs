@@ -4,7 +4,7 @@ pub(crate) mod columns;
 pub(crate) mod legacy_rules;
 
 use crate::analyzer::{Analyzer, ParseExprKind};
-use crate::clauses::from::{AnalyzedFromItem, set_lateral};
+use crate::clauses::from::{AnalyzedFromItem, set_lateral_flags};
 use crate::names::scope::{NamespaceColumns, NamespaceItem, live_columns, make_var};
 use crate::query::{ColumnType, Expr, FromItem, JoinKind, Position, RteKind};
 use crate::types::coerce::CoercionContext;
@@ -23,7 +23,7 @@ impl Analyzer<'_> {
         )?;
         // A LATERAL right side may refer to the left side only in an inner or left join.
         let lateral_ok = matches!(join.kind, ast::JoinKind::Inner | ast::JoinKind::Left);
-        set_lateral(&mut left.namespace, true, lateral_ok);
+        set_lateral_flags(&mut left.namespace, true, lateral_ok);
         let before = self.current_level().scope.items.len();
         let visible = left.namespace.clone();
         self.current_level().scope.items.extend(visible);
@@ -39,7 +39,7 @@ impl Analyzer<'_> {
         );
         let mut namespace = left.namespace;
         namespace.extend(right.namespace);
-        set_lateral(&mut namespace, false, true);
+        set_lateral_flags(&mut namespace, false, true);
 
         let using: Vec<ast::Ident> = if join.natural {
             common_column_names(&left_columns, &right_columns)
@@ -143,7 +143,8 @@ impl Analyzer<'_> {
         for name in using {
             let l = take_using_column(&mut left, &name.name, "left")?;
             let r = take_using_column(&mut right, &name.name, "right")?;
-            let (l, r) = (self.adjust_outer_value(l, 0, join.pos), self.adjust_outer_value(r, 0, join.pos));
+            let (l, r) =
+                (self.raise_outer_expr_levels(l, 0, join.pos), self.raise_outer_expr_levels(r, 0, join.pos));
             merged.push((
                 name.name.clone(),
                 self.make_merged_column(join.kind, l.clone(), r.clone(), name.pos)?,
@@ -183,7 +184,7 @@ impl Analyzer<'_> {
         let takes_right = kind == ast::JoinKind::Inner && {
             let merged = ColumnType { type_oid: common, typmod, collation: 0 };
             let by_type_alone = left.ty().type_oid != common && right.ty().type_oid == common;
-            self.choose_by_using_rules(
+            self.choose_by_join_using_rules(
                 columns::inner_join_uses_right_column(left.ty(), right.ty(), merged),
                 by_type_alone,
             )

@@ -31,7 +31,7 @@ impl Analyzer<'_> {
                     (&entry.kind, &**alias),
                     (RteKind::Subquery(_), "unnamed_subquery") | (RteKind::Join, "unnamed_join")
                 ) && self
-                    .level_up(0)
+                    .enclosing_level(0)
                     .scope
                     .items
                     .iter()
@@ -57,7 +57,7 @@ impl Analyzer<'_> {
                 RteKind::Excluded | RteKind::Returned(_) => return refuse("a table that is not in FROM"),
             }
         }
-        if self.env.rejects_leniency(Leniency::MaterializedViewRowLocks)
+        if self.env.strict_mode_rejects(Leniency::MaterializedViewRowLocks)
             && let Some(view) = find_locked_materialized_view(query)
         {
             let message =

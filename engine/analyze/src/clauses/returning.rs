@@ -59,7 +59,7 @@ impl Analyzer<'_> {
     pub(crate) fn transform_returning(&mut self, raw: &ast::Returning) -> PgResult<Vec<TargetEntry>> {
         let Some(first) = raw.targets.first() else { return Ok(Vec::new()) };
         let visible = self.current_level().scope.items.len();
-        if Behavior::ReturningOldAndNew.is_on() {
+        if Behavior::ReturningOldAndNew.is_enabled() {
             self.add_old_and_new(&raw.aliases)?;
         }
         let mut targets = self.transform_target_list(&raw.targets, ParseExprKind::Returning)?;
@@ -131,11 +131,11 @@ impl Analyzer<'_> {
     }
 
     fn has_item_named(&self, name: &str) -> bool {
-        self.level_up(0).scope.items.iter().any(|item| item.rel_visible && &*item.name == name)
+        self.enclosing_level(0).scope.items.iter().any(|item| item.rel_visible && &*item.name == name)
     }
 
     fn add_returning_entry(&mut self, row: ReturningRelation, name: &Arc<str>) -> PgResult<()> {
-        let level = self.level_up(0);
+        let level = self.enclosing_level(0);
         let target = level.scope.items.iter().find(|item| level.scope.target_rt == Some(item.rt_index));
         let target = target.ok_or_else(|| PgError::internal("RETURNING without a target"))?;
         let (row_type, entry) = (target.row_type, &level.rtable[target.rt_index]);

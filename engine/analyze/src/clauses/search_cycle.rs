@@ -17,7 +17,7 @@ const INT8INC_OID: Oid = 1219;
 
 /// A CTE before SEARCH and CYCLE were expanded, kept for deparsing.
 #[derive(Clone, Debug, PartialEq)]
-pub struct OriginalCte {
+pub struct UnexpandedCte {
     /// The CTE without the columns that SEARCH and CYCLE add.
     pub(crate) plain: Cte,
     /// The SQL text of the SEARCH and CYCLE clauses, up to the name of CYCLE's mark column.
@@ -42,11 +42,11 @@ impl Analyzer<'_> {
         let mut added = Vec::new();
         if let Some(search) = &raw.search {
             let type_oid = if search.breadth_first { types::RECORD } else { types::RECORD_ARRAY };
-            added.push((search.sequence.name.clone(), self.default_column_type(type_oid)?));
+            added.push((search.sequence_column.name.clone(), self.default_column_type(type_oid)?));
         }
         if let Some(cycle) = &raw.cycle {
-            added.push((cycle.mark.name.clone(), self.transform_cycle_mark_values(cycle)?.0.ty()));
-            added.push((cycle.path.name.clone(), self.default_column_type(types::RECORD_ARRAY)?));
+            added.push((cycle.mark_column.name.clone(), self.transform_cycle_mark_values(cycle)?.0.ty()));
+            added.push((cycle.path_column.name.clone(), self.default_column_type(types::RECORD_ARRAY)?));
         }
         Ok(added)
     }
@@ -63,7 +63,7 @@ impl Analyzer<'_> {
     /// Returns the index of the SEARCH or CYCLE column with this name, if the namespace item is a CTE's reference to
     /// itself.
     pub(crate) fn find_search_cycle_column(&self, up: usize, item: usize, name: &str) -> Option<usize> {
-        let level = self.level_up(up);
+        let level = self.enclosing_level(up);
         let rt = level.scope.items[item].rt_index;
         let from_end = self
             .search_cycle_columns_of_entry(up, rt)
@@ -74,9 +74,9 @@ impl Analyzer<'_> {
     }
 
     fn search_cycle_columns_of_entry(&self, up: usize, rt: usize) -> &[(Arc<str>, ColumnType)] {
-        match self.level_up(up).rtable[rt].kind {
+        match self.enclosing_level(up).rtable[rt].kind {
             RteKind::Cte { self_reference: true, levels_up, .. } => self
-                .level_up(up + levels_up)
+                .enclosing_level(up + levels_up)
                 .scope
                 .recursive_ctes
                 .last()
@@ -90,7 +90,7 @@ impl Analyzer<'_> {
             return Ok(());
         }
         let terms = union_term_indexes(cte, raw.pos)?;
-        let mut written = OriginalCte {
+        let mut written = UnexpandedCte {
             plain: cte.clone(),
             clauses: format_search_cycle_clauses(raw),
             marks: None,
@@ -99,9 +99,9 @@ impl Analyzer<'_> {
         let (mut added, mut goes_on) = (Vec::new(), None);
         if let Some(search) = &raw.search {
             let fields = resolve_search_cycle_columns(cte, &search.columns, "search", search.pos)?;
-            let (name, at) = (search.sequence.name.clone(), cte.columns.len());
+            let (name, at) = (search.sequence_column.name.clone(), cte.columns.len());
             added.push(if search.breadth_first {
-                self.make_depth_column(name, fields, at)?
+                self.make_breadth_first_column(name, fields, at)?
             } else {
                 self.make_path_column(name, fields, at)?
             });
@@ -111,10 +111,10 @@ impl Analyzer<'_> {
             if [&mark, &default] != [&bool_const(true), &bool_const(false)] {
                 written.marks = Some((mark.clone(), default.clone()));
             }
-            written.path = Some(cycle.path.name.clone());
+            written.path = Some(cycle.path_column.name.clone());
             let fields = resolve_search_cycle_columns(cte, &cycle.columns, "cycle", cycle.pos)?;
             let (at, ty, pos) = (cte.columns.len() + added.len(), mark.ty(), cycle.pos);
-            let path = self.make_path_column(cycle.path.name.clone(), fields.clone(), at + 1)?;
+            let path = self.make_path_column(cycle.path_column.name.clone(), fields.clone(), at + 1)?;
             let visited = make_term_column_var(at + 1, path.initial_value.ty());
             let seen = self.make_scalar_array_op(
                 &pg_catalog_operator_name("="),
@@ -134,7 +134,11 @@ impl Analyzer<'_> {
             let next_value =
                 Expr::Case { arg: None, whens: vec![(seen, mark)], otherwise: Box::new(default.clone()), ty };
             added.extend([
-                SearchCycleColumn { name: cycle.mark.name.clone(), initial_value: default, next_value },
+                SearchCycleColumn {
+                    name: cycle.mark_column.name.clone(),
+                    initial_value: default,
+                    next_value,
+                },
                 path,
             ]);
         }
@@ -159,7 +163,12 @@ impl Analyzer<'_> {
     }
 
     /// Builds the column that SEARCH BREADTH FIRST adds at column index `at`. Its value is `ROW(depth, fields)`.
-    fn make_depth_column(&self, name: Arc<str>, fields: Vec<Expr>, at: usize) -> PgResult<SearchCycleColumn> {
+    fn make_breadth_first_column(
+        &self,
+        name: Arc<str>,
+        fields: Vec<Expr>,
+        at: usize,
+    ) -> PgResult<SearchCycleColumn> {
         let number = |value| make_const(Datum::Int8(value), types::INT8);
         let with = |depth| make_row([depth].into_iter().chain(fields.clone()).collect());
         let initial_value = with(number(0));
@@ -210,7 +219,9 @@ impl Analyzer<'_> {
 
     /// Analyzes CYCLE's TO and DEFAULT values and coerces them to a common type.
     fn transform_cycle_mark_values(&mut self, cycle: &ast::CteCycle) -> PgResult<(Expr, Expr)> {
-        let Some((mark, default)) = &cycle.values else { return Ok((bool_const(true), bool_const(false))) };
+        let Some((mark, default)) = &cycle.mark_values else {
+            return Ok((bool_const(true), bool_const(false)));
+        };
         let (mark_at, default_at) = (mark.location(), default.location());
         let (mark, default) = (
             self.transform_expr(mark, ParseExprKind::Other)?,
@@ -319,9 +330,13 @@ fn resolve_search_cycle_columns(
 
 /// Checks that the names of the SEARCH and CYCLE columns differ from each other and from the CTE's columns.
 fn check_search_cycle_names(raw: &ast::Cte, cte: &Cte) -> PgResult<()> {
-    let search = raw.search.iter().map(|search| ("search sequence", &search.sequence.name, search.pos));
+    let search =
+        raw.search.iter().map(|search| ("search sequence", &search.sequence_column.name, search.pos));
     let cycle = raw.cycle.iter().flat_map(|cycle| {
-        [("cycle mark", &cycle.mark.name, cycle.pos), ("cycle path", &cycle.path.name, cycle.pos)]
+        [
+            ("cycle mark", &cycle.mark_column.name, cycle.pos),
+            ("cycle path", &cycle.path_column.name, cycle.pos),
+        ]
     });
     let names: Vec<_> = search.chain(cycle).collect();
     for (at, (what, name, position)) in names.iter().enumerate() {
@@ -346,13 +361,12 @@ fn format_search_cycle_clauses(raw: &ast::Cte) -> String {
         format!(
             " SEARCH {order} FIRST BY {} SET {}",
             list(&search.columns),
-            quote_identifier(&search.sequence.name)
+            quote_identifier(&search.sequence_column.name)
         )
     });
-    let cycle = raw
-        .cycle
-        .iter()
-        .map(|cycle| format!(" CYCLE {} SET {}", list(&cycle.columns), quote_identifier(&cycle.mark.name)));
+    let cycle = raw.cycle.iter().map(|cycle| {
+        format!(" CYCLE {} SET {}", list(&cycle.columns), quote_identifier(&cycle.mark_column.name))
+    });
     search.chain(cycle).collect()
 }
 

@@ -125,7 +125,7 @@ impl Analyzer<'_> {
             .entries
             .iter()
             .position(|entry| equal::exprs_equal(&expr, without_implicit_casts(&entry.expr)));
-        if let Some(found) = self.choose_by_using_rules(same, side) {
+        if let Some(found) = self.choose_by_join_using_rules(same, side) {
             return Ok(found);
         }
         let name = default_column_name(raw, &expr);
@@ -161,7 +161,7 @@ impl Analyzer<'_> {
         index: usize,
         targets: &mut TargetList,
     ) -> PgResult<SortGroup> {
-        self.prepare_key_target(targets, index)?;
+        self.prepare_sort_or_group_key(targets, index)?;
         let position = sort.pos.unwrap_or_else(|| sort.expr.location());
         let type_oid = targets.entries[index].expr.ty().type_oid;
         let (sort_operator, eq_operator, descending) = match &sort.direction {
@@ -212,7 +212,7 @@ impl Analyzer<'_> {
 
     /// Prepares a target entry for use as a sort or grouping key: an unknown literal becomes text, and the collation
     /// must be determinate.
-    fn prepare_key_target(&mut self, targets: &mut TargetList, index: usize) -> PgResult<()> {
+    fn prepare_sort_or_group_key(&mut self, targets: &mut TargetList, index: usize) -> PgResult<()> {
         let entry = &mut targets.entries[index];
         if entry.expr.ty().type_oid == types::UNKNOWN {
             let position = Some(targets.positions[index]);
@@ -228,7 +228,7 @@ impl Analyzer<'_> {
         index: usize,
         position: usize,
     ) -> PgResult<SortGroup> {
-        self.prepare_key_target(targets, index)?;
+        self.prepare_sort_or_group_key(targets, index)?;
         let type_oid = targets.entries[index].expr.ty().type_oid;
         let found = self.catalog.sort_operators(type_oid)?;
         if found.equal == 0 {

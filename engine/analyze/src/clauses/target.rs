@@ -3,7 +3,7 @@
 
 use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::clauses::returning::ReturningRelation;
-use crate::names::replica_status::star_includes_column;
+use crate::names::replica_status::is_column_in_star_expansion;
 use crate::query::{Expr, Position, RteKind, SubLinkKind, TargetEntry};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
@@ -75,7 +75,7 @@ impl Analyzer<'_> {
         match self.resolve_star_qualifiers(column) {
             Ok(Some((up, item))) => return Ok(self.expand_star_columns(up, item, column.pos)),
             Ok(None) => {}
-            Err(error) => match self.resolve_whole_variable(column)? {
+            Err(error) => match self.resolve_variable_star(column)? {
                 Some(value) => return self.expand_composite_value(value),
                 None => return Err(error),
             },
@@ -112,7 +112,7 @@ impl Analyzer<'_> {
         if let Expr::Var(var) = &value
             && var.attno == 0
         {
-            let scope = &self.level_up(var.levels_up).scope;
+            let scope = &self.enclosing_level(var.levels_up).scope;
             let (up, rt) = (var.levels_up, var.rt);
             if let Some(item) = scope.items.iter().position(|item| item.rt_index == rt) {
                 return Ok(self.expand_star_columns(up, item, arg.location()));
@@ -132,8 +132,10 @@ impl Analyzer<'_> {
             if let Expr::Row { fields: values, .. } = value {
                 return Ok(fields.into_iter().map(|(name, _)| name).zip(values).collect());
             }
-            let named =
-                fields.into_iter().enumerate().filter(|(index, _)| star_includes_column(&value, *index));
+            let named = fields
+                .into_iter()
+                .enumerate()
+                .filter(|(index, _)| is_column_in_star_expansion(&value, *index));
             return Ok(named
                 .map(|(index, (name, ty))| {
                     let arg = Box::new(value.clone());
@@ -202,7 +204,7 @@ impl Analyzer<'_> {
     }
 
     fn column_origin(&self, rt: usize, attno: i16, up: usize) -> (Oid, i16) {
-        let entry = &self.level_up(up).rtable[rt];
+        let entry = &self.enclosing_level(up).rtable[rt];
         let of_query = |query: &crate::query::Query| {
             let mut shown = query.target_list.iter().filter(|entry| !entry.junk);
             attno.checked_sub(1).and_then(|index| shown.nth(index as usize)).map_or((0, 0), |e| e.origin)
@@ -210,7 +212,7 @@ impl Analyzer<'_> {
         match &entry.kind {
             RteKind::Relation { relid, .. } => (*relid, attno),
             RteKind::Returned(ReturningRelation::Old | ReturningRelation::New) => self
-                .level_up(up)
+                .enclosing_level(up)
                 .scope
                 .target_rt
                 .map_or((0, 0), |target| self.column_origin(target, attno, up)),
@@ -218,7 +220,7 @@ impl Analyzer<'_> {
             RteKind::Subquery(_) if entry.perms_relid != 0 => (entry.perms_relid, attno),
             RteKind::Subquery(query) if attno > 0 => of_query(query),
             RteKind::Cte { levels_up, index, self_reference: false, .. } if attno > 0 => {
-                match self.level_up(up + levels_up).ctes.get(*index) {
+                match self.enclosing_level(up + levels_up).ctes.get(*index) {
                     Some(cte) => of_query(&cte.query),
                     None => (0, 0),
                 }
@@ -235,7 +237,7 @@ impl Analyzer<'_> {
         position: usize,
     ) -> PgResult<Option<Expr>> {
         let Expr::Var(var) = &row else { return Ok(None) };
-        let relation = self.level_up(var.levels_up).rtable[var.rt].alias.clone();
+        let relation = self.enclosing_level(var.levels_up).rtable[var.rt].alias.clone();
         let ident = |name: Arc<str>| ast::Ident { name, pos: position };
         let whole = ast::ColumnRef { parts: vec![ident(relation)], star: true, pos: position };
         let mut call = ast::FuncCall::in_pg_catalog(name, vec![ast::Expr::Column(whole)], position);

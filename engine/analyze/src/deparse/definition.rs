@@ -3,8 +3,8 @@
 
 use super::{DeparseContext, Printer, deparse_expr, deparse_query};
 use crate::ParseExprKind;
-use crate::expressions::ddl_expr::{TableShape, analyze_expression};
-use crate::expressions::domain::{domain_value_table, uppercase_value_keyword};
+use crate::expressions::ddl_expr::{ExpressionTableInfo, analyze_expression};
+use crate::expressions::domain::{domain_value_pseudo_table, uppercase_value_keyword};
 use crate::expressions::params::Params;
 use crate::query::{CallForm, Expr, Query};
 use crate::relations::view::PG_CATALOG_NAMESPACE;
@@ -108,7 +108,7 @@ impl<'a> DeparseContext<'a> {
     /// Fails if a catalog lookup fails.
     pub fn constraint_definition(&self, constraint: &PgConstraint) -> PgResult<String> {
         let mut out = match constraint.contype {
-            'c' => self.check_definition(constraint)?,
+            'c' => self.check_constraint_definition(constraint)?,
             'f' => self.foreign_key_definition(constraint)?,
             'p' | 'u' => self.key_definition(constraint)?,
             'n' if constraint.conrelid == 0 => "NOT NULL".to_string(),
@@ -136,7 +136,7 @@ impl<'a> DeparseContext<'a> {
         Ok(out)
     }
 
-    fn check_definition(&self, constraint: &PgConstraint) -> PgResult<String> {
+    fn check_constraint_definition(&self, constraint: &PgConstraint) -> PgResult<String> {
         let table = match constraint.conrelid {
             0 => None,
             oid => Some(self.require_relation(oid)?),
@@ -150,7 +150,7 @@ impl<'a> DeparseContext<'a> {
     }
 
     fn deparse_domain_condition(&self, text: &str, domain: Oid) -> PgResult<String> {
-        let shape = domain_value_table(&self.catalog.require_type(domain)?.row, &self.catalog)?;
+        let shape = domain_value_pseudo_table(&self.catalog.require_type(domain)?.row, &self.catalog)?;
         let raw = redoubt_sql::parse_expression(text)?;
         let expr = analyze_expression(
             &raw,
@@ -322,7 +322,7 @@ impl<'a> DeparseContext<'a> {
     pub fn deparse_key_expression(&self, text: &str, table: &Relation) -> PgResult<String> {
         let expr = self.analyze_stored_expression(text, Some(table))?;
         let printed = self.print_expression(&expr, Some(table))?;
-        Ok(if looks_like_a_call(&expr) { printed } else { format!("({printed})") })
+        Ok(if has_function_call_syntax(&expr) { printed } else { format!("({printed})") })
     }
 
     /// Prints an index column's collation, operator class and sort order, where they differ from the defaults.
@@ -362,8 +362,8 @@ impl<'a> DeparseContext<'a> {
     }
 }
 
-pub(super) fn table_shape(table: &Relation) -> TableShape {
-    TableShape {
+pub(super) fn table_shape(table: &Relation) -> ExpressionTableInfo {
+    ExpressionTableInfo {
         name: table.name.clone(),
         relid: table.oid,
         desc: table.desc.clone(),
@@ -384,13 +384,17 @@ fn column_name_list(table: &Relation, numbers: Option<&[i16]>) -> String {
 ///
 /// # Errors
 /// Fails if a catalog lookup fails.
-pub fn deparse_key(expr: &Expr, table: &TableShape, context: super::DeparseContext<'_>) -> PgResult<String> {
+pub fn deparse_key(
+    expr: &Expr,
+    table: &ExpressionTableInfo,
+    context: super::DeparseContext<'_>,
+) -> PgResult<String> {
     let text = super::deparse_expr(expr, Some(table), context)?;
-    Ok(if looks_like_a_call(expr) { text } else { format!("({text})") })
+    Ok(if has_function_call_syntax(expr) { text } else { format!("({text})") })
 }
 
 /// Whether the expression has function-call syntax, and so needs no parentheses in an index definition.
-pub(super) fn looks_like_a_call(expr: &Expr) -> bool {
+pub(super) fn has_function_call_syntax(expr: &Expr) -> bool {
     match expr {
         Expr::Call(call) => {
             matches!(call.form, CallForm::Function | CallForm::Named(_) | CallForm::SqlSyntax)

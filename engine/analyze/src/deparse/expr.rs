@@ -462,7 +462,7 @@ impl Printer<'_> {
     }
 
     /// Prints an assignment to a field or element as EXPLAIN shows it. SQL has no expression syntax for this.
-    fn print_partial_assignment(&mut self, mut store: &PartialAssignment) -> PgResult<()> {
+    fn print_partial_assignment(&mut self, mut store: &FieldOrElementAssignment) -> PgResult<()> {
         if let AssignedPart::Field(_) = store.part {
             let mut values = vec![&store.new];
             while let Expr::Store(earlier) = &store.old {

@@ -83,7 +83,7 @@ impl Printer<'_> {
         if parens {
             self.print_text("(");
         }
-        self.with_extra_items_visible(&[left], query, |p| p.print_from_item(right, query))?;
+        self.with_from_items_in_scope(&[left], query, |p| p.print_from_item(right, query))?;
         if parens {
             self.print_text(")");
         }

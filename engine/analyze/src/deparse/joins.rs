@@ -12,7 +12,7 @@
 use super::Printer;
 use super::names::DeparseScope;
 use crate::clauses::join::columns::{
-    JoinColumns, JoinValue, MatchStrictness, aliased_columns, implicit_cast_operand, join_columns,
+    FromItemColumn, JoinColumns, MergedColumnMatchMode, aliased_columns, implicit_cast_operand, join_columns,
 };
 use crate::query::{Expr, FromItem, Query};
 use redoubt_error::PgResult;
@@ -26,7 +26,7 @@ pub(super) struct JoinNames {
     /// The columns that an unqualified name can refer to. Empty if the query has no columns merged by JOIN ... USING.
     unqualified_columns: JoinColumns,
     /// The merged columns of each join with USING.
-    merged_columns: Vec<Vec<JoinValue>>,
+    merged_columns: Vec<Vec<FromItemColumn>>,
 }
 
 #[derive(Clone)]
@@ -46,11 +46,11 @@ pub(super) struct JoinColumn {
 }
 
 /// The names of a query's range-table entries and of their columns, by range-table index.
-type EntryNames = [(Option<String>, Vec<Arc<str>>)];
+type RangeTableNames = [(Option<String>, Vec<Arc<str>>)];
 
 impl JoinNames {
     /// Collects the names of join columns that are visible to the query's clauses outside FROM.
-    pub(super) fn for_query(query: &Query, entries: &EntryNames) -> JoinNames {
+    pub(super) fn for_query(query: &Query, entries: &RangeTableNames) -> JoinNames {
         let mut names = JoinNames::default();
         for item in &query.jointree.items {
             names.add_aliased_joins(item, query, entries);
@@ -61,7 +61,7 @@ impl JoinNames {
     }
 
     /// Finds the outermost joins in `item` that have an alias, and records each with its columns in `aliased_joins`.
-    fn add_aliased_joins(&mut self, item: &FromItem, query: &Query, entries: &EntryNames) {
+    fn add_aliased_joins(&mut self, item: &FromItem, query: &Query, entries: &RangeTableNames) {
         let FromItem::Join { left, right, rt, .. } = item else { return };
         match entries[*rt].0.clone() {
             Some(alias) => {
@@ -92,7 +92,7 @@ impl JoinNames {
             let (name, _) = join
                 .columns
                 .iter()
-                .find(|(_, value)| value.matches(expr, levels_up, MatchStrictness::Loose))?;
+                .find(|(_, value)| value.matches(expr, levels_up, MergedColumnMatchMode::Loose))?;
             Some(JoinColumn { join_alias: Some(join.alias.clone()), name: name.clone(), levels_up })
         })
     }
@@ -103,7 +103,7 @@ impl JoinNames {
         let (name, _) = self
             .unqualified_columns
             .iter()
-            .find(|(_, value)| value.matches(expr, levels_up, MatchStrictness::Exact))?;
+            .find(|(_, value)| value.matches(expr, levels_up, MergedColumnMatchMode::Exact))?;
         let namesakes = self.unqualified_columns.iter().filter(|(other, _)| other == name).count();
         (namesakes == 1 && crate::names::scope::system_attno(name).is_none()).then_some(name)
     }
@@ -137,7 +137,7 @@ impl Printer<'_> {
                     .merged_columns
                     .iter()
                     .flatten()
-                    .any(|value| value.matches(expr, levels_up, MatchStrictness::Loose))
+                    .any(|value| value.matches(expr, levels_up, MergedColumnMatchMode::Loose))
             })
     }
 
@@ -150,15 +150,16 @@ impl Printer<'_> {
     pub(super) fn print_whole_join_row(&mut self, expr: &Expr, suffix: &str) -> bool {
         let Expr::Row { fields, names, .. } = expr else { return false };
         let alias = self.scopes.iter().rev().enumerate().find_map(|(levels_up, scope)| {
-            let is_value =
-                |value: &JoinValue, field: &Expr| value.matches(field, levels_up, MatchStrictness::Loose);
+            let is_value = |value: &FromItemColumn, field: &Expr| {
+                value.matches(field, levels_up, MergedColumnMatchMode::Loose)
+            };
             let join = scope.joins.aliased_joins.iter().find(|join| {
                 let is_column = |field| join.columns.iter().any(|(_, value)| is_value(value, field));
                 !names.is_empty() && fields.iter().all(is_column)
             })?;
             // A row narrower than the join may mean that the join gained columns after it was stored, or that it is the
             // row of `USING (...) AS name`.
-            let is_row_of_using = |merged: &Vec<JoinValue>| {
+            let is_row_of_using = |merged: &Vec<FromItemColumn>| {
                 merged.len() == fields.len()
                     && merged.iter().zip(fields).all(|(value, field)| is_value(value, field))
             };
@@ -212,7 +213,7 @@ impl Printer<'_> {
         print: impl FnOnce(&mut Self) -> PgResult<()>,
     ) -> PgResult<()> {
         let before = self.scopes.last_mut().map(|scope| std::mem::take(&mut scope.joins.unqualified_columns));
-        let result = self.with_extra_items_visible(items, query, print);
+        let result = self.with_from_items_in_scope(items, query, print);
         if let (Some(before), Some(scope)) = (before, self.scopes.last_mut()) {
             scope.joins.unqualified_columns = before;
         }
@@ -220,7 +221,7 @@ impl Printer<'_> {
     }
 
     /// Calls `print` while unqualified names can also refer to the columns of the FROM items `items`.
-    pub(super) fn with_extra_items_visible(
+    pub(super) fn with_from_items_in_scope(
         &mut self,
         items: &[&FromItem],
         query: &Query,

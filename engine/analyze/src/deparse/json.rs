@@ -121,7 +121,10 @@ impl Printer<'_> {
         self.print_list(&args.passing_variables, Self::print_json_variable)?;
         if const_text(clause.kind) != kind::JSON_EXISTS {
             self.print_text(" RETURNING ");
-            self.print_type_name(clause.result_type_null.ty().type_oid, clause.result_type_null.ty().typmod)?;
+            self.print_type_name(
+                clause.null_of_result_type.ty().type_oid,
+                clause.null_of_result_type.ty().typmod,
+            )?;
         }
         self.print_json_options(clause)?;
         self.print_text(")");
@@ -156,7 +159,7 @@ impl Printer<'_> {
                 "NULL" | "FALSE" => continue,
                 "DEFAULT" => {
                     self.print_text(" DEFAULT ");
-                    let ty = clause.result_type_null.ty();
+                    let ty = clause.null_of_result_type.ty();
                     let is_null = matches!(default, Expr::Const { value: Datum::Null, .. });
                     match is_null || [types::JSONB, ty.type_oid].contains(&default.ty().type_oid) {
                         true => self.print_expr(default, false)?,
@@ -179,7 +182,7 @@ impl Printer<'_> {
             let depth = const_datum(clause.nesting_depth).as_int4()?;
             (depth..open).for_each(|_| self.print_keyword(")", -INDENT_LIST, 0, 0));
             self.print_text(std::mem::replace(&mut separator, ", "));
-            if const_text(clause.kind) != kind::ROW_PATH {
+            if const_text(clause.kind) != kind::ROW_PATH_KIND {
                 self.print_keyword("", 0, 0, 0);
                 self.print_json_column(clause)?;
                 continue;
@@ -218,7 +221,7 @@ impl Printer<'_> {
             self.print_text("FOR ORDINALITY");
             return Ok(());
         }
-        let ty = column.result_type_null.ty();
+        let ty = column.null_of_result_type.ty();
         self.print_type_name(ty.type_oid, ty.typmod)?;
         let is_string = self.context.catalog.require_type_info(ty.type_oid)?.category == 'S';
         self.print_text(match const_text(column.kind) {
@@ -236,7 +239,7 @@ pub(super) fn json_table_column_names(call: &Call) -> PgResult<Vec<Arc<str>>> {
     let columns = json_query_arguments(call)?
         .clauses
         .into_iter()
-        .filter(|clause| const_text(clause.kind) != kind::ROW_PATH);
+        .filter(|clause| const_text(clause.kind) != kind::ROW_PATH_KIND);
     Ok(columns.map(|column| const_text(column.name).into()).collect())
 }
 

@@ -3,7 +3,7 @@
 use super::joins::JoinNames;
 use super::{DeparseContext, Printer};
 use crate::clauses::returning::{self, ReturningRelation};
-use crate::expressions::ddl_expr::TableShape;
+use crate::expressions::ddl_expr::ExpressionTableInfo;
 use crate::query::{Expr, Query, RteKind, SortGroup, TargetEntry, Var, WindowClause};
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::PgProc;
@@ -29,15 +29,15 @@ pub(super) struct DeparseScope {
     /// The names of the output columns of the query's joins.
     pub joins: JoinNames,
     /// The subqueries in the range table that have a column of type `record`, each with its range-table index.
-    pub record_subqueries: Vec<(usize, Query)>,
+    pub subqueries_with_record_columns: Vec<(usize, Query)>,
     /// The queries of the CTEs that have columns of type `record`.
-    pub record_ctes: Vec<(usize, Query)>,
+    pub ctes_with_record_columns: Vec<(usize, Query)>,
     /// The index of the range-table entry that represents `MERGE_ACTION()`.
     pub merge_action: Option<usize>,
 }
 
 impl DeparseScope {
-    pub(super) fn for_table(table: &TableShape) -> DeparseScope {
+    pub(super) fn for_table(table: &ExpressionTableInfo) -> DeparseScope {
         let columns = table.desc.attrs.iter().map(|attribute| attribute.name.clone()).collect();
         DeparseScope {
             entries: vec![(Some(table.name.to_string()), columns)],
@@ -46,8 +46,8 @@ impl DeparseScope {
             group_by: Vec::new(),
             targets: Vec::new(),
             joins: JoinNames::default(),
-            record_subqueries: Vec::new(),
-            record_ctes: Vec::new(),
+            subqueries_with_record_columns: Vec::new(),
+            ctes_with_record_columns: Vec::new(),
             merge_action: None,
         }
     }
@@ -90,20 +90,20 @@ impl Printer<'_> {
             RteKind::Cte { levels_up, index, self_reference: false, .. } => {
                 let ctes = match levels_up.checked_sub(1) {
                     None => &record_ctes,
-                    Some(up) => &self.scopes.iter().rev().nth(up)?.record_ctes,
+                    Some(up) => &self.scopes.iter().rev().nth(up)?.ctes_with_record_columns,
                 };
                 ctes.iter().find(|(at, _)| at == index).map(|(_, query)| query.clone())
             }
             _ => None,
         };
         DeparseScope {
-            record_subqueries: query
+            subqueries_with_record_columns: query
                 .rtable
                 .iter()
                 .enumerate()
                 .filter_map(|(rt, entry)| Some((rt, source(&entry.kind)?)))
                 .collect(),
-            record_ctes,
+            ctes_with_record_columns: record_ctes,
             merge_action: returning::find_returning_entry(&query.rtable, ReturningRelation::MergeAction),
             entries,
             ctes: query.ctes.iter().map(|cte| (cte.name.clone(), cte.column_names.clone())).collect(),
@@ -132,8 +132,11 @@ impl Printer<'_> {
                 if var.attno == 0 {
                     return self.scopes[level].entries.get(var.rt)?.1.get(index).cloned();
                 }
-                let (_, query) =
-                    self.scopes[level].record_subqueries.iter().find(|(rt, _)| *rt == var.rt)?.clone();
+                let (_, query) = self.scopes[level]
+                    .subqueries_with_record_columns
+                    .iter()
+                    .find(|(rt, _)| *rt == var.rt)?
+                    .clone();
                 let target = query.output_columns().get(usize::try_from(var.attno - 1).ok()?)?;
                 let inner = self.scopes.split_off(level + 1);
                 self.scopes.push(self.build_scope(&query));
@@ -182,7 +185,8 @@ impl Printer<'_> {
     /// Returns a function's name, schema-qualified if the search path would resolve its name and argument types to
     /// another function or to none.
     pub(super) fn proc_name(&self, proc: &PgProc) -> PgResult<String> {
-        let same_name = self.context.catalog.procs_for_path(&proc.proname, self.context.search_path)?;
+        let same_name =
+            self.context.catalog.procs_by_name_with_overrides(&proc.proname, self.context.search_path)?;
         let first = self.context.search_path.iter().find_map(|schema| {
             same_name.iter().find(|p| p.pronamespace == *schema && p.proargtypes == proc.proargtypes)
         });

@@ -22,7 +22,7 @@ impl Printer<'_> {
         // Statements of rules and routines arrive with `qualify_columns` already set, because other names are in scope
         // there.
         self.qualify_columns |=
-            !Behavior::RevisedDeparsing.is_on() || !self.scopes.is_empty() || query.rtable.len() != 1;
+            !Behavior::RevisedDeparsing.is_enabled() || !self.scopes.is_empty() || query.rtable.len() != 1;
         self.in_group_by = false;
         self.scopes.push(scope);
         let result = match query.result_relation {
@@ -236,7 +236,7 @@ impl Printer<'_> {
             .find_join_column(expr)
             .is_some_and(|column| column.join_alias.is_none() && is_taken(&column.name));
         let printed = if is_captured {
-            self.print_key_without_name(query, key)
+            self.print_key_as_number_or_expr(query, key)
         } else {
             self.print_sort_key_expr(expr)
         };
@@ -250,7 +250,7 @@ impl Printer<'_> {
         let expr = &query.target_list[key.target].expr;
         match self.find_join_column(expr) {
             Some(column) if column.join_alias.is_none() && column.levels_up > 0 => {
-                self.print_key_without_name(query, key)
+                self.print_key_as_number_or_expr(query, key)
             }
             _ => self.print_sort_key_expr(expr),
         }
@@ -258,7 +258,7 @@ impl Printer<'_> {
 
     /// Prints a sort or grouping key as a column number or an expression. Used for a column merged by JOIN ... USING if
     /// its bare name would resolve to something else. The name of such a column cannot be qualified.
-    fn print_key_without_name(&mut self, query: &Query, key: &SortGroup) -> PgResult<()> {
+    fn print_key_as_number_or_expr(&mut self, query: &Query, key: &SortGroup) -> PgResult<()> {
         let target = &query.target_list[key.target];
         if target.junk {
             return self.print_expanded_expr(&target.expr, true);

@@ -257,8 +257,8 @@ impl Printer<'_> {
         self.print_text("(");
         self.print_list(&target.elements, |p, element| {
             let printed = p.capture_output(|p| p.print_expr(&element.expr, false))?;
-            let is_bare =
-                matches!(element.expr, Expr::Var(_)) || super::definition::looks_like_a_call(&element.expr);
+            let is_bare = matches!(element.expr, Expr::Var(_))
+                || super::definition::has_function_call_syntax(&element.expr);
             p.print_text(&if is_bare { printed } else { format!("({printed})") });
             if let Some(collation) = element.collation {
                 p.print_text(&format!(" COLLATE {}", p.collation_name(collation)?));
@@ -323,7 +323,7 @@ impl Printer<'_> {
     }
 }
 
-fn as_partial_assignment(expr: &Expr) -> Option<&PartialAssignment> {
+fn as_partial_assignment(expr: &Expr) -> Option<&FieldOrElementAssignment> {
     match expr {
         Expr::Store(store) => Some(store),
         Expr::Relabel { arg, .. } => as_partial_assignment(arg),

@@ -24,7 +24,7 @@ impl Printer<'_> {
     fn print_extract(&mut self, field: &str, source: &Expr) -> PgResult<()> {
         self.print_text("EXTRACT(");
         let is_word = field.chars().all(|letter| letter.is_ascii_alphabetic());
-        if is_word && !Behavior::RevisedDeparsing.is_on() {
+        if is_word && !Behavior::RevisedDeparsing.is_enabled() {
             self.print_text(field)
         } else {
             self.print_ident(field)

@@ -62,7 +62,7 @@ impl Printer<'_> {
             ) => {
                 self.print_delimited_expr(option(kind), value, " AS ")?;
                 self.print_type_name(const_datum(type_oid).as_oid()?, *typmod)?;
-                if Behavior::XmlSerializeIndent.is_on() {
+                if Behavior::XmlSerializeIndent.is_enabled() {
                     self.print_text(if indent.is_empty() { " NO INDENT" } else { " INDENT" });
                 }
             }

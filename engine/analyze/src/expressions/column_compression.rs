@@ -16,7 +16,7 @@ impl Call {
 
 impl Analyzer<'_> {
     /// Appends `tableoid`, `ctid` and the column's name to the arguments of `pg_column_compression`.
-    pub(crate) fn add_compression_args(&self, function: Oid, args: &mut Vec<Expr>) {
+    pub(crate) fn add_pg_column_compression_args(&self, function: Oid, args: &mut Vec<Expr>) {
         if let (PG_COLUMN_COMPRESSION_OID, &[Expr::Var(var @ Var { attno: 1.., .. })]) = (function, &args[..])
             && matches!(
                 self.expr_kind(),
@@ -26,7 +26,7 @@ impl Analyzer<'_> {
                     | ParseExprKind::OrderBy
             )
             && let RteKind::Relation { relkind: 'r' | 'm' | 'p', desc, .. } =
-                &self.level_up(var.levels_up).rtable[var.rt].kind
+                &self.enclosing_level(var.levels_up).rtable[var.rt].kind
         {
             args.extend([(-6, types::OID), (-1, types::TID)].map(|(attno, type_oid)| {
                 Expr::Var(Var { attno, type_oid, typmod: -1, collation: 0, ..var })

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 /// The table that an expression refers to. It need not be in the catalogs yet.
 #[derive(Clone, Debug)]
-pub struct TableShape {
+pub struct ExpressionTableInfo {
     /// The table's name.
     pub name: Arc<str>,
     /// `pg_class.oid`, or 0 if none is assigned yet.
@@ -34,11 +34,11 @@ pub struct TableShape {
 pub fn analyze_expression(
     raw: &ast::Expr,
     expr_kind: ParseExprKind,
-    table: Option<&TableShape>,
+    table: Option<&ExpressionTableInfo>,
     context: AnalyzeContext<'_>,
 ) -> PgResult<Expr> {
     let mut analyzer = context.into_analyzer();
-    analyzer.with_table(table, |analyzer| {
+    analyzer.with_table_in_scope(table, |analyzer| {
         let expr = analyzer.transform_expr(raw, expr_kind)?;
         analyzer.resolve_unknown_to_text(expr, Some(raw.location()))
     })
@@ -83,11 +83,11 @@ pub fn analyze_column_conversion(
     using: Option<&ast::Expr>,
     attno: i16,
     target: (Oid, i32),
-    table: &TableShape,
+    table: &ExpressionTableInfo,
     context: AnalyzeContext<'_>,
 ) -> PgResult<Option<Expr>> {
     let mut analyzer = context.into_analyzer();
-    analyzer.with_table(Some(table), |analyzer| {
+    analyzer.with_table_in_scope(Some(table), |analyzer| {
         let value = match using {
             Some(raw) => analyzer.transform_expr(raw, ParseExprKind::AlterTransform)?,
             None => {
@@ -172,12 +172,12 @@ pub(crate) fn is_implicit_element_cast(cast: &Expr) -> bool {
 pub fn analyze_generated(
     raw: &ast::Expr,
     column: &Attribute,
-    table: &TableShape,
+    table: &ExpressionTableInfo,
     context: AnalyzeContext<'_>,
 ) -> PgResult<Expr> {
     let mut analyzer = context.into_analyzer();
     let mut is_accepted = was_validated_at_creation(raw);
-    let expr = analyzer.with_table(Some(table), |analyzer| {
+    let expr = analyzer.with_table_in_scope(Some(table), |analyzer| {
         let mut expr = analyzer.transform_expr(raw, ParseExprKind::GeneratedColumn)?;
         // As in PostgreSQL, the cast to the column's type need not be immutable.
         is_accepted = is_accepted || is_valid_in_new_definition(&expr, analyzer.env)?;
@@ -243,7 +243,11 @@ pub fn is_mutable_only_by_final_cast(expr: &Expr) -> bool {
 ///
 /// # Errors
 /// As [`analyze_expression`]; `42804` when it is not boolean.
-pub fn analyze_check(raw: &ast::Expr, table: &TableShape, context: AnalyzeContext<'_>) -> PgResult<Expr> {
+pub fn analyze_check(
+    raw: &ast::Expr,
+    table: &ExpressionTableInfo,
+    context: AnalyzeContext<'_>,
+) -> PgResult<Expr> {
     analyze_condition(raw, ParseExprKind::CheckConstraint, "CHECK", table, context)
 }
 
@@ -254,13 +258,14 @@ pub fn analyze_check(raw: &ast::Expr, table: &TableShape, context: AnalyzeContex
 /// As [`analyze_check`].
 pub fn find_field_type_change(
     check: &ast::Expr,
-    table: &TableShape,
+    table: &ExpressionTableInfo,
     context: AnalyzeContext<'_>,
 ) -> PgResult<Option<[Oid; 2]>> {
     let mut analyzer = context.into_analyzer();
-    analyzer
-        .with_table(Some(table), |analyzer| analyzer.transform_expr(check, ParseExprKind::CheckConstraint))?;
-    Ok(analyzer.field_type_change)
+    analyzer.with_table_in_scope(Some(table), |analyzer| {
+        analyzer.transform_expr(check, ParseExprKind::CheckConstraint)
+    })?;
+    Ok(analyzer.old_and_new_field_types)
 }
 
 /// Analyzes a condition on a table's rows. `clause` names it in error messages.
@@ -271,11 +276,11 @@ pub fn analyze_condition(
     raw: &ast::Expr,
     expr_kind: ParseExprKind,
     clause: &str,
-    table: &TableShape,
+    table: &ExpressionTableInfo,
     context: AnalyzeContext<'_>,
 ) -> PgResult<Expr> {
     let mut analyzer = context.into_analyzer();
-    analyzer.with_table(Some(table), |analyzer| {
+    analyzer.with_table_in_scope(Some(table), |analyzer| {
         let expr = analyzer.transform_expr(raw, expr_kind)?;
         analyzer.coerce_to_boolean(expr, clause, raw.location())
     })
@@ -287,7 +292,7 @@ pub fn analyze_condition(
 /// As [`analyze_expression`]; `42P17` when it is not immutable.
 pub fn analyze_index_expression(
     raw: &ast::Expr,
-    table: &TableShape,
+    table: &ExpressionTableInfo,
     context: AnalyzeContext<'_>,
 ) -> PgResult<Expr> {
     let env = context.env;
@@ -305,7 +310,7 @@ pub fn analyze_index_expression(
 /// As [`analyze_check`]; `42P17` when it is not immutable.
 pub fn analyze_index_predicate(
     raw: &ast::Expr,
-    table: &TableShape,
+    table: &ExpressionTableInfo,
     context: AnalyzeContext<'_>,
 ) -> PgResult<Expr> {
     let env = context.env;
@@ -325,9 +330,9 @@ fn was_validated_at_creation(raw: &ast::Expr) -> bool {
 
 impl Analyzer<'_> {
     /// Runs `f` in a new query level in which only `table`, if any, is visible.
-    fn with_table<T>(
+    fn with_table_in_scope<T>(
         &mut self,
-        table: Option<&TableShape>,
+        table: Option<&ExpressionTableInfo>,
         f: impl FnOnce(&mut Self) -> PgResult<T>,
     ) -> PgResult<T> {
         self.in_new_level(|analyzer| {
@@ -338,7 +343,7 @@ impl Analyzer<'_> {
         })
     }
 
-    fn add_table_to_scope(&mut self, table: &TableShape) -> PgResult<()> {
+    fn add_table_to_scope(&mut self, table: &ExpressionTableInfo) -> PgResult<()> {
         let attrs = &table.desc.attrs;
         let names = attrs.iter().map(|a| if a.dropped { "".into() } else { a.name.clone() }).collect();
         let columns: Vec<ColumnType> = attrs.iter().map(crate::statements::assign::column_type).collect();

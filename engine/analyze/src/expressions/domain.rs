@@ -2,7 +2,7 @@
 //!
 //! VALUE is analyzed as the column `value` of a one-column table.
 
-use crate::expressions::ddl_expr::TableShape;
+use crate::expressions::ddl_expr::ExpressionTableInfo;
 use redoubt_catalog::CatalogView;
 use redoubt_catalog::rows::PgType;
 use redoubt_error::PgResult;
@@ -15,10 +15,13 @@ const VALUE_COLUMN_NAME: &str = "value";
 ///
 /// # Errors
 /// Fails if a catalog lookup fails.
-pub fn domain_value_table(domain: &PgType, catalog: &CatalogView<'_>) -> PgResult<TableShape> {
+pub fn domain_value_pseudo_table(
+    domain: &PgType,
+    catalog: &CatalogView<'_>,
+) -> PgResult<ExpressionTableInfo> {
     let mut attribute = Attribute::new(VALUE_COLUMN_NAME, catalog.base_type(domain.typbasetype, -1)?.0);
     (attribute.typmod, attribute.collation) = (domain.typtypmod, domain.typcollation);
-    Ok(TableShape {
+    Ok(ExpressionTableInfo {
         // An empty name, which no condition can refer to.
         name: "".into(),
         relid: 0,

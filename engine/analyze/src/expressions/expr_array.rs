@@ -157,7 +157,7 @@ impl Analyzer<'_> {
     fn whole_row_item_name(&self, value: &Expr) -> Option<Arc<str>> {
         match value {
             Expr::Var(var) if var.attno == 0 => {
-                Some(self.level_up(var.levels_up).rtable[var.rt].alias.clone())
+                Some(self.enclosing_level(var.levels_up).rtable[var.rt].alias.clone())
             }
             _ => None,
         }
@@ -214,7 +214,7 @@ impl Analyzer<'_> {
         if matches!(base.0, types::JSONB) {
             return self.transform_jsonb_subscript(value, steps);
         }
-        if let Some(extension) = info.extension.filter(|extension| extension.subscript.is_some()) {
+        if let Some(extension) = info.extension.filter(|extension| extension.subscript_handler.is_some()) {
             return self.transform_text_subscript(extension.name, value, steps);
         }
         if info.elem == 0 {

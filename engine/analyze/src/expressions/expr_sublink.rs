@@ -165,7 +165,7 @@ impl Analyzer<'_> {
             | ParseExprKind::DistinctOn
             | ParseExprKind::WindowPartition
             | ParseExprKind::WindowOrder
-            | ParseExprKind::SingleValues
+            | ParseExprKind::ValuesSingleRow
             | ParseExprKind::InsertTarget => {
                 self.levels.last_mut().expect("inside a level").has_target_srfs = true;
                 return Ok(());

@@ -22,7 +22,7 @@ impl Call {
 /// Returns the implementation of an SQL/JSON function, if the planner should be able to constant-fold its calls.
 /// Folding means that a constant JSON document is parsed only once.
 pub(crate) fn foldable_json_function(name: &str) -> Option<ScalarFn> {
-    redoubt_functions::builtin(name).filter(|_| name == sql_json::FORMAT_FN_NAME)
+    redoubt_functions::find_builtin_by_prosrc(name).filter(|_| name == sql_json::FORMAT_FN_NAME)
 }
 
 /// The role of a value in an SQL/JSON construct, which determines how the value is converted.

@@ -154,7 +154,7 @@ impl Analyzer<'_> {
             also_updated: Vec::new(),
             perms_relid: 0,
             check_as_user: 0,
-            for_invoker: false,
+            is_in_security_invoker_view: false,
             sample: None,
             only: false,
         });

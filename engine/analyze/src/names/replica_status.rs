@@ -12,7 +12,7 @@ const AURORA_REPLICA_STATUS_OID: Oid = 8901;
 const REDOUBT_RECEIVED_LSN_OID: Oid = 8973;
 /// The number of `aurora_replica_status()` columns that `*` expands to. A whole-row reference additionally includes the
 /// `cpu` column.
-const STAR_COLUMN_COUNT: usize = 10;
+const STAR_EXPANSION_COLUMN_COUNT: usize = 10;
 const SERVER_ID_COLUMN: usize = 0;
 const DURABLE_LSN_COLUMN: usize = 2;
 /// The columns that Aurora's `aurora_replica_status()` has but Redoubt's result row lacks, each with the source of its
@@ -47,8 +47,8 @@ enum HiddenColumnSource {
 
 /// Whether `*` includes the result column of `call` at this index. False only for the hidden columns of
 /// `aurora_replica_status()`.
-pub(crate) fn star_includes_column(call: &Expr, index: usize) -> bool {
-    index < STAR_COLUMN_COUNT || !is_replica_status(call)
+pub(crate) fn is_column_in_star_expansion(call: &Expr, index: usize) -> bool {
+    index < STAR_EXPANSION_COLUMN_COUNT || !is_replica_status(call)
 }
 
 impl Analyzer<'_> {
@@ -60,8 +60,8 @@ impl Analyzer<'_> {
             [relation, name] => (self.find_namespace_item(None, relation.as_str(), column.pos)?, name),
             _ => return Ok(None),
         };
-        let found =
-            found.filter(|&(up, at)| self.calls_replica_status(up, &self.level_up(up).scope.items[at]));
+        let found = found
+            .filter(|&(up, at)| self.calls_replica_status(up, &self.enclosing_level(up).scope.items[at]));
         let implied = HIDDEN_COLUMNS.into_iter().find(|(known, _)| *known == name.as_str());
         let Some(((up, at), (_, source))) = found.zip(implied) else { return Ok(None) };
         Ok(Some(match source {
@@ -84,7 +84,7 @@ impl Analyzer<'_> {
     /// namespace item index. Returns `None` if that level has several such items.
     fn find_replica_status_item(&self) -> Option<(usize, usize)> {
         for up in 0..self.levels.len() {
-            let scope = &self.level_up(up).scope;
+            let scope = &self.enclosing_level(up).scope;
             let mut calls = scope.items.iter().enumerate().filter(|(_, item)| {
                 (!item.lateral_only || scope.lateral_active && item.lateral_ok)
                     && self.calls_replica_status(up, item)
@@ -97,7 +97,7 @@ impl Analyzer<'_> {
     }
 
     fn calls_replica_status(&self, up: usize, item: &NamespaceItem) -> bool {
-        match self.level_up(up).rtable.get(item.rt_index).map(|entry| &entry.kind) {
+        match self.enclosing_level(up).rtable.get(item.rt_index).map(|entry| &entry.kind) {
             Some(RteKind::Function { functions, .. }) => {
                 functions.len() == 1 && is_replica_status(&functions[0].call)
             }

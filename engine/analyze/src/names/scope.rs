@@ -140,11 +140,11 @@ impl Analyzer<'_> {
     }
 
     /// The query level `up` levels above the current one.
-    pub(crate) fn level_up(&self, up: usize) -> &QueryLevel {
+    pub(crate) fn enclosing_level(&self, up: usize) -> &QueryLevel {
         &self.levels[self.levels.len() - 1 - up]
     }
 
-    fn level_up_mut(&mut self, up: usize) -> &mut QueryLevel {
+    fn enclosing_level_mut(&mut self, up: usize) -> &mut QueryLevel {
         let index = self.levels.len() - 1 - up;
         &mut self.levels[index]
     }
@@ -188,7 +188,7 @@ impl Analyzer<'_> {
         let (last, qualifiers) = column.parts.split_last().expect("a column reference has parts");
         let (levels_up, item_index) = self.resolve_qualifiers(qualifiers, column)?;
         let name = &last.name;
-        let relation = self.level_up(levels_up).scope.items[item_index].name.clone();
+        let relation = self.enclosing_level(levels_up).scope.items[item_index].name.clone();
         if let Some(found) = self.find_column_in_item(levels_up, item_index, name, column.pos)? {
             return self.make_column_expr(found, column.pos);
         }
@@ -232,7 +232,7 @@ impl Analyzer<'_> {
     ) -> PgResult<Option<ColumnLookup>> {
         let levels = if local_only { 1 } else { self.levels.len() };
         for levels_up in 0..levels {
-            let scope = &self.level_up(levels_up).scope;
+            let scope = &self.enclosing_level(levels_up).scope;
             let mut result = None;
             for (index, item) in scope.items.iter().enumerate() {
                 if !item.cols_visible || (item.lateral_only && !scope.lateral_active) {
@@ -274,7 +274,7 @@ impl Analyzer<'_> {
         name: &str,
         position: usize,
     ) -> PgResult<Option<ColumnLookup>> {
-        let level = self.level_up(levels_up);
+        let level = self.enclosing_level(levels_up);
         let item = &level.scope.items[index];
         let entry = &level.rtable[item.rt_index];
         let mut matches = match &item.columns {
@@ -312,7 +312,7 @@ impl Analyzer<'_> {
                     ));
                 }
                 Some(ParseExprKind::MergeWhen)
-                    if levels_up == 0 && self.env.rejects_leniency(Leniency::SystemColumnsInMergeWhen) =>
+                    if levels_up == 0 && self.env.strict_mode_rejects(Leniency::SystemColumnsInMergeWhen) =>
                 {
                     return refuse(format!("cannot use system column \"{name}\" in MERGE WHEN condition"));
                 }
@@ -391,7 +391,7 @@ impl Analyzer<'_> {
             }
         };
         for up in 0..self.levels.len() {
-            let scope = &self.level_up(up).scope;
+            let scope = &self.enclosing_level(up).scope;
             let mut result = None;
             for (index, item) in scope.items.iter().enumerate() {
                 if !item.rel_visible || (item.lateral_only && !scope.lateral_active) {
@@ -423,7 +423,7 @@ impl Analyzer<'_> {
         let name = &item.name;
         let message = format!("invalid reference to FROM-clause entry for table \"{name}\"");
         let error = PgError::new(code::INVALID_COLUMN_REFERENCE, message).at(Some(position));
-        Err(if self.level_up(up).scope.target_rt == Some(item.rt_index) {
+        Err(if self.enclosing_level(up).scope.target_rt == Some(item.rt_index) {
             error.hint(unreachable_table_hint(name))
         } else {
             error.detail("The combining JOIN type must be INNER or LEFT for a LATERAL reference.")
@@ -432,14 +432,14 @@ impl Analyzer<'_> {
 
     fn make_column_expr(&mut self, found: ColumnLookup, position: usize) -> PgResult<Expr> {
         let ColumnLookup { levels_up, item_index, column } = found;
-        let level = self.level_up(levels_up);
+        let level = self.enclosing_level(levels_up);
         let rt = level.scope.items[item_index].rt_index;
         let (attno, ty) = match column {
             ColumnNumber::System(attno) => (attno, system_column_type(attno)),
             ColumnNumber::User(index) => {
                 if let NamespaceColumns::Values(values) = &level.scope.items[item_index].columns {
                     let value = values[index].1.clone();
-                    return Ok(self.adjust_outer_value(value, levels_up, position));
+                    return Ok(self.raise_outer_expr_levels(value, levels_up, position));
                 }
                 ((index + 1) as i16, level.rtable[rt].columns[index])
             }
@@ -450,7 +450,7 @@ impl Analyzer<'_> {
 
     /// Adjusts an expression that belongs to the query `up` levels above so that it can be used in the current query,
     /// by raising its `levels_up`. Also marks its columns as read.
-    pub(crate) fn adjust_outer_value(&mut self, mut value: Expr, up: usize, position: usize) -> Expr {
+    pub(crate) fn raise_outer_expr_levels(&mut self, mut value: Expr, up: usize, position: usize) -> Expr {
         let mut seen = Vec::new();
         visit::rewrite(&mut value, 0, &mut |node, depth| {
             if let Expr::Var(var) = node
@@ -470,14 +470,14 @@ impl Analyzer<'_> {
 
     /// Builds a whole-row reference to a namespace item (`transformWholeRowRef`).
     pub(crate) fn make_whole_row_ref(&mut self, up: usize, item: usize, position: usize) -> PgResult<Expr> {
-        let found = self.level_up(up).scope.items[item].clone();
+        let found = self.enclosing_level(up).scope.items[item].clone();
         if let NamespaceColumns::Values(values) = &found.columns {
             let (names, values): (Vec<_>, Vec<Expr>) = values.iter().cloned().unzip();
             let fields =
-                values.into_iter().map(|value| self.adjust_outer_value(value, up, position)).collect();
+                values.into_iter().map(|value| self.raise_outer_expr_levels(value, up, position)).collect();
             return Ok(Expr::Row { fields, ty: self.default_column_type(types::RECORD)?, names });
         }
-        let entry = &self.level_up(up).rtable[found.rt_index];
+        let entry = &self.enclosing_level(up).rtable[found.rt_index];
         // For a function that returns a scalar, the whole-row reference is that scalar.
         if let RteKind::Function { functions, with_ordinality: false } = &entry.kind
             && functions.len() == 1
@@ -497,15 +497,15 @@ impl Analyzer<'_> {
 
     /// Returns the names and expressions of a namespace item's columns, as `*` expands them (`expandNSItemVars`).
     pub(crate) fn expand_item(&mut self, up: usize, item: usize, position: usize) -> Vec<(Arc<str>, Expr)> {
-        let found = self.level_up(up).scope.items[item].clone();
+        let found = self.enclosing_level(up).scope.items[item].clone();
         if let NamespaceColumns::Values(values) = &found.columns {
             let values = values.to_vec();
             return values
                 .into_iter()
-                .map(|(name, value)| (name, self.adjust_outer_value(value, up, position)))
+                .map(|(name, value)| (name, self.raise_outer_expr_levels(value, up, position)))
                 .collect();
         }
-        let entry = &self.level_up(up).rtable[found.rt_index];
+        let entry = &self.enclosing_level(up).rtable[found.rt_index];
         let columns: Vec<(Arc<str>, Expr)> = live_columns(entry)
             .map(|(index, name, ty)| {
                 let var =
@@ -523,7 +523,7 @@ impl Analyzer<'_> {
 
     /// Records that a column is read, for privilege checks (`markVarForSelectPriv`).
     pub(crate) fn mark_column_read(&mut self, up: usize, rt: usize, attno: i16) {
-        let level = self.level_up_mut(up);
+        let level = self.enclosing_level_mut(up);
         let rt = match level.rtable[rt].kind {
             // Reading `excluded`, OLD or NEW requires SELECT privilege on the target.
             RteKind::Excluded | RteKind::Returned(_) => level.scope.target_rt.unwrap_or(rt),

@@ -38,7 +38,7 @@ impl Analyzer<'_> {
         };
         let mut exact = Vec::new();
         for up in 0..self.levels.len() {
-            for (rt, entry) in self.level_up(up).rtable.iter().enumerate() {
+            for (rt, entry) in self.enclosing_level(up).rtable.iter().enumerate() {
                 // Do not reveal the tables underlying a view.
                 let is_hidden = matches!(entry.kind, RteKind::Relation { .. }) && !entry.in_from_clause;
                 if is_hidden || matches!(entry.kind, RteKind::Join | RteKind::Returned(_)) {
@@ -78,19 +78,19 @@ impl Analyzer<'_> {
         is_qualified: bool,
         entries: &[(usize, usize)],
     ) -> PgError {
-        const UNREACHABLE_SUFFIX: &str = "cannot be referenced from this part of the query.";
+        const INVALID_REFERENCE_HINT_SUFFIX: &str = "cannot be referenced from this part of the query.";
         let (up, rt) = entries[0];
-        let level = self.level_up(up);
+        let level = self.enclosing_level(up);
         let text = format!(
-            "There is a column named \"{name}\" in table \"{}\", but it {UNREACHABLE_SUFFIX}",
+            "There is a column named \"{name}\" in table \"{}\", but it {INVALID_REFERENCE_HINT_SUFFIX}",
             level.rtable[rt].alias
         );
-        if !Behavior::UnreachableNameDetails.is_on() {
+        if !Behavior::UnreachableNameDetails.is_enabled() {
             return error.hint(text);
         }
         if entries.len() > 1 {
             let error = error.detail(format!(
-                "There are columns named \"{name}\", but they are in tables that {UNREACHABLE_SUFFIX}"
+                "There are columns named \"{name}\", but they are in tables that {INVALID_REFERENCE_HINT_SUFFIX}"
             ));
             return if is_qualified { error } else { error.hint("Try using a table-qualified name.") };
         }
@@ -111,9 +111,9 @@ impl Analyzer<'_> {
     }
 
     fn is_visible_only_with_lateral(&self, up: usize, rt: usize) -> bool {
-        !self.level_up(0).scope.lateral_active
+        !self.enclosing_level(0).scope.lateral_active
             && self
-                .level_up(up)
+                .enclosing_level(up)
                 .scope
                 .items
                 .iter()
@@ -131,19 +131,19 @@ impl Analyzer<'_> {
             let message = format!("missing FROM-clause entry for table \"{name}\"");
             return Ok(PgError::new(code::UNDEFINED_TABLE, message).at(Some(position)));
         };
-        let alias = self.level_up(up).rtable[rt].alias.clone();
+        let alias = self.enclosing_level(up).rtable[rt].alias.clone();
         let message = format!("invalid reference to FROM-clause entry for table \"{name}\"");
         let error = PgError::new(code::UNDEFINED_TABLE, message).at(Some(position));
         // The table may have been referenced by its real name although it has a visible alias.
         if &*alias != name
             && let Some((found_up, item)) = self.find_namespace_item(None, &alias, position)?
             && found_up == up
-            && self.level_up(up).scope.items[item].rt_index == rt
+            && self.enclosing_level(up).scope.items[item].rt_index == rt
         {
             return Ok(error.hint(format!("Perhaps you meant to reference the table alias \"{alias}\".")));
         }
         let text = unreachable_table_hint(&alias);
-        Ok(match (Behavior::UnreachableNameDetails.is_on(), self.is_visible_only_with_lateral(up, rt)) {
+        Ok(match (Behavior::UnreachableNameDetails.is_enabled(), self.is_visible_only_with_lateral(up, rt)) {
             (false, _) => error.hint(text),
             (true, false) => error.detail(text),
             (true, true) => {
@@ -165,7 +165,7 @@ impl Analyzer<'_> {
             None => self.catalog.relation_in_path(self.search_path, name)?.map(|relation| relation.oid),
         };
         for up in 0..self.levels.len() {
-            for (rt, entry) in self.level_up(up).rtable.iter().enumerate() {
+            for (rt, entry) in self.enclosing_level(up).rtable.iter().enumerate() {
                 let same = match &entry.kind {
                     RteKind::Relation { relid: oid, .. } => relid == Some(*oid),
                     RteKind::Subquery(_) => relid.is_some() && relid == Some(entry.perms_relid),

@@ -11,14 +11,14 @@ use redoubt_version::{Leniency, is_built_in};
 
 /// The output or input step of a cast through text.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum IoStep {
+pub(super) enum IoCastStep {
     Output,
     Input,
 }
 
 /// Whether a cast is immutable, as far as that is known without the catalogs.
 pub fn is_immutable_cast(from: Oid, to: Oid) -> bool {
-    has_immutable_io(from, IoStep::Output) && has_immutable_io(to, IoStep::Input)
+    has_immutable_io(from, IoCastStep::Output) && has_immutable_io(to, IoCastStep::Input)
 }
 
 /// Whether the expression is allowed in an index, a partition key or a generated column. Unlike PostgreSQL, Redoubt
@@ -32,7 +32,7 @@ pub fn is_valid_stored_expr(expr: &Expr) -> bool {
 /// # Errors
 /// Fails if a catalog lookup fails.
 pub fn is_valid_in_new_definition(expr: &Expr, env: &dyn Env) -> PgResult<bool> {
-    if env.rejects_leniency(Leniency::MutableTextCasts) {
+    if env.strict_mode_rejects(Leniency::MutableTextCasts) {
         // The signature of a user-defined function does not prove that its body casts those types.
         for (type_oid, half) in collect_io_steps(expr, |call| is_built_in(call.proc_oid)) {
             if !is_declared_immutable(type_oid, half, env)? {
@@ -65,19 +65,19 @@ pub fn has_mutable_text_cast(expr: &Expr, env: &dyn Env) -> PgResult<bool> {
 pub fn types_cast_to_text(expr: &Expr) -> impl Iterator<Item = Oid> {
     collect_io_steps(expr, |_| true)
         .into_iter()
-        .filter(|(_, half)| *half == IoStep::Output)
+        .filter(|(_, half)| *half == IoCastStep::Output)
         .map(|(type_oid, _)| type_oid)
 }
 
-fn collect_io_steps(expr: &Expr, may_cast: fn(&Call) -> bool) -> Vec<(Oid, IoStep)> {
+fn collect_io_steps(expr: &Expr, may_cast: fn(&Call) -> bool) -> Vec<(Oid, IoCastStep)> {
     let mut halves = Vec::new();
     visit::visit(expr, 0, &mut |node, _| {
         if let Expr::CoerceViaIo { arg, ty, .. } = node {
-            halves.extend([(arg.ty().type_oid, IoStep::Output), (ty.type_oid, IoStep::Input)]);
+            halves.extend([(arg.ty().type_oid, IoCastStep::Output), (ty.type_oid, IoCastStep::Input)]);
         }
         let inlined =
-            visit::direct_calls(node).filter(|call| !call.properties.is_immutable() && may_cast(call));
-        halves.extend(inlined.flat_map(io_steps_in_call));
+            visit::calls_made_by_node(node).filter(|call| !call.properties.is_immutable() && may_cast(call));
+        halves.extend(inlined.flat_map(text_conversions_in_call));
         true
     });
     halves
@@ -86,20 +86,20 @@ fn collect_io_steps(expr: &Expr, may_cast: fn(&Call) -> bool) -> Vec<(Oid, IoSte
 /// Returns the text input and output conversions that a call may perform internally. This matters for functions that
 /// stored expressions may use although they are not declared immutable. Such a function is accepted because its body is
 /// immutable.
-fn io_steps_in_call(call: &Call) -> impl Iterator<Item = (Oid, IoStep)> {
-    let args = call.args.iter().map(|arg| (arg.ty().type_oid, IoStep::Output));
-    args.chain([(call.ty.type_oid, IoStep::Input)])
+fn text_conversions_in_call(call: &Call) -> impl Iterator<Item = (Oid, IoCastStep)> {
+    let args = call.args.iter().map(|arg| (arg.ty().type_oid, IoCastStep::Output));
+    args.chain([(call.ty.type_oid, IoCastStep::Input)])
         .filter(|&(type_oid, half)| !is_forbidden_io_step(type_oid, half))
 }
 
 /// Whether the type is a built-in scalar type whose text input or output function, as selected by `half`, is declared
 /// immutable.
-pub(super) fn has_immutable_io(type_oid: Oid, half: IoStep) -> bool {
+pub(super) fn has_immutable_io(type_oid: Oid, half: IoCastStep) -> bool {
     match type_oid {
         _ if is_forbidden_io_step(type_oid, half) => false,
         ACLITEM | REGPROCEDURE | REGOPER | REGOPERATOR | REGCOLLATION | REGROLE | REGNAMESPACE
         | REGCONFIG | REGDICTIONARY => false,
-        XML => half == IoStep::Output,
+        XML => half == IoCastStep::Output,
         UNKNOWN | CSTRING => true,
         _ => redoubt_functions::builtin_type(type_oid)
             .is_some_and(|info| info.typtype == 'b' && info.category != 'A'),
@@ -108,7 +108,7 @@ pub(super) fn has_immutable_io(type_oid: Oid, half: IoStep) -> bool {
 
 /// Whether a type's text input or output function is immutable. Unlike [`has_immutable_io`], this handles domains and
 /// extension types.
-fn is_declared_immutable(type_oid: Oid, half: IoStep, env: &dyn Env) -> PgResult<bool> {
+fn is_declared_immutable(type_oid: Oid, half: IoCastStep, env: &dyn Env) -> PgResult<bool> {
     match env.type_info(type_oid)? {
         Some(info) if info.typtype == 'd' => is_declared_immutable(info.basetype, half, env),
         Some(info) if !is_built_in(type_oid) => Ok(info.typtype == 'b' && info.category != 'A'),
@@ -118,16 +118,16 @@ fn is_declared_immutable(type_oid: Oid, half: IoStep, env: &dyn Env) -> PgResult
 
 /// Whether a type's text input or output is mutable and forbidden in stored expressions. The list of forbidden types
 /// must not grow, because existing dumps must still load.
-fn is_forbidden_io_step(type_oid: Oid, half: IoStep) -> bool {
+fn is_forbidden_io_step(type_oid: Oid, half: IoCastStep) -> bool {
     match type_oid {
         DATE | TIMESTAMP | TIMESTAMPTZ | INTERVAL | MONEY | RECORD | REGCLASS | REGPROC | REGTYPE => true,
         // Time input accepts `now`, but time output does not depend on any setting.
-        TIME | TIMETZ => half == IoStep::Input,
+        TIME | TIMETZ => half == IoCastStep::Input,
         _ => false,
     }
 }
 
-fn io_result_can_vary(type_oid: Oid, half: IoStep, env: &dyn Env) -> PgResult<bool> {
+fn io_result_can_vary(type_oid: Oid, half: IoCastStep, env: &dyn Env) -> PgResult<bool> {
     // `xmloption` only decides whether input is rejected.
     if has_immutable_io(type_oid, half) || type_oid == XML {
         return Ok(false);
@@ -138,7 +138,7 @@ fn io_result_can_vary(type_oid: Oid, half: IoStep, env: &dyn Env) -> PgResult<bo
         'r' | 'm' => env.range_type(type_oid)?.map_or(0, |range| range.subtype),
         'b' if info.category == 'A' && info.elem != 0 => {
             // `array_nulls` decides whether NULL is read as a string.
-            if half == IoStep::Input
+            if half == IoCastStep::Input
                 && env.type_info(info.elem)?.is_some_and(|element| element.category == 'S')
             {
                 return Ok(true);

@@ -2,7 +2,7 @@
 //! This is a separate step between analysis and planning, because the result is valid for one role only.
 
 use crate::analyzer::ParseExprKind;
-use crate::expressions::ddl_expr::{TableShape, analyze_condition};
+use crate::expressions::ddl_expr::{ExpressionTableInfo, analyze_condition};
 use crate::expressions::params::Params;
 use crate::query::{ColumnType, CommandType, Expr, Perms, Query, RteKind};
 use crate::relations::updatable_view::change_var_rt;
@@ -299,7 +299,7 @@ impl ApplicablePolicies<'_> {
 
     fn analyze_policy_expr(&self, text: &str) -> PgResult<Expr> {
         let ApplicablePolicies { security, table, .. } = self;
-        let shape = TableShape {
+        let shape = ExpressionTableInfo {
             name: table.name.clone(),
             relid: table.oid,
             desc: table.desc.clone(),

@@ -227,7 +227,7 @@ fn old_or_new_matcher(row: usize, above: usize) -> impl FnMut(&Expr, usize) -> b
 /// Returns the part of a rule action that is joined to the statement that fires the rule. This is the SELECT of an
 /// INSERT ... SELECT, or else the action itself. Also returns how many query levels that part lies below the level of
 /// OLD and NEW.
-fn query_to_join(action: &Query) -> (&Query, usize) {
+fn joinable_part_of_action(action: &Query) -> (&Query, usize) {
     match insert_select_rt_index(action).map(|rt| &action.rtable[rt].kind) {
         Some(RteKind::Subquery(select)) => (select, 2),
         _ => (action, 1),
@@ -242,7 +242,7 @@ fn check_old_and_new_usage(action: &Query, event: &str, available: [bool; 2]) ->
                 format!("ON {event} rule cannot use {word}"),
             ));
         }
-        for (query, above) in [(action, 1), query_to_join(action)] {
+        for (query, above) in [(action, 1), joinable_part_of_action(action)] {
             if query
                 .ctes
                 .iter()
@@ -258,7 +258,7 @@ fn check_old_and_new_usage(action: &Query, event: &str, available: [bool; 2]) ->
 /// Validates the set operations and grouping of a rule action. References to OLD and NEW become columns of the action's
 /// query level when the rule fires, so they must be grouped like any other column.
 fn check_setops_and_grouping(action: &Query, relation: &Relation, is_conditional: bool) -> PgResult<()> {
-    let (host, above) = query_to_join(action);
+    let (host, above) = joinable_part_of_action(action);
     if host.set_operation.is_some() && is_conditional {
         return Err(not_supported_error("conditional UNION/INTERSECT/EXCEPT statements are not implemented"));
     }

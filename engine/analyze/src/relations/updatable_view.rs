@@ -69,7 +69,9 @@ impl Analyzer<'_> {
         let Some(quals) = step.quals else { return Ok(cascades) };
         if (cascades || option.is_some()) && command != CommandType::Delete {
             // The checks of underlying views run first.
-            query.view_checks.insert(0, ViewCheck { view: view.name.clone(), condition: quals.clone() });
+            query
+                .view_check_options
+                .insert(0, ViewCheck { view: view.name.clone(), condition: quals.clone() });
         }
         match command {
             CommandType::Insert => {}
@@ -169,7 +171,7 @@ impl Analyzer<'_> {
         query.rtable.push(RangeTblEntry { security_quals: Vec::new(), ..query.rtable[rt].clone() });
         self.expand_target_view(&mut query.rtable[rt], rt, view)?;
         query.returning.iter_mut().for_each(|entry| change_var_rt(&mut entry.expr, rt, result));
-        query.view_checks.iter_mut().for_each(|check| change_var_rt(&mut check.condition, rt, result));
+        query.view_check_options.iter_mut().for_each(|check| change_var_rt(&mut check.condition, rt, result));
         let columns = query.rtable[rt].columns.iter().zip(1..);
         let fields =
             columns.map(|(ty, attno)| Expr::Var(make_var(rt, attno, *ty, 0, Position::default()))).collect();

@@ -62,7 +62,7 @@ impl Analyzer<'_> {
         let text = view.view_definition().unwrap_or_default();
         if self.expanding_views.contains(&view.oid) {
             if self.allows_view_cycles {
-                return Ok(null_columns_query(view));
+                return Ok(all_null_stand_in_query(view));
             }
             let message = format!("infinite recursion detected in rules for relation \"{}\"", view.name);
             return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
@@ -93,7 +93,10 @@ pub(crate) fn set_check_as_owner(view: &Relation, query: &mut Query) {
         return set_check_as_user(view.owner, query);
     }
     visit::for_each_query(query, 0, &mut |query, _| {
-        query.rtable.iter_mut().for_each(|entry| entry.for_invoker |= entry.check_as_user == 0);
+        query
+            .rtable
+            .iter_mut()
+            .for_each(|entry| entry.is_in_security_invoker_view |= entry.check_as_user == 0);
     });
 }
 
@@ -102,7 +105,7 @@ pub(crate) fn set_check_as_owner(view: &Relation, query: &mut Query) {
 pub(crate) fn set_check_as_user(role: Oid, query: &mut Query) {
     visit::for_each_query(query, 0, &mut |query, _| {
         for entry in &mut query.rtable {
-            if entry.perms_relid != 0 && entry.check_as_user == 0 && !entry.for_invoker {
+            if entry.perms_relid != 0 && entry.check_as_user == 0 && !entry.is_in_security_invoker_view {
                 entry.check_as_user = role;
             }
         }
@@ -125,7 +128,7 @@ pub fn without_position(error: PgError) -> PgError {
 /// Builds a query that returns NULL for each of the view's columns. This query stands in for the view where the view
 /// refers to itself.
 #[inline(never)]
-fn null_columns_query(view: &Relation) -> Box<Query> {
+fn all_null_stand_in_query(view: &Relation) -> Box<Query> {
     let nulls = view.desc.attrs.iter().map(|column| TargetEntry {
         expr: Expr::Const {
             value: redoubt_functions::Datum::Null,

@@ -117,7 +117,7 @@ pub(crate) fn check_uses_only_built_ins(
     }
     let (mut what, mut position) = ("type", position);
     let is_users = visit::any_node(expr, &mut |node, _| {
-        if let Some(call) = visit::direct_calls(node).find(|call| !is_built_in(call.proc_oid)) {
+        if let Some(call) = visit::calls_made_by_node(node).find(|call| !is_built_in(call.proc_oid)) {
             (what, position) = ("function", call.position.unwrap_or(position));
             return true;
         }

@@ -21,7 +21,7 @@ use redoubt_version::Behavior;
 /// The expressions that replace a rule's references to OLD and NEW when it fires for one statement.
 pub(super) struct OldNewReplacements {
     /// Range-table index of the triggering statement's target table, whose columns replace references to OLD.
-    target_rt: usize,
+    target_rt_index: usize,
     new_values: Vec<Expr>,
     row_type: ColumnType,
 }
@@ -45,7 +45,7 @@ impl OldNewReplacements {
         if var.rt == NEW_RT_INDEX && var.attno >= 0 {
             return substitute_view_column(node, depth, NEW_RT_INDEX, &self.new_values, self.row_type);
         }
-        var.rt = self.target_rt;
+        var.rt = self.target_rt_index;
         false
     }
 }
@@ -84,7 +84,7 @@ impl Analyzer<'_> {
             });
             new_values[at] = value;
         }
-        Ok(OldNewReplacements { target_rt, new_values, row_type: row_type(relation) })
+        Ok(OldNewReplacements { target_rt_index: target_rt, new_values, row_type: row_type(relation) })
     }
 
     pub(super) fn rewrite_rule_action(
@@ -106,13 +106,13 @@ impl Analyzer<'_> {
                 _ => unreachable!("the source is a subquery"),
             },
         };
-        offset_range_table(&mut statement, host);
+        renumber_range_table(&mut statement, host);
         let returning = std::mem::take(&mut statement.returning);
         visit::shift_outer_levels(&mut statement, depth);
         let rows = self.make_old_new_replacements(&statement, relation)?;
         self.keep_target_if_referenced(
             &mut statement,
-            rows.target_rt,
+            rows.target_rt_index,
             host.rtable.len(),
             reads_rows,
             relation,
@@ -120,7 +120,7 @@ impl Analyzer<'_> {
         check_action_can_join_statement(host, &statement, depth)?;
         reject_new_from_multi_assign(host, &rows, depth + 1)?;
         visit::rewrite_query(host, 0, &mut |node, inner| rows.replace_reference(node, inner, depth + 1));
-        mark_old_new_readers_lateral(host);
+        mark_old_new_from_items_lateral(host);
         let entries = (host.rtable.len()..).zip(&statement.rtable);
         let versions = entries
             .filter(|(_, entry)| entry.is_old_or_new())
@@ -198,7 +198,7 @@ pub(crate) fn insert_select_rt_index(query: &Query) -> Option<usize> {
 /// Renumbers the range-table entries and CTEs of the triggering statement so that they follow those of `host`, the rule
 /// action that receives them. Also replaces any unresolved DEFAULT with NULL, because a view's rules do not see the
 /// defaults of its base table.
-fn offset_range_table(statement: &mut Query, host: &Query) {
+fn renumber_range_table(statement: &mut Query, host: &Query) {
     fn offset_from_item(item: &mut FromItem, by: usize) {
         match item {
             FromItem::Rte(rt) => *rt += by,
@@ -245,7 +245,7 @@ fn check_action_can_join_statement(host: &Query, statement: &Query, depth: usize
             )));
         }
         if depth > 0 && cte.query.command != CommandType::Select {
-            let kind = Behavior::SpacedInsertSelect.choose("INSERT ... SELECT", "INSERT...SELECT");
+            let kind = Behavior::SpacedInsertSelect.select_if_enabled("INSERT ... SELECT", "INSERT...SELECT");
             return Err(not_supported_error(format!(
                 "{kind} rule actions are not supported for queries having data-modifying statements in WITH"
             )));
@@ -269,7 +269,7 @@ fn reject_new_from_multi_assign(host: &Query, rows: &OldNewReplacements, above: 
 
 /// Marks as LATERAL the FROM items of a rule action that referred to OLD or NEW. After substitution, those references
 /// point to other FROM items of the same query.
-fn mark_old_new_readers_lateral(host: &mut Query) {
+fn mark_old_new_from_items_lateral(host: &mut Query) {
     let beside = |above| move |node: &Expr, depth: usize| matches!(node, Expr::Var(var) if var.levels_up == depth + above);
     for entry in &mut host.rtable {
         entry.lateral |= match &entry.kind {
@@ -307,7 +307,9 @@ fn rewrite_returning(
         Expr::Var(var) if var.levels_up == inner && moved(var.rt).is_some() && var.attno < 0 => {
             var.attno != TABLEOID_ATTNO
         }
-        Expr::Var(var) if var.levels_up == inner && (var.rt == rows.target_rt || moved(var.rt).is_some()) => {
+        Expr::Var(var)
+            if var.levels_up == inner && (var.rt == rows.target_rt_index || moved(var.rt).is_some()) =>
+        {
             var.attno < 0
                 || var.attno as usize > columns.len()
                 || var.attno == 0 && columns.len() < rows.new_values.len()
@@ -326,7 +328,7 @@ fn rewrite_returning(
                 redirection.rewrite_old_new_reference(node, inner, row);
                 return false;
             }
-            substitute_view_column(node, inner, rows.target_rt, &columns, rows.row_type)
+            substitute_view_column(node, inner, rows.target_rt_index, &columns, rows.row_type)
         });
     }
     Ok(returning)

@@ -145,7 +145,7 @@ pub fn call_parameter_types(call: &ast::FuncCall, context: AnalyzeContext<'_>) -
     let declared = analyzer.params.clone();
     if let Err(error) = analyze_procedure_call(&mut analyzer, call) {
         let has_void = declared.types().contains(&redoubt_functions::types::VOID);
-        if !has_void || analyzer.env.rejects_leniency(redoubt_version::Leniency::VoidCallArguments) {
+        if !has_void || analyzer.env.strict_mode_rejects(redoubt_version::Leniency::VoidCallArguments) {
             return Err(error);
         }
         analyzer.params = declared;

@@ -56,7 +56,7 @@ impl RoutineBody {
                 range: 0..stored.len(),
                 is_atomic: false,
                 statements,
-                is_return: vec![true],
+                is_return_statement: vec![true],
             });
         }
         if let Some(StatementKind::Utility(utility)) =
@@ -103,7 +103,7 @@ impl RoutineBody {
     /// Returns any error from parse analysis, and 0A000 for a utility statement.
     pub fn analyze(body: &SqlBody, context: AnalyzeContext<'_>) -> PgResult<Self> {
         let (mut analyzer, mut statements) = (context.into_analyzer(), Vec::new());
-        for (statement, is_return) in body.statements.iter().zip(&body.is_return) {
+        for (statement, is_return) in body.statements.iter().zip(&body.is_return_statement) {
             let Some(dml) = statement.kind.as_dml() else {
                 let message = format!(
                     "{} is not yet supported in unquoted SQL function body",

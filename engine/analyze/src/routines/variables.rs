@@ -41,7 +41,7 @@ pub struct VariableName {
     /// of.
     pub qualifier: Arc<str>,
     /// Whether the name can be used only with its qualifier, as is the case for a record's field.
-    pub qualified_only: bool,
+    pub requires_qualifier: bool,
     /// The unqualified name.
     pub name: Arc<str>,
     /// For a variable of type `record`, its current fields.
@@ -56,7 +56,7 @@ impl VariableName {
     /// Builds an unnamed record variable that holds the system columns of the trigger row `row`, in the order of
     /// [`SYSTEM_COLUMNS`].
     pub fn system_columns_record(row: &str) -> VariableName {
-        VariableName { qualifier: row.into(), qualified_only: true, ..VariableName::default() }
+        VariableName { qualifier: row.into(), requires_qualifier: true, ..VariableName::default() }
     }
 
     fn has_field(&self, name: &str) -> bool {
@@ -189,7 +189,7 @@ impl Analyzer<'_> {
             variables.names.iter().rposition(|variable| {
                 *variable.name == *name
                     && match qualifier {
-                        None => !variable.qualified_only,
+                        None => !variable.requires_qualifier,
                         Some(qualifier) => *variable.qualifier == *qualifier,
                     }
             })
@@ -219,7 +219,7 @@ impl Analyzer<'_> {
         let found = self.select_field(value, field)?;
         let variable = &variables.names[at];
         let is_system_row = |other: &VariableName| {
-            other.qualified_only && other.name.is_empty() && other.qualifier == variable.name
+            other.requires_qualifier && other.name.is_empty() && other.qualifier == variable.name
         };
         if found.is_none()
             && let Some((name, attno, type_oid)) =
@@ -252,7 +252,7 @@ impl Analyzer<'_> {
     }
 
     /// The variable that `name.*` refers to, if there is one.
-    pub(crate) fn resolve_whole_variable(&mut self, column: &ast::ColumnRef) -> PgResult<Option<Expr>> {
+    pub(crate) fn resolve_variable_star(&mut self, column: &ast::ColumnRef) -> PgResult<Option<Expr>> {
         let Some(variables) = self.params.names() else { return Ok(None) };
         self.resolve_variable(column, &variables)
     }

@@ -227,7 +227,7 @@ impl Analyzer<'_> {
     ) -> PgResult<Expr> {
         let key = [Datum::Oid(PG_CLASS_OID), Datum::Oid(relation.oid), Datum::Int4(i32::from(attno))];
         let dependents: Vec<PgDepend> =
-            self.catalog.probe_for_relation(relation.oid, index_oids::DEPEND_REFERENCE, &key)?;
+            self.catalog.probe_with_relation_dependency(relation.oid, index_oids::DEPEND_REFERENCE, &key)?;
         let sequence = dependents.iter().find(|row| row.classid == PG_CLASS_OID && row.deptype == 'i');
         let Some(sequence) = sequence else {
             // A partition uses its parent table's sequence.
@@ -271,8 +271,8 @@ impl Analyzer<'_> {
             expanding_views: self.expanding_views.clone(),
             allows_view_cycles: self.allows_view_cycles,
             depth: self.depth,
-            field_type_change: None,
-            using_rules: Default::default(),
+            old_and_new_field_types: None,
+            join_using_rules: Default::default(),
         }
     }
 }

@@ -137,7 +137,7 @@ impl Analyzer<'_> {
             && query.locking.is_empty();
         match &query.body {
             ast::QueryBody::Values { rows, .. } if plain && rows.len() == 1 => {
-                let row = self.transform_expression_list(&rows[0], ParseExprKind::SingleValues, true)?;
+                let row = self.transform_expression_list(&rows[0], ParseExprKind::ValuesSingleRow, true)?;
                 let values = self.transform_insert_row(row, relation, columns, named)?;
                 Ok(InsertSource { values, from_item: None })
             }

@@ -46,7 +46,7 @@ impl Analyzer<'_> {
         }
         let perms = required_privileges(&raw.whens)?;
         let kinds = match self.open_relation(&raw.relation.name)?.kind {
-            'v' if !Behavior::ExtendedMerge.is_on() => Some("views"),
+            'v' if !Behavior::ExtendedMerge.is_enabled() => Some("views"),
             'm' => Some("materialized views"),
             'S' => Some("sequences"),
             'f' => Some("foreign tables"),
@@ -134,7 +134,7 @@ impl Analyzer<'_> {
                 let columns = self.resolve_insert_columns(columns, relation)?;
                 let mut assigned = Vec::with_capacity(columns.len());
                 if let Some(row) = row {
-                    let row = self.transform_expression_list(row, ParseExprKind::SingleValues, true)?;
+                    let row = self.transform_expression_list(row, ParseExprKind::ValuesSingleRow, true)?;
                     let row = self.transform_insert_row(row, relation, &columns, named)?;
                     for (column, (value, _)) in columns.iter().zip(row) {
                         let none = Self::null_for_column(&relation.desc.attrs[column.attno as usize - 1]);

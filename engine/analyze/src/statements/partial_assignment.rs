@@ -2,7 +2,7 @@
 //! transformAssignmentIndirection, and the merging in its rewriter).
 
 use crate::analyzer::{Analyzer, ParseExprKind};
-use crate::query::{AssignedPart, ColumnType, Expr, PartialAssignment, TargetEntry};
+use crate::query::{AssignedPart, ColumnType, Expr, FieldOrElementAssignment, TargetEntry};
 use crate::types::coerce::CoercionContext;
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 /// One subscript or field selection in an assignment target.
 #[derive(Clone, Debug)]
-pub(crate) struct PathStep {
+pub(crate) struct AssignmentPathStep {
     /// The type of the value that this step subscripts or selects a field from. It may be a domain.
     container_type: ColumnType,
     part: AssignedPart,
@@ -23,7 +23,7 @@ pub(crate) struct PathStep {
 /// The path from a column to the part being assigned; empty for the whole column.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AssignmentPath {
-    steps: Vec<PathStep>,
+    steps: Vec<AssignmentPathStep>,
     /// The name of the last field in the path, or of the column.
     name: Arc<str>,
 }
@@ -100,7 +100,7 @@ impl Analyzer<'_> {
                     (AssignedPart::Subscript { indexes, slice }, ty)
                 }
             };
-            path.steps.push(PathStep { container_type, part, ty });
+            path.steps.push(AssignmentPathStep { container_type, part, ty });
             container_type = ty;
             rest = &rest[count.max(1)..];
         }
@@ -163,13 +163,13 @@ impl Analyzer<'_> {
         self.assign_along_steps(old, &path.steps, new)
     }
 
-    fn assign_along_steps(&mut self, old: Expr, steps: &[PathStep], new: Expr) -> PgResult<Expr> {
+    fn assign_along_steps(&mut self, old: Expr, steps: &[AssignmentPathStep], new: Expr) -> PgResult<Expr> {
         let Some((step, rest)) = steps.split_first() else { return Ok(new) };
         let new = self.assign_along_steps(Expr::CaseTest(step.ty), rest, new)?;
         let (base, typmod) =
             self.catalog.base_type(step.container_type.type_oid, step.container_type.typmod)?;
         let ty = ColumnType { type_oid: base, typmod, collation: step.container_type.collation };
-        let store = Expr::Store(Box::new(PartialAssignment { old, part: step.part.clone(), new, ty }));
+        let store = Expr::Store(Box::new(FieldOrElementAssignment { old, part: step.part.clone(), new, ty }));
         self.coerce_to_domain(store, step.container_type.type_oid, CoercionContext::Assignment, false, None)
     }
 }

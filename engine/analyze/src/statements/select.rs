@@ -1,7 +1,7 @@
 //! Analysis of SELECT and VALUES (PostgreSQL's transformSelectStmt and transformValuesClause).
 
 use crate::analyzer::{Analyzer, ParseExprKind, QueryLevel};
-use crate::clauses::join::legacy_rules::UsingRules;
+use crate::clauses::join::legacy_rules::JoinUsingRules;
 use crate::clauses::target::TargetList;
 use crate::names::scope::make_var;
 use crate::query::{CommandType, Expr, FromExpr, Position, Query, RteKind};
@@ -13,8 +13,8 @@ impl Analyzer<'_> {
     /// Analyzes a subquery that appears in an expression.
     pub(crate) fn transform_sublink_query(&mut self, query: &ast::Query) -> PgResult<Query> {
         // In a policy or a rule's condition, the subquery has no enclosing statement.
-        match self.using_rules {
-            UsingRules::NoStatement => {
+        match self.join_using_rules {
+            JoinUsingRules::NoStatement => {
                 self.with_legacy_using_fallback(|analyzer| analyzer.transform_sublink_query(query))
             }
             _ => self.in_new_level(|analyzer| {
@@ -222,9 +222,9 @@ impl Analyzer<'_> {
             set_operation: None,
             constraint_deps: Vec::new(),
             overriding_system: None,
-            rewritten: None,
+            rule_queries: None,
             hints: None,
-            view_checks: Vec::new(),
+            view_check_options: Vec::new(),
             policy_checks: Vec::new(),
         }
     }

@@ -13,7 +13,7 @@ use crate::query::{
 };
 use crate::types::coerce::CoercionContext;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::collation::{INDETERMINATE_OID, may_be_nondeterministic};
+use redoubt_functions::collation::{INDETERMINATE_COLLATION_OID, may_be_nondeterministic};
 use redoubt_functions::types;
 use redoubt_sql::tree as ast;
 use std::sync::Arc;
@@ -125,7 +125,7 @@ impl Analyzer<'_> {
                 self.leaf_column(&right.tree, index).unwrap_or(&r),
             ];
             let mut ty = self.default_column_type(common)?.with_collation(self.common_collation(sides)?);
-            if ty.collation == INDETERMINATE_OID
+            if ty.collation == INDETERMINATE_COLLATION_OID
                 && (operation.op != ast::SetOperator::Union || !operation.all)
             {
                 self.check_collation_conflict(&sides)?;
@@ -167,7 +167,7 @@ impl Analyzer<'_> {
     /// Returns the expression of one output column of a set operation's input, if that input is a leaf query.
     fn leaf_column(&self, tree: &SetOperation, index: usize) -> Option<&Expr> {
         let SetOperation::Leaf(rt) = tree else { return None };
-        let RteKind::Subquery(leaf) = &self.level_up(0).rtable[*rt].kind else { return None };
+        let RteKind::Subquery(leaf) = &self.enclosing_level(0).rtable[*rt].kind else { return None };
         leaf.target_list.iter().filter(|entry| !entry.junk).nth(index).map(|entry| &entry.expr)
     }
 
@@ -433,7 +433,7 @@ pub(crate) fn wrap_in_subquery(query: Query) -> Query {
         also_updated: Vec::new(),
         perms_relid: 0,
         check_as_user: 0,
-        for_invoker: false,
+        is_in_security_invoker_view: false,
         repeats_name: false,
         repeats_columns: false,
         sample: None,
@@ -477,9 +477,9 @@ pub(crate) fn empty_query() -> Query {
         set_operation: None,
         constraint_deps: Vec::new(),
         overriding_system: None,
-        rewritten: None,
+        rule_queries: None,
         hints: None,
-        view_checks: Vec::new(),
+        view_check_options: Vec::new(),
         policy_checks: Vec::new(),
     }
 }

@@ -34,8 +34,8 @@ impl<'a> AnalyzeContext<'a> {
             expanding_views: Vec::new(),
             allows_view_cycles: false,
             depth: Default::default(),
-            field_type_change: None,
-            using_rules: Default::default(),
+            old_and_new_field_types: None,
+            join_using_rules: Default::default(),
         }
     }
 }

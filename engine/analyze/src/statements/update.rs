@@ -75,8 +75,8 @@ impl Analyzer<'_> {
         for (target, value, position) in sources {
             let mut column = self.resolve_target_column(relation, &target.column).map_err(|error| {
                 let is_qualified =
-                    !target.path.is_empty() && target.column.name == self.level_up(0).rtable[rt].alias;
-                match is_qualified && Behavior::QualifiedSetTargetHint.is_on() {
+                    !target.path.is_empty() && target.column.name == self.enclosing_level(0).rtable[rt].alias;
+                match is_qualified && Behavior::QualifiedSetTargetHint.is_enabled() {
                     true => error.hint("SET target columns cannot be qualified with the relation name."),
                     false => error,
                 }

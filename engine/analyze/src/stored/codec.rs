@@ -50,7 +50,7 @@ impl TreeKind {
 
 pub(crate) fn serialize_tree(
     kind: TreeKind,
-    node: &impl Node,
+    node: &impl StoredNode,
     catalog: CatalogView<'_>,
 ) -> PgResult<Arc<str>> {
     let mut writer = Writer { catalog, out: format!("{{{VERSION_PREFIX}{} ", kind.keyword()) };
@@ -59,7 +59,7 @@ pub(crate) fn serialize_tree(
 }
 
 impl Analyzer<'_> {
-    pub(crate) fn read_stored<T: Node>(&mut self, kind: TreeKind, text: &str) -> PgResult<T> {
+    pub(crate) fn read_stored<T: StoredNode>(&mut self, kind: TreeKind, text: &str) -> PgResult<T> {
         let Some(remaining_text) = kind.strip_header(text) else {
             let message = format!("input is not a stored {} of version 1", kind.keyword());
             return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
@@ -71,7 +71,7 @@ impl Analyzer<'_> {
 }
 
 /// A value that can be serialized as part of a stored tree.
-pub(crate) trait Node: Sized {
+pub(crate) trait StoredNode: Sized {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()>;
 
     fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self>;
@@ -90,8 +90,8 @@ pub(crate) trait Node: Sized {
     }
 }
 
-/// Reads and writes the fields of a [`Node`] without further processing. A node that needs extra processing when it is
-/// read or written implements this trait, and calls it from its `Node` implementation.
+/// Reads and writes the fields of a [`StoredNode`] without further processing. A node that needs extra processing when
+/// it is read or written implements this trait, and calls it from its `StoredNode` implementation.
 pub(super) trait StoredFields: Sized {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()>;
 
@@ -114,7 +114,7 @@ impl Writer<'_> {
         }
     }
 
-    pub(super) fn write_field(&mut self, name: &str, value: &impl Node) -> PgResult<()> {
+    pub(super) fn write_field(&mut self, name: &str, value: &impl StoredNode) -> PgResult<()> {
         if value.is_omitted() {
             return Ok(());
         }
@@ -154,7 +154,7 @@ impl<'r> Reader<'r, '_> {
         word
     }
 
-    pub(super) fn read_field<T: Node>(&mut self, name: &str) -> PgResult<T> {
+    pub(super) fn read_field<T: StoredNode>(&mut self, name: &str) -> PgResult<T> {
         self.eat(' ');
         match self.remaining_text.strip_prefix(name).and_then(|rest| rest.strip_prefix(':')) {
             Some(rest) => {
@@ -188,7 +188,7 @@ macro_rules! omit_default {
 
 macro_rules! words {
     ($($name:ty),*) => {$(
-        impl Node for $name {
+        impl StoredNode for $name {
             fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
                 writer.append(self)
             }
@@ -204,7 +204,7 @@ macro_rules! words {
 
 words!(bool, char, i16, i32, u32, usize);
 
-impl Node for String {
+impl StoredNode for String {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
         writer.append('"')?;
         for letter in self.chars() {
@@ -233,9 +233,9 @@ impl Node for String {
     omit_default!(Self::is_empty);
 }
 
-impl Node for Arc<str> {
+impl StoredNode for Arc<str> {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
-        Node::write(&self.to_string(), writer)
+        StoredNode::write(&self.to_string(), writer)
     }
 
     fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
@@ -246,7 +246,7 @@ impl Node for Arc<str> {
 }
 
 /// A constant is stored as its row encoding in hexadecimal, which depends on no setting or name.
-impl Node for Datum {
+impl StoredNode for Datum {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
         if matches!(self, Datum::Void) {
             return writer.append("void");
@@ -266,7 +266,7 @@ impl Node for Datum {
     }
 }
 
-impl<T: Node> Node for Option<T> {
+impl<T: StoredNode> StoredNode for Option<T> {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
         match self {
             Some(value) => value.write(writer),
@@ -281,7 +281,7 @@ impl<T: Node> Node for Option<T> {
     omit_default!(Self::is_none);
 }
 
-impl<T: Node> Node for Vec<T> {
+impl<T: StoredNode> StoredNode for Vec<T> {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
         writer.append('[')?;
         for item in self {
@@ -304,7 +304,7 @@ impl<T: Node> Node for Vec<T> {
     omit_default!(Self::is_empty);
 }
 
-impl<T: Node + Clone> Node for Arc<[T]> {
+impl<T: StoredNode + Clone> StoredNode for Arc<[T]> {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
         self.to_vec().write(writer)
     }
@@ -314,7 +314,7 @@ impl<T: Node + Clone> Node for Arc<[T]> {
     }
 }
 
-impl<T: Node> Node for Box<T> {
+impl<T: StoredNode> StoredNode for Box<T> {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
         T::write(self, writer)
     }
@@ -324,7 +324,7 @@ impl<T: Node> Node for Box<T> {
     }
 }
 
-impl<A: Node, B: Node> Node for (A, B) {
+impl<A: StoredNode, B: StoredNode> StoredNode for (A, B) {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
         writer.append('[')?;
         self.0.write(writer)?;

@@ -4,7 +4,7 @@
 //! In the lists below, fields after a semicolon are not stored. They are source positions, or are filled in by the
 //! deserializer, the rewriter or the planner.
 
-use super::codec::{Node, Reader, StoredFields, Writer};
+use super::codec::{Reader, StoredFields, StoredNode, Writer};
 use super::range_table::{StoredEntry, StoredRteKind};
 use super::{RangeBoundValue, StoredBound};
 use crate::clauses::conflict::InferenceElement;
@@ -73,7 +73,7 @@ structs! { StoredFields for
         command, jointree, target_list, result_relation, on_conflict, returning, merge, group_by, grouping_sets,
         having, has_aggs, windows, has_target_srfs, distinct, sort, limit_offset, limit_count, with_ties, row_marks,
         set_operation, constraint_deps, overriding_system, written_groups;
-        ctes, rtable, view_checks, policy_checks, rewritten, hints
+        ctes, rtable, view_check_options, policy_checks, rule_queries, hints
     }
     Cte { name, query, recursive, materialized, references, column_names, columns, written, has_column_list }
     Call {
@@ -82,7 +82,7 @@ structs! { StoredFields for
     }
 }
 
-structs! { Node for
+structs! { StoredNode for
     StoredEntry {
         source, alias, column_names, columns, lateral, in_from_clause, required_perms, selected_columns,
         modified_columns, also_updated, sample, only, repeats_name, repeats_columns
@@ -96,13 +96,13 @@ structs! { Node for
     SortGroup { target, descending, nulls_first, sort_operator, eq_operator }
     RowMark { rt, strength, wait }
     OriginalGroupBy { items, is_distinct }
-    OriginalCte { plain, clauses, marks, path }
+    UnexpandedCte { plain, clauses, marks, path }
     OnConflict { target, set, do_update, where_clause, excluded_rt; arbiter_indexes }
     ConflictTarget { elements, condition, constraint }
     InferenceElement { expr, collation, opclass }
     WindowClause { name, partition_by, order_by, frame, base, copies_order; run_conditions }
     WindowFrame { mode, start, end, exclude, omits_end, repeats_default }
-    PartialAssignment { old, part, new, ty }
+    FieldOrElementAssignment { old, part, new, ty }
     Var { rt, attno, type_oid, typmod, collation, levels_up; position }
     Aggregate {
         proc_oid, args, direct_args, arg_types, star, distinct, order_by, filter, ty, input_collation, levels_up;
@@ -152,7 +152,7 @@ enums! { StoredFields for
     }
 }
 
-enums! { Node for
+enums! { StoredNode for
     GroupingItem { Keys(keys), Rollup(parts), Cube(parts), Sets(items) }
     StoredRteKind {
         Relation(relid),

@@ -5,7 +5,7 @@
 //! preserved. A column name in JOIN ... USING is preserved too. After a rename, the deparser prints that name as a
 //! column alias, as PostgreSQL does.
 
-use super::codec::{Node, Reader, StoredFields, Writer};
+use super::codec::{Reader, StoredFields, StoredNode, Writer};
 use crate::analyzer::Analyzer;
 use crate::clauses::join::columns::join_columns;
 use crate::query::*;
@@ -64,9 +64,9 @@ pub(super) enum StoredRteKind {
 
 type SourceColumn = (usize, i16);
 
-impl Node for Query {
+impl StoredNode for Query {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
-        let joins = QueryJoins::collect(&self.jointree);
+        let joins = QueryJoins::from_join_tree(&self.jointree);
         let entries =
             (0..self.rtable.len()).map(|rt| StoredEntry::from_rte(self, rt, &joins, writer.catalog));
         let entries = entries.collect::<PgResult<Vec<_>>>()?;
@@ -105,7 +105,7 @@ fn read_query_fields(reader: &mut Reader<'_, '_>) -> PgResult<Box<Query>> {
     <Query as StoredFields>::read(reader).map(Box::new)
 }
 
-impl Node for Cte {
+impl StoredNode for Cte {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
         StoredFields::write(self, writer)
     }
@@ -134,7 +134,7 @@ struct QueryJoins<'a> {
 }
 
 impl<'a> QueryJoins<'a> {
-    fn collect(from: &'a FromExpr) -> Self {
+    fn from_join_tree(from: &'a FromExpr) -> Self {
         let mut joins = QueryJoins::default();
         from.items.iter().for_each(|item| joins.add(item));
         joins
@@ -262,7 +262,7 @@ impl Analyzer<'_> {
     fn restore_range_table(&mut self, query: &mut Query, mut entries: Vec<StoredEntry>) -> PgResult<()> {
         let mut origins = Vec::new();
         let joins = QueryJoins {
-            using_column_names: QueryJoins::collect(&query.jointree).using_column_names,
+            using_column_names: QueryJoins::from_join_tree(&query.jointree).using_column_names,
             items: Vec::new(),
         };
         for (rt, entry) in entries.iter_mut().enumerate() {
@@ -294,7 +294,7 @@ impl Analyzer<'_> {
             }
             // A definition that is only being printed stays as it was written.
             if !grown.is_empty() && !self.allows_view_cycles {
-                preserve_whole_row_fields(query, rt, &grown);
+                omit_new_fields_from_whole_row_refs(query, rt, &grown);
             }
         }
         refresh_join_columns(query, &origins);
@@ -355,7 +355,7 @@ impl Analyzer<'_> {
                 let levels =
                     self.levels.iter().rev().nth(levels_up).and_then(|level| level.cte_depths.get(index));
                 self.depth.check_additional_levels(levels.copied().unwrap_or(0))?;
-                Some(RteKind::Cte { name, levels_up, index, self_reference, outer: Vec::new() })
+                Some(RteKind::Cte { name, levels_up, index, self_reference, outer_references: Vec::new() })
             }
             StoredRteKind::Returned(row) => Some(RteKind::Returned(row)),
             StoredRteKind::Excluded => {
@@ -430,11 +430,11 @@ fn composite_result_desc(function: &RangeFunction, catalog: CatalogView<'_>) -> 
 /// their names and all names are made unique.
 fn refresh_join_columns(query: &mut Query, origins: &[(usize, Vec<SourceColumn>)]) {
     let from = std::mem::take(&mut query.jointree);
-    let joins = QueryJoins::collect(&from);
+    let joins = QueryJoins::from_join_tree(&from);
     for &(item, rt, merged) in &joins.items {
         let columns = join_columns(item, query);
         let entry = &mut query.rtable[rt];
-        entry.columns.extend(columns.iter().skip(merged).map(|(_, value)| value.ty()));
+        entry.columns.extend(columns.iter().skip(merged).map(|(_, value)| value.column_type()));
         let old = std::mem::take(&mut entry.column_names);
         let Some((_, origins)) = origins.iter().find(|(of, _)| *of == rt) else {
             entry.column_names = columns.into_iter().map(|(name, _)| name).collect();
@@ -484,7 +484,7 @@ fn make_locking_clause(alias: &Arc<str>, strength: LockStrength, wait: LockWait)
 /// Rewrites whole-row references to a ROWS FROM or WITH ORDINALITY item in a stored query. The item's functions may
 /// have gained result fields since the query was stored, and the rewritten references omit those fields. Such rows have
 /// no named type.
-fn preserve_whole_row_fields(query: &mut Query, rt: usize, grown: &[(i16, i16)]) {
+fn omit_new_fields_from_whole_row_refs(query: &mut Query, rt: usize, grown: &[(i16, i16)]) {
     let entry = &query.rtable[rt];
     let is_new = |attno: i16| grown.iter().any(|(last, added)| (last + 1..=last + added).contains(&attno));
     let (columns, names): (Vec<_>, Vec<_>) = (1..)

@@ -1,6 +1,6 @@
 //! Updates deserialized expressions to match the current definitions of their functions and composite types.
 
-use super::codec::{Node, Reader, StoredFields, Writer};
+use super::codec::{Reader, StoredFields, StoredNode, Writer};
 use crate::analyzer::Analyzer;
 use crate::properties::{FunctionProperties, Volatility};
 use crate::query::{Call, CallForm, ColumnType, Expr};
@@ -25,7 +25,7 @@ impl Call {
     }
 }
 
-impl Node for Call {
+impl StoredNode for Call {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
         if self.defaulted_arg_indexes().is_empty() {
             return StoredFields::write(self, writer);
@@ -43,7 +43,7 @@ impl Node for Call {
 
 /// Function properties are stored only for the sake of calls that have no row in `pg_proc`, and only the volatility is
 /// written.
-impl Node for FunctionProperties {
+impl StoredNode for FunctionProperties {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
         self.volatility.letter().write(writer)
     }
@@ -53,7 +53,7 @@ impl Node for FunctionProperties {
     }
 }
 
-impl Node for Expr {
+impl StoredNode for Expr {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
         StoredFields::write(self, writer)
     }
@@ -96,7 +96,7 @@ impl Analyzer<'_> {
             *expr = self.convert_to_parent_row(row.clone(), expr.ty().type_oid)?;
         }
         match expr {
-            Expr::Const { value, .. } => value.upgrade_composites(self.env)?,
+            Expr::Const { value, .. } => value.convert_to_current_row_types(self.env)?,
             Expr::Param { number, .. } => {
                 self.params.record_reference(*number, 0)?;
             }
@@ -109,7 +109,7 @@ impl Analyzer<'_> {
                         _ if column.dropped => make_const(Datum::Null, types::INT4),
                         Some(field) if field.ty().type_oid == column.type_oid => field,
                         Some(field) => {
-                            self.field_type_change = Some([field.ty().type_oid, column.type_oid]);
+                            self.old_and_new_field_types = Some([field.ty().type_oid, column.type_oid]);
                             self.cast_if_type_changed(field, column_type(column))?
                         }
                         None => Expr::Const { value: Datum::Null, ty: column_type(column) },

@@ -330,7 +330,7 @@ impl Analyzer<'_> {
             Datum::Text(text) => {
                 self.parse_literal_value(base, input_typmod, &text).map_err(|error| error.at(position))?
             }
-            other => return Err(other.mismatch("unknown literal")),
+            other => return Err(other.type_mismatch_error("unknown literal")),
         };
         self.coerce_to_domain(Expr::Const { value, ty }, target, context, explicit, position)
     }

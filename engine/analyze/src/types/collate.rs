@@ -10,7 +10,7 @@ use crate::clauses::target::first_matching_position;
 use crate::query::{ColumnType, Expr, Position};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
-use redoubt_functions::collation::{C_OID, DEFAULT_OID, INDETERMINATE_OID};
+use redoubt_functions::collation::{C_OID, DEFAULT_OID, INDETERMINATE_COLLATION_OID};
 use redoubt_version::Leniency;
 
 const POSIX_COLLATION: Oid = 951;
@@ -59,13 +59,13 @@ impl Analyzer<'_> {
         }
         Ok(all()
             .filter(|oid| *oid != DEFAULT_OID)
-            .reduce(|a, b| if self.are_collations_compatible(a, b) { a } else { INDETERMINATE_OID })
+            .reduce(|a, b| if self.are_collations_compatible(a, b) { a } else { INDETERMINATE_COLLATION_OID })
             .unwrap_or(DEFAULT_OID))
     }
 
     /// Fails if the expression's collation is indeterminate. Sorting and grouping need a determinate one.
     pub(crate) fn check_collation_determinate(&self, expr: &Expr) -> PgResult<()> {
-        if expr.ty().collation == INDETERMINATE_OID {
+        if expr.ty().collation == INDETERMINATE_COLLATION_OID {
             self.check_collation_conflict(&collation_inputs(expr))
         } else {
             Ok(())
@@ -78,7 +78,7 @@ impl Analyzer<'_> {
         inputs.iter().try_for_each(|input| self.check_collation_determinate(input))?;
         let mut own = inputs
             .iter()
-            .filter(|input| !matches!(input.ty().collation, 0 | DEFAULT_OID | INDETERMINATE_OID));
+            .filter(|input| !matches!(input.ty().collation, 0 | DEFAULT_OID | INDETERMINATE_COLLATION_OID));
         let first = own.next().map_or(0, |input| input.ty().collation);
         let Some(other) = own.find(|input| !self.are_collations_compatible(input.ty().collation, first))
         else {
@@ -97,7 +97,7 @@ impl Analyzer<'_> {
     fn are_collations_compatible(&self, a: Oid, b: Oid) -> bool {
         a == b
             || [a, b].iter().all(|oid| [C_OID, POSIX_COLLATION, UCS_BASIC_COLLATION].contains(oid))
-                && !self.env.rejects_leniency(Leniency::MixedCodePointCollations)
+                && !self.env.strict_mode_rejects(Leniency::MixedCodePointCollations)
     }
 
     fn collation_conflict_error(&self, kind: &str, a: Oid, b: Oid) -> PgResult<PgError> {

@@ -20,7 +20,7 @@ struct PolymorphicTypes {
     /// Whether any parameter is of the ANYELEMENT family.
     has_element_family: bool,
     /// The argument types from which the common ANYCOMPATIBLE type is selected.
-    compatible_inputs: Vec<Oid>,
+    anycompatible_arg_types: Vec<Oid>,
     /// Whether any parameter is of the ANYCOMPATIBLE family.
     has_compatible_family: bool,
     /// The type resolved for ANYCOMPATIBLE.
@@ -133,8 +133,8 @@ impl Analyzer<'_> {
         if found.compatible_range != 0 {
             // Ranges are never cast, so the other arguments must be coerced to the range's subtype.
             let bound = self.range_subtype(found.compatible_range, "anycompatiblerange")?;
-            found.compatible_inputs.push(bound);
-            found.compatible_type = self.common_type_from_oids(&found.compatible_inputs)?;
+            found.anycompatible_arg_types.push(bound);
+            found.compatible_type = self.common_type_from_oids(&found.anycompatible_arg_types)?;
             if found.compatible_type != bound {
                 return Err(mismatch_error(format!(
                     "anycompatiblerange type {} does not match anycompatible type {}",
@@ -143,7 +143,7 @@ impl Analyzer<'_> {
                 )));
             }
         } else if found.has_compatible_family {
-            found.compatible_type = self.common_type_from_oids(&found.compatible_inputs)?;
+            found.compatible_type = self.common_type_from_oids(&found.anycompatible_arg_types)?;
         }
         if declared.contains(&types::ANYCOMPATIBLENONARRAY)
             && self.type_info(found.compatible_type)?.is_array()
@@ -233,12 +233,12 @@ impl Analyzer<'_> {
                 self.unify_argument_type(&mut found.range, actual, "anyrange")
             }
             types::ANYCOMPATIBLE | types::ANYCOMPATIBLENONARRAY => {
-                found.compatible_inputs.push(actual);
+                found.anycompatible_arg_types.push(actual);
                 Ok(())
             }
             types::ANYCOMPATIBLEARRAY => {
                 let actual = self.catalog.base_type(actual, -1)?.0;
-                found.compatible_inputs.push(self.array_element_type(actual, declared)?);
+                found.anycompatible_arg_types.push(self.array_element_type(actual, declared)?);
                 Ok(())
             }
             types::ANYMULTIRANGE => {

@@ -2,7 +2,7 @@
 
 use crate::analyzer::Analyzer;
 use redoubt_error::{PgError, PgResult, Severity, code};
-use redoubt_functions::{ArrayValue, CallContext, Datum, Oid, builtin, types};
+use redoubt_functions::{ArrayValue, CallContext, Datum, Oid, find_builtin_by_prosrc, types};
 use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
@@ -116,7 +116,7 @@ impl Analyzer<'_> {
             })?));
         }
         let proc = self.require_proc(modin)?;
-        let Some(function) = builtin(&proc.prosrc) else {
+        let Some(function) = find_builtin_by_prosrc(&proc.prosrc) else {
             return Err(PgError::unsupported(format!("modifier of type {}", self.type_name(type_oid)?))
                 .at(Some(name.pos)));
         };

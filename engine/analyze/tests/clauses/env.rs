@@ -50,8 +50,8 @@ impl Env for CatalogEnv<'_> {
     fn type_name(&self, oid: Oid, typmod: i32) -> PgResult<String> {
         self.catalog.view().format_type(oid, (typmod >= 0).then_some(typmod), self.search_path)
     }
-    fn with_random(&self, draw: &mut dyn FnMut(&mut Prng)) {
-        self.base_env.with_random(draw);
+    fn with_rng(&self, draw: &mut dyn FnMut(&mut Prng)) {
+        self.base_env.with_rng(draw);
     }
     fn send_notice(&self, report: PgError) {
         self.base_env.send_notice(report);

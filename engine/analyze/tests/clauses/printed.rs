@@ -6,8 +6,8 @@ use crate::env::CatalogEnv;
 use crate::schema;
 use redoubt_analyze::query::{Expr, Query};
 use redoubt_analyze::{
-    AnalyzeContext, DeparseContext, Params, ParseExprKind, TableShape, analyze_expression, analyze_statement,
-    deparse_expr, deparse_query,
+    AnalyzeContext, DeparseContext, ExpressionTableInfo, Params, ParseExprKind, analyze_expression,
+    analyze_statement, deparse_expr, deparse_query,
 };
 use redoubt_catalog::MemoryCatalog;
 use redoubt_functions::{Oid, PlainEnv, Settings};
@@ -115,9 +115,9 @@ fn deparsed_views_round_trip() {
     }
 }
 
-fn lookup_table_shape(catalog: &MemoryCatalog, name: &str) -> TableShape {
+fn lookup_table_shape(catalog: &MemoryCatalog, name: &str) -> ExpressionTableInfo {
     let relation = catalog.view().relation_by_name(schema::PUBLIC, name).unwrap().expect("a table");
-    TableShape {
+    ExpressionTableInfo {
         name: relation.name.clone(),
         relid: relation.oid,
         desc: relation.desc.clone(),
@@ -125,7 +125,12 @@ fn lookup_table_shape(catalog: &MemoryCatalog, name: &str) -> TableShape {
     }
 }
 
-fn analyze_in_table(catalog: &MemoryCatalog, sql: &str, shape: &TableShape, search_path: &[Oid]) -> Expr {
+fn analyze_in_table(
+    catalog: &MemoryCatalog,
+    sql: &str,
+    shape: &ExpressionTableInfo,
+    search_path: &[Oid],
+) -> Expr {
     let raw = redoubt_sql::parse_expression(sql).unwrap_or_else(|error| panic!("{sql}: {error}"));
     let (env, params) = (make_env(catalog, search_path), Params::with_fixed_types(Vec::new()));
     let context = AnalyzeContext { catalog: catalog.view(), env: &env, search_path, params };

@@ -156,7 +156,7 @@ fn add_unique_constraint(ddl: &Ddl<'_>, table: Oid, name: &str, kind: char, colu
         })
         .collect();
     let mut index = NewIndex::btree(name, table, keys);
-    (index.unique, index.primary) = (true, kind == 'p');
+    (index.is_unique, index.is_primary) = (true, kind == 'p');
     let index = ddl.create_index(&index, None).unwrap();
     let mut constraint = NewConstraint::new(kind, PUBLIC, table, name);
     constraint.columns = columns.to_vec();
@@ -168,13 +168,13 @@ fn create_expression_index(ddl: &Ddl<'_>, table: Oid) {
     let mut column = make_index_column(ddl, "lower", 0, types::TEXT);
     column.expression = Some((Arc::from("lower(n)"), types::TEXT, -1));
     let mut index = NewIndex::btree("uniq_lower_idx", table, vec![column]);
-    index.unique = true;
+    index.is_unique = true;
     ddl.create_index(&index, None).unwrap();
 }
 
 fn create_partial_index(ddl: &Ddl<'_>, table: Oid) {
     let mut index = NewIndex::btree("uniq_m_idx", table, vec![make_index_column(ddl, "m", 3, types::INT4)]);
-    index.unique = true;
+    index.is_unique = true;
     index.predicate = Some("m > 0".into());
     ddl.create_index(&index, None).unwrap();
 }

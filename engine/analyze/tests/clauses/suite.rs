@@ -26,7 +26,7 @@ const DATABASE: &str = "redoubt_suite";
 
 #[derive(Default)]
 struct ComparisonCounts {
-    same: usize,
+    matching_count: usize,
     unimplemented: BTreeMap<String, usize>,
     different: usize,
 }
@@ -57,7 +57,7 @@ fn script_analysis_matches_postgresql() {
     }
     let report = &session.comparison_counts;
     let not_built: usize = report.unimplemented.values().sum();
-    println!("{} the same, {} different, {not_built} not built:", report.same, report.different);
+    println!("{} the same, {} different, {not_built} not built:", report.matching_count, report.different);
     let mut reasons: Vec<_> = report.unimplemented.iter().collect();
     reasons.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
     for (reason, count) in reasons {
@@ -95,12 +95,16 @@ impl Session {
     fn run_script(&mut self, suite: &Path, file: &str, compare: bool) {
         let text = std::fs::read(suite.join(file).with_extension("sql")).expect("the script exists");
         let text = String::from_utf8_lossy(&text).into_owned();
-        let (same, different) = (self.comparison_counts.same, self.comparison_counts.different);
+        let (same, different) = (self.comparison_counts.matching_count, self.comparison_counts.different);
         for statement in script::split_statements(&text) {
             self.run_statement(file, &statement, compare);
         }
         let report = &self.comparison_counts;
-        println!("{file}: {} the same, {} different", report.same - same, report.different - different);
+        println!(
+            "{file}: {} the same, {} different",
+            report.matching_count - same,
+            report.different - different
+        );
     }
 
     fn run_statement(&mut self, file: &str, sql: &str, compare: bool) {
@@ -128,7 +132,7 @@ impl Session {
         }
         match answer {
             None => {}
-            Some(Comparison::Same) => self.comparison_counts.same += 1,
+            Some(Comparison::Same) => self.comparison_counts.matching_count += 1,
             Some(Comparison::Unimplemented(what)) => {
                 *self.comparison_counts.unimplemented.entry(what).or_default() += 1
             }

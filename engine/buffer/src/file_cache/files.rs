@@ -20,7 +20,7 @@ use rustix::io::{Errno, ReadWriteFlags, preadv2};
 
 use super::CachedPage;
 use super::compression::Codec;
-use crate::blocking::blocking;
+use crate::blocking::run_blocking;
 
 pub(super) const MAX_SLOTS_PER_BLOCK: u8 = 4;
 const PATCH_BLOCK_BYTES: usize = 1024;
@@ -126,7 +126,7 @@ impl SlotFile {
 
     fn read_compressed(&self, slot: CacheSlot, read: ReadFn, dictionary: Option<&Page>) -> Option<Page> {
         let ((view, number, slot_bytes), mut bytes) = (self.locate(slot), [0; PAGE_BYTES / 2]);
-        view.read_with_reader(number, &mut bytes[..slot_bytes], read).ok()?;
+        view.read_block_with(number, &mut bytes[..slot_bytes], read).ok()?;
         let (header, rest) = bytes.split_first_chunk()?;
         let (codec, length) = Codec::from_header(u16::from_le_bytes(*header));
         let (compressed, mut page) = (rest.get(..length)?, Box::new([0; PAGE_BYTES]));
@@ -227,7 +227,7 @@ impl CacheFiles {
             return self.pages.read_compressed(slot, read, None);
         }
         let mut bytes = Page::never_written(id).into_box();
-        self.pages.whole_block_view().read_with_reader(slot.block(), &mut *bytes, read).ok()?;
+        self.pages.whole_block_view().read_block_with(slot.block(), &mut *bytes, read).ok()?;
         Some(Page::from_box(bytes))
     }
 }
@@ -235,7 +235,7 @@ impl CacheFiles {
 fn read_blocking(file: &File, bytes: &mut [u8], offset: u64) -> io::Result<()> {
     match preadv2(file, &mut [IoSliceMut::new(bytes)], offset, ReadWriteFlags::NOWAIT) {
         Ok(count) if count == bytes.len() => Ok(()),
-        _ => blocking(|| file.read_exact_at(bytes, offset)),
+        _ => run_blocking(|| file.read_exact_at(bytes, offset)),
     }
 }
 

@@ -31,7 +31,7 @@ pub(super) struct Entry {
     /// The page's slot, or `None` until the page has been compressed.
     pub(super) slot: Option<CacheSlot>,
     pub(super) is_unverified: bool,
-    pub(super) patched_reads: u8,
+    pub(super) patched_read_count: u8,
     /// Whether a prefetch of the page was started and the page has not been read since.
     pub(super) is_prefetched: bool,
 }

@@ -3,7 +3,7 @@
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{Lsn, Op, PAGE_BYTES, Page};
 
-use crate::pool::{Access, BufferPool};
+use crate::pool::{AccessHint, BufferPool};
 
 impl BufferPool {
     /// Replaces the page's contents with `image`, using a record that depends on no earlier version, so that every copy
@@ -21,7 +21,7 @@ impl BufferPool {
             return Err(PgError::new(code::DATA_CORRUPTED, message));
         }
         let mut mtr = self.begin_mtr(1, PAGE_BYTES + 16)?;
-        let pin = self.pin_without_fetch(&mtr, image.page_id(), Access::Normal);
+        let pin = self.pin_without_fetch(&mtr, image.page_id(), AccessHint::Normal);
         let page = mtr.latch(&pin);
         let current = mtr.page(page).lsn();
         if current > read_at {

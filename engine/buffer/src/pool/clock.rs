@@ -1,6 +1,6 @@
 //! Clock-sweep eviction, and resizing of the pool.
 
-use super::{Access, BufferPool, MAX_USAGE_COUNT, PageTable, PoolEntry};
+use super::{AccessHint, BufferPool, MAX_USAGE_COUNT, PageTable, PoolEntry};
 use redoubt_page::Lsn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,7 +12,7 @@ impl BufferPool {
         let mut used = 0;
         for shard in &self.inner.shards {
             for slot in &shard.table.read().slots {
-                slot.count_unlatched_reads();
+                slot.record_unlatched_accesses();
                 match slot.was_accessed.swap(false, Ordering::Relaxed) {
                     true => used += 1,
                     false => slot.usage_count.store(0, Ordering::Relaxed),
@@ -57,7 +57,7 @@ impl PageTable {
                 continue;
             }
             if slot.usage_count.load(Ordering::Relaxed) == 0 {
-                slot.count_unlatched_reads();
+                slot.record_unlatched_accesses();
             }
             let usage = slot.usage_count.load(Ordering::Relaxed);
             if usage > 0 {
@@ -94,20 +94,20 @@ impl PageTable {
 
 impl PoolEntry {
     #[inline]
-    pub(super) fn touch(&self, access: Access) {
+    pub(super) fn mark_accessed(&self, access: AccessHint) {
         if !self.was_accessed.load(Ordering::Relaxed) {
             self.was_accessed.store(true, Ordering::Relaxed);
         }
         let usage = self.usage_count.load(Ordering::Relaxed);
-        if access == Access::Normal && usage < MAX_USAGE_COUNT {
+        if access == AccessHint::Normal && usage < MAX_USAGE_COUNT {
             self.usage_count.store(usage + 1, Ordering::Relaxed);
         }
     }
 
     /// Updates the page's usage count if threads have read its unlatched copy, since such reads do not update the count
     /// themselves. An unlatched copy is an immutable copy that only frequently read pages have.
-    pub(super) fn count_unlatched_reads(&self) {
-        if self.frame.try_read().is_some_and(|contents| contents.copy_slot.take_read_flag()) {
+    pub(super) fn record_unlatched_accesses(&self) {
+        if self.frame.try_read().is_some_and(|contents| contents.copy_slot.take_was_read_flag()) {
             self.was_accessed.store(true, Ordering::Relaxed);
             self.usage_count.store(MAX_USAGE_COUNT, Ordering::Relaxed);
         }

@@ -9,23 +9,23 @@ use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use redoubt_error::PgResult;
-use redoubt_interrupts::memory::without_charging;
+use redoubt_interrupts::memory::without_memory_accounting;
 use redoubt_page::{Page, PageId};
 
-use super::{BufferPool, HITS_COUNTER, hash_page_id};
+use super::{BufferPool, HIT_COUNTER_INDEX, hash_page_id};
 use crate::{BlockNo, Relation, Space, UsageCounter};
 
 /// The number of reads without a change after which a page gets an immutable copy for unlatched reads. For a page that
 /// changes more often, the copy would cost more than it saves.
-const READS_BEFORE_COPY: u8 = 32;
+const READS_BEFORE_IMMUTABLE_COPY: u8 = 32;
 /// The number of entries in a thread's direct-mapped table of page copies for unlatched reads.
-const COPY_TABLE_SIZE: usize = 1024;
+const PAGE_COPY_CACHE_ENTRIES: usize = 1024;
 
 thread_local! {
-    static PAGE_COPIES: RefCell<CopyTable> = const { RefCell::new(CopyTable { copies: Vec::new(), clock_hand: 0 }) };
+    static PAGE_COPIES: RefCell<PageCopyTable> = const { RefCell::new(PageCopyTable { copies: Vec::new(), clock_hand: 0 }) };
 }
 
-struct CopyTable {
+struct PageCopyTable {
     /// The table's entries. Empty until the first copy is added.
     copies: Vec<Option<Arc<PageCopy>>>,
     /// A clock hand that sweeps the table and frees invalidated copies.
@@ -47,21 +47,25 @@ struct PageCopy {
 /// the copy.
 #[derive(Default)]
 pub(crate) struct CopySlot {
-    copy: OnceLock<Arc<PageCopy>>,
+    page_copy: OnceLock<Arc<PageCopy>>,
     read_count: AtomicU8,
 }
 
 impl CopySlot {
     /// Whether the copy was read since the last call.
-    pub(super) fn take_read_flag(&self) -> bool {
-        self.copy.get().is_some_and(|copy| copy.was_read.swap(false, Ordering::Relaxed))
+    pub(super) fn take_was_read_flag(&self) -> bool {
+        self.page_copy.get().is_some_and(|copy| copy.was_read.swap(false, Ordering::Relaxed))
     }
 
     /// Counts a read of the latched `page`. Returns its copy for unlatched reads, once it has been read often enough to
     /// have one.
-    fn record_read(&self, pool_and_page_id: (u64, PageId), page: &Page) -> Option<&Arc<PageCopy>> {
+    fn record_read_and_get_copy(
+        &self,
+        pool_and_page_id: (u64, PageId),
+        page: &Page,
+    ) -> Option<&Arc<PageCopy>> {
         let reads = self.read_count.load(Ordering::Relaxed);
-        if reads < READS_BEFORE_COPY {
+        if reads < READS_BEFORE_IMMUTABLE_COPY {
             self.read_count.store(reads + 1, Ordering::Relaxed);
             return None;
         }
@@ -71,23 +75,23 @@ impl CopySlot {
             is_current: true.into(),
             was_read: false.into(),
         };
-        Some(self.copy.get_or_init(|| without_charging(|| Arc::new(copy()))))
+        Some(self.page_copy.get_or_init(|| without_memory_accounting(|| Arc::new(copy()))))
     }
 }
 
 impl Drop for CopySlot {
     #[inline]
     fn drop(&mut self) {
-        if let Some(copy) = self.copy.get() {
+        if let Some(copy) = self.page_copy.get() {
             copy.is_current.store(false, Ordering::SeqCst);
         }
     }
 }
 
-impl CopyTable {
+impl PageCopyTable {
     #[inline]
     fn find(&self, key: (u64, PageId)) -> Option<&Page> {
-        let copy = self.copies.get(hash_page_id(key.1) % COPY_TABLE_SIZE)?.as_deref()?;
+        let copy = self.copies.get(hash_page_id(key.1) % PAGE_COPY_CACHE_ENTRIES)?.as_deref()?;
         if copy.pool_and_page_id != key || !copy.is_current.load(Ordering::SeqCst) {
             return None;
         }
@@ -98,9 +102,9 @@ impl CopyTable {
     }
 
     fn add(&mut self, copy: &Arc<PageCopy>) {
-        self.copies.resize(COPY_TABLE_SIZE, None);
-        self.copies[hash_page_id(copy.pool_and_page_id.1) % COPY_TABLE_SIZE] = Some(copy.clone());
-        self.clock_hand = (self.clock_hand + 1) % COPY_TABLE_SIZE;
+        self.copies.resize(PAGE_COPY_CACHE_ENTRIES, None);
+        self.copies[hash_page_id(copy.pool_and_page_id.1) % PAGE_COPY_CACHE_ENTRIES] = Some(copy.clone());
+        self.clock_hand = (self.clock_hand + 1) % PAGE_COPY_CACHE_ENTRIES;
         self.copies[self.clock_hand].take_if(|other| !other.is_current.load(Ordering::Relaxed));
     }
 }
@@ -126,7 +130,7 @@ impl Space {
             return pool.read_and_copy(relation, id, read);
         };
         relation.read_stats.record(UsageCounter::BlocksHit, 1);
-        pool.inner.counters.add(HITS_COUNTER, 1);
+        pool.inner.counters.add(HIT_COUNTER_INDEX, 1);
         result
     }
 }
@@ -139,10 +143,10 @@ impl BufferPool {
         id: PageId,
         read: impl FnOnce(&Page) -> PgResult<T>,
     ) -> PgResult<T> {
-        let pin = relation.read_stats.count_pin(|| self.pin(id))?;
+        let pin = relation.read_stats.count_block_hit_or_read(|| self.pin(id))?;
         let page = pin.read();
-        if let Some(copy) = page.copy_slot().record_read((self.inner.pool_id, id), &page) {
-            without_charging(|| PAGE_COPIES.with_borrow_mut(|known| known.add(copy)));
+        if let Some(copy) = page.copy_slot().record_read_and_get_copy((self.inner.pool_id, id), &page) {
+            without_memory_accounting(|| PAGE_COPIES.with_borrow_mut(|known| known.add(copy)));
         }
         read(&page)
     }

@@ -8,43 +8,43 @@ use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, OnceLock};
 use std::thread;
 
-use redoubt_interrupts::memory::without_charging;
+use redoubt_interrupts::memory::without_memory_accounting;
 use redoubt_page::PageId;
 
-use super::{Access, BufferPool, FetchRegistrationGuard, InFlightFetch, ReadPoint};
+use super::{AccessHint, BufferPool, FetchRegistrationGuard, InFlightFetch, ReadPoint};
 use crate::latch::PinnedPage;
-use crate::{PendingPages, WaitEvent};
+use crate::{WaitEvent, WaitForPagesFn};
 
 /// The maximum number of pages in a batch. A thread that needs one page waits for its whole batch.
 const MAX_BATCH_PAGES: usize = 64;
 
 /// The channel to the background thread that completes prefetches, started on first use. `None` if the thread could not
 /// be spawned.
-pub(super) type CompletionThread = OnceLock<Option<Sender<Arc<InFlightFetch>>>>;
+pub(super) type CompletionThreadSender = OnceLock<Option<Sender<Arc<InFlightFetch>>>>;
 
 /// A batch of pages that are registered as being fetched, and have been requested from storage.
-pub(super) struct Batch {
+pub(super) struct FetchBatch {
     /// The IDs of the pages. Each has a flag that is set on a reader instance if replay is buffering the page's records
     /// until the fetch ends.
     ids_with_buffering_flag: Vec<(PageId, bool)>,
     read_point: ReadPoint,
-    access: Access,
-    pages: PendingPages,
+    access_strategy: AccessHint,
+    pages: WaitForPagesFn,
 }
 
 impl BufferPool {
     /// Fetches pages in batches, skipping those that are cached or already being fetched. Errors are ignored here, and
     /// reported when the page is pinned. May block.
-    pub fn fetch_ahead(&self, ids: &[PageId], access: Access) {
-        without_charging(|| {
-            self.start_batches(ids, access).iter().for_each(|loading| self.wait_for_fetch(loading))
+    pub fn fetch_ahead(&self, ids: &[PageId], access: AccessHint) {
+        without_memory_accounting(|| {
+            self.start_batched_fetches(ids, access).iter().for_each(|loading| self.wait_for_fetch(loading))
         });
     }
 
     /// Like [`BufferPool::fetch_ahead`], but returns once the requests are sent. No latch may be held.
-    pub fn start_fetch(&self, ids: &[PageId], access: Access) {
-        without_charging(|| {
-            for loading in self.start_batches(ids, access) {
+    pub fn start_fetch(&self, ids: &[PageId], access: AccessHint) {
+        without_memory_accounting(|| {
+            for loading in self.start_batched_fetches(ids, access) {
                 let finisher = self.inner.completion_thread.get_or_init(|| self.start_completion_thread());
                 if finisher.as_ref().is_none_or(|finisher| finisher.send(loading.clone()).is_err()) {
                     self.wait_for_fetch(&loading);
@@ -55,7 +55,7 @@ impl BufferPool {
 
     /// Pins a page that is cached or being fetched, in order to decide what to prefetch next. This does not count as a
     /// use of the page. May block.
-    pub fn pin_without_counting(&self, id: PageId) -> Option<PinnedPage> {
+    pub fn pin_without_marking_used(&self, id: PageId) -> Option<PinnedPage> {
         let loading = self.shard(id).table.read().fetches_in_flight.get(&id).cloned();
         loading.inspect(|loading| self.wait_for_fetch(loading));
         let table = self.shard(id).table.read();
@@ -67,12 +67,12 @@ impl BufferPool {
 
     /// Waits until a fetch has finished.
     pub(super) fn wait_for_fetch(&self, loading: &InFlightFetch) {
-        if !without_charging(|| self.finish_batch(loading)) {
+        if !without_memory_accounting(|| self.finish_prefetch_batch(loading)) {
             loading.wait_event.report_while_blocking(|| loading.wait());
         }
     }
 
-    fn start_batches(&self, ids: &[PageId], access: Access) -> Vec<Arc<InFlightFetch>> {
+    fn start_batched_fetches(&self, ids: &[PageId], access: AccessHint) -> Vec<Arc<InFlightFetch>> {
         self.prefetch_from_file_cache(ids);
         let mut missing: Vec<PageId> =
             ids.iter().copied().filter(|id| !self.is_cached_locally(*id)).collect();
@@ -86,10 +86,11 @@ impl BufferPool {
                 ids.iter().copied().filter(|id| self.try_register_fetch(*id, &loading)).collect();
             claimed.first()?;
             let ids_with_buffering_flag =
-                claimed.iter().map(|id| (*id, self.start_buffering_records(*id))).collect();
-            let read_point = ReadPoint { round_trip_number, ..self.begin_read() };
+                claimed.iter().map(|id| (*id, self.start_buffering_replay_records(*id))).collect();
+            let read_point = ReadPoint { round_trip_number, ..self.register_read_point() };
             let pages = self.inner.volume.clone().start_read(&claimed, read_point.lsn);
-            *loading.batch.lock() = Some(Batch { ids_with_buffering_flag, read_point, access, pages });
+            *loading.batch.lock() =
+                Some(FetchBatch { ids_with_buffering_flag, read_point, access_strategy: access, pages });
             Some(loading)
         };
         missing.chunks(MAX_BATCH_PAGES).filter_map(start).collect()
@@ -105,8 +106,9 @@ impl BufferPool {
 
     /// Waits for a batch of prefetched pages and adds them to the pool. Returns false if another thread is already
     /// completing this batch.
-    fn finish_batch(&self, loading: &InFlightFetch) -> bool {
-        let Some(Batch { ids_with_buffering_flag, read_point, access, pages }) = loading.batch.lock().take()
+    fn finish_prefetch_batch(&self, loading: &InFlightFetch) -> bool {
+        let Some(FetchBatch { ids_with_buffering_flag, read_point, access_strategy: access, pages }) =
+            loading.batch.lock().take()
         else {
             return false;
         };
@@ -132,7 +134,7 @@ impl BufferPool {
             while let Ok(loading) = started.recv()
                 && let Some(inner) = pool.upgrade()
             {
-                BufferPool { inner }.finish_batch(&loading);
+                BufferPool { inner }.finish_prefetch_batch(&loading);
             }
         };
         thread::Builder::new().name("redoubt-ahead".into()).spawn(run).is_ok().then_some(sender)

@@ -27,7 +27,7 @@ impl BufferPool {
     }
 
     /// Whether a page is neither in memory nor being loaded into memory. Never blocks.
-    pub(crate) fn must_fetch(&self, id: PageId) -> bool {
+    pub(crate) fn needs_read_io(&self, id: PageId) -> bool {
         !self.is_cached_or_loading(id)
             && self.inner.file_cache.get().is_none_or(|cache| !cache.is_in_os_cache(id))
     }

@@ -5,7 +5,7 @@ use redoubt_interrupts::memory;
 use redoubt_page::{PAGE_BYTES, Page, PageId};
 
 use super::BufferPool;
-use crate::{FilteredScan, UsageCounter, WaitEvent};
+use crate::{FilteredScanState, UsageCounter, WaitEvent};
 
 impl BufferPool {
     /// Returns each page with only the rows that pass the filter, or `None` for a page that is cached or could not be
@@ -13,17 +13,23 @@ impl BufferPool {
     ///
     /// # Errors
     /// Fails if the statement is interrupted. A scan that gets no rows would not otherwise check for interrupts.
-    pub fn read_filtered(&self, ids: &[PageId], filtering: &FilteredScan) -> PgResult<Vec<Option<Page>>> {
+    pub fn read_filtered(
+        &self,
+        ids: &[PageId],
+        filtering: &FilteredScanState,
+    ) -> PgResult<Vec<Option<Page>>> {
         redoubt_interrupts::check()?;
         let missing: Vec<PageId> = ids.iter().copied().filter(|id| !self.is_cached_locally(*id)).collect();
         let mut pages = Vec::new();
         if !missing.is_empty() {
             // The read point is taken after the cache lookup: a page that was not cached has no earlier change above
             // this point.
-            let point = self.begin_read();
+            let point = self.register_read_point();
             let read = || self.inner.volume.read_filtered(&missing, point.lsn, filtering);
-            pages = WaitEvent::PageFetch.report_while_blocking(|| memory::without_charging(read));
-            memory::adjust_charge((pages.len() * PAGE_BYTES + pages.capacity() * size_of::<Page>()) as i64);
+            pages = WaitEvent::PageFetch.report_while_blocking(|| memory::without_memory_accounting(read));
+            memory::adjust_session_memory_charge(
+                (pages.len() * PAGE_BYTES + pages.capacity() * size_of::<Page>()) as i64,
+            );
             self.end_read(point, pages.len());
             UsageCounter::BlocksRead.record(pages.len() as u64);
         }

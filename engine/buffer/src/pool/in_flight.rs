@@ -9,7 +9,7 @@ use std::sync::Arc;
 /// A fetch in progress. Other threads that need the page wait on this instead of fetching it again.
 pub(super) struct InFlightFetch {
     /// The batch of pages, if this is a prefetch. The thread that completes the prefetch takes it.
-    pub(super) batch: Mutex<Option<fetch_ahead::Batch>>,
+    pub(super) batch: Mutex<Option<fetch_ahead::FetchBatch>>,
     /// The wait event that waiting sessions report.
     pub(super) wait_event: WaitEvent,
     is_done: Mutex<bool>,

@@ -26,7 +26,7 @@ impl BufferPool {
         let (vdl, mut all) = (self.vdl(), Vec::new());
         for shard in &self.inner.shards {
             let table = shard.table.read();
-            table.slots.iter().for_each(PoolEntry::count_unlatched_reads);
+            table.slots.iter().for_each(PoolEntry::record_unlatched_accesses);
             all.extend(table.slots.iter().map(|slot| BufferState {
                 id: slot.id,
                 usage_count: slot.usage_count.load(Ordering::Relaxed),

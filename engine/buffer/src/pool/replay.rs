@@ -51,7 +51,7 @@ impl BufferPool {
         self.inner.replay.is_enabled.load(Ordering::Acquire)
     }
 
-    pub(crate) fn has_replayed(&self) -> bool {
+    pub(crate) fn has_replayed_log(&self) -> bool {
         self.inner.replay.applied_lsn() > Lsn::ZERO
     }
 
@@ -91,7 +91,7 @@ impl BufferPool {
             self.inner.replay.visibility_map_changes.fetch_add(1, Ordering::SeqCst);
         }
         for record in mtr {
-            self.last_changes().record(record.header().page_id, record.header().lsn);
+            self.last_change_lsns().record(record.header().page_id, record.header().lsn);
             if let Some(page) =
                 latches.iter_mut().find(|page| page.guard.page_id() == record.header().page_id)
             {

@@ -1,9 +1,9 @@
 //! Pinning pages without fetching them from storage, for callers that are about to discard their contents.
 
-use redoubt_interrupts::memory::without_charging;
+use redoubt_interrupts::memory::without_memory_accounting;
 use redoubt_page::PageId;
 
-use super::{Access, BufferPool};
+use super::{AccessHint, BufferPool};
 use crate::latch::PinnedPage;
 use crate::mtr::Mtr;
 
@@ -11,7 +11,7 @@ impl BufferPool {
     /// Pins a page without fetching it. If it is not in the pool, an empty page is added in its place. The caller must
     /// then discard or replace the page's contents. `_begun` proves that the mini-transaction for that has begun, so
     /// that step cannot fail. May block, so the caller must not hold a latch yet.
-    pub(crate) fn pin_without_fetch(&self, _begun: &Mtr<'_>, id: PageId, access: Access) -> PinnedPage {
+    pub(crate) fn pin_without_fetch(&self, _begun: &Mtr<'_>, id: PageId, access: AccessHint) -> PinnedPage {
         loop {
             let table = self.shard(id).table.write();
             if let Some(&place) = table.slot_by_page.get(&id) {
@@ -33,7 +33,7 @@ impl BufferPool {
             let Some(&place) = table.slot_by_page.get(id) else { continue };
             let slot = &table.slots[place];
             if slot.is_evictable(vdl) && slot.frame.try_read().is_some_and(|page| page.is_blank()) {
-                without_charging(|| {
+                without_memory_accounting(|| {
                     let leaving = self.finish_eviction(table.remove(place));
                     self.write_to_file_cache(table, leaving.into_iter().collect());
                 });

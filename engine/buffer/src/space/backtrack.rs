@@ -6,7 +6,7 @@ use redoubt_page::{Lsn, Page, apply_op};
 
 use crate::fields::u64_at;
 use crate::space::control::{
-    BACKTRACK_START_OFFSET, NEW_BRANCH_OFFSET, WRITTEN_PAGE_LIMIT_OFFSET, patch_u64,
+    BACKTRACK_START_OFFSET, NEW_BRANCH_REGISTER_OFFSET, WRITTEN_PAGE_LIMIT_OFFSET, patch_u64,
 };
 
 /// If this control page shows that the volume is being rewound in place (a backtrack), returns the last LSN at which
@@ -25,7 +25,7 @@ pub fn backtrack_start_lsn(control: &Page) -> PgResult<Option<Lsn>> {
 ///
 /// `origin` is the LSN at which the backtrack started, or `None` if it is no longer in progress. Any page below
 /// `touched_pages` is recorded as possibly written, even if its extent counts as unused again. This also sets
-/// `ControlRegister::NewBranch`, so that the same record starts the new timeline.
+/// `ControlRegister::NewTimelineFlag`, so that the same record starts the new timeline.
 ///
 /// # Panics
 /// If the page is not a control page.
@@ -33,7 +33,7 @@ pub fn record_backtrack(control: &mut Page, origin: Option<Lsn>, touched_pages: 
     for (at, value) in [
         (BACKTRACK_START_OFFSET, origin.map_or(0, Lsn::get)),
         (WRITTEN_PAGE_LIMIT_OFFSET, touched_pages),
-        (NEW_BRANCH_OFFSET, 1),
+        (NEW_BRANCH_REGISTER_OFFSET, 1),
     ] {
         apply_op(control, &patch_u64(at, &value.to_le_bytes())).expect("a control page has room for them");
     }

@@ -23,15 +23,16 @@ const MAGIC_OFFSET: usize = 0;
 const FORMAT_VERSION_OFFSET: usize = 8;
 const SYSTEM_IDENTIFIER_OFFSET: usize = 16;
 const RESERVED_LIMITS_OFFSET: usize = 24;
-const TIME_MARK_OFFSET: usize = 48;
+const LOGGED_TIMESTAMP_OFFSET: usize = 48;
 pub(super) const FIRST_UNUSED_EXTENT_OFFSET: usize = 56;
 pub(super) const FREE_LIST_HEAD_OFFSET: usize = 64;
 const REGISTERS_OFFSET: usize = 72;
 const REGISTER_COUNT: usize = 8;
 /// The offset of a counter on the control page. A commit increments it if reader instances must take locks to replay
 /// that commit. It occupies index 1 of the [`ControlRegister`] array, so no variant may use that index.
-const COMMITS_WITH_LOCKS_OFFSET: usize = REGISTERS_OFFSET + 8;
-pub(super) const NEW_BRANCH_OFFSET: usize = REGISTERS_OFFSET + ControlRegister::NewBranch as usize * 8;
+const COMMITS_WITH_LOCKS_COUNT_OFFSET: usize = REGISTERS_OFFSET + 8;
+pub(super) const NEW_BRANCH_REGISTER_OFFSET: usize =
+    REGISTERS_OFFSET + ControlRegister::NewTimelineFlag as usize * 8;
 /// The offset of the LSN at which an unfinished in-place rewind (a backtrack) started. This field and the next occupy
 /// indexes 6 and 7 of the [`ControlRegister`] array, so no variant may use those indexes.
 pub(super) const BACKTRACK_START_OFFSET: usize = REGISTERS_OFFSET + 6 * 8;
@@ -40,7 +41,7 @@ const SPECIAL_BYTES: usize = REGISTERS_OFFSET + REGISTER_COUNT * 8;
 
 /// A kind of ID with a durable reserved limit. Such IDs are assigned in order and must never be assigned twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReservedLimit {
+pub enum ReservedIdKind {
     /// Transaction ids.
     Xid = 0,
     /// Object ids.
@@ -56,7 +57,7 @@ pub enum ControlRegister {
     CatalogVersion = 0,
     /// A flag that is 1 after a new timeline has begun. A writer clears it once it has suspended the subscriptions, and
     /// recorded in the replication slots that the volume's history has branched.
-    NewBranch = 2,
+    NewTimelineFlag = 2,
     /// A checksum of the bootstrap data against which the system catalogs were last checked, or 0 if they were never
     /// checked.
     BootstrapChecksum = 3,
@@ -71,13 +72,13 @@ pub enum ControlRegister {
 pub(super) struct Control {
     page: PinnedPage,
     system_identifier: u64,
-    values: Mutex<ControlValues>,
+    values: Mutex<ControlPageValues>,
     /// The time in the last timestamp record that this instance logged.
-    last_time_mark_us: AtomicI64,
+    last_logged_timestamp_us: AtomicI64,
 }
 
 #[derive(Default)]
-struct ControlValues {
+struct ControlPageValues {
     reserved_limits: [u64; 3],
     registers: [u64; REGISTER_COUNT],
 }
@@ -121,16 +122,20 @@ impl Control {
             return Err(corrupt_page_error(CONTROL_PAGE, "unknown volume format"));
         }
         super::backtrack::check_no_interrupted_backtrack(&guard)?;
-        pool.set_written_page_limit(u64_at(special, WRITTEN_PAGE_LIMIT_OFFSET));
+        pool.assume_pages_written_below(u64_at(special, WRITTEN_PAGE_LIMIT_OFFSET));
         let system_identifier = u64_at(special, SYSTEM_IDENTIFIER_OFFSET);
         drop(guard);
-        let control =
-            Self { page, system_identifier, values: Mutex::default(), last_time_mark_us: AtomicI64::new(0) };
-        control.reload();
+        let control = Self {
+            page,
+            system_identifier,
+            values: Mutex::default(),
+            last_logged_timestamp_us: AtomicI64::new(0),
+        };
+        control.reload_from_page();
         Ok(control)
     }
 
-    pub(super) fn reload(&self) {
+    pub(super) fn reload_from_page(&self) {
         let mut numbers = self.values.lock();
         let page = self.page.read();
         numbers.reserved_limits =
@@ -138,15 +143,15 @@ impl Control {
         numbers.registers = std::array::from_fn(|which| u64_at(page.special(), REGISTERS_OFFSET + which * 8));
     }
 
-    pub(super) fn count_commit_with_locks(&self, mtr: &mut Mtr<'_>) {
+    pub(super) fn increment_commits_with_locks(&self, mtr: &mut Mtr<'_>) {
         let page = mtr.latch(&self.page);
-        let count = u64_at(mtr.page(page).special(), COMMITS_WITH_LOCKS_OFFSET) + 1;
-        mtr.change(page, &patch_u64(COMMITS_WITH_LOCKS_OFFSET, &count.to_le_bytes()));
+        let count = u64_at(mtr.page(page).special(), COMMITS_WITH_LOCKS_COUNT_OFFSET) + 1;
+        mtr.change(page, &patch_u64(COMMITS_WITH_LOCKS_COUNT_OFFSET, &count.to_le_bytes()));
     }
 
     pub(super) fn has_commit_with_locks(&self, records: &[u8]) -> PgResult<bool> {
         let mut page = redoubt_page::Page::clone(&self.page.read());
-        let before = u64_at(page.special(), COMMITS_WITH_LOCKS_OFFSET);
+        let before = u64_at(page.special(), COMMITS_WITH_LOCKS_COUNT_OFFSET);
         for record in redoubt_page::records(records) {
             let record = record.map_err(|error| corrupt_page_error(CONTROL_PAGE, &error.to_string()))?;
             if record.page_id() == CONTROL_PAGE {
@@ -154,7 +159,7 @@ impl Control {
                     .map_err(|error| corrupt_page_error(CONTROL_PAGE, &error.to_string()))?;
             }
         }
-        Ok(u64_at(page.special(), COMMITS_WITH_LOCKS_OFFSET) != before)
+        Ok(u64_at(page.special(), COMMITS_WITH_LOCKS_COUNT_OFFSET) != before)
     }
 
     pub(super) fn page(&self) -> &PinnedPage {
@@ -165,14 +170,14 @@ impl Control {
         self.system_identifier
     }
 
-    pub(super) fn reserved_limit(&self, which: ReservedLimit) -> u64 {
+    pub(super) fn reserved_limit(&self, which: ReservedIdKind) -> u64 {
         self.values.lock().reserved_limits[which as usize]
     }
 
     pub(super) fn raise_reserved_limit(
         &self,
         pool: &BufferPool,
-        which: ReservedLimit,
+        which: ReservedIdKind,
         to: u64,
     ) -> PgResult<u64> {
         let mut numbers = self.values.lock();
@@ -194,15 +199,15 @@ impl Control {
         Ok(())
     }
 
-    pub(super) fn log_time_mark(&self, pool: &BufferPool, time_us: i64) -> PgResult<()> {
-        self.write_u64(pool, TIME_MARK_OFFSET, time_us.cast_unsigned())?;
+    pub(super) fn log_timestamp_record(&self, pool: &BufferPool, time_us: i64) -> PgResult<()> {
+        self.write_u64(pool, LOGGED_TIMESTAMP_OFFSET, time_us.cast_unsigned())?;
         // Publish the mark only after appending it, so that a thread that relies on it appends its own records later.
-        self.last_time_mark_us.store(time_us, Ordering::Release);
+        self.last_logged_timestamp_us.store(time_us, Ordering::Release);
         Ok(())
     }
 
-    pub(super) fn last_time_mark_us(&self) -> i64 {
-        self.last_time_mark_us.load(Ordering::Acquire)
+    pub(super) fn last_logged_timestamp_us(&self) -> i64 {
+        self.last_logged_timestamp_us.load(Ordering::Acquire)
     }
 
     fn write_u64(&self, pool: &BufferPool, at: usize, value: u64) -> PgResult<()> {
@@ -222,10 +227,10 @@ pub fn pages_in_use(control: &redoubt_page::Page) -> u64 {
 
 /// Returns the time in a record written by [`super::Space::log_time_mark`], or `None` for other records. A full image
 /// of the control page does not count, because the time in it is an old one.
-pub fn time_mark_us(record: &RecordRef<'_>) -> Option<i64> {
+pub fn timestamp_record_time_us(record: &RecordRef<'_>) -> Option<i64> {
     match record.ops().next().filter(|_| record.page_id() == CONTROL_PAGE)? {
         Op::PatchBytes { target: PatchTarget::Special, offset, bytes }
-            if usize::from(offset) == TIME_MARK_OFFSET =>
+            if usize::from(offset) == LOGGED_TIMESTAMP_OFFSET =>
         {
             bytes.try_into().ok().map(i64::from_le_bytes)
         }

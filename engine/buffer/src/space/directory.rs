@@ -14,9 +14,9 @@ use rustc_hash::FxHashMap;
 
 use crate::fields::{u32_at, u64_at};
 use crate::kinds;
-use crate::pool::{Access, BufferPool};
+use crate::pool::{AccessHint, BufferPool};
 use crate::space::control::patch_u64;
-use crate::space::extents::{ALLOCATION_BYTES, ALLOCATION_RECORDS, ExtentAllocation};
+use crate::space::extents::{ExtentAllocation, LOG_BYTES_PER_ALLOCATION, RECORDS_PER_ALLOCATION};
 use crate::space::relation::{NEVER_WRITTEN_FLAG, ROOT_SPECIAL_BYTES, Relation};
 use crate::space::{EXTENT_PAGES, Fork, RelKey, RelNode, Space, TransactionOutcome, corrupt_page_error};
 
@@ -26,8 +26,8 @@ pub(super) const FIRST_DIRECTORY_PAGE: PageId = PageId::new(1);
 const NODE_OFFSET: usize = 0;
 const FORK_OFFSET: usize = 4;
 const ROOT_OFFSET: usize = 8;
-const CREATOR_OFFSET: usize = 16;
-const DROPPER_OFFSET: usize = 24;
+const CREATING_XID_OFFSET: usize = 16;
+const DROPPING_XID_OFFSET: usize = 24;
 const ENTRY_BYTES: usize = 32;
 
 const FIRST_KEY: RelKey = RelKey::main(RelNode(0));
@@ -165,7 +165,7 @@ impl Directory {
                     Some(known)
                         if (known.directory_page, known.slot) == (entry.directory_page, entry.slot) =>
                     {
-                        self.set_transactions(key, entry.creating_xid, entry.dropping_xid);
+                        self.set_creating_and_dropping_xids(key, entry.creating_xid, entry.dropping_xid);
                     }
                     Some(_) => return Err(corrupt_page_error(page.id, "a relation has two entries")),
                     None => {
@@ -214,24 +214,29 @@ impl Directory {
 
     /// Returns the relation forks that transaction `xid` created or dropped, and whose creation or drop is not final
     /// yet.
-    pub(super) fn pending_forks(&self, xid: u64) -> Vec<RelKey> {
+    pub(super) fn uncommitted_forks(&self, xid: u64) -> Vec<RelKey> {
         self.pending_transactions.range((xid, FIRST_KEY)..=(xid, LAST_KEY)).map(|(_, key)| *key).collect()
     }
 
     /// Applies a finished transaction's outcome to one fork. Returns whether the fork must be freed. If not, the
     /// transaction is cleared from the fork's entry.
-    pub(super) fn apply_outcome(&mut self, key: RelKey, xid: u64, outcome: TransactionOutcome) -> bool {
+    pub(super) fn apply_transaction_outcome(
+        &mut self,
+        key: RelKey,
+        xid: u64,
+        outcome: TransactionOutcome,
+    ) -> bool {
         let Some(&DirectoryEntry { creating_xid, dropping_xid, .. }) = self.find(key) else { return false };
         let is_unowned =
             xid == if outcome == TransactionOutcome::Aborted { creating_xid } else { dropping_xid };
         if !is_unowned {
             let [creator, dropper] = [creating_xid, dropping_xid].map(|own| if own == xid { 0 } else { own });
-            self.set_transactions(key, creator, dropper);
+            self.set_creating_and_dropping_xids(key, creator, dropper);
         }
         is_unowned
     }
 
-    fn set_transactions(&mut self, key: RelKey, creator: u64, dropper: u64) {
+    fn set_creating_and_dropping_xids(&mut self, key: RelKey, creator: u64, dropper: u64) {
         let entry = self.entries.get_mut(&key).expect("the caller has found the entry");
         if (entry.creating_xid, entry.dropping_xid) != (creator, dropper) {
             for item in entry.pending_transactions(key) {
@@ -289,7 +294,7 @@ fn decode(page: &Page, slot: u16, item: &[u8]) -> PgResult<(RelKey, DirectoryEnt
     let fork = *Fork::ALL.get(usize::from(item[FORK_OFFSET])).ok_or_else(broken)?;
     let key = RelKey { node: RelNode(u32_at(item, NODE_OFFSET)), fork };
     let root = PageId::try_new(u64_at(item, ROOT_OFFSET)).ok_or_else(broken)?;
-    let (creating_xid, dropping_xid) = (u64_at(item, CREATOR_OFFSET), u64_at(item, DROPPER_OFFSET));
+    let (creating_xid, dropping_xid) = (u64_at(item, CREATING_XID_OFFSET), u64_at(item, DROPPING_XID_OFFSET));
     Ok((
         key,
         DirectoryEntry {
@@ -303,12 +308,12 @@ fn decode(page: &Page, slot: u16, item: &[u8]) -> PgResult<(RelKey, DirectoryEnt
     ))
 }
 
-fn encode(key: RelKey, root: PageId, creator: u64) -> [u8; ENTRY_BYTES] {
+fn encode_entry(key: RelKey, root: PageId, creator: u64) -> [u8; ENTRY_BYTES] {
     let mut item = [0; ENTRY_BYTES];
     item[NODE_OFFSET..NODE_OFFSET + 4].copy_from_slice(&key.node.0.to_le_bytes());
     item[FORK_OFFSET] = key.fork as u8;
     item[ROOT_OFFSET..ROOT_OFFSET + 8].copy_from_slice(&root.get().to_le_bytes());
-    item[CREATOR_OFFSET..CREATOR_OFFSET + 8].copy_from_slice(&creator.to_le_bytes());
+    item[CREATING_XID_OFFSET..CREATING_XID_OFFSET + 8].copy_from_slice(&creator.to_le_bytes());
     item
 }
 
@@ -329,8 +334,8 @@ pub(super) fn create_relation(space: &Space, key: RelKey, creating_xid: u64) -> 
     let extent = taking.map_entries[0];
     let root = Space::extent_first_page(extent & !NEVER_WRITTEN_FLAG);
     let entry_pin = pool.pin(directory_page)?;
-    let mut mtr = pool.begin_mtr(ALLOCATION_RECORDS + 2, ALLOCATION_BYTES + 256)?;
-    let root_pin = pool.pin_without_fetch(&mtr, root, Access::Normal);
+    let mut mtr = pool.begin_mtr(RECORDS_PER_ALLOCATION + 2, LOG_BYTES_PER_ALLOCATION + 256)?;
+    let root_pin = pool.pin_without_fetch(&mtr, root, AccessHint::Normal);
     taking.apply(&mut mtr, &space.control);
     let (entry_page, root_page) = (mtr.latch(&entry_pin), mtr.discard(&root_pin));
     let slot = mtr.page(entry_page).first_unused_slot().unwrap_or(mtr.page(entry_page).slot_count());
@@ -341,7 +346,7 @@ pub(super) fn create_relation(space: &Space, key: RelKey, creating_xid: u64) -> 
     mtr.change(root_page, &Op::InsertItem { slot: 0, bytes: &extent.to_le_bytes(), shifts_slots: false });
     mtr.change(
         entry_page,
-        &Op::InsertItem { slot, bytes: &encode(key, root, creating_xid), shifts_slots: false },
+        &Op::InsertItem { slot, bytes: &encode_entry(key, root, creating_xid), shifts_slots: false },
     );
     mtr.commit();
     taking.finish(&mut allocator);
@@ -391,7 +396,7 @@ fn add_page(space: &Space, allocator: &mut super::Allocator) -> PgResult<PageId>
         None => PageId::new(beside),
     };
     let (last_pin, pin) = (pool.pin(last)?, pool.pin(id)?);
-    let mut mtr = pool.begin_mtr(ALLOCATION_RECORDS + 2, ALLOCATION_BYTES + 64)?;
+    let mut mtr = pool.begin_mtr(RECORDS_PER_ALLOCATION + 2, LOG_BYTES_PER_ALLOCATION + 64)?;
     if let Some(taking) = &taking {
         taking.apply(&mut mtr, &space.control);
     }
@@ -418,11 +423,11 @@ pub(super) fn mark_dropped(space: &Space, key: RelKey, dropper: u64) -> PgResult
     let target = PatchTarget::Slot(slot);
     mtr.change(
         page,
-        &Op::PatchBytes { target, offset: DROPPER_OFFSET as u16, bytes: &dropper.to_le_bytes() },
+        &Op::PatchBytes { target, offset: DROPPING_XID_OFFSET as u16, bytes: &dropper.to_le_bytes() },
     );
     mtr.commit();
     let mut directory = space.directory.write();
     let creator = directory.find(key).expect("entries go under the allocator's lock").creating_xid;
-    directory.set_transactions(key, creator, dropper);
+    directory.set_creating_and_dropping_xids(key, creator, dropper);
     Ok(())
 }

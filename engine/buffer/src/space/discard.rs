@@ -17,11 +17,11 @@ use crate::fields::u64_at;
 use crate::kinds;
 use crate::latch::PinnedPage;
 use crate::mtr::{LatchHandle, Mtr};
-use crate::pool::Access;
+use crate::pool::AccessHint;
 
 /// The number of pages that one mini-transaction discards, not counting the page that records the progress.
 const PAGES_PER_MTR: BlockNo = MAX_MTR_PAGES as BlockNo - 1;
-const BYTES_PER_MTR: usize = 256;
+const DISCARD_MTR_LOG_BYTES: usize = 256;
 /// The number of page-discarding mini-transactions between two waits for durability. The pages that they change stay in
 /// the buffer pool until the changes are durable.
 const MTRS_PER_DURABILITY_WAIT: usize = 32;
@@ -41,7 +41,7 @@ impl Space {
         }
         self.pool.wait_durable(end)?;
         self.pool.evict_discarded(&discarded);
-        Ok(self.allocator.lock().next_page_to_search().is_some())
+        Ok(self.allocator.lock().next_free_list_page_to_search().is_some())
     }
 
     /// Truncates a relation to `nblocks` blocks. The removed blocks are discarded, but the relation keeps its extents.
@@ -72,7 +72,7 @@ impl Space {
     ///
     /// # Errors
     /// Fails if the volume cannot be read or written. Some of the blocks may have been removed by then.
-    pub fn truncate_front(&self, relation: &Relation, end: BlockNo) -> PgResult<()> {
+    pub fn truncate_leading_blocks(&self, relation: &Relation, end: BlockNo) -> PgResult<()> {
         while relation.first_block() < end {
             let _tail = relation.extension_lock.lock();
             let start = relation.first_block();
@@ -82,7 +82,7 @@ impl Space {
             let _pins = (start..first)
                 .map(|block| {
                     self.pool
-                        .pin_with_hint(relation.block_page_id_unchecked(&self.pool, block)?, Access::Once)
+                        .pin_with_hint(relation.block_page_id_unchecked(&self.pool, block)?, AccessHint::Once)
                 })
                 .collect::<PgResult<Vec<_>>>()?;
             self.discard_blocks(relation, start..first, FIRST_BLOCK_OFFSET, &first.to_le_bytes())?
@@ -104,7 +104,7 @@ impl Space {
             .map(|block| relation.block_page_id_unchecked(&self.pool, block))
             .collect::<PgResult<Vec<_>>>()?;
         let root = self.pool.pin(relation.root())?;
-        let mut mtr = self.pool.begin_mtr(MAX_MTR_PAGES, BYTES_PER_MTR)?;
+        let mut mtr = self.pool.begin_mtr(MAX_MTR_PAGES, DISCARD_MTR_LOG_BYTES)?;
         let root = self.latch_owner_and_discard(&mut mtr, &root, &pages);
         mtr.change(root, &Op::PatchBytes { target: PatchTarget::Special, offset, bytes });
         Ok(mtr)
@@ -118,7 +118,7 @@ impl Space {
         pages: &[PageId],
     ) -> LatchHandle {
         let pins: Vec<_> =
-            pages.iter().map(|id| self.pool.pin_without_fetch(mtr, *id, Access::Once)).collect();
+            pages.iter().map(|id| self.pool.pin_without_fetch(mtr, *id, AccessHint::Once)).collect();
         let owner = mtr.latch(owner);
         for pin in &pins {
             mtr.discard(pin);
@@ -131,7 +131,7 @@ impl Space {
         self.pool.throttle()?;
         // Begin the MTR before taking the allocator's lock, because sessions that wait for that lock cannot be
         // cancelled.
-        let mut mtr = self.pool.begin_mtr(MAX_MTR_PAGES, BYTES_PER_MTR)?;
+        let mut mtr = self.pool.begin_mtr(MAX_MTR_PAGES, DISCARD_MTR_LOG_BYTES)?;
         let mut allocator = self.allocator.lock();
         let Some((list, extents)) = self.find_extents_to_discard(&mut allocator)? else {
             return Ok(Lsn::ZERO);
@@ -160,7 +160,7 @@ impl Space {
         &self,
         allocator: &mut Allocator,
     ) -> PgResult<Option<(PinnedPage, Vec<FreeExtent>)>> {
-        let Some(number) = allocator.next_page_to_search() else { return Ok(None) };
+        let Some(number) = allocator.next_free_list_page_to_search() else { return Ok(None) };
         let id = PageId::try_new(number).ok_or_else(|| corrupt_page_error(PageId::new(0), "free list"))?;
         let list = self.pool.pin(id)?;
         let extents = undiscarded_extents(&list.read())?;
@@ -182,7 +182,7 @@ impl Allocator {
         self.free_list_head = head;
     }
 
-    fn next_page_to_search(&self) -> Option<u64> {
+    fn next_free_list_page_to_search(&self) -> Option<u64> {
         self.list_pages_to_search
             .first()
             .copied()

@@ -14,7 +14,7 @@ use crate::mtr::{LatchHandle, Mtr};
 use crate::pool::BufferPool;
 use crate::space::control::{self, Control, patch_u64};
 use crate::space::relation::{
-    ENTRIES_PER_MAP_PAGE, ExtentMapLocation, NEVER_WRITTEN_FLAG, RECYCLED_COUNT_OFFSET, Relation,
+    ENTRIES_PER_MAP_PAGE, ExtentMapLocation, NEVER_WRITTEN_FLAG, RECYCLED_EXTENT_COUNT_OFFSET, Relation,
     extent_entry,
 };
 use crate::space::{BlockNo, EXTENT_PAGES, Space, corrupt_page_error};
@@ -59,12 +59,12 @@ pub(super) struct ExtentAllocation {
     first_unused_extent: u64,
     free_list_head: u64,
     /// The free list page from whose end the extents are taken, and the number of entries that remain on that page.
-    truncated_list_page: Option<(PinnedPage, u16)>,
+    shortened_free_list_page: Option<(PinnedPage, u16)>,
 }
 
 /// The number of records that [`ExtentAllocation::apply`] needs in its MTR.
-pub(super) const ALLOCATION_RECORDS: usize = 2;
-pub(super) const ALLOCATION_BYTES: usize = 64;
+pub(super) const RECORDS_PER_ALLOCATION: usize = 2;
+pub(super) const LOG_BYTES_PER_ALLOCATION: usize = 64;
 
 impl ExtentAllocation {
     /// Chooses `count` extents. The caller must hold the allocator's lock until it has called
@@ -74,7 +74,7 @@ impl ExtentAllocation {
             map_entries: Vec::with_capacity(count),
             first_unused_extent: allocator.first_unused_extent,
             free_list_head: allocator.free_list_head,
-            truncated_list_page: None,
+            shortened_free_list_page: None,
         };
         if taking.free_list_head != 0 && count > 0 {
             taking.plan_from_free_list(pool, count)?;
@@ -112,7 +112,7 @@ impl ExtentAllocation {
             self.map_entries.push(extent_entry(&page, left)? & !DISCARDED_FLAG);
         }
         drop(page);
-        self.truncated_list_page = Some((pin, left));
+        self.shortened_free_list_page = Some((pin, left));
         Ok(())
     }
 
@@ -132,7 +132,7 @@ impl ExtentAllocation {
         if head_moved {
             mtr.change(page, &patch_u64(control::FREE_LIST_HEAD_OFFSET, &self.free_list_head.to_le_bytes()));
         }
-        if let Some((pin, left)) = &self.truncated_list_page {
+        if let Some((pin, left)) = &self.shortened_free_list_page {
             let list = mtr.latch(pin);
             mtr.change(list, &Op::TruncateItems { from_slot: *left });
         }
@@ -175,8 +175,8 @@ pub(super) fn ensure_extent(space: &Space, relation: &Relation, block: BlockNo) 
 fn attach_extent(space: &Space, relation: &Relation, location: ExtentMapLocation) -> PgResult<u64> {
     let pool = &space.pool;
     let mut allocator = space.allocator.lock();
-    let path = existing_path(pool, relation, location)?;
-    let missing = path_slots(location).len() - path.len();
+    let path = pin_extent_map_path(pool, relation, location)?;
+    let missing = extent_map_path_slots(location).len() - path.len();
     let recycling = next_recyclable_extent(pool, relation, &path[0])?;
     let mut taking = ExtentAllocation::plan(pool, &allocator, usize::from(recycling.is_none()) + missing)?;
     taking.map_entries.extend(recycling.map(|(_, extent)| extent));
@@ -189,8 +189,10 @@ fn attach_extent(space: &Space, relation: &Relation, location: ExtentMapLocation
             pool.pin(first)?
         });
     }
-    let mut mtr =
-        pool.begin_mtr(ALLOCATION_RECORDS + path.len() + missing, ALLOCATION_BYTES + 64 * (1 + missing))?;
+    let mut mtr = pool.begin_mtr(
+        RECORDS_PER_ALLOCATION + path.len() + missing,
+        LOG_BYTES_PER_ALLOCATION + 64 * (1 + missing),
+    )?;
     taking.apply(&mut mtr, &space.control);
     let mut holders: Vec<LatchHandle> = path.iter().map(|pin| mtr.latch(pin)).collect();
     for pin in &new_maps {
@@ -202,12 +204,12 @@ fn attach_extent(space: &Space, relation: &Relation, location: ExtentMapLocation
         let target = PatchTarget::Special;
         mtr.change(
             holders[0],
-            &Op::PatchBytes { target, offset: RECYCLED_COUNT_OFFSET, bytes: &index.to_le_bytes() },
+            &Op::PatchBytes { target, offset: RECYCLED_EXTENT_COUNT_OFFSET, bytes: &index.to_le_bytes() },
         );
     }
     // Starting with the deepest existing page, each page on the path gets one entry. It points to the next map page's
     // extent or, in the last page, to the new extent.
-    let slots = path_slots(location);
+    let slots = extent_map_path_slots(location);
     for (position, entry) in (path.len() - 1..slots.len()).zip(&taking.map_entries) {
         let op = Op::InsertItem { slot: slots[position], bytes: &entry.to_le_bytes(), shifts_slots: false };
         mtr.change(holders[position], &op);
@@ -217,14 +219,14 @@ fn attach_extent(space: &Space, relation: &Relation, location: ExtentMapLocation
     Ok(*taking.map_entries.last().expect("at least one extent was taken"))
 }
 
-/// Returns the next extent that [`Space::truncate_front`] has made reusable, as its index in the relation and its
+/// Returns the next extent that [`Space::truncate_leading_blocks`] has made reusable, as its index in the relation and its
 /// number in the volume.
 fn next_recyclable_extent(
     pool: &BufferPool,
     relation: &Relation,
     root: &PinnedPage,
 ) -> PgResult<Option<(u32, u64)>> {
-    let index = u32_at(root.read().special(), usize::from(RECYCLED_COUNT_OFFSET)) + 1;
+    let index = u32_at(root.read().special(), usize::from(RECYCLED_EXTENT_COUNT_OFFSET)) + 1;
     if u64::from(index) >= (u64::from(relation.first_block()) + 1) / EXTENT_PAGES {
         return Ok(None);
     }
@@ -232,7 +234,7 @@ fn next_recyclable_extent(
 }
 
 /// Returns the slots on the path through the extent map, from the relation's root page to the entry at `location`.
-fn path_slots(location: ExtentMapLocation) -> Vec<u16> {
+fn extent_map_path_slots(location: ExtentMapLocation) -> Vec<u16> {
     match location {
         ExtentMapLocation::Direct { slot } => vec![slot],
         ExtentMapLocation::SingleIndirect { root_slot, slot } => vec![root_slot, slot],
@@ -243,12 +245,12 @@ fn path_slots(location: ExtentMapLocation) -> Vec<u16> {
 }
 
 /// Pins the relation's root page and the existing extent map pages on the path to `location`.
-fn existing_path(
+fn pin_extent_map_path(
     pool: &BufferPool,
     relation: &Relation,
     location: ExtentMapLocation,
 ) -> PgResult<Vec<PinnedPage>> {
-    let slots = path_slots(location);
+    let slots = extent_map_path_slots(location);
     let mut path = vec![pool.pin(relation.root())?];
     for &slot in &slots[..slots.len() - 1] {
         let page = path.last().expect("the root is there").read();

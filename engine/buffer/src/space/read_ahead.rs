@@ -5,17 +5,22 @@ use redoubt_error::PgResult;
 use redoubt_page::PageId;
 
 use super::{BlockNo, Fork, RelKey, RelNode, Relation, Space};
-use crate::{Access, PinnedPage, ReadAhead};
+use crate::{AccessHint, PinnedPage, ReadAhead};
 
 impl Space {
     /// Starts prefetching blocks that will be needed soon. No latch may be held.
-    pub fn read_ahead(&self, relation: &Relation, blocks: impl IntoIterator<Item = BlockNo>, access: Access) {
+    pub fn read_ahead(
+        &self,
+        relation: &Relation,
+        blocks: impl IntoIterator<Item = BlockNo>,
+        access: AccessHint,
+    ) {
         self.pool.start_fetch(&Vec::from_iter(self.block_page_ids(relation, blocks)), access);
     }
 
     /// Whether a block is neither cached nor being fetched. Never blocks.
     pub fn must_fetch(&self, relation: &Relation, block: BlockNo) -> bool {
-        relation.cached_block_page_id(block).is_none_or(|id| self.pool.must_fetch(id))
+        relation.cached_block_page_id(block).is_none_or(|id| self.pool.needs_read_io(id))
     }
 
     /// Returns the page IDs of the given blocks. It skips blocks that do not exist, or whose extent map page cannot be
@@ -45,7 +50,9 @@ impl Space {
         following: impl Iterator<Item = BlockNo>,
     ) -> PgResult<PinnedPage> {
         let id = self.block_page_id(relation, block)?;
-        if let Ok(pin) = relation.read_stats.count_pin(|| self.pool.pin_cached(id, Access::Normal).ok_or(()))
+        if let Ok(pin) = relation
+            .read_stats
+            .count_block_hit_or_read(|| self.pool.pin_cached(id, AccessHint::Normal).ok_or(()))
         {
             return Ok(pin);
         }
@@ -53,7 +60,7 @@ impl Space {
             && let window @ 1.. = ahead.grow_window(&self.pool)
         {
             let blocks = following.take(window).chain([block]);
-            self.pool.fetch_ahead(&Vec::from_iter(self.block_page_ids(relation, blocks)), Access::Normal);
+            self.pool.fetch_ahead(&Vec::from_iter(self.block_page_ids(relation, blocks)), AccessHint::Normal);
         }
         self.pin(relation, block)
     }
@@ -70,7 +77,7 @@ impl Space {
         };
         let (keys, roots): (Vec<_>, Vec<_>) =
             keys.filter_map(|key| Some((key, root(key)?))).take(max_pages).unzip();
-        self.pool.fetch_ahead(&roots, Access::Normal);
+        self.pool.fetch_ahead(&roots, AccessHint::Normal);
         let mut pages = Vec::new();
         for relation in keys.into_iter().map_while(|key| self.relation(key).ok()).flatten() {
             pages.extend(
@@ -78,6 +85,6 @@ impl Space {
                     .take(max_pages - pages.len()),
             );
         }
-        self.pool.start_fetch(&pages, Access::Normal);
+        self.pool.start_fetch(&pages, AccessHint::Normal);
     }
 }

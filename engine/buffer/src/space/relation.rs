@@ -39,7 +39,7 @@ const HIGH_WATER_OFFSET: usize = 12;
 pub(super) const FIRST_BLOCK_OFFSET: u16 = 16;
 /// The offset of the root page's field that counts recycled extents. An extent is recycled when it is truncated from
 /// the front of the relation and reattached at the end. The extent that contains the root page is never recycled.
-pub(super) const RECYCLED_COUNT_OFFSET: u16 = 20;
+pub(super) const RECYCLED_EXTENT_COUNT_OFFSET: u16 = 20;
 pub(super) const ROOT_SPECIAL_BYTES: usize = 32;
 
 /// An open relation fork. All users of one volume share one handle per fork, through [`Space::relation`].
@@ -52,7 +52,7 @@ pub struct Relation {
     /// The high-water mark: blocks with this number or a higher one were never written in this relation.
     high_water_mark: AtomicU32,
     pub(super) first_block: AtomicU32,
-    extents: ExtentTable,
+    extents: ExtentNumberCache,
     /// Held while the relation is extended or truncated (rule 5 in this crate's `README.md`).
     pub(super) extension_lock: Mutex<()>,
 }
@@ -101,7 +101,7 @@ impl Relation {
             nblocks: AtomicU32::new(0),
             high_water_mark: AtomicU32::new(0),
             first_block: AtomicU32::new(0),
-            extents: ExtentTable::default(),
+            extents: ExtentNumberCache::default(),
             extension_lock: Mutex::new(()),
             read_stats: crate::RelationReadStats::default(),
         }
@@ -142,7 +142,7 @@ impl Relation {
         self.nblocks.load(Ordering::Acquire)
     }
 
-    /// Returns the first existing block. Lower blocks were removed by [`Space::truncate_front`].
+    /// Returns the first existing block. Lower blocks were removed by [`Space::truncate_leading_blocks`].
     #[inline]
     pub fn first_block(&self) -> BlockNo {
         self.first_block.load(Ordering::Acquire)
@@ -173,7 +173,7 @@ impl Relation {
     #[inline]
     pub(super) fn block_page_id(&self, pool: &BufferPool, block: BlockNo) -> PgResult<PageId> {
         if block >= self.nblocks() {
-            self.check_block_beyond_length(pool, block)?;
+            self.check_read_past_cached_length(pool, block)?;
         }
         self.block_page_id_unchecked(pool, block)
     }
@@ -182,13 +182,13 @@ impl Relation {
     /// instance in two cases. First, other pages can point to a new block before the length has been reloaded. Second,
     /// vacuum can truncate empty blocks that a running scan still reads, even after the reader has been promoted.
     #[cold]
-    fn check_block_beyond_length(&self, pool: &BufferPool, block: BlockNo) -> PgResult<()> {
+    fn check_read_past_cached_length(&self, pool: &BufferPool, block: BlockNo) -> PgResult<()> {
         // The writer publishes lengths under this lock.
         let _tail = self.extension_lock.lock();
         if pool.is_replaying() {
             self.reload(pool)?;
         }
-        let end = if pool.has_replayed() { self.high_water_mark() } else { self.nblocks() };
+        let end = if pool.has_replayed_log() { self.high_water_mark() } else { self.nblocks() };
         if block < end { Ok(()) } else { Err(self.no_such_block(block)) }
     }
 
@@ -322,33 +322,33 @@ pub(super) fn extent_entry(page: &Page, slot: u16) -> PgResult<u64> {
 /// A cache of extent numbers by index, readable without a lock. Unknown entries are 0. It grows by adding parts of
 /// doubling size, which never move.
 #[derive(Default)]
-struct ExtentTable {
-    parts: [OnceLock<Box<[AtomicU64]>>; 26],
+struct ExtentNumberCache {
+    lazy_chunks: [OnceLock<Box<[AtomicU64]>>; 26],
 }
 
-const FIRST_PART_LEN: u64 = 16;
+const FIRST_PART_ENTRY_COUNT: u64 = 16;
 
-/// Returns which part of an `ExtentTable` contains `index`, and the position within that part.
+/// Returns which part of an `ExtentNumberCache` contains `index`, and the position within that part.
 #[inline]
-fn part_and_offset(index: u64) -> (usize, usize) {
-    let part = (index / FIRST_PART_LEN + 1).ilog2();
-    (part as usize, (index - FIRST_PART_LEN * ((1 << part) - 1)) as usize)
+fn extent_table_part_and_offset(index: u64) -> (usize, usize) {
+    let part = (index / FIRST_PART_ENTRY_COUNT + 1).ilog2();
+    (part as usize, (index - FIRST_PART_ENTRY_COUNT * ((1 << part) - 1)) as usize)
 }
 
-impl ExtentTable {
+impl ExtentNumberCache {
     #[inline]
     fn get(&self, index: u64) -> u64 {
-        let (part, at) = part_and_offset(index);
-        match self.parts.get(part).and_then(OnceLock::get) {
+        let (part, at) = extent_table_part_and_offset(index);
+        match self.lazy_chunks.get(part).and_then(OnceLock::get) {
             Some(entries) => entries[at].load(Ordering::Acquire),
             None => 0,
         }
     }
 
     fn set(&self, index: u64, entry: u64) {
-        let (part, at) = part_and_offset(index);
-        let entries =
-            self.parts[part].get_or_init(|| (0..FIRST_PART_LEN << part).map(|_| AtomicU64::new(0)).collect());
+        let (part, at) = extent_table_part_and_offset(index);
+        let entries = self.lazy_chunks[part]
+            .get_or_init(|| (0..FIRST_PART_ENTRY_COUNT << part).map(|_| AtomicU64::new(0)).collect());
         entries[at].store(entry, Ordering::Release);
     }
 }
@@ -383,15 +383,15 @@ mod tests {
     fn extent_table_parts_are_contiguous() {
         let (mut part, mut at) = (0, 0);
         for index in 0..10_000 {
-            assert_eq!(part_and_offset(index), (part, at));
+            assert_eq!(extent_table_part_and_offset(index), (part, at));
             at += 1;
-            if at == (FIRST_PART_LEN as usize) << part {
+            if at == (FIRST_PART_ENTRY_COUNT as usize) << part {
                 (part, at) = (part + 1, 0);
             }
         }
         // The table has enough parts for the last extent that a root can address.
         assert!(
-            part_and_offset(
+            extent_table_part_and_offset(
                 DIRECT_SLOT_COUNT
                     + SINGLE_INDIRECT_SLOTS * ENTRIES_PER_MAP_PAGE
                     + DOUBLE_INDIRECT_SLOTS * ENTRIES_PER_MAP_PAGE * ENTRIES_PER_MAP_PAGE

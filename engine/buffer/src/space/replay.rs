@@ -10,11 +10,11 @@ use super::{RelKey, Relation, Space};
 
 impl Space {
     /// Reloads a relation's bounds. On a reader, the pages can be ahead of the cached bounds until
-    /// [`Space::after_replay`] runs.
+    /// [`Space::refresh_after_replay`] runs.
     ///
     /// # Errors
     /// Fails if the relation's root page cannot be read.
-    pub fn reload(&self, relation: &Relation) -> PgResult<()> {
+    pub fn reload_relation_bounds(&self, relation: &Relation) -> PgResult<()> {
         relation.reload(&self.pool)
     }
 
@@ -24,9 +24,9 @@ impl Space {
     ///
     /// # Errors
     /// Fails if the volume cannot be read.
-    pub fn after_replay(&self, changed: &[PageId]) -> PgResult<Vec<RelKey>> {
+    pub fn refresh_after_replay(&self, changed: &[PageId]) -> PgResult<Vec<RelKey>> {
         if changed.first() == Some(&CONTROL_PAGE) {
-            self.control.reload();
+            self.control.reload_from_page();
             *self.allocator.lock() = Allocator::open(&self.control);
         }
         let pages = directory::read_changed_pages(self, changed)?;

@@ -25,7 +25,7 @@ pub enum TransactionOutcome {
     /// The transaction aborted: the relations that it created are freed, and those that it dropped are kept.
     Aborted,
     /// The transaction committed and is visible to all snapshots: the relations that it dropped are freed.
-    VisibleToAll,
+    CommittedVisibleToAll,
 }
 
 /// The number of extents that one MTR moves to the free list. Each costs two small operations.
@@ -48,9 +48,9 @@ pub(super) fn free_dead_relations(
             unsettled += 1;
             continue;
         }
-        let keys = space.directory.read().pending_forks(xid);
+        let keys = space.directory.read().uncommitted_forks(xid);
         for key in keys {
-            let is_unowned = space.directory.write().apply_outcome(key, xid, fate);
+            let is_unowned = space.directory.write().apply_transaction_outcome(key, xid, fate);
             if is_unowned {
                 freed += free_fork_and_dependents(space, key)?;
             }
@@ -91,8 +91,8 @@ fn free_relation(space: &Space, key: RelKey) -> PgResult<bool> {
     };
     let entry_pin = space.pool.pin(page)?;
     let first_extent = relation.root().get() / EXTENT_PAGES;
-    let freeing = ExtentRelease::plan(space, &allocator, vec![first_extent])?;
-    let mut mtr = space.pool.begin_mtr(RELEASE_RECORDS + 1, 256)?;
+    let freeing = PlannedExtentRelease::plan(space, &allocator, vec![first_extent])?;
+    let mut mtr = space.pool.begin_mtr(LOG_RECORDS_TO_FREE_EXTENTS + 1, 256)?;
     let head = freeing.apply(&mut mtr, space);
     let page = mtr.latch(&entry_pin);
     mtr.change(page, &Op::DeleteItem { slot, shifts_slots: false });
@@ -106,7 +106,7 @@ fn free_relation(space: &Space, key: RelKey) -> PgResult<bool> {
 /// extent with the root page was left.
 fn free_last_extents(space: &Space, allocator: &mut Allocator, root: PageId) -> PgResult<bool> {
     let root_pin = space.pool.pin(root)?;
-    let Some((holder, empty_map)) = last_map_page(space, &root_pin)? else { return Ok(false) };
+    let Some((holder, empty_map)) = last_extent_map_page(space, &root_pin)? else { return Ok(false) };
     let (extents, left) = {
         let page = holder.read();
         // The root's first entry is the extent that contains the root. It is freed last, with the directory entry.
@@ -118,8 +118,8 @@ fn free_last_extents(space: &Space, allocator: &mut Allocator, root: PageId) -> 
         let entries = (first..page.slot_count()).map(|slot| extent_entry(&page, slot));
         (entries.map(|entry| Ok(entry? & !NEVER_WRITTEN_FLAG)).collect::<PgResult<Vec<_>>>()?, first)
     };
-    let freeing = ExtentRelease::plan(space, allocator, extents)?;
-    let mut mtr = space.pool.begin_mtr(RELEASE_RECORDS + 1, 256 + EXTENTS_PER_MTR * 32)?;
+    let freeing = PlannedExtentRelease::plan(space, allocator, extents)?;
+    let mut mtr = space.pool.begin_mtr(LOG_RECORDS_TO_FREE_EXTENTS + 1, 256 + EXTENTS_PER_MTR * 32)?;
     let head = freeing.apply(&mut mtr, space);
     let page = mtr.latch(&holder);
     mtr.change(page, &Op::TruncateItems { from_slot: left });
@@ -130,7 +130,7 @@ fn free_last_extents(space: &Space, allocator: &mut Allocator, root: PageId) -> 
 
 /// Returns the page that holds the last entries of a relation's extent map, and whether its last entry points to a map
 /// page that is now empty. Returns `None` if only the extent with the root page is left.
-fn last_map_page(space: &Space, root: &PinnedPage) -> PgResult<Option<(PinnedPage, bool)>> {
+fn last_extent_map_page(space: &Space, root: &PinnedPage) -> PgResult<Option<(PinnedPage, bool)>> {
     let mut holder = root.clone();
     // How many levels of map pages are below the holder's last entry.
     let mut levels = {
@@ -160,22 +160,22 @@ fn last_map_page(space: &Space, root: &PinnedPage) -> PgResult<Option<(PinnedPag
 }
 
 /// A planned addition of extents to the free list.
-struct ExtentRelease {
+struct PlannedExtentRelease {
     /// The current head page of the free list, which receives as many extents as fit.
     head_page: Option<PinnedPage>,
     /// The extents added to the current head page.
     extents_for_head_page: Vec<u64>,
     /// A new head page for the free list, and the extents to list on it. It is needed only if the freed extents do not
     /// all fit on the current head page. The new head is the first page of one of those extents.
-    new_head: Option<(PinnedPage, Vec<u64>)>,
-    old_head: u64,
+    new_free_list_head: Option<(PinnedPage, Vec<u64>)>,
+    old_free_list_head: u64,
 }
 
 /// The number of log records needed to free extents: one each for the control page and for the old and new head pages
 /// of the free list.
-const RELEASE_RECORDS: usize = 3;
+const LOG_RECORDS_TO_FREE_EXTENTS: usize = 3;
 
-impl ExtentRelease {
+impl PlannedExtentRelease {
     fn plan(space: &Space, allocator: &Allocator, mut extents: Vec<u64>) -> PgResult<Self> {
         let old_head = allocator.free_list_head;
         let head_page = match old_head {
@@ -188,7 +188,12 @@ impl ExtentRelease {
             Some((first, rest)) => Some((space.pool.pin(Space::extent_first_page(*first))?, rest.to_vec())),
             None => None,
         };
-        Ok(Self { head_page, extents_for_head_page: extents, new_head, old_head })
+        Ok(Self {
+            head_page,
+            extents_for_head_page: extents,
+            new_free_list_head: new_head,
+            old_free_list_head: old_head,
+        })
     }
 
     /// Applies the change to the free list, and returns the list's new head.
@@ -199,20 +204,23 @@ impl ExtentRelease {
                 mtr.change(page, &Op::InsertItem { slot, bytes: &extent.to_le_bytes(), shifts_slots: false });
             }
         };
-        let mut head_number = self.old_head;
-        if let Some((pin, _)) = &self.new_head {
+        let mut head_number = self.old_free_list_head;
+        if let Some((pin, _)) = &self.new_free_list_head {
             head_number = pin.id().get();
             let page = mtr.latch(space.control.page());
-            assert_eq!(u64_at(mtr.page(page).special(), control::FREE_LIST_HEAD_OFFSET), self.old_head);
+            assert_eq!(
+                u64_at(mtr.page(page).special(), control::FREE_LIST_HEAD_OFFSET),
+                self.old_free_list_head
+            );
             mtr.change(page, &patch_u64(control::FREE_LIST_HEAD_OFFSET, &head_number.to_le_bytes()));
         }
         if let (Some(pin), false) = (&self.head_page, self.extents_for_head_page.is_empty()) {
             let page = mtr.latch(pin);
             put(mtr, page, &self.extents_for_head_page);
         }
-        if let Some((pin, rest)) = &self.new_head {
+        if let Some((pin, rest)) = &self.new_free_list_head {
             let page = mtr.latch(pin);
-            let special = self.old_head.to_le_bytes();
+            let special = self.old_free_list_head.to_le_bytes();
             mtr.change(page, &Op::Initialise { kind: kinds::FREE_EXTENTS, special: &special });
             put(mtr, page, rest);
         }

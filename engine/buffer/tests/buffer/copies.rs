@@ -28,7 +28,7 @@ impl BlockPair {
         BlockPair { space, relation }
     }
 
-    fn set(&self, number: u64) {
+    fn write_number_to_both(&self, number: u64) {
         let pins = [0, 1].map(|block| self.space.pin(&self.relation, block).unwrap());
         let mut mtr = self.space.pool().begin_mtr(2, 128).unwrap();
         for pin in &pins {
@@ -53,10 +53,10 @@ fn copy_is_invalidated_by_a_change_and_by_eviction() {
     pair.assert_reads_return(1);
     of_another_pool.assert_reads_return(7);
     pair.assert_reads_return(1);
-    pair.set(2);
+    pair.write_number_to_both(2);
     pair.assert_reads_return(2);
     assert!(pair.space.pool().evict(pair.space.block_page_id(&pair.relation, 0).unwrap()));
-    pair.set(3);
+    pair.write_number_to_both(3);
     pair.assert_reads_return(3);
 }
 
@@ -81,7 +81,7 @@ fn mini_transaction_is_visible_atomically_and_immediately() {
     std::thread::scope(|scope| {
         let writer = scope.spawn(|| {
             for number in 1..=LAST_VALUE {
-                pair.set(number);
+                pair.write_number_to_both(number);
                 committed.store(number, Ordering::SeqCst);
                 (0..READS_TO_FORCE_COPY).for_each(|_| assert_eq!([pair.get(0), pair.get(1)], [number; 2]));
             }

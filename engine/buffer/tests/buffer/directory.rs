@@ -58,23 +58,23 @@ fn sweep_looks_up_each_unsettled_transaction_once() {
     };
     assert_eq!(questions(false, TransactionOutcome::Pending), (8, 0));
     assert_eq!(questions(true, TransactionOutcome::Pending), (RELATION_COUNT, 0));
-    assert_eq!(questions(false, TransactionOutcome::VisibleToAll), (RELATION_COUNT, 0));
-    assert_eq!(questions(true, TransactionOutcome::VisibleToAll), (0, 0));
+    assert_eq!(questions(false, TransactionOutcome::CommittedVisibleToAll), (RELATION_COUNT, 0));
+    assert_eq!(questions(true, TransactionOutcome::CommittedVisibleToAll), (0, 0));
 
     (1..=3).for_each(|node| space.drop_relation(key(node), 5000).unwrap());
     assert_eq!(questions(true, TransactionOutcome::Aborted), (1, 0));
     // The later drop replaces the earlier one.
     (5001..=5002).for_each(|xid| space.drop_relation(key(2), xid).unwrap());
-    assert_eq!(questions(true, TransactionOutcome::VisibleToAll), (1, 1));
+    assert_eq!(questions(true, TransactionOutcome::CommittedVisibleToAll), (1, 1));
     assert_eq!(space.take_removed_relations(), [RelNode(2)]);
-    assert_eq!(questions(true, TransactionOutcome::VisibleToAll), (0, 0));
+    assert_eq!(questions(true, TransactionOutcome::CommittedVisibleToAll), (0, 0));
 }
 
 #[test]
 fn creating_an_entry_does_not_read_full_pages() {
     let space = space_with_many_relations(&MemVolume::new());
     space.drop_relation(key(1), 5000).unwrap();
-    assert_eq!(space.free_dead_relations(&mut |_| Ok(TransactionOutcome::VisibleToAll)).unwrap(), 1);
+    assert_eq!(space.free_dead_relations(&mut |_| Ok(TransactionOutcome::CommittedVisibleToAll)).unwrap(), 1);
     let create_two =
         || (1..=2).for_each(|n| drop(space.create_relation(key(RELATION_COUNT + n), 0).unwrap()));
     assert_eq!(directory_pages_used(&space, create_two), 2);
@@ -91,14 +91,14 @@ fn a_reader_reads_only_the_pages_that_have_changed() {
         let (before, mut added) = (volume.last_lsn(), Vec::new());
         work();
         let changed = pages_changed_since(&volume, &writer, before);
-        let used = directory_pages_used(&reader, || added = reader.after_replay(&changed).unwrap());
+        let used = directory_pages_used(&reader, || added = reader.refresh_after_replay(&changed).unwrap());
         let keys = |space: &Space| BTreeSet::from_iter(space.relation_keys());
         assert_eq!(keys(&reader), keys(&writer));
         (used, added, reader.take_removed_relations())
     };
     let free = |node| {
         writer.drop_relation(key(node), 5000).unwrap();
-        writer.free_dead_relations(&mut |_| Ok(TransactionOutcome::VisibleToAll)).unwrap();
+        writer.free_dead_relations(&mut |_| Ok(TransactionOutcome::CommittedVisibleToAll)).unwrap();
     };
 
     // The new fork takes the slot of the freed relation.
@@ -123,7 +123,8 @@ fn a_reader_reads_only_the_pages_that_have_changed() {
     assert_eq!(follow(&grow).1.len(), 1000);
 
     // After promotion, the reader sweeps the transactions that the writer left unsettled.
-    let fate =
-        |xid| Ok(if xid == 6000 { TransactionOutcome::Aborted } else { TransactionOutcome::VisibleToAll });
+    let fate = |xid| {
+        Ok(if xid == 6000 { TransactionOutcome::Aborted } else { TransactionOutcome::CommittedVisibleToAll })
+    };
     assert_eq!(reader.free_dead_relations(&mut { fate }).unwrap(), 1000);
 }

@@ -9,7 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use redoubt_buffer::fields::u64_at;
-use redoubt_buffer::{Access, BufferPool, Lsn, MemVolume, PageId, PageVolume, kinds};
+use redoubt_buffer::{AccessHint, BufferPool, Lsn, MemVolume, PageId, PageVolume, kinds};
 use redoubt_page::{Op, PatchTarget};
 
 fn new_pool(volume: &MemVolume, pages: usize) -> BufferPool {
@@ -17,7 +17,7 @@ fn new_pool(volume: &MemVolume, pages: usize) -> BufferPool {
 }
 
 /// Initialises a page with an eight-byte counter in slot 0.
-fn make_counter(pool: &BufferPool, id: PageId) {
+fn init_counter_page(pool: &BufferPool, id: PageId) {
     let pin = pool.pin(id).unwrap();
     let mut mtr = pool.begin_mtr(1, 64).unwrap();
     let page = mtr.latch(&pin);
@@ -46,13 +46,13 @@ impl TestRng {
 fn prefetched_pages_are_cached_when_needed() {
     let volume = MemVolume::new();
     let pool = new_pool(&volume, 64);
-    (0..16).for_each(|id| make_counter(&pool, PageId::new(id)));
+    (0..16).for_each(|id| init_counter_page(&pool, PageId::new(id)));
     pool.evict_unpinned();
     assert_eq!(read_counter(&pool, PageId::new(3)), 0);
     let before = pool.stats().pages_fetched;
     // One page is cached, one does not exist yet, and fifteen have to be fetched.
     let ahead: Vec<PageId> = (0..17).map(PageId::new).collect();
-    pool.fetch_ahead(&ahead, Access::Once);
+    pool.fetch_ahead(&ahead, AccessHint::Once);
     assert_eq!(pool.stats().pages_fetched, before + 16);
     (0..16).for_each(|id| assert_eq!(read_counter(&pool, PageId::new(id)), 0));
     assert_eq!(pool.stats().pages_fetched, before + 16);
@@ -62,10 +62,10 @@ fn prefetched_pages_are_cached_when_needed() {
 fn prefetch_completes_in_the_background() {
     let volume = MemVolume::new();
     let pool = new_pool(&volume, 64);
-    (0..16).for_each(|id| make_counter(&pool, PageId::new(id)));
+    (0..16).for_each(|id| init_counter_page(&pool, PageId::new(id)));
     pool.evict_unpinned();
     let before = pool.stats().pages_fetched;
-    pool.start_fetch(&Vec::from_iter((0..16).map(PageId::new)), Access::Once);
+    pool.start_fetch(&Vec::from_iter((0..16).map(PageId::new)), AccessHint::Once);
     let deadline = Instant::now() + Duration::from_secs(60);
     while pool.stats().pages_fetched < before + 16 {
         assert!(Instant::now() < deadline, "nobody has fetched them");
@@ -80,12 +80,12 @@ fn large_scan_does_not_evict_other_pages() {
     const WORKING_SET_PAGES: u64 = 40;
     let volume = MemVolume::new();
     let pool = new_pool(&volume, 64);
-    (0..WORKING_SET_PAGES).for_each(|id| make_counter(&pool, PageId::new(id)));
+    (0..WORKING_SET_PAGES).for_each(|id| init_counter_page(&pool, PageId::new(id)));
     let scanned: Vec<PageId> = (WORKING_SET_PAGES..2000).map(PageId::new).collect();
     for pages in scanned.chunks(4) {
-        pool.fetch_ahead(pages, Access::Once);
+        pool.fetch_ahead(pages, AccessHint::Once);
         let before = pool.stats().pages_fetched;
-        pages.iter().for_each(|id| drop(pool.pin_with_hint(*id, Access::Once).unwrap()));
+        pages.iter().for_each(|id| drop(pool.pin_with_hint(*id, AccessHint::Once).unwrap()));
         assert_eq!(pool.stats().pages_fetched, before, "what was fetched ahead stays until it is used");
     }
     let before = pool.stats().pages_fetched;
@@ -98,7 +98,7 @@ fn transfers_between_pages_are_atomic_and_survive_eviction() {
     const PAGES: u64 = 200;
     let volume = MemVolume::new();
     let pool = new_pool(&volume, 32);
-    (0..PAGES).for_each(|id| make_counter(&pool, PageId::new(id)));
+    (0..PAGES).for_each(|id| init_counter_page(&pool, PageId::new(id)));
     let total = AtomicU64::new(0);
     thread::scope(|scope| {
         for seed in 1..=4 {
@@ -111,7 +111,7 @@ fn transfers_between_pages_are_atomic_and_survive_eviction() {
                     if a == b || dice.random_below(16) == 0 {
                         // Occasionally prefetch like a scan.
                         let ahead: Vec<PageId> = (a..PAGES.min(a + 16)).map(PageId::new).collect();
-                        pool.start_fetch(&ahead, Access::Once);
+                        pool.start_fetch(&ahead, AccessHint::Once);
                         continue;
                     }
                     let pins = [a.min(b), a.max(b)].map(|id| pool.pin(PageId::new(id)).unwrap());
@@ -146,10 +146,10 @@ fn transfers_between_pages_are_atomic_and_survive_eviction() {
 fn page_above_the_vdl_is_not_evicted() {
     let volume = MemVolume::new();
     let pool = new_pool(&volume, 4);
-    make_counter(&pool, PageId::new(0));
+    init_counter_page(&pool, PageId::new(0));
     volume.pause_durability();
     for id in 1..50 {
-        make_counter(&pool, PageId::new(id));
+        init_counter_page(&pool, PageId::new(id));
     }
     // None of these pages is durable, so the pool grows beyond its capacity instead of evicting them.
     pool.evict_unpinned();
@@ -166,7 +166,7 @@ fn page_above_the_vdl_is_not_evicted() {
 fn pinned_page_is_not_evicted() {
     let volume = MemVolume::new();
     let pool = new_pool(&volume, 4);
-    (0..20).for_each(|id| make_counter(&pool, PageId::new(id)));
+    (0..20).for_each(|id| init_counter_page(&pool, PageId::new(id)));
     let pin = pool.pin(PageId::new(3)).unwrap();
     let fetched = pool.stats().pages_fetched;
     (4..20).for_each(|id| assert_eq!(read_counter(&pool, PageId::new(id)), 0));
@@ -180,7 +180,7 @@ fn pinned_page_is_not_evicted() {
 fn concurrent_misses_on_a_page_share_one_fetch() {
     let volume = MemVolume::new();
     let pool = new_pool(&volume, 64);
-    (0..8).for_each(|id| make_counter(&pool, PageId::new(id)));
+    (0..8).for_each(|id| init_counter_page(&pool, PageId::new(id)));
     for _ in 0..200 {
         pool.evict_unpinned();
         let before = pool.stats().pages_fetched;
@@ -197,9 +197,9 @@ fn concurrent_misses_on_a_page_share_one_fetch() {
 fn a_fenced_instance_neither_reads_nor_writes() {
     let volume = MemVolume::new();
     let pool = new_pool(&volume, 4);
-    make_counter(&pool, PageId::new(0));
+    init_counter_page(&pool, PageId::new(0));
     volume.pause_durability();
-    make_counter(&pool, PageId::new(1));
+    init_counter_page(&pool, PageId::new(1));
     volume.fence();
     assert!(pool.begin_mtr(1, 10).is_err());
     assert!(pool.pin(PageId::new(77)).is_err());
@@ -243,7 +243,7 @@ fn pool_with_file_cache(files: [&File; 2], file_blocks: usize, counters: u64) ->
     let pool = new_pool(&MemVolume::new(), 8);
     pool.set_file_cache(redoubt_buffer::CacheFiles::new(files, None).expect("opened"), file_blocks, &[]);
     let ids: Vec<PageId> = (1..=counters).map(PageId::new).collect();
-    ids.iter().for_each(|id| make_counter(&pool, *id));
+    ids.iter().for_each(|id| init_counter_page(&pool, *id));
     pool.evict_unpinned();
     (pool, ids)
 }
@@ -316,8 +316,8 @@ fn a_file_cache_that_exceeds_memory_takes_one_read_for_a_miss() {
         pool.evict_unpinned();
     };
     let check = |value: u64, why: &str| {
-        let (fetched, cold_reads) = (pool.stats().pages_fetched, redoubt_buffer::ColdReadCount::now());
-        pool.fetch_ahead(&ids, redoubt_buffer::Access::Normal);
+        let (fetched, cold_reads) = (pool.stats().pages_fetched, redoubt_buffer::ColdReadCount::current());
+        pool.fetch_ahead(&ids, redoubt_buffer::AccessHint::Normal);
         ids.iter().for_each(|id| assert_eq!(read_counter(&pool, *id), value, "{why}"));
         assert_eq!(pool.stats().pages_fetched, fetched, "{why}");
         pool.evict_unpinned();

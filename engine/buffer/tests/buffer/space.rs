@@ -7,7 +7,7 @@ use std::thread;
 
 use redoubt_buffer::{
     BufferPool, ControlRegister, EXTENT_PAGES, Fork, Lsn, MemVolume, PageId, PageVolume, RelKey, RelNode,
-    ReservedLimit, Space, TransactionOutcome, kinds,
+    ReservedIdKind, Space, TransactionOutcome, kinds,
 };
 use redoubt_page::Op;
 
@@ -97,8 +97,9 @@ fn only_freed_extents_are_reused() {
     let highest = *blocks_by_page(&space).keys().last().unwrap();
     space.drop_relation(key(1), 8).unwrap();
     space.drop_relation(key(3), 9).unwrap();
-    let fate =
-        |xid| Ok(if xid == 9 { TransactionOutcome::Aborted } else { TransactionOutcome::VisibleToAll });
+    let fate = |xid| {
+        Ok(if xid == 9 { TransactionOutcome::Aborted } else { TransactionOutcome::CommittedVisibleToAll })
+    };
     assert_eq!(space.free_dead_relations(&mut |_| Ok(TransactionOutcome::Pending)).unwrap(), 0);
     assert_eq!(space.free_dead_relations(&mut { fate }).unwrap(), 1);
     assert!(space.relation(key(1)).unwrap().is_none());
@@ -147,7 +148,7 @@ fn a_crash_anywhere_leaves_one_owner_per_extent() {
     let xid_of = |node: u32| u64::from(node) + 1000;
     // Odd transactions abort.
     let mut fate = |xid: u64| {
-        Ok(if xid % 2 == 1 { TransactionOutcome::Aborted } else { TransactionOutcome::VisibleToAll })
+        Ok(if xid % 2 == 1 { TransactionOutcome::Aborted } else { TransactionOutcome::CommittedVisibleToAll })
     };
     for node in 1..40 {
         space.create_relation(key(node), xid_of(node)).unwrap();
@@ -194,7 +195,9 @@ fn threads_extend_and_create_without_sharing_a_page() {
                     }
                     if round % 2 == 0 {
                         space.drop_relation(key(own), 5).unwrap();
-                        space.free_dead_relations(&mut |_| Ok(TransactionOutcome::VisibleToAll)).unwrap();
+                        space
+                            .free_dead_relations(&mut |_| Ok(TransactionOutcome::CommittedVisibleToAll))
+                            .unwrap();
                         discard_all_free_extents(space);
                     }
                 }
@@ -218,7 +221,7 @@ fn concurrent_sweeps_free_a_relation_once() {
         let start = Barrier::new(2);
         let sweep = || {
             start.wait();
-            space.free_dead_relations(&mut |_| Ok(TransactionOutcome::VisibleToAll)).unwrap()
+            space.free_dead_relations(&mut |_| Ok(TransactionOutcome::CommittedVisibleToAll)).unwrap()
         };
         let freed: usize = thread::scope(|scope| {
             let sweeps = [scope.spawn(sweep), scope.spawn(sweep)];
@@ -248,19 +251,22 @@ fn directory_can_span_many_pages() {
 fn reserved_limits_are_logged_before_their_use() {
     let volume = MemVolume::new();
     let space = open(&volume);
-    assert_eq!(space.reserved_limit(ReservedLimit::Xid), 3);
-    assert_eq!(space.raise_reserved_limit(ReservedLimit::Xid, 100).unwrap(), 100);
-    assert_eq!(space.raise_reserved_limit(ReservedLimit::Xid, 50).unwrap(), 100);
-    space.raise_reserved_limit(ReservedLimit::Oid, 99_999).unwrap();
+    assert_eq!(space.reserved_id_limit(ReservedIdKind::Xid), 3);
+    assert_eq!(space.raise_reserved_limit(ReservedIdKind::Xid, 100).unwrap(), 100);
+    assert_eq!(space.raise_reserved_limit(ReservedIdKind::Xid, 50).unwrap(), 100);
+    space.raise_reserved_limit(ReservedIdKind::Oid, 99_999).unwrap();
     space.set_register(ControlRegister::CatalogVersion, 5).unwrap();
     let before = volume.vdl();
-    space.raise_reserved_limit(ReservedLimit::Xid, 200).unwrap();
+    space.raise_reserved_limit(ReservedIdKind::Xid, 200).unwrap();
     for (cpl, xid) in [(before, 100), (volume.vdl(), 200), (Lsn::new(2), 3)] {
-        assert_eq!(open(&volume.simulate_crash(cpl)).reserved_limit(ReservedLimit::Xid), xid);
+        assert_eq!(open(&volume.simulate_crash(cpl)).reserved_id_limit(ReservedIdKind::Xid), xid);
     }
     let space = open(&volume);
     assert_eq!(
-        (space.reserved_limit(ReservedLimit::Oid), space.register_value(ControlRegister::CatalogVersion)),
+        (
+            space.reserved_id_limit(ReservedIdKind::Oid),
+            space.control_register_value(ControlRegister::CatalogVersion)
+        ),
         (99_999, 5)
     );
     assert_eq!(space.system_identifier(), 42);
@@ -296,7 +302,7 @@ fn free_extents_are_discarded_once_and_never_read() {
     discard_all_free_extents(&open(&volume));
     assert_eq!(volume.vdl(), end);
     space.drop_relation(key(2), 8).unwrap();
-    space.free_dead_relations(&mut |_| Ok(TransactionOutcome::VisibleToAll)).unwrap();
+    space.free_dead_relations(&mut |_| Ok(TransactionOutcome::CommittedVisibleToAll)).unwrap();
     discard_all_free_extents(&space);
     assert_only_blocks_have_rows(&space);
     volume.assert_pool_matches(space.pool());

@@ -3,7 +3,7 @@
 use super::{Ddl, DependencyKind, ObjectAddress, class};
 use crate::acl::Acl;
 use crate::index_oids as index;
-use crate::relation::missing_value;
+use crate::relation::make_attmissingval;
 use crate::rows::{PgAttrdef, PgAttribute, PgClass};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, types as t};
@@ -129,7 +129,7 @@ impl Ddl<'_> {
             ));
         }
         if info.collation != 0
-            && matches!(column.collation, 0 | redoubt_functions::collation::INDETERMINATE_OID)
+            && matches!(column.collation, 0 | redoubt_functions::collation::INDETERMINATE_COLLATION_OID)
         {
             return Err(PgError::new(
                 code::INDETERMINATE_COLLATION,
@@ -209,7 +209,7 @@ impl Ddl<'_> {
             attoptions: column.options.clone(),
             attfdwoptions: None,
             attmissingval: match &column.missing_value {
-                Some(value) => missing_value(column.type_oid, value.clone()),
+                Some(value) => make_attmissingval(column.type_oid, value.clone()),
                 None => Datum::Null,
             },
         })

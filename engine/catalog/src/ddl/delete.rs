@@ -37,10 +37,10 @@ const MAX_REPORTED_DEPENDENTS: usize = 100;
 #[derive(Clone, Copy, Debug, Default)]
 struct DropFlags {
     /// The object was named in the drop request.
-    is_requested: bool,
+    is_named_in_drop: bool,
     /// The object is dropped automatically along with another object that is being dropped, so it is not reported and
     /// RESTRICT does not apply.
-    is_automatic: bool,
+    is_auto_dependent: bool,
     /// The object is a column whose whole relation is also being dropped.
     is_subobject: bool,
 }
@@ -113,7 +113,7 @@ impl Ddl<'_> {
         let mut search = DependencySearch::new(originals, false);
         self.collect_drop_targets(
             originals[0],
-            DropFlags { is_requested: true, ..DropFlags::default() },
+            DropFlags { is_named_in_drop: true, ..DropFlags::default() },
             None,
             &mut search,
         )?;
@@ -132,7 +132,7 @@ impl Ddl<'_> {
         locked: &FxHashSet<ObjectAddress>,
     ) -> PgResult<DropResult> {
         // One search must see one state of the catalogs.
-        if let Some(fixed) = self.store.at_fixed_snapshot(crate::store::StoreSnapshot::Current) {
+        if let Some(fixed) = self.store.at_fixed_snapshot(crate::store::CatalogSnapshotChoice::Current) {
             return Ddl::new(&*fixed, self.search_path).drop_with_dependents(objects, behavior, kept, locked);
         }
         let mut search = DependencySearch::new(objects, true);
@@ -141,7 +141,7 @@ impl Ddl<'_> {
             if locked.is_empty() || object_row(self.store, *object)?.is_some() {
                 self.collect_drop_targets(
                     *object,
-                    DropFlags { is_requested: true, ..DropFlags::default() },
+                    DropFlags { is_named_in_drop: true, ..DropFlags::default() },
                     None,
                     &mut search,
                 )?;
@@ -191,13 +191,13 @@ impl Ddl<'_> {
                         set.contains(&ObjectAddress { class: row.refclassid, object: row.refobjid, sub_id })
                     })
             };
-            let normal = !flags.is_requested && !flags.is_automatic
+            let normal = !flags.is_named_in_drop && !flags.is_auto_dependent
                 || self.find_dependencies(address)?.iter().any(is_reason);
             if let Some(journal) = &mut *journal.lock() {
                 journal.dropped_objects.push(super::DroppedObject {
                     address,
                     identity,
-                    original: flags.is_requested,
+                    is_named_in_statement: flags.is_named_in_drop,
                     normal,
                 });
             }
@@ -213,7 +213,7 @@ impl Ddl<'_> {
         dependee: Option<ObjectAddress>,
         search: &mut DependencySearch<'_>,
     ) -> PgResult<()> {
-        if search.is_on_stack(object, reached) || search.is_target(object, reached) {
+        if search.add_flags_if_on_stack(object, reached) || search.is_already_drop_target(object, reached) {
             return Ok(());
         }
         if object.is_pinned() {
@@ -227,7 +227,7 @@ impl Ddl<'_> {
         }
         if let Some(owner) = self.owner_to_drop_instead(object, dependee, search)? {
             // Drop the owning object instead. The search then reaches this object again as its dependent.
-            let through = DropFlags { is_requested: false, ..reached };
+            let through = DropFlags { is_named_in_drop: false, ..reached };
             if search.take_locks {
                 self.store.lock_for_drop(owner)?;
             }
@@ -238,7 +238,7 @@ impl Ddl<'_> {
             if search.take_locks {
                 self.store.lock_for_drop(dependent)?;
             }
-            let how = DropFlags { is_automatic, ..DropFlags::default() };
+            let how = DropFlags { is_auto_dependent: is_automatic, ..DropFlags::default() };
             self.collect_drop_targets(dependent, how, Some(object), search)?;
         }
         let (_, flags) = search.stack.pop().expect("it was pushed above");
@@ -339,7 +339,11 @@ impl Ddl<'_> {
             .iter()
             .rev()
             .filter(|target| {
-                let DropFlags { is_requested, is_automatic, is_subobject } = target.flags;
+                let DropFlags {
+                    is_named_in_drop: is_requested,
+                    is_auto_dependent: is_automatic,
+                    is_subobject,
+                } = target.flags;
                 !is_requested && !is_automatic && !is_subobject
             })
             .collect();
@@ -461,7 +465,7 @@ impl Ddl<'_> {
         }
         if let Some(parent) = relation.parents.first().filter(|_| relation.class.relispartition)
             && let Some(parent) = self.catalog_view().relation_by_oid(*parent)?
-            && parent.partitioned.as_ref().is_some_and(|row| row.partdefid == oid)
+            && parent.partition_key_row.as_ref().is_some_and(|row| row.partdefid == oid)
         {
             self.update_by_oid::<PgPartitionedTable>(index::PARTITIONED_PARTRELID, parent.oid, |row| {
                 row.partdefid = 0
@@ -512,13 +516,13 @@ impl<'s> DependencySearch<'s> {
 
     /// Whether the object (or, for a column, its relation) is already on the dependency search stack. If so, adds the
     /// flags in `reached` to those of the stack entry.
-    fn is_on_stack(&mut self, object: ObjectAddress, reached: DropFlags) -> bool {
+    fn add_flags_if_on_stack(&mut self, object: ObjectAddress, reached: DropFlags) -> bool {
         let Some((_, known)) = self.stack.iter_mut().find(|(other, _)| is_same_or_contains(*other, object))
         else {
             return false;
         };
-        known.is_requested |= reached.is_requested;
-        known.is_automatic |= reached.is_automatic;
+        known.is_named_in_drop |= reached.is_named_in_drop;
+        known.is_auto_dependent |= reached.is_auto_dependent;
         true
     }
 
@@ -528,13 +532,13 @@ impl<'s> DependencySearch<'s> {
 
     /// Whether the object is already in the set of objects to drop. A column counts as present if its relation is. If
     /// the object is a relation, this also marks any of its columns in the set as subobjects.
-    fn is_target(&mut self, object: ObjectAddress, reached: DropFlags) -> bool {
+    fn is_already_drop_target(&mut self, object: ObjectAddress, reached: DropFlags) -> bool {
         let mut known = false;
         for at in self.target_indexes.get(&(object.class, object.object)).into_iter().flatten() {
             let target = &mut self.targets[*at];
             if target.object == object {
-                target.flags.is_requested |= reached.is_requested;
-                target.flags.is_automatic |= reached.is_automatic;
+                target.flags.is_named_in_drop |= reached.is_named_in_drop;
+                target.flags.is_auto_dependent |= reached.is_auto_dependent;
                 known = true;
             } else if is_same_or_contains(target.object, object) {
                 known = true;

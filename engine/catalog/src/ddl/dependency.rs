@@ -67,10 +67,10 @@ impl Ddl<'_> {
             && let Some(newer) = self.store.at_newer_snapshot()?
             && object_row(&*newer, object)?.is_none()
         {
-            let first = self.store.at_fixed_snapshot(crate::store::StoreSnapshot::Initial);
+            let first = self.store.at_fixed_snapshot(crate::store::CatalogSnapshotChoice::Initial);
             for store in first.as_deref().into_iter().chain([self.store]) {
                 if object_row(store, object)?.is_some() {
-                    let by_kind = redoubt_version::Behavior::DroppedReferencesByKind.is_on();
+                    let by_kind = redoubt_version::Behavior::DroppedReferencesByKind.is_enabled();
                     let described = match object.class {
                         class::PROC if by_kind => "referenced function".to_owned(),
                         other if by_kind && other != class::ROLE => {

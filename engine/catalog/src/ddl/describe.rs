@@ -18,20 +18,20 @@ pub(super) struct NamedClass {
     pub(super) class: Oid,
     pub(super) kind_name: &'static str,
     /// The catalog column that holds an object's name.
-    pub(super) name: &'static str,
+    pub(super) name_column: &'static str,
     /// The catalog column that holds an object's schema, if objects of this class have one.
-    pub(super) schema: Option<&'static str>,
+    pub(super) schema_column: Option<&'static str>,
 }
 
 /// Returns what messages call the objects of a class, and which catalog columns hold their name. Returns `None` if the
 /// class is not in `NAMED_CLASSES`.
-pub(super) fn named_class(class: Oid) -> Option<&'static NamedClass> {
+pub(super) fn class_naming_info(class: Oid) -> Option<&'static NamedClass> {
     NAMED_CLASSES.iter().find(|named| named.class == class)
 }
 
 macro_rules! named {
     ($($class:ident, $word:literal, $name:literal $(, $schema:literal)?;)*) => {
-        &[$(NamedClass { class: class::$class, kind_name: $word, name: $name, schema: named!(@ $($schema)?) },)*]
+        &[$(NamedClass { class: class::$class, kind_name: $word, name_column: $name, schema_column: named!(@ $($schema)?) },)*]
     };
     (@ $schema:literal) => { Some($schema) };
     (@) => { None };
@@ -259,13 +259,13 @@ impl CatalogView<'_> {
 
     fn describe_named_object(&self, object: ObjectAddress, path: &[Oid]) -> PgResult<String> {
         let unknown = || PgError::internal(format!("unrecognized object class: {}", object.class));
-        let named = named_class(object.class).ok_or_else(unknown)?;
+        let named = class_naming_info(object.class).ok_or_else(unknown)?;
         let catalog = system_catalog(object.class).ok_or_else(unknown)?;
         let row = object_row(self.store(), object)?
             .ok_or_else(|| lookup_failed_error(named.kind_name, object.object))?
             .1;
-        let name = row[catalog.column_position(named.name)].as_str()?;
-        let schema = match named.schema {
+        let name = row[catalog.column_position(named.name_column)].as_str()?;
+        let schema = match named.schema_column {
             Some(column) => Some(row[catalog.column_position(column)].as_oid()?),
             None => None,
         };

@@ -1,7 +1,7 @@
 //! Adds and renames the labels of enum types.
 
 use super::{Ddl, EnumLabelPosition};
-use crate::enum_positions::{self, candidate_values_between, sort_position_between};
+use crate::enum_positions::{self, candidate_enum_values_between, sort_position_between};
 use crate::index_oids as index;
 use crate::rows::{PgEnum, PgSeclabel};
 use redoubt_error::{PgError, PgResult, code};
@@ -125,7 +125,7 @@ impl Ddl<'_> {
         }
         let turn = |oid: Oid| earlier.iter().position(|member| member.oid == oid);
         if let [Some(low), Some(high)] = neighbours {
-            for pair in candidate_values_between(low, high, turn(low.oid) > turn(high.oid)) {
+            for pair in candidate_enum_values_between(low, high, turn(low.oid) > turn(high.oid)) {
                 if !is_built_in(pair.oid) && turn(pair.oid).is_none() && self.is_free_label_oid(pair.oid)? {
                     return Ok(pair);
                 }

@@ -1,6 +1,6 @@
 //! Extension membership, and the special rules that apply while an extension's script runs.
 
-use super::describe::{named_class, object_row};
+use super::describe::{class_naming_info, object_row};
 use super::{Ddl, DependencyKind, ObjectAddress, PG_CATALOG, class};
 use crate::index_oids as index;
 use crate::initial_data;
@@ -88,7 +88,7 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// `42501` for a relation in `pg_catalog`. Also fails if a catalog page cannot be written.
-    pub fn record_new_members(&self) -> PgResult<()> {
+    pub fn record_new_extension_members(&self) -> PgResult<()> {
         let Some(script) = self.store.extension_script().and_then(|script| script.lock().clone()) else {
             return Ok(());
         };
@@ -138,7 +138,10 @@ impl Ddl<'_> {
             class::TYPE => Some(self.catalog_view().row_by_oid::<PgType>(object.object)?.typnamespace),
             class::PROC => Some(self.catalog_view().row_by_oid::<PgProc>(object.object)?.pronamespace),
             other => {
-                match named_class(other).and_then(|named| named.schema).zip(object_row(self.store, object)?) {
+                match class_naming_info(other)
+                    .and_then(|named| named.schema_column)
+                    .zip(object_row(self.store, object)?)
+                {
                     Some((column, (_, row))) => {
                         Some(row[object.catalog()?.column_position(column)].as_oid()?)
                     }
@@ -151,9 +154,9 @@ impl Ddl<'_> {
     /// Returns the extension that an object is a member of, if any.
     ///
     /// # Errors
-    /// Same as [`Ddl::record_new_members`].
+    /// Same as [`Ddl::record_new_extension_members`].
     pub fn owning_extension(&self, object: ObjectAddress) -> PgResult<Option<Oid>> {
-        self.record_new_members()?;
+        self.record_new_extension_members()?;
         let rows = self.find_dependencies(object)?;
         Ok(rows
             .iter()
@@ -177,7 +180,7 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// Same as [`Ddl::check_may_replace`].
-    pub fn check_if_not_exists_member(&self, object: ObjectAddress) -> PgResult<()> {
+    pub fn check_existing_is_extension_member(&self, object: ObjectAddress) -> PgResult<()> {
         let detail = "An extension may only use CREATE ... IF NOT EXISTS to skip object creation if the conflicting \
                       object is one that it already owns.";
         self.check_extension_member(object, detail)

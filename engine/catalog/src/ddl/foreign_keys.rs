@@ -76,8 +76,8 @@ impl Ddl<'_> {
         if !row.conenforced {
             return Ok(());
         }
-        self.add_check_trigger(&row, FK_CHECK_INSERT_FUNCTION, TRIGGER_TYPE_INSERT)?;
-        self.add_check_trigger(&row, FK_CHECK_UPDATE_FUNCTION, TRIGGER_TYPE_UPDATE)?;
+        self.add_foreign_key_check_trigger(&row, FK_CHECK_INSERT_FUNCTION, TRIGGER_TYPE_INSERT)?;
+        self.add_foreign_key_check_trigger(&row, FK_CHECK_UPDATE_FUNCTION, TRIGGER_TYPE_UPDATE)?;
         self.change_relation(row.conrelid, |class| class.relhastriggers = true)
     }
 
@@ -122,7 +122,7 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be written.
-    pub fn set_parent_triggers(&self, constraint: Oid, parent: Oid) -> PgResult<()> {
+    pub fn link_triggers_to_parent(&self, constraint: Oid, parent: Oid) -> PgResult<()> {
         let others = if parent == 0 { Vec::new() } else { self.constraint_triggers(parent)? };
         for trigger in self.constraint_triggers(constraint)? {
             let other = others.iter().find(|other| other.tgfoid == trigger.tgfoid);
@@ -169,7 +169,7 @@ impl Ddl<'_> {
         self.add_constraint_trigger(row.oid, trigger, "RI_ConstraintTrigger_a")
     }
 
-    fn add_check_trigger(&self, row: &PgConstraint, function: Oid, event: i16) -> PgResult<()> {
+    fn add_foreign_key_check_trigger(&self, row: &PgConstraint, function: Oid, event: i16) -> PgResult<()> {
         let trigger = constraint_trigger_row(row, function, event, row.condeferrable);
         let trigger = PgTrigger { tgrelid: row.conrelid, tgconstrrelid: row.confrelid, ..trigger };
         self.add_constraint_trigger(row.oid, trigger, "RI_ConstraintTrigger_c")

@@ -35,7 +35,7 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be written.
-    fn free_function_name(&self, schema: Oid, name: &str) -> PgResult<()> {
+    fn make_function_name_available(&self, schema: Oid, name: &str) -> PgResult<()> {
         let procs = self.catalog_view().procs_by_name(name)?;
         procs
             .iter()
@@ -69,7 +69,7 @@ impl Ddl<'_> {
                 oid
             }
             None => {
-                self.free_function_name(new.row.pronamespace, &new.row.proname)?;
+                self.make_function_name_available(new.row.pronamespace, &new.row.proname)?;
                 let oid = self.allocate_oid()?;
                 let proacl = match &new.row.proacl {
                     Some(acl) => Some(acl.clone()),

@@ -1,7 +1,7 @@
 //! Machine-readable object identities, as returned by `pg_identify_object` and event triggers. They do not depend on
 //! the search path.
 
-use super::describe::{named_class, object_row};
+use super::describe::{class_naming_info, object_row};
 use super::{ObjectAddress, PG_CATALOG, class};
 use crate::names::{quote_identifier, quote_qualified};
 use crate::rows::*;
@@ -22,7 +22,7 @@ pub struct ObjectIdentity {
     /// The complete identity as a single string.
     pub text: String,
     /// The identity in the form of the `object_names` argument of `pg_get_object_address`.
-    pub names: Vec<String>,
+    pub object_names: Vec<String>,
     /// The identity's argument types or other qualifiers, in the form of the `object_args` argument of
     /// `pg_get_object_address`.
     pub args: Vec<String>,
@@ -53,19 +53,19 @@ impl ObjectIdentity {
             class::PUBLICATION_NAMESPACE => "publication namespace",
             class::TRANSFORM => "transform",
             class::PARAMETER_ACL => "parameter ACL",
-            _ => named_class(catalog).ok_or_else(unknown)?.kind_name,
+            _ => class_naming_info(catalog).ok_or_else(unknown)?.kind_name,
         })
     }
 
     fn from_parts(text: String, names: Vec<String>, args: Vec<String>) -> ObjectIdentity {
-        ObjectIdentity { text, names, args, ..ObjectIdentity::default() }
+        ObjectIdentity { text, object_names: names, args, ..ObjectIdentity::default() }
     }
 
     fn into_subobject(mut self, name: &str) -> ObjectIdentity {
-        self.names.push(name.into());
+        self.object_names.push(name.into());
         ObjectIdentity::from_parts(
             format!("{} on {}", quote_identifier(name), self.text),
-            self.names,
+            self.object_names,
             Vec::new(),
         )
     }
@@ -84,7 +84,7 @@ impl CatalogView<'_> {
             class::TYPE => {
                 let (row, text) = (PgType::from_datums(&row)?, self.full_type_name(object.object)?);
                 ObjectIdentity {
-                    names: vec![text.clone()],
+                    object_names: vec![text.clone()],
                     text,
                     ..self.identity_in_schema(row.typnamespace, &row.typname)?
                 }
@@ -106,9 +106,9 @@ impl CatalogView<'_> {
                 let row = PgTransform::from_datums(&row)?;
                 let (name, language) = (
                     self.full_type_name(row.trftype)?,
-                    self.identify_existing(class::LANGUAGE, row.trflang)?.names,
+                    self.identify_existing(class::LANGUAGE, row.trflang)?.object_names,
                 );
-                let on = redoubt_version::Behavior::ShortTransformIdentity.choose("", " on");
+                let on = redoubt_version::Behavior::ShortTransformIdentity.select_if_enabled("", " on");
                 ObjectIdentity::from_parts(
                     format!("for {name}{on} language {}", language[0]),
                     vec![name],
@@ -117,7 +117,7 @@ impl CatalogView<'_> {
             }
             class::DEFAULT_ACL => self.identify_default_acl(&PgDefaultAcl::from_datums(&row)?)?,
             class::USER_MAPPING | class::PUBLICATION_REL | class::PUBLICATION_NAMESPACE => {
-                self.identify_mapping_or_member(object, &row)?
+                self.identify_user_mapping_or_publication_rel(object, &row)?
             }
             _ => self.identify_named_object(object, &row)?,
         };
@@ -129,7 +129,8 @@ impl CatalogView<'_> {
 
     /// Describes a user mapping or a publication member.
     pub(super) fn describe_mapping_or_member(&self, object: ObjectAddress, path: &[Oid]) -> PgResult<String> {
-        let ObjectIdentity { names, args, .. } = self.identify_existing(object.class, object.object)?;
+        let ObjectIdentity { object_names: names, args, .. } =
+            self.identify_existing(object.class, object.object)?;
         let member = match object.class {
             class::USER_MAPPING => return Ok(format!("user mapping for {} on server {}", names[0], args[0])),
             class::PUBLICATION_NAMESPACE => format!("schema {}", names[0]),
@@ -144,7 +145,7 @@ impl CatalogView<'_> {
     pub(super) fn describe_membership(&self, oid: Oid) -> PgResult<String> {
         let row: crate::rows::PgAuthMembers = self.row_by_oid(oid)?;
         let [member, role] = [row.member, row.roleid].map(|oid| self.identify_existing(class::ROLE, oid));
-        Ok(format!("membership of role {} in role {}", member?.names[0], role?.names[0]))
+        Ok(format!("membership of role {} in role {}", member?.object_names[0], role?.object_names[0]))
     }
 
     fn identify_existing(&self, class: Oid, oid: Oid) -> PgResult<ObjectIdentity> {
@@ -201,7 +202,7 @@ impl CatalogView<'_> {
             let Some(column) = column else { return Ok(None) };
             identity.kind += " column";
             identity.text += &format!(".{}", quote_identifier(&column.attname));
-            identity.names.push(column.attname.to_string());
+            identity.object_names.push(column.attname.to_string());
         }
         Ok(Some(identity))
     }
@@ -226,7 +227,7 @@ impl CatalogView<'_> {
             class::OPERATOR => {
                 let row = PgOperator::from_datums(row)?;
                 let named = self.identity_in_schema(row.oprnamespace, &row.oprname)?;
-                let text = format!("{}.{}", quote_identifier(&named.names[0]), row.oprname);
+                let text = format!("{}.{}", quote_identifier(&named.object_names[0]), row.oprname);
                 (ObjectIdentity { text, ..named }, vec![row.oprleft, row.oprright])
             }
             _ => {
@@ -257,7 +258,7 @@ impl CatalogView<'_> {
                     self.identify_object(ObjectAddress::column(row.adrelid, row.adnum))?.unwrap_or_default();
                 return Ok(ObjectIdentity::from_parts(
                     format!("for {}", column.text),
-                    column.names,
+                    column.object_names,
                     Vec::new(),
                 ));
             }
@@ -270,7 +271,7 @@ impl CatalogView<'_> {
                 let (kind, schema) = (format!("{word} constraint"), whole.schema.clone());
                 let mut identity = ObjectIdentity { kind, schema, ..whole.into_subobject(&row.conname) };
                 if row.conrelid == 0 {
-                    identity.args.extend(identity.names.pop());
+                    identity.args.extend(identity.object_names.pop());
                 }
                 return Ok(identity);
             }
@@ -285,22 +286,22 @@ impl CatalogView<'_> {
         let (mut family, number) =
             (self.identify_existing(class::OPFAMILY, row[1].as_oid()?)?, row[4].as_int2()?);
         let types = self.full_type_names(&[row[2].as_oid()?, row[3].as_oid()?])?;
-        family.names.push(number.to_string());
+        family.object_names.push(number.to_string());
         Ok(ObjectIdentity::from_parts(
             format!("{word} {number} ({}) of {}", types.join(", "), family.text),
-            family.names,
+            family.object_names,
             types,
         ))
     }
 
     fn identify_default_acl(&self, row: &PgDefaultAcl) -> PgResult<ObjectIdentity> {
-        let ObjectIdentity { mut text, mut names, .. } =
+        let ObjectIdentity { mut text, object_names: mut names, .. } =
             self.identify_existing(class::ROLE, row.defaclrole)?;
         if let Some(schema) =
             self.identify_object(ObjectAddress::new(class::NAMESPACE, row.defaclnamespace))?
         {
             text += &format!(" in schema {}", schema.text);
-            names.extend(schema.names);
+            names.extend(schema.object_names);
         }
         let objects = match row.defaclobjtype {
             'r' => "tables",
@@ -319,7 +320,11 @@ impl CatalogView<'_> {
 
     /// Identifies a user mapping or a publication member. The row of either kind links two objects, in its second and
     /// third columns.
-    fn identify_mapping_or_member(&self, object: ObjectAddress, row: &[Datum]) -> PgResult<ObjectIdentity> {
+    fn identify_user_mapping_or_publication_rel(
+        &self,
+        object: ObjectAddress,
+        row: &[Datum],
+    ) -> PgResult<ObjectIdentity> {
         let (first, second) = (row[1].as_oid()?, row[2].as_oid()?);
         let (member, link, whole) = if object.class == class::USER_MAPPING {
             let user = if first == 0 {
@@ -337,26 +342,27 @@ impl CatalogView<'_> {
             )
         };
         Ok(ObjectIdentity::from_parts(
-            format!("{} {link} {}", member.text, whole.names[0]),
-            member.names,
-            whole.names,
+            format!("{} {link} {}", member.text, whole.object_names[0]),
+            member.object_names,
+            whole.object_names,
         ))
     }
 
     fn identify_named_object(&self, object: ObjectAddress, row: &[Datum]) -> PgResult<ObjectIdentity> {
-        let Some((catalog, named)) = system_catalog(object.class).zip(named_class(object.class)) else {
+        let Some((catalog, named)) = system_catalog(object.class).zip(class_naming_info(object.class)) else {
             return Err(PgError::unsupported(format!(
                 "identifying a {}",
                 ObjectIdentity::generic_type_name(object.class)?
             )));
         };
-        let schema = named.schema.map_or(Ok(0), |column| row[catalog.column_position(column)].as_oid())?;
+        let schema =
+            named.schema_column.map_or(Ok(0), |column| row[catalog.column_position(column)].as_oid())?;
         let mut identity =
-            self.identity_in_schema(schema, row[catalog.column_position(named.name)].as_str()?)?;
+            self.identity_in_schema(schema, row[catalog.column_position(named.name_column)].as_str()?)?;
         if matches!(object.class, class::OPCLASS | class::OPFAMILY) {
             let method = self.identify_existing(class::ACCESS_METHOD, row[1].as_oid()?)?;
             identity.text += &format!(" USING {}", method.text);
-            identity.names.splice(..0, method.names);
+            identity.object_names.splice(..0, method.object_names);
         }
         Ok(identity)
     }

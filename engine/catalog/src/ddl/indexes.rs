@@ -30,19 +30,19 @@ pub struct NewIndex {
     /// The number of key columns.
     pub key_column_count: usize,
     /// Whether the index is UNIQUE.
-    pub unique: bool,
+    pub is_unique: bool,
     /// Whether a unique index treats NULLs as equal (NULLS NOT DISTINCT).
     pub nulls_not_distinct: bool,
     /// Whether the index enforces the primary key.
-    pub primary: bool,
+    pub is_primary: bool,
     /// Whether the index enforces an exclusion constraint.
-    pub exclusion: bool,
+    pub is_exclusion: bool,
     /// Whether the constraint is checked immediately rather than deferred (`indimmediate`).
-    pub immediate: bool,
+    pub is_checked_immediately: bool,
     /// Whether queries may use the index. False during a concurrent build.
-    pub valid: bool,
+    pub is_valid: bool,
     /// Whether writers maintain the index. False at the start of a concurrent build.
-    pub ready: bool,
+    pub is_ready: bool,
     /// A partial index's condition, in its stored form.
     pub predicate: Option<Arc<str>>,
     /// The index's storage parameters (`reloptions`), as `name=value` strings.
@@ -213,7 +213,7 @@ impl Ddl<'_> {
             // The key order is derived from these family members, so the index depends on them.
             if new.method == BTREE
                 && let Some(row) = self.catalog_view().opclass_by_oid(column.opclass)?
-                && let Some(order) = self.catalog_view().derived_order(row.opcfamily, row.opcintype)?
+                && let Some(order) = self.catalog_view().derive_sort_order(row.opcfamily, row.opcintype)?
             {
                 referenced.extend(
                     order.less_and_equal_operators.map(|member| ObjectAddress::new(class::AMOP, member.oid)),
@@ -285,15 +285,15 @@ fn index_row(new: &NewIndex, oid: Oid) -> PgIndex {
         indrelid: new.table,
         indnatts: new.columns.len() as i16,
         indnkeyatts: new.key_column_count as i16,
-        indisunique: new.unique,
+        indisunique: new.is_unique,
         indnullsnotdistinct: new.nulls_not_distinct,
-        indisprimary: new.primary,
-        indisexclusion: new.exclusion,
-        indimmediate: new.immediate,
+        indisprimary: new.is_primary,
+        indisexclusion: new.is_exclusion,
+        indimmediate: new.is_checked_immediately,
         indisclustered: false,
-        indisvalid: new.valid,
+        indisvalid: new.is_valid,
         indcheckxmin: false,
-        indisready: new.ready,
+        indisready: new.is_ready,
         indislive: true,
         indisreplident: false,
         indkey: new.columns.iter().map(|column| column.attnum).collect(),
@@ -318,13 +318,13 @@ impl NewIndex {
             tablespace: 0,
             key_column_count: columns.len(),
             columns,
-            unique: false,
+            is_unique: false,
             nulls_not_distinct: false,
-            primary: false,
-            exclusion: false,
-            immediate: true,
-            valid: true,
-            ready: true,
+            is_primary: false,
+            is_exclusion: false,
+            is_checked_immediately: true,
+            is_valid: true,
+            is_ready: true,
             predicate: None,
             options: None,
             expression_columns: Vec::new(),

@@ -25,7 +25,7 @@ pub struct DroppedObject {
     /// The object's identity, captured before the drop.
     pub identity: ObjectIdentity,
     /// Whether the statement named the object directly.
-    pub original: bool,
+    pub is_named_in_statement: bool,
     /// Whether the object was dropped because of a normal dependency on another dropped object.
     pub normal: bool,
 }

@@ -1,9 +1,9 @@
 //! Generic DDL for objects that consist only of a catalog row and its dependencies: operators, casts, operator classes,
 //! collations, policies, extensions, text search objects, servers and publications.
 
-use super::describe::{NamedClass, named_class, object_row};
+use super::describe::{NamedClass, class_naming_info, object_row};
 use super::{Ddl, DependencyKind, ObjectAddress, class};
-use crate::acl::{Acl, AclObjectKind, PARAMETER_OWNER};
+use crate::acl::{Acl, AclObjectKind, PARAMETER_OWNER_OID};
 use crate::rows::{CatalogRow, Field};
 use crate::system::{SystemCatalog, system_catalog};
 use crate::view::CatalogView;
@@ -56,9 +56,10 @@ impl Ddl<'_> {
     pub fn rename_object(&self, object: ObjectAddress, name: &str) -> PgResult<()> {
         let (catalog, named) = self.catalog_and_name_columns(object)?;
         let row = self.required_object_row(object)?;
-        let schema = named.schema.map(|column| row[catalog.column_position(column)].as_oid()).transpose()?;
+        let schema =
+            named.schema_column.map(|column| row[catalog.column_position(column)].as_oid()).transpose()?;
         self.check_object_name(catalog, named, &row, name, schema)?;
-        self.set_object_column(object, named.name, Datum::text(name))
+        self.set_object_column(object, named.name_column, Datum::text(name))
     }
 
     /// Moves an object to another schema. Supports the same kinds of object as [`Ddl::rename_object`].
@@ -68,10 +69,10 @@ impl Ddl<'_> {
     pub fn move_object(&self, object: ObjectAddress, namespace: Oid) -> PgResult<()> {
         let (catalog, named) = self.catalog_and_name_columns(object)?;
         let row = self.required_object_row(object)?;
-        let Some(column) = named.schema else {
+        let Some(column) = named.schema_column else {
             return Err(PgError::internal(format!("{} objects have no schema", named.kind_name)));
         };
-        let name = row[catalog.column_position(named.name)].as_str()?.to_string();
+        let name = row[catalog.column_position(named.name_column)].as_str()?.to_string();
         self.check_object_name(catalog, named, &row, &name, Some(namespace))?;
         let old = row[catalog.column_position(column)].as_oid()?;
         self.set_object_column(object, column, Datum::Oid(namespace))?;
@@ -121,7 +122,7 @@ impl Ddl<'_> {
         let roles = acl.as_ref().map(super::relations::acl_roles).unwrap_or_default();
         // A parameter has a row only while something is granted on it.
         if object.class == super::class::PARAMETER_ACL
-            && acl == Some(Acl::default_for_kind(AclObjectKind::Parameter, PARAMETER_OWNER))
+            && acl == Some(Acl::default_for_kind(AclObjectKind::Parameter, PARAMETER_OWNER_OID))
         {
             self.remove_object_row(object)?;
             return self.record_acl_roles(object, owner, &[]);
@@ -152,7 +153,7 @@ impl Ddl<'_> {
     ) -> PgResult<(&'static SystemCatalog, &'static NamedClass)> {
         let catalog = system_catalog(object.class);
         catalog
-            .zip(named_class(object.class))
+            .zip(class_naming_info(object.class))
             .ok_or_else(|| PgError::internal(format!("unrecognized object class: {}", object.class)))
     }
 
@@ -174,7 +175,7 @@ impl Ddl<'_> {
         }
         let mut taken = false;
         self.store.scan(catalog, &mut |_, other| {
-            let same_schema = match (named.schema, schema) {
+            let same_schema = match (named.schema_column, schema) {
                 (Some(column), Some(schema)) => other[catalog.column_position(column)].as_oid()? == schema,
                 _ => true,
             };
@@ -191,8 +192,9 @@ impl Ddl<'_> {
                 }
                 _ => true,
             };
-            taken |=
-                same_schema && same_method && other[catalog.column_position(named.name)].as_str()? == name;
+            taken |= same_schema
+                && same_method
+                && other[catalog.column_position(named.name_column)].as_str()? == name;
             Ok(())
         })?;
         if !taken {
@@ -264,15 +266,15 @@ impl CatalogView<'_> {
         path: &[Oid],
         name: &str,
     ) -> PgResult<(Option<Oid>, &'static str)> {
-        let (Some(catalog), Some(named)) = (system_catalog(class), named_class(class)) else {
+        let (Some(catalog), Some(named)) = (system_catalog(class), class_naming_info(class)) else {
             return Err(PgError::internal(format!("objects of class {class} have no names")));
         };
         let mut found: Option<(usize, Oid)> = None;
         self.store().scan(catalog, &mut |_, row| {
-            if row[catalog.column_position(named.name)].as_str()? != name {
+            if row[catalog.column_position(named.name_column)].as_str()? != name {
                 return Ok(());
             }
-            let place = match named.schema {
+            let place = match named.schema_column {
                 None if class == class::SUBSCRIPTION => {
                     (row[catalog.column_position("subdbid")].as_oid()? == self.database()).then_some(0)
                 }

@@ -140,13 +140,13 @@ impl Ddl<'_> {
     }
 
     fn link_commutator_and_negator(&self, row: &PgOperator) -> PgResult<()> {
-        self.set_back_link(row.oid, row.oprcom, "commutator", |other| &mut other.oprcom)?;
-        self.set_back_link(row.oid, row.oprnegate, "negator", |other| &mut other.oprnegate)
+        self.set_commutator_or_negator_link(row.oid, row.oprcom, "commutator", |other| &mut other.oprcom)?;
+        self.set_commutator_or_negator_link(row.oid, row.oprnegate, "negator", |other| &mut other.oprnegate)
     }
 
     /// Sets the commutator or negator link of `other` to point back to `oid`, unless it already points to another
     /// operator.
-    fn set_back_link(
+    fn set_commutator_or_negator_link(
         &self,
         oid: Oid,
         other: Oid,
@@ -158,7 +158,7 @@ impl Ddl<'_> {
         }
         let (_, mut row) = self.find_by_oid::<PgOperator>(index::OPERATOR_OID, other)?;
         let third = *side(&mut row);
-        if ![0, oid].contains(&third) && redoubt_version::Behavior::ExclusiveOperatorLinks.is_on() {
+        if ![0, oid].contains(&third) && redoubt_version::Behavior::ExclusiveOperatorLinks.is_enabled() {
             let third = self
                 .catalog_view()
                 .operator_by_oid(third)?

@@ -20,7 +20,7 @@ pub enum MembershipOption {
 
 impl MembershipOption {
     /// Returns the `pg_shseclabel.provider` under which this option is stored for a membership in `role`.
-    pub(crate) fn label_provider(self, role: Oid) -> Arc<str> {
+    pub(crate) fn shseclabel_provider(self, role: Oid) -> Arc<str> {
         format!("{} {role}", if self == MembershipOption::Inherit { "inherit" } else { "set" }).into()
     }
 }
@@ -162,7 +162,7 @@ impl Ddl<'_> {
     pub fn remove_memberships(&self, role: Oid) -> PgResult<()> {
         for side in [index::AUTH_MEMBERS_ROLE, index::AUTH_MEMBERS_MEMBER] {
             for (_, row) in self.find::<PgAuthMembers>(side, &[Datum::Oid(role)])? {
-                if Behavior::MembershipsByGrantor.is_on() {
+                if Behavior::MembershipsByGrantor.is_enabled() {
                     self.remove_role_grant(row.oid)?;
                 } else {
                     self.revoke_role(row.roleid, row.member, false)?;
@@ -203,7 +203,7 @@ impl Ddl<'_> {
         option: MembershipOption,
         value: Option<bool>,
     ) -> PgResult<()> {
-        let (classoid, provider) = (class::MEMBERSHIP, option.label_provider(role));
+        let (classoid, provider) = (class::MEMBERSHIP, option.shseclabel_provider(role));
         let key = [Datum::Oid(member), Datum::Oid(classoid), Datum::Text(provider.clone())];
         self.remove_all::<PgShseclabel>(index::SHSECLABEL_OBJECT, &key)?;
         let Some(value) = value else { return Ok(()) };
@@ -257,7 +257,7 @@ impl Ddl<'_> {
         let mut implied = std::collections::BTreeSet::new();
         for row in own
             .iter()
-            .filter(|row| is_own_type(row) && redoubt_version::Behavior::MultirangesFollowRanges.is_on())
+            .filter(|row| is_own_type(row) && redoubt_version::Behavior::MultirangesFollowRanges.is_enabled())
         {
             implied.extend(
                 self.catalog_view()

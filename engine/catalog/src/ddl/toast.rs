@@ -82,7 +82,7 @@ impl Ddl<'_> {
             options: None,
         });
         let plain = NewIndex::btree(format!("{table_name}_index"), toast, key.into());
-        self.create_index(&NewIndex { unique: true, primary: true, ..plain }, None).map(drop)
+        self.create_index(&NewIndex { is_unique: true, is_primary: true, ..plain }, None).map(drop)
     }
 }
 

@@ -10,9 +10,9 @@ use std::sync::Arc;
 
 /// OIDs of the I/O functions shared by all arrays, composite types, enums and domains.
 mod io {
-    pub(super) const ARRAY_FUNCTIONS: [u32; 4] = [750, 751, 2400, 2401];
-    pub(super) const RECORD_FUNCTIONS: [u32; 4] = [2290, 2291, 2402, 2403];
-    pub(super) const ENUM_FUNCTIONS: [u32; 4] = [3506, 3507, 3532, 3533];
+    pub(super) const ARRAY_IO_FUNCTIONS: [u32; 4] = [750, 751, 2400, 2401];
+    pub(super) const RECORD_IO_FUNCTIONS: [u32; 4] = [2290, 2291, 2402, 2403];
+    pub(super) const ENUM_IO_FUNCTION_OIDS: [u32; 4] = [3506, 3507, 3532, 3533];
     pub(super) const DOMAIN_IN: u32 = 2597;
     pub(super) const DOMAIN_RECV: u32 = 2598;
     pub(super) const ARRAY_TYPANALYZE: u32 = 3816;
@@ -39,7 +39,7 @@ pub struct NewDomain {
     /// Whether the domain is declared NOT NULL.
     pub not_null: bool,
     /// The DEFAULT expression, in its stored form and as SQL text.
-    pub default: Option<(Arc<str>, Arc<str>)>,
+    pub default_expr_and_sql: Option<(Arc<str>, Arc<str>)>,
 }
 
 /// The position at which to add an enum label.
@@ -58,7 +58,7 @@ pub(super) fn composite_row(oid: Oid, name: &str, namespace: Oid, owner: Oid) ->
     PgType {
         typcategory: 'C',
         typtype: 'c',
-        ..default_type_row(oid, name, namespace, owner, io::RECORD_FUNCTIONS)
+        ..default_type_row(oid, name, namespace, owner, io::RECORD_IO_FUNCTIONS)
     }
 }
 
@@ -135,7 +135,7 @@ impl Ddl<'_> {
             typcollation: element.typcollation,
             typmodin: element.typmodin,
             typmodout: element.typmodout,
-            ..default_type_row(oid, &name, element.typnamespace, element.typowner, io::ARRAY_FUNCTIONS)
+            ..default_type_row(oid, &name, element.typnamespace, element.typowner, io::ARRAY_IO_FUNCTIONS)
         })?;
         self.record_dependency(
             ObjectAddress::type_(oid),
@@ -195,7 +195,7 @@ impl Ddl<'_> {
             typarray: array,
             typalign: 'i',
             typstorage: 'p',
-            ..default_type_row(oid, name, namespace, owner, io::ENUM_FUNCTIONS)
+            ..default_type_row(oid, name, namespace, owner, io::ENUM_IO_FUNCTION_OIDS)
         };
         self.insert_type(&row)?;
         self.create_array_type(array, &row)?;
@@ -229,8 +229,8 @@ impl Ddl<'_> {
             typtypmod: new.typmod,
             typndims: new.dimensions,
             typcollation: new.collation,
-            typdefaultbin: new.default.clone().map(|(stored, _)| stored),
-            typdefault: new.default.clone().map(|(_, sql)| sql),
+            typdefaultbin: new.default_expr_and_sql.clone().map(|(stored, _)| stored),
+            typdefault: new.default_expr_and_sql.clone().map(|(_, sql)| sql),
             ..default_type_row(oid, &new.name, new.namespace, new.owner, io)
         };
         self.insert_type(&row)?;

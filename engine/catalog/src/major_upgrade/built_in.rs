@@ -64,7 +64,7 @@ pub(super) fn diff_initial_data(from: PostgresVersion) -> PgResult<Vec<CatalogDi
 /// catalogs. Returns descriptions of the user objects that conflict with new built-in objects.
 pub(super) fn apply_diffs(store: &PageStore<'_>, all: &[CatalogDiff], shared: bool) -> PgResult<Vec<String>> {
     let all: Vec<&CatalogDiff> = all.iter().filter(|one| one.catalog.shared == shared).collect();
-    let (absent, mut in_the_way) = (absent_objects(store, &all)?, Vec::new());
+    let (absent, mut in_the_way) = (objects_to_skip(store, &all)?, Vec::new());
     for CatalogDiff { catalog, old_rows, new_rows, .. } in
         all.into_iter().filter(|one| one.old_rows.len() + one.new_rows.len() > 0)
     {
@@ -122,7 +122,7 @@ pub(super) fn refill_feature_tables(store: &PageStore<'_>) -> PgResult<()> {
 
 /// Returns the built-in objects to leave out of the upgrade: those that users have dropped, and any that the new
 /// version adds and that would depend on a dropped one.
-fn absent_objects(store: &PageStore<'_>, all: &[&CatalogDiff]) -> PgResult<FxHashSet<Oid>> {
+fn objects_to_skip(store: &PageStore<'_>, all: &[&CatalogDiff]) -> PgResult<FxHashSet<Oid>> {
     let mut absent = FxHashSet::default();
     for CatalogDiff { catalog, droppable_oids, .. } in all.iter().filter(|one| !one.droppable_oids.is_empty())
     {

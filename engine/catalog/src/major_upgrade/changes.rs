@@ -23,7 +23,7 @@ const COLUMN_REFERENCING_CATALOGS: &[(&str, [&str; 3])] = &[
 /// The references from user objects that block a major upgrade if the referenced built-in object changes. Each entry
 /// gives a catalog, the class of the object in that catalog's first column, the referenced class, and the referencing
 /// columns.
-const BLOCKING_REFERENCES: &[(&str, Oid, Oid, &str)] = &[
+const UPGRADE_BLOCKING_REFERENCES: &[(&str, Oid, Oid, &str)] = &[
     ("pg_attribute", class::RELATION, class::TYPE, "atttypid"),
     ("pg_type", class::TYPE, class::TYPE, "typbasetype"),
     ("pg_range", class::TYPE, class::TYPE, "rngsubtype"),
@@ -38,7 +38,7 @@ const BLOCKING_REFERENCES: &[(&str, Oid, Oid, &str)] = &[
     ),
 ];
 
-pub(super) struct BuiltInChanges {
+pub(super) struct BuiltInObjectChanges {
     /// The changed objects: relations whose columns differ, their row types, and functions whose name, arguments or
     /// results differ.
     changed_objects: FxHashSet<ObjectAddress>,
@@ -62,7 +62,7 @@ impl MajorUpgrade {
     }
 }
 
-impl BuiltInChanges {
+impl BuiltInObjectChanges {
     pub(super) fn since_version(from: PostgresVersion) -> Self {
         let mut changes = Self {
             changed_objects: Default::default(),
@@ -110,7 +110,7 @@ impl BuiltInChanges {
     pub(super) fn describe_blocking_objects(&self, store: &PageStore<'_>) -> PgResult<Vec<String>> {
         let (mut blockers, describe) =
             (Vec::new(), |object| store.view().describe_object(object, &[PG_CATALOG]));
-        for (name, own_class, used_class, columns) in BLOCKING_REFERENCES {
+        for (name, own_class, used_class, columns) in UPGRADE_BLOCKING_REFERENCES {
             let catalog = catalog_by_name(name);
             let columns: Vec<usize> = columns.split(' ').map(|name| catalog.column_position(name)).collect();
             let changed = |row: &[Datum]| {

@@ -1,7 +1,7 @@
 //! Converts catalog rows to the new version's column layout, preserving their meaning.
 
 use super::{MajorUpgrade, matching_rows, with_version};
-use crate::acl::{Acl, AclItem, PARAMETER_OWNER, Privileges};
+use crate::acl::{Acl, AclItem, PARAMETER_OWNER_OID, Privileges};
 use crate::ddl::{Ddl, MembershipOption, class};
 use crate::page_store::PageStore;
 use crate::rows::*;
@@ -97,7 +97,7 @@ fn convert_membership(store: &PageStore<'_>, row: PgAuthMembers) -> PgResult<PgA
         let key = [
             Datum::Oid(row.member),
             Datum::Oid(class::MEMBERSHIP),
-            Datum::Text(option.label_provider(row.roleid)),
+            Datum::Text(option.shseclabel_provider(row.roleid)),
         ];
         let found = ddl.find::<PgShseclabel>(index_oids::SHSECLABEL_OBJECT, &key)?.pop();
         found.map(|(id, label)| ddl.remove(id, &label).map(|()| &*label.label == "true")).transpose()
@@ -107,7 +107,7 @@ fn convert_membership(store: &PageStore<'_>, row: PgAuthMembers) -> PgResult<PgA
     let fact = built_in.iter().find(|fact| (fact.roleid, fact.member) == (row.roleid, row.member));
     Ok(PgAuthMembers {
         oid: fact.map_or_else(|| store.allocate_oid(), |fact| Ok(fact.oid))?,
-        grantor: PARAMETER_OWNER,
+        grantor: PARAMETER_OWNER_OID,
         inherit_option: take_label(MembershipOption::Inherit)?.unwrap_or(inherits),
         set_option: take_label(MembershipOption::Set)?.unwrap_or(true),
         ..row

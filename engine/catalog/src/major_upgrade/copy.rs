@@ -14,7 +14,7 @@ use crate::system::{SystemCatalog, system_catalogs};
 use crate::view::Catalog;
 use redoubt_access::Engine;
 use redoubt_access::value::{ValueReader, encode};
-use redoubt_buffer::{ControlRegister, ReservedLimit};
+use redoubt_buffer::{ControlRegister, ReservedIdKind};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
 use redoubt_version::PostgresVersion;
@@ -34,8 +34,8 @@ pub fn export_catalogs(engine: &Engine) -> PgResult<Vec<u8>> {
         let (caches, snapshot, space) = (Catalog::new(), txn.latest_snapshot()?, engine.space());
         let header = [
             PostgresVersion::current().major().into(),
-            space.register_value(ControlRegister::BootstrapChecksum),
-            space.reserved_limit(ReservedLimit::Oid),
+            space.control_register_value(ControlRegister::BootstrapChecksum),
+            space.reserved_id_limit(ReservedIdKind::Oid),
         ];
         put(&header.map(|number: u64| Datum::Int8(number.cast_signed())))?;
         let shared = caches.new_session(TEMPLATE1);
@@ -67,7 +67,7 @@ pub fn import_catalogs(engine: &Engine, bytes: &[u8]) -> PgResult<()> {
     let mut number = || values.read()?.as_int8().map(i64::cast_unsigned);
     space.set_register(ControlRegister::PostgresVersion, number()?)?;
     space.set_register(ControlRegister::BootstrapChecksum, number()?)?;
-    space.raise_reserved_limit(ReservedLimit::Oid, number()?)?;
+    space.raise_reserved_limit(ReservedIdKind::Oid, number()?)?;
     space.set_register(ControlRegister::CatalogVersion, CATALOG_VERSION)?;
     crate::version::sync_postgres_version(engine)?;
     run_in_transaction(engine, |txn| {

@@ -14,7 +14,7 @@ const GREATER_STRATEGY: i16 = 5;
 /// The sort order of a user-defined B-tree operator class that reuses its type's built-in operators. The class's
 /// comparison function must be consistent with those operators.
 #[derive(Debug)]
-pub struct DerivedOrder {
+pub struct OrderFromBuiltinOperators {
     /// The built-in operator family whose operators the user-defined class reuses.
     pub family: Oid,
     /// Whether the operator class reverses the built-in order: its "less than" operator is the built-in operator
@@ -67,7 +67,11 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn derived_order(&self, family: Oid, type_oid: Oid) -> PgResult<Option<DerivedOrder>> {
+    pub fn derive_sort_order(
+        &self,
+        family: Oid,
+        type_oid: Oid,
+    ) -> PgResult<Option<OrderFromBuiltinOperators>> {
         if is_built_in(family) || self.family_uses_builtin_support_fn(BTREE, family, type_oid)? {
             return Ok(None);
         }
@@ -80,7 +84,7 @@ impl CatalogView<'_> {
         let is_reversed = reversed.is_some();
         let found =
             member(LESS_STRATEGY, LESS_STRATEGY)?.or(reversed).zip(member(EQUAL_STRATEGY, EQUAL_STRATEGY)?);
-        Ok(found.map(|(less, equal)| DerivedOrder {
+        Ok(found.map(|(less, equal)| OrderFromBuiltinOperators {
             family: default.opcfamily,
             is_reversed,
             less_and_equal_operators: [less, equal],

@@ -104,14 +104,14 @@ impl CatalogView<'_> {
         let rows = self.cached_list::<PgShseclabel>(key, index::SHSECLABEL_OBJECT, &columns)?;
         Ok(rows
             .iter()
-            .find(|row| row.provider == option.label_provider(role))
+            .find(|row| row.provider == option.shseclabel_provider(role))
             .map(|row| &*row.label == "true"))
     }
 
     /// Returns the role and all roles reachable from it through memberships that have the given membership option.
     fn reachable_roles(&self, role: Oid, option: Option<MembershipOption>) -> PgResult<Vec<Oid>> {
         let mut roles = vec![role];
-        let (mut next, has_columns) = (0, Behavior::MembershipsByGrantor.is_on());
+        let (mut next, has_columns) = (0, Behavior::MembershipsByGrantor.is_enabled());
         let owner = self.database_by_oid(self.database())?.map_or(0, |row| row.datdba);
         while let Some(&member) = roles.get(next) {
             next += 1;

@@ -9,7 +9,7 @@ use redoubt_version::is_built_in;
 
 /// A scalar component of a value (neither an array nor a row), classified by how it is ordered.
 #[derive(Clone, Copy)]
-enum ScalarComponent {
+enum ScalarOrderingKind {
     /// A collatable string, with the OID of its collation.
     Text(Oid),
     Citext(Oid),
@@ -76,7 +76,7 @@ impl CatalogView<'_> {
         type_oid: Oid,
         collation: Oid,
     ) -> PgResult<Option<&'static Collator>> {
-        if family == 0 || self.is_pattern_family(family)? {
+        if family == 0 || self.is_pattern_ops_family(family)? {
             Ok(None)
         } else {
             self.value_collator(type_oid, collation)
@@ -88,9 +88,9 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn is_pattern_family(&self, family: Oid) -> PgResult<bool> {
+    pub fn is_pattern_ops_family(&self, family: Oid) -> PgResult<bool> {
         if is_built_in(family) {
-            return Ok(collation::is_pattern_family(family));
+            return Ok(collation::is_pattern_ops_family(family));
         }
         Ok(self.opfamily_by_oid(family)?.is_some_and(|row| &*row.opfname == "citext_pattern_ops"))
     }
@@ -102,7 +102,7 @@ impl CatalogView<'_> {
     pub fn range_collator(&self, range: &PgRange) -> PgResult<Option<&'static Collator>> {
         let family = self.opclass_by_oid(range.rngsubopc)?.map_or(0, |class| class.opcfamily);
         match range.rngcollation {
-            _ if self.is_pattern_family(family)? => Ok(None),
+            _ if self.is_pattern_ops_family(family)? => Ok(None),
             // Up to format 6, a database could inherit such a type from its template and compared it by code point, so
             // keep that order.
             0 | collation::DEFAULT_OID
@@ -130,15 +130,15 @@ impl CatalogView<'_> {
         let (mut of_text, mut of_others) = (None, None);
         self.visit_scalar_components(type_oid, collation, &mut |part| {
             match part {
-                ScalarComponent::Text(oid) => agree(&mut of_text, self.collation(oid)?.collator),
-                ScalarComponent::Citext(oid) => {
+                ScalarOrderingKind::Text(oid) => agree(&mut of_text, self.collation(oid)?.collator),
+                ScalarOrderingKind::Citext(oid) => {
                     agree(&mut of_text, self.collation(oid)?.collator);
                     agree(&mut of_others, self.collation(oid)?.citext_and_jsonb_collator());
                 }
-                ScalarComponent::Jsonb => {
+                ScalarOrderingKind::Jsonb => {
                     agree(&mut of_others, self.collation(collation::DEFAULT_OID)?.citext_and_jsonb_collator())
                 }
-                ScalarComponent::OtherExtensionType => agree(&mut of_others, None),
+                ScalarOrderingKind::OtherExtensionType => agree(&mut of_others, None),
             }
             Ok(())
         })?;
@@ -175,7 +175,9 @@ impl CatalogView<'_> {
     pub fn check_collation_version(&self, type_oid: Oid, collation: Oid) -> PgResult<Option<PgError>> {
         let mut warning = None;
         self.visit_scalar_components(type_oid, collation, &mut |part| {
-            let (ScalarComponent::Text(oid) | ScalarComponent::Citext(oid)) = part else { return Ok(()) };
+            let (ScalarOrderingKind::Text(oid) | ScalarOrderingKind::Citext(oid)) = part else {
+                return Ok(());
+            };
             // Keys under the `builtin` provider are the strings themselves, so they do not depend on a version.
             let stored = match oid {
                 collation::DEFAULT_OID => self
@@ -219,12 +221,12 @@ impl CatalogView<'_> {
         &self,
         type_oid: Oid,
         collation: Oid,
-        visit: &mut dyn FnMut(ScalarComponent) -> PgResult<()>,
+        visit: &mut dyn FnMut(ScalarOrderingKind) -> PgResult<()>,
     ) -> PgResult<()> {
         if type_oid == 0 || builtin_type(type_oid).is_some() {
             return match type_oid {
-                _ if collation != 0 => visit(ScalarComponent::Text(collation)),
-                types::JSONB | types::JSONB_ARRAY => visit(ScalarComponent::Jsonb),
+                _ if collation != 0 => visit(ScalarOrderingKind::Text(collation)),
+                types::JSONB | types::JSONB_ARRAY => visit(ScalarOrderingKind::Jsonb),
                 _ => Ok(()),
             };
         }
@@ -237,9 +239,9 @@ impl CatalogView<'_> {
                 live.try_for_each(|attr| self.visit_scalar_components(attr.type_oid, attr.collation, visit))
             }
             'b' if info.elem == 0 => visit(if collation == 0 {
-                ScalarComponent::OtherExtensionType
+                ScalarOrderingKind::OtherExtensionType
             } else {
-                ScalarComponent::Citext(collation)
+                ScalarOrderingKind::Citext(collation)
             }),
             _ => self.visit_scalar_components(info.elem, collation, visit),
         }

@@ -2,8 +2,8 @@
 //!
 //! Lookups of relations, types and schemas are tracked individually. All other objects change rarely and are tracked as
 //! one group. Code that reads catalog rows directly, or reads the current transaction's own changes, depends on all of
-//! the catalogs. An intermediate cache between a plan and the lookups stores its own [`Dependencies`], and passes them
-//! on with [`CatalogView::reuse_if_valid`].
+//! the catalogs. An intermediate cache between a plan and the lookups stores its own [`CatalogDependencies`], and
+//! passes them on with [`CatalogView::validate_and_record_dependencies`].
 
 use super::{CatalogState, CatalogView, SessionCatalog};
 use crate::cache::{Key, KeyRef, LookupKind};
@@ -24,50 +24,50 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 /// The catalog lookups from which a plan or other cached object was built. The object is valid while their results are
 /// unchanged. Only meaningful within one session.
 #[derive(Debug)]
-pub struct Dependencies {
-    recorded_state: CatalogState,
+pub struct CatalogDependencies {
+    recorded_catalog_state: CatalogState,
     /// The keys of the catalog lookups that were made. `None` means a dependency on all of the catalogs.
-    keys: Option<Arc<[Key]>>,
+    lookup_keys: Option<Arc<[Key]>>,
     /// The latest [`CatalogState`] in which the recorded lookups were verified to give unchanged results, stored as
     /// that struct's two fields.
     last_verified_state: [AtomicU64; 2],
 }
 
-impl Dependencies {
-    fn new(recorded_state: CatalogState, keys: Option<Arc<[Key]>>) -> Dependencies {
-        Dependencies {
-            recorded_state,
-            keys,
+impl CatalogDependencies {
+    fn new(recorded_state: CatalogState, keys: Option<Arc<[Key]>>) -> CatalogDependencies {
+        CatalogDependencies {
+            recorded_catalog_state: recorded_state,
+            lookup_keys: keys,
             last_verified_state: catalog_state_to_array(recorded_state).map(AtomicU64::new),
         }
     }
 
     /// Creates a dependency on all of the catalogs, as they are in `state`.
-    pub fn on_all_catalogs(state: CatalogState) -> Dependencies {
-        Dependencies::new(state, None)
+    pub fn on_all_catalogs(state: CatalogState) -> CatalogDependencies {
+        CatalogDependencies::new(state, None)
     }
 
     /// Whether the dependencies may include the current transaction's own catalog changes, and so become invalid when
     /// that transaction ends.
     pub fn may_include_uncommitted_changes(&self) -> bool {
-        self.keys.is_none() && self.recorded_state.local_change_generation != 0
+        self.lookup_keys.is_none() && self.recorded_catalog_state.local_change_generation != 0
     }
 
     /// Interns the list of catalog cache keys that are depended on, so that sessions with the same list share one copy.
     pub fn intern(&mut self) {
         static INTERNED_KEY_LISTS: Interner<[Key]> = Interner::empty();
-        self.keys.iter_mut().for_each(|keys| INTERNED_KEY_LISTS.intern(keys));
+        self.lookup_keys.iter_mut().for_each(|keys| INTERNED_KEY_LISTS.intern(keys));
     }
 
     /// Returns the LSN of the last catalog change before the dependencies were recorded.
-    pub fn version(&self) -> Lsn {
-        self.recorded_state.version
+    pub fn catalog_version_lsn(&self) -> Lsn {
+        self.recorded_catalog_state.version
     }
 }
 
-impl Clone for Dependencies {
+impl Clone for CatalogDependencies {
     fn clone(&self) -> Self {
-        Dependencies::new(self.recorded_state, self.keys.clone())
+        CatalogDependencies::new(self.recorded_catalog_state, self.lookup_keys.clone())
     }
 }
 
@@ -98,7 +98,7 @@ impl DependencyRecorder {
         }
     }
 
-    pub(super) fn add_all_catalogs(&self) {
+    pub(super) fn record_all_catalogs_dependency(&self) {
         if self.is_recording.load(Relaxed) {
             self.recordings.lock().fill(None);
         }
@@ -115,12 +115,12 @@ pub struct DependencyRecording<'a> {
 impl DependencyRecording<'_> {
     /// Returns the recorded dependencies, or `None` if another transaction was committing catalog changes when the
     /// recording began.
-    pub fn finish(self) -> Option<Dependencies> {
+    pub fn finish(self) -> Option<CatalogDependencies> {
         let keys = self.session.dependency_recorder.recordings.lock().last_mut()?.take();
-        let others = [LookupKind::OtherObjects, LookupKind::OtherSharedObjects]
+        let others = [LookupKind::AllUntrackedObjects, LookupKind::UntrackedSharedObjects]
             .map(|all| KeyRef::by_oid(all, 0).to_key());
         let keys = keys.map(|keys| keys.into_iter().chain(others).collect::<Arc<[Key]>>());
-        Some(Dependencies::new(
+        Some(CatalogDependencies::new(
             self.initial_state?,
             keys.filter(|keys| !self.session.has_changed_any_key(keys)),
         ))
@@ -171,16 +171,18 @@ impl<'a> CatalogView<'a> {
 
     /// Whether the recorded lookups still have the same results in this view.
     #[inline]
-    pub fn satisfies_dependencies(&self, dependencies: &Dependencies) -> bool {
+    pub fn are_dependencies_unchanged(&self, dependencies: &CatalogDependencies) -> bool {
         let state = self.state().map(catalog_state_to_array);
         state == Some(dependencies.last_verified_state.each_ref().map(|part| part.load(Relaxed)))
             || self.are_keys_unchanged(dependencies, state)
     }
 
-    fn are_keys_unchanged(&self, dependencies: &Dependencies, state: Option<[u64; 2]>) -> bool {
-        let (Some(keys), version) = (&dependencies.keys, dependencies.version()) else { return false };
+    fn are_keys_unchanged(&self, dependencies: &CatalogDependencies, state: Option<[u64; 2]>) -> bool {
+        let (Some(keys), version) = (&dependencies.lookup_keys, dependencies.catalog_version_lsn()) else {
+            return false;
+        };
         let is_unchanged =
-            |key: &Key| self.session.cache_for_lookup(key.lookup()).is_unchanged(&key.as_ref(), version);
+            |key: &Key| self.session.cache_for_lookup(key.lookup_kind()).is_unchanged(&key.as_ref(), version);
         if self.snapshot_lsn < version
             || self.session.has_changed_any_key(keys)
             || !keys.iter().all(is_unchanged)
@@ -195,13 +197,13 @@ impl<'a> CatalogView<'a> {
 
     /// Whether the recorded lookups still have the same results in this view. If they do, also adds them to the
     /// dependencies that are currently being recorded.
-    pub fn reuse_if_valid(&self, dependencies: &Dependencies) -> bool {
+    pub fn validate_and_record_dependencies(&self, dependencies: &CatalogDependencies) -> bool {
         let (recorder, is_good) =
-            (&self.session.dependency_recorder, self.satisfies_dependencies(dependencies));
+            (&self.session.dependency_recorder, self.are_dependencies_unchanged(dependencies));
         if is_good && recorder.is_recording.load(Relaxed) {
-            match &dependencies.keys {
+            match &dependencies.lookup_keys {
                 Some(keys) => keys.iter().for_each(|key| recorder.add_key(key.as_ref())),
-                None => recorder.add_all_catalogs(),
+                None => recorder.record_all_catalogs_dependency(),
             }
         }
         is_good
@@ -210,7 +212,7 @@ impl<'a> CatalogView<'a> {
     /// Makes every plan that is currently recording its dependencies depend on all catalogs, so that any catalog change
     /// invalidates it.
     pub fn depend_on_all_catalogs(&self) {
-        self.session.dependency_recorder.add_all_catalogs();
+        self.session.dependency_recorder.record_all_catalogs_dependency();
     }
 
     /// Returns the extension that owns the operator class of a `pg_amop` row. No plan dependency is recorded, because
@@ -235,7 +237,7 @@ impl<'a> CatalogView<'a> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn probe_for_relation<R: CatalogRow>(
+    pub fn probe_with_relation_dependency<R: CatalogRow>(
         &self,
         relation: Oid,
         index: Oid,

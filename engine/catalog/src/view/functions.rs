@@ -43,7 +43,7 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn procs_for_path(&self, name: &str, path: &[Oid]) -> PgResult<Arc<Vec<Arc<PgProc>>>> {
+    pub fn procs_by_name_with_overrides(&self, name: &str, path: &[Oid]) -> PgResult<Arc<Vec<Arc<PgProc>>>> {
         let all = self.procs_by_name(name)?;
         let is_namesake = |row: &Arc<PgProc>| {
             !PgProc::is_overridable_built_in(row.oid)

@@ -47,7 +47,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn may_maintain(&self, role: Oid, class: &PgClass) -> PgResult<bool> {
-        let without_entry = Behavior::MaintainPrivilege.choose(MAINTAIN_ROLE, class.relowner);
+        let without_entry = Behavior::MaintainPrivilege.select_if_enabled(MAINTAIN_ROLE, class.relowner);
         Ok(self.has_privileges_of(role, without_entry)?
             || self
                 .privileges_on_object(role, AclObjectKind::Table, class.relowner, class.relacl.as_ref())?
@@ -59,7 +59,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn has_pg_maintain(&self, role: Oid) -> PgResult<bool> {
-        Ok(Behavior::MaintainPrivilege.is_on() && self.has_privileges_of(role, MAINTAIN_ROLE)?)
+        Ok(Behavior::MaintainPrivilege.is_enabled() && self.has_privileges_of(role, MAINTAIN_ROLE)?)
     }
 
     /// Returns the `pg_parameter_acl` row of a configuration parameter, if it has one.

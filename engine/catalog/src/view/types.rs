@@ -299,7 +299,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn owning_range_type(&self, oid: Oid) -> PgResult<Option<Oid>> {
-        let is_governed = Behavior::MultirangesFollowRanges.is_on()
+        let is_governed = Behavior::MultirangesFollowRanges.is_enabled()
             && self.type_by_oid(oid)?.is_some_and(|found| found.row.typtype == 'm');
         Ok(if is_governed { self.range_type(oid)?.map(|range| range.oid) } else { None })
     }

@@ -55,7 +55,8 @@ fn add_key_constraint(
         ..NewConstraint::new(kind, table.namespace, table.oid, name)
     };
     let constraint = ddl.create_constraint(&constraint).unwrap();
-    let index = NewIndex { unique: true, primary: kind == 'p', ..NewIndex::btree(name, table.oid, columns) };
+    let index =
+        NewIndex { is_unique: true, is_primary: kind == 'p', ..NewIndex::btree(name, table.oid, columns) };
     let index = ddl.create_index(&index, Some(constraint)).unwrap();
     ddl.set_constraint_index(constraint, index).unwrap();
     index
@@ -224,7 +225,7 @@ fn create_sample_domain(ddl: &Ddl<'_>, schema: Oid) -> Oid {
         dimensions: 0,
         collation: 0,
         not_null: false,
-        default: Some(("3".into(), "3".into())),
+        default_expr_and_sql: Some(("3".into(), "3".into())),
     };
     let oid = ddl.create_domain(&domain, &[]).unwrap();
     let check = NewConstraint {

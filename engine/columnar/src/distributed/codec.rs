@@ -7,13 +7,13 @@ use super::task::TaskExec;
 use crate::aggregate::{AggregateKind, PgAggregate};
 use crate::cache::ColumnId;
 use crate::error::{SerializedError, to_datafusion};
-use crate::evaluate::{EvalContext, ProgramMetadata};
-use crate::heap_scan::{HeapScanExec, ScanSource, SnapshotGuard, TaskTableShare};
+use crate::evaluate::{EvalContext, ProgramPlanInfo};
+use crate::heap_scan::{HeapScanExec, ScanSource, SnapshotUserGuard, TaskTableShare};
 use crate::key_filter::JoinKeyFilter;
 use crate::predicate::Predicate;
 use crate::program_exec::{BatchOp, BatchProcessor, OutputColumn, ProgramExec, output_schema};
 use crate::repeat::RepeatExec;
-use crate::repr::Repr;
+use crate::repr::ArrowRepr;
 use crate::rerun::RerunExec;
 use crate::spilling::SpillingExec;
 use crate::subquery::SubqueryResult;
@@ -45,12 +45,12 @@ use std::fmt;
 use std::sync::Arc;
 
 type ExecPlanRef = Arc<dyn ExecutionPlan>;
-type ColumnSlots = Vec<Option<(Slot, Repr)>>;
+type ColumnSlots = Vec<Option<(Slot, ArrowRepr)>>;
 
 #[derive(Serialize, Deserialize)]
 struct TaskHeader<'a> {
     snapshot: (u64, Xid),
-    code: Cow<'a, ProgramMetadata>,
+    code: Cow<'a, ProgramPlanInfo>,
     frame: Vec<SerializedDatum>,
     settings: Settings,
     now_us: i64,
@@ -85,7 +85,7 @@ struct SerializedScan {
     blocks: u32,
     tasks: usize,
     partitions: usize,
-    columns: Vec<(usize, Repr, Vec<u8>)>,
+    columns: Vec<(usize, ArrowRepr, Vec<u8>)>,
     slots: Vec<Slot>,
     work: Vec<BatchOp>,
     outputs: Vec<OutputColumn>,
@@ -190,7 +190,7 @@ impl ReceivedTaskState {
     fn new(peers: &Arc<PeerConnections>, head: TaskHeader<'_>) -> Result<ReceivedTaskState> {
         let (lsn, xmin) = (Lsn::new(head.snapshot.0), head.snapshot.1);
         peers.readers.wait_for_lsn(lsn);
-        let snapshot = peers.engine.txns().borrow_snapshot(lsn, xmin).map_err(to_datafusion)?;
+        let snapshot = peers.engine.txns().borrow_remote_snapshot(lsn, xmin).map_err(to_datafusion)?;
         let frame = head.frame.into_iter().map(|value| value.0).collect();
         let around = EvalContext::without_plan(
             head.code.into_owned(),
@@ -212,7 +212,7 @@ impl ReceivedTaskState {
         })
     }
 
-    fn link_key_filters(&self, mut work: Vec<BatchOp>) -> Vec<BatchOp> {
+    fn share_join_key_filters(&self, mut work: Vec<BatchOp>) -> Vec<BatchOp> {
         for work in &mut work {
             if let BatchOp::Probe(_, filter) | BatchOp::Collect(_, filter) = work {
                 *filter = self.key_filters.lock().entry(filter.id).or_insert(filter.clone()).clone();
@@ -224,7 +224,7 @@ impl ReceivedTaskState {
     fn build_scan(&self, scan: SerializedScan, context: &TaskContext) -> Result<HeapScanExec> {
         let task = context.session_config().get_extension::<DistributedTaskContext>();
         let share = match task {
-            _ if scan.tasks == 1 => TaskTableShare::ALL,
+            _ if scan.tasks == 1 => TaskTableShare::WHOLE_TABLE,
             Some(task) if task.task_count == scan.tasks => {
                 TaskTableShare { task_index: task.task_index, task_count: scan.tasks }
             }
@@ -235,9 +235,9 @@ impl ReceivedTaskState {
             snapshot: self.snapshot.clone(),
             cache_limit_bytes: self.peers.cache_bytes,
             pushdown: None,
-            guard: SnapshotGuard::new(&Arc::default()),
+            snapshot_guard: SnapshotUserGuard::new(&Arc::default()),
         };
-        let (ops, outputs) = (self.link_key_filters(scan.work), scan.outputs);
+        let (ops, outputs) = (self.share_join_key_filters(scan.work), scan.outputs);
         let schema = output_schema(&outputs, &ops);
         let runner =
             BatchProcessor { eval_context: self.eval_context.clone(), backend: None, ops, outputs, schema };
@@ -248,7 +248,7 @@ impl ReceivedTaskState {
         };
         let columns = scan.columns.into_iter().map(column).collect();
         let mut exec = HeapScanExec::new(Some(source), columns, scan.slots, runner, scan.partitions, false);
-        (exec.table_blocks, exec.share) = (scan.blocks, share);
+        (exec.table_blocks, exec.table_share) = (scan.blocks, share);
         Ok(exec)
     }
 }
@@ -268,7 +268,7 @@ fn serialize_scan(scan: &HeapScanExec) -> Result<SerializedScan> {
         storage: heap.rel_node().0,
         table: heap.table_id(),
         blocks: scan.table_blocks,
-        tasks: scan.share.task_count,
+        tasks: scan.table_share.task_count,
         partitions: scan.partition_count,
         columns: scan.columns.iter().map(|id| (id.attribute, id.repr, id.missing_value.to_vec())).collect(),
         slots: scan.slots.clone(),
@@ -319,7 +319,8 @@ impl PhysicalExtensionCodec for NodeCodec {
         Ok(match (read_json(bytes)?, inputs) {
             (SerializedNode::Scan(scan), []) => Arc::new(receiver.build_scan(scan, context)?),
             (SerializedNode::Program { columns, work, outputs }, [input]) => {
-                let (eval_context, work) = (receiver.eval_context.clone(), receiver.link_key_filters(work));
+                let (eval_context, work) =
+                    (receiver.eval_context.clone(), receiver.share_join_key_filters(work));
                 Arc::new(ProgramExec::new(eval_context, None, input.clone(), columns, work, outputs))
             }
             (SerializedNode::Meter(node), [input]) => Arc::new(NodeStatsExec {
@@ -374,7 +375,7 @@ impl PhysicalExtensionCodec for NodeCodec {
     }
 
     fn try_decode_udaf(&self, _: &str, bytes: &[u8]) -> Result<Arc<AggregateUDF>> {
-        let (kind, args, result): (AggregateKind, Vec<Repr>, Repr) = read_json(bytes)?;
+        let (kind, args, result): (AggregateKind, Vec<ArrowRepr>, ArrowRepr) = read_json(bytes)?;
         let function = PgAggregate::new(kind, args, result, self.task_state()?.eval_context.clone());
         Ok(Arc::new(AggregateUDF::new_from_impl(function)))
     }

@@ -7,7 +7,7 @@ use super::stages::StagePlanner;
 use super::task::TaskExec;
 use super::{DistributionOptions, meter};
 use crate::evaluate::EvalContext;
-use crate::heap_scan::SnapshotGuard;
+use crate::heap_scan::SnapshotUserGuard;
 use crate::run::DataFusionExecutor;
 use arrow::array::RecordBatch;
 use async_trait::async_trait;
@@ -45,7 +45,7 @@ const CONNECTION_BUFFER_BYTES: usize = 4 << 20;
 pub(crate) struct ChosenReaders {
     peers: Arc<PeerConnections>,
     pub reader_ids: Vec<u64>,
-    pub min_split_blocks: u32,
+    pub min_blocks_to_split_scan: u32,
     /// The metrics from the coordinator and from finished tasks.
     pub metrics: ExecutionPlanMetricsSet,
 }
@@ -67,7 +67,7 @@ impl ChosenReaders {
         (reader_ids.len() > 1).then(|| ChosenReaders {
             peers,
             reader_ids,
-            min_split_blocks: distribution.min_split_table_blocks,
+            min_blocks_to_split_scan: distribution.min_split_table_blocks,
             metrics: Default::default(),
         })
     }
@@ -77,8 +77,11 @@ impl ChosenReaders {
     }
 
     pub(crate) fn split_into_stages(&self, plan: &ExecPlanRef) -> Result<Option<ExecPlanRef>> {
-        StagePlanner { task_count: self.reader_ids.len(), min_split_blocks: self.min_split_blocks }
-            .split(plan)
+        StagePlanner {
+            task_count: self.reader_ids.len(),
+            min_blocks_to_split_scan: self.min_blocks_to_split_scan,
+        }
+        .split_into_stages(plan)
     }
 
     pub(crate) fn node_stats(&self, node: NodeId) -> NodeStats {
@@ -87,12 +90,12 @@ impl ChosenReaders {
 
     /// Prepares a plan that has been split into stages for execution, by having `datafusion-distributed` number the
     /// stages. Returns the executable plan and its task context.
-    pub(crate) fn prepare(
+    pub(crate) fn prepare_staged_plan(
         &self,
         (plan, context): (ExecPlanRef, &TaskContext),
         executor: &DataFusionExecutor,
         eval_context: &Arc<EvalContext>,
-        snapshot: (Snapshot, SnapshotGuard),
+        snapshot: (Snapshot, SnapshotUserGuard),
     ) -> impl Future<Output = Result<(ExecPlanRef, Arc<TaskContext>)>> + use<> {
         let (memory_bytes, file_bytes) = (executor.memory_bytes, executor.work_limits.temp_file_limit_bytes);
         let options = TaskOptions { build: self.peers.build_id.clone(), memory_bytes, file_bytes };
@@ -133,7 +136,7 @@ impl QueryPlanner for PrebuiltPlanPlanner {
 struct DistributedQuery {
     reader_set: ChosenReaders,
     options: TaskOptions,
-    snapshot: (Snapshot, SnapshotGuard),
+    snapshot: (Snapshot, SnapshotUserGuard),
 }
 
 struct CoordinatorChannelResolver(Arc<DistributedQuery>);

@@ -34,27 +34,28 @@ enum TaskPlacement {
     /// the partitions.
     Distributed,
     /// The node runs in a single task, which receives rows from other tasks.
-    Gathered,
+    SingleGatherTask,
 }
 
 #[derive(Clone, Copy)]
 pub(super) struct StagePlanner {
     pub task_count: usize,
-    pub min_split_blocks: u32,
+    pub min_blocks_to_split_scan: u32,
 }
 
 impl StagePlanner {
     /// Inserts network boundaries into a single-partition plan. Returns `None` if no scan is large enough to
     /// distribute.
-    pub(super) fn split(self, plan: &ExecPlanRef) -> Result<Option<ExecPlanRef>> {
+    pub(super) fn split_into_stages(self, plan: &ExecPlanRef) -> Result<Option<ExecPlanRef>> {
         let (plan, placement) = self.place_node(plan)?;
         assert!(placement != TaskPlacement::Distributed, "the top has one partition");
-        Ok((placement == TaskPlacement::Gathered).then_some(plan))
+        Ok((placement == TaskPlacement::SingleGatherTask).then_some(plan))
     }
 
     fn place_node(self, node: &ExecPlanRef) -> Result<(ExecPlanRef, TaskPlacement)> {
         if let Some(scan) = node.downcast_ref::<HeapScanExec>() {
-            let is_large = scan.table_blocks >= self.min_split_blocks && has_multiple_partitions(node);
+            let is_large =
+                scan.table_blocks >= self.min_blocks_to_split_scan && has_multiple_partitions(node);
             let divided = || {
                 (Arc::new(scan.split_among_tasks(self.task_count)) as ExecPlanRef, TaskPlacement::Distributed)
             };
@@ -75,18 +76,19 @@ impl StagePlanner {
         let (input, placement) = self.place_node(node.children()[0])?;
         Ok(match placement {
             TaskPlacement::InAnyTask => (node.clone(), placement),
-            TaskPlacement::Gathered => (with_children(node, [input])?, placement),
+            TaskPlacement::SingleGatherTask => (with_children(node, [input])?, placement),
             // Partial aggregation returns few rows, so they are gathered in one task.
             TaskPlacement::Distributed
                 if node.is::<CoalescePartitionsExec>() || repartitions_partial_aggregate(node) =>
             {
-                (with_children(node, [self.gather(input)?])?, TaskPlacement::Gathered)
+                (with_children(node, [self.gather(input)?])?, TaskPlacement::SingleGatherTask)
             }
             // Each task merges its own partitions first. They share a network buffer, which a single partition could
             // fill.
-            TaskPlacement::Distributed if node.is::<SortPreservingMergeExec>() => {
-                (with_children(node, [self.gather(with_children(node, [input])?)?])?, TaskPlacement::Gathered)
-            }
+            TaskPlacement::Distributed if node.is::<SortPreservingMergeExec>() => (
+                with_children(node, [self.gather(with_children(node, [input])?)?])?,
+                TaskPlacement::SingleGatherTask,
+            ),
             TaskPlacement::Distributed if node.is::<RepartitionExec>() => (
                 Arc::new(NetworkShuffleExec::try_new(with_children(node, [input])?, self.task_count)?),
                 placement,
@@ -133,7 +135,7 @@ impl StagePlanner {
             ((_, TaskPlacement::InAnyTask), TaskPlacement::InAnyTask) => {
                 (node.clone(), TaskPlacement::InAnyTask)
             }
-            ((table, _), _) => (with_children(node, [table, probe])?, TaskPlacement::Gathered),
+            ((table, _), _) => (with_children(node, [table, probe])?, TaskPlacement::SingleGatherTask),
         })
     }
 
@@ -171,7 +173,7 @@ impl StagePlanner {
             |(input, place)| if place == TaskPlacement::Distributed { self.gather(input) } else { Ok(input) };
         Ok((
             with_children(node, placed.into_iter().map(whole).collect::<Result<Vec<_>>>()?)?,
-            TaskPlacement::Gathered,
+            TaskPlacement::SingleGatherTask,
         ))
     }
 

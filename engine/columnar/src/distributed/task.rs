@@ -92,7 +92,7 @@ impl ExecutionPlan for TaskExec {
             let next = ready!(input.poll_next_unpin(context)).map(|caught| {
                 caught.unwrap_or_else(|_| Err(internal_datafusion_err!("a task has panicked")))
             });
-            let next = snapshot.check_borrowed_is_valid().map_err(to_datafusion).and(next.transpose());
+            let next = snapshot.check_borrowed_not_too_old().map_err(to_datafusion).and(next.transpose());
             running.take_if(|_| !matches!(next, Ok(Some(_))));
             Poll::Ready(next.map_err(|error| encode_for_coordinator(&error)).transpose())
         });

@@ -1,6 +1,6 @@
 //! Partitions rows into temporary files by the hash of their keys.
 
-use crate::views::copy_view_buffers;
+use crate::views::compact_view_array;
 use arrow::array::{Array, ArrayRef, RecordBatch, UInt32Array};
 use arrow::buffer::NullBuffer;
 use arrow::compute::{concat_batches, take};
@@ -48,11 +48,11 @@ pub(crate) struct BucketWriter {
 struct OpenBucketFile {
     file: Arc<dyn SpillFile>,
     writer: StreamWriter<Box<dyn SpillWriter>>,
-    rows: usize,
+    row_count: usize,
 }
 
 #[derive(Clone)]
-pub(super) struct Bucket {
+pub(super) struct SpilledBucket {
     manager: Arc<SpillManager>,
     /// The bucket's spill file, or `None` if the bucket has no rows.
     file: Option<Arc<dyn SpillFile>>,
@@ -116,7 +116,7 @@ impl BucketWriter {
         {
             let rows = UInt32Array::from(rows);
             let columns =
-                all.columns().iter().map(|column| Ok(copy_view_buffers(take(column, &rows, None)?)));
+                all.columns().iter().map(|column| Ok(compact_view_array(take(column, &rows, None)?)));
             let batch = RecordBatch::try_new(self.spec.schema.clone(), columns.collect::<Result<_>>()?)?;
             let mut file = file.lock();
             let writing = match &mut *file {
@@ -124,7 +124,7 @@ impl BucketWriter {
                 none => none.insert(self.create_bucket_file()?),
             };
             writing.writer.write(&batch)?;
-            writing.rows += rows.len();
+            writing.row_count += rows.len();
         }
         Ok(())
     }
@@ -152,18 +152,18 @@ impl BucketWriter {
         Ok(OpenBucketFile {
             writer: StreamWriter::try_new(file.open_writer()?, &self.spec.schema)?,
             file,
-            rows: 0,
+            row_count: 0,
         })
     }
 
     /// Finishes writing and returns the buckets.
-    pub(super) fn finish(&self) -> Result<Vec<Bucket>> {
+    pub(super) fn finish(&self) -> Result<Vec<SpilledBucket>> {
         let BucketSpec { env, schema, .. } = &self.spec;
         let unread = SpillMetrics::new(&ExecutionPlanMetricsSet::new(), 0);
         let manager = Arc::new(SpillManager::new(env.clone(), unread, schema.clone()));
         let finish = |file: &Mutex<Option<OpenBucketFile>>| {
-            let mut bucket = Bucket { manager: manager.clone(), file: None, rows: 0 };
-            if let Some(OpenBucketFile { file, writer, rows }) = file.lock().take() {
+            let mut bucket = SpilledBucket { manager: manager.clone(), file: None, rows: 0 };
+            if let Some(OpenBucketFile { file, writer, row_count: rows }) = file.lock().take() {
                 writer.into_inner()?.finish()?;
                 (bucket.rows, bucket.file) = (rows, Some(file));
             }
@@ -174,11 +174,11 @@ impl BucketWriter {
 
     /// Finishes writing and reads the buckets one after the other.
     pub(crate) fn into_batches(self) -> Result<BatchStream> {
-        Ok(stream::iter(self.finish()?).flat_map(Bucket::read).boxed())
+        Ok(stream::iter(self.finish()?).flat_map(SpilledBucket::read).boxed())
     }
 }
 
-impl Bucket {
+impl SpilledBucket {
     pub(super) fn bytes(&self) -> usize {
         self.file.as_ref().and_then(|file| file.size()).unwrap_or(0) as usize
     }

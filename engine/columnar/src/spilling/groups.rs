@@ -5,7 +5,7 @@ mod distinct;
 mod keys;
 mod without_partial;
 
-use super::buckets::{BatchStream, Bucket, BucketSpec, BucketWriter, evaluate};
+use super::buckets::{BatchStream, BucketSpec, BucketWriter, SpilledBucket, evaluate};
 use super::{ExecPlanRef, SpillingNodeContext};
 use crate::aggregate::PgAggregate;
 use crate::program_exec::schema_of_types;
@@ -183,7 +183,7 @@ impl SpillingAggregator {
 
     /// Aggregates an input. If its groups fit in memory, leaves them in the hash table. Otherwise spills them and
     /// returns the buckets.
-    async fn aggregate_input(&mut self, mut input: BatchStream, level: u64) -> Result<Vec<Bucket>> {
+    async fn aggregate_input(&mut self, mut input: BatchStream, level: u64) -> Result<Vec<SpilledBucket>> {
         let has_states =
             level > 0 || *as_aggregate(&self.operator.node).mode() == AggregateMode::FinalPartitioned;
         let add = if has_states { GroupTable::add_states } else { GroupTable::add_rows };

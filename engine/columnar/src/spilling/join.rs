@@ -23,11 +23,11 @@ use table::{BuildBuffer, BuildSideSize, join_side_keys};
 const INITIAL_BUCKET_COUNT: usize = 32;
 
 /// One value per DataFusion partition. Each partition takes its own value exactly once.
-struct PerPartition<T>(Mutex<Vec<Option<T>>>);
+struct PerPartitionValues<T>(Mutex<Vec<Option<T>>>);
 
-impl<T> PerPartition<T> {
+impl<T> PerPartitionValues<T> {
     fn new(values: impl IntoIterator<Item = T>) -> Self {
-        PerPartition(Mutex::new(values.into_iter().map(Some).collect()))
+        PerPartitionValues(Mutex::new(values.into_iter().map(Some).collect()))
     }
 
     fn take(&self, partition: usize) -> Result<T> {
@@ -37,10 +37,11 @@ impl<T> PerPartition<T> {
 }
 
 /// The shared future of a hash join's build phase. It is driven by whichever partition is polled for rows.
-type BuildFuture = Shared<BoxFuture<'static, Result<Arc<PerPartition<BatchStream>>, Arc<DataFusionError>>>>;
+type BuildFuture =
+    Shared<BoxFuture<'static, Result<Arc<PerPartitionValues<BatchStream>>, Arc<DataFusionError>>>>;
 
 #[derive(Default)]
-pub(super) struct SharedJoinBuild(OnceLock<PerPartition<BuildFuture>>);
+pub(super) struct SharedJoinBuild(OnceLock<PerPartitionValues<BuildFuture>>);
 
 impl SharedJoinBuild {
     pub(super) fn execute(&self, operator: SpillingNodeContext, partition: usize) -> Result<BatchStream> {
@@ -48,8 +49,8 @@ impl SharedJoinBuild {
             let partitions = operator.partition_count();
             let start = Arc::new(operator)
                 .build_and_start_join()
-                .map(|started| started.map(PerPartition::new).map(Arc::new).map_err(Arc::new));
-            PerPartition::new(std::iter::repeat_n(start.boxed().shared(), partitions))
+                .map(|started| started.map(PerPartitionValues::new).map(Arc::new).map_err(Arc::new));
+            PerPartitionValues::new(std::iter::repeat_n(start.boxed().shared(), partitions))
         });
         let start = starts.take(partition)?;
         let own = async move { start.await.map_err(DataFusionError::Shared)?.take(partition) };

@@ -1,6 +1,6 @@
 //! External sort of one partition: rows that fit in memory are sorted and written as a run, and the runs are merged.
 
-use super::buckets::{BatchStream, Bucket, BucketWriter};
+use super::buckets::{BatchStream, BucketWriter, SpilledBucket};
 use super::{SpillingNodeContext, stream_source, with_reservation};
 use crate::run::BATCH_ROWS;
 use arrow::array::RecordBatch;
@@ -25,7 +25,7 @@ const SORT_MEMORY_FACTOR: usize = 2;
 
 /// A run of sorted rows in a file.
 struct SortedRun {
-    rows: Bucket,
+    rows: SpilledBucket,
     /// The number of rows per batch in the run's file. It is small enough that merging runs needs less memory than
     /// sorting this run did.
     batch_rows: usize,

@@ -4,9 +4,9 @@
 use super::{HashSet, SubqueryReader};
 use crate::choose::unsupported_error;
 use crate::evaluate::{BatchSlots, Column, EvalContext};
-use crate::flow::Selection;
+use crate::flow::RowSelection;
 use crate::packed::PackedColumn;
-use crate::repr::Repr;
+use crate::repr::ArrowRepr;
 use arrow::array::BooleanArray;
 use arrow::buffer::NullBuffer;
 use redoubt_access::value::{ValueReader, encode};
@@ -86,12 +86,12 @@ impl QuantifiedComparison {
         left_operands: &[Column],
         count: usize,
     ) -> PgResult<Column> {
-        let (mut open, mut is_known) = (Selection::All, vec![true; count]);
+        let (mut open, mut is_known) = (RowSelection::All, vec![true; count]);
         for row in &self.rows {
             if open.is_empty(count) {
                 break;
             }
-            let mut batch = self.pair_with_row(eval_context, row, left_operands, count)?;
+            let mut batch = self.pair_left_rows_with_subquery_row(eval_context, row, left_operands, count)?;
             batch.run(&self.test.program, open.clone())?;
             let decided = batch.equals_mask(self.test.slot, &open, self.deciding)?;
             let unknown = !&(&decided | &batch.equals_mask(self.test.slot, &open, !self.deciding)?);
@@ -101,11 +101,11 @@ impl QuantifiedComparison {
         let open = open.to_mask(count).into_parts().0;
         let known = NullBuffer::new(&!&open | &is_known.into());
         let truths = BooleanArray::new(if self.deciding { !&open } else { open }, Some(known));
-        Ok(Column::PerRow(Repr::Bool, Arc::new(truths)))
+        Ok(Column::PerRow(ArrowRepr::Bool, Arc::new(truths)))
     }
 
     /// Returns a batch that pairs each left-hand row with one subquery row.
-    fn pair_with_row<'s>(
+    fn pair_left_rows_with_subquery_row<'s>(
         &self,
         eval_context: &'s EvalContext,
         row: &[u8],

@@ -21,7 +21,7 @@ const LENGTH_PREFIX_BYTES: usize = size_of::<u32>();
 
 /// A bitmask of the columns that are NULL.
 type NullMask = usize;
-type Members = HashSet<Box<[u8]>>;
+type EncodedRowSet = HashSet<Box<[u8]>>;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct InSubquerySet {
@@ -29,13 +29,13 @@ pub(crate) struct InSubquerySet {
     types: Vec<Oid>,
     /// The members that consist of a single integer.
     integers: HashSet<i64>,
-    others: Members,
+    others: EncodedRowSet,
     /// The distinct NULL masks of the members.
     nulls: Vec<NullMask>,
     /// Copies of the set in which additional columns are set to NULL, indexed by the bit mask of those columns. Each
     /// copy is built on the first lookup of a row that has NULLs in exactly those columns.
     #[serde(skip)]
-    blanked: Box<[OnceLock<Members>; 1 << MAX_KEY_COLUMNS]>,
+    blanked: Box<[OnceLock<EncodedRowSet>; 1 << MAX_KEY_COLUMNS]>,
 }
 
 impl InSubquerySet {
@@ -106,7 +106,7 @@ impl InSubquerySet {
         Ok(())
     }
 
-    fn members_with_columns_nulled(&self, nulls: NullMask) -> &Members {
+    fn members_with_columns_nulled(&self, nulls: NullMask) -> &EncodedRowSet {
         let blank = |mut rest: &[u8]| {
             let mut bytes = Vec::new();
             for at in 0..self.types.len() {

@@ -29,7 +29,7 @@ pub(crate) struct MovingAggregate<'a> {
     aggregated_range: Option<Range<usize>>,
     /// The number of rows aggregated into the state. Rows skipped by FILTER or because of a NULL argument are not
     /// counted.
-    aggregated_count: usize,
+    aggregated_row_count: usize,
 }
 
 impl<'a> MovingAggregate<'a> {
@@ -54,7 +54,7 @@ impl<'a> MovingAggregate<'a> {
             args,
             state: GroupState::new(call),
             aggregated_range: None,
-            aggregated_count: 0,
+            aggregated_row_count: 0,
         })
     }
 
@@ -94,7 +94,7 @@ impl<'a> MovingAggregate<'a> {
         let context = self.aggregate.eval_context.call_context(self.call.transition_site);
         for row in (next..first.end).chain(own).chain(behind) {
             if self.load_arguments(row)? {
-                self.aggregated_count += 1;
+                self.aggregated_row_count += 1;
                 advance_state(self.call, &context, &mut self.state, &mut self.args)?;
             }
         }
@@ -110,11 +110,11 @@ impl<'a> MovingAggregate<'a> {
                 continue;
             }
             // The inverse function cannot restore the initial state, so reset it when the last row is removed.
-            if self.aggregated_count == 1 {
+            if self.aggregated_row_count == 1 {
                 self.clear();
                 continue;
             }
-            self.aggregated_count -= 1;
+            self.aggregated_row_count -= 1;
             call_transition_function(inverse, &context, &mut self.state, &mut self.args)?;
             if self.state.state.is_null() {
                 return Ok(false);
@@ -124,7 +124,7 @@ impl<'a> MovingAggregate<'a> {
     }
 
     fn clear(&mut self) {
-        (self.state, self.aggregated_count) = (GroupState::new(self.call), 0);
+        (self.state, self.aggregated_row_count) = (GroupState::new(self.call), 0);
     }
 
     /// Loads a row's arguments. Returns false if the row is skipped by FILTER, or by a strict function for a NULL

@@ -6,10 +6,10 @@ use super::{TranslateResult, TranslatedNode, Translator, coalesce_partitions, un
 use crate::aggregate::{AggregateKind, PgAggregate};
 use crate::program_exec::{BatchOp, OutputColumn};
 use crate::repeat::RepeatExec;
-use crate::repr::Repr;
+use crate::repr::ArrowRepr;
 use crate::spilling::SpillingExec;
-use crate::transition::{ORDER_INSENSITIVE_OIDS, sort_keys};
-use crate::user_types::base_type;
+use crate::transition::{ORDER_INSENSITIVE_AGGREGATE_OIDS, sort_keys};
+use crate::user_types::arrow_layout_type;
 use datafusion_common::ScalarValue;
 use datafusion_expr::{AggregateUDF, Operator};
 use datafusion_physical_expr::aggregate::{AggregateExprBuilder, AggregateFunctionExpr};
@@ -50,8 +50,9 @@ fn arg_type(call: &AggCall) -> Option<Oid> {
 }
 
 pub(super) fn aggregate_kind(plan: &Plan, node: NodeId, at: usize, call: &AggCall) -> AggregateKind {
-    let arg = arg_type(call)
-        .map(|type_oid| Repr::for_type(base_type(&plan.base_types, type_oid)).unwrap_or(Repr::Encoded));
+    let arg = arg_type(call).map(|type_oid| {
+        ArrowRepr::for_type(arrow_layout_type(&plan.base_types, type_oid)).unwrap_or(ArrowRepr::Encoded)
+    });
     AggregateKind::for_call(call, proc_oid(call), arg, node, at)
 }
 
@@ -71,7 +72,7 @@ fn is_order_insensitive(call: &AggCall) -> bool {
     const ORDER_INSENSITIVE_AGGREGATES: &str = "count min max bool_and bool_or every bit_and bit_or bit_xor";
     let Expr::Aggregate(aggregate) = &call.expr else { return false };
     !call.order.is_empty()
-        || ORDER_INSENSITIVE_OIDS.contains(&aggregate.proc_oid)
+        || ORDER_INSENSITIVE_AGGREGATE_OIDS.contains(&aggregate.proc_oid)
         || ORDER_INSENSITIVE_AGGREGATES.split(' ').any(|name| *aggregate.name == *name)
 }
 
@@ -83,9 +84,8 @@ pub(super) fn has_bytewise_equality(plan: &Plan, key: &GroupKey) -> bool {
         types::BPCHAR | types::NUMERIC => {
             key.expr.ty().type_oid == key.equality.type_oid && key.expr.ty().typmod >= 0
         }
-        type_oid => {
-            Repr::for_type(base_type(&plan.base_types, type_oid)).is_some_and(Repr::is_natively_comparable)
-        }
+        type_oid => ArrowRepr::for_type(arrow_layout_type(&plan.base_types, type_oid))
+            .is_some_and(ArrowRepr::is_natively_comparable),
     }
 }
 
@@ -108,9 +108,9 @@ fn is_integer_extract(plan: &Plan, expr: &Expr) -> bool {
 /// An aggregate call, with the positions of its arguments in the input.
 struct AggregateCallSpec {
     kind: AggregateKind,
-    args: Vec<(usize, Repr)>,
+    args: Vec<(usize, ArrowRepr)>,
     filter_column: Option<usize>,
-    result_repr: Repr,
+    result_repr: ArrowRepr,
     out_slot: Option<Slot>,
 }
 
@@ -121,7 +121,7 @@ struct AggregateBuilder {
     outputs: Vec<OutputColumn>,
     /// The input columns to group by. If a column holds the key's own value rather than an encoding of it, it comes
     /// with the slot that receives the value.
-    keys: Vec<(usize, Option<(Slot, Repr)>)>,
+    keys: Vec<(usize, Option<(Slot, ArrowRepr)>)>,
     calls: Vec<AggregateCallSpec>,
     /// The number of input columns so far.
     column_count: usize,
@@ -130,33 +130,33 @@ struct AggregateBuilder {
 }
 
 impl AggregateBuilder {
-    fn push(&mut self, output: OutputColumn) -> usize {
+    fn add_output_column(&mut self, output: OutputColumn) -> usize {
         self.outputs.push(output);
         self.column_count += 1;
         self.column_count - 1
     }
 
     /// Adds a grouping key. The slot `out` receives the key's value from the group's first row.
-    fn add_key(&mut self, plan: &Plan, key: &GroupKey, repr: Repr, out: Slot) -> TranslateResult<()> {
+    fn add_key(&mut self, plan: &Plan, key: &GroupKey, repr: ArrowRepr, out: Slot) -> TranslateResult<()> {
         if key.equality.function.is_some() || key.equality.collator.is_some() {
             return untranslatable("grouping by a custom operator");
         }
         let (slot, type_oid) = (key.slot, key.equality.type_oid);
         if has_bytewise_equality(plan, key) {
-            let at = self.push(OutputColumn::Slot(slot, repr));
+            let at = self.add_output_column(OutputColumn::Slot(slot, repr));
             self.keys.push((at, Some((out, repr))));
             return Ok(());
         }
         let key = OutputColumn::equality_key(slot, type_oid, false);
-        let at = self.push(key);
+        let at = self.add_output_column(key);
         self.keys.push((at, None));
         self.add_first_value(slot, repr, out);
         Ok(())
     }
 
     /// Adds an aggregate call that returns a slot's value from the group's first row.
-    fn add_first_value(&mut self, slot: Slot, repr: Repr, out: Slot) {
-        let at = self.push(OutputColumn::Slot(slot, repr));
+    fn add_first_value(&mut self, slot: Slot, repr: ArrowRepr, out: Slot) {
+        let at = self.add_output_column(OutputColumn::Slot(slot, repr));
         self.calls.push(AggregateCallSpec {
             kind: AggregateKind::First,
             args: vec![(at, repr)],
@@ -173,13 +173,13 @@ impl Translator<'_> {
         id: NodeId,
         aggregation: &Aggregation,
     ) -> TranslateResult<TranslatedNode> {
-        if let Some(sets) = &aggregation.sets {
+        if let Some(sets) = &aggregation.grouping_sets {
             let grouped = self.translate_grouping_sets(id, aggregation, sets)?;
             // With a single sorted pass, the planner relies on the output being ordered by all of its keys. The sort
             // below may omit some.
             let ([round], []) = (&sets.sorted_passes[..], &sets.hashed_sets[..]) else { return Ok(grouped) };
             let mut order = Vec::new();
-            for (key, number) in round.sort.iter().zip(&round.keys) {
+            for (key, number) in round.sort_keys.iter().zip(&round.key_indexes) {
                 order.push(SortColumn {
                     slot: aggregation.key_output_slots[*number],
                     ..SortColumn::from_sort_key(key)?
@@ -212,9 +212,9 @@ impl Translator<'_> {
         other_sort_keys: &[Slot],
         set: &[bool],
     ) -> TranslateResult<TranslatedNode> {
-        let is_over_sort = match &aggregation.sets {
+        let is_over_sort = match &aggregation.grouping_sets {
             Some(sets) => {
-                sets.sorted_passes.first().is_some_and(|round| !round.keys.is_empty())
+                sets.sorted_passes.first().is_some_and(|round| !round.key_indexes.is_empty())
                     && self.sort_input_and_keys(aggregation.child).is_ok()
             }
             None => aggregation.strategy == AggStrategy::Sorted,
@@ -252,7 +252,7 @@ impl Translator<'_> {
                 kind: AggregateKind::CountRows,
                 args: Vec::new(),
                 filter_column: None,
-                result_repr: Repr::Int8,
+                result_repr: ArrowRepr::Int8,
                 out_slot: None,
             });
         }
@@ -266,7 +266,7 @@ impl Translator<'_> {
         aggregation: &Aggregation,
         sets: &GroupingSets,
     ) -> TranslateResult<TranslatedNode> {
-        self.grouping_set_count += sets.sets.len();
+        self.grouping_set_count += sets.key_flags_by_set.len();
         // The row executor feeds some sets from sorted rows.
         if self.grouping_set_count > MAX_GROUPING_SETS || !aggregation.calls.iter().all(is_order_insensitive)
         {
@@ -281,11 +281,11 @@ impl Translator<'_> {
                 .chain(aggregation.calls.iter().map(|call| call.out)),
         );
         for (_, slot) in &sets.grouping_calls {
-            self.set_layout(*slot, Repr::Int4)?;
+            self.set_layout(*slot, ArrowRepr::Int4)?;
             slots.push(*slot);
         }
         let mut inputs = Vec::new();
-        for set in &sets.sets {
+        for set in &sets.key_flags_by_set {
             let groups = self.translate_group_by(id, aggregation, &[], set)?;
             let absent = aggregation.key_output_slots.iter().zip(set).filter(|(_, is_in_set)| !**is_in_set);
             let mask = |keys: &[usize]| keys.iter().fold(0, |mask, key| mask << 1 | i32::from(!set[*key]));
@@ -311,15 +311,15 @@ impl Translator<'_> {
         for key in &node.keys {
             grouping.add_key(self.plan, key, self.layout_or_encoded(key.slot), key.slot)?;
         }
-        if node.all {
+        if node.is_all {
             return self.translate_set_op_all(node, built, grouping);
         }
-        let flag = grouping.push(OutputColumn::Wide(node.side_flag));
+        let flag = grouping.add_output_column(OutputColumn::Wide(node.input_side_slot));
         let extreme = |kind| AggregateCallSpec {
             kind,
-            args: vec![(flag, Repr::Int8)],
+            args: vec![(flag, ArrowRepr::Int8)],
             filter_column: None,
-            result_repr: Repr::Int8,
+            result_repr: ArrowRepr::Int8,
             out_slot: None,
         };
         grouping.calls.extend([AggregateKind::Min, AggregateKind::Max].map(extreme));
@@ -339,12 +339,15 @@ impl Translator<'_> {
         built: TranslatedNode,
         mut grouping: AggregateBuilder,
     ) -> TranslateResult<TranslatedNode> {
-        let flag = (grouping.push(OutputColumn::Slot(node.side_flag, Repr::Int4)), Repr::Int4);
+        let flag = (
+            grouping.add_output_column(OutputColumn::Slot(node.input_side_slot, ArrowRepr::Int4)),
+            ArrowRepr::Int4,
+        );
         let count = |kind| AggregateCallSpec {
             kind,
             args: vec![flag],
             filter_column: None,
-            result_repr: Repr::Int8,
+            result_repr: ArrowRepr::Int8,
             out_slot: None,
         };
         grouping.calls.extend([AggregateKind::CountValues, AggregateKind::SumInt8].map(count));
@@ -354,7 +357,10 @@ impl Translator<'_> {
     }
 
     /// Checks that an aggregate call can be translated, and returns its arguments.
-    pub(super) fn check_aggregate_arguments(&mut self, call: &AggCall) -> TranslateResult<Vec<(Slot, Repr)>> {
+    pub(super) fn check_aggregate_arguments(
+        &mut self,
+        call: &AggCall,
+    ) -> TranslateResult<Vec<(Slot, ArrowRepr)>> {
         let Expr::Aggregate(aggregate) = &call.expr else {
             return untranslatable("an aggregate without a name");
         };
@@ -366,8 +372,8 @@ impl Translator<'_> {
         {
             return untranslatable(format!("aggregate {} of {}", aggregate.name, type_name(*type_oid)));
         }
-        let only_counts =
-            &*aggregate.name == "count" && call.distinct.iter().flatten().all(|key| key.collator.is_none());
+        let only_counts = &*aggregate.name == "count"
+            && call.distinct_equalities.iter().flatten().all(|key| key.collator.is_none());
         if call.uses_collation
             && !only_counts
             && !collation::is_known_without_catalog(aggregate.input_collation)
@@ -392,7 +398,7 @@ impl Translator<'_> {
         let arg_types = aggregate.arg_types.iter().skip(aggregate.direct_args);
         for (arg, type_oid) in (1..=usize::from(call.arg_count)).zip(arg_types) {
             let slot = call.state_slot.plus(arg);
-            let repr = match self.slot_layout(slot) {
+            let repr = match self.slot_arrow_repr(slot) {
                 Some(repr) => repr,
                 None => self.base_type_layout(*type_oid)?,
             };
@@ -512,7 +518,7 @@ impl Translator<'_> {
             functions.push(Arc::new(function));
             filters.push(call.filter_column.map(column));
         }
-        let mut columns: Vec<Option<(Slot, Repr)>> = keys.iter().map(|(_, out)| *out).collect();
+        let mut columns: Vec<Option<(Slot, ArrowRepr)>> = keys.iter().map(|(_, out)| *out).collect();
         columns.extend(calls.iter().map(|call| Some((call.out_slot?, call.result_repr))));
         let by = keys.iter().enumerate().map(|(number, (at, _))| (column(*at), format!("g{number}")));
         let by = PhysicalGroupBy::new_single(by.collect());

@@ -3,11 +3,11 @@
 
 use super::order::is_sorted;
 use super::{TranslateResult, TranslatedNode, Translator, coalesce_partitions, untranslatable};
-use crate::evaluate::ProgramMetadata;
+use crate::evaluate::ProgramPlanInfo;
 use crate::key_filter::JoinKeyFilter;
 use crate::predicate::Predicate;
 use crate::program_exec::{BatchOp, OutputColumn, schema_of_types};
-use crate::repr::Repr;
+use crate::repr::ArrowRepr;
 use crate::rerun::RerunExec;
 use crate::spilling::SpillingExec;
 use crate::steps;
@@ -25,7 +25,7 @@ use std::sync::Arc;
 
 /// The minimum number of inner rows at which a nested loop's outer batches are split into slices. Joining a whole batch
 /// would otherwise occupy the thread for too long.
-const MIN_INNER_ROWS_FOR_SLICING: f64 = 256.0;
+const MIN_INNER_ROWS_TO_SLICE_BATCHES: f64 = 256.0;
 
 /// One input of a join, with its key columns after its other columns.
 struct JoinInput {
@@ -63,8 +63,8 @@ impl Translator<'_> {
         let mut outer = self.append_key_columns(join.outer, outer, outer_work, outer_keys);
         let inner = self.append_key_columns(join.inner, inner, inner_work, inner_keys);
         let (kind, table, probing) = match is_turned {
-            true => (join_type(join.join_type).swap(), &outer, &inner),
-            false => (join_type(join.join_type), &inner, &outer),
+            true => (to_datafusion_join_type(join.join_type).swap(), &outer, &inner),
+            false => (to_datafusion_join_type(join.join_type), &inner, &outer),
         };
         let column = |at: usize| Arc::new(Column::new(&format!("c{at}"), at)) as Arc<dyn PhysicalExpr>;
         let on = (0..join.keys.len())
@@ -97,7 +97,7 @@ impl Translator<'_> {
     fn push_down_key_filters(&mut self, join: &HashJoin, builds_on_outer: bool) -> Vec<BatchOp> {
         let drops_unmatched =
             builds_on_outer || matches!(join.join_type, JoinType::Inner | JoinType::Semi | JoinType::Right);
-        let is_integer = |type_oid| Repr::for_type(type_oid).is_some_and(Repr::is_integer);
+        let is_integer = |type_oid| ArrowRepr::for_type(type_oid).is_some_and(ArrowRepr::is_integer);
         let keys = join
             .keys
             .iter()
@@ -140,12 +140,12 @@ impl Translator<'_> {
             return untranslatable("a nested loop that has to keep its rows sorted");
         }
         let mut outer = self.translate_node(join.outer)?;
-        if self.plan_node(join.inner).estimate.rows >= MIN_INNER_ROWS_FOR_SLICING {
+        if self.plan_node(join.inner).estimate.rows >= MIN_INNER_ROWS_TO_SLICE_BATCHES {
             outer = self.append_key_columns(join.outer, outer, vec![BatchOp::Slice], Vec::new()).node;
         }
         let inner = coalesce_partitions(self.translate_node(join.inner)?);
         let filter = self.join_filter(join.condition.as_ref(), &inner, &outer)?;
-        let kind = join_type(join.join_type);
+        let kind = to_datafusion_join_type(join.join_type);
         let columns = self.joined_columns(id, join.join_type, &inner, &outer)?;
         let exec = NestedLoopJoinExec::try_new(RerunExec::wrap(inner.exec), outer.exec, filter, &kind, None)?;
         Ok(TranslatedNode { exec: Arc::new(exec), columns })
@@ -158,7 +158,7 @@ impl Translator<'_> {
         kind: JoinType,
         inner: &TranslatedNode,
         outer: &TranslatedNode,
-    ) -> TranslateResult<Vec<Option<(Slot, Repr)>>> {
+    ) -> TranslateResult<Vec<Option<(Slot, ArrowRepr)>>> {
         if !matches!(kind, JoinType::Semi | JoinType::Anti) {
             return Ok(inner.columns.iter().chain(&outer.columns).copied().collect());
         }
@@ -176,8 +176,8 @@ impl Translator<'_> {
         &mut self,
         value: &CompiledValue,
         work: &mut Vec<BatchOp>,
-    ) -> TranslateResult<Repr> {
-        let repr = self.check_value(value)?;
+    ) -> TranslateResult<ArrowRepr> {
+        let repr = self.check_value_and_get_repr(value)?;
         if !value.program.steps.is_empty() {
             work.push(BatchOp::Compute(value.program.clone()));
         }
@@ -194,7 +194,7 @@ impl Translator<'_> {
     ) -> JoinInput {
         let wanted = self.live_columns(self.plan_node(id));
         let first_key_column = wanted.len();
-        let mut columns: Vec<Option<(Slot, Repr)>> = wanted.iter().copied().map(Some).collect();
+        let mut columns: Vec<Option<(Slot, ArrowRepr)>> = wanted.iter().copied().map(Some).collect();
         columns.extend(keys.iter().map(|_| None));
         let mut outputs: Vec<OutputColumn> =
             wanted.iter().map(|&(slot, repr)| OutputColumn::Slot(slot, repr)).collect();
@@ -234,7 +234,7 @@ impl Translator<'_> {
 /// this node's rows that have a different value.
 fn find_source_scan(
     plan: &Plan,
-    code: &ProgramMetadata,
+    code: &ProgramPlanInfo,
     id: NodeId,
     mut slot: Slot,
 ) -> Option<(NodeId, Slot)> {
@@ -265,12 +265,14 @@ fn find_source_scan(
             JoinType::Right | JoinType::Full => None,
         },
         // With aggregate calls, a group that has lost some of its rows might cause an error in an expression.
-        NodeKind::Aggregate(groups) if groups.calls.is_empty() && groups.sets.is_none() => find_source_scan(
-            plan,
-            code,
-            groups.child,
-            groups.keys[groups.key_output_slots.iter().position(|out| *out == slot)?].slot,
-        ),
+        NodeKind::Aggregate(groups) if groups.calls.is_empty() && groups.grouping_sets.is_none() => {
+            find_source_scan(
+                plan,
+                code,
+                groups.child,
+                groups.keys[groups.key_output_slots.iter().position(|out| *out == slot)?].slot,
+            )
+        }
         _ => None,
     }
 }
@@ -280,11 +282,11 @@ fn find_source_scan(
 fn join_key_column(
     key: &HashKey,
     value: &CompiledValue,
-    this_side: Repr,
-    other_side: Repr,
+    this_side: ArrowRepr,
+    other_side: ArrowRepr,
 ) -> TranslateResult<OutputColumn> {
     let slot = value.slot;
-    let is_float = |repr| matches!(repr, Repr::Float4 | Repr::Float8);
+    let is_float = |repr| matches!(repr, ArrowRepr::Float4 | ArrowRepr::Float8);
     let padded = [key.outer_type, key.inner_type, key.equality.type_oid].contains(&types::BPCHAR);
     if this_side.is_integer() && other_side.is_integer() {
         return Ok(if this_side == other_side {
@@ -312,7 +314,7 @@ fn join_key_column(
 }
 
 /// Converts a join type to DataFusion's, in which the outer input is the right side.
-fn join_type(join: JoinType) -> DataFusionJoin {
+fn to_datafusion_join_type(join: JoinType) -> DataFusionJoin {
     match join {
         JoinType::Inner => DataFusionJoin::Inner,
         JoinType::Left => DataFusionJoin::Right,

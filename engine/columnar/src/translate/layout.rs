@@ -1,10 +1,10 @@
 //! Infers the Arrow layout of each slot, and checks that all steps of a program can be translated.
 
-use super::{TranslateResult, Translator, Untranslatable, untranslatable};
-use crate::repr::Repr;
+use super::{TranslateError, TranslateResult, Translator, untranslatable};
+use crate::repr::ArrowRepr;
 use crate::steps;
-use crate::user_types::base_type;
-use crate::verified::{ENUM_COMPARISON_OIDS, SESSION_EVALUATED_OIDS, can_run_without_session};
+use crate::user_types::arrow_layout_type;
+use crate::verified::{ENUM_COMPARISON_OIDS, SESSION_EVALUATED_FUNCTION_OIDS, can_run_without_session};
 use redoubt_functions::{Oid, builtin_type_name, types};
 use redoubt_plan::program::{CallSite, CallSiteId, CompiledValue, FastOp, Program, Step};
 use redoubt_plan::{Slot, can_relabel};
@@ -19,7 +19,7 @@ pub(crate) fn type_name(type_oid: Oid) -> String {
 
 impl Translator<'_> {
     /// Records a slot's Arrow layout, which must be the same throughout the offloaded subtree.
-    pub(super) fn set_layout(&mut self, slot: Slot, repr: Repr) -> TranslateResult<()> {
+    pub(super) fn set_layout(&mut self, slot: Slot, repr: ArrowRepr) -> TranslateResult<()> {
         match self.slot_layouts.insert(slot, repr) {
             Some(known) if known != repr => {
                 untranslatable("a value that has one type here and another there")
@@ -30,23 +30,23 @@ impl Translator<'_> {
 
     /// Returns a slot's Arrow layout: the one recorded when a program or scan wrote the slot, or else that of its
     /// initial value.
-    pub(super) fn slot_layout(&self, slot: Slot) -> Option<Repr> {
+    pub(super) fn slot_arrow_repr(&self, slot: Slot) -> Option<ArrowRepr> {
         self.slot_layouts
             .get(&slot)
             .copied()
-            .or_else(|| Repr::for_datum(&self.eval_context.frame[slot.index()]))
+            .or_else(|| ArrowRepr::for_datum(&self.eval_context.frame[slot.index()]))
     }
 
-    /// Like [`Translator::slot_layout`], but returns the Arrow layout of heap-encoded values for a slot that is always
-    /// NULL.
-    pub(super) fn layout_or_encoded(&self, slot: Slot) -> Repr {
-        self.slot_layout(slot).unwrap_or(Repr::Encoded)
+    /// Like [`Translator::slot_arrow_repr`], but returns the Arrow layout of heap-encoded values for a slot that is
+    /// always NULL.
+    pub(super) fn layout_or_encoded(&self, slot: Slot) -> ArrowRepr {
+        self.slot_arrow_repr(slot).unwrap_or(ArrowRepr::Encoded)
     }
 
     /// Copies one slot's Arrow layout to another slot. A slot that is always NULL gets no layout; the code that reads
     /// it chooses one from its SQL type.
-    pub(super) fn copy_layout(&mut self, from: Slot, to: Slot) -> TranslateResult<Repr> {
-        if let Some(repr) = self.slot_layout(from) {
+    pub(super) fn copy_layout(&mut self, from: Slot, to: Slot) -> TranslateResult<ArrowRepr> {
+        if let Some(repr) = self.slot_arrow_repr(from) {
             self.set_layout(to, repr)?;
         }
         Ok(self.layout_or_encoded(to))
@@ -54,21 +54,21 @@ impl Translator<'_> {
 
     /// Like [`type_layout`], but also accepts domain and enum types. Used for values that are only compared and passed
     /// on.
-    pub(super) fn base_type_layout(&self, type_oid: Oid) -> TranslateResult<Repr> {
-        type_layout(base_type(&self.plan.base_types, type_oid))
+    pub(super) fn base_type_layout(&self, type_oid: Oid) -> TranslateResult<ArrowRepr> {
+        type_layout(arrow_layout_type(&self.plan.base_types, type_oid))
     }
 
     /// Returns the Arrow layout of an array constructed in the offloaded subtree. Arrays of a domain over `character`
     /// are rejected: without access to the catalog, their comparison keys would wrongly include trailing spaces.
-    pub(super) fn array_layout(&self, element: Oid) -> TranslateResult<Repr> {
-        if element != types::BPCHAR && base_type(&self.plan.base_types, element) == types::BPCHAR {
+    pub(super) fn array_layout(&self, element: Oid) -> TranslateResult<ArrowRepr> {
+        if element != types::BPCHAR && arrow_layout_type(&self.plan.base_types, element) == types::BPCHAR {
             return untranslatable("arrays of a domain over character");
         }
-        self.base_type_layout(element).map(|_| Repr::Encoded)
+        self.base_type_layout(element).map(|_| ArrowRepr::Encoded)
     }
 
     /// Checks a value's program and returns its layout.
-    pub(super) fn check_value(&mut self, value: &CompiledValue) -> TranslateResult<Repr> {
+    pub(super) fn check_value_and_get_repr(&mut self, value: &CompiledValue) -> TranslateResult<ArrowRepr> {
         self.check_program(&value.program)?;
         Ok(self.layout_or_encoded(value.slot))
     }
@@ -79,12 +79,13 @@ impl Translator<'_> {
     }
 
     fn check_step(&mut self, step: &Step, program: &Program) -> TranslateResult<()> {
-        let boolean = |out: &Slot| Some((*out, Repr::Bool));
+        let boolean = |out: &Slot| Some((*out, ArrowRepr::Bool));
         let written = match step {
-            Step::Copy { from, to } => self.slot_layout(*from).map(|repr| (*to, repr)),
+            Step::Copy { from, to } => self.slot_arrow_repr(*from).map(|repr| (*to, repr)),
             Step::Fast { op, out, .. } => Some((*out, fast_op_result_layout(*op))),
             Step::Call { function, out, site, .. }
-                if SESSION_EVALUATED_OIDS.contains(&self.plan.call_sites[site.0 as usize].proc_oid) =>
+                if SESSION_EVALUATED_FUNCTION_OIDS
+                    .contains(&self.plan.call_sites[site.0 as usize].proc_oid) =>
             {
                 let (args, _) = steps::input_output_slots(&self.eval_context.program_metadata, step);
                 Some((*out, self.request_session_call((*function, *site), args, program)?))
@@ -93,12 +94,12 @@ impl Translator<'_> {
             Step::And { out, .. } | Step::Or { out, .. } | Step::Not { out, .. } => boolean(out),
             Step::IsNull { out, .. } | Step::BooleanTest { out, .. } => boolean(out),
             Step::Distinct { site, out, .. } => {
-                self.check_call(*site)?;
+                self.check_call_is_translatable(*site)?;
                 boolean(out)
             }
             Step::NullIf { args, site, out, .. } => {
-                self.check_call(*site)?;
-                self.slot_layout(*args).map(|repr| (*out, repr))
+                self.check_call_is_translatable(*site)?;
+                self.slot_arrow_repr(*args).map(|repr| (*out, repr))
             }
             Step::MinMax { type_oid, out, .. } => Some((*out, type_layout(*type_oid)?)),
             Step::ViaText { from, to, out, .. } => {
@@ -115,7 +116,7 @@ impl Translator<'_> {
                 boolean(&op.out)
             }
             Step::Jump(_) | Step::JumpUnless { .. } | Step::JumpIfNotNull { .. } | Step::Require(_) => None,
-            Step::SubPlan { id, out } => self.check_subquery(*id)?.map(|repr| (*out, repr)),
+            Step::SubPlan { id, out } => self.check_subquery_translatable(*id)?.map(|repr| (*out, repr)),
             Step::MakeArray { element_type, out, .. } => Some((*out, self.array_layout(*element_type)?)),
             Step::Subscript(op) => {
                 type_layout(op.container_type)?;
@@ -136,7 +137,7 @@ impl Translator<'_> {
         }
     }
 
-    fn check_call(&self, site: CallSiteId) -> TranslateResult<()> {
+    fn check_call_is_translatable(&self, site: CallSiteId) -> TranslateResult<()> {
         let site = &self.eval_context.program_metadata.call_sites[site.0 as usize];
         if !can_run_without_session(site.proc_oid)
             || !redoubt_functions::collation::is_known_without_catalog(site.collation)
@@ -153,33 +154,35 @@ impl Translator<'_> {
             .try_for_each(|type_oid| type_layout(*type_oid).map(drop))
     }
 
-    fn call_result_layout(&mut self, site: CallSiteId) -> TranslateResult<Repr> {
+    fn call_result_layout(&mut self, site: CallSiteId) -> TranslateResult<ArrowRepr> {
         if let Some(repr) = binary_cast_layout(&self.plan.call_sites[site.0 as usize]) {
             // The function has no name by which readers could look it up, so the query cannot be distributed.
             self.reader_set = None;
             return Ok(repr);
         }
-        self.check_call(site)?;
+        self.check_call_is_translatable(site)?;
         type_layout(self.plan.call_sites[site.0 as usize].result_type)
     }
 }
 
 /// Returns the Arrow layout of a call's result, if the call is a binary-compatible cast, such as from `integer` to
 /// `oid`.
-fn binary_cast_layout(site: &CallSite) -> Option<Repr> {
+fn binary_cast_layout(site: &CallSite) -> Option<ArrowRepr> {
     let (0, "", &[from]) = (site.proc_oid, &*site.name, &*site.arg_types) else { return None };
-    Repr::for_type(from).and(Repr::for_type(site.result_type)).filter(|_| can_relabel(from, site.result_type))
+    ArrowRepr::for_type(from)
+        .and(ArrowRepr::for_type(site.result_type))
+        .filter(|_| can_relabel(from, site.result_type))
 }
 
 /// Returns the Arrow layout of a type's values, or fails if the type has none.
-pub(super) fn type_layout(type_oid: Oid) -> TranslateResult<Repr> {
-    Repr::for_type(type_oid).ok_or_else(|| Untranslatable(format!("values of {}", type_name(type_oid))))
+pub(super) fn type_layout(type_oid: Oid) -> TranslateResult<ArrowRepr> {
+    ArrowRepr::for_type(type_oid).ok_or_else(|| TranslateError(format!("values of {}", type_name(type_oid))))
 }
 
-fn fast_op_result_layout(op: FastOp) -> Repr {
+fn fast_op_result_layout(op: FastOp) -> ArrowRepr {
     match op {
-        FastOp::Int4Add | FastOp::Int4Sub | FastOp::Int4Mul => Repr::Int4,
-        FastOp::Int8Add | FastOp::Int8Sub | FastOp::Int8Mul => Repr::Int8,
-        _ => Repr::Bool,
+        FastOp::Int4Add | FastOp::Int4Sub | FastOp::Int4Mul => ArrowRepr::Int4,
+        FastOp::Int8Add | FastOp::Int8Sub | FastOp::Int8Mul => ArrowRepr::Int8,
+        _ => ArrowRepr::Bool,
     }
 }

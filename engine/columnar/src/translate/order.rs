@@ -16,12 +16,12 @@ pub(super) fn must_run_in_order(plan: &Plan, root: NodeId) -> bool {
 
 /// Whether a node's translation preserves any order that the planner relies on, even with several partitions.
 pub(super) fn preserves_order(plan: &Plan, id: NodeId) -> bool {
-    !matches!(order_source(plan, id), NodeKind::NestedLoop(_) | NodeKind::Append { .. })
+    !matches!(order_determining_node(plan, id), NodeKind::NestedLoop(_) | NodeKind::Append { .. })
 }
 
 /// Whether the order of a node's rows results from a sort.
 pub(super) fn is_sorted(plan: &Plan, id: NodeId) -> bool {
-    match order_source(plan, id) {
+    match order_determining_node(plan, id) {
         NodeKind::NestedLoop(join) => is_sorted(plan, join.outer),
         NodeKind::Append { children, .. } => children.iter().any(|child| is_sorted(plan, *child)),
         kind => matches!(kind, NodeKind::Sort { .. }),
@@ -29,7 +29,7 @@ pub(super) fn is_sorted(plan: &Plan, id: NodeId) -> bool {
 }
 
 /// Returns the node that determines the row order, skipping nodes that preserve the order of their single input.
-fn order_source(plan: &Plan, id: NodeId) -> &NodeKind {
+fn order_determining_node(plan: &Plan, id: NodeId) -> &NodeKind {
     let child = match &plan.nodes[id.index()].kind {
         NodeKind::SubqueryScan { child, .. }
         | NodeKind::Result { child: Some(child), .. }
@@ -42,7 +42,7 @@ fn order_source(plan: &Plan, id: NodeId) -> &NodeKind {
         NodeKind::Limit(limit) => limit.child,
         kind => return kind,
     };
-    order_source(plan, child)
+    order_determining_node(plan, child)
 }
 
 /// Whether a subtree's result can depend on the order in which its rows are read.

@@ -3,7 +3,7 @@
 
 use super::layout::type_layout;
 use super::{TranslateResult, Translator, untranslatable};
-use crate::repr::Repr;
+use crate::repr::ArrowRepr;
 use crate::steps;
 use redoubt_functions::{Oid, ScalarFn, types};
 use redoubt_plan::Slot;
@@ -20,7 +20,7 @@ impl Translator<'_> {
         (function, id): (ScalarFn, CallSiteId),
         args: Vec<Slot>,
         program: &Program,
-    ) -> TranslateResult<Repr> {
+    ) -> TranslateResult<ArrowRepr> {
         let site = &self.plan.call_sites[id.0 as usize];
         let Some(args) = args.into_iter().map(|arg| self.constant_slot(arg, program)).collect() else {
             return untranslatable(format!("function {} with computed arguments", site.name));
@@ -29,19 +29,19 @@ impl Translator<'_> {
             return untranslatable(format!("function {} together with set_config", site.name));
         }
         self.reader_set = None;
-        self.session_requests.calls.push((function, id, args));
+        self.values_needed_from_session.strict_function_calls.push((function, id, args));
         type_layout(site.result_type)
     }
 
     /// Checks that a cast of this type to or from text can be translated, and returns the type's Arrow layout. For an
     /// enum, requests its labels from the session.
-    pub(super) fn check_text_cast(&mut self, type_oid: Oid) -> TranslateResult<Repr> {
+    pub(super) fn check_text_cast(&mut self, type_oid: Oid) -> TranslateResult<ArrowRepr> {
         if self.plan.base_types.get(&type_oid) != Some(&types::ANYENUM) {
             return type_layout(type_oid);
         }
         self.reader_set = None;
-        self.session_requests.enum_types.insert(type_oid);
-        Ok(Repr::Enum)
+        self.values_needed_from_session.enum_types.insert(type_oid);
+        Ok(ArrowRepr::Enum)
     }
 
     /// Returns the slot of the constant or parameter that an argument refers to, or `None` if the argument is computed.

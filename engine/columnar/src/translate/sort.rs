@@ -2,9 +2,9 @@
 
 use super::{TranslateResult, TranslatedNode, Translator, coalesce_partitions, untranslatable};
 use crate::program_exec::OutputColumn;
-use crate::repr::Repr;
+use crate::repr::ArrowRepr;
 use crate::spilling::SpillingExec;
-use crate::transition::ORDER_INSENSITIVE_OIDS;
+use crate::transition::ORDER_INSENSITIVE_AGGREGATE_OIDS;
 use arrow::compute::SortOptions;
 use datafusion_physical_expr::expressions::Column;
 use datafusion_physical_expr::{LexOrdering, PhysicalSortExpr};
@@ -112,11 +112,11 @@ impl<'a> Translator<'a> {
         fetch: Option<usize>,
         live: &[Slot],
     ) -> TranslateResult<TranslatedNode> {
-        let wanted: Vec<(Slot, Repr)> =
+        let wanted: Vec<(Slot, ArrowRepr)> =
             live.iter().map(|slot| (*slot, self.layout_or_encoded(*slot))).collect();
         let mut outputs: Vec<OutputColumn> =
             wanted.iter().map(|&(slot, repr)| OutputColumn::Slot(slot, repr)).collect();
-        let mut columns: Vec<Option<(Slot, Repr)>> = wanted.into_iter().map(Some).collect();
+        let mut columns: Vec<Option<(Slot, ArrowRepr)>> = wanted.into_iter().map(Some).collect();
         let mut order = Vec::with_capacity(keys.len());
         for key in keys {
             let (output, options) = self.sort_column(key);
@@ -223,7 +223,7 @@ pub(crate) fn cannot_fail_after_first_row(plan: &Plan, id: NodeId) -> bool {
     let copies = |program: &Program| program.steps.iter().all(|step| matches!(step, Step::Copy { .. }));
     let has_rows = match &node.kind {
         NodeKind::Aggregate(groups) if groups.strategy == AggStrategy::Sorted => {
-            let is_exact = |call: &AggCall| matches!(&call.expr, Expr::Aggregate(call) if call.star || ORDER_INSENSITIVE_OIDS.contains(&call.proc_oid));
+            let is_exact = |call: &AggCall| matches!(&call.expr, Expr::Aggregate(call) if call.star || ORDER_INSENSITIVE_AGGREGATE_OIDS.contains(&call.proc_oid));
             let is_plain = |call| is_exact(call) && call.filter.is_none() && copies(&call.program);
             groups.calls.iter().all(is_plain) && cannot_fail_after_first_row(plan, groups.child)
         }

@@ -74,7 +74,9 @@ impl Translator<'_> {
             }
             // A CTE's tuple store is filled only once, however many scans read it.
             NodeKind::CteScan(scan) => match &self.plan.ctes[scan.cte_index] {
-                Some(cte) if cte.command == CommandType::Select => Ok((scan.range, scan.columns.to_vec())),
+                Some(cte) if cte.command == CommandType::Select => {
+                    Ok((scan.range_table_index, scan.columns.to_vec()))
+                }
                 _ => untranslatable("statements that change rows"),
             },
             NodeKind::Result { one_time_filter, .. } => {

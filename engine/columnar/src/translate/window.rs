@@ -6,7 +6,7 @@ use super::sort::SortColumn;
 use super::{TranslateResult, TranslatedNode, Translator, coalesce_partitions, untranslatable};
 use crate::aggregate::PgAggregate;
 use crate::program_exec::{BatchOp, OutputColumn};
-use crate::repr::Repr;
+use crate::repr::ArrowRepr;
 use crate::transition::has_growing_state;
 use crate::window::{FrameEdge, FrameSpec, RangeOffset, WindowExec, WindowFunctionCall, WindowSpec};
 use redoubt_analyze::query::FrameMode;
@@ -29,7 +29,7 @@ struct WindowInput {
 }
 
 impl WindowInput {
-    fn push(&mut self, output: OutputColumn) -> usize {
+    fn add_output_column(&mut self, output: OutputColumn) -> usize {
         self.outputs.push(output);
         self.column_count += 1;
         self.column_count - 1
@@ -54,13 +54,16 @@ impl Translator<'_> {
         };
         let mut columns: Vec<_> = self.live_columns(child).into_iter().map(Some).collect();
         for &(slot, repr) in columns.iter().flatten() {
-            input.push(OutputColumn::Slot(slot, repr));
+            input.add_output_column(OutputColumn::Slot(slot, repr));
         }
-        let sort_columns =
-            order.iter().map(|key| self.sort_column(key)).map(|(key, how)| (input.push(key), how)).collect();
+        let sort_columns = order
+            .iter()
+            .map(|key| self.sort_column(key))
+            .map(|(key, how)| (input.add_output_column(key), how))
+            .collect();
         let (passthrough_columns, first_key) = (columns.len(), input.column_count);
         for key in node.partition_keys.iter().chain(&node.peer_keys) {
-            input.push(self.equality_column(key)?);
+            input.add_output_column(self.byte_comparable_key_column(key)?);
         }
         let (key_columns, frame) = (first_key..input.column_count, self.translate_frame(node, &mut input)?);
         let mut functions = Vec::with_capacity(node.calls.len());
@@ -74,7 +77,7 @@ impl Translator<'_> {
         self.translated_nodes.extend((!order.is_empty()).then(|| (node.child, exec.clone())));
         let (partition_key_count, backend) = (node.partition_keys.len(), self.backend.clone());
         let window = Arc::new(WindowSpec {
-            passthrough_columns,
+            passthrough_column_count: passthrough_columns,
             sort_columns,
             key_columns,
             partition_key_count,
@@ -86,7 +89,9 @@ impl Translator<'_> {
         let built =
             TranslatedNode { exec: Arc::new(WindowExec::new(exec, window)), columns: columns.clone() };
         // The run condition of a lower window is part of the top window's filter.
-        let Some(condition) = node.run_condition.as_ref().filter(|_| node.is_top) else { return Ok(built) };
+        let Some(condition) = node.run_condition.as_ref().filter(|_| node.is_topmost) else {
+            return Ok(built);
+        };
         self.check_program(&condition.program)?;
         let outputs = columns.iter().flatten().map(|&(slot, repr)| OutputColumn::Slot(slot, repr)).collect();
         Ok(TranslatedNode {
@@ -96,7 +101,7 @@ impl Translator<'_> {
     }
 
     /// Returns a column whose bytes are identical for equal keys.
-    fn equality_column(&self, key: &GroupKey) -> TranslateResult<OutputColumn> {
+    fn byte_comparable_key_column(&self, key: &GroupKey) -> TranslateResult<OutputColumn> {
         if key.equality.function.is_some() || key.equality.collator.is_some() {
             return untranslatable("a window with a custom operator");
         }
@@ -131,7 +136,10 @@ impl Translator<'_> {
             CompiledFrameBound::Preceding(value) => (self.frame_offset(value, which)?, true),
             CompiledFrameBound::Following(value) => (self.frame_offset(value, which)?, false),
         };
-        let in_range = frame.in_range.as_ref().and_then(|both| if is_start { both.start } else { both.end });
+        let in_range = frame
+            .in_range
+            .as_ref()
+            .and_then(|both| if is_start { both.frame_start_fn } else { both.frame_end_fn });
         let Some(in_range) = in_range else {
             let Datum::Int8(count) = offset else { unreachable!("rows and groups are counted by a bigint") };
             return Ok(counted(if is_preceding { -count } else { count }));
@@ -143,10 +151,10 @@ impl Translator<'_> {
         let key = &node.order_keys[0];
         let (repr, descending) = (self.base_type_layout(key.type_oid)?, key.descending);
         let (key_column, eval_context) =
-            (input.push(OutputColumn::Slot(key.slot, repr)), self.eval_context.clone());
+            (input.add_output_column(OutputColumn::Slot(key.slot, repr)), self.eval_context.clone());
         Ok(FrameEdge::Range(RangeOffset {
             eval_context,
-            in_range,
+            in_range_function: in_range,
             offset,
             is_preceding,
             key_column,
@@ -197,7 +205,8 @@ impl Translator<'_> {
                 self.check_program(program)?;
                 input.ops.push(BatchOp::Compute(program.clone()));
                 for at in 0..usize::from(*arg_count) {
-                    let repr = if at == 1 || *kind == BuiltinWindow::Ntile { Repr::Int4 } else { result };
+                    let repr =
+                        if at == 1 || *kind == BuiltinWindow::Ntile { ArrowRepr::Int4 } else { result };
                     self.push_argument(first_arg.plus(at), repr, input)?;
                 }
                 return Ok(WindowFunctionCall::builtin(*kind, first..input.column_count, result));
@@ -211,7 +220,7 @@ impl Translator<'_> {
         // Each row would store its own copy of a result of unbounded size.
         if !kind.supports_partial_aggregation()
             && !frame.is_whole_partition()
-            && (has_growing_state(aggregate) || result == Repr::Text)
+            && (has_growing_state(aggregate) || result == ArrowRepr::Text)
         {
             return untranslatable("this aggregate over a part of a partition");
         }
@@ -229,11 +238,11 @@ impl Translator<'_> {
         Ok(WindowFunctionCall::aggregate(function, is_filtered, first..input.column_count, result))
     }
 
-    fn push_argument(&self, slot: Slot, repr: Repr, input: &mut WindowInput) -> TranslateResult<()> {
-        if self.slot_layout(slot).is_some_and(|own| own != repr) {
+    fn push_argument(&self, slot: Slot, repr: ArrowRepr, input: &mut WindowInput) -> TranslateResult<()> {
+        if self.slot_arrow_repr(slot).is_some_and(|own| own != repr) {
             return untranslatable("a value that has one type here and another there");
         }
-        input.push(OutputColumn::Slot(slot, repr));
+        input.add_output_column(OutputColumn::Slot(slot, repr));
         Ok(())
     }
 }

@@ -58,7 +58,7 @@ impl FrameSpec {
 pub(crate) type FrameRanges = [Range<usize>; 3];
 
 /// Computes the frame of each sorted row.
-pub(super) struct Frames<'a> {
+pub(super) struct FrameCalculator<'a> {
     pub frame: &'a FrameSpec,
     pub peers: &'a PeerGroups,
     /// The precomputed row numbers for RANGE bounds with an offset: one list for the start bound and one for the end
@@ -66,7 +66,7 @@ pub(super) struct Frames<'a> {
     pub range_bounds: [Vec<u32>; 2],
 }
 
-impl Frames<'_> {
+impl FrameCalculator<'_> {
     /// Returns the frames of all rows, in order.
     pub(super) fn all_frames(&self) -> impl Iterator<Item = FrameRanges> {
         self.peers.positions().map(|position| self.frame_for_row(&position))

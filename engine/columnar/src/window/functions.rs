@@ -1,12 +1,12 @@
 //! Computes one window function for all rows, from its argument columns in sort order.
 
-use super::frame::{FrameRanges, Frames, PeerGroups, RowPosition};
+use super::frame::{FrameCalculator, FrameRanges, PeerGroups, RowPosition};
 use super::sliding::aggregate_sliding_frames;
 use crate::accumulate::passes_filter;
 use crate::accumulate_numeric::NumericSum;
 use crate::aggregate::{AggregateKind, PgAggregate};
 use crate::error::to_datafusion;
-use crate::repr::{ColumnBuilder, Repr, widen_to_int64};
+use crate::repr::{ArrowRepr, ColumnBuilder, widen_to_int64};
 use crate::transition::MovingAggregate;
 use arrow::array::{
     Array, ArrayRef, AsArray, BooleanArray, Float64Array, Int32Array, Int64Array, UInt32Array,
@@ -28,7 +28,7 @@ pub(crate) struct WindowFunctionCall {
     /// The input columns that hold the call's arguments. With a FILTER, the last column says whether each row passes
     /// it.
     pub arg_columns: Range<usize>,
-    pub result_repr: Repr,
+    pub result_repr: ArrowRepr,
 }
 
 enum WindowFunctionKind {
@@ -40,7 +40,7 @@ impl WindowFunctionCall {
     pub(crate) fn builtin(
         kind: BuiltinWindow,
         arg_columns: Range<usize>,
-        result_repr: Repr,
+        result_repr: ArrowRepr,
     ) -> WindowFunctionCall {
         WindowFunctionCall { kind: WindowFunctionKind::Builtin(kind), arg_columns, result_repr }
     }
@@ -49,7 +49,7 @@ impl WindowFunctionCall {
         aggregate: PgAggregate,
         is_filtered: bool,
         arg_columns: Range<usize>,
-        result_repr: Repr,
+        result_repr: ArrowRepr,
     ) -> WindowFunctionCall {
         WindowFunctionCall {
             kind: WindowFunctionKind::Aggregate { aggregate, is_filtered },
@@ -70,10 +70,10 @@ impl WindowFunctionCall {
     pub(super) fn compute(
         &self,
         args: &[ArrayRef],
-        frames: &Frames<'_>,
+        frames: &FrameCalculator<'_>,
         check_interrupts: impl Fn() -> PgResult<()>,
     ) -> Result<ArrayRef> {
-        let Frames { frame, peers, .. } = frames;
+        let FrameCalculator { frame, peers, .. } = frames;
         let (aggregate, is_filtered) = match &self.kind {
             WindowFunctionKind::Builtin(kind) => return compute_builtin(*kind, args, frames),
             WindowFunctionKind::Aggregate { aggregate, is_filtered } => (aggregate, *is_filtered),
@@ -100,7 +100,7 @@ impl WindowFunctionCall {
     }
 }
 
-fn compute_builtin(kind: BuiltinWindow, args: &[ArrayRef], frames: &Frames<'_>) -> Result<ArrayRef> {
+fn compute_builtin(kind: BuiltinWindow, args: &[ArrayRef], frames: &FrameCalculator<'_>) -> Result<ArrayRef> {
     let peers = frames.peers;
     let numbers = |of: fn(&RowPosition<'_>) -> usize| -> ArrayRef {
         Arc::new(Int64Array::from_iter_values(peers.positions().map(|place| of(&place) as i64 + 1)))
@@ -232,7 +232,7 @@ fn sliding_sums(
     values: Option<&ArrayRef>,
     filter: Option<&BooleanArray>,
     frames: impl Iterator<Item = FrameRanges>,
-    result: Repr,
+    result: ArrowRepr,
 ) -> PgResult<ArrayRef> {
     let summed = values.filter(|_| !matches!(kind, AggregateKind::CountRows | AggregateKind::CountValues));
     let numerics = summed.and_then(|values| values.as_binary_view_opt());

@@ -1,8 +1,8 @@
-//! RANGE frames with an offset. The key type's `in_range` function decides which rows are within the offset.
+//! RANGE frames with an offset. The key type's `in_range_function` function decides which rows are within the offset.
 
 use super::frame::PeerGroups;
 use crate::evaluate::EvalContext;
-use crate::repr::{ColumnReader, Repr};
+use crate::repr::{ArrowRepr, ColumnReader};
 use arrow::array::{Array, ArrayRef};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, ScalarFn};
@@ -12,12 +12,12 @@ use std::sync::Arc;
 /// The distance of one frame bound from the current row's key.
 pub(crate) struct RangeOffset {
     pub eval_context: Arc<EvalContext>,
-    pub in_range: (ScalarFn, CallSiteId),
+    pub in_range_function: (ScalarFn, CallSiteId),
     pub offset: Datum,
     pub is_preceding: bool,
     /// The input column of the ORDER BY key.
     pub key_column: usize,
-    pub repr: Repr,
+    pub repr: ArrowRepr,
     pub descending: bool,
 }
 
@@ -29,7 +29,7 @@ impl RangeOffset {
         peers: &PeerGroups,
         is_start: bool,
     ) -> PgResult<Vec<u32>> {
-        let (reader, (in_range, site)) = (ColumnReader::new(self.repr, keys), self.in_range);
+        let (reader, (in_range, site)) = (ColumnReader::new(self.repr, keys), self.in_range_function);
         let (subtracts, is_less) = (self.is_preceding != self.descending, is_start == self.descending);
         let mut args =
             [Datum::Null, Datum::Null, self.offset.clone(), Datum::Bool(subtracts), Datum::Bool(is_less)];

@@ -23,7 +23,7 @@ impl WindowExecution {
         let file = BucketWriter::with_single_bucket(
             self.context.runtime_env(),
             self.schema.clone(),
-            self.time.clone(),
+            self.compute_time.clone(),
         );
         let (mut input, mut begun, mut bytes) = (self.sort_input(input), Vec::new(), 0);
         while let Some(batch) = input.try_next().await? {

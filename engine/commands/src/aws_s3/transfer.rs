@@ -67,7 +67,7 @@ impl Upload {
                 self.multipart = Some(self.send_part()?);
             }
             let (now, later) = data.split_at(data.len().min(PART_BYTES - self.buffer.len()));
-            memory::check()?;
+            memory::check_memory_limit()?;
             self.buffer.extend_from_slice(now);
             data = later;
         }
@@ -137,7 +137,7 @@ fn run_request<T: Send + 'static>(
     let (sender, receiver) = mpsc::channel();
     let task = runtime()?.spawn(async move { sender.send(request.await).is_ok() });
     loop {
-        match redoubt_buffer::blocking(|| receiver.recv_timeout(INTERRUPT_CHECK_INTERVAL)) {
+        match redoubt_buffer::run_blocking(|| receiver.recv_timeout(INTERRUPT_CHECK_INTERVAL)) {
             Ok(answer) => return answer.map_err(to_pg_error),
             Err(RecvTimeoutError::Timeout) => interrupts::check().inspect_err(|_| task.abort())?,
             Err(RecvTimeoutError::Disconnected) => {

@@ -17,7 +17,7 @@ pub(super) const MAX_UNINDEXED_ROWS: usize = 1000;
 
 /// Checks the uniqueness or exclusion constraint of an index. `unindexed` lists, in order, all rows that an index
 /// search may miss, or is `None` if they are not known.
-pub(super) fn check_conflicts(
+pub(super) fn check_unique_or_exclusion_constraint(
     rows: &VisibleRows<'_>,
     ctx: &ExecContext<'_>,
     (index, maker): (&IndexInfo, &mut IndexKeyBuilder),
@@ -65,7 +65,7 @@ fn find_duplicates(
     while let Some(pair) = keys.next(&mut BuildEntry::try_compare)? {
         tx.session_info.backend.check_for_interrupts()?;
         if seen.is_duplicate(pair) {
-            found.add(pair.tid);
+            found.add_row(pair.tid);
         }
     }
     Ok(found)
@@ -93,7 +93,7 @@ fn find_exclusion_violations(
                 && let Some(rival) = maker.values(ctx, buf.tuple())?.filter(has_no_null)
                 && rows_conflict(ctx, index, &values, &rival)?
             {
-                found.add(root);
+                found.add_row(root);
                 break;
             }
         }

@@ -11,13 +11,13 @@ use redoubt_catalog::rows::PgConstraint;
 use redoubt_error::PgResult;
 use redoubt_functions::{Attribute, Datum, Oid, io, types};
 use redoubt_plan::metadata::{ConstraintExclusion, PlannerSettings};
-use redoubt_statement::in_use::StatementOwner;
+use redoubt_statement::in_use::StatementCallerKind;
 use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::{PG_CATALOG, StatementScope};
 use redoubt_statement::stored_text::with_analyze_context_in_path;
 
 /// Returns the tables that the anti-join for checking a foreign key reads.
-pub(super) fn joined_tables(scope: &StatementScope<'_>, key: Oid) -> PgResult<Vec<Oid>> {
+pub(super) fn tables_read_by_check(scope: &StatementScope<'_>, key: Oid) -> PgResult<Vec<Oid>> {
     let mut all = Vec::new();
     for table in scope.catalog().constraint_by_oid(key)?.iter().flat_map(|key| [key.conrelid, key.confrelid])
     {
@@ -64,7 +64,7 @@ pub(super) fn check_foreign_key(
     };
     let repair = Some(repair::wrap_in_transaction(&format!(
         "{action} WHERE {is_orphan} AND {}",
-        repair::identity_condition(&row_identities)
+        repair::row_identity_condition(&row_identities)
     )));
     findings.push(Finding::Damaged { problem, repair });
     Ok(())
@@ -103,20 +103,26 @@ fn find_orphans(
     scope.tx.run_as_table_owner(table.oid, || {
         let plan = scope.tx.with_planner(scope, &settings, |context| redoubt_plan::plan(query, context))?;
         let (env, mut found) = (scope.env(), OrphanRows::default());
-        scope.run_plan_with_callback(&plan.into(), &[], StatementOwner::Nested, ALL_ROWS, &mut |row| {
-            found.count += 1;
-            if found.row_identities.len() < MAX_REPAIRED_ROWS {
-                found.row_identities.push(io::output_string(&row[columns.len()], types::TEXT, &env)?);
-            }
-            if found.example_keys.len() < MAX_EXAMPLES {
-                let texts = row.iter().zip(columns).map(|(value, column)| match value {
-                    Datum::Null => Ok("null".to_owned()),
-                    value => io::output_string(value, column.type_oid, &env),
-                });
-                found.example_keys.push(format!("({})", texts.collect::<PgResult<Vec<_>>>()?.join(", ")));
-            }
-            Ok(())
-        })?;
+        scope.run_plan_with_callback(
+            &plan.into(),
+            &[],
+            StatementCallerKind::Nested,
+            ALL_ROWS,
+            &mut |row| {
+                found.count += 1;
+                if found.row_identities.len() < MAX_REPAIRED_ROWS {
+                    found.row_identities.push(io::output_string(&row[columns.len()], types::TEXT, &env)?);
+                }
+                if found.example_keys.len() < MAX_EXAMPLES {
+                    let texts = row.iter().zip(columns).map(|(value, column)| match value {
+                        Datum::Null => Ok("null".to_owned()),
+                        value => io::output_string(value, column.type_oid, &env),
+                    });
+                    found.example_keys.push(format!("({})", texts.collect::<PgResult<Vec<_>>>()?.join(", ")));
+                }
+                Ok(())
+            },
+        )?;
         Ok(found)
     })
 }

@@ -18,9 +18,9 @@ use redoubt_statement::privileges::index_expressions;
 #[derive(Default)]
 struct IndexFaults {
     missing_entries: FaultyRows,
-    wrong_key: FaultyRows,
+    wrong_key_rows: FaultyRows,
     repeated_entries: FaultyRows,
-    wrong_values: FaultyRows,
+    wrong_value_rows: FaultyRows,
     dangling_entries: FaultyRows,
     /// The TIDs of the first few rows that are missing from the index.
     unindexed_tids: Vec<Tid>,
@@ -51,13 +51,19 @@ pub(super) fn check_index(rows: &VisibleRows<'_>, oid: Oid, findings: &mut Vec<F
             .filter(|faults| faults.unindexed_tids.len() as u64 == faults.missing_entries.count);
         // Report conflicts first, because REINDEX fails until they are repaired.
         let unindexed = unindexed.map(|faults| &faults.unindexed_tids[..]);
-        let conflicts = conflicts::check_conflicts(rows, ctx, (&index, &mut maker), unindexed, findings);
+        let conflicts = conflicts::check_unique_or_exclusion_constraint(
+            rows,
+            ctx,
+            (&index, &mut maker),
+            unindexed,
+            findings,
+        );
         let is_sound = faults
             .as_ref()
             .is_some_and(|faults| faults.repeated_entries.count + faults.dangling_entries.count == 0);
         let has_varying_cast = index.has_mutable_cast(ctx.env)?;
         if has_varying_cast {
-            findings.push(Finding::Unused(
+            findings.push(Finding::NotUsedByQueries(
                 "queries do not use it, since it casts a value whose text form can change",
             ));
         }
@@ -78,9 +84,9 @@ impl IndexFaults {
     fn describe(&self, rows: &VisibleRows<'_>) -> PgResult<Vec<String>> {
         let all = [
             ("rows missing from the index", &self.missing_entries),
-            ("rows indexed under a wrong key", &self.wrong_key),
+            ("rows indexed under a wrong key", &self.wrong_key_rows),
             ("rows indexed twice", &self.repeated_entries),
-            ("rows whose entry holds other values", &self.wrong_values),
+            ("rows whose entry holds other values", &self.wrong_value_rows),
             ("entries that point to no row", &self.dangling_entries),
         ];
         all.into_iter().filter_map(|(what, tally)| rows.describe_fault(what, tally).transpose()).collect()
@@ -89,15 +95,15 @@ impl IndexFaults {
     /// Compares the keys that a row should have with the keys of its index entries. Both lists are sorted.
     fn compare_keys(&mut self, root: Tid, expected: &[&[u8]], found: &[BuildEntry]) {
         if expected.iter().any(|key| found.binary_search_by(|entry| entry.key().cmp(key)).is_err()) {
-            self.missing_entries.add(root);
+            self.missing_entries.add_row(root);
             self.unindexed_tids
                 .extend((self.unindexed_tids.len() < conflicts::MAX_UNINDEXED_ROWS).then_some(root));
         }
         if found.iter().any(|entry| expected.binary_search(&entry.key()).is_err()) {
-            self.wrong_key.add(root);
+            self.wrong_key_rows.add_row(root);
         }
         if found.windows(2).any(|pair| pair[0].key() == pair[1].key()) {
-            self.repeated_entries.add(root);
+            self.repeated_entries.add_row(root);
         }
     }
 
@@ -112,7 +118,7 @@ impl IndexFaults {
     ) -> PgResult<()> {
         rows.scope.tx.session_info.backend.check_for_interrupts()?;
         if rows.heap.is_all_visible(tid.block)? && rows.heap.visibility_map_generation() == visibility_marks {
-            self.dangling_entries.add(tid);
+            self.dangling_entries.add_row(tid);
         }
         Ok(())
     }
@@ -127,10 +133,10 @@ fn compare_index_with_table(
     let (mut faults, mut key, mut payload) = (IndexFaults::default(), Vec::new(), Vec::new());
     if let IndexForm::Brin(layout) = &index.form {
         let mut summaries =
-            Brin { tree: open_verified_btree(rows, index)?, layout: layout.clone() }.summaries();
+            Brin { tree: open_verified_btree(rows, index)?, layout: layout.clone() }.scan_summaries();
         rows.for_each_row(|root, tuple| {
             if maker.encode_key(ctx, tuple, &mut key)?.is_some() && !summaries.covers_row(root.block, &key)? {
-                faults.missing_entries.add(root);
+                faults.missing_entries.add_row(root);
             }
             Ok(())
         })?;
@@ -151,14 +157,14 @@ fn compare_index_with_table(
         } else if matches!(index.form, IndexForm::Gin(_)) {
             faults.compare_keys(root, &Vec::from_iter(split_gin_keys(&key)), &found);
         } else {
-            normalize_entries(ctx, (index, maker), tuple, &key, &mut found)?;
+            normalize_index_entries(ctx, (index, maker), tuple, &key, &mut found)?;
             faults.compare_keys(root, &[&key], &found);
             // An entry without stored values is valid: scans then read the table.
             if let Some(entry) = found.iter().find(|entry| entry.key() == key && !entry.payload().is_empty())
             {
                 maker.encode_payload(&key, &mut payload)?;
                 if entry.payload() != payload && !payloads_match(rows, index, entry.payload(), &payload)? {
-                    faults.wrong_values.add(root);
+                    faults.wrong_value_rows.add_row(root);
                 }
             }
         }
@@ -172,7 +178,7 @@ fn compare_index_with_table(
 
 /// Adjusts a row's index entries in `found` to match what an index search would see. The entries are later compared
 /// with the expected key byte by byte, which would otherwise be too strict or too lax for some index methods.
-fn normalize_entries(
+fn normalize_index_entries(
     ctx: &ExecContext<'_>,
     (index, maker): (&IndexInfo, &mut IndexKeyBuilder),
     tuple: TupleRef<'_>,
@@ -225,7 +231,7 @@ fn payloads_match(
     let (env, returned) = (rows.scope.env(), (0..index.columns.len()).filter(|at| index.can_return(*at)));
     for (at, (stored, expected)) in returned.rev().zip(stored.into_iter().zip(expected).rev()) {
         let text = |mut value: Datum| {
-            value.upgrade_composites(&env)?;
+            value.convert_to_current_row_types(&env)?;
             let type_oid = value_type(&index.columns[at], &rows.table.desc);
             (!value.is_null()).then(|| io::output_string(&value, type_oid, &env)).transpose()
         };

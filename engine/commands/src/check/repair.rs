@@ -12,7 +12,7 @@ use redoubt_error::{ErrorClass, PgResult};
 use redoubt_functions::{Attribute, Oid};
 use redoubt_plan::metadata::IndexInfo;
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{canonical_sql, read_standalone_expression, table_shape};
+use redoubt_statement::stored_text::{canonical_sql, expression_table_info, read_standalone_expression};
 
 /// SET commands that prevent a damaged index, a constraint or a policy from affecting which rows a repair statement
 /// changes.
@@ -63,12 +63,12 @@ pub(super) fn from_item_sql(scope: &StatementScope<'_>, table: &Relation) -> PgR
 }
 
 /// Returns the SQL condition that selects the row versions in `identities`, which are values of [`ROW_IDENTITY_SQL`].
-pub(super) fn identity_condition(identities: &[String]) -> String {
+pub(super) fn row_identity_condition(identities: &[String]) -> String {
     let list = Vec::from_iter(identities.iter().map(|identity| format!("\"{identity}\""))).join(",");
     format!("{ROW_IDENTITY_SQL} OPERATOR(pg_catalog.=) ANY ('{{{list}}}'::pg_catalog.text[])")
 }
 
-fn found_rows_condition(rows: &VisibleRows<'_>, found: &FaultyRows) -> PgResult<String> {
+fn faulty_rows_condition(rows: &VisibleRows<'_>, found: &FaultyRows) -> PgResult<String> {
     let (mut buf, mut identities, class) = (FetchBuf::default(), Vec::new(), &rows.table.class);
     let filenode = if class.relfilenode == 0 { class.oid } else { class.relfilenode };
     for root in &found.first_tids {
@@ -77,12 +77,12 @@ fn found_rows_condition(rows: &VisibleRows<'_>, found: &FaultyRows) -> PgResult<
             identities.push(format!("{filenode}{place}{}", buf.tuple().xmin().get() as u32));
         }
     }
-    Ok(identity_condition(&identities))
+    Ok(row_identity_condition(&identities))
 }
 
 fn violation_condition(rows: &VisibleRows<'_>, condition: &Expr, found: &FaultyRows) -> PgResult<String> {
-    let was_found = found_rows_condition(rows, found)?;
-    Ok(match survives_deparsing(rows, condition)? {
+    let was_found = faulty_rows_condition(rows, found)?;
+    Ok(match round_trips_through_sql(rows, condition)? {
         true => format!("({}) IS FALSE AND {was_found}", deparse(rows, condition)?),
         false => was_found,
     })
@@ -90,8 +90,12 @@ fn violation_condition(rows: &VisibleRows<'_>, condition: &Expr, found: &FaultyR
 
 /// Whether deparsing and reparsing the expression gives the same expression. The result can differ, because SQL has no
 /// syntax to specify the operator in IS DISTINCT FROM, NULLIF or a simple CASE.
-fn survives_deparsing(rows: &VisibleRows<'_>, expr: &Expr) -> PgResult<bool> {
-    match read_standalone_expression(rows.scope, &deparse(rows, expr)?, Some(&table_shape(rows.table))) {
+fn round_trips_through_sql(rows: &VisibleRows<'_>, expr: &Expr) -> PgResult<bool> {
+    match read_standalone_expression(
+        rows.scope,
+        &deparse(rows, expr)?,
+        Some(&expression_table_info(rows.table)),
+    ) {
         Err(error) if matches!(error.class(), ErrorClass::DataException | ErrorClass::SyntaxOrAccessRule) => {
             Ok(false)
         }
@@ -125,7 +129,7 @@ pub(super) fn delete_nulls_sql(
 ) -> PgResult<Option<String>> {
     let condition = format!(
         "pg_catalog.num_nulls({column}) OPERATOR(pg_catalog.=) 1 AND {}",
-        found_rows_condition(rows, found)?
+        faulty_rows_condition(rows, found)?
     );
     Ok(delete_sql(rows, &condition)?.as_deref().map(wrap_in_transaction))
 }
@@ -188,14 +192,14 @@ pub(super) fn delete_conflicts_sql(
     if rows.table.kind == 'm' || rows.table.is_built_in() {
         return Ok((rows.table.kind == 'm').then(|| format!("REFRESH MATERIALIZED VIEW {table};")));
     }
-    let was_found = found_rows_condition(rows, found)?;
+    let was_found = faulty_rows_condition(rows, found)?;
     let mut exprs = index.columns[..index.key_column_count]
         .iter()
         .flat_map(|column| &column.expr)
         .chain(&index.predicate);
     // For each duplicated key, `found` has all rows but one.
     if index.unique
-        && !exprs.try_fold(true, |all, expr| PgResult::Ok(all && survives_deparsing(rows, expr)?))?
+        && !exprs.try_fold(true, |all, expr| PgResult::Ok(all && round_trips_through_sql(rows, expr)?))?
     {
         return Ok(Some(wrap_in_transaction(&format!(
             "{DISABLE_CASCADES_SQL}\nDELETE FROM {table} WHERE {was_found}"
@@ -244,7 +248,7 @@ pub(super) fn delete_conflicts_sql(
 }
 
 fn deparse(rows: &VisibleRows<'_>, expr: &Expr) -> PgResult<std::sync::Arc<str>> {
-    canonical_sql(rows.scope, expr, Some(&table_shape(rows.table)))
+    canonical_sql(rows.scope, expr, Some(&expression_table_info(rows.table)))
 }
 
 /// Rewrites the string literals of deparsed SQL in printable ASCII, as `E'...'` where they need escapes. The literals

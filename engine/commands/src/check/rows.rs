@@ -12,7 +12,7 @@ use redoubt_exec::{RowEvaluator, SessionInterface};
 use redoubt_functions::{Datum, Oid};
 use redoubt_plan::CatalogReader;
 use redoubt_statement::stored_text::{
-    read_generation_expression, read_standalone_expression, table_shape, virtual_columns,
+    expression_table_info, read_generation_expression, read_standalone_expression, virtual_columns,
 };
 
 /// The attribute number of `tableoid`, the only system column that a constraint may read.
@@ -63,11 +63,11 @@ pub(super) fn check_not_null(rows: &VisibleRows<'_>, findings: &mut Vec<Finding>
             deform(tuple, &table.desc, table.desc.len(), &mut values)?;
             for (at, computed, nulls) in &mut columns {
                 let value = match computed {
-                    Some(computed) => computed.evaluate(ctx, &values).map(|()| computed.output(0))?,
+                    Some(computed) => computed.evaluate(ctx, &values).map(|()| computed.output_value(0))?,
                     None => &values[*at],
                 };
                 if value.is_null() {
-                    nulls.add(root);
+                    nulls.add_row(root);
                 }
             }
             Ok(())
@@ -95,7 +95,7 @@ pub(super) fn check_constraint(
     let condition = read_standalone_expression(
         rows.scope,
         row.conbin.as_deref().unwrap_or_default(),
-        Some(&table_shape(rows.table)),
+        Some(&expression_table_info(rows.table)),
     )?;
     let found = find_violations(rows, &condition)?;
     if let Some(problem) = rows.describe_fault("rows that violate it", &found)? {
@@ -137,10 +137,10 @@ fn find_violations(rows: &VisibleRows<'_>, condition: &Expr) -> PgResult<FaultyR
         rows.for_each_row(|root, tuple| {
             values.clear();
             deform(tuple, &rows.table.desc, rows.table.desc.len(), &mut values)?;
-            values.iter_mut().try_for_each(|value| value.upgrade_composites(ctx.env))?;
+            values.iter_mut().try_for_each(|value| value.convert_to_current_row_types(ctx.env))?;
             condition.evaluate(ctx, &values)?;
-            if matches!(condition.output(0), Datum::Bool(false)) {
-                found.add(root);
+            if matches!(condition.output_value(0), Datum::Bool(false)) {
+                found.add_row(root);
             }
             Ok(())
         })

@@ -98,7 +98,7 @@ impl<'a> BinaryRowReader<'a> {
         }
         redoubt_functions::memory::check_allocation(2 * left)?;
         while left > 0 {
-            let window = self.input.unconsumed();
+            let window = self.input.unconsumed_bytes();
             let step = left.min(window.len());
             bytes.extend_from_slice(&window[..step]);
             self.input.consume(step);
@@ -116,12 +116,12 @@ impl<'a> BinaryRowReader<'a> {
 
     /// Reads the next `count` bytes, or returns `None` if the input ends first.
     fn read_bytes(&mut self, count: usize) -> PgResult<Option<Vec<u8>>> {
-        while self.input.unconsumed().len() < count {
+        while self.input.unconsumed_bytes().len() < count {
             if !self.input.fill()? {
                 return Ok(None);
             }
         }
-        let bytes = self.input.unconsumed()[..count].to_vec();
+        let bytes = self.input.unconsumed_bytes()[..count].to_vec();
         self.input.consume(count);
         Ok(Some(bytes))
     }

@@ -49,6 +49,6 @@ impl<'a> ColumnDefaults<'a> {
                 .detail(format!("Column \"{column}\" has no default value.")));
         };
         evaluator.evaluate(self.context, &[])?;
-        Ok(evaluator.output(0).clone())
+        Ok(evaluator.output_value(0).clone())
     }
 }

@@ -8,7 +8,7 @@ use std::ops::Range;
 /// The fields of one line. Fields without escapes or quotes point into the line, the others into a buffer that is
 /// reused for the next line.
 #[derive(Default)]
-pub(super) struct Fields {
+pub(super) struct LineFields {
     fields: Vec<Field>,
     unescaped: String,
     /// The value of the DEFAULT option.
@@ -22,7 +22,7 @@ enum Field {
     Unescaped(Range<usize>),
 }
 
-impl Fields {
+impl LineFields {
     /// Returns the number of fields.
     pub(super) fn len(&self) -> usize {
         self.fields.len()
@@ -44,7 +44,7 @@ impl Fields {
     }
 
     /// Recognizes the NULL and DEFAULT markers. They are matched against the raw text, before escapes are processed.
-    fn match_marker(&self, written: &[u8], null: &str) -> Option<Field> {
+    fn match_null_or_default_marker(&self, written: &[u8], null: &str) -> Option<Field> {
         if written == null.as_bytes() {
             return Some(Field::Null);
         }
@@ -90,7 +90,7 @@ impl Fields {
                 }
                 break;
             }
-            let field = if let Some(special) = self.match_marker(&bytes[start..end], null) {
+            let field = if let Some(special) = self.match_null_or_default_marker(&bytes[start..end], null) {
                 special
             } else if escapes {
                 self.unescape(&line[start..end])?
@@ -173,7 +173,8 @@ impl Fields {
                 found => {
                     at = found.map_or(bytes.len(), |found| start + found);
                     self.fields.push(
-                        self.match_marker(&bytes[start..at], null).unwrap_or(Field::Verbatim(start..at)),
+                        self.match_null_or_default_marker(&bytes[start..at], null)
+                            .unwrap_or(Field::Verbatim(start..at)),
                     );
                 }
             }
@@ -249,7 +250,7 @@ fn parse_numeric_escape(bytes: &[u8], at: &mut usize, radix: u32, max_digits: us
 mod tests {
     use super::*;
 
-    fn format_fields(fields: &Fields, line: &str) -> Vec<String> {
+    fn format_fields(fields: &LineFields, line: &str) -> Vec<String> {
         (0..fields.len())
             .map(|index| fields.get(index, line).map_or("NULL".into(), |text| format!("[{text}]")))
             .collect()
@@ -258,7 +259,7 @@ mod tests {
     #[test]
     fn splits_text_lines() {
         let check = |line: &str, expect: &[&str]| {
-            let mut fields = Fields::default();
+            let mut fields = LineFields::default();
             let got = match fields.split_text(line, b'|', "\\N") {
                 Ok(()) => format_fields(&fields, line),
                 Err(error) => vec![error.message().to_string()],
@@ -281,7 +282,7 @@ mod tests {
         let check = |line: &str, expect: &[&str]| {
             for escape in [b'"', b'\\'] {
                 let line = if escape == b'"' { line.replace('\\', "\"") } else { line.to_string() };
-                let mut fields = Fields::default();
+                let mut fields = LineFields::default();
                 let got = match fields.split_csv(&line, b',', "", b'"', escape) {
                     Ok(()) => format_fields(&fields, &line),
                     Err(error) => vec![error.message().to_string()],

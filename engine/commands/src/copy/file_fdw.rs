@@ -22,11 +22,11 @@ const HANDLER_SYMBOL: &str = "file_fdw:file_fdw_handler()";
 pub fn validate_file_options(tx: Transaction<'_>, options: &[&str], catalog: Oid) -> PgResult<()> {
     const PG_READ_SERVER_FILES: Oid = 4569;
     let known = match catalog {
-        class::FOREIGN_TABLE if Behavior::FileFdwSkipsErrors.is_on() => {
+        class::FOREIGN_TABLE if Behavior::FileFdwSkipsErrors.is_enabled() => {
             "filename, program, format, header, delimiter, quote, escape, null, default, encoding, on_error, \
              log_verbosity, reject_limit"
         }
-        class::FOREIGN_TABLE if Behavior::CopyDefault.is_on() => {
+        class::FOREIGN_TABLE if Behavior::CopyDefault.is_enabled() => {
             "filename, program, format, header, delimiter, quote, escape, null, default, encoding"
         }
         class::FOREIGN_TABLE => "filename, program, format, header, delimiter, quote, escape, null, encoding",
@@ -79,14 +79,14 @@ pub fn read_foreign_table(
     }
     let (places, columns): (Vec<_>, _) = input_columns(&table).unzip();
     let env = scope.env();
-    let storage = scope.storage();
+    let storage = scope.storage_context();
     let context = ExecContext { env: &env, storage: &storage };
     let defaults =
         options.default_marker.as_ref().map(|_| ColumnDefaults::new(scope, &context, &table, &places));
     let mut rows = CopyRows::new(input, options, columns, table.name.clone(), &env);
     rows.defaults = defaults.transpose()?;
     let (mut values, mut row) = (Vec::new(), vec![Datum::Null; table.desc.len()]);
-    redoubt_buffer::blocking(|| {
+    redoubt_buffer::run_blocking(|| {
         while rows.next_row(&mut values).map_err(|error| rows.add_error_context(error))?.is_some() {
             places.iter().zip(values.drain(..)).for_each(|(at, value)| row[*at] = value);
             emit(&row)?;

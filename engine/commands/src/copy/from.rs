@@ -6,7 +6,7 @@
 use super::CopyTarget;
 use super::binary::BinaryRowReader;
 use super::defaults::ColumnDefaults;
-use super::fields::Fields;
+use super::fields::LineFields;
 use super::input::{Input, Source};
 use super::insert_plan::plan_copy_from;
 use super::lines::{LineReader, bad_format_error};
@@ -19,7 +19,7 @@ use redoubt_exec::{BulkInsert, ExecContext, RowSource, SessionInterface};
 use redoubt_functions::{Attribute, Datum, Env, Oid, io};
 use redoubt_sql::tree::{self as ast, Copy};
 use redoubt_statement::client::{Client, Format};
-use redoubt_statement::in_use::StatementOwner;
+use redoubt_statement::in_use::StatementCallerKind;
 use redoubt_statement::run::BoundParams;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
@@ -47,7 +47,7 @@ pub(super) fn copy_from(
     let scope = StatementScope::current(tx)?;
     let target = CopyTarget::find(&scope, name, columns, LockMode::RowExclusive)?;
     let is_fillable = match target.relation.kind {
-        'f' if options.freeze && tx.rejects_leniency(Leniency::IneffectiveCopyFreeze) => {
+        'f' if options.freeze && tx.strict_mode_rejects(Leniency::IneffectiveCopyFreeze) => {
             may_freeze(&scope, &target).map(drop)
         }
         'f' => scope.catalog().check_foreign_table_writable(&target.relation, "insert into"),
@@ -93,7 +93,7 @@ pub(super) fn copy_from(
         input.set_source_encoding(options.encoding.unwrap_or(tx.client_encoding()));
     }
     let env = scope.env();
-    let storage = scope.storage();
+    let storage = scope.storage_context();
     let context = ExecContext { env: &env, storage: &storage };
     let defaults = options
         .default_marker
@@ -109,7 +109,7 @@ pub(super) fn copy_from(
             CopyTupleBuilder::new(&target.relation.desc, &rows.input_columns, &rows.options, &env);
         rows.worker_count = tx.settings.int(Parameter::MaxParallelMaintenanceWorkers) as usize;
     }
-    let mut statement = tx.start_with_new_execution(&plan, &[], StatementOwner::Nested);
+    let mut statement = tx.start_with_new_execution(&plan, &[], StatementCallerKind::Nested);
     let count = statement.with_execution(|execution| feed.run(execution, &context, &mut rows));
     let count = count.map_err(|error| rows.add_error_context(error))?;
     statement.finish(&scope)?;
@@ -122,7 +122,7 @@ pub(super) fn copy_from(
 fn may_freeze(scope: &StatementScope<'_>, target: &CopyTarget) -> PgResult<bool> {
     let (tx, table) = (scope.tx, &target.relation);
     let is_read = tx.host.has_cursors() || tx.is_reading_table(table.oid);
-    if !tx.rejects_leniency(Leniency::IneffectiveCopyFreeze) {
+    if !tx.strict_mode_rejects(Leniency::IneffectiveCopyFreeze) {
         return Ok(!is_read);
     }
     let (code, reason) = match table.kind {
@@ -157,8 +157,8 @@ pub(super) struct CopyInputColumn {
 impl CopyTarget {
     /// Returns the input columns with their FORCE_NULL and FORCE_NOT_NULL flags.
     fn input_columns(&self, options: &CopyOptions) -> PgResult<Vec<CopyInputColumn>> {
-        let not_null = self.option_flags(&options.force_not_null, "FORCE_NOT_NULL")?;
-        let null = self.option_flags(&options.force_null, "FORCE_NULL")?;
+        let not_null = self.option_flag_per_column(&options.force_not_null, "FORCE_NOT_NULL")?;
+        let null = self.option_flag_per_column(&options.force_null, "FORCE_NULL")?;
         let columns = self.column_positions.iter().zip(not_null).zip(null);
         Ok(columns
             .map(|((at, force_not_null), force_null)| CopyInputColumn {
@@ -170,7 +170,11 @@ impl CopyTarget {
     }
 
     /// Returns, for each copied column, whether a column-list option such as FORCE_NULL names it.
-    pub(super) fn option_flags(&self, named: &ColumnSelection, option: &str) -> PgResult<Vec<bool>> {
+    pub(super) fn option_flag_per_column(
+        &self,
+        named: &ColumnSelection,
+        option: &str,
+    ) -> PgResult<Vec<bool>> {
         let names = match named {
             ColumnSelection::None => return Ok(vec![false; self.column_positions.len()]),
             ColumnSelection::All => return Ok(vec![true; self.column_positions.len()]),
@@ -193,7 +197,7 @@ impl CopyTarget {
 
 /// The reader for the input's format.
 enum FormatReader<'a> {
-    Lines { lines: LineReader<'a>, fields: Fields },
+    Lines { lines: LineReader<'a>, fields: LineFields },
     Binary { rows: BinaryRowReader<'a>, bytes: Vec<u8> },
 }
 
@@ -240,7 +244,7 @@ impl<'a> CopyRows<'a> {
                 FormatReader::Binary { rows: BinaryRowReader::new(input), bytes: Vec::new() }
             }
             CopyFormat::Text | CopyFormat::Csv => {
-                FormatReader::Lines { lines: LineReader::new(input, &options), fields: Fields::default() }
+                FormatReader::Lines { lines: LineReader::new(input, &options), fields: LineFields::default() }
             }
         };
         CopyRows {
@@ -261,7 +265,7 @@ impl<'a> CopyRows<'a> {
 
     /// Returns the number and text of the current line.
     fn current_line(&self) -> (u64, Cow<'_, str>) {
-        match (self.read_ahead.as_ref().and_then(CopyReadAhead::line), &self.reader) {
+        match (self.read_ahead.as_ref().and_then(CopyReadAhead::current_line), &self.reader) {
             (Some(line), _) => (line.line_number, line.text.into()),
             (None, FormatReader::Lines { lines, .. }) => {
                 (lines.line_number, String::from_utf8_lossy(lines.line()))
@@ -271,7 +275,7 @@ impl<'a> CopyRows<'a> {
     }
 
     /// Formats a field of the current line for a message.
-    fn format_field(&self, fields: &Fields, at: usize) -> String {
+    fn format_field(&self, fields: &LineFields, at: usize) -> String {
         let line = self.current_line().1;
         let value = field_value(fields, at, &line, &self.input_columns[at], &self.options);
         value.map_or_else(|| "null input".into(), |value| format!("\"{}\"", truncate_for_context(value)))
@@ -345,7 +349,7 @@ impl<'a> CopyRows<'a> {
                     return Ok(None);
                 }
                 *error_location = CopyErrorLocation::CurrentLine;
-                let (number, line) = match read_ahead.as_ref().and_then(CopyReadAhead::line) {
+                let (number, line) = match read_ahead.as_ref().and_then(CopyReadAhead::current_line) {
                     Some(line) if line.tuple.is_some() => return Ok(Some(line.line_number)),
                     Some(line) => (line.line_number, line.text),
                     None => (lines.line_number, lines.text()?),
@@ -372,7 +376,7 @@ impl<'a> CopyRows<'a> {
                     *error_location = CopyErrorLocation::Column(at);
                     let attribute = &column.attribute;
                     params.push(match field_value(fields, at, line, column, options) {
-                        None => io::null_input(attribute.type_oid, env)?,
+                        None => io::domain_checked_null(attribute.type_oid, env)?,
                         Some(text) => io::input(attribute.type_oid, attribute.typmod, text, env)?,
                     });
                 }
@@ -424,7 +428,7 @@ fn read_binary_row(
         *error_location = CopyErrorLocation::Column(at);
         let attribute = &column.attribute;
         params.push(match rows.read_field(bytes)? {
-            false => io::null_input(attribute.type_oid, env)?,
+            false => io::domain_checked_null(attribute.type_oid, env)?,
             true => io::recv(attribute.type_oid, attribute.typmod, bytes, env)?,
         });
     }
@@ -447,12 +451,12 @@ impl RowSource for CopyRows<'_> {
         }
     }
 
-    fn reads_earlier_rows(&self) -> bool {
+    fn may_read_inserted_rows(&self) -> bool {
         self.defaults.as_ref().is_some_and(|defaults| defaults.may_read_copied_rows)
     }
 
     fn row_as_heap_tuple(&self) -> Option<&[u8]> {
-        self.read_ahead.as_ref()?.line()?.tuple
+        self.read_ahead.as_ref()?.current_line()?.tuple
     }
 
     fn set_error_line(&mut self, line: u64) {
@@ -471,7 +475,7 @@ fn extra_data_error() -> PgError {
 
 /// Returns a field's value, with FORCE_NULL and FORCE_NOT_NULL applied.
 pub(super) fn field_value<'f>(
-    fields: &'f Fields,
+    fields: &'f LineFields,
     at: usize,
     line: &'f str,
     column: &CopyInputColumn,
@@ -485,7 +489,7 @@ pub(super) fn field_value<'f>(
 }
 
 /// Checks that the header line has the expected column names, for HEADER MATCH.
-fn match_header(fields: &Fields, line: &str, columns: &[CopyInputColumn], null: &str) -> PgResult<()> {
+fn match_header(fields: &LineFields, line: &str, columns: &[CopyInputColumn], null: &str) -> PgResult<()> {
     if fields.len() != columns.len() {
         let message = format!(
             "wrong number of fields in header line: got {}, expected {}",

@@ -35,8 +35,9 @@ pub(super) struct Input<'a> {
     encoding: Encoding,
     /// Bytes read but not yet converted to UTF-8: an incomplete character, or everything from an invalid one onward.
     unconverted_bytes: Vec<u8>,
-    /// The length of the unconsumed input when the memory limit was last checked, in units of `memory::MEASUREMENT_STEP_BYTES`.
-    checked_memory_steps: usize,
+    /// The length of the unconsumed input when the memory limit was last checked, in units of
+    /// `memory::MEMORY_MEASUREMENT_INTERVAL_BYTES`.
+    steps_at_last_memory_check: usize,
     /// Progress counters, updated with the number of bytes read.
     pub progress: Option<&'a Progress>,
 }
@@ -50,7 +51,7 @@ impl<'a> Input<'a> {
             is_at_end: false,
             encoding: Encoding::UTF8,
             unconverted_bytes: Vec::new(),
-            checked_memory_steps: 0,
+            steps_at_last_memory_check: 0,
             progress: None,
         }
     }
@@ -61,7 +62,7 @@ impl<'a> Input<'a> {
     }
 
     /// Returns the bytes that have been read but not consumed.
-    pub(super) fn unconsumed(&self) -> &[u8] {
+    pub(super) fn unconsumed_bytes(&self) -> &[u8] {
         &self.bytes[self.consumed_bytes..]
     }
 
@@ -76,7 +77,7 @@ impl<'a> Input<'a> {
     /// `57014` if the client aborts the COPY or the statement is canceled. `54000` or `53200` if the unconsumed input,
     /// which by then is a single line, is too long. File errors and fatal connection errors are passed on.
     pub(super) fn fill(&mut self) -> PgResult<bool> {
-        self.check_long_line()?;
+        self.enforce_line_limits()?;
         if !self.encoding.needs_conversion() {
             return self.read_from_source();
         }
@@ -94,7 +95,7 @@ impl<'a> Input<'a> {
             if self.is_at_end {
                 return Ok(false);
             }
-            let known = self.unconsumed().len();
+            let known = self.unconsumed_bytes().len();
             self.read_from_source()?;
             self.unconverted_bytes.extend(self.bytes.drain(self.consumed_bytes + known..));
         }
@@ -102,14 +103,14 @@ impl<'a> Input<'a> {
 
     /// Enforces the line length limit and the memory limit. A line is copied into fields and then into values, so
     /// memory for those copies is reserved as the line grows.
-    fn check_long_line(&mut self) -> PgResult<()> {
-        let line_bytes = self.unconsumed().len();
+    fn enforce_line_limits(&mut self) -> PgResult<()> {
+        let line_bytes = self.unconsumed_bytes().len();
         if line_bytes > MAX_LINE_BYTES {
             let message = format!("a line of COPY data is longer than {MAX_LINE_BYTES} bytes");
             return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
         }
-        let steps = line_bytes / memory::MEASUREMENT_STEP_BYTES;
-        if steps > std::mem::replace(&mut self.checked_memory_steps, steps) {
+        let steps = line_bytes / memory::MEMORY_MEASUREMENT_INTERVAL_BYTES;
+        if steps > std::mem::replace(&mut self.steps_at_last_memory_check, steps) {
             memory::check_allocation(2 * line_bytes)?;
         }
         interrupts::check()
@@ -127,7 +128,7 @@ impl<'a> Input<'a> {
         let before = self.bytes.len();
         self.is_at_end = loop {
             match &mut self.source {
-                Source::Client { client, session_info } => match client.read_copy(&mut self.bytes)? {
+                Source::Client { client, session_info } => match client.read_copy_data(&mut self.bytes)? {
                     CopyReadResult::Received if self.bytes.len() == before => {}
                     CopyReadResult::Received => break false,
                     CopyReadResult::Done => break true,

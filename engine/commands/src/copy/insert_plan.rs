@@ -3,7 +3,7 @@
 use super::{CopyTarget, synthetic_ident};
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{
-    AnalyzeContext, Params, ParseExprKind, TableShape, analyze_condition, analyze_copy_insert,
+    AnalyzeContext, ExpressionTableInfo, Params, ParseExprKind, analyze_condition, analyze_copy_insert,
 };
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
@@ -29,7 +29,7 @@ pub(super) fn plan_copy_from(
     let condition = match &copy.where_clause {
         None => None,
         Some(raw) => {
-            let shape = TableShape {
+            let shape = ExpressionTableInfo {
                 name: target.relation.name.clone(),
                 relid: target.relation.oid,
                 desc: target.relation.desc.clone(),
@@ -44,7 +44,7 @@ pub(super) fn plan_copy_from(
     let types: Vec<Oid> = target.column_positions.iter().map(|at| target.attribute(*at).type_oid).collect();
     let insert = build_parameterized_insert(target);
     let mut query = analyze_copy_insert(&insert, analysis(Params::with_fixed_types(types)))?;
-    query.target_list.iter_mut().for_each(|entry| skip_length_coercion(&mut entry.expr));
+    query.target_list.iter_mut().for_each(|entry| remove_length_coercion(&mut entry.expr));
     if env.apply_policies(&mut query)?.has_applied_policies {
         let message = "COPY FROM not supported with row-level security";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).hint("Use INSERT statements instead."));
@@ -61,7 +61,7 @@ pub(super) fn plan_copy_from(
 
 /// Removes the length coercion around a parameter, because the input function has already applied the column's type
 /// modifier.
-fn skip_length_coercion(value: &mut Expr) {
+fn remove_length_coercion(value: &mut Expr) {
     let ty = value.ty();
     if let Expr::Call(call) = value
         && let Some(&Expr::Param { number, .. }) = call.args.first()
@@ -114,7 +114,7 @@ fn check_where_condition(tx: Transaction<'_>, condition: &Expr, target: &CopyTar
         if var.attno < 0 {
             result = Err(PgError::unsupported("a system column in COPY FROM WHERE"));
         } else {
-            let is_whole = var.attno == 0 && tx.rejects_leniency(Leniency::EarlyGeneratedColumns);
+            let is_whole = var.attno == 0 && tx.strict_mode_rejects(Leniency::EarlyGeneratedColumns);
             let mut read = target
                 .relation
                 .desc

@@ -58,7 +58,7 @@ impl<'a> LineReader<'a> {
 
     /// Returns the current line.
     pub(super) fn line(&self) -> &[u8] {
-        &self.input.unconsumed()[..self.line_length]
+        &self.input.unconsumed_bytes()[..self.line_length]
     }
 
     /// Returns the current line as a string.
@@ -94,7 +94,7 @@ impl<'a> LineReader<'a> {
     fn scan_text(&mut self) -> PgResult<()> {
         let mut at = 0;
         loop {
-            let window = self.input.unconsumed();
+            let window = self.input.unconsumed_bytes();
             match memchr::memchr3(b'\n', b'\r', b'\\', &window[at..]) {
                 None => {
                     at = window.len();
@@ -121,10 +121,10 @@ impl<'a> LineReader<'a> {
         loop {
             // The first byte may start the end-of-data marker. After that, only quotes and newlines matter.
             if at > 0 && (escape.is_none() || !quoted) {
-                let rest = &self.input.unconsumed()[at..];
+                let rest = &self.input.unconsumed_bytes()[at..];
                 at += memchr::memchr3(quote, b'\n', b'\r', rest).unwrap_or(rest.len());
             }
-            let Some(&byte) = self.input.unconsumed().get(at) else {
+            let Some(&byte) = self.input.unconsumed_bytes().get(at) else {
                 if !self.input.fill()? {
                     return self.set_data_end(at, at);
                 }
@@ -147,7 +147,9 @@ impl<'a> LineReader<'a> {
                     LineScanStep::Skip(1)
                 }
                 b'\n' | b'\r' => self.classify_special_byte(at)?,
-                b'\\' if at == 0 && !Behavior::StrictEndOfCopy.is_on() => self.classify_special_byte(at)?,
+                b'\\' if at == 0 && !Behavior::StrictEndOfCopy.is_enabled() => {
+                    self.classify_special_byte(at)?
+                }
                 _ => LineScanStep::Skip(1),
             };
             match step {
@@ -160,17 +162,17 @@ impl<'a> LineReader<'a> {
 
     /// Returns the byte at offset `at` in the unconsumed input, or `None` if the input ends before it.
     fn peek(&mut self, at: usize) -> PgResult<Option<u8>> {
-        while self.input.unconsumed().len() <= at {
+        while self.input.unconsumed_bytes().len() <= at {
             if !self.input.fill()? {
                 return Ok(None);
             }
         }
-        Ok(Some(self.input.unconsumed()[at]))
+        Ok(Some(self.input.unconsumed_bytes()[at]))
     }
 
     /// Classifies the newline, carriage return or backslash at offset `at`.
     fn classify_special_byte(&mut self, at: usize) -> PgResult<LineScanStep> {
-        match self.input.unconsumed()[at] {
+        match self.input.unconsumed_bytes()[at] {
             b'\n' => match self.line_end {
                 None | Some(LineEnd::Newline) => {
                     self.line_end = Some(LineEnd::Newline);
@@ -209,7 +211,7 @@ impl<'a> LineReader<'a> {
         if self.line_end == Some(LineEnd::CrLf) && behind == Some(b'\r') {
             behind = self.peek(at + 3)?;
         }
-        let is_strict = Behavior::StrictEndOfCopy.is_on();
+        let is_strict = Behavior::StrictEndOfCopy.is_enabled();
         let fault = match (behind, self.line_end) {
             _ if wrong_style => "end-of-copy marker does not match previous newline style",
             _ if is_strict && (at > 0 || !matches!(behind, Some(b'\n' | b'\r'))) => {
@@ -253,7 +255,7 @@ impl<'a> LineReader<'a> {
     /// Handles the end-of-data marker. Text before it on the same line is the last line; everything after it is
     /// ignored.
     fn handle_end_marker(&mut self, at: usize) -> PgResult<()> {
-        let line = self.input.unconsumed()[..at].to_vec();
+        let line = self.input.unconsumed_bytes()[..at].to_vec();
         self.input.finish()?;
         self.input.replace_remaining(line);
         self.set_data_end(at, at)

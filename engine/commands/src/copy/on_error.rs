@@ -18,7 +18,7 @@ pub(super) enum Verbosity {
 impl Verbosity {
     pub(super) fn keywords() -> &'static [(&'static str, Verbosity)] {
         let all: &[_] = &[("silent", Self::Silent), ("default", Self::Default), ("verbose", Self::Verbose)];
-        redoubt_version::Behavior::CopySilentVerbosity.choose(all, &all[1..])
+        redoubt_version::Behavior::CopySilentVerbosity.select_if_enabled(all, &all[1..])
     }
 }
 

@@ -93,7 +93,7 @@ impl CopyOptions {
 impl RawCopyOptions {
     fn add_option(&mut self, option: &DefElem, is_from: bool) -> PgResult<()> {
         let name = option.name.as_str();
-        let takes_star = Behavior::CopyForceAllColumns.is_on();
+        let takes_star = Behavior::CopyForceAllColumns.is_enabled();
         match name {
             "format" => {
                 let format = match string_option(option)?.as_str() {
@@ -132,22 +132,22 @@ impl RawCopyOptions {
                 set_once(&mut self.force_null, option, parse_column_selection(option, takes_star)?)
             }
             "encoding" => set_once(&mut self.encoding, option, parse_encoding(option)?),
-            "default" if Behavior::CopyDefault.is_on() => {
+            "default" if Behavior::CopyDefault.is_enabled() => {
                 set_once(&mut self.default_marker, option, string_option(option)?)
             }
-            "on_error" if Behavior::CopyOnError.is_on() && !is_from => {
+            "on_error" if Behavior::CopyOnError.is_enabled() && !is_from => {
                 let message = "COPY ON_ERROR cannot be used with COPY TO";
                 Err(PgError::new(code::INVALID_PARAMETER_VALUE, message).at(Some(option.pos)))
             }
-            "on_error" if Behavior::CopyOnError.is_on() => set_once(
+            "on_error" if Behavior::CopyOnError.is_enabled() => set_once(
                 &mut self.ignores_errors,
                 option,
                 parse_enum_option(option, &[("stop", false), ("ignore", true)])?,
             ),
-            "reject_limit" if Behavior::CopyRejectLimit.is_on() => {
+            "reject_limit" if Behavior::CopyRejectLimit.is_enabled() => {
                 set_once(&mut self.reject_limit, option, parse_reject_limit(option)?)
             }
-            "log_verbosity" if Behavior::CopyLogVerbosity.is_on() => {
+            "log_verbosity" if Behavior::CopyLogVerbosity.is_enabled() => {
                 set_once(&mut self.verbosity, option, parse_enum_option(option, Verbosity::keywords())?)
             }
             other => {
@@ -207,13 +207,13 @@ impl RawCopyOptions {
             "NULL",
             special,
             Behavior::UniformCopyOptionErrors
-                .choose(code::INVALID_PARAMETER_VALUE, code::FEATURE_NOT_SUPPORTED),
+                .select_if_enabled(code::INVALID_PARAMETER_VALUE, code::FEATURE_NOT_SUPPORTED),
         )?;
-        if self.freeze == Some(true) && !is_from && Behavior::NoFreezeInCopyTo.is_on() {
+        if self.freeze == Some(true) && !is_from && Behavior::NoFreezeInCopyTo.is_enabled() {
             return invalid("COPY FREEZE cannot be used with COPY TO");
         }
         self.check_default_marker(&null_marker, special, is_from)?;
-        let on_error = self.resolve_on_error(format)?;
+        let on_error = self.resolve_on_error_option(format)?;
         Ok(CopyOptions {
             format,
             delimiter,
@@ -257,7 +257,7 @@ impl RawCopyOptions {
         let (this, other) = if is_from { ("FROM", "TO") } else { ("TO", "FROM") };
         Err(if !csv {
             requires_csv_error(name)
-        } else if Behavior::UniformCopyOptionErrors.is_on() {
+        } else if Behavior::UniformCopyOptionErrors.is_enabled() {
             let code = if is_from { code::FEATURE_NOT_SUPPORTED } else { code::INVALID_PARAMETER_VALUE };
             PgError::new(code, format!("COPY {} cannot be used with COPY {this}", to_option_keyword(name)))
         } else {
@@ -285,7 +285,7 @@ impl RawCopyOptions {
         Err(PgError::new(code, message))
     }
 
-    fn resolve_on_error(&self, format: CopyFormat) -> PgResult<Option<SkippedRows>> {
+    fn resolve_on_error_option(&self, format: CopyFormat) -> PgResult<Option<SkippedRows>> {
         match (self.ignores_errors, self.reject_limit) {
             (Some(true), _) if format == CopyFormat::Binary => {
                 Err(PgError::new(code::SYNTAX_ERROR, "only ON_ERROR STOP is allowed in BINARY mode"))
@@ -305,7 +305,7 @@ impl RawCopyOptions {
 /// Builds the error for a CSV-only option used with another format. `name` is in lowercase words, such as `force
 /// quote`.
 pub(super) fn requires_csv_error(name: &str) -> PgError {
-    let message = match Behavior::UniformCopyOptionErrors.is_on() {
+    let message = match Behavior::UniformCopyOptionErrors.is_enabled() {
         true => format!("COPY {} requires CSV mode", to_option_keyword(name)),
         false => format!("COPY {name} available only in CSV mode"),
     };
@@ -324,7 +324,7 @@ fn check_marker(
     code: SqlState,
 ) -> PgResult<()> {
     let what = if marker.as_bytes().contains(&delimiter) {
-        Behavior::UniformCopyOptionErrors.choose("COPY delimiter character", "COPY delimiter")
+        Behavior::UniformCopyOptionErrors.select_if_enabled("COPY delimiter character", "COPY delimiter")
     } else if quote.is_some_and(|quote| marker.as_bytes().contains(&quote)) {
         "CSV quote character"
     } else {

@@ -2,7 +2,7 @@
 //! session stores earlier ones. Lines are returned in their original order, followed by the error or end of input that
 //! stopped the reading.
 
-use super::fields::Fields;
+use super::fields::LineFields;
 use super::lines::LineReader;
 use super::tuple_builder::CopyTupleBuilder;
 use redoubt_error::{PgError, PgResult, Severity};
@@ -42,7 +42,7 @@ pub(super) struct CopyReadAhead {
 }
 
 /// A line that was read ahead.
-pub(super) struct Line<'a> {
+pub(super) struct ReadAheadLine<'a> {
     pub line_number: u64,
     pub text: &'a str,
     pub tuple: Option<&'a [u8]>,
@@ -65,10 +65,14 @@ impl CopyReadAhead {
     }
 
     /// Returns the current line, or `None` if it was not read ahead and must be taken from the [`LineReader`].
-    pub(super) fn line(&self) -> Option<Line<'_>> {
+    pub(super) fn current_line(&self) -> Option<ReadAheadLine<'_>> {
         let entry = &self.chunk.lines[self.lines_returned.checked_sub(1)?];
         let tuple = entry.tuple.clone().map(|range| &self.chunk.tuples[range]);
-        Some(Line { line_number: entry.line_number, text: &self.chunk.text[entry.text.clone()], tuple })
+        Some(ReadAheadLine {
+            line_number: entry.line_number,
+            text: &self.chunk.text[entry.text.clone()],
+            tuple,
+        })
     }
 
     /// Moves to the next line, like [`LineReader::advance`].
@@ -97,9 +101,8 @@ impl CopyReadAhead {
             self.workers_of_pending_chunks.push_back(worker);
         }
         match self.workers_of_pending_chunks.pop_front() {
-            Some(worker) => {
-                redoubt_buffer::blocking(|| self.workers[worker].result_receiver.recv()).map_err(|_| failed())
-            }
+            Some(worker) => redoubt_buffer::run_blocking(|| self.workers[worker].result_receiver.recv())
+                .map_err(|_| failed()),
             None => {
                 let chunk = self.read_chunk(lines)?;
                 Ok(redoubt_functions::interrupts::hold_interrupts(|| chunk.build_tuples(&self.builder)))
@@ -154,7 +157,7 @@ struct ChunkLine {
 
 impl Chunk {
     fn build_tuples(mut self, former: &CopyTupleBuilder) -> Chunk {
-        let (env, mut fields, mut tuple) = (former.env(), Fields::default(), Vec::new());
+        let (env, mut fields, mut tuple) = (former.env(), LineFields::default(), Vec::new());
         self.tuples.clear();
         for entry in &mut self.lines {
             let (start, line) = (self.tuples.len(), &self.text[entry.text.clone()]);

@@ -8,7 +8,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Encoding, Env, io};
 use redoubt_sql::tree::{self as ast, Copy, CopySource, DmlStatement};
 use redoubt_statement::client::{Client, Format, OutputColumn};
-use redoubt_statement::in_use::StatementOwner;
+use redoubt_statement::in_use::StatementCallerKind;
 use redoubt_statement::run::{BoundParams, PlannedStatement};
 use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::StatementScope;
@@ -31,7 +31,7 @@ pub(super) fn copy_to(
         CopySource::Relation { name, columns } => {
             let target = CopyTarget::find(&scope, name, columns, LockMode::AccessShare)?;
             target.check_relkind_for_copy_to()?;
-            let force_quote = target.option_flags(&options.force_quote, "FORCE_QUOTE")?;
+            let force_quote = target.option_flag_per_column(&options.force_quote, "FORCE_QUOTE")?;
             (
                 tx.plan(&build_select(&target), &Params::with_fixed_types(Vec::new()))?,
                 force_quote,
@@ -51,7 +51,7 @@ pub(super) fn copy_to(
         CopyFormat::Binary => Encoding::UTF8,
         _ => options.encoding.unwrap_or(tx.client_encoding()),
     };
-    let ascii_aliases = encoding.ascii_aliases();
+    let ascii_aliases = encoding.ascii_replacements();
     let encoder = RowEncoder { options, columns: &planned.columns, force_quote, encoding, ascii_aliases };
     match file {
         Some(file) => {
@@ -89,8 +89,8 @@ fn copy_rows(
         sink.put(&out)?;
         out.clear();
     }
-    let (mut statement, mut rows) = (scope.start_plan(&planned.plan, &[], StatementOwner::Nested), 0);
-    statement.declare_fetch_all();
+    let (mut statement, mut rows) = (scope.start_plan(&planned.plan, &[], StatementCallerKind::Nested), 0);
+    statement.expect_fetch_of_all_rows();
     statement.begin_auto_explain(tx);
     statement.fetch(&scope, ALL_ROWS, &mut |row| {
         encoder.write_row(row, &env, &mut scratch, &mut out)?;
@@ -192,7 +192,7 @@ fn extract_query(statement: &ast::Statement) -> PgResult<DmlStatement> {
     {
         return refuse("COPY (SELECT INTO) is not supported");
     }
-    if matches!(dml, DmlStatement::Merge(_)) && !Behavior::ExtendedMerge.is_on() {
+    if matches!(dml, DmlStatement::Merge(_)) && !Behavior::ExtendedMerge.is_enabled() {
         refuse("MERGE not supported in COPY")
     } else {
         Ok(dml)
@@ -201,7 +201,7 @@ fn extract_query(statement: &ast::Statement) -> PgResult<DmlStatement> {
 
 /// Checks that the query is still a single statement after rule rewriting, and that it returns rows.
 fn check_returns_rows(plan: &redoubt_plan::Plan) -> PgResult<()> {
-    let message = match (&plan.rule_products, plan.rule_plans()) {
+    let message = match (&plan.rule_generated_plans, plan.rule_plans()) {
         (Some(rules), [only]) if rules.main_query_index.is_none() && only.ranges.is_empty() => {
             "COPY query must not be a utility command".into()
         }
@@ -243,7 +243,7 @@ struct RowEncoder<'a> {
     force_quote: Vec<bool>,
     encoding: Encoding,
     /// The non-ASCII characters that `encoding` converts to ASCII, each with its replacement. See
-    /// [`Encoding::ascii_aliases`].
+    /// [`Encoding::ascii_replacements`].
     ascii_aliases: Vec<(char, char)>,
 }
 
@@ -261,7 +261,7 @@ impl RowEncoder<'_> {
                     if at > 0 {
                         out.push(self.options.delimiter);
                     }
-                    let name = self.replace_ascii_aliases(column.name.as_bytes());
+                    let name = self.replace_chars_that_convert_to_ascii(column.name.as_bytes());
                     match format {
                         CopyFormat::Csv => self.write_csv_field(&name, false, out),
                         _ => self.write_text_field(&name, out),
@@ -294,7 +294,7 @@ impl RowEncoder<'_> {
             io::output(value, column.type_oid, env, scratch)?;
             redoubt_functions::memory::reserve_for_growth(out, out.capacity(), scratch.len())?;
             if !self.ascii_aliases.is_empty() && !scratch.is_ascii() {
-                *scratch = self.replace_ascii_aliases(scratch);
+                *scratch = self.replace_chars_that_convert_to_ascii(scratch);
             }
             match self.options.format {
                 CopyFormat::Csv => self.write_csv_field(scratch, self.force_quote[at], out),
@@ -330,7 +330,7 @@ impl RowEncoder<'_> {
     /// Replaces each non-ASCII character that the output encoding would convert to an ASCII character with that ASCII
     /// character. The replacements may need to be escaped. They must therefore be made early, because a line is
     /// converted to the output encoding only after escaping.
-    fn replace_ascii_aliases(&self, text: &[u8]) -> Vec<u8> {
+    fn replace_chars_that_convert_to_ascii(&self, text: &[u8]) -> Vec<u8> {
         let written =
             |c: char| self.ascii_aliases.iter().find(|(alias, _)| *alias == c).map_or(c, |(_, ascii)| *ascii);
         String::from_utf8_lossy(text).chars().map(written).collect::<String>().into_bytes()

@@ -3,7 +3,7 @@
 //! This module reports no errors. A line that fails is left to the session, which parses it again and reports the
 //! error.
 
-use super::fields::Fields;
+use super::fields::LineFields;
 use super::from::{CopyInputColumn, field_value};
 use super::options::CopyOptions;
 use redoubt_access::{begin_tuple, value};
@@ -56,7 +56,7 @@ impl CopyTupleBuilder {
     pub(super) fn build(
         &self,
         line: &str,
-        fields: &mut Fields,
+        fields: &mut LineFields,
         env: &PlainEnv,
         tuple: &mut Vec<u8>,
     ) -> Option<()> {

@@ -33,11 +33,11 @@ impl DblinkConnection {
         let (info, is_superuser) = (connection_info(scope, target)?, scope.session_info().is_superuser());
         // Without a password, the other server would authenticate the user as the account that this server runs as.
         let revised = Behavior::RevisedDblinkErrors;
-        let message =
-            revised.choose("password or GSSAPI delegated credentials required", "password is required");
+        let message = revised
+            .select_if_enabled("password or GSSAPI delegated credentials required", "password is required");
         let refusal = PgError::new(code::S_R_E_PROHIBITED_SQL_STATEMENT_ATTEMPTED, message);
         if !is_superuser && info.get("password").is_none() {
-            let other = revised.choose(" or send delegated GSSAPI credentials", "");
+            let other = revised.select_if_enabled(" or send delegated GSSAPI credentials", "");
             return Err(refusal
                 .detail(format!("Non-superusers must provide a password in the connection string{other}.")));
         }

@@ -19,8 +19,8 @@ pub fn primary_key(env: &StatementEnv<'_>, table: &Datum) -> PgResult<Vec<Vec<Da
 
 /// Implements `dblink_build_sql_insert`.
 pub fn build_sql_insert(env: &StatementEnv<'_>, call: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let table = KeyedTable::new(env, args)?;
-    let values = table.target_row(env, call, args)?;
+    let table = TableWithKeyColumns::new(env, args)?;
+    let values = table.row_literals_with_target_key(env, call, args)?;
     Ok(Datum::text(format!(
         "INSERT INTO {}({}) VALUES({})",
         table.name,
@@ -31,8 +31,8 @@ pub fn build_sql_insert(env: &StatementEnv<'_>, call: &CallContext<'_>, args: &[
 
 /// Implements `dblink_build_sql_update`.
 pub fn build_sql_update(env: &StatementEnv<'_>, call: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let table = KeyedTable::new(env, args)?;
-    let pairs = table.columns.iter().zip(table.target_row(env, call, args)?);
+    let table = TableWithKeyColumns::new(env, args)?;
+    let pairs = table.columns.iter().zip(table.row_literals_with_target_key(env, call, args)?);
     let list = Vec::from_iter(pairs.map(|(column, value)| format!("{column} = {value}"))).join(", ");
     Ok(Datum::text(format!(
         "UPDATE {} SET {list} WHERE {}",
@@ -43,20 +43,20 @@ pub fn build_sql_update(env: &StatementEnv<'_>, call: &CallContext<'_>, args: &[
 
 /// Implements `dblink_build_sql_delete`.
 pub fn build_sql_delete(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let table = KeyedTable::new(env, args)?;
+    let table = TableWithKeyColumns::new(env, args)?;
     Ok(Datum::text(format!("DELETE FROM {} WHERE {}", table.name, table.key_condition(&args[3], "target")?)))
 }
 
 /// A table with the key columns chosen by the caller. All names are already quoted.
-struct KeyedTable {
+struct TableWithKeyColumns {
     name: String,
     columns: Vec<String>,
     /// The key columns, as indexes into `columns`.
     key_columns: Vec<usize>,
 }
 
-impl KeyedTable {
-    fn new(env: &StatementEnv<'_>, args: &[Datum]) -> PgResult<KeyedTable> {
+impl TableWithKeyColumns {
+    fn new(env: &StatementEnv<'_>, args: &[Datum]) -> PgResult<TableWithKeyColumns> {
         let table = find_readable_table(env, &args[0])?;
         let live = table.desc.attrs.iter().filter(|column| !column.dropped);
         let columns = Vec::from_iter(live.map(|column| quote_identifier(&column.name)));
@@ -73,7 +73,7 @@ impl KeyedTable {
         if key_columns.is_empty() {
             return Err(invalid("number of key attributes must be > 0"));
         }
-        Ok(KeyedTable {
+        Ok(TableWithKeyColumns {
             name: io::output_string(&Datum::Oid(table.oid), types::REGCLASS, env)?,
             columns,
             key_columns,
@@ -101,7 +101,7 @@ impl KeyedTable {
 
     /// Finds the row that matches the source key values in `args`, and returns its values as SQL literals, with the key
     /// columns replaced by the target key values in `args`.
-    fn target_row(
+    fn row_literals_with_target_key(
         &self,
         env: &StatementEnv<'_>,
         call: &CallContext<'_>,

@@ -95,8 +95,8 @@ fn object_type_of_tag(tag: &str) -> Option<&str> {
 fn catalog_of_tag(tag: &str) -> Option<Oid> {
     let found = object_type_of_tag(tag)
         .and_then(|object| SUPPORTED_OBJECT_TYPES.iter().find(|(_, words)| words.contains(&object)));
-    let is_other =
-        OTHER_SUPPORTED_TAGS.contains(&tag) || tag == "REINDEX" && Behavior::ReindexEventTriggers.is_on();
+    let is_other = OTHER_SUPPORTED_TAGS.contains(&tag)
+        || tag == "REINDEX" && Behavior::ReindexEventTriggers.is_enabled();
     found.map(|(class, _)| *class).or(is_other.then_some(class::RELATION))
 }
 
@@ -109,7 +109,7 @@ pub(super) fn create_event_trigger(
 ) -> PgResult<()> {
     check_administrator(tx, "create", "an event trigger", name)?;
     let wrong = |message| Err(PgError::new(code::SYNTAX_ERROR, message));
-    let is_login = event.as_str() == EVENT_LOGIN && Behavior::LoginEventTriggers.is_on();
+    let is_login = event.as_str() == EVENT_LOGIN && Behavior::LoginEventTriggers.is_enabled();
     if !is_login
         && ![EVENT_COMMAND_START, EVENT_COMMAND_END, EVENT_SQL_DROP, EVENT_TABLE_REWRITE]
             .contains(&event.as_str())
@@ -350,15 +350,20 @@ fn text_or_null(text: Option<&String>) -> Datum {
     text.map_or(Datum::Null, |text| Datum::text(&**text))
 }
 
-fn dropped_object_row(DroppedObject { address, identity, original, normal }: &DroppedObject) -> Vec<Datum> {
+fn dropped_object_row(
+    DroppedObject { address, identity, is_named_in_statement: original, normal }: &DroppedObject,
+) -> Vec<Datum> {
     let is_part = matches!(address.class, class::ATTRDEF | class::TRIGGER | class::POLICY);
-    let schema = if is_part { identity.names.first() } else { identity.schema.as_ref() };
+    let schema = if is_part { identity.object_names.first() } else { identity.schema.as_ref() };
     let flags = [*original, *normal, schema.is_some_and(|name| name == "pg_temp")].map(Datum::Bool);
     let name = identity.name.as_ref().filter(|_| address.sub_id == 0);
     let texts = [Some(&identity.kind), schema, name, Some(&identity.text)].map(text_or_null);
     address_row(
         *address,
-        flags.into_iter().chain(texts).chain([text_array(&identity.names), text_array(&identity.args)]),
+        flags
+            .into_iter()
+            .chain(texts)
+            .chain([text_array(&identity.object_names), text_array(&identity.args)]),
     )
 }
 

@@ -9,8 +9,8 @@ mod versions;
 
 pub use control::ControlParameters;
 pub use package::ExtensionPackage;
-pub use script::RunUtility;
-pub use versions::Versions;
+pub use script::RunUtilityFn;
+pub use versions::VersionGraph;
 
 use crate::ddl::objects::comment::{check_may_comment, resolve_comment_target};
 use crate::ddl::roles::owner::check_object_owner;
@@ -32,7 +32,7 @@ pub fn create_extension(
     name: &str,
     if_not_exists: bool,
     options: &[DefElem],
-    run_utility: RunUtility<'_>,
+    run_utility: RunUtilityFn<'_>,
 ) -> PgResult<()> {
     tx.ensure_transaction()?;
     if find_installed_extension(&StatementScope::current(tx)?, name)?.is_none() {
@@ -79,17 +79,22 @@ pub fn mark_configuration_table(tx: Transaction<'_>, table: Oid, condition: &str
 }
 
 /// Checks that IF NOT EXISTS may skip an existing object. In an extension's script, the object must be a member of that
-/// extension; see [`Ddl::check_if_not_exists_member`].
-pub(super) fn check_may_skip_existing(scope: &StatementScope<'_>, class: Oid, found: Oid) -> PgResult<()> {
-    Ddl::new(scope.store(), &scope.search_path).check_if_not_exists_member(ObjectAddress::new(class, found))
+/// extension; see [`Ddl::check_existing_is_extension_member`].
+pub(super) fn check_if_not_exists_may_skip(
+    scope: &StatementScope<'_>,
+    class: Oid,
+    found: Oid,
+) -> PgResult<()> {
+    Ddl::new(scope.store(), &scope.search_path)
+        .check_existing_is_extension_member(ObjectAddress::new(class, found))
 }
 
-pub(super) fn check_may_skip_relation(
+pub(super) fn check_may_skip_existing_relation(
     scope: &StatementScope<'_>,
     place: &super::CreationTarget,
 ) -> PgResult<()> {
     let found = scope.catalog().relation_oid(place.namespace, &place.name)?;
-    found.map_or(Ok(()), |found| check_may_skip_existing(scope, class::RELATION, found))
+    found.map_or(Ok(()), |found| check_if_not_exists_may_skip(scope, class::RELATION, found))
 }
 
 fn check_not_nested(tx: Transaction<'_>, verb: &str) -> PgResult<()> {
@@ -149,7 +154,7 @@ pub fn alter_extension(
     tx: Transaction<'_>,
     name: &str,
     action: &AlterExtension,
-    run_utility: RunUtility<'_>,
+    run_utility: RunUtilityFn<'_>,
 ) -> PgResult<()> {
     tx.ensure_transaction()?;
     lock_extension(tx, find_owned_extension(&StatementScope::current(tx)?, name)?.oid)?;
@@ -162,9 +167,9 @@ pub fn alter_extension(
                 .update(&extension, version.as_deref())
         }
         AlterExtension::SetSchema(schema) => {
-            relocate(&scope, &extension, scope.require_schema_by_name(schema.as_str())?)
+            move_extension_to_schema(&scope, &extension, scope.require_schema_by_name(schema.as_str())?)
         }
-        AlterExtension::Member { add, object, target } => {
+        AlterExtension::Member { is_add: add, object, target } => {
             let member = resolve_comment_target(&scope, *object, target)?;
             check_may_comment(&scope, member)?;
             add_or_drop_member(Ddl::new(scope.store(), &scope.search_path), &extension, member, *add)
@@ -219,7 +224,11 @@ fn require_permanent_schema(scope: &StatementScope<'_>, schema: Option<Oid>) -> 
     }
 }
 
-fn relocate(scope: &StatementScope<'_>, extension: &PgExtension, schema: Oid) -> PgResult<()> {
+fn move_extension_to_schema(
+    scope: &StatementScope<'_>,
+    extension: &PgExtension,
+    schema: Oid,
+) -> PgResult<()> {
     scope.check_may_create_in(require_permanent_schema(scope, Some(schema))?)?;
     if schema == extension.extnamespace {
         return Ok(());
@@ -243,7 +252,7 @@ fn relocate(scope: &StatementScope<'_>, extension: &PgExtension, schema: Oid) ->
     }
     let rows = ddl.find_dependents(extension_address(extension))?;
     for row in rows.iter().filter(|row| {
-        row.classid == class::EXTENSION && redoubt_version::Behavior::RequiredExtensionSchemas.is_on()
+        row.classid == class::EXTENSION && redoubt_version::Behavior::RequiredExtensionSchemas.is_enabled()
     }) {
         let other = scope.catalog().row_by_oid::<PgExtension>(row.objid)?.extname;
         if ExtensionPackage::find(scope.tx, &other)?.control.no_relocate.iter().any(|fixed| **fixed == **name)

@@ -2,7 +2,8 @@
 
 use super::text_search::lock_owned_object;
 use crate::ddl::objects::named_object::{
-    check_may_use, check_name_available, check_superuser, find_row_by_name, skip_with_notice, unqualified_ref,
+    check_name_available, check_superuser, check_usage_or_create_privilege, find_row_by_name,
+    skip_with_notice, unqualified_ref,
 };
 use redoubt_catalog::ddl::{Ddl, DeletionBehavior, DependencyKind, ObjectAddress, ObjectDependencies, class};
 use redoubt_catalog::index_oids as index;
@@ -108,7 +109,7 @@ pub(super) fn create_server(
     }
     let (ddl, owner) = (Ddl::new(scope.store(), &scope.search_path), tx.session_info.user_oid());
     let wrapper: PgForeignDataWrapper = find_row_by_name(&scope, wrapper)?;
-    check_may_use(&scope, owner, class::FOREIGN_DATA_WRAPPER, wrapper.oid)?;
+    check_usage_or_create_privilege(&scope, owner, class::FOREIGN_DATA_WRAPPER, wrapper.oid)?;
     let row = PgForeignServer {
         oid: ddl.allocate_oid()?,
         srvname: server.name.name.clone(),
@@ -145,7 +146,7 @@ pub(super) fn alter_server(tx: Transaction<'_>, server: &ForeignServer) -> PgRes
 
 pub(super) fn execute_user_mapping_statement(tx: Transaction<'_>, mapping: &UserMapping) -> PgResult<()> {
     let result = change_user_mapping(&StatementScope::current(tx)?, mapping);
-    skip_with_notice(tx, mapping.has_existence_clause && mapping.action == ListAction::Drop, result)
+    skip_with_notice(tx, mapping.has_if_exists_or_not_exists && mapping.action == ListAction::Drop, result)
 }
 
 fn change_user_mapping(scope: &StatementScope<'_>, mapping: &UserMapping) -> PgResult<()> {
@@ -174,7 +175,7 @@ fn change_user_mapping(scope: &StatementScope<'_>, mapping: &UserMapping) -> PgR
     // The server's owner may map any user; a role with USAGE may map only itself.
     match crate::ddl::roles::owner::check_object_owner(scope, server, false) {
         Err(_) if user == scope.session_info().user_oid() => {
-            check_may_use(scope, user, server.class, server.object)?
+            check_usage_or_create_privilege(scope, user, server.class, server.object)?
         }
         other => other?,
     }
@@ -197,7 +198,7 @@ fn change_user_mapping(scope: &StatementScope<'_>, mapping: &UserMapping) -> PgR
         }
         (Some(_), ListAction::Add) => skip_with_notice(
             scope.tx,
-            mapping.has_existence_clause,
+            mapping.has_if_exists_or_not_exists,
             wrong(code::DUPLICATE_OBJECT, "already exists"),
         ),
         (Some((id, old)), ListAction::Set) => {
@@ -245,7 +246,8 @@ fn create_imported_table(tx: Transaction<'_>, sql: &str, import: &ImportForeignS
 
 pub(crate) fn find_usable_server(scope: &StatementScope<'_>, name: &Ident) -> PgResult<Oid> {
     let oid = find_row_by_name::<PgForeignServer>(scope, name)?.oid;
-    check_may_use(scope, scope.session_info().user_oid(), class::FOREIGN_SERVER, oid).map(|()| oid)
+    check_usage_or_create_privilege(scope, scope.session_info().user_oid(), class::FOREIGN_SERVER, oid)
+        .map(|()| oid)
 }
 
 /// Applies and validates changes to the options of a server, or of an object in `catalog` that belongs to the server.

@@ -14,7 +14,7 @@ use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::{self as ast, DefElem, Ident, ListAction, ObjectType, PublicationObject};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{expression_to_stored, table_shape, with_analyze_context};
+use redoubt_statement::stored_text::{expression_table_info, expression_to_stored, with_analyze_context};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_version::is_built_in;
@@ -150,7 +150,7 @@ fn apply_options(row: &mut PgPublication, options: &[DefElem]) -> PgResult<()> {
         }
         match option.name.as_str() {
             OPTION_VIA_ROOT => row.pubviaroot = option_boolean(option)?,
-            OPTION_GENERATED_COLUMNS if redoubt_version::Behavior::PublishedGeneratedColumns.is_on() => {
+            OPTION_GENERATED_COLUMNS if redoubt_version::Behavior::PublishedGeneratedColumns.is_enabled() => {
                 let value = option.value_text().unwrap_or_default();
                 row.pubgencols = match &*value.to_ascii_lowercase() {
                     "none" => 'n',
@@ -395,7 +395,7 @@ fn publication_rel_row(
                 "WHERE clause cannot be used for a partitioned table when {OPTION_VIA_ROOT} is false."
             )));
         }
-        let shape = table_shape(table);
+        let shape = expression_table_info(table);
         let filter = with_analyze_context(scope, |context| {
             analyze_condition(raw, ParseExprKind::Where, "PUBLICATION WHERE", &shape, context)
         })?;
@@ -453,7 +453,7 @@ fn column_numbers(table: &Relation, columns: &[Ident]) -> PgResult<Vec<i16>> {
         match table.desc.attrs[attnum as usize - 1].generated {
             0 => {}
             b'v' => return wrong(code::INVALID_COLUMN_REFERENCE, "cannot use virtual generated"),
-            _ if redoubt_version::Behavior::PublishedGeneratedColumns.is_on() => {}
+            _ if redoubt_version::Behavior::PublishedGeneratedColumns.is_enabled() => {}
             _ => return wrong(code::INVALID_COLUMN_REFERENCE, "cannot use generated"),
         }
         if !numbers.insert(attnum) {
@@ -495,7 +495,7 @@ fn find_node_position(node: &Expr, within: &Expr, raw: &ast::Expr) -> usize {
 }
 
 fn filter_error_detail(node: &Expr) -> Option<&'static str> {
-    let calls = || visit::direct_calls(node);
+    let calls = || visit::calls_made_by_node(node);
     Some(match node {
         Expr::Var(var) if var.attno < 0 => "System columns are not allowed.",
         Expr::SubLink(_)

@@ -12,7 +12,7 @@ use crate::ddl::roles::owner::check_object_owner;
 use crate::remote::quote_remote_name;
 use options::SubscriptionOptions;
 pub(super) use privileges::check_may_redefine;
-use publisher::connect_in_statement;
+use publisher::connect_to_publisher_in_statement;
 pub use publisher::{connect, lock_local_table, publication_names_sql};
 use redoubt_catalog::ddl::{self, Ddl, ObjectAddress, ObjectDependencies, class};
 use redoubt_catalog::index_oids as index;
@@ -73,13 +73,17 @@ pub fn remove_table(ddl: &Ddl<'_>, row: &PgSubscriptionRel) -> PgResult<()> {
 /// Records that a client has copied a table's rows as of the publisher's position `lsn`. The subscription then applies
 /// only later transactions to that table. Returns false if the table is not in the subscription.
 pub fn mark_table_copied(tx: Transaction<'_>, name: &str, table: Oid, lsn: u64) -> PgResult<bool> {
-    super::indexes::operator_class::check_superuser(&StatementScope::latest(tx)?, "mark a table as copied")?;
+    super::indexes::operator_class::check_superuser(
+        &StatementScope::with_latest_snapshot(tx)?,
+        "mark a table as copied",
+    )?;
     if tx.settings.bool(Parameter::TransactionReadOnly) {
         let message = "cannot mark a table as copied in a read-only transaction";
         return Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, message));
     }
     let find = || {
-        let mut all = StatementScope::latest(tx)?.catalog().scan::<PgSubscription>()?.into_iter();
+        let mut all =
+            StatementScope::with_latest_snapshot(tx)?.catalog().scan::<PgSubscription>()?.into_iter();
         all.find(|row| row.subdbid == tx.session_info.database && *row.subname == *name).ok_or_else(|| {
             PgError::new(code::UNDEFINED_OBJECT, format!("subscription \"{name}\" does not exist"))
         })
@@ -89,7 +93,7 @@ pub fn mark_table_copied(tx: Transaction<'_>, name: &str, table: Oid, lsn: u64) 
     if find()?.subenabled {
         return Err(prerequisite_error("cannot mark a table as copied while its subscription is enabled"));
     }
-    let scope = StatementScope::latest(tx)?;
+    let scope = StatementScope::with_latest_snapshot(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.search_path);
     let key = [table, oid].map(Datum::Oid);
     let Some((id, old)) = ddl.find::<PgSubscriptionRel>(index::SUBSCRIPTION_REL_SRRELID, &key)?.pop() else {
@@ -160,8 +164,10 @@ pub(super) fn execute_statement(
 }
 
 fn alterable_options() -> Vec<&'static str> {
-    let later =
-        VERSIONED_ALTERABLE_OPTIONS.iter().filter(|(behavior, _)| behavior.is_on()).map(|(_, name)| *name);
+    let later = VERSIONED_ALTERABLE_OPTIONS
+        .iter()
+        .filter(|(behavior, _)| behavior.is_enabled())
+        .map(|(_, name)| *name);
     ALTERABLE_OPTIONS.iter().copied().chain(later).collect()
 }
 
@@ -186,14 +192,14 @@ fn set_subscription_options(
         ));
     };
     scope.tx.check_outside_block("ALTER SUBSCRIPTION ... SET (failover)")?;
-    connect_in_statement(scope, row)?
+    connect_to_publisher_in_statement(scope, row)?
         .query(&format!("ALTER_REPLICATION_SLOT {} (FAILOVER {failover})", quote_remote_name(slot)))
         .map(drop)
 }
 
 fn not_connected_warning() -> PgError {
     let warning = |message| PgError::report(Severity::Warning, code::WARNING, message);
-    if Behavior::UnconnectedSubscriptionHint.is_on() {
+    if Behavior::UnconnectedSubscriptionHint.is_enabled() {
         warning("subscription was created, but is not connected").hint(
             "To initiate replication, you must manually create the replication slot, enable the subscription, and refresh the subscription.",
         )
@@ -226,11 +232,11 @@ fn create_subscription(
         subowner: tx.session_info.user_oid(),
         subenabled: false,
         subbinary: false,
-        substream: Behavior::ParallelStreamingByDefault.choose('p', 'f'),
+        substream: Behavior::ParallelStreamingByDefault.select_if_enabled('p', 'f'),
         subtwophasestate: 'd',
         subdisableonerr: false,
         subpasswordrequired: true,
-        subrunasowner: !Behavior::UnprivilegedSubscriptions.is_on(),
+        subrunasowner: !Behavior::UnprivilegedSubscriptions.is_enabled(),
         subfailover: false,
         suborigin: "any".into(),
         subconninfo: connection.into(),
@@ -259,7 +265,7 @@ fn create_subscription(
         tx.notice(not_connected_warning());
         return Ok(());
     }
-    let mut remote = connect_in_statement(&scope, &row)?;
+    let mut remote = connect_to_publisher_in_statement(&scope, &row)?;
     publisher::refresh_tables(&scope, &mut remote, &row, copies)?;
     publisher::check_collation_version(&scope, &mut remote)?;
     if let Some(slot) = row.subslotname.filter(|_| creates_slot) {
@@ -287,7 +293,7 @@ fn drop_subscription(scope: &StatementScope<'_>, row: &PgSubscription) -> PgResu
     let Some(slot) = &row.subslotname else { return Ok(()) };
     tx.check_outside_block("DROP SUBSCRIPTION")?;
     tx.host.before_subscription_change(row.oid, true);
-    let dropped = connect_in_statement(scope, row).and_then(|mut remote| {
+    let dropped = connect_to_publisher_in_statement(scope, row).and_then(|mut remote| {
         remote.query(&format!("DROP_REPLICATION_SLOT {} WAIT", quote_remote_name(slot)))
     });
     dropped.map_err(|error| {
@@ -310,7 +316,7 @@ fn refresh_subscription(
     scope.tx.check_outside_block(what)?;
     publisher::refresh_tables(
         scope,
-        &mut connect_in_statement(scope, row)?,
+        &mut connect_to_publisher_in_statement(scope, row)?,
         row,
         options.flag("copy_data")? != Some(false),
     )
@@ -352,7 +358,7 @@ fn change_publications(row: &mut PgSubscription, action: ListAction, names: &[Id
 
 fn parse_skip_lsn(scope: &StatementScope<'_>, row: &PgSubscription, options: &[DefElem]) -> PgResult<u64> {
     let invalid = |message| Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
-    if !Behavior::UnprivilegedSubscriptions.is_on() {
+    if !Behavior::UnprivilegedSubscriptions.is_enabled() {
         check_administrator(scope.tx, "skip transaction")?;
     }
     let Some(text) = SubscriptionOptions::read(options, &["lsn"])?.text("lsn")?.filter(|text| text != "none")

@@ -79,7 +79,7 @@ fn check_unique(
     InspectedRelation { scope, relation, table }: &InspectedRelation<'_>,
     nulls_not_distinct: bool,
 ) -> PgResult<()> {
-    let scope = StatementScope::latest(scope.tx)?;
+    let scope = StatementScope::with_latest_snapshot(scope.tx)?;
     let rows = RowVersionScan::visible_to_snapshot(
         scope.open(table.oid)?.heap,
         scope.tx.txn(),
@@ -99,7 +99,7 @@ fn check_all_rows_indexed(
     InspectedRelation { scope, relation, table }: &InspectedRelation<'_>,
     tree: &BTree,
 ) -> PgResult<()> {
-    let scope = StatementScope::latest(scope.tx)?;
+    let scope = StatementScope::with_latest_snapshot(scope.tx)?;
     let rows = RowVersionScan::visible_to_snapshot(
         scope.open(table.oid)?.heap,
         scope.tx.txn(),

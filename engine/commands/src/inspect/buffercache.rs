@@ -30,7 +30,7 @@ struct BufferTag {
 pub fn buffer_rows(scope: &StatementScope<'_>) -> PgResult<impl Iterator<Item = Vec<Datum>> + Send + use<>> {
     let buffers = buffer_pool(scope.tx).buffer_states();
     let ids = Vec::from_iter(buffers.iter().map(|buffer| buffer.id));
-    let tags = redoubt_buffer::blocking(|| buffer_tags(scope, &ids))?;
+    let tags = redoubt_buffer::run_blocking(|| buffer_tags(scope, &ids))?;
     scope.tx.state.buffercache_pages.replace(ids);
     Ok((0..capacity_pages(scope.tx).max(buffers.len())).map(move |at| {
         let mut row = vec![count_datum(at + 1)];
@@ -45,7 +45,7 @@ pub fn buffer_rows(scope: &StatementScope<'_>) -> PgResult<impl Iterator<Item = 
 }
 
 /// Implements `pg_buffercache_summary`.
-pub fn summary(tx: Transaction<'_>) -> Vec<Datum> {
+pub fn buffercache_summary(tx: Transaction<'_>) -> Vec<Datum> {
     let buffers = buffer_pool(tx).buffer_states();
     let [used, dirty, pinned] = buffer_counts(buffers.iter());
     let usage: f64 = buffers.iter().map(|buffer| f64::from(buffer.usage_count)).sum();

@@ -13,7 +13,7 @@ use redoubt_statement::transaction::Transaction;
 /// # Errors
 /// Fails if the catalogs cannot be read.
 pub fn describe_pages(tx: Transaction<'_>, pages: &[PageId]) -> PgResult<Vec<Option<String>>> {
-    let (scope, engine) = (StatementScope::latest(tx)?, &tx.session_info.shared.engine);
+    let (scope, engine) = (StatementScope::with_latest_snapshot(tx)?, &tx.session_info.shared.engine);
     let mut owners = vec![None; pages.len()];
     for database in scope.catalog().scan::<PgDatabase>()? {
         for (class, node) in database_relations(scope.store(), database.oid)? {

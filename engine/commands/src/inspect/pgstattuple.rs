@@ -31,7 +31,7 @@ pub fn approximate_tuple_stats(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Da
         })?;
         let census = collect_page_stats(target)?;
         let mut values = space_usage(&census);
-        values.insert(1, Datum::Float8(if census.blocks == 0 { 0.0 } else { 100.0 }));
+        values.insert(1, Datum::Float8(if census.block_count == 0 { 0.0 } else { 100.0 }));
         Ok(values)
     })
 }
@@ -43,7 +43,7 @@ pub fn btree_index_stats(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> 
         let found @ RelationPageStats { root_block_and_level: (root, level), leaf_pages, .. } =
             collect_page_stats(target)?;
         let counts = [
-            u64::from(found.blocks) * PAGE_BYTES,
+            u64::from(found.block_count) * PAGE_BYTES,
             root.into(),
             found.inner_pages,
             leaf_pages,
@@ -96,7 +96,7 @@ pub fn relation_pages(tx: Transaction<'_>, oid: Oid) -> PgResult<Datum> {
     })
 }
 
-fn valid_index(target: &InspectedRelation<'_>) -> PgResult<Option<Arc<Index>>> {
+fn index_checking_validity(target: &InspectedRelation<'_>) -> PgResult<Option<Arc<Index>>> {
     match target.index()? {
         Some(index) if !index.row.indisvalid => Err(PgError::new(
             code::OBJECT_NOT_IN_PREREQUISITE_STATE,
@@ -107,7 +107,9 @@ fn valid_index(target: &InspectedRelation<'_>) -> PgResult<Option<Arc<Index>>> {
 }
 
 fn check_method(target: &InspectedRelation<'_>, method: Oid, word: &str) -> PgResult<()> {
-    if valid_index(target)?.is_some_and(|index| IndexMethod::implementation_oid(index.method) == method) {
+    if index_checking_validity(target)?
+        .is_some_and(|index| IndexMethod::implementation_oid(index.method) == method)
+    {
         return Ok(());
     }
     Err(PgError::new(
@@ -118,7 +120,7 @@ fn check_method(target: &InspectedRelation<'_>, method: Oid, word: &str) -> PgRe
 
 fn collect_page_stats(target: &InspectedRelation<'_>) -> PgResult<RelationPageStats> {
     let engine = target.scope.engine();
-    match valid_index(target)? {
+    match index_checking_validity(target)? {
         Some(_) if !target.relation.has_storage() => Ok(RelationPageStats::default()),
         Some(index)
             if matches!(
@@ -135,9 +137,10 @@ fn collect_page_stats(target: &InspectedRelation<'_>) -> PgResult<RelationPageSt
 
 fn space_usage(census: &RelationPageStats) -> Vec<Datum> {
     let (all, free) =
-        (u64::from(census.blocks) * PAGE_BYTES, census.free_bytes + census.deleted_pages * PAGE_BYTES);
-    let [live, dead] = [census.live_items, census.dead_items]
-        .map(|items| [count_datum(items.count), count_datum(items.bytes), percent(items.bytes, all)]);
+        (u64::from(census.block_count) * PAGE_BYTES, census.free_bytes + census.deleted_pages * PAGE_BYTES);
+    let [live, dead] = [census.live_items, census.dead_items].map(|items| {
+        [count_datum(items.count), count_datum(items.total_bytes), percent(items.total_bytes, all)]
+    });
     [&[count_datum(all)][..], &live, &dead, &[count_datum(free), percent(free, all)]].concat()
 }
 

@@ -2,7 +2,7 @@
 
 use super::{block_range, check_not_null, invalid_parameter_error, with_locked_relation};
 use redoubt_access::visit_blocks;
-use redoubt_buffer::{Access, Fork, RelKey};
+use redoubt_buffer::{AccessHint, Fork, RelKey};
 use redoubt_catalog::acl::Privileges;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
@@ -48,7 +48,7 @@ pub fn prewarm(tx: Transaction<'_>, args: &[Datum]) -> PgResult<Datum> {
             None if name == "main" && relation.class.is_toast() => Ok(Datum::Int8(0)),
             Some(stored) if fork == Fork::Overflow || relation.has_storage() => {
                 let blocks = block_range(&args[3], &args[4], stored.nblocks())?;
-                visit_blocks(space, &stored, blocks.clone(), Access::Normal, |_, _| Ok(()))?;
+                visit_blocks(space, &stored, blocks.clone(), AccessHint::Normal, |_, _| Ok(()))?;
                 Ok(Datum::Int8(blocks.len() as i64))
             }
             _ => Err(missing()),

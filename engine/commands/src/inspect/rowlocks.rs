@@ -73,6 +73,7 @@ fn mode_name(locker: &Locker, is_multi: bool) -> &'static str {
         RowLockMode::NoKeyUpdate => "For No Key Update",
         RowLockMode::Update => "For Update",
     };
-    let is_short = is_multi && locker.mode <= RowLockMode::Share && !Behavior::UniformRowLockNames.is_on();
+    let is_short =
+        is_multi && locker.mode <= RowLockMode::Share && !Behavior::UniformRowLockNames.is_enabled();
     if locker.has_modified_row || is_short { &name["For ".len()..] } else { name }
 }

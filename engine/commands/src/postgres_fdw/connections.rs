@@ -39,7 +39,7 @@ struct FdwConnection {
 impl RemoteConnections {
     /// Returns the connections of the session that a transaction belongs to.
     pub fn for_transaction(tx: Transaction<'_>) -> &RemoteConnections {
-        tx.host.foreign_connections().downcast_ref().expect("the session keeps this type")
+        tx.host.remote_server_connections().downcast_ref().expect("the session keeps this type")
     }
 
     /// Checks that the session can move to another instance. `postgres_fdw` connections do not prevent a move, because

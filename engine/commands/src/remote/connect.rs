@@ -54,7 +54,7 @@ fn connect_to_address(server: &SockAddr, deadline: Option<Instant>) -> PgResult<
             || matches!(error.raw_os_error(), Some(EINPROGRESS | EALREADY))
     };
     loop {
-        match redoubt_buffer::blocking(|| socket.connect(server)) {
+        match redoubt_buffer::run_blocking(|| socket.connect(server)) {
             Err(error) if is_pending(&error) => check_deadline(deadline)?,
             result => return Ok(result.map(|()| socket)),
         }
@@ -67,7 +67,7 @@ fn resolve_host(host: &str, port: u16, deadline: Option<Instant>) -> PgResult<Ve
     }
     let (sender, resolved) = mpsc::channel();
     let resolver = retry_io(deadline, || {
-        ResolverPermit::try_acquire().ok_or_else(|| {
+        HostLookupPermit::try_acquire().ok_or_else(|| {
             let _nothing_is_sent = resolved.recv_timeout(INTERRUPT_CHECK_INTERVAL / 10);
             ErrorKind::WouldBlock.into()
         })
@@ -84,19 +84,19 @@ fn resolve_host(host: &str, port: u16, deadline: Option<Instant>) -> PgResult<Ve
 }
 
 /// A permit for one of the [`MAX_CONCURRENT_LOOKUPS`] host name lookups.
-struct ResolverPermit;
+struct HostLookupPermit;
 
-impl ResolverPermit {
-    fn try_acquire() -> Option<ResolverPermit> {
+impl HostLookupPermit {
+    fn try_acquire() -> Option<HostLookupPermit> {
         let one_more = |taken| (taken < MAX_CONCURRENT_LOOKUPS).then_some(taken + 1);
         ACTIVE_LOOKUPS
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more)
             .ok()
-            .map(|_| ResolverPermit)
+            .map(|_| HostLookupPermit)
     }
 }
 
-impl Drop for ResolverPermit {
+impl Drop for HostLookupPermit {
     fn drop(&mut self) {
         ACTIVE_LOOKUPS.fetch_sub(1, Ordering::Relaxed);
     }

@@ -90,7 +90,7 @@ impl RemoteConnection {
                     if row.len() != *column_count {
                         return Err(protocol_violation_error());
                     }
-                    rows.push_result(work, row)?;
+                    rows.push_result_row(work, row)?;
                 }
                 (b'D', None) => {
                     outcome = Some(StatementOutcome::Failed(connection_failure_error(
@@ -133,7 +133,7 @@ impl RemoteConnection {
             self.stream.socket().set_nonblocking(false).map_err(connection_failure_error).and(read)?;
             match self.input.len() - before {
                 0 => return Ok(self.is_busy),
-                _ => memory::check()?,
+                _ => memory::check_memory_limit()?,
             }
         }
     }

@@ -117,7 +117,7 @@ pub(super) fn send_cancel_request(server: &SockAddr, key: &[u8]) {
         socket.read(&mut [0])
     };
     // Ignore a failure. The statement's response will then be late, which the caller detects.
-    let _outcome = redoubt_buffer::blocking(send);
+    let _outcome = redoubt_buffer::run_blocking(send);
 }
 
 pub(super) fn retry_io<T>(deadline: Option<Instant>, mut call: impl FnMut() -> io::Result<T>) -> PgResult<T> {

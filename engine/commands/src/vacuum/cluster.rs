@@ -111,7 +111,7 @@ pub fn cluster_all(steps: &mut dyn TransactionSteps, verbose: bool) -> PgResult<
 /// Whether the user may cluster a table that the statement does not name explicitly. If not, the table is skipped.
 fn may_cluster(scope: &StatementScope<'_>, table: &Relation) -> PgResult<bool> {
     let may = scope.catalog().may_maintain(scope.session_info().user_oid(), &table.class)?;
-    if !may && Behavior::MaintainPrivilege.is_on() {
+    if !may && Behavior::MaintainPrivilege.is_enabled() {
         scope.tx.warn(code::WARNING, format!("permission denied to cluster \"{}\", skipping it", table.name));
     }
     Ok(may)
@@ -176,7 +176,9 @@ fn compact_toast_table(tx: Transaction<'_>, toast: &Relation) -> PgResult<()> {
     let Some(owner) = StatementScope::current(tx)?.catalog().owner_of_toast(toast)? else { return Ok(()) };
     if owner.is_built_in() {
         let heap = StatementScope::current(tx)?.open(owner.oid)?.heap;
-        return redoubt_buffer::blocking(|| heap.vacuum_toast(&tx.session_info.backend, Default::default()));
+        return redoubt_buffer::run_blocking(|| {
+            heap.vacuum_toast(&tx.session_info.backend, Default::default())
+        });
     }
     check_storage_not_in_use(tx, &owner, "CLUSTER")?;
     copy_table_to_new_storage(tx, owner.oid, None).map(drop)

@@ -13,7 +13,7 @@ const STAKIND_RANGE_LENGTH_HISTOGRAM: i16 = 6;
 const STAKIND_BOUNDS_HISTOGRAM: i16 = 7;
 const TEXT_EQ_OPERATOR: Oid = 98;
 const FLOAT8_LT_OPERATOR: Oid = 672;
-const ELEMENTS_PER_TARGET_UNIT: usize = 10;
+const ELEMENTS_PER_STATISTICS_TARGET: usize = 10;
 /// The maximum number of elements to sort. A larger sample is downsampled, to bound the time spent.
 const MAX_SORTED_ELEMENTS: usize = 1 << 20;
 
@@ -26,9 +26,9 @@ pub(super) fn type_specific_slots(
     Ok(match values.first() {
         Some(Datum::Array(first)) => match scope.catalog().sort_operators(first.elem_type)? {
             operators if operators.less == 0 => Vec::new(),
-            operators => array_slots(values, first.elem_type, operators.equal, target),
+            operators => array_statistics_slots(values, first.elem_type, operators.equal, target),
         },
-        Some(Datum::TsVector(_)) => Vec::from_iter(lexeme_slot(values, target)),
+        Some(Datum::TsVector(_)) => Vec::from_iter(lexeme_statistics_slot(values, target)),
         Some(Datum::Range(first) | Datum::Multirange(first)) => {
             let range = scope.catalog().range_type(first.type_oid)?;
             range.map_or(Vec::new(), |range| range_slots(values, range.oid, first.bound_order(), target))
@@ -37,7 +37,7 @@ pub(super) fn type_specific_slots(
     })
 }
 
-fn array_slots(values: &[&Datum], element: Oid, equal: Oid, target: usize) -> Vec<StatisticsSlot> {
+fn array_statistics_slots(values: &[&Datum], element: Oid, equal: Oid, target: usize) -> Vec<StatisticsSlot> {
     let arrays = values.iter().filter_map(|value| match value {
         Datum::Array(array) => Some(&array.elems[..]),
         _ => None,
@@ -70,7 +70,7 @@ fn array_slots(values: &[&Datum], element: Oid, equal: Oid, target: usize) -> Ve
         .collect()
 }
 
-fn lexeme_slot(values: &[&Datum], target: usize) -> Option<StatisticsSlot> {
+fn lexeme_statistics_slot(values: &[&Datum], target: usize) -> Option<StatisticsSlot> {
     let vectors = values.iter().filter_map(|value| match value {
         Datum::TsVector(vector) => Some(&vector.lexemes[..]),
         _ => None,
@@ -94,7 +94,7 @@ fn downsample<T>(rows: Vec<&[T]>) -> Vec<&[T]> {
 fn most_common_elements<T: Copy>(runs: Vec<&[T]>, rows: f64, target: usize) -> Option<(Vec<T>, Vec<f64>)> {
     let mut runs = Vec::from_iter(runs.into_iter().enumerate());
     runs.sort_by_key(|(_, run)| std::cmp::Reverse(run.len()));
-    runs.truncate(target * ELEMENTS_PER_TARGET_UNIT);
+    runs.truncate(target * ELEMENTS_PER_STATISTICS_TARGET);
     let extremes = [runs.last()?.1.len(), runs.first()?.1.len()];
     runs.sort_by_key(|(place, _)| *place);
     let shares = runs.iter().map(|(_, run)| run.len()).chain(extremes).map(|count| count as f64 / rows);

@@ -102,7 +102,7 @@ fn project_keys(
         rows.push(
             places()
                 .map(|at| &row[at])
-                .chain((0..exprs.len()).map(|at| evaluator.output(at)))
+                .chain((0..exprs.len()).map(|at| evaluator.output_value(at)))
                 .cloned()
                 .collect(),
         );
@@ -129,16 +129,16 @@ fn compute_extended_statistics(
                 redoubt_access::value::encode(value, &mut bytes).map(|_| Some(bytes))
             }
         });
-        columns.push((attno, SampleGroups::from_keys(encoded.collect::<PgResult<Vec<_>>>()?)));
+        columns.push((attno, SampleValueGroups::from_keys(encoded.collect::<PgResult<Vec<_>>>()?)));
     }
     let mut survey = ColumnSetAnalyzer {
         scope,
         columns: &columns,
         table_rows: sample.table_rows,
         distinct_counts: Vec::new(),
-        dependencies: Vec::new(),
+        functional_dependencies: Vec::new(),
     };
-    survey.analyze_supersets(&[], &SampleGroups::from_keys(sample.rows.iter().map(|_| ())))?;
+    survey.analyze_column_supersets(&[], &SampleValueGroups::from_keys(sample.rows.iter().map(|_| ())))?;
     let kept = |kind, mut items: Vec<ColumnSetStatistic>| {
         items.sort_by_key(|(set, _)| set.len());
         let texts: Vec<_> =
@@ -149,7 +149,7 @@ fn compute_extended_statistics(
         stxoid: object.oid,
         stxdinherit: false,
         stxdndistinct: kept('d', survey.distinct_counts),
-        stxddependencies: kept('f', survey.dependencies),
+        stxddependencies: kept('f', survey.functional_dependencies),
         stxdmcv: if object.stxkind.contains(&'m') {
             most_common_combinations(desc, sample, &columns, target).to_datum()?
         } else {
@@ -191,11 +191,11 @@ fn expression_statistics(
 fn most_common_combinations(
     desc: &TupleDesc,
     sample: &RowSample,
-    columns: &[(i16, SampleGroups)],
+    columns: &[(i16, SampleValueGroups)],
     target: usize,
 ) -> McvList {
     let types: Vec<_> = desc.attrs.iter().map(|key| key.type_oid).collect();
-    let mut groups = SampleGroups::from_keys(
+    let mut groups = SampleValueGroups::from_keys(
         (0..sample.rows.len())
             .map(|row| columns.iter().map(|(_, key)| key.group_of_row[row]).collect::<Vec<_>>()),
     );
@@ -234,23 +234,23 @@ type ColumnSetStatistic = (Vec<i16>, String);
 
 struct ColumnSetAnalyzer<'a> {
     scope: &'a StatementScope<'a>,
-    columns: &'a [(i16, SampleGroups)],
+    columns: &'a [(i16, SampleValueGroups)],
     table_rows: f64,
     distinct_counts: Vec<ColumnSetStatistic>,
-    dependencies: Vec<ColumnSetStatistic>,
+    functional_dependencies: Vec<ColumnSetStatistic>,
 }
 
 impl ColumnSetAnalyzer<'_> {
     /// Computes statistics for every column set that is formed by adding later columns to `set`. A statistics object
     /// has at most eight columns, which bounds the number of sets.
-    fn analyze_supersets(&mut self, set: &[i16], groups: &SampleGroups) -> PgResult<()> {
+    fn analyze_column_supersets(&mut self, set: &[i16], groups: &SampleValueGroups) -> PgResult<()> {
         let later =
             self.columns.iter().position(|(attno, _)| Some(attno) == set.last()).map_or(0, |at| at + 1);
         for (attno, column) in &self.columns[later..] {
             self.scope.session_info().backend.check_for_interrupts()?;
             let (set, groups) = (
                 [set, &[*attno]].concat(),
-                SampleGroups::from_keys(groups.group_of_row.iter().zip(&column.group_of_row)),
+                SampleValueGroups::from_keys(groups.group_of_row.iter().zip(&column.group_of_row)),
             );
             let list = set.iter().map(i16::to_string).collect::<Vec<_>>().join(", ");
             if set.len() > 1 {
@@ -262,25 +262,26 @@ impl ColumnSetAnalyzer<'_> {
             for (implied, other) in self.columns.iter().filter(|(other, _)| !set.contains(other)) {
                 let degree = groups.dependency_degree(other);
                 if degree > 0.0 {
-                    self.dependencies.push((set.clone(), format!("\"{list} => {implied}\": {degree:.6}")));
+                    self.functional_dependencies
+                        .push((set.clone(), format!("\"{list} => {implied}\": {degree:.6}")));
                 }
             }
-            self.analyze_supersets(&set, &groups)?;
+            self.analyze_column_supersets(&set, &groups)?;
         }
         Ok(())
     }
 }
 
 /// The sample's rows, grouped by equal values.
-struct SampleGroups {
+struct SampleValueGroups {
     group_of_row: Vec<usize>,
     sizes: Vec<usize>,
 }
 
-impl SampleGroups {
-    fn from_keys<K: Hash + Eq>(keys: impl IntoIterator<Item = K>) -> SampleGroups {
+impl SampleValueGroups {
+    fn from_keys<K: Hash + Eq>(keys: impl IntoIterator<Item = K>) -> SampleValueGroups {
         let (mut numbers, mut groups) =
-            (HashMap::new(), SampleGroups { group_of_row: Vec::new(), sizes: Vec::new() });
+            (HashMap::new(), SampleValueGroups { group_of_row: Vec::new(), sizes: Vec::new() });
         for key in keys {
             let number = *numbers.entry(key).or_insert(groups.sizes.len());
             groups.sizes.resize(numbers.len(), 0);
@@ -299,7 +300,7 @@ impl SampleGroups {
 
     /// Returns the degree to which the column `other` functionally depends on the columns that define these groups of
     /// rows. That is the fraction of rows whose group has only one value of `other`.
-    fn dependency_degree(&self, other: &SampleGroups) -> f64 {
+    fn dependency_degree(&self, other: &SampleValueGroups) -> f64 {
         let (mut values, mut agreeing) = (vec![None; self.sizes.len()], self.sizes.clone());
         for (&group, &value) in self.group_of_row.iter().zip(&other.group_of_row) {
             if *values[group].get_or_insert(value) != value {

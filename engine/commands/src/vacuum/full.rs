@@ -56,7 +56,7 @@ pub(super) fn vacuum_full(
     }
     drop(scope);
     let moved = copy_table_to_new_storage(tx, relation.oid, None)?;
-    tx.count_vacuum((relation.database, relation.oid), None, moved.recently_dead_rows);
+    tx.record_vacuum((relation.database, relation.oid), None, moved.recently_dead_rows);
     if options.verbose {
         report_info(
             tx,
@@ -89,7 +89,7 @@ pub(super) fn copy_table_to_new_storage(
     ];
     let _shown = tx.session_info.backend.start_progress(Command::Cluster, table, &first);
     let moved = tx.run_as_table_owner(table, || {
-        redoubt_buffer::blocking(|| copy_row_versions(&scope, &relation, order))
+        redoubt_buffer::run_blocking(|| copy_row_versions(&scope, &relation, order))
     })?;
     drop(scope);
     tx.session_info.backend.progress.set(ProgressParam::CLUSTER_PHASE, PHASE_REBUILDING_INDEX);
@@ -146,7 +146,7 @@ fn copy_row_versions(
             with_sorted_keys(scope, relation, index, all, None, |_, keys| {
                 progress.set(ProgressParam::CLUSTER_PHASE, PHASE_WRITING_NEW_HEAP);
                 while let Some(root) = keys.next_tid()? {
-                    rows.row_at_root(root)?.map_or(Ok(()), &mut take)?;
+                    rows.row_at_hot_chain_root(root)?.map_or(Ok(()), &mut take)?;
                 }
                 Ok(())
             })?;

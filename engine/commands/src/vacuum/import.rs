@@ -84,7 +84,7 @@ pub fn restore_attribute_stats(env: &Env<'_>, context: &CallContext<'_>, args: &
     let given = Arguments::from_pairs(env, context, ATTRIBUTE_ARGUMENTS, args)?;
     let relation = lock_named_relation(env, &given)?;
     let scope = StatementScope::current(env.tx)?;
-    let (mut column, key) = find_column(&scope, &relation, &given, "modify")?;
+    let (mut column, key) = find_column_and_statistic_key(&scope, &relation, &given, "modify")?;
     // For an index expression, statistics have the expression's type, not the type that the index stores.
     if let Some(index) = scope.catalog().index_by_oid(relation.oid)?
         && let Some(text) = &index.columns[column.attnum as usize - 1].expression
@@ -101,10 +101,12 @@ pub fn restore_attribute_stats(env: &Env<'_>, context: &CallContext<'_>, args: &
         }
     }
     for (kind, values, numbers) in SLOT_KIND_ARGUMENTS {
-        if !given.has_related_arguments(values, numbers) {
+        if !given.has_both_paired_arguments(values, numbers) {
             continue;
         }
-        let Some(slot) = read_slot(&scope, &given, &column, (kind, values, numbers))? else { continue };
+        let Some(slot) = read_statistics_slot(&scope, &given, &column, (kind, values, numbers))? else {
+            continue;
+        };
         let place = |wanted| {
             (FIRST_SLOT_COLUMN..FIRST_SLOT_COLUMN + SLOT_COUNT)
                 .find(|at| matches!(row[*at], Datum::Int2(own) if own == wanted))
@@ -118,7 +120,7 @@ pub fn restore_attribute_stats(env: &Env<'_>, context: &CallContext<'_>, args: &
         row[at..].iter_mut().step_by(SLOT_COUNT).zip(slot).for_each(|(field, value)| *field = value);
     }
     Ddl::new(scope.store(), &scope.search_path).replace_statistics(&PgStatistic::from_datums(&row)?)?;
-    env.tx.txn().advance_command().map(|()| given.all_accepted_datum())
+    env.tx.txn().advance_command().map(|()| given.none_ignored_as_datum())
 }
 
 /// Implements `pg_clear_attribute_stats`.
@@ -127,7 +129,7 @@ pub fn clear_attribute_stats(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum])
     let relation = lock_named_relation(env, &given)?;
     given.required("attname")?;
     let scope = StatementScope::current(env.tx)?;
-    let (_, key) = find_column(&scope, &relation, &given, "clear")?;
+    let (_, key) = find_column_and_statistic_key(&scope, &relation, &given, "clear")?;
     Ddl::new(scope.store(), &scope.search_path)
         .remove_all::<PgStatistic>(index_oids::STATISTIC_RELID, &key)?;
     env.tx.txn().advance_command().map(|()| Datum::Void)
@@ -157,7 +159,7 @@ fn set_relation_sizes(env: &Env<'_>, given: &Arguments<'_>) -> PgResult<Datum> {
             }
         }
     })?;
-    env.tx.txn().advance_command().map(|()| given.all_accepted_datum())
+    env.tx.txn().advance_command().map(|()| given.none_ignored_as_datum())
 }
 
 /// Locks the named relation in the same mode as ANALYZE. For an index, locks its table first.
@@ -201,7 +203,7 @@ fn lock_named_relation(env: &Env<'_>, given: &Arguments<'_>) -> PgResult<Arc<Rel
 }
 
 /// Returns the named column and its key in `pg_statistic`.
-fn find_column(
+fn find_column_and_statistic_key(
     scope: &StatementScope<'_>,
     relation: &Relation,
     given: &Arguments<'_>,
@@ -245,7 +247,7 @@ fn empty_statistics_row(key: &[Datum]) -> Vec<Datum> {
 }
 
 /// Returns the fields of one statistics slot, or `None` if its arguments are invalid and a warning was sent.
-fn read_slot(
+fn read_statistics_slot(
     scope: &StatementScope<'_>,
     given: &Arguments<'_>,
     column: &PgAttribute,

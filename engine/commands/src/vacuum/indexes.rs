@@ -59,7 +59,7 @@ fn evaluate_for_rows(
         let values = rows.iter().map(|row| {
             scope.session_info().backend.check_for_interrupts()?;
             scope.with_executor(|context| evaluator.evaluate(context, row))?;
-            Ok(vec![evaluator.output(0).clone()])
+            Ok(vec![evaluator.output_value(0).clone()])
         });
         Ok((TupleDesc::new([column]), values.collect::<PgResult<_>>()?))
     })

@@ -8,7 +8,7 @@ use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::PgStatistic;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::SessionInterface;
-use redoubt_functions::extension::{self, ExtensionSymbol, SUMMARY_STAKIND};
+use redoubt_functions::extension::{self, EXTENSION_SUMMARY_STAKIND, ExtensionSymbol};
 use redoubt_functions::{ArrayValue, Datum, Oid, TupleDesc};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
@@ -38,7 +38,7 @@ pub(super) fn analyze_table(
     options: VacuumCommandOptions,
 ) -> PgResult<()> {
     if tx.session_info.backend.progress.read_if_running(Command::Analyze).is_some()
-        || super::full::is_in_vacuum_full(tx) && tx.rejects_leniency(Leniency::AnalyzeInVacuumFull)
+        || super::full::is_in_vacuum_full(tx) && tx.strict_mode_rejects(Leniency::AnalyzeInVacuumFull)
     {
         let message = "ANALYZE cannot be executed from VACUUM or ANALYZE";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
@@ -65,14 +65,15 @@ pub(super) fn analyze_table(
         let rows = analyze_inheritance_tree(&scope, &relation, &columns, options)?;
         // A partitioned table has no pages, which PostgreSQL records as -1.
         scope.store().set_relation_size(relation.oid, -1, rows as f32, 0)?;
-        if Behavior::DetailedStatistics.is_on() {
+        if Behavior::DetailedStatistics.is_enabled() {
             tx.count_analyze((relation.database, relation.oid), 0.0, began.elapsed());
         }
         return tx.txn().advance_command();
     }
     let most = super::extended::highest_statistics_target(&scope, &relation, &columns)?;
-    let rows =
-        redoubt_buffer::blocking(|| tx.sample_rows(&scope, &relation, most * SAMPLE_ROWS_PER_TARGET_UNIT))?;
+    let rows = redoubt_buffer::run_blocking(|| {
+        tx.sample_rows(&scope, &relation, most * SAMPLE_ROWS_PER_TARGET_UNIT)
+    })?;
     if options.verbose {
         let place = format!("{}.{}", scope.open(relation.oid)?.schema, relation.name);
         report_info(tx, format!("analyzing \"{place}\""));
@@ -265,7 +266,7 @@ pub(super) fn statistics_row(
         catalog.proc_by_oid(analyzer)?.and_then(|proc| extension::lookup_symbol(&proc.prosrc))
     {
         slots.add(StatisticsSlot {
-            kind: SUMMARY_STAKIND,
+            kind: EXTENSION_SUMMARY_STAKIND,
             numbers: Some(summarize(&values, column.statistics_target)?),
             ..StatisticsSlot::default()
         });

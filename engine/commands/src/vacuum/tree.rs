@@ -29,7 +29,7 @@ pub(super) fn analyze_inheritance_tree(
 ) -> PgResult<f64> {
     let mut tables = Vec::new();
     let list = || Ok(scope.catalog().all_inheritors(root.oid)?.iter().map(|(oid, _)| *oid).collect());
-    let tree = scope.lock_listed_relations(LockMode::AccessShare, list)?;
+    let tree = scope.lock_relations_until_list_stable(LockMode::AccessShare, list)?;
     for oid in &tree {
         let table = scope.relation(*oid)?;
         let others = table.persistence == 't' && scope.session_temp_schema() != Some(table.namespace);
@@ -53,7 +53,7 @@ pub(super) fn analyze_inheritance_tree(
         ddl.change_relation(root.oid, |row| row.relhassubclass = false)?;
         return Ok(0.0);
     }
-    let rows = redoubt_buffer::blocking(|| sample_inheritance_tree(scope, root, &tables, columns))?;
+    let rows = redoubt_buffer::run_blocking(|| sample_inheritance_tree(scope, root, &tables, columns))?;
     for column in columns.iter().filter(|_| !rows.rows.is_empty()) {
         store_statistics(scope, root, column, &rows, true)?;
     }

@@ -15,7 +15,7 @@ use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
 const TRUNCATE_MINIMUM_PAGES: u32 = 1000;
 const TRUNCATE_FRACTION_DIVISOR: u32 = 16;
 /// The maximum number of pages truncated per lock acquisition.
-const BATCH_PAGES: u32 = 1024;
+const MAX_PAGES_PER_LOCK: u32 = 1024;
 /// How many times acquiring the exclusive lock is retried between batches, once every `RETRY_INTERVAL`, as in
 /// PostgreSQL.
 const LOCK_RETRIES: u32 = 100;
@@ -37,7 +37,7 @@ pub(super) fn truncate_tail(
     let tag = LockTag::Relation { database: relation.database, relation: relation.oid };
     while removed < empty {
         // This also loads the pages into the buffer pool before the table is locked.
-        let batch = heap.count_empty_tail_blocks(BATCH_PAGES.min(empty - removed))?;
+        let batch = heap.count_empty_tail_blocks(MAX_PAGES_PER_LOCK.min(empty - removed))?;
         let retries = if removed == 0 { 0 } else { LOCK_RETRIES };
         let outcome = if batch == 0 { LockOutcome::NotAvailable } else { try_lock(tx, tag, retries)? };
         if outcome == LockOutcome::NotAvailable {
@@ -50,7 +50,7 @@ pub(super) fn truncate_tail(
             txn.manager().locks().release_before_txn_end(txn.backend(), tag, LockMode::AccessExclusive);
         }
         removed += cut;
-        if cut < BATCH_PAGES {
+        if cut < MAX_PAGES_PER_LOCK {
             break;
         }
     }
@@ -69,6 +69,6 @@ fn try_lock(tx: Transaction<'_>, tag: LockTag, mut retries: u32) -> PgResult<Loc
         }
         retries -= 1;
         let until = Instant::now() + RETRY_INTERVAL;
-        redoubt_buffer::blocking(|| tx.session_info.backend.interrupts().wait(Some(until), || false));
+        redoubt_buffer::run_blocking(|| tx.session_info.backend.interrupts().wait(Some(until), || false));
     }
 }

@@ -23,7 +23,7 @@ pub fn make_array(elements: &[Datum], element_type: u32, multidim: bool) -> PgRe
             // NULL and empty sub-arrays count as empty ones.
             Datum::Null => None,
             Datum::Array(array) => Some(array).filter(|array| array.ndim() > 0),
-            other => return Err(other.mismatch("array")),
+            other => return Err(other.type_mismatch_error("array")),
         };
         let dims: Vec<Dimension> = sub.map(|array| array.dims.to_vec()).unwrap_or_default();
         match &inner {
@@ -61,7 +61,7 @@ pub fn eval_subscript<'v>(op: &SubscriptOp, value_of: impl Fn(Slot) -> &'v Datum
         Datum::Null => return Ok(Datum::Null),
         Datum::Array(array) => array,
         value @ Datum::Extension { .. } => {
-            let subscript = op.extension.ok_or_else(|| value.mismatch("array"))?;
+            let subscript = op.extension.ok_or_else(|| value.type_mismatch_error("array"))?;
             return match op.indexes[0].1.map(&value_of) {
                 Some(Datum::Text(key)) => (subscript.fetch)(value, key),
                 _ => Ok(Datum::Null),
@@ -89,7 +89,7 @@ pub fn eval_subscript<'v>(op: &SubscriptOp, value_of: impl Fn(Slot) -> &'v Datum
             None => Ok(None),
             Some(Datum::Null) => Ok(Some(None)),
             Some(Datum::Int4(value)) => Ok(Some(Some(*value))),
-            Some(other) => Err(other.mismatch("int4")),
+            Some(other) => Err(other.type_mismatch_error("int4")),
         }
     };
     let mut bounds = Vec::with_capacity(op.indexes.len());
@@ -140,7 +140,7 @@ pub(super) fn eval_any_all(
 ) -> PgResult<Datum> {
     let (scalar, array) = (&frame[op.args.index()], &frame[op.array.index()]);
     let set = op.hashed.and_then(|(type_oid, cache)| {
-        ArrayCache::record_search(&mut caches[cache as usize], type_oid, array)
+        ArrayCache::cached_set_for_search(&mut caches[cache as usize], type_oid, array)
     });
     compare_with_elements(op, context, scalar, array, set)
 }
@@ -150,7 +150,7 @@ pub(super) fn cast_elements<'a>(interpreter: &mut impl Interpreter<'a>, cast: &A
     let array = match &interpreter.frame_and_caches().0[cast.arg.index()] {
         Datum::Null => return Ok(Datum::Null),
         Datum::Array(array) => array.clone(),
-        other => return Err(other.mismatch("array")),
+        other => return Err(other.type_mismatch_error("array")),
     };
     let mut elems = Vec::with_capacity(array.elems.len());
     for element in &array.elems {

@@ -55,7 +55,7 @@ pub(crate) struct ArrayCache {
 impl ArrayCache {
     /// Records a search of `array`, and returns the hash set of its elements if the same array has been searched often
     /// enough in succession.
-    pub(super) fn record_search<'c>(
+    pub(super) fn cached_set_for_search<'c>(
         cache: &'c mut Option<Self>,
         type_oid: Oid,
         array: &Datum,
@@ -90,7 +90,7 @@ pub fn compare_with_elements(
     let elements = match array {
         Datum::Null => return Ok(Datum::Null),
         Datum::Array(array) => &array.elems,
-        other => return Err(other.mismatch("array")),
+        other => return Err(other.type_mismatch_error("array")),
     };
     if op.strict && scalar.is_null() && !elements.is_empty() {
         return Ok(Datum::Null);
@@ -102,7 +102,7 @@ pub fn compare_with_elements(
     };
     let mut pair = [scalar.clone(), Datum::Null];
     for at in places {
-        pair[1].set_copy(&elements[at]);
+        pair[1].set_to_clone(&elements[at]);
         match if op.strict && pair[1].is_null() { Datum::Null } else { (op.function)(context, &pair)? } {
             Datum::Bool(answer) if answer == op.any => return Ok(Datum::Bool(answer)),
             Datum::Bool(_) => {}

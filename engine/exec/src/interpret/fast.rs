@@ -12,7 +12,7 @@ use std::cmp::Ordering;
 /// # Errors
 /// `22003` when the result is out of range.
 #[inline]
-pub fn apply(op: FastOp, left: &Datum, right: &Datum) -> PgResult<Datum> {
+pub fn apply_fast_op(op: FastOp, left: &Datum, right: &Datum) -> PgResult<Datum> {
     if left.is_null() || right.is_null() {
         return Ok(Datum::Null);
     }
@@ -53,17 +53,17 @@ fn apply_slow_path(op: FastOp, left: &Datum, right: &Datum) -> PgResult<Datum> {
         (FastOp::Bool(comparison), Datum::Bool(left), Datum::Bool(right)) => {
             comparison_datum(comparison, left.cmp(right))
         }
-        (_, left, _) => return Err(left.mismatch("an operand of a fast operator")),
+        (_, left, _) => return Err(left.type_mismatch_error("an operand of a fast operator")),
     })
 }
 
 #[inline]
 fn comparison_datum(comparison: Comparison, order: Ordering) -> Datum {
-    Datum::Bool(satisfies(comparison, order))
+    Datum::Bool(ordering_satisfies(comparison, order))
 }
 
 #[inline]
-fn satisfies(comparison: Comparison, order: Ordering) -> bool {
+fn ordering_satisfies(comparison: Comparison, order: Ordering) -> bool {
     // One bit each for less, equal and greater, so that this is a table lookup and not a branch.
     let passing: u8 = match comparison {
         Comparison::Eq => 0b010,
@@ -77,30 +77,34 @@ fn satisfies(comparison: Comparison, order: Ordering) -> bool {
 }
 
 /// Applies an operator to two slots and writes the result to a third. Returns `None` without writing for NULLs, errors
-/// and uncommon operand types, which [`apply`] handles.
+/// and uncommon operand types, which [`apply_fast_op`] handles.
 #[inline(always)]
 pub(super) fn apply_in_frame(op: FastOp, frame: &mut [Datum], [left, right, out]: [Slot; 3]) -> Option<()> {
     let (left, right) = (&frame[left.index()], &frame[right.index()]);
     let out = out.index();
     match (op, left, right) {
-        (FastOp::Int(how), ..) => put!(frame[out], Bool, satisfies(how, as_i64(left)?.cmp(&as_i64(right)?))),
+        (FastOp::Int(how), ..) => {
+            put!(frame[out], Bool, ordering_satisfies(how, as_i64(left)?.cmp(&as_i64(right)?)))
+        }
         (FastOp::Date(how), Datum::Date(a), Datum::Date(b)) => {
-            put!(frame[out], Bool, satisfies(how, a.cmp(b)))
+            put!(frame[out], Bool, ordering_satisfies(how, a.cmp(b)))
         }
         (FastOp::Timestamp(how), Datum::Timestamp(a), Datum::Timestamp(b))
         | (FastOp::Timestamp(how), Datum::TimestampTz(a), Datum::TimestampTz(b)) => {
-            put!(frame[out], Bool, satisfies(how, a.cmp(b)))
+            put!(frame[out], Bool, ordering_satisfies(how, a.cmp(b)))
         }
         (FastOp::Text(how @ (Comparison::Eq | Comparison::Ne)), Datum::Text(a), Datum::Text(b)) => {
             put!(frame[out], Bool, (a == b) == (how == Comparison::Eq));
         }
         (FastOp::Text(how), Datum::Text(a), Datum::Text(b)) => {
-            put!(frame[out], Bool, satisfies(how, a.cmp(b)))
+            put!(frame[out], Bool, ordering_satisfies(how, a.cmp(b)))
         }
         (FastOp::Float(how), Datum::Float8(a), Datum::Float8(b)) => {
-            put!(frame[out], Bool, satisfies(how, a.partial_cmp(b)?))
+            put!(frame[out], Bool, ordering_satisfies(how, a.partial_cmp(b)?))
         }
-        (FastOp::Oid(how), Datum::Oid(a), Datum::Oid(b)) => put!(frame[out], Bool, satisfies(how, a.cmp(b))),
+        (FastOp::Oid(how), Datum::Oid(a), Datum::Oid(b)) => {
+            put!(frame[out], Bool, ordering_satisfies(how, a.cmp(b)))
+        }
         (FastOp::Int4Add, Datum::Int4(a), Datum::Int4(b)) => put!(frame[out], Int4, a.checked_add(*b)?),
         (FastOp::Int4Sub, Datum::Int4(a), Datum::Int4(b)) => put!(frame[out], Int4, a.checked_sub(*b)?),
         (FastOp::Int4Mul, Datum::Int4(a), Datum::Int4(b)) => put!(frame[out], Int4, a.checked_mul(*b)?),
@@ -125,13 +129,13 @@ fn as_i64(value: &Datum) -> Option<i64> {
 
 #[inline]
 fn expect_integer(value: &Datum) -> PgResult<i64> {
-    as_i64(value).ok_or_else(|| value.mismatch("an integer"))
+    as_i64(value).ok_or_else(|| value.type_mismatch_error("an integer"))
 }
 
 #[inline]
 fn int4_op(left: &Datum, right: &Datum, op: fn(i32, i32) -> Option<i32>) -> PgResult<Datum> {
     let (Datum::Int4(left), Datum::Int4(right)) = (left, right) else {
-        return Err(left.mismatch("int4"));
+        return Err(left.type_mismatch_error("int4"));
     };
     op(*left, *right).map(Datum::Int4).ok_or_else(|| out_of_range_error("integer"))
 }
@@ -151,7 +155,7 @@ fn out_of_range_error(what: &str) -> PgError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use redoubt_functions::{CallContext, PlainEnv, builtin, types};
+    use redoubt_functions::{CallContext, PlainEnv, find_builtin_by_prosrc, types};
 
     /// The functions that the interpreter computes inline, by OID and C symbol, with the kinds of sample operands to
     /// test.
@@ -209,8 +213,8 @@ mod tests {
     fn fast_operators_match_their_functions() {
         let env = PlainEnv::default();
         for &(oid, symbol, left_kind, right_kind) in FAST_FUNCTIONS {
-            let op = FastOp::from_function(oid).unwrap_or_else(|| panic!("{symbol} has a step"));
-            let Some(function) = builtin(symbol) else { panic!("{symbol} is built in") };
+            let op = FastOp::for_function_oid(oid).unwrap_or_else(|| panic!("{symbol} has a step"));
+            let Some(function) = find_builtin_by_prosrc(symbol) else { panic!("{symbol} is built in") };
             let ((left_type, lefts), (right_type, rights)) =
                 (sample_values(left_kind), sample_values(right_kind));
             let types = [left_type, right_type];
@@ -218,7 +222,7 @@ mod tests {
             context.collation = 100;
             for left in &lefts {
                 for right in &rights {
-                    let fast = apply(op, left, right).map_err(|error| error.message().to_owned());
+                    let fast = apply_fast_op(op, left, right).map_err(|error| error.message().to_owned());
                     let slow = function(&context, &[left.clone(), right.clone()])
                         .map_err(|error| error.message().to_owned());
                     assert_eq!(format!("{fast:?}"), format!("{slow:?}"), "{symbol}({left:?}, {right:?})");
@@ -227,7 +231,7 @@ mod tests {
                         assert_eq!(format!("Ok({:?})", frame[2]), format!("{slow:?}"), "{symbol} in a frame");
                     }
                 }
-                assert!(apply(op, left, &Datum::Null).unwrap().is_null());
+                assert!(apply_fast_op(op, left, &Datum::Null).unwrap().is_null());
             }
         }
     }

@@ -30,7 +30,7 @@ pub(super) fn try_copy_field(frame: &mut [Datum], row: Slot, field: i16, ty: (Oi
     let Some(value) = row.field_if_type_matches(at, ty).filter(|_| !row.desc.attrs[at].dropped) else {
         return false;
     };
-    out.set_copy(value);
+    out.set_to_clone(value);
     true
 }
 
@@ -45,10 +45,10 @@ pub(super) fn get_field(value: &Datum, field: i16, ty: (Oid, i32), env: &dyn Env
             ))
         }
         Datum::Record(record) => {
-            check_not_dropped(record, field as usize - 1, env)?;
+            check_column_not_dropped(record, field as usize - 1, env)?;
             record.field_as_type(field as usize - 1, ty, env)
         }
-        other => Err(other.mismatch("record")),
+        other => Err(other.type_mismatch_error("record")),
     }
 }
 
@@ -56,7 +56,7 @@ pub(super) fn get_field(value: &Datum, field: i16, ty: (Oid, i32), env: &dyn Env
 /// planning the expression that reads it. The events may have happened in either order. Returning NULL for such a
 /// column would be wrong.
 #[inline]
-pub(crate) fn check_not_dropped(row: &RecordValue, at: usize, env: &dyn Env) -> PgResult<()> {
+pub(crate) fn check_column_not_dropped(row: &RecordValue, at: usize, env: &dyn Env) -> PgResult<()> {
     let own = row.desc.attrs.get(at);
     if own.is_some_and(|column| !column.dropped) || matches!(row.type_oid, 0 | types::RECORD) {
         return Ok(());
@@ -73,7 +73,8 @@ pub(crate) fn check_not_dropped(row: &RecordValue, at: usize, env: &dyn Env) -> 
 
 /// Builds a row value from its fields' slots.
 pub(super) fn make_row(make: &MakeRow, frame: &[Datum]) -> Datum {
-    let fields = &frame[make.first_field.index()..make.first_field.index() + make.field_count as usize];
+    let fields =
+        &frame[make.first_field_slot.index()..make.first_field_slot.index() + make.field_count as usize];
     let mut fields: Vec<Datum> = fields.to_vec();
     fields.resize(make.desc.len(), Datum::Null);
     Datum::Record(Arc::new(RecordValue {

@@ -21,7 +21,7 @@ pub(super) fn assign_part(op: &PartialAssignOp, frame: &[Datum], env: &dyn Env) 
             let mut fields = match old {
                 Datum::Null => vec![Datum::Null; desc.len()],
                 Datum::Record(record) => record.convert_to(desc, env)?.fields.into_vec(),
-                other => return Err(other.mismatch("record")),
+                other => return Err(other.type_mismatch_error("record")),
             };
             fields[*field as usize - 1] = new.clone();
             let record = RecordValue { type_oid: *type_oid, desc: desc.clone(), fields: fields.into() };
@@ -39,7 +39,7 @@ pub(super) fn assign_part(op: &PartialAssignOp, frame: &[Datum], env: &dyn Env) 
                         &empty
                     }
                     Datum::Array(array) => array,
-                    other => return Err(other.mismatch("array")),
+                    other => return Err(other.type_mismatch_error("array")),
                 };
                 let changed = assign_element(array, &read_subscripts(indexes, frame)?, new.clone())?;
                 Ok(Datum::Array(Arc::new(changed)))
@@ -110,12 +110,12 @@ fn store_in_slice(
         Datum::Null if old.is_null() => return Ok(Datum::Array(Arc::new(ArrayValue::empty(element)))),
         Datum::Null => return Ok(old.clone()),
         Datum::Array(source) => source,
-        other => return Err(other.mismatch("array")),
+        other => return Err(other.type_mismatch_error("array")),
     };
     let changed = match old {
         Datum::Null => assign_slice(&ArrayValue::empty(element), &bounds, source)?,
         Datum::Array(array) => assign_slice(array, &bounds, source)?,
-        other => return Err(other.mismatch("array")),
+        other => return Err(other.type_mismatch_error("array")),
     };
     Ok(Datum::Array(Arc::new(changed)))
 }
@@ -144,7 +144,7 @@ pub fn store_in_jsonb<'k>(
     let json = |value: &Datum| match value {
         Datum::Null => Ok(None),
         Datum::Jsonb(value) => Ok(Some(value.clone())),
-        other => Err(other.mismatch("jsonb")),
+        other => Err(other.type_mismatch_error("jsonb")),
     };
     let (old, new) = (json(old)?, json(new)?);
     let new = new.map_or(Jsonb::Null, |new| Jsonb::clone(&new));

@@ -17,7 +17,7 @@ use redoubt_version::is_built_in;
 
 /// Whether the input of a nested loop or a ModifyTable node may compute rows before that node needs them, in order to
 /// prefetch pages.
-pub(super) fn may_look_ahead(x: &Exec<'_>, consumer: NodeId) -> PgResult<bool> {
+pub(super) fn may_compute_input_ahead(x: &Exec<'_>, consumer: NodeId) -> PgResult<bool> {
     let plan = x.plan;
     let kind = &plan.nodes[consumer.index()].kind;
     let input = children(kind)[0];
@@ -37,26 +37,26 @@ pub(super) fn may_look_ahead(x: &Exec<'_>, consumer: NodeId) -> PgResult<bool> {
         }
         // Commands other than INSERT recompute a row after a concurrent update.
         let allows_generators = is_sole_caller && node.operation == CommandType::Insert;
-        return are_calls_order_independent(plan, x.ctx.storage.relations, allows_generators);
+        return are_calls_order_independent(plan, x.ctx.storage.session_interface, allows_generators);
     }
     // Not all of a loop's rows may be fetched. The extra rows must be cheap, and must not leave a lock or a partly
     // filled CTE store behind.
     Ok(matches!(kind, NodeKind::NestedLoop(join) if !join.params.is_empty())
         && x.ctx.storage.txn.isolation() != Isolation::Serializable
         && plan.ctes.iter().all(Option::is_none)
-        && (is_read_to_end(x, consumer) || x.fetches_all_rows && discards_no_rows(plan, input))
+        && (will_fetch_all_rows(x, consumer) || x.fetches_all_rows && discards_no_rows(plan, input))
         && is_evaluation_order_independent(x)?)
 }
 
 /// Whether the result is independent of when and how often the plan's expressions are evaluated.
 pub(crate) fn is_evaluation_order_independent(x: &Exec<'_>) -> PgResult<bool> {
-    are_calls_order_independent(x.plan, x.ctx.storage.relations, false)
+    are_calls_order_independent(x.plan, x.ctx.storage.session_interface, false)
 }
 
 /// Whether the plan modifies a single target, and none of its expressions can run SQL that would see the changes.
-pub(crate) fn no_sql_sees_changes(x: &Exec<'_>) -> PgResult<bool> {
+pub(crate) fn are_changes_invisible_to_expressions(x: &Exec<'_>) -> PgResult<bool> {
     let changes = x.plan.nodes.iter().filter(|node| matches!(node.kind, NodeKind::ModifyTable(_)));
-    Ok(changes.count() == 1 && are_calls_order_independent(x.plan, x.ctx.storage.relations, true)?)
+    Ok(changes.count() == 1 && are_calls_order_independent(x.plan, x.ctx.storage.session_interface, true)?)
 }
 
 /// Whether a query whose result is inserted into a table is read-only, and has no expression that can see that table.
@@ -102,7 +102,7 @@ fn are_calls_order_independent(
             return Ok(false);
         }
     }
-    Ok(!plan.checks_domains)
+    Ok(!plan.may_check_domain_constraints)
 }
 
 fn returns_user_defined_type(site: &CallSite) -> bool {
@@ -111,7 +111,7 @@ fn returns_user_defined_type(site: &CallSite) -> bool {
 }
 
 /// Whether the plan is certain to fetch all rows of a node once it has fetched the first.
-fn is_read_to_end(x: &Exec<'_>, id: NodeId) -> bool {
+fn will_fetch_all_rows(x: &Exec<'_>, id: NodeId) -> bool {
     let Some((at, parent)) = (0..).zip(&x.plan.nodes).find(|(_, node)| children(&node.kind).contains(&id))
     else {
         return id == x.plan.root && x.fetches_all_rows;
@@ -124,7 +124,7 @@ fn is_read_to_end(x: &Exec<'_>, id: NodeId) -> bool {
         }
         NodeKind::Limit(_) | NodeKind::MergeJoin(_) | NodeKind::Window(_) | NodeKind::Offload { .. } => false,
         NodeKind::NestedLoop(join) if join.inner == id => false,
-        _ => is_read_to_end(x, NodeId(at)),
+        _ => will_fetch_all_rows(x, NodeId(at)),
     }
 }
 
@@ -170,7 +170,7 @@ fn calls_value_generator(x: &Exec<'_>, program: &Program) -> PgResult<bool> {
             && let function @ 1.. = x.plan.call_sites[site.0 as usize].proc_oid
             && x.ctx
                 .storage
-                .relations
+                .session_interface
                 .function_properties(function)?
                 .is_some_and(|it| it.effect == FunctionEffect::GeneratesNextValue)
         {
@@ -183,16 +183,19 @@ fn calls_value_generator(x: &Exec<'_>, program: &Program) -> PgResult<bool> {
 /// Returns the target table and its partitions or children.
 fn target_tables(node: &ModifyTable) -> impl Iterator<Item = &ModifyTable> {
     let leaves = node.routing.iter().flat_map(|routing| &routing.leaves).map(|leaf| &leaf.node);
-    leaves.chain(node.target_tree.iter().flat_map(|tree| &tree.tables).map(|table| &table.node)).chain([node])
+    leaves
+        .chain(node.target_tree.iter().flat_map(|tree| &tree.tables).map(|table| &table.modify_node))
+        .chain([node])
 }
 
 /// Returns those of a ModifyTable node's per-row programs that may be volatile.
 fn per_row_programs(node: &ModifyTable) -> impl Iterator<Item = &Program> {
     target_tables(node).flat_map(|table| {
         let update = table.on_conflict.iter().flat_map(|conflict| &conflict.update);
-        let conditions = (table.checks.iter().chain(&table.view_checks).map(|(_, check)| check))
-            .chain(table.policy_checks.iter().map(|check| &check.condition))
-            .chain(table.merge_clauses.iter().flat_map(|when| &when.condition));
+        let conditions =
+            (table.check_constraints.iter().chain(&table.view_check_options).map(|(_, check)| check))
+                .chain(table.policy_checks.iter().map(|check| &check.condition))
+                .chain(table.merge_clauses.iter().flat_map(|when| &when.condition));
         (conditions.map(|condition| &condition.program))
             .chain(table.merge_clauses.iter().map(|when| &when.assignment_program))
             .chain(update.flat_map(|update| {

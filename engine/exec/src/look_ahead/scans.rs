@@ -68,7 +68,8 @@ fn add_index_search<'a>(
         return Ok(());
     }
     let tree = x.ctx.storage.open_btree(index.file_number)?;
-    let heap = table.map(|relid| x.ctx.storage.relations.open(relid)).transpose()?.map(|table| table.heap);
+    let heap =
+        table.map(|relid| x.ctx.storage.session_interface.open(relid)).transpose()?.map(|table| table.heap);
     let mut ranges = KeyRanges::default();
     ranges.compute(x, index, conditions)?;
     while let Some(range) = ranges.take_next() {

@@ -13,7 +13,7 @@ use redoubt_plan::{NodeId, NodeKind, Plan};
 
 /// Builds the state of an aggregate node for its strategy.
 pub(crate) fn build(_: &Plan, id: NodeId, node: &Aggregation, child: PlanState) -> Box<dyn Node> {
-    if node.sets.as_ref().is_some_and(|sets| !sets.sorted_passes.is_empty()) {
+    if node.grouping_sets.as_ref().is_some_and(|sets| !sets.sorted_passes.is_empty()) {
         return Box::new(rollup::RollupState::new(id, child));
     }
     match node.strategy {

@@ -3,7 +3,7 @@
 use crate::exec::Exec;
 use crate::look_ahead::{add_initial_index_searches, ignore_prefetch_error, is_evaluation_order_independent};
 use crate::node::{Node, PlanState};
-use crate::table::TableRow;
+use crate::table::TableOidAndTid;
 use redoubt_access::IndexPrefetcher;
 use redoubt_buffer::ReadAhead;
 use redoubt_error::PgResult;
@@ -56,7 +56,7 @@ impl AppendChildren {
             for &at in self.unpruned_indices.iter().skip(first).take(window) {
                 ignore_prefetch_error(add_initial_index_searches(x, self.states[at].id(), &mut lookups))?;
             }
-            lookups.start();
+            lookups.start_prefetch();
         }
         Ok(())
     }
@@ -115,7 +115,7 @@ impl Node for AppendState {
         Ok(false)
     }
 
-    fn scanned_row(&self) -> Option<TableRow> {
+    fn scanned_row(&self) -> Option<TableOidAndTid> {
         self.children.states[*self.children.unpruned_indices.get(self.current_child?)?].scanned_row()
     }
 

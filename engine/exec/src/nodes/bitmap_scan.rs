@@ -1,18 +1,18 @@
 //! BitmapHeapScan over BitmapIndexScan, BitmapAnd and BitmapOr. It returns rows in the order of the table's pages.
 
 use super::index_scan::{
-    self, CurrentElement, KeyRanges, MAX_RETAINED_BUFFER_BYTES, RecheckMode, comparison_operand,
+    self, CurrentArrayElement, KeyRanges, MAX_RETAINED_BUFFER_BYTES, RecheckMode, comparison_operand,
 };
 use crate::bitmap::TidBitmap;
 use crate::counters::NodeScanCounters;
 use crate::exec::Exec;
 use crate::node::Node;
-use crate::table::{TableReader, TableRow};
+use crate::table::{TableOidAndTid, TableReader};
 use redoubt_access::{
     BTreeScan, BlockRows, Brin, Direction, FetchBuf, GinSearch, GistColumns, GistSearch, HeapScan,
-    IndexPrefetcher, KeyRange, MaybeToasted, SkipAction, Tid,
+    IndexPrefetcher, KeyRange, MaybeToastedRow, SkipAction, Tid,
 };
-use redoubt_buffer::{Access, BufferPool, ReadAhead};
+use redoubt_buffer::{AccessHint, BufferPool, ReadAhead};
 use redoubt_error::PgResult;
 use redoubt_functions::brin::{BrinLayout, BrinTest};
 use redoubt_functions::{Datum, GinClass};
@@ -38,7 +38,7 @@ pub(crate) struct BitmapScanState {
     /// The scan of the current page, if it is lossy and so is read in full.
     lossy_scan: Option<Box<HeapScan>>,
     lossy_read_ahead: ReadAhead,
-    buf: FetchBuf<MaybeToasted>,
+    buf: FetchBuf<MaybeToastedRow>,
 }
 
 /// The state that a BitmapIndexScan reuses from one search to the next.
@@ -84,7 +84,7 @@ impl BitmapScanState {
             {
                 RecheckMode::Skipped
             }
-            _ => RecheckMode::for_search(&node.exact_search, self.search.ranges.are_exact()),
+            _ => RecheckMode::for_search(&node.search_without_recheck, self.search.ranges.are_exact()),
         };
         Ok(())
     }
@@ -106,7 +106,7 @@ impl BitmapScanState {
             count_heap_block(x, self.id, self.tids.is_empty());
             if self.tids.is_empty() {
                 if let window @ 1.. = self.lossy_read_ahead.next_prefetch_count(x.ctx.storage.engine.pool()) {
-                    heap.read_ahead(bitmap.blocks().take(window).chain([block]), Access::Normal);
+                    heap.read_ahead(bitmap.blocks().take(window).chain([block]), AccessHint::Normal);
                 }
                 self.lossy_scan =
                     Some(Box::new(HeapScan::for_blocks(heap.clone(), snapshot.clone(), block, block + 1)));
@@ -117,7 +117,7 @@ impl BitmapScanState {
             }
         }
         let tids = &self.tids[self.fetched_tid_count..];
-        let tids = &tids[..tids.len().min(x.plan.settings.batch_rows)];
+        let tids = &tids[..tids.len().min(x.plan.settings.index_scan_batch_rows)];
         self.fetched_tid_count += self.rows.fetch_same_block(heap, tids, snapshot, &mut self.buf)?;
         self.buf.unpin();
         heap.prefetch_after_miss(&mut self.buf, bitmap.blocks());
@@ -171,8 +171,8 @@ fn build_bitmap(x: &mut Exec<'_>, id: NodeId, search: &mut BitmapSearchState) ->
                 Some(tally) => tally,
                 none => none.insert(NodeScanCounters::new(x, node.index.file_number)?),
             };
-            (tally.scans, tally.tuples_returned) =
-                (redoubt_version::Behavior::SkipScans.choose(searches, 1), found);
+            (tally.scan_count, tally.tuples_returned) =
+                (redoubt_version::Behavior::SkipScans.select_if_enabled(searches, 1), found);
             tally.flush();
             x.update_stats(id, |stats| stats.index_searches += searches);
             x.record_bitmap_loop(id, found, started);
@@ -210,7 +210,7 @@ fn build_bitmap(x: &mut Exec<'_>, id: NodeId, search: &mut BitmapSearchState) ->
 fn search_per_array_element<'a>(
     x: &mut Exec<'a>,
     node: &'a BitmapIndexScan,
-    mut search: impl FnMut(&mut Exec<'a>, CurrentElement<'_>) -> PgResult<u64>,
+    mut search: impl FnMut(&mut Exec<'a>, CurrentArrayElement<'_>) -> PgResult<u64>,
 ) -> PgResult<u64> {
     for list in &node.conditions {
         let IndexTest::AnyOf { array, .. } = &list.test else { continue };
@@ -239,7 +239,7 @@ fn search_btree<'a>(
     let (mut filter, mut ahead, mut found) = (Vec::new(), ReadAhead::default(), 0);
     ranges.compute(x, &node.index, &node.conditions)?;
     index_scan::compute_skip_filter(x, &node.index, &node.conditions, ranges, &mut filter)?;
-    *searches = ranges.remaining().len() as u64;
+    *searches = ranges.unread_ranges().len() as u64;
     let scan = match scan {
         Some(scan) => scan,
         none => {
@@ -251,10 +251,10 @@ fn search_btree<'a>(
         if let window @ 1.. = ahead.next_prefetch_count(x.ctx.storage.engine.pool()) {
             let (tree, mut lookups) =
                 (x.ctx.storage.open_btree(node.index.file_number)?, IndexPrefetcher::default());
-            for range in ranges.remaining().iter().take(window) {
+            for range in ranges.unread_ranges().iter().take(window) {
                 lookups.add_scan(&tree, range.clone(), Direction::Forward, None);
             }
-            lookups.start();
+            lookups.start_prefetch();
         }
         let Some(range) = ranges.take_next() else { break };
         x.ctx.storage.index_predicate_locker(node.relid, &node.index)?.lock_range(range);
@@ -281,7 +281,7 @@ fn search_gist<'a>(
     x: &mut Exec<'a>,
     node: &'a BitmapIndexScan,
     columns: &Arc<GistColumns>,
-    element: CurrentElement<'_>,
+    element: CurrentArrayElement<'_>,
     bitmap: &mut TidBitmap,
 ) -> PgResult<u64> {
     let Some(conditions) = index_scan::search_conditions(x, columns, &node.conditions, element)? else {
@@ -304,7 +304,7 @@ fn search_gin<'a>(
     x: &mut Exec<'a>,
     node: &'a BitmapIndexScan,
     classes: &[&dyn GinClass],
-    element: CurrentElement<'_>,
+    element: CurrentArrayElement<'_>,
     bitmap: &mut TidBitmap,
     is_exact: &mut bool,
 ) -> PgResult<u64> {
@@ -315,7 +315,7 @@ fn search_gin<'a>(
         if value.is_null() {
             return Ok(0);
         }
-        exact_conditions += usize::from(classes[condition.column].is_exact(&value));
+        exact_conditions += usize::from(classes[condition.column].needs_no_recheck(&value));
         queries
             .push((condition.column, classes[condition.column].extract_query(&value, strategy.into(), env)?));
     }
@@ -324,7 +324,7 @@ fn search_gin<'a>(
     let tree = storage.open_btree(node.index.file_number)?;
     let Some(mut search) = GinSearch::new(tree, &queries, storage.work_limits.sort_bytes)? else {
         locks.lock_table();
-        bitmap.insert_lossy_pages(0..storage.relations.open(node.relid)?.heap.nblocks());
+        bitmap.insert_lossy_pages(0..storage.session_interface.open(node.relid)?.heap.nblocks());
         return Ok(0);
     };
     *is_exact = search.covers_whole_query && element.is_none() && exact_conditions == node.conditions.len();
@@ -342,7 +342,7 @@ fn search_brin<'a>(
     x: &mut Exec<'a>,
     node: &'a BitmapIndexScan,
     layout: &Arc<BrinLayout>,
-    element: CurrentElement<'_>,
+    element: CurrentArrayElement<'_>,
     bitmap: &mut TidBitmap,
 ) -> PgResult<u64> {
     /// The number of rows that EXPLAIN reports per page, as in PostgreSQL.
@@ -367,7 +367,7 @@ fn search_brin<'a>(
     }
     let storage = x.ctx.storage;
     storage.index_predicate_locker(node.relid, &node.index)?.lock_all_keys();
-    let (end, mut pages) = (storage.relations.open(node.relid)?.heap.nblocks(), 0);
+    let (end, mut pages) = (storage.session_interface.open(node.relid)?.heap.nblocks(), 0);
     Brin { tree: storage.open_btree(node.index.file_number)?, layout: layout.clone() }.search(
         &wanted,
         |blocks| {
@@ -399,9 +399,15 @@ impl Node for BitmapScanState {
                 x.ctx.check_for_interrupts()?;
                 continue;
             };
-            table.load_columns(&node.scan, recheck.columns(&node.scan, &node.exact_search), tid, tuple, x)?;
+            table.load_columns(
+                &node.scan,
+                recheck.columns(&node.scan, &node.search_without_recheck),
+                tid,
+                tuple,
+                x,
+            )?;
             self.counters.tuples_fetched += 1;
-            if recheck.passes(x, self.id, &node.recheck, (&node.scan, &node.exact_search))? {
+            if recheck.passes(x, self.id, &node.recheck, (&node.scan, &node.search_without_recheck))? {
                 return Ok(true);
             }
             x.ctx.check_for_interrupts()?;
@@ -414,7 +420,7 @@ impl Node for BitmapScanState {
         self.table.as_ref().map_or(Ok(()), |table| table.load_deferred_columns(&node.scan, row, x))
     }
 
-    fn scanned_row(&self) -> Option<TableRow> {
+    fn scanned_row(&self) -> Option<TableOidAndTid> {
         self.table.as_ref()?.last_row.get()
     }
 

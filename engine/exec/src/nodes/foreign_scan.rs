@@ -2,7 +2,7 @@
 //! store, unless the remote query's parameters may have changed.
 
 use crate::exec::Exec;
-use crate::foreign::{ForeignRead, ForeignScanProgress, permission_for_range};
+use crate::foreign::{ForeignScanProgress, ForeignScanRequest, permission_for_range};
 use crate::node::Node;
 use crate::spill::tuple_store::TupleStore;
 use crate::table::whole_row_value;
@@ -23,18 +23,24 @@ pub(crate) struct ForeignScanState {
     /// The rows fetched so far, or `None` before the scan starts. Rows of a remote query are stored as text.
     rows: Option<TupleStore>,
     /// The ID of the wrapper's open cursor.
-    cursor: Option<u64>,
+    cursor_id: Option<u64>,
     progress: ForeignScanProgress,
     next_row: usize,
 }
 
 impl ForeignScanState {
     pub(crate) fn new(id: NodeId) -> Self {
-        ForeignScanState { id, rows: None, cursor: None, progress: ForeignScanProgress::More, next_row: 0 }
+        ForeignScanState {
+            id,
+            rows: None,
+            cursor_id: None,
+            progress: ForeignScanProgress::MayHaveMoreRows,
+            next_row: 0,
+        }
     }
 
     fn fetch<'a>(&mut self, x: &mut Exec<'a>, node: &'a ForeignScan) -> PgResult<()> {
-        let (ctx, range) = (x.ctx, node.source.table_ranges()[0]);
+        let (ctx, range) = (x.ctx, node.source.table_rt_indexes()[0]);
         let ((relid, desc), permission) =
             (table_oid_and_desc(x.plan, range), permission_for_range(x.plan, range));
         if node.remote_query.is_some()
@@ -44,7 +50,7 @@ impl ForeignScanState {
         }
         let statement = match &node.remote_query {
             Some(query) if self.rows.is_none() => {
-                Some(bind_parameters(x, query, node.direct_command().is_none())?)
+                Some(bind_parameters(x, query, node.direct_modify_command().is_none())?)
             }
             _ => None,
         };
@@ -56,18 +62,19 @@ impl ForeignScanState {
             None => desc.len(),
         };
         let user = permission.map_or(0, |permission| permission.check_as_user);
-        let read = ForeignRead { relid, user, statement, modifying_command: node.modifying_command };
+        let read = ForeignScanRequest { relid, user, statement, modifying_command: node.modifying_command };
         let rows = self.rows.get_or_insert_with(|| TupleStore::new(&ctx.storage.work_limits, width));
-        self.progress = ctx.storage.relations.read_foreign_rows(&read, &mut self.cursor, &mut |row| {
-            ctx.check_for_interrupts()?;
-            if row.len() != width {
-                return Err(PgError::new(
-                    code::PROTOCOL_VIOLATION,
-                    "a foreign row has the wrong number of columns",
-                ));
-            }
-            rows.push_row(&ctx.storage.work_limits, row.iter().cloned())
-        })?;
+        self.progress =
+            ctx.storage.session_interface.read_foreign_rows(&read, &mut self.cursor_id, &mut |row| {
+                ctx.check_for_interrupts()?;
+                if row.len() != width {
+                    return Err(PgError::new(
+                        code::PROTOCOL_VIOLATION,
+                        "a foreign row has the wrong number of columns",
+                    ));
+                }
+                rows.push_row(&ctx.storage.work_limits, row.iter().cloned())
+            })?;
         Ok(())
     }
 }
@@ -75,7 +82,7 @@ impl ForeignScanState {
 impl Node for ForeignScanState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let NodeKind::ForeignScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
-        let has_more = self.progress == ForeignScanProgress::More;
+        let has_more = self.progress == ForeignScanProgress::MayHaveMoreRows;
         if self.rows.as_ref().is_none_or(|rows| has_more && self.next_row == rows.len()) {
             self.fetch(x, node)?;
         }
@@ -139,8 +146,8 @@ fn bind_parameters<'a>(
     query: &'a RemoteQuery,
     uses_cursor: bool,
 ) -> PgResult<RemoteStatement<'a>> {
-    let mut values = Vec::with_capacity(query.values.len());
-    for (value, expr) in query.values.iter().zip(&query.value_exprs) {
+    let mut values = Vec::with_capacity(query.parameter_values.len());
+    for (value, expr) in query.parameter_values.iter().zip(&query.value_exprs) {
         x.run(&value.program)?;
         values.push((x.get(value.slot).clone(), expr.ty().type_oid));
     }
@@ -148,7 +155,7 @@ fn bind_parameters<'a>(
         sql_fragments: &query.sql_fragments,
         values,
         uses_cursor,
-        is_plain_scan: query.is_plain_scan,
+        is_unordered_single_table_scan: query.is_plain_scan,
     })
 }
 
@@ -157,7 +164,7 @@ fn parse_remote_value(x: &Exec<'_>, column: &RemoteColumn, text: &Datum) -> PgRe
     let range = &x.plan.ranges[column.rt_index];
     let ty = range.column_types[column.column_index];
     let value = match text {
-        Datum::Null => io::null_input(ty.type_oid, x.ctx.env),
+        Datum::Null => io::domain_checked_null(ty.type_oid, x.ctx.env),
         text => io::input(ty.type_oid, ty.typmod, text.as_str()?, x.ctx.env),
     };
     value.map_err(|error| {

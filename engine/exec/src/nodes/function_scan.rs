@@ -70,7 +70,9 @@ impl Node for FunctionScanState {
         let node = &x.plan.nodes[self.id.index()];
         let NodeKind::FunctionScan(scan) = &node.kind else { unreachable!() };
         for (call, function) in self.calls.iter_mut().zip(&scan.functions) {
-            if !function.is_volatile || function.is_correlated && node.external_slots.intersects(changed) {
+            if !function.is_volatile
+                || function.is_correlated && node.slots_read_from_outside.intersects(changed)
+            {
                 *call = ScanFunctionState::default();
             } else if call.is_started && !call.stores_rows {
                 return Err(PgError::internal("a function is scanned again, but its rows were not kept"));
@@ -136,7 +138,7 @@ fn may_rescan(plan: &Plan, id: NodeId) -> bool {
     let correlated =
         plan.ctes.iter().flatten().filter(|cte| !cte.external_slots.is_empty()).map(|cte| cte.root);
     let roots = Vec::from_iter(repeated.chain(subqueries).chain(correlated));
-    !roots.is_empty() && plan.mark_subtree_nodes(roots)[id.index()]
+    !roots.is_empty() && plan.subtree_node_mask(roots)[id.index()]
 }
 
 /// Writes a function's value into its output columns.
@@ -147,9 +149,9 @@ fn write_columns(x: &mut Exec<'_>, function: &ScanFunction, mut value: Option<Da
     {
         if let Datum::Record(row) = row {
             let mut read = (0..function.columns.len()).filter(|at| function.columns[*at].is_some());
-            read.try_for_each(|at| crate::interpret::row::check_not_dropped(row, at, x.ctx.env))?;
+            read.try_for_each(|at| crate::interpret::row::check_column_not_dropped(row, at, x.ctx.env))?;
         }
-        row.upgrade_composites(x.ctx.env)?;
+        row.convert_to_current_row_types(x.ctx.env)?;
     }
     match value {
         Some(Datum::Record(record)) if function.is_composite => {

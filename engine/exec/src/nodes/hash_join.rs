@@ -82,7 +82,7 @@ impl HashJoinState {
                 x,
                 node.keys
                     .iter()
-                    .map(|key| ValueOrder { type_oid: key.inner_type, ..key.equality.order() })
+                    .map(|key| ValueOrder { type_oid: key.inner_type, ..key.equality.built_in_order() })
                     .zip(&row),
             )?;
             if row.iter().any(Datum::is_null) {
@@ -131,7 +131,7 @@ impl HashJoinState {
             Some(batches) => batches,
             None => self.batches.insert(Box::new(JoinBatches::new(work)?)),
         };
-        if !batches.can_grow || table.bytes() < batches.min_table_bytes_to_double() {
+        if !batches.can_increase_batches || table.bytes() < batches.batch_doubling_threshold_bytes() {
             return Ok(());
         }
         batches.double_batch_count()?;
@@ -144,7 +144,7 @@ impl HashJoinState {
                 batches.spill_row(HashJoinSide::Inner, hash, keys.iter().chain(values))
             }
         })?;
-        batches.can_grow = table.len() > 0 && table.len() < full.len();
+        batches.can_increase_batches = table.len() > 0 && table.len() < full.len();
         Ok(())
     }
 
@@ -161,7 +161,7 @@ impl HashJoinState {
             hash_join_plan(x, self.id).keys.len() + x.plan.nodes[self.inner.id().index()].live_slots.len();
         let mut row = Vec::with_capacity(width);
         while let Some(hash) =
-            self.batches.as_mut().expect("just used").next_inner(&mut rows, width, &mut row)?
+            self.batches.as_mut().expect("just used").read_next_inner_row(&mut rows, width, &mut row)?
         {
             x.ctx.check_for_interrupts()?;
             self.insert_inner(x, hash, &mut row)?;
@@ -187,10 +187,14 @@ impl HashJoinState {
     }
 
     /// Fetches an outer row of the current batch and looks up its hash chain. Returns false at the end.
-    fn next_outer(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
+    fn fetch_outer_row(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let hash = loop {
             let first = self.batches.as_ref().is_none_or(|batches| batches.is_first_batch());
-            let fetched = if first { self.fetch_outer(x)? } else { self.fetch_spilled_outer(x)? };
+            let fetched = if first {
+                self.fetch_and_hash_outer_row(x)?
+            } else {
+                self.fetch_spilled_outer_row_and_hash(x)?
+            };
             let Some(hash) = fetched else { return Ok(false) };
             let Some(batches) = &mut self.batches else { break hash };
             let Some(known) = hash else { break hash };
@@ -203,13 +207,14 @@ impl HashJoinState {
             x.ctx.check_for_interrupts()?;
         };
         (self.has_outer_row, self.outer_has_match) = (true, false);
-        self.next_candidate_row = hash.map_or(NO_ROW, |hash| self.table.as_ref().expect("built").find(hash));
+        self.next_candidate_row =
+            hash.map_or(NO_ROW, |hash| self.table.as_ref().expect("built").find_row_by_hash(hash));
         Ok(true)
     }
 
     /// Fetches the outer input's next row and returns the hash of its keys, or `Some(None)` if a key is NULL. Returns
     /// `None` at the end.
-    fn fetch_outer(&mut self, x: &mut Exec<'_>) -> PgResult<Option<Option<u64>>> {
+    fn fetch_and_hash_outer_row(&mut self, x: &mut Exec<'_>) -> PgResult<Option<Option<u64>>> {
         if !self.outer.next(x)? {
             return Ok(None);
         }
@@ -218,19 +223,19 @@ impl HashJoinState {
             self.outer_keys.resize(node.keys.len(), Datum::Null);
         }
         for (key, value) in node.keys.iter().zip(&mut self.outer_keys) {
-            value.set_copy(x.eval_value(&key.outer)?);
+            value.set_to_clone(x.eval_value(&key.outer)?);
         }
         if self.outer_keys.iter().any(Datum::is_null) {
             return Ok(Some(None));
         }
         Ok(Some(Some(hash_collated(
             x,
-            node.keys.iter().map(|key| key.equality.order()).zip(&self.outer_keys),
+            node.keys.iter().map(|key| key.equality.built_in_order()).zip(&self.outer_keys),
         )?)))
     }
 
-    /// Like [`Self::fetch_outer`], but reads the spilled outer rows of the current batch.
-    fn fetch_spilled_outer(&mut self, x: &mut Exec<'_>) -> PgResult<Option<Option<u64>>> {
+    /// Like [`Self::fetch_and_hash_outer_row`], but reads the spilled outer rows of the current batch.
+    fn fetch_spilled_outer_row_and_hash(&mut self, x: &mut Exec<'_>) -> PgResult<Option<Option<u64>>> {
         let slots = &x.plan.nodes[self.outer.id().index()].live_slots;
         let batches = self.batches.as_mut().expect("rows were kept");
         let keys = hash_join_plan(x, self.id).keys.len();
@@ -266,7 +271,7 @@ impl HashJoinState {
                 x.update_stats(self.id, |stats| stats.removed_by_join_filter += 1);
                 continue;
             }
-            table.matched[row] = true;
+            table.is_row_matched[row] = true;
             return Ok(true);
         }
         Ok(false)
@@ -275,7 +280,7 @@ impl HashJoinState {
     /// Loads the current batch's next unmatched inner row, starting at `row`. Returns false if there is none.
     fn next_unmatched(&mut self, x: &mut Exec<'_>, mut row: usize) -> bool {
         let table = self.table.as_ref().expect("built");
-        while row < table.len() && table.matched[row] {
+        while row < table.len() && table.is_row_matched[row] {
             row += 1;
         }
         self.next_unmatched_row = Some(row + 1);
@@ -326,7 +331,7 @@ impl Node for HashJoinState {
                     return Ok(false);
                 }
             }
-            if !self.has_outer_row && !self.next_outer(x)? {
+            if !self.has_outer_row && !self.fetch_outer_row(x)? {
                 // Only right and full joins return unmatched inner rows. Other joins are done with this batch.
                 let rows = self.table.as_ref().map_or(0, JoinHashTable::len);
                 self.next_unmatched_row = Some(if fills_inner { 0 } else { rows });
@@ -369,7 +374,7 @@ impl Node for HashJoinState {
         match &mut self.table {
             // The table still contains all inner rows, so it can be reused.
             Some(table) if !depends && self.batches.is_none() => {
-                table.matched.iter_mut().for_each(|matched| *matched = false);
+                table.is_row_matched.iter_mut().for_each(|matched| *matched = false);
                 if self.has_empty_result(hash_join_plan(x, self.id).join_type) {
                     self.next_unmatched_row = Some(0);
                 }

@@ -3,7 +3,7 @@
 use crate::exec::Exec;
 use crate::keys::is_same_group_key;
 use crate::node::{Node, PlanState};
-use crate::table::TableRow;
+use crate::table::TableOidAndTid;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 use redoubt_plan::node::Limit;
@@ -79,7 +79,7 @@ fn evaluate_row_count<'a>(
             Ok(count) => Ok(Some(count)),
             Err(_) => Err(PgError::new(code, format!("{name} must not be negative"))),
         },
-        other => Err(other.mismatch("int8")),
+        other => Err(other.type_mismatch_error("int8")),
     }
 }
 
@@ -123,7 +123,7 @@ impl Node for LimitState {
         }
     }
 
-    fn scanned_row(&self) -> Option<TableRow> {
+    fn scanned_row(&self) -> Option<TableOidAndTid> {
         self.child.scanned_row()
     }
 

@@ -62,11 +62,11 @@ fn lock_table_row(
     // The table's row was null-extended by an outer join.
     let Datum::Tid(place) = x.get(lock.ctid) else { return Ok(LockOutcome::Unchanged) };
     let tid = Tid::new(place.block, place.slot);
-    let relid = lock.tree_members.as_ref().map_or(Ok(lock.relid), |tree| x.get(tree.tableoid).as_oid())?;
+    let relid = lock.child_tables.as_ref().map_or(Ok(lock.relid), |tree| x.get(tree.tableoid).as_oid())?;
     let txn = x.ctx.storage.txn;
     let (_, table) = match open {
         Some(last) if last.0 == relid => last,
-        _ => open.insert((relid, x.ctx.storage.relations.open(relid)?)),
+        _ => open.insert((relid, x.ctx.storage.session_interface.open(relid)?)),
     };
     let mode = match lock.strength {
         LockStrength::KeyShare => RowLockMode::KeyShare,
@@ -80,7 +80,7 @@ fn lock_table_row(
     let (result, at) = if repeatable {
         (table.heap.lock_tuple(txn, tid, mode, wait, &mut buf)?, tid)
     } else {
-        let locked = table.heap.lock_latest(txn, tid, mode, wait, &mut buf)?;
+        let locked = table.heap.lock_latest_version(txn, tid, mode, wait, &mut buf)?;
         (locked.result, locked.tid)
     };
     match result {
@@ -108,7 +108,7 @@ impl Node for LockRowsState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let NodeKind::LockRows(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
         // Mark the command ID as used, as for a command that writes.
-        x.ctx.storage.txn.command_for_write();
+        x.ctx.storage.txn.command_id_for_write();
         loop {
             if let Some(values) = self.original_row.take() {
                 x.restore_live_slots(self.child.id(), values);

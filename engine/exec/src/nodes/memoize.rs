@@ -21,7 +21,7 @@ pub(crate) struct MemoizeState {
     phase: MemoizePhase,
     /// Whether the child has run, and so must be rescanned before it is called again.
     child_has_run: bool,
-    counts: CacheCounts,
+    cache_counts: CacheCounts,
 }
 
 struct MemoizeEntry {
@@ -52,7 +52,7 @@ impl MemoizeState {
             reservation: None,
             phase: MemoizePhase::NotStarted,
             child_has_run: false,
-            counts: CacheCounts::default(),
+            cache_counts: CacheCounts::default(),
         }
     }
 
@@ -70,15 +70,15 @@ impl MemoizeState {
         };
         if self.cache.get(&hash).is_some_and(is_same) {
             self.phase = MemoizePhase::Cached { hash, next_row: 0 };
-            self.counts.hits += 1;
+            self.cache_counts.hits += 1;
             return Ok(());
         }
-        self.counts.misses += 1;
+        self.cache_counts.misses += 1;
         let key: Vec<Datum> = values.map(|(_, value)| value.clone()).collect();
         let bytes = size_of::<MemoizeEntry>() + row_bytes(&key);
         self.phase = MemoizePhase::Filling { hash, entry: MemoizeEntry { key, rows: Vec::new() } };
         if std::mem::replace(&mut self.child_has_run, true) {
-            self.child.rescan(x, &x.plan.nodes[self.child.id().index()].external_slots)?;
+            self.child.rescan(x, &x.plan.nodes[self.child.id().index()].slots_read_from_outside)?;
         }
         self.reserve_or_overflow(x, bytes)
     }
@@ -87,17 +87,18 @@ impl MemoizeState {
         let work = &x.ctx.storage.work_limits;
         let held = self.reservation.get_or_insert_with(|| work.new_reservation());
         if held.bytes() + bytes <= work.sort_bytes {
-            self.counts.peak_kib = self.counts.peak_kib.max((held.bytes() + bytes).div_ceil(1024) as u64);
+            self.cache_counts.peak_kib =
+                self.cache_counts.peak_kib.max((held.bytes() + bytes).div_ceil(1024) as u64);
             return held.add(bytes);
         }
-        self.counts.overflows += 1;
+        self.cache_counts.overflows += 1;
         self.phase = MemoizePhase::Bypass;
         self.clear();
         Ok(())
     }
 
     fn clear(&mut self) {
-        self.counts.evictions += self.cache.len() as u64;
+        self.cache_counts.evictions += self.cache.len() as u64;
         self.cache.clear();
         self.reservation = None;
     }
@@ -113,7 +114,7 @@ impl MemoizeState {
     }
 
     fn record_stats(&self, x: &mut Exec<'_>) {
-        x.update_stats(self.id, |stats| stats.detail = Some(NodeDetail::Memoize(self.counts)));
+        x.update_stats(self.id, |stats| stats.detail = Some(NodeDetail::Memoize(self.cache_counts)));
     }
 }
 
@@ -147,14 +148,14 @@ impl Node for MemoizeState {
     }
 
     fn reset(&mut self, plan: &Plan) -> bool {
-        (self.cache, self.reservation, self.child_has_run, self.counts) = Default::default();
+        (self.cache, self.reservation, self.child_has_run, self.cache_counts) = Default::default();
         self.phase = MemoizePhase::NotStarted;
         self.child.reset(plan);
         true
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
-        let (keys, external) = (self.keys(x), &x.plan.nodes[self.child.id().index()].external_slots);
+        let (keys, external) = (self.keys(x), &x.plan.nodes[self.child.id().index()].slots_read_from_outside);
         if external.iter().any(|slot| changed.contains(slot) && keys.iter().all(|key| key.slot != slot)) {
             self.clear();
         }

@@ -23,7 +23,7 @@ pub(crate) struct MergeJoinState {
     id: NodeId,
     outer: PlanState,
     inner: PlanState,
-    phase: Phase,
+    phase: MergeJoinPhase,
     outer_keys: Vec<Datum>,
     /// The outer row, saved while unmatched inner rows are returned.
     outer_row: RowStore,
@@ -34,7 +34,7 @@ pub(crate) struct MergeJoinState {
     /// The current group of inner rows that have equal join keys.
     inner_group: TupleStore,
     group_keys: Vec<Datum>,
-    group_matched: Vec<bool>,
+    group_row_match_flags: Vec<bool>,
     /// The position in the current group of inner rows, while matching the outer row or returning unmatched rows.
     group_position: usize,
 }
@@ -45,7 +45,7 @@ struct InnerRow {
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Phase {
+enum MergeJoinPhase {
     /// Fetch an outer row.
     NextOuter,
     /// Match the outer row against the current group of inner rows, which have the same keys.
@@ -64,7 +64,7 @@ impl MergeJoinState {
             id,
             outer,
             inner,
-            phase: Phase::NextOuter,
+            phase: MergeJoinPhase::NextOuter,
             outer_keys: Vec::new(),
             outer_row: RowStore::default(),
             outer_has_match: false,
@@ -72,7 +72,7 @@ impl MergeJoinState {
             is_inner_done: false,
             inner_group: TupleStore::default(),
             group_keys: Vec::new(),
-            group_matched: Vec::new(),
+            group_row_match_flags: Vec::new(),
             group_position: 0,
         }
     }
@@ -118,7 +118,7 @@ impl MergeJoinState {
             && !self.outer_keys.iter().any(Datum::is_null)
             && compare_keys(x, &node.keys, &self.outer_keys, &self.group_keys)?.is_eq();
         self.group_position = 0;
-        self.phase = if same { Phase::MatchGroup } else { Phase::FlushGroup };
+        self.phase = if same { MergeJoinPhase::MatchGroup } else { MergeJoinPhase::FlushGroup };
         Ok(true)
     }
 
@@ -137,7 +137,7 @@ impl MergeJoinState {
                 x.ctx.check_for_interrupts()?;
                 continue;
             }
-            self.group_matched[at] = true;
+            self.group_row_match_flags[at] = true;
             return Ok(true);
         }
         Ok(false)
@@ -150,7 +150,7 @@ impl MergeJoinState {
         while returns_unmatched_inner(node.join_type) && self.group_position < self.inner_group.len() {
             let at = self.group_position;
             self.group_position += 1;
-            if !self.group_matched[at] {
+            if !self.group_row_match_flags[at] {
                 null_extend(x, self.outer.id());
                 let slots = &x.plan.nodes[self.inner.id().index()].live_slots;
                 self.inner_group.load(x, slots, at)?;
@@ -158,7 +158,7 @@ impl MergeJoinState {
             }
         }
         self.inner_group.clear();
-        self.group_matched.clear();
+        self.group_row_match_flags.clear();
         Ok(false)
     }
 
@@ -171,8 +171,8 @@ impl MergeJoinState {
         {
             return Ok(delivers);
         }
-        self.phase = Phase::NextOuter;
-        self.restore_outer(x);
+        self.phase = MergeJoinPhase::NextOuter;
+        self.restore_outer_row(x);
         if returns_unmatched_outer(merge_join_plan(x, self.id).join_type) {
             null_extend(x, self.inner.id());
             return Ok(true);
@@ -191,8 +191,8 @@ impl MergeJoinState {
             let order = compare_keys(x, &node.keys, &self.outer_keys, &ahead.keys)?;
             if !inner_null && order.is_eq() {
                 self.collect_group(x)?;
-                (self.phase, self.group_position) = (Phase::MatchGroup, 0);
-                self.restore_outer(x);
+                (self.phase, self.group_position) = (MergeJoinPhase::MatchGroup, 0);
+                self.restore_outer_row(x);
                 return Ok(Some(false));
             }
             if !inner_null && order.is_lt() {
@@ -219,7 +219,7 @@ impl MergeJoinState {
                 self.group_keys = row.keys;
             }
             self.inner_group.push_row(work, row.values)?;
-            self.group_matched.push(false);
+            self.group_row_match_flags.push(false);
             self.buffer_next_inner(x)?;
             let same = self.next_inner.as_ref().is_some_and(|ahead| {
                 !ahead.keys.iter().any(Datum::is_null)
@@ -237,7 +237,7 @@ impl MergeJoinState {
     }
 
     /// Restores the outer row to its slots, after unmatched inner rows have been returned.
-    fn restore_outer(&self, x: &mut Exec<'_>) {
+    fn restore_outer_row(&self, x: &mut Exec<'_>) {
         if self.outer_row.len() == 1 {
             let slots = &x.plan.nodes[self.outer.id().index()].live_slots;
             self.outer_row.load(x, slots, 0);
@@ -311,7 +311,7 @@ fn compare_sides(x: &Exec<'_>, key: &MergeKey, outer: &Datum, inner: &Datum) -> 
     };
     match (int(outer), int(inner)) {
         (Some(outer), Some(inner)) => Ok(outer.cmp(&inner)),
-        _ => ValueOrder::code_point(key.inner_type).compare_with_env(x.ctx.env, outer, inner),
+        _ => ValueOrder::by_code_point(key.inner_type).compare_with_env(x.ctx.env, outer, inner),
     }
 }
 
@@ -320,44 +320,44 @@ impl Node for MergeJoinState {
         let node = merge_join_plan(x, self.id);
         loop {
             match self.phase {
-                Phase::NextOuter => {
+                MergeJoinPhase::NextOuter => {
                     if !self.next_outer(x)? {
                         if !returns_unmatched_inner(node.join_type) {
                             return Ok(false);
                         }
-                        (self.phase, self.group_position) = (Phase::DrainInner, 0);
+                        (self.phase, self.group_position) = (MergeJoinPhase::DrainInner, 0);
                     }
                 }
-                Phase::MatchGroup => {
+                MergeJoinPhase::MatchGroup => {
                     if self.next_in_group(x)? {
                         self.outer_has_match = true;
                         if node.join_type == JoinType::Anti {
-                            self.phase = Phase::NextOuter;
+                            self.phase = MergeJoinPhase::NextOuter;
                             continue;
                         }
                         if node.stops_at_first_match || node.join_type == JoinType::Semi {
-                            self.phase = Phase::NextOuter;
+                            self.phase = MergeJoinPhase::NextOuter;
                         }
                         return Ok(true);
                     }
-                    self.phase = Phase::NextOuter;
+                    self.phase = MergeJoinPhase::NextOuter;
                     if !self.outer_has_match && returns_unmatched_outer(node.join_type) {
                         null_extend(x, self.inner.id());
                         return Ok(true);
                     }
                 }
-                Phase::FlushGroup => {
+                MergeJoinPhase::FlushGroup => {
                     if self.next_unmatched_in_group(x)? {
                         return Ok(true);
                     }
-                    self.phase = Phase::SeekInner;
+                    self.phase = MergeJoinPhase::SeekInner;
                 }
-                Phase::SeekInner => {
+                MergeJoinPhase::SeekInner => {
                     if self.seek_inner_group(x)? {
                         return Ok(true);
                     }
                 }
-                Phase::DrainInner => {
+                MergeJoinPhase::DrainInner => {
                     if self.next_unmatched_in_group(x)? {
                         return Ok(true);
                     }
@@ -368,10 +368,10 @@ impl Node for MergeJoinState {
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
-        self.phase = Phase::NextOuter;
+        self.phase = MergeJoinPhase::NextOuter;
         (self.next_inner, self.is_inner_done) = (None, false);
         self.inner_group.clear();
-        self.group_matched.clear();
+        self.group_row_match_flags.clear();
         self.outer.rescan(x, changed)?;
         self.inner.rescan(x, changed)
     }

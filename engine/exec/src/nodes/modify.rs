@@ -18,11 +18,11 @@ mod view;
 
 use crate::context::OpenIndex;
 use crate::exec::Exec;
-use crate::look_ahead::{LookAhead, no_sql_sees_changes};
+use crate::look_ahead::{LookAheadInput, are_changes_invisible_to_expressions};
 use crate::node::{Node, PlanState};
 use crate::table::{TableReader, system_column};
 use gin_batch::GinBatch;
-use redoubt_access::{FetchBuf, InsertOptions, LeafHint, MaybeToasted, PartialTuple, Tid, TupleRef};
+use redoubt_access::{FetchBuf, InsertOptions, LeafHint, MaybeToastedRow, MaybeToastedTuple, Tid, TupleRef};
 use redoubt_analyze::query::{CommandType, MatchKind};
 use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult};
@@ -39,13 +39,13 @@ const MAX_IDLE_BUFFER_BYTES: usize = 1024;
 
 pub(crate) struct ModifyTableState {
     id: NodeId,
-    child: LookAhead,
+    child: LookAheadInput,
     target: Option<Box<TargetTable>>,
     /// The tables of an inheritance tree, each opened when its first row is reached.
     inheritance_tables: Vec<Option<Box<TargetTable>>>,
     /// The foreign tables in which the statement has encountered a row so far, by their positions among the tables of
     /// the inheritance tree.
-    reached_foreign_tables: std::collections::BTreeSet<usize>,
+    foreign_tables_with_rows: std::collections::BTreeSet<usize>,
     has_begun: bool,
     is_done: bool,
     /// The partitions that rows have been routed to.
@@ -72,11 +72,11 @@ pub(crate) struct TargetTable {
     old_columns: Vec<(i16, Slot)>,
     /// Whether the statement is a blind write: the values of a changed row cannot affect any result, trigger or index
     /// conflict; see [`update_delete::is_blind_write`].
-    is_blind_write: bool,
+    are_new_values_unobserved: bool,
     /// The buffer in which new tuples are formed.
     tuple_buf: Vec<u8>,
     /// The buffer into which old tuples are fetched.
-    old_tuple_buf: FetchBuf<MaybeToasted>,
+    old_tuple_buf: FetchBuf<MaybeToastedRow>,
     /// The buffer into which old tuples are fetched when they are locked.
     locked_tuple_buf: FetchBuf,
     /// The buffer in which index keys are built.
@@ -99,7 +99,7 @@ impl TargetTable {
         let target = Box::new(TargetTable {
             leaf_hints: vec![LeafHint::default(); indexes.len()],
             old_columns: node.old_row.map(columns).unwrap_or_default(),
-            is_blind_write: update_delete::is_blind_write(node),
+            are_new_values_unobserved: update_delete::are_new_values_unobserved(node),
             table,
             indexes,
             tuple_buf: Vec::new(),
@@ -109,19 +109,19 @@ impl TargetTable {
             payload_buf: Vec::new(),
             gin_batch: None,
         });
-        target.begin_run(x, node);
+        target.declare_files_to_write_for_statement(x, node);
         Ok(target)
     }
 
-    fn begin_run(&self, x: &Exec<'_>, node: &ModifyTable) {
+    fn declare_files_to_write_for_statement(&self, x: &Exec<'_>, node: &ModifyTable) {
         let heap = &self.table.table.heap;
         let storage = node.indexes.iter().map(|index| RelNode(index.index.file_number));
-        x.ctx.storage.txn.declare_files_to_write(heap.table_id(), storage.chain([heap.rel_node()]));
+        x.ctx.storage.txn.declare_relation_files_to_write(heap.table_id(), storage.chain([heap.rel_node()]));
     }
 
     /// Ends a run of the statement, and returns whether the open table can be reused for the next run. A table with a
     /// vector index cannot, because the open index retains this run's settings and graph nodes.
-    fn reset(&mut self) -> bool {
+    fn reset_for_reuse(&mut self) -> bool {
         self.old_tuple_buf.reset();
         self.locked_tuple_buf.reset();
         self.gin_batch = None;
@@ -140,11 +140,11 @@ impl ModifyTableState {
     pub(crate) fn new(id: NodeId, child: PlanState) -> Self {
         ModifyTableState {
             id,
-            child: LookAhead::new(child, id, prefetch::add_lookups_for_row),
+            child: LookAheadInput::new(child, id, prefetch::add_lookups_for_row),
             target: None,
             inheritance_tables: Vec::new(),
             leaf_partitions: Vec::new(),
-            reached_foreign_tables: Default::default(),
+            foreign_tables_with_rows: Default::default(),
             has_begun: false,
             is_done: false,
             original_row: None,
@@ -159,7 +159,7 @@ impl ModifyTableState {
         let node = modify_table_plan(x, self.id);
         loop {
             // The memory limit is checked for every row, since triggers may keep a copy of each.
-            redoubt_functions::memory::check()?;
+            redoubt_functions::memory::check_memory_limit()?;
             if let Some(values) = self.original_row.take() {
                 x.restore_live_slots(node.child, values);
             }
@@ -183,7 +183,7 @@ impl ModifyTableState {
     ) -> PgResult<bool> {
         match operation {
             CommandType::Insert => insert::insert(x, node, target),
-            CommandType::Update | CommandType::Delete if target.is_blind_write => {
+            CommandType::Update | CommandType::Delete if target.are_new_values_unobserved => {
                 let txn = x.ctx.storage.txn;
                 txn.backend().run_blind_write(|| match operation {
                     CommandType::Update => self.update(x, node, target),
@@ -208,17 +208,17 @@ fn modify_table_plan<'a>(x: &Exec<'a>, id: NodeId) -> &'a ModifyTable {
 
 /// Counts a changed row and checks it against views' CHECK OPTION. Returns whether RETURNING outputs it.
 fn finish_row<'a>(x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<bool> {
-    finish_action(x, node, node.operation)
+    finish_row_for_action(x, node, node.operation)
 }
 
 /// Like `finish_row`, for a statement that can perform several kinds of change. `action` is the kind that was applied
 /// to this row.
-fn finish_action<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, action: CommandType) -> PgResult<bool> {
+fn finish_row_for_action<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, action: CommandType) -> PgResult<bool> {
     x.rows_processed += u64::from(node.sets_command_tag);
     if action != CommandType::Delete {
         x.check_view_options(node)?;
     }
-    returning::set_new_columns(x, node, action);
+    returning::set_returning_new_columns(x, node, action);
     Ok(node.has_returning)
 }
 
@@ -237,7 +237,12 @@ fn set_returning_system_columns(
     Ok(())
 }
 
-fn set_system_columns_from_tuple(x: &mut Exec<'_>, node: &ModifyTable, tid: Tid, tuple: PartialTuple<'_>) {
+fn set_system_columns_from_tuple(
+    x: &mut Exec<'_>,
+    node: &ModifyTable,
+    tid: Tid,
+    tuple: MaybeToastedTuple<'_>,
+) {
     for &(attno, slot) in &node.returning_system_columns {
         x.set(slot, system_column(attno, node.relid, tid, tuple));
     }
@@ -261,16 +266,16 @@ impl Node for ModifyTableState {
         if !self.has_begun {
             self.has_begun = true;
             // The command ID is consumed even if no row is found, which later rows' `cmin` reveals.
-            x.ctx.storage.txn.command_for_write();
+            x.ctx.storage.txn.command_id_for_write();
             x.fire_before_statement(node)?;
             if let Some(kept) = &self.target {
-                kept.begin_run(x, node);
+                kept.declare_files_to_write_for_statement(x, node);
             }
         }
         let _reuse = redoubt_access::compression::CompressionReuseGuard::begin();
         let found = self.next_changed_row(x, node)?;
         if !found {
-            x.end_statement_part(node)?;
+            x.evaluate_after_statement_conditions(node)?;
         }
         Ok(found)
     }
@@ -283,10 +288,10 @@ impl Node for ModifyTableState {
         // The pattern lists every field, so that a new one cannot be left out of the reset.
         #[rustfmt::skip]
         let Self {
-            id: _, child, target, inheritance_tables, reached_foreign_tables, has_begun, is_done, leaf_partitions, original_row, merge_failure, match_kind, has_unmatched_source,
+            id: _, child, target, inheritance_tables, foreign_tables_with_rows: reached_foreign_tables, has_begun, is_done, leaf_partitions, original_row, merge_failure, match_kind, has_unmatched_source,
         } = self;
         child.reset(plan);
-        target.take_if(|target| !target.reset());
+        target.take_if(|target| !target.reset_for_reuse());
         (*inheritance_tables, *leaf_partitions) = (Vec::new(), Vec::new());
         (*has_begun, *is_done, *has_unmatched_source) = (false, false, false);
         (*original_row, *merge_failure, *match_kind) = (None, None, MatchKind::Matched);
@@ -327,7 +332,7 @@ impl ModifyTableState {
             && node.on_conflict.is_none()
             && let Some(batch) = GinBatch::for_target(node, &target)
             && !matches!(x.plan.nodes[node.child.index()].kind, NodeKind::Result { child: None, .. })
-            && no_sql_sees_changes(x)?
+            && are_changes_invisible_to_expressions(x)?
         {
             target.gin_batch = Some(batch);
         }

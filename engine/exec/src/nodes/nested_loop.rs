@@ -1,7 +1,7 @@
 //! The NestedLoop node.
 
 use crate::exec::Exec;
-use crate::look_ahead::{LookAhead, add_initial_index_searches, is_evaluation_order_independent};
+use crate::look_ahead::{LookAheadInput, add_initial_index_searches, is_evaluation_order_independent};
 use crate::node::{Node, PlanState};
 use redoubt_access::IndexPrefetcher;
 use redoubt_error::PgResult;
@@ -11,13 +11,13 @@ use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 
 pub(crate) struct NestedLoopState {
     id: NodeId,
-    outer: LookAhead,
+    outer: LookAheadInput,
     inner: PlanState,
     /// Whether the outer slots contain a row whose inner rows are being read.
     has_outer_row: bool,
     outer_has_match: bool,
     /// Whether the inner input has been read before, and so must be rescanned.
-    inner_has_run: bool,
+    has_scanned_inner: bool,
     /// The outer slots that have changed since the inner input was last started.
     changed_slots: SlotSet,
 }
@@ -26,11 +26,11 @@ impl NestedLoopState {
     pub(crate) fn new(id: NodeId, outer: PlanState, inner: PlanState) -> Self {
         NestedLoopState {
             id,
-            outer: LookAhead::new(outer, id, add_inner_lookups),
+            outer: LookAheadInput::new(outer, id, add_inner_lookups),
             inner,
             has_outer_row: false,
             outer_has_match: false,
-            inner_has_run: false,
+            has_scanned_inner: false,
             changed_slots: SlotSet::new(),
         }
     }
@@ -58,15 +58,15 @@ impl Node for NestedLoopState {
                     return Ok(false);
                 }
                 (self.has_outer_row, self.outer_has_match) = (true, false);
-                x.reset_dependents(&x.plan.nodes[self.id.index()].dependent_caches)?;
-                if self.inner_has_run && self.changed_slots.is_empty() {
+                x.reset_dependent_caches(&x.plan.nodes[self.id.index()].caches_to_reset)?;
+                if self.has_scanned_inner && self.changed_slots.is_empty() {
                     self.inner.rescan(x, &node.params)?;
-                } else if self.inner_has_run {
+                } else if self.has_scanned_inner {
                     self.changed_slots.union_with(&node.params);
                     self.inner.rescan(x, &self.changed_slots)?;
                     self.changed_slots = SlotSet::new();
                 }
-                self.inner_has_run = true;
+                self.has_scanned_inner = true;
             }
             if !self.inner.next(x)? {
                 self.has_outer_row = false;
@@ -98,7 +98,7 @@ impl Node for NestedLoopState {
     }
 
     fn reset(&mut self, plan: &Plan) -> bool {
-        (self.has_outer_row, self.outer_has_match, self.inner_has_run, self.changed_slots) =
+        (self.has_outer_row, self.outer_has_match, self.has_scanned_inner, self.changed_slots) =
             Default::default();
         self.outer.reset(plan);
         self.inner.reset(plan);

@@ -8,7 +8,7 @@ use redoubt_plan::{NodeId, NodeKind, SlotSet};
 
 pub(crate) struct OffloadState {
     id: NodeId,
-    rows: Option<OffloadSource>,
+    rows: Option<ActiveExecutor>,
     /// Whether falling back to the row executor is no longer possible, because a row has been returned or one of the
     /// row executor's own nodes has failed.
     cannot_fall_back: bool,
@@ -16,7 +16,7 @@ pub(crate) struct OffloadState {
 }
 
 /// The executor that is running the subtree.
-enum OffloadSource {
+enum ActiveExecutor {
     /// The executor that the subtree was offloaded to is producing the rows.
     Offloaded(Box<dyn OffloadedRows>),
     /// The row executor's own nodes produce the rows, after the executor that the subtree was offloaded to has failed.
@@ -35,7 +35,7 @@ impl OffloadState {
 
     /// Starts the executor that the subtree is offloaded to, and fetches the first row.
     fn start(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        let (Some(executor), Some(plan)) = (x.ctx.storage.offload, x.shared_plan) else {
+        let (Some(executor), Some(plan)) = (x.ctx.storage.offload_executor, x.shared_plan) else {
             return Err(PgError::internal("a plan has a part for an executor that is not there"));
         };
         let (child, ctx, frame) = (self.child(x), x.ctx, x.frame.to_vec());
@@ -53,7 +53,7 @@ impl OffloadState {
             Ok(())
         })?;
         let found = rows.next(&mut x.frame);
-        self.rows = Some(OffloadSource::Offloaded(rows));
+        self.rows = Some(ActiveExecutor::Offloaded(rows));
         found
     }
 
@@ -63,11 +63,11 @@ impl OffloadState {
         let child = self.child(x);
         let found = match &mut self.rows {
             None => self.start(x),
-            Some(OffloadSource::Fallback(node)) => return node.next(x),
-            Some(OffloadSource::Offloaded(rows)) => rows.next(&mut x.frame),
+            Some(ActiveExecutor::Fallback(node)) => return node.next(x),
+            Some(ActiveExecutor::Offloaded(rows)) => rows.next(&mut x.frame),
         };
         let Err(error) = found else { return found };
-        let may = x.ctx.storage.offload.is_some_and(|executor| executor.allows_fallback(&error));
+        let may = x.ctx.storage.offload_executor.is_some_and(|executor| executor.allows_fallback(&error));
         if self.cannot_fall_back || !may {
             return Err(error);
         }
@@ -75,7 +75,7 @@ impl OffloadState {
         self.rows = None;
         let mut node = PlanState::new(x.plan, child);
         let found = node.next(x);
-        self.rows = Some(OffloadSource::Fallback(node));
+        self.rows = Some(ActiveExecutor::Fallback(node));
         found
     }
 }
@@ -88,7 +88,7 @@ impl Node for OffloadState {
         let found = self.fetch_next_row(x)?;
         self.cannot_fall_back |= found;
         self.is_done = !found;
-        if let (false, Some(instrumentation), Some(OffloadSource::Offloaded(rows))) =
+        if let (false, Some(instrumentation), Some(ActiveExecutor::Offloaded(rows))) =
             (found, &mut x.instrumentation, &self.rows)
         {
             rows.report_stats(&mut |node, stats| instrumentation.set_node_stats(node, stats));

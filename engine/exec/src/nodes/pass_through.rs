@@ -2,7 +2,7 @@
 
 use crate::exec::Exec;
 use crate::node::{Node, PlanState};
-use crate::table::TableRow;
+use crate::table::TableOidAndTid;
 use redoubt_error::PgResult;
 use redoubt_plan::{Plan, SlotSet};
 
@@ -22,7 +22,7 @@ impl Node for PassThroughState {
         self.child.next(x)
     }
 
-    fn scanned_row(&self) -> Option<TableRow> {
+    fn scanned_row(&self) -> Option<TableOidAndTid> {
         self.child.scanned_row()
     }
 

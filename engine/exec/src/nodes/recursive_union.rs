@@ -34,11 +34,11 @@ impl RecursiveUnionState {
     }
 
     /// Whether the current row has not been seen before. Records it as seen.
-    fn record_if_new(&mut self, x: &Exec<'_>, node: &RecursiveUnion) -> PgResult<bool> {
+    fn insert_row_if_unseen(&mut self, x: &Exec<'_>, node: &RecursiveUnion) -> PgResult<bool> {
         let Some(keys) = &node.distinct_keys else { return Ok(true) };
         let work = &x.ctx.storage.work_limits;
         let seen = self.seen_rows.get_or_insert_with(|| RowSet::new(work, keys.len()));
-        let hash = hash_collated(x, keys.iter().map(|key| (key.equality.order(), x.get(key.slot))))?;
+        let hash = hash_collated(x, keys.iter().map(|key| (key.equality.built_in_order(), x.get(key.slot))))?;
         let is_known = seen.contains(hash, |row| {
             for (key, value) in keys.iter().zip(row) {
                 if !is_same_group_key(x, &key.equality, x.get(key.slot), value)? {
@@ -65,7 +65,7 @@ impl Node for RecursiveUnionState {
                 if self.is_recursing { &mut self.recursive_term } else { &mut self.non_recursive_term };
             if source.next(x)? {
                 node.columns.iter().try_for_each(|slot| x.get(*slot).check_nesting())?;
-                if self.record_if_new(x, node)? {
+                if self.insert_row_if_unseen(x, node)? {
                     self.next_work_table.push(x, &node.columns)?;
                     return Ok(true);
                 }
@@ -77,7 +77,7 @@ impl Node for RecursiveUnionState {
             }
             let fresh = TupleStore::new(&x.ctx.storage.work_limits, node.columns.len());
             x.work_tables[node.cte_index] = std::mem::replace(&mut self.next_work_table, fresh);
-            x.reset_dependents(&x.plan.nodes[self.id.index()].dependent_caches)?;
+            x.reset_dependent_caches(&x.plan.nodes[self.id.index()].caches_to_reset)?;
             if self.is_recursing {
                 let mut changed = SlotSet::new();
                 changed.insert(node.work_table_slot);

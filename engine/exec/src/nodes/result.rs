@@ -2,7 +2,7 @@
 
 use crate::exec::Exec;
 use crate::node::{Node, PlanState};
-use crate::table::TableRow;
+use crate::table::TableOidAndTid;
 use redoubt_error::PgResult;
 use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 
@@ -46,7 +46,7 @@ impl Node for ResultState {
         }
     }
 
-    fn scanned_row(&self) -> Option<TableRow> {
+    fn scanned_row(&self) -> Option<TableOidAndTid> {
         self.child.as_ref()?.scanned_row()
     }
 

@@ -51,7 +51,7 @@ impl SystemRowsSample {
     ) -> PgResult<bool> {
         let left = match self.rows_left {
             Some(left) => left,
-            None => *self.rows_left.insert(row_count(x.eval_value(size)?)?),
+            None => *self.rows_left.insert(sample_size_in_rows(x.eval_value(size)?)?),
         };
         if left == 0 {
             return Ok(false);
@@ -80,7 +80,7 @@ impl SystemRowsSample {
     }
 }
 
-fn row_count(size: &Datum) -> PgResult<i64> {
+fn sample_size_in_rows(size: &Datum) -> PgResult<i64> {
     let message = match size {
         Datum::Null => "TABLESAMPLE parameter cannot be null",
         Datum::Int8(..0) => "sample size must not be negative",

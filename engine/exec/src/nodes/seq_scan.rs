@@ -6,7 +6,7 @@ use crate::node::Node;
 use crate::nodes::sample::Sampler;
 use crate::nodes::sample_rows::SystemRowsSample;
 use crate::pushdown::{prefilter_conditions, pushdown_detail, pushdown_for_scan};
-use crate::table::{TableReader, TableRow};
+use crate::table::{TableOidAndTid, TableReader};
 use redoubt_access::{Direction, HeapScan, Pushdown};
 use redoubt_analyze::query::SampleMethod;
 use redoubt_error::PgResult;
@@ -15,7 +15,7 @@ use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 
 /// The number of rows that a scan decodes before it starts prefiltering, which tests conditions on the stored bytes of
 /// rows without decoding them. The scan keeps prefiltering as long as the prefilter rejects more rows than it passes.
-const PREFILTER_START_ROWS: u64 = 256;
+const ROWS_BEFORE_PREFILTERING: u64 = 256;
 /// The number of rows that a scan decodes before it tries prefiltering again. Prefiltering tests conditions on a row's
 /// stored bytes without decoding it, and is turned off when it rejects too few rows.
 const PREFILTER_RETRY_ROWS: u64 = 8192;
@@ -62,16 +62,16 @@ impl SeqScanState {
         let scan = self.scan.insert(HeapScan::new(heap.clone(), x.ctx.storage.snapshot.clone()));
         self.pushdown = pushdown_for_scan(x.ctx, x.plan, self.id, &x.frame, heap);
         self.pushdown.iter().for_each(|pushdown| scan.enable_pushdown(pushdown));
-        self.counters.scans += 1;
+        self.counters.scan_count += 1;
         Ok(())
     }
 
     #[inline]
     fn skip_prefiltered_rows(&mut self, x: &mut Exec<'_>) {
         self.decoded_rows += 1;
-        if self.decoded_rows % PREFILTER_RETRY_ROWS == PREFILTER_START_ROWS {
+        if self.decoded_rows % PREFILTER_RETRY_ROWS == ROWS_BEFORE_PREFILTERING {
             self.prefilter =
-                prefilter_conditions(x, self.id).map(|conditions| (conditions, PREFILTER_START_ROWS));
+                prefilter_conditions(x, self.id).map(|conditions| (conditions, ROWS_BEFORE_PREFILTERING));
         }
         if let (Some((conditions, credit @ 1..)), Some(scan)) = (&mut self.prefilter, &mut self.scan) {
             let skipped = scan.skip_nonmatching_rows(conditions) as u64;
@@ -126,7 +126,7 @@ impl Node for SeqScanState {
         self.table.as_ref().map_or(Ok(()), |table| table.load_deferred_columns(&node.scan, row, x))
     }
 
-    fn scanned_row(&self) -> Option<TableRow> {
+    fn scanned_row(&self) -> Option<TableOidAndTid> {
         self.table.as_ref()?.last_row.get()
     }
 
@@ -145,7 +145,7 @@ impl Node for SeqScanState {
         (self.prefilter, self.decoded_rows) = (None, 0);
         if let Some(scan) = &mut self.scan {
             scan.rewind();
-            self.counters.scans += 1;
+            self.counters.scan_count += 1;
         }
         Ok(())
     }

@@ -19,7 +19,7 @@ pub(crate) struct SetOperationState {
     groups: Option<(Vec<SetOpGroup>, Reservation)>,
     next_group_index: usize,
     /// The number of copies of the current group still to be returned.
-    copies_left: u64,
+    group_copies_left: u64,
     /// In sorted mode, the first row of the next group, with its side.
     next_group_row: Option<(Box<[Datum]>, usize)>,
     is_done: bool,
@@ -40,7 +40,7 @@ impl SetOperationState {
             child,
             groups: None,
             next_group_index: 0,
-            copies_left: 0,
+            group_copies_left: 0,
             next_group_row: None,
             is_done: false,
             current_group: None,
@@ -50,7 +50,7 @@ impl SetOperationState {
     /// Returns the current row's keys and its side.
     fn current_keys_and_side(&self, x: &Exec<'_>, node: &SetOperationNode) -> (Box<[Datum]>, usize) {
         let keys = node.keys.iter().map(|key| x.get(key.slot).clone()).collect();
-        (keys, usize::from(matches!(x.get(node.side_flag), Datum::Int4(1))))
+        (keys, usize::from(matches!(x.get(node.input_side_slot), Datum::Int4(1))))
     }
 
     /// Counts the rows of the next group of sorted input. Returns `None` at the end.
@@ -75,7 +75,7 @@ impl SetOperationState {
                     return Ok(Some(group));
                 }
             }
-            group.counts_by_side[usize::from(matches!(x.get(node.side_flag), Datum::Int4(1)))] += 1;
+            group.counts_by_side[usize::from(matches!(x.get(node.input_side_slot), Datum::Int4(1)))] += 1;
         }
         self.is_done = true;
         Ok(Some(group))
@@ -84,12 +84,12 @@ impl SetOperationState {
     /// Returns the next row in sorted mode.
     fn next_sorted_row(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let node = set_operation_plan(x, self.id);
-        while self.copies_left == 0 {
+        while self.group_copies_left == 0 {
             self.current_group = self.next_group(x)?;
             let Some(group) = &self.current_group else { return Ok(false) };
-            self.copies_left = output_copy_count(node, group.counts_by_side);
+            self.group_copies_left = output_copy_count(node, group.counts_by_side);
         }
-        self.copies_left -= 1;
+        self.group_copies_left -= 1;
         let group = self.current_group.as_ref().expect("it has copies");
         for (key, value) in node.keys.iter().zip(&group.keys) {
             x.frame[key.slot.index()] = value.clone();
@@ -105,8 +105,11 @@ impl SetOperationState {
         let mut groups: Vec<SetOpGroup> = Vec::new();
         let mut held = x.ctx.storage.work_limits.new_reservation();
         while self.child.next(x)? {
-            let side = usize::from(matches!(x.get(node.side_flag), Datum::Int4(1)));
-            let hash = hash_collated(x, node.keys.iter().map(|key| (key.equality.order(), x.get(key.slot))))?;
+            let side = usize::from(matches!(x.get(node.input_side_slot), Datum::Int4(1)));
+            let hash = hash_collated(
+                x,
+                node.keys.iter().map(|key| (key.equality.built_in_order(), x.get(key.slot))),
+            )?;
             let mut failure = None;
             let found = index.find(hash, |&(known, group)| {
                 known == hash
@@ -146,7 +149,7 @@ fn set_operation_plan<'a>(x: &Exec<'a>, id: NodeId) -> &'a SetOperationNode {
 
 /// Returns how many copies of a row are output.
 fn output_copy_count(node: &SetOperationNode, [left, right]: [u64; 2]) -> u64 {
-    match (node.op, node.all) {
+    match (node.op, node.is_all) {
         (SetOp::Intersect, true) => left.min(right),
         (SetOp::Intersect, false) => u64::from(left > 0 && right > 0),
         (_, true) => left.saturating_sub(right),
@@ -162,20 +165,20 @@ impl Node for SetOperationState {
         }
         if self.groups.is_none() {
             let groups = self.build_hash_table(x)?;
-            self.copies_left =
+            self.group_copies_left =
                 groups.0.first().map_or(0, |group| output_copy_count(node, group.counts_by_side));
             (self.groups, self.next_group_index) = (Some(groups), 0);
         }
         let (groups, _) = self.groups.as_ref().expect("just counted");
         while self.next_group_index < groups.len() {
-            if self.copies_left == 0 {
+            if self.group_copies_left == 0 {
                 self.next_group_index += 1;
-                self.copies_left = groups
+                self.group_copies_left = groups
                     .get(self.next_group_index)
                     .map_or(0, |group| output_copy_count(node, group.counts_by_side));
                 continue;
             }
-            self.copies_left -= 1;
+            self.group_copies_left -= 1;
             for (key, value) in node.keys.iter().zip(&groups[self.next_group_index].keys) {
                 x.set(key.slot, value.clone());
             }
@@ -186,7 +189,7 @@ impl Node for SetOperationState {
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
         (self.groups, self.next_group_row, self.current_group) = (None, None, None);
-        (self.copies_left, self.is_done) = (0, false);
+        (self.group_copies_left, self.is_done) = (0, false);
         self.child.rescan(x, changed)
     }
 }

@@ -51,7 +51,7 @@ impl SortState {
         while self.next_batch_row.take().map(|row| row.load(x, slots)).is_some() || self.child.next(x)? {
             let prefix = sort_prefix(x, keys);
             if let (Some(top), []) = (&top, presorted)
-                && prefix.compare(&top.last().prefix).is_some_and(Ordering::is_ge)
+                && prefix.compare(&top.greatest_kept_item().prefix).is_some_and(Ordering::is_ge)
             {
                 continue;
             }
@@ -71,7 +71,7 @@ impl SortState {
             }
             sort.push(row, &mut compare)?;
             // Discard rows that can no longer be among the first N (as tuplesort.c's bounded sort does).
-            if let (Some(wanted), Some(rows)) = (wanted, sort.in_memory_count())
+            if let (Some(wanted), Some(rows)) = (wanted, sort.in_memory_item_count())
                 && (rows > wanted.saturating_mul(2) || rows > wanted && sort.is_full())
             {
                 top = Some(TopNHeap::from_sort(&mut sort, wanted, &mut compare)?);

@@ -2,7 +2,7 @@
 
 use crate::exec::Exec;
 use crate::node::Node;
-use crate::table::{TableReader, TableRow};
+use crate::table::{TableOidAndTid, TableReader};
 use redoubt_access::{Direction, FetchBuf, HeapScan, Tid};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
@@ -125,7 +125,7 @@ impl Node for TidScanState {
         Ok(false)
     }
 
-    fn scanned_row(&self) -> Option<TableRow> {
+    fn scanned_row(&self) -> Option<TableOidAndTid> {
         self.table.as_ref()?.last_row.get()
     }
 

@@ -34,7 +34,7 @@ impl Node for UniqueState {
             for (key, value) in keys.iter().zip(last.iter()) {
                 if !is_same_group_key(x, &key.equality, x.get(key.slot), value)? {
                     for (key, value) in keys.iter().zip(last.iter_mut()) {
-                        value.set_copy(x.get(key.slot));
+                        value.set_to_clone(x.get(key.slot));
                     }
                     return Ok(true);
                 }

@@ -23,7 +23,7 @@ pub(crate) struct WindowState {
     id: NodeId,
     child: PlanState,
     /// The slots stored for each row.
-    slots: Vec<Slot>,
+    stored_slots: Vec<Slot>,
     partition: Option<Partition>,
     /// The first row of the next partition.
     next_partition_row: Option<Vec<Datum>>,
@@ -62,7 +62,7 @@ struct RunningAggregate {
     state: AggCallState,
     /// The first row of the range that has been aggregated so far, `start_row..end_row`.
     start_row: usize,
-    end_row: usize,
+    aggregated_up_to_row: usize,
 }
 
 impl Partition {
@@ -82,7 +82,7 @@ impl WindowState {
         WindowState {
             id,
             child,
-            slots: Vec::new(),
+            stored_slots: Vec::new(),
             partition: None,
             next_partition_row: None,
             is_input_done: false,
@@ -92,11 +92,11 @@ impl WindowState {
 
     /// Starts the next partition. Returns false if there is none.
     fn read_partition(&mut self, x: &mut Exec<'_>, node: &WindowAgg) -> PgResult<bool> {
-        if self.slots.is_empty() {
-            self.slots = window_stored_slots(x, node, self.child.id());
+        if self.stored_slots.is_empty() {
+            self.stored_slots = window_stored_slots(x, node, self.child.id());
         }
         let work = &x.ctx.storage.work_limits;
-        let mut rows = TupleStore::new(work, self.slots.len());
+        let mut rows = TupleStore::new(work, self.stored_slots.len());
         let first = match self.next_partition_row.take() {
             Some(row) => row,
             None => {
@@ -104,7 +104,7 @@ impl WindowState {
                     self.is_input_done = true;
                     return Ok(false);
                 }
-                self.slots.iter().map(|slot| x.get(*slot).clone()).collect()
+                self.stored_slots.iter().map(|slot| x.get(*slot).clone()).collect()
             }
         };
         rows.push_row(work, first.iter().cloned())?;
@@ -133,14 +133,14 @@ impl WindowState {
     ) -> PgResult<bool> {
         let Some(mut last) = partition.last_row_read.take() else { return Ok(false) };
         // The input expects its last row to be in the slots when it resumes.
-        self.slots.iter().zip(&last).for_each(|(slot, value)| x.set(*slot, value.clone()));
+        self.stored_slots.iter().zip(&last).for_each(|(slot, value)| x.set(*slot, value.clone()));
         let Partition { rows, peer_group_by_row, group_starts, reservation, .. } = partition;
         for _ in 0..rows.len().max(INITIAL_READ_ROWS) {
             if !self.child.next(x)? {
                 self.is_input_done = true;
                 return Ok(true);
             }
-            let row: Vec<Datum> = self.slots.iter().map(|slot| x.get(*slot).clone()).collect();
+            let row: Vec<Datum> = self.stored_slots.iter().map(|slot| x.get(*slot).clone()).collect();
             if !self.keys_equal(x, &node.partition_keys, &last, &row)? {
                 self.next_partition_row = Some(row);
                 return Ok(true);
@@ -171,7 +171,7 @@ impl WindowState {
         let node = window_plan_node(x, self.id);
         let needs_frame = node.calls.iter().any(|call| functions::uses_frame(&call.function));
         loop {
-            let cx = functions::WindowContext { node, slots: &self.slots, frame_offsets };
+            let cx = functions::WindowContext { node, slots: &self.stored_slots, frame_offsets };
             let frame = if needs_frame { cx.frame_for_row(x, partition, row)? } else { (0, 0) };
             if partition.last_row_read.is_none()
                 || frame.1.max(cx.end_of_needed_rows(x, partition, row)?) < partition.len()
@@ -184,7 +184,7 @@ impl WindowState {
 
     fn keys_equal(&self, x: &Exec<'_>, keys: &[GroupKey], left: &[Datum], right: &[Datum]) -> PgResult<bool> {
         for key in keys {
-            let at = self.slots.iter().position(|slot| *slot == key.slot).expect("keys are kept");
+            let at = self.stored_slots.iter().position(|slot| *slot == key.slot).expect("keys are kept");
             if !is_same_group_key(x, &key.equality, &left[at], &right[at])? {
                 return Ok(false);
             }
@@ -258,7 +258,7 @@ impl WindowState {
         let row = partition.next_row;
         partition.next_row += 1;
         let frame = self.read_until_frame_complete(x, &mut partition, &offsets, row)?;
-        let cx = functions::WindowContext { node, slots: &self.slots, frame_offsets: &offsets };
+        let cx = functions::WindowContext { node, slots: &self.stored_slots, frame_offsets: &offsets };
         let mut results = Vec::with_capacity(node.calls.len());
         for (at, call) in node.calls.iter().enumerate() {
             results.push(match &call.function {
@@ -283,7 +283,7 @@ impl WindowState {
                 }
             });
         }
-        partition.rows.load(x, &self.slots, row)?;
+        partition.rows.load(x, &self.stored_slots, row)?;
         for (call, value) in node.calls.iter().zip(results) {
             x.set(call.out, value);
         }
@@ -300,7 +300,7 @@ impl Node for WindowState {
                 return Ok(true);
             };
             partition.run_condition_failed = !x.run(&condition.program)?;
-            if !partition.run_condition_failed || !node.is_top {
+            if !partition.run_condition_failed || !node.is_topmost {
                 return Ok(true);
             }
             let mut spent = self.partition.take().expect("it has just given a row");

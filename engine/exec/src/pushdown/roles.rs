@@ -20,13 +20,13 @@ const MIN_MAX_AGGREGATE_OIDS: [Oid; 14] =
 impl PushdownTranslator<'_> {
     /// Returns how the aggregate node above a scan uses each column. Returns `None` unless that node only groups by and
     /// aggregates plain columns, in a way that does not depend on row order.
-    pub(super) fn column_roles(&self, id: NodeId, scan: &ScanColumns) -> Option<Vec<FieldRole>> {
+    pub(super) fn column_aggregation_roles(&self, id: NodeId, scan: &ScanColumns) -> Option<Vec<FieldRole>> {
         let aggregation = self.plan.nodes.iter().find_map(|node| match &node.kind {
             NodeKind::Aggregate(aggregation) if aggregation.child == id => Some(aggregation),
             _ => None,
         })?;
         let is_plain = matches!(aggregation.strategy, AggStrategy::Plain | AggStrategy::Hashed)
-            && aggregation.sets.is_none()
+            && aggregation.grouping_sets.is_none()
             && aggregation.estimated_groups <= MAX_PUSHDOWN_GROUPS
             && aggregation.dependent_columns.is_empty()
             && self.plan.nodes[id.index()].projection_program.steps.is_empty()
@@ -45,9 +45,9 @@ impl PushdownTranslator<'_> {
                 *roles.get_mut(usize::from(self.as_column(arg)?))? = match arg.ty().type_oid {
                     // Which of 1.0 and 1.00 is returned as the minimum depends on their order.
                     types::NUMERIC if is_extreme && arg.ty().typmod < 0 => return None,
-                    types::NUMERIC => FieldRole::DecimalTotal,
-                    types::INT2 | types::INT4 | types::INT8 => FieldRole::IntegerTotal,
-                    types::DATE | types::TIMESTAMP | types::TIMESTAMPTZ => FieldRole::IntegerTotal,
+                    types::NUMERIC => FieldRole::SummedDecimal,
+                    types::INT2 | types::INT4 | types::INT8 => FieldRole::SummedInteger,
+                    types::DATE | types::TIMESTAMP | types::TIMESTAMPTZ => FieldRole::SummedInteger,
                     _ => FieldRole::GroupKey,
                 };
             }

@@ -24,7 +24,7 @@ impl AfterEventProcessor<'_> {
         }
         // List these afterwards. A partition that the action skipped is still pending detach, since the referenced
         // table is locked.
-        let pending = self.ctx.storage.relations.detaching_partition_fkeys(key)?;
+        let pending = self.ctx.storage.session_interface.detaching_partition_fkeys(key)?;
         pending.iter().try_for_each(|key| self.apply_referential_action(key, old, new))
     }
 
@@ -75,7 +75,7 @@ impl AfterEventProcessor<'_> {
     fn fail_if_referenced(&mut self, key: &ForeignKey, old: &[Datum], action: ForeignAction) -> PgResult<()> {
         let mut text =
             format!("SELECT 1 FROM {} x WHERE {}", referencing_table_sql(key), key.referencing_condition);
-        if let Some(condition) = key.condition_by_referenced_key.as_ref().filter(|_| key.has_period) {
+        if let Some(condition) = key.lookup_sql_by_referenced_key.as_ref().filter(|_| key.has_period) {
             // Other rows may now cover the part of the period that a referencing row needs.
             let period = quoted_column(&key.referencing_relation.desc, key.columns[old.len() - 1]);
             let needed = format!("({period} OPERATOR(pg_catalog.*) ${})", old.len());
@@ -86,7 +86,7 @@ impl AfterEventProcessor<'_> {
             return Ok(());
         }
         let (code, setting, still) = match action {
-            ForeignAction::Restrict if Behavior::RestrictViolations.is_on() => {
+            ForeignAction::Restrict if Behavior::RestrictViolations.is_enabled() => {
                 (code::RESTRICT_VIOLATION, "RESTRICT setting of ", "")
             }
             _ => (code::FOREIGN_KEY_VIOLATION, "", "still "),
@@ -169,7 +169,7 @@ impl AfterEventProcessor<'_> {
         types: &[Oid],
         params: &[Datum],
     ) -> PgResult<bool> {
-        let (txn, relations) = (self.ctx.storage.txn, self.ctx.storage.relations);
+        let (txn, relations) = (self.ctx.storage.txn, self.ctx.storage.session_interface);
         let mut found = false;
         // A user who may delete a row needs no privileges on the tables that reference it.
         relations.run_as_table_owner(table, &mut || {
@@ -196,23 +196,23 @@ impl AfterEventProcessor<'_> {
             Isolation::ReadCommitted => None,
             _ => Some(Arc::new(ctx.storage.txn.statement_snapshot()?)),
         };
-        if plan.rule_products.as_ref().is_some_and(|rewritten| rewritten.command_tag_index.is_none()) {
-            let name = ctx.storage.relations.open(table)?.name;
+        if plan.rule_generated_plans.as_ref().is_some_and(|rewritten| rewritten.command_tag_index.is_none()) {
+            let name = ctx.storage.session_interface.open(table)?.name;
             let message = format!("referential integrity query on \"{name}\" gave unexpected result");
             let error = PgError::internal(message);
             return Err(error.hint("This is most likely due to a rule having rewritten the query."));
         }
-        ctx.storage.relations.run_internal(plan, params, &mut |execution| {
+        ctx.storage.session_interface.run_internal(plan, params, &mut |execution| {
             execution.set_crosscheck_snapshot(crosscheck.clone());
-            if plan.rule_products.is_some() {
+            if plan.rule_generated_plans.is_some() {
                 return execution.next(ctx).map(|_| false);
             }
             // The action's events are added to those of the statement that caused it.
             execution.with_nodes_then_finish(ctx, |x, root| {
-                (x.events, x.trigger_tables) =
+                (x.after_statement_events, x.trigger_tables) =
                     (std::mem::take(&mut self.events), std::mem::take(&mut self.trigger_tables));
                 let found = root.next(x)?;
-                self.events = std::mem::take(&mut x.events);
+                self.events = std::mem::take(&mut x.after_statement_events);
                 self.merge_trigger_tables(std::mem::take(&mut x.trigger_tables))?;
                 Ok(found)
             })

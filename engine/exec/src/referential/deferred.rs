@@ -14,7 +14,7 @@ use std::sync::Arc;
 #[derive(Default)]
 pub struct DeferredEvents {
     queue: EventQueue,
-    state: DeferredState,
+    state: DeferredEventsSavepoint,
     /// Whether a security-restricted operation is running as a table's owner. Deferring a trigger is then forbidden,
     /// because it would later run as the session's user.
     is_security_restricted: bool,
@@ -22,13 +22,13 @@ pub struct DeferredEvents {
     subtransaction_depth: usize,
     /// The states to restore on rollback to a savepoint, outermost subtransaction first. Each is saved before a
     /// subtransaction's first change to the deferred events or modes, together with the subtransaction's depth.
-    savepoint_states: Vec<(usize, QueuePosition, DeferredState)>,
+    savepoint_states: Vec<(usize, QueuePosition, DeferredEventsSavepoint)>,
 }
 
 /// The state of the deferred events that a rollback to a savepoint restores. The rollback also truncates the event
 /// queue.
 #[derive(Clone, Default)]
-struct DeferredState {
+struct DeferredEventsSavepoint {
     /// The triggers and indexes that have unprocessed events.
     pending_by_source: FxHashMap<EventSource, PendingEvents>,
     modes: ConstraintModes,
@@ -76,15 +76,15 @@ impl DeferredEvents {
     /// Whether the deferred events are still in their initial state, so that nothing needs to be done at the end of the
     /// transaction.
     #[inline]
-    pub fn is_unused(&self) -> bool {
+    pub fn is_in_initial_state(&self) -> bool {
         let DeferredEvents {
             queue,
-            state: DeferredState { pending_by_source, modes },
+            state: DeferredEventsSavepoint { pending_by_source, modes },
             is_security_restricted,
             subtransaction_depth,
             savepoint_states,
         } = self;
-        queue.is_unused()
+        queue.has_never_had_events()
             && pending_by_source.is_empty()
             && modes.mode_for_all.is_none()
             && modes.mode_by_constraint.is_empty()
@@ -100,7 +100,7 @@ impl DeferredEvents {
 
     /// Forbids deferring events while a security-restricted operation runs, or allows it again. Returns the previous
     /// setting.
-    pub fn set_restricted(&mut self, is_restricted: bool) -> bool {
+    pub fn set_security_restricted(&mut self, is_restricted: bool) -> bool {
         std::mem::replace(&mut self.is_security_restricted, is_restricted)
     }
 
@@ -151,7 +151,7 @@ impl DeferredEvents {
     /// Fails if the temporary file cannot be read.
     pub fn next_due_event(&mut self, position: &mut u64, committing: bool) -> PgResult<Option<RowEvent>> {
         self.save_savepoint_state();
-        let DeferredState { pending_by_source, modes } = &mut self.state;
+        let DeferredEventsSavepoint { pending_by_source, modes } = &mut self.state;
         let is_due = |waiting: &PendingEvents| committing || !modes.is_deferred(waiting.constraint);
         if *position == 0 {
             let starts =
@@ -172,7 +172,7 @@ impl DeferredEvents {
     }
 
     /// Returns the new row values of the next deferred events of a trigger or index, so that their pages can be
-    /// prefetched; see [`EventQueue::values_to_prefetch`].
+    /// prefetched; see [`EventQueue::next_values_to_prefetch`].
     pub(super) fn values_to_prefetch(
         &mut self,
         source: EventSource,
@@ -180,7 +180,7 @@ impl DeferredEvents {
     ) -> PgResult<Vec<Vec<redoubt_functions::Datum>>> {
         let waiting = self.state.pending_by_source.get(&source);
         waiting.map_or(Ok(Vec::new()), |waiting| {
-            self.queue.values_to_prefetch(source, waiting.queue_range.start, pool)
+            self.queue.next_values_to_prefetch(source, waiting.queue_range.start, pool)
         })
     }
 
@@ -226,7 +226,7 @@ fn deferrable_constraint(event: &RowEvent) -> Option<DeferrableConstraint> {
                 DeferrableConstraint { oid: trigger.tgconstraint, initially_deferred: trigger.tginitdeferred }
             })
         }
-        EventSource::Index(oid) => {
+        EventSource::DeferrableIndex(oid) => {
             let mut constraints = event.write_info.relation.constraints.iter();
             let row = constraints.find(|row| row.conindid == oid && row.contype != 'f')?;
             Some(DeferrableConstraint { oid: row.oid, initially_deferred: row.condeferred })

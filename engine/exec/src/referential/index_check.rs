@@ -27,8 +27,8 @@ impl AfterEventProcessor<'_> {
             return Ok(());
         }
         let storage = self.ctx.storage;
-        let heap = storage.relations.open(rules.relid)?.heap;
-        if heap.liveness(storage.txn, tid)? == Liveness::Dead {
+        let heap = storage.session_interface.open(rules.relid)?.heap;
+        if heap.row_liveness(storage.txn, tid)? == Liveness::Dead {
             return Ok(());
         }
         if !index.exclusion_operators.is_empty() {
@@ -57,9 +57,9 @@ impl AfterEventProcessor<'_> {
             let values = index.columns.iter().map(|column| match &column.expr {
                 None => Ok(row[column.attno as usize - 1].clone()),
                 Some(expr) => {
-                    let mut evaluator = ctx.storage.relations.compile(expr, desc)?;
+                    let mut evaluator = ctx.storage.session_interface.compile(expr, desc)?;
                     evaluator.evaluate(ctx, &row)?;
-                    Ok(evaluator.output(0).clone())
+                    Ok(evaluator.output_value(0).clone())
                 }
             });
             values.collect()
@@ -68,7 +68,7 @@ impl AfterEventProcessor<'_> {
             match conflicting.in_progress_xid {
                 Some(xid) => {
                     let row = heap.row_wait_info(conflicting.tid, redoubt_txn::RowAction::CheckExclusion);
-                    ctx.storage.txn.with_row_wait(row, || ctx.storage.txn.wait_for_xid(xid))?;
+                    ctx.storage.txn.with_awaited_row(row, || ctx.storage.txn.wait_for_xid(xid))?;
                 }
                 None => return Err(exclusion_violation(ctx, rules, index, values, &conflicting.values)?),
             }
@@ -84,7 +84,7 @@ pub(crate) fn unique_violation(
     index: &IndexInfo,
     values: &[Datum],
 ) -> PgResult<PgError> {
-    let table = ctx.storage.relations.open(rules.relid)?;
+    let table = ctx.storage.session_interface.open(rules.relid)?;
     let message = format!("duplicate key value violates unique constraint \"{}\"", index.name);
     let error = PgError::new(code::UNIQUE_VIOLATION, message)
         .table(&*table.schema, &*table.name)
@@ -103,7 +103,7 @@ pub(crate) fn exclusion_violation(
     new: &[Datum],
     old: &[Datum],
 ) -> PgResult<PgError> {
-    let table = ctx.storage.relations.open(rules.relid)?;
+    let table = ctx.storage.session_interface.open(rules.relid)?;
     let message = format!("conflicting key value violates exclusion constraint \"{}\"", index.name);
     let detail = match key_text(ctx, rules, index, new)?.zip(key_text(ctx, rules, index, old)?) {
         Some((new, old)) => format!("Key {new} conflicts with existing key {old}."),
@@ -124,7 +124,7 @@ fn key_text(
 ) -> PgResult<Option<String>> {
     let keys = &index.columns[..index.key_column_count];
     let columns: Vec<i16> = keys.iter().map(|column| column.attno).collect();
-    if !ctx.storage.relations.may_read(rules.relid, &columns)? {
+    if !ctx.storage.session_interface.may_read(rules.relid, &columns)? {
         return Ok(None);
     }
     let texts = keys.iter().zip(values).map(|(column, value)| match value {

@@ -26,7 +26,7 @@ impl AfterEventProcessor<'_> {
         if !has_null && self.find_referenced_row(key, values)? {
             return Ok(());
         }
-        let heap = self.ctx.storage.relations.open(key.table)?.heap;
+        let heap = self.ctx.storage.session_interface.open(key.table)?.heap;
         if !heap.fetch(tid, &self.ctx.storage.txn.statement_snapshot()?, &mut FetchBuf::default())? {
             return Ok(());
         }
@@ -42,7 +42,7 @@ impl AfterEventProcessor<'_> {
     /// Whether the referenced table has a row with these values, which have the referencing columns' types. Locks that
     /// row FOR KEY SHARE.
     fn find_referenced_row(&mut self, key: &ForeignKey, values: &[Datum]) -> PgResult<bool> {
-        match &key.referenced_condition {
+        match &key.condition_by_referencing_key {
             Some(condition) => self.find_referenced_by_query(
                 key,
                 condition,
@@ -55,7 +55,7 @@ impl AfterEventProcessor<'_> {
 
     /// Whether another row of the referenced table now has the key that was removed.
     pub(super) fn key_still_exists(&mut self, key: &ForeignKey, old: &[Datum]) -> PgResult<bool> {
-        match &key.condition_by_referenced_key {
+        match &key.lookup_sql_by_referenced_key {
             Some(condition) => self.find_referenced_by_query(key, condition, &referenced_types(key), old),
             None => self.find_in_index(key, old),
         }
@@ -64,7 +64,7 @@ impl AfterEventProcessor<'_> {
     fn find_in_index(&mut self, key: &ForeignKey, values: &[Datum]) -> PgResult<bool> {
         let Some(search) = self.build_search_key(key, values)? else { return Ok(false) };
         let storage = self.ctx.storage;
-        let table = storage.relations.open(key.referenced_table)?;
+        let table = storage.session_interface.open(key.referenced_table)?;
         let snapshot = self.ctx.storage.txn.statement_snapshot()?;
         let tree = storage.open_btree(key.index.file_number)?;
         let range = KeyRange::prefix(&search);
@@ -77,7 +77,7 @@ impl AfterEventProcessor<'_> {
                 continue;
             };
             // An index entry remains after its row's key has changed.
-            if !self.has_key(key, &buf, &search)? {
+            if !self.row_has_key(key, &buf, &search)? {
                 continue;
             }
             if self.lock_referenced_row(key, &table, tid, &search)? {
@@ -99,9 +99,9 @@ impl AfterEventProcessor<'_> {
         let mut buf = FetchBuf::default();
         let mode = RowLockMode::KeyShare;
         if txn.isolation() == Isolation::ReadCommitted {
-            let locked = table.heap.lock_latest(txn, tid, mode, LockWait::Block, &mut buf)?;
+            let locked = table.heap.lock_latest_version(txn, tid, mode, LockWait::Block, &mut buf)?;
             return match locked.result {
-                TmResult::Ok if locked.is_later_version => self.has_key(key, &buf, search),
+                TmResult::Ok if locked.is_later_version => self.row_has_key(key, &buf, search),
                 TmResult::Ok => Ok(true),
                 _ => Ok(false),
             };
@@ -127,7 +127,7 @@ impl AfterEventProcessor<'_> {
     }
 
     /// Whether a referenced row has the key being searched for.
-    fn has_key(&self, key: &ForeignKey, buf: &FetchBuf, search: &[u8]) -> PgResult<bool> {
+    fn row_has_key(&self, key: &ForeignKey, buf: &FetchBuf, search: &[u8]) -> PgResult<bool> {
         let desc = &key.referenced_definition.desc;
         let needed = key.index.columns.iter().map(|column| column.attno as usize).max().unwrap_or(0);
         let mut row = Vec::with_capacity(needed);
@@ -146,7 +146,7 @@ impl AfterEventProcessor<'_> {
         columns: &[i16],
         values: &[Datum],
     ) -> PgResult<String> {
-        if !self.ctx.storage.relations.may_read(table, columns)? {
+        if !self.ctx.storage.session_interface.may_read(table, columns)? {
             return Ok(String::new());
         }
         let attrs = || columns.iter().map(|attno| &desc.attrs[*attno as usize - 1]);

@@ -53,7 +53,7 @@ const NO_VALUES_MARKER: u16 = u16::MAX;
 impl EventQueue {
     /// Whether no event was ever added.
     #[inline]
-    pub(crate) fn is_unused(&self) -> bool {
+    pub(crate) fn has_never_had_events(&self) -> bool {
         self.reservation.is_none()
     }
 
@@ -71,7 +71,7 @@ impl EventQueue {
             return spilled.write_event(&event);
         }
         let held = self.reservation.get_or_insert_with(|| work.new_reservation());
-        let bytes = event.bytes();
+        let bytes = event.memory_bytes();
         self.events.push(event);
         held.add(bytes)?;
         if held.bytes() > work.sort_bytes {
@@ -128,7 +128,7 @@ impl EventQueue {
             return;
         }
         self.spilled = None;
-        let freed: usize = self.events.drain(position as usize..).map(|event| event.bytes()).sum();
+        let freed: usize = self.events.drain(position as usize..).map(|event| event.memory_bytes()).sum();
         if let Some(held) = &mut self.reservation {
             // Releasing memory must not fail, even if the session is over its limit.
             held.set_bytes(held.bytes().saturating_sub(freed)).ok();
@@ -140,7 +140,7 @@ impl SpilledEvents {
     /// Fails if an earlier write to the file failed. Such a failure leaves the stream unusable, although the
     /// transaction may continue from a savepoint.
     fn check_intact(&self) -> PgResult<()> {
-        if self.end_offset == self.stream.bytes() {
+        if self.end_offset == self.stream.bytes_written() {
             return Ok(());
         }
         Err(PgError::new(code::IO_ERROR, "pending trigger events could not be written to a temporary file"))
@@ -168,7 +168,7 @@ impl SpilledEvents {
         }
         self.format.write(event.old_values.iter().chain(&event.new_values).flatten(), &mut self.scratch)?;
         self.stream.append_record(&mut self.file, &self.scratch)?;
-        self.end_offset = self.stream.bytes();
+        self.end_offset = self.stream.bytes_written();
         Ok(())
     }
 
@@ -210,7 +210,7 @@ impl SpilledEvents {
 }
 
 impl RowEvent {
-    fn bytes(&self) -> usize {
+    fn memory_bytes(&self) -> usize {
         size_of::<RowEvent>()
             + self.old_values.iter().chain(&self.new_values).map(|values| row_bytes(values)).sum::<usize>()
     }

@@ -20,7 +20,7 @@ pub(super) type ReadAheadWindows = rustc_hash::FxHashMap<EventSource, (ReadAhead
 impl EventQueue {
     /// Returns the new row values of the next events of a trigger or index, starting at `position`, so that their pages
     /// can be prefetched. Events that an earlier call returned are not returned again.
-    pub(super) fn values_to_prefetch(
+    pub(super) fn next_values_to_prefetch(
         &mut self,
         source: EventSource,
         mut position: QueuePosition,
@@ -54,8 +54,8 @@ impl AfterEventProcessor<'_> {
         event: &RowEvent,
         position: Option<QueuePosition>,
     ) -> PgResult<()> {
-        let before = ColdReadCount::now();
-        self.fire(event)?;
+        let before = ColdReadCount::current();
+        self.process_event(event)?;
         if before.has_increased() { self.read_ahead(event, position) } else { Ok(()) }
     }
 
@@ -68,29 +68,31 @@ impl AfterEventProcessor<'_> {
         else {
             return Ok(());
         };
-        if key.referenced_condition.is_some()
-            || !storage.relations.lock_and_check_unchanged(&key.referenced_definition, LockMode::RowShare)?
+        if key.condition_by_referencing_key.is_some()
+            || !storage
+                .session_interface
+                .lock_and_check_unchanged(&key.referenced_definition, LockMode::RowShare)?
         {
             return Ok(());
         }
         let upcoming = match position {
             Some(position) => {
-                self.events.values_to_prefetch(event.source, position, storage.engine.pool())?
+                self.events.next_values_to_prefetch(event.source, position, storage.engine.pool())?
             }
             None => storage
-                .relations
+                .session_interface
                 .deferred_events()
                 .borrow_mut()
                 .values_to_prefetch(event.source, storage.engine.pool())?,
         };
         ignore_prefetch_error(storage.open_btree(key.index.file_number).and_then(|tree| {
             let (heap, mut lookups) =
-                (storage.relations.open(key.referenced_table)?.heap, IndexPrefetcher::default());
+                (storage.session_interface.open(key.referenced_table)?.heap, IndexPrefetcher::default());
             for values in upcoming.iter().filter(|values| !values.iter().any(Datum::is_null)) {
                 self.build_search_key(key, values)?
                     .inspect(|search| lookups.add_key(&tree, search, Some(&heap)));
             }
-            lookups.start();
+            lookups.start_prefetch();
             Ok(())
         }))
     }

@@ -21,7 +21,7 @@ pub(crate) enum RowChangeKind {
     /// The row at this TID was deleted.
     Deleted(Tid),
     /// The row was moved from this partition to another. A call to [`record_row_move`] follows.
-    MovedAway(Tid),
+    MovedToOtherPartition(Tid),
 }
 
 /// The old and new values that an event carries.
@@ -34,7 +34,7 @@ pub(crate) fn record_row_change(x: &mut Exec<'_>, node: &ModifyTable, change: Ro
         RowChangeKind::Updated { tid, old_tid, .. } => {
             (TriggerEvent::Update, RowTids { old: old_tid, new: tid })
         }
-        RowChangeKind::Deleted(old) | RowChangeKind::MovedAway(old) => {
+        RowChangeKind::Deleted(old) | RowChangeKind::MovedToOtherPartition(old) => {
             (TriggerEvent::Delete, RowTids { old, ..RowTids::NONE })
         }
     };
@@ -44,12 +44,12 @@ pub(crate) fn record_row_change(x: &mut Exec<'_>, node: &ModifyTable, change: Ro
     let storage = x.ctx.storage;
     if storage.txn.logs_changes() || node.write_info.relation.is_built_in() {
         let (old, new) = x.event_rows(node, event)?;
-        storage.relations.log_change(node.write_info.relid, old.as_deref(), new.as_deref())?;
+        storage.session_interface.log_change(node.write_info.relid, old.as_deref(), new.as_deref())?;
     }
     for trigger in &node.write_info.relation.triggers {
         if !trigger.fires_on(event)
             || trigger.is_unique_key_recheck()
-            || !storage.relations.is_trigger_enabled(trigger)
+            || !storage.session_interface.is_trigger_enabled(trigger)
         {
             continue;
         }
@@ -70,7 +70,7 @@ pub(crate) fn record_row_change(x: &mut Exec<'_>, node: &ModifyTable, change: Ro
                 let unchecked = matches!(change, RowChangeKind::Updated { old_xmin, .. } if storage.txn.is_current_xid(old_xmin));
                 referencing_event_values(key, old.filter(|_| !unchecked), new)?
             }
-            (Some(_), RowChangeKind::MovedAway(_)) if trigger.tgparentid != 0 => None,
+            (Some(_), RowChangeKind::MovedToOtherPartition(_)) if trigger.tgparentid != 0 => None,
             (Some(key), _) => removed_key_values(key, old, new)?,
         };
         queue_trigger_event(x, &node.write_info, trigger, places, values)?;
@@ -90,7 +90,7 @@ pub(crate) fn record_row_move(
     if from.write_info.referenced_by.is_empty() {
         return Ok(());
     }
-    check_no_intermediate_reference(x, &root.write_info, &from.write_info)?;
+    check_no_fk_to_intermediate_partition(x, &root.write_info, &from.write_info)?;
     let event = if was_inserted { TriggerEvent::Update } else { TriggerEvent::Delete };
     let old = x
         .event_rows(from, TriggerEvent::Delete)?
@@ -98,7 +98,7 @@ pub(crate) fn record_row_move(
         .map(|old| convert_row_layout(&old, &from.write_info.desc, &root.write_info.desc));
     for trigger in root.write_info.relation.triggers.iter().filter(|trigger| trigger.is_foreign_key_action())
     {
-        if trigger.fires_on(event) && x.ctx.storage.relations.is_trigger_enabled(trigger) {
+        if trigger.fires_on(event) && x.ctx.storage.session_interface.is_trigger_enabled(trigger) {
             let new = x.event_rows(root, TriggerEvent::Insert)?.1.filter(|_| was_inserted);
             let Some(key) = foreign_key_for_trigger(&root.write_info, trigger) else { continue };
             let values = removed_key_values(key, old.as_deref(), new.as_deref())?;
@@ -110,14 +110,14 @@ pub(crate) fn record_row_move(
 
 /// Fails if a foreign key references an intermediate partitioned table between `root` and `leaf`, since its action
 /// would never run for a moved row.
-fn check_no_intermediate_reference(
+fn check_no_fk_to_intermediate_partition(
     x: &Exec<'_>,
     root: &TableWriteInfo,
     leaf: &TableWriteInfo,
 ) -> PgResult<()> {
     let mut parent = leaf.relation.parents.first().copied();
     while let Some(oid) = parent.filter(|oid| *oid != root.relid) {
-        let Some(rules) = x.ctx.storage.relations.table_write_info(oid)? else { break };
+        let Some(rules) = x.ctx.storage.session_interface.table_write_info(oid)? else { break };
         let between = &rules.relation;
         if between.triggers.iter().any(|trigger| trigger.is_foreign_key_action() && trigger.tgparentid == 0) {
             let (name, root) = (&between.name, &root.relation.name);
@@ -142,7 +142,7 @@ fn queue_trigger_event(
     values: Option<EventValues>,
 ) -> PgResult<()> {
     let Some((old_values, new_values)) = values else { return Ok(()) };
-    let (source, user) = (EventSource::Trigger(trigger.oid), x.ctx.storage.relations.current_user());
+    let (source, user) = (EventSource::Trigger(trigger.oid), x.ctx.storage.session_interface.current_user());
     x.queue_event(RowEvent { write_info: rules.clone(), source, user, tids, old_values, new_values })
 }
 
@@ -162,7 +162,7 @@ fn referencing_event_values(
     // Values that are equal in their own type may differ in the referenced one.
     if let Some(old) = old
         && are_columns_equal(&key.referencing_relation.desc, columns, old, new)
-        && (key.referenced_condition.is_none() || are_binary_equal(columns, old, new)?)
+        && (key.condition_by_referencing_key.is_none() || are_binary_equal(columns, old, new)?)
     {
         return Ok(None);
     }
@@ -208,7 +208,8 @@ fn are_columns_equal(desc: &TupleDesc, columns: &[i16], old: &[Datum], new: &[Da
 fn are_binary_equal(columns: &[i16], old: &[Datum], new: &[Datum]) -> PgResult<bool> {
     let stored = |datum: &Datum| {
         let mut bytes = Vec::new();
-        redoubt_error::propagate_transient(value::encode(datum, &mut bytes).map(|()| bytes)).map(Result::ok)
+        redoubt_error::propagate_transient_error(value::encode(datum, &mut bytes).map(|()| bytes))
+            .map(Result::ok)
     };
     for pair in select_columns(old, columns).zip(select_columns(new, columns)) {
         let is_alike = match pair {

@@ -28,7 +28,7 @@ impl BlockFile {
     /// Creates a temporary file for stored results, such as a cursor's rows, which are read later.
     pub(super) fn for_results(work: &WorkLimits) -> PgResult<BlockFile> {
         let mut made = BlockFile::new(work)?;
-        work.result_file_bytes.into_iter().for_each(|limit| made.file.use_result_limit(limit));
+        work.result_file_limit_bytes.into_iter().for_each(|limit| made.file.count_as_stored_result(limit));
         Ok(made)
     }
 
@@ -65,7 +65,7 @@ impl BlockFile {
 pub(crate) struct RecordStream {
     blocks: Vec<u32>,
     /// The bytes after the last full block.
-    tail: Vec<u8>,
+    partial_block_bytes: Vec<u8>,
     bytes: u64,
     record_count: u64,
 }
@@ -77,7 +77,7 @@ impl RecordStream {
     }
 
     /// Returns the number of bytes written.
-    pub(crate) fn bytes(&self) -> u64 {
+    pub(crate) fn bytes_written(&self) -> u64 {
         self.bytes
     }
 
@@ -97,14 +97,14 @@ impl RecordStream {
 
     fn append_bytes(&mut self, file: &mut BlockFile, mut bytes: &[u8]) -> PgResult<()> {
         while !bytes.is_empty() {
-            let room = BLOCK_BYTES - self.tail.len();
+            let room = BLOCK_BYTES - self.partial_block_bytes.len();
             let (now, rest) = bytes.split_at(room.min(bytes.len()));
-            self.tail.extend_from_slice(now);
+            self.partial_block_bytes.extend_from_slice(now);
             self.bytes += now.len() as u64;
             bytes = rest;
-            if self.tail.len() == BLOCK_BYTES {
-                self.blocks.push(file.write(&self.tail)?);
-                self.tail.clear();
+            if self.partial_block_bytes.len() == BLOCK_BYTES {
+                self.blocks.push(file.write(&self.partial_block_bytes)?);
+                self.partial_block_bytes.clear();
             }
         }
         Ok(())
@@ -121,10 +121,10 @@ impl RecordStream {
     /// # Errors
     /// The same as [`RecordStream::append_record`].
     pub(crate) fn flush_tail(&mut self, file: &mut BlockFile) -> PgResult<()> {
-        if !self.tail.is_empty() {
-            self.blocks.push(file.write(&self.tail)?);
+        if !self.partial_block_bytes.is_empty() {
+            self.blocks.push(file.write(&self.partial_block_bytes)?);
         }
-        self.tail = Vec::new();
+        self.partial_block_bytes = Vec::new();
         Ok(())
     }
 }
@@ -186,7 +186,7 @@ impl StreamCursor {
             let offset = (self.offset % BLOCK_BYTES as u64) as usize;
             let held: &[u8] = match stream.blocks.get(number) {
                 // These bytes have not been written to the file yet.
-                None => &stream.tail,
+                None => &stream.partial_block_bytes,
                 Some(block) => {
                     if self.loaded_block_index != Some(number) {
                         let left = stream.bytes - (number * BLOCK_BYTES) as u64;

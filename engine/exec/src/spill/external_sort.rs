@@ -59,15 +59,15 @@ type RunSorter<T> = Box<dyn Fn(&mut [T]) -> PgResult<()> + Send + Sync>;
 struct RunMerge<T> {
     cursors: Vec<StreamCursor>,
     /// A min-heap of the first remaining item of each run.
-    heads: Vec<RunHead<T>>,
+    run_heads: Vec<SortedRunHead<T>>,
     /// Whether the smallest item of the merge has already been returned, so that it must be replaced by the next item
     /// of its run before the next read.
-    is_top_returned: bool,
+    is_smallest_item_returned: bool,
 }
 
-struct RunHead<T> {
+struct SortedRunHead<T> {
     item: T,
-    run: usize,
+    run_index: usize,
 }
 
 impl<T: Sortable> ExternalSort<T> {
@@ -141,11 +141,11 @@ impl<T: Sortable> ExternalSort<T> {
             return Ok(self.items.get(self.next_item_index - 1));
         };
         let file = self.file.as_mut().expect("runs are in a file");
-        if merge.is_top_returned {
+        if merge.is_smallest_item_returned {
             merge.advance_top_run(&self.format, file, &self.runs, false, compare)?;
         }
-        merge.is_top_returned = true;
-        Ok(merge.heads.first().map(|head| &head.item))
+        merge.is_smallest_item_returned = true;
+        Ok(merge.run_heads.first().map(|head| &head.item))
     }
 
     /// Restarts reading from the first item.
@@ -212,7 +212,7 @@ impl<T: Sortable> ExternalSort<T> {
             let after = rest.split_off(fan_in.min(rest.len()));
             let mut out = RecordStream::default();
             let mut merge = RunMerge::start(&self.format, file, &rest, true, compare)?;
-            while let Some(head) = merge.heads.first() {
+            while let Some(head) = merge.run_heads.first() {
                 interrupts::check_periodically()?;
                 self.scratch.clear();
                 head.item.write(&mut self.format, &mut self.scratch)?;
@@ -238,13 +238,13 @@ impl<T: Sortable> RunMerge<T> {
     ) -> PgResult<Self> {
         let mut merge = RunMerge {
             cursors: runs.iter().map(|_| StreamCursor::default()).collect(),
-            heads: Vec::with_capacity(runs.len()),
-            is_top_returned: false,
+            run_heads: Vec::with_capacity(runs.len()),
+            is_smallest_item_returned: false,
         };
         for (run, stream) in runs.iter().enumerate() {
             if let Some(bytes) = merge.cursors[run].next(file, stream, consume)? {
-                let head = RunHead { item: T::read(format, bytes)?, run };
-                binary_heap::insert(&mut merge.heads, head, &mut head_comparator(compare))?;
+                let head = SortedRunHead { item: T::read(format, bytes)?, run_index: run };
+                binary_heap::insert(&mut merge.run_heads, head, &mut head_comparator(compare))?;
             }
         }
         Ok(merge)
@@ -260,13 +260,13 @@ impl<T: Sortable> RunMerge<T> {
         consume: bool,
         compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>,
     ) -> PgResult<()> {
-        let Some(top) = self.heads.first_mut() else { return Ok(()) };
-        match self.cursors[top.run].next(file, &runs[top.run], consume)? {
+        let Some(top) = self.run_heads.first_mut() else { return Ok(()) };
+        match self.cursors[top.run_index].next(file, &runs[top.run_index], consume)? {
             Some(bytes) => {
                 top.item = T::read(format, bytes)?;
-                binary_heap::sift_down(&mut self.heads, &mut head_comparator(compare))
+                binary_heap::sift_down(&mut self.run_heads, &mut head_comparator(compare))
             }
-            None => binary_heap::pop(&mut self.heads, &mut head_comparator(compare)).map(drop),
+            None => binary_heap::pop(&mut self.run_heads, &mut head_comparator(compare)).map(drop),
         }
     }
 }
@@ -275,8 +275,8 @@ impl<T: Sortable> RunMerge<T> {
 /// first.
 fn head_comparator<T>(
     compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>,
-) -> impl FnMut(&RunHead<T>, &RunHead<T>) -> PgResult<Ordering> {
-    move |a, b| Ok(compare(&a.item, &b.item)?.then(a.run.cmp(&b.run)))
+) -> impl FnMut(&SortedRunHead<T>, &SortedRunHead<T>) -> PgResult<Ordering> {
+    move |a, b| Ok(compare(&a.item, &b.item)?.then(a.run_index.cmp(&b.run_index)))
 }
 
 /// The N items that sort first, kept in a heap whose top is the one that sorts last. All other items are discarded.
@@ -305,7 +305,7 @@ impl<T: Sortable> TopNHeap<T> {
     }
 
     /// Returns the one of the N items that sorts last. A new item is kept only if it sorts before this one.
-    pub(crate) fn last(&self) -> &T {
+    pub(crate) fn greatest_kept_item(&self) -> &T {
         &self.heap[0]
     }
 
@@ -346,7 +346,7 @@ impl<T: Sortable> TopNHeap<T> {
 
 impl<T: Sortable> ExternalSort<T> {
     /// Returns the number of items in memory, or `None` once the sort has spilled.
-    pub(crate) fn in_memory_count(&self) -> Option<usize> {
+    pub(crate) fn in_memory_item_count(&self) -> Option<usize> {
         self.runs.is_empty().then_some(self.items.len())
     }
 

@@ -22,7 +22,7 @@ type HashFileEntry = [[u8; 8]; 2];
 pub(super) struct HashFile {
     file: TempFile,
     /// The number of entries in each bucket.
-    entry_counts: Vec<u8>,
+    entry_count_by_bucket: Vec<u8>,
     total_entries: usize,
     /// The bucket that is currently loaded in `entries`.
     loaded_bucket: usize,
@@ -34,11 +34,11 @@ impl HashFile {
     pub(super) fn new(work: &WorkLimits, buckets: usize) -> PgResult<HashFile> {
         UsageCounter::TempFiles.record(1);
         let mut file = work.make_file(BUCKET_BYTES)?;
-        work.result_file_bytes.into_iter().for_each(|limit| file.use_result_limit(limit));
+        work.result_file_limit_bytes.into_iter().for_each(|limit| file.count_as_stored_result(limit));
         file.account_for_growth((buckets * BUCKET_BYTES) as u64)?;
         Ok(HashFile {
             file,
-            entry_counts: vec![0; buckets],
+            entry_count_by_bucket: vec![0; buckets],
             total_entries: 0,
             loaded_bucket: 0,
             entries: Vec::new(),
@@ -61,17 +61,17 @@ impl HashFile {
                     return Ok(true);
                 }
             }
-            if self.entry_counts[bucket] < ENTRIES_PER_BUCKET {
+            if self.entry_count_by_bucket[bucket] < ENTRIES_PER_BUCKET {
                 return Ok(false);
             }
-            bucket = (bucket + 1) % self.entry_counts.len();
+            bucket = (bucket + 1) % self.entry_count_by_bucket.len();
         }
     }
 
     pub(super) fn insert(&mut self, work: &WorkLimits, hash: u64, row_number: u64) -> PgResult<()> {
-        if self.total_entries >= self.entry_counts.len() * MAX_MEAN_BUCKET_ENTRIES {
-            let mut larger = HashFile::new(work, 2 * self.entry_counts.len())?;
-            for bucket in 0..self.entry_counts.len() {
+        if self.total_entries >= self.entry_count_by_bucket.len() * MAX_MEAN_BUCKET_ENTRIES {
+            let mut larger = HashFile::new(work, 2 * self.entry_count_by_bucket.len())?;
+            for bucket in 0..self.entry_count_by_bucket.len() {
                 self.load_bucket(bucket)?;
                 self.entries.sort_unstable_by_key(|[key, _]| u64::from_be_bytes(*key));
                 self.entries.iter().try_for_each(|entry| larger.add(*entry))?;
@@ -83,19 +83,19 @@ impl HashFile {
 
     fn add(&mut self, entry: HashFileEntry) -> PgResult<()> {
         let mut bucket = self.bucket_for_key(entry[0]);
-        while self.entry_counts[bucket] == ENTRIES_PER_BUCKET {
-            bucket = (bucket + 1) % self.entry_counts.len();
+        while self.entry_count_by_bucket[bucket] == ENTRIES_PER_BUCKET {
+            bucket = (bucket + 1) % self.entry_count_by_bucket.len();
         }
         self.load_bucket(bucket)?;
         self.entries.push(entry);
-        self.entry_counts[bucket] += 1;
+        self.entry_count_by_bucket[bucket] += 1;
         self.total_entries += 1;
         self.is_dirty = true;
         Ok(())
     }
 
     fn bucket_for_key(&self, key: [u8; 8]) -> usize {
-        ((u128::from(u64::from_be_bytes(key)) * self.entry_counts.len() as u128) >> 64) as usize
+        ((u128::from(u64::from_be_bytes(key)) * self.entry_count_by_bucket.len() as u128) >> 64) as usize
     }
 
     /// Loads a bucket into memory, writing back the current one if it is dirty.
@@ -110,7 +110,7 @@ impl HashFile {
             WaitEvent::BufFileWrite.report_during(|| self.file.write(self.loaded_bucket as u64, bytes))?;
         }
         (self.loaded_bucket, self.is_dirty) = (bucket, false);
-        self.entries.resize(self.entry_counts[bucket].into(), HashFileEntry::default());
+        self.entries.resize(self.entry_count_by_bucket[bucket].into(), HashFileEntry::default());
         let bytes = self.entries.as_flattened_mut().as_flattened_mut();
         if bytes.is_empty() {
             return Ok(());

@@ -63,14 +63,14 @@ impl RowSet {
         row: impl IntoIterator<Item = Datum>,
     ) -> PgResult<()> {
         if let Some((index, rows)) = self.spilled.as_deref_mut() {
-            rows.push_result(work, row)?;
+            rows.push_result_row(work, row)?;
             return index.insert(work, hash, rows.len() as u64 - 1);
         }
         let number = self.rows.len();
         self.rows.push_row(row);
         self.reservation.add(row_bytes(self.rows.row(number)) + 2 * size_of::<(u64, u32)>())?;
         self.index.insert_unique(hash, (hash, number as u32), |(hash, _)| *hash);
-        if self.reservation.bytes() as u64 > work.row_set_limit_bytes {
+        if self.reservation.bytes() as u64 > work.dedup_table_limit_bytes {
             self.spilled =
                 Some(Box::new((HashFile::new(work, 1)?, TupleStore::new(work, self.rows.width()))));
         }

@@ -22,7 +22,7 @@ pub(crate) struct SortedRow {
 #[derive(Default)]
 pub(crate) struct SortedRowFormat {
     format: RowFormat,
-    width: usize,
+    column_count: usize,
 }
 
 impl SortedRow {
@@ -40,7 +40,7 @@ impl SortedRow {
     #[inline]
     pub(crate) fn load(&self, x: &mut Exec<'_>, slots: &[Slot]) {
         for (slot, value) in slots.iter().zip(&self.values) {
-            x.frame[slot.index()].set_copy(value);
+            x.frame[slot.index()].set_to_clone(value);
         }
     }
 }
@@ -49,13 +49,13 @@ impl Sortable for SortedRow {
     type Format = SortedRowFormat;
 
     fn write(&self, format: &mut SortedRowFormat, out: &mut Vec<u8>) -> PgResult<()> {
-        format.width = self.values.len();
+        format.column_count = self.values.len();
         format.format.write(&self.values, out)
     }
 
     fn read(format: &SortedRowFormat, bytes: &[u8]) -> PgResult<Self> {
-        let mut row = Vec::with_capacity(format.width);
-        format.format.read(bytes, format.width, &mut row)?;
+        let mut row = Vec::with_capacity(format.column_count);
+        format.format.read(bytes, format.column_count, &mut row)?;
         Ok(SortedRow { prefix: SortKeyPrefix::UNKNOWN, values: row.into() })
     }
 

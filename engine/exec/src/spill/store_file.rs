@@ -12,7 +12,7 @@ const MAX_RESULT_FILES: usize = 8;
 
 /// A temporary file used by one or more tuple stores.
 #[derive(Debug)]
-pub(super) struct StoreFile {
+pub(super) struct TupleStoreFile {
     blocks: Mutex<BlockFile>,
     /// The size limits that the file was created under. The file is shared only with tuple stores that have the same
     /// limits.
@@ -21,13 +21,13 @@ pub(super) struct StoreFile {
 
 /// The files that hold a session's results.
 #[derive(Debug, Default)]
-pub(super) struct ResultFiles(Mutex<Vec<Weak<StoreFile>>>);
+pub(super) struct ResultFiles(Mutex<Vec<Weak<TupleStoreFile>>>);
 
-impl StoreFile {
+impl TupleStoreFile {
     /// Finds or creates the file for a store that starts to spill.
-    pub(super) fn open(work: &WorkLimits, is_result: bool) -> PgResult<Arc<StoreFile>> {
-        let size_limits = [work.temp_file_limit_bytes, work.result_file_bytes];
-        let new = |blocks| Arc::new(StoreFile { blocks: Mutex::new(blocks), size_limits });
+    pub(super) fn open(work: &WorkLimits, is_result: bool) -> PgResult<Arc<TupleStoreFile>> {
+        let size_limits = [work.temp_file_limit_bytes, work.result_file_limit_bytes];
+        let new = |blocks| Arc::new(TupleStoreFile { blocks: Mutex::new(blocks), size_limits });
         if !is_result {
             return BlockFile::new(work).map(new);
         }

@@ -8,7 +8,7 @@
 
 use super::block_file::{RecordStream, StreamCursor};
 use super::row_format::RowFormat;
-use super::store_file::StoreFile;
+use super::store_file::TupleStoreFile;
 use super::work::{Reservation, WorkLimits, row_bytes};
 use crate::exec::Exec;
 use redoubt_error::PgResult;
@@ -38,7 +38,7 @@ pub struct TupleStore {
     /// Whether the store holds a result that is read later, such as a cursor's rows, rather than a plan node's working
     /// rows.
     holds_query_result: bool,
-    spilled: Option<Box<SpilledRuns>>,
+    spilled: Option<Box<SpilledRowFile>>,
 }
 
 /// A tuple store that is filled from outside the executor, together with its limits on memory and temporary files.
@@ -61,19 +61,19 @@ impl StoreWriter {
     /// The same as [`TupleStore::push_row`].
     #[inline]
     pub fn push(&mut self, row: impl IntoIterator<Item = Datum>) -> PgResult<()> {
-        self.store.push_result(&self.work_limits, row)
+        self.store.push_result_row(&self.work_limits, row)
     }
 }
 
 /// The rows of a store that have been written to a file.
 #[derive(Debug)]
-struct SpilledRuns {
-    file: Arc<StoreFile>,
+struct SpilledRowFile {
+    file: Arc<TupleStoreFile>,
     stream: RecordStream,
     format: RowFormat,
     /// For each run (a group of rows that were spilled together), its first row number and its offset in the stream.
     runs: Vec<(usize, u64)>,
-    cached: Vec<CachedRun>,
+    cached_runs: Vec<CachedRun>,
     lru_clock: u64,
     scratch: Vec<u8>,
 }
@@ -142,13 +142,17 @@ impl TupleStore {
         result.inspect_err(|_| self.undo_last_push())
     }
 
-    /// Appends a row of a result, such as a cursor's or a function's. [`WorkLimits::result_file_bytes`] applies to its
-    /// file.
+    /// Appends a row of a result, such as a cursor's or a function's. [`WorkLimits::result_file_limit_bytes`] applies
+    /// to its file.
     ///
     /// # Errors
     /// The same as [`TupleStore::push_row`].
     #[inline]
-    pub fn push_result(&mut self, work: &WorkLimits, row: impl IntoIterator<Item = Datum>) -> PgResult<()> {
+    pub fn push_result_row(
+        &mut self,
+        work: &WorkLimits,
+        row: impl IntoIterator<Item = Datum>,
+    ) -> PgResult<()> {
         self.holds_query_result = true;
         self.push_row(work, row)
     }
@@ -165,7 +169,7 @@ impl TupleStore {
     fn spill_to_file(&mut self, work: &WorkLimits) -> PgResult<()> {
         let spilled = match &mut self.spilled {
             Some(spilled) => spilled,
-            None => self.spilled.insert(Box::new(SpilledRuns::new(work, self.holds_query_result)?)),
+            None => self.spilled.insert(Box::new(SpilledRowFile::new(work, self.holds_query_result)?)),
         };
         let runs = spilled.runs.len();
         let written = spilled.write(
@@ -202,7 +206,7 @@ impl TupleStore {
     /// The same as [`TupleStore::row`].
     pub(crate) fn load(&mut self, x: &mut Exec<'_>, slots: &[Slot], row: usize) -> PgResult<()> {
         for (slot, value) in slots.iter().zip(self.row(row)?) {
-            x.frame[slot.index()].set_copy(value);
+            x.frame[slot.index()].set_to_clone(value);
         }
         Ok(())
     }
@@ -220,9 +224,9 @@ impl TupleStore {
             let run = spilled.run_containing_row(rows);
             let at = spilled.load_run(run, self.width, self.first_row_in_memory)?;
             (self.values, self.first_row_in_memory) =
-                (spilled.cached.swap_remove(at).values, spilled.runs[run].0);
+                (spilled.cached_runs.swap_remove(at).values, spilled.runs[run].0);
             spilled.runs.truncate(run);
-            spilled.cached.clear();
+            spilled.cached_runs.clear();
         }
         self.values.truncate((rows - self.first_row_in_memory) * self.width);
         self.row_count = rows;
@@ -254,14 +258,14 @@ impl TupleStore {
     }
 }
 
-impl SpilledRuns {
-    fn new(work: &WorkLimits, is_result: bool) -> PgResult<SpilledRuns> {
-        Ok(SpilledRuns {
-            file: StoreFile::open(work, is_result)?,
+impl SpilledRowFile {
+    fn new(work: &WorkLimits, is_result: bool) -> PgResult<SpilledRowFile> {
+        Ok(SpilledRowFile {
+            file: TupleStoreFile::open(work, is_result)?,
             stream: RecordStream::default(),
             format: RowFormat::default(),
             runs: Vec::new(),
-            cached: Vec::new(),
+            cached_runs: Vec::new(),
             lru_clock: 0,
             scratch: Vec::new(),
         })
@@ -283,7 +287,7 @@ impl SpilledRuns {
                 bytes += more;
                 rows.next();
             }
-            self.runs.push((first, self.stream.bytes()));
+            self.runs.push((first, self.stream.bytes_written()));
             self.stream.append_record(&mut self.file.lock(), &self.scratch)?;
         }
         self.scratch.clear();
@@ -299,11 +303,11 @@ impl SpilledRuns {
         let run = self.run_containing_row(row);
         let first = self.runs[run].0;
         self.lru_clock += 1;
-        let at = match self.cached.iter().position(|kept| kept.run_index == run) {
+        let at = match self.cached_runs.iter().position(|kept| kept.run_index == run) {
             Some(at) => at,
             None => self.load_run(run, width, end)?,
         };
-        let kept = &mut self.cached[at];
+        let kept = &mut self.cached_runs[at];
         kept.last_used = self.lru_clock;
         let start = (row - first) * width;
         Ok(&kept.values[start..start + width])
@@ -313,25 +317,26 @@ impl SpilledRuns {
     fn load_run(&mut self, run_index: usize, width: usize, end: usize) -> PgResult<usize> {
         let (first, start) = self.runs[run_index];
         let after = self.runs.get(run_index + 1).map_or(end, |(first, _)| *first);
-        self.cached.retain(|kept| !kept.is_large);
-        let oldest = self.cached.iter().enumerate().min_by_key(|(_, kept)| kept.last_used).map(|(at, _)| at);
-        let replaced = oldest.filter(|_| self.cached.len() == MAX_CACHED_RUNS);
-        let mut values = replaced.map_or_else(Vec::new, |at| self.cached.swap_remove(at).values);
+        self.cached_runs.retain(|kept| !kept.is_large);
+        let oldest =
+            self.cached_runs.iter().enumerate().min_by_key(|(_, kept)| kept.last_used).map(|(at, _)| at);
+        let replaced = oldest.filter(|_| self.cached_runs.len() == MAX_CACHED_RUNS);
+        let mut values = replaced.map_or_else(Vec::new, |at| self.cached_runs.swap_remove(at).values);
         values.clear();
         let mut cursor = StreamCursor::at_offset(start);
         let bytes = cursor.next(&mut self.file.lock(), &self.stream, false)?.unwrap_or_default();
         self.format.read(bytes, (after - first) * width, &mut values)?;
-        self.cached.push(CachedRun {
+        self.cached_runs.push(CachedRun {
             run_index,
             last_used: 0,
             is_large: bytes.len() > LARGE_RUN_BYTES,
             values,
         });
-        Ok(self.cached.len() - 1)
+        Ok(self.cached_runs.len() - 1)
     }
 }
 
-impl Drop for SpilledRuns {
+impl Drop for SpilledRowFile {
     fn drop(&mut self) {
         std::mem::take(&mut self.stream).release(&mut self.file.lock());
     }

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The number of bytes by which a reservation may change before its new size is reported to the session's memory
 /// account.
-const REPORT_STEP_BYTES: usize = 64 << 10;
+const MEMORY_REPORT_THRESHOLD_BYTES: usize = 64 << 10;
 
 /// A session's working space: its memory account and its temporary files.
 #[derive(Clone, Debug)]
@@ -50,8 +50,8 @@ impl WorkSpace {
     }
 
     /// Starts recording the removal of files of at least this size (`log_temp_files`). `None` turns recording off.
-    pub fn track_removed_files(&self, min_bytes: Option<u64>) {
-        self.files.lock_removed_files().min_logged_bytes = min_bytes;
+    pub fn track_temp_file_removals(&self, min_bytes: Option<u64>) {
+        self.files.lock_removed_files().min_file_bytes_to_log = min_bytes;
     }
 
     /// Returns the names and sizes of the removed files recorded since the last call.
@@ -62,7 +62,7 @@ impl WorkSpace {
 
     /// Returns the current total size of the temporary files.
     pub fn file_bytes(&self) -> u64 {
-        self.files.bytes.load(Ordering::Relaxed) + self.files.result_bytes.load(Ordering::Relaxed)
+        self.files.bytes.load(Ordering::Relaxed) + self.files.stored_result_bytes.load(Ordering::Relaxed)
     }
 }
 
@@ -75,14 +75,14 @@ pub struct WorkLimits {
     pub hash_limit_bytes: usize,
     /// The memory limit for the hash table of a subquery or recursive UNION. Beyond the limit the table spills, and
     /// each lookup reads a file.
-    pub row_set_limit_bytes: u64,
+    pub dedup_table_limit_bytes: u64,
     /// The total memory limit for the session's statements.
     pub statement_limit_bytes: u64,
     /// The limit on the session's temporary files (`temp_file_limit`), if any.
     pub temp_file_limit_bytes: Option<u64>,
     /// The size limit for the temporary files of stored results, such as a cursor's rows. If `None`, those files count
     /// against `file_bytes` instead.
-    pub result_file_bytes: Option<u64>,
+    pub result_file_limit_bytes: Option<u64>,
     /// The session's space, in which usage is counted.
     pub space: WorkSpace,
 }
@@ -93,10 +93,10 @@ impl WorkLimits {
         WorkLimits {
             sort_bytes: 4 << 20,
             hash_limit_bytes: 8 << 20,
-            row_set_limit_bytes: 32 << 20,
+            dedup_table_limit_bytes: 32 << 20,
             statement_limit_bytes: 1 << 30,
             temp_file_limit_bytes: None,
-            result_file_bytes: None,
+            result_file_limit_bytes: None,
             space: space.clone(),
         }
     }
@@ -106,7 +106,7 @@ impl WorkLimits {
         Reservation {
             account: self.space.account.clone(),
             limit_bytes: self.statement_limit_bytes,
-            bytes: 0,
+            reserved_bytes: 0,
             reported_bytes: 0,
             is_spillable: false,
         }
@@ -136,7 +136,7 @@ impl WorkLimits {
             file_number,
             bytes: 0,
             limit_bytes: self.temp_file_limit_bytes,
-            uses_result_limit: false,
+            counts_as_stored_result: false,
             files: files.clone(),
         })
     }
@@ -169,7 +169,7 @@ impl WorkMemoryAccount {
 pub(crate) struct Reservation {
     account: Arc<WorkMemoryAccount>,
     limit_bytes: u64,
-    bytes: usize,
+    reserved_bytes: usize,
     reported_bytes: usize,
     is_spillable: bool,
 }
@@ -178,7 +178,7 @@ impl Reservation {
     /// Returns the number of bytes reserved.
     #[inline]
     pub(crate) fn bytes(&self) -> usize {
-        self.bytes
+        self.reserved_bytes
     }
 
     /// Reserves `bytes` more.
@@ -187,8 +187,8 @@ impl Reservation {
     /// `53200` if the session's statements exceed their memory limit.
     #[inline]
     pub(crate) fn add(&mut self, bytes: usize) -> PgResult<()> {
-        self.bytes += bytes;
-        if self.bytes >= self.reported_bytes + REPORT_STEP_BYTES {
+        self.reserved_bytes += bytes;
+        if self.reserved_bytes >= self.reported_bytes + MEMORY_REPORT_THRESHOLD_BYTES {
             self.report_and_check_limit()
         } else {
             Ok(())
@@ -202,18 +202,18 @@ impl Reservation {
     /// `53200` if the server's memory limit is reached.
     #[inline]
     pub(crate) fn add_spillable(&mut self, bytes: usize) -> PgResult<bool> {
-        self.bytes += bytes;
-        if self.bytes < self.reported_bytes + REPORT_STEP_BYTES {
+        self.reserved_bytes += bytes;
+        if self.reserved_bytes < self.reported_bytes + MEMORY_REPORT_THRESHOLD_BYTES {
             return Ok(false);
         }
         self.is_spillable = true;
-        self.update_account().map(|held| held > self.limit_bytes / 2)
+        self.report_size_to_account().map(|held| held > self.limit_bytes / 2)
     }
 
     /// Releases `bytes` of this reservation. The shared memory account is updated only when the reservation next
     /// reports its size.
     pub(crate) fn release(&mut self, bytes: usize) {
-        self.bytes = self.bytes.saturating_sub(bytes);
+        self.reserved_bytes = self.reserved_bytes.saturating_sub(bytes);
     }
 
     /// Sets the total number of bytes reserved.
@@ -221,8 +221,8 @@ impl Reservation {
     /// # Errors
     /// The same as [`Reservation::add`].
     pub(crate) fn set_bytes(&mut self, bytes: usize) -> PgResult<()> {
-        self.bytes = bytes;
-        if self.bytes.abs_diff(self.reported_bytes) >= REPORT_STEP_BYTES {
+        self.reserved_bytes = bytes;
+        if self.reserved_bytes.abs_diff(self.reported_bytes) >= MEMORY_REPORT_THRESHOLD_BYTES {
             self.report_and_check_limit()
         } else {
             Ok(())
@@ -235,29 +235,29 @@ impl Reservation {
         if self.is_spillable {
             self.account.spillable_bytes.fetch_sub(self.reported_bytes as i64, Ordering::Relaxed);
         }
-        (self.bytes, self.reported_bytes) = (0, 0);
+        (self.reserved_bytes, self.reported_bytes) = (0, 0);
     }
 
     /// Reports the reservation's size to the session's memory account, and returns the total bytes that the session has
     /// reserved.
     #[cold]
-    fn update_account(&mut self) -> PgResult<u64> {
-        let change = self.bytes as i64 - self.reported_bytes as i64;
+    fn report_size_to_account(&mut self) -> PgResult<u64> {
+        let change = self.reserved_bytes as i64 - self.reported_bytes as i64;
         let held = self.account.used_bytes.fetch_add(change, Ordering::Relaxed) + change;
         if self.is_spillable {
             self.account.spillable_bytes.fetch_add(change, Ordering::Relaxed);
         }
         self.account.peak_bytes.fetch_max(held, Ordering::Relaxed);
-        self.reported_bytes = self.bytes;
+        self.reported_bytes = self.reserved_bytes;
         if change > 0 {
-            redoubt_functions::memory::check()?;
+            redoubt_functions::memory::check_memory_limit()?;
         }
         Ok(held.max(0) as u64)
     }
 
     #[cold]
     fn report_and_check_limit(&mut self) -> PgResult<()> {
-        let held = self.update_account()?;
+        let held = self.report_size_to_account()?;
         if held.saturating_sub(self.account.spillable_bytes.load(Ordering::Relaxed).max(0) as u64)
             > self.limit_bytes
         {
@@ -286,11 +286,11 @@ struct SessionTempFiles {
     owner_id: i32,
     next_file_number: AtomicU64,
     bytes: AtomicU64,
-    /// The total size of the files of stored results, which count against [`WorkLimits::result_file_bytes`] instead of
+    /// The total size of the files of stored results, which count against [`WorkLimits::result_file_limit_bytes`] instead of
     /// `temp_file_limit`.
-    result_bytes: AtomicU64,
+    stored_result_bytes: AtomicU64,
     result_files: ResultFiles,
-    removed_files: Mutex<RemovedFiles>,
+    removed_files: Mutex<RemovedTempFileLog>,
 }
 
 impl SessionTempFiles {
@@ -298,15 +298,15 @@ impl SessionTempFiles {
         format!("pgsql_tmp{}.{number}", self.owner_id)
     }
 
-    fn lock_removed_files(&self) -> MutexGuard<'_, RemovedFiles> {
+    fn lock_removed_files(&self) -> MutexGuard<'_, RemovedTempFileLog> {
         self.removed_files.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Removed files that the session has not logged yet.
 #[derive(Debug, Default)]
-struct RemovedFiles {
-    min_logged_bytes: Option<u64>,
+struct RemovedTempFileLog {
+    min_file_bytes_to_log: Option<u64>,
     /// The file number and size of each removed file that has not been logged yet.
     unlogged_files: Vec<(u64, u64)>,
 }
@@ -318,7 +318,7 @@ pub struct TempFile {
     file_number: u64,
     bytes: u64,
     limit_bytes: Option<u64>,
-    uses_result_limit: bool,
+    counts_as_stored_result: bool,
     files: Arc<SessionTempFiles>,
 }
 
@@ -341,13 +341,13 @@ impl TempFile {
 
     /// Makes a still empty file count against the separate size limit for the files of stored results, instead of
     /// `temp_file_limit`.
-    pub(super) fn use_result_limit(&mut self, limit: u64) {
+    pub(super) fn count_as_stored_result(&mut self, limit: u64) {
         assert_eq!(self.bytes, 0);
-        (self.limit_bytes, self.uses_result_limit) = (Some(limit), true);
+        (self.limit_bytes, self.counts_as_stored_result) = (Some(limit), true);
     }
 
     fn usage_counter(&self) -> &AtomicU64 {
-        if self.uses_result_limit { &self.files.result_bytes } else { &self.files.bytes }
+        if self.counts_as_stored_result { &self.files.stored_result_bytes } else { &self.files.bytes }
     }
 
     /// Returns the file's length in bytes.
@@ -375,7 +375,7 @@ impl Drop for TempFile {
     fn drop(&mut self) {
         self.usage_counter().fetch_sub(self.bytes, Ordering::Relaxed);
         let mut removed = self.files.lock_removed_files();
-        if removed.min_logged_bytes.is_some_and(|least| self.bytes >= least) {
+        if removed.min_file_bytes_to_log.is_some_and(|least| self.bytes >= least) {
             removed.unlogged_files.push((self.file_number, self.bytes));
         }
     }

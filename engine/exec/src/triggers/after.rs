@@ -17,7 +17,9 @@ impl AfterEventProcessor<'_> {
             .trigger_tables
             .iter_mut()
             .filter(|touched| touched.is_named_in_statement && touched.write_info.relid == table);
-        named.flat_map(|touched| &mut touched.events).find(|done| done.event == event && !done.is_closed)
+        named
+            .flat_map(|touched| &mut touched.statement_events)
+            .find(|done| done.event == event && !done.are_transition_tables_closed)
     }
 
     /// Returns the transition tables for a row trigger, and closes them so that further changes go to new ones. It
@@ -27,21 +29,21 @@ impl AfterEventProcessor<'_> {
         let is_it = |part: &TableTriggerState| {
             part.is_named_in_statement
                 && part.write_info.relid == table
-                && part.events.iter().any(|done| done.event == event)
+                && part.statement_events.iter().any(|done| done.event == event)
         };
         let at = self.trigger_tables.iter().position(is_it)?;
         // An action may still postpone the part's other events, so each gets its own entry, in firing order.
-        while self.trigger_tables[at].events.len() > 1 {
+        while self.trigger_tables[at].statement_events.len() > 1 {
             let part = &mut self.trigger_tables[at];
             let single = TableTriggerState {
-                events: vec![part.events.remove(0)],
+                statement_events: vec![part.statement_events.remove(0)],
                 write_info: part.write_info.clone(),
                 ..*part
             };
             self.trigger_tables.insert(at + 1, single);
         }
-        let done = &mut self.trigger_tables.iter_mut().find(|part| is_it(part))?.events[0];
-        done.is_closed = true;
+        let done = &mut self.trigger_tables.iter_mut().find(|part| is_it(part))?.statement_events[0];
+        done.are_transition_tables_closed = true;
         Some(&done.transition_tables)
     }
 
@@ -51,27 +53,29 @@ impl AfterEventProcessor<'_> {
         let ctx = self.ctx;
         for mut touched in tables.into_iter().filter(|touched| touched.is_named_in_statement) {
             let is_repeated = |done: &StatementEventState| {
-                !done.is_closed && touched.events.iter().any(|later| later.event == done.event)
+                !done.are_transition_tables_closed
+                    && touched.statement_events.iter().any(|later| later.event == done.event)
             };
             for earlier in &mut self.trigger_tables {
                 if earlier.write_info.relid == touched.write_info.relid
-                    && earlier.events.iter().any(is_repeated)
+                    && earlier.statement_events.iter().any(is_repeated)
                 {
                     match earlier.has_fired_after_statement {
-                        true => earlier.events.retain(|done| !is_repeated(done)),
+                        true => earlier.statement_events.retain(|done| !is_repeated(done)),
                         false => {
-                            earlier.queue_position_at_end =
-                                earlier.queue_position_at_end.max(touched.queue_position_at_end)
+                            earlier.event_queue_end_position =
+                                earlier.event_queue_end_position.max(touched.event_queue_end_position)
                         }
                     }
                 }
             }
             // Among parts that end at one position of the queue, the one that was postponed last fires last.
             self.trigger_tables.sort_by_key(|earlier| {
-                earlier.write_info.relid == touched.write_info.relid && earlier.events.iter().any(is_repeated)
+                earlier.write_info.relid == touched.write_info.relid
+                    && earlier.statement_events.iter().any(is_repeated)
             });
             let mut moved = Ok(());
-            touched.events.retain_mut(|done| {
+            touched.statement_events.retain_mut(|done| {
                 let Some(known) = self.find_open_event_state(touched.write_info.relid, done.event) else {
                     return true;
                 };
@@ -79,16 +83,16 @@ impl AfterEventProcessor<'_> {
                     moved = known.transition_tables.append(ctx, &mut done.transition_tables);
                 }
                 known
-                    .trigger_decisions
-                    .retain(|(oid, _)| done.trigger_decisions.iter().all(|(later, _)| later != oid));
-                known.trigger_decisions.append(&mut done.trigger_decisions);
+                    .should_fire_by_trigger
+                    .retain(|(oid, _)| done.should_fire_by_trigger.iter().all(|(later, _)| later != oid));
+                known.should_fire_by_trigger.append(&mut done.should_fire_by_trigger);
                 let more =
                     done.assigned_columns.iter().filter(|attno| !known.assigned_columns.contains(attno));
                 known.assigned_columns = known.assigned_columns.iter().chain(more).copied().collect();
                 false
             });
             moved?;
-            if !touched.events.is_empty() {
+            if !touched.statement_events.is_empty() {
                 self.trigger_tables.push(touched);
             }
         }
@@ -109,12 +113,20 @@ impl AfterEventProcessor<'_> {
             (Some(_), None) => TriggerEvent::Delete,
             (Some(_), Some(_)) => TriggerEvent::Update,
         };
-        let relations = self.ctx.storage.relations;
+        let relations = self.ctx.storage.session_interface;
         let has_tables = trigger.tgoldtable.is_some() || trigger.tgnewtable.is_some();
         let transition_tables =
             if has_tables { self.close_transition_tables(trigger.tgrelid, event) } else { None };
-        TriggerFiring { trigger, event, old, new, transition_tables, assigned_columns: &[], tids }
-            .fire_after_trigger(relations, user)
+        TriggerFiring {
+            trigger,
+            event,
+            old,
+            new,
+            transition_tables,
+            assigned_columns: &[],
+            old_and_new_tids: tids,
+        }
+        .fire_after_trigger(relations, user)
     }
 
     /// Fires the AFTER STATEMENT triggers of the tables that the statement names. Only the parts of the statement (main
@@ -124,15 +136,19 @@ impl AfterEventProcessor<'_> {
             return Ok(());
         }
         let mut ended = Vec::from_iter(self.trigger_tables.extract_if(.., |touched| {
-            !touched.has_fired_after_statement && touched.queue_position_at_end <= position
+            !touched.has_fired_after_statement && touched.event_queue_end_position <= position
         }));
-        ended.sort_by_key(|touched| touched.queue_position_at_end);
+        ended.sort_by_key(|touched| touched.event_queue_end_position);
         for mut touched in ended.into_iter().filter(|touched| touched.is_named_in_statement) {
             self.ctx.storage.txn.advance_command()?;
             // For an INSERT that also updates, the UPDATE triggers fire before the INSERT triggers.
             for StatementEventState {
-                event, assigned_columns, transition_tables, trigger_decisions, ..
-            } in touched.events.iter().rev()
+                event,
+                assigned_columns,
+                transition_tables,
+                should_fire_by_trigger: trigger_decisions,
+                ..
+            } in touched.statement_events.iter().rev()
             {
                 for trigger in &touched.write_info.triggers {
                     if !trigger_matches(trigger, *event, TriggerTiming::After, false, assigned_columns) {
@@ -146,15 +162,15 @@ impl AfterEventProcessor<'_> {
                         .iter()
                         .find(|(oid, _)| *oid == trigger.oid)
                         .map(|(_, applies)| *applies);
-                    if tested.map_or_else(|| firing.should_fire(self.ctx.storage.relations), Ok)? {
-                        firing.fire_after_trigger(self.ctx.storage.relations, touched.user)?;
+                    if tested.map_or_else(|| firing.should_fire(self.ctx.storage.session_interface), Ok)? {
+                        firing.fire_after_trigger(self.ctx.storage.session_interface, touched.user)?;
                     }
                 }
             }
             // Once a trigger has seen transition tables, further changes count as a new statement.
             let saw_rows =
                 |trigger: &&Arc<PgTrigger>| trigger.tgoldtable.is_some() || trigger.tgnewtable.is_some();
-            touched.events.retain(|done| {
+            touched.statement_events.retain(|done| {
                 !touched
                     .write_info
                     .triggers

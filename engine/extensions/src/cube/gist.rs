@@ -3,10 +3,10 @@
 //! A key is one byte with the smallest number of dimensions among the values it covers, followed by the sides of their
 //! bounding box. A query is one byte with the strategy number, followed by the operand.
 
-use super::value::{Cube, Metric, Side};
+use super::value::{Cube, DimensionExtent, Metric};
 use redoubt_error::PgResult;
 use redoubt_functions::extension::FromDatum;
-use redoubt_functions::{DISTANCE_STRATEGY, Datum, Env, GistClass, Oid, Penalty};
+use redoubt_functions::{DISTANCE_STRATEGY, Datum, Env, GistClass, InsertPenalty, Oid};
 
 const OVERLAPS_STRATEGY: i16 = 3;
 const EQUALS_STRATEGY: i16 = 6;
@@ -36,9 +36,9 @@ impl GistClass for CubeGistClass {
         let mut cube = Cube::from_datum(value)?;
         for side in &mut cube.0 {
             *side = if side.has_nan() {
-                Side(f64::NEG_INFINITY, f64::INFINITY)
+                DimensionExtent(f64::NEG_INFINITY, f64::INFINITY)
             } else {
-                Side(side.low(), side.high())
+                DimensionExtent(side.low(), side.high())
             };
         }
         encode_key(cube.0.len() as u8, cube, out);
@@ -76,7 +76,7 @@ impl GistClass for CubeGistClass {
 
     /// Computes the GiST insertion penalty from side lengths rather than volume, because a volume is 0 if one dimension
     /// is flat and overflows if there are many dimensions.
-    fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
+    fn penalty(&self, key: &[u8], added: &[u8]) -> InsertPenalty {
         let (key, added) = (decode_key(key).1, decode_key(added).1);
         key.zip_sides(&added).fold((0.0, 0.0), |(growth, size), (key, added)| {
             (
@@ -89,7 +89,7 @@ impl GistClass for CubeGistClass {
     /// Splits at the median of the dimension in which the box centres are most widely spread.
     fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool> {
         let cubes = Vec::from_iter(keys.iter().map(|key| decode_key(key).1));
-        let centre = |cube: &Cube, at| cube.side(at).0.midpoint(cube.side(at).1);
+        let centre = |cube: &Cube, at| cube.side_in_dimension(at).0.midpoint(cube.side_in_dimension(at).1);
         let spread = |at| {
             let centres = cubes.iter().map(|cube| centre(cube, at)).filter(|centre| centre.is_finite());
             centres.clone().fold(f64::MIN, f64::max) - centres.fold(f64::MAX, f64::min)
@@ -114,22 +114,22 @@ impl GistClass for CubeGistClass {
             EUCLIDEAN_STRATEGY => Metric::Euclidean,
             CHEBYSHEV_STRATEGY => Metric::Chebyshev,
             _ => {
-                let number = query.side(0).0;
-                let side = key.side((number.abs() - 1.0) as usize / 2);
+                let number = query.side_in_dimension(0).0;
+                let side = key.side_in_dimension((number.abs() - 1.0) as usize / 2);
                 return if number < 0.0 { -side.high() } else { side.low() };
             }
         };
         super::distance(metric, &key, &query)
     }
 
-    fn stores_values(&self, _: Oid) -> bool {
+    fn stores_original_values(&self, _: Oid) -> bool {
         true
     }
 }
 
 fn encode_key(first: u8, cube: Cube, out: &mut Vec<u8>) {
     out.push(first);
-    out.extend(cube.0.into_iter().flat_map(Side::to_bytes));
+    out.extend(cube.0.into_iter().flat_map(DimensionExtent::to_bytes));
 }
 
 fn decode_key(bytes: &[u8]) -> (u8, Cube) {

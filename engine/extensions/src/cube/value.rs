@@ -16,15 +16,15 @@ pub(super) const MAX_DIMENSIONS: usize = 100;
 /// that number's complement. This byte sorts between the two, as an omitted bound must.
 const BOUND_LIST_TERMINATOR: u8 = 128;
 /// The `sortable_bits` encoding of 0.
-const SORTABLE_ZERO: u64 = 1 << 63;
+const SORTABLE_BITS_OF_ZERO: u64 = 1 << 63;
 /// The flag in the binary format's header that marks a point.
 const POINT_FLAG: u32 = 1 << 31;
 
 /// A cube's extent in one dimension: the coordinates of its two opposite corners, in either order.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Side(pub f64, pub f64);
+pub(super) struct DimensionExtent(pub f64, pub f64);
 
-pub(super) struct Cube(pub Vec<Side>);
+pub(super) struct Cube(pub Vec<DimensionExtent>);
 
 #[derive(Clone, Copy)]
 pub(super) enum Metric {
@@ -46,38 +46,38 @@ impl Metric {
 
 /// Returns the smaller number, or `b` if they are equal or unordered. Unlike with `f64::min`, the result is well
 /// defined for zeros of different signs.
-pub(super) fn lesser(a: f64, b: f64) -> f64 {
+pub(super) fn min_f64(a: f64, b: f64) -> f64 {
     if a < b { a } else { b }
 }
 
-pub(super) fn greater(a: f64, b: f64) -> f64 {
+pub(super) fn max_f64(a: f64, b: f64) -> f64 {
     if a > b { a } else { b }
 }
 
 /// Comparisons of the ranges that cubes cover in one dimension. As in PostgreSQL, a range with a NaN bound contains,
 /// overlaps and touches every other range.
-impl Side {
+impl DimensionExtent {
     pub(super) fn low(self) -> f64 {
-        lesser(self.0, self.1)
+        min_f64(self.0, self.1)
     }
 
     pub(super) fn high(self) -> f64 {
-        greater(self.0, self.1)
+        max_f64(self.0, self.1)
     }
 
     pub(super) fn has_nan(self) -> bool {
         self.0.is_nan() || self.1.is_nan()
     }
 
-    pub(super) fn overlaps(self, other: Side) -> bool {
+    pub(super) fn overlaps(self, other: DimensionExtent) -> bool {
         !(self.low() > other.high() || self.high() < other.low())
     }
 
-    pub(super) fn contains(self, other: Side) -> bool {
+    pub(super) fn contains(self, other: DimensionExtent) -> bool {
         !(self.low() > other.low() || self.high() < other.high())
     }
 
-    pub(super) fn gap(self, other: Side) -> f64 {
+    pub(super) fn distance_to(self, other: DimensionExtent) -> f64 {
         if self.has_nan() || other.has_nan() || self.overlaps(other) {
             return 0.0;
         }
@@ -91,7 +91,7 @@ impl Side {
 
 impl Cube {
     pub(super) fn from_corners(first: &[f64], second: &[f64]) -> Cube {
-        Cube(first.iter().zip(second).map(|(a, b)| Side(*a, *b)).collect())
+        Cube(first.iter().zip(second).map(|(a, b)| DimensionExtent(*a, *b)).collect())
     }
 
     pub(super) fn from_point(at: &[f64]) -> Cube {
@@ -101,7 +101,7 @@ impl Cube {
     /// Decodes a cube from sides that were encoded by [`Side::to_bytes`].
     pub(super) fn from_bytes(bytes: &[u8]) -> Cube {
         let sides = bytes.as_chunks().0.as_chunks().0.iter();
-        Cube(sides.map(|[a, b]| Side(f64::from_le_bytes(*a), f64::from_le_bytes(*b))).collect())
+        Cube(sides.map(|[a, b]| DimensionExtent(f64::from_le_bytes(*a), f64::from_le_bytes(*b))).collect())
     }
 
     pub(super) fn corners(&self) -> [Vec<f64>; 2] {
@@ -114,13 +114,14 @@ impl Cube {
     }
 
     /// Returns the side in dimension `at`. A cube is at 0 in the dimensions that it does not have.
-    pub(super) fn side(&self, at: usize) -> Side {
+    pub(super) fn side_in_dimension(&self, at: usize) -> DimensionExtent {
         self.0.get(at).copied().unwrap_or_default()
     }
 
     /// Pairs up the sides of two cubes, for every dimension that either of them has.
-    pub(super) fn zip_sides(&self, other: &Cube) -> impl Iterator<Item = (Side, Side)> {
-        (0..self.0.len().max(other.0.len())).map(move |at| (self.side(at), other.side(at)))
+    pub(super) fn zip_sides(&self, other: &Cube) -> impl Iterator<Item = (DimensionExtent, DimensionExtent)> {
+        (0..self.0.len().max(other.0.len()))
+            .map(move |at| (self.side_in_dimension(at), other.side_in_dimension(at)))
     }
 
     /// Whether this cube contains `other`. Only the dimensions that `other` has are compared.
@@ -131,7 +132,7 @@ impl Cube {
     pub(super) fn union(&self, other: &Cube) -> Cube {
         Cube(
             self.zip_sides(other)
-                .map(|(a, b)| Side(lesser(a.low(), b.low()), greater(a.high(), b.high())))
+                .map(|(a, b)| DimensionExtent(min_f64(a.low(), b.low()), max_f64(a.high(), b.high())))
                 .collect(),
         )
     }
@@ -140,12 +141,12 @@ impl Cube {
 /// Maps a number to an integer that has the same sort order as `float8`.
 fn sortable_bits(number: f64) -> u64 {
     let size = if number.is_nan() { f64::NAN } else { number }.abs().to_bits();
-    if number < 0.0 { SORTABLE_ZERO - size } else { SORTABLE_ZERO + size }
+    if number < 0.0 { SORTABLE_BITS_OF_ZERO - size } else { SORTABLE_BITS_OF_ZERO + size }
 }
 
 fn from_sortable_bits(rank: u64) -> f64 {
-    let size = f64::from_bits(rank.abs_diff(SORTABLE_ZERO));
-    if rank < SORTABLE_ZERO { -size } else { size }
+    let size = f64::from_bits(rank.abs_diff(SORTABLE_BITS_OF_ZERO));
+    if rank < SORTABLE_BITS_OF_ZERO { -size } else { size }
 }
 
 impl IntoDatum for Cube {
@@ -161,7 +162,8 @@ impl IntoDatum for Cube {
             );
             is_exact &= [from_sortable_bits(low), from_sortable_bits(high)].map(f64::to_bits)
                 == [side.0, side.1].map(f64::to_bits);
-            for (list, (bound, omitted)) in lists.iter_mut().zip([(low, SORTABLE_ZERO), (high, low)]) {
+            for (list, (bound, omitted)) in lists.iter_mut().zip([(low, SORTABLE_BITS_OF_ZERO), (high, low)])
+            {
                 if bound != omitted {
                     list.push(if bound < omitted { at } else { !at });
                     list.extend(bound.to_be_bytes());
@@ -175,9 +177,12 @@ impl IntoDatum for Cube {
             &[BOUND_LIST_TERMINATOR, self.0.len() as u8],
         ]
         .concat();
-        let corners =
-            if is_exact { Vec::new() } else { self.0.into_iter().flat_map(Side::to_bytes).collect() };
-        Datum::extension(&key, &corners)
+        let corners = if is_exact {
+            Vec::new()
+        } else {
+            self.0.into_iter().flat_map(DimensionExtent::to_bytes).collect()
+        };
+        Datum::from_extension_bytes(&key, &corners)
     }
 }
 
@@ -185,13 +190,13 @@ impl FromDatum<'_> for Cube {
     fn from_datum(datum: &Datum) -> PgResult<Self> {
         let (key, corners) = datum.as_extension()?;
         let (&dimensions, mut lists) = key.split_last().ok_or_else(corrupt_value_error)?;
-        if usize::from(dimensions).max(corners.len() / size_of::<Side>()) > MAX_DIMENSIONS {
+        if usize::from(dimensions).max(corners.len() / size_of::<DimensionExtent>()) > MAX_DIMENSIONS {
             return Err(corrupt_value_error());
         }
         if !corners.is_empty() {
             return Ok(Cube::from_bytes(corners));
         }
-        let (mut sides, mut is_upper) = (vec![Side::default(); dimensions.into()], false);
+        let (mut sides, mut is_upper) = (vec![DimensionExtent::default(); dimensions.into()], false);
         while let Some((&marker, rest)) = lists.split_first() {
             if marker == BOUND_LIST_TERMINATOR {
                 (lists, is_upper) = (rest, true);
@@ -200,7 +205,7 @@ impl FromDatum<'_> for Cube {
             let (bound, rest) = rest.split_first_chunk().ok_or_else(corrupt_value_error)?;
             let bound = from_sortable_bits(u64::from_be_bytes(*bound));
             let side = sides.get_mut(usize::from(marker.min(!marker))).ok_or_else(corrupt_value_error)?;
-            (*side, lists) = (Side(if is_upper { side.0 } else { bound }, bound), rest);
+            (*side, lists) = (DimensionExtent(if is_upper { side.0 } else { bound }, bound), rest);
         }
         Ok(Cube(sides))
     }

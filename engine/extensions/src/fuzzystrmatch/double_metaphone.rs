@@ -7,7 +7,7 @@ const VOWELS: &str = "A|E|I|O|U|Y";
 const PADDING: &[u8] = b"     ";
 
 /// The primary sound, the alternate sound, and the number of input letters that they consume.
-type Sound = (&'static str, &'static str, usize);
+type PhoneticCodes = (&'static str, &'static str, usize);
 
 /// Returns the primary and the alternate Double Metaphone code of `text`.
 pub(super) fn double_metaphone_codes(text: &str) -> (String, String) {
@@ -34,7 +34,7 @@ struct WordCursor<'a> {
     is_slavo_germanic: bool,
 }
 
-fn same_sound(sound: &'static str, letters: usize) -> Sound {
+fn same_primary_and_alternate(sound: &'static str, letters: usize) -> PhoneticCodes {
     (sound, sound, letters)
 }
 
@@ -70,52 +70,54 @@ impl WordCursor<'_> {
         1 + usize::from(self.matches_at_offset(1, merged))
     }
 
-    fn encode_letter(&self) -> Sound {
+    fn encode_letter(&self) -> PhoneticCodes {
         match self.word[self.position] {
-            _ if self.matches_at_word_start("GN|KN|PN|WR|PS") => same_sound("", 1),
-            _ if self.matches_at_word_start(VOWELS) => same_sound("A", 1),
-            b'B' => same_sound("P", self.letters_to_consume("B")),
+            _ if self.matches_at_word_start("GN|KN|PN|WR|PS") => same_primary_and_alternate("", 1),
+            _ if self.matches_at_word_start(VOWELS) => same_primary_and_alternate("A", 1),
+            b'B' => same_primary_and_alternate("P", self.letters_to_consume("B")),
             b'C' if self.matches_here("CH") => self.encode_ch(),
             b'C' => self.encode_c(),
-            b'D' if self.matches_here("DGE|DGI|DGY") => same_sound("J", 3),
-            b'D' if self.matches_here("DG") => same_sound("TK", 2),
-            b'D' => same_sound("T", self.letters_to_consume("D|T")),
-            b'F' => same_sound("F", self.letters_to_consume("F")),
+            b'D' if self.matches_here("DGE|DGI|DGY") => same_primary_and_alternate("J", 3),
+            b'D' if self.matches_here("DG") => same_primary_and_alternate("TK", 2),
+            b'D' => same_primary_and_alternate("T", self.letters_to_consume("D|T")),
+            b'F' => same_primary_and_alternate("F", self.letters_to_consume("F")),
             b'G' if self.matches_here("GH") => self.encode_gh(),
             b'G' => self.encode_g(),
             b'H' if (self.position == 0 || self.matches_at_offset(-1, VOWELS))
                 && self.matches_at_offset(1, VOWELS) =>
             {
-                same_sound("H", 2)
+                same_primary_and_alternate("H", 2)
             }
             b'J' => self.encode_j(),
-            b'K' => same_sound("K", self.letters_to_consume("K")),
+            b'K' => same_primary_and_alternate("K", self.letters_to_consume("K")),
             b'L' if self.is_spanish_ll() => ("L", "", 2),
-            b'L' => same_sound("L", self.letters_to_consume("L")),
+            b'L' => same_primary_and_alternate("L", self.letters_to_consume("L")),
             b'M' if self.matches_at_offset(-1, "UMBER")
                 || self.matches_at_offset(-1, "UMB") && self.remaining_letters() == 2 =>
             {
-                same_sound("M", 2)
+                same_primary_and_alternate("M", 2)
             }
-            b'M' => same_sound("M", self.letters_to_consume("M")),
-            b'N' => same_sound("N", self.letters_to_consume("N")),
-            b'P' if self.matches_here("PH") => same_sound("F", 2),
-            b'P' => same_sound("P", self.letters_to_consume("B|P")),
-            b'Q' => same_sound("K", self.letters_to_consume("Q")),
+            b'M' => same_primary_and_alternate("M", self.letters_to_consume("M")),
+            b'N' => same_primary_and_alternate("N", self.letters_to_consume("N")),
+            b'P' if self.matches_here("PH") => same_primary_and_alternate("F", 2),
+            b'P' => same_primary_and_alternate("P", self.letters_to_consume("B|P")),
+            b'Q' => same_primary_and_alternate("K", self.letters_to_consume("Q")),
             b'R' if self.is_french_r() => ("", "R", 1),
-            b'R' => same_sound("R", self.letters_to_consume("R")),
+            b'R' => same_primary_and_alternate("R", self.letters_to_consume("R")),
             b'S' => self.encode_s(),
             b'T' => self.encode_t(),
-            b'V' => same_sound("F", self.letters_to_consume("V")),
+            b'V' => same_primary_and_alternate("F", self.letters_to_consume("V")),
             b'W' => self.encode_w(),
-            b'X' if self.position == 0 => same_sound("S", 1),
-            b'X' if self.remaining_letters() == 1 && self.matches_at_offset(-2, "AU|OU") => same_sound("", 1),
-            b'X' => same_sound("KS", self.letters_to_consume("C|X")),
+            b'X' if self.position == 0 => same_primary_and_alternate("S", 1),
+            b'X' if self.remaining_letters() == 1 && self.matches_at_offset(-2, "AU|OU") => {
+                same_primary_and_alternate("", 1)
+            }
+            b'X' => same_primary_and_alternate("KS", self.letters_to_consume("C|X")),
             b'Z' => self.encode_z(),
             // PostgreSQL treats these bytes as the Latin-1 letters Ç and Ñ, regardless of the encoding.
-            0xC7 => same_sound("S", 1),
-            0xD1 => same_sound("N", 1),
-            _ => same_sound("", 1),
+            0xC7 => same_primary_and_alternate("S", 1),
+            0xD1 => same_primary_and_alternate("N", 1),
+            _ => same_primary_and_alternate("", 1),
         }
     }
 
@@ -136,7 +138,7 @@ impl WordCursor<'_> {
             && !self.matches_at_offset(-4, "MA|ME")
     }
 
-    fn encode_ch(&self) -> Sound {
+    fn encode_ch(&self) -> PhoneticCodes {
         let is_german = self.position > 1
             && self.matches_at_offset(-1, "A")
             && !self.matches_at_offset(-2, VOWELS)
@@ -147,36 +149,39 @@ impl WordCursor<'_> {
         let closes_syllable = (self.position == 0 || self.matches_at_offset(-1, "A|E|O|U"))
             && self.matches_at_offset(2, "B|F|H|L|M|N|R|V|W| ");
         match self.position {
-            _ if is_german || self.matches_here("CHIA") => same_sound("K", 2),
+            _ if is_german || self.matches_here("CHIA") => same_primary_and_alternate("K", 2),
             1.. if self.matches_here("CHAE") => ("K", "X", 2),
             _ if is_greek || closes_syllable || self.is_germanic() || self.matches_here("CHS|CHT") => {
-                same_sound("K", 2)
+                same_primary_and_alternate("K", 2)
             }
-            0 => same_sound("X", 2),
-            _ if self.matches_at(Some(0), "MC") => same_sound("K", 2),
+            0 => same_primary_and_alternate("X", 2),
+            _ if self.matches_at(Some(0), "MC") => same_primary_and_alternate("K", 2),
             _ => ("X", "K", 2),
         }
     }
 
-    fn encode_c(&self) -> Sound {
+    fn encode_c(&self) -> PhoneticCodes {
         let is_double = self.matches_here("CC") && !(self.position == 1 && self.matches_at_offset(-1, "M"));
         let is_soft_double = is_double && self.matches_here("CCE|CCH|CCI") && !self.matches_here("CCHU");
         let is_ks = self.position == 1 && self.matches_at_offset(-1, "A")
             || self.matches_at_offset(-1, "UCCEE|UCCES");
         match self.word[self.position + 1] {
-            b'A' if self.matches_at_word_start("CAESAR") => same_sound("S", 2),
+            b'A' if self.matches_at_word_start("CAESAR") => same_primary_and_alternate("S", 2),
             b'Z' if !self.matches_at_offset(-2, "WI") => ("S", "X", 2),
-            b'C' if self.matches_here("CCIA") => same_sound("X", 3),
-            b'C' if is_soft_double => same_sound(if is_ks { "KS" } else { "X" }, 3),
-            b'C' => same_sound("K", if is_double || !self.matches_here("CCE|CCI") { 2 } else { 1 }),
-            b'G' | b'K' | b'Q' => same_sound("K", 2),
+            b'C' if self.matches_here("CCIA") => same_primary_and_alternate("X", 3),
+            b'C' if is_soft_double => same_primary_and_alternate(if is_ks { "KS" } else { "X" }, 3),
+            b'C' => same_primary_and_alternate(
+                "K",
+                if is_double || !self.matches_here("CCE|CCI") { 2 } else { 1 },
+            ),
+            b'G' | b'K' | b'Q' => same_primary_and_alternate("K", 2),
             b'I' if self.matches_here("CIA|CIE|CIO") => ("S", "X", 2),
-            b'E' | b'I' | b'Y' => same_sound("S", 2),
-            _ => same_sound("K", if self.matches_here("C C|C G|C Q") { 3 } else { 1 }),
+            b'E' | b'I' | b'Y' => same_primary_and_alternate("S", 2),
+            _ => same_primary_and_alternate("K", if self.matches_here("C C|C G|C Q") { 3 } else { 1 }),
         }
     }
 
-    fn encode_gh(&self) -> Sound {
+    fn encode_gh(&self) -> PhoneticCodes {
         let sound = match self.position {
             0 if self.matches_here("GHI") => "J",
             _ if !self.matches_at_offset(-1, VOWELS) => "K",
@@ -190,34 +195,34 @@ impl WordCursor<'_> {
             _ if self.matches_at_offset(-1, "I") => "",
             _ => "K",
         };
-        same_sound(sound, 2)
+        same_primary_and_alternate(sound, 2)
     }
 
-    fn encode_g(&self) -> Sound {
+    fn encode_g(&self) -> PhoneticCodes {
         let may_be_hard = self.matches_at_word_start("GY|GEB|GEI|GEL|GEP|GER|GES|GEY|GIB|GIE|GIL|GIN")
             || self.matches_here("GER|GY")
                 && !self.matches_at(Some(0), "DANGER|MANGER|RANGER")
                 && !self.matches_at_offset(-1, "E|I|OGY|RGY");
         let is_soft = self.matches_here("GE|GI|GY") || self.matches_at_offset(-1, "AGGI|OGGI");
         match self.word[self.position + 1] {
-            b'N' if self.is_slavo_germanic => same_sound("KN", 2),
+            b'N' if self.is_slavo_germanic => same_primary_and_alternate("KN", 2),
             b'N' if self.position == 1 && self.matches_at_offset(-1, VOWELS) => ("KN", "N", 2),
-            b'N' if self.matches_here("GNEY") => same_sound("KN", 2),
+            b'N' if self.matches_here("GNEY") => same_primary_and_alternate("KN", 2),
             b'N' => ("N", "KN", 2),
             b'L' if self.matches_here("GLI") && !self.is_slavo_germanic => ("KL", "L", 2),
             _ if may_be_hard => ("K", "J", 2),
-            _ if !is_soft => same_sound("K", self.letters_to_consume("G")),
-            _ if self.is_germanic() || self.matches_here("GET") => same_sound("K", 2),
-            _ if self.matches_here("GIER ") => same_sound("J", 2),
+            _ if !is_soft => same_primary_and_alternate("K", self.letters_to_consume("G")),
+            _ if self.is_germanic() || self.matches_here("GET") => same_primary_and_alternate("K", 2),
+            _ if self.matches_here("GIER ") => same_primary_and_alternate("J", 2),
             _ => ("J", "K", 2),
         }
     }
 
-    fn encode_j(&self) -> Sound {
+    fn encode_j(&self) -> PhoneticCodes {
         let letters = self.letters_to_consume("J");
         match self.position {
             _ if self.matches_at_word_start("JOSE ") || self.matches_at(Some(0), "SAN ") => {
-                same_sound("H", 1)
+                same_primary_and_alternate("H", 1)
             }
             _ if self.matches_here("JOSE") => ("J", "H", 1),
             0 => ("J", "A", letters),
@@ -229,65 +234,68 @@ impl WordCursor<'_> {
             }
             _ if self.remaining_letters() == 1 => ("J", "", 1),
             _ if self.matches_at_offset(1, "B|K|L|M|N|S|T|Z") || self.matches_at_offset(-1, "K|L|S") => {
-                same_sound("", letters)
+                same_primary_and_alternate("", letters)
             }
-            _ => same_sound("J", letters),
+            _ => same_primary_and_alternate("J", letters),
         }
     }
 
-    fn encode_s(&self) -> Sound {
+    fn encode_s(&self) -> PhoneticCodes {
         match self.word[self.position + 1] {
-            b'L' if self.matches_at_offset(-1, "I|Y") => same_sound("", 1),
+            b'L' if self.matches_at_offset(-1, "I|Y") => same_primary_and_alternate("", 1),
             b'U' if self.matches_at_word_start("SUGAR") => ("X", "S", 1),
-            b'H' => same_sound(if self.matches_here("SHEIM|SHOEK|SHOLM|SHOLZ") { "S" } else { "X" }, 2),
+            b'H' => same_primary_and_alternate(
+                if self.matches_here("SHEIM|SHOEK|SHOLM|SHOLZ") { "S" } else { "X" },
+                2,
+            ),
             b'I' if self.matches_here("SIA|SIO") => ("S", if self.is_slavo_germanic { "S" } else { "X" }, 3),
             b'L' | b'M' | b'N' | b'W' if self.position == 0 => ("S", "X", 1),
             b'Z' => ("S", "X", 2),
             b'C' if self.matches_here("SCHEN|SCHER") => ("X", "SK", 3),
-            b'C' if self.matches_here("SCHED|SCHEM|SCHOO|SCHUY") => same_sound("SK", 3),
+            b'C' if self.matches_here("SCHED|SCHEM|SCHOO|SCHUY") => same_primary_and_alternate("SK", 3),
             b'C' if self.matches_at_word_start("SCH")
                 && !self.matches_at_offset(3, VOWELS)
                 && !self.matches_here("SCHW") =>
             {
                 ("X", "S", 3)
             }
-            b'C' if self.matches_here("SCH") => same_sound("X", 3),
-            b'C' => same_sound(if self.matches_here("SCE|SCI|SCY") { "S" } else { "SK" }, 3),
+            b'C' if self.matches_here("SCH") => same_primary_and_alternate("X", 3),
+            b'C' => same_primary_and_alternate(if self.matches_here("SCE|SCI|SCY") { "S" } else { "SK" }, 3),
             _ if self.remaining_letters() == 1 && self.matches_at_offset(-2, "AI|OI") => ("", "S", 1),
-            _ => same_sound("S", self.letters_to_consume("S")),
+            _ => same_primary_and_alternate("S", self.letters_to_consume("S")),
         }
     }
 
-    fn encode_t(&self) -> Sound {
+    fn encode_t(&self) -> PhoneticCodes {
         if self.matches_here("TCH|TIA|TION") {
-            same_sound("X", 3)
+            same_primary_and_alternate("X", 3)
         } else if self.matches_here("TH|TTH") {
             (if self.matches_at_offset(2, "AM|OM") || self.is_germanic() { "T" } else { "0" }, "T", 2)
         } else {
-            same_sound("T", self.letters_to_consume("D|T"))
+            same_primary_and_alternate("T", self.letters_to_consume("D|T"))
         }
     }
 
-    fn encode_w(&self) -> Sound {
+    fn encode_w(&self) -> PhoneticCodes {
         let may_be_f = self.remaining_letters() == 1 && self.matches_at_offset(-1, VOWELS)
             || self.matches_at_offset(-1, "EWSKI|EWSKY|OWSKI|OWSKY")
             || self.matches_at(Some(0), "SCH");
         match self.position {
-            _ if self.matches_here("WR") => same_sound("R", 2),
+            _ if self.matches_here("WR") => same_primary_and_alternate("R", 2),
             0 if self.matches_here("WICZ|WITZ") => ("ATS", "FFX", 4),
             0 if self.matches_at_offset(1, VOWELS) => ("A", "F", 1),
-            0 if self.matches_here("WH") => same_sound("A", 1),
+            0 if self.matches_here("WH") => same_primary_and_alternate("A", 1),
             _ if may_be_f => ("", "F", 1),
             _ if self.matches_here("WICZ|WITZ") => ("TS", "FX", 4),
-            _ => same_sound("", 1),
+            _ => same_primary_and_alternate("", 1),
         }
     }
 
-    fn encode_z(&self) -> Sound {
+    fn encode_z(&self) -> PhoneticCodes {
         let may_be_ts = self.matches_here("ZZA|ZZI|ZZO")
             || self.is_slavo_germanic && self.position > 0 && !self.matches_at_offset(-1, "T");
         if self.matches_here("ZH") {
-            same_sound("J", 2)
+            same_primary_and_alternate("J", 2)
         } else {
             ("S", if may_be_ts { "TS" } else { "S" }, self.letters_to_consume("Z"))
         }

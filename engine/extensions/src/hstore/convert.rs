@@ -12,25 +12,25 @@ use redoubt_functions::{
 pub(super) fn define_objects(x: &mut ExtensionDefinition) {
     let of_pair: ScalarFn =
         scalar!(|key: Option<&str>, value: Option<&str>| key.map(|key| Hstore::new([(key, value)])));
-    x.function("hstore(text, text) hstore", of_pair).called_on_null();
-    x.function("tconvert(text, text) hstore", of_pair).called_on_null();
+    x.function("hstore(text, text) hstore", of_pair).mark_called_on_null_input();
+    x.function("tconvert(text, text) hstore", of_pair).mark_called_on_null_input();
     x.function(
         "hstore(text[], text[]) hstore",
         scalar!(|keys: Option<&ArrayValue>, values: Option<&ArrayValue>| keys
             .map(|keys| from_arrays(keys, values))),
     )
-    .called_on_null();
+    .mark_called_on_null_input();
     x.function("hstore(text[]) hstore", scalar!(|list: &ArrayValue| from_array(list))).explicit_cast();
-    x.function("hstore(record) hstore", from_record).called_on_null();
+    x.function("hstore(record) hstore", from_record).mark_called_on_null_input();
     x.function("populate_record(anyelement, hstore) anyelement", populate_record)
-        .called_on_null()
-        .operator("#=");
+        .mark_called_on_null_input()
+        .define_operator("#=");
     x.function(
         "hstore_to_array(hstore) text[]",
         scalar!(|h: Hstore| build_array(types::TEXT, h.keys_and_values())),
     )
-    .operator("%%");
-    x.function("hstore_to_matrix(hstore) text[]", scalar!(|h: Hstore| to_matrix(&h))).operator("%#");
+    .define_operator("%%");
+    x.function("hstore_to_matrix(hstore) text[]", scalar!(|h: Hstore| to_matrix(&h))).define_operator("%#");
     x.function("hstore_to_json(hstore) json", scalar!(ctx, |h: Hstore| to_json(&h, false, ctx.env)))
         .explicit_cast();
     x.function("hstore_to_json_loose(hstore) json", scalar!(ctx, |h: Hstore| to_json(&h, true, ctx.env)));
@@ -101,7 +101,7 @@ fn populate_record(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         match hstore.get(&column.name) {
             Some(Some(text)) => *field = io::input(column.type_oid, column.typmod, text, ctx.env)?,
             None if !args[0].is_null() => {}
-            _ => *field = io::null_input(column.type_oid, ctx.env)?,
+            _ => *field = io::domain_checked_null(column.type_oid, ctx.env)?,
         }
     }
     let row = build_record(row.type_oid, &row.desc, row.fields.into());
@@ -117,7 +117,7 @@ pub(super) fn to_json(hstore: &Hstore, loose: bool, env: &dyn Env) -> PgResult<S
     let quoted = |text: &str| io::output_string(&Jsonb::String(text.into()).into_datum(), types::JSONB, env);
     let is_number = |text: &str| -> PgResult<bool> {
         Ok(text.bytes().all(|c| c.is_ascii_digit() || b"+-.eE".contains(&c))
-            && redoubt_error::propagate_transient(io::input(types::JSON, -1, text, env))?.is_ok())
+            && redoubt_error::propagate_transient_error(io::input(types::JSON, -1, text, env))?.is_ok())
     };
     let mut out = String::from("{");
     for (key, value) in hstore.pairs() {

@@ -4,7 +4,7 @@
 //! end offset times two, plus one if it is NULL. The numbers are 32-bit big-endian, so the bytes sort in the same order
 //! as PostgreSQL sorts the values.
 
-use crate::calls::{corrupt_value_error, stored_text, syntax_error};
+use crate::calls::{corrupt_value_error, decode_stored_text, syntax_error};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::{BinaryReader, FromDatum, IntoDatum, TypeIo};
 use redoubt_functions::{Datum, Env, io, types};
@@ -62,7 +62,7 @@ impl<'a> FromDatum<'a> for Hstore<'a> {
         let bytes = datum.as_extension()?.0;
         let text_bytes = bytes.iter().position(|byte| *byte == 0).ok_or_else(corrupt_value_error)?;
         let (text, ends) = (
-            stored_text(&bytes[..text_bytes])?,
+            decode_stored_text(&bytes[..text_bytes])?,
             bytes.get(text_bytes + 5..).ok_or_else(corrupt_value_error)?,
         );
         let mut start = 0;
@@ -98,7 +98,7 @@ impl IntoDatum for Hstore<'_> {
         }
         bytes.push(0);
         bytes.extend(numbers.into_iter().flat_map(|number| (number as u32).to_be_bytes()));
-        Datum::extension(&bytes, &[])
+        Datum::from_extension_bytes(&bytes, &[])
     }
 }
 
@@ -214,5 +214,5 @@ fn send(value: &Datum, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
 }
 
 fn is_space(c: char) -> bool {
-    c.is_ascii_whitespace() || c == '\x0b' && redoubt_version::Behavior::VerticalTabIsSpace.is_on()
+    c.is_ascii_whitespace() || c == '\x0b' && redoubt_version::Behavior::VerticalTabIsSpace.is_enabled()
 }

@@ -11,12 +11,12 @@ impl Installer<'_> {
             name: domain.name.into(),
             namespace: self.schema,
             owner: self.owner,
-            base: self.type_oid(domain.base)?,
+            base: self.type_oid(domain.base_type_name)?,
             typmod: -1,
             dimensions: 0,
             collation: 0,
             not_null: false,
-            default: None,
+            default_expr_and_sql: None,
         };
         let oid = self.ddl.create_domain(&new, &[])?;
         for &(name, condition) in domain.checks {

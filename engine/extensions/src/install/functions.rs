@@ -37,7 +37,7 @@ impl<'a> Installer<'a> {
                 (ObjectAddress::new(class::PROC, row.oid), [(self.owner, Privileges::EXECUTE)]);
             self.ddl.set_object_acl(address, Some(self.record_initial_privileges(address, &acl)?))?;
         }
-        if let Some(arguments) = function.view_arguments {
+        if let Some(arguments) = function.wrapper_view_arguments {
             self.create_view(function, row.oid, arguments)?;
         }
         Ok(row.oid)

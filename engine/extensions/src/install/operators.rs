@@ -57,7 +57,7 @@ impl Installer<'_> {
     }
 
     fn selectivity_estimator_oid(&self, operator: &Operator, suffix: &str) -> PgResult<Oid> {
-        let name = format!("{}{suffix}", operator.estimator_prefix);
+        let name = format!("{}{suffix}", operator.selectivity_fn_prefix);
         self.functions.get(&*name).map_or_else(|| self.built_in_function(&name), |own| Ok(*own))
     }
 
@@ -68,7 +68,7 @@ impl Installer<'_> {
     }
 
     fn get_or_create_family(&mut self, method: Oid, name: &str) -> PgResult<Oid> {
-        if let Some(made) = self.families.get(&(method, name.into())) {
+        if let Some(made) = self.operator_families.get(&(method, name.into())) {
             return Ok(*made);
         }
         let family = self.create_object(
@@ -81,7 +81,7 @@ impl Installer<'_> {
                 opfowner: self.owner,
             },
         )?;
-        self.families.insert((method, name.into()), family);
+        self.operator_families.insert((method, name.into()), family);
         Ok(family)
     }
 

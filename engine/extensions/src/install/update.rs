@@ -17,7 +17,7 @@ impl Extension {
     /// The same as for [`Extension::install`].
     pub fn add_missing_members(&self, ddl: Ddl<'_>, installed: &PgExtension) -> PgResult<bool> {
         let definition = self.definition_for_version(&installed.extversion);
-        Ok(definition.has_objects_added_later
+        Ok(definition.may_have_missing_objects
             && Installer::new(ddl, self, &definition, installed, installed.extowner).add_missing_objects()?)
     }
 
@@ -106,7 +106,7 @@ impl Installer<'_> {
             .ddl
             .catalog_view()
             .relation_by_name(self.schema, &function.name)?
-            .filter(|_| function.view_arguments.is_some());
+            .filter(|_| function.wrapper_view_arguments.is_some());
         let own = self.find_member_function(function)?.map(|oid| ObjectAddress::new(class::PROC, oid));
         for object in view.map(|view| ObjectAddress::relation(view.oid)).into_iter().chain(own) {
             if self.is_member(object)? {

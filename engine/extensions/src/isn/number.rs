@@ -88,25 +88,25 @@ impl Number {
         )))
     }
 
-    pub(super) fn long_text(self) -> String {
+    pub(super) fn format_as_ean13(self) -> String {
         self.append_check_digit(self.hyphenated_text() + "-", Kind::Ean13)
     }
 
     /// Formats the number in its short form. ISBNs with the prefix 979 have none, and use the long form.
-    pub(super) fn short_text(self) -> String {
+    pub(super) fn short_form_text(self) -> String {
         let long = self.hyphenated_text();
         let start = match self.kind() {
             Kind::Isbn if long.starts_with("978") => format!("{}-", &long["978-".len()..]),
             Kind::Ismn => format!("M{}-", &long["979-0".len()..]),
             Kind::Issn => long["977-".len().."977-0000-000".len()].into(),
             Kind::Upc => format!("{:011}", self.leading_digits),
-            Kind::Isbn | Kind::Ean13 => return self.long_text(),
+            Kind::Isbn | Kind::Ean13 => return self.format_as_ean13(),
         };
         self.append_check_digit(start, self.kind())
     }
 
     pub(super) fn sort_key(self) -> i64 {
-        (self.leading_digits * 10 + self.check_value(Kind::Ean13)) * 2 + i64::from(!self.is_valid)
+        (self.leading_digits * 10 + self.check_digit_value(Kind::Ean13)) * 2 + i64::from(!self.is_valid)
     }
 
     fn hyphenated_text(self) -> String {
@@ -132,7 +132,7 @@ impl Number {
 
     /// Computes the check digit's value: the number that brings a weighted sum of the digits shown in the format `form`
     /// to a multiple of 10 or 11. Digit positions count from the right.
-    fn check_value(self, form: Kind) -> i64 {
+    fn check_digit_value(self, form: Kind) -> i64 {
         let digits = |places: std::ops::Range<u32>| {
             places.map(move |place| self.leading_digits / 10_i64.pow(place) % 10)
         };
@@ -150,7 +150,7 @@ impl Number {
     }
 
     fn check_digit(self, form: Kind) -> char {
-        char::from_digit(self.check_value(form) as u32, 10).unwrap_or('X')
+        char::from_digit(self.check_digit_value(form) as u32, 10).unwrap_or('X')
     }
 }
 
@@ -177,7 +177,7 @@ fn invalid_text_error(message: String) -> PgError {
 
 impl IntoDatum for Number {
     fn into_datum(self) -> PgResult<Datum> {
-        Datum::extension(&self.sort_key().to_be_bytes(), &[])
+        Datum::from_extension_bytes(&self.sort_key().to_be_bytes(), &[])
     }
 }
 

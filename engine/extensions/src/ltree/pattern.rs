@@ -48,7 +48,7 @@ impl<'a> Scanner<'a> {
 
     pub(super) fn parse_label(&mut self) -> PgResult<&'a str> {
         let letters = self.ctype_rules;
-        let (marks, max_chars) = Behavior::WiderLtreeLabels.choose(("_-", 1000), ("_", 255));
+        let (marks, max_chars) = Behavior::WiderLtreeLabels.select_if_enabled(("_-", 1000), ("_", 255));
         let label = self.take_while(|c| marks.contains(c) || letters.is_alphanumeric(c));
         match label.chars().count() {
             0 => Err(self.unexpected_token_error()),

@@ -4,8 +4,8 @@ use super::pattern::{Lquery, LqueryLevel, TextQuery};
 use super::{Path, sort_key, value_text};
 use crate::calls::{non_null_elements, push_checked, scalar};
 use crate::definition::{COMPARISON_OPERATORS, ExtensionDefinition};
-use crate::index::bounds::{BoundsClass, SearchKind};
-use crate::index::terms::{Term, TermCondition, TermsClass};
+use crate::index::bounds::{ByteBoundsGistClass, StringSearchKind};
+use crate::index::terms::{SearchTerm, TermCondition, TermsOperatorClass};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::FromDatum;
 use redoubt_functions::{Datum, Env, interrupts};
@@ -16,15 +16,15 @@ const LQUERY_STRATEGY: i16 = 12;
 const LTXTQUERY_STRATEGY: i16 = 14;
 const ANY_LQUERY_STRATEGY: i16 = 16;
 
-static PATH_BOUNDS_CLASS: BoundsClass = BoundsClass {
+static PATH_BOUNDS_CLASS: ByteBoundsGistClass = ByteBoundsGistClass {
     encode: |path| value_text(path).map(sort_key),
     search_for_strategy: index_search_key,
-    stores_values: false,
+    stores_original_values: false,
     distance: None,
     signature_terms: Some(&LABEL_TERMS_CLASS),
 };
-static LABEL_TERMS_CLASS: TermsClass =
-    TermsClass { extract_value: value_terms, extract_query: query_condition };
+static LABEL_TERMS_CLASS: TermsOperatorClass =
+    TermsOperatorClass { extract_value: value_terms, extract_query: query_condition };
 
 pub(super) fn define_objects(x: &mut ExtensionDefinition) {
     define_match_operators::<ANCESTOR_STRATEGY>(
@@ -89,10 +89,10 @@ pub(super) fn define_objects(x: &mut ExtensionDefinition) {
     define_first_match_operator::<LQUERY_STRATEGY>(x, "_ltq_extract_regex", "lquery", "?~");
     define_first_match_operator::<LTXTQUERY_STRATEGY>(x, "_ltxtq_extract_exec", "ltxtquery", "?@");
     let both = [(DESCENDANT_STRATEGY, "<@", "ltree"), (LQUERY_STRATEGY, "~", "lquery")];
-    x.key_type("ltree_gist");
+    x.placeholder_key_type("ltree_gist");
     x.gist_class("gist_ltree_ops", "ltree", &PATH_BOUNDS_CLASS)
         .with_key_type("ltree_gist")
-        .with_numbered_operators(&COMPARISON_OPERATORS)
+        .with_strategy_operators(&COMPARISON_OPERATORS)
         .with_operators(&both)
         .with_operators(&[(ANCESTOR_STRATEGY, "@>", "ltree")]);
     x.gist_class("gist__ltree_ops", "ltree[]", &LABEL_TERMS_CLASS)
@@ -134,7 +134,7 @@ fn define_first_match_operator<const TEST: i16>(
         &format!("{name}(ltree[], {right}) ltree"),
         scalar!(|paths: &Datum, query: &Datum| first_match(TEST, paths, query)?.cloned()),
     )
-    .operator(operator);
+    .define_operator(operator);
 }
 
 /// Returns the elements of an array, or a scalar value as a slice of one element.
@@ -185,7 +185,7 @@ fn first_match<'a>(test: i16, paths: &'a Datum, queries: &Datum) -> PgResult<Opt
         (elements_or_scalar(queries)?.iter(), elements_or_scalar(paths)?, Vec::<LtreeQuery>::new());
     for value in paths {
         let path = Path::from_datum(value)?;
-        if interrupts::any(&read, |query| query.matches(&path))? {
+        if interrupts::any_interruptibly(&read, |query| query.matches(&path))? {
             return Ok(Some(value));
         }
         for query in unread.by_ref() {
@@ -202,22 +202,22 @@ fn first_match<'a>(test: i16, paths: &'a Datum, queries: &Datum) -> PgResult<Opt
     Ok(None)
 }
 
-fn index_search_key(query: &Datum, strategy: i16) -> PgResult<(SearchKind, Vec<u8>)> {
+fn index_search_key(query: &Datum, strategy: i16) -> PgResult<(StringSearchKind, Vec<u8>)> {
     Ok(match strategy {
-        ANCESTOR_STRATEGY => (SearchKind::PrefixOf, sort_key(value_text(query)?)),
-        DESCENDANT_STRATEGY => (SearchKind::StartingWith, sort_key(value_text(query)?)),
+        ANCESTOR_STRATEGY => (StringSearchKind::PrefixOf, sort_key(value_text(query)?)),
+        DESCENDANT_STRATEGY => (StringSearchKind::StartingWith, sort_key(value_text(query)?)),
         _ => {
             let leading: Vec<&str> =
                 Lquery::from_datum(query)?.0.iter().map_while(LqueryLevel::exact_label).collect();
-            (SearchKind::StartingWith, sort_key(&leading.join(".")))
+            (StringSearchKind::StartingWith, sort_key(&leading.join(".")))
         }
     })
 }
 
-fn value_terms(paths: &Datum) -> PgResult<Vec<Term>> {
+fn value_terms(paths: &Datum) -> PgResult<Vec<SearchTerm>> {
     let mut labels = Vec::new();
     for path in elements_or_scalar(paths)? {
-        labels.extend(Path::from_datum(path)?.0.into_iter().map(Term::from));
+        labels.extend(Path::from_datum(path)?.0.into_iter().map(SearchTerm::from));
     }
     Ok(labels)
 }
@@ -229,7 +229,7 @@ fn query_condition(query: &Datum, strategy: i16, _: &dyn Env) -> PgResult<TermCo
                 .0
                 .iter()
                 .filter_map(LqueryLevel::exact_label)
-                .map(Term::from)
+                .map(SearchTerm::from)
                 .collect(),
         ))
     };
@@ -237,7 +237,7 @@ fn query_condition(query: &Datum, strategy: i16, _: &dyn Env) -> PgResult<TermCo
         ..=ANCESTOR_STRATEGY => TermCondition::all(Vec::new()),
         DESCENDANT_STRATEGY => TermCondition::all(value_terms(query)?),
         LTXTQUERY_STRATEGY => {
-            TextQuery::from_datum(query)?.index_condition(|word| word.exact_label().map(Term::from))
+            TextQuery::from_datum(query)?.index_condition(|word| word.exact_label().map(SearchTerm::from))
         }
         _ => {
             TermCondition::any_of(elements_or_scalar(query)?.iter().map(of_pattern).collect::<PgResult<_>>()?)

@@ -27,7 +27,7 @@ impl<'a> Fingerprint<'a> {
         let is_word = |range: &Range<usize>| !matches!(&text[range.clone()], ";" | "");
         let (first, last) = (ranges.iter().position(is_word)?, ranges.iter().rposition(is_word)?);
         let after_previous = first.checked_sub(1).map_or(0, |semicolon| ranges[semicolon].end);
-        let start = Behavior::LeadingCommentsDropped.choose(ranges[first].start, after_previous);
+        let start = Behavior::LeadingCommentsDropped.select_if_enabled(ranges[first].start, after_previous);
         let end = match ranges.get(last + 1) {
             Some(semicolon) => semicolon.start,
             None if lexed.error.is_some() => ranges[last].end,
@@ -62,7 +62,7 @@ impl<'a> Fingerprint<'a> {
                     let more = if token.role == TokenRole::ConstantList { " /*, ... */" } else { "" };
                     query += &format!("{}${number}{more}", &self.text[from..token.start]);
                 }
-                TokenRole::Continuation => {}
+                TokenRole::ConstantContinuation => {}
                 TokenRole::Plain | TokenRole::RetainedLiteral | TokenRole::IgnoredInFingerprint => continue,
             }
             from = token.start + token.text.len();
@@ -75,7 +75,7 @@ fn hash_input(tokens: &Tokens<'_>, capacity: usize) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(capacity);
     for token in &tokens.tokens {
         match token.role {
-            TokenRole::IgnoredInFingerprint | TokenRole::Continuation => continue,
+            TokenRole::IgnoredInFingerprint | TokenRole::ConstantContinuation => continue,
             TokenRole::Constant => {}
             TokenRole::ConstantList => bytes.push(1),
             _ if token.text.ends_with(['\'', '"', '$']) => bytes.extend(token.text.bytes()),

@@ -81,7 +81,7 @@ pub(super) enum TokenRole {
     /// The first token of a list of constants. The length of the list does not affect the fingerprint.
     ConstantList,
     /// A token that continues a constant or a list of constants, after its first token.
-    Continuation,
+    ConstantContinuation,
 }
 
 pub(super) struct Token<'a> {
@@ -155,7 +155,7 @@ impl<'a> Tokens<'a> {
                 }
             }
         }
-        if Behavior::GroupedStatements.is_on() {
+        if Behavior::GroupedStatements.is_enabled() {
             (from..self.tokens.len()).for_each(|at| self.mark_constant_list(at));
         }
     }
@@ -168,11 +168,14 @@ impl<'a> Tokens<'a> {
                 self.tokens[at].role = TokenRole::Constant;
             }
         }
-        if !Behavior::GroupedStatements.is_on() {
+        if !Behavior::GroupedStatements.is_enabled() {
             return;
         }
-        let behind =
-            |word| self.siblings(0..self.tokens.len()).find(|at| self.is_word(*at, word)).map(|at| at + 1);
+        let behind = |word| {
+            self.top_level_token_indexes(0..self.tokens.len())
+                .find(|at| self.is_word(*at, word))
+                .map(|at| at + 1)
+        };
         let query = match &*self.text(0).to_ascii_lowercase() {
             "call" => Some(1),
             "declare" => behind("for"),
@@ -203,7 +206,7 @@ impl<'a> Tokens<'a> {
                 is_quantified => select + 1 + usize::from(is_quantified),
             };
             let mut known = self.split_at_commas(first..self.end_of_clause(first));
-            let own = self.siblings(select + 1..self.tokens.len());
+            let own = self.top_level_token_indexes(select + 1..self.tokens.len());
             let own = Vec::from_iter(own.take_while(|at| !self.ends_select(*at)));
             // ORDER BY is resolved first, then GROUP BY, then DISTINCT ON.
             for key in own.into_iter().rev().flat_map(|at| self.sort_or_group_keys(at)) {
@@ -242,7 +245,7 @@ impl<'a> Tokens<'a> {
     }
 
     /// Iterates over the top-level tokens of a range, skipping the contents of brackets and the closing brackets.
-    fn siblings(&self, range: Range<usize>) -> impl Iterator<Item = usize> {
+    fn top_level_token_indexes(&self, range: Range<usize>) -> impl Iterator<Item = usize> {
         let end = range.end.min(self.tokens.len());
         std::iter::successors(Some(range.start), |at| Some(self.next_sibling(*at)))
             .take_while(move |at| *at < end)
@@ -250,7 +253,8 @@ impl<'a> Tokens<'a> {
 
     /// Splits a range of tokens at its top-level commas.
     fn split_at_commas(&self, list: Range<usize>) -> Vec<Range<usize>> {
-        let ends = self.siblings(list.clone()).filter(|at| self.text(*at) == ",").chain([list.end]);
+        let ends =
+            self.top_level_token_indexes(list.clone()).filter(|at| self.text(*at) == ",").chain([list.end]);
         let mut start = list.start;
         ends.map(|end| std::mem::replace(&mut start, end + 1)..end).filter(|item| !item.is_empty()).collect()
     }
@@ -261,7 +265,7 @@ impl<'a> Tokens<'a> {
 
     /// Marks a range of tokens to be replaced by a single parameter in the normalized text.
     fn mark_as_one_parameter(&mut self, range: Range<usize>, role: TokenRole) {
-        self.set_role(range.clone(), TokenRole::Continuation);
+        self.set_role(range.clone(), TokenRole::ConstantContinuation);
         self.set_role(range.start..range.start + 1, role);
     }
 
@@ -323,7 +327,7 @@ impl<'a> Tokens<'a> {
         let is_end = |at: &usize| {
             self.ends_select(*at) || (self.is_any_word(*at, &CLAUSE_KEYWORDS) && is_keyword(*at))
         };
-        self.siblings(from..self.tokens.len()).find(is_end).unwrap_or(self.tokens.len())
+        self.top_level_token_indexes(from..self.tokens.len()).find(is_end).unwrap_or(self.tokens.len())
     }
 
     /// Returns the key expressions of the GROUP BY, DISTINCT ON or query-level ORDER BY clause that starts at `at`, if
@@ -348,7 +352,8 @@ impl<'a> Tokens<'a> {
         open.reverse();
         while let Some(item) = open.pop() {
             let is_direction = |at: &usize| self.is_any_word(*at, &["asc", "desc", "using", "nulls"]);
-            let key = item.start..self.siblings(item.clone()).skip(1).find(is_direction).unwrap_or(item.end);
+            let key = item.start
+                ..self.top_level_token_indexes(item.clone()).skip(1).find(is_direction).unwrap_or(item.end);
             let bracket = match is_grouping {
                 true if self.is_any_word(key.start, &["rollup", "cube"]) => key.start + 1,
                 true if self.is_word(key.start, "grouping") && self.is_word(key.start + 1, "sets") => {

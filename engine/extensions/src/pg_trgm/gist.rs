@@ -10,7 +10,7 @@ use super::search::TRIGRAM_TERMS_CLASS;
 use super::trigrams;
 use redoubt_error::PgResult;
 use redoubt_functions::extension::CtypeRules;
-use redoubt_functions::{DISTANCE_STRATEGY, Datum, Env, GistClass, Penalty};
+use redoubt_functions::{DISTANCE_STRATEGY, Datum, Env, GistClass, InsertPenalty};
 use std::sync::LazyLock;
 
 /// The strategy number of `<->`, which compares whole texts. The other distance operators compare against only a part
@@ -20,15 +20,16 @@ const WHOLE_TEXT_DISTANCE_STRATEGY: i16 = DISTANCE_STRATEGY + 1;
 /// omits the count, because the signature alone may fill the index entry.
 const MAX_SIGNATURE_BYTES: usize = 512;
 
-pub(super) static TRIGRAM_GIST_CLASS: CountedSignatureClass = CountedSignatureClass { signature_bytes: 128 };
+pub(super) static TRIGRAM_GIST_CLASS: SignatureWithCountOpclass =
+    SignatureWithCountOpclass { signature_bytes: 128 };
 
 #[derive(Debug)]
-pub(super) struct CountedSignatureClass {
+pub(super) struct SignatureWithCountOpclass {
     signature_bytes: usize,
 }
 
-impl CountedSignatureClass {
-    fn split_key<'k>(&self, key: &'k [u8]) -> (&'k [u8], Option<u8>) {
+impl SignatureWithCountOpclass {
+    fn split_signature_and_count<'k>(&self, key: &'k [u8]) -> (&'k [u8], Option<u8>) {
         match key.split_last() {
             Some((count, signature)) if signature.len() == self.signature_bytes => (signature, Some(*count)),
             _ => (key, None),
@@ -36,18 +37,18 @@ impl CountedSignatureClass {
     }
 }
 
-fn split_query(query: &[u8]) -> (&[u8], usize) {
+fn split_terms_and_count(query: &[u8]) -> (&[u8], usize) {
     query.split_last_chunk().map_or((query, 0), |(terms, count)| (terms, usize::from_ne_bytes(*count)))
 }
 
-impl GistClass for CountedSignatureClass {
+impl GistClass for SignatureWithCountOpclass {
     fn with_signature_len(&'static self, bytes: usize) -> Option<&'static dyn GistClass> {
-        static SIZES: LazyLock<Vec<CountedSignatureClass>> = LazyLock::new(|| {
+        static CLASSES_BY_SIGNATURE_SIZE: LazyLock<Vec<SignatureWithCountOpclass>> = LazyLock::new(|| {
             (1..=MAX_SIGNATURE_BYTES)
-                .map(|signature_bytes| CountedSignatureClass { signature_bytes })
+                .map(|signature_bytes| SignatureWithCountOpclass { signature_bytes })
                 .collect()
         });
-        match SIZES.get(bytes.saturating_sub(1)) {
+        match CLASSES_BY_SIGNATURE_SIZE.get(bytes.saturating_sub(1)) {
             Some(class) => Some(class),
             None => TRIGRAM_TERMS_CLASS.with_signature_len(bytes),
         }
@@ -79,7 +80,12 @@ impl GistClass for CountedSignatureClass {
     }
 
     fn consistent(&self, key: &[u8], strategy: i16, query: &[u8], is_leaf: bool) -> bool {
-        TRIGRAM_TERMS_CLASS.consistent(self.split_key(key).0, strategy, split_query(query).0, is_leaf)
+        TRIGRAM_TERMS_CLASS.consistent(
+            self.split_signature_and_count(key).0,
+            strategy,
+            split_terms_and_count(query).0,
+            is_leaf,
+        )
     }
 
     fn has_distance(&self) -> bool {
@@ -90,7 +96,8 @@ impl GistClass for CountedSignatureClass {
     /// the text shares every trigram that the key's signature allows, and has as few other trigrams as the key's
     /// trigram count allows.
     fn min_distance(&self, key: &[u8], query: &[u8]) -> f64 {
-        let ((signature, count), (terms, sought)) = (self.split_key(key), split_query(query));
+        let ((signature, count), (terms, sought)) =
+            (self.split_signature_and_count(key), split_terms_and_count(query));
         let missing_share = TRIGRAM_TERMS_CLASS.min_distance(signature, terms);
         let (Some(count), 1..) = (count, sought) else { return missing_share };
         let shared = ((1.0 - missing_share) * sought as f64).round() as usize;
@@ -100,18 +107,21 @@ impl GistClass for CountedSignatureClass {
     }
 
     fn union_with(&self, key: &mut Vec<u8>, other: &[u8]) {
-        let (own, (signature, count)) = (self.split_key(key).1, self.split_key(other));
+        let (own, (signature, count)) =
+            (self.split_signature_and_count(key).1, self.split_signature_and_count(other));
         key.truncate(key.len() - usize::from(own.is_some()));
         TRIGRAM_TERMS_CLASS.union_with(key, signature);
         key.extend(own.min(count));
     }
 
-    fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
-        TRIGRAM_TERMS_CLASS.penalty(self.split_key(key).0, self.split_key(added).0)
+    fn penalty(&self, key: &[u8], added: &[u8]) -> InsertPenalty {
+        TRIGRAM_TERMS_CLASS
+            .penalty(self.split_signature_and_count(key).0, self.split_signature_and_count(added).0)
     }
 
     fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool> {
-        TRIGRAM_TERMS_CLASS.pick_split(&Vec::from_iter(keys.iter().map(|key| self.split_key(key).0)))
+        TRIGRAM_TERMS_CLASS
+            .pick_split(&Vec::from_iter(keys.iter().map(|key| self.split_signature_and_count(key).0)))
     }
 }
 

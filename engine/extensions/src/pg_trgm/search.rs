@@ -5,13 +5,13 @@ use super::{
     STRICT_THRESHOLD_SETTING, THRESHOLD_SETTING, Trigram, WORD_THRESHOLD_SETTING, shared_fraction, trigrams,
     trigrams_of_part,
 };
-use crate::index::terms::{Term, TermCondition, TermsClass};
+use crate::index::terms::{SearchTerm, TermCondition, TermsOperatorClass};
 use redoubt_error::PgResult;
-use redoubt_functions::extension::{CtypeRules, LiteralPattern, required_literal_patterns};
+use redoubt_functions::extension::{CtypeRules, LiteralWildcardPattern, required_literal_patterns};
 use redoubt_functions::{Datum, Env};
 
-pub(super) static TRIGRAM_TERMS_CLASS: TermsClass =
-    TermsClass { extract_value: value_terms, extract_query: query_condition };
+pub(super) static TRIGRAM_TERMS_CLASS: TermsOperatorClass =
+    TermsOperatorClass { extract_value: value_terms, extract_query: query_condition };
 
 const SIMILARITY_STRATEGY: i16 = 1;
 const LIKE_STRATEGY: i16 = 3;
@@ -35,7 +35,7 @@ pub(super) const OPERATORS: &[(i16, &str, &str)] = &[
 
 /// Returns the index terms of a text. Index keys are built without a session, so the locale is unknown and the terms
 /// include the trigrams for both ASCII and Unicode locales.
-fn value_terms(value: &Datum) -> PgResult<Vec<Term>> {
+fn value_terms(value: &Datum) -> PgResult<Vec<SearchTerm>> {
     let text = value.as_str()?;
     let mut all = trigrams(text, CtypeRules::Ascii)?;
     if !text.is_ascii() {
@@ -66,11 +66,11 @@ fn query_condition(value: &Datum, strategy: i16, env: &dyn Env) -> PgResult<Term
     Ok(TermCondition::at_least(too_few.count(), trigrams_to_terms(all)))
 }
 
-fn trigrams_to_terms(trigrams: Vec<Trigram>) -> Vec<Term> {
+fn trigrams_to_terms(trigrams: Vec<Trigram>) -> Vec<SearchTerm> {
     trigrams.into_iter().map(Vec::from).collect()
 }
 
-fn pattern_condition(pattern: &LiteralPattern, letters: CtypeRules) -> TermCondition {
+fn pattern_condition(pattern: &LiteralWildcardPattern, letters: CtypeRules) -> TermCondition {
     let (mut all, mut part, mut starts_word) = (Vec::new(), String::new(), true);
     for next in pattern.iter().chain([&Some(' ')]) {
         if let Some(letter) = next.filter(|c| letters.is_alphanumeric(*c)) {
@@ -85,7 +85,7 @@ fn pattern_condition(pattern: &LiteralPattern, letters: CtypeRules) -> TermCondi
     TermCondition::all(trigrams_to_terms(all))
 }
 
-fn parse_like_pattern(text: &str) -> LiteralPattern {
+fn parse_like_pattern(text: &str) -> LiteralWildcardPattern {
     let mut rest = text.chars();
     std::iter::from_fn(|| {
         Some(match rest.next()? {

@@ -37,18 +37,18 @@ const S_BOXES: [[u64; 4]; 8] = [
 
 /// Computes a traditional DES hash, which has a two-digit salt.
 pub(super) fn traditional_crypt(password: &[u8], salt: &[u8]) -> PgResult<String> {
-    Ok(encode_block(encrypt(password_to_key(password), 0, decode_number(salt), TRADITIONAL_ROUNDS)?))
+    Ok(encode_block(encrypt(password_to_key(password), 0, decode_base64_number(salt), TRADITIONAL_ROUNDS)?))
 }
 
 /// Computes an extended DES hash, which uses the whole password and a four-digit salt.
 pub(super) fn extended_crypt(password: &[u8], salt: &[u8], rounds: u32) -> PgResult<String> {
     let fold = |key, part| encrypt(key, key, 0, 1).map(|block| block ^ password_to_key(part));
     let key = password.chunks(8).skip(1).try_fold(password_to_key(password), fold)?;
-    Ok(encode_block(encrypt(key, 0, decode_number(salt), rounds)?))
+    Ok(encode_block(encrypt(key, 0, decode_base64_number(salt), rounds)?))
 }
 
 /// Decodes a base-64 number, least significant digit first. An invalid digit counts as 0.
-pub(super) fn decode_number(digits: &[u8]) -> u32 {
+pub(super) fn decode_base64_number(digits: &[u8]) -> u32 {
     let value = |digit| BASE64_DIGITS.iter().position(|known| known == digit).unwrap_or(0) as u32;
     digits.iter().rfold(0, |number, digit| number << 6 | value(digit))
 }

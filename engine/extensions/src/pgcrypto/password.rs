@@ -47,7 +47,7 @@ fn gen_salt(scheme: &str, cost: i32) -> PgResult<String> {
         }
         "bf" | "xdes" => Err(invalid_parameter_error("gen_salt: Incorrect number of rounds")),
         "md5" => Ok(format!("$1${}", CRYPT_BASE64.encode(random_bytes::<6>()?))),
-        name @ ("sha256crypt" | "sha512crypt") if Behavior::ShaCrypt.is_on() => {
+        name @ ("sha256crypt" | "sha512crypt") if Behavior::ShaCrypt.is_enabled() => {
             let rounds = if cost == 0 { sha_crypt::DEFAULT_ROUNDS } else { cost.into() };
             if !sha_crypt::ALLOWED_ROUNDS.contains(&rounds) {
                 return Err(invalid_parameter_error("gen_salt: Incorrect number of rounds"));
@@ -64,11 +64,13 @@ fn crypt(password: &[u8], salt: &str, env: &dyn Env) -> PgResult<String> {
         [b'$', b'2', b'a', b'$', ..] => bcrypt(password, &salt[4..]),
         [b'$', b'2', ..] => Err(PgError::unsupported("crypt with a variant of bcrypt other than 2a")),
         [b'$', b'1', b'$', ..] => md5_crypt(password, &salt[3..]),
-        [b'$', b'5' | b'6', b'$', ..] if Behavior::ShaCrypt.is_on() => sha_crypt::crypt(password, salt, env),
+        [b'$', b'5' | b'6', b'$', ..] if Behavior::ShaCrypt.is_enabled() => {
+            sha_crypt::crypt(password, salt, env)
+        }
         [b'_', ..] => {
             let setting = salt.get(..9).ok_or_else(invalid_salt_error)?;
             let (rounds, salt) = setting.as_bytes()[1..].split_at(4);
-            match des_crypt::decode_number(rounds) {
+            match des_crypt::decode_base64_number(rounds) {
                 0 => Err(pgcrypto_error("crypt(3) returned NULL")),
                 rounds => Ok(format!("{setting}{}", des_crypt::extended_crypt(password, salt, rounds)?)),
             }

@@ -1,14 +1,14 @@
 //! Arithmetic and aggregates of `vector` and `halfvec`.
 
 use super::distance::{VectorComponents, check_same_dimensions};
-use super::value::{Dense, check_typmod_dimensions, data_exception};
+use super::value::{DenseVector, check_typmod_dimensions, data_exception};
 use crate::calls::{build_array, non_null_elements, scalar};
 use crate::definition::{Aggregate, ExtensionDefinition};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{ArrayValue, BitString, Datum, types};
 
 pub(super) fn define_objects<const HALF: bool>(x: &mut ExtensionDefinition) {
-    let name = Dense::<HALF>::TYPE_NAME;
+    let name = DenseVector::<HALF>::TYPE_NAME;
     let [add, accum, avg, length] = if HALF {
         ["halfvec_add", "halfvec_accum", "halfvec_avg", "l2_norm"]
     } else {
@@ -17,37 +17,37 @@ pub(super) fn define_objects<const HALF: bool>(x: &mut ExtensionDefinition) {
     let binary = |operation| format!("{name}_{operation}({name}, {name}) {name}");
     x.function(
         &binary("add"),
-        scalar!(|a: Dense<HALF>, b: Dense<HALF>| a.combine_elementwise(&b, |a, b| a + b)),
+        scalar!(|a: DenseVector<HALF>, b: DenseVector<HALF>| a.combine_elementwise(&b, |a, b| a + b)),
     )
     .operator_with_commutator("+", "+");
     x.function(
         &binary("sub"),
-        scalar!(|a: Dense<HALF>, b: Dense<HALF>| a.combine_elementwise(&b, |a, b| a - b)),
+        scalar!(|a: DenseVector<HALF>, b: DenseVector<HALF>| a.combine_elementwise(&b, |a, b| a - b)),
     )
-    .operator("-");
-    x.function(&binary("mul"), scalar!(|a: Dense<HALF>, b: Dense<HALF>| a.multiply(&b)))
+    .define_operator("-");
+    x.function(&binary("mul"), scalar!(|a: DenseVector<HALF>, b: DenseVector<HALF>| a.multiply(&b)))
         .operator_with_commutator("*", "*");
     x.function(
         &binary("concat"),
-        scalar!(|a: Dense<HALF>, b: Dense<HALF>| Dense::<HALF>([a.0, b.0].concat())),
+        scalar!(|a: DenseVector<HALF>, b: DenseVector<HALF>| DenseVector::<HALF>([a.0, b.0].concat())),
     )
-    .operator("||");
+    .define_operator("||");
     x.function(
         &format!("{name}_spherical_distance({name}, {name}) float8"),
-        scalar!(|a: Dense<HALF>, b: Dense<HALF>| a.inner_product(&b)?.clamp(-1.0, 1.0).acos()
+        scalar!(|a: DenseVector<HALF>, b: DenseVector<HALF>| a.inner_product(&b)?.clamp(-1.0, 1.0).acos()
             / std::f64::consts::PI),
     );
-    x.function(&format!("vector_dims({name}) int4"), scalar!(|v: Dense<HALF>| v.0.len() as i32));
-    x.function(&format!("{length}({name}) float8"), scalar!(|v: Dense<HALF>| v.norm()));
-    x.function(&format!("l2_normalize({name}) {name}"), scalar!(|v: Dense<HALF>| v.normalized()));
-    x.function(&format!("binary_quantize({name}) bit"), scalar!(|v: Dense<HALF>| quantize(&v.0)));
+    x.function(&format!("vector_dims({name}) int4"), scalar!(|v: DenseVector<HALF>| v.0.len() as i32));
+    x.function(&format!("{length}({name}) float8"), scalar!(|v: DenseVector<HALF>| v.norm()));
+    x.function(&format!("l2_normalize({name}) {name}"), scalar!(|v: DenseVector<HALF>| v.normalized()));
+    x.function(&format!("binary_quantize({name}) bit"), scalar!(|v: DenseVector<HALF>| quantize(&v.0)));
     x.function(
         &format!("subvector({name}, int4, int4) {name}"),
-        scalar!(|v: Dense<HALF>, start: i32, count: i32| v.subvector(start.into(), count.into())),
+        scalar!(|v: DenseVector<HALF>, start: i32, count: i32| v.subvector(start.into(), count.into())),
     );
     x.function(
         &format!("{accum}(float8[], {name}) float8[]"),
-        scalar!(|state: &ArrayValue, v: Dense<HALF>| accumulate(state, 1.0, &v.0)),
+        scalar!(|state: &ArrayValue, v: DenseVector<HALF>| add_to_vector_sums(state, 1.0, &v.0)),
     );
     x.function(
         &format!("{name}_combine(float8[], float8[]) float8[]"),
@@ -55,7 +55,7 @@ pub(super) fn define_objects<const HALF: bool>(x: &mut ExtensionDefinition) {
     );
     x.function(
         &format!("{avg}(float8[]) {name}"),
-        scalar!(|state: &ArrayValue| average(state)?.map(Dense::<HALF>)),
+        scalar!(|state: &ArrayValue| average(state)?.map(DenseVector::<HALF>)),
     );
     x.aggregate(
         &format!("avg({name}) {name}"),
@@ -71,12 +71,12 @@ fn out_of_range_error(how: &str) -> PgError {
     PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, format!("value out of range: {how}"))
 }
 
-impl<const HALF: bool> Dense<HALF> {
+impl<const HALF: bool> DenseVector<HALF> {
     fn combine_elementwise(&self, other: &Self, operation: impl Fn(f32, f32) -> f32) -> PgResult<Self> {
         check_same_dimensions(Self::TYPE_NAME, self.0.len(), other.0.len())?;
         let result: Vec<f32> = self.0.iter().zip(&other.0).map(|(a, b)| operation(*a, *b)).collect();
         if result.iter().all(|number| number.abs() < Self::OVERFLOW_THRESHOLD) {
-            Ok(Dense(result))
+            Ok(DenseVector(result))
         } else {
             Err(out_of_range_error("overflow"))
         }
@@ -99,12 +99,12 @@ impl<const HALF: bool> Dense<HALF> {
     fn normalized(&self) -> Self {
         let norm = self.norm();
         let scaled = |number: &f32| if norm > 0.0 { (f64::from(*number) / norm) as f32 } else { 0.0 };
-        Dense(self.0.iter().map(scaled).collect())
+        DenseVector(self.0.iter().map(scaled).collect())
     }
 
     fn subvector(&self, start: i64, count: i64) -> Self {
         let inside = (1..).zip(&self.0).filter(|(at, _)| (start..start + count).contains(at));
-        Dense(inside.map(|(_, number)| *number).collect())
+        DenseVector(inside.map(|(_, number)| *number).collect())
     }
 }
 
@@ -123,7 +123,11 @@ fn count_and_sums(state: &ArrayValue) -> PgResult<(f64, Vec<f64>)> {
 }
 
 /// Adds `numbers`, which is the sum of `more` vectors, to the transition state.
-fn accumulate<T: Copy + Into<f64>>(state: &ArrayValue, more: f64, numbers: &[T]) -> PgResult<ArrayValue> {
+fn add_to_vector_sums<T: Copy + Into<f64>>(
+    state: &ArrayValue,
+    more: f64,
+    numbers: &[T],
+) -> PgResult<ArrayValue> {
     let (count, mut sums) = count_and_sums(state)?;
     if sums.is_empty() {
         sums.resize(numbers.len(), -0.0);
@@ -135,7 +139,7 @@ fn accumulate<T: Copy + Into<f64>>(state: &ArrayValue, more: f64, numbers: &[T])
 
 fn combine_avg_states(a: &ArrayValue, b: &ArrayValue) -> PgResult<ArrayValue> {
     let (count, sums) = count_and_sums(b)?;
-    if count == 0.0 { Ok(a.clone()) } else { accumulate(a, count, &sums) }
+    if count == 0.0 { Ok(a.clone()) } else { add_to_vector_sums(a, count, &sums) }
 }
 
 fn average(state: &ArrayValue) -> PgResult<Option<Vec<f32>>> {

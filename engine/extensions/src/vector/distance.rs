@@ -86,15 +86,16 @@ impl VectorComponents for [[u8; 2]] {
 
 /// A bit string: its length in bits, and its bytes.
 #[derive(Clone, Copy)]
-pub(super) struct Bits<'a>(pub u32, pub &'a [u8]);
+pub(super) struct BitStringRef<'a>(pub u32, pub &'a [u8]);
 
-impl<'a> FromDatum<'a> for Bits<'a> {
+impl<'a> FromDatum<'a> for BitStringRef<'a> {
     fn from_datum(datum: &'a redoubt_functions::Datum) -> PgResult<Self> {
-        <&redoubt_functions::BitString>::from_datum(datum).map(|bits| Bits(bits.len_bits, &bits.bytes))
+        <&redoubt_functions::BitString>::from_datum(datum)
+            .map(|bits| BitStringRef(bits.len_bits, &bits.bytes))
     }
 }
 
-impl Bits<'_> {
+impl BitStringRef<'_> {
     pub(super) fn hamming(self, other: Self) -> PgResult<f64> {
         self.count_combined_bits(other, |a, b| a ^ b)
     }

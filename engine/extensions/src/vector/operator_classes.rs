@@ -3,15 +3,17 @@
 //! A `vector` or `halfvec` is stored as its components in little-endian order. A `sparsevec` is stored as its sort key.
 //! A bit string is stored as its length in four little-endian bytes, followed by its bits.
 
-use super::distance::{Bits, VectorComponents};
+use super::distance::{BitStringRef, VectorComponents};
 use super::value::{HalfVector, Vector};
 use super::{half, sparse};
 use crate::definition::ExtensionDefinition;
 use redoubt_catalog::{HNSW, IVFFLAT};
-use redoubt_functions::extension::{CoordinateCodec, ExtensionSymbol, FromDatum, VectorClass, VectorFormat};
+use redoubt_functions::extension::{
+    CoordinateCodec, ExtensionSymbol, FromDatum, VectorFormat, VectorOperatorClass,
+};
 
 /// An operator class: the middle part of its name (such as `l2`), its operator, and its implementation.
-type NamedOperatorClass = (&'static str, &'static str, VectorClass);
+type NamedOperatorClass = (&'static str, &'static str, VectorOperatorClass);
 
 static VECTOR_FORMAT: VectorFormat = VectorFormat {
     encode: |value| Ok(encode_f32s(&Vector::from_datum(value)?.0)),
@@ -45,16 +47,16 @@ static SPARSEVEC_FORMAT: VectorFormat = VectorFormat {
 /// The vector index format of bit strings. When an index treats a bit string as a vector, its bits become -1 and 1, so
 /// that the sign of a component's mean over several vectors gives the majority bit.
 static BIT_FORMAT: VectorFormat = VectorFormat {
-    encode: |value| Bits::from_datum(value).map(encode_bits),
+    encode: |value| BitStringRef::from_datum(value).map(encode_bits),
     max_dimensions: 64000,
     check_size: |_| Ok(()),
     coordinates: Some(CoordinateCodec {
         decode: |bytes| {
-            let Bits(length, bytes) = decode_bits(bytes);
+            let BitStringRef(length, bytes) = decode_bits(bytes);
             let all = bytes.iter().flat_map(|byte| (0..8).map(move |at| byte & (0x80_u8 >> at) != 0));
             all.take(length as usize).map(|is_set| if is_set { 1.0 } else { -1.0 }).collect()
         },
-        encode: |point| encode_bits(Bits(point.len() as u32, &super::dense::quantize(point).bytes)),
+        encode: |point| encode_bits(BitStringRef(point.len() as u32, &super::dense::quantize(point).bytes)),
     }),
 };
 
@@ -65,7 +67,7 @@ static BIT_CLASSES: [NamedOperatorClass; 2] = [
     (
         "hamming",
         "<~>",
-        VectorClass {
+        VectorOperatorClass {
             format: &BIT_FORMAT,
             distance: |a, b| decode_bits(a).hamming(decode_bits(b)),
             clusters_by_direction: false,
@@ -74,7 +76,7 @@ static BIT_CLASSES: [NamedOperatorClass; 2] = [
     (
         "jaccard",
         "<%>",
-        VectorClass {
+        VectorOperatorClass {
             format: &BIT_FORMAT,
             distance: |a, b| decode_bits(a).jaccard(decode_bits(b)),
             clusters_by_direction: false,
@@ -105,7 +107,7 @@ pub(super) fn define_objects(x: &mut ExtensionDefinition) {
                 );
                 let class =
                     x.operator_class(&format!("{type_name}_{name}_ops"), oid, type_name, vec![(1, support)]);
-                class.with_numbered_operators(&[operator]).is_default =
+                class.with_strategy_operators(&[operator]).is_default =
                     (oid, type_name, *name) == (IVFFLAT, "vector", "l2");
             }
         }
@@ -117,21 +119,21 @@ const fn distance_classes<const N: usize>(format: &'static VectorFormat) -> [Nam
 where
     [[u8; N]]: VectorComponents,
 {
-    let l2 = VectorClass {
+    let l2 = VectorOperatorClass {
         format,
         distance: |a, b| split_components::<N>(a).l2(split_components(b)),
         clusters_by_direction: false,
     };
-    let cosine = VectorClass {
+    let cosine = VectorOperatorClass {
         format,
         distance: |a, b| split_components::<N>(a).cosine_distance(split_components(b)),
         clusters_by_direction: true,
     };
-    let product = VectorClass {
+    let product = VectorOperatorClass {
         distance: |a, b| Ok(-split_components::<N>(a).inner_product(split_components(b))?),
         ..cosine
     };
-    let l1 = VectorClass { distance: |a, b| split_components::<N>(a).l1(split_components(b)), ..l2 };
+    let l1 = VectorOperatorClass { distance: |a, b| split_components::<N>(a).l1(split_components(b)), ..l2 };
     [("l2", "<->", l2), ("ip", "<#>", product), ("cosine", "<=>", cosine), ("l1", "<+>", l1)]
 }
 
@@ -147,10 +149,12 @@ fn encode_f16s(numbers: &[f32]) -> Vec<u8> {
     numbers.iter().flat_map(|number| half::from_f32(*number).to_le_bytes()).collect()
 }
 
-fn encode_bits(Bits(length, bytes): Bits<'_>) -> Vec<u8> {
+fn encode_bits(BitStringRef(length, bytes): BitStringRef<'_>) -> Vec<u8> {
     [&length.to_le_bytes(), bytes].concat()
 }
 
-fn decode_bits(bytes: &[u8]) -> Bits<'_> {
-    bytes.split_first_chunk().map_or(Bits(0, &[]), |(length, bytes)| Bits(u32::from_le_bytes(*length), bytes))
+fn decode_bits(bytes: &[u8]) -> BitStringRef<'_> {
+    bytes
+        .split_first_chunk()
+        .map_or(BitStringRef(0, &[]), |(length, bytes)| BitStringRef(u32::from_le_bytes(*length), bytes))
 }

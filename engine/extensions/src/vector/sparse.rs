@@ -7,7 +7,7 @@
 
 use super::distance::{VectorComponents, check_same_dimensions};
 use super::value::{
-    Dense, DimensionLimit, check_finite, check_typmod_dimensions, data_exception, from_sortable_bits,
+    DenseVector, DimensionLimit, check_finite, check_typmod_dimensions, data_exception, from_sortable_bits,
     invalid_syntax_error, out_of_range_error, parse_number, to_sortable_bits,
 };
 use redoubt_error::{PgError, PgResult, code};
@@ -25,11 +25,11 @@ const MAX_INDEXED_ELEMENTS: usize = 1000;
 type EncodedElement = [u8; 8];
 
 /// A sparse vector, in its stored encoding: eight bytes for each nonzero component, followed by a terminator.
-pub(super) struct Sparse(Vec<EncodedElement>);
+pub(super) struct SparseVector(Vec<EncodedElement>);
 
-impl Sparse {
+impl SparseVector {
     /// Builds a vector from elements in ascending order of their 0-based index. Zeros are omitted.
-    fn new(dimensions: i64, elements: impl IntoIterator<Item = (i64, f32)>) -> PgResult<Sparse> {
+    fn new(dimensions: i64, elements: impl IntoIterator<Item = (i64, f32)>) -> PgResult<SparseVector> {
         DIMENSION_LIMIT.check(dimensions.max(0) as usize)?;
         let item = |place: u32, number| {
             ((u64::from(place) << 32) | u64::from(to_sortable_bits(number))).to_be_bytes()
@@ -52,36 +52,36 @@ impl Sparse {
             check_element_count(items.len(), MAX_ELEMENTS, "")?;
         }
         items.push(item(2 * dimensions as u32, 0));
-        Ok(Sparse(items))
+        Ok(SparseVector(items))
     }
 
-    pub(super) fn from_dense(numbers: Vec<f32>) -> PgResult<Sparse> {
-        Sparse::new(numbers.len() as i64, (0..).zip(numbers))
+    pub(super) fn from_dense(numbers: Vec<f32>) -> PgResult<SparseVector> {
+        SparseVector::new(numbers.len() as i64, (0..).zip(numbers))
     }
 
-    pub(super) fn to_dense<const HALF: bool>(&self) -> PgResult<Dense<HALF>> {
-        Dense::<HALF>::DIMENSION_LIMIT.check(dimensions(&self.0))?;
+    pub(super) fn to_dense<const HALF: bool>(&self) -> PgResult<DenseVector<HALF>> {
+        DenseVector::<HALF>::DIMENSION_LIMIT.check(dimensions(&self.0))?;
         let mut numbers = vec![0.0; dimensions(&self.0)];
         for (index, number) in self.elements() {
             *numbers.get_mut(index as usize).ok_or_else(crate::calls::corrupt_value_error)? = number;
         }
-        Ok(Dense(numbers))
+        Ok(DenseVector(numbers))
     }
 
     pub(super) fn into_datum_for_typmod(self, typmod: i32) -> PgResult<Datum> {
         check_typmod_dimensions(typmod, dimensions(&self.0))?;
-        Datum::extension(self.0.as_flattened(), &[])
+        Datum::from_extension_bytes(self.0.as_flattened(), &[])
     }
 
     pub(super) fn norm(&self) -> f64 {
         self.elements().fold(0.0, |sum, (_, number)| sum + f64::from(number).powi(2)).sqrt()
     }
 
-    pub(super) fn normalized(&self) -> PgResult<Sparse> {
+    pub(super) fn normalized(&self) -> PgResult<SparseVector> {
         let norm = self.norm();
         let elements =
             self.elements().map(|(index, number)| (index.into(), (f64::from(number) / norm) as f32));
-        Sparse::new(dimensions(&self.0) as i64, elements)
+        SparseVector::new(dimensions(&self.0) as i64, elements)
     }
 
     fn elements(&self) -> impl ExactSizeIterator<Item = (u32, f32)> {
@@ -117,21 +117,21 @@ impl VectorComponents for [EncodedElement] {
     }
 }
 
-impl VectorComponents for Sparse {
+impl VectorComponents for SparseVector {
     fn sum_terms(&self, other: &Self, term: impl Fn(f32, f32) -> f32) -> PgResult<f64> {
         self.0[..].sum_terms(&other.0, term)
     }
 }
 
-impl IntoDatum for Sparse {
+impl IntoDatum for SparseVector {
     fn into_datum(self) -> PgResult<Datum> {
         self.into_datum_for_typmod(-1)
     }
 }
 
-impl FromDatum<'_> for Sparse {
+impl FromDatum<'_> for SparseVector {
     fn from_datum(datum: &Datum) -> PgResult<Self> {
-        Ok(Sparse(datum.as_extension()?.0.as_chunks().0.to_vec()))
+        Ok(SparseVector(datum.as_extension()?.0.as_chunks().0.to_vec()))
     }
 }
 
@@ -184,11 +184,11 @@ fn input(text: &str, typmod: i32, _: &dyn Env) -> PgResult<Datum> {
         return Err(malformed().detail("Junk after closing."));
     }
     elements.sort_by_key(|(index, _)| *index);
-    Sparse::new(dimensions, elements)?.into_datum_for_typmod(typmod)
+    SparseVector::new(dimensions, elements)?.into_datum_for_typmod(typmod)
 }
 
 fn output(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
-    let (vector, defaults) = (Sparse::from_datum(value)?, PlainEnv::default());
+    let (vector, defaults) = (SparseVector::from_datum(value)?, PlainEnv::default());
     out.push(b'{');
     for (at, (index, number)) in vector.elements().enumerate() {
         out.extend(format!("{}{}:", if at == 0 { "" } else { "," }, index + 1).bytes());
@@ -213,11 +213,11 @@ fn recv(bytes: &[u8], typmod: i32, _: &dyn Env) -> PgResult<Datum> {
         return Err(data_exception("binary representation of sparsevec cannot contain zero values"));
     }
     reader.finish()?;
-    Sparse::new(dimensions.into(), indices.into_iter().zip(numbers))?.into_datum_for_typmod(typmod)
+    SparseVector::new(dimensions.into(), indices.into_iter().zip(numbers))?.into_datum_for_typmod(typmod)
 }
 
 fn send(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
-    let vector = Sparse::from_datum(value)?;
+    let vector = SparseVector::from_datum(value)?;
     let header = [dimensions(&vector.0) as u32, vector.elements().len() as u32, 0];
     out.extend(header.into_iter().flat_map(u32::to_be_bytes));
     out.extend(vector.elements().flat_map(|(index, _)| index.to_be_bytes()));

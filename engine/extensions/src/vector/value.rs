@@ -13,9 +13,9 @@ use redoubt_functions::{Datum, Env, PlainEnv, io, types};
 const SIGN_BIT: u32 = 1 << 31;
 
 /// A dense vector. If `HALF` is true, its components are rounded to half precision when it is converted to a datum.
-pub(super) struct Dense<const HALF: bool>(pub Vec<f32>);
-pub(super) type Vector = Dense<false>;
-pub(super) type HalfVector = Dense<true>;
+pub(super) struct DenseVector<const HALF: bool>(pub Vec<f32>);
+pub(super) type Vector = DenseVector<false>;
+pub(super) type HalfVector = DenseVector<true>;
 
 /// A vector type's name and its maximum number of dimensions.
 #[derive(Clone, Copy)]
@@ -89,7 +89,7 @@ pub(super) fn from_sortable_bits(bits: u32) -> u32 {
     if bits < SIGN_BIT { !bits } else { bits ^ SIGN_BIT }
 }
 
-impl<const HALF: bool> Dense<HALF> {
+impl<const HALF: bool> DenseVector<HALF> {
     pub(super) const TYPE_NAME: &'static str = if HALF { "halfvec" } else { "vector" };
     pub(super) const DIMENSION_LIMIT: DimensionLimit =
         DimensionLimit { name: Self::TYPE_NAME, max_dimensions: 16000 };
@@ -121,23 +121,23 @@ impl<const HALF: bool> Dense<HALF> {
             }
             key.extend_from_slice(&to_sortable_bits(bits).to_be_bytes()[..Self::COMPONENT_BYTES]);
         }
-        Datum::extension(&key, &negative_zeros)
+        Datum::from_extension_bytes(&key, &negative_zeros)
     }
 }
 
-impl<const HALF: bool> VectorComponents for Dense<HALF> {
+impl<const HALF: bool> VectorComponents for DenseVector<HALF> {
     fn sum_terms(&self, other: &Self, term: impl Fn(f32, f32) -> f32) -> PgResult<f64> {
         dense_sum(Self::TYPE_NAME, &self.0, &other.0, term)
     }
 }
 
-impl<const HALF: bool> IntoDatum for Dense<HALF> {
+impl<const HALF: bool> IntoDatum for DenseVector<HALF> {
     fn into_datum(self) -> PgResult<Datum> {
         self.into_datum_for_typmod(-1)
     }
 }
 
-impl<const HALF: bool> FromDatum<'_> for Dense<HALF> {
+impl<const HALF: bool> FromDatum<'_> for DenseVector<HALF> {
     fn from_datum(datum: &Datum) -> PgResult<Self> {
         let (key, negative_zeros) = datum.as_extension()?;
         let bits = |bytes| from_sortable_bits(u32::from_be_bytes(bytes));
@@ -153,33 +153,34 @@ impl<const HALF: bool> FromDatum<'_> for Dense<HALF> {
         for at in negative_zeros.as_chunks().0 {
             *numbers.get_mut(usize::from(u16::from_be_bytes(*at))).ok_or_else(corrupt_value_error)? = -0.0;
         }
-        Ok(Dense(numbers))
+        Ok(DenseVector(numbers))
     }
 }
 
 fn input<const HALF: bool>(text: &str, typmod: i32, _: &dyn Env) -> PgResult<Datum> {
-    let name = Dense::<HALF>::TYPE_NAME;
+    let name = DenseVector::<HALF>::TYPE_NAME;
     let malformed = || invalid_syntax_error(name, text);
     let inner = text.trim_ascii().strip_prefix('[');
     let inner = inner.ok_or_else(|| malformed().detail("Vector contents must start with \"[\"."))?;
     let (list, after) = inner.split_once(']').ok_or_else(malformed)?;
-    Dense::<HALF>::DIMENSION_LIMIT.check(if list.trim_ascii().is_empty() {
+    DenseVector::<HALF>::DIMENSION_LIMIT.check(if list.trim_ascii().is_empty() {
         0
     } else {
         list.split(',').count()
     })?;
-    let number = |word| parse_number(name, word, Dense::<HALF>::OVERFLOW_THRESHOLD)?.ok_or_else(malformed);
+    let number =
+        |word| parse_number(name, word, DenseVector::<HALF>::OVERFLOW_THRESHOLD)?.ok_or_else(malformed);
     let numbers = list.split(',').map(str::trim_ascii).map(number).collect::<PgResult<_>>()?;
     if !after.is_empty() {
         return Err(malformed().detail("Junk after closing right brace."));
     }
-    Dense::<HALF>(numbers).into_datum_for_typmod(typmod)
+    DenseVector::<HALF>(numbers).into_datum_for_typmod(typmod)
 }
 
 fn output<const HALF: bool>(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     // Always print exact values, regardless of `extra_float_digits`.
     let defaults = PlainEnv::default();
-    for (at, number) in Dense::<HALF>::from_datum(value)?.0.into_iter().enumerate() {
+    for (at, number) in DenseVector::<HALF>::from_datum(value)?.0.into_iter().enumerate() {
         out.push(if at == 0 { b'[' } else { b',' });
         io::output(&Datum::Float4(number), types::FLOAT4, &defaults, out)?;
     }
@@ -202,16 +203,17 @@ fn recv<const HALF: bool>(bytes: &[u8], typmod: i32, _: &dyn Env) -> PgResult<Da
     };
     let numbers = (0..count).map(number).collect::<PgResult<_>>()?;
     reader.finish()?;
-    Dense::<HALF>(numbers).into_datum_for_typmod(typmod)
+    DenseVector::<HALF>(numbers).into_datum_for_typmod(typmod)
 }
 
 fn send<const HALF: bool>(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
-    let numbers = Dense::<HALF>::from_datum(value)?.0;
+    let numbers = DenseVector::<HALF>::from_datum(value)?.0;
     out.extend((numbers.len() as u16).to_be_bytes());
     out.extend([0, 0]);
     for number in numbers {
         out.extend_from_slice(
-            &Dense::<HALF>::component_bits(number).to_be_bytes()[..Dense::<HALF>::COMPONENT_BYTES],
+            &DenseVector::<HALF>::component_bits(number).to_be_bytes()
+                [..DenseVector::<HALF>::COMPONENT_BYTES],
         );
     }
     Ok(())

@@ -129,7 +129,7 @@ fn text_or_bytea_payload(datum: Option<&Datum>) -> PgResult<Option<&[u8]>> {
         Some(Datum::Text(text)) => Ok(Some(text.as_bytes())),
         Some(Datum::Bytea(bytes)) => Ok(Some(bytes)),
         Some(Datum::Null) | None => Ok(None),
-        Some(other) => Err(other.mismatch("text")),
+        Some(other) => Err(other.type_mismatch_error("text")),
     }
 }
 
@@ -183,7 +183,7 @@ fn fraction_arg(datum: Option<&Datum>) -> PgResult<Option<f64>> {
     let fraction = match datum {
         Some(Datum::Float8(value)) => *value,
         Some(Datum::Null) | None => return Ok(None),
-        Some(other) => return Err(other.mismatch("float8")),
+        Some(other) => return Err(other.type_mismatch_error("float8")),
     };
     if !(0.0..=1.0).contains(&fraction) {
         let shown = crate::float::format_general(fraction, 6);
@@ -215,7 +215,7 @@ fn continuous_percentile(values: &[Datum], fraction: f64) -> PgResult<Datum> {
             use crate::datetime::interval_ops::{add, mul, sub};
             add(mul(sub(*high, *low)?, share)?, *low).map(Datum::Interval)
         }
-        _ => Err(low.mismatch("float8")),
+        _ => Err(low.type_mismatch_error("float8")),
     }
 }
 
@@ -230,7 +230,12 @@ fn percentile(state: &AggState, args: &[Datum], pick: PercentileFn) -> PgResult<
 }
 
 /// Computes one percentile for each element of an array of fractions, and returns an array of the same shape.
-fn percentiles(state: &AggState, args: &[Datum], result_elem: Oid, pick: PercentileFn) -> PgResult<Datum> {
+fn percentile_array(
+    state: &AggState,
+    args: &[Datum],
+    result_elem: Oid,
+    pick: PercentileFn,
+) -> PgResult<Datum> {
     let (Some(Datum::Array(fractions)), Some(values)) = (args.first(), state.get::<CollectedValues>()) else {
         return Ok(Datum::Null);
     };
@@ -254,7 +259,9 @@ fn percentile_disc(_: &CallContext<'_>, state: &AggState, args: &[Datum]) -> PgR
 }
 
 fn percentile_disc_multi(_: &CallContext<'_>, state: &AggState, args: &[Datum]) -> PgResult<Datum> {
-    percentiles(state, args, collected_elem_type(state), |values, at| Ok(discrete_percentile(values, at)))
+    percentile_array(state, args, collected_elem_type(state), |values, at| {
+        Ok(discrete_percentile(values, at))
+    })
 }
 
 fn percentile_cont(_: &CallContext<'_>, state: &AggState, args: &[Datum]) -> PgResult<Datum> {
@@ -262,7 +269,7 @@ fn percentile_cont(_: &CallContext<'_>, state: &AggState, args: &[Datum]) -> PgR
 }
 
 fn percentile_cont_multi(_: &CallContext<'_>, state: &AggState, args: &[Datum]) -> PgResult<Datum> {
-    percentiles(state, args, collected_elem_type(state), continuous_percentile)
+    percentile_array(state, args, collected_elem_type(state), continuous_percentile)
 }
 
 /// The state of a hypothetical-set aggregate: counts of how the group's rows compare with the hypothetical row.

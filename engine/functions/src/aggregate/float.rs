@@ -33,7 +33,7 @@ struct Moments([f64; 3]);
 
 /// The state for two variables: PostgreSQL's N, Sx, Sxx, Sy, Syy and Sxy, in that order.
 #[derive(Clone, Copy)]
-struct Regression([f64; 6]);
+struct RegressionState([f64; 6]);
 
 impl InternalState for Moments {
     fn copy(&self) -> Box<dyn InternalState> {
@@ -45,7 +45,7 @@ impl InternalState for Moments {
     }
 }
 
-impl InternalState for Regression {
+impl InternalState for RegressionState {
     fn copy(&self) -> Box<dyn InternalState> {
         Box::new(*self)
     }
@@ -117,7 +117,7 @@ fn check_merge_overflow(merged: f64, a: f64, b: f64) -> PgResult<()> {
     if merged.is_infinite() && !a.is_infinite() && !b.is_infinite() { Err(overflow_error()) } else { Ok(()) }
 }
 
-impl Regression {
+impl RegressionState {
     fn add(&mut self, y: f64, x: f64) -> PgResult<()> {
         let [count, old_sx, mut sxx, old_sy, mut syy, mut sxy] = self.0;
         let new_count = count + 1.0;
@@ -214,7 +214,7 @@ fn float_arg(datum: Option<&Datum>) -> PgResult<f64> {
     match datum {
         Some(Datum::Float8(value)) => Ok(*value),
         Some(Datum::Float4(value)) => Ok(f64::from(*value)),
-        Some(other) => Err(other.mismatch("float8")),
+        Some(other) => Err(other.type_mismatch_error("float8")),
         None => Err(PgError::internal("aggregate called without its argument")),
     }
 }
@@ -225,11 +225,12 @@ fn moments_accum(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> P
 }
 
 fn regr_accum(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
-    let sums = state.get_or_init(|datum| read_state_array(datum, "float8_regr_accum").map(Regression))?;
+    let sums =
+        state.get_or_init(|datum| read_state_array(datum, "float8_regr_accum").map(RegressionState))?;
     sums.add(float_arg(args.first())?, float_arg(args.get(1))?)
 }
 
-fn moments(state: &AggState, caller: &str) -> PgResult<Option<Moments>> {
+fn moments_from_state(state: &AggState, caller: &str) -> PgResult<Option<Moments>> {
     match state {
         AggState::Value(Datum::Null) => Ok(None),
         AggState::Value(datum) => read_state_array(datum, caller).map(|values| Some(Moments(values))),
@@ -237,22 +238,24 @@ fn moments(state: &AggState, caller: &str) -> PgResult<Option<Moments>> {
     }
 }
 
-fn regression(state: &AggState, caller: &str) -> PgResult<Option<Regression>> {
+fn regression_from_state(state: &AggState, caller: &str) -> PgResult<Option<RegressionState>> {
     match state {
         AggState::Value(Datum::Null) => Ok(None),
-        AggState::Value(datum) => read_state_array(datum, caller).map(|values| Some(Regression(values))),
+        AggState::Value(datum) => read_state_array(datum, caller).map(|values| Some(RegressionState(values))),
         internal => Ok(internal.get().copied()),
     }
 }
 
 fn moments_combine(_: &CallContext<'_>, state: &mut AggState, other: &AggState) -> PgResult<()> {
-    let Some(theirs) = moments(other, "float8_combine")? else { return Ok(()) };
+    let Some(theirs) = moments_from_state(other, "float8_combine")? else { return Ok(()) };
     state.get_or_init(|datum| read_state_array(datum, "float8_combine").map(Moments))?.merge(&theirs)
 }
 
 fn regr_combine(_: &CallContext<'_>, state: &mut AggState, other: &AggState) -> PgResult<()> {
-    let Some(theirs) = regression(other, "float8_regr_combine")? else { return Ok(()) };
-    state.get_or_init(|datum| read_state_array(datum, "float8_regr_combine").map(Regression))?.merge(&theirs)
+    let Some(theirs) = regression_from_state(other, "float8_regr_combine")? else { return Ok(()) };
+    state
+        .get_or_init(|datum| read_state_array(datum, "float8_regr_combine").map(RegressionState))?
+        .merge(&theirs)
 }
 
 fn nullable(value: Option<f64>) -> Datum {
@@ -337,47 +340,47 @@ pub(crate) static COMBINE_FNS: CombineFnTable =
 
 // Variants of the same functions for direct calls from SQL, where the state is an array.
 
-fn accum_direct(state: &Datum, value: &Datum) -> PgResult<Datum> {
+fn accum_into_moment_array(state: &Datum, value: &Datum) -> PgResult<Datum> {
     let mut moments = Moments(read_state_array(state, "float8_accum")?);
     moments.add(float_arg(Some(value))?)?;
     Ok(to_array(&moments.0))
 }
 
-fn float4_accum_direct(state: &Datum, value: f32) -> PgResult<Datum> {
+fn float4_accum_into_array(state: &Datum, value: f32) -> PgResult<Datum> {
     let mut moments = Moments(read_state_array(state, "float4_accum")?);
     moments.add(f64::from(value))?;
     Ok(to_array(&moments.0))
 }
 
-fn combine_direct(a: &Datum, b: &Datum) -> PgResult<Datum> {
+fn combine_moment_arrays(a: &Datum, b: &Datum) -> PgResult<Datum> {
     let mut moments = Moments(read_state_array(a, "float8_combine")?);
     moments.merge(&Moments(read_state_array(b, "float8_combine")?))?;
     Ok(to_array(&moments.0))
 }
 
-fn regr_accum_direct(state: &Datum, y: f64, x: f64) -> PgResult<Datum> {
-    let mut sums = Regression(read_state_array(state, "float8_regr_accum")?);
+fn regr_accum_into_array(state: &Datum, y: f64, x: f64) -> PgResult<Datum> {
+    let mut sums = RegressionState(read_state_array(state, "float8_regr_accum")?);
     sums.add(y, x)?;
     Ok(to_array(&sums.0))
 }
 
-fn regr_combine_direct(a: &Datum, b: &Datum) -> PgResult<Datum> {
-    let mut sums = Regression(read_state_array(a, "float8_regr_combine")?);
-    sums.merge(&Regression(read_state_array(b, "float8_regr_combine")?))?;
+fn regr_combine_arrays(a: &Datum, b: &Datum) -> PgResult<Datum> {
+    let mut sums = RegressionState(read_state_array(a, "float8_regr_combine")?);
+    sums.merge(&RegressionState(read_state_array(b, "float8_regr_combine")?))?;
     Ok(to_array(&sums.0))
 }
 
 builtins! {
-    "float4_accum" = float4_accum_direct: 2;
-    "float8_accum" = accum_direct: 2;
-    "float8_combine" = combine_direct: 2;
+    "float4_accum" = float4_accum_into_array: 2;
+    "float8_accum" = accum_into_moment_array: 2;
+    "float8_combine" = combine_moment_arrays: 2;
     "float8_avg" = avg_called: 1;
     "float8_var_pop" = var_pop_called: 1;
     "float8_var_samp" = var_samp_called: 1;
     "float8_stddev_pop" = stddev_pop_called: 1;
     "float8_stddev_samp" = stddev_samp_called: 1;
-    "float8_regr_accum" = regr_accum_direct: 3;
-    "float8_regr_combine" = regr_combine_direct: 2;
+    "float8_regr_accum" = regr_accum_into_array: 3;
+    "float8_regr_combine" = regr_combine_arrays: 2;
     "float8_regr_sxx" = sxx_called: 1;
     "float8_regr_syy" = syy_called: 1;
     "float8_regr_sxy" = sxy_called: 1;

@@ -28,10 +28,10 @@ struct NumericSums {
     sum: ExactSum,
     /// The sum of squares. Maintained only for variance and standard deviation.
     sum_of_squares: Option<ExactSum>,
-    /// The largest scale among the inputs. `max_scale_count` counts the inputs of that scale. Together they show
+    /// The largest scale among the inputs. `count_at_max_scale` counts the inputs of that scale. Together they show
     /// whether removing a row lowers the result's scale.
     max_scale: i32,
-    max_scale_count: i64,
+    count_at_max_scale: i64,
     nan_count: i64,
     pos_infinity_count: i64,
     neg_infinity_count: i64,
@@ -119,9 +119,9 @@ impl NumericSums {
         }
         if value.dscale > self.max_scale {
             self.max_scale = value.dscale;
-            self.max_scale_count = 1;
+            self.count_at_max_scale = 1;
         } else if value.dscale == self.max_scale {
-            self.max_scale_count += 1;
+            self.count_at_max_scale += 1;
         }
         self.count += 1;
         self.sum.add(value, false);
@@ -137,10 +137,10 @@ impl NumericSums {
             return true;
         }
         if value.dscale == self.max_scale {
-            if self.max_scale_count > 1 || self.max_scale == 0 {
-                self.max_scale_count -= 1;
+            if self.count_at_max_scale > 1 || self.max_scale == 0 {
+                self.count_at_max_scale -= 1;
             } else if self.count == 1 {
-                (self.max_scale, self.max_scale_count) = (0, 0);
+                (self.max_scale, self.count_at_max_scale) = (0, 0);
             } else {
                 return false;
             }
@@ -167,9 +167,9 @@ impl NumericSums {
         }
         match other.max_scale.cmp(&self.max_scale) {
             std::cmp::Ordering::Greater => {
-                (self.max_scale, self.max_scale_count) = (other.max_scale, other.max_scale_count);
+                (self.max_scale, self.count_at_max_scale) = (other.max_scale, other.count_at_max_scale);
             }
-            std::cmp::Ordering::Equal => self.max_scale_count += other.max_scale_count,
+            std::cmp::Ordering::Equal => self.count_at_max_scale += other.count_at_max_scale,
             std::cmp::Ordering::Less => {}
         }
         self.count += other.count;
@@ -309,12 +309,12 @@ fn int_avg(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum
     }
 }
 
-/// Selects the statistic to compute: the variance or its square root, the standard deviation (`root`), of either a
+/// Selects the statistic to compute: the variance or its square root, the standard deviation (`takes_square_root`), of either a
 /// sample or a population.
 #[derive(Clone, Copy)]
 struct VarianceKind {
     sample: bool,
-    root: bool,
+    takes_square_root: bool,
 }
 
 /// Computes `(n * sum(x^2) - sum(x)^2) / (n * (n - 1))`, with `n^2` as the divisor for a population, and takes the
@@ -329,7 +329,7 @@ fn variance_or_stddev(count: i64, sum: &Numeric, squares: &Numeric, kind: Varian
     let divisor = n.mul_finite(&other);
     let scale = numerator.quotient_scale(&divisor);
     let variance = numerator.div_finite(&divisor, scale, true)?;
-    let result = if kind.root { variance.sqrt_rounded(scale)? } else { variance };
+    let result = if kind.takes_square_root { variance.sqrt_rounded(scale)? } else { variance };
     result.check_limits().map(Datum::numeric)
 }
 

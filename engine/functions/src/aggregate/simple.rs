@@ -27,19 +27,21 @@ fn bad_state_error(symbol: &str) -> PgError {
 }
 
 /// Reads an `int2` or `int4` argument; `None` for NULL.
-fn small_int_arg(args: &[Datum]) -> PgResult<Option<i64>> {
+fn int2_or_int4_arg(args: &[Datum]) -> PgResult<Option<i64>> {
     match args.first() {
         Some(Datum::Int4(value)) => Ok(Some(i64::from(*value))),
         Some(Datum::Int2(value)) => Ok(Some(i64::from(*value))),
         Some(Datum::Null) => Ok(None),
-        other => Err(other.map_or_else(|| bad_state_error("int4_sum"), |datum| datum.mismatch("int4"))),
+        other => {
+            Err(other.map_or_else(|| bad_state_error("int4_sum"), |datum| datum.type_mismatch_error("int4")))
+        }
     }
 }
 
 /// Transition function of `sum(int2)` and `sum(int4)`. The state is NULL until the first value, and then a 64-bit sum,
 /// which is enough for 2^32 rows.
 fn sum(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
-    let Some(value) = small_int_arg(args)? else { return Ok(()) };
+    let Some(value) = int2_or_int4_arg(args)? else { return Ok(()) };
     match state {
         AggState::Value(Datum::Int8(sum)) => *sum = sum.wrapping_add(value),
         AggState::Value(datum @ Datum::Null) => *datum = Datum::Int8(value),
@@ -95,7 +97,7 @@ impl InternalState for CountAndSum {
 
 fn update_count_and_sum(state: &mut AggState, args: &[Datum], sign: i64) -> PgResult<()> {
     let state = state.get_or_init(CountAndSum::from_datum)?;
-    if let Some(value) = small_int_arg(args)? {
+    if let Some(value) = int2_or_int4_arg(args)? {
         state.count += sign;
         state.sum = state.sum.wrapping_add(sign * value);
     }
@@ -218,67 +220,67 @@ pub(crate) static FINAL_FNS: FinalFnTable = &[
 
 // Variants of the same functions for direct calls from SQL, where the state is an SQL value.
 
-fn sum_direct(state: Option<i64>, value: &Datum) -> PgResult<Option<i64>> {
-    let value = small_int_arg(std::slice::from_ref(value))?;
+fn add_to_int_sum(state: Option<i64>, value: &Datum) -> PgResult<Option<i64>> {
+    let value = int2_or_int4_arg(std::slice::from_ref(value))?;
     Ok(match (state, value) {
         (Some(sum), Some(value)) => Some(sum.wrapping_add(value)),
         (sum, value) => sum.or(value),
     })
 }
 
-fn numeric_sum_direct(state: Option<&Numeric>, value: Option<i64>) -> PgResult<Option<Numeric>> {
+fn add_to_numeric_sum(state: Option<&Numeric>, value: Option<i64>) -> PgResult<Option<Numeric>> {
     match (state, value.map(Numeric::from)) {
-        (Some(sum), Some(value)) => sum.plus(&value).map(Some),
+        (Some(sum), Some(value)) => sum.add(&value).map(Some),
         (sum, value) => Ok(sum.cloned().or(value)),
     }
 }
 
-fn accum_direct(state: &Datum, value: &Datum, sign: i64) -> PgResult<Datum> {
+fn accum_count_and_sum(state: &Datum, value: &Datum, sign: i64) -> PgResult<Datum> {
     let mut state = CountAndSum::from_datum(state)?;
-    if let Some(value) = small_int_arg(std::slice::from_ref(value))? {
+    if let Some(value) = int2_or_int4_arg(std::slice::from_ref(value))? {
         state.count += sign;
         state.sum = state.sum.wrapping_add(sign * value);
     }
     Ok(state.to_array())
 }
 
-fn avg_accum_direct(state: &Datum, value: &Datum) -> PgResult<Datum> {
-    accum_direct(state, value, 1)
+fn avg_accum_on_state_datum(state: &Datum, value: &Datum) -> PgResult<Datum> {
+    accum_count_and_sum(state, value, 1)
 }
 
-fn avg_accum_inverse_direct(state: &Datum, value: &Datum) -> PgResult<Datum> {
-    accum_direct(state, value, -1)
+fn avg_accum_inverse_on_state_datum(state: &Datum, value: &Datum) -> PgResult<Datum> {
+    accum_count_and_sum(state, value, -1)
 }
 
-fn avg_combine_direct(a: &Datum, b: &Datum) -> PgResult<Datum> {
+fn avg_combine_state_datums(a: &Datum, b: &Datum) -> PgResult<Datum> {
     let (a, b) = (CountAndSum::from_datum(a)?, CountAndSum::from_datum(b)?);
     Ok(CountAndSum { count: a.count + b.count, sum: a.sum.wrapping_add(b.sum) }.to_array())
 }
 
-fn avg_direct(state: &Datum) -> PgResult<Datum> {
+fn avg_from_state_datum(state: &Datum) -> PgResult<Datum> {
     CountAndSum::from_datum(state)?.average()
 }
 
-fn moving_sum_direct(state: &Datum) -> PgResult<Datum> {
+fn moving_sum_from_array_state(state: &Datum) -> PgResult<Datum> {
     CountAndSum::from_datum(state).map(CountAndSum::sum)
 }
 
 /// The transition function of `regr_count` when it is called directly from SQL. It only increments the count.
-fn count_pairs_direct(count: i64, _: &Datum, _: &Datum) -> PgResult<i64> {
+fn regr_count_transition(count: i64, _: &Datum, _: &Datum) -> PgResult<i64> {
     count.checked_add(1).ok_or_else(|| out_of_range_error("bigint"))
 }
 
 builtins! {
     "any_value_transfn" = Datum::clone: 1;
-    "int2_sum" = sum_direct: 2;
-    "int4_sum" = sum_direct: 2;
-    "int8_sum" = numeric_sum_direct: 2;
-    "int2_avg_accum" = avg_accum_direct: 2;
-    "int4_avg_accum" = avg_accum_direct: 2;
-    "int2_avg_accum_inv" = avg_accum_inverse_direct: 2;
-    "int4_avg_accum_inv" = avg_accum_inverse_direct: 2;
-    "int4_avg_combine" = avg_combine_direct: 2;
-    "int8_avg" = avg_direct: 1;
-    "int2int4_sum" = moving_sum_direct: 1;
-    "int8inc_float8_float8" = count_pairs_direct: 3;
+    "int2_sum" = add_to_int_sum: 2;
+    "int4_sum" = add_to_int_sum: 2;
+    "int8_sum" = add_to_numeric_sum: 2;
+    "int2_avg_accum" = avg_accum_on_state_datum: 2;
+    "int4_avg_accum" = avg_accum_on_state_datum: 2;
+    "int2_avg_accum_inv" = avg_accum_inverse_on_state_datum: 2;
+    "int4_avg_accum_inv" = avg_accum_inverse_on_state_datum: 2;
+    "int4_avg_combine" = avg_combine_state_datums: 2;
+    "int8_avg" = avg_from_state_datum: 1;
+    "int2int4_sum" = moving_sum_from_array_state: 1;
+    "int8inc_float8_float8" = regr_count_transition: 3;
 }

@@ -43,7 +43,7 @@ pub fn assign_fixed_element(value: &Datum, index: i32, element: &Datum) -> PgRes
     let new = match element {
         Datum::Float8(number) => vec![*number],
         Datum::Geometry(part) => part.to_kind_and_coordinates().1,
-        other => return Err(other.mismatch("float8 or point")),
+        other => return Err(other.type_mismatch_error("float8 or point")),
     };
     numbers[at * width..(at + 1) * width].copy_from_slice(&new);
     let made = Geometry::from_kind_and_coordinates(kind, &numbers);

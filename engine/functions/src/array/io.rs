@@ -38,7 +38,7 @@ pub(crate) fn input(elem: &ElementType, typmod: i32, text: &str, env: &dyn Env) 
         ));
     }
     let parsed = Parser::new(body, elem.delim).run().map_err(|error| match &error.fields().detail {
-        Some(detail) if Behavior::StrictArrayInput.is_on() => malformed_literal_error(
+        Some(detail) if Behavior::StrictArrayInput.is_enabled() => malformed_literal_error(
             text,
             if detail == SUBARRAY_MISMATCH_DETAIL && !declared.is_empty() {
                 DIMENSIONS_MISMATCH_DETAIL
@@ -66,7 +66,7 @@ pub(crate) fn input(elem: &ElementType, typmod: i32, text: &str, env: &dyn Env) 
     for item in &parsed.items {
         let text = &parsed.element_texts[item.start..item.end];
         elems.push(if nulls && !item.quoted && text.eq_ignore_ascii_case("null") {
-            io::null_input(elem.oid, env)?
+            io::domain_checked_null(elem.oid, env)?
         } else {
             io::input(elem.oid, typmod, text, env)?
         });
@@ -118,7 +118,7 @@ fn parse_dimensions(text: &str) -> PgResult<(Vec<Dimension>, &str)> {
                 "upper bound cannot be less than lower bound",
             ));
         }
-        if upper == i32::MAX && Behavior::StrictArrayInput.is_on() {
+        if upper == i32::MAX && Behavior::StrictArrayInput.is_enabled() {
             let message = format!("array upper bound is too large: {upper}");
             return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
         }
@@ -140,7 +140,7 @@ fn parse_dimensions(text: &str) -> PgResult<(Vec<Dimension>, &str)> {
 fn parse_bound(digits: &str, whole: &str) -> PgResult<i32> {
     match digits.parse::<i32>() {
         Ok(bound) => Ok(bound),
-        Err(_) if !Behavior::StrictArrayInput.is_on() => Ok(c_atoi(digits)),
+        Err(_) if !Behavior::StrictArrayInput.is_enabled() => Ok(c_atoi(digits)),
         Err(error) if *error.kind() == std::num::IntErrorKind::InvalidDigit => {
             Err(malformed_literal_error(whole, "Missing \"]\" after array dimensions."))
         }
@@ -201,7 +201,7 @@ fn write_level(
             write_level(&dims[1..], elems, elem, env, out)?;
         } else if let Some(datum) = elems.next() {
             write_element(datum, elem, env, out)?;
-            crate::limits::check_growing_string(out.len())?;
+            crate::limits::check_and_reserve_string_growth(out.len())?;
         }
     }
     out.push(b'}');
@@ -279,7 +279,7 @@ pub(crate) fn recv(elem_type: Oid, typmod: i32, bytes: &[u8], env: &dyn Env) -> 
     for _ in 0..count {
         let len = reader.i32()?;
         elems.push(match len {
-            -1 => io::null_input(elem_type, env)?,
+            -1 => io::domain_checked_null(elem_type, env)?,
             0.. => {
                 let bytes = reader.take(len as usize).map_err(|_| {
                     PgError::new(code::INVALID_BINARY_REPRESENTATION, insufficient_data_error().message())
@@ -313,7 +313,7 @@ pub(crate) fn send(array: &ArrayValue, env: &dyn Env, out: &mut Vec<u8>) -> PgRe
         let at = out.len();
         out.extend_from_slice(&[0; 4]);
         io::send(elem, array.elem_type, env, out)?;
-        crate::limits::check_growing_string(out.len())?;
+        crate::limits::check_and_reserve_string_growth(out.len())?;
         let len = (out.len() - at - 4) as i32;
         out[at..at + 4].copy_from_slice(&len.to_be_bytes());
     }

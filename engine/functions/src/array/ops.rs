@@ -122,7 +122,7 @@ fn concat(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (left, right) = match (a, b) {
         (Datum::Array(left), Datum::Array(right)) => (left, right),
         (Datum::Null, other) | (other, Datum::Null) => return Ok(other.clone()),
-        (other, _) => return Err(other.mismatch("array")),
+        (other, _) => return Err(other.type_mismatch_error("array")),
     };
     if left.elem_type != right.elem_type {
         let name = |oid| ctx.env.type_name(oid, -1);
@@ -214,7 +214,7 @@ fn fill(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         _ => 0,
     };
     let allocation = crate::text::check_value_size(bytes.saturating_mul(count));
-    redoubt_error::propagate_transient(allocation)?.map_err(|_| array_size_error())?;
+    redoubt_error::propagate_transient_error(allocation)?.map_err(|_| array_size_error())?;
     let mut elems = Vec::new();
     reserve_elements(&mut elems, count)?;
     elems.resize(count, value.clone());

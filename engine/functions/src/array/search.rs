@@ -1,7 +1,7 @@
 //! Arrays: comparison, containment, search and replacement, conversion from and to text.
 
 use crate::args::{arg, builtins};
-use crate::collation::search::search_collator;
+use crate::collation::search::substring_search_collator;
 use crate::collation::{Collator, ValueOrder};
 use crate::limits::{push_text, reserve_elements};
 use crate::text::ops::value_text;
@@ -10,7 +10,7 @@ use redoubt_error::{PgError, PgResult, code};
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-/// Tests two arrays for equality. Unlike [`order`], this works for element types that have no ordering.
+/// Tests two arrays for equality. Unlike [`compare_arrays`], this works for element types that have no ordering.
 fn equal(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<bool> {
     let (a, b): (&ArrayValue, &ArrayValue) = (arg(args, 0)?, arg(args, 1)?);
     check_same_type(a, b, "cannot compare arrays of different element types")?;
@@ -27,7 +27,7 @@ fn array_ne(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 }
 
 /// Compares two arrays of the same element type, as [`compare::cmp`] does.
-fn order(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Ordering> {
+fn compare_arrays(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Ordering> {
     let (a, b): (&ArrayValue, &ArrayValue) = (arg(args, 0)?, arg(args, 1)?);
     check_same_type(a, b, "cannot compare arrays of different element types")?;
     compare::check_ordered(a.elem_type, ctx.env)?;
@@ -58,17 +58,17 @@ comparisons! {
 }
 
 fn array_larger(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(args[usize::from(order(ctx, args)?.is_le())].clone())
+    Ok(args[usize::from(compare_arrays(ctx, args)?.is_le())].clone())
 }
 
 fn array_smaller(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(args[usize::from(order(ctx, args)?.is_ge())].clone())
+    Ok(args[usize::from(compare_arrays(ctx, args)?.is_ge())].clone())
 }
 
 /// Whether every element of `b` occurs in `a`. NULLs match nothing.
 fn contains_all(ctx: &CallContext<'_>, a: &ArrayValue, b: &ArrayValue) -> PgResult<bool> {
     let occurs = membership_test(ctx, a, b)?;
-    crate::interrupts::all(&b.elems, |wanted| occurs(wanted))
+    crate::interrupts::all_interruptibly(&b.elems, |wanted| occurs(wanted))
 }
 
 /// Returns a predicate that tests whether an element of `b` occurs in `a`.
@@ -114,7 +114,7 @@ fn contained(ctx: &CallContext<'_>, a: &ArrayValue, b: &ArrayValue) -> PgResult<
 
 fn overlap(ctx: &CallContext<'_>, a: &ArrayValue, b: &ArrayValue) -> PgResult<bool> {
     let occurs = membership_test(ctx, a, b)?;
-    crate::interrupts::any(&b.elems, |wanted| occurs(wanted))
+    crate::interrupts::any_interruptibly(&b.elems, |wanted| occurs(wanted))
 }
 
 /// Returns the zero-based positions of the elements that equal a value. NULL equals NULL.
@@ -130,7 +130,7 @@ fn matching_positions<'a>(
     array.elems.iter().enumerate().filter_map(place)
 }
 
-fn check_element_search_supported(ctx: &CallContext<'_>, array: &ArrayValue) -> PgResult<()> {
+fn check_at_most_one_dimension(ctx: &CallContext<'_>, array: &ArrayValue) -> PgResult<()> {
     if array.ndim() > 1 {
         return Err(PgError::new(
             code::FEATURE_NOT_SUPPORTED,
@@ -142,7 +142,7 @@ fn check_element_search_supported(ctx: &CallContext<'_>, array: &ArrayValue) -> 
 
 fn position(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some(array) = arg::<Option<&ArrayValue>>(args, 0)? else { return Ok(Datum::Null) };
-    check_element_search_supported(ctx, array)?;
+    check_at_most_one_dimension(ctx, array)?;
     let wanted: &Datum = arg(args, 1)?;
     if array.dims.is_empty() || (wanted.is_null() && !array.has_nulls()) {
         return Ok(Datum::Null);
@@ -165,7 +165,7 @@ fn position(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 
 fn positions(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some(array) = arg::<Option<&ArrayValue>>(args, 0)? else { return Ok(Datum::Null) };
-    check_element_search_supported(ctx, array)?;
+    check_at_most_one_dimension(ctx, array)?;
     let found =
         matching_positions(ctx.env, ctx.value_order_for_equality(array.elem_type)?, array, arg(args, 1)?)
             .map(|at| Ok(Datum::Int4(array.dims[0].lower_bound + at? as i32)))
@@ -282,7 +282,7 @@ pub(crate) fn split_text(
 }
 
 fn string_to_array(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let collator = search_collator(ctx, "substring searches")?;
+    let collator = substring_search_collator(ctx, "substring searches")?;
     let Some(text) = arg::<Option<&str>>(args, 0)? else { return Ok(Datum::Null) };
     let null_text = if args.len() > 2 { arg::<Option<&str>>(args, 2)? } else { None };
     let elems = split_text(text, arg::<Option<&str>>(args, 1)?, null_text, collator)?;

@@ -15,7 +15,7 @@ pub enum CollatorVersion {
     Icu,
     /// ICU's sort order, applied to `citext` and `jsonb` as well as to text. New databases with the ICU provider use
     /// it.
-    IcuAllTypes,
+    IcuWithCitextAndJsonb,
     /// The order of glibc before 2.28.
     Glibc226,
     /// The order of glibc 2.28 and later.
@@ -27,7 +27,7 @@ impl CollatorVersion {
     pub const fn name(self) -> &'static str {
         match self {
             CollatorVersion::Icu => "icu4x-2.4",
-            CollatorVersion::IcuAllTypes => "icu4x-2.4-all",
+            CollatorVersion::IcuWithCitextAndJsonb => "icu4x-2.4-all",
             CollatorVersion::Glibc226 => "glibc-2.26",
             CollatorVersion::Glibc228 => "glibc-2.28",
         }
@@ -63,7 +63,7 @@ impl CollationRules {
         let release = match version {
             CollatorVersion::Glibc226 => GlibcRelease::V2_26,
             CollatorVersion::Glibc228 => GlibcRelease::V2_28,
-            CollatorVersion::Icu | CollatorVersion::IcuAllTypes => return None,
+            CollatorVersion::Icu | CollatorVersion::IcuWithCitextAndJsonb => return None,
         };
         Some(CollationRules::Glibc(Language::for_locale(locale, release), OnceLock::new()))
     }
@@ -164,7 +164,7 @@ fn weight_table(language: Language, cell: &OnceLock<&'static WeightTable>) -> &'
     static WEIGHT_TABLES: LazyLock<Mutex<FxHashMap<Language, &'static OnceLock<WeightTable>>>> =
         LazyLock::new(Default::default);
     cell.get_or_init(|| {
-        crate::memory::without_charging(|| {
+        crate::memory::without_memory_accounting(|| {
             let shared =
                 *WEIGHT_TABLES.lock().entry(language).or_insert_with(|| Box::leak(Box::new(OnceLock::new())));
             shared.get_or_init(|| WeightTable::new(language))

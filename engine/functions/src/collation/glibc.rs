@@ -29,7 +29,7 @@ pub(super) enum GlibcRelease {
 }
 
 /// The byte that ends a sort key's first level, which holds the weights of the letters.
-const END_OF_LETTERS: u8 = 0x01;
+const END_OF_LETTER_WEIGHTS: u8 = 0x01;
 /// The default weight, which is the most frequent one in a sort key. On the accent level it means an unaccented letter,
 /// and on the case level it means lower case.
 const COMMON_WEIGHT: u8 = 0;
@@ -37,13 +37,13 @@ const COMMON_WEIGHT: u8 = 0;
 const MAX_RUN_LENGTH: u8 = 32;
 /// The base byte for run-length encoding in sort keys. A run of common weights that is followed by a lower weight, or
 /// by the end of the level, is written as this value plus its length. Lower weights start with a byte below this value.
-const LOW_RUN_BASE_BYTE: u8 = 0x60;
+const RUN_BEFORE_LOWER_WEIGHT_BASE: u8 = 0x60;
 /// The sort key byte that stands for a run of [`MAX_RUN_LENGTH`] default ("common") weights, when the run continues
 /// after them.
-const RUN_CONTINUATION_BYTE: u8 = LOW_RUN_BASE_BYTE + MAX_RUN_LENGTH + 1;
+const RUN_CONTINUATION_BYTE: u8 = RUN_BEFORE_LOWER_WEIGHT_BASE + MAX_RUN_LENGTH + 1;
 /// The base byte for run-length encoding in sort keys. A run of common weights that is followed by a higher weight is
 /// written as this value minus its length. Higher weights start with a byte above this value.
-const HIGH_RUN_BASE_BYTE: u8 = RUN_CONTINUATION_BYTE + MAX_RUN_LENGTH + 1;
+const RUN_BEFORE_HIGHER_WEIGHT_BASE: u8 = RUN_CONTINUATION_BYTE + MAX_RUN_LENGTH + 1;
 const FIRST_ACCENT_BYTE: u8 = 0xB0;
 /// The weight on a sort key's fourth level for a letter that its letter, accent and case weights do not identify
 /// uniquely.
@@ -53,13 +53,13 @@ const VARIANT_LETTER_WEIGHT: u8 = 0xFE;
 const PLACEHOLDER_WEIGHT: u8 = 0xFF;
 
 /// Writes one level of a sort key, run-length encoding the most common weight.
-struct LevelWriter<'a> {
+struct SortKeyLevelWriter<'a> {
     key: &'a mut Vec<u8>,
     /// The length of the current run of default ("common") weights, which has not been written to the sort key yet.
     pending_run_length: usize,
 }
 
-impl LevelWriter<'_> {
+impl SortKeyLevelWriter<'_> {
     fn take_run_length(&mut self) -> u8 {
         while self.pending_run_length > usize::from(MAX_RUN_LENGTH) {
             self.key.push(RUN_CONTINUATION_BYTE);
@@ -70,14 +70,14 @@ impl LevelWriter<'_> {
 
     fn push_low_weight(&mut self, weight: &[u8]) {
         if let run @ 1.. = self.take_run_length() {
-            self.key.push(LOW_RUN_BASE_BYTE + run);
+            self.key.push(RUN_BEFORE_LOWER_WEIGHT_BASE + run);
         }
         self.key.extend_from_slice(weight);
     }
 
     fn push_high_weight(&mut self, weight: &[u8]) {
         if let run @ 1.. = self.take_run_length() {
-            self.key.push(HIGH_RUN_BASE_BYTE - run);
+            self.key.push(RUN_BEFORE_HIGHER_WEIGHT_BASE - run);
         }
         self.key.extend_from_slice(weight);
     }
@@ -96,7 +96,7 @@ impl LevelWriter<'_> {
     /// weight lower than the common weight.
     fn end_level(&mut self) {
         let run = self.take_run_length();
-        self.key.push(LOW_RUN_BASE_BYTE + run);
+        self.key.push(RUN_BEFORE_LOWER_WEIGHT_BASE + run);
     }
 }
 
@@ -130,11 +130,11 @@ impl WeightTable {
                 [byte] => key.push(byte),
                 ref bytes => key.extend_from_slice(bytes),
             }
-            is_readable &= element.is_decodable;
+            is_readable &= element.is_recoverable_from_sort_key;
             elements.push(element);
         }
-        key.push(END_OF_LETTERS);
-        let mut level = LevelWriter { key: &mut key, pending_run_length: 0 };
+        key.push(END_OF_LETTER_WEIGHTS);
+        let mut level = SortKeyLevelWriter { key: &mut key, pending_run_length: 0 };
         write_accents(&elements, &mut level);
         for &case in elements.iter().flat_map(|element| &element.case_weights) {
             if case == COMMON_WEIGHT {
@@ -152,7 +152,7 @@ impl WeightTable {
         key
     }
 
-    fn write_fourth_level(&self, elements: &[&CollationElement], level: &mut LevelWriter<'_>) {
+    fn write_fourth_level(&self, elements: &[&CollationElement], level: &mut SortKeyLevelWriter<'_>) {
         let weighted =
             elements.iter().rposition(|element| !matches!(element.fourth_level, FourthLevelWeight::None));
         for element in &elements[..weighted.map_or(0, |last| last + 1)] {
@@ -163,7 +163,7 @@ impl WeightTable {
                     level.pending_run_length += 1
                 }
                 FourthLevelWeight::None => level.push_high_weight(&[PLACEHOLDER_WEIGHT]),
-                FourthLevelWeight::Variant => level.push_high_weight(&[VARIANT_LETTER_WEIGHT]),
+                FourthLevelWeight::LetterVariant => level.push_high_weight(&[VARIANT_LETTER_WEIGHT]),
                 FourthLevelWeight::BelowCommon(weight) => level.push_low_weight(weight),
             }
         }
@@ -172,8 +172,8 @@ impl WeightTable {
 
     /// Reconstructs the string from a sort key that contains no zero byte. Returns `None` if the key is corrupted.
     pub(crate) fn decode_sort_key(&self, key: &[u8]) -> Option<String> {
-        let (mut letters, rest) = key.split_at(key.iter().position(|byte| *byte == END_OF_LETTERS)?);
-        let is_end = |byte: &u8| (LOW_RUN_BASE_BYTE..RUN_CONTINUATION_BYTE).contains(byte);
+        let (mut letters, rest) = key.split_at(key.iter().position(|byte| *byte == END_OF_LETTER_WEIGHTS)?);
+        let is_end = |byte: &u8| (RUN_BEFORE_LOWER_WEIGHT_BASE..RUN_CONTINUATION_BYTE).contains(byte);
         let rest = &rest[rest.iter().position(is_end)? + 1..];
         let (cases, positions) = rest.split_at(rest.iter().position(is_end)? + 1);
         let (mut cases, mut text) = (decode_run_lengths(cases), String::with_capacity(key.len()));
@@ -195,7 +195,7 @@ impl WeightTable {
 /// Writes the second level of a sort key, which holds the accents. Some characters have their accents compared
 /// backwards, and glibc reads a run of them from last to first. glibc has two bugs in that step. They are reproduced
 /// here because they decide the order of ordinary strings such as `1-2a` and `12a`.
-fn write_accents(elements: &[&CollationElement], level: &mut LevelWriter<'_>) {
+fn write_accents(elements: &[&CollationElement], level: &mut SortKeyLevelWriter<'_>) {
     // The start of the run as glibc tracks it. glibc does not advance it past forward elements without accents.
     let (mut believed_start, mut start) = (0, 0);
     while let Some(first) = elements.get(start) {
@@ -224,10 +224,12 @@ fn write_accents(elements: &[&CollationElement], level: &mut LevelWriter<'_>) {
 fn decode_run_lengths(level: &[u8]) -> impl Iterator<Item = u8> {
     level.iter().flat_map(|&byte| {
         let (weight, count) = match byte {
-            LOW_RUN_BASE_BYTE..RUN_CONTINUATION_BYTE => (COMMON_WEIGHT, byte - LOW_RUN_BASE_BYTE),
+            RUN_BEFORE_LOWER_WEIGHT_BASE..RUN_CONTINUATION_BYTE => {
+                (COMMON_WEIGHT, byte - RUN_BEFORE_LOWER_WEIGHT_BASE)
+            }
             RUN_CONTINUATION_BYTE => (COMMON_WEIGHT, MAX_RUN_LENGTH),
-            _ if (RUN_CONTINUATION_BYTE..HIGH_RUN_BASE_BYTE).contains(&byte) => {
-                (COMMON_WEIGHT, HIGH_RUN_BASE_BYTE - byte)
+            _ if (RUN_CONTINUATION_BYTE..RUN_BEFORE_HIGHER_WEIGHT_BASE).contains(&byte) => {
+                (COMMON_WEIGHT, RUN_BEFORE_HIGHER_WEIGHT_BASE - byte)
             }
             _ => (byte, 1),
         };

@@ -15,7 +15,7 @@ const MAX_NAME_BYTES: usize = 156;
 
 /// The name suffix of a collator that applies only to text. Without the suffix, a collator of the same collation
 /// version would also order `citext` and `jsonb`.
-const TEXT_ONLY_SUFFIX: &str = "@text";
+const TEXT_ONLY_COLLATOR_SUFFIX: &str = "@text";
 
 /// The suffix that ends the name of a row collator, which has a separate collator for each field. Before the suffix,
 /// each field is written as a letter, the length of its collator's name, a colon and that name. The letter is `d` for a
@@ -55,8 +55,8 @@ impl Collation {
     /// # Errors
     /// `22023` for an invalid keyword value, `0A000` for a keyword that the ICU library does not support.
     pub fn icu(locale: &str, deterministic: bool, stored: Option<&str>) -> PgResult<Collation> {
-        let is_for_all = deterministic && stored == Some(CollatorVersion::IcuAllTypes.name());
-        let version = if is_for_all { CollatorVersion::IcuAllTypes } else { CollatorVersion::Icu };
+        let is_for_all = deterministic && stored == Some(CollatorVersion::IcuWithCitextAndJsonb.name());
+        let version = if is_for_all { CollatorVersion::IcuWithCitextAndJsonb } else { CollatorVersion::Icu };
         let collator = Some(get_collator(locale, version, deterministic)?);
         Ok(Collation {
             collator,
@@ -93,7 +93,7 @@ impl Collator {
         match self.version {
             CollatorVersion::Icu => self.locale.to_string(),
             version if self.orders_citext_and_jsonb => format!("{}@{}", self.locale, version.name()),
-            version => format!("{}@{}{TEXT_ONLY_SUFFIX}", self.locale, version.name()),
+            version => format!("{}@{}{TEXT_ONLY_COLLATOR_SUFFIX}", self.locale, version.name()),
         }
     }
 
@@ -107,7 +107,7 @@ impl Collator {
                 .and_then(Collator::for_fields)
                 .ok_or_else(|| invalid_locale_error(name));
         }
-        if let Some(name) = name.strip_suffix(TEXT_ONLY_SUFFIX) {
+        if let Some(name) = name.strip_suffix(TEXT_ONLY_COLLATOR_SUFFIX) {
             let (locale, version) = split_locale_and_version(name);
             return get_or_create_collator(locale, version, deterministic, false);
         }
@@ -171,8 +171,8 @@ fn parse_field_collators(mut list: &str) -> Option<Vec<Option<&'static Collator>
 
 fn split_locale_and_version(name: &str) -> (&str, CollatorVersion) {
     match name.rsplit_once('@') {
-        Some((locale, version)) if version == CollatorVersion::IcuAllTypes.name() => {
-            (locale, CollatorVersion::IcuAllTypes)
+        Some((locale, version)) if version == CollatorVersion::IcuWithCitextAndJsonb.name() => {
+            (locale, CollatorVersion::IcuWithCitextAndJsonb)
         }
         _ => {
             let (locale, version) = split_libc_version(name);

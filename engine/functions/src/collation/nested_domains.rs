@@ -12,7 +12,7 @@ use std::borrow::Cow;
 impl ValueOrder {
     /// Returns the ordering for an array element or row field. A domain over `bpchar` gets the ordering of `bpchar`.
     #[inline]
-    pub(crate) fn for_component(self, env: &dyn Env) -> PgResult<ValueOrder> {
+    pub(crate) fn for_element_or_field(self, env: &dyn Env) -> PgResult<ValueOrder> {
         let is_bpchar = !is_built_in(self.type_oid) && base_type(env, self.type_oid)? == types::BPCHAR;
         Ok(if is_bpchar { ValueOrder { type_oid: types::BPCHAR, ..self } } else { self })
     }
@@ -61,7 +61,7 @@ pub fn normalize_nested_domains<'v>(env: &dyn Env, value: &'v Datum) -> PgResult
         Datum::Record(row) => row.type_oid,
         _ => return Ok(Cow::Borrowed(value)),
     };
-    ValueOrder::code_point(type_oid).replace_with_sort_keys(Some(env), value, &|_| Ok(None))
+    ValueOrder::by_code_point(type_oid).replace_with_sort_keys(Some(env), value, &|_| Ok(None))
 }
 
 fn is_bpchar_or_oidvector_domain(env: &dyn Env, type_oid: Oid) -> PgResult<bool> {

@@ -1,7 +1,7 @@
 //! String comparisons under the call's collation. The const parameter `T` is the string type's OID, needed because
 //! comparisons of `char(n)` ignore trailing spaces.
 
-use super::{INDETERMINATE_OID, ordering_collator};
+use super::{INDETERMINATE_COLLATION_OID, ordering_collator};
 use crate::args::{arg, builtins};
 use crate::types::{BPCHAR, NAME, TEXT, UNKNOWN};
 use crate::{CallContext, Datum, Oid, RegKind};
@@ -28,7 +28,7 @@ pub fn least(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 ///
 /// # Errors
 /// Fails if the collation cannot be determined or looked up.
-pub fn to_collated_form(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+pub fn to_sort_key_form(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(ctx
         .value_order(ctx.result_type)?
         .replace_with_sort_keys(Some(ctx.env), arg(args, 0)?, &|field| ordering_collator(ctx.env, field))?
@@ -92,7 +92,7 @@ fn smaller<const T: Oid>(ctx: &CallContext<'_>, a: &Datum, b: &Datum) -> PgResul
 
 fn collation_for(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
     match (ctx.collation, ctx.arg_type(0)?) {
-        (INDETERMINATE_OID, _) | (0, UNKNOWN) => Ok(Datum::Null),
+        (INDETERMINATE_COLLATION_OID, _) | (0, UNKNOWN) => Ok(Datum::Null),
         (0, other) => {
             let message = format!("collations are not supported by type {}", ctx.env.type_name(other, -1)?);
             Err(PgError::new(code::DATATYPE_MISMATCH, message))

@@ -12,8 +12,11 @@ use std::ops::Range;
 
 /// Returns the collator that a substring search must use, or `None` if comparing bytes is enough.
 #[inline]
-pub(crate) fn search_collator(ctx: &CallContext<'_>, purpose: &str) -> PgResult<Option<&'static Collator>> {
-    if Behavior::ExtendedCollations.is_on() {
+pub(crate) fn substring_search_collator(
+    ctx: &CallContext<'_>,
+    purpose: &str,
+) -> PgResult<Option<&'static Collator>> {
+    if Behavior::ExtendedCollations.is_enabled() {
         equality_collator(ctx.env, ctx.collation)
     } else {
         check_deterministic(ctx, purpose).map(|()| None)

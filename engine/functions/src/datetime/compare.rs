@@ -17,7 +17,7 @@ impl<'a> FromDatum<'a> for AnyTimestamp {
     fn from_datum(datum: &'a Datum) -> PgResult<Self> {
         match datum {
             Datum::Timestamp(value) | Datum::TimestampTz(value) => Ok(AnyTimestamp(*value)),
-            other => Err(other.mismatch("timestamp")),
+            other => Err(other.type_mismatch_error("timestamp")),
         }
     }
 }
@@ -182,7 +182,7 @@ fn timestamp_finite(a: AnyTimestamp) -> bool {
     !crate::datetime::timestamp::is_infinite(a.0)
 }
 
-fn interval_finite(a: Interval) -> bool {
+fn is_interval_finite(a: Interval) -> bool {
     !a.is_infinite()
 }
 
@@ -239,7 +239,7 @@ builtins! {
     "time_smaller" = op::smaller::<TimeArg>: 2;
     "date_finite" = date_finite: 1;
     "timestamp_finite" = timestamp_finite: 1;
-    "interval_finite" = interval_finite: 1;
+    "interval_finite" = is_interval_finite: 1;
     "date_eq" = op::eq::<DateArg>: 2;
     "date_ne" = op::ne::<DateArg>: 2;
     "date_lt" = op::lt::<DateArg>: 2;

@@ -42,7 +42,7 @@ pub(crate) static DATE_IO: TypeIo = TypeIo {
         let mut reader = BinaryReader::new(bytes);
         let days = reader.i32()?;
         reader.finish()?;
-        if !is_infinite(days) && !is_valid(days) {
+        if !is_infinite(days) && !is_valid_date(days) {
             return Err(out_of_range_error());
         }
         Ok(Datum::Date(days))
@@ -128,7 +128,7 @@ pub(crate) fn is_infinite(days: i32) -> bool {
 }
 
 /// Whether `days` is a finite date within the supported range.
-pub(crate) fn is_valid(days: i32) -> bool {
+pub(crate) fn is_valid_date(days: i32) -> bool {
     (-POSTGRES_EPOCH_JDATE..DATE_END_JULIAN - POSTGRES_EPOCH_JDATE).contains(&days)
 }
 
@@ -145,7 +145,7 @@ pub(crate) fn from_civil(civil: &CivilTime) -> Option<i32> {
         return None;
     }
     let days = civil.julian_day().wrapping_sub(POSTGRES_EPOCH_JDATE);
-    is_valid(days).then_some(days)
+    is_valid_date(days).then_some(days)
 }
 
 /// Breaks a time of day into fields.

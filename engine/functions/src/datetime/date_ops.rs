@@ -3,7 +3,9 @@
 use crate::args::{DateArg, TimeArg, TimestampArg, TimestampTzArg, builtins};
 use crate::datetime::calendar::{USECS_PER_DAY, USECS_PER_SEC};
 use crate::datetime::compare::{date_as_timestamp, is_beyond_timestamp_range};
-use crate::datetime::date::{self, apply_precision, from_civil, is_infinite, is_valid, out_of_range_error};
+use crate::datetime::date::{
+    self, apply_precision, from_civil, is_infinite, is_valid_date, out_of_range_error,
+};
 use crate::datetime::interval_ops::{in_range, negate_for_subtraction, timestamp_plus};
 use crate::datetime::timestamp::{local_to_utc, to_civil, to_local};
 use crate::integer::ops::invalid_frame_offset_error;
@@ -14,7 +16,7 @@ fn plus_days(date: DateArg, days: i32) -> PgResult<DateArg> {
     if is_infinite(date.0) {
         return Ok(date);
     }
-    date.0.checked_add(days).filter(|sum| is_valid(*sum)).map(DateArg).ok_or_else(out_of_range_error)
+    date.0.checked_add(days).filter(|sum| is_valid_date(*sum)).map(DateArg).ok_or_else(out_of_range_error)
 }
 
 fn minus_days(date: DateArg, days: i32) -> PgResult<DateArg> {
@@ -23,7 +25,7 @@ fn minus_days(date: DateArg, days: i32) -> PgResult<DateArg> {
     }
     date.0
         .checked_sub(days)
-        .filter(|difference| is_valid(*difference))
+        .filter(|difference| is_valid_date(*difference))
         .map(DateArg)
         .ok_or_else(out_of_range_error)
 }
@@ -220,12 +222,12 @@ fn in_range_time(value: TimeArg, base: TimeArg, offset: Interval, sub: bool, les
 fn in_range_timetz(value: TimeTz, base: TimeTz, offset: Interval, sub: bool, less: bool) -> PgResult<bool> {
     let bound =
         TimeTz { time_us: time_frame_bound(base.time_us, offset, sub)?, offset_west_s: base.offset_west_s };
-    let (value, bound) = (wide_sort_key(value), wide_sort_key(bound));
+    let (value, bound) = (sort_key_i128(value), sort_key_i128(bound));
     Ok(if less { value <= bound } else { value >= bound })
 }
 
 /// Like the sort key of `timetz`, but in 128 bits, because a window frame bound may lie far outside a day.
-fn wide_sort_key(time: TimeTz) -> (i128, i32) {
+fn sort_key_i128(time: TimeTz) -> (i128, i32) {
     (
         i128::from(time.time_us) + i128::from(time.offset_west_s) * i128::from(USECS_PER_SEC),
         time.offset_west_s,

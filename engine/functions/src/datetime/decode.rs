@@ -30,9 +30,9 @@ pub(crate) mod seen {
     pub(crate) const AM_PM: u32 = 1 << 12;
     pub(crate) const ERA: u32 = 1 << 13;
     pub(crate) const SPECIAL_VALUE: u32 = 1 << 14;
-    pub(crate) const DATE: u32 = YEAR | MONTH | DAY;
+    pub(crate) const DATE_FIELDS_MASK: u32 = YEAR | MONTH | DAY;
     pub(crate) const SECONDS: u32 = SECOND | SUBSECOND;
-    pub(crate) const TIME: u32 = HOUR | MINUTE | SECONDS;
+    pub(crate) const TIME_FIELDS_MASK: u32 = HOUR | MINUTE | SECONDS;
 }
 
 /// The kind of value that an input represents: an ordinary date and time, or a special value.
@@ -68,7 +68,7 @@ struct Decoder<'a> {
     has_text_month: bool,
     /// A unit label that was just read and determines the meaning of the next number, such as the `y`, `m` and `d` in
     /// `y2001m02d04`, or `T` before a time.
-    pending_label: Option<Unit>,
+    pending_unit_label: Option<Unit>,
     offset_west_s: i32,
     /// A named zone whose offset is resolved once the date is known.
     pending_zone: Option<NamedZone>,
@@ -84,12 +84,12 @@ struct Decoder<'a> {
 pub(crate) fn decode_datetime(fields: Vec<Field>, env: &dyn Env) -> Result<DecodedDateTime, DateTimeError> {
     let mut decoder = Decoder::new(fields, env, false);
     decoder.run()?;
-    if decoder.kind == DecodedKind::Ordinary || !Behavior::SpecialDatesStandAlone.is_on() {
+    if decoder.kind == DecodedKind::Ordinary || !Behavior::SpecialDatesStandAlone.is_enabled() {
         decoder.finish_date()?;
     }
     decoder.apply_am_pm()?;
     if decoder.kind == DecodedKind::Ordinary {
-        if decoder.seen_fields & seen::DATE != seen::DATE {
+        if decoder.seen_fields & seen::DATE_FIELDS_MASK != seen::DATE_FIELDS_MASK {
             return Err(DateTimeError::BadFormat);
         }
         decoder.resolve_zone(decoder.civil)?;
@@ -110,7 +110,7 @@ pub(crate) fn decode_time(fields: Vec<Field>, env: &dyn Env) -> Result<DecodedDa
     if time_overflows(&decoder.civil) {
         return Err(DateTimeError::FieldOverflow);
     }
-    if decoder.seen_fields & seen::TIME != seen::TIME {
+    if decoder.seen_fields & seen::TIME_FIELDS_MASK != seen::TIME_FIELDS_MASK {
         return Err(DateTimeError::BadFormat);
     }
     decoder.resolve_zone_time_only()?;
@@ -135,7 +135,7 @@ impl<'a> Decoder<'a> {
             is_bc: false,
             is_pm: None,
             has_text_month: false,
-            pending_label: None,
+            pending_unit_label: None,
             offset_west_s: 0,
             pending_zone: None,
             kind: DecodedKind::Ordinary,
@@ -155,7 +155,7 @@ impl<'a> Decoder<'a> {
                     Some(seen::ZONE)
                 }
                 FieldKind::Number => Some(self.decode_number_field(at, &text)?),
-                FieldKind::Word | FieldKind::SignedWord => self.decode_word_field(at, &text)?,
+                FieldKind::Word | FieldKind::SignedWord => self.decode_word_or_zone_field(at, &text)?,
             }) else {
                 continue;
             };
@@ -168,7 +168,7 @@ impl<'a> Decoder<'a> {
     }
 
     fn has_unused_label(&self) -> bool {
-        self.pending_label.is_some() && Behavior::StrictDatetimeLabels.is_on()
+        self.pending_unit_label.is_some() && Behavior::StrictDatetimeLabels.is_enabled()
     }
 
     /// Decodes a date or time written as digits without delimiters.
@@ -179,7 +179,7 @@ impl<'a> Decoder<'a> {
     /// Decodes a field that contains delimiters. It is a date or, if a date has already been seen, a zone name or a
     /// time with a zone.
     fn decode_date_field(&mut self, text: &str) -> Result<u32, DateTimeError> {
-        if self.pending_label == Some(Unit::Julian) {
+        if self.pending_unit_label == Some(Unit::Julian) {
             let (julian, zone) = parse_leading_int::<i32>(text)?;
             if julian < 0 {
                 return Err(DateTimeError::FieldOverflow);
@@ -187,18 +187,18 @@ impl<'a> Decoder<'a> {
             self.civil.set_date(julian);
             self.is_julian = true;
             self.offset_west_s = parse_numeric_zone(zone)?;
-            self.pending_label = None;
-            return Ok(seen::DATE | seen::TIME | seen::ZONE);
+            self.pending_unit_label = None;
+            return Ok(seen::DATE_FIELDS_MASK | seen::TIME_FIELDS_MASK | seen::ZONE);
         }
         let has_day = self.seen_fields & (seen::MONTH | seen::DAY) == seen::MONTH | seen::DAY;
-        if self.pending_label.is_none() && !has_day {
+        if self.pending_unit_label.is_none() && !has_day {
             return self.decode_delimited_date(text);
         }
-        if text.starts_with(|c: char| c.is_ascii_digit()) || self.pending_label.is_some() {
-            if self.pending_label.take().is_some_and(|label| label != Unit::Time) {
+        if text.starts_with(|c: char| c.is_ascii_digit()) || self.pending_unit_label.is_some() {
+            if self.pending_unit_label.take().is_some_and(|label| label != Unit::Time) {
                 return Err(DateTimeError::BadFormat);
             }
-            if self.seen_fields & seen::TIME == seen::TIME {
+            if self.seen_fields & seen::TIME_FIELDS_MASK == seen::TIME_FIELDS_MASK {
                 return Err(DateTimeError::BadFormat);
             }
             return self.decode_time_with_zone(text, self.seen_fields);
@@ -220,11 +220,11 @@ impl<'a> Decoder<'a> {
             self.fields[at].kind = FieldKind::SignedNumber;
             return self.decode_named_zone(text);
         }
-        if self.seen_fields & seen::TIME == seen::TIME {
+        if self.seen_fields & seen::TIME_FIELDS_MASK == seen::TIME_FIELDS_MASK {
             return Err(DateTimeError::BadFormat);
         }
         self.fields[at].kind = FieldKind::Time;
-        self.decode_time_with_zone(text, self.seen_fields | seen::DATE)
+        self.decode_time_with_zone(text, self.seen_fields | seen::DATE_FIELDS_MASK)
     }
 
     /// Decodes a time followed by a numeric zone offset, as in `hhmmss-zz`.
@@ -288,15 +288,18 @@ impl<'a> Decoder<'a> {
             mask |= new;
             added |= new;
         }
-        if mask & !(seen::DAY_OF_YEAR | seen::ZONE) != seen::DATE {
+        if mask & !(seen::DAY_OF_YEAR | seen::ZONE) != seen::DATE_FIELDS_MASK {
             return Err(DateTimeError::BadFormat);
         }
         Ok(added)
     }
 
     fn decode_time_field(&mut self, text: &str) -> Result<u32, DateTimeError> {
-        let takes_label = !self.time_only || Behavior::StrictDatetimeLabels.is_on();
-        if self.pending_label.is_some() && takes_label && self.pending_label.take() != Some(Unit::Time) {
+        let takes_label = !self.time_only || Behavior::StrictDatetimeLabels.is_enabled();
+        if self.pending_unit_label.is_some()
+            && takes_label
+            && self.pending_unit_label.take() != Some(Unit::Time)
+        {
             return Err(DateTimeError::BadFormat);
         }
         let time = number::parse_clock_time(text, false)?;
@@ -307,11 +310,11 @@ impl<'a> Decoder<'a> {
         if !self.time_only && time_overflows(&self.civil) {
             return Err(DateTimeError::FieldOverflow);
         }
-        Ok(seen::TIME)
+        Ok(seen::TIME_FIELDS_MASK)
     }
 
     fn decode_number_field(&mut self, at: usize, text: &str) -> Result<u32, DateTimeError> {
-        if let Some(label) = self.pending_label.take() {
+        if let Some(label) = self.pending_unit_label.take() {
             let new = self.decode_labelled_number(label, text)?;
             self.kind = DecodedKind::Ordinary;
             return Ok(new);
@@ -321,10 +324,11 @@ impl<'a> Decoder<'a> {
             return self.decode_number_time_only(at, text, point);
         }
         match point {
-            Some(_) if self.seen_fields & seen::DATE == 0 => self.decode_delimited_date(text),
+            Some(_) if self.seen_fields & seen::DATE_FIELDS_MASK == 0 => self.decode_delimited_date(text),
             Some(point) if point > 2 => self.decode_undelimited_number(text, self.seen_fields),
             _ if text.len() >= 6
-                && (self.seen_fields & seen::DATE == 0 || self.seen_fields & seen::TIME == 0) =>
+                && (self.seen_fields & seen::DATE_FIELDS_MASK == 0
+                    || self.seen_fields & seen::TIME_FIELDS_MASK == 0) =>
             {
                 self.decode_undelimited_number(text, self.seen_fields)
             }
@@ -338,7 +342,7 @@ impl<'a> Decoder<'a> {
         text: &str,
         point: Option<usize>,
     ) -> Result<u32, DateTimeError> {
-        let mask = self.seen_fields | seen::DATE;
+        let mask = self.seen_fields | seen::DATE_FIELDS_MASK;
         let count = self.fields.len();
         match point {
             Some(_) if at == 0 && count >= 2 && self.fields[count - 1].kind == FieldKind::Date => {
@@ -357,7 +361,7 @@ impl<'a> Decoder<'a> {
         let decimal = rest.starts_with('.');
         if decimal && !matches!(label, Unit::Julian | Unit::Time | Unit::Second)
             || !decimal && !rest.is_empty()
-            || !matches!(label, Unit::Julian | Unit::Time) && Behavior::StrictDatetimeLabels.is_on()
+            || !matches!(label, Unit::Julian | Unit::Time) && Behavior::StrictDatetimeLabels.is_enabled()
         {
             return Err(DateTimeError::BadFormat);
         }
@@ -404,14 +408,14 @@ impl<'a> Decoder<'a> {
                 self.is_julian = true;
                 if decimal {
                     self.civil.set_time((parse_fraction(rest)? * USECS_PER_DAY as f64) as i64);
-                    seen::DATE | seen::TIME
+                    seen::DATE_FIELDS_MASK | seen::TIME_FIELDS_MASK
                 } else {
-                    seen::DATE
+                    seen::DATE_FIELDS_MASK
                 }
             }
             Unit::Time => {
-                let new = self.decode_undelimited_number(text, self.seen_fields | seen::DATE)?;
-                if new != seen::TIME {
+                let new = self.decode_undelimited_number(text, self.seen_fields | seen::DATE_FIELDS_MASK)?;
+                if new != seen::TIME_FIELDS_MASK {
                     return Err(DateTimeError::BadFormat);
                 }
                 new
@@ -448,7 +452,9 @@ impl<'a> Decoder<'a> {
         {
             return Err(DateTimeError::MonthOrDayOverflow);
         }
-        if self.seen_fields & seen::DATE == seen::DATE && civil.day > days_in_month(civil.year, civil.month) {
+        if self.seen_fields & seen::DATE_FIELDS_MASK == seen::DATE_FIELDS_MASK
+            && civil.day > days_in_month(civil.year, civil.month)
+        {
             return Err(DateTimeError::FieldOverflow);
         }
         Ok(())
@@ -482,7 +488,7 @@ impl<'a> Decoder<'a> {
     /// Like [`Self::resolve_zone`], for a time that may have no date. Without a date, today's offset is used. However,
     /// a full zone name requires a date, unless the zone has only ever had one offset.
     fn resolve_zone_time_only(&mut self) -> Result<(), DateTimeError> {
-        let has_date = self.seen_fields & seen::DATE == seen::DATE;
+        let has_date = self.seen_fields & seen::DATE_FIELDS_MASK == seen::DATE_FIELDS_MASK;
         if let Some(NamedZone::Zone(zone)) = &self.pending_zone
             && self.seen_fields & seen::DAYLIGHT_MODIFIER == 0
         {
@@ -495,7 +501,7 @@ impl<'a> Decoder<'a> {
             }
         }
         let mut moment = self.civil;
-        if self.seen_fields & seen::DATE == 0 {
+        if self.seen_fields & seen::DATE_FIELDS_MASK == 0 {
             let (now, _) = transaction_local_time(self.env);
             moment.set_date(now.julian_day());
         } else if !has_date && (self.seen_fields & seen::ZONE == 0 || self.pending_zone.is_some()) {

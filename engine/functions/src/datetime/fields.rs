@@ -9,8 +9,8 @@ use crate::datetime::compare::AnyTimestamp;
 use crate::datetime::interval::IntervalFields;
 use crate::datetime::scan::{DateWord, SpecialValue, Unit, UnitWord, date_word, unit_word};
 use crate::datetime::timestamp::{
-    UNIX_TO_POSTGRES_EPOCH_S, check_range, from_civil, from_local, is_infinite, out_of_range_error, to_civil,
-    to_local,
+    UNIX_TO_POSTGRES_EPOCH_S, check_range, civil_to_utc, is_infinite, out_of_range_error,
+    timestamp_from_civil, to_civil, to_local,
 };
 use crate::datetime::zone::zone_offset_west;
 use crate::numeric::Numeric;
@@ -30,7 +30,7 @@ enum ExtractedField {
     /// The time since the epoch, in two forms: exact microseconds (which may exceed 64 bits), and the `float8` number
     /// of seconds that PostgreSQL computes.
     Epoch(i128, f64),
-    Infinite(bool),
+    Infinity(bool),
     Null,
 }
 
@@ -42,9 +42,9 @@ impl ExtractedField {
             ExtractedField::Epoch(usecs, _) => Numeric::from_scaled_integer(usecs, 6),
             ExtractedField::Julian(days, usecs) => {
                 let fraction = Numeric::from(usecs).divide(&Numeric::from(USECS_PER_DAY))?;
-                Numeric::from(days).plus(&fraction)?
+                Numeric::from(days).add(&fraction)?
             }
-            ExtractedField::Infinite(negative) => Numeric::infinity(negative),
+            ExtractedField::Infinity(negative) => Numeric::infinity(negative),
             ExtractedField::Null => return Ok(Datum::Null),
         }))
     }
@@ -55,7 +55,7 @@ impl ExtractedField {
             ExtractedField::Scaled(usecs, scale) => usecs as f64 / 10f64.powi(scale),
             ExtractedField::Epoch(_, seconds) => seconds,
             ExtractedField::Julian(days, usecs) => days as f64 + usecs as f64 / 1e6 / 86_400.0,
-            ExtractedField::Infinite(negative) => {
+            ExtractedField::Infinity(negative) => {
                 if negative {
                     f64::NEG_INFINITY
                 } else {
@@ -94,12 +94,12 @@ fn lookup_trunc_unit(name: &str) -> (String, Option<Unit>) {
 
 /// Whether a name is a special word such as `infinity` or `now`. For dates and timestamps these are reported as
 /// unsupported units rather than unrecognized ones.
-fn is_special_word(lower: &str) -> bool {
+fn is_special_date_word(lower: &str) -> bool {
     unit_word(lower).is_none() && matches!(date_word(lower), Some(DateWord::Special(_)))
 }
 
 fn unknown_unit_error(unit: &str, type_name: &str) -> PgError {
-    if is_special_word(unit) && (type_name.starts_with("timestamp") || type_name == "date") {
+    if is_special_date_word(unit) && (type_name.starts_with("timestamp") || type_name == "date") {
         return unsupported_unit_error(unit, type_name);
     }
     PgError::new(
@@ -188,7 +188,7 @@ fn field_of_infinite_value(unit: Unit, negative: bool) -> Option<ExtractedField>
         | Unit::Millennium
         | Unit::Julian
         | Unit::IsoYear
-        | Unit::Epoch => ExtractedField::Infinite(negative),
+        | Unit::Epoch => ExtractedField::Infinity(negative),
         Unit::Time => return None,
         _ => ExtractedField::Null,
     })
@@ -304,10 +304,10 @@ fn extract_interval_field(name: &str, value: &Interval) -> PgResult<ExtractedFie
         Unit::Hour => ExtractedField::Integer(fields.hours),
         Unit::Day => ExtractedField::Integer(fields.days.into()),
         Unit::Month => ExtractedField::Integer(fields.months.into()),
-        Unit::Week if Behavior::IntervalWeeksAndQuarters.is_on() => {
+        Unit::Week if Behavior::IntervalWeeksAndQuarters.is_enabled() => {
             ExtractedField::Integer(i64::from(fields.days / 7))
         }
-        Unit::Quarter if value.months < 0 && Behavior::IntervalWeeksAndQuarters.is_on() => {
+        Unit::Quarter if value.months < 0 && Behavior::IntervalWeeksAndQuarters.is_enabled() => {
             ExtractedField::Integer(i64::from(fields.months / 3 - 1))
         }
         Unit::Quarter => ExtractedField::Integer(i64::from(fields.months / 3 + 1)),
@@ -330,7 +330,7 @@ fn extract_interval_field(name: &str, value: &Interval) -> PgResult<ExtractedFie
     };
     Ok(match unit {
         _ if !value.is_infinite() => part,
-        Unit::Hour | Unit::Day => ExtractedField::Infinite(value.months < 0),
+        Unit::Hour | Unit::Day => ExtractedField::Infinity(value.months < 0),
         _ => field_of_infinite_value(unit, value.months < 0).unwrap_or(ExtractedField::Null),
     })
 }
@@ -345,7 +345,7 @@ fn interval_part(name: &str, value: Interval) -> PgResult<Datum> {
 
 /// Clears all fields smaller than `unit`. Returns `None` if the unit does not support truncation. Otherwise returns
 /// whether the caller must look up the zone offset again for the truncated time.
-fn truncate(civil: &mut CivilTime, unit: Unit) -> Option<bool> {
+fn truncate_to_unit(civil: &mut CivilTime, unit: Unit) -> Option<bool> {
     let midnight = |civil: &mut CivilTime| civil.set_time(0);
     let year_start = |civil: &mut CivilTime, year: i32| {
         (civil.year, civil.month, civil.day) = (year, 1, 1);
@@ -380,7 +380,7 @@ fn truncate(civil: &mut CivilTime, unit: Unit) -> Option<bool> {
 
 fn timestamp_trunc(name: &str, value: TimestampArg) -> PgResult<TimestampArg> {
     if is_infinite(value.0) {
-        if Behavior::InfiniteTruncChecksArguments.is_on() {
+        if Behavior::InfiniteTruncChecksArguments.is_enabled() {
             // The unit must be one that a finite value could be truncated to.
             timestamp_trunc(name, TimestampArg(0))?;
         }
@@ -394,13 +394,13 @@ fn timestamp_trunc(name: &str, value: TimestampArg) -> PgResult<TimestampArg> {
         ));
     };
     let mut civil = to_civil(value.0);
-    truncate(&mut civil, unit).ok_or_else(|| unsupported_unit_error(&lower, TIMESTAMP_TYPE_NAME))?;
-    from_civil(&civil).map(TimestampArg).ok_or_else(out_of_range_error)
+    truncate_to_unit(&mut civil, unit).ok_or_else(|| unsupported_unit_error(&lower, TIMESTAMP_TYPE_NAME))?;
+    timestamp_from_civil(&civil).map(TimestampArg).ok_or_else(out_of_range_error)
 }
 
 fn trunc_in_zone(name: &str, value: i64, zone: &Zone) -> PgResult<TimestampTzArg> {
     if is_infinite(value) {
-        if Behavior::InfiniteTruncChecksArguments.is_on() {
+        if Behavior::InfiniteTruncChecksArguments.is_enabled() {
             trunc_in_zone(name, 0, zone)?;
         }
         return Ok(TimestampTzArg(value));
@@ -413,10 +413,12 @@ fn trunc_in_zone(name: &str, value: i64, zone: &Zone) -> PgResult<TimestampTzArg
         ));
     };
     let (mut civil, mut west_s) = to_local(value, zone);
-    if truncate(&mut civil, unit).ok_or_else(|| unsupported_unit_error(&lower, TIMESTAMPTZ_TYPE_NAME))? {
+    if truncate_to_unit(&mut civil, unit)
+        .ok_or_else(|| unsupported_unit_error(&lower, TIMESTAMPTZ_TYPE_NAME))?
+    {
         west_s = zone_offset_west(zone, &civil);
     }
-    from_local(&civil, west_s).map(TimestampTzArg).ok_or_else(out_of_range_error)
+    civil_to_utc(&civil, west_s).map(TimestampTzArg).ok_or_else(out_of_range_error)
 }
 
 fn timestamptz_trunc(ctx: &CallContext<'_>, name: &str, value: TimestampTzArg) -> PgResult<TimestampTzArg> {
@@ -429,7 +431,7 @@ fn timestamptz_trunc_zone(
     value: TimestampTzArg,
     zone: &str,
 ) -> PgResult<TimestampTzArg> {
-    if is_infinite(value.0) && !Behavior::InfiniteTruncChecksArguments.is_on() {
+    if is_infinite(value.0) && !Behavior::InfiniteTruncChecksArguments.is_enabled() {
         return Ok(value);
     }
     let zone = crate::datetime::zone::zone_by_name(zone, ctx.env)?;

@@ -28,7 +28,7 @@ impl Interval {
     pub(crate) fn infinite_sign(self) -> i32 {
         match (self.months, self.days, self.usecs) {
             (i32::MAX, i32::MAX, i64::MAX) | (i32::MIN, i32::MIN, i64::MIN)
-                if Behavior::InfiniteIntervals.is_on() =>
+                if Behavior::InfiniteIntervals.is_enabled() =>
             {
                 self.months.signum()
             }
@@ -54,7 +54,7 @@ pub(crate) fn timestamp_infinite_sign(value: i64) -> i32 {
 }
 
 /// Returns the sum of a timestamp and an interval, when at least one of the two is infinite.
-pub(crate) fn infinite_sum(value: i64, span: Interval) -> PgResult<i64> {
+pub(crate) fn add_with_infinite_operand(value: i64, span: Interval) -> PgResult<i64> {
     match timestamp_infinite_sign(value) + span.infinite_sign() {
         ..0 => Ok(NEG_INFINITY),
         0 => Err(timestamp::out_of_range_error()),
@@ -66,7 +66,7 @@ pub(crate) fn infinite_sum(value: i64, span: Interval) -> PgResult<i64> {
 /// version has no infinite intervals.
 pub(crate) fn infinite_difference(a: i64, b: i64) -> PgResult<Option<Interval>> {
     Behavior::InfiniteIntervals
-        .is_on()
+        .is_enabled()
         .then(|| Interval::infinity(timestamp_infinite_sign(a) - timestamp_infinite_sign(b)))
         .transpose()
 }

@@ -103,7 +103,7 @@ pub(crate) fn apply_typmod(mut value: Interval, typmod: i32) -> PgResult<Interva
             ));
         }
         let half_us = value.usecs.signum() * 10_i64.pow(6 - precision as u32) / 2;
-        if value.usecs.checked_add(half_us).is_none() && Behavior::InfiniteIntervals.is_on() {
+        if value.usecs.checked_add(half_us).is_none() && Behavior::InfiniteIntervals.is_enabled() {
             return Err(out_of_range_error());
         }
         value.usecs = round_usecs(value.usecs, precision);
@@ -140,7 +140,7 @@ impl IntervalFields {
     }
 
     /// Returns all fields, from the largest unit to the smallest.
-    fn values(&self) -> [i64; 7] {
+    fn to_array(&self) -> [i64; 7] {
         [
             self.years.into(),
             self.months.into(),
@@ -274,7 +274,7 @@ fn write_verbose(fields: &IntervalFields, out: &mut Vec<u8>) {
 /// Writes the `sql_standard` style. The standard literal is used if all fields have the same sign and the interval does
 /// not mix year-month and day-time fields.
 fn write_sql_standard(fields: &IntervalFields, out: &mut Vec<u8>) {
-    let values = fields.values();
+    let values = fields.to_array();
     let (has_negative, has_positive) = (values.iter().any(|v| *v < 0), values.iter().any(|v| *v > 0));
     let has_months = fields.years != 0 || fields.months != 0;
     let has_time = fields.days != 0 || fields.has_time();
@@ -309,7 +309,7 @@ fn write_sql_standard(fields: &IntervalFields, out: &mut Vec<u8>) {
 }
 
 fn write_iso8601(fields: &IntervalFields, out: &mut Vec<u8>) {
-    if fields.values() == [0; 7] {
+    if fields.to_array() == [0; 7] {
         return out.extend_from_slice(b"PT0S");
     }
     let part = |value: i64, unit: u8, out: &mut Vec<u8>| {

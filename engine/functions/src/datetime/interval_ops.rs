@@ -3,9 +3,11 @@
 use crate::args::builtins;
 use crate::datetime::calendar::{CivilTime, USECS_PER_DAY, USECS_PER_SEC, days_in_month};
 use crate::datetime::compare::AnyTimestamp;
-use crate::datetime::infinity::{infinite_difference, infinite_sum, timestamp_infinite_sign};
+use crate::datetime::infinity::{add_with_infinite_operand, infinite_difference, timestamp_infinite_sign};
 use crate::datetime::interval::out_of_range_error;
-use crate::datetime::timestamp::{check_range, from_civil, from_local, is_infinite, to_civil, to_local};
+use crate::datetime::timestamp::{
+    check_range, civil_to_utc, is_infinite, timestamp_from_civil, to_civil, to_local,
+};
 use crate::datetime::zone::{zone_by_name, zone_offset_west};
 use crate::integer::ops::{division_by_zero, invalid_frame_offset_error};
 use crate::timezone::Zone;
@@ -101,7 +103,7 @@ fn sign(value: f64) -> i32 {
 }
 
 pub(crate) fn mul(a: Interval, factor: f64) -> PgResult<Interval> {
-    if a.is_infinite() || factor.is_infinite() && Behavior::InfiniteIntervals.is_on() {
+    if a.is_infinite() || factor.is_infinite() && Behavior::InfiniteIntervals.is_enabled() {
         return Interval::infinity(a.sort_key().signum() as i32 * sign(factor));
     }
     scale(a, |value| value * factor)
@@ -219,18 +221,18 @@ fn add_days(civil: &mut CivilTime, days: i32) -> PgResult<()> {
 /// `22008` if the result is out of range.
 pub(crate) fn timestamp_plus(value: i64, span: Interval) -> PgResult<i64> {
     if is_infinite(value) || span.is_infinite() {
-        return infinite_sum(value, span);
+        return add_with_infinite_operand(value, span);
     }
     let mut value = value;
     if span.months != 0 {
         let mut civil = to_civil(value);
         add_months(&mut civil, span.months)?;
-        value = from_civil(&civil).ok_or_else(crate::datetime::timestamp::out_of_range_error)?;
+        value = timestamp_from_civil(&civil).ok_or_else(crate::datetime::timestamp::out_of_range_error)?;
     }
     if span.days != 0 {
         let mut civil = to_civil(value);
         add_days(&mut civil, span.days)?;
-        value = from_civil(&civil).ok_or_else(crate::datetime::timestamp::out_of_range_error)?;
+        value = timestamp_from_civil(&civil).ok_or_else(crate::datetime::timestamp::out_of_range_error)?;
     }
     check_range(value.checked_add(span.usecs))
 }
@@ -241,11 +243,11 @@ pub(crate) fn timestamp_plus(value: i64, span: Interval) -> PgResult<i64> {
 /// `22008` if the result is out of range.
 pub(crate) fn timestamptz_plus(value: i64, span: Interval, zone: &Zone) -> PgResult<i64> {
     if is_infinite(value) || span.is_infinite() {
-        return infinite_sum(value, span);
+        return add_with_infinite_operand(value, span);
     }
     let mut value = value;
     let resolve = |civil: &CivilTime| {
-        from_local(civil, zone_offset_west(zone, civil))
+        civil_to_utc(civil, zone_offset_west(zone, civil))
             .ok_or_else(crate::datetime::timestamp::out_of_range_error)
     };
     if span.months != 0 {
@@ -265,7 +267,7 @@ pub(crate) fn timestamptz_plus(value: i64, span: Interval, zone: &Zone) -> PgRes
 /// PostgreSQL version has no infinite intervals. That is safe because a field large enough to overflow puts the
 /// resulting timestamp out of range anyway.
 pub(crate) fn negate_for_subtraction(span: Interval) -> PgResult<Interval> {
-    if Behavior::InfiniteIntervals.is_on() {
+    if Behavior::InfiniteIntervals.is_enabled() {
         return negate(span);
     }
     Ok(Interval {
@@ -420,7 +422,7 @@ pub(crate) fn average_from_state(state: &Datum) -> PgResult<Option<Interval>> {
 }
 
 /// Implements the forms of `date_add` and `date_subtract` that take a time zone.
-fn shift_in_zone<const SUBTRACT: bool>(
+fn add_interval_in_zone<const SUBTRACT: bool>(
     ctx: &CallContext<'_>,
     value: AnyTimestamp,
     span: Interval,
@@ -432,8 +434,8 @@ fn shift_in_zone<const SUBTRACT: bool>(
 }
 
 builtins! {
-    "timestamptz_pl_interval_at_zone" = shift_in_zone::<false>: (ctx, 3);
-    "timestamptz_mi_interval_at_zone" = shift_in_zone::<true>: (ctx, 3);
+    "timestamptz_pl_interval_at_zone" = add_interval_in_zone::<false>: (ctx, 3);
+    "timestamptz_mi_interval_at_zone" = add_interval_in_zone::<true>: (ctx, 3);
     "interval_pl" = add: 2;
     "interval_mi" = sub: 2;
     "interval_um" = negate: 1;

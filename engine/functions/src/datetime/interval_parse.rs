@@ -118,7 +118,7 @@ mod unit_seen {
     pub(super) const MILLENNIUM: u32 = 1 << 12;
     /// The flags of seconds and all smaller units. A seconds value with a fraction sets all of them.
     pub(super) const ALL_SECONDS: u32 = SECOND | SUBSECOND | MILLISECOND | MICROSECOND;
-    pub(super) const TIME: u32 = HOUR | MINUTE | ALL_SECONDS;
+    pub(super) const TIME_FIELDS_MASK: u32 = HOUR | MINUTE | ALL_SECONDS;
 }
 
 /// The result of parsing an interval. It is `Ok(None)` if the total number of months overflows.
@@ -129,7 +129,7 @@ pub(crate) type IntervalParseResult = Result<Option<Interval>, DateTimeError>;
 /// without one.
 pub(crate) fn decode(fields: &[Field], range: i32, style: IntervalStyle) -> IntervalParseResult {
     if let [only] = fields
-        && Behavior::InfiniteIntervals.is_on()
+        && Behavior::InfiniteIntervals.is_enabled()
     {
         match only.text.as_str() {
             "infinity" | "+infinity" => return Ok(Some(Interval::INFINITY)),
@@ -137,7 +137,7 @@ pub(crate) fn decode(fields: &[Field], range: i32, style: IntervalStyle) -> Inte
             _ => {}
         }
     }
-    if Behavior::StrictIntervalWords.is_on() && has_stray_word(fields) {
+    if Behavior::StrictIntervalWords.is_enabled() && has_misplaced_word(fields) {
         return Err(DateTimeError::BadFormat);
     }
     let mut parts = IntervalParts::default();
@@ -150,7 +150,7 @@ pub(crate) fn decode(fields: &[Field], range: i32, style: IntervalStyle) -> Inte
             FieldKind::Time => {
                 add_clock_time(&mut parts, &field.text, range, false, force_negative)?;
                 unit = Some(Unit::Day);
-                unit_seen::TIME
+                unit_seen::TIME_FIELDS_MASK
             }
             // A signed time, or else a signed number.
             FieldKind::SignedNumber
@@ -165,7 +165,7 @@ pub(crate) fn decode(fields: &[Field], range: i32, style: IntervalStyle) -> Inte
                     force_negative,
                 )?;
                 unit = Some(Unit::Day);
-                unit_seen::TIME
+                unit_seen::TIME_FIELDS_MASK
             }
             FieldKind::SignedNumber | FieldKind::Date | FieldKind::Number => {
                 let current = unit.unwrap_or_else(|| default_unit(range));
@@ -203,7 +203,7 @@ pub(crate) fn decode(fields: &[Field], range: i32, style: IntervalStyle) -> Inte
 
 /// Whether an interval's text has a misplaced word: a unit with no value before it, or an `ago` that is not the last
 /// word.
-fn has_stray_word(fields: &[Field]) -> bool {
+fn has_misplaced_word(fields: &[Field]) -> bool {
     fields.iter().enumerate().any(|(at, field)| match unit_word(&field.text) {
         Some(UnitWord::Unit(_)) => at == 0 || fields[at - 1].kind == FieldKind::Word,
         Some(UnitWord::Ago) => at + 1 < fields.len(),

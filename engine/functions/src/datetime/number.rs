@@ -56,14 +56,19 @@ pub(crate) fn decode_single_field(
     if rest.starts_with('.') {
         // More than two digits before the point mean undelimited fields, or a year and a day of the year.
         if text.len() - rest.len() > 2 {
-            return decode_undelimited(text, context.seen_fields | seen::DATE, civil, two_digit_year);
+            return decode_undelimited(
+                text,
+                context.seen_fields | seen::DATE_FIELDS_MASK,
+                civil,
+                two_digit_year,
+            );
         }
         civil.usec = parse_fractional_second(rest)?;
     } else if !rest.is_empty() {
         return Err(DateTimeError::BadFormat);
     }
     let len = text.len();
-    let date = context.seen_fields & seen::DATE;
+    let date = context.seen_fields & seen::DATE_FIELDS_MASK;
     if len == 3 && date == seen::YEAR && (1..=366).contains(&value) {
         *day_of_year = value;
         return Ok(seen::DAY_OF_YEAR | seen::MONTH | seen::DAY);
@@ -87,7 +92,9 @@ pub(crate) fn decode_single_field(
         DATE_WITHOUT_DAY => seen::DAY,
         seen::DAY => seen::MONTH,
         DATE_WITHOUT_YEAR => seen::YEAR,
-        seen::DATE => return decode_undelimited(text, context.seen_fields, civil, two_digit_year),
+        seen::DATE_FIELDS_MASK => {
+            return decode_undelimited(text, context.seen_fields, civil, two_digit_year);
+        }
         _ => return Err(DateTimeError::BadFormat),
     };
     match field {
@@ -115,7 +122,7 @@ pub(crate) fn decode_undelimited(
     civil: &mut CivilTime,
     two_digit_year: &mut bool,
 ) -> Result<u32, DateTimeError> {
-    if Behavior::StrictDatetimeDigits.is_on()
+    if Behavior::StrictDatetimeDigits.is_enabled()
         && !text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.')
     {
         return Err(DateTimeError::BadFormat);
@@ -127,7 +134,7 @@ pub(crate) fn decode_undelimited(
         let end = fraction[1..].find(|c: char| !c.is_ascii_digit()).map_or(fraction.len(), |at| at + 1);
         civil.usec = parse_fractional_second(&fraction[..end])?;
         digits = &text[..point];
-    } else if mask & seen::DATE != seen::DATE && digits.len() >= 6 {
+    } else if mask & seen::DATE_FIELDS_MASK != seen::DATE_FIELDS_MASK && digits.len() >= 6 {
         let (year, rest) = digits.split_at(digits.len() - 4);
         civil.day = atoi(&rest[2..]);
         civil.month = atoi(&rest[..2]);
@@ -135,9 +142,9 @@ pub(crate) fn decode_undelimited(
         if year.len() == 2 {
             *two_digit_year = true;
         }
-        return Ok(seen::DATE);
+        return Ok(seen::DATE_FIELDS_MASK);
     }
-    if mask & seen::TIME != seen::TIME {
+    if mask & seen::TIME_FIELDS_MASK != seen::TIME_FIELDS_MASK {
         if digits.len() == 6 {
             civil.second = atoi(&digits[4..]);
         } else if digits.len() == 4 {
@@ -147,7 +154,7 @@ pub(crate) fn decode_undelimited(
         }
         civil.minute = atoi(&digits[2..4]);
         civil.hour = atoi(&digits[..2]);
-        return Ok(seen::TIME);
+        return Ok(seen::TIME_FIELDS_MASK);
     }
     Err(DateTimeError::BadFormat)
 }

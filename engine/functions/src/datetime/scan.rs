@@ -39,7 +39,7 @@ impl DateTimeError {
             DateTimeError::MonthOrDayOverflow => {
                 DateTimeError::FieldOverflow.into_pg_error(text, type_name).hint(format!(
                     "Perhaps you need a different \"{}\" setting.",
-                    Behavior::CapitalizedDateStyleHint.choose("DateStyle", "datestyle")
+                    Behavior::CapitalizedDateStyleHint.select_if_enabled("DateStyle", "datestyle")
                 ))
             }
             DateTimeError::IntervalOverflow => PgError::new(
@@ -291,7 +291,7 @@ pub(crate) fn date_word(word: &str) -> Option<DateWord> {
     Some(match truncate_keyword(word) {
         "-infinity" => Special(self::SpecialValue::NegInfinity),
         "infinity" => Special(self::SpecialValue::PosInfinity),
-        "+infinity" if Behavior::PlusInfinityDates.is_on() => Special(self::SpecialValue::PosInfinity),
+        "+infinity" if Behavior::PlusInfinityDates.is_enabled() => Special(self::SpecialValue::PosInfinity),
         "epoch" => Special(self::SpecialValue::Epoch),
         "now" => Special(self::SpecialValue::Now),
         "today" => Special(self::SpecialValue::Today),

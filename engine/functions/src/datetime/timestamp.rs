@@ -141,7 +141,7 @@ pub(crate) fn to_civil(value: i64) -> CivilTime {
 }
 
 /// The timestamp of a date and time; `None` when it is out of range.
-pub(crate) fn from_civil(civil: &CivilTime) -> Option<i64> {
+pub(crate) fn timestamp_from_civil(civil: &CivilTime) -> Option<i64> {
     if !is_valid_julian(civil.year, civil.month) {
         return None;
     }
@@ -152,7 +152,7 @@ pub(crate) fn from_civil(civil: &CivilTime) -> Option<i64> {
 
 /// Converts a local date and time, in a zone `west_s` seconds west of UTC, to a UTC timestamp. Returns `None` if it is
 /// out of range.
-pub(crate) fn from_local(civil: &CivilTime, west_s: i32) -> Option<i64> {
+pub(crate) fn civil_to_utc(civil: &CivilTime, west_s: i32) -> Option<i64> {
     if !is_valid_julian(civil.year, civil.month) {
         return None;
     }
@@ -214,7 +214,7 @@ pub(crate) fn utc_to_local(value: i64, zone: &Zone) -> PgResult<i64> {
 pub(crate) fn parse(text: &str, type_name: &str, with_zone: bool, env: &dyn Env) -> PgResult<i64> {
     if let Some((civil, given_s)) = super::iso::parse_timestamp(text.as_bytes()) {
         let of_session = || crate::datetime::zone::zone_offset_west(&env.settings().timezone, &civil);
-        return check_range(from_local(
+        return check_range(civil_to_utc(
             &civil,
             if with_zone { given_s.unwrap_or_else(of_session) } else { 0 },
         ));
@@ -226,8 +226,8 @@ pub(crate) fn parse(text: &str, type_name: &str, with_zone: bool, env: &dyn Env)
         DecodedKind::NegInfinity => return Ok(NEG_INFINITY),
         DecodedKind::PosInfinity => return Ok(POS_INFINITY),
         DecodedKind::Epoch => return Ok(-UNIX_TO_POSTGRES_EPOCH_S * USECS_PER_SEC),
-        DecodedKind::Ordinary if with_zone => from_local(&decoded.civil, decoded.offset_west_s),
-        DecodedKind::Ordinary => from_civil(&decoded.civil),
+        DecodedKind::Ordinary if with_zone => civil_to_utc(&decoded.civil, decoded.offset_west_s),
+        DecodedKind::Ordinary => timestamp_from_civil(&decoded.civil),
     };
     value.ok_or_else(|| {
         PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, format!("timestamp out of range: \"{text}\""))

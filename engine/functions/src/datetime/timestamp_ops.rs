@@ -6,8 +6,8 @@ use crate::datetime::infinity::infinite_difference;
 use crate::datetime::interval_ops::{timestamp_plus, timestamptz_plus};
 use crate::datetime::scan::DateTimeError;
 use crate::datetime::timestamp::{
-    self, NEG_INFINITY, POS_INFINITY, UNIX_TO_POSTGRES_EPOCH_S, apply_precision, from_civil, is_infinite,
-    out_of_range_error, to_civil, to_local, to_unix_seconds, utc_to_local,
+    self, NEG_INFINITY, POS_INFINITY, UNIX_TO_POSTGRES_EPOCH_S, apply_precision, is_infinite,
+    out_of_range_error, timestamp_from_civil, to_civil, to_local, to_unix_seconds, utc_to_local,
 };
 use crate::datetime::zone::{lookup_named_zone, parse_numeric_zone, zone_by_name};
 use crate::float::format_general;
@@ -223,7 +223,7 @@ fn make_date(year: i32, month: i32, day: i32) -> PgResult<DateArg> {
 }
 
 /// A time of day given as numbers, or `None` when it is out of range.
-fn checked_time(hour: i32, minute: i32, seconds: f64) -> Option<i64> {
+fn checked_time_of_day(hour: i32, minute: i32, seconds: f64) -> Option<i64> {
     if seconds.is_nan() || !(0..=24).contains(&hour) || !(0..60).contains(&minute) {
         return None;
     }
@@ -253,7 +253,7 @@ fn time_out_of_range_error(hour: i32, minute: i32, seconds: f64) -> PgError {
 }
 
 fn make_time(hour: i32, minute: i32, seconds: f64) -> PgResult<TimeArg> {
-    checked_time(hour, minute, seconds)
+    checked_time_of_day(hour, minute, seconds)
         .map(TimeArg)
         .ok_or_else(|| time_out_of_range_error(hour, minute, seconds))
 }
@@ -277,9 +277,10 @@ fn civil_from_fields(
         ));
     }
     civil.set_time(
-        checked_time(hour, minute, seconds).ok_or_else(|| time_out_of_range_error(hour, minute, seconds))?,
+        checked_time_of_day(hour, minute, seconds)
+            .ok_or_else(|| time_out_of_range_error(hour, minute, seconds))?,
     );
-    if from_civil(&civil).is_none() {
+    if timestamp_from_civil(&civil).is_none() {
         return Err(PgError::new(
             code::DATETIME_VALUE_OUT_OF_RANGE,
             format!(
@@ -301,7 +302,7 @@ fn make_timestamp(
     seconds: f64,
 ) -> PgResult<TimestampArg> {
     let civil = civil_from_fields(year, month, day, hour, minute, seconds)?;
-    from_civil(&civil).map(TimestampArg).ok_or_else(out_of_range_error)
+    timestamp_from_civil(&civil).map(TimestampArg).ok_or_else(out_of_range_error)
 }
 
 fn make_timestamptz(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -349,7 +350,7 @@ fn make_interval(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     }
     let usecs = (seconds * USECS_PER_SEC as f64).round_ties_even();
     let time_us = i64::from(field(4)?) * 3600 * USECS_PER_SEC + i64::from(field(5)?) * 60 * USECS_PER_SEC;
-    if Behavior::InfiniteIntervals.is_on() {
+    if Behavior::InfiniteIntervals.is_enabled() {
         if usecs.is_infinite() {
             return Err(crate::float::ops::overflow_error());
         }
@@ -444,11 +445,11 @@ fn series_timestamptz(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
 }
 
 /// Builds the row descriptor of a time zone view.
-fn zone_view_desc(columns: &[(&str, crate::Oid)]) -> TupleDesc {
+fn timezone_view_desc(columns: &[(&str, crate::Oid)]) -> TupleDesc {
     TupleDesc::new(columns.iter().map(|(name, oid)| Attribute::new(*name, *oid)).collect::<Vec<_>>())
 }
 
-fn zone_view_row(desc: &TupleDesc, fields: Vec<Datum>) -> Datum {
+fn timezone_view_row(desc: &TupleDesc, fields: Vec<Datum>) -> Datum {
     Datum::Record(RecordValue { type_oid: types::RECORD, desc: desc.clone(), fields: fields.into() }.into())
 }
 
@@ -458,7 +459,7 @@ fn offset_as_interval(seconds: i32) -> Datum {
 
 /// `pg_timezone_names`: every zone with its current abbreviation and offset.
 fn timezone_names(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let desc = zone_view_desc(&[
+    let desc = timezone_view_desc(&[
         ("name", types::TEXT),
         ("abbrev", types::TEXT),
         ("utc_offset", types::INTERVAL),
@@ -474,15 +475,18 @@ fn timezone_names(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
             offset_as_interval(kind.offset_s),
             Datum::Bool(kind.is_dst),
         ];
-        Some(Ok(zone_view_row(&desc, fields)))
+        Some(Ok(timezone_view_row(&desc, fields)))
     };
     Ok(Box::new(Zone::names().filter_map(row)))
 }
 
 /// `pg_timezone_abbrevs`: every abbreviation accepted on input, with its current offset.
 fn timezone_abbrevs(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let desc =
-        zone_view_desc(&[("abbrev", types::TEXT), ("utc_offset", types::INTERVAL), ("is_dst", types::BOOL)]);
+    let desc = timezone_view_desc(&[
+        ("abbrev", types::TEXT),
+        ("utc_offset", types::INTERVAL),
+        ("is_dst", types::BOOL),
+    ]);
     let now_s = to_unix_seconds(ctx.env.transaction_timestamp_us());
     let row = move |(name, meaning): &'static (&'static str, AbbreviationDef)| {
         let name = name.to_ascii_uppercase();
@@ -495,18 +499,21 @@ fn timezone_abbrevs(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
                 (kind.offset_s, kind.is_dst)
             }
         };
-        Some(Ok(zone_view_row(
+        Some(Ok(timezone_view_row(
             &desc,
             vec![Datum::text(name), offset_as_interval(offset_s), Datum::Bool(is_dst)],
         )))
     };
-    Ok(Box::new(crate::timezone::abbreviations::all().iter().filter_map(row)))
+    Ok(Box::new(crate::timezone::abbreviations::all_abbreviations().iter().filter_map(row)))
 }
 
 /// Lists the alphabetic abbreviations of the session's time zone, with their current offsets.
 fn session_abbrevs(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let desc =
-        zone_view_desc(&[("abbrev", types::TEXT), ("utc_offset", types::INTERVAL), ("is_dst", types::BOOL)]);
+    let desc = timezone_view_desc(&[
+        ("abbrev", types::TEXT),
+        ("utc_offset", types::INTERVAL),
+        ("is_dst", types::BOOL),
+    ]);
     let (zone, now_s) = (&ctx.env.settings().timezone, to_unix_seconds(ctx.env.transaction_timestamp_us()));
     let (mut seen, mut rows) = (Vec::new(), Vec::new());
     for kind in zone.local_time_types() {
@@ -514,7 +521,7 @@ fn session_abbrevs(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
         if name.bytes().all(|byte| byte.is_ascii_uppercase()) && !seen.contains(&name) {
             seen.push(name);
             let kind = zone.resolve_abbreviation(name, now_s).unwrap_or(kind);
-            rows.push(zone_view_row(
+            rows.push(timezone_view_row(
                 &desc,
                 vec![Datum::text(name), offset_as_interval(kind.offset_s), Datum::Bool(kind.is_dst)],
             ));
@@ -523,7 +530,7 @@ fn session_abbrevs(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     Ok(Box::new(rows.into_iter().map(Ok)))
 }
 
-pub(crate) static SET_RETURNING: SrfTable = &[
+pub(crate) static SET_RETURNING_FUNCTIONS: SrfTable = &[
     ("generate_series_timestamp", series_timestamp),
     ("generate_series_timestamptz", series_timestamptz),
     ("pg_timezone_names", timezone_names),

@@ -51,7 +51,7 @@ impl NamedZone {
     pub(crate) fn from_abbreviation(name: &str, session: &Arc<Zone>) -> Option<NamedZone> {
         let mut own =
             session.local_time_types().iter().filter(|kind| kind.abbreviation.eq_ignore_ascii_case(name));
-        let zone = if Behavior::SessionZoneAbbreviations.is_on()
+        let zone = if Behavior::SessionZoneAbbreviations.is_enabled()
             && let Some(first) = own.next()
         {
             if own.all(|kind| kind == first) {

@@ -5,7 +5,7 @@ use redoubt_error::PgResult;
 
 /// The `pg_statistic.stakind` of the summary that an [`AnalyzeFn`] returns. It is in the range reserved for private
 /// use.
-pub const SUMMARY_STAKIND: i16 = 10_001;
+pub const EXTENSION_SUMMARY_STAKIND: i16 = 10_001;
 
 /// A type's `typanalyze` function: computes a statistics summary from non-NULL sample values and a statistics target.
 pub type AnalyzeFn = fn(&[&Datum], usize) -> PgResult<Vec<f32>>;
@@ -24,7 +24,7 @@ pub enum Operand<'a> {
     /// The operand's value is known.
     Value(&'a Datum),
     /// The operand is a column, with the statistics that its type's `typanalyze` function computed.
-    Summary(&'a [f32]),
+    ColumnStatistics(&'a [f32]),
     /// Nothing is known about the operand.
     Unknown,
 }

@@ -217,7 +217,7 @@ fn prevent_constant_folding(x: f64) -> f64 {
 }
 
 /// Computes `asin` in degrees for an argument from 0 to 1. The result is exact at 0, 0.5 and 1.
-fn asind_q1(x: f64) -> f64 {
+fn asind_first_quadrant(x: f64) -> f64 {
     if x <= 0.5 {
         (x.asin() / prevent_constant_folding(0.5).asin()) * 30.0
     } else {
@@ -226,7 +226,7 @@ fn asind_q1(x: f64) -> f64 {
 }
 
 /// Computes `acos` in degrees for an argument from 0 to 1. The result is exact at 0, 0.5 and 1.
-fn acosd_q1(x: f64) -> f64 {
+fn acosd_first_quadrant(x: f64) -> f64 {
     if x <= 0.5 {
         90.0 - (x.asin() / prevent_constant_folding(0.5).asin()) * 30.0
     } else {
@@ -241,7 +241,7 @@ pub(crate) fn acosd(x: f64) -> PgResult<f64> {
     if x.abs() > 1.0 {
         return Err(input_out_of_range_error());
     }
-    Ok(if x >= 0.0 { acosd_q1(x) } else { 90.0 + asind_q1(-x) })
+    Ok(if x >= 0.0 { acosd_first_quadrant(x) } else { 90.0 + asind_first_quadrant(-x) })
 }
 
 pub(crate) fn asind(x: f64) -> PgResult<f64> {
@@ -251,7 +251,7 @@ pub(crate) fn asind(x: f64) -> PgResult<f64> {
     if x.abs() > 1.0 {
         return Err(input_out_of_range_error());
     }
-    Ok(if x >= 0.0 { asind_q1(x) } else { -asind_q1(-x) })
+    Ok(if x >= 0.0 { asind_first_quadrant(x) } else { -asind_first_quadrant(-x) })
 }
 
 pub(crate) fn atand(x: f64) -> f64 {
@@ -273,11 +273,11 @@ fn cosd_0_to_60(x: f64) -> f64 {
     1.0 - one_minus_cos / (1.0 - prevent_constant_folding(60.0 * RADIANS_PER_DEGREE).cos()) / 2.0
 }
 
-fn sind_q1(x: f64) -> f64 {
+fn sind_first_quadrant(x: f64) -> f64 {
     if x <= 30.0 { sind_0_to_30(x) } else { cosd_0_to_60(90.0 - x) }
 }
 
-fn cosd_q1(x: f64) -> f64 {
+fn cosd_first_quadrant(x: f64) -> f64 {
     if x <= 60.0 { cosd_0_to_60(x) } else { sind_0_to_30(90.0 - x) }
 }
 
@@ -296,7 +296,7 @@ pub(crate) fn cosd(x: f64) -> PgResult<f64> {
         x = 180.0 - x;
         sign = -sign;
     }
-    Ok(sign * cosd_q1(x))
+    Ok(sign * cosd_first_quadrant(x))
 }
 
 pub(crate) fn sind(x: f64) -> PgResult<f64> {
@@ -318,7 +318,7 @@ pub(crate) fn sind(x: f64) -> PgResult<f64> {
     if x > 90.0 {
         x = 180.0 - x;
     }
-    Ok(sign * sind_q1(x))
+    Ok(sign * sind_first_quadrant(x))
 }
 
 /// Reduces an angle to the range 0 to 90 degrees, for tangent and cotangent. Also returns the sign to apply to their
@@ -348,8 +348,9 @@ pub(crate) fn tand(x: f64) -> PgResult<f64> {
         return Err(input_out_of_range_error());
     }
     let (x, sign) = reduce_tangent_angle(x);
-    let tan_45 = sind_q1(prevent_constant_folding(45.0)) / cosd_q1(prevent_constant_folding(45.0));
-    let result = sign * ((sind_q1(x) / cosd_q1(x)) / tan_45);
+    let tan_45 = sind_first_quadrant(prevent_constant_folding(45.0))
+        / cosd_first_quadrant(prevent_constant_folding(45.0));
+    let result = sign * ((sind_first_quadrant(x) / cosd_first_quadrant(x)) / tan_45);
     // Never a minus zero.
     Ok(if result == 0.0 { 0.0 } else { result })
 }
@@ -362,8 +363,9 @@ pub(crate) fn cotd(x: f64) -> PgResult<f64> {
         return Err(input_out_of_range_error());
     }
     let (x, sign) = reduce_tangent_angle(x);
-    let cot_45 = cosd_q1(prevent_constant_folding(45.0)) / sind_q1(prevent_constant_folding(45.0));
-    let result = sign * ((cosd_q1(x) / sind_q1(x)) / cot_45);
+    let cot_45 = cosd_first_quadrant(prevent_constant_folding(45.0))
+        / sind_first_quadrant(prevent_constant_folding(45.0));
+    let result = sign * ((cosd_first_quadrant(x) / sind_first_quadrant(x)) / cot_45);
     Ok(if result == 0.0 { 0.0 } else { result })
 }
 
@@ -390,7 +392,7 @@ pub(crate) fn width_bucket(operand: f64, low: f64, high: f64, count: i32) -> PgR
     if above {
         return count.checked_add(1).ok_or_else(|| crate::integer::ops::out_of_range_error("integer"));
     }
-    if Behavior::RevisedArithmetic.is_on() {
+    if Behavior::RevisedArithmetic.is_enabled() {
         let unit = if (high - low).is_finite() { 1.0 } else { 2.0 };
         let fraction = (operand / unit - low / unit) / (high / unit - low / unit);
         return Ok(((f64::from(count) * fraction) as i32).min(count - 1) + 1);

@@ -231,7 +231,7 @@ fn in_range<T: Into<f64>>(value: T, base: T, offset: f64, sub: bool, less: bool)
 
 fn random(ctx: &CallContext<'_>) -> f64 {
     let mut value = 0.0;
-    ctx.env.with_random(&mut |prng| value = prng.next_f64());
+    ctx.env.with_rng(&mut |prng| value = prng.next_f64());
     value
 }
 
@@ -243,7 +243,7 @@ fn setseed(ctx: &CallContext<'_>, seed: f64) -> PgResult<()> {
             format!("setseed parameter {shown} is out of allowed range [-1,1]"),
         ));
     }
-    ctx.env.with_random(&mut |prng| *prng = Prng::from_double(seed));
+    ctx.env.with_rng(&mut |prng| *prng = Prng::from_double(seed));
     Ok(())
 }
 

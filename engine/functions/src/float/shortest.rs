@@ -123,7 +123,7 @@ impl BinaryFloat {
     }
 
     /// Whether this float is exactly half of `twice * 10^scale`.
-    fn equals_half_decimal(&self, twice: u64, scale: i32) -> bool {
+    fn equals_half_of_decimal(&self, twice: u64, scale: i32) -> bool {
         decimal_equals_binary(twice, scale, self.mantissa, self.exponent + 1)
     }
 }
@@ -177,7 +177,7 @@ pub(crate) fn shortest_f64(value: f64) -> Decimal {
         return decimal;
     }
     let mut decimal = Decimal::parse(format_args!("{value:e}"));
-    adjust_to_postgres_rule(
+    break_ties_like_postgres(
         &mut decimal,
         &BinaryFloat::from_f64(magnitude),
         17,
@@ -195,7 +195,7 @@ pub(crate) fn shortest_f32(value: f32) -> Decimal {
         return decimal;
     }
     let mut decimal = Decimal::parse(format_args!("{value:e}"));
-    adjust_to_postgres_rule(
+    break_ties_like_postgres(
         &mut decimal,
         &BinaryFloat::from_f32(magnitude),
         9,
@@ -207,7 +207,7 @@ pub(crate) fn shortest_f32(value: f32) -> Decimal {
 
 /// Adjusts the shortest decimal that Rust's formatter found to the one that PostgreSQL prints. They differ only for a
 /// decimal exactly halfway between two floats, or a float exactly halfway between two decimals.
-fn adjust_to_postgres_rule(
+fn break_ties_like_postgres(
     decimal: &mut Decimal,
     binary: &BinaryFloat,
     most_digits: usize,
@@ -226,7 +226,7 @@ fn adjust_to_postgres_rule(
                 // Round up if only the upper candidate is inside the interval, or if it is nearer, or equally near and
                 // even.
                 let upper_half = exact.digits[len] >= b'5';
-                let tie = binary.equals_half_decimal(2 * below + 1, scale);
+                let tie = binary.equals_half_of_decimal(2 * below + 1, scale);
                 let up = high && (!low || if tie { below % 2 == 1 } else { upper_half });
                 decimal.set_integer(below + u64::from(up), scale);
                 return;
@@ -234,9 +234,9 @@ fn adjust_to_postgres_rule(
         }
         return;
     }
-    let other = if binary.equals_half_decimal(2 * digits + 1, scale) {
+    let other = if binary.equals_half_of_decimal(2 * digits + 1, scale) {
         digits + 1
-    } else if binary.equals_half_decimal(2 * digits - 1, scale) {
+    } else if binary.equals_half_of_decimal(2 * digits - 1, scale) {
         digits - 1
     } else {
         return;

@@ -6,9 +6,9 @@ use crate::datetime::calendar::{day_of_week, day_of_year, iso_week, iso_week_to_
 use crate::datetime::interval::IntervalFields;
 use crate::datetime::timestamp::{is_infinite, to_civil, to_local, to_unix_seconds};
 use crate::format::picture::{
-    Field, FieldPiece, LetterCase, Piece, ordinal_suffix, parse_datetime_picture_cached,
+    Field, FieldPiece, LetterCase, PictureElement, ordinal_suffix, parse_datetime_picture_cached,
 };
-use crate::locale::DateNames;
+use crate::locale::DateNameKind;
 use crate::{CallContext, Datum, Interval};
 use redoubt_error::{PgError, PgResult, code};
 use std::fmt::Write;
@@ -78,10 +78,10 @@ pub(super) fn localized_names(
 ) -> PgResult<Option<(&'static [&'static str], Collation)>> {
     let names = match piece.field {
         _ if !piece.is_localized => return Ok(None),
-        Field::Month => DateNames::Months,
-        Field::Mon => DateNames::ShortMonths,
-        Field::Day => DateNames::Days,
-        Field::Dy => DateNames::ShortDays,
+        Field::Month => DateNameKind::Months,
+        Field::Mon => DateNameKind::ShortMonths,
+        Field::Day => DateNameKind::Days,
+        Field::Dy => DateNameKind::ShortDays,
         _ => return Ok(None),
     };
     let locale = ctx.env.settings().locales.time;
@@ -97,8 +97,10 @@ impl ToCharFields {
         for piece in parse_datetime_picture_cached(picture)?.iter() {
             crate::format::picture::check_interrupts_if_long(picture)?;
             match piece {
-                Piece::Space(c) | Piece::Separator(c) | Piece::Literal(c) => out.push(*c),
-                Piece::Field(field) => match localized_names(ctx, field)? {
+                PictureElement::Space(c) | PictureElement::Separator(c) | PictureElement::Literal(c) => {
+                    out.push(*c)
+                }
+                PictureElement::Field(field) => match localized_names(ctx, field)? {
                     Some((names, collation)) => out.push_str(&self.localized_name(field, names, collation)?),
                     None => self.write_field(field, &mut out)?,
                 },
@@ -180,7 +182,7 @@ impl ToCharFields {
             Field::Hh12 => {
                 let hour = if self.hour % 12 == 0 { 12 } else { self.hour % 12 };
                 // The width is chosen by the sign of the full hour.
-                Self::write_number_sign_in_width(piece, hour, if self.hour >= 0 { 2 } else { 3 }, out);
+                Self::write_number_with_sign_in_width(piece, hour, if self.hour >= 0 { 2 } else { 3 }, out);
             }
             Field::Hh24 => Self::write_number(piece, self.hour, 2, out),
             Field::Mi => Self::write_number(piece, int(self.minute), 2, out),
@@ -193,7 +195,7 @@ impl ToCharFields {
             Field::Us => Self::write_fraction(piece, self.usec, 6, out),
             Field::Ssss => {
                 let seconds = self.hour * 3600 + int(self.minute) * 60 + int(self.second);
-                Self::write_number_sign_in_width(piece, seconds, 0, out);
+                Self::write_number_with_sign_in_width(piece, seconds, 0, out);
             }
             Field::Tz | Field::Tzh | Field::Tzm | Field::Of => self.write_zone_field(piece, out)?,
             Field::Month | Field::Mon => {
@@ -211,28 +213,32 @@ impl ToCharFields {
                 if short { out.push_str(&name) } else { Self::write_padded(piece, &name, 9, out) }
             }
             Field::Mm => Self::write_number(piece, int(self.month), 2, out),
-            Field::Ddd => Self::write_number_sign_in_width(piece, int(self.day_of_year), 3, out),
-            Field::Dd => Self::write_number_sign_in_width(piece, int(self.day), 2, out),
-            Field::Ww => Self::write_number_sign_in_width(piece, int((self.day_of_year - 1) / 7 + 1), 2, out),
-            Field::W => Self::write_number_sign_in_width(piece, int((self.day - 1) / 7 + 1), 0, out),
+            Field::Ddd => Self::write_number_with_sign_in_width(piece, int(self.day_of_year), 3, out),
+            Field::Dd => Self::write_number_with_sign_in_width(piece, int(self.day), 2, out),
+            Field::Ww => {
+                Self::write_number_with_sign_in_width(piece, int((self.day_of_year - 1) / 7 + 1), 2, out)
+            }
+            Field::W => Self::write_number_with_sign_in_width(piece, int((self.day - 1) / 7 + 1), 0, out),
             Field::D => {
                 self.reject_interval()?;
-                Self::write_number_sign_in_width(piece, int(self.day_of_week + 1), 0, out);
+                Self::write_number_with_sign_in_width(piece, int(self.day_of_week + 1), 0, out);
             }
             Field::Id => {
                 self.reject_interval()?;
-                Self::write_number_sign_in_width(
+                Self::write_number_with_sign_in_width(
                     piece,
                     int(if self.day_of_week == 0 { 7 } else { self.day_of_week }),
                     0,
                     out,
                 );
             }
-            Field::Iddd => Self::write_number_sign_in_width(piece, int(self.iso_date_fields()?.2), 3, out),
-            Field::Iw => Self::write_number_sign_in_width(piece, int(self.iso_date_fields()?.1), 2, out),
+            Field::Iddd => {
+                Self::write_number_with_sign_in_width(piece, int(self.iso_date_fields()?.2), 3, out)
+            }
+            Field::Iw => Self::write_number_with_sign_in_width(piece, int(self.iso_date_fields()?.1), 2, out),
             Field::Q => {
                 if self.month != 0 {
-                    Self::write_number_sign_in_width(piece, int((self.month - 1) / 3 + 1), 0, out);
+                    Self::write_number_with_sign_in_width(piece, int((self.month - 1) / 3 + 1), 0, out);
                 }
             }
             Field::Cc => {
@@ -268,7 +274,7 @@ impl ToCharFields {
             Field::Rm => self.write_roman_month(piece, out),
             Field::J => {
                 let julian = crate::datetime::calendar::to_julian(self.year, self.month, self.day);
-                Self::write_number_sign_in_width(piece, int(julian), 0, out);
+                Self::write_number_with_sign_in_width(piece, int(julian), 0, out);
             }
             Field::Fx => {}
         }
@@ -276,7 +282,7 @@ impl ToCharFields {
     }
 
     /// Like [`ToCharFields::write_number`], but `width` includes the sign.
-    fn write_number_sign_in_width(piece: &FieldPiece, value: i64, width: usize, out: &mut String) {
+    fn write_number_with_sign_in_width(piece: &FieldPiece, value: i64, width: usize, out: &mut String) {
         let start = out.len();
         let width = if piece.is_fill_mode { 0 } else { width };
         write!(out, "{value:0width$}").expect("a String takes all writes");
@@ -288,7 +294,7 @@ impl ToCharFields {
 
     /// Writes fractional seconds, which are zero-padded even with FM.
     fn write_fraction(piece: &FieldPiece, value: i32, digits: usize, out: &mut String) {
-        Self::write_number_sign_in_width(
+        Self::write_number_with_sign_in_width(
             &FieldPiece { is_fill_mode: false, ..*piece },
             i64::from(value),
             digits,

@@ -10,7 +10,9 @@ use crate::args::{DateArg, TimestampTzArg, builtins};
 use crate::datetime::calendar::{CivilTime, days_in_month};
 use crate::datetime::zone::{NamedZone, zone_offset_west};
 use crate::format::datetime::{DAYS, MONTHS, ROMAN_MONTHS, localized_names};
-use crate::format::picture::{Field, FieldPiece, Piece, is_separator, parse_datetime_picture_cached};
+use crate::format::picture::{
+    Field, FieldPiece, PictureElement, is_separator, parse_datetime_picture_cached,
+};
 use crate::timezone::Zone;
 use crate::{CallContext, datetime::date, datetime::timestamp};
 use redoubt_version::Behavior;
@@ -225,7 +227,12 @@ fn expand_partial_year(year: i32) -> i32 {
 impl ParsedFields {
     /// Parses a text according to the `pieces` of a format string. With `strict`, follows the SQL standard, where every
     /// character has to match.
-    fn parse(text: &str, pieces: &[Piece], strict: bool, ctx: &CallContext<'_>) -> PgResult<ParsedFields> {
+    fn parse(
+        text: &str,
+        pieces: &[PictureElement],
+        strict: bool,
+        ctx: &CallContext<'_>,
+    ) -> PgResult<ParsedFields> {
         let mut read = ParsedFields::default();
         let settings = ctx.env.settings();
         let mut scanner = Scanner { rest: text, previous_char: None, session_zone: &settings.timezone };
@@ -241,7 +248,7 @@ impl ParsedFields {
                 break;
             }
             let field = match piece {
-                Piece::Field(field) => Some(field),
+                PictureElement::Field(field) => Some(field),
                 _ => None,
             };
             let switches = field.is_some_and(|field| field.field == Field::Fx);
@@ -249,28 +256,34 @@ impl ParsedFields {
                 extra += scanner.skip_spaces();
             }
             match piece {
-                Piece::Space(c) | Piece::Separator(c) | Piece::Literal(c) if strict => {
+                PictureElement::Space(c) | PictureElement::Separator(c) | PictureElement::Literal(c)
+                    if strict =>
+                {
                     if scanner.next() != Some(*c) {
-                        let what = if matches!(piece, Piece::Literal(_)) { "character" } else { "separator" };
+                        let what = if matches!(piece, PictureElement::Literal(_)) {
+                            "character"
+                        } else {
+                            "separator"
+                        };
                         return Err(bad_format_error(format!("unmatched format {what} \"{c}\"")));
                     }
                 }
-                Piece::Space(_) | Piece::Separator(_) if exact => {
+                PictureElement::Space(_) | PictureElement::Separator(_) if exact => {
                     scanner.next();
                 }
-                Piece::Space(_) | Piece::Separator(_) => {
+                PictureElement::Space(_) | PictureElement::Separator(_) => {
                     extra -= 1;
                     if scanner.peek().is_some_and(|c| is_space(c) || is_separator(c)) {
                         scanner.next();
                         extra += 1;
                     }
                 }
-                Piece::Literal(_) if !exact && extra > 0 => extra -= 1,
-                Piece::Literal(_) => {
+                PictureElement::Literal(_) if !exact && extra > 0 => extra -= 1,
+                PictureElement::Literal(_) => {
                     scanner.next();
                 }
-                Piece::Field(_) if switches => exact = true,
-                Piece::Field(piece) => {
+                PictureElement::Field(_) if switches => exact = true,
+                PictureElement::Field(piece) => {
                     read.check_date_convention(piece)?;
                     let slurp = piece.is_fill_mode || is_followed_by_non_digit(piece, pieces.get(at + 1));
                     match localized_names(ctx, piece)? {
@@ -451,7 +464,7 @@ impl ParsedFields {
         let year = year.and_then(|value| value.checked_add(small)).ok_or_else(|| {
             let message = format!("value for \"{name}\" in source string is out of range");
             Behavior::YearPatternOverflow
-                .choose(PgError::new(code::DATETIME_FIELD_OVERFLOW, message), invalid())
+                .select_if_enabled(PgError::new(code::DATETIME_FIELD_OVERFLOW, message), invalid())
         })?;
         set_field(&mut self.year, year, name)?;
         self.year_digits = 4;
@@ -462,14 +475,16 @@ impl ParsedFields {
 
 /// Whether a field is followed by something non-numeric in the format picture, so that it can consume all the digits
 /// that come next in the input.
-fn is_followed_by_non_digit(piece: &FieldPiece, next: Option<&Piece>) -> bool {
+fn is_followed_by_non_digit(piece: &FieldPiece, next: Option<&PictureElement>) -> bool {
     if piece.ordinal_suffix_case.is_some() {
         return true;
     }
     match next {
         None => true,
-        Some(Piece::Field(next)) => !next.is_numeric,
-        Some(Piece::Space(c) | Piece::Separator(c) | Piece::Literal(c)) => !c.is_ascii_digit(),
+        Some(PictureElement::Field(next)) => !next.is_numeric,
+        Some(PictureElement::Space(c) | PictureElement::Separator(c) | PictureElement::Literal(c)) => {
+            !c.is_ascii_digit()
+        }
     }
 }
 
@@ -575,7 +590,7 @@ fn to_timestamp(ctx: &CallContext<'_>, text: &str, picture: &str) -> PgResult<Ti
         Some(east_s) => -east_s,
         None => zone_offset_west(&ctx.env.settings().timezone, &read.civil),
     };
-    let value = timestamp::from_local(&read.civil, west_s).ok_or_else(timestamp::out_of_range_error)?;
+    let value = timestamp::civil_to_utc(&read.civil, west_s).ok_or_else(timestamp::out_of_range_error)?;
     match read.precision {
         Some(digits) => timestamp::apply_precision(value, digits as i32).map(TimestampTzArg),
         None => Ok(TimestampTzArg(value)),

@@ -22,7 +22,7 @@ struct NumberWriter<'a> {
     text_offset: usize,
     /// The offset of the last digit (or the decimal point) that is printed when fill mode (`FM`) drops trailing zeros.
     /// Set only if the picture has a fraction.
-    last_kept_offset: Option<usize>,
+    fill_mode_last_digit_offset: Option<usize>,
     leading_padding: usize,
     last_digit_position: usize,
     /// The number of digit positions in the format string that have been processed so far.
@@ -44,9 +44,11 @@ fn apply_picture(picture: &NumberPicture, number: &str, negative: bool, leading_
         zero_padding_start: picture.zero_padding_start.saturating_sub(1),
         unsigned_text: bytes,
         text_offset: 0,
-        last_kept_offset: None,
+        fill_mode_last_digit_offset: None,
         leading_padding,
-        last_digit_position: (picture.integer_digits + picture.shift_digits + picture.fraction_digits)
+        last_digit_position: (picture.integer_digits
+            + picture.decimal_shift_digits
+            + picture.fraction_digits)
             .saturating_sub(1),
         current_digit_position: 0,
         just_wrote_digit: false,
@@ -93,7 +95,7 @@ impl NumberWriter<'_> {
                 (self.unsigned_text.len() - 1).min(self.picture.zero_padding_end - self.leading_padding);
             last = last.max(asked);
         }
-        self.last_kept_offset = Some(last);
+        self.fill_mode_last_digit_offset = Some(last);
     }
 
     fn write_item(&mut self, item: NumberPatternItem) {
@@ -157,7 +159,7 @@ impl NumberWriter<'_> {
     }
 
     fn fraction_is_dropped(&self) -> bool {
-        self.last_kept_offset.is_some_and(|at| self.unsigned_text[at] == b'.')
+        self.fill_mode_last_digit_offset.is_some_and(|at| self.unsigned_text[at] == b'.')
     }
 
     fn write_digit_position(&mut self, item: NumberPatternItem) {
@@ -186,7 +188,7 @@ impl NumberWriter<'_> {
         let mut end = self.last_digit_position
             + usize::from(self.leading_padding > 0)
             + usize::from(picture.has_decimal_point);
-        if self.last_kept_offset.is_some_and(|last| last == self.text_offset) {
+        if self.fill_mode_last_digit_offset.is_some_and(|last| last == self.text_offset) {
             end = self.current_digit_position;
         }
         if self.current_digit_position + 1 == end {
@@ -228,7 +230,7 @@ impl NumberWriter<'_> {
                 }
             }
             // FM drops everything after the last significant digit.
-            _ if self.last_kept_offset.is_some_and(|last| self.text_offset > last)
+            _ if self.fill_mode_last_digit_offset.is_some_and(|last| self.text_offset > last)
                 && item != NumberPatternItem::ZeroDigit => {}
             _ if self.is_zero_before_point() => {
                 if !self.picture.is_fill_mode {
@@ -377,8 +379,8 @@ fn numeric_to_char(ctx: &CallContext<'_>, value: &Numeric, text: &str) -> PgResu
     let mut value = value.clone();
     let mut pre = picture.integer_digits;
     if picture.has_decimal_shift {
-        value = value.times(&power_of_ten(picture.shift_digits)?)?;
-        pre += picture.shift_digits;
+        value = value.multiply(&power_of_ten(picture.decimal_shift_digits)?)?;
+        pre += picture.decimal_shift_digits;
     }
     let rounded = if value.is_finite() { value.rounded(picture.fraction_digits as i32) } else { value };
     let negative = rounded.signum() < 0 && !rounded.is_nan();
@@ -435,8 +437,8 @@ fn float_to_char(ctx: &CallContext<'_>, value: f64, text: &str, significant: usi
     let mut value = value;
     let mut pre = picture.integer_digits;
     if picture.has_decimal_shift {
-        value *= 10f64.powi(picture.shift_digits as i32);
-        pre += picture.shift_digits;
+        value *= 10f64.powi(picture.decimal_shift_digits as i32);
+        pre += picture.decimal_shift_digits;
     }
     let magnitude = value.abs();
     let shown = if value.is_finite() {

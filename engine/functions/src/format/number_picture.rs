@@ -70,7 +70,7 @@ pub(crate) struct NumberPicture {
     pub(crate) integer_digits: usize,
     pub(crate) fraction_digits: usize,
     /// The number of digits after the pattern `V`, which multiplies the value by ten to the power of this number.
-    pub(crate) shift_digits: usize,
+    pub(crate) decimal_shift_digits: usize,
     /// The one-based digit position from which leading zeros are written. The next field, `zero_padding_end`, is the
     /// position of the last `0` in the format string.
     pub(crate) zero_padding_start: usize,
@@ -131,7 +131,7 @@ impl NumberPicture {
             || parsed.items.contains(&NumberPatternItem::ZeroDigit);
         if parsed.roman_is_lowercase.is_some()
             && (has_sign || has_layout)
-            && Behavior::RomanNumeralInput.is_on()
+            && Behavior::RomanNumeralInput.is_enabled()
         {
             return Err(syntax_error("\"RN\" is incompatible with other formats")
                 .detail("\"RN\" may only be used together with \"FM\"."));
@@ -169,7 +169,7 @@ impl NumberPicture {
                     return Err(syntax_error("\"9\" must be ahead of \"PR\""));
                 }
                 if self.has_decimal_shift {
-                    self.shift_digits += 1;
+                    self.decimal_shift_digits += 1;
                 } else if self.has_decimal_point {
                     self.fraction_digits += 1;
                 } else {
@@ -231,7 +231,7 @@ impl NumberPicture {
                 self.has_angle_brackets = true;
             }
             NumberPatternItem::Roman { .. }
-                if self.roman_is_lowercase.is_some() && Behavior::RomanNumeralInput.is_on() =>
+                if self.roman_is_lowercase.is_some() && Behavior::RomanNumeralInput.is_enabled() =>
             {
                 return Err(syntax_error("cannot use \"RN\" twice"));
             }

@@ -173,7 +173,7 @@ fn to_number(ctx: &CallContext<'_>, text: &str, picture: &str) -> PgResult<Datum
     if picture.has_exponent {
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "\"EEEE\" not supported for input"));
     }
-    if picture.roman_is_lowercase.is_some() && !Behavior::RomanNumeralInput.is_on() {
+    if picture.roman_is_lowercase.is_some() && !Behavior::RomanNumeralInput.is_enabled() {
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "\"RN\" not supported for input"));
     }
     let mut reader = NumberReader {
@@ -199,17 +199,17 @@ fn to_number(ctx: &CallContext<'_>, text: &str, picture: &str) -> PgResult<Datum
     let digits = reader.digits.strip_suffix('.').unwrap_or(&reader.digits);
     let number = if digits.is_empty() { " ".to_string() } else { format!("{sign}{digits}") };
     let scale = reader.fraction_digits as i32;
-    let precision =
-        (picture.integer_digits + picture.shift_digits + reader.fraction_digits).clamp(1, 1000) as i32;
+    let precision = (picture.integer_digits + picture.decimal_shift_digits + reader.fraction_digits)
+        .clamp(1, 1000) as i32;
     let value = parse(&number)?.apply_typmod(pack_typmod(precision, scale))?;
     if !picture.has_decimal_shift {
         return Ok(Datum::numeric(value));
     }
-    if Behavior::RevisedArithmetic.is_on() {
-        let factor = Numeric::from(10_i64).power(&Numeric::from(-(picture.shift_digits as i64)))?;
-        return value.times(&factor).map(Datum::numeric);
+    if Behavior::RevisedArithmetic.is_enabled() {
+        let factor = Numeric::from(10_i64).power(&Numeric::from(-(picture.decimal_shift_digits as i64)))?;
+        return value.multiply(&factor).map(Datum::numeric);
     }
-    let divisor = parse(&format!("1{}", "0".repeat(picture.shift_digits)))?;
+    let divisor = parse(&format!("1{}", "0".repeat(picture.decimal_shift_digits)))?;
     Ok(Datum::numeric(Numeric::divide(&value, &divisor)?))
 }
 

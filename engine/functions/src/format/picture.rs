@@ -68,7 +68,7 @@ pub(crate) enum LetterCase {
 
 /// One element of a date and time format picture (a `to_char` template): a field or a literal character.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Piece {
+pub(crate) enum PictureElement {
     /// A template pattern such as `YYYY`, with its modifiers.
     Field(FieldPiece),
     /// A whitespace character.
@@ -145,9 +145,9 @@ pub(crate) fn check_interrupts_if_long(rest: &str) -> PgResult<()> {
 }
 
 /// Parses a date and time picture into pieces.
-fn parse_datetime_picture(picture: &str) -> PgResult<Vec<Piece>> {
+fn parse_datetime_picture(picture: &str) -> PgResult<Vec<PictureElement>> {
     if picture.len() > MAX_CACHED_PICTURE_BYTES {
-        crate::memory::check_allocation(2 * picture.len() * size_of::<Piece>())?;
+        crate::memory::check_allocation(2 * picture.len() * size_of::<PictureElement>())?;
     }
     let mut pieces = Vec::new();
     let mut rest = picture;
@@ -172,7 +172,7 @@ fn parse_datetime_picture(picture: &str) -> PgResult<Vec<Piece>> {
             if ordinal_suffix_case.is_some() || rest.starts_with("SP") {
                 rest = &rest[2..];
             }
-            pieces.push(Piece::Field(FieldPiece {
+            pieces.push(PictureElement::Field(FieldPiece {
                 field: *field,
                 name,
                 case: *case,
@@ -189,7 +189,7 @@ fn parse_datetime_picture(picture: &str) -> PgResult<Vec<Piece>> {
 }
 
 /// Parses a quoted string or a single character, and returns the remaining text.
-fn parse_literal<'a>(text: &'a str, pieces: &mut Vec<Piece>) -> &'a str {
+fn parse_literal<'a>(text: &'a str, pieces: &mut Vec<PictureElement>) -> &'a str {
     let mut chars = text.chars();
     match chars.next() {
         None => "",
@@ -197,8 +197,8 @@ fn parse_literal<'a>(text: &'a str, pieces: &mut Vec<Piece>) -> &'a str {
             while let Some(c) = chars.next() {
                 match c {
                     '"' => break,
-                    '\\' => pieces.extend(chars.next().map(Piece::Literal)),
-                    c => pieces.push(Piece::Literal(c)),
+                    '\\' => pieces.extend(chars.next().map(PictureElement::Literal)),
+                    c => pieces.push(PictureElement::Literal(c)),
                 }
             }
             chars.as_str()
@@ -206,16 +206,16 @@ fn parse_literal<'a>(text: &'a str, pieces: &mut Vec<Piece>) -> &'a str {
         // Outside quotes, a backslash is special only before a double quote.
         Some('\\') if chars.as_str().starts_with('"') => {
             chars.next();
-            pieces.push(Piece::Separator('"'));
+            pieces.push(PictureElement::Separator('"'));
             chars.as_str()
         }
         Some(c) => {
             pieces.push(if is_separator(c) {
-                Piece::Separator(c)
+                PictureElement::Separator(c)
             } else if c.is_ascii_whitespace() || c == '\u{b}' {
-                Piece::Space(c)
+                PictureElement::Space(c)
             } else {
-                Piece::Literal(c)
+                PictureElement::Literal(c)
             });
             chars.as_str()
         }
@@ -249,10 +249,10 @@ pub(crate) fn ordinal_suffix(digits: &str, case: LetterCase) -> &'static str {
 
 /// Like [`parse_datetime_picture`], but caches the most recent pictures, because a query usually uses the same one for
 /// all its rows.
-pub(crate) fn parse_datetime_picture_cached(picture: &str) -> PgResult<std::rc::Rc<[Piece]>> {
+pub(crate) fn parse_datetime_picture_cached(picture: &str) -> PgResult<std::rc::Rc<[PictureElement]>> {
     use std::cell::RefCell;
     use std::rc::Rc;
-    type PictureCache = Vec<(String, Rc<[Piece]>)>;
+    type PictureCache = Vec<(String, Rc<[PictureElement]>)>;
     /// The number of parsed format strings that are cached, the same as in PostgreSQL.
     const CACHE_ENTRIES: usize = 20;
     thread_local! {
@@ -265,7 +265,7 @@ pub(crate) fn parse_datetime_picture_cached(picture: &str) -> PgResult<std::rc::
         if let Some(at) = cache.iter().position(|(known, _)| known == picture) {
             return Ok(cache[at].1.clone());
         }
-        let pieces: Rc<[Piece]> = parse_datetime_picture(picture)?.into();
+        let pieces: Rc<[PictureElement]> = parse_datetime_picture(picture)?.into();
         if cache.len() == CACHE_ENTRIES {
             cache.remove(0);
         }

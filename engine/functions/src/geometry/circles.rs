@@ -22,7 +22,7 @@ impl FromDatum<'_> for Circle {
     fn from_datum(datum: &Datum) -> PgResult<Self> {
         match geometry_from_datum(datum, "circle")? {
             Geometry::Circle(center, radius) => Ok(Circle { center: *center, radius: *radius }),
-            _ => Err(datum.mismatch("circle")),
+            _ => Err(datum.type_mismatch_error("circle")),
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use super::circles::Circle;
 use super::containment::is_inside;
-use super::points::{Line, Lseg, distance, fuzzy_eq, is_zero, line_through, points_equal, slope};
+use super::points::{Line, Lseg, distance, fuzzy_eq, is_zero, line_with_slope_through, points_equal, slope};
 use super::shapes::{
     Path, Polygon, Rect, bounding_box, box_center, box_contain, box_contain_point, box_overlap,
 };
@@ -81,7 +81,7 @@ impl Line {
             [_, b, _] if is_zero(b) => 0.0,
             [a, b, _] => b / a,
         };
-        match Line(line_through(point, normal)?).intersection(self) {
+        match Line(line_with_slope_through(point, normal)?).intersection(self) {
             Some(foot) => Ok(ClosestPoint(foot, distance(foot, point)?)),
             None => Ok(ClosestPoint(point, f64::NAN)),
         }
@@ -103,7 +103,7 @@ impl Lseg {
     }
 
     fn to_line(self) -> PgResult<Line> {
-        line_through(self.0[0], self.slope()?).map(Line)
+        line_with_slope_through(self.0[0], self.slope()?).map(Line)
     }
 
     fn contains_point(self, point: Point) -> PgResult<bool> {
@@ -140,7 +140,7 @@ impl Lseg {
     }
 
     fn closest_to_point(self, point: Point) -> PgResult<ClosestPoint> {
-        let own = self.closest_to_line(Line(line_through(point, self.normal_slope())?))?.0;
+        let own = self.closest_to_line(Line(line_with_slope_through(point, self.normal_slope())?))?.0;
         Ok(ClosestPoint(own, distance(own, point)?))
     }
 
@@ -255,10 +255,10 @@ impl Polygon<'_> {
                 .windows(2)
                 .map(|ends| Point { x: ends[0].x.midpoint(ends[1].x), y: ends[0].y.midpoint(ends[1].y) })
                 .collect();
-            interrupts::all(&middles, |middle| is_inside(*middle, self.0))
+            interrupts::all_interruptibly(&middles, |middle| is_inside(*middle, self.0))
         };
         Ok(box_contain(bounding_box(self.0), bounding_box(other.0))
-            && interrupts::all(&other.outline().edges(), has_edge)?)
+            && interrupts::all_interruptibly(&other.outline().edges(), has_edge)?)
     }
 }
 
@@ -328,7 +328,7 @@ pub(crate) static BUILTINS: &[(&str, ScalarFn)] = of_two! {
     "on_sb" (a: Lseg, b: Rect) a.0.iter().all(|end| box_contain_point(b, *end));
     "inter_sl" (a: Lseg, b: Line) a.line_intersection(b)?.is_some();
     "inter_sb" (a: Lseg, b: Rect) b.intersects(a);
-    "inter_lb" (a: Line, b: Rect) interrupts::any(&b.sides(), |side| Ok(side.line_intersection(a)?.is_some()));
+    "inter_lb" (a: Line, b: Rect) interrupts::any_interruptibly(&b.sides(), |side| Ok(side.line_intersection(a)?.is_some()));
     "close_pl" (a: Point, b: Line) b.closest_to_point(a)?.point();
     "close_ps" (a: Point, b: Lseg) b.closest_to_point(a)?.point();
     "close_pb" (a: Point, b: Rect) b.closest_to_point(a)?.point();

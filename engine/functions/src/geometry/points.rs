@@ -36,9 +36,9 @@ impl FromDatum<'_> for Point {
         match datum {
             Datum::Geometry(value) => match **value {
                 Geometry::Point(point) => Ok(point),
-                _ => Err(datum.mismatch("point")),
+                _ => Err(datum.type_mismatch_error("point")),
             },
-            other => Err(other.mismatch("point")),
+            other => Err(other.type_mismatch_error("point")),
         }
     }
 }
@@ -58,9 +58,9 @@ impl FromDatum<'_> for Lseg {
         match datum {
             Datum::Geometry(value) => match **value {
                 Geometry::Lseg(ends) => Ok(Lseg(ends)),
-                _ => Err(datum.mismatch("lseg")),
+                _ => Err(datum.type_mismatch_error("lseg")),
             },
-            other => Err(other.mismatch("lseg")),
+            other => Err(other.type_mismatch_error("lseg")),
         }
     }
 }
@@ -80,9 +80,9 @@ impl FromDatum<'_> for Line {
         match datum {
             Datum::Geometry(value) => match **value {
                 Geometry::Line(line) => Ok(Line(line)),
-                _ => Err(datum.mismatch("line")),
+                _ => Err(datum.type_mismatch_error("line")),
             },
-            other => Err(other.mismatch("line")),
+            other => Err(other.type_mismatch_error("line")),
         }
     }
 }
@@ -132,7 +132,7 @@ pub(crate) fn slope(a: Point, b: Point) -> PgResult<f64> {
 }
 
 /// Returns the line through a point with the given slope.
-pub(crate) fn line_through(point: Point, slope: f64) -> PgResult<[f64; 3]> {
+pub(crate) fn line_with_slope_through(point: Point, slope: f64) -> PgResult<[f64; 3]> {
     if slope.is_infinite() {
         return Ok([-1.0, 0.0, point.x]);
     }
@@ -256,7 +256,7 @@ fn line_from_points(a: Point, b: Point) -> PgResult<Line> {
         let message = "invalid line specification: must be two distinct points";
         return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
     }
-    line_through(a, slope(a, b)?).map(Line)
+    line_with_slope_through(a, slope(a, b)?).map(Line)
 }
 
 fn line_vertical(line: Line) -> bool {

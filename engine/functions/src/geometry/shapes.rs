@@ -39,7 +39,7 @@ pub(crate) struct Polygon<'a>(pub(crate) &'a [Point]);
 pub(crate) fn geometry_from_datum<'a>(datum: &'a Datum, expected: &'static str) -> PgResult<&'a Geometry> {
     match datum {
         Datum::Geometry(value) => Ok(value),
-        other => Err(other.mismatch(expected)),
+        other => Err(other.type_mismatch_error(expected)),
     }
 }
 
@@ -47,7 +47,7 @@ impl FromDatum<'_> for Rect {
     fn from_datum(datum: &Datum) -> PgResult<Self> {
         match geometry_from_datum(datum, "box")? {
             Geometry::Box([high, low]) => Ok(Rect { high: *high, low: *low }),
-            _ => Err(datum.mismatch("box")),
+            _ => Err(datum.type_mismatch_error("box")),
         }
     }
 }
@@ -62,7 +62,7 @@ impl<'a> FromDatum<'a> for Path<'a> {
     fn from_datum(datum: &'a Datum) -> PgResult<Self> {
         match geometry_from_datum(datum, "path")? {
             Geometry::Path { closed, points } => Ok(Path { closed: *closed, points }),
-            _ => Err(datum.mismatch("path")),
+            _ => Err(datum.type_mismatch_error("path")),
         }
     }
 }
@@ -71,7 +71,7 @@ impl<'a> FromDatum<'a> for Polygon<'a> {
     fn from_datum(datum: &'a Datum) -> PgResult<Self> {
         match geometry_from_datum(datum, "polygon")? {
             Geometry::Polygon(points) => Ok(Polygon(points)),
-            _ => Err(datum.mismatch("polygon")),
+            _ => Err(datum.type_mismatch_error("polygon")),
         }
     }
 }

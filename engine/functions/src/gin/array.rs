@@ -36,7 +36,7 @@ impl GinClass for ArrayOps {
 }
 
 fn element_keys(value: &Datum) -> PgResult<Vec<Vec<u8>>> {
-    let Datum::Array(array) = value else { return Err(value.mismatch("an array")) };
+    let Datum::Array(array) = value else { return Err(value.type_mismatch_error("an array")) };
     let key_of = |element| {
         let mut bytes = Vec::new();
         key::encode(array.elem_type, element, false, false, &mut bytes).map(|()| bytes)

@@ -33,7 +33,7 @@ pub(super) enum JsonbOps {
 
 impl GinClass for JsonbOps {
     fn extract_keys(&self, value: &Datum, keys: &mut Vec<Vec<u8>>) -> PgResult<()> {
-        let Datum::Jsonb(document) = value else { return Err(value.mismatch("jsonb")) };
+        let Datum::Jsonb(document) = value else { return Err(value.type_mismatch_error("jsonb")) };
         let mut pending: Vec<(&Jsonb, PathHash)> = vec![(document, ROOT_PATH_HASH)];
         while let Some((value, path)) = pending.pop() {
             match value {

@@ -11,18 +11,18 @@ pub(super) struct TsVectorOps;
 
 impl GinClass for TsVectorOps {
     fn extract_keys(&self, value: &Datum, keys: &mut Vec<Vec<u8>>) -> PgResult<()> {
-        let Datum::TsVector(vector) = value else { return Err(value.mismatch("tsvector")) };
+        let Datum::TsVector(vector) = value else { return Err(value.type_mismatch_error("tsvector")) };
         keys.extend(vector.lexemes.iter().map(|lexeme| lexeme.text.as_bytes().to_vec()));
         Ok(())
     }
 
     /// Builds the query for `@@` or `@@@`. The two strategies are equivalent.
     fn extract_query(&self, value: &Datum, _: i16, _: &dyn Env) -> PgResult<GinQuery> {
-        let Datum::TsQuery(query) = value else { return Err(value.mismatch("tsquery")) };
+        let Datum::TsQuery(query) = value else { return Err(value.type_mismatch_error("tsquery")) };
         Ok(query.0.as_ref().map_or_else(|| GinQuery::or([]), |node| required_keys(node, 0)))
     }
 
-    fn is_exact(&self, value: &Datum) -> bool {
+    fn needs_no_recheck(&self, value: &Datum) -> bool {
         matches!(value, Datum::TsQuery(query) if query.0.as_ref().is_some_and(|node| depends_only_on_lexeme_presence(node, 0)))
     }
 }

@@ -5,8 +5,8 @@
 //! bound is omitted.
 
 use super::signature_bounds::SignatureBoundsClass;
-use super::terms::TermsClass;
-use crate::{Datum, Env, GistClass, Penalty};
+use super::terms::TermsOperatorClass;
+use crate::{Datum, Env, GistClass, InsertPenalty};
 use redoubt_error::PgResult;
 
 /// The maximum length of a bound in a GiST key. Longer strings are truncated. Truncation preserves their order but can
@@ -15,17 +15,17 @@ const MAX_BOUND_BYTES: usize = 120;
 
 /// SP-GiST's `text_ops`. Strategy numbers from 11 up are the collation-aware comparisons, which the planner uses only
 /// if the collation orders by code point. The highest strategy number is that of the prefix operator `^@`.
-pub(super) static TEXT_OPS: BoundsClass = BoundsClass {
+pub(super) static TEXT_OPS: ByteBoundsGistClass = ByteBoundsGistClass {
     encode: |value| Ok(value.as_str()?.into()),
     search_for_strategy: |value, strategy| {
         let search = match strategy {
-            11 | 12 => SearchKind::AtMost,
-            14 | 15 => SearchKind::AtLeast,
-            _ => SearchKind::StartingWith,
+            11 | 12 => StringSearchKind::AtMost,
+            14 | 15 => StringSearchKind::AtLeast,
+            _ => StringSearchKind::StartingWith,
         };
         Ok((search, value.as_str()?.into()))
     },
-    stores_values: true,
+    stores_original_values: true,
     distance: None,
     signature_terms: None,
 };
@@ -33,31 +33,31 @@ pub(super) static TEXT_OPS: BoundsClass = BoundsClass {
 /// A GiST operator class that encodes values as order-preserving byte strings. Each key holds a lower and an upper
 /// bound on those strings.
 #[derive(Debug)]
-pub struct BoundsClass {
+pub struct ByteBoundsGistClass {
     /// Encodes a value as bytes that sort in the same order as the values.
     pub encode: fn(&Datum) -> PgResult<Vec<u8>>,
     /// Translates a condition into a kind of search and its encoded key, given the query value and the strategy number.
     /// Used only for strategy numbers above 5, the last B-tree strategy.
     pub search_for_strategy: fn(&Datum, i16) -> PgResult<SearchKey>,
-    /// Whether index leaves store the original values, for index-only scans. See [`GistClass::stores_values`].
-    pub stores_values: bool,
+    /// Whether index leaves store the original values, for index-only scans. See [`GistClass::stores_original_values`].
+    pub stores_original_values: bool,
     /// The distance function, for nearest-neighbour searches.
     pub distance: Option<DistanceFn>,
     /// Extracts the searchable parts (terms) of a value. When the index has the option `siglen`, a bit signature of
     /// those terms is added to each key.
-    pub signature_terms: Option<&'static TermsClass>,
+    pub signature_terms: Option<&'static TermsOperatorClass>,
 }
 
 /// A function that returns a slight underestimate of the distance between two encoded values. The lower value is passed
 /// first.
 pub type DistanceFn = fn(&[u8], &[u8]) -> f64;
 
-type SearchKey = (SearchKind, Vec<u8>);
+type SearchKey = (StringSearchKind, Vec<u8>);
 
 /// How matching strings relate to the query string.
 #[derive(Clone, Copy)]
 #[allow(missing_docs)] // The variants say it.
-pub enum SearchKind {
+pub enum StringSearchKind {
     AtMost,
     Equal,
     AtLeast,
@@ -70,12 +70,12 @@ pub enum SearchKind {
 pub(super) struct InetOps;
 
 impl GistClass for InetOps {
-    fn stores_values(&self, _: crate::Oid) -> bool {
+    fn stores_original_values(&self, _: crate::Oid) -> bool {
         true
     }
 
     fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
-        let Datum::Inet(value) = value else { return Err(value.mismatch("inet")) };
+        let Datum::Inet(value) = value else { return Err(value.type_mismatch_error("inet")) };
         let [low, high] =
             value.network_bounds().map(|end| [&[end.is_v6.into()], end.address_bytes()].concat());
         out.extend(encode_bounds(&low, &high));
@@ -93,7 +93,7 @@ impl GistClass for InetOps {
         TEXT_OPS.union_with(key, other);
     }
 
-    fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
+    fn penalty(&self, key: &[u8], added: &[u8]) -> InsertPenalty {
         TEXT_OPS.penalty(key, added)
     }
 
@@ -102,9 +102,9 @@ impl GistClass for InetOps {
     }
 }
 
-impl GistClass for BoundsClass {
-    fn stores_values(&self, _: crate::Oid) -> bool {
-        self.stores_values
+impl GistClass for ByteBoundsGistClass {
+    fn stores_original_values(&self, _: crate::Oid) -> bool {
+        self.stores_original_values
     }
 
     fn with_signature_len(&'static self, bytes: usize) -> Option<&'static dyn GistClass> {
@@ -131,9 +131,9 @@ impl GistClass for BoundsClass {
 
     fn encode_query(&self, value: &Datum, strategy: i16, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
         let (search, given) = match strategy {
-            1 | 2 => (SearchKind::AtMost, (self.encode)(value)?),
-            3 => (SearchKind::Equal, (self.encode)(value)?),
-            4 | 5 => (SearchKind::AtLeast, (self.encode)(value)?),
+            1 | 2 => (StringSearchKind::AtMost, (self.encode)(value)?),
+            3 => (StringSearchKind::Equal, (self.encode)(value)?),
+            4 | 5 => (StringSearchKind::AtLeast, (self.encode)(value)?),
             _ => (self.search_for_strategy)(value, strategy)?,
         };
         out.push(search as u8);
@@ -142,7 +142,7 @@ impl GistClass for BoundsClass {
     }
 
     fn consistent(&self, key: &[u8], _: i16, query: &[u8], _: bool) -> bool {
-        use SearchKind::{AtLeast, AtMost, Equal, PrefixOf, StartingWith};
+        use StringSearchKind::{AtLeast, AtMost, Equal, PrefixOf, StartingWith};
         let ((low, high), given) = (decode_bounds(key), &query[1..]);
         match [AtMost, Equal, AtLeast, StartingWith, PrefixOf][usize::from(query[0])] {
             AtMost => low <= given,
@@ -158,7 +158,7 @@ impl GistClass for BoundsClass {
         *key = encode_bounds(a.0.min(b.0), a.1.max(b.1));
     }
 
-    fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
+    fn penalty(&self, key: &[u8], added: &[u8]) -> InsertPenalty {
         let (key, added) = (decode_bounds(key), decode_bounds(added));
         (byte_string_distance(added.0, key.0) + byte_string_distance(key.1, added.1), 0.0)
     }

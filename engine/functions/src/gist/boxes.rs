@@ -8,7 +8,7 @@ use crate::compare::cmp_float;
 use crate::geometry::points::EPSILON;
 use crate::geometry::shapes::geometry_from_datum;
 use crate::geometry::{Geometry, Point};
-use crate::gist::{GistClass, Penalty};
+use crate::gist::{GistClass, InsertPenalty};
 use redoubt_error::PgResult;
 use std::cmp::Ordering;
 
@@ -115,7 +115,7 @@ fn may_contain(a: BoundingBox, b: BoundingBox) -> bool {
 }
 
 impl GistClass for BoxClass {
-    fn stores_values(&self, class_type: crate::Oid) -> bool {
+    fn stores_original_values(&self, class_type: crate::Oid) -> bool {
         matches!(class_type, crate::types::POINT | crate::types::BOX)
     }
 
@@ -166,7 +166,7 @@ impl GistClass for BoxClass {
         both.write(key);
     }
 
-    fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
+    fn penalty(&self, key: &[u8], added: &[u8]) -> InsertPenalty {
         let key = BoundingBox::read(key);
         let both = key.union_with(BoundingBox::read(added));
         let more = |after: f64, before: f64| if after == before { 0.0 } else { after - before };

@@ -6,8 +6,8 @@
 
 use crate::Datum;
 use crate::collation::ValueOrder;
-use crate::gist::{GistClass, Penalty};
-use crate::range::{BoundPosition, encode_position};
+use crate::gist::{GistClass, InsertPenalty};
+use crate::range::{PositionInTypeOrder, encode_position};
 use redoubt_error::PgResult;
 
 /// The operator class for ranges and multiranges.
@@ -30,16 +30,16 @@ const FLAG_COLLATED: u8 = 8;
 
 /// Strategy numbers of the operator families.
 mod strategy {
-    pub(super) const BEFORE: i16 = 1;
-    pub(super) const NOT_RIGHT_OF: i16 = 2;
-    pub(super) const OVERLAPS: i16 = 3;
-    pub(super) const NOT_LEFT_OF: i16 = 4;
-    pub(super) const AFTER: i16 = 5;
-    pub(super) const ADJACENT: i16 = 6;
-    pub(super) const CONTAINS: i16 = 7;
-    pub(super) const CONTAINED_BY: i16 = 8;
-    pub(super) const CONTAINS_ELEMENT: i16 = 16;
-    pub(super) const EQUAL: i16 = 18;
+    pub(super) const BEFORE_STRATEGY: i16 = 1;
+    pub(super) const NOT_RIGHT_OF_STRATEGY: i16 = 2;
+    pub(super) const OVERLAPS_STRATEGY: i16 = 3;
+    pub(super) const NOT_LEFT_OF_STRATEGY: i16 = 4;
+    pub(super) const AFTER_STRATEGY: i16 = 5;
+    pub(super) const ADJACENT_STRATEGY: i16 = 6;
+    pub(super) const CONTAINS_STRATEGY: i16 = 7;
+    pub(super) const CONTAINED_BY_STRATEGY: i16 = 8;
+    pub(super) const CONTAINS_ELEMENT_STRATEGY: i16 = 16;
+    pub(super) const EQUAL_STRATEGY: i16 = 18;
 }
 
 /// A decoded GiST key of the range class: flags, and the endpoints of the smallest range that covers the key's values.
@@ -114,7 +114,7 @@ fn endpoint_value(end: &[u8]) -> &[u8] {
 }
 
 impl GistClass for RangeClass {
-    fn stores_values(&self, class_type: crate::Oid) -> bool {
+    fn stores_original_values(&self, class_type: crate::Oid) -> bool {
         class_type == crate::types::ANYRANGE
     }
 
@@ -136,7 +136,11 @@ impl GistClass for RangeClass {
                 return Ok(());
             }
             element => {
-                encode_position(BoundPosition::at_value(element), ValueOrder::code_point(0), &mut lower)?;
+                encode_position(
+                    PositionInTypeOrder::at_value(element),
+                    ValueOrder::by_code_point(0),
+                    &mut lower,
+                )?;
                 upper.clone_from(&lower);
             }
         }
@@ -155,9 +159,9 @@ impl GistClass for RangeClass {
         let query_is_empty = !query.has_flag(FLAG_HAS_NON_EMPTY);
         // Handle empty ranges first.
         match strategy {
-            strategy::CONTAINS if query_is_empty => return true,
-            strategy::CONTAINED_BY if key.has_flag(FLAG_HAS_EMPTY) => return true,
-            strategy::EQUAL if query_is_empty => return key.has_flag(FLAG_HAS_EMPTY),
+            strategy::CONTAINS_STRATEGY if query_is_empty => return true,
+            strategy::CONTAINED_BY_STRATEGY if key.has_flag(FLAG_HAS_EMPTY) => return true,
+            strategy::EQUAL_STRATEGY if query_is_empty => return key.has_flag(FLAG_HAS_EMPTY),
             _ if query_is_empty || !key.has_flag(FLAG_HAS_NON_EMPTY) => return false,
             _ => {}
         }
@@ -165,19 +169,19 @@ impl GistClass for RangeClass {
         let end = if is_leaf { key.upper } else { key.lower };
         let start = if is_leaf { key.lower } else { key.upper };
         match strategy {
-            strategy::BEFORE => end < query.lower,
-            strategy::NOT_RIGHT_OF => end <= query.upper,
-            strategy::OVERLAPS => key.lower <= query.upper && query.lower <= key.upper,
-            strategy::NOT_LEFT_OF => start >= query.lower,
-            strategy::AFTER => start > query.upper,
-            strategy::ADJACENT => {
+            strategy::BEFORE_STRATEGY => end < query.lower,
+            strategy::NOT_RIGHT_OF_STRATEGY => end <= query.upper,
+            strategy::OVERLAPS_STRATEGY => key.lower <= query.upper && query.lower <= key.upper,
+            strategy::NOT_LEFT_OF_STRATEGY => start >= query.lower,
+            strategy::AFTER_STRATEGY => start > query.upper,
+            strategy::ADJACENT_STRATEGY => {
                 endpoint_value(key.lower) <= endpoint_value(query.upper)
                     && endpoint_value(query.lower) <= endpoint_value(key.upper)
             }
-            strategy::CONTAINS | strategy::CONTAINS_ELEMENT | strategy::EQUAL => {
+            strategy::CONTAINS_STRATEGY | strategy::CONTAINS_ELEMENT_STRATEGY | strategy::EQUAL_STRATEGY => {
                 key.lower <= query.lower && query.upper <= key.upper
             }
-            strategy::CONTAINED_BY => start >= query.lower && end <= query.upper,
+            strategy::CONTAINED_BY_STRATEGY => start >= query.lower && end <= query.upper,
             _ => true,
         }
     }
@@ -190,7 +194,7 @@ impl GistClass for RangeClass {
 
     /// Returns the cost of adding `added` to `key`: how far the key's endpoints would move. The costs also favor
     /// grouping empty ranges under the same key.
-    fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
+    fn penalty(&self, key: &[u8], added: &[u8]) -> InsertPenalty {
         let (key, added) = (RangeKey::read(key), RangeKey::read(added));
         match (key.has_flag(FLAG_HAS_NON_EMPTY), added.has_flag(FLAG_HAS_NON_EMPTY)) {
             (true, true) => {
@@ -224,17 +228,17 @@ impl GistClass for RangeClass {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{CallContext, PlainEnv, builtin, io, types};
+    use crate::{CallContext, PlainEnv, find_builtin_by_prosrc, io, types};
 
     const OPERATORS: [(i16, &str); 8] = [
-        (strategy::BEFORE, "range_before"),
-        (strategy::NOT_RIGHT_OF, "range_overleft"),
-        (strategy::OVERLAPS, "range_overlaps"),
-        (strategy::NOT_LEFT_OF, "range_overright"),
-        (strategy::AFTER, "range_after"),
-        (strategy::ADJACENT, "range_adjacent"),
-        (strategy::CONTAINS, "range_contains"),
-        (strategy::CONTAINED_BY, "range_contained_by"),
+        (strategy::BEFORE_STRATEGY, "range_before"),
+        (strategy::NOT_RIGHT_OF_STRATEGY, "range_overleft"),
+        (strategy::OVERLAPS_STRATEGY, "range_overlaps"),
+        (strategy::NOT_LEFT_OF_STRATEGY, "range_overright"),
+        (strategy::AFTER_STRATEGY, "range_after"),
+        (strategy::ADJACENT_STRATEGY, "range_adjacent"),
+        (strategy::CONTAINS_STRATEGY, "range_contains"),
+        (strategy::CONTAINED_BY_STRATEGY, "range_contained_by"),
     ];
 
     /// A key must not exclude a query that a range in its subtree satisfies.
@@ -262,7 +266,8 @@ mod tests {
             for query in &ranges {
                 for (strategy, symbol) in OPERATORS {
                     let args = [value.clone(), query.clone()];
-                    let holds = builtin(symbol).unwrap()(&context, &args).unwrap().as_bool().unwrap();
+                    let holds =
+                        find_builtin_by_prosrc(symbol).unwrap()(&context, &args).unwrap().as_bool().unwrap();
                     if holds {
                         assert!(
                             RANGE_CLASS.consistent(&leaf, strategy, &key(query), true),

@@ -1,9 +1,9 @@
 //! A GiST operator class whose keys hold a bit signature followed by lower and upper bounds. The signature speeds up
 //! searches for which the bounds alone exclude nothing.
 
-use super::bounds::BoundsClass;
-use super::terms::TermsClass;
-use crate::{Datum, Env, GistClass, Penalty};
+use super::bounds::ByteBoundsGistClass;
+use super::terms::TermsOperatorClass;
+use crate::{Datum, Env, GistClass, InsertPenalty};
 use parking_lot::Mutex;
 use redoubt_error::PgResult;
 
@@ -16,8 +16,8 @@ const MAX_SIGNATURE_BYTES: usize = 1700;
 /// query of that length for the bounds, and a query for the signature.
 #[derive(Debug)]
 pub(super) struct SignatureBoundsClass {
-    bounds: &'static BoundsClass,
-    terms: &'static dyn GistClass,
+    bounds: &'static ByteBoundsGistClass,
+    signature_class: &'static dyn GistClass,
     signature_bytes: usize,
 }
 
@@ -25,8 +25,8 @@ impl SignatureBoundsClass {
     /// Returns the operator class whose bit signatures are `bytes` long. The class for each length is created once and
     /// cached for the life of the process.
     pub(super) fn get_or_create(
-        bounds: &'static BoundsClass,
-        terms: &'static TermsClass,
+        bounds: &'static ByteBoundsGistClass,
+        terms: &'static TermsOperatorClass,
         bytes: usize,
     ) -> Option<&'static dyn GistClass> {
         static CACHED_CLASSES: Mutex<Vec<&SignatureBoundsClass>> = Mutex::new(Vec::new());
@@ -38,7 +38,8 @@ impl SignatureBoundsClass {
             return Some(*known);
         }
         let terms = terms.with_signature_len(signature_bytes)?;
-        let new = &*Box::leak(Box::new(SignatureBoundsClass { bounds, terms, signature_bytes }));
+        let new =
+            &*Box::leak(Box::new(SignatureBoundsClass { bounds, signature_class: terms, signature_bytes }));
         made.push(new);
         Some(new)
     }
@@ -50,7 +51,7 @@ impl SignatureBoundsClass {
 
 impl GistClass for SignatureBoundsClass {
     fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
-        self.terms.compress(value, out)?;
+        self.signature_class.compress(value, out)?;
         self.bounds.compress(value, out)
     }
 
@@ -59,25 +60,25 @@ impl GistClass for SignatureBoundsClass {
         self.bounds.encode_query(value, strategy, env, &mut of_bounds)?;
         out.push(u8::try_from(of_bounds.len()).expect("bounds are cut"));
         out.extend(of_bounds);
-        self.terms.encode_query(value, strategy, env, out)
+        self.signature_class.encode_query(value, strategy, env, out)
     }
 
     fn consistent(&self, key: &[u8], strategy: i16, query: &[u8], is_leaf: bool) -> bool {
         let (signature, bounds) = self.split_key(key);
         let (of_bounds, of_terms) = query[1..].split_at(query[0].into());
         self.bounds.consistent(bounds, strategy, of_bounds, is_leaf)
-            && self.terms.consistent(signature, strategy, of_terms, is_leaf)
+            && self.signature_class.consistent(signature, strategy, of_terms, is_leaf)
     }
 
     fn union_with(&self, key: &mut Vec<u8>, other: &[u8]) {
         let (signature, other_bounds) = self.split_key(other);
         let mut bounds = key.split_off(self.signature_bytes.min(key.len()));
-        self.terms.union_with(key, signature);
+        self.signature_class.union_with(key, signature);
         self.bounds.union_with(&mut bounds, other_bounds);
         key.extend(bounds);
     }
 
-    fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
+    fn penalty(&self, key: &[u8], added: &[u8]) -> InsertPenalty {
         self.bounds.penalty(self.split_key(key).1, self.split_key(added).1)
     }
 

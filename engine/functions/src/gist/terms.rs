@@ -2,7 +2,7 @@
 //!
 //! GIN uses the terms as keys. A GiST key is a signature, with one bit set for each term, chosen by the term's CRC-32C.
 
-use crate::{Datum, Env, GinClass, GinQuery, GistClass, Penalty};
+use crate::{Datum, Env, GinClass, GinQuery, GistClass, InsertPenalty};
 use parking_lot::Mutex;
 use redoubt_error::PgResult;
 
@@ -13,14 +13,14 @@ const MAX_SIGNATURE_BYTES: usize = 1984;
 const MAX_GIN_QUERY_DEPTH: usize = 64;
 
 /// A searchable component of a value.
-pub type Term = Vec<u8>;
+pub type SearchTerm = Vec<u8>;
 
 /// An operator class that indexes a value as a set of terms, such as trigrams, keys or labels. Both GIN and GiST can
 /// use it.
 #[derive(Debug)]
-pub struct TermsClass {
+pub struct TermsOperatorClass {
     /// Extracts the terms of a value.
-    pub extract_value: fn(&Datum) -> PgResult<Vec<Term>>,
+    pub extract_value: fn(&Datum) -> PgResult<Vec<SearchTerm>>,
     /// Converts an operator's strategy number and right operand to a condition on terms. Every value that satisfies the
     /// operator meets that condition.
     pub extract_query: fn(&Datum, i16, &dyn Env) -> PgResult<TermCondition>,
@@ -33,7 +33,7 @@ pub struct TermCondition(pub Vec<ConditionStep>);
 /// One step of a [`TermCondition`].
 pub enum ConditionStep {
     /// The value has this term.
-    HasTerm(Term),
+    HasTerm(SearchTerm),
     /// Pops `operand_count` results, and is true if at least `min_true` of them are true.
     AtLeast {
         /// The number of operands that must be true.
@@ -45,18 +45,18 @@ pub enum ConditionStep {
 
 impl TermCondition {
     /// Requires at least `needed` of the terms.
-    pub fn at_least(min_true: usize, terms: Vec<Term>) -> TermCondition {
+    pub fn at_least(min_true: usize, terms: Vec<SearchTerm>) -> TermCondition {
         let count = ConditionStep::AtLeast { min_true, operand_count: terms.len() };
         TermCondition(terms.into_iter().map(ConditionStep::HasTerm).chain([count]).collect())
     }
 
     /// Requires all of the terms.
-    pub fn all(terms: Vec<Term>) -> TermCondition {
+    pub fn all(terms: Vec<SearchTerm>) -> TermCondition {
         TermCondition::at_least(terms.len(), terms)
     }
 
     /// Requires at least one of the terms.
-    pub fn any(terms: Vec<Term>) -> TermCondition {
+    pub fn any(terms: Vec<SearchTerm>) -> TermCondition {
         TermCondition::at_least(1, terms)
     }
 
@@ -102,8 +102,8 @@ fn evaluate_condition(compiled: &[u8], has: impl Fn(usize) -> bool) -> bool {
     results == [true]
 }
 
-impl GinClass for TermsClass {
-    fn extract_keys(&self, value: &Datum, keys: &mut Vec<Term>) -> PgResult<()> {
+impl GinClass for TermsOperatorClass {
+    fn extract_keys(&self, value: &Datum, keys: &mut Vec<SearchTerm>) -> PgResult<()> {
         (self.extract_value)(value).map(|terms| keys.extend(terms))
     }
 
@@ -131,7 +131,7 @@ impl GinClass for TermsClass {
     }
 }
 
-impl TermsClass {
+impl TermsOperatorClass {
     fn write_signature(&self, value: &Datum, bytes: usize, out: &mut Vec<u8>) -> PgResult<()> {
         let start = out.len();
         out.resize(start + bytes, 0);
@@ -142,11 +142,11 @@ impl TermsClass {
     }
 }
 
-/// A [`TermsClass`] with the signature length given by the option `siglen`.
+/// A [`TermsOperatorClass`] with the signature length given by the option `siglen`.
 #[derive(Debug)]
-struct SizedTermsClass(&'static TermsClass, usize);
+struct TermsClassWithSiglen(&'static TermsOperatorClass, usize);
 
-impl GistClass for SizedTermsClass {
+impl GistClass for TermsClassWithSiglen {
     fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
         self.0.write_signature(value, self.1, out)
     }
@@ -163,7 +163,7 @@ impl GistClass for SizedTermsClass {
         self.0.union_with(key, other);
     }
 
-    fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
+    fn penalty(&self, key: &[u8], added: &[u8]) -> InsertPenalty {
         self.0.penalty(key, added)
     }
 
@@ -180,15 +180,15 @@ impl GistClass for SizedTermsClass {
     }
 }
 
-impl GistClass for TermsClass {
+impl GistClass for TermsOperatorClass {
     /// Returns the variant of this operator class whose bit signatures are `bytes` long. Each variant is created once
     /// and cached for the life of the process.
     fn with_signature_len(&'static self, bytes: usize) -> Option<&'static dyn GistClass> {
-        static CLASSES: Mutex<Vec<&SizedTermsClass>> = Mutex::new(Vec::new());
-        let (mut made, bytes) = (CLASSES.lock(), bytes.clamp(1, MAX_SIGNATURE_BYTES));
+        static CACHED_CLASSES: Mutex<Vec<&TermsClassWithSiglen>> = Mutex::new(Vec::new());
+        let (mut made, bytes) = (CACHED_CLASSES.lock(), bytes.clamp(1, MAX_SIGNATURE_BYTES));
         let known = made.iter().position(|made| std::ptr::eq(made.0, self) && made.1 == bytes);
         if known.is_none() {
-            made.push(Box::leak(Box::new(SizedTermsClass(self, bytes))));
+            made.push(Box::leak(Box::new(TermsClassWithSiglen(self, bytes))));
         }
         Some(made[known.unwrap_or(made.len() - 1)])
     }
@@ -224,7 +224,7 @@ impl GistClass for TermsClass {
         key.iter_mut().zip(other).for_each(|(a, b)| *a |= b);
     }
 
-    fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
+    fn penalty(&self, key: &[u8], added: &[u8]) -> InsertPenalty {
         (count_bits_only_in(added, key).into(), count_bits_only_in(key, added).into())
     }
 

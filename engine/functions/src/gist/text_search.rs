@@ -1,6 +1,6 @@
 //! The GiST operator classes `tsvector_ops` and `tsquery_ops`, whose keys are bit signatures of the lexemes.
 
-use super::terms::{ConditionStep, Term, TermCondition, TermsClass};
+use super::terms::{ConditionStep, SearchTerm, TermCondition, TermsOperatorClass};
 use crate::args::FromDatum;
 use crate::text_search::ops::sorted_words;
 use crate::text_search::tsquery::{BinaryOperator, Node};
@@ -10,7 +10,7 @@ use redoubt_error::PgResult;
 /// The strategy number of `@>`. The other strategy, `<@`, does not require a row to have any particular word.
 const CONTAINS_STRATEGY: i16 = 7;
 
-pub(super) static TSVECTOR_OPS: TermsClass = TermsClass {
+pub(super) static TSVECTOR_OPS: TermsOperatorClass = TermsOperatorClass {
     extract_value: |value| {
         Ok(<&TsVector>::from_datum(value)?
             .lexemes
@@ -23,15 +23,15 @@ pub(super) static TSVECTOR_OPS: TermsClass = TermsClass {
     },
 };
 
-pub(super) static TSQUERY_OPS: TermsClass = TermsClass {
+pub(super) static TSQUERY_OPS: TermsOperatorClass = TermsOperatorClass {
     extract_value: tsquery_terms,
     extract_query: |query, strategy, _| {
         Ok(TermCondition::all(if strategy == CONTAINS_STRATEGY { tsquery_terms(query)? } else { Vec::new() }))
     },
 };
 
-fn tsquery_terms(query: &Datum) -> PgResult<Vec<Term>> {
-    Ok(sorted_words(FromDatum::from_datum(query)?).into_iter().map(Term::from).collect())
+fn tsquery_terms(query: &Datum) -> PgResult<Vec<SearchTerm>> {
+    Ok(sorted_words(FromDatum::from_datum(query)?).into_iter().map(SearchTerm::from).collect())
 }
 
 /// Converts a `tsquery` to a condition on which lexemes are present. Prefix matches and negations are treated as always

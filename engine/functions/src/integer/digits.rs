@@ -25,7 +25,7 @@ pub(crate) fn write_padded(value: u64, width: usize, out: &mut Vec<u8>) {
     if value >= SMALLEST_NINE_DIGIT_NUMBER {
         return write_large_uint(value, out);
     }
-    let digits = split_digits(value as u32);
+    let digits = unpack_decimal_digits(value as u32);
     let skipped = (digits.trailing_zeros() as usize / 8).min(8 - width);
     write_prefix(((digits | ASCII_ZEROS) >> (8 * skipped)).to_le_bytes(), 8 - skipped, out);
 }
@@ -33,7 +33,7 @@ pub(crate) fn write_padded(value: u64, width: usize, out: &mut Vec<u8>) {
 /// Appends the six digits of a fraction, without trailing zeros.
 #[inline]
 pub(crate) fn write_millionths(millionths: u32, out: &mut Vec<u8>) {
-    let digits = split_digits(millionths) >> 16;
+    let digits = unpack_decimal_digits(millionths) >> 16;
     write_prefix((digits | ASCII_ZEROS).to_le_bytes(), 8 - digits.leading_zeros() as usize / 8, out);
 }
 
@@ -82,7 +82,7 @@ pub(crate) fn read_digits(digits: &[u8]) -> Option<i64> {
 fn write_large_uint(value: u64, out: &mut Vec<u8>) {
     write_uint(value / SMALLEST_NINE_DIGIT_NUMBER, out);
     out.extend_from_slice(
-        &(split_digits((value % SMALLEST_NINE_DIGIT_NUMBER) as u32) | ASCII_ZEROS).to_le_bytes(),
+        &(unpack_decimal_digits((value % SMALLEST_NINE_DIGIT_NUMBER) as u32) | ASCII_ZEROS).to_le_bytes(),
     );
 }
 
@@ -90,7 +90,7 @@ fn write_large_uint(value: u64, out: &mut Vec<u8>) {
 /// split into groups of four, then two, then one. Each step divides all groups at once, with one multiplication by a
 /// reciprocal.
 #[inline]
-fn split_digits(value: u32) -> u64 {
+fn unpack_decimal_digits(value: u32) -> u64 {
     let halve = |parts: u64, quotients: u64, divisor: u64, bits: u32| {
         quotients | parts.wrapping_sub(quotients.wrapping_mul(divisor)) << bits
     };

@@ -4,8 +4,8 @@ use redoubt_version::Behavior;
 
 /// Takes the text of an unsigned number, and returns its radix and its digits without the radix prefix and underscores.
 /// Returns `None` if the text has neither a prefix nor an underscore, or if a prefix or underscore is misplaced.
-pub(crate) fn strip_prefix_and_underscores(text: &[u8]) -> Option<(u32, Vec<u8>)> {
-    if !Behavior::ExtendedNumbers.is_on() {
+pub(crate) fn parse_radix_and_digits(text: &[u8]) -> Option<(u32, Vec<u8>)> {
+    if !Behavior::ExtendedNumbers.is_enabled() {
         return None;
     }
     let (radix, body) = match text {

@@ -258,7 +258,7 @@ fn xid_eq(a: OidArg, b: &Datum) -> PgResult<bool> {
     match *b {
         Datum::Oid(b) => Ok(a.0 == b),
         Datum::Int4(b) => Ok(a.0 == b as u32),
-        ref other => Err(other.mismatch("xid")),
+        ref other => Err(other.type_mismatch_error("xid")),
     }
 }
 

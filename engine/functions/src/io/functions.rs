@@ -25,7 +25,7 @@ fn send(type_oid: Oid, ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum>
 }
 
 /// The input function of arrays, rows and enums, which takes the element type or row type as its second argument.
-fn typed_input(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn input_with_type_oid(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let type_oid = arg::<crate::args::OidArg>(args, 1)?.0;
     let typmod = if args.len() > 2 { arg::<i32>(args, 2)? } else { -1 };
     io::input(type_oid, typmod, arg(args, 0)?, ctx.env)
@@ -40,7 +40,7 @@ fn domain_input(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     }
     match arg::<Option<&str>>(args, 0)? {
         Some(text) => io::input(domain, -1, text, ctx.env),
-        None => io::null_input(domain, ctx.env),
+        None => io::domain_checked_null(domain, ctx.env),
     }
 }
 
@@ -51,11 +51,11 @@ fn array_input(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     crate::array::io::input(&crate::array::io::ElementType { oid, delim }, typmod, arg(args, 0)?, ctx.env)
 }
 
-fn typed_output(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn output_by_arg_type(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     output(ctx.arg_types.first().copied().unwrap_or(types::RECORD), ctx, args)
 }
 
-fn typed_send(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn send_by_argument_type(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     send(ctx.arg_types.first().copied().unwrap_or(types::RECORD), ctx, args)
 }
 

@@ -42,7 +42,7 @@ pub(crate) fn input(type_oid: Oid, text: &str, env: &dyn Env) -> PgResult<Datum>
         }
         is_first = false;
         if rest.starts_with([',', ')']) {
-            fields.push(io::null_input(attr.type_oid, env)?);
+            fields.push(io::domain_checked_null(attr.type_oid, env)?);
             continue;
         }
         let (value, tail) =
@@ -100,7 +100,7 @@ pub(crate) fn output(record: &RecordValue, env: &dyn Env, out: &mut Vec<u8>) -> 
         }
         let start = out.len();
         io::output(field, attr.type_oid, env, out)?;
-        crate::limits::check_growing_string(out.len())?;
+        crate::limits::check_and_reserve_string_growth(out.len())?;
         let special = |byte: &u8| {
             matches!(byte, b'"' | b'\\' | b'(' | b')' | b',' | b' ' | b'\t' | b'\n' | b'\r' | 0x0B | 0x0C)
         };
@@ -162,7 +162,7 @@ pub(crate) fn recv(type_oid: Oid, bytes: &[u8], env: &dyn Env) -> PgResult<Datum
         }
         let len = reader.i32()?;
         fields.push(match len {
-            -1 => io::null_input(attr.type_oid, env)?,
+            -1 => io::domain_checked_null(attr.type_oid, env)?,
             0.. => io::recv(attr.type_oid, attr.typmod, reader.take(len as usize)?, env)?,
             _ => return Err(crate::io::binary::insufficient_data_error()),
         });
@@ -190,7 +190,7 @@ pub(crate) fn send(record: &RecordValue, env: &dyn Env, out: &mut Vec<u8>) -> Pg
         let at = out.len();
         out.extend_from_slice(&[0; 4]);
         io::send(field, attr.type_oid, env, out)?;
-        crate::limits::check_growing_string(out.len())?;
+        crate::limits::check_and_reserve_string_growth(out.len())?;
         let len = (out.len() - at - 4) as i32;
         out[at..at + 4].copy_from_slice(&len.to_be_bytes());
     }
@@ -212,13 +212,14 @@ fn compare_rows(
     b: &RecordValue,
     check: fn(Oid, &dyn Env) -> PgResult<()>,
 ) -> PgResult<Ordering> {
-    let (of_a, of_b) = (collation::declared_desc(ctx.env, a), collation::declared_desc(ctx.env, b));
+    let (of_a, of_b) =
+        (collation::declared_tuple_desc(ctx.env, a), collation::declared_tuple_desc(ctx.env, b));
     compare_by_fields(ctx, a, b, |type_oid, i, j| {
         check(type_oid, ctx.env)?;
         let collator = collation::common_field_collator(&of_a.attrs[i], &of_b.attrs[j], &|oid| {
             collation::ordering_collator(ctx.env, oid)
         })?;
-        ValueOrder { type_oid, collator }.for_component(ctx.env)?.compare_with_env(
+        ValueOrder { type_oid, collator }.for_element_or_field(ctx.env)?.compare_with_env(
             ctx.env,
             &a.fields[i],
             &b.fields[j],
@@ -245,7 +246,7 @@ fn image_cmp(ctx: &CallContext<'_>, a: &RecordValue, b: &RecordValue) -> PgResul
 }
 
 /// Whether the result of [`image_cmp`] equals `ORDER` (if `IS` is true) or differs from it (if `IS` is false).
-fn image_cmp_matches<const IS: bool, const ORDER: i32>(
+fn image_cmp_operator<const IS: bool, const ORDER: i32>(
     ctx: &CallContext<'_>,
     a: &RecordValue,
     b: &RecordValue,
@@ -336,11 +337,11 @@ builtins! {
     "record_gt" = record_gt: (ctx, 2);
     "record_ge" = record_ge: (ctx, 2);
     "btrecordcmp" = record_cmp: (ctx, 2);
-    "record_image_eq" = image_cmp_matches::<true, 0>: (ctx, 2);
-    "record_image_ne" = image_cmp_matches::<false, 0>: (ctx, 2);
-    "record_image_lt" = image_cmp_matches::<true, -1>: (ctx, 2);
-    "record_image_ge" = image_cmp_matches::<false, -1>: (ctx, 2);
-    "record_image_gt" = image_cmp_matches::<true, 1>: (ctx, 2);
-    "record_image_le" = image_cmp_matches::<false, 1>: (ctx, 2);
+    "record_image_eq" = image_cmp_operator::<true, 0>: (ctx, 2);
+    "record_image_ne" = image_cmp_operator::<false, 0>: (ctx, 2);
+    "record_image_lt" = image_cmp_operator::<true, -1>: (ctx, 2);
+    "record_image_ge" = image_cmp_operator::<false, -1>: (ctx, 2);
+    "record_image_gt" = image_cmp_operator::<true, 1>: (ctx, 2);
+    "record_image_le" = image_cmp_operator::<false, 1>: (ctx, 2);
     "btrecordimagecmp" = image_cmp: (ctx, 2);
 }

@@ -101,8 +101,10 @@ fn json_object_agg<const UNIQUE: bool, const STRICT: bool>(
 ) -> PgResult<()> {
     let (key, value) = (arg::<&Datum>(args, 0)?, arg::<&Datum>(args, 1)?);
     if key.is_null() {
-        return Err(Behavior::NullJsonKeyError
-            .choose(null_key_error(0, false), invalid_parameter_error("field name must not be null")));
+        return Err(Behavior::NullJsonKeyError.select_if_enabled(
+            null_key_error(0, false),
+            invalid_parameter_error("field name must not be null"),
+        ));
     }
     let (key, mut member) = (key_text(key, ctx.arg_type(0)?, ctx.env)?, String::new());
     write_string(&key, &mut member);
@@ -110,7 +112,7 @@ fn json_object_agg<const UNIQUE: bool, const STRICT: bool>(
     write_json(value, ctx.arg_type(1)?, ctx.env, false, &mut member)?;
     let written = state.get_or_init(|_| Ok(JsonAggState("{ ".to_owned(), SeenKeys::default())))?;
     if UNIQUE {
-        memory::check()?;
+        memory::check_memory_limit()?;
         written.1.add(&key, true)?;
     }
     if STRICT && value.is_null() {
@@ -132,7 +134,7 @@ fn jsonb_agg<const STRICT: bool>(
     args: &[Datum],
 ) -> PgResult<()> {
     let item = to_jsonb(ctx, args)?;
-    memory::check()?;
+    memory::check_memory_limit()?;
     let items = state.get_or_init(|_| Ok(JsonbAggState(Vec::new())))?;
     if !(STRICT && args[0].is_null()) {
         items.0.push(item);
@@ -157,7 +159,7 @@ fn jsonb_object_agg<const UNIQUE: bool, const STRICT: bool>(
     }
     let key = key_text(key, ctx.arg_type(0)?, ctx.env)?;
     let value = make_jsonb(value, ctx.arg_type(1)?, ctx.env)?;
-    memory::check()?;
+    memory::check_memory_limit()?;
     let members = state.get_or_init(|_| Ok(JsonbObjectAggState(Vec::new(), SeenKeys::default())))?;
     if UNIQUE {
         members.1.add(&key, false)?;

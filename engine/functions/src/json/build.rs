@@ -155,7 +155,7 @@ pub(super) fn write_json(
         JsonTypeCategory::Extension(to_json) => out.push_str(&to_json(value, env)?),
         JsonTypeCategory::Text => write_long_string(&io::output_text(value, type_oid, env)?, out)?,
     }
-    crate::limits::check_growing_string(out.len())
+    crate::limits::check_and_reserve_string_growth(out.len())
 }
 
 fn item_separator(lines: bool) -> &'static str {
@@ -187,7 +187,7 @@ fn write_array(
 
 fn write_row(record: &RecordValue, env: &dyn Env, lines: bool, out: &mut String) -> PgResult<()> {
     let desc = record_columns(record, env)?;
-    let record = if record.matches_desc(&desc) { record } else { &record.convert_to(&desc, env)? };
+    let record = if record.matches_tuple_desc(&desc) { record } else { &record.convert_to(&desc, env)? };
     out.push('{');
     let mut is_first = true;
     for (attr, field) in desc.attrs.iter().zip(&record.fields) {
@@ -214,7 +214,7 @@ fn write_key(value: &Datum, type_oid: Oid, env: &dyn Env, out: &mut String) -> P
 /// Writes a JSON string after reserving memory for it, because escapes can make it six times as long.
 #[inline]
 fn write_long_string(text: &str, out: &mut String) -> PgResult<()> {
-    crate::memory::reserve_for_copies(text.len()).map(|()| write_string(text, out))
+    crate::memory::reserve_memory_for_copying(text.len()).map(|()| write_string(text, out))
 }
 
 pub(crate) fn key_text(value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResult<String> {
@@ -253,7 +253,7 @@ pub(crate) fn make_jsonb(value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResul
         JsonTypeCategory::Json => Jsonb::from_text(value.as_str()?),
         JsonTypeCategory::Jsonb => match value {
             Datum::Jsonb(value) => value.check_limits().map(|()| Jsonb::clone(value)),
-            other => Err(other.mismatch("jsonb")),
+            other => Err(other.type_mismatch_error("jsonb")),
         },
         JsonTypeCategory::Array => {
             let array = value.as_array()?;
@@ -267,7 +267,7 @@ pub(crate) fn make_jsonb(value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResul
             let record = value.as_record()?;
             let desc = record_columns(&record, env)?;
             let record: &RecordValue =
-                if record.matches_desc(&desc) { &record } else { &record.convert_to(&desc, env)? };
+                if record.matches_tuple_desc(&desc) { &record } else { &record.convert_to(&desc, env)? };
             let mut members = Vec::with_capacity(desc.len());
             for (attr, field) in desc.attrs.iter().zip(&record.fields) {
                 if !attr.dropped {
@@ -344,7 +344,7 @@ pub(crate) fn null_key_error(member: usize, is_jsonb: bool) -> PgError {
     let number = member * 2 + 1;
     if is_jsonb {
         invalid_parameter_error(format!("argument {number}: key must not be null"))
-    } else if redoubt_version::Behavior::NullJsonKeyError.is_on() {
+    } else if redoubt_version::Behavior::NullJsonKeyError.is_enabled() {
         PgError::new(code::NULL_VALUE_NOT_ALLOWED, "null value not allowed for object key")
     } else {
         invalid_parameter_error(format!("argument {number} cannot be null"))
@@ -481,7 +481,7 @@ fn pairs_to_json_text(pairs: KeyValuePairs<'_>) -> PgResult<String> {
         if at > 0 {
             out.push_str(", ");
         }
-        crate::limits::check_growing_string(out.len())?;
+        crate::limits::check_and_reserve_string_growth(out.len())?;
         write_long_string(key, &mut out)?;
         out.push_str(" : ");
         match value {

@@ -85,7 +85,7 @@ fn json_element_text(text: &str, index: i32) -> PgResult<Option<String>> {
     Ok(parse_decoding_escapes(text)?.element(index.into()).and_then(|node| node.as_text(text)))
 }
 
-fn json_path(text: &str, steps: &ArrayValue) -> PgResult<Option<String>> {
+fn json_text_at_path(text: &str, steps: &ArrayValue) -> PgResult<Option<String>> {
     let Some(steps) = path_steps(steps)? else { return Ok(None) };
     Ok(parse_decoding_escapes(text)?.at_path(&steps).map(|node| node.source_text(text).to_owned()))
 }
@@ -332,7 +332,7 @@ builtins! {
     "json_object_field_text" = json_field_text: 2;
     "json_array_element" = json_element: 2;
     "json_array_element_text" = json_element_text: 2;
-    "json_extract_path" = json_path: 2;
+    "json_extract_path" = json_text_at_path: 2;
     "json_extract_path_text" = json_path_text: 2;
     "jsonb_object_field" = jsonb_field: 2;
     "jsonb_object_field_text" = jsonb_field_text: 2;

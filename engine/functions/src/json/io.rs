@@ -52,7 +52,7 @@ pub(crate) static JSONB_IO: TypeIo = TypeIo {
 const BINARY_VERSION: u8 = 1;
 
 fn output(datum: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
-    let Datum::Jsonb(value) = datum else { return Err(datum.mismatch("jsonb")) };
+    let Datum::Jsonb(value) = datum else { return Err(datum.type_mismatch_error("jsonb")) };
     value.write(out);
     Ok(())
 }

@@ -167,7 +167,7 @@ impl<'a> Parser<'a> {
         if depth > MAX_DEPTH {
             return Err(stack_depth_error());
         }
-        crate::memory::check()?;
+        crate::memory::check_memory_limit()?;
         let start = self.token_start;
         let kind = match self.token {
             Token::ObjectStart => return self.parse_object(start, depth),

@@ -361,11 +361,11 @@ impl RowType {
 }
 
 /// Calls `body` with the JSON argument as a [`JsonSource`].
-fn with_source<T>(datum: &Datum, body: impl FnOnce(JsonSource<'_>) -> PgResult<T>) -> PgResult<T> {
+fn with_json_source<T>(datum: &Datum, body: impl FnOnce(JsonSource<'_>) -> PgResult<T>) -> PgResult<T> {
     match datum {
         Datum::Text(text) => body(JsonSource::Json(&parse(text, EscapeMode::Decode)?, text)),
         Datum::Jsonb(value) => body(JsonSource::Jsonb(value)),
-        other => Err(other.mismatch("json")),
+        other => Err(other.type_mismatch_error("json")),
     }
 }
 
@@ -375,12 +375,12 @@ fn populate_record(ctx: &CallContext<'_>, args: &[Datum], function: &str) -> PgR
     if value.is_null() {
         return Ok(former.clone());
     }
-    with_source(value, |source| row.build_row(source, former, ctx.env))
+    with_json_source(value, |source| row.build_row(source, former, ctx.env))
 }
 
 fn to_record(ctx: &CallContext<'_>, args: &[Datum], function: &str) -> PgResult<Datum> {
     let row = row_type_from_column_defs(ctx, function)?;
-    with_source(arg(args, 0)?, |source| row.build_row(source, &Datum::Null, ctx.env))
+    with_json_source(arg(args, 0)?, |source| row.build_row(source, &Datum::Null, ctx.env))
 }
 
 /// Converts a JSON array of objects to rows.
@@ -391,7 +391,7 @@ fn rows_from_json_array(
     value: &Datum,
     function: &str,
 ) -> PgResult<Rows> {
-    let values = with_source(value, |source| {
+    let values = with_json_source(value, |source| {
         let items = match source.shape() {
             JsonShape::Array(items) => items,
             JsonShape::Object if matches!(source, JsonSource::Json(..)) => {

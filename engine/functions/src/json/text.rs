@@ -6,7 +6,7 @@ use crate::Jsonb;
 pub(crate) fn write_string(text: &str, out: &mut String) {
     out.reserve(text.len() + 2);
     out.push('"');
-    escape(text, |piece| out.push_str(piece));
+    write_json_escaped(text, |piece| out.push_str(piece));
     out.push('"');
 }
 
@@ -38,10 +38,10 @@ pub(super) fn unescaped_prefix_len(text: &[u8]) -> usize {
 
 #[inline(never)]
 fn write_escaped(text: &[u8], out: &mut Vec<u8>) {
-    escape(&String::from_utf8_lossy(text), |piece| out.extend_from_slice(piece.as_bytes()));
+    write_json_escaped(&String::from_utf8_lossy(text), |piece| out.extend_from_slice(piece.as_bytes()));
 }
 
-fn escape(mut text: &str, mut write: impl FnMut(&str)) {
+fn write_json_escaped(mut text: &str, mut write: impl FnMut(&str)) {
     loop {
         let (plain, rest) = text.split_at(unescaped_prefix_len(text.as_bytes()));
         write(plain);

@@ -47,7 +47,7 @@ fn set_at_path(value: &Jsonb, path: &[String], level: usize, new: Jsonb) -> PgRe
             if at < items.len() {
                 items[at] = set_at_path(&items[at], path, level + 1, new)?;
             } else {
-                check_padding(at)?;
+                check_array_padding_limit(at)?;
                 items.resize(at, Jsonb::Null);
                 items.push(build_missing_path(&path[level + 1..], new)?);
             }
@@ -62,7 +62,7 @@ fn set_at_path(value: &Jsonb, path: &[String], level: usize, new: Jsonb) -> PgRe
 /// PostgreSQL's memory limit for an array under construction.
 const MAX_PADDED_ELEMENTS: usize = 1 << 25;
 
-fn check_padding(elements: usize) -> PgResult<()> {
+fn check_array_padding_limit(elements: usize) -> PgResult<()> {
     if elements <= MAX_PADDED_ELEMENTS {
         return Ok(());
     }
@@ -90,7 +90,7 @@ fn build_missing_path(path: &[String], new: Jsonb) -> PgResult<Jsonb> {
     path.iter().rev().try_fold(new, |inner, step| match path_index(step) {
         Some(index) => {
             let before = usize::try_from(index).unwrap_or(0);
-            check_padding(before)?;
+            check_array_padding_limit(before)?;
             crate::limits::check_jsonb_size(inner.memory_bytes() + before * size_of::<Jsonb>())?;
             let mut items = vec![Jsonb::Null; before];
             items.push(inner);

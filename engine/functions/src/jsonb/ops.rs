@@ -51,7 +51,7 @@ fn hash_extended(value: &Jsonb, seed: i64) -> i64 {
 fn contains(whole: &JsonbValue, part: &Jsonb) -> PgResult<bool> {
     if let (true, Jsonb::Object(members)) = (whole.is_object(), part) {
         // Decode only the members that `part` names.
-        return crate::interrupts::all(members, |(key, value)| {
+        return crate::interrupts::all_interruptibly(members, |(key, value)| {
             whole.field(key).map_or(Ok(false), |found| contains_nested(&found, value))
         });
     }
@@ -62,20 +62,22 @@ fn contains(whole: &JsonbValue, part: &Jsonb) -> PgResult<bool> {
 }
 
 fn contains_nested(whole: &Jsonb, part: &Jsonb) -> PgResult<bool> {
-    use crate::interrupts::{all, any};
+    use crate::interrupts::{all_interruptibly, any_interruptibly};
     match (whole, part) {
-        (Jsonb::Object(_), Jsonb::Object(members)) => all(members, |(key, value)| {
+        (Jsonb::Object(_), Jsonb::Object(members)) => all_interruptibly(members, |(key, value)| {
             whole.member(key).map_or(Ok(false), |found| contains_nested(found, value))
         }),
-        (Jsonb::Array(items), Jsonb::Array(wanted)) => all(wanted, |wanted| match wanted.is_scalar() {
-            true => Ok(items.contains(wanted)),
-            false => any(items, |item| contains_nested(item, wanted)),
-        }),
+        (Jsonb::Array(items), Jsonb::Array(wanted)) => {
+            all_interruptibly(wanted, |wanted| match wanted.is_scalar() {
+                true => Ok(items.contains(wanted)),
+                false => any_interruptibly(items, |item| contains_nested(item, wanted)),
+            })
+        }
         _ => Ok(whole == part),
     }
 }
 
-fn contained(part: &Jsonb, whole: &JsonbValue) -> PgResult<bool> {
+fn is_contained_in(part: &Jsonb, whole: &JsonbValue) -> PgResult<bool> {
     contains(whole, part)
 }
 
@@ -92,11 +94,15 @@ fn exists(value: &JsonbValue, key: &str) -> bool {
 }
 
 fn exists_any(value: &JsonbValue, keys: &ArrayValue) -> PgResult<bool> {
-    crate::interrupts::any(&keys.elems, |key| Ok(matches!(key, Datum::Text(key) if exists(value, key))))
+    crate::interrupts::any_interruptibly(&keys.elems, |key| {
+        Ok(matches!(key, Datum::Text(key) if exists(value, key)))
+    })
 }
 
 fn exists_all(value: &JsonbValue, keys: &ArrayValue) -> PgResult<bool> {
-    crate::interrupts::all(&keys.elems, |key| Ok(!matches!(key, Datum::Text(key) if !exists(value, key))))
+    crate::interrupts::all_interruptibly(&keys.elems, |key| {
+        Ok(!matches!(key, Datum::Text(key) if !exists(value, key)))
+    })
 }
 
 /// The `||` operator: two objects are merged, and any other operands are concatenated into one array.
@@ -160,7 +166,7 @@ fn cannot_cast_error(value: &Jsonb, target: &str) -> PgError {
 
 /// Whether a cast converts this value to SQL NULL.
 fn casts_to_null(value: &Jsonb) -> bool {
-    matches!(value, Jsonb::Null) && redoubt_version::Behavior::JsonbNullCastsToNull.is_on()
+    matches!(value, Jsonb::Null) && redoubt_version::Behavior::JsonbNullCastsToNull.is_enabled()
 }
 
 fn to_bool(value: &Jsonb) -> PgResult<Option<bool>> {
@@ -188,7 +194,8 @@ fn cast_via_numeric(cast: &str, target: &str, ctx: &CallContext<'_>, args: &[Dat
     let Some(number) = number_for_cast(FromDatum::from_datum(arg(args, 0)?)?, target)? else {
         return Ok(Datum::Null);
     };
-    let cast = crate::builtin(cast).ok_or_else(|| PgError::internal("a cast of numeric is missing"))?;
+    let cast = crate::find_builtin_by_prosrc(cast)
+        .ok_or_else(|| PgError::internal("a cast of numeric is missing"))?;
     cast(ctx, &[Datum::numeric(number)])
 }
 
@@ -223,7 +230,7 @@ builtins! {
     "jsonb_hash" = hash: 1;
     "jsonb_hash_extended" = hash_extended: 2;
     "jsonb_contains" = contains: 2;
-    "jsonb_contained" = contained: 2;
+    "jsonb_contained" = is_contained_in: 2;
     "jsonb_exists" = exists: 2;
     "jsonb_exists_any" = exists_any: 2;
     "jsonb_exists_all" = exists_all: 2;

@@ -91,7 +91,7 @@ impl EditAction {
 struct PathEdit<'a> {
     path: &'a [Option<&'a str>],
     new_value: &'a Jsonb,
-    change: EditAction,
+    edit_action: EditAction,
 }
 
 impl PathEdit<'_> {
@@ -119,7 +119,7 @@ impl PathEdit<'_> {
         let mut members = members.to_vec();
         match members.binary_search_by(|(key, _)| key_order(key, step)) {
             Ok(at) if !self.is_last_step(level) => members[at].1 = self.apply(&members[at].1, level + 1)?,
-            Ok(at) => match self.change {
+            Ok(at) => match self.edit_action {
                 EditAction::InsertBefore | EditAction::InsertAfter => {
                     return Err(invalid_parameter_error("cannot replace existing key")
                         .hint("Try using the function jsonb_set to replace key value."));
@@ -127,7 +127,7 @@ impl PathEdit<'_> {
                 EditAction::Delete => drop(members.remove(at)),
                 _ => members[at].1 = self.new_value.clone(),
             },
-            Err(at) if self.is_last_step(level) && self.change.creates_missing() => {
+            Err(at) if self.is_last_step(level) && self.edit_action.creates_missing() => {
                 members.insert(at, (step.into(), self.new_value.clone()));
             }
             Err(_) => {}
@@ -155,10 +155,10 @@ impl PathEdit<'_> {
                     items[at] = self.apply(&items[at], level + 1)?;
                 }
             }
-            None if self.is_last_step(level) && self.change.creates_missing() => {
+            None if self.is_last_step(level) && self.edit_action.creates_missing() => {
                 items.insert(0, self.new_value.clone())
             }
-            Some(_) if self.is_last_step(level) && self.change.creates_missing() => {
+            Some(_) if self.is_last_step(level) && self.edit_action.creates_missing() => {
                 items.push(self.new_value.clone())
             }
             _ => {}
@@ -167,7 +167,7 @@ impl PathEdit<'_> {
     }
 
     fn apply_at_index(&self, items: &mut Vec<Jsonb>, at: usize) {
-        match self.change {
+        match self.edit_action {
             EditAction::Delete => drop(items.remove(at)),
             EditAction::InsertBefore => items.insert(at, self.new_value.clone()),
             EditAction::InsertAfter => items.insert(at + 1, self.new_value.clone()),
@@ -202,7 +202,7 @@ fn edit_at_path(
     if path.is_empty() || (is_empty && !change.creates_missing()) {
         return Ok(value.clone());
     }
-    PathEdit { path: &path, new_value, change }.apply(value, 0)
+    PathEdit { path: &path, new_value, edit_action: change }.apply(value, 0)
 }
 
 fn delete_path(value: &Jsonb, path: &ArrayValue) -> PgResult<Jsonb> {

@@ -50,8 +50,8 @@ impl JsonbValue {
     /// Fails if the memory limit does not allow it.
     #[inline]
     pub fn reserve_for_decoding(&self) -> PgResult<()> {
-        const MAX_UNRESERVED_BYTES: usize = 256 << 10;
-        match self.root().filter(|root| root.bytes.len() > MAX_UNRESERVED_BYTES) {
+        const MAX_BYTES_DECODED_WITHOUT_RESERVING: usize = 256 << 10;
+        match self.root().filter(|root| root.bytes.len() > MAX_BYTES_DECODED_WITHOUT_RESERVING) {
             Some(root) => {
                 crate::memory::check_allocation(root.bytes.len() + root.count_entries() * size_of::<Jsonb>())
             }
@@ -140,7 +140,7 @@ struct StoredEntry<'a> {
 struct Container<'a> {
     header: u32,
     /// The number of elements or members.
-    count: usize,
+    item_count: usize,
     entries: &'a [[u8; 4]],
     data: &'a [u8],
 }
@@ -153,7 +153,7 @@ impl<'a> StoredEntry<'a> {
         let count = (header & COUNT_MASK) as usize;
         let parts = if header & OBJECT_FLAG != 0 { count * 2 } else { count };
         let (entries, data) = rest.split_at_checked(parts * 4)?;
-        Some(Container { header, count, entries: entries.as_chunks().0, data })
+        Some(Container { header, item_count: count, entries: entries.as_chunks().0, data })
     }
 
     /// Returns the weight, sign, scale and digits of a number.
@@ -207,7 +207,7 @@ impl<'a> StoredEntry<'a> {
         let mut parts = container.entries_from(0);
         if container.is_object() {
             out.push(b'{');
-            for (at, value) in container.entries_from(container.count).enumerate() {
+            for (at, value) in container.entries_from(container.item_count).enumerate() {
                 if at > 0 {
                     out.extend_from_slice(b", ");
                 }
@@ -257,7 +257,7 @@ impl<'a> Container<'a> {
     }
 
     fn is_scalar(&self) -> bool {
-        self.header & SCALAR_FLAG != 0 && self.count == 1
+        self.header & SCALAR_FLAG != 0 && self.item_count == 1
     }
 
     /// Iterates over the entries starting at index `first`. Yields `None` for an entry that extends past the data.
@@ -282,14 +282,14 @@ impl<'a> Container<'a> {
     }
 
     fn member(&self, key: &str) -> Option<StoredEntry<'a>> {
-        let (mut low, mut high) = (0, if self.is_object() { self.count } else { 0 });
+        let (mut low, mut high) = (0, if self.is_object() { self.item_count } else { 0 });
         while low < high {
             let middle = usize::midpoint(low, high);
             let found = self.entries_from(middle).next()??.bytes;
             match (found.len(), found).cmp(&(key.len(), key.as_bytes())) {
                 Ordering::Less => low = middle + 1,
                 Ordering::Greater => high = middle,
-                Ordering::Equal => return self.entries_from(self.count + middle).next()?,
+                Ordering::Equal => return self.entries_from(self.item_count + middle).next()?,
             }
         }
         None
@@ -300,12 +300,12 @@ impl<'a> Container<'a> {
             return self.member(step);
         }
         let index = path_index(step)? as isize;
-        let at = if index < 0 { self.count.checked_add_signed(index)? } else { index as usize };
-        self.entries_from(at.min(self.count)).next()?
+        let at = if index < 0 { self.item_count.checked_add_signed(index)? } else { index as usize };
+        self.entries_from(at.min(self.item_count)).next()?
     }
 
     fn validate(&self, depth: usize) -> Option<()> {
-        let keys = if self.is_object() { self.count } else { 0 };
+        let keys = if self.is_object() { self.item_count } else { 0 };
         let mut bytes = self.validate_keys(keys)?;
         for part in self.entries_from(keys) {
             let part = part?;
@@ -333,7 +333,7 @@ impl<'a> Container<'a> {
 
     fn decode(&self) -> Option<Jsonb> {
         if self.is_object() {
-            let members = self.entries_from(0).zip(self.entries_from(self.count));
+            let members = self.entries_from(0).zip(self.entries_from(self.item_count));
             let members = members
                 .map(|(key, value)| Some((std::str::from_utf8(key?.bytes).ok()?.into(), value?.decode()?)));
             return members.collect::<Option<_>>().map(Jsonb::Object);

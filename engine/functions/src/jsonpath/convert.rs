@@ -5,7 +5,7 @@ use super::exec::{Evaluation, PathError, PathResult, suppressible_error};
 use super::item::Item;
 use crate::numeric::Numeric;
 use crate::{ArrayValue, Datum, Jsonb, Oid, io, types};
-use redoubt_error::{PgError, PgResult, SqlState, code, propagate_transient};
+use redoubt_error::{PgError, PgResult, SqlState, code, propagate_transient_error};
 
 const NON_NUMERIC_SQLSTATE: SqlState = code::NON_NUMERIC_SQL_JSON_ITEM;
 const BAD_DATETIME_SQLSTATE: SqlState = code::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION;
@@ -40,7 +40,7 @@ impl Conversion {
     pub(crate) fn from_name(word: &str) -> Option<Self> {
         let (name, target_type, type_name, max_modifiers) =
             CONVERSION_METHODS.into_iter().find(|method| word.eq_ignore_ascii_case(method.0))?;
-        let exists = target_type == types::FLOAT8 || redoubt_version::Behavior::SqlJson.is_on();
+        let exists = target_type == types::FLOAT8 || redoubt_version::Behavior::SqlJson.is_enabled();
         exists.then_some(Conversion { name, target_type, type_name, max_modifiers })
     }
 
@@ -61,7 +61,7 @@ impl Conversion {
     fn invalid_argument_error<T>(self, value: &Jsonb, is_infinite: bool) -> PathResult<T> {
         let (method, type_name) = (format!("jsonpath item method .{}()", self.name), self.type_name);
         let text = value.as_text().unwrap_or_default();
-        let message = match (redoubt_version::Behavior::JsonpathErrorsShowArgument.is_on(), value) {
+        let message = match (redoubt_version::Behavior::JsonpathErrorsShowArgument.is_enabled(), value) {
             (true, _) if is_infinite => format!("NaN or Infinity is not allowed for {method}"),
             (true, _) => format!("argument \"{text}\" of {method} is invalid for type {type_name}"),
             (_, Jsonb::Number(_)) => {
@@ -112,7 +112,9 @@ impl<'a> Evaluation<'a, '_> {
 
     /// Calls a built-in function.
     pub(super) fn call_builtin(&self, function: &str, args: &[Datum]) -> PgResult<Datum> {
-        crate::builtin(function).ok_or_else(|| PgError::internal("a function is missing"))?(self.ctx, args)
+        crate::find_builtin_by_prosrc(function).ok_or_else(|| PgError::internal("a function is missing"))?(
+            self.ctx, args,
+        )
     }
 
     fn convert_scalar(&self, method: Conversion, modifiers: &[Numeric], value: &Jsonb) -> PathResult<Jsonb> {
@@ -131,7 +133,7 @@ impl<'a> Evaluation<'a, '_> {
             (types::BOOL, _) if text.trim() != text => return method.invalid_argument_error(value, false),
             (target, _) => read(target, self.typmod_from_modifiers(method, modifiers)?),
         };
-        let number = match propagate_transient(converted)? {
+        let number = match propagate_transient_error(converted)? {
             Err(_) => return method.invalid_argument_error(value, false),
             Ok(Datum::Bool(truth)) => return Ok(Jsonb::Bool(truth)),
             Ok(Datum::Int4(number)) => Numeric::from(i64::from(number)),
@@ -188,14 +190,16 @@ impl<'a> Evaluation<'a, '_> {
                 format!("{} format is not recognized: \"{text}\"", method.name),
             )
         };
-        let Ok(mut read) = propagate_transient(DateTime::parse(text, None, self.ctx.env))? else {
+        let Ok(mut read) = propagate_transient_error(DateTime::parse(text, None, self.ctx.env))? else {
             return unrecognized();
         };
         let from =
             CONVERSION_METHODS.iter().find(|other| other.1 == read.type_oid()).map_or("", |other| other.2);
         let to = method.type_name;
         if from != to {
-            let Some(cast) = crate::builtin(&format!("{from}_{to}")) else { return unrecognized() };
+            let Some(cast) = crate::find_builtin_by_prosrc(&format!("{from}_{to}")) else {
+                return unrecognized();
+            };
             if from.ends_with("tz") != to.ends_with("tz") && !self.may_use_session_zone {
                 return Err(zone_required_error(from, to).into());
             }

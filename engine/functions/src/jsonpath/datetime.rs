@@ -42,7 +42,7 @@ impl DateTime {
         if let Some(template) = template {
             return parse_datetime(text, template, env).map(made);
         }
-        let times = redoubt_version::Behavior::SqlJson.choose(TIME_FORMATS_WITH_TZ, TIME_FORMATS);
+        let times = redoubt_version::Behavior::SqlJson.select_if_enabled(TIME_FORMATS_WITH_TZ, TIME_FORMATS);
         let joined = |joint: &str| {
             times.iter().map(move |time| format!("{DATE_FORMAT}{joint}{time}")).collect::<Vec<_>>()
         };
@@ -119,7 +119,7 @@ impl DateTime {
             Datum::TimestampTz(value) => dated(value + i64::from(self.offset_east_s) * 1_000_000, &mut out),
             Datum::Time(value) => format::write_time(&date::time_to_civil(*value), None, &mut out),
             Datum::TimeTz(value) => format::write_time(&date::time_to_civil(value.time_us), None, &mut out),
-            other => return Err(other.mismatch("date or time")),
+            other => return Err(other.type_mismatch_error("date or time")),
         }
         if matches!(self.value, Datum::TimestampTz(_) | Datum::TimeTz(_)) {
             let minutes = self.offset_east_s.abs() / 60;
@@ -165,7 +165,8 @@ impl DateTime {
             return Err(zone_required_error(from, to));
         }
         let call = |name: &str, args: &[Datum]| -> PgResult<Datum> {
-            let function = crate::builtin(name).ok_or_else(|| PgError::internal("a function is missing"))?;
+            let function = crate::find_builtin_by_prosrc(name)
+                .ok_or_else(|| PgError::internal("a function is missing"))?;
             function(ctx, args)
         };
         let side = |value: &Datum| match value {

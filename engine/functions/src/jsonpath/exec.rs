@@ -73,9 +73,9 @@ pub(crate) struct Evaluation<'a, 'c> {
     ignore_structural_errors: bool,
     root: Item<'a>,
     /// The item that `@` refers to.
-    current: Item<'a>,
+    current_item: Item<'a>,
     /// The length of the array whose subscript is being evaluated. It gives the `jsonpath` keyword `last` its value.
-    array_len: Option<usize>,
+    subscripted_array_len: Option<usize>,
     next_object_id: i64,
     /// The current recursion depth.
     depth: usize,
@@ -110,9 +110,9 @@ pub(crate) fn evaluate<'a, 'c>(
         lax: path.is_lax,
         may_use_session_zone,
         ignore_structural_errors: path.is_lax,
-        current: root.clone(),
+        current_item: root.clone(),
         root: root.clone(),
-        array_len: None,
+        subscripted_array_len: None,
         next_object_id: match vars {
             Variables::None => 1,
             Variables::Object(_) => 2,
@@ -140,7 +140,7 @@ impl<'a> Evaluation<'a, '_> {
     }
 
     /// Continues with the step after the current one, or emits the item if there is none.
-    fn execute_next(
+    fn execute_next_step(
         &mut self,
         steps: &[Step],
         item: Item<'a>,
@@ -201,46 +201,46 @@ impl<'a> Evaluation<'a, '_> {
                 right,
             ) => {
                 let number = self.eval_arithmetic(*operator, left, right, item)?;
-                self.execute_next(steps, Item::from_computed_value(Jsonb::Number(number)), found)
+                self.execute_next_step(steps, Item::from_computed_value(Jsonb::Number(number)), found)
             }
             Step::Unary(operator @ (UnaryOp::Plus | UnaryOp::Minus), operand) => {
                 self.execute_unary_sign(*operator, operand, steps, item, found)
             }
             Step::Binary(..) | Step::Unary(..) | Step::LikeRegex { .. } => {
                 let truth = self.evaluate_predicate(&steps[0], item)?;
-                self.execute_next(
+                self.execute_next_step(
                     steps,
                     Item::from_computed_value(truth.map_or(Jsonb::Null, Jsonb::Bool)),
                     found,
                 )
             }
-            Step::Null => self.execute_next(steps, Item::from_computed_value(Jsonb::Null), found),
+            Step::Null => self.execute_next_step(steps, Item::from_computed_value(Jsonb::Null), found),
             Step::Bool(value) => {
-                self.execute_next(steps, Item::from_computed_value(Jsonb::Bool(*value)), found)
+                self.execute_next_step(steps, Item::from_computed_value(Jsonb::Bool(*value)), found)
             }
             Step::Number(value) => {
-                self.execute_next(steps, Item::from_computed_value(Jsonb::Number(value.clone())), found)
+                self.execute_next_step(steps, Item::from_computed_value(Jsonb::Number(value.clone())), found)
             }
-            Step::String(value) => self.execute_next(
+            Step::String(value) => self.execute_next_step(
                 steps,
                 Item::from_computed_value(Jsonb::String(value.as_str().into())),
                 found,
             ),
             Step::Variable(name) => {
                 let value = self.lookup_variable(name)?;
-                self.execute_next(steps, value, found)
+                self.execute_next_step(steps, value, found)
             }
-            Step::Root => self.execute_next(steps, self.root.clone(), found),
-            Step::CurrentItem => self.execute_next(steps, self.current.clone(), found),
+            Step::Root => self.execute_next_step(steps, self.root.clone(), found),
+            Step::CurrentItem => self.execute_next_step(steps, self.current_item.clone(), found),
             Step::LastIndex => {
-                let len = self.array_len.ok_or_else(|| {
+                let len = self.subscripted_array_len.ok_or_else(|| {
                     PgError::internal("evaluating jsonpath LAST outside of array subscript")
                 })?;
                 let last = Numeric::from(len as i64 - 1);
-                self.execute_next(steps, Item::from_computed_value(Jsonb::Number(last)), found)
+                self.execute_next_step(steps, Item::from_computed_value(Jsonb::Number(last)), found)
             }
             Step::Key(key) => match item.member(key) {
-                Some(member) => self.execute_next(steps, member, found),
+                Some(member) => self.execute_next_step(steps, member, found),
                 None if self.ignore_structural_errors => Ok(false),
                 None if item.is_object() => suppressible_error(
                     code::SQL_JSON_MEMBER_NOT_FOUND,
@@ -259,15 +259,15 @@ impl<'a> Evaluation<'a, '_> {
             Step::AnyElement if item.is_array() => {
                 self.execute_on_children(&steps[1..], item, found, self.lax)
             }
-            Step::AnyElement if self.lax => self.execute_next(steps, item.clone(), found),
+            Step::AnyElement if self.lax => self.execute_next_step(steps, item.clone(), found),
             Step::AnyElement => self.structural_error(
                 code::SQL_JSON_ARRAY_NOT_FOUND,
                 "jsonpath wildcard array accessor can only be applied to an array",
             ),
             Step::Subscripts(subscripts) if item.is_array() || self.lax => {
-                let outer = self.array_len.replace(item.array_len().unwrap_or(1));
+                let outer = self.subscripted_array_len.replace(item.array_len().unwrap_or(1));
                 let result = self.execute_subscripts(subscripts, steps, item, found);
-                self.array_len = outer;
+                self.subscripted_array_len = outer;
                 result
             }
             Step::Subscripts(_) => self.structural_error(
@@ -278,7 +278,7 @@ impl<'a> Evaluation<'a, '_> {
                 let mut any = false;
                 if *first_level == 0 {
                     any = self.without_structural_errors(|this| {
-                        this.execute_next(steps, item.clone(), found.as_deref_mut())
+                        this.execute_next_step(steps, item.clone(), found.as_deref_mut())
                     })?;
                     if any && found.is_none() {
                         return Ok(true);
@@ -293,14 +293,18 @@ impl<'a> Evaluation<'a, '_> {
                 Ok(self.execute_on_descendants(&steps[1..], item, found, 1, &deeper)? || any)
             }
             Step::Filter(predicate) => {
-                let outer = std::mem::replace(&mut self.current, item.clone());
+                let outer = std::mem::replace(&mut self.current_item, item.clone());
                 let truth = self.evaluate_predicate(&predicate.0[0], item);
-                self.current = outer;
-                if truth? == Some(true) { self.execute_next(steps, item.clone(), found) } else { Ok(false) }
+                self.current_item = outer;
+                if truth? == Some(true) {
+                    self.execute_next_step(steps, item.clone(), found)
+                } else {
+                    Ok(false)
+                }
             }
             Step::Method(method) => self.execute_method(*method, steps, item, found),
             Step::Convert(method, args) => {
-                self.execute_next(steps, self.convert(*method, args, item)?, found)
+                self.execute_next_step(steps, self.convert(*method, args, item)?, found)
             }
             Step::Datetime(template) => {
                 let Jsonb::String(text) = item.value() else {
@@ -311,7 +315,7 @@ impl<'a> Evaluation<'a, '_> {
                 };
                 let read = DateTime::parse(text, template.as_deref(), self.ctx.env)
                     .map_err(PathError::suppressible_unless_transient)?;
-                self.execute_next(steps, Item::from_datetime(read)?, found)
+                self.execute_next_step(steps, Item::from_datetime(read)?, found)
             }
         }
     }
@@ -416,7 +420,7 @@ impl<'a> Evaluation<'a, '_> {
         item: &Item<'a>,
         mut found: ResultSink<'_, 'a>,
     ) -> PathResult<bool> {
-        let len = self.array_len.unwrap_or(1) as i64;
+        let len = self.subscripted_array_len.unwrap_or(1) as i64;
         let mut any = false;
         for (from, to) in subscripts {
             let from = self.eval_array_index(from, item)?;
@@ -433,7 +437,7 @@ impl<'a> Evaluation<'a, '_> {
             for at in from.max(0)..=to.min(len - 1) {
                 let part = if item.is_array() { item.element(at as usize) } else { Some(item.clone()) };
                 let Some(part) = part else { continue };
-                any = self.execute_next(steps, part, found.as_deref_mut())?;
+                any = self.execute_next_step(steps, part, found.as_deref_mut())?;
                 if any && found.is_none() {
                     return Ok(true);
                 }

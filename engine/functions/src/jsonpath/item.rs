@@ -2,7 +2,7 @@
 //!
 //! `.keyvalue()` reports an identifier for each object. It combines the ID of the containing top-level value (the root,
 //! the variables, or an object that the path created) with the object's offset in PostgreSQL's stored form of that
-//! value. So each item carries its offset, which [`end_offset`] computes by the rules of `jsonb_util.c`.
+//! value. So each item carries its offset, which [`stored_end_offset`] computes by the rules of `jsonb_util.c`.
 
 use crate::Jsonb;
 use crate::jsonpath::datetime::DateTime;
@@ -95,10 +95,10 @@ impl<'a> Item<'a> {
 
     /// Returns the children of a container: its elements, or its members' values.
     pub(crate) fn children(&self) -> Vec<Item<'a>> {
-        let mut end = values_start(&self.value, self.offset);
+        let mut end = first_value_offset(&self.value, self.offset);
         let placed = |at| {
             let part = self.child_with_offset(at, || align_to_4(end))?;
-            end = end_offset(&part.value, end);
+            end = stored_end_offset(&part.value, end);
             Some(part)
         };
         (0..child_count(&self.value)).filter_map(placed).collect()
@@ -147,7 +147,7 @@ fn child_value(value: &Jsonb, at: usize) -> Option<&Jsonb> {
 
 /// Returns the offset of the first value in a stored `jsonb` array or object that begins at `start`. The values follow
 /// the header, the entry table and any keys.
-fn values_start(value: &Jsonb, start: usize) -> usize {
+fn first_value_offset(value: &Jsonb, start: usize) -> usize {
     match value {
         Jsonb::Object(members) => {
             start + 4 + 8 * members.len() + members.iter().map(|(key, _)| key.len()).sum::<usize>()
@@ -164,11 +164,11 @@ fn align_to_4(at: usize) -> usize {
 /// `start`.
 fn child_offset(container: &Jsonb, start: usize, part: usize) -> usize {
     let before = (0..part).filter_map(|at| child_value(container, at));
-    align_to_4(before.fold(values_start(container, start), |at, value| end_offset(value, at)))
+    align_to_4(before.fold(first_value_offset(container, start), |at, value| stored_end_offset(value, at)))
 }
 
 /// Returns the end offset of a value stored at `at`, including any alignment padding before it.
-fn end_offset(value: &Jsonb, at: usize) -> usize {
+fn stored_end_offset(value: &Jsonb, at: usize) -> usize {
     match value {
         Jsonb::Null | Jsonb::Bool(_) => at,
         Jsonb::String(text) => at + text.len(),
@@ -176,7 +176,7 @@ fn end_offset(value: &Jsonb, at: usize) -> usize {
         container => {
             let start = align_to_4(at);
             let parts = (0..child_count(container)).filter_map(|at| child_value(container, at));
-            parts.fold(values_start(container, start), |at, value| end_offset(value, at))
+            parts.fold(first_value_offset(container, start), |at, value| stored_end_offset(value, at))
         }
     }
 }

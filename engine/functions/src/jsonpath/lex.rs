@@ -132,7 +132,9 @@ impl<'a> Lexer<'a> {
     fn digit_run_len(&self, from: usize, radix: u32) -> usize {
         let is_digit = |at| self.byte_at(at).is_some_and(|byte| char::from(byte).is_digit(radix));
         let separates = |at| at > from && self.byte_at(at) == Some(b'_') && is_digit(at + 1);
-        (from..).take_while(|at| is_digit(*at) || separates(*at) && Behavior::ExtendedNumbers.is_on()).count()
+        (from..)
+            .take_while(|at| is_digit(*at) || separates(*at) && Behavior::ExtendedNumbers.is_enabled())
+            .count()
     }
 
     /// Scans a hexadecimal, octal or binary integer.
@@ -154,7 +156,7 @@ impl<'a> Lexer<'a> {
 
     /// Scans a number. Returns `None` if the text here is not a number, or is only the start of a longer word.
     fn scan_number(&mut self) -> PgResult<Option<Lexeme>> {
-        if Behavior::ExtendedNumbers.is_on()
+        if Behavior::ExtendedNumbers.is_enabled()
             && let Some(lexeme) = self.scan_prefixed_integer()
         {
             return Ok(Some(lexeme));
@@ -226,8 +228,10 @@ impl<'a> Lexer<'a> {
             match self.byte_at(self.offset) {
                 None => {
                     return Err(syntax_error_at(
-                        Behavior::JsonpathStringErrors
-                            .choose("unterminated quoted string", "unexpected end of quoted string"),
+                        Behavior::JsonpathStringErrors.select_if_enabled(
+                            "unterminated quoted string",
+                            "unexpected end of quoted string",
+                        ),
                         "",
                     ));
                 }
@@ -263,7 +267,7 @@ impl<'a> Lexer<'a> {
                 let end = start + 2 + digits;
                 if digits < 2 {
                     return Err(syntax_error_at(
-                        Behavior::JsonpathStringErrors.choose(
+                        Behavior::JsonpathStringErrors.select_if_enabled(
                             "invalid hexadecimal character sequence",
                             "invalid hex character sequence",
                         ),
@@ -302,7 +306,7 @@ impl<'a> Lexer<'a> {
             if !complete {
                 return Err(syntax_error_at(
                     Behavior::JsonpathStringErrors
-                        .choose("invalid Unicode escape sequence", "invalid unicode sequence"),
+                        .select_if_enabled("invalid Unicode escape sequence", "invalid unicode sequence"),
                     &self.text[start..end],
                 ));
             }

@@ -478,10 +478,10 @@ impl Parser<'_> {
         if !self.take_symbol("{")? {
             return Ok(Step::AnyDescendant { first_level: 0, last_level: u32::MAX });
         }
-        let first_level = self.parse_depth()?;
+        let first_level = self.parse_nesting_level()?;
         let last_level = if self.peek_keyword() == Some("to") {
             self.advance()?;
-            self.parse_depth()?
+            self.parse_nesting_level()?
         } else {
             first_level
         };
@@ -489,7 +489,7 @@ impl Parser<'_> {
         Ok(Step::AnyDescendant { first_level, last_level })
     }
 
-    fn parse_depth(&mut self) -> PgResult<u32> {
+    fn parse_nesting_level(&mut self) -> PgResult<u32> {
         let level = match &self.lookahead.token {
             Token::Integer(digits) => crate::numeric::io::parse(digits)?
                 .to_string()

@@ -3,7 +3,7 @@
 
 use super::{encode_value, flip_sign_bit};
 use crate::collation::ValueOrder;
-use crate::text::bpchar_key;
+use crate::text::trim_bpchar_padding;
 use crate::{Datum, Oid, types};
 use std::cmp::Ordering;
 
@@ -50,7 +50,7 @@ impl PrefixBuilder {
         if !has_room || value.is_null() {
             return has_room;
         }
-        let Some((bits, count)) = key_bits(type_oid, value) else { return false };
+        let Some((bits, count)) = left_aligned_sort_key(type_oid, value) else { return false };
         self.append(if descending { bits ^ !u128::MAX.unbounded_shr(count) } else { bits }, count)
     }
 
@@ -87,7 +87,7 @@ impl PrefixBuilder {
 /// Returns a value's sort key, left-aligned in 128 bits, and the key's length in bits. Returns `None` for a type that
 /// has no such key, so all values of a type either have one or do not.
 #[inline]
-fn key_bits(type_oid: Oid, value: &Datum) -> Option<(u128, u32)> {
+fn left_aligned_sort_key(type_oid: Oid, value: &Datum) -> Option<(u128, u32)> {
     Some(match value {
         Datum::Bool(value) => (u128::from(*value) << 127, 1),
         Datum::Int2(value) => (u128::from(*value as u16 ^ 0x8000) << 112, 16),
@@ -98,7 +98,7 @@ fn key_bits(type_oid: Oid, value: &Datum) -> Option<(u128, u32)> {
         }
         Datum::Uuid(value) => (u128::from_be_bytes(*value), 128),
         Datum::Text(text) => {
-            let text = if type_oid == types::BPCHAR { bpchar_key(text) } else { text };
+            let text = if type_oid == types::BPCHAR { trim_bpchar_padding(text) } else { text };
             // Count the zero byte that terminates the text.
             let (bits, count) = leading_bits(text.as_bytes());
             (bits, count + 8)

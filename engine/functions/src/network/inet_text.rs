@@ -8,7 +8,7 @@ pub(crate) fn parse_inet(text: &str) -> Option<Inet> {
     if text.contains(':') {
         return parse_v6(text);
     }
-    let (octets, length) = parse_dotted(text)?;
+    let (octets, length) = parse_octets_and_mask_length(text)?;
     let bits = match length {
         Some(bits) => bits,
         None if octets.len() == 4 => 32,
@@ -27,7 +27,7 @@ pub(crate) fn parse_cidr(text: &str) -> Option<Inet> {
     let (octets, length) =
         match hexadecimal.filter(|digits| digits.starts_with(|c: char| c.is_ascii_hexdigit())) {
             Some(rest) => parse_hex_octets(rest)?,
-            None => parse_dotted(text)?,
+            None => parse_octets_and_mask_length(text)?,
         };
     let bits = length.unwrap_or_else(|| classful_mask_length(&octets));
     Some(ipv4_from_octets(&octets, bits))
@@ -53,7 +53,7 @@ fn classful_mask_length(octets: &[u8]) -> u8 {
 }
 
 /// Parses one to four decimal octets and an optional `/length`.
-fn parse_dotted(text: &str) -> Option<(Vec<u8>, Option<u8>)> {
+fn parse_octets_and_mask_length(text: &str) -> Option<(Vec<u8>, Option<u8>)> {
     let (octets, length) = split_mask_length(text, 32)?;
     let mut values = Vec::with_capacity(4);
     for octet in octets.split('.') {

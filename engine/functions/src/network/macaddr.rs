@@ -21,7 +21,7 @@ pub(crate) static MACADDR_IO: TypeIo = TypeIo {
     },
     recv: |bytes, _, _| match Mac::try_from(bytes) {
         Ok(value) => value.into_datum(),
-        Err(_) => Err(crate::integer::wrong_length(bytes.len(), 6)),
+        Err(_) => Err(crate::integer::wrong_length_error(bytes.len(), 6)),
     },
     send: |datum, _, out| {
         out.extend(Mac::from_datum(datum)?);
@@ -51,7 +51,7 @@ fn receive_macaddr8(bytes: &[u8], _: i32, _: &dyn Env) -> PgResult<Datum> {
     }
     match Mac8::try_from(bytes) {
         Ok(value) => value.into_datum(),
-        Err(_) => Err(crate::integer::wrong_length(bytes.len(), 8)),
+        Err(_) => Err(crate::integer::wrong_length_error(bytes.len(), 8)),
     }
 }
 
@@ -176,7 +176,7 @@ fn trunc<const N: usize>(mac: [u8; N]) -> [u8; N] {
 }
 
 /// Sets the bit that marks a modified EUI-64.
-fn set7bit(mut mac: Mac8) -> Mac8 {
+fn set_modified_eui64_bit(mut mac: Mac8) -> Mac8 {
     mac[0] |= 0x02;
     mac
 }
@@ -205,7 +205,7 @@ builtins! {
     "macaddr8_and" = and::<8>: 2;
     "macaddr8_or" = or::<8>: 2;
     "macaddr8_trunc" = trunc::<8>: 1;
-    "macaddr8_set7bit" = set7bit: 1;
+    "macaddr8_set7bit" = set_modified_eui64_bit: 1;
     "macaddr8tomacaddr" = macaddr8_to_macaddr: 1;
 }
 

@@ -16,7 +16,7 @@ impl Numeric {
     ///
     /// # Errors
     /// `22003` when the result does not fit the storage format.
-    pub fn plus(&self, other: &Self) -> PgResult<Self> {
+    pub fn add(&self, other: &Self) -> PgResult<Self> {
         if self.is_finite() && other.is_finite() {
             return self.add_finite(other).check_limits();
         }
@@ -32,18 +32,18 @@ impl Numeric {
     ///
     /// # Errors
     /// `22003` when the result does not fit the storage format.
-    pub fn minus(&self, other: &Self) -> PgResult<Self> {
+    pub fn subtract(&self, other: &Self) -> PgResult<Self> {
         if self.is_finite() && other.is_finite() {
             return self.sub_finite(other).check_limits();
         }
-        self.plus(&other.clone().negated())
+        self.add(&other.clone().negated())
     }
 
     /// `self * other`; zero times infinity gives NaN.
     ///
     /// # Errors
     /// `22003` when the result does not fit the storage format.
-    pub fn times(&self, other: &Self) -> PgResult<Self> {
+    pub fn multiply(&self, other: &Self) -> PgResult<Self> {
         if self.is_finite() && other.is_finite() {
             let product = self.mul_finite(other);
             if product.dscale > MAX_STORED_SCALE {

@@ -1,7 +1,7 @@
 //! `numeric`: text and binary formats, type modifiers, conversions from and to other types.
 
 use crate::integer::digits::{four_digits, write_prefix, write_uint};
-use crate::integer::notation::{parse_radix_digits, strip_prefix_and_underscores};
+use crate::integer::notation::{parse_radix_and_digits, parse_radix_digits};
 use crate::io::binary::BinaryReader;
 use crate::io::{TypeIo, invalid_syntax_error};
 use crate::numeric::{
@@ -168,7 +168,7 @@ pub(crate) fn parse(text: &str) -> PgResult<Numeric> {
     if trimmed.eq_ignore_ascii_case("nan") {
         return Ok(Numeric::nan());
     }
-    match strip_prefix_and_underscores(body.as_bytes()) {
+    match parse_radix_and_digits(body.as_bytes()) {
         None => parse_digits(body.as_bytes(), negative, text),
         Some((10, digits)) => parse_digits(&digits, negative, text),
         Some((radix, digits)) => {
@@ -181,8 +181,8 @@ fn from_radix(digits: &[u8], radix: u32) -> PgResult<Numeric> {
     const CHUNK_BITS: u32 = 120;
     digits.chunks((CHUNK_BITS / radix.ilog2()) as usize).try_fold(Numeric::zero(), |value, chunk| {
         crate::interrupts::check()?;
-        let shifted = value.times(&i128::from(radix).pow(chunk.len() as u32).into())?;
-        shifted.plus(&parse_radix_digits(chunk, radix).ok_or_else(format_overflow_error)?.into())
+        let shifted = value.multiply(&i128::from(radix).pow(chunk.len() as u32).into())?;
+        shifted.add(&parse_radix_digits(chunk, radix).ok_or_else(format_overflow_error)?.into())
     })
 }
 
@@ -235,7 +235,7 @@ fn parse_exponent(suffix: &[u8]) -> Result<i32, ExponentError> {
         return if suffix.is_empty() { Ok(0) } else { Err(ExponentError::Malformed) };
     };
     // PostgreSQL reads the exponent with C's `strtol`, which skips leading whitespace.
-    let rest = Behavior::NoSpaceInExponent.choose(rest, rest.trim_ascii_start());
+    let rest = Behavior::NoSpaceInExponent.select_if_enabled(rest, rest.trim_ascii_start());
     let (negative, digits) = match rest {
         [b'-', digits @ ..] => (true, digits),
         [b'+', digits @ ..] => (false, digits),

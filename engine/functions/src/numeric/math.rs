@@ -315,7 +315,7 @@ impl Numeric {
         if exponent.is_integral()
             && let Some(integer) = exponent.to_i64().and_then(|value| i32::try_from(value).ok())
         {
-            let scale = if Behavior::RevisedArithmetic.is_on() {
+            let scale = if Behavior::RevisedArithmetic.is_enabled() {
                 let weight = if self.is_zero() { 0.0 } else { f64::from(integer) * approximate_log10(self) };
                 result_scale(
                     MIN_SIGNIFICANT_DIGITS.saturating_sub(weight as i32),
@@ -329,7 +329,7 @@ impl Numeric {
         if self.is_zero() {
             return Ok(Self::zero_with_scale(MIN_SIGNIFICANT_DIGITS));
         }
-        self.power_fraction(exponent)?.check_limits()
+        self.power_by_logarithm(exponent)?.check_limits()
     }
 
     /// Powers where an operand is NaN or infinite, by the rules of POSIX `pow`.
@@ -418,7 +418,7 @@ impl Numeric {
     }
 
     /// Computes a power whose exponent is not a small integer, as `e^(exponent * ln(self))`.
-    fn power_fraction(&self, exponent: &Self) -> PgResult<Self> {
+    fn power_by_logarithm(&self, exponent: &Self) -> PgResult<Self> {
         let negative = self.kind == Kind::Negative;
         if negative && !exponent.is_integral() {
             return Err(invalid_power_error(

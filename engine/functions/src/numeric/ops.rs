@@ -13,15 +13,15 @@ use redoubt_version::Behavior;
 use std::sync::Arc;
 
 fn plus(a: &Numeric, b: &Numeric) -> PgResult<Numeric> {
-    a.plus(b)
+    a.add(b)
 }
 
 fn minus(a: &Numeric, b: &Numeric) -> PgResult<Numeric> {
-    a.minus(b)
+    a.subtract(b)
 }
 
 fn times(a: &Numeric, b: &Numeric) -> PgResult<Numeric> {
-    a.times(b)
+    a.multiply(b)
 }
 
 fn divide(a: &Numeric, b: &Numeric) -> PgResult<Numeric> {
@@ -49,7 +49,7 @@ fn abs(a: &Numeric) -> Numeric {
 }
 
 fn increment(a: &Numeric) -> PgResult<Numeric> {
-    a.plus(&Numeric::one())
+    a.add(&Numeric::one())
 }
 
 fn sign(a: &Numeric) -> Numeric {
@@ -300,8 +300,11 @@ fn width_bucket(operand: &Numeric, low: &Numeric, high: &Numeric, count: i32) ->
         (low.sub_finite(operand), low.sub_finite(high))
     };
     let scaled = offset.mul_finite(&Numeric::from(count));
-    let quotient =
-        scaled.div_finite(&width, scaled.quotient_scale(&width), !Behavior::RevisedArithmetic.is_on())?;
+    let quotient = scaled.div_finite(
+        &width,
+        scaled.quotient_scale(&width),
+        !Behavior::RevisedArithmetic.is_enabled(),
+    )?;
     let bucket = floor(&quotient.add_finite(&Numeric::one()));
     bucket.to_i64().and_then(|value| i32::try_from(value).ok()).ok_or_else(|| out_of_range_error("integer"))
 }
@@ -317,7 +320,7 @@ fn in_range(value: &Numeric, base: &Numeric, offset: &Numeric, sub: bool, less: 
     if base.is_nan() {
         return Ok(less);
     }
-    let bound = if sub { base.minus(offset)? } else { base.plus(offset)? };
+    let bound = if sub { base.subtract(offset)? } else { base.add(offset)? };
     // An infinite offset applied to the opposite infinity puts every value in the frame.
     if bound.is_nan() {
         return Ok(true);

@@ -8,7 +8,7 @@ use crate::args::{DateArg, TimestampArg, TimestampTzArg, arg, builtins};
 use crate::numeric::Numeric;
 use crate::range::io::multirange_from_spans;
 use crate::range::{
-    Bound, BoundPosition, RangeValue, Span, cmp_spans, covering_span, difference, intersection,
+    Bound, PositionInTypeOrder, RangeValue, Span, cmp_spans, covering_span, difference, intersection,
     result_range_type,
 };
 use crate::set_returning::{Rows, SrfTable};
@@ -143,14 +143,17 @@ fn ge(a: &RangeValue, b: &RangeValue) -> bool {
 }
 
 /// Returns the first span of `value` that does not end before the given position.
-fn first_span_reaching<'a>(value: &'a RangeValue, position: BoundPosition<'_>) -> Option<&'a Span> {
+fn first_span_not_ending_before<'a>(
+    value: &'a RangeValue,
+    position: PositionInTypeOrder<'_>,
+) -> Option<&'a Span> {
     let before = value.spans.partition_point(|span| span.end().cmp(position, value.bound_order()).is_lt());
     value.spans.get(before)
 }
 
 fn contains(a: &RangeValue, b: &RangeValue) -> bool {
     b.spans.iter().all(|inner| {
-        first_span_reaching(a, inner.start()).is_some_and(|outer| {
+        first_span_not_ending_before(a, inner.start()).is_some_and(|outer| {
             outer.start().cmp(inner.start(), a.bound_order()).is_le()
                 && outer.end().cmp(inner.end(), a.bound_order()).is_ge()
         })
@@ -162,8 +165,9 @@ fn contained_by(a: &RangeValue, b: &RangeValue) -> bool {
 }
 
 fn contains_element(value: &RangeValue, element: &Datum) -> bool {
-    let place = BoundPosition::at_value(element);
-    first_span_reaching(value, place).is_some_and(|span| span.start().cmp(place, value.bound_order()).is_le())
+    let place = PositionInTypeOrder::at_value(element);
+    first_span_not_ending_before(value, place)
+        .is_some_and(|span| span.start().cmp(place, value.bound_order()).is_le())
 }
 
 fn element_contained_by(element: &Datum, value: &RangeValue) -> bool {
@@ -173,7 +177,7 @@ fn element_contained_by(element: &Datum, value: &RangeValue) -> bool {
 fn overlaps(a: &RangeValue, b: &RangeValue) -> bool {
     let (few, many) = if a.spans.len() <= b.spans.len() { (a, b) } else { (b, a) };
     few.spans.iter().any(|span| {
-        first_span_reaching(many, span.start())
+        first_span_not_ending_before(many, span.start())
             .is_some_and(|other| other.start().cmp(span.end(), a.bound_order()).is_le())
     })
 }
@@ -274,7 +278,7 @@ fn int8_difference(a: i64, b: i64) -> f64 {
 }
 
 fn numeric_difference(a: &Numeric, b: &Numeric) -> PgResult<f64> {
-    crate::numeric::ops::to_float8(&a.minus(b)?)
+    crate::numeric::ops::to_float8(&a.subtract(b)?)
 }
 
 fn date_difference(a: DateArg, b: DateArg) -> f64 {
@@ -310,7 +314,7 @@ pub(crate) static SET_RETURNING: SrfTable = &[("multirange_unnest", unnest)];
 struct RangeAggState {
     spans: Vec<Span>,
     /// Whether any input was not NULL.
-    has_value: bool,
+    has_non_null_input: bool,
     payload_bytes: usize,
 }
 
@@ -327,7 +331,7 @@ impl InternalState for RangeAggState {
 fn range_agg_transition(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
     let collected = state.get_or_init(|_| Ok(RangeAggState::default()))?;
     if let Some(value) = arg::<Option<&RangeValue>>(args, 0)? {
-        collected.has_value = true;
+        collected.has_non_null_input = true;
         collected.payload_bytes += value.payload_bytes();
         collected.spans.extend(value.spans.iter().cloned());
     }
@@ -335,7 +339,7 @@ fn range_agg_transition(_: &CallContext<'_>, state: &mut AggState, args: &[Datum
 }
 
 fn range_agg_final(ctx: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
-    let Some(collected) = state.get::<RangeAggState>().filter(|state| state.has_value) else {
+    let Some(collected) = state.get::<RangeAggState>().filter(|state| state.has_non_null_input) else {
         return Ok(Datum::Null);
     };
     let (range, order) = result_range_type(ctx)?;

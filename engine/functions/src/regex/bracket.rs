@@ -272,7 +272,7 @@ impl Parser {
     }
 
     fn parse_bracket_element(&mut self, c: char) -> PgResult<BracketElement> {
-        if c == '\\' && self.is_advanced() {
+        if c == '\\' && self.is_advanced_flavor() {
             return match self.parse_escape()? {
                 Escape::Char(c) => Ok(BracketElement::Char(c)),
                 Escape::Class(class) => Ok(BracketElement::Class(class)),

@@ -56,7 +56,7 @@ const IGNORE_CASE_FLAGS: Flags = Flags { ignore_case: true, ..Flags::DEFAULT };
 fn compile_for_call(ctx: &CallContext<'_>, text: &str, pattern: &str, flags: Flags) -> PgResult<Rc<Regex>> {
     check_deterministic(ctx, "regular expressions")?;
     // All locales agree on ASCII except for punctuation, and the ASCII rules are the fastest.
-    let has_punctuation = Behavior::ExtendedCollations.is_on() && pattern.contains("[:punct:]");
+    let has_punctuation = Behavior::ExtendedCollations.is_enabled() && pattern.contains("[:punct:]");
     let ctype_rules = if text.is_ascii() && pattern.is_ascii() && !has_punctuation {
         CtypeRules::Ascii
     } else {
@@ -73,19 +73,19 @@ fn not_matches(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<boo
     matches(ctx, text, pattern).map(|found| !found)
 }
 
-fn imatches(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<bool> {
+fn matches_ignoring_case(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<bool> {
     compile_for_call(ctx, text, pattern, IGNORE_CASE_FLAGS)?.is_match(text)
 }
 
-fn not_imatches(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<bool> {
-    imatches(ctx, text, pattern).map(|found| !found)
+fn not_matches_ignoring_case(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<bool> {
+    matches_ignoring_case(ctx, text, pattern).map(|found| !found)
 }
 
 /// `substring(text from pattern)`: the first group, or the whole match when there is none.
 fn substring(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<Option<String>> {
     let regex = compile_for_call(ctx, text, pattern, Flags::DEFAULT)?;
     let Some(found) = regex.find(text, 0, true)? else { return Ok(None) };
-    let range = if regex.group_count() > 0 { found.groups[0].clone() } else { Some(found.whole) };
+    let range = if regex.group_count() > 0 { found.groups[0].clone() } else { Some(found.whole_match_range) };
     Ok(range.map(|range| text[range].to_owned()))
 }
 
@@ -104,7 +104,7 @@ fn append_replacement(out: &mut String, replacement: &str, text: &str, found: &M
                 let group = found.groups.get(c as usize - '1' as usize).cloned().flatten();
                 push_text(out, group.map_or("", |range| &text[range]))?;
             }
-            '&' => push_text(out, &text[found.whole.clone()])?,
+            '&' => push_text(out, &text[found.whole_match_range.clone()])?,
             '\\' => out.push('\\'),
             _ => {
                 // Any other escape is copied literally.
@@ -124,7 +124,7 @@ fn replace(text: &str, regex: &Regex, replacement: &str, from: usize, nth: usize
     let (mut copied, mut search, mut count) = (0, from, 0);
     while let Some(found) = regex.find(text, search, needs_groups)? {
         count += 1;
-        let whole = found.whole.clone();
+        let whole = found.whole_match_range.clone();
         if nth == 0 || count == nth {
             out.push_str(&text[copied..whole.start]);
             append_replacement(&mut out, replacement, text, &found)?;
@@ -222,7 +222,7 @@ fn regexp_like(ctx: &CallContext<'_>, text: &str, pattern: &str, options: &str) 
 /// Converts a match to an array of its groups, or of the whole match if there are no groups.
 fn match_array(text: &str, regex: &Regex, found: &Match) -> Datum {
     let elems = if regex.group_count() == 0 {
-        vec![Datum::text(&text[found.whole.clone()])]
+        vec![Datum::text(&text[found.whole_match_range.clone()])]
     } else {
         let shown = |group: &Option<std::ops::Range<usize>>| {
             group.clone().map_or(Datum::Null, |range| Datum::text(&text[range]))
@@ -267,7 +267,7 @@ fn all_matches(
     while search <= text.len()
         && let Some(found) = regex.find(text, search, with_groups)?
     {
-        let whole = found.whole.clone();
+        let whole = found.whole_match_range.clone();
         let ignored = splitting && (whole.start >= text.len() || whole.end <= last_end);
         search = next_search_offset(text, &whole);
         last_end = whole.end.max(last_end);
@@ -300,8 +300,8 @@ fn split_at_matches(ctx: &CallContext<'_>, args: &[Datum], function: &str) -> Pg
     let mut pieces = Vec::new();
     let mut start = 0;
     for found in all_matches(text, &regex, 0, true, true, false)? {
-        pieces.push(Datum::text(&text[start..found.whole.start]));
-        start = found.whole.end;
+        pieces.push(Datum::text(&text[start..found.whole_match_range.start]));
+        start = found.whole_match_range.end;
     }
     pieces.push(Datum::text(&text[start..]));
     Ok(pieces)
@@ -332,14 +332,15 @@ struct MatchSelector {
     regex: Rc<Regex>,
     start_offset: Option<usize>,
     occurrence: usize,
-    group: usize,
+    capture_group: usize,
 }
 
 impl MatchSelector {
     fn find_range(&self, text: &str) -> PgResult<Option<std::ops::Range<usize>>> {
         let Some(from) = self.start_offset else { return Ok(None) };
         // Without groups, the whole match counts as the first one.
-        let group = if self.group == 1 && self.regex.group_count() == 0 { 0 } else { self.group };
+        let group =
+            if self.capture_group == 1 && self.regex.group_count() == 0 { 0 } else { self.capture_group };
         if group > self.regex.group_count() {
             return Ok(None);
         }
@@ -350,10 +351,10 @@ impl MatchSelector {
             }
             let Some(found) = self.regex.find(text, search, group > 0)? else { return Ok(None) };
             if round == self.occurrence {
-                let whole = Some(found.whole);
+                let whole = Some(found.whole_match_range);
                 return Ok(if group == 0 { whole } else { found.groups[group - 1].clone() });
             }
-            search = next_search_offset(text, &found.whole);
+            search = next_search_offset(text, &found.whole_match_range);
         }
         Ok(None)
     }
@@ -391,7 +392,7 @@ fn parse_match_selector(
         regex: compile_for_call(ctx, text, pattern, flags)?,
         start_offset: start_offset(text, start)?,
         occurrence: nth as usize,
-        group: group as usize,
+        capture_group: group as usize,
     })
 }
 
@@ -513,12 +514,12 @@ pub(crate) static SET_RETURNING: SrfTable = &[
 builtins! {
     "textregexeq" = matches: (ctx, 2);
     "textregexne" = not_matches: (ctx, 2);
-    "texticregexeq" = imatches: (ctx, 2);
-    "texticregexne" = not_imatches: (ctx, 2);
+    "texticregexeq" = matches_ignoring_case: (ctx, 2);
+    "texticregexne" = not_matches_ignoring_case: (ctx, 2);
     "nameregexeq" = matches: (ctx, 2);
     "nameregexne" = not_matches: (ctx, 2);
-    "nameicregexeq" = imatches: (ctx, 2);
-    "nameicregexne" = not_imatches: (ctx, 2);
+    "nameicregexeq" = matches_ignoring_case: (ctx, 2);
+    "nameicregexne" = not_matches_ignoring_case: (ctx, 2);
     "textregexsubstr" = substring: (ctx, 2);
     "textregexreplace_noopt" = regexp_replace: (ctx, 3);
     "textregexreplace" = regexp_replace_flags: (ctx, 4);

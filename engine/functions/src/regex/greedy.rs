@@ -30,7 +30,7 @@ enum Step {
     },
     /// Makes the next steps optional as a group: they are skipped if they do not match. The field is the number of
     /// those steps.
-    Optional(usize),
+    OptionalGroup(usize),
     OpenGroup(usize),
     CloseGroup(usize),
 }
@@ -55,7 +55,7 @@ impl CharSet {
 
     /// Returns the byte length of the longest prefix of `text` that consists of at most `max` characters from this set,
     /// or `None` if it has fewer than `min` characters.
-    fn longest_run_bytes(&self, text: &str, min: usize, max: usize) -> Option<usize> {
+    fn longest_matching_prefix_bytes(&self, text: &str, min: usize, max: usize) -> Option<usize> {
         let (mut bytes, mut count) = (0, 0);
         loop {
             let rest = text.as_bytes()[bytes..].iter().take(max - count);
@@ -118,19 +118,19 @@ impl GreedyMatcher {
     /// has a fixed, nonzero length.
     fn add_optional(&mut self, tree: &SyntaxTree, id: NodeId) -> Option<usize> {
         let at = self.steps.len();
-        self.steps.push(Step::Optional(0));
+        self.steps.push(Step::OptionalGroup(0));
         let has_one_length = self.add_steps(tree, id)? == 0;
-        self.steps[at] = Step::Optional(self.steps.len() - at - 1);
+        self.steps[at] = Step::OptionalGroup(self.steps.len() - at - 1);
         let takes_any = self.steps[at..].iter().any(|step| matches!(step, Step::CharRun { min: 1.., .. }));
         (has_one_length && takes_any).then_some(1)
     }
 
     /// Finds the capture groups of a match that covers exactly the range `whole`. Returns `None` if this greedy matcher
     /// does not find such a match.
-    pub(super) fn dissect(&self, text: &str, whole: Range<usize>) -> Option<Match> {
+    pub(super) fn find_capture_groups(&self, text: &str, whole: Range<usize>) -> Option<Match> {
         let mut groups = vec![None; self.group_count];
         (run_steps(&self.steps, text, whole.clone(), &mut groups)? == whole.end)
-            .then_some(Match { whole, groups })
+            .then_some(Match { whole_match_range: whole, groups })
     }
 }
 
@@ -147,10 +147,12 @@ fn run_steps(
             Step::StartAnchor if at > 0 => return None,
             Step::EndAnchor if at < text.len() => return None,
             Step::StartAnchor | Step::EndAnchor => {}
-            Step::CharRun { set, min, max } => at += set.longest_run_bytes(&text[at..end], *min, *max)?,
+            Step::CharRun { set, min, max } => {
+                at += set.longest_matching_prefix_bytes(&text[at..end], *min, *max)?
+            }
             Step::OpenGroup(group) => groups[*group] = Some(at..at),
             Step::CloseGroup(group) => groups[*group].as_mut()?.end = at,
-            Step::Optional(count) => {
+            Step::OptionalGroup(count) => {
                 let inner = steps.split_off(..*count)?;
                 match run_steps(inner, text, at..end, groups) {
                     Some(behind) => at = behind,
@@ -187,7 +189,7 @@ mod tests {
         "^",
         "$",
     ];
-    const TEXTS: [&str; 11] = ["", "a", "b", "ab", "aab", "abab", "éb", "éa", "aébb", "baaé", "abéba"];
+    const SAMPLE_TEXTS: [&str; 11] = ["", "a", "b", "ab", "aab", "abab", "éb", "éa", "aébb", "baaé", "abéba"];
 
     #[test]
     fn fast_path_agrees_with_the_automata() {
@@ -198,15 +200,22 @@ mod tests {
         {
             let compiled = || Regex::new(&pattern, Flags::DEFAULT).expect("valid");
             let (short, long) = (compiled(), Regex { greedy_matcher: None, ..compiled() });
-            for (text, from) in TEXTS.iter().flat_map(|text| [(text, 0), (text, text.ceil_char_boundary(1))])
+            for (text, from) in
+                SAMPLE_TEXTS.iter().flat_map(|text| [(text, 0), (text, text.ceil_char_boundary(1))])
             {
                 let find = |regex: &Regex| {
-                    regex.find(text, from, true).expect("simple").map(|found| (found.whole, found.groups))
+                    regex
+                        .find(text, from, true)
+                        .expect("simple")
+                        .map(|found| (found.whole_match_range, found.groups))
                 };
                 let expected = find(&long);
                 assert_eq!(find(&short), expected, "{pattern} in {text} from {from}");
                 let both = short.greedy_matcher.as_ref().zip(expected);
-                walked += both.and_then(|(greedy, (whole, _))| greedy.dissect(text, whole)).iter().count();
+                walked += both
+                    .and_then(|(greedy, (whole, _))| greedy.find_capture_groups(text, whole))
+                    .iter()
+                    .count();
             }
         }
         assert!(walked > 5000, "{walked}");

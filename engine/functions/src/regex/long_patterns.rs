@@ -2,7 +2,7 @@
 
 use crate::Env;
 use crate::extension::cached_for_statement;
-use crate::interrupts::check_if_large;
+use crate::interrupts::check_if_memory_use_is_large;
 use crate::regex::parse::{Flags, Parser};
 use crate::regex::syntax_tree::MAX_NODES;
 use crate::regex::{MAX_CACHED_BYTES, MAX_CACHED_REGEXES, Regex};
@@ -16,7 +16,7 @@ use std::rc::Rc;
 pub(crate) const LONG_PATTERN_BYTES: usize = 64 << 10;
 
 /// The maximum number of large regular expressions that one statement keeps compiled.
-const MAX_STATEMENT_PATTERNS: usize = MAX_CACHED_REGEXES;
+const MAX_LARGE_REGEXES_PER_STATEMENT: usize = MAX_CACHED_REGEXES;
 
 /// A per-statement cache of large regular expressions that the statement has had to compile twice. It supplements the
 /// per-thread cache, which outlives statements and therefore holds only a few large ones.
@@ -39,7 +39,7 @@ pub(super) fn compile(pattern: &str, flags: Flags, env: &dyn Env) -> PgResult<Rc
     let regex = Rc::new(Regex::new(pattern, flags)?);
     let is_large = regex.memory_bytes > MAX_CACHED_BYTES / MAX_CACHED_REGEXES;
     if is_large && !recurring.seen_hashes.insert(FxBuildHasher.hash_one(pattern)) {
-        recurring.compiled.truncate(MAX_STATEMENT_PATTERNS - 1);
+        recurring.compiled.truncate(MAX_LARGE_REGEXES_PER_STATEMENT - 1);
         recurring.compiled.push((pattern.to_owned(), flags, regex.clone()));
     }
     Ok(regex)
@@ -51,6 +51,6 @@ impl Parser {
         if self.tree.nodes.len() > 2 * MAX_NODES {
             return Err(super::too_complex_error());
         }
-        if self.is_long_pattern { check_if_large() } else { Ok(()) }
+        if self.is_long_pattern { check_if_memory_use_is_large() } else { Ok(()) }
     }
 }

@@ -156,7 +156,7 @@ impl Parser {
         found
     }
 
-    pub(crate) fn is_advanced(&self) -> bool {
+    pub(crate) fn is_advanced_flavor(&self) -> bool {
         self.flags.flavor == Flavor::Advanced
     }
 
@@ -181,7 +181,7 @@ impl Parser {
             }
         }
         let has_option = self.chars.get(self.position + 2).is_some_and(char::is_ascii_alphabetic);
-        if !self.is_advanced() || !has_option || !self.eat_str("(?") {
+        if !self.is_advanced_flavor() || !has_option || !self.eat_str("(?") {
             return Ok(());
         }
         while let Some(option) = self.peek().filter(char::is_ascii_alphabetic) {
@@ -230,7 +230,7 @@ impl Parser {
                     continue;
                 }
             }
-            if self.is_advanced() && self.eat_str("(?#") {
+            if self.is_advanced_flavor() && self.eat_str("(?#") {
                 while self.peek().is_some_and(|c| c != ')') {
                     self.position += 1;
                 }
@@ -262,7 +262,7 @@ impl Parser {
             match self.peek() {
                 None | Some('|') => break,
                 Some(')') if in_group => break,
-                Some(')') if self.is_advanced() => return Err(invalid_regex_error(BAD_PARENS_MSG)),
+                Some(')') if self.is_advanced_flavor() => return Err(invalid_regex_error(BAD_PARENS_MSG)),
                 Some(c) => {
                     self.position += 1;
                     if let Some(part) = self.parse_quantified_atom(c, in_lookaround)? {
@@ -379,7 +379,7 @@ impl Parser {
 
     /// Parses a group or lookaround. The opening parenthesis has already been consumed.
     fn parse_group(&mut self, in_lookaround: bool) -> PgResult<GroupKind> {
-        if !self.is_advanced() || !self.eat('?') {
+        if !self.is_advanced_flavor() || !self.eat('?') {
             if in_lookaround {
                 return self.parse_alternation(true, true).map(GroupKind::Plain);
             }
@@ -433,7 +433,7 @@ impl Parser {
             _ => return Ok(Some(node)),
         };
         self.position += 1;
-        let is_short = self.is_advanced() && self.eat('?');
+        let is_short = self.is_advanced_flavor() && self.eat('?');
         let preference = match (may_prefer, is_short) {
             (false, _) => Greediness::None,
             (true, true) => Greediness::NonGreedy,

@@ -19,12 +19,12 @@ const MAX_COPIED_CHARS: usize = 1 << 20;
 
 /// A simplified, case-insensitive pattern of literal characters and wildcards, derived from a regular expression.
 /// `None` matches any number of any characters, and a space also matches the start or end of a line.
-pub type LiteralPattern = Vec<Option<char>>;
+pub type LiteralWildcardPattern = Vec<Option<char>>;
 
 /// Simplifies a regular expression to patterns of literal characters and wildcards. Under any collation, every text
 /// that matches the expression fits at least one of the patterns. They constrain only ASCII characters. A malformed
 /// expression gives a pattern that fits everything.
-pub fn required_literal_patterns(pattern: &str, ignore_case: bool) -> Vec<LiteralPattern> {
+pub fn required_literal_patterns(pattern: &str, ignore_case: bool) -> Vec<LiteralWildcardPattern> {
     if pattern.len() > LONG_PATTERN_BYTES {
         return match_anything();
     }
@@ -54,7 +54,7 @@ struct LiteralExtractor<'t> {
 impl LiteralExtractor<'_> {
     /// Returns the literal patterns for the whole text that a syntax tree node matches, with no wildcards added before
     /// or after it. Returns `None` if the work limit is exceeded.
-    fn node_patterns(&mut self, id: NodeId) -> Option<Vec<LiteralPattern>> {
+    fn node_patterns(&mut self, id: NodeId) -> Option<Vec<LiteralWildcardPattern>> {
         let tree = self.tree;
         match &tree.nodes[id] {
             Node::Class(class) => Some(class_patterns(class)),
@@ -82,14 +82,15 @@ impl LiteralExtractor<'_> {
     /// Concatenates each head with each tail.
     fn cross_product(
         &mut self,
-        mut heads: Vec<LiteralPattern>,
-        mut tails: Vec<LiteralPattern>,
-    ) -> Option<Vec<LiteralPattern>> {
+        mut heads: Vec<LiteralWildcardPattern>,
+        mut tails: Vec<LiteralWildcardPattern>,
+    ) -> Option<Vec<LiteralWildcardPattern>> {
         if heads.len() > 1 && tails.len() > 1 && heads.len() * tails.len() > MAX_ALTERNATIVE_COMBINATIONS {
             tails = match_anything();
         }
-        let size =
-            |outlines: &[LiteralPattern]| outlines.iter().map(|outline| 1 + outline.len()).sum::<usize>();
+        let size = |outlines: &[LiteralWildcardPattern]| {
+            outlines.iter().map(|outline| 1 + outline.len()).sum::<usize>()
+        };
         self.remaining_copy_budget = self.remaining_copy_budget.checked_sub(heads.len() * size(&tails))?;
         if let [tail] = &tails[..] {
             heads.iter_mut().for_each(|head| head.extend(tail));
@@ -100,11 +101,11 @@ impl LiteralExtractor<'_> {
     }
 }
 
-fn match_anything() -> Vec<LiteralPattern> {
+fn match_anything() -> Vec<LiteralWildcardPattern> {
     vec![vec![None]]
 }
 
-fn class_patterns(class: &ClassUnicode) -> Vec<LiteralPattern> {
+fn class_patterns(class: &ClassUnicode) -> Vec<LiteralWildcardPattern> {
     if !class.is_ascii() {
         return match_anything();
     }

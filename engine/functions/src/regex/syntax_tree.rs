@@ -111,7 +111,7 @@ impl SyntaxTree {
     }
 
     /// True when a DFA decides exactly what the node matches: no lookaround, no back references.
-    pub(crate) fn is_exact_as_dfa(&self, id: NodeId) -> bool {
+    pub(crate) fn can_match_with_dfa(&self, id: NodeId) -> bool {
         self.properties[id].is_exact_as_dfa
     }
 

@@ -20,7 +20,7 @@ pub(crate) static BUILTINS: &[(&str, ScalarFn)] = &[(super::QUERY_FN_NAME, |ctx,
 ///
 /// # Errors
 /// Returns errors that ON ERROR cannot handle.
-pub fn applicable_fallback(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+pub fn applicable_on_clause(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let call = JsonQueryCall::from_args(ctx, args)?;
     match call.prepare_clause(0)?.evaluate_and_convert(call.document) {
         Ok(Some(_)) => Ok(Datum::Null),
@@ -67,7 +67,7 @@ impl<'a> JsonQueryCall<'a> {
     /// Prepares the clause at a position for evaluation.
     pub(super) fn prepare_clause(&self, at: usize) -> PgResult<PreparedClause<'_>> {
         let (clause, arg_types) = (&self.clauses[at], &self.clause_arg_types[at]);
-        let (mut base_type, mut typmod) = (*arg_types.result_type_null, clause.typmod.as_int4()?);
+        let (mut base_type, mut typmod) = (*arg_types.null_of_result_type, clause.typmod.as_int4()?);
         while let Some(domain) = self.ctx.env.type_info(base_type)?.filter(|info| info.typtype == 'd') {
             (base_type, typmod) = (domain.basetype, domain.typmod);
         }
@@ -79,7 +79,7 @@ impl<'a> JsonQueryCall<'a> {
             path: from_nullable_datum(clause.path)?,
             base_type,
             typmod,
-            has_error_on_error: clause.on_error[0].as_str()? == "ERROR",
+            has_error_on_error_clause: clause.on_error[0].as_str()? == "ERROR",
         })
     }
 }
@@ -99,7 +99,7 @@ pub(super) struct PreparedClause<'a> {
     base_type: Oid,
     typmod: i32,
     /// Whether the clause has ERROR ON ERROR.
-    pub(super) has_error_on_error: bool,
+    pub(super) has_error_on_error_clause: bool,
 }
 
 impl PreparedClause<'_> {
@@ -115,7 +115,7 @@ impl PreparedClause<'_> {
                 Err(PgError::new(code::NO_SQL_JSON_ITEM, message))
             }
             Ok(None) => self.fallback_value("EMPTY", self.clause.on_empty, *self.arg_types.on_empty[1]),
-            Err(PathError::Suppressible(_)) if !self.has_error_on_error => {
+            Err(PathError::Suppressible(_)) if !self.has_error_on_error_clause => {
                 self.fallback_value("ERROR", self.clause.on_error, *self.arg_types.on_error[1])
             }
             Err(PathError::Suppressible(error) | PathError::Hard(error)) => Err(error),
@@ -184,7 +184,7 @@ impl PreparedClause<'_> {
             "EMPTY ARRAY" => self.convert_json(&Jsonb::Array(Vec::new())),
             "EMPTY OBJECT" => self.convert_json(&Jsonb::Object(Vec::new())),
             _ if default_type == types::JSONB
-                && *self.arg_types.result_type_null != types::JSONB
+                && *self.arg_types.null_of_result_type != types::JSONB
                 && !default.is_null() =>
             {
                 self.convert_json(FromDatum::from_datum(default)?)
@@ -192,7 +192,7 @@ impl PreparedClause<'_> {
             _ => Ok(default.clone()),
         };
         self.check_domain_constraints(value).map_err(|fault| match fault {
-            PathError::Suppressible(error) if !self.has_error_on_error => {
+            PathError::Suppressible(error) if !self.has_error_on_error_clause => {
                 let message =
                     format!("could not coerce ON {event} expression ({words}) to the RETURNING type");
                 PgError::new(code::DATATYPE_MISMATCH, message).detail(error.message())
@@ -204,11 +204,11 @@ impl PreparedClause<'_> {
     /// Checks a converted value against the domain's constraints, if the result type is a domain.
     fn check_domain_constraints(&self, value: PgResult<Datum>) -> PathResult<Datum> {
         let value = value.map_err(PathError::from_input_error)?;
-        if *self.arg_types.result_type_null != self.base_type {
+        if *self.arg_types.null_of_result_type != self.base_type {
             self.call
                 .ctx
                 .env
-                .check_domain(*self.arg_types.result_type_null, &value)
+                .check_domain(*self.arg_types.null_of_result_type, &value)
                 .map_err(PathError::from_input_error)?;
         }
         Ok(value)
@@ -225,7 +225,7 @@ impl PreparedClause<'_> {
     fn convert_scalar(&self, item: &Item<'_>) -> PgResult<Datum> {
         match (item.value(), item.datetime()) {
             (Jsonb::Null, _) => Ok(Datum::Null),
-            (value, _) if *self.arg_types.result_type_null != self.base_type => self.convert_json(value),
+            (value, _) if *self.arg_types.null_of_result_type != self.base_type => self.convert_json(value),
             (value, _) if matches!(self.base_type, types::JSON | types::JSONB) => {
                 self.convert_text(&value.to_text())
             }

@@ -13,7 +13,7 @@ pub(crate) static SET_RETURNING: SrfTable = &[(super::TABLE_FN_NAME, json_table)
 /// A path whose items become rows.
 struct RowPath<'a> {
     path_clause: PreparedClause<'a>,
-    first_column: usize,
+    first_column_index: usize,
     columns: Vec<PreparedClause<'a>>,
     /// The indexes of the nested paths in the list of all paths.
     nested_path_indexes: Vec<usize>,
@@ -34,7 +34,7 @@ fn json_table(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let (mut paths, mut open, mut width) = (Vec::<RowPath<'_>>::new(), Vec::<usize>::new(), 0);
     for at in 0..call.clauses.len() {
         let (path_clause, next) = (call.prepare_clause(at)?, paths.len());
-        if path_clause.kind != kind::ROW_PATH {
+        if path_clause.kind != kind::ROW_PATH_KIND {
             paths[next - 1].columns.push(path_clause);
             width += 1;
             continue;
@@ -46,7 +46,7 @@ fn json_table(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
         open.push(next);
         paths.push(RowPath {
             path_clause,
-            first_column: width,
+            first_column_index: width,
             columns: Vec::new(),
             nested_path_indexes: Vec::new(),
         });
@@ -66,12 +66,14 @@ impl JsonTableScan<'_> {
         let path = &paths[at];
         match path.path_clause.evaluate(document, Some(&mut items)) {
             Ok(_) => {}
-            Err(PathError::Suppressible(_)) if !paths[0].path_clause.has_error_on_error => return Ok(()),
+            Err(PathError::Suppressible(_)) if !paths[0].path_clause.has_error_on_error_clause => {
+                return Ok(());
+            }
             Err(PathError::Suppressible(error) | PathError::Hard(error)) => return Err(error),
         }
         for (item, ordinal) in items.iter().zip(1..) {
             self.env.check_interrupts()?;
-            for (field, column) in self.row[path.first_column..].iter_mut().zip(&path.columns) {
+            for (field, column) in self.row[path.first_column_index..].iter_mut().zip(&path.columns) {
                 *field = match column.kind {
                     kind::FOR_ORDINALITY => Datum::Int4(ordinal),
                     _ => column.value(Some(item.value()))?,
@@ -87,7 +89,7 @@ impl JsonTableScan<'_> {
                 push_value_checked(&mut self.rows, Datum::Record(row.into()))?;
             }
         }
-        self.row[path.first_column..][..path.columns.len()].fill(Datum::Null);
+        self.row[path.first_column_index..][..path.columns.len()].fill(Datum::Null);
         Ok(())
     }
 }

@@ -90,8 +90,8 @@ impl Encoding {
 
     /// Returns the non-ASCII characters that this encoding writes as an ASCII byte, each paired with that ASCII
     /// character. For example, Shift JIS writes `¥` as a backslash.
-    pub fn ascii_aliases(self) -> Vec<(char, char)> {
-        self.info().table_source.ascii_aliases()
+    pub fn ascii_replacements(self) -> Vec<(char, char)> {
+        self.info().table_source.ascii_replacements()
     }
 
     fn byte_structure(self) -> PgResult<ByteStructure> {
@@ -106,7 +106,7 @@ impl Encoding {
         static TABLES: [OnceLock<Option<CodeTable>>; ENCODINGS.len()] =
             [const { OnceLock::new() }; ENCODINGS.len()];
         let table = TABLES[usize::from(self.0)].get_or_init(|| {
-            crate::memory::without_charging(|| CodeTable::from_source(&self.info().table_source))
+            crate::memory::without_memory_accounting(|| CodeTable::from_source(&self.info().table_source))
         });
         table.as_ref().ok_or_else(|| self.unsupported_error())
     }

@@ -2,7 +2,7 @@
 
 use crate::CallContext;
 use crate::args::builtins;
-use crate::collation::search::search_collator;
+use crate::collation::search::substring_search_collator;
 use crate::collation::{Collation, check_deterministic};
 use redoubt_error::{PgError, PgResult, code};
 
@@ -139,9 +139,9 @@ pub(crate) fn like(text: &str, pattern: &str) -> PgResult<bool> {
 }
 
 fn text_like(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<bool> {
-    match search_collator(ctx, "LIKE")? {
+    match substring_search_collator(ctx, "LIKE")? {
         Some(collator) => {
-            crate::memory::reserve_for_copies(text.len() + pattern.len())?;
+            crate::memory::reserve_memory_for_copying(text.len() + pattern.len())?;
             collator.like(text, pattern)
         }
         None => like(text, pattern),

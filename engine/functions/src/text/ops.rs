@@ -4,9 +4,9 @@
 
 use crate::CallContext;
 use crate::args::builtins;
-use crate::collation::search::search_collator;
+use crate::collation::search::substring_search_collator;
 use crate::collation::{Collation, check_deterministic};
-use crate::text::{NAME_MAX_BYTES, bpchar_key};
+use crate::text::{NAME_MAX_BYTES, trim_bpchar_padding};
 use crate::{Datum, Oid, types};
 use redoubt_error::{PgError, PgResult, code};
 use std::borrow::Cow;
@@ -49,11 +49,11 @@ fn ge(a: &str, b: &str) -> bool {
 }
 
 fn bpchar_order(a: &str, b: &str) -> Ordering {
-    bpchar_key(a).cmp(bpchar_key(b))
+    trim_bpchar_padding(a).cmp(trim_bpchar_padding(b))
 }
 
 fn bpchar_cmp(a: &str, b: &str) -> i32 {
-    text_cmp(bpchar_key(a), bpchar_key(b))
+    text_cmp(trim_bpchar_padding(a), trim_bpchar_padding(b))
 }
 
 fn bpchar_lt(a: &str, b: &str) -> bool {
@@ -83,7 +83,7 @@ fn length(text: &str) -> i32 {
 }
 
 fn bpchar_length(text: &str) -> i32 {
-    char_count(bpchar_key(text)) as i32
+    char_count(trim_bpchar_padding(text)) as i32
 }
 
 fn octet_length(text: &str) -> i32 {
@@ -141,7 +141,7 @@ fn slice(text: &str, start: i32, length: Option<i32>) -> PgResult<&str> {
 }
 
 /// Returns a substring as an `Arc<str>`, reusing the original allocation if the substring is the whole string.
-fn share_or_copy(whole: &Arc<str>, part: &str) -> PgResult<Arc<str>> {
+fn substring_as_arc(whole: &Arc<str>, part: &str) -> PgResult<Arc<str>> {
     if part.len() == whole.len() {
         Ok(whole.clone())
     } else {
@@ -150,11 +150,11 @@ fn share_or_copy(whole: &Arc<str>, part: &str) -> PgResult<Arc<str>> {
 }
 
 fn substr(text: &Arc<str>, start: i32, length: i32) -> PgResult<Arc<str>> {
-    slice(text, start, Some(length)).and_then(|part| share_or_copy(text, part))
+    slice(text, start, Some(length)).and_then(|part| substring_as_arc(text, part))
 }
 
 fn substr_to_end(text: &Arc<str>, start: i32) -> PgResult<Arc<str>> {
-    slice(text, start, None).and_then(|part| share_or_copy(text, part))
+    slice(text, start, None).and_then(|part| substring_as_arc(text, part))
 }
 
 fn overlay(text: &str, replacement: &str, start: i32, length: i32) -> PgResult<String> {
@@ -179,7 +179,7 @@ fn left(text: &Arc<str>, count: i32) -> PgResult<Arc<str>> {
     } else {
         count as usize
     };
-    share_or_copy(text, &text[..char_to_byte_offset(text, keep)])
+    substring_as_arc(text, &text[..char_to_byte_offset(text, keep)])
 }
 
 /// `right(text, n)`: a negative count drops characters from the start.
@@ -192,14 +192,14 @@ fn right(text: &Arc<str>, count: i32) -> PgResult<Arc<str>> {
     } else {
         char_count(text).saturating_sub(count as usize)
     };
-    share_or_copy(text, &text[char_to_byte_offset(text, skip)..])
+    substring_as_arc(text, &text[char_to_byte_offset(text, skip)..])
 }
 
 /// One-based position of the first occurrence, 0 if there is none.
 fn position(ctx: &CallContext<'_>, text: &str, part: &str) -> PgResult<i32> {
-    let start = match search_collator(ctx, "substring searches")? {
+    let start = match substring_search_collator(ctx, "substring searches")? {
         Some(collator) if !part.is_empty() => {
-            crate::memory::reserve_for_copies(text.len() + part.len())?;
+            crate::memory::reserve_memory_for_copying(text.len() + part.len())?;
             collator.find(text, part)?.map(|found| found.start)
         }
         _ => memchr::memmem::find(text.as_bytes(), part.as_bytes()),
@@ -254,7 +254,7 @@ fn rpad(text: &str, len: i32, fill: &str) -> PgResult<String> {
 
 /// Returns a function that finds the first position of a character in `set`. A long set is hashed, so that the work
 /// stays linear.
-fn position_lookup(set: &str) -> impl Fn(char) -> Option<usize> {
+fn char_position_finder(set: &str) -> impl Fn(char) -> Option<usize> {
     const MAX_LINEAR_SEARCH_BYTES: usize = 128;
     let mut places = rustc_hash::FxHashMap::default();
     if set.len() > MAX_LINEAR_SEARCH_BYTES {
@@ -264,33 +264,33 @@ fn position_lookup(set: &str) -> impl Fn(char) -> Option<usize> {
 }
 
 fn trim_start<'a>(text: &'a str, set: &str) -> &'a str {
-    let place = position_lookup(set);
+    let place = char_position_finder(set);
     text.trim_start_matches(|c| place(c).is_some())
 }
 
 fn trim_end<'a>(text: &'a str, set: &str) -> &'a str {
-    let place = position_lookup(set);
+    let place = char_position_finder(set);
     text.trim_end_matches(|c| place(c).is_some())
 }
 
 fn ltrim(text: &Arc<str>, set: &str) -> PgResult<Arc<str>> {
-    share_or_copy(text, trim_start(text, set))
+    substring_as_arc(text, trim_start(text, set))
 }
 
 fn rtrim(text: &Arc<str>, set: &str) -> PgResult<Arc<str>> {
-    share_or_copy(text, trim_end(text, set))
+    substring_as_arc(text, trim_end(text, set))
 }
 
 fn btrim(text: &Arc<str>, set: &str) -> PgResult<Arc<str>> {
-    share_or_copy(text, trim_end(trim_start(text, set), set))
+    substring_as_arc(text, trim_end(trim_start(text, set), set))
 }
 
 fn ltrim_spaces(text: &Arc<str>) -> PgResult<Arc<str>> {
-    share_or_copy(text, text.trim_start_matches(' '))
+    substring_as_arc(text, text.trim_start_matches(' '))
 }
 
 fn btrim_spaces(text: &Arc<str>) -> PgResult<Arc<str>> {
-    share_or_copy(text, text.trim_matches(' '))
+    substring_as_arc(text, text.trim_matches(' '))
 }
 
 fn lower(ctx: &CallContext<'_>, text: &str) -> PgResult<String> {
@@ -314,7 +314,7 @@ fn reverse(text: &str) -> String {
 }
 
 fn replace(ctx: &CallContext<'_>, text: &Arc<str>, from: &str, to: &str) -> PgResult<Arc<str>> {
-    if let Some(collator) = search_collator(ctx, "substring searches")?
+    if let Some(collator) = substring_search_collator(ctx, "substring searches")?
         && !from.is_empty()
     {
         let kept = collator.split(text, from)?;
@@ -334,7 +334,7 @@ fn replace(ctx: &CallContext<'_>, text: &Arc<str>, from: &str, to: &str) -> PgRe
 /// none.
 fn translate(text: &str, from: &str, to: &str) -> String {
     let to: Vec<char> = to.chars().collect();
-    let place = position_lookup(from);
+    let place = char_position_finder(from);
     text.chars()
         .filter_map(|c| match place(c) {
             Some(at) => to.get(at).copied(),
@@ -345,7 +345,7 @@ fn translate(text: &str, from: &str, to: &str) -> String {
 
 /// `split_part`: returns the field with this number, counted from the end if it is negative.
 fn split_part(ctx: &CallContext<'_>, text: &Arc<str>, separator: &str, field: i32) -> PgResult<Arc<str>> {
-    let collator = search_collator(ctx, "substring searches")?;
+    let collator = substring_search_collator(ctx, "substring searches")?;
     if field == 0 {
         return Err(PgError::new(code::INVALID_PARAMETER_VALUE, "field position must not be zero"));
     }
@@ -363,7 +363,7 @@ fn split_part(ctx: &CallContext<'_>, text: &Arc<str>, separator: &str, field: i3
         let fields: Vec<&str> = text.split(separator).collect();
         fields.len().checked_sub(index + 1).map(|at| fields[at])
     };
-    share_or_copy(text, part.unwrap_or(""))
+    substring_as_arc(text, part.unwrap_or(""))
 }
 
 /// Code point of the first character, 0 for an empty string.
@@ -420,7 +420,7 @@ fn pg_typeof(ctx: &crate::CallContext<'_>, _args: &[Datum]) -> PgResult<Datum> {
 }
 
 /// `num_nulls` and `num_nonnulls`.
-fn count_nulls(ctx: &crate::CallContext<'_>, args: &[Datum], count_null: bool) -> PgResult<Datum> {
+fn num_nulls_or_nonnulls(ctx: &crate::CallContext<'_>, args: &[Datum], count_null: bool) -> PgResult<Datum> {
     let count = |values: &[Datum]| values.iter().filter(|value| value.is_null() == count_null).count();
     if !ctx.is_variadic_call {
         return Ok(Datum::Int4(count(args) as i32));
@@ -432,11 +432,11 @@ fn count_nulls(ctx: &crate::CallContext<'_>, args: &[Datum], count_null: bool) -
 }
 
 fn num_nulls(ctx: &crate::CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    count_nulls(ctx, args, true)
+    num_nulls_or_nonnulls(ctx, args, true)
 }
 
 fn num_nonnulls(ctx: &crate::CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    count_nulls(ctx, args, false)
+    num_nulls_or_nonnulls(ctx, args, false)
 }
 
 /// Returns a value's text form, for SQL functions that accept arguments of any type.

@@ -39,7 +39,8 @@ impl NormalForm {
     }
 
     fn normalize(self, text: &str) -> String {
-        let letters = Behavior::NewerUnicode.choose(CtypeRules::BuiltinStandard, CtypeRules::Unicode);
+        let letters =
+            Behavior::NewerUnicode.select_if_enabled(CtypeRules::BuiltinStandard, CtypeRules::Unicode);
         let is_newer = |c: char| !letters.is_assigned(c);
         let mut out = String::with_capacity(text.len());
         for run in text.split_inclusive(is_newer) {

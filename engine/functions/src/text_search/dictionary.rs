@@ -55,7 +55,7 @@ pub(crate) struct WordLexeme {
 pub(crate) type WordLexemes = SmallVec<[WordLexeme; 1]>;
 
 impl WordLexeme {
-    pub(super) fn single(text: String, is_prefix: bool) -> WordLexemes {
+    pub(super) fn single_lexeme_list(text: String, is_prefix: bool) -> WordLexemes {
         smallvec![WordLexeme { text, variant_number: 0, is_prefix }]
     }
 }
@@ -129,7 +129,7 @@ impl TsDictionary {
             _ => {
                 let missing =
                     || PgError::unsupported(format!("a text search template with the function {lexize}"));
-                let filter = crate::builtin(lexize).ok_or_else(missing)?;
+                let filter = crate::find_builtin_by_prosrc(lexize).ok_or_else(missing)?;
                 // A filter's rules are built in, and are named after its extension.
                 let name = lexize.split_once(':').map_or(lexize, |(extension, _)| extension);
                 if option_values(options, name, ["Rules"])? != [Some(name)] {
@@ -192,9 +192,9 @@ impl TsDictionary {
             | DictionaryTemplate::Filter(_)
             | DictionaryTemplate::Thesaurus(_) => None,
             DictionaryTemplate::Snowball(stemmer) if token.len() <= MAX_STEMMED_BYTES => {
-                Some(WordLexeme::single(stemmer.stem(lower), false))
+                Some(WordLexeme::single_lexeme_list(stemmer.stem(lower), false))
             }
-            _ => Some(WordLexeme::single(lower, false)),
+            _ => Some(WordLexeme::single_lexeme_list(lower, false)),
         }
     }
 }
@@ -203,7 +203,7 @@ fn parse_synonym_line(line: &str) -> Option<(String, WordLexemes)> {
     let mut words = line.split_whitespace();
     let (word, synonym) = (words.next()?, words.next()?);
     let prefix = synonym.strip_suffix('*').filter(|prefix| !prefix.is_empty());
-    Some((word.into(), WordLexeme::single(prefix.unwrap_or(synonym).into(), prefix.is_some())))
+    Some((word.into(), WordLexeme::single_lexeme_list(prefix.unwrap_or(synonym).into(), prefix.is_some())))
 }
 
 fn required_option<'o>(value: Option<&'o str>, name: &str) -> PgResult<&'o str> {
@@ -257,7 +257,7 @@ fn ts_lexize(ctx: &CallContext<'_>, dictionary: OidArg, token: &str) -> PgResult
     let forms = match dictionary.lexize(ctx, CtypeRules::for_database(ctx.env), token, std::iter::empty())? {
         LexizeResult::Unknown => return Ok(None),
         LexizeResult::Known(forms) => forms,
-        LexizeResult::Filtered(text) => WordLexeme::single(text, false),
+        LexizeResult::Filtered(text) => WordLexeme::single_lexeme_list(text, false),
         LexizeResult::Phrase(words, _) => words.into_iter().flatten().collect(),
     };
     let lexemes = forms.into_iter().map(|form| Datum::text(form.text)).collect();

@@ -109,7 +109,7 @@ fn write_highlighted_json(
         }
         _ => out.push_str(&text[node.span.clone()]),
     }
-    crate::limits::check_growing_string(out.len())
+    crate::limits::check_and_reserve_string_growth(out.len())
 }
 
 fn json_headline(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {

@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 static DICTIONARY_DIRECTORY: OnceLock<PathBuf> = OnceLock::new();
 
 /// Sets the directory of the dictionary files. Calls after the first have no effect.
-pub fn set_directory(path: &str) {
+pub fn set_dictionary_directory(path: &str) {
     DICTIONARY_DIRECTORY.get_or_init(|| path.into());
 }
 

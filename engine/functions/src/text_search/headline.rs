@@ -5,10 +5,10 @@ mod covers;
 mod excerpts;
 
 use super::dictionary::invalid_parameter_error;
-use super::matching::{Document, MatchPositions, PhraseMatch, matches};
+use super::matching::{MatchPositions, PhraseMatch, SearchableDocument, matches};
 use super::options::TsOption;
 use super::parser::Kind;
-use super::text::DocumentReader;
+use super::text::DocumentTokenizer;
 use super::tsquery::{Node, QueryWord, TsQuery};
 use crate::args::{IntoDatum, OidArg, arg, builtins};
 use crate::text::check_value_size;
@@ -71,7 +71,7 @@ impl HeadlineToken<'_> {
     }
 }
 
-impl Document for &[HeadlineToken<'_>] {
+impl SearchableDocument for &[HeadlineToken<'_>] {
     fn contains_word(&self, word: &QueryWord) -> bool {
         self.iter().any(|piece| piece.matches_query_word(word))
     }
@@ -125,7 +125,7 @@ impl<'a> HeadlineGenerator<'a> {
         if let Some((name, _)) = marks.iter().find(|(_, mark)| mark.len() > MAX_MARKER_BYTES) {
             return Err(invalid_parameter_error(format!("value for \"{name}\" is too long")));
         }
-        let should = Behavior::HeadlineErrorsSayMust.choose("must", "should");
+        let should = Behavior::HeadlineErrorsSayMust.select_if_enabled("must", "should");
         let count = |value: i32, name| {
             usize::try_from(value).map_err(|_| invalid_parameter_error(format!("{name} {should} be >= 0")))
         };
@@ -189,7 +189,7 @@ impl<'a> HeadlineGenerator<'a> {
             }
         }
         let mut pieces = Vec::new();
-        DocumentReader::new(self.ctx, self.config)?.read_tokens(text, |token| {
+        DocumentTokenizer::new(self.ctx, self.config)?.read_tokens(text, |token| {
             let fits = |word: &&QueryWord| {
                 token.lexemes.iter().any(|form| {
                     if word.is_prefix { form.text.starts_with(&*word.text) } else { *form.text == *word.text }
@@ -229,7 +229,7 @@ impl<'a> HeadlineGenerator<'a> {
             .enumerate()
             .filter(|(_, piece)| piece.matched_query_word.is_some())
             .unzip();
-        if Behavior::MinimalCovers.is_on() {
+        if Behavior::MinimalCovers.is_enabled() {
             return covers::minimal_covers(&matched, &places, query);
         }
         let mut covers = Vec::new();

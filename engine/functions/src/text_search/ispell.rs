@@ -126,5 +126,5 @@ fn split_points(word: &str) -> impl DoubleEndedIterator<Item = (&str, &str)> {
 }
 
 fn usable_affixes(affixes: Option<&Vec<Affix>>, place: CompoundPositions) -> impl Iterator<Item = &Affix> {
-    affixes.into_iter().flatten().filter(move |affix| affix.positions & place != 0)
+    affixes.into_iter().flatten().filter(move |affix| affix.compound_positions & place != 0)
 }

@@ -32,11 +32,11 @@ pub(crate) enum PhraseMatch {
     No,
     Yes(MatchPositions),
     /// The result is unknown, because it depends on positions that the document lacks.
-    Maybe,
+    UnknownWithoutPositions,
 }
 
 /// A document in which the words of a query can be looked up.
-pub(crate) trait Document {
+pub(crate) trait SearchableDocument {
     /// Whether the document contains the word.
     fn contains_word(&self, word: &QueryWord) -> bool;
 
@@ -63,7 +63,7 @@ impl InterruptibleVector<'_> {
     }
 }
 
-impl Document for InterruptibleVector<'_> {
+impl SearchableDocument for InterruptibleVector<'_> {
     fn contains_word(&self, word: &QueryWord) -> bool {
         self.is_not_interrupted(word)
             && matching_lexemes(self.vector, word).any(|lexeme| has_weight(lexeme, word))
@@ -86,7 +86,7 @@ pub(crate) fn vector_satisfies(vector: &TsVector, node: &Node) -> PgResult<bool>
 
 /// Whether the document satisfies the query.
 #[recursive::recursive]
-pub(crate) fn matches(document: &impl Document, node: &Node) -> bool {
+pub(crate) fn matches(document: &impl SearchableDocument, node: &Node) -> bool {
     match node {
         Node::Word(word) => document.contains_word(word),
         Node::Not(operand) => !matches(document, operand),
@@ -128,7 +128,7 @@ fn find_word(vector: &TsVector, word: &QueryWord) -> PhraseMatch {
     let mut positions = Vec::new();
     for lexeme in matching_lexemes(vector, word) {
         if lexeme.positions.is_empty() {
-            return PhraseMatch::Maybe;
+            return PhraseMatch::UnknownWithoutPositions;
         }
         let wanted = |weight: u8| word.weight_mask == 0 || word.weight_mask & 1 << weight != 0;
         let places = lexeme.positions.iter().filter(|position| wanted(position.weight));
@@ -148,13 +148,13 @@ struct PositionMergeMode {
     keep_right_only: bool,
 }
 
-const KEEP_COMMON: PositionMergeMode =
+const KEEP_COMMON_POSITIONS: PositionMergeMode =
     PositionMergeMode { keep_common: true, keep_left_only: false, keep_right_only: false };
-const KEEP_LEFT_ONLY: PositionMergeMode =
+const KEEP_LEFT_ONLY_POSITIONS: PositionMergeMode =
     PositionMergeMode { keep_common: false, keep_left_only: true, keep_right_only: false };
-const KEEP_RIGHT_ONLY: PositionMergeMode =
+const KEEP_RIGHT_ONLY_POSITIONS: PositionMergeMode =
     PositionMergeMode { keep_common: false, keep_left_only: false, keep_right_only: true };
-const KEEP_ALL: PositionMergeMode =
+const KEEP_ALL_POSITIONS: PositionMergeMode =
     PositionMergeMode { keep_common: true, keep_left_only: true, keep_right_only: true };
 
 /// Merges two lists of positions, each shifted by an offset.
@@ -202,7 +202,7 @@ fn match_at_positions(positions: Vec<i32>, negated: bool, width: i32) -> PhraseM
 }
 
 #[recursive::recursive]
-pub(super) fn match_in_phrase(document: &impl Document, node: &Node) -> PhraseMatch {
+pub(super) fn match_in_phrase(document: &impl SearchableDocument, node: &Node) -> PhraseMatch {
     match node {
         Node::Word(word) => document.find_positions(word),
         Node::Not(operand) => match match_in_phrase(document, operand) {
@@ -213,12 +213,14 @@ pub(super) fn match_in_phrase(document: &impl Document, node: &Node) -> PhraseMa
                 PhraseMatch::Yes(MatchPositions { negated: !found.negated, ..found })
             }
             PhraseMatch::Yes(_) => PhraseMatch::No,
-            PhraseMatch::Maybe => PhraseMatch::Maybe,
+            PhraseMatch::UnknownWithoutPositions => PhraseMatch::UnknownWithoutPositions,
         },
         Node::Binary(BinaryOperator::Or, left, right) => {
             match (match_in_phrase(document, left), match_in_phrase(document, right)) {
                 (PhraseMatch::No, PhraseMatch::No) => PhraseMatch::No,
-                (PhraseMatch::Maybe, _) | (_, PhraseMatch::Maybe) => PhraseMatch::Maybe,
+                (PhraseMatch::UnknownWithoutPositions, _) | (_, PhraseMatch::UnknownWithoutPositions) => {
+                    PhraseMatch::UnknownWithoutPositions
+                }
                 (left, right) => {
                     let inside = |found| {
                         if let PhraseMatch::Yes(places) = found { places } else { MatchPositions::default() }
@@ -235,7 +237,7 @@ pub(super) fn match_in_phrase(document: &impl Document, node: &Node) -> PhraseMa
             match (left, match_in_phrase(document, right)) {
                 (_, PhraseMatch::No) => PhraseMatch::No,
                 (PhraseMatch::Yes(left), PhraseMatch::Yes(right)) => combine_and(&left, &right, *join),
-                _ => PhraseMatch::Maybe,
+                _ => PhraseMatch::UnknownWithoutPositions,
             }
         }
     }
@@ -258,10 +260,10 @@ fn combine_and(left: &MatchPositions, right: &MatchPositions, join: BinaryOperat
     };
     let merged = |keep| merge_positions(left, right, keep, left_offset, right_offset);
     match (left.negated, right.negated) {
-        (true, true) => match_at_positions(merged(KEEP_ALL), true, width),
-        (true, false) => match_at_positions(merged(KEEP_RIGHT_ONLY), false, width),
-        (false, true) => match_at_positions(merged(KEEP_LEFT_ONLY), false, width),
-        (false, false) => match_at_positions(merged(KEEP_COMMON), false, width),
+        (true, true) => match_at_positions(merged(KEEP_ALL_POSITIONS), true, width),
+        (true, false) => match_at_positions(merged(KEEP_RIGHT_ONLY_POSITIONS), false, width),
+        (false, true) => match_at_positions(merged(KEEP_LEFT_ONLY_POSITIONS), false, width),
+        (false, false) => match_at_positions(merged(KEEP_COMMON_POSITIONS), false, width),
     }
 }
 
@@ -269,9 +271,9 @@ fn combine_or(left: &MatchPositions, right: &MatchPositions) -> PhraseMatch {
     let (left_offset, right_offset, width) = alignment_offsets(left, right);
     let merged = |keep| merge_positions(left, right, keep, left_offset, right_offset);
     match (left.negated, right.negated) {
-        (true, true) => match_at_positions(merged(KEEP_COMMON), true, width),
-        (true, false) => match_at_positions(merged(KEEP_LEFT_ONLY), true, width),
-        (false, true) => match_at_positions(merged(KEEP_RIGHT_ONLY), true, width),
-        (false, false) => match_at_positions(merged(KEEP_ALL), false, width),
+        (true, true) => match_at_positions(merged(KEEP_COMMON_POSITIONS), true, width),
+        (true, false) => match_at_positions(merged(KEEP_LEFT_ONLY_POSITIONS), true, width),
+        (false, true) => match_at_positions(merged(KEEP_RIGHT_ONLY_POSITIONS), true, width),
+        (false, false) => match_at_positions(merged(KEEP_ALL_POSITIONS), false, width),
     }
 }

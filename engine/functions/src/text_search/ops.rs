@@ -3,7 +3,9 @@
 use crate::args::{CharArg, FromDatum, IntoDatum, arg, builtins};
 use crate::set_returning::{Rows, SrfTable};
 use crate::text_search::matching::vector_satisfies;
-use crate::text_search::tsquery::{BinaryOperator, Node, TsQuery, invalid_distance_error, parent_height};
+use crate::text_search::tsquery::{
+    BinaryOperator, Node, TsQuery, checked_parent_height, invalid_distance_error,
+};
 use crate::text_search::tsvector::{
     Lexeme, MAX_LEXEME_BYTES, MAX_POSITION, Position, TsVector, weight_from_letter,
 };
@@ -26,25 +28,25 @@ impl IntoDatum for TsQuery {
 macro_rules! comparisons {
     ($($type:ty: $cmp:ident $eq:ident $ne:ident $lt:ident $le:ident $gt:ident $ge:ident;)*) => {$(
         fn $cmp(a: &$type, b: &$type) -> i32 {
-            a.order(b) as i32
+            a.compare(b) as i32
         }
         fn $eq(a: &$type, b: &$type) -> bool {
-            a.order(b).is_eq()
+            a.compare(b).is_eq()
         }
         fn $ne(a: &$type, b: &$type) -> bool {
-            a.order(b).is_ne()
+            a.compare(b).is_ne()
         }
         fn $lt(a: &$type, b: &$type) -> bool {
-            a.order(b).is_lt()
+            a.compare(b).is_lt()
         }
         fn $le(a: &$type, b: &$type) -> bool {
-            a.order(b).is_le()
+            a.compare(b).is_le()
         }
         fn $gt(a: &$type, b: &$type) -> bool {
-            a.order(b).is_gt()
+            a.compare(b).is_gt()
         }
         fn $ge(a: &$type, b: &$type) -> bool {
-            a.order(b).is_ge()
+            a.compare(b).is_ge()
         }
     )*};
 }
@@ -54,7 +56,7 @@ comparisons! {
     TsQuery: query_cmp query_eq query_ne query_lt query_le query_gt query_ge;
 }
 
-fn strip(vector: &TsVector) -> TsVector {
+fn strip_positions(vector: &TsVector) -> TsVector {
     let bare = |lexeme: &Lexeme| Lexeme { text: lexeme.text.clone(), positions: Vec::new() };
     TsVector { lexemes: vector.lexemes.iter().map(bare).collect() }
 }
@@ -214,7 +216,7 @@ fn node_count(query: &TsQuery) -> i32 {
 /// Combines two queries with an operator. If one is empty, returns the other.
 fn join(a: &TsQuery, b: &TsQuery, join: BinaryOperator) -> PgResult<TsQuery> {
     let (Some(a), Some(b)) = (&a.0, &b.0) else { return Ok(TsQuery(a.0.clone().or_else(|| b.0.clone()))) };
-    parent_height(a.height().max(b.height()))?;
+    checked_parent_height(a.height().max(b.height()))?;
     Ok(TsQuery(Some(Node::Binary(join, a.clone().into(), b.clone().into()))))
 }
 
@@ -227,7 +229,7 @@ fn or(a: &TsQuery, b: &TsQuery) -> PgResult<TsQuery> {
 }
 
 fn not(query: &TsQuery) -> PgResult<TsQuery> {
-    parent_height(query.0.as_ref().map_or(0, Node::height))?;
+    checked_parent_height(query.0.as_ref().map_or(0, Node::height))?;
     Ok(TsQuery(query.0.as_ref().map(|node| Node::Not(node.clone().into()))))
 }
 
@@ -267,7 +269,7 @@ fn contains(whole: &TsQuery, part: &TsQuery) -> bool {
     sorted_words(part).iter().all(|word| whole.binary_search(word).is_ok())
 }
 
-fn contained(part: &TsQuery, whole: &TsQuery) -> bool {
+fn is_contained_in(part: &TsQuery, whole: &TsQuery) -> bool {
     contains(whole, part)
 }
 
@@ -275,7 +277,7 @@ impl<'a> FromDatum<'a> for &'a TsVector {
     fn from_datum(datum: &'a Datum) -> PgResult<Self> {
         match datum {
             Datum::TsVector(value) => Ok(value),
-            other => Err(other.mismatch("tsvector")),
+            other => Err(other.type_mismatch_error("tsvector")),
         }
     }
 }
@@ -284,7 +286,7 @@ impl<'a> FromDatum<'a> for &'a TsQuery {
     fn from_datum(datum: &'a Datum) -> PgResult<Self> {
         match datum {
             Datum::TsQuery(value) => Ok(value),
-            other => Err(other.mismatch("tsquery")),
+            other => Err(other.type_mismatch_error("tsquery")),
         }
     }
 }
@@ -297,7 +299,7 @@ builtins! {
     "tsvector_le" = vector_le: 2;
     "tsvector_gt" = vector_gt: 2;
     "tsvector_ge" = vector_ge: 2;
-    "tsvector_strip" = strip: 1;
+    "tsvector_strip" = strip_positions: 1;
     "tsvector_length" = length: 1;
     "tsvector_concat" = concat: 2;
     "tsvector_setweight" = set_weight: 2;
@@ -323,7 +325,7 @@ builtins! {
     "tsquery_phrase" = phrase: 2;
     "tsquery_phrase_distance" = phrase_with_distance: 3;
     "tsq_mcontains" = contains: 2;
-    "tsq_mcontained" = contained: 2;
+    "tsq_mcontained" = is_contained_in: 2;
 }
 
 pub(crate) static SET_RETURNING: SrfTable = &[("tsvector_unnest", unnest)];
@@ -333,7 +335,7 @@ mod tests {
     use super::*;
     use crate::{PlainEnv, io};
 
-    fn value(type_oid: crate::Oid, text: &str) -> Datum {
+    fn parse_datum(type_oid: crate::Oid, text: &str) -> Datum {
         io::input(type_oid, -1, text, &PlainEnv::default()).unwrap()
     }
 
@@ -385,12 +387,12 @@ mod tests {
     #[test]
     fn stored_form_round_trips() {
         for text in ["'a':1,3A 'w':5,6,12B,13A", "", "'x'"] {
-            let Datum::TsVector(vector) = value(types::TSVECTOR, text) else { panic!() };
+            let Datum::TsVector(vector) = parse_datum(types::TSVECTOR, text) else { panic!() };
             let back = TsVector::from_bytes(&vector.to_bytes()).unwrap();
-            assert!(back.order(&vector).is_eq());
+            assert!(back.compare(&vector).is_eq());
         }
         for text in ["'1' & ( '2' | !'3':*A ) <2> '4'", ""] {
-            let Datum::TsQuery(query) = value(types::TSQUERY, text) else { panic!() };
+            let Datum::TsQuery(query) = parse_datum(types::TSQUERY, text) else { panic!() };
             let back = TsQuery::from_bytes(&query.to_bytes()).unwrap();
             assert_eq!(back.to_bytes(), query.to_bytes());
         }
@@ -416,7 +418,7 @@ mod tests {
             ("x:1 y:2,4 q:3", "!foo", true),
             ("a:1 b:3", "a <0> a:*", true),
         ] {
-            let (left, right) = (value(types::TSVECTOR, vector), value(types::TSQUERY, query));
+            let (left, right) = (parse_datum(types::TSVECTOR, vector), parse_datum(types::TSQUERY, query));
             let found = vector_matches(arg(&[left], 0).unwrap(), arg(&[right], 0).unwrap()).unwrap();
             assert_eq!(found, expected, "{vector} @@ {query}");
         }

@@ -55,7 +55,7 @@ kinds! {
 }
 
 /// A token's kind and the offset at which it ends.
-type TokenMatch = (Kind, usize);
+type TokenKindAndEnd = (Kind, usize);
 
 /// An iterator over the tokens of a text.
 pub(crate) struct Tokenizer<'a> {
@@ -63,13 +63,13 @@ pub(crate) struct Tokenizer<'a> {
     ctype_rules: CtypeRules,
     offset: usize,
     /// The tokens for the parts of the URL that was just returned, which are still to be returned.
-    pending_url_parts: VecDeque<TokenMatch>,
+    pending_url_parts: VecDeque<TokenKindAndEnd>,
     in_hyphenated_word: bool,
     /// Whether the parser is inside a `script` or `style` element, where everything except tags is a blank token.
-    in_script: bool,
-    min_host_offset: usize,
-    min_file_offset: usize,
-    no_comment_end_remains: bool,
+    is_in_script_or_style: bool,
+    min_host_token_offset: usize,
+    min_file_token_offset: usize,
+    has_no_comment_end_ahead: bool,
 }
 
 impl<'a> Iterator for Tokenizer<'a> {
@@ -96,17 +96,17 @@ impl<'a> Tokenizer<'a> {
             offset: 0,
             pending_url_parts: VecDeque::new(),
             in_hyphenated_word: false,
-            in_script: false,
-            min_host_offset: 0,
-            min_file_offset: 0,
-            no_comment_end_remains: false,
+            is_in_script_or_style: false,
+            min_host_token_offset: 0,
+            min_file_token_offset: 0,
+            has_no_comment_end_ahead: false,
         }
     }
 
-    fn scan_token(&mut self, first: char) -> Option<TokenMatch> {
+    fn scan_token(&mut self, first: char) -> Option<TokenKindAndEnd> {
         match first {
             '<' => self.scan_tag().map(|end| (Kind::Tag, end)),
-            _ if self.in_script => None,
+            _ if self.is_in_script_or_style => None,
             '&' => self.scan_entity().map(|end| (Kind::Entity, end)),
             '/' | '~' | '.' => self.scan_file_path(self.offset),
             '+' | '-' => self.scan_number(self.offset + 1).map(|found| match found {
@@ -121,17 +121,17 @@ impl<'a> Tokenizer<'a> {
         }
     }
 
-    fn scan_blank(&self, first: char) -> TokenMatch {
+    fn scan_blank(&self, first: char) -> TokenKindAndEnd {
         let may_begin = |c| "+-&/".contains(c) || self.is_alphanumeric(c);
         (
             Kind::Blank,
             self.end_of_run(self.offset + first.len_utf8(), |c| {
-                c != '<' && (self.in_script || !may_begin(c))
+                c != '<' && (self.is_in_script_or_style || !may_begin(c))
             }),
         )
     }
 
-    fn scan_number(&self, start: usize) -> Option<TokenMatch> {
+    fn scan_number(&self, start: usize) -> Option<TokenKindAndEnd> {
         let (mut end, mut points) = (self.skip_digits(start)?, 0);
         while let Some(further) = self.skip_literal(end, ".").and_then(|at| self.skip_digits(at)) {
             (end, points) = (further, points + 1);
@@ -149,7 +149,7 @@ impl<'a> Tokenizer<'a> {
         matches!(self.byte_at(at), b'e' | b'E').then(|| self.skip_digits(at + 1 + usize::from(signed)))?
     }
 
-    fn scan_number_or_word(&mut self) -> TokenMatch {
+    fn scan_number_or_word(&mut self) -> TokenKindAndEnd {
         match self.scan_number(self.offset) {
             Some((Kind::Unsigned, end)) if self.byte_at(end) == b'/' => {
                 self.scan_file_path(end).unwrap_or((Kind::Unsigned, end))
@@ -162,7 +162,7 @@ impl<'a> Tokenizer<'a> {
         }
     }
 
-    fn scan_word(&mut self) -> TokenMatch {
+    fn scan_word(&mut self) -> TokenKindAndEnd {
         let end = self.end_of_run(self.offset, |c| self.can_continue_word(c));
         let word = self.classify_word(end, [Kind::AsciiWord, Kind::Word, Kind::NumWord]);
         let longer = match (word.0, self.byte_at(end)) {
@@ -175,7 +175,7 @@ impl<'a> Tokenizer<'a> {
         longer.unwrap_or(word)
     }
 
-    fn scan_hyphenated_word(&self, first_end: usize) -> Option<TokenMatch> {
+    fn scan_hyphenated_word(&self, first_end: usize) -> Option<TokenKindAndEnd> {
         let next = |end: &usize| self.hyphenated_part_end(self.skip_literal(*end, "-")?);
         let end = std::iter::successors(next(&first_end), next).last()?;
         Some(self.classify_word(end, [Kind::AsciiHyphenated, Kind::Hyphenated, Kind::NumHyphenated]))
@@ -188,7 +188,7 @@ impl<'a> Tokenizer<'a> {
             .filter(|end| self.skip_digits(start) != Some(*end))
     }
 
-    fn scan_hyphenated_part(&mut self) -> Option<TokenMatch> {
+    fn scan_hyphenated_part(&mut self) -> Option<TokenKindAndEnd> {
         if !std::mem::take(&mut self.in_hyphenated_word) {
             return None;
         }
@@ -206,7 +206,7 @@ impl<'a> Tokenizer<'a> {
         Some(found)
     }
 
-    fn classify_word(&self, end: usize, [ascii, letters, with_digits]: [Kind; 3]) -> TokenMatch {
+    fn classify_word(&self, end: usize, [ascii, letters, with_digits]: [Kind; 3]) -> TokenKindAndEnd {
         match &self.text.as_bytes()[self.offset..end] {
             token if token.iter().any(u8::is_ascii_digit) => (with_digits, end),
             token if token.is_ascii() => (ascii, end),

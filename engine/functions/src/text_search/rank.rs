@@ -6,7 +6,9 @@
 //! that results match exactly.
 
 use crate::args::builtins;
-use crate::text_search::matching::{Document, MatchPositions, PhraseMatch, matches, matching_lexemes};
+use crate::text_search::matching::{
+    MatchPositions, PhraseMatch, SearchableDocument, matches, matching_lexemes,
+};
 use crate::text_search::tsquery::{BinaryOperator, Node, QueryWord, TsQuery};
 use crate::text_search::tsvector::{Lexeme, MAX_POSITION, Position, TsVector};
 use crate::{ArrayValue, Datum, interrupts};
@@ -14,7 +16,7 @@ use redoubt_error::{PgError, PgResult, code};
 use std::ptr;
 
 /// The default scores of the weights D, C, B and A.
-const WEIGHTS: [f32; 4] = [0.1, 0.2, 0.4, 1.0];
+const DEFAULT_WEIGHTS: [f32; 4] = [0.1, 0.2, 0.4, 1.0];
 
 /// Bits of the argument `normalization`.
 mod method {
@@ -26,26 +28,26 @@ mod method {
     /// that satisfy the query.
     pub(super) const DIVIDE_BY_COVER_DISTANCE: i32 = 4;
     /// Normalization flag: divide the rank by the number of lexemes.
-    pub(super) const DIVIDE_BY_LEXEMES: i32 = 8;
+    pub(super) const DIVIDE_BY_LEXEME_COUNT: i32 = 8;
     /// Normalization flag: divide the rank by 1 + the logarithm of the number of lexemes.
-    pub(super) const DIVIDE_BY_LOG_LEXEMES: i32 = 16;
+    pub(super) const DIVIDE_BY_LOG_LEXEME_COUNT: i32 = 16;
     /// Normalization flag: divide the rank by itself + 1.
     pub(super) const DIVIDE_BY_RANK_PLUS_ONE: i32 = 32;
 }
 
 /// Reads the `weights` argument of `ts_rank`. A negative entry selects the default weight.
-fn weights_of(array: &ArrayValue) -> PgResult<[f32; 4]> {
+fn parse_rank_weights(array: &ArrayValue) -> PgResult<[f32; 4]> {
     let wrong = |message: &str| Err(PgError::new(code::ARRAY_SUBSCRIPT_ERROR, message));
     if array.dims.len() != 1 {
         return wrong("array of weight must be one-dimensional");
     }
-    if array.elems.len() < WEIGHTS.len() {
+    if array.elems.len() < DEFAULT_WEIGHTS.len() {
         return wrong("array of weight is too short");
     }
     if array.elems.iter().any(Datum::is_null) {
         return Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, "array of weight must not contain nulls"));
     }
-    let mut weights = WEIGHTS;
+    let mut weights = DEFAULT_WEIGHTS;
     for (weight, elem) in weights.iter_mut().zip(&array.elems) {
         let given = elem.as_float4()?;
         if given >= 0.0 {
@@ -99,11 +101,11 @@ fn rank_and_query(weights: &[f32; 4], vector: &TsVector, node: &Node) -> PgResul
         return rank_or_query(weights, vector, node);
     }
     /// The position assumed for a word that has no recorded positions. It is far from all real positions.
-    const FALLBACK_POSITIONS: [Position; 1] = [Position { word_number: MAX_POSITION, weight: 0 }];
+    const DEFAULT_WORD_POSITIONS: [Position; 1] = [Position { word_number: MAX_POSITION, weight: 0 }];
     let weight = |position: &Position| weights[usize::from(position.weight)];
     let mut result = -1.0_f32;
     let mut found: Vec<Option<&[Position]>> = vec![None; words.len()];
-    let is_unknown = |positions: &[Position]| std::ptr::eq(positions, FALLBACK_POSITIONS.as_slice());
+    let is_unknown = |positions: &[Position]| std::ptr::eq(positions, DEFAULT_WORD_POSITIONS.as_slice());
     for (at, word) in words.iter().enumerate() {
         for lexeme in matching_lexemes(vector, word) {
             let here: &[Position] =
@@ -184,10 +186,10 @@ fn rank(weights: &[f32; 4], vector: &TsVector, query: &TsQuery, normalization: i
     if normalization & method::DIVIDE_BY_LENGTH != 0 {
         result /= length as f32;
     }
-    if normalization & method::DIVIDE_BY_LEXEMES != 0 {
+    if normalization & method::DIVIDE_BY_LEXEME_COUNT != 0 {
         result /= lexemes as f32;
     }
-    if normalization & method::DIVIDE_BY_LOG_LEXEMES != 0 {
+    if normalization & method::DIVIDE_BY_LOG_LEXEME_COUNT != 0 {
         result = by_logarithm(result, lexemes);
     }
     if normalization & method::DIVIDE_BY_RANK_PLUS_ONE != 0 {
@@ -197,7 +199,7 @@ fn rank(weights: &[f32; 4], vector: &TsVector, query: &TsQuery, normalization: i
 }
 
 /// A position in the text at which query words occur.
-struct QueryHit {
+struct QueryWordOccurrence {
     position: Position,
     /// The indexes of the query words that occur at this position.
     word_indexes: Vec<usize>,
@@ -217,25 +219,25 @@ impl CoverCandidate<'_> {
         self.positions_by_word.iter_mut().for_each(Vec::clear);
     }
 
-    fn add(&mut self, entry: &QueryHit) {
+    fn add_hit(&mut self, entry: &QueryWordOccurrence) {
         for word in &entry.word_indexes {
             self.positions_by_word[*word].push(i32::from(entry.position.word_number));
         }
     }
 
-    fn positions(&self, word: &QueryWord) -> &[i32] {
+    fn word_positions(&self, word: &QueryWord) -> &[i32] {
         let at = self.words.binary_search_by_key(&ptr::from_ref(word), |(known, _)| ptr::from_ref(*known));
         at.map_or(&[], |at| &self.positions_by_word[self.words[at].1])
     }
 }
 
-impl Document for CoverCandidate<'_> {
+impl SearchableDocument for CoverCandidate<'_> {
     fn contains_word(&self, word: &QueryWord) -> bool {
-        !self.positions(word).is_empty()
+        !self.word_positions(word).is_empty()
     }
 
     fn find_positions(&self, word: &QueryWord) -> PhraseMatch {
-        match self.positions(word) {
+        match self.word_positions(word) {
             [] => PhraseMatch::No,
             positions => PhraseMatch::Yes(MatchPositions::for_word(positions.to_vec())),
         }
@@ -243,7 +245,7 @@ impl Document for CoverCandidate<'_> {
 }
 
 /// Returns every position in the text at which a query word occurs, in order.
-fn find_query_hits(vector: &TsVector, words: &[&QueryWord]) -> PgResult<Vec<QueryHit>> {
+fn find_query_hits(vector: &TsVector, words: &[&QueryWord]) -> PgResult<Vec<QueryWordOccurrence>> {
     let mut found: Vec<(Position, *const Lexeme, usize)> = Vec::new();
     for (number, word) in words.iter().enumerate() {
         for lexeme in matching_lexemes(vector, word) {
@@ -255,21 +257,21 @@ fn find_query_hits(vector: &TsVector, words: &[&QueryWord]) -> PgResult<Vec<Quer
         }
     }
     found.sort_by_key(|(position, lexeme, _)| (position.word_number, position.weight, *lexeme));
-    let mut entries: Vec<QueryHit> = Vec::new();
+    let mut entries: Vec<QueryWordOccurrence> = Vec::new();
     let mut last = None;
     for (position, lexeme, word) in found {
         match entries.last_mut() {
             Some(entry) if last == Some((position.word_number, position.weight, lexeme)) => {
                 entry.word_indexes.push(word)
             }
-            _ => entries.push(QueryHit { position, word_indexes: vec![word] }),
+            _ => entries.push(QueryWordOccurrence { position, word_indexes: vec![word] }),
         }
         last = Some((position.word_number, position.weight, lexeme));
     }
     Ok(entries)
 }
 
-/// A minimal range of the text that satisfies the query, given by the indexes of its first and last [`QueryHit`].
+/// A minimal range of the text that satisfies the query, given by the indexes of its first and last [`QueryWordOccurrence`].
 struct Cover {
     first_hit: usize,
     last_hit: usize,
@@ -281,7 +283,7 @@ struct Cover {
 /// Finds the first minimal range of text that satisfies the query (a cover). The search begins at index `start` in the
 /// list of query word occurrences.
 fn next_cover(
-    entries: &[QueryHit],
+    entries: &[QueryWordOccurrence],
     node: &Node,
     candidate: &mut CoverCandidate<'_>,
     mut start: usize,
@@ -291,7 +293,7 @@ fn next_cover(
         candidate.clear();
         for at in places {
             interrupts::check()?;
-            candidate.add(&entries[at]);
+            candidate.add_hit(&entries[at]);
             if matches(candidate, node) {
                 return Ok(Some(at));
             }
@@ -356,10 +358,10 @@ fn cover_density_rank(
     if normalization & method::DIVIDE_BY_COVER_DISTANCE != 0 && covers > 0 && inverse_distances > 0.0 {
         result /= f64::from(covers) / inverse_distances;
     }
-    if normalization & method::DIVIDE_BY_LEXEMES != 0 {
+    if normalization & method::DIVIDE_BY_LEXEME_COUNT != 0 {
         result /= lexemes;
     }
-    if normalization & method::DIVIDE_BY_LOG_LEXEMES != 0 {
+    if normalization & method::DIVIDE_BY_LOG_LEXEME_COUNT != 0 {
         result /= (lexemes + 1.0).ln() / 2.0_f64.ln();
     }
     if normalization & method::DIVIDE_BY_RANK_PLUS_ONE != 0 {

@@ -13,7 +13,7 @@ use std::cmp::{Ordering, Reverse};
 /// may multiply their number.
 const MAX_NODES: usize = 1 << 20;
 /// The maximum tree height of a query that is rewritten.
-const MAX_HEIGHT: usize = 10_000;
+const MAX_TREE_HEIGHT: usize = 10_000;
 
 /// A `tsquery` tree in which an operator may have any number of operands. The operands are listed from right to left.
 enum NaryQuery {
@@ -174,11 +174,11 @@ pub fn rewrite_by_rules<'r>(
     query: &TsQuery,
     rules: impl IntoIterator<Item = (&'r TsQuery, &'r TsQuery)>,
 ) -> PgResult<TsQuery> {
-    check_query_heights(&[query])?;
+    check_query_tree_heights(&[query])?;
     let (mut term, mut room) = (query.0.as_ref().map(normalized_query), MAX_NODES);
     for (target, substitute) in rules {
         ctx.env.check_interrupts()?;
-        check_query_heights(&[target, substitute])?;
+        check_query_tree_heights(&[target, substitute])?;
         let Some(target) = target.0.as_ref().map(normalized_query) else { continue };
         let Some(before) = term.take() else { break };
         term = RewriteRule { target, substitute, node_budget: &mut room }
@@ -195,19 +195,19 @@ fn normalized_query(node: &Node) -> NaryQuery {
 }
 
 fn check_nary_query_height(term: Option<&NaryQuery>) -> PgResult<()> {
-    check_height_limit(term.map_or(0, NaryQuery::height))
+    check_tree_height(term.map_or(0, NaryQuery::height))
 }
 
-fn check_query_heights(queries: &[&TsQuery]) -> PgResult<()> {
-    queries.iter().try_for_each(|query| check_height_limit(query.0.as_ref().map_or(0, Node::height)))
+fn check_query_tree_heights(queries: &[&TsQuery]) -> PgResult<()> {
+    queries.iter().try_for_each(|query| check_tree_height(query.0.as_ref().map_or(0, Node::height)))
 }
 
-fn check_height_limit(height: usize) -> PgResult<()> {
-    if height <= MAX_HEIGHT { Ok(()) } else { Err(crate::json::parse::stack_depth_error()) }
+fn check_tree_height(height: usize) -> PgResult<()> {
+    if height <= MAX_TREE_HEIGHT { Ok(()) } else { Err(crate::json::parse::stack_depth_error()) }
 }
 
 fn ts_rewrite(query: &TsQuery, target: &TsQuery, substitute: &TsQuery) -> PgResult<TsQuery> {
-    check_query_heights(&[query, target, substitute])?;
+    check_query_tree_heights(&[query, target, substitute])?;
     let (Some(node), Some(target)) = (&query.0, &target.0) else { return Ok(query.clone()) };
     let mut room = MAX_NODES;
     let term = RewriteRule { target: normalized_query(target), substitute, node_budget: &mut room }

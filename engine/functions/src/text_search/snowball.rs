@@ -38,7 +38,7 @@ impl Stemmer {
             "basque" => Stemmer::NewerSnowball(Newer::Basque),
             "catalan" => Stemmer::NewerSnowball(Newer::Catalan),
             "danish" => Stemmer::NewerSnowball(Newer::Danish),
-            "estonian" if Behavior::EstonianStemmer.is_on() => Stemmer::NewerSnowball(Newer::Estonian),
+            "estonian" if Behavior::EstonianStemmer.is_enabled() => Stemmer::NewerSnowball(Newer::Estonian),
             "finnish" => Stemmer::NewerSnowball(Newer::Finnish),
             "hindi" => Stemmer::NewerSnowball(Newer::Hindi),
             "indonesian" => Stemmer::NewerSnowball(Newer::Indonesian),

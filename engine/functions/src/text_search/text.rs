@@ -31,7 +31,7 @@ pub(crate) struct AnalyzedToken<'t> {
 }
 
 /// Tokenizes the texts of one document and looks the tokens up in dictionaries.
-pub(crate) struct DocumentReader<'c> {
+pub(crate) struct DocumentTokenizer<'c> {
     ctx: &'c CallContext<'c>,
     ctype_rules: CtypeRules,
     mapping: Arc<TsMapping>,
@@ -40,10 +40,16 @@ pub(crate) struct DocumentReader<'c> {
     last_position: u16,
 }
 
-impl<'c> DocumentReader<'c> {
+impl<'c> DocumentTokenizer<'c> {
     pub(crate) fn new(ctx: &'c CallContext<'c>, config: Oid) -> PgResult<Self> {
         let (ctype_rules, mapping) = (CtypeRules::for_database(ctx.env), ctx.env.ts_mapping(config)?);
-        Ok(DocumentReader { ctx, ctype_rules, mapping, dictionaries: FxHashMap::default(), last_position: 0 })
+        Ok(DocumentTokenizer {
+            ctx,
+            ctype_rules,
+            mapping,
+            dictionaries: FxHashMap::default(),
+            last_position: 0,
+        })
     }
 
     pub(crate) fn read_tokens<'t>(
@@ -151,7 +157,7 @@ pub fn texts_to_tsvector(
     texts: &[impl AsRef<str>],
     leave_gaps: bool,
 ) -> PgResult<TsVector> {
-    let mut reader = DocumentReader::new(ctx, config)?;
+    let mut reader = DocumentTokenizer::new(ctx, config)?;
     let mut found: std::collections::HashMap<String, Vec<Position>> = Default::default();
     for text in texts {
         let mut has_lexemes = false;

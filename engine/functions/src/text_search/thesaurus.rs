@@ -45,7 +45,9 @@ impl Thesaurus {
                 }
             }
             let words = substitute.split_whitespace().map(|word| match word.strip_prefix('*') {
-                Some(literal) if !literal.is_empty() => Ok(WordLexeme::single(literal.into(), false)),
+                Some(literal) if !literal.is_empty() => {
+                    Ok(WordLexeme::single_lexeme_list(literal.into(), false))
+                }
                 _ => normalized(word.trim_start_matches('\\'), "substitute"),
             });
             let words = words.collect::<PgResult<Vec<_>>>()?;

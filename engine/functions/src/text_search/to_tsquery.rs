@@ -4,8 +4,8 @@
 use crate::args::{OidArg, builtins};
 use crate::text::is_c_space;
 use crate::text_search::operand::StackSafeBox;
-use crate::text_search::text::DocumentReader;
-use crate::text_search::tsquery::{BinaryOperator, Node, QueryWord, TsQuery, parent_height};
+use crate::text_search::text::DocumentTokenizer;
+use crate::text_search::tsquery::{BinaryOperator, Node, QueryWord, TsQuery, checked_parent_height};
 use crate::{CallContext, Oid};
 use redoubt_error::{PgError, PgResult, Severity, code};
 
@@ -31,10 +31,10 @@ impl QueryWithStopWords {
 
 /// Returns the tree height of an operator whose operand has this height. Also counts the stack space needed to traverse
 /// that tree against the memory limit, because the allocator does not see stack memory.
-fn reserve_stack_for_parent(operand_height: usize) -> PgResult<usize> {
+fn reserve_stack_and_get_parent_height(operand_height: usize) -> PgResult<usize> {
     const STACK_BYTES_PER_LEVEL: usize = 512;
-    let height = parent_height(operand_height)?;
-    if height.is_multiple_of(crate::memory::MEASUREMENT_STEP_BYTES / STACK_BYTES_PER_LEVEL) {
+    let height = checked_parent_height(operand_height)?;
+    if height.is_multiple_of(crate::memory::MEMORY_MEASUREMENT_INTERVAL_BYTES / STACK_BYTES_PER_LEVEL) {
         crate::memory::check_allocation(height * STACK_BYTES_PER_LEVEL)?;
     }
     Ok(height)
@@ -45,7 +45,7 @@ fn join(
     left: QueryWithStopWords,
     right: QueryWithStopWords,
 ) -> PgResult<QueryWithStopWords> {
-    let height = reserve_stack_for_parent(left.height().max(right.height()))?;
+    let height = reserve_stack_and_get_parent_height(left.height().max(right.height()))?;
     Ok(QueryWithStopWords::Binary(join, left.into(), right.into(), height))
 }
 
@@ -62,7 +62,7 @@ fn append_operand(
 }
 
 fn not(operand: QueryWithStopWords) -> PgResult<QueryWithStopWords> {
-    let height = reserve_stack_for_parent(operand.height())?;
+    let height = reserve_stack_and_get_parent_height(operand.height())?;
     Ok(QueryWithStopWords::Not(operand.into(), height))
 }
 
@@ -74,7 +74,7 @@ fn lexize_operand(
     by: BinaryOperator,
 ) -> PgResult<QueryWithStopWords> {
     let (mut made, mut last) = (None, 0);
-    DocumentReader::new(ctx, config)?.read_tokens(&word.text, |token| {
+    DocumentTokenizer::new(ctx, config)?.read_tokens(&word.text, |token| {
         let mut found = None;
         for reading in token.lexemes.chunk_by(|a, b| a.variant_number == b.variant_number) {
             let mut all = None;
@@ -110,22 +110,32 @@ fn lexize_query(ctx: &CallContext<'_>, config: Oid, node: &Node) -> PgResult<Que
 }
 
 /// A subquery with its stop words removed, and the phrase distance that the removed words add on its left and right.
-struct CleanedQuery {
+struct QueryWithoutStopWords {
     node: Option<Node>,
-    left_gap: u16,
-    right_gap: u16,
+    left_stop_word_distance: u16,
+    right_stop_word_distance: u16,
 }
 
 #[recursive::recursive]
-fn remove_stop_words(draft: QueryWithStopWords) -> CleanedQuery {
+fn remove_stop_words(draft: QueryWithStopWords) -> QueryWithoutStopWords {
     let (by, left, right) = match draft {
-        QueryWithStopWords::StopWord => return CleanedQuery { node: None, left_gap: 0, right_gap: 0 },
+        QueryWithStopWords::StopWord => {
+            return QueryWithoutStopWords {
+                node: None,
+                left_stop_word_distance: 0,
+                right_stop_word_distance: 0,
+            };
+        }
         QueryWithStopWords::Word(word) => {
-            return CleanedQuery { node: Some(Node::Word(word)), left_gap: 0, right_gap: 0 };
+            return QueryWithoutStopWords {
+                node: Some(Node::Word(word)),
+                left_stop_word_distance: 0,
+                right_stop_word_distance: 0,
+            };
         }
         QueryWithStopWords::Not(operand, _) => {
             let inner = remove_stop_words(operand.into_inner());
-            return CleanedQuery { node: inner.node.map(|node| Node::Not(node.into())), ..inner };
+            return QueryWithoutStopWords { node: inner.node.map(|node| Node::Not(node.into())), ..inner };
         }
         QueryWithStopWords::Binary(by, left, right, _) => {
             (by, remove_stop_words(left.into_inner()), remove_stop_words(right.into_inner()))
@@ -136,30 +146,54 @@ fn remove_stop_words(draft: QueryWithStopWords) -> CleanedQuery {
     match (left.node, right.node) {
         (None, None) => {
             let grown = match distance {
-                Some(distance) => sum(left.left_gap, distance, right.left_gap),
-                None => left.left_gap.max(right.left_gap),
+                Some(distance) => sum(left.left_stop_word_distance, distance, right.left_stop_word_distance),
+                None => left.left_stop_word_distance.max(right.left_stop_word_distance),
             };
-            CleanedQuery { node: None, left_gap: grown, right_gap: grown }
+            QueryWithoutStopWords {
+                node: None,
+                left_stop_word_distance: grown,
+                right_stop_word_distance: grown,
+            }
         }
         (None, Some(node)) => {
-            let left_gap =
-                distance.map_or(right.left_gap, |distance| sum(left.left_gap, distance, right.left_gap));
-            CleanedQuery { node: Some(node), left_gap, right_gap: right.right_gap }
+            let left_gap = distance.map_or(right.left_stop_word_distance, |distance| {
+                sum(left.left_stop_word_distance, distance, right.left_stop_word_distance)
+            });
+            QueryWithoutStopWords {
+                node: Some(node),
+                left_stop_word_distance: left_gap,
+                right_stop_word_distance: right.right_stop_word_distance,
+            }
         }
         (Some(node), None) => {
-            let right_gap =
-                distance.map_or(left.right_gap, |distance| sum(left.right_gap, distance, right.right_gap));
-            CleanedQuery { node: Some(node), left_gap: left.left_gap, right_gap }
+            let right_gap = distance.map_or(left.right_stop_word_distance, |distance| {
+                sum(left.right_stop_word_distance, distance, right.right_stop_word_distance)
+            });
+            QueryWithoutStopWords {
+                node: Some(node),
+                left_stop_word_distance: left.left_stop_word_distance,
+                right_stop_word_distance: right_gap,
+            }
         }
         (Some(a), Some(b)) => match distance {
             Some(distance) => {
-                let by = BinaryOperator::Phrase(sum(distance, left.right_gap, right.left_gap));
+                let by = BinaryOperator::Phrase(sum(
+                    distance,
+                    left.right_stop_word_distance,
+                    right.left_stop_word_distance,
+                ));
                 let node = Some(Node::Binary(by, a.into(), b.into()));
-                CleanedQuery { node, left_gap: left.left_gap, right_gap: right.right_gap }
+                QueryWithoutStopWords {
+                    node,
+                    left_stop_word_distance: left.left_stop_word_distance,
+                    right_stop_word_distance: right.right_stop_word_distance,
+                }
             }
-            None => {
-                CleanedQuery { node: Some(Node::Binary(by, a.into(), b.into())), left_gap: 0, right_gap: 0 }
-            }
+            None => QueryWithoutStopWords {
+                node: Some(Node::Binary(by, a.into(), b.into())),
+                left_stop_word_distance: 0,
+                right_stop_word_distance: 0,
+            },
         },
     }
 }

@@ -15,7 +15,7 @@ use redoubt_error::{PgError, PgResult, Severity, code};
 const MAX_DEPTH: usize = 1000;
 /// The maximum height of a query tree. The limit on nested parentheses is not enough: a long chain of operators needs
 /// no parentheses, but still forms a deep tree that every traversal recurses into.
-const MAX_HEIGHT: usize = 1 << 19;
+const MAX_TREE_HEIGHT: usize = 1 << 19;
 
 /// A `tsquery`; `None` is the empty one.
 #[derive(Clone, Debug, Default)]
@@ -92,7 +92,7 @@ pub(crate) static TSQUERY_IO: TypeIo = TypeIo {
 fn as_tsquery(datum: &Datum) -> PgResult<&TsQuery> {
     match datum {
         Datum::TsQuery(value) => Ok(value),
-        other => Err(other.mismatch("tsquery")),
+        other => Err(other.type_mismatch_error("tsquery")),
     }
 }
 
@@ -150,7 +150,7 @@ impl Parser<'_> {
     ) -> PgResult<Node> {
         let left_height = self.height;
         let right = right(self)?;
-        self.height = parent_height(self.height.max(left_height))?;
+        self.height = checked_parent_height(self.height.max(left_height))?;
         Ok(Node::Binary(join, left.into(), right.into()))
     }
 
@@ -211,7 +211,7 @@ impl Parser<'_> {
             self.consume_if('!');
             let operand = self.parse_operand()?;
             self.depth -= 1;
-            self.height = parent_height(self.height)?;
+            self.height = checked_parent_height(self.height)?;
             return Ok(Node::Not(operand.into()));
         }
         if self.consume_if('(') {
@@ -252,9 +252,9 @@ impl Parser<'_> {
 }
 
 /// Returns the tree height of an operator whose tallest operand has this height. Fails with `54001` if that would
-/// exceed `MAX_HEIGHT`.
-pub(crate) fn parent_height(height: usize) -> PgResult<usize> {
-    if height < MAX_HEIGHT { Ok(height + 1) } else { Err(stack_depth_error()) }
+/// exceed `MAX_TREE_HEIGHT`.
+pub(crate) fn checked_parent_height(height: usize) -> PgResult<usize> {
+    if height < MAX_TREE_HEIGHT { Ok(height + 1) } else { Err(stack_depth_error()) }
 }
 
 /// Returns the `22023` error for a phrase operator whose distance is out of range.
@@ -390,7 +390,7 @@ impl Node {
         let malformed = |what: &str| {
             PgError::new(code::INVALID_BINARY_REPRESENTATION, format!("invalid tsquery: {what}"))
         };
-        if depth > MAX_HEIGHT {
+        if depth > MAX_TREE_HEIGHT {
             return Err(malformed("nested too deeply"));
         }
         match reader.u8()? {
@@ -477,7 +477,7 @@ impl TsQuery {
     }
 
     /// Compares two queries in PostgreSQL's order, by comparing their keys.
-    pub(crate) fn order(&self, other: &Self) -> std::cmp::Ordering {
+    pub(crate) fn compare(&self, other: &Self) -> std::cmp::Ordering {
         self.sort_key().cmp(&other.sort_key())
     }
 }

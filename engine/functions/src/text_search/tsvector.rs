@@ -57,7 +57,7 @@ pub(crate) static TSVECTOR_IO: TypeIo = TypeIo {
 fn as_tsvector(datum: &Datum) -> PgResult<&TsVector> {
     match datum {
         Datum::TsVector(value) => Ok(value),
-        other => Err(other.mismatch("tsvector")),
+        other => Err(other.type_mismatch_error("tsvector")),
     }
 }
 
@@ -325,7 +325,7 @@ impl TsVector {
     }
 
     /// Compares two vectors in PostgreSQL's order, by comparing their keys.
-    pub(crate) fn order(&self, other: &Self) -> std::cmp::Ordering {
+    pub(crate) fn compare(&self, other: &Self) -> std::cmp::Ordering {
         self.sort_key().cmp(&other.sort_key())
     }
 

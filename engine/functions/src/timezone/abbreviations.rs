@@ -17,7 +17,7 @@ pub(crate) fn lookup(abbreviation: &str) -> Option<AbbreviationDef> {
 }
 
 /// All abbreviations, in lower case, for `pg_timezone_abbrevs`.
-pub(crate) fn all() -> &'static [(&'static str, AbbreviationDef)] {
+pub(crate) fn all_abbreviations() -> &'static [(&'static str, AbbreviationDef)] {
     ABBREVIATIONS
 }
 
@@ -227,7 +227,7 @@ mod tests {
     #[test]
     fn table_is_sorted_and_zones_exist() {
         assert!(super::ABBREVIATIONS.is_sorted_by_key(|entry| entry.0));
-        for (_, meaning) in super::all() {
+        for (_, meaning) in super::all_abbreviations() {
             if let super::Dynamic(zone) = meaning {
                 assert!(crate::timezone::Zone::load(zone).is_some(), "{zone}");
             }

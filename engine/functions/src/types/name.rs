@@ -24,7 +24,7 @@ fn standard_name(type_oid: Oid) -> Option<(&'static str, &'static str)> {
         types::TIMESTAMPTZ => ("timestamp", " with time zone"),
         types::VARBIT => ("bit varying", ""),
         types::VARCHAR => ("character varying", ""),
-        types::JSON if redoubt_version::Behavior::SqlJson.is_on() => ("json", ""),
+        types::JSON if redoubt_version::Behavior::SqlJson.is_enabled() => ("json", ""),
         _ => return None,
     })
 }

@@ -65,7 +65,7 @@ fn xml_pi(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 /// Implements XMLROOT, which sets the version and the `standalone` property in a value's XML declaration. Without a
 /// third argument, `standalone` is left unchanged.
 fn xml_root(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let Some((old, body)) = arg::<Option<&str>>(args, 0)?.map(Declaration::split_from_body) else {
+    let Some((old, body)) = arg::<Option<&str>>(args, 0)?.map(Declaration::split_declaration_and_body) else {
         return Ok(Datum::Null);
     };
     let version = arg::<Option<&str>>(args, 1)?.map(String::from);

@@ -12,7 +12,7 @@ const MAX_INDENT_LEVEL: usize = 30;
 
 /// Formats a well-formed text with each element on its own line, except inside elements that contain text.
 pub(super) fn indent_xml(text: &str, is_document: bool) -> PgResult<String> {
-    let (declaration, body) = Declaration::split_from_body(text);
+    let (declaration, body) = Declaration::split_declaration_and_body(text);
     let (doctype, mut out) = (find_doctype(body)?, String::new());
     if !is_document && doctype.is_none() {
         let document = parse_tree(&format!("<content>{body}</content>"))?;

@@ -48,7 +48,7 @@ fn xpath(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     match value {
         Value::Nodes(items) => items.iter().try_for_each(|item| keep(evaluator.document.to_xml(*item)))?,
         Value::Number(number) => keep(io::output_string(&Datum::Float8(number), types::FLOAT8, ctx.env)?)?,
-        other => keep(escape_text(&evaluator.string(&other)))?,
+        other => keep(escape_text(&evaluator.to_xpath_string(&other)))?,
     }
     ArrayValue::from_elems(types::XML, found).into_datum()
 }
@@ -136,7 +136,7 @@ fn column_text(
         Value::Bool(value) if env.type_info(column.type_oid)?.is_some_and(|info| info.category == 'N') => {
             u8::from(value).to_string()
         }
-        other => evaluator.string(&other),
+        other => evaluator.to_xpath_string(&other),
     }))
 }
 

@@ -56,7 +56,7 @@ impl Evaluator<'_> {
         interrupts::check()?;
         Ok(match expr {
             Expr::Root => Value::Nodes(vec![0.into()]),
-            Expr::Context => Value::Nodes(vec![focus.item]),
+            Expr::ContextNode => Value::Nodes(vec![focus.item]),
             Expr::Number(number) => Value::Number(*number),
             Expr::Text(text) => Value::Text(text.clone()),
             Expr::Call(name, args) => self.call_function(
@@ -135,7 +135,7 @@ impl Evaluator<'_> {
     fn string_values(&self, value: &Value) -> HashSet<String> {
         match value {
             Value::Nodes(items) => items.iter().map(|item| self.document.string_value(*item)).collect(),
-            _ => HashSet::from([self.string(value)]),
+            _ => HashSet::from([self.to_xpath_string(value)]),
         }
     }
 
@@ -190,7 +190,7 @@ impl Evaluator<'_> {
         let end = if node.is_child_node() { node.subtree_end } else { node_index + 1 };
         let descendants = (node_index + 1..end).filter(is_child).map(XPathNode::from);
         match axis {
-            Axis::Itself => Box::new(once(item)),
+            Axis::SelfAxis => Box::new(once(item)),
             Axis::Parent => Box::new(ancestors.take(1)),
             Axis::Ancestor => Box::new(ancestors),
             Axis::AncestorOrSelf => Box::new(once(item).chain(ancestors)),

@@ -16,8 +16,8 @@ use redoubt_error::PgResult;
 use redoubt_functions::random::Prng;
 use redoubt_functions::timezone::Zone;
 use redoubt_functions::{
-    ByteaOutput, CallContext, DateFormat, DateOrder, Datum, IntervalStyle, PlainEnv, Settings, builtin, io,
-    types,
+    ByteaOutput, CallContext, DateFormat, DateOrder, Datum, IntervalStyle, PlainEnv, Settings,
+    find_builtin_by_prosrc, io, types,
 };
 
 /// Session settings that are applied both to the reference server and to this crate's functions.
@@ -339,7 +339,9 @@ fn load_functions(client: &mut Client) -> Vec<Function> {
                 strict: cell() == "t",
             }
         })
-        .filter(|function| builtin(&function.symbol).is_some() && function.symbol.contains(&only))
+        .filter(|function| {
+            find_builtin_by_prosrc(&function.symbol).is_some() && function.symbol.contains(&only)
+        })
         .collect()
 }
 
@@ -433,7 +435,7 @@ fn compare_calls(
     cases: usize,
     env: &PlainEnv,
 ) {
-    let core = builtin(&function.symbol).unwrap();
+    let core = find_builtin_by_prosrc(&function.symbol).unwrap();
     let calls = argument_lists(function, arg_types, cases);
     let queries: Vec<String> = calls.iter().map(|call| sql_call(function, arg_types, call)).collect();
     for ((call, answer), sql) in calls.iter().zip(client.pipeline(&queries)).zip(&queries) {
@@ -473,7 +475,7 @@ fn sample_texts(symbol: &str, index: usize) -> Vec<&'static str> {
             vec!["", "\\", "#", "a", "##", "é"]
         }
     } else if symbol.contains("like") && index == 1 {
-        pools::patterns().to_vec()
+        pools::like_patterns().to_vec()
     } else if temporal
         && (symbol.contains("extract") || symbol.contains("part") || symbol.contains("trunc"))
         && index == 0

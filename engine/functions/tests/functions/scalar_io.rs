@@ -1,6 +1,6 @@
 //! Text input and output of simple types, and a few operators, as PostgreSQL prints them.
 
-use redoubt_functions::{CallContext, Datum, PlainEnv, builtin, io, types};
+use redoubt_functions::{CallContext, Datum, PlainEnv, find_builtin_by_prosrc, io, types};
 
 /// Parses a text as a value of the type and prints it again. An error is returned as `SQLSTATE message`.
 fn round_trip(type_oid: u32, typmod: i32, text: &str) -> String {
@@ -48,7 +48,7 @@ fn integer_operators_overflow() {
     let env = PlainEnv::default();
     let ctx = CallContext::new(&env);
     let check = |name, args: &[Datum], expect: &str| {
-        let shown = match builtin(name).expect(name)(&ctx, args) {
+        let shown = match find_builtin_by_prosrc(name).expect(name)(&ctx, args) {
             Ok(Datum::Int4(value)) => value.to_string(),
             Ok(Datum::Int8(value)) => value.to_string(),
             Ok(Datum::Int2(value)) => value.to_string(),

@@ -29,7 +29,7 @@ impl AllocationCounters {
     }
 
     #[inline]
-    pub(super) fn is_none(self) -> bool {
+    pub(super) fn is_always_zero(self) -> bool {
         ptr::eq(self.allocated, &raw const ZERO_COUNTER)
     }
 
@@ -58,7 +58,7 @@ impl AllocationCounters {
 }
 
 /// Returns freed pages to the system. Otherwise they stay resident for ten seconds or more.
-pub(super) fn purge() {
+pub(super) fn release_freed_pages() {
     // 4096 is `MALLCTL_ARENAS_ALL`.
     let name = c"arena.4096.purge";
     // SAFETY: The name is NUL-terminated. The command neither reads nor returns a value, so the other arguments must be
@@ -91,11 +91,11 @@ mod tests {
         assert_eq!(
             (
                 AllocationCounters::ALWAYS_ZERO.allocated_plus_freed_bytes(),
-                AllocationCounters::ALWAYS_ZERO.is_none(),
-                counters.is_none()
+                AllocationCounters::ALWAYS_ZERO.is_always_zero(),
+                counters.is_always_zero()
             ),
             (0, true, false)
         );
-        purge();
+        release_freed_pages();
     }
 }

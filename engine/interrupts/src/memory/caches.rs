@@ -4,7 +4,7 @@
 //! eviction counts as cached. The caches of all sessions together may be as large as the memory that is still free
 //! below the limit. A session evicts on its own task, so its caches need no lock.
 
-use super::{Account, MEASUREMENT_STEP_BYTES, budget, without_charging};
+use super::{Account, MEMORY_MEASUREMENT_INTERVAL_BYTES, budget, without_memory_accounting};
 use parking_lot::Mutex;
 use std::cmp::Reverse;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -36,7 +36,7 @@ pub(super) struct CacheAccounting {
     /// The session's memory usage after it last evicted its caches, or its lowest usage since then.
     baseline_bytes: AtomicI64,
     /// The session's usage when it last reported growth.
-    reported_bytes: AtomicI64,
+    last_reported_usage_bytes: AtomicI64,
     is_registered: AtomicBool,
     is_eviction_requested: AtomicBool,
     /// The time until which statements wait for this session to evict its caches after it was asked to.
@@ -45,15 +45,15 @@ pub(super) struct CacheAccounting {
 
 impl CacheAccounting {
     #[inline]
-    pub(super) fn has_grown(&self, held_bytes: i64) -> bool {
-        held_bytes.wrapping_sub(self.reported_bytes.load(Relaxed)) >= GROWTH_REPORT_STEP_BYTES
+    pub(super) fn has_memory_grown(&self, held_bytes: i64) -> bool {
+        held_bytes.wrapping_sub(self.last_reported_usage_bytes.load(Relaxed)) >= GROWTH_REPORT_STEP_BYTES
     }
 
     /// Lowers the session's baseline and last reported memory usage, when it has freed memory without being asked to
     /// evict its caches.
-    pub(super) fn lower_baseline(&self, held_bytes: i64) {
+    pub(super) fn lower_baseline_bytes(&self, held_bytes: i64) {
         self.baseline_bytes.fetch_min(held_bytes, Relaxed);
-        self.reported_bytes.fetch_min(held_bytes, Relaxed);
+        self.last_reported_usage_bytes.fetch_min(held_bytes, Relaxed);
     }
 }
 
@@ -62,37 +62,40 @@ impl Account {
     #[inline]
     pub fn evict_if_requested(self: &Arc<Self>, evict: impl FnOnce()) {
         if self.caches.is_eviction_requested.load(Relaxed) {
-            self.evict(evict);
+            self.run_cache_eviction(evict);
         }
     }
 
     #[cold]
-    fn evict(self: &Arc<Self>, evict: impl FnOnce()) {
-        let held_bytes = self.run_charged(|| {
+    fn run_cache_eviction(self: &Arc<Self>, evict: impl FnOnce()) {
+        let held_bytes = self.run_with_memory_accounting(|| {
             evict();
-            super::flush_charges(self)
+            super::flush_memory_charges(self)
         });
         self.caches.baseline_bytes.store(held_bytes, Relaxed);
-        self.caches.reported_bytes.store(held_bytes, Relaxed);
+        self.caches.last_reported_usage_bytes.store(held_bytes, Relaxed);
         EVICTION_COUNT.fetch_add(1, SeqCst);
         self.caches.is_eviction_requested.store(false, SeqCst);
     }
 }
 
 /// Records that a statement has increased the memory that its session retains. The total size of all sessions' caches
-/// is checked after each `MEASUREMENT_STEP_BYTES` of such growth.
+/// is checked after each `MEMORY_MEASUREMENT_INTERVAL_BYTES` of such growth.
 #[cold]
-pub(super) fn report_growth(account: &Arc<Account>, held_bytes: i64) {
-    let growth_bytes = (held_bytes - account.caches.reported_bytes.swap(held_bytes, Relaxed)).max(0) as usize;
+pub(super) fn report_cache_growth(account: &Arc<Account>, held_bytes: i64) {
+    let growth_bytes =
+        (held_bytes - account.caches.last_reported_usage_bytes.swap(held_bytes, Relaxed)).max(0) as usize;
     let limit = budget::limit_bytes();
     if limit == 0 {
         return;
     }
-    without_charging(|| {
+    without_memory_accounting(|| {
         if !account.caches.is_registered.swap(true, Relaxed) {
             ACCOUNTS_WITH_CACHES.lock().push(Arc::downgrade(account));
         }
-        if UNCHECKED_GROWTH_BYTES.fetch_add(growth_bytes, Relaxed) + growth_bytes >= MEASUREMENT_STEP_BYTES {
+        if UNCHECKED_GROWTH_BYTES.fetch_add(growth_bytes, Relaxed) + growth_bytes
+            >= MEMORY_MEASUREMENT_INTERVAL_BYTES
+        {
             UNCHECKED_GROWTH_BYTES.store(0, Relaxed);
             check_total_cache_size(limit);
         }
@@ -146,7 +149,7 @@ fn check_total_cache_size(limit: usize) {
     let Some(resident) = budget::purge_and_measure_resident(limit.saturating_sub(cached_bytes)) else {
         return;
     };
-    let mut excess = excess_bytes(cached_bytes, resident, limit);
+    let mut excess = bytes_to_evict(cached_bytes, resident, limit);
     for (bytes, account) in candidates {
         if excess == 0 {
             break;
@@ -158,7 +161,7 @@ fn check_total_cache_size(limit: usize) {
 
 /// Returns how many bytes of the sessions' caches to evict. The target is three quarters of the allowed size, so that
 /// the next check does not evict again.
-fn excess_bytes(cached_bytes: usize, resident_bytes: usize, limit: usize) -> usize {
+fn bytes_to_evict(cached_bytes: usize, resident_bytes: usize, limit: usize) -> usize {
     let allowed = limit.saturating_sub(resident_bytes).max(limit / MIN_CACHE_SHARE_DIVISOR);
     if cached_bytes <= allowed { 0 } else { cached_bytes - allowed / 4 * 3 }
 }
@@ -176,7 +179,7 @@ fn eviction_candidates(accounts: &[Arc<Account>]) -> Vec<(usize, &Arc<Account>)>
     for account in accounts {
         let cached_bytes = account.retained_bytes() - account.caches.baseline_bytes.load(Relaxed);
         if account.caches.is_eviction_requested.load(SeqCst) {
-            account.owner().wake();
+            account.owner().wake_for_cache_eviction();
         } else if cached_bytes >= GROWTH_REPORT_STEP_BYTES {
             candidates.push((cached_bytes as usize, account));
         }
@@ -190,7 +193,7 @@ fn eviction_candidates(accounts: &[Arc<Account>]) -> Vec<(usize, &Arc<Account>)>
 fn request_cache_eviction(account: &Account) -> bool {
     *account.caches.eviction_deadline.lock() = Some(Instant::now() + EVICTION_TIMEOUT);
     account.caches.is_eviction_requested.store(true, SeqCst);
-    let is_woken = account.owner().wake();
+    let is_woken = account.owner().wake_for_cache_eviction();
     if !is_woken {
         *account.caches.eviction_deadline.lock() = None;
     }
@@ -205,10 +208,10 @@ mod tests {
 
     #[test]
     fn sessions_cache_as_much_as_is_free() {
-        assert_eq!(excess_bytes(120, 200, 320), 0);
-        assert_eq!(excess_bytes(121, 200, 320), 31);
-        assert_eq!(excess_bytes(10, 400, 320), 0);
-        assert_eq!(excess_bytes(50, 400, 320), 44);
+        assert_eq!(bytes_to_evict(120, 200, 320), 0);
+        assert_eq!(bytes_to_evict(121, 200, 320), 31);
+        assert_eq!(bytes_to_evict(10, 400, 320), 0);
+        assert_eq!(bytes_to_evict(50, 400, 320), 44);
     }
 
     #[test]

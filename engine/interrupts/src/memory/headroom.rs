@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 /// Before a function is called with a large argument, this multiple of the argument's size is reserved. A test calls
 /// every function, and fails if one uses more than that without an interrupt check.
-pub(super) const MAX_ARGUMENT_COPIES: usize = 8;
+pub(super) const ARGUMENT_RESERVE_MULTIPLIER: usize = 8;
 /// How long a memory reservation is reused for further function calls in the same statement before the process's memory
 /// is measured again.
 const RESERVATION_RENEW_AFTER: Duration = Duration::from_millis(100);
@@ -25,7 +25,7 @@ const RESERVATION_RENEW_AFTER: Duration = Duration::from_millis(100);
 /// statement that needs the memory.
 const RESERVATION_LIFETIME: Duration = Duration::from_secs(5);
 /// How long a request to reserve memory waits before it fails.
-const MAX_WAIT: Duration = Duration::from_secs(60);
+const MAX_RESERVATION_WAIT: Duration = Duration::from_secs(60);
 
 static MACHINE_LIMIT_BYTES: AtomicUsize = AtomicUsize::new(0);
 /// The memory reservations in request order, at most one per thread.
@@ -64,7 +64,7 @@ pub fn set_machine_limit(bytes: usize) {
 
 /// Waits until the machine has `bytes` of memory to spare for this process, and reserves it for the account's
 /// statement.
-pub(super) fn reserve(account: &Arc<Account>, bytes: usize) -> PgResult<()> {
+pub(super) fn reserve_machine_memory(account: &Arc<Account>, bytes: usize) -> PgResult<()> {
     let (ceiling, limit) = (MACHINE_LIMIT_BYTES.load(Ordering::Relaxed), budget::limit_bytes());
     if ceiling == 0 || limit == 0 {
         return Ok(());
@@ -78,7 +78,7 @@ pub(super) fn reserve(account: &Arc<Account>, bytes: usize) -> PgResult<()> {
             ReservationResult::Wait | ReservationResult::Refused => break crate::check().err(),
         }
     };
-    release(account);
+    release_reservations(account);
     Err(error.unwrap_or_else(|| {
         PgError::new(code::OUT_OF_MEMORY, "out of memory")
             .detail(format!("A large value needs {} kB of free memory.", bytes >> 10))
@@ -86,7 +86,7 @@ pub(super) fn reserve(account: &Arc<Account>, bytes: usize) -> PgResult<()> {
 }
 
 /// Releases the memory reservations of the account's running statement.
-pub(super) fn release(account: &Account) {
+pub(super) fn release_reservations(account: &Account) {
     RESERVATIONS.lock().retain(|reservation| !reservation.belongs_to(account));
 }
 
@@ -146,9 +146,9 @@ fn try_reserve(account: &Arc<Account>, bytes: usize, ceiling: usize, now: Instan
     let taken: usize =
         all.iter().filter(|other| other.is_granted).chain(overdue).map(|other| other.peak_bytes).sum();
     if budget::purge_and_measure_resident(room).unwrap_or(0) + taken > room
-        || mappings::shortfall_bytes(bytes + taken) > 0
+        || mappings::address_space_shortfall_bytes(bytes + taken) > 0
     {
-        return if taken > 0 && now - all[place].granted_or_queued_at < MAX_WAIT {
+        return if taken > 0 && now - all[place].granted_or_queued_at < MAX_RESERVATION_WAIT {
             ReservationResult::Wait
         } else {
             ReservationResult::Refused
@@ -182,7 +182,7 @@ mod tests {
             let asking = thread::spawn(move || {
                 let account = Account::new(Box::new(NoopOwner));
                 let answers = times.map(|after| try_reserve(&account, 6 * GB, 10 * GB, began + after));
-                release(&account);
+                release_reservations(&account);
                 answers
             });
             asking.join().unwrap()
@@ -193,7 +193,7 @@ mod tests {
             ReservationResult::Granted
         );
         assert_eq!(
-            rival([2 * RESERVATION_LIFETIME, 2 * MAX_WAIT]),
+            rival([2 * RESERVATION_LIFETIME, 2 * MAX_RESERVATION_WAIT]),
             [ReservationResult::Wait, ReservationResult::Refused]
         );
         mark_reservation_idle();

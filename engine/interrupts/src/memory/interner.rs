@@ -31,7 +31,7 @@ impl<T: ?Sized + Eq + Hash> Interner<T> {
         if bytes > MAX_TABLE_BYTES {
             return;
         }
-        let shared = super::without_charging(|| {
+        let shared = super::without_memory_accounting(|| {
             let mut table = self.0.lock();
             if let Some(known) = table.as_ref().and_then(|table| table.values.get(&**value)) {
                 return known.clone();

@@ -20,20 +20,20 @@ pub struct PlannerCache {
     pub partitions: PartitionCache,
     pub(super) operators: LookupCache<Oid, OperatorInfo>,
     /// The extension that owns an operator family member, keyed by the OID of its `pg_amop` row.
-    pub(super) member_extensions: LookupCache<Oid, Oid>,
+    pub(super) extension_by_amop_oid: LookupCache<Oid, Oid>,
     /// Column statistics, keyed by table, column and whether inheritance children are included.
     pub(super) statistics: LookupCache<(Oid, i16, bool), ColumnStats>,
 }
 
 /// Cached lookup results, valid for one state of the catalogs.
 pub(super) struct LookupCache<K, V> {
-    state: std::cell::Cell<Option<CatalogState>>,
+    catalog_state: std::cell::Cell<Option<CatalogState>>,
     entries: RefCell<BTreeMap<K, Option<Arc<V>>>>,
 }
 
 impl<K, V> Default for LookupCache<K, V> {
     fn default() -> Self {
-        Self { state: None.into(), entries: RefCell::default() }
+        Self { catalog_state: None.into(), entries: RefCell::default() }
     }
 }
 
@@ -45,7 +45,7 @@ impl<K: Ord, V> LookupCache<K, V> {
         read: impl FnOnce() -> PgResult<Option<Arc<V>>>,
     ) -> PgResult<Option<Arc<V>>> {
         let state = facts.view.state();
-        if self.state.replace(state) != state
+        if self.catalog_state.replace(state) != state
             || state.is_none()
             || self.entries.borrow().len() >= MAX_CACHE_ENTRIES
         {

@@ -61,7 +61,7 @@ impl CatalogReader<'_> {
     ) -> PgResult<(Oid, bool)> {
         let is_users = method == BTREE && !is_built_in(column.opclass);
         let order =
-            if is_users { self.view.derived_order(column.opfamily, column.input_type)? } else { None };
+            if is_users { self.view.derive_sort_order(column.opfamily, column.input_type)? } else { None };
         Ok(order.map_or((column.opfamily, false), |order| (order.family, order.is_reversed)))
     }
 
@@ -136,7 +136,7 @@ impl CatalogReader<'_> {
     fn is_builtin_or_extension_member(&self, member: &PgAmop) -> PgResult<bool> {
         let read = || Ok(self.view.extension_of_amop(member.oid)?.map(Arc::new));
         Ok(is_built_in(member.oid)
-            || self.host.cache().member_extensions.get_or_read(self, member.oid, read)?.is_some())
+            || self.host.cache().extension_by_amop_oid.get_or_read(self, member.oid, read)?.is_some())
     }
 
     /// Returns the C symbol of the operator's function, or `None` if the function is written in SQL or PL/pgSQL.

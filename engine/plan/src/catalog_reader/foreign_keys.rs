@@ -45,17 +45,17 @@ impl CatalogReader<'_> {
             if is_searchable && self.can_use_as_index_keys(&index, row, &other, given)? {
                 return Ok(None);
             }
-            self.key_condition(operators, &other, given, SearchedTable::Referenced).map(Some)
+            self.key_lookup_condition_sql(operators, &other, given, SearchedTable::Referenced).map(Some)
         };
         Ok(ForeignKey {
-            referencing_condition: self.key_condition(
+            referencing_condition: self.key_lookup_condition_sql(
                 &row.conpfeqop,
                 &other,
                 &own,
                 SearchedTable::Referencing,
             )?,
-            referenced_condition: lookup(&row.conpfeqop, &own)?,
-            condition_by_referenced_key: lookup(&row.conppeqop, &other)?,
+            condition_by_referencing_key: lookup(&row.conpfeqop, &own)?,
+            lookup_sql_by_referenced_key: lookup(&row.conppeqop, &other)?,
             oid: row.oid,
             name: row.conname.clone(),
             table: row.conrelid,
@@ -81,7 +81,7 @@ impl CatalogReader<'_> {
 
     /// Builds the SQL condition that searches one of a foreign key's two tables. It compares that table's key columns
     /// with parameters, which have the types of the other table's key columns.
-    fn key_condition(
+    fn key_lookup_condition_sql(
         &self,
         operators: &Option<Vec<Oid>>,
         referenced: &[&Attribute],

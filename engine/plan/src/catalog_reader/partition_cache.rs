@@ -3,7 +3,7 @@
 use super::CatalogReader;
 use crate::metadata::PartitionInfo;
 use crate::partition::{PartitionBound, PartitionKey};
-use redoubt_catalog::{Dependencies, Relation};
+use redoubt_catalog::{CatalogDependencies, Relation};
 use redoubt_error::PgResult;
 use redoubt_functions::{Oid, builtin_type};
 use std::cell::RefCell;
@@ -12,13 +12,13 @@ use std::sync::{Arc, Weak};
 
 /// The number of partition bounds that are cached between two sweeps of the cache. Each sweep evicts the entries of
 /// dropped partitions.
-const BOUNDS_PER_SWEEP: usize = 1024;
+const CACHED_BOUNDS_BETWEEN_EVICTIONS: usize = 1024;
 
 /// One session's cache of parsed partition keys and bounds.
 #[derive(Default)]
 pub struct PartitionCache {
     /// The partitioning of each partitioned table, by OID.
-    tables: RefCell<HashMap<Oid, (Dependencies, Arc<PartitionInfo>)>>,
+    tables: RefCell<HashMap<Oid, (CatalogDependencies, Arc<PartitionInfo>)>>,
     /// The bound of each partition, by OID. An entry is valid while the catalog returns the same `Relation` for the
     /// partition.
     bounds: RefCell<HashMap<Oid, (Weak<Relation>, PartitionBound)>>,
@@ -35,7 +35,7 @@ impl CatalogReader<'_> {
     pub(super) fn cached_partition_info(&self, relid: Oid) -> PgResult<Arc<PartitionInfo>> {
         let tables = &self.host.cache().partitions.tables;
         if let Some((read_from, facts)) = tables.borrow().get(&relid)
-            && self.view.reuse_if_valid(read_from)
+            && self.view.validate_and_record_dependencies(read_from)
         {
             return Ok(facts.clone());
         }
@@ -58,7 +58,7 @@ impl CatalogReader<'_> {
         });
         if let Some(read_from) = recording.finish().filter(|_| pending.is_none()) {
             let mut tables = tables.borrow_mut();
-            tables.retain(|_, (read_from, _)| self.view.satisfies_dependencies(read_from));
+            tables.retain(|_, (read_from, _)| self.view.are_dependencies_unchanged(read_from));
             tables.insert(relid, (read_from, facts.clone()));
         }
         Ok(facts)
@@ -80,7 +80,7 @@ impl CatalogReader<'_> {
         // renumbered.
         if key.columns.iter().all(|column| builtin_type(column.type_oid).is_some()) {
             let mut bounds = bounds.borrow_mut();
-            if bounds.len().is_multiple_of(BOUNDS_PER_SWEEP) {
+            if bounds.len().is_multiple_of(CACHED_BOUNDS_BETWEEN_EVICTIONS) {
                 bounds.retain(|_, (of, _)| of.strong_count() > 0);
             }
             bounds.insert(partition.oid, (Arc::downgrade(partition), bound.clone()));

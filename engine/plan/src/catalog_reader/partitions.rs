@@ -33,7 +33,7 @@ impl CatalogReader<'_> {
         let mut found = Vec::new();
         let mut next = index;
         loop {
-            let rows = self.view.probe_for_relation::<PgInherits>(
+            let rows = self.view.probe_with_relation_dependency::<PgInherits>(
                 next,
                 index_oids::INHERITS_RELID,
                 &[Datum::Oid(next)],
@@ -50,7 +50,7 @@ impl CatalogReader<'_> {
     /// Fails with `XX000` if the table is not partitioned, or if its key cannot be read.
     pub fn partition_key(&self, table: &Relation) -> PgResult<PartitionKey> {
         let not_cut = || PgError::internal(format!("table \"{}\" is not partitioned", table.name));
-        let row = table.partitioned.as_ref().ok_or_else(not_cut)?;
+        let row = table.partition_key_row.as_ref().ok_or_else(not_cut)?;
         let shape = self.table_shape(table);
         let texts = row.partexprs.as_deref().map(split_expressions).unwrap_or_default();
         let mut texts = texts.iter();
@@ -81,7 +81,11 @@ impl CatalogReader<'_> {
             };
             let (type_oid, collation) = (expr.ty().type_oid, row.partcollation[at]);
             columns.push(PartitionColumn {
-                user_order: function.map(|function| UserOrder { function, type_oid, collation }),
+                user_defined_order: function.map(|function| UserDefinedOrder {
+                    compare_function: function,
+                    type_oid,
+                    collation,
+                }),
                 attno: *attno,
                 display_name,
                 type_oid,
@@ -203,7 +207,7 @@ impl CatalogReader<'_> {
     fn bound_condition(&self, parent: &Relation, partition: &Arc<Relation>) -> PgResult<Option<Expr>> {
         let key = &self.partition_key(parent)?;
         match &self.cached_bound(key, partition)? {
-            PartitionBound::List(values) => self.list_condition(key, values).map(Some),
+            PartitionBound::List(values) => self.list_partition_constraint(key, values).map(Some),
             PartitionBound::Range { from, to } => {
                 let mut parts = not_null_conditions(key);
                 parts.extend(self.range_condition(key, from, to)?);
@@ -246,7 +250,7 @@ impl CatalogReader<'_> {
         Err(PgError::internal(format!("missing operator {strategy} of a partition key")))
     }
 
-    fn list_condition(&self, key: &PartitionKey, values: &[Datum]) -> PgResult<Expr> {
+    fn list_partition_constraint(&self, key: &PartitionKey, values: &[Datum]) -> PgResult<Expr> {
         let column = &key.columns[0];
         let is_null = |negated| Expr::IsNull { arg: Box::new(column.expr.clone()), negated, row: false };
         let present: Vec<&Datum> = values.iter().filter(|value| !value.is_null()).collect();
@@ -294,7 +298,7 @@ impl CatalogReader<'_> {
         while let (Some(RangeDatum::Value(low)), Some(RangeDatum::Value(high))) =
             (from.get(start), to.get(start))
         {
-            let order = || match key.columns[start].user_order {
+            let order = || match key.columns[start].user_defined_order {
                 Some(order) => order.compare(self.env, low, high),
                 None => Ok(key.columns[start].order().compare(low, high)),
             };
@@ -304,14 +308,14 @@ impl CatalogReader<'_> {
             parts.push(self.key_comparison(&key.columns[start], 3, low)?);
             start += 1;
         }
-        parts.extend(self.range_end_condition(key, from, start, true)?);
-        parts.extend(self.range_end_condition(key, to, start, false)?);
+        parts.extend(self.range_bound_condition(key, from, start, true)?);
+        parts.extend(self.range_bound_condition(key, to, start, false)?);
         Ok(parts)
     }
 
     /// Builds the condition that the lower or upper bound of a range partition imposes on the key columns from index
     /// `start` on.
-    fn range_end_condition(
+    fn range_bound_condition(
         &self,
         key: &PartitionKey,
         end: &[RangeDatum],
@@ -403,14 +407,14 @@ impl CatalogReader<'_> {
                 _ => {}
             }
         }
-        if let Some(column) = key.columns.first().filter(|column| column.user_order.is_none()) {
+        if let Some(column) = key.columns.first().filter(|column| column.user_defined_order.is_none()) {
             values.sort_by(|a: &Datum, b: &Datum| match (a.is_null(), b.is_null()) {
                 (false, false) => column.order().compare(a, b),
                 (a, b) => a.cmp(&b),
             });
         }
         let theirs = match (values.is_empty(), arms.len()) {
-            (false, _) => self.list_condition(key, &values)?,
+            (false, _) => self.list_partition_constraint(key, &values)?,
             (true, 0) => return Ok(None),
             (true, count) => {
                 let mut parts = not_null_conditions(key);

@@ -41,8 +41,11 @@ impl CatalogReader<'_> {
     ) -> PgResult<Option<Arc<ColumnStats>>> {
         let key = [Datum::Oid(relid), Datum::Int2(attno), Datum::Bool(inherited)];
         self.host.cache().statistics.get_or_read(self, (relid, attno, inherited), || {
-            let rows =
-                self.view.probe_for_relation::<PgStatistic>(relid, index_oids::STATISTIC_RELID, &key)?;
+            let rows = self.view.probe_with_relation_dependency::<PgStatistic>(
+                relid,
+                index_oids::STATISTIC_RELID,
+                &key,
+            )?;
             Ok(rows.into_iter().next().map(Self::stats_from_row))
         })
     }
@@ -64,7 +67,7 @@ impl CatalogReader<'_> {
             (row.stakind5, row.stanumbers5, row.stavalues5),
         ];
         for (kind, numbers, values) in slots {
-            if kind == redoubt_functions::extension::SUMMARY_STAKIND {
+            if kind == redoubt_functions::extension::EXTENSION_SUMMARY_STAKIND {
                 stats.type_specific_stats = numbers.unwrap_or_default();
                 continue;
             }
@@ -94,7 +97,7 @@ impl CatalogReader<'_> {
 
     pub(super) fn stored_extended_stats(&self, relid: Oid, inherited: bool) -> PgResult<Vec<ExtendedStats>> {
         let (table, mut found) = (self.relation(relid)?, Vec::new());
-        for object in self.view.probe_for_relation::<PgStatisticExt>(
+        for object in self.view.probe_with_relation_dependency::<PgStatisticExt>(
             relid,
             index_oids::STATISTIC_EXT_RELID,
             &[Datum::Oid(relid)],
@@ -102,7 +105,11 @@ impl CatalogReader<'_> {
             let key = [Datum::Oid(object.oid), Datum::Bool(inherited)];
             let Some(data) = self
                 .view
-                .probe_for_relation::<PgStatisticExtData>(relid, index_oids::STATISTIC_EXT_DATA, &key)?
+                .probe_with_relation_dependency::<PgStatisticExtData>(
+                    relid,
+                    index_oids::STATISTIC_EXT_DATA,
+                    &key,
+                )?
                 .pop()
             else {
                 continue;
@@ -117,7 +124,7 @@ impl CatalogReader<'_> {
             for (text, row) in
                 split_expressions(object.stxexprs.as_deref().unwrap_or_default()).iter().zip(rows)
             {
-                let Datum::Record(row) = row else { return Err(row.mismatch("record")) };
+                let Datum::Record(row) = row else { return Err(row.type_mismatch_error("record")) };
                 let (raw, place) =
                     (redoubt_sql::parse_expression(text)?, redoubt_analyze::ParseExprKind::IndexExpression);
                 keys.push(redoubt_analyze::analyze_expression(

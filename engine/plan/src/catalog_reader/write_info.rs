@@ -19,8 +19,8 @@ impl CatalogReader<'_> {
             relation: self.relation(relation.oid)?,
             desc: relation.desc.clone(),
             indexes: Vec::new(),
-            checks: Vec::new(),
-            changed_field_types: None,
+            check_constraints: Vec::new(),
+            old_and_new_field_type: None,
             partition_constraint: self.partition_conditions(relation)?,
             generated_columns: Vec::new(),
             mutable_generated_columns: Vec::new(),
@@ -40,13 +40,18 @@ impl CatalogReader<'_> {
         for check in relation.check_constraints().filter(|row| row.conenforced) {
             let text = check.conbin.as_deref().unwrap_or_default();
             let raw = redoubt_sql::parse_expression(text)?;
-            rules.checks.push((check.conname.clone(), analyze_check(&raw, &shape, self.analyze_context())?));
-            if rules.changed_field_types.is_none() && self.env.rejects_leniency(Leniency::RetypedRowInCheck) {
-                rules.changed_field_types = find_field_type_change(&raw, &shape, self.analyze_context())?;
+            rules
+                .check_constraints
+                .push((check.conname.clone(), analyze_check(&raw, &shape, self.analyze_context())?));
+            if rules.old_and_new_field_type.is_none()
+                && self.env.strict_mode_rejects(Leniency::RetypedRowInCheck)
+            {
+                rules.old_and_new_field_type = find_field_type_change(&raw, &shape, self.analyze_context())?;
             }
         }
         let virtuals = VirtualColumns::load(relation, self.analyze_context())?;
-        rules.checks = rules.checks.into_iter().map(|(name, check)| (name, virtuals.expand(check))).collect();
+        rules.check_constraints =
+            rules.check_constraints.into_iter().map(|(name, check)| (name, virtuals.expand(check))).collect();
         for (at, attribute) in relation.desc.attrs.iter().enumerate() {
             if attribute.generated == 0 || attribute.dropped {
                 continue;

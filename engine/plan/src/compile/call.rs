@@ -58,7 +58,7 @@ impl Compiler<'_, '_> {
                 false => self.emit_arg(arg, args.plus(at))?,
             }
         }
-        let (function, site): (ScalarFn, _) = (sql_json::applicable_fallback, self.add_call_site(call));
+        let (function, site): (ScalarFn, _) = (sql_json::applicable_on_clause, self.add_call_site(call));
         let is_empty =
             self.emit_step(None, |out| Step::Call { function, args, count, strict: false, out, site })?;
         let has_failed = self.emit_step(None, |out| Step::Not { arg: is_empty, out })?;
@@ -240,7 +240,7 @@ impl Compiler<'_, '_> {
 /// Returns the operator that the interpreter can evaluate inline for a call, if there is one. Inline text comparisons
 /// compare by code point.
 fn fast_op(builder: &crate::builder::Builder<'_>, call: &Call) -> Option<FastOp> {
-    FastOp::from_function(call.proc_oid).filter(|op| match op {
+    FastOp::for_function_oid(call.proc_oid).filter(|op| match op {
         _ if call.args.len() != 2 => false,
         FastOp::Text(Comparison::Eq | Comparison::Ne) => builder.is_deterministic(call.input_collation),
         FastOp::Text(_) => builder.orders_by_code_point(call.input_collation),

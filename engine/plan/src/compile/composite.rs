@@ -5,7 +5,7 @@ use crate::program::{AssignmentTarget, MakeRow, PartialAssignOp, Step, Subscript
 use crate::slot::Slot;
 use redoubt_analyze::query::*;
 use redoubt_error::PgResult;
-use redoubt_functions::extension::TextSubscript;
+use redoubt_functions::extension::TextSubscriptHandler;
 use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, types};
 
 impl crate::builder::Builder<'_> {
@@ -39,7 +39,13 @@ impl Compiler<'_, '_> {
         let desc = self.builder.row_desc(fields, names, ty)?;
         let (field_count, type_oid) = (fields.len() as u32, ty.type_oid);
         self.emit_step(target, |out| {
-            Step::MakeRow(Box::new(MakeRow { first_field, field_count, type_oid, desc, out }))
+            Step::MakeRow(Box::new(MakeRow {
+                first_field_slot: first_field,
+                field_count,
+                type_oid,
+                desc,
+                out,
+            }))
         })
     }
 
@@ -81,7 +87,7 @@ impl Compiler<'_, '_> {
         target: Option<Slot>,
     ) -> PgResult<Slot> {
         let container_type = arg.ty().type_oid;
-        let extension = self.text_subscript(container_type)?;
+        let extension = self.extension_subscript_fns(container_type)?;
         let container = self.emit_expr(arg, None)?;
         let indexes = self.emit_subscript_indexes(indexes)?;
         self.emit_step(target, |out| {
@@ -98,10 +104,10 @@ impl Compiler<'_, '_> {
     }
 
     /// Returns the subscripting functions of an extension's type, or of a domain over such a type.
-    fn text_subscript(&self, type_oid: Oid) -> PgResult<Option<TextSubscript>> {
+    fn extension_subscript_fns(&self, type_oid: Oid) -> PgResult<Option<TextSubscriptHandler>> {
         match self.builder.ctx.env.type_info(type_oid)? {
-            Some(info) if info.basetype != 0 => self.text_subscript(info.basetype),
-            info => Ok(info.and_then(|info| info.extension?.subscript)),
+            Some(info) if info.basetype != 0 => self.extension_subscript_fns(info.basetype),
+            info => Ok(info.and_then(|info| info.extension?.subscript_handler)),
         }
     }
 
@@ -120,7 +126,7 @@ impl Compiler<'_, '_> {
 
     pub(super) fn emit_partial_assignment(
         &mut self,
-        store: &PartialAssignment,
+        store: &FieldOrElementAssignment,
         target: Option<Slot>,
     ) -> PgResult<Slot> {
         let old_value = self.emit_expr(&store.old, None)?;
@@ -136,7 +142,7 @@ impl Compiler<'_, '_> {
                     _ if type_oid == types::JSONB => SubscriptContainer::Jsonb,
                     Some(info) if info.is_array() => SubscriptContainer::Array(info.elem),
                     _ => self
-                        .text_subscript(type_oid)?
+                        .extension_subscript_fns(type_oid)?
                         .map_or(SubscriptContainer::FixedLength, SubscriptContainer::Extension),
                 };
                 AssignmentTarget::Subscript {

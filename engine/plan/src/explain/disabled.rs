@@ -26,7 +26,7 @@ pub(super) fn is_disabled(plan: &Plan, node: &PlanNode) -> Option<bool> {
     };
     // A hint enables its method.
     let is_hinted = settings.hints.is_some() && node.estimate.startup_cost < DISABLE_COST;
-    Behavior::RevisedExplain.is_on().then_some(!is_enabled && !is_hinted)
+    Behavior::RevisedExplain.is_enabled().then_some(!is_enabled && !is_hinted)
 }
 
 /// Returns the estimate to print. If disabled nodes are marked as such, their cost penalty is removed.

@@ -5,14 +5,14 @@
 //! synthetic names in the output are then replaced by the real text.
 
 use super::ExplainContext;
-use super::layout::{ColumnSource, Layout, is_column, referenced_subplan, row_of};
+use super::layout::{ColumnSource, ExplainLayout, is_column, make_row_expr, referenced_subplan};
 use super::names::RelationNames;
 use crate::node::{NodeKind, Plan};
 use crate::range::RangeKind;
 use crate::subplan::{SubPlanId, SubPlanKind};
 use redoubt_analyze::query::{AttributeKind, CallForm, ColumnType, Expr, Var};
 use redoubt_analyze::visit;
-use redoubt_analyze::{DeparseContext, TableShape, child_row_of_parent_cast, deparse_expr};
+use redoubt_analyze::{DeparseContext, ExpressionTableInfo, child_row_of_parent_cast, deparse_expr};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Oid, TupleDesc, interrupts, memory, quote_identifier, types};
 use redoubt_version::Behavior;
@@ -36,7 +36,7 @@ pub(super) struct Printer<'a> {
     pub plan: &'a Plan,
     pub context: &'a ExplainContext<'a>,
     pub names: &'a RelationNames,
-    pub layout: &'a Layout<'a>,
+    pub layout: &'a ExplainLayout<'a>,
     /// The index, in the layout, of the EXPLAIN line whose expressions are printed.
     pub line_index: usize,
     pub verbose: bool,
@@ -46,19 +46,19 @@ pub(super) struct Printer<'a> {
 const SYNTHETIC_NAME_PREFIX: &str = "zqxcolumn";
 /// The pseudo range-table index that stands for a subquery's output column while a comparison with that column is
 /// printed.
-const SUBQUERY_OUTPUT_RANGE: usize = usize::MAX;
+const SUBQUERY_OUTPUT_RT_INDEX: usize = usize::MAX;
 
 /// The columns of the synthetic table through which a plan's expressions are printed, because the analyzer can only
 /// print expressions over one table.
 #[derive(Default)]
-struct SyntheticColumns {
+struct SyntheticTableColumns {
     attributes: Vec<Attribute>,
     texts: Vec<Rc<String>>,
     /// The number of each column, by its text, type, type modifier and collation.
     attnos: HashMap<(Rc<String>, Oid, i32, Oid), i16>,
 }
 
-impl SyntheticColumns {
+impl SyntheticTableColumns {
     /// Returns a reference to the synthetic column that prints as `text`, adding the column if necessary.
     fn add(&mut self, text: String, ty: ColumnType) -> PgResult<Expr> {
         let text = Rc::new(text);
@@ -109,16 +109,16 @@ impl Printer<'_> {
             return self
                 .print_column(&Var { type_oid: types::RECORD, ..*row }, ColumnPrefix::IfMultipleRelations);
         }
-        if self.layout.computes_output(self.line_index) || matches!(expr, Expr::Const { .. }) {
+        if self.layout.line_computes_own_output(self.line_index) || matches!(expr, Expr::Const { .. }) {
             return self.print_expr(expr, ColumnPrefix::IfMultipleRelations);
         }
-        Printer { line_index: self.layout.computing_line(self.line_index), ..*self }
+        Printer { line_index: self.layout.line_computing_output(self.line_index), ..*self }
             .print_reference(expr, ColumnPrefix::IfMultipleRelations)
     }
 
     /// Prints a sort or grouping key that is an entry of this EXPLAIN node's output row.
     pub(super) fn print_key(&self, expr: &Expr) -> PgResult<String> {
-        if self.layout.computes_output(self.line_index) {
+        if self.layout.line_computes_own_output(self.line_index) {
             self.print_with_relabel_as_cast(expr, ColumnPrefix::IfMultipleRelations)
         } else {
             self.print_output_entry(expr)
@@ -176,7 +176,7 @@ impl Printer<'_> {
         match node {
             Expr::Var(var) => {
                 let (value, line) = self.layout.column_expr(var, self.line_index)?;
-                let is_own = line == self.line_index && self.layout.computes_output(line);
+                let is_own = line == self.line_index && self.layout.line_computes_own_output(line);
                 (is_own && !matches!(value, Expr::Grouping { .. })).then(|| value.clone())
             }
             Expr::Collate { arg, .. } => Some(match &**arg {
@@ -207,7 +207,7 @@ impl Printer<'_> {
         let param = self.layout.subplan_labels[id.index()].params.start + usize::try_from(field - 1).ok()?;
         Some(
             Behavior::RevisedExplain
-                .choose(format!("({}).col{field}", self.subplan_name(id)), format!("${param}")),
+                .select_if_enabled(format!("({}).col{field}", self.subplan_name(id)), format!("${param}")),
         )
     }
 
@@ -244,7 +244,7 @@ impl Printer<'_> {
         tested: &str,
     ) -> PgResult<String> {
         let (mut expr, mut windows) = (expr.clone(), Vec::new());
-        let mut columns = SyntheticColumns::default();
+        let mut columns = SyntheticTableColumns::default();
         let mut failure = None;
         visit::rewrite(&mut expr, 0, &mut |node, _| {
             if failure.is_some() {
@@ -253,7 +253,7 @@ impl Printer<'_> {
             self.simplify(node);
             windows.extend(self.window_name(node));
             let replaced = match node {
-                Expr::Var(Var { rt: SUBQUERY_OUTPUT_RANGE, .. }) => Ok(Some(tested.to_owned())),
+                Expr::Var(Var { rt: SUBQUERY_OUTPUT_RT_INDEX, .. }) => Ok(Some(tested.to_owned())),
                 Expr::Var(var) => self.print_column(var, prefix).map(Some),
                 Expr::Placeholder { value, .. } => {
                     self.print_expr(value, prefix).map(|text| Some(format!("({text})")))
@@ -293,7 +293,7 @@ impl Printer<'_> {
             return Err(error);
         }
         let desc = TupleDesc::new(std::mem::take(&mut columns.attributes));
-        let shape = TableShape { name: "".into(), relid: 0, desc, row_type: 0 };
+        let shape = ExpressionTableInfo { name: "".into(), relid: 0, desc, row_type: 0 };
         let context = DeparseContext {
             catalog: self.context.catalog,
             env: self.context.env,
@@ -331,13 +331,13 @@ impl Printer<'_> {
         let scanned = match self.layout.column_source(var.rt, self.line_index) {
             Some((_, ColumnSource::Scan(scanned))) => *scanned,
             Some((line_index, ColumnSource::Values(values))) if var.attno == 0 => {
-                return Printer { line_index, ..*self }.print_reference(&row_of(values), prefix);
+                return Printer { line_index, ..*self }.print_reference(&make_row_expr(values), prefix);
             }
             _ => var.rt,
         };
         let alias = &self.names.aliases[scanned];
         let column = match var.attno {
-            0 if self.converts_whole_row(scanned) && var.type_oid != types::RECORD => {
+            0 if self.converts_row_to_parent_type(scanned) && var.type_oid != types::RECORD => {
                 let item_type = self.context.env.type_name(var.type_oid, -1)?;
                 return Ok(format!("({}.*)::{item_type}", quote_identifier(alias)));
             }
@@ -356,7 +356,7 @@ impl Printer<'_> {
         };
         let prefixed = match prefix {
             ColumnPrefix::Always => true,
-            _ if self.names.pseudo_relations.contains(&var.rt) => true,
+            _ if self.names.pseudo_relation_rt_indexes.contains(&var.rt) => true,
             ColumnPrefix::IfMultipleRelations => self.names.qualifies_columns || self.verbose,
             ColumnPrefix::ExceptRange(own) => self.verbose || scanned != own,
         };
@@ -368,7 +368,7 @@ impl Printer<'_> {
     }
 
     /// Whether a scan converts its whole row to the row type of its inheritance parent.
-    fn converts_whole_row(&self, range: usize) -> bool {
+    fn converts_row_to_parent_type(&self, range: usize) -> bool {
         let table = |range: usize| match self.plan.ranges[range].kind {
             RangeKind::Relation { relid, .. } => Some(relid),
             _ => None,
@@ -377,7 +377,7 @@ impl Printer<'_> {
     }
 
     fn window_name(&self, function: &Expr) -> Option<&str> {
-        if !matches!(function, Expr::WindowFunc(_)) || !Behavior::RevisedExplain.is_on() {
+        if !matches!(function, Expr::WindowFunc(_)) || !Behavior::RevisedExplain.is_enabled() {
             return None;
         }
         self.plan.nodes.iter().find_map(|node| match (&node.kind, function) {
@@ -392,7 +392,7 @@ impl Printer<'_> {
     /// Returns the suffix ` (returns $0)` for the name of a subplan whose results are shown as numbered parameters.
     pub(super) fn returned_params_suffix(&self, id: SubPlanId) -> String {
         let label = &self.layout.subplan_labels[id.index()];
-        if Behavior::RevisedExplain.is_on()
+        if Behavior::RevisedExplain.is_enabled()
             || !label.is_init_plan && self.plan.subplans[id.index()].assigned_column_count == 0
         {
             return String::new();
@@ -415,14 +415,17 @@ impl Printer<'_> {
     fn print_subplan(&self, id: SubPlanId, prefix: ColumnPrefix) -> PgResult<String> {
         let subplan = &self.plan.subplans[id.index()];
         let (name, label) = (self.subplan_name(id), &self.layout.subplan_labels[id.index()]);
-        let name =
-            match (Behavior::RevisedExplain.is_on(), label.is_init_plan, subplan.assigned_column_count > 0) {
-                (_, true, true) => return Ok("NULL::record".to_owned()),
-                (false, true, false) => return Ok(format!("${}", label.params.start)),
-                (false, false, _) => return Ok(format!("({name}{})", self.returned_params_suffix(id))),
-                (true, false, true) => return Ok(format!("(rescan {name})")),
-                (true, _, false) => format!("({name})"),
-            };
+        let name = match (
+            Behavior::RevisedExplain.is_enabled(),
+            label.is_init_plan,
+            subplan.assigned_column_count > 0,
+        ) {
+            (_, true, true) => return Ok("NULL::record".to_owned()),
+            (false, true, false) => return Ok(format!("${}", label.params.start)),
+            (false, false, _) => return Ok(format!("({name}{})", self.returned_params_suffix(id))),
+            (true, false, true) => return Ok(format!("(rescan {name})")),
+            (true, _, false) => format!("({name})"),
+        };
         let quantifier = match subplan.kind {
             SubPlanKind::Quantified { is_any: false, .. } => "ALL ",
             SubPlanKind::Quantified { .. } | SubPlanKind::HashedAny { .. } => "ANY ",
@@ -441,7 +444,7 @@ impl Printer<'_> {
                 joint = if &**symbol == "<>" { " OR " } else { ", " };
             }
             crate::planner::replace_case_test(&mut test, &mut |ty| {
-                crate::builder::column_var(SUBQUERY_OUTPUT_RANGE, 1, ty)
+                crate::builder::column_var(SUBQUERY_OUTPUT_RT_INDEX, 1, ty)
             });
             tests.push(self.print_with_subquery_column(&test, prefix, &format!("{name}.col{column}"))?);
         }

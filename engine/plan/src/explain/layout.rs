@@ -9,7 +9,7 @@ mod columns;
 mod inputs;
 mod subplans;
 
-pub(super) use columns::{is_column, row_of};
+pub(super) use columns::{is_column, make_row_expr};
 
 use crate::node::{NodeId, Plan};
 use crate::range::RangeKind;
@@ -21,11 +21,11 @@ use std::collections::{BTreeMap, HashMap};
 
 /// The node lines of EXPLAIN's output: those of the statement, then those of each subplan and WITH query. A line comes
 /// before the lines of its inputs.
-pub(super) struct Layout<'a> {
+pub(super) struct ExplainLayout<'a> {
     pub plan: &'a Plan,
     /// For each node, whether pruning removed it before execution. EXPLAIN does not show pruned nodes.
     pruned_nodes: &'a [bool],
-    pub lines: Vec<Line>,
+    pub lines: Vec<NodeLine>,
     /// The label of each subplan.
     pub subplan_labels: Vec<SubPlanLabel>,
     /// The layout index of the top EXPLAIN line of each subplan and WITH query, in the order of their numbers.
@@ -42,27 +42,27 @@ pub(super) struct Layout<'a> {
 }
 
 /// One node line of EXPLAIN's output. It shows a plan node, or a part of a node's projection.
-pub(super) struct Line {
+pub(super) struct NodeLine {
     pub node: NodeId,
-    pub role: LineRole,
+    pub role: PlanLineKind,
     /// The line's output row.
     pub output_row: Vec<Expr>,
     /// Whether the node on this line of EXPLAIN's output returns its input's row unchanged.
-    pub is_pass_through: bool,
-    pub inputs: Vec<usize>,
+    pub passes_input_row_through: bool,
+    pub input_line_indexes: Vec<usize>,
     /// The index of the line under which this line is shown.
-    parent: Option<usize>,
+    parent_line_index: Option<usize>,
     /// The index of the first line after this line's subtree.
     subtree_end: usize,
     /// Whether this is the top line of a query level.
     starts_query_level: bool,
     /// The subplans and WITH queries that EXPLAIN shows under this node, each with the index of its top line in the
     /// layout.
-    pub attachments: Vec<(AttachedPlan, usize)>,
+    pub attached_subplans: Vec<(AttachedPlan, usize)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum LineRole {
+pub(super) enum PlanLineKind {
     Node,
     /// A Result node that EXPLAIN shows for the values that are computed above a node that cannot project, such as a
     /// sort.
@@ -96,7 +96,7 @@ pub(super) enum ColumnSource {
     Values(Vec<Expr>),
 }
 
-impl<'a> Layout<'a> {
+impl<'a> ExplainLayout<'a> {
     pub(super) fn new(plan: &'a Plan, pruned_nodes: &'a [bool]) -> PgResult<Self> {
         let mut computed_columns_by_slot = HashMap::new();
         for (&column, &slot) in &plan.column_slots {
@@ -105,7 +105,7 @@ impl<'a> Layout<'a> {
                 *first = column.min(*first);
             }
         }
-        let mut layout = Layout {
+        let mut layout = ExplainLayout {
             plan,
             pruned_nodes,
             lines: Vec::new(),
@@ -124,7 +124,7 @@ impl<'a> Layout<'a> {
     /// under `at` is searched first, then the subtrees of its ancestors.
     pub(super) fn column_source(&self, range: usize, at: usize) -> Option<(usize, &ColumnSource)> {
         let sources = self.column_sources.get(&range)?;
-        let mut around = std::iter::successors(Some(at), |at| self.lines[*at].parent);
+        let mut around = std::iter::successors(Some(at), |at| self.lines[*at].parent_line_index);
         let nearest = around.find_map(|at| sources.range(at..self.lines[at].subtree_end).next());
         nearest.or(sources.first_key_value()).map(|(line, source)| (*line, source))
     }
@@ -141,15 +141,15 @@ impl<'a> Layout<'a> {
 
     /// Returns the EXPLAIN line that computes the output row of the line with index `at`. Lines that only pass their
     /// input's row on are skipped.
-    pub(super) fn computing_line(&self, mut at: usize) -> usize {
-        while self.lines[at].is_pass_through {
-            at = self.lines[at].inputs[0];
+    pub(super) fn line_computing_output(&self, mut at: usize) -> usize {
+        while self.lines[at].passes_input_row_through {
+            at = self.lines[at].input_line_indexes[0];
         }
         at
     }
 
     /// Returns the range-table entries that are shown by name, those of outer query levels first.
-    pub(super) fn named_ranges(&self) -> Vec<usize> {
+    pub(super) fn ranges_shown_by_name(&self) -> Vec<usize> {
         let mut numbers = vec![0; self.lines.len()];
         for (number, &root) in (1_usize..).zip(&self.subplan_roots) {
             numbers[root..self.lines[root].subtree_end].fill(number);
@@ -159,16 +159,17 @@ impl<'a> Layout<'a> {
             let own = sources
                 .iter()
                 .filter(|(_, source)| matches!(source, ColumnSource::Scan(own) if *own == range));
-            named
-                .extend(own.map(|(at, _)| (numbers[*at], self.common_level_top_line(*at, *at), range)).min());
+            named.extend(
+                own.map(|(at, _)| (numbers[*at], self.top_line_of_common_query_level(*at, *at), range)).min(),
+            );
         }
         named.sort_unstable();
         named.into_iter().map(|(.., range)| range).collect()
     }
 
     /// Given two lines of EXPLAIN's output, returns the top line of the innermost query level that contains both.
-    fn common_level_top_line(&self, at: usize, other: usize) -> usize {
-        let mut around = std::iter::successors(Some(at), |at| self.lines[*at].parent);
+    fn top_line_of_common_query_level(&self, at: usize, other: usize) -> usize {
+        let mut around = std::iter::successors(Some(at), |at| self.lines[*at].parent_line_index);
         around
             .find(|at| {
                 self.lines[*at].starts_query_level && (*at..self.lines[*at].subtree_end).contains(&other)
@@ -178,10 +179,10 @@ impl<'a> Layout<'a> {
 
     /// Whether the node on an EXPLAIN line computes the expressions of its output row itself, instead of receiving them
     /// from its inputs.
-    pub(super) fn computes_output(&self, at: usize) -> bool {
+    pub(super) fn line_computes_own_output(&self, at: usize) -> bool {
         let line = &self.lines[at];
-        line.role != LineRole::Node
-            || !line.is_pass_through && !is_append(&self.plan.nodes[line.node.index()].kind)
+        line.role != PlanLineKind::Node
+            || !line.passes_input_row_through && !is_append(&self.plan.nodes[line.node.index()].kind)
     }
 }
 
@@ -198,14 +199,14 @@ pub(super) fn referenced_subplan(plan: &Plan, expr: &Expr) -> Option<SubPlanId> 
             RangeKind::SubPlan(id) => Some(id),
             _ => None,
         },
-        Expr::SubLink(link) => unique_subplan(plan, link.identity),
+        Expr::SubLink(link) => find_unique_subplan(plan, link.identity),
         _ => None,
     }
 }
 
 /// Finds the subplan of a subquery by its `EvaluationId`, for a subquery that compilation did not replace by a subplan
 /// reference. Returns `None` if copies of the subquery have different plans.
-fn unique_subplan(plan: &Plan, identity: EvaluationId) -> Option<SubPlanId> {
+fn find_unique_subplan(plan: &Plan, identity: EvaluationId) -> Option<SubPlanId> {
     let mut plans = (0..).zip(&plan.subplans).filter(|(_, plan)| plan.evaluation_id == identity);
     plans.next().filter(|_| plans.next().is_none()).map(|(at, _)| SubPlanId(at))
 }

@@ -1,7 +1,7 @@
 //! The names of FROM items in EXPLAIN's output: their aliases, made unique.
 
 use super::ExplainContext;
-use super::layout::Layout;
+use super::layout::ExplainLayout;
 use crate::node::{NodeKind, Plan};
 use crate::range::RangeKind;
 use redoubt_analyze::query::Expr;
@@ -17,7 +17,7 @@ pub(super) struct RelationNames {
     /// Whether columns are qualified with their relation's name, except in a scan's own conditions.
     pub qualifies_columns: bool,
     /// The entries for OLD, NEW and EXCLUDED. Only the qualifier distinguishes their columns from the table's.
-    pub pseudo_relations: Vec<usize>,
+    pub pseudo_relation_rt_indexes: Vec<usize>,
 }
 
 /// The schema-qualified name of a scanned table or function.
@@ -27,11 +27,11 @@ pub(super) struct ObjectName {
 }
 
 impl RelationNames {
-    pub(super) fn new(layout: &Layout<'_>) -> RelationNames {
+    pub(super) fn new(layout: &ExplainLayout<'_>) -> RelationNames {
         let plan = layout.plan;
         let mut aliases = Vec::from_iter(plan.ranges.iter().map(|range| range.alias.to_string()));
         let (mut taken, mut counts) = (HashSet::new(), HashMap::new());
-        for range in layout.named_ranges() {
+        for range in layout.ranges_shown_by_name() {
             let alias = &plan.ranges[range].alias;
             while !taken.insert(aliases[range].clone()) {
                 let count = counts.entry(alias).or_insert(0);
@@ -48,7 +48,7 @@ impl RelationNames {
         let without_from = plan.nodes.iter().filter(|node| is_empty_from_clause(&node.kind));
         RelationNames {
             aliases,
-            pseudo_relations,
+            pseudo_relation_rt_indexes: pseudo_relations,
             qualifies_columns: items.count() + without_from.count() > 1,
         }
     }
@@ -87,12 +87,12 @@ fn is_empty_from_clause(kind: &NodeKind) -> bool {
 }
 
 /// The range-table entry that a node reads or changes.
-pub(crate) fn node_range(kind: &NodeKind) -> Option<usize> {
+pub(crate) fn node_rt_index(kind: &NodeKind) -> Option<usize> {
     match kind {
         NodeKind::ModifyTable(node) => Some(node.rt_index),
         NodeKind::Append { parent_rt_index, .. } => *parent_rt_index,
         NodeKind::MergeAppend(node) => Some(node.parent_rt_index),
-        _ => kind.scanned_range(),
+        _ => kind.scanned_rt_index(),
     }
 }
 

@@ -7,7 +7,7 @@ mod window;
 
 use super::disabled::{displayed_estimate, is_disabled};
 use super::expr::{ColumnPrefix, Printer};
-use super::layout::{AttachedPlan, Layout, LineRole, is_append};
+use super::layout::{AttachedPlan, ExplainLayout, PlanLineKind, is_append};
 use super::names::{ObjectName, RelationNames, table_name};
 use super::{ExplainContext, ExplainOptions, Measurements, NodeStats};
 use crate::aggregate::AggStrategy;
@@ -24,7 +24,7 @@ use redoubt_version::Behavior;
 #[derive(Debug)]
 pub(super) struct ExplainNode {
     /// Its relationship to its parent: `Outer`, `Inner`, `Member`, `Subquery`, `InitPlan` or `SubPlan`.
-    pub relationship: Option<&'static str>,
+    pub parent_relationship: Option<&'static str>,
     /// The heading of a subplan or WITH query.
     pub subplan_heading: Option<String>,
     /// The `Node Type` property of the structured formats.
@@ -47,21 +47,23 @@ pub(super) enum Property {
     List(Vec<String>),
     Count(u64),
     /// A whole line that appears only in the text format.
-    Line(String),
+    TextFormatLine(String),
     /// A number that is a property of its own in the JSON, XML and YAML formats. The text format includes it in a
-    /// `Line`.
-    StructuredCount(u64),
-    /// A word that is a property of its own in the JSON, XML and YAML formats. The text format includes it in a `Line`.
-    StructuredWord(&'static str),
-    /// A time that is a property of its own in the JSON, XML and YAML formats. The text format includes it in a `Line`.
+    /// `TextFormatLine`.
+    NonTextFormatCount(u64),
+    /// A word that is a property of its own in the JSON, XML and YAML formats. The text format includes it in a
+    /// `TextFormatLine`.
+    NonTextFormatWord(&'static str),
+    /// A time that is a property of its own in the JSON, XML and YAML formats. The text format includes it in a
+    /// `TextFormatLine`.
     Milliseconds(f64),
     /// A boolean that the text format shows only if it is true.
     Flag(bool),
     /// A boolean that only the structured formats show.
-    StructuredFlag(bool),
-    /// A list of items, with the XML tag for each. The text format shows a `Line` for each instead.
-    Items(&'static str, Vec<Property>),
-    /// An object with its own properties, as one element of `Items`.
+    NonTextFormatFlag(bool),
+    /// A list of items, with the XML tag for each. The text format shows a `TextFormatLine` for each instead.
+    ItemList(&'static str, Vec<Property>),
+    /// An object with its own properties, as one element of `ItemList`.
     Object(Vec<(&'static str, Property)>),
 }
 
@@ -84,7 +86,7 @@ pub(super) struct Explainer<'a> {
     pub options: &'a ExplainOptions,
     pub measurements: Option<&'a Measurements>,
     pub context: &'a ExplainContext<'a>,
-    pub layout: &'a Layout<'a>,
+    pub layout: &'a ExplainLayout<'a>,
     pub names: &'a RelationNames,
     /// The index, in the EXPLAIN layout, of the node line that is being described.
     pub line_index: usize,
@@ -96,13 +98,13 @@ impl Explainer<'_> {
         let line = &self.layout.lines[self.line_index];
         let node = &self.plan.nodes[line.node.index()];
         let (node_type, title, title_properties) = match line.role {
-            LineRole::Node => self.title(node)?,
-            LineRole::Result => ("Result", "Result".to_owned(), Vec::new()),
-            LineRole::SubqueryScan(range) => self.scan_title("Subquery Scan", range)?,
+            PlanLineKind::Node => self.title(node)?,
+            PlanLineKind::Result => ("Result", "Result".to_owned(), Vec::new()),
+            PlanLineKind::SubqueryScan(range) => self.scan_title("Subquery Scan", range)?,
         };
         let stats = self.measurements.and_then(|measured| measured.nodes.get(line.node.index()).copied());
         Ok(ExplainNode {
-            relationship,
+            parent_relationship: relationship,
             subplan_heading: None,
             node_type,
             title,
@@ -126,7 +128,7 @@ impl Explainer<'_> {
         stats: Option<NodeStats>,
     ) -> PgResult<Vec<(&'static str, Property)>> {
         let line = &self.layout.lines[self.line_index];
-        let is_node = line.role == LineRole::Node;
+        let is_node = line.role == PlanLineKind::Node;
         let mut list = Vec::from_iter(
             is_disabled(self.plan, node).map(|flag| ("Disabled", Property::Flag(flag && is_node))),
         );
@@ -140,14 +142,14 @@ impl Explainer<'_> {
             list.extend(self.inner_unique_property(&node.kind));
             list.extend(self.detail_properties(node, stats)?);
             if matches!(node.kind, NodeKind::Append { .. } | NodeKind::MergeAppend(_)) {
-                let count = (crate::node::children(&node.kind).len() - line.inputs.len()) as u64;
+                let count = (crate::node::children(&node.kind).len() - line.input_line_indexes.len()) as u64;
                 list.push((
                     "Subplans Removed",
-                    if count > 0 { Property::Count(count) } else { Property::StructuredCount(0) },
+                    if count > 0 { Property::Count(count) } else { Property::NonTextFormatCount(0) },
                 ));
             }
             if matches!(node.kind, NodeKind::IndexScan(_) | NodeKind::BitmapIndexScan(_))
-                && Behavior::RevisedExplain.is_on()
+                && Behavior::RevisedExplain.is_enabled()
             {
                 list.extend(stats.map(|stats| ("Index Searches", Property::Count(stats.index_searches))));
             }
@@ -165,7 +167,7 @@ impl Explainer<'_> {
         use NodeKind as K;
         let line = &self.layout.lines[self.line_index];
         let (mut views, mut subplans) = (Vec::new(), Vec::new());
-        for &(attached, line_index) in &line.attachments {
+        for &(attached, line_index) in &line.attached_subplans {
             let (list, relationship) = match attached {
                 AttachedPlan::SubPlan(_) => (&mut subplans, "SubPlan"),
                 AttachedPlan::Cte(_) | AttachedPlan::InitPlan(_) => (&mut views, "InitPlan"),
@@ -182,12 +184,15 @@ impl Explainer<'_> {
                 ..Explainer { line_index, ..*self }.explain_node(Some(relationship))?
             });
         }
-        for (place, &at) in line.inputs.iter().enumerate() {
+        for (place, &at) in line.input_line_indexes.iter().enumerate() {
             let relationship = match (line.role, kind) {
-                (LineRole::SubqueryScan(_), _) | (LineRole::Node, K::SubqueryScan { .. }) => "Subquery",
-                (LineRole::Node, K::Append { .. } | K::MergeAppend(_) | K::BitmapAnd(_) | K::BitmapOr(_)) => {
-                    "Member"
+                (PlanLineKind::SubqueryScan(_), _) | (PlanLineKind::Node, K::SubqueryScan { .. }) => {
+                    "Subquery"
                 }
+                (
+                    PlanLineKind::Node,
+                    K::Append { .. } | K::MergeAppend(_) | K::BitmapAnd(_) | K::BitmapOr(_),
+                ) => "Member",
                 _ if place == 0 => "Outer",
                 _ => "Inner",
             };
@@ -209,7 +214,7 @@ impl Explainer<'_> {
             if self.options.verbose {
                 Property::Flag(is_unique)
             } else {
-                Property::StructuredFlag(is_unique)
+                Property::NonTextFormatFlag(is_unique)
             },
         ))
     }
@@ -248,15 +253,17 @@ impl Explainer<'_> {
                 self.scan_title("Tid Range Scan", scan.scan.rt_index)?
             }
             NodeKind::TidScan(scan) => self.scan_title("Tid Scan", scan.scan.rt_index)?,
-            NodeKind::SubqueryScan { range, .. } => self.scan_title("Subquery Scan", *range)?,
+            NodeKind::SubqueryScan { range_table_index: range, .. } => {
+                self.scan_title("Subquery Scan", *range)?
+            }
             NodeKind::FunctionScan(scan) if scan.functions[0].expr.is_table_func() => {
                 self.scan_title("Table Function Scan", scan.rt_index)?
             }
             NodeKind::FunctionScan(scan) => self.scan_title("Function Scan", scan.rt_index)?,
             NodeKind::TuplestoreScan(_) => plain("Named Tuplestore Scan"),
             NodeKind::ValuesScan(scan) => self.scan_title("Values Scan", scan.rt_index)?,
-            NodeKind::CteScan(scan) => self.scan_title("CTE Scan", scan.range)?,
-            NodeKind::WorkTableScan(scan) => self.scan_title("WorkTable Scan", scan.range)?,
+            NodeKind::CteScan(scan) => self.scan_title("CTE Scan", scan.range_table_index)?,
+            NodeKind::WorkTableScan(scan) => self.scan_title("WorkTable Scan", scan.range_table_index)?,
             NodeKind::NestedLoop(join) => join_title("Nested Loop", "Nested Loop", join.join_type),
             NodeKind::MergeJoin(join) => join_title("Merge Join", "Merge", join.join_type),
             NodeKind::HashJoin(join) => join_title("Hash Join", "Hash", join.join_type),
@@ -271,7 +278,9 @@ impl Explainer<'_> {
             NodeKind::Aggregate(aggregation) => aggregate_title(aggregation),
             NodeKind::Window(_) => plain("WindowAgg"),
             NodeKind::Append { .. } => plain("Append"),
-            NodeKind::MergeAppend(node) => plain(if node.is_disjoint { "Append" } else { "Merge Append" }),
+            NodeKind::MergeAppend(node) => {
+                plain(if node.are_inputs_in_sequence { "Append" } else { "Merge Append" })
+            }
             NodeKind::SetOp(operation) => set_operation_title(operation),
             NodeKind::RecursiveUnion(_) => plain("Recursive Union"),
             NodeKind::Offload { executor, .. } => {
@@ -381,7 +390,7 @@ impl Explainer<'_> {
         (shown, object.name.to_string())
     }
 
-    pub(super) fn scan_prefix(&self, range: usize) -> ColumnPrefix {
+    pub(super) fn scan_column_prefix(&self, range: usize) -> ColumnPrefix {
         if self.options.verbose { ColumnPrefix::Always } else { ColumnPrefix::ExceptRange(range) }
     }
 }
@@ -418,7 +427,7 @@ fn set_operation_title(
 ) -> (&'static str, String, Vec<(&'static str, Property)>) {
     let name = if operation.hashed { "HashSetOp" } else { "SetOp" };
     let mut command = if operation.op == SetOp::Intersect { "Intersect" } else { "Except" }.to_owned();
-    if operation.all {
+    if operation.is_all {
         command.push_str(" All");
     }
     let words = vec![("Command", Property::Text(command.clone()))];
@@ -430,7 +439,7 @@ fn aggregate_title(
 ) -> (&'static str, String, Vec<(&'static str, Property)>) {
     let (name, strategy) = match aggregation.strategy {
         AggStrategy::Plain => ("Aggregate", "Plain"),
-        AggStrategy::Sorted if aggregation.calls.is_empty() && aggregation.sets.is_none() => {
+        AggStrategy::Sorted if aggregation.calls.is_empty() && aggregation.grouping_sets.is_none() => {
             ("Group", "Sorted")
         }
         AggStrategy::Sorted => ("GroupAggregate", "Sorted"),

@@ -28,7 +28,8 @@ fn query_value<'a>(root: &'a ExplainNode, summary: &'a ExplainSummary<'a>) -> Va
     }
     fields.extend(summary.query_id.map(|id| ("Query Identifier", Value::Unquoted(id.to_string()))));
     let group = |name, properties: &'a [(&'static str, Property)]| {
-        let parts = properties.iter().filter(|(_, property)| !matches!(property, Property::Line(_)));
+        let parts =
+            properties.iter().filter(|(_, property)| !matches!(property, Property::TextFormatLine(_)));
         (!properties.is_empty()).then(|| (name, Value::Object(parts.map(property_field).collect())))
     };
     fields.extend(group("Planning", &summary.planning_properties));
@@ -45,7 +46,7 @@ fn node_value(view: &ExplainNode) -> Value<'_> {
     let mut fields = vec![("Node Type", Value::Text(view.node_type))];
     let is_first = |name: &str| matches!(name, "Strategy" | "Partial Mode" | "Operation");
     fields.extend(view.title_properties.iter().filter(|(name, _)| is_first(name)).map(property_field));
-    fields.extend(view.relationship.map(|text| ("Parent Relationship", Value::Text(text))));
+    fields.extend(view.parent_relationship.map(|text| ("Parent Relationship", Value::Text(text))));
     fields.extend(view.subplan_heading.as_deref().map(|text| ("Subplan Name", Value::Text(text))));
     fields.extend(["Parallel Aware", "Async Capable"].map(|name| (name, Value::Unquoted("false".into()))));
     fields.extend(view.title_properties.iter().filter(|(name, _)| !is_first(name)).map(property_field));
@@ -67,7 +68,7 @@ fn node_value(view: &ExplainNode) -> Value<'_> {
     fields.extend(
         view.properties
             .iter()
-            .filter(|(_, property)| !matches!(property, Property::Line(_)))
+            .filter(|(_, property)| !matches!(property, Property::TextFormatLine(_)))
             .map(property_field),
     );
     if !view.children.is_empty() {
@@ -82,13 +83,15 @@ fn property_field<'a>((name, property): &'a (&str, Property)) -> (&'a str, Value
 
 fn property_value(property: &Property) -> Value<'_> {
     match property {
-        Property::Text(text) | Property::Line(text) => Value::Text(text),
-        Property::StructuredWord(text) => Value::Text(text),
-        Property::Flag(flag) | Property::StructuredFlag(flag) => Value::Unquoted(flag.to_string()),
+        Property::Text(text) | Property::TextFormatLine(text) => Value::Text(text),
+        Property::NonTextFormatWord(text) => Value::Text(text),
+        Property::Flag(flag) | Property::NonTextFormatFlag(flag) => Value::Unquoted(flag.to_string()),
         Property::Milliseconds(ms) => Value::Unquoted(format!("{ms:.3}")),
         Property::List(items) => Value::TextList(items),
-        Property::Count(count) | Property::StructuredCount(count) => Value::Unquoted(count.to_string()),
-        Property::Items(each, items) => Value::ObjectList(each, items.iter().map(property_value).collect()),
+        Property::Count(count) | Property::NonTextFormatCount(count) => Value::Unquoted(count.to_string()),
+        Property::ItemList(each, items) => {
+            Value::ObjectList(each, items.iter().map(property_value).collect())
+        }
         Property::Object(properties) => Value::Object(properties.iter().map(property_field).collect()),
     }
 }

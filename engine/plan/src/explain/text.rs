@@ -32,7 +32,7 @@ pub(super) fn format_text(root: &ExplainNode, summary: &ExplainSummary<'_>) -> V
 
 fn line_properties<'a>(properties: &'a [(&'static str, Property)]) -> impl Iterator<Item = &'a str> {
     properties.iter().filter_map(|(_, property)| match property {
-        Property::Line(line) => Some(line.as_str()),
+        Property::TextFormatLine(line) => Some(line.as_str()),
         _ => None,
     })
 }
@@ -57,17 +57,17 @@ fn write_node(view: &ExplainNode, mut indent: usize, lines: &mut Vec<String>) {
             Property::Text(text) => text.clone(),
             Property::List(items) => items.join(", "),
             Property::Count(count) => count.to_string(),
-            Property::Line(line) => {
+            Property::TextFormatLine(line) => {
                 lines.push(format!("{}{line}", indentation(indent)));
                 continue;
             }
             Property::Flag(true) => "true".into(),
             Property::Flag(false)
-            | Property::StructuredFlag(_)
-            | Property::Items(..)
+            | Property::NonTextFormatFlag(_)
+            | Property::ItemList(..)
             | Property::Object(_)
-            | Property::StructuredCount(_)
-            | Property::StructuredWord(_)
+            | Property::NonTextFormatCount(_)
+            | Property::NonTextFormatWord(_)
             | Property::Milliseconds(_) => {
                 continue;
             }

@@ -69,7 +69,7 @@ impl PlanningMemory {
         }
         let all = [
             used_and_allocated_bytes(&plan.nodes),
-            used_and_allocated_bytes(&plan.frame),
+            used_and_allocated_bytes(&plan.initial_frame_values),
             used_and_allocated_bytes(&plan.call_sites),
             used_and_allocated_bytes(&plan.subplans),
             used_and_allocated_bytes(&plan.ranges),
@@ -87,7 +87,7 @@ impl PlanningMemory {
 
 /// The cost of serializing the result rows into protocol messages.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Serialization {
+pub struct SerializationStats {
     /// Whether the rows were serialized in binary format instead of text.
     pub is_binary: bool,
     /// The total size of the messages, without their headers.
@@ -95,22 +95,24 @@ pub struct Serialization {
     /// The time spent on serialization.
     pub elapsed_ms: f64,
     /// The buffer usage of serialization.
-    pub usage: NodeUsage,
+    pub buffer_usage: NodeUsage,
 }
 
-impl Serialization {
+impl SerializationStats {
     pub(super) fn properties(&self, options: &super::ExplainOptions) -> Vec<(&'static str, Property)> {
         let (kib, format) = (self.bytes.div_ceil(1024), if self.is_binary { "binary" } else { "text" });
         let time = if options.timing { format!("time={:.3} ms  ", self.elapsed_ms) } else { String::new() };
-        let mut list =
-            vec![("", Property::Line(format!("Serialization: {time}output={kib}kB  format={format}")))];
+        let mut list = vec![(
+            "",
+            Property::TextFormatLine(format!("Serialization: {time}output={kib}kB  format={format}")),
+        )];
         list.extend(options.timing.then_some(("Time", Property::Milliseconds(self.elapsed_ms))));
         list.extend([
-            ("Output Volume", Property::StructuredCount(kib)),
-            ("Format", Property::StructuredWord(format)),
+            ("Output Volume", Property::NonTextFormatCount(kib)),
+            ("Format", Property::NonTextFormatWord(format)),
         ]);
         if options.buffers {
-            list.extend(self.usage.buffer_properties());
+            list.extend(self.buffer_usage.buffer_properties());
         }
         list
     }
@@ -127,6 +129,6 @@ fn format_counters(head: &str, counts: [(&str, u64); 2]) -> Option<String> {
 }
 
 fn counter_properties(line: Option<String>, parts: &[(&'static str, u64)]) -> Vec<(&'static str, Property)> {
-    let parts = parts.iter().map(|(name, count)| (*name, Property::StructuredCount(*count)));
-    parts.chain(line.map(|line| ("", Property::Line(line)))).collect()
+    let parts = parts.iter().map(|(name, count)| (*name, Property::NonTextFormatCount(*count)));
+    parts.chain(line.map(|line| ("", Property::TextFormatLine(line)))).collect()
 }

@@ -3,7 +3,9 @@
 //! A syntax error stops the parsing, and the hints before it still apply. Invalid arguments invalidate only their own
 //! hint.
 
-use super::{Hint, HintKind, Hints, IndexNames, LeadingJoin, MethodSet, Parallelism, RowCorrection};
+use super::{
+    Hint, HintKind, HintMethodSet, Hints, IndexNames, LeadingJoinSides, Parallelism, RowEstimateCorrection,
+};
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -76,13 +78,13 @@ fn kind_and_target(kind: &HintKind) -> Option<(std::mem::Discriminant<HintKind>,
 
 #[derive(Clone, Copy)]
 enum Keyword {
-    Scan(MethodSet),
-    IndexScan(MethodSet),
-    IndexScanRegexp(MethodSet),
-    NoScan(MethodSet),
+    Scan(HintMethodSet),
+    IndexScan(HintMethodSet),
+    IndexScanRegexp(HintMethodSet),
+    NoScan(HintMethodSet),
     DisableIndex,
-    Join(MethodSet),
-    NoJoin(MethodSet),
+    Join(HintMethodSet),
+    NoJoin(HintMethodSet),
     Memoize(bool),
     Leading,
     Rows,
@@ -91,29 +93,30 @@ enum Keyword {
 }
 
 /// Index scans and index-only scans together. An index-only scan counts as an index scan that need not read the table.
-const BOTH_INDEX_SCANS: MethodSet = MethodSet(MethodSet::INDEX_SCAN.0 | MethodSet::INDEX_ONLY_SCAN.0);
+const BOTH_INDEX_SCANS: HintMethodSet =
+    HintMethodSet(HintMethodSet::INDEX_SCAN.0 | HintMethodSet::INDEX_ONLY_SCAN.0);
 
 const KEYWORDS: &[(&str, Keyword)] = &[
-    ("SeqScan", Keyword::Scan(MethodSet::SEQ_SCAN)),
-    ("TidScan", Keyword::Scan(MethodSet::TID_SCAN)),
-    ("IndexScan", Keyword::IndexScan(MethodSet::INDEX_SCAN)),
+    ("SeqScan", Keyword::Scan(HintMethodSet::SEQ_SCAN)),
+    ("TidScan", Keyword::Scan(HintMethodSet::TID_SCAN)),
+    ("IndexScan", Keyword::IndexScan(HintMethodSet::INDEX_SCAN)),
     ("IndexOnlyScan", Keyword::IndexScan(BOTH_INDEX_SCANS)),
-    ("BitmapScan", Keyword::IndexScan(MethodSet::BITMAP_SCAN)),
-    ("IndexScanRegexp", Keyword::IndexScanRegexp(MethodSet::INDEX_SCAN)),
+    ("BitmapScan", Keyword::IndexScan(HintMethodSet::BITMAP_SCAN)),
+    ("IndexScanRegexp", Keyword::IndexScanRegexp(HintMethodSet::INDEX_SCAN)),
     ("IndexOnlyScanRegexp", Keyword::IndexScanRegexp(BOTH_INDEX_SCANS)),
-    ("BitmapScanRegexp", Keyword::IndexScanRegexp(MethodSet::BITMAP_SCAN)),
-    ("NoSeqScan", Keyword::NoScan(MethodSet::SEQ_SCAN)),
-    ("NoTidScan", Keyword::NoScan(MethodSet::TID_SCAN)),
+    ("BitmapScanRegexp", Keyword::IndexScanRegexp(HintMethodSet::BITMAP_SCAN)),
+    ("NoSeqScan", Keyword::NoScan(HintMethodSet::SEQ_SCAN)),
+    ("NoTidScan", Keyword::NoScan(HintMethodSet::TID_SCAN)),
     ("NoIndexScan", Keyword::NoScan(BOTH_INDEX_SCANS)),
-    ("NoIndexOnlyScan", Keyword::NoScan(MethodSet::INDEX_ONLY_SCAN)),
-    ("NoBitmapScan", Keyword::NoScan(MethodSet::BITMAP_SCAN)),
+    ("NoIndexOnlyScan", Keyword::NoScan(HintMethodSet::INDEX_ONLY_SCAN)),
+    ("NoBitmapScan", Keyword::NoScan(HintMethodSet::BITMAP_SCAN)),
     ("DisableIndex", Keyword::DisableIndex),
-    ("NestLoop", Keyword::Join(MethodSet::NESTED_LOOP)),
-    ("HashJoin", Keyword::Join(MethodSet::HASH_JOIN)),
-    ("MergeJoin", Keyword::Join(MethodSet::MERGE_JOIN)),
-    ("NoNestLoop", Keyword::NoJoin(MethodSet::NESTED_LOOP)),
-    ("NoHashJoin", Keyword::NoJoin(MethodSet::HASH_JOIN)),
-    ("NoMergeJoin", Keyword::NoJoin(MethodSet::MERGE_JOIN)),
+    ("NestLoop", Keyword::Join(HintMethodSet::NESTED_LOOP)),
+    ("HashJoin", Keyword::Join(HintMethodSet::HASH_JOIN)),
+    ("MergeJoin", Keyword::Join(HintMethodSet::MERGE_JOIN)),
+    ("NoNestLoop", Keyword::NoJoin(HintMethodSet::NESTED_LOOP)),
+    ("NoHashJoin", Keyword::NoJoin(HintMethodSet::HASH_JOIN)),
+    ("NoMergeJoin", Keyword::NoJoin(HintMethodSet::MERGE_JOIN)),
     ("Memoize", Keyword::Memoize(true)),
     ("NoMemoize", Keyword::Memoize(false)),
     ("Leading", Keyword::Leading),
@@ -196,7 +199,7 @@ fn parse_hint_kind(name: &str, keyword: Keyword, arguments: Vec<Argument>) -> Re
         Argument::List(_) => Err(format!("{name} takes no parentheses here.")),
     });
     let words = words.collect::<Result<Vec<String>, ErrorDetail>>()?;
-    let all_but = |methods: MethodSet| MethodSet(!methods.0);
+    let all_but = |methods: HintMethodSet| HintMethodSet(!methods.0);
     let scan = |table: &String, methods, forces_methods, indexes| HintKind::Scan {
         table: table.clone(),
         methods,
@@ -257,7 +260,7 @@ fn parse_hint_kind(name: &str, keyword: Keyword, arguments: Vec<Argument>) -> Re
 fn add_leading_argument(
     argument: &Argument,
     tables: &mut Vec<String>,
-    joins: &mut Vec<LeadingJoin>,
+    joins: &mut Vec<LeadingJoinSides>,
 ) -> Result<(), ErrorDetail> {
     match argument {
         Argument::Word(table) => tables.push(table.clone()),
@@ -273,14 +276,14 @@ fn add_leading_argument(
     Ok(())
 }
 
-fn parse_row_correction(text: &str) -> Result<RowCorrection, ErrorDetail> {
+fn parse_row_correction(text: &str) -> Result<RowEstimateCorrection, ErrorDetail> {
     let mut chars = text.chars();
     let sign = chars.next();
     match (sign, chars.as_str().parse::<f64>().ok().filter(|number| number.is_finite())) {
-        (Some('#'), Some(number)) => Ok(RowCorrection::Replace(number)),
-        (Some('+'), Some(number)) => Ok(RowCorrection::Add(number)),
-        (Some('-'), Some(number)) => Ok(RowCorrection::Add(-number)),
-        (Some('*'), Some(number)) => Ok(RowCorrection::Multiply(number)),
+        (Some('#'), Some(number)) => Ok(RowEstimateCorrection::Replace(number)),
+        (Some('+'), Some(number)) => Ok(RowEstimateCorrection::Add(number)),
+        (Some('-'), Some(number)) => Ok(RowEstimateCorrection::Add(-number)),
+        (Some('*'), Some(number)) => Ok(RowEstimateCorrection::Multiply(number)),
         _ => Err(format!("\"{text}\" is not #, +, - or * followed by a number.")),
     }
 }

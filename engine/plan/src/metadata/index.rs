@@ -4,7 +4,7 @@ use super::SupportFunction;
 use redoubt_analyze::properties::has_mutable_text_cast;
 use redoubt_analyze::query::Expr;
 use redoubt_error::PgResult;
-use redoubt_functions::extension::{VectorClass, VectorIndexMethod};
+use redoubt_functions::extension::{VectorIndexMethod, VectorOperatorClass};
 use redoubt_functions::{Env, GinClass, GistClass, Oid};
 use std::sync::Arc;
 
@@ -50,7 +50,7 @@ pub enum IndexForm {
         /// The access method, hnsw or ivfflat, with its parameters.
         method: VectorIndexMethod,
         /// The column's operator class.
-        class: &'static VectorClass,
+        class: &'static VectorOperatorClass,
         /// The distance operator.
         operator: Oid,
     },
@@ -98,7 +98,7 @@ pub struct IndexInfo {
     pub exclusion_operators: Vec<ExclusionOperator>,
     /// For a WITHOUT OVERLAPS key, the names of the period column and its table. Such a key is enforced through
     /// `exclusion_operators`, not `unique`.
-    pub period_names: Option<(Arc<str>, Arc<str>)>,
+    pub period_column_and_table_names: Option<(Arc<str>, Arc<str>)>,
     /// Whether the index backs a PRIMARY KEY.
     pub primary: bool,
     /// Whether the constraint is checked as each row is changed. False for the index of a DEFERRABLE constraint.
@@ -109,7 +109,7 @@ pub struct IndexInfo {
     pub ready: bool,
     /// Whether the index is live (`indislive`). An update that changes a column of a live index must not be heap-only
     /// (HOT), even if writes do not maintain the index yet.
-    pub live: bool,
+    pub is_live: bool,
     /// The predicate of a partial index (`Var`s name range-table entry 0).
     pub predicate: Option<Expr>,
     /// The number of pages.
@@ -136,7 +136,7 @@ impl IndexInfo {
         match &self.form {
             IndexForm::Gist(classes) => classes
                 .get(column)
-                .is_none_or(|class| class.stores_values(self.columns[column].opclass_input_type)),
+                .is_none_or(|class| class.stores_original_values(self.columns[column].opclass_input_type)),
             _ => self.is_ordered(),
         }
     }

@@ -45,7 +45,7 @@ pub struct PlannerSettings {
     /// probe costs the same for any number of keys.
     pub has_runtime_join_filters: bool,
     /// Whether semi and anti joins build their hash table from the smaller side.
-    pub hashes_smaller_side: bool,
+    pub semi_joins_hash_smaller_side: bool,
     pub rewrites: RewriteSet,
     /// Whether a WITH query over tables is inlined at each of several references, unless it is declared MATERIALIZED.
     pub inlines_shared_ctes: bool,
@@ -59,7 +59,7 @@ pub struct PlannerSettings {
     pub always_computes_rows_ahead: bool,
     /// The maximum batch size of an index scan (`redoubt.batch_rows`). It limits both the first batch of index entries
     /// that the scan copies, and the rows that it fetches in one visit to a page.
-    pub batch_rows: usize,
+    pub index_scan_batch_rows: usize,
     /// The statement's hints. This is not a user setting.
     pub hints: Option<std::sync::Arc<crate::hints::Hints>>,
 }
@@ -83,10 +83,10 @@ pub enum Rewrite {
     OrRestrictions,
     OrderedAppend,
     ParameterizedSubqueries,
-    Placeholders,
+    PlaceholderVars,
     RangeBounds,
     RowFolding,
-    RowListJoins,
+    RowListsToJoins,
     SublinkJoins,
     SubqueryPushdown,
     ValuesPullup,
@@ -158,13 +158,13 @@ impl Default for PlannerSettings {
             constraint_exclusion: ConstraintExclusion::Partition,
             decorrelates_aggregates: false,
             has_runtime_join_filters: false,
-            hashes_smaller_side: false,
+            semi_joins_hash_smaller_side: false,
             rewrites: RewriteSet::ALL,
             inlines_shared_ctes: false,
             verifies_plans: false,
             rechecks_all_rows: false,
             always_computes_rows_ahead: false,
-            batch_rows: 1024,
+            index_scan_batch_rows: 1024,
             hints: None,
         }
     }

@@ -13,15 +13,15 @@ use std::cmp::Ordering;
 
 /// The comparison function of a user's operator class, for values of one type and collation.
 #[derive(Clone, Copy, Debug)]
-pub struct UserOrder {
-    pub(crate) function: SupportFunction,
+pub struct UserDefinedOrder {
+    pub(crate) compare_function: SupportFunction,
     pub(crate) type_oid: Oid,
     pub(crate) collation: Oid,
 }
 
-impl UserOrder {
+impl UserDefinedOrder {
     pub(crate) fn compare(&self, env: &dyn Env, a: &Datum, b: &Datum) -> PgResult<Ordering> {
-        let ((call, function_oid), arg_types) = (self.function, [self.type_oid; 2]);
+        let ((call, function_oid), arg_types) = (self.compare_function, [self.type_oid; 2]);
         let context = CallContext::new(env).with_types(&arg_types, types::INT4);
         match call(
             &CallContext { collation: self.collation, function_oid, ..context },
@@ -37,8 +37,8 @@ impl UserOrder {
 /// position among them.
 #[derive(Clone, Debug)]
 pub(super) struct BoundRanks {
-    column: usize,
-    order: UserOrder,
+    column_index: usize,
+    order: UserDefinedOrder,
     values: Vec<Datum>,
 }
 
@@ -81,9 +81,9 @@ impl PartitionLookup {
         let mut orders = Vec::from_iter(key.columns.iter().map(PartitionColumn::order));
         let mut user_order_ranks = Vec::new();
         for (column, order) in
-            key.columns.iter().enumerate().filter_map(|(at, part)| Some((at, part.user_order?)))
+            key.columns.iter().enumerate().filter_map(|(at, part)| Some((at, part.user_defined_order?)))
         {
-            let mut ranks = BoundRanks { column, order, values: Vec::new() };
+            let mut ranks = BoundRanks { column_index: column, order, values: Vec::new() };
             let values =
                 Vec::from_iter(bounds.to_mut().iter_mut().flat_map(|bound| bound_values(bound, column)));
             for value in values.iter().filter(|value| !value.is_null()) {
@@ -93,7 +93,7 @@ impl PartitionLookup {
                 }
             }
             values.into_iter().try_for_each(|value| ranks.replace_with_rank(env, value))?;
-            orders[column] = ValueOrder::code_point(types::INT8);
+            orders[column] = ValueOrder::by_code_point(types::INT8);
             user_order_ranks.push(ranks);
         }
         Ok(Self { user_order_ranks, ..Self::new(key.strategy, orders, &bounds[..count]) })
@@ -117,7 +117,7 @@ impl PartitionLookup {
         let mut ranked = key.to_vec();
         self.user_order_ranks
             .iter()
-            .try_for_each(|ranks| ranks.replace_with_rank(env, &mut ranked[ranks.column]))?;
+            .try_for_each(|ranks| ranks.replace_with_rank(env, &mut ranked[ranks.column_index]))?;
         Ok(self.find_partition(&ranked, hash))
     }
 }

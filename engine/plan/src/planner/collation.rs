@@ -6,7 +6,7 @@ use crate::node::KeyEquality;
 use redoubt_analyze::properties::{FunctionProperties, Volatility};
 use redoubt_analyze::query::*;
 use redoubt_error::PgResult;
-use redoubt_functions::collation::{self, Collator, INDETERMINATE_OID};
+use redoubt_functions::collation::{self, Collator, INDETERMINATE_COLLATION_OID};
 use redoubt_functions::{Oid, ScalarFn, types};
 
 impl Builder<'_> {
@@ -17,7 +17,7 @@ impl Builder<'_> {
             return Ok(collator);
         }
         for member in self.ctx.catalog.btree_members(operator)?.iter() {
-            if member.strategy != 3 && self.ctx.catalog.is_pattern_family(member.family)? {
+            if member.strategy != 3 && self.ctx.catalog.is_pattern_ops_family(member.family)? {
                 return Ok(None);
             }
         }
@@ -33,7 +33,7 @@ impl Builder<'_> {
     }
 
     /// Returns the equality comparison for an expression's values.
-    pub(crate) fn value_equality(&self, expr: &Expr) -> PgResult<KeyEquality> {
+    pub(crate) fn equality_for_expr(&self, expr: &Expr) -> PgResult<KeyEquality> {
         let ColumnType { type_oid, collation, .. } = expr.ty();
         Ok(KeyEquality {
             type_oid: self.base_type(type_oid)?,
@@ -53,7 +53,7 @@ impl Builder<'_> {
     }
 
     /// Whether two collations consider the same strings equal.
-    pub(crate) fn have_same_equality(&self, a: Oid, b: Oid) -> bool {
+    pub(crate) fn collations_have_same_equality(&self, a: Oid, b: Oid) -> bool {
         a == b || self.is_deterministic(a) && self.is_deterministic(b)
     }
 
@@ -72,10 +72,12 @@ impl Builder<'_> {
         }
         Ok(match self.ctx.catalog.btree_members(operator)?.first() {
             None => column.collation == collation,
-            Some(member) if member.strategy == 3 => self.have_same_equality(column.collation, collation),
-            Some(member) if self.ctx.catalog.is_pattern_family(member.family)? => true,
+            Some(member) if member.strategy == 3 => {
+                self.collations_have_same_equality(column.collation, collation)
+            }
+            Some(member) if self.ctx.catalog.is_pattern_ops_family(member.family)? => true,
             Some(_) => {
-                collation != INDETERMINATE_OID
+                collation != INDETERMINATE_COLLATION_OID
                     && collation::ordering_collator(self.ctx.env, collation)?
                         == column.collator.filter(|_| is_sorted)
             }
@@ -111,7 +113,7 @@ impl Builder<'_> {
     pub(crate) fn merge_join_key(&self, key: &Expr) -> PgResult<Expr> {
         let ty = ColumnType { type_oid: self.base_type(key.ty().type_oid)?, ..key.ty() };
         Ok(match self.may_be_collated(ty)? {
-            true => collated_call(collation::to_collated_form, "sort key", vec![key.clone()], ty),
+            true => collated_call(collation::to_sort_key_form, "sort key", vec![key.clone()], ty),
             false => key.clone(),
         })
     }

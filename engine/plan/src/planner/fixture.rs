@@ -128,6 +128,6 @@ impl PlannerHost for StoragelessHost {
     }
 
     fn internal_function(&self, source: &str) -> Option<ScalarFn> {
-        redoubt_functions::builtin(source)
+        redoubt_functions::find_builtin_by_prosrc(source)
     }
 }

@@ -8,7 +8,7 @@ use redoubt_functions::{Datum, Oid};
 
 /// Whether an expression contains a volatile call, and so may have a different value for each row. A call in a subquery
 /// that runs only once is ignored.
-pub(crate) fn varies_by_row(expr: &Expr) -> bool {
+pub(crate) fn has_per_row_volatile_call(expr: &Expr) -> bool {
     let mut varies = false;
     visit::visit(expr, 0, &mut |node, _| {
         varies |= properties::calls_volatile(node);
@@ -21,7 +21,7 @@ pub(crate) fn varies_by_row(expr: &Expr) -> bool {
 /// value.
 pub(super) fn is_uncorrelated_scalar_or_array(link: &SubLink) -> bool {
     matches!(link.kind, SubLinkKind::Expr | SubLinkKind::Array)
-        && crate::planner::plan::sublink::outer_ranges(&link.query).is_empty()
+        && crate::planner::plan::sublink::outer_rt_indexes(&link.query).is_empty()
 }
 
 /// Whether a query may have side effects, so that it matters how often or how far it runs. Reading a materialized WITH

@@ -38,7 +38,7 @@ pub(crate) struct Level {
     /// All base relations in FROM, for rechecking rows.
     pub from_rels: RelSet,
     /// The range-table entries of this level.
-    pub local_ranges: RelSet,
+    pub local_rt_indexes: RelSet,
     /// The relations that have a hidden presence column, which is true unless an outer join has null-extended the
     /// relation. Placeholders (computed columns of pulled-up subqueries) read it to decide whether they are NULL.
     pub placeholder_rels: RelSet,
@@ -94,7 +94,7 @@ pub(crate) struct SpecialJoin {
 #[derive(Debug)]
 pub(crate) struct BaseRel {
     pub rt_index: usize,
-    pub kind: BaseKind,
+    pub kind: BaseRelKind,
     /// The conditions that refer only to this relation.
     pub restrictions: Vec<Rc<Clause>>,
     /// The conditions that join this relation with others, except those in equivalence classes.
@@ -108,7 +108,7 @@ pub(crate) struct BaseRel {
     pub width: i32,
     pub indexes: Vec<Arc<IndexInfo>>,
     /// The scan methods and indexes that a hint allows.
-    pub scan_rule: Option<Box<crate::planner::path::hinted::scans::ResolvedScanHint>>,
+    pub scan_hint: Option<Box<crate::planner::path::hinted::scans::ResolvedScanHint>>,
     /// The indexes that a `DisableIndex` hint excludes.
     pub disabled_indexes: Vec<redoubt_functions::Oid>,
     /// For a subquery, the output column that is its only grouping key.
@@ -117,20 +117,20 @@ pub(crate) struct BaseRel {
     pub memoize_keys: Vec<Expr>,
     /// For a subquery, a copy made before it was planned. The copy is kept if the subquery may be planned again, either
     /// with join conditions pushed into it or for the MIN/MAX optimization.
-    pub saved_subquery: Option<Box<crate::planner::path::parameterized_subquery::SavedSubquery>>,
+    pub saved_subquery: Option<Box<crate::planner::path::parameterized_subquery::SubqueryBeforePullUp>>,
     /// For a subquery, the serial numbers of the OR clauses whose implied restrictions were pushed into it.
-    pub pushed_or_clauses: Vec<usize>,
+    pub pushed_down_or_clause_ids: Vec<usize>,
     /// The relations of this query level that this relation refers to laterally.
     pub lateral_relids: RelSet,
     /// Whether the relation's scan must set a hidden column to true. Computed columns of pulled-up subqueries
     /// (placeholders) read that column to detect null extension by an outer join.
-    pub has_presence_column: bool,
+    pub has_null_extension_marker: bool,
     pub paths: Vec<Rc<Path>>,
 }
 
 impl BaseRel {
     /// Creates a base relation without conditions, estimates or paths.
-    pub(crate) fn new(rt_index: usize, kind: BaseKind) -> Self {
+    pub(crate) fn new(rt_index: usize, kind: BaseRelKind) -> Self {
         BaseRel {
             rt_index,
             kind,
@@ -142,14 +142,14 @@ impl BaseRel {
             rows: 0.0,
             width: 0,
             indexes: Vec::new(),
-            scan_rule: None,
+            scan_hint: None,
             disabled_indexes: Vec::new(),
             unique_column: None,
             saved_subquery: None,
-            pushed_or_clauses: Vec::new(),
+            pushed_down_or_clause_ids: Vec::new(),
             memoize_keys: Vec::new(),
             lateral_relids: RelSet::new(),
-            has_presence_column: false,
+            has_null_extension_marker: false,
             paths: Vec::new(),
         }
     }
@@ -157,7 +157,7 @@ impl BaseRel {
 
 /// The kind of a base relation.
 #[derive(Debug)]
-pub(crate) enum BaseKind {
+pub(crate) enum BaseRelKind {
     /// The kind of the relation is not known yet. It is determined once the relation's conditions are known.
     Undetermined,
     Table {
@@ -196,7 +196,7 @@ pub(crate) struct LevelPlanner<'p, 'a> {
     /// The base relations, by range-table index.
     pub base_rels: FxHashMap<usize, BaseRel>,
     /// The range-table entries of this level, including those of pulled-up subqueries.
-    pub local_ranges: RelSet,
+    pub local_rt_indexes: RelSet,
     /// The range-table entries in the join tree.
     pub from_rels: RelSet,
     /// The range-table entries that some outer join may null-extend.
@@ -213,7 +213,7 @@ pub(crate) struct LevelPlanner<'p, 'a> {
     /// The number of clauses created so far, which is used to number them.
     pub clause_count: usize,
     /// The relations whose join order is being searched.
-    pub search_rels: RelSet,
+    pub join_search_rels: RelSet,
     /// The join hints of this level, or `None` if the statement has no hints.
     pub join_hints: Option<Box<crate::planner::path::hinted::joins::JoinHints>>,
     /// The level's aggregates, if all are `min` or `max`.
@@ -221,11 +221,11 @@ pub(crate) struct LevelPlanner<'p, 'a> {
     /// For each of `min_max_aggs`, a scan whose first row holds its result.
     pub min_max_scans: Vec<Rc<Path>>,
     /// The row count and order that the enclosing query requests from this level.
-    pub requested_output: crate::planner::path::demand::RequestedOutput,
+    pub requested_output: crate::planner::path::demand::RequestedRowsAndOrder,
     /// The relations built by the join search, keyed by the set of base relations that they cover.
     pub join_rels: FxHashMap<RelSet, JoinRel>,
     /// The relations that a remote server can compute, each with its unsorted path.
     pub remote_rels: FxHashMap<RelSet, Rc<Path>>,
     /// The relations that can be computed partition by partition, if partitionwise joins or aggregates are enabled.
-    pub partitioned_rels: FxHashMap<RelSet, Rc<crate::planner::path::partitionwise::PartitionedRel>>,
+    pub partitioned_rels: FxHashMap<RelSet, Rc<crate::planner::path::partitionwise::PartitionwiseRel>>,
 }

@@ -101,12 +101,12 @@ pub(crate) struct IndexClause {
     /// For a row comparison, the bound's values for the index columns after `column`.
     pub later_column_values: Vec<Expr>,
     /// Whether the clause is only implied by a query condition, which must still be tested as a filter.
-    pub is_derived: bool,
+    pub is_implied_by_condition: bool,
 }
 
 impl IndexClause {
     pub(crate) fn new(column: usize, clause: Rc<Clause>, test: IndexClauseTest) -> Self {
-        IndexClause { column, clause, test, later_column_values: Vec::new(), is_derived: false }
+        IndexClause { column, clause, test, later_column_values: Vec::new(), is_implied_by_condition: false }
     }
 }
 
@@ -267,7 +267,7 @@ pub(crate) enum PathKind {
         all: bool,
         hashed: bool,
         keys: Vec<SortItem>,
-        flag_range: usize,
+        flag_rt_index: usize,
     },
     /// A leaf of a set operation. Its columns are copied to those of `result_range`, the range-table entry that holds
     /// the operation's output.
@@ -275,14 +275,14 @@ pub(crate) enum PathKind {
         level: Rc<Level>,
         input: Rc<Path>,
         rt_index: usize,
-        result_range: usize,
+        result_rt_index: usize,
     },
     /// Adds a constant flag column that distinguishes the inputs of a set operation. The column belongs to a synthetic
     /// range-table entry.
     SetOpFlag {
         input: Rc<Path>,
         rt_index: usize,
-        flag_value: i32,
+        input_side_flag: i32,
     },
     RecursiveUnion {
         non_recursive_term: Rc<Path>,
@@ -337,7 +337,7 @@ pub(crate) struct AggregateSpec {
     /// Columns that are functionally dependent on the keys, so that any row of the group can supply them.
     pub dependent_columns: Vec<Expr>,
     pub calls: Vec<redoubt_analyze::query::Aggregate>,
-    pub sets: Option<Vec<Vec<usize>>>,
+    pub grouping_set_keys: Option<Vec<Vec<usize>>>,
     /// How the grouping sets are divided into sorted and hashed passes.
     pub passes: grouping_sets::GroupingPasses,
     pub grouping_calls: Vec<Vec<usize>>,
@@ -351,10 +351,10 @@ pub(crate) struct AggregateSpec {
 pub(crate) struct WindowSpec {
     pub name: std::sync::Arc<str>,
     /// Whether this is the topmost window, so that no other window needs its rows.
-    pub is_top: bool,
+    pub is_topmost: bool,
     pub run_conditions: Vec<Expr>,
     /// For the topmost window, the run conditions of the windows below it, which it applies as a filter.
-    pub lower_run_conditions: Vec<Expr>,
+    pub lower_window_run_conditions: Vec<Expr>,
     pub output_rt_index: usize,
     pub partition: Vec<SortItem>,
     pub estimated_partitions: f64,
@@ -365,12 +365,12 @@ pub(crate) struct WindowSpec {
 
 impl BitmapPath {
     /// Whether `expr`, one of `exprs`, was derived from a condition of the query instead of being written in it.
-    pub(crate) fn is_derived(&self, expr: &Expr) -> bool {
+    pub(crate) fn is_derived_condition(&self, expr: &Expr) -> bool {
         match &self.kind {
             BitmapKind::Index { conditions, .. } => {
-                conditions.iter().any(|known| known.is_derived && known.clause.expr == *expr)
+                conditions.iter().any(|known| known.is_implied_by_condition && known.clause.expr == *expr)
             }
-            BitmapKind::And(parts) => parts.iter().any(|part| part.is_derived(expr)),
+            BitmapKind::And(parts) => parts.iter().any(|part| part.is_derived_condition(expr)),
             BitmapKind::Or(_) => false,
         }
     }

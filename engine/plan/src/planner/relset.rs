@@ -27,7 +27,7 @@ impl RelSet {
     pub(crate) fn insert(&mut self, rel: usize) {
         match rel.checked_sub(INLINE_BITS) {
             None => self.inline_bits |= 1 << rel,
-            Some(bit) => self.grow(bit / 64 + 1)[bit / 64] |= 1 << (bit % 64),
+            Some(bit) => self.grow_overflow_words(bit / 64 + 1)[bit / 64] |= 1 << (bit % 64),
         }
     }
 
@@ -59,7 +59,10 @@ impl RelSet {
     pub(crate) fn union_with(&mut self, other: &RelSet) {
         self.inline_bits |= other.inline_bits;
         if let Some(words) = &other.overflow_words {
-            self.grow(words.len()).iter_mut().zip(words.iter()).for_each(|(mine, theirs)| *mine |= theirs);
+            self.grow_overflow_words(words.len())
+                .iter_mut()
+                .zip(words.iter())
+                .for_each(|(mine, theirs)| *mine |= theirs);
         }
     }
 
@@ -97,7 +100,7 @@ impl RelSet {
     }
 
     /// The only member, if there is exactly one.
-    pub(crate) fn singleton(&self) -> Option<usize> {
+    pub(crate) fn only_member(&self) -> Option<usize> {
         let mut members = self.iter();
         members.next().filter(|_| members.next().is_none())
     }
@@ -127,7 +130,7 @@ impl RelSet {
     }
 
     /// Grows `overflow_words` to at least `count` words and returns them. The caller must set a bit in the last one.
-    fn grow(&mut self, count: usize) -> &mut [u64] {
+    fn grow_overflow_words(&mut self, count: usize) -> &mut [u64] {
         if self.words().len() < count {
             self.overflow_words = Some((0..count).map(|at| self.word(at)).collect());
         }
@@ -173,8 +176,8 @@ mod tests {
         assert_eq!(all.intersection(&rest), rest);
         assert!(rest.is_subset_of(&all) && !all.is_subset_of(&rest) && all.overlaps(&rest));
         assert_eq!(rest.difference(&rest), RelSet::new());
-        assert_eq!(RelSet::single(70).singleton(), Some(70));
-        assert_eq!(rest.singleton(), None);
+        assert_eq!(RelSet::single(70).only_member(), Some(70));
+        assert_eq!(rest.only_member(), None);
     }
 
     #[test]
@@ -191,7 +194,7 @@ mod tests {
             assert_eq!(x.difference(&y), RelSet::from_iter(&a - &b));
             assert_eq!((x.overlaps(&y), x.is_subset_of(&y)), (!a.is_disjoint(&b), a.is_subset(&b)));
             assert_eq!((x.len(), x.is_empty()), (a.len(), a.is_empty()));
-            assert_eq!(x.singleton(), a.first().copied().filter(|_| a.len() == 1));
+            assert_eq!(x.only_member(), a.first().copied().filter(|_| a.len() == 1));
             assert!(x.iter().eq(a.iter().copied()));
             assert!(members.iter().all(|member| x.contains(*member) == a.contains(member)));
         }

@@ -9,9 +9,9 @@ pub enum SlotUse {
     /// The step reads the slot and, for an argument list, the slots that follow it.
     Read,
     /// The step writes a boolean, an integer or NULL.
-    WriteInline,
+    WriteBoolOrInteger,
     /// The step writes a value that may own memory.
-    WriteAllocated,
+    WriteOwningMemory,
 }
 
 impl Program {
@@ -23,7 +23,7 @@ impl Program {
 
 impl Step {
     fn visit_slots(&mut self, visit: &mut dyn FnMut(&mut Slot, SlotUse)) {
-        use SlotUse::{Read, WriteAllocated, WriteInline};
+        use SlotUse::{Read, WriteBoolOrInteger, WriteOwningMemory};
         let (read, out, written) = match self {
             Step::Unsupported(_) | Step::Jump(_) => return,
             Step::JumpUnless { condition: arg, .. }
@@ -31,10 +31,10 @@ impl Step {
             | Step::Require(arg) => {
                 return visit(arg, Read);
             }
-            Step::SubPlan { out, .. } => return visit(out, WriteAllocated),
+            Step::SubPlan { out, .. } => return visit(out, WriteOwningMemory),
             Step::Fast { left, right, out, .. } => {
                 visit(left, Read);
-                (right, out, WriteInline)
+                (right, out, WriteBoolOrInteger)
             }
             Step::And { arg, out, .. }
             | Step::Or { arg, out, .. }
@@ -42,7 +42,7 @@ impl Step {
             | Step::IsNull { arg, out, .. }
             | Step::RowIsNull { arg, out, .. }
             | Step::BooleanTest { arg, out, .. }
-            | Step::Distinct { args: arg, out, .. } => (arg, out, WriteInline),
+            | Step::Distinct { args: arg, out, .. } => (arg, out, WriteBoolOrInteger),
             Step::Copy { from: arg, to: out }
             | Step::Call { args: arg, out, .. }
             | Step::NullIf { args: arg, out, .. }
@@ -50,28 +50,28 @@ impl Step {
             | Step::MakeArray { args: arg, out, .. }
             | Step::Field { arg, out, .. }
             | Step::ViaText { arg, out, .. }
-            | Step::CheckDomain { arg, out, .. } => (arg, out, WriteAllocated),
-            Step::MakeRow(make) => (&mut make.first_field, &mut make.out, WriteAllocated),
+            | Step::CheckDomain { arg, out, .. } => (arg, out, WriteOwningMemory),
+            Step::MakeRow(make) => (&mut make.first_field_slot, &mut make.out, WriteOwningMemory),
             Step::ArrayOp(op) => {
                 visit(&mut op.args, Read);
-                (&mut op.array, &mut op.out, WriteInline)
+                (&mut op.array, &mut op.out, WriteBoolOrInteger)
             }
             Step::Subscript(op) => {
                 subscript_slots(&mut op.indexes).for_each(|slot| visit(slot, Read));
-                (&mut op.container, &mut op.out, WriteAllocated)
+                (&mut op.container, &mut op.out, WriteOwningMemory)
             }
             Step::Store(op) => {
                 if let AssignmentTarget::Subscript { indexes, .. } = &mut op.part {
                     subscript_slots(indexes).for_each(|slot| visit(slot, Read));
                 }
                 visit(&mut op.old_value, Read);
-                (&mut op.new_part, &mut op.out, WriteAllocated)
+                (&mut op.new_part, &mut op.out, WriteOwningMemory)
             }
             Step::ArrayCast(cast) => {
-                visit(&mut cast.element_slot, WriteAllocated);
+                visit(&mut cast.element_slot, WriteOwningMemory);
                 cast.cast.program.visit_slots(visit);
                 visit(&mut cast.cast.slot, Read);
-                (&mut cast.arg, &mut cast.out, WriteAllocated)
+                (&mut cast.arg, &mut cast.out, WriteOwningMemory)
             }
         };
         visit(read, Read);

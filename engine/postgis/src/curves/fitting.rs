@@ -1,7 +1,7 @@
 //! `ST_LineToCurve`: replaces runs of segments that turn by a constant angle with arcs.
 
 use crate::boxes::circle_through_points;
-use crate::calls::count_steps;
+use crate::calls::count_steps_and_check_interrupts;
 use crate::model::{Coord, Kind, Shape};
 use geo::Vector2DOps;
 use std::f64::consts::{FRAC_PI_4, TAU};
@@ -58,7 +58,7 @@ fn leading_arc(path: &[Coord]) -> Option<(Shape, usize)> {
     }
     let (mut count, mut swept) = (0, 0.0);
     while count + 1 < path.len() && (count == 0 || is_equal(turn(count), turn(1))) {
-        count_steps(1);
+        count_steps_and_check_interrupts(1);
         let length = step(count).magnitude();
         let further = swept + 2.0 * (length / radius / 2.0).asin();
         if !is_equal(length, step(count % 2).magnitude()) || further > TAU * (1.0 + RELATIVE_TOLERANCE) {

@@ -1,7 +1,7 @@
 //! Affine transformations in three dimensions. The `geo` crate only supports two.
 
 use super::map_coords;
-use crate::calls::{argument, guard, postgis_error};
+use crate::calls::{argument, catch_unwind_as_error, postgis_error};
 use crate::model::{Coord, Geometry};
 use crate::scalar;
 use crate::stored::StoredGeometry;
@@ -80,7 +80,7 @@ fn transform_with_args<const N: usize>(args: &[Datum], matrix: fn([f64; N]) -> M
     for (number, at) in numbers.iter_mut().zip(1..args.len()) {
         *number = argument(args, at)?;
     }
-    guard(|| apply_matrix(argument(args, 0)?, matrix(numbers)).into_datum())
+    catch_unwind_as_error(|| apply_matrix(argument(args, 0)?, matrix(numbers)).into_datum())
 }
 
 fn apply_matrix(g: Geometry, matrix: Matrix) -> Geometry {

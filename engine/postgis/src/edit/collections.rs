@@ -1,6 +1,6 @@
 //! Functions that build collections, and that extract or regroup their members.
 
-use crate::calls::{Geometries, declare_aggregate, gather_rows, postgis_error};
+use crate::calls::{Geometries, collect_rows_transition, declare_aggregate, postgis_error};
 use crate::model::{Geometry, Kind, Shape};
 use crate::{gathered, scalar};
 use redoubt_error::PgResult;
@@ -15,17 +15,23 @@ pub(super) fn define_objects(x: &mut ExtensionDefinition) {
             (a, b) => a.or(b),
         }),
     )
-    .called_on_null();
+    .mark_called_on_null_input();
     x.aggregate(
         "st_memcollect(geometry) geometry",
         Aggregate { transition_function: "st_collect", final_function: None, initial_state: None },
     );
-    x.function("st_collect(geometry[]) geometry", scalar!(|all: Geometries| collect(all, "ST_Collect")));
+    x.function(
+        "st_collect(geometry[]) geometry",
+        scalar!(|all: Geometries| collect_geometries(all, "ST_Collect")),
+    );
     declare_aggregate(
         x,
         "st_collect(geometry) geometry",
-        ("pgis_collect_transfn", gather_rows),
-        ("pgis_collect_finalfn", gathered!(_, |rows| collect(Geometries::from_rows(rows)?, "ST_Collect"))),
+        ("pgis_collect_transfn", collect_rows_transition),
+        (
+            "pgis_collect_finalfn",
+            gathered!(_, |rows| collect_geometries(Geometries::from_rows(rows)?, "ST_Collect")),
+        ),
     );
     x.function(
         "st_multi(geometry) geometry",
@@ -51,7 +57,7 @@ pub(super) fn define_objects(x: &mut ExtensionDefinition) {
     x.function("st_collectionhomogenize(geometry) geometry", scalar!(|g: Geometry| g.map(homogenize)));
 }
 
-pub(crate) fn collect(Geometries(all): Geometries, function: &str) -> PgResult<Option<Geometry>> {
+pub(crate) fn collect_geometries(Geometries(all): Geometries, function: &str) -> PgResult<Option<Geometry>> {
     let Some(first @ &Geometry { srid, dims, .. }) = all.first() else { return Ok(None) };
     for other in &all {
         first.check_same_srid(other, function)?;
@@ -59,7 +65,7 @@ pub(crate) fn collect(Geometries(all): Geometries, function: &str) -> PgResult<O
             return Err(postgis_error("the members of a collection must agree in having Z and M"));
         }
     }
-    let shape = Shape::collect(all.into_iter().map(|g| g.shape).collect());
+    let shape = Shape::collection_from_members(all.into_iter().map(|g| g.shape).collect());
     Ok(Some(Geometry { srid, dims, shape }))
 }
 
@@ -67,7 +73,7 @@ pub(crate) fn collect(Geometries(all): Geometries, function: &str) -> PgResult<O
 /// produce a plain geometry collection.
 fn collect_two(a: Geometry, b: Geometry) -> PgResult<Option<Geometry>> {
     let is_composite = matches!(a.shape, Shape::Collection(..));
-    let mut both = collect(Geometries(vec![a, b]), "LWGEOM_collect")?;
+    let mut both = collect_geometries(Geometries(vec![a, b]), "LWGEOM_collect")?;
     if is_composite && let Some(Geometry { shape: Shape::Collection(kind, _), .. }) = &mut both {
         *kind = Kind::GeometryCollection;
     }
@@ -87,8 +93,9 @@ pub(super) fn clear_empty_collections(shape: &mut Shape) {
 /// collections.
 pub(crate) fn homogenize(mut shape: Shape) -> Shape {
     clear_empty_collections(&mut shape);
-    let simplest =
-        |members: Vec<Shape>| <[Shape; 1]>::try_from(members).map_or_else(Shape::collect, |[only]| only);
+    let simplest = |members: Vec<Shape>| {
+        <[Shape; 1]>::try_from(members).map_or_else(Shape::collection_from_members, |[only]| only)
+    };
     match shape {
         _ if shape.is_empty() => Shape::empty(shape.kind()),
         Shape::Collection(Kind::GeometryCollection, _) => {

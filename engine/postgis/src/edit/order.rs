@@ -1,6 +1,6 @@
 //! Functions on the direction of lines and rings, and on the order of members.
 
-use crate::calls::{count_steps, postgis_error};
+use crate::calls::{count_steps_and_check_interrupts, postgis_error};
 use crate::curves::{linearize, surfaces_to_polygons};
 use crate::formats::is_closed;
 use crate::model::{Coord, Dims, Geometry, Kind, Shape};
@@ -16,12 +16,12 @@ pub(super) fn define_objects(x: &mut ExtensionDefinition) {
     for name in ["st_forcerhr", "st_forcepolygoncw"] {
         x.function(
             &format!("{name}(geometry) geometry"),
-            scalar!(|g: Geometry| apply_edit(g, |shape| orient(shape, true))),
+            scalar!(|g: Geometry| apply_edit(g, |shape| orient_rings(shape, true))),
         );
     }
     x.function(
         "st_forcepolygonccw(geometry) geometry",
-        scalar!(|g: Geometry| apply_edit(g, |shape| orient(shape, false))),
+        scalar!(|g: Geometry| apply_edit(g, |shape| orient_rings(shape, false))),
     );
     x.function("st_ispolygoncw(geometry) bool", scalar!(|g: Geometry| is_oriented(&g.shape, true)));
     x.function("st_ispolygonccw(geometry) bool", scalar!(|g: Geometry| is_oriented(&g.shape, false)));
@@ -58,18 +58,18 @@ fn reverse(shape: &mut Shape) {
 }
 
 fn has_opposite_orientation(ring: &[Coord], clockwise: bool) -> bool {
-    count_steps(ring.len());
+    count_steps_and_check_interrupts(ring.len());
     let area = geo::Polygon::new(ring.iter().copied().collect(), Vec::new()).signed_area();
     if clockwise { area > 0.0 } else { area < 0.0 }
 }
 
 /// Orients shells as requested, and holes in the opposite direction. The faces of solids are left unchanged.
-fn orient(shape: &mut Shape, clockwise: bool) {
+fn orient_rings(shape: &mut Shape, clockwise: bool) {
     let rings = match shape {
         Shape::Polygon(rings) => &mut rings[..],
         Shape::Triangle(ring) => std::slice::from_mut(ring),
         Shape::Collection(Kind::MultiPolygon | Kind::GeometryCollection, members) => {
-            return members.iter_mut().for_each(|member| orient(member, clockwise));
+            return members.iter_mut().for_each(|member| orient_rings(member, clockwise));
         }
         _ => return,
     };
@@ -124,7 +124,7 @@ fn normalize(shape: &mut Shape) {
 }
 
 fn compare_shapes(a: &Shape, b: &Shape) -> Ordering {
-    count_steps(1);
+    count_steps_and_check_interrupts(1);
     let rank = |shape: &Shape| (shape.kind().default_member_kind().unwrap_or(shape.kind()), shape.kind());
     rank(a).cmp(&rank(b)).then_with(|| match a {
         Shape::Collection(_, members) => first_difference(members.iter(), b.members().iter(), compare_shapes)
@@ -135,12 +135,12 @@ fn compare_shapes(a: &Shape, b: &Shape) -> Ordering {
 }
 
 fn compare_paths(a: &[Coord], b: &[Coord]) -> Ordering {
-    count_steps(1);
+    count_steps_and_check_interrupts(1);
     a.len().cmp(&b.len()).then_with(|| first_difference(a.iter(), b.iter(), compare_coords))
 }
 
 fn compare_coords(a: &Coord, b: &Coord) -> Ordering {
-    count_steps(1);
+    count_steps_and_check_interrupts(1);
     (a.x + 0.0).total_cmp(&(b.x + 0.0)).then((a.y + 0.0).total_cmp(&(b.y + 0.0)))
 }
 

@@ -1,6 +1,6 @@
 //! Adding, changing and removing vertices.
 
-use crate::calls::{count_steps, postgis_error};
+use crate::calls::{count_steps_and_check_interrupts, postgis_error};
 use crate::model::{Coord, Geometry, Kind, Shape};
 use crate::scalar;
 use crate::stored::StoredGeometry;
@@ -65,7 +65,7 @@ pub(super) fn define_objects(x: &mut ExtensionDefinition) {
             g.map(|g| filter_by_m(g, min.unwrap_or(f64::MIN), max.unwrap_or(f64::MAX), keeps_m == Some(true)))
         }),
     )
-    .called_on_null();
+    .mark_called_on_null_input();
 }
 
 fn edit_line(mut g: Geometry, edit: impl FnOnce(&mut Vec<Coord>) -> PgResult<()>) -> PgResult<Geometry> {
@@ -110,7 +110,7 @@ fn replace_point(path: &mut [Coord], at: i32, point: StoredGeometry<'_>) -> PgRe
 }
 
 fn is_near(a: Coord, b: Coord, tolerance: f64) -> bool {
-    count_steps(1);
+    count_steps_and_check_interrupts(1);
     (a.x - b.x).powi(2) + (a.y - b.y).powi(2) <= tolerance.powi(2)
 }
 
@@ -148,7 +148,7 @@ fn remove_repeated_in_path(path: &mut Vec<Coord>, tolerance: f64, least: usize) 
 fn remove_repeated_in_multipoint(points: &[Shape], tolerance: f64) -> PgResult<Vec<Shape>> {
     let (mut sorted, mut kept) = (Vec::from_iter(points.iter().flat_map(Shape::coords)), Vec::new());
     let order = |a: f64, b: f64| {
-        count_steps(1);
+        count_steps_and_check_interrupts(1);
         a.total_cmp(&b)
     };
     sorted.sort_by(|a, b| order(a.y, b.y).then(order(a.x, b.x)));
@@ -187,7 +187,7 @@ fn snap_to_grid(g: Geometry, origin: Coord, cell: Coord) -> Geometry {
         z: snap(at.z, origin.z, cell.z),
         m: snap(at.m, origin.m, cell.m),
     });
-    remove_positions(&mut g.shape, &Vec::dedup);
+    remove_vertices_with(&mut g.shape, &Vec::dedup);
     g
 }
 
@@ -196,14 +196,14 @@ fn filter_by_m(mut g: Geometry, min: f64, max: f64, keeps_m: bool) -> PgResult<G
         return Err(postgis_error("the range of M ends before it begins"));
     }
     if g.dims.has_m {
-        remove_positions(&mut g.shape, &|path| path.retain(|at| (min..=max).contains(&at.m)));
+        remove_vertices_with(&mut g.shape, &|path| path.retain(|at| (min..=max).contains(&at.m)));
     }
     g.dims.has_m &= keeps_m;
     Ok(g)
 }
 
 /// Applies `edit` to remove positions from each path, and drops the parts that have too few positions left.
-fn remove_positions(shape: &mut Shape, edit: &dyn Fn(&mut Vec<Coord>)) {
+fn remove_vertices_with(shape: &mut Shape, edit: &dyn Fn(&mut Vec<Coord>)) {
     let shorten_path = |path: &mut Vec<Coord>, least| {
         edit(path);
         if path.len() < least {
@@ -224,13 +224,13 @@ fn remove_positions(shape: &mut Shape, edit: &dyn Fn(&mut Vec<Coord>)) {
             rings.retain(|ring| has_shell && !ring.is_empty());
         }
         Shape::Collection(Kind::CurvePolygon, rings) => {
-            rings.iter_mut().for_each(|ring| remove_positions(ring, edit));
+            rings.iter_mut().for_each(|ring| remove_vertices_with(ring, edit));
             let is_ring = |ring: &Shape| ring.coords().count() > 2 + usize::from(!ring.has_arc());
             let has_shell = rings.first().is_some_and(is_ring);
             rings.retain(|ring| has_shell && is_ring(ring));
         }
         Shape::Collection(_, members) => members.retain_mut(|member| {
-            remove_positions(member, edit);
+            remove_vertices_with(member, edit);
             !member.is_empty()
         }),
     }

@@ -25,7 +25,7 @@ pub(super) fn define_objects(x: &mut ExtensionDefinition) {
         "st_box2dfromgeohash(text, int4 = NULL) box2d",
         scalar!(|hash: Option<&str>, letters: Option<i32>| decode(hash, letters)?.map(BoxValue::box2d)),
     )
-    .called_on_null();
+    .mark_called_on_null_input();
     x.function(
         "st_geomfromgeohash(text, int4 = NULL) geometry",
         scalar!(|hash: Option<&str>, letters: Option<i32>| {
@@ -36,17 +36,17 @@ pub(super) fn define_objects(x: &mut ExtensionDefinition) {
             })
         }),
     )
-    .called_on_null();
+    .mark_called_on_null_input();
     x.function(
         "st_pointfromgeohash(text, int4 = NULL) geometry",
         scalar!(|hash: Option<&str>, letters: Option<i32>| {
-            decode(hash, letters)?.map(center).map(|[x, y]| Geometry::point(0, x, y))
+            decode(hash, letters)?.map(bounds_center).map(|[x, y]| Geometry::point(0, x, y))
         }),
     )
-    .called_on_null();
+    .mark_called_on_null_input();
 }
 
-fn center(Bounds { min, max }: Bounds) -> [f64; 2] {
+fn bounds_center(Bounds { min, max }: Bounds) -> [f64; 2] {
     [min.x + (max.x - min.x) / 2.0, min.y + (max.y - min.y) / 2.0]
 }
 
@@ -72,7 +72,7 @@ fn encode(bounds: Bounds, letters: i32) -> PgResult<String> {
         }
     };
     memory::check_allocation(letters)?;
-    let mut bits = geohash_bits(center(bounds));
+    let mut bits = geohash_bits(bounds_center(bounds));
     (0..letters)
         .map(|_| {
             interrupts::check()

@@ -2,8 +2,8 @@
 
 use super::number::{DEFAULT_DECIMALS, push_numbers, write_separated};
 use super::{check_supported_kinds, crs_name, geometry_argument};
-use crate::calls::{count_steps, guard, postgis_error};
-use crate::model::{Coord, Dims, Geometry, Kind, Shape, WGS84_SRID, member_depth};
+use crate::calls::{catch_unwind_as_error, count_steps_and_check_interrupts, postgis_error};
+use crate::model::{Coord, Dims, Geometry, Kind, Shape, WGS84_SRID, checked_member_depth};
 use crate::{scalar, spatial};
 use redoubt_error::{PgError, PgResult};
 use redoubt_extensions::calls::{call_built_in, invalid_parameter_error};
@@ -54,7 +54,7 @@ pub(super) fn define_objects(x: &mut ExtensionDefinition) {
 pub(crate) fn to_json(value: &Datum, env: &dyn Env) -> PgResult<String> {
     let g = Geometry::from_datum(value)?;
     let is_known = g.srid != 0 && spatial::authority_and_code(env, g.srid)?.is_some();
-    guard(|| write(&g, DEFAULT_DECIMALS, if is_known { SHORT_CRS_OPTION } else { 0 }, env))
+    catch_unwind_as_error(|| write(&g, DEFAULT_DECIMALS, if is_known { SHORT_CRS_OPTION } else { 0 }, env))
 }
 
 pub(crate) fn read(text: &str, default_srid: i32, env: &dyn Env) -> PgResult<Geometry> {
@@ -224,7 +224,7 @@ fn split_json_items(json: &RawValue, bracket: char) -> Option<impl Iterator<Item
         let mut values =
             Deserializer::from_str(rest.strip_prefix([',', ':']).unwrap_or(rest)).into_iter::<&RawValue>();
         let item = values.next()?.ok()?;
-        count_steps(values.byte_offset());
+        count_steps_and_check_interrupts(values.byte_offset());
         rest = &rest[usize::from(rest.starts_with([',', ':'])) + values.byte_offset()..];
         Some(item)
     }))
@@ -274,8 +274,9 @@ impl Reader {
             .trim_matches('"');
         match Kind::ALL[..7].iter().find(|(_, name)| name.eq_ignore_ascii_case(written)) {
             Some((Kind::GeometryCollection, _)) => {
-                let members = array_elements(object.require("geometries")?)?
-                    .map(|member| self.read_object(&RawJsonObject::read(member)?, member_depth(depth)?));
+                let members = array_elements(object.require("geometries")?)?.map(|member| {
+                    self.read_object(&RawJsonObject::read(member)?, checked_member_depth(depth)?)
+                });
                 Ok(Shape::Collection(Kind::GeometryCollection, members.collect::<PgResult<_>>()?))
             }
             Some((kind, _)) => self.read_coordinates(*kind, object.require("coordinates")?),

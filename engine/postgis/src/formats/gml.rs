@@ -5,7 +5,7 @@ mod read;
 use super::number::DEFAULT_DECIMALS;
 use super::xml::Writer;
 use super::{check_supported_kinds, crs_name, geometry_argument};
-use crate::calls::{argument, guard, postgis_error};
+use crate::calls::{argument, catch_unwind_as_error, postgis_error};
 use crate::model::{Coord, Dims, Kind, Shape};
 use crate::scalar;
 use quick_xml::escape::escape;
@@ -28,14 +28,14 @@ pub(super) fn define_objects(x: &mut ExtensionDefinition) {
         "text",
     ] {
         x.function(&format!("st_asgml({arguments}) text"), |ctx, args| {
-            guard(|| st_as_gml(ctx, args, 0).into_datum())
+            catch_unwind_as_error(|| st_as_gml(ctx, args, 0).into_datum())
         })
-        .called_on_null();
+        .mark_called_on_null_input();
     }
     for version in ["", "version int4, "] {
         x.function(
             &format!("st_asgml({version}geog geography, {OPTIONAL_ARGUMENTS}, nprefix text = 'gml', id text = '') text"),
-            |ctx, args| guard(|| st_as_gml(ctx, args, LINE_STRING_OPTION | LATITUDE_FIRST_OPTION | BOX_ONLY_OPTION).into_datum()),
+            |ctx, args| catch_unwind_as_error(|| st_as_gml(ctx, args, LINE_STRING_OPTION | LATITUDE_FIRST_OPTION | BOX_ONLY_OPTION).into_datum()),
         );
     }
     for name in ["st_geomfromgml", "st_gmltosql"] {

@@ -1,14 +1,14 @@
 //! Formats numbers as PostGIS does: the shortest digits that round-trip, rounded half to even to a given number of
 //! decimal places.
 
-use crate::calls::count_steps;
+use crate::calls::count_steps_and_check_interrupts;
 use std::fmt::Write;
 
 /// The default number of decimal places for most text formats.
 pub(crate) const DEFAULT_DECIMALS: i32 = 15;
 
 pub(crate) fn push_number(out: &mut String, value: f64, decimals: i32) {
-    count_steps(1);
+    count_steps_and_check_interrupts(1);
     if value.is_infinite() {
         return out.push_str(if value < 0.0 { "-Infinity" } else { "Infinity" });
     }

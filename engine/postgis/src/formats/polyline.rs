@@ -10,7 +10,7 @@ use redoubt_functions::memory;
 
 /// The character that encodes 0. In each character, `CONTINUATION_BIT` is set if the number continues in the next
 /// character.
-const FIRST_CHAR: u8 = b'?';
+const ENCODED_ZERO_CHAR: u8 = b'?';
 const CONTINUATION_BIT: u8 = 32;
 
 pub(super) fn define_objects(x: &mut ExtensionDefinition) {
@@ -40,10 +40,10 @@ fn encode(g: &Geometry, scale: f64) -> PgResult<String> {
         let to = (value * scale).round() as i64;
         let mut step = zigzag(to.wrapping_sub(std::mem::replace(&mut pen[axis], to)));
         while step > 31 {
-            out.push(char::from(FIRST_CHAR + CONTINUATION_BIT + (step & 31) as u8));
+            out.push(char::from(ENCODED_ZERO_CHAR + CONTINUATION_BIT + (step & 31) as u8));
             step >>= 5;
         }
-        out.push(char::from(FIRST_CHAR + step as u8));
+        out.push(char::from(ENCODED_ZERO_CHAR + step as u8));
     }
     Ok(out)
 }
@@ -52,16 +52,20 @@ fn decode(text: &str, scale: f64) -> PgResult<Geometry> {
     memory::check_allocation(24 * text.len())?;
     let step = |letters: &[u8]| {
         unzigzag(
-            letters.iter().rfold(0, |sum, letter| sum << 5 | u64::from(letter.wrapping_sub(FIRST_CHAR) & 31)),
+            letters
+                .iter()
+                .rfold(0, |sum, letter| sum << 5 | u64::from(letter.wrapping_sub(ENCODED_ZERO_CHAR) & 31)),
         ) as f64
     };
     let steps = Vec::from_iter(
-        interruptible(text.as_bytes().split_inclusive(|letter| *letter < FIRST_CHAR + CONTINUATION_BIT))
-            .map(step),
+        interruptible(
+            text.as_bytes().split_inclusive(|letter| *letter < ENCODED_ZERO_CHAR + CONTINUATION_BIT),
+        )
+        .map(step),
     );
     if steps.len() % 2 != 0
-        || text.bytes().any(|letter| !(FIRST_CHAR..=b'~').contains(&letter))
-        || text.bytes().next_back() >= Some(FIRST_CHAR + CONTINUATION_BIT)
+        || text.bytes().any(|letter| !(ENCODED_ZERO_CHAR..=b'~').contains(&letter))
+        || text.bytes().next_back() >= Some(ENCODED_ZERO_CHAR + CONTINUATION_BIT)
     {
         return Err(postgis_error("invalid encoded polyline"));
     }

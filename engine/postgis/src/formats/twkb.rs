@@ -2,9 +2,11 @@
 //! integers.
 
 use super::{check_supported_kinds, is_closed};
-use crate::calls::{Geometries, argument, count_steps, guard, postgis_error};
-use crate::edit::collections::collect;
-use crate::model::{Coord, Dims, Geometry, Kind, Shape, member_depth};
+use crate::calls::{
+    Geometries, argument, catch_unwind_as_error, count_steps_and_check_interrupts, postgis_error,
+};
+use crate::edit::collections::collect_geometries;
+use crate::model::{Coord, Dims, Geometry, Kind, Shape, checked_member_depth};
 use crate::{scalar, spatial};
 use redoubt_error::{PgError, PgResult};
 use redoubt_extensions::definition::ExtensionDefinition;
@@ -21,9 +23,9 @@ pub(super) fn define_objects(x: &mut ExtensionDefinition) {
     const OPTIONAL_ARGUMENTS: &str = "prec int4 = NULL, prec_z int4 = NULL, prec_m int4 = NULL, with_sizes bool = NULL, with_boxes bool = NULL";
     for first in ["geom geometry", "geom geometry[], ids int8[]"] {
         x.function(&format!("st_astwkb({first}, {OPTIONAL_ARGUMENTS}) bytea"), |ctx, args| {
-            guard(|| st_as_twkb(ctx, args).into_datum())
+            catch_unwind_as_error(|| st_as_twkb(ctx, args).into_datum())
         })
-        .called_on_null();
+        .mark_called_on_null_input();
     }
     x.function(
         "st_geomfromtwkb(bytea) geometry",
@@ -53,7 +55,7 @@ fn st_as_twkb(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Option<Vec<u8>>
             let (shapes, ids) = pairs
                 .map(|(g, id)| Ok((Geometry::from_datum(g)?, i64::from_datum(id)?)))
                 .collect::<PgResult<(Vec<_>, Vec<_>)>>()?;
-            (collect(Geometries(shapes), "ST_AsTWKB")?, ids, options)
+            (collect_geometries(Geometries(shapes), "ST_AsTWKB")?, ids, options)
         }
         [g @ Datum::Extension { .. }, options @ ..] => (Some(Geometry::from_datum(g)?), Vec::new(), options),
         _ => return Ok(None),
@@ -191,7 +193,7 @@ impl Writer {
     }
 
     fn round_position(&self, at: Coord) -> [i64; 4] {
-        count_steps(1);
+        count_steps_and_check_interrupts(1);
         let mut ordinates = at
             .zip_with(scale_factors(self.decimals), |value, scale| (value * scale).round())
             .ordinates(self.dims);
@@ -245,7 +247,7 @@ impl Reader<'_> {
                 self.skip_varints(if flags & HAS_IDS == 0 { 0 } else { count })?;
                 let member = |_| match kind.default_member_kind() {
                     Some(member) => self.read_shape(member, 0, depth),
-                    None => Ok(self.read_geometry(member_depth(depth)?)?.shape),
+                    None => Ok(self.read_geometry(checked_member_depth(depth)?)?.shape),
                 };
                 Shape::Collection(kind, (0..count).map(member).collect::<PgResult<_>>()?)
             }
@@ -279,7 +281,7 @@ impl Reader<'_> {
     }
 
     fn read_varint(&mut self) -> PgResult<u64> {
-        count_steps(1);
+        count_steps_and_check_interrupts(1);
         let bytes = self
             .rest
             .iter()
@@ -291,7 +293,7 @@ impl Reader<'_> {
     }
 
     fn read_byte(&mut self) -> PgResult<u8> {
-        count_steps(1);
+        count_steps_and_check_interrupts(1);
         self.rest.split_off_first().copied().ok_or_else(truncated_input_error)
     }
 }

@@ -1,8 +1,8 @@
 //! Well-known binary (WKB), as defined by ISO 13249 and as extended by PostGIS.
 
 use super::{Dialect, is_closed};
-use crate::calls::{count_steps, interruptible, postgis_error};
-use crate::model::{Coord, Dims, Geometry, Kind, Shape, member_depth};
+use crate::calls::{count_steps_and_check_interrupts, interruptible, postgis_error};
+use crate::model::{Coord, Dims, Geometry, Kind, Shape, checked_member_depth};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::memory;
 
@@ -131,12 +131,12 @@ impl Writer {
     }
 
     fn write_coord(&mut self, at: Coord) {
-        count_steps(1);
+        count_steps_and_check_interrupts(1);
         at.ordinates(self.dims).for_each(|value| self.write_bytes(value.to_le_bytes()));
     }
 
     fn write_count(&mut self, count: usize) {
-        count_steps(1);
+        count_steps_and_check_interrupts(1);
         self.write_bytes((count as u32).to_le_bytes());
     }
 
@@ -185,7 +185,7 @@ impl Reader<'_> {
             _ => Shape::Collection(
                 kind,
                 self.read_list(|reader| {
-                    let member = reader.read_geometry(member_depth(depth)?)?;
+                    let member = reader.read_geometry(checked_member_depth(depth)?)?;
                     if member.dims == dims {
                         Ok(member.shape)
                     } else {

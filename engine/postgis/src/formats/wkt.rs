@@ -2,8 +2,8 @@
 
 use super::Dialect;
 use super::number::{push_numbers, write_separated};
-use crate::calls::{count_steps, postgis_error};
-use crate::model::{Coord, Dims, Geometry, Kind, Shape, member_depth};
+use crate::calls::{count_steps_and_check_interrupts, postgis_error};
+use crate::model::{Coord, Dims, Geometry, Kind, Shape, checked_member_depth};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::memory;
 
@@ -137,7 +137,7 @@ impl Parser<'_> {
             Kind::Polygon => Shape::Polygon(self.parse_list(Self::parse_path)?),
             _ => Shape::Collection(
                 kind,
-                self.parse_list(|parser| parser.parse_shape(Some(kind), member_depth(depth)?))?,
+                self.parse_list(|parser| parser.parse_shape(Some(kind), checked_member_depth(depth)?))?,
             ),
         };
         find_structural_error(&shape).map_or(Ok(shape), |message| Err(self.parse_error(message)))
@@ -150,7 +150,7 @@ impl Parser<'_> {
     fn parse_list<T>(&mut self, item: impl Fn(&mut Self) -> PgResult<T>) -> PgResult<Vec<T>> {
         let mut items = Vec::new();
         while self.eat(if items.is_empty() { "(" } else { "," }) {
-            count_steps(1);
+            count_steps_and_check_interrupts(1);
             items.push(item(self)?);
         }
         if !items.is_empty() && self.eat(")") { Ok(items) } else { Err(self.unexpected_token_error()) }

@@ -1,6 +1,6 @@
 //! The subset of XML that GML and KML need. External resources are never read, and declared entities are not expanded.
 
-use crate::calls::{count_steps, interruptible};
+use crate::calls::{count_steps_and_check_interrupts, interruptible};
 use crate::model::{Coord, Dims, MAX_NESTING_DEPTH};
 use quick_xml::Reader;
 use quick_xml::escape::unescape;
@@ -30,7 +30,7 @@ impl Element {
         let mut prefixes = NamespaceScopes::default();
         reader.config_mut().expand_empty_elements = true;
         loop {
-            count_steps(1);
+            count_steps_and_check_interrupts(1);
             match reader.read_event().ok()? {
                 Event::Start(_) if open.len() > MAX_NESTING_DEPTH => return None,
                 Event::Start(start) => {
@@ -80,7 +80,7 @@ impl Element {
 
     pub(super) fn attribute(&self, name: &str) -> Option<&str> {
         let (_, value) = interruptible(&self.attributes).find(|(key, _)| key == name)?;
-        count_steps(value.len());
+        count_steps_and_check_interrupts(value.len());
         Some(value)
     }
 
@@ -151,7 +151,7 @@ pub(super) fn parse_position<'a>(words: impl IntoIterator<Item = &'a str>) -> Op
     match words
         .into_iter()
         .take(4)
-        .inspect(|word| count_steps(word.len()))
+        .inspect(|word| count_steps_and_check_interrupts(word.len()))
         .map(number)
         .collect::<Option<Vec<_>>>()?[..]
     {
@@ -189,7 +189,7 @@ impl Writer {
         content: impl FnOnce(&mut Self) -> PgResult<()>,
     ) -> PgResult<()> {
         memory::check_allocation(2 * names.len() * self.prefix.len() + attributes.len())?;
-        count_steps(self.prefix.len() + attributes.len() + 1);
+        count_steps_and_check_interrupts(self.prefix.len() + attributes.len() + 1);
         for (at, name) in names.iter().enumerate() {
             self.out.extend(["<", &self.prefix, name, if at == 0 { attributes } else { "" }, ">"]);
         }
@@ -201,7 +201,7 @@ impl Writer {
     }
 
     pub(super) fn write_empty_element(&mut self, name: &str, attributes: &str) {
-        count_steps(self.prefix.len() + attributes.len() + 1);
+        count_steps_and_check_interrupts(self.prefix.len() + attributes.len() + 1);
         self.out.extend(["<", &self.prefix, name, attributes, "/>"]);
     }
 

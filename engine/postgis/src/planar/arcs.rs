@@ -3,7 +3,7 @@
 use super::distance::{PointPair, closest_between_segments, shortest_pair};
 use super::segments::{distance, nearest_point_on_segment, orientation};
 use crate::boxes::circle_through_points;
-use crate::calls::count_steps;
+use crate::calls::count_steps_and_check_interrupts;
 use crate::model::Shape;
 use geo::{Coord, Line, Vector2DOps};
 use redoubt_error::PgResult;
@@ -39,7 +39,7 @@ fn segments_and_arcs(shape: &Shape) -> Vec<SegmentOrArc> {
         for vertices in
             leaf.paths().flat_map(|path| path.windows(path.len().clamp(1, step + 1)).step_by(step))
         {
-            count_steps(1);
+            count_steps_and_check_interrupts(1);
             let circle = vertices.try_into().ok().and_then(circle_through_points);
             let arc = circle.map(|(center, radius)| Arc {
                 center: center.into(),

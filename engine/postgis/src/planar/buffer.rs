@@ -7,7 +7,7 @@
 use super::fill::{CLOCKWISE_RULE, RingStart, enclosed_area};
 use super::graph::merge_lines;
 use super::overlay::{OverlayOperation, overlay, union_polygons};
-use super::parts::{PlanarParts, interior_on_left, reversed_if, rings};
+use super::parts::{PlanarParts, interior_on_left_by_ring, reversed_if, rings};
 use super::segments::{
     distance, max_abs_coordinate, midpoint, orientation, segment_tree, segments, without_repeated_points,
 };
@@ -254,7 +254,7 @@ impl BufferBuilder {
     }
 
     fn buffer_polygon(&self, polygon: &Polygon, inward: bool) -> PgResult<Vec<Polygon>> {
-        let turned: Vec<bool> = interior_on_left(polygon).collect();
+        let turned: Vec<bool> = interior_on_left_by_ring(polygon).collect();
         let mut rings: Vec<_> = rings(polygon)
             .zip(&turned)
             .map(|(ring, turn)| without_repeated_points(&reversed_if(*turn, ring)))

@@ -2,7 +2,7 @@
 //! concave hull is a different shape and has no holes.
 
 use super::graph::merge_lines;
-use crate::calls::count_steps;
+use crate::calls::count_steps_and_check_interrupts;
 use geo::{Coord, LineString, Polygon, Winding};
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
@@ -22,14 +22,14 @@ pub fn concave_hull_by_erosion(
 ) -> PgResult<Option<Polygon>> {
     let lengths = || mesh.directed_edges().map(edge_length);
     let (least, most) = (lengths().fold(f64::MAX, f64::min), lengths().fold(0.0, f64::max));
-    let mut hull = Hull {
+    let mut hull = ConcaveHull {
         max_edge_length: if ratio == 0.0 { 0.0 } else { least + (most - least) * ratio },
         is_face_removed: vec![false; mesh.num_all_faces()],
         is_vertex_on_border: vec![false; mesh.num_vertices()],
         long_border_edges: BinaryHeap::new(),
     };
     mesh.directed_edges().filter(|edge| edge.face().is_outer()).for_each(|edge| hull.remove_face(edge));
-    hull.erode(mesh)?;
+    hull.remove_long_border_triangles(mesh)?;
     let mut seeds = Vec::from_iter(
         mesh.directed_edges().filter(|edge| allow_holes && edge_length(*edge) > hull.max_edge_length),
     );
@@ -37,7 +37,7 @@ pub fn concave_hull_by_erosion(
     for sides in seeds.into_iter().map(|edge| [edge, edge.next(), edge.prev()]) {
         if !sides.iter().any(|side| hull.is_vertex_on_border[side.from().index()]) {
             sides.into_iter().for_each(|side| hull.remove_face(side));
-            hull.erode(mesh)?;
+            hull.remove_long_border_triangles(mesh)?;
         }
     }
     let is_removed = |edge: Edge<'_>| hull.is_face_removed[edge.face().index()];
@@ -48,7 +48,7 @@ pub fn concave_hull_by_erosion(
     Ok(shells.pop().map(|shell| Polygon::new(shell, holes)))
 }
 
-struct Hull {
+struct ConcaveHull {
     max_edge_length: f64,
     /// Whether each face has been removed.
     is_face_removed: Vec<bool>,
@@ -59,7 +59,7 @@ struct Hull {
     long_border_edges: BinaryHeap<(u64, FixedDirectedEdgeHandle)>,
 }
 
-impl Hull {
+impl ConcaveHull {
     /// Removes the triangle (face) of `edge` from the hull, which exposes the triangle on the edge's other side.
     fn remove_face(&mut self, edge: Edge<'_>) {
         self.is_face_removed[edge.face().index()] = true;
@@ -72,7 +72,7 @@ impl Hull {
 
     /// Removes triangles along the border edges that exceed the maximum length. The border passes through each vertex
     /// at most once, so the hull stays connected and contains all points.
-    fn erode(&mut self, mesh: &DelaunayTriangulation<Coord>) -> PgResult<()> {
+    fn remove_long_border_triangles(&mut self, mesh: &DelaunayTriangulation<Coord>) -> PgResult<()> {
         while let Some(edge) = self.long_border_edges.pop().map(|(_, edge)| mesh.directed_edge(edge)) {
             interrupts::check()?;
             if !self.is_vertex_on_border[edge.next().to().index()] {
@@ -85,6 +85,6 @@ impl Hull {
 }
 
 fn edge_length(edge: Edge<'_>) -> f64 {
-    count_steps(1);
+    count_steps_and_check_interrupts(1);
     edge.length_2().sqrt()
 }

@@ -5,7 +5,7 @@ use super::segments::{
     Segment, closest_point_fraction, coord_key, distance, max_abs_coordinate, segment_tree,
 };
 use super::{check_coordinate_range, reserve_vertex_memory};
-use crate::calls::{count_steps, postgis_error};
+use crate::calls::{count_steps_and_check_interrupts, postgis_error};
 use crate::model::{Coord, Dims, Geometry, Kind, Shape};
 use geo::{LineString, Polygon};
 use redoubt_error::PgResult;
@@ -60,7 +60,11 @@ impl PlanarParts {
 }
 
 pub fn simplest_shape(mut members: Vec<Shape>, empty: Kind) -> Shape {
-    if members.len() > 1 { Shape::collect(members) } else { members.pop().unwrap_or(Shape::empty(empty)) }
+    if members.len() > 1 {
+        Shape::collection_from_members(members)
+    } else {
+        members.pop().unwrap_or(Shape::empty(empty))
+    }
 }
 
 /// Returns the shape with its arcs replaced by straight segments.
@@ -82,7 +86,7 @@ fn is_curved(shape: &Shape) -> bool {
 /// Returns the topological dimension of the shape's type, even if the shape is empty. Returns `None` for a collection
 /// without members.
 pub fn dimension(shape: &Shape) -> Option<usize> {
-    count_steps(1);
+    count_steps_and_check_interrupts(1);
     match (shape, shape.kind()) {
         (Shape::Collection(_, members), Kind::GeometryCollection) => {
             members.iter().filter_map(dimension).max()
@@ -96,22 +100,22 @@ pub fn dimension(shape: &Shape) -> Option<usize> {
 
 /// Converts a path to a 2D line string. A single vertex is duplicated, so that every path has at least one segment.
 pub fn to_line_string(path: &[Coord]) -> LineString {
-    count_steps(path.len());
+    count_steps_and_check_interrupts(path.len());
     path.iter().cycle().take(path.len().max(2)).copied().collect()
 }
 
 pub fn to_path(line: &LineString) -> Vec<Coord> {
-    count_steps(line.0.len());
+    count_steps_and_check_interrupts(line.0.len());
     line.coords().map(|at| Coord::from(*at)).collect()
 }
 
 pub fn point_shape(at: impl Into<Coord>) -> Shape {
-    count_steps(1);
+    count_steps_and_check_interrupts(1);
     Shape::Point(Some(at.into()))
 }
 
 pub fn interpolate(from: Coord, to: Coord, fraction: f64) -> Coord {
-    count_steps(1);
+    count_steps_and_check_interrupts(1);
     if fraction >= 1.0 { to } else { from.zip_with(to, |a, b| a + (b - a) * fraction) }
 }
 

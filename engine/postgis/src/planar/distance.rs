@@ -27,7 +27,7 @@ pub fn nearest_point(of: &IndexedShape, at: Coord) -> Option<Coord> {
 }
 
 pub fn nearest_on_outline(of: &IndexedShape, at: Coord) -> Option<Coord> {
-    if of.should_scan() {
+    if of.should_use_linear_scan() {
         return shortest_pair(of.parts.segments().map(|segment| [at, closest_on_segment(segment.line, at)]))
             .map(|pair| pair[1]);
     }
@@ -36,7 +36,7 @@ pub fn nearest_on_outline(of: &IndexedShape, at: Coord) -> Option<Coord> {
 
 /// Returns the closest points of two geometries, or `None` if either is empty.
 pub fn nearest_pair(a: &IndexedShape, b: &IndexedShape) -> PgResult<Option<PointPair>> {
-    if let Some(shared) = a.enclosed_vertex(b)? {
+    if let Some(shared) = a.find_vertex_inside_either(b)? {
         return Ok(Some([shared; 2]));
     }
     if a.vertex_count * b.vertex_count <= MAX_BRUTE_FORCE_PAIRS {

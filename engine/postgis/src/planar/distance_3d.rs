@@ -2,7 +2,7 @@
 //! to be planar.
 
 use super::convert::interpolate;
-use crate::calls::{count_steps, interruptible};
+use crate::calls::{count_steps_and_check_interrupts, interruptible};
 use crate::model::{Coord, Shape};
 use geo::{Intersects, LineString, Polygon};
 use redoubt_error::PgResult;
@@ -12,7 +12,7 @@ use redoubt_functions::interrupts;
 pub type PointPair = [Coord; 2];
 
 pub fn pair_distance_3d([a, b]: PointPair) -> f64 {
-    count_steps(1);
+    count_steps_and_check_interrupts(1);
     dot(subtract(a, b), subtract(a, b)).sqrt()
 }
 

@@ -4,9 +4,9 @@
 //! `geo`'s overlay is not used because it moves every vertex, cannot be cancelled, and may need far more memory than
 //! its input.
 
-use super::noding::{Nodes, node_paths};
+use super::noding::{NodeSet, node_paths};
 use super::reserve_vertex_memory;
-use super::segments::{CoordKey, compare_angles, compare_positions, coord_key, orientation, segments};
+use super::segments::{CoordKey, compare_angles, compare_x_then_y, coord_key, orientation, segments};
 use crate::calls::{interruptible, postgis_error};
 use geo::{Coord, Line, LineString, Orientation, Polygon};
 use redoubt_error::{PgError, PgResult};
@@ -15,7 +15,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 /// The counterclockwise winding numbers around a point, one for each of two sets of rings.
-type Windings = [i32; 2];
+type WindingNumbers = [i32; 2];
 /// A rule that decides from a point's winding number whether the point is filled.
 pub type FillRule = fn(i32) -> bool;
 
@@ -28,7 +28,7 @@ pub const NON_ZERO_RULE: FillRule = |winding| winding != 0;
 pub fn overlay_rings(
     rings: &[LineString],
     subjects: usize,
-    is_filled: impl Fn(Windings) -> bool,
+    is_filled: impl Fn(WindingNumbers) -> bool,
 ) -> PgResult<Vec<Polygon>> {
     reserve_vertex_memory(rings.iter().map(|ring| ring.0.len()).sum())?;
     let borders = find_borders(&sorted_edges(rings, subjects), is_filled);
@@ -60,7 +60,7 @@ pub fn overlay_rings(
 pub fn enclosed_area(rings: &[LineString], fill: FillRule, start: RingStart) -> PgResult<Vec<Polygon>> {
     let rings = node_paths(rings)?;
     let polygons = overlay_rings(&rings, rings.len(), |[winding, _]| fill(winding))?;
-    Ok(sort_in_input_order(polygons, &rings, &Nodes::from_paths(&rings), start))
+    Ok(sort_in_input_order(polygons, &rings, &NodeSet::from_paths(&rings), start))
 }
 
 /// Returns the error for rings that still intersect at a point other than a vertex. This can happen because orientation
@@ -74,7 +74,7 @@ pub fn not_noded_error() -> PgError {
 struct Edge {
     line: Line,
     /// The winding numbers above the edge minus those below it.
-    winding_delta: Windings,
+    winding_delta: WindingNumbers,
 }
 
 /// Returns the edges of `rings` in sweep order: by their smaller end points, and from bottom to top where those are
@@ -82,7 +82,7 @@ struct Edge {
 fn sorted_edges(rings: &[LineString], subjects: usize) -> Vec<Edge> {
     let mut edges = Vec::from_iter(segments(rings).filter_map(|segment| {
         let Line { start, end } = segment.line;
-        let (line, step) = match compare_positions(&start, &end) {
+        let (line, step) = match compare_x_then_y(&start, &end) {
             Ordering::Less => (segment.line, 1),
             Ordering::Greater => (Line::new(end, start), -1),
             Ordering::Equal => return None,
@@ -90,8 +90,7 @@ fn sorted_edges(rings: &[LineString], subjects: usize) -> Vec<Edge> {
         Some(Edge { line, winding_delta: if segment.path_index < subjects { [step, 0] } else { [0, step] } })
     }));
     edges.sort_by(|a, b| {
-        compare_positions(&a.line.start, &b.line.start)
-            .then_with(|| compare_line_to_point(a.line, b.line.end))
+        compare_x_then_y(&a.line.start, &b.line.start).then_with(|| compare_line_to_point(a.line, b.line.end))
     });
     edges.dedup_by(|next, kept| {
         let is_same = next.line == kept.line;
@@ -104,7 +103,7 @@ fn sorted_edges(rings: &[LineString], subjects: usize) -> Vec<Edge> {
     edges
 }
 
-fn add_windings(a: Windings, b: Windings) -> Windings {
+fn add_windings(a: WindingNumbers, b: WindingNumbers) -> WindingNumbers {
     [a[0] + b[0], a[1] + b[1]]
 }
 
@@ -155,15 +154,15 @@ struct BorderEdge {
     border_below: Option<usize>,
 }
 
-fn find_borders(edges: &[Edge], is_filled: impl Fn(Windings) -> bool) -> Vec<BorderEdge> {
+fn find_borders(edges: &[Edge], is_filled: impl Fn(WindingNumbers) -> bool) -> Vec<BorderEdge> {
     let mut by_end = Vec::from_iter(0..edges.len());
-    by_end.sort_by(|a, b| compare_positions(&edges[*a].line.end, &edges[*b].line.end));
+    by_end.sort_by(|a, b| compare_x_then_y(&edges[*a].line.end, &edges[*b].line.end));
     let (mut by_end, mut swept, mut borders) = (by_end.into_iter().peekable(), BTreeSet::new(), Vec::new());
     // For each edge, the winding numbers and the `border_below` of the region just above it.
-    let mut above: Vec<(Windings, Option<usize>)> = Vec::with_capacity(edges.len());
+    let mut above: Vec<(WindingNumbers, Option<usize>)> = Vec::with_capacity(edges.len());
     for (number, Edge { line, winding_delta }) in edges.iter().enumerate() {
         while let Some(passed) =
-            by_end.next_if(|other| compare_positions(&edges[*other].line.end, &line.start).is_le())
+            by_end.next_if(|other| compare_x_then_y(&edges[*other].line.end, &line.start).is_le())
         {
             swept.remove(&ActiveEdge(passed, &edges[passed].line));
         }
@@ -190,7 +189,7 @@ fn trace_rings(borders: &[BorderEdge]) -> PgResult<Vec<Vec<usize>>> {
     let position =
         |end: usize| if end & 1 == 0 { borders[end / 2].line.start } else { borders[end / 2].line.end };
     let mut ends = Vec::from_iter((0..2 * borders.len()).map(|end| (position(end), end)));
-    ends.sort_by(|a, b| compare_positions(&a.0, &b.0));
+    ends.sort_by(|a, b| compare_x_then_y(&a.0, &b.0));
     let (mut next, mut origins) = (vec![None; borders.len()], vec![0; borders.len()]);
     for (vertex, around) in interruptible(ends.chunk_by_mut(|a, b| a.0 == b.0)).enumerate() {
         if around.len() > 2 {
@@ -231,7 +230,7 @@ pub enum RingStart {
 pub fn sort_in_input_order(
     polygons: Vec<Polygon>,
     input: &[LineString],
-    nodes: &Nodes,
+    nodes: &NodeSet,
     start: RingStart,
 ) -> Vec<Polygon> {
     let mut ranks: FxHashMap<(CoordKey, CoordKey), usize> = FxHashMap::default();

@@ -3,10 +3,10 @@
 
 use super::parts::IndexedShape;
 use super::segments::{
-    BBox, CoordKey, Interruptible, bbox_of_coords, build_rtree, compare_angles, compare_positions, coord_key,
-    without_repeated_points,
+    BBox, CoordKey, InterruptibleRTreeItem, bbox_of_coords, build_rtree, compare_angles, compare_x_then_y,
+    coord_key, without_repeated_points,
 };
-use crate::calls::count_steps;
+use crate::calls::count_steps_and_check_interrupts;
 use geo::{Area, Coord, LineString, Polygon, Winding};
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
@@ -15,7 +15,7 @@ use rstar::{Envelope, RTree};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 /// An R-tree of bounding boxes, each with the index of the item that it bounds.
-pub type BoxTree = RTree<Interruptible<GeomWithData<Rectangle<[f64; 2]>, usize>>>;
+pub type BoxTree = RTree<InterruptibleRTreeItem<GeomWithData<Rectangle<[f64; 2]>, usize>>>;
 
 pub fn build_box_tree<'a>(shapes: impl IntoIterator<Item = &'a IndexedShape>) -> BoxTree {
     let filled = shapes.into_iter().enumerate().filter(|(_, parts)| parts.vertex_count > 0);
@@ -44,7 +44,7 @@ pub fn merge_lines(lines: &[LineString], directed: bool, is_stop: impl Fn(Coord)
     starts.sort_by(|a, b| {
         goes_on(a)
             .cmp(&goes_on(b))
-            .then(compare_positions(&graph.half_edge_origin(*a), &graph.half_edge_origin(*b)))
+            .then(compare_x_then_y(&graph.half_edge_origin(*a), &graph.half_edge_origin(*b)))
     });
     let (mut used, mut merged) = (vec![false; graph.edges.len()], Vec::new());
     for start in starts {
@@ -118,7 +118,7 @@ impl Graph {
     }
 
     fn half_edge_vertex(&self, half: usize, index: usize) -> Coord {
-        count_steps(1);
+        count_steps_and_check_interrupts(1);
         let edge = &self.edges[half / 2].0;
         edge[if half % 2 == 1 { edge.len() - 1 - index } else { index }]
     }

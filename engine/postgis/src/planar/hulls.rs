@@ -2,7 +2,7 @@
 
 use super::distance::nearest_on_outline;
 use super::parts::{IndexedShape, PlanarParts, rings};
-use super::segments::{compare_positions, distance, midpoint, orientation};
+use super::segments::{compare_x_then_y, distance, midpoint, orientation};
 use crate::boxes::circle_through_points;
 use geo::{Centroid, Coord, Line, LineString, Orientation, Polygon};
 use redoubt_error::PgResult;
@@ -19,7 +19,7 @@ const INSCRIBED_CIRCLE_TOLERANCE: f64 = 1e-3;
 /// Returns the distinct vertices, sorted by position.
 pub fn distinct_vertices(parts: &PlanarParts) -> Vec<Coord> {
     let mut sites: Vec<Coord> = parts.coords().copied().collect();
-    sites.sort_by(compare_positions);
+    sites.sort_by(compare_x_then_y);
     sites.dedup();
     sites
 }
@@ -37,7 +37,7 @@ pub fn hull_corners(parts: &PlanarParts) -> Vec<Coord> {
         ref all => [half_hull(all.iter()), half_hull(all.iter().rev())].concat(),
     };
     let transposed = |index: &usize| Coord { x: corners[*index].y, y: corners[*index].x };
-    let lowest = (0..corners.len()).min_by(|a, b| compare_positions(&transposed(a), &transposed(b)));
+    let lowest = (0..corners.len()).min_by(|a, b| compare_x_then_y(&transposed(a), &transposed(b)));
     corners.rotate_left(lowest.unwrap_or(0));
     corners
 }

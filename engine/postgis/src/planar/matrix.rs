@@ -8,9 +8,9 @@
 
 use super::parts::IndexedShape;
 use super::segments::{
-    IndexedPoint, Segment, bbox_from_corners, compare_angles, compare_positions, coord_key, point_tree,
+    IndexedPoint, Segment, bbox_from_corners, compare_angles, compare_x_then_y, coord_key, point_tree,
 };
-use crate::calls::count_steps;
+use crate::calls::count_steps_and_check_interrupts;
 use geo::coordinate_position::CoordPos::{self, Inside, OnBoundary, Outside};
 use geo::dimensions::Dimensions::{self, Empty, OneDimensional, TwoDimensional, ZeroDimensional};
 use geo::{Coord, Intersects, Line, LineString, Winding};
@@ -28,10 +28,10 @@ pub const MOD_2_BOUNDARY_RULE: BoundaryRule = |ends| ends % 2 == 1;
 
 /// Three locations (interior, boundary or exterior) relative to one shape: those of a short piece of an edge, of the
 /// area to its left, and of the area to its right.
-type EdgeLabel = [CoordPos; 3];
+type EdgeSideLocations = [CoordPos; 3];
 
-pub fn compute_cells(shapes: [&IndexedShape; 2], rule: BoundaryRule) -> MatrixCells {
-    let (nodes, do_cross) = find_nodes(shapes);
+pub fn compute_intersection_matrix(shapes: [&IndexedShape; 2], rule: BoundaryRule) -> MatrixCells {
+    let (nodes, do_cross) = find_shared_vertices(shapes);
     let sides = shapes.map(|shape| RelateOperand::new(shape, rule));
     let mut found = MatrixBuilder([[Empty; 3]; 3]);
     found.record_intersection([Outside; 2], TwoDimensional);
@@ -61,7 +61,7 @@ pub fn compute_cells(shapes: [&IndexedShape; 2], rule: BoundaryRule) -> MatrixCe
             side.shape.parts.first_vertices().chain(side.boundary_points.iter().copied()).filter(is_apart)
         {
             found.record_intersection(
-                ordered_pair(own, side.location_on_outline(at), shapes[other].locate_point(at)),
+                pair_by_position(own, side.location_on_outline(at), shapes[other].locate_point(at)),
                 ZeroDimensional,
             );
         }
@@ -69,7 +69,7 @@ pub fn compute_cells(shapes: [&IndexedShape; 2], rule: BoundaryRule) -> MatrixCe
         let starts = side.shape.parts.paths().filter(has_length).map(|path| path[0]).filter(is_apart);
         let across = [Inside, Outside].into_iter().filter(|_| do_cross && sides[other].is_area());
         for place in starts.map(|at| shapes[other].locate_point(at)).chain(across) {
-            found.add_edge_labels(ordered_pair(own, side.outline_label(true), [place; 3]));
+            found.add_edge_labels(pair_by_position(own, side.outline_label(true), [place; 3]));
         }
     }
     found.0
@@ -79,17 +79,17 @@ pub fn compute_cells(shapes: [&IndexedShape; 2], rule: BoundaryRule) -> MatrixCe
 pub fn line_boundary(lines: &[LineString], rule: BoundaryRule) -> Vec<Coord> {
     let mut ends =
         Vec::from_iter(lines.iter().flat_map(|line| [line.0.first(), line.0.last()]).flatten().copied());
-    ends.sort_by(compare_positions);
+    ends.sort_by(compare_x_then_y);
     ends.chunk_by(|a, b| a == b).filter(|same| rule(same.len())).map(|same| same[0]).collect()
 }
 
-fn ordered_pair<T>(position: usize, own: T, other: T) -> [T; 2] {
+fn pair_by_position<T>(position: usize, own: T, other: T) -> [T; 2] {
     if position == 0 { [own, other] } else { [other, own] }
 }
 
 /// Returns the nodes of two shapes: the vertices of either shape that lie on both outlines. Also returns whether the
 /// outlines cross at any other point.
-fn find_nodes(shapes: [&IndexedShape; 2]) -> (Vec<Coord>, bool) {
+fn find_shared_vertices(shapes: [&IndexedShape; 2]) -> (Vec<Coord>, bool) {
     let (mut nodes, mut seen, mut may_cross) = (Vec::new(), FxHashSet::default(), false);
     any_intersecting_pair(shapes, |a, b| {
         let mut shared = shared_end_points(a, b).peekable();
@@ -131,12 +131,12 @@ struct MatrixBuilder(MatrixCells);
 
 impl MatrixBuilder {
     fn record_intersection(&mut self, [in_a, in_b]: [CoordPos; 2], dimension: Dimensions) {
-        count_steps(1);
+        count_steps_and_check_interrupts(1);
         let cell = &mut self.0[in_a as usize][in_b as usize];
         *cell = dimension.max(*cell);
     }
 
-    fn add_edge_labels(&mut self, [a, b]: [EdgeLabel; 2]) {
+    fn add_edge_labels(&mut self, [a, b]: [EdgeSideLocations; 2]) {
         for (at, dimension) in [OneDimensional, TwoDimensional, TwoDimensional].into_iter().enumerate() {
             self.record_intersection([a[at], b[at]], dimension);
         }
@@ -155,7 +155,7 @@ struct RelateOperand<'a> {
 /// A piece of a shape's outline that starts at a vertex where the two shapes' outlines meet.
 struct OutlineRay {
     next_vertex: Coord,
-    label: EdgeLabel,
+    label: EdgeSideLocations,
 }
 
 impl RelateOperand<'_> {
@@ -170,13 +170,13 @@ impl RelateOperand<'_> {
     }
 
     fn location_on_outline(&self, at: Coord) -> CoordPos {
-        let is_end = self.boundary_points.binary_search_by(|end| compare_positions(end, &at)).is_ok();
+        let is_end = self.boundary_points.binary_search_by(|end| compare_x_then_y(end, &at)).is_ok();
         if self.is_area() || is_end { OnBoundary } else { Inside }
     }
 
     /// Returns the locations (interior, boundary or exterior) of a piece of this shape's outline, and of the areas to
     /// its left and right, relative to this shape.
-    fn outline_label(&self, is_interior_left: bool) -> EdgeLabel {
+    fn outline_label(&self, is_interior_left: bool) -> EdgeSideLocations {
         match (self.is_area(), is_interior_left) {
             (false, _) => [Inside, Outside, Outside],
             (true, true) => [OnBoundary, Inside, Outside],
@@ -214,7 +214,7 @@ impl RelateOperand<'_> {
 /// Returns the locations (interior, boundary or exterior) of an edge and of its two sides, relative to a shape. The
 /// edge leaves the point `node` in the direction of `toward`, and `rays` are the pieces of the shape's outline that
 /// start at that point.
-fn label_for_direction(node: Coord, toward: Coord, rays: &[OutlineRay]) -> EdgeLabel {
+fn label_for_direction(node: Coord, toward: Coord, rays: &[OutlineRay]) -> EdgeSideLocations {
     let up_to = rays.partition_point(|ray| compare_angles(node, ray.next_vertex, toward).is_le());
     match rays[..up_to].last().or(rays.last()) {
         Some(along) if compare_angles(node, along.next_vertex, toward).is_eq() => along.label,

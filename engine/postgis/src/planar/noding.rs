@@ -6,8 +6,8 @@
 use super::fill::not_noded_error;
 use super::runs::for_each_candidate_pair;
 use super::segments::{
-    CoordKey, Interruptible, Segment, compare_positions, coord_key, distance, expand_bbox, point_tree,
-    scale_factor_for_bits, segments, without_repeated_points,
+    CoordKey, InterruptibleRTreeItem, Segment, compare_x_then_y, coord_key, distance, expand_bbox,
+    point_tree, scale_factor_for_bits, segments, without_repeated_points,
 };
 use super::{check_vertex_count, reserve_vertex_memory};
 use geo::line_intersection::line_intersection;
@@ -41,7 +41,7 @@ pub fn node_paths(paths: &[LineString]) -> PgResult<Vec<LineString>> {
 
 /// Adds vertices on the integer grid to `paths`, so that the paths intersect only at vertices. An added vertex may lie
 /// off the grid if the intersection could not be computed precisely enough to determine its grid cell.
-pub fn node_on_grid(paths: &[LineString]) -> PgResult<Vec<LineString>> {
+pub fn node_paths_on_grid(paths: &[LineString]) -> PgResult<Vec<LineString>> {
     node_paths(&snap_round(paths)?)
 }
 
@@ -74,14 +74,14 @@ fn snap_round(paths: &[LineString]) -> PgResult<Vec<LineString>> {
         crossings.into_iter().map(|(segment, at)| (segment, round_to_grid(at))).collect();
     let mut result: Vec<LineString> = paths.iter().map(|path| path.map_coords(round_to_grid)).collect();
     let mut hot: Vec<Coord> = result.iter().flatten().copied().chain(cuts.iter().map(|cut| cut.1)).collect();
-    hot.sort_by(compare_positions);
+    hot.sort_by(compare_x_then_y);
     hot.dedup();
     let hot = point_tree(hot);
     for segment in segments(paths) {
         interrupts::check()?;
         check_vertex_count(cuts.len())?;
         let ends = [segment.line.start, segment.line.end].map(round_to_grid);
-        for &Interruptible([x, y]) in hot.locate_in_envelope(expand_bbox(segment.envelope(), 0.5)) {
+        for &InterruptibleRTreeItem([x, y]) in hot.locate_in_envelope(expand_bbox(segment.envelope(), 0.5)) {
             let cell = Rect::new((x - 0.5, y - 0.5), ((x + 0.5).next_down(), (y + 0.5).next_down()));
             if !ends.contains(&Coord { x, y }) && cell.intersects(&segment.line) {
                 cuts.push((segment, Coord { x, y }));
@@ -103,7 +103,7 @@ fn insert_vertices(paths: &mut [LineString], mut cuts: Vec<SegmentSplit>) {
         a.0.path_and_index()
             .cmp(&b.0.path_and_index())
             .then(along(a).total_cmp(&along(b)))
-            .then(compare_positions(&a.1, &b.1))
+            .then(compare_x_then_y(&a.1, &b.1))
     });
     for cuts in cuts.chunk_by(|a, b| a.0.path_index == b.0.path_index) {
         let path = &mut paths[cuts[0].0.path_index].0;
@@ -179,10 +179,10 @@ impl IntersectionPoints {
 }
 
 /// The vertices at which noded paths end, intersect or reverse direction.
-pub struct Nodes(FxHashMap<CoordKey, bool>);
+pub struct NodeSet(FxHashMap<CoordKey, bool>);
 
-impl Nodes {
-    pub fn from_paths(paths: &[LineString]) -> Nodes {
+impl NodeSet {
+    pub fn from_paths(paths: &[LineString]) -> NodeSet {
         let mut nodes = FxHashMap::default();
         nodes.reserve(paths.iter().map(|path| path.0.len()).sum());
         for path in paths {
@@ -191,7 +191,7 @@ impl Nodes {
                 nodes.entry(coord_key(*at)).and_modify(|is_node| *is_node = true).or_insert(is_end);
             }
         }
-        Nodes(nodes)
+        NodeSet(nodes)
     }
 
     /// Splits a path into edges at the nodes, which are the vertices where paths end, intersect or reverse direction.

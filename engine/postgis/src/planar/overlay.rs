@@ -5,10 +5,10 @@
 //! result part of higher dimension covers it.
 
 use super::fill::{RingStart, overlay_rings, sort_in_input_order};
-use super::noding::{Nodes, node_on_grid, node_paths, round_to_grid};
-use super::parts::{IndexedShape, PlanarParts, interior_on_left, reversed_if};
+use super::noding::{NodeSet, node_paths, node_paths_on_grid, round_to_grid};
+use super::parts::{IndexedShape, PlanarParts, interior_on_left_by_ring, reversed_if};
 use super::segments::{
-    BBox, CoordKey, bbox_of_coords, compare_positions, coord_key, edge_key, midpoint, segments,
+    BBox, CoordKey, bbox_of_coords, compare_x_then_y, coord_key, edge_key, midpoint, segments,
 };
 use geo::coordinate_position::CoordPos;
 use geo::{Coord, Line, LineString, Polygon, Winding};
@@ -61,7 +61,7 @@ pub fn overlay_on_grid(
         PlanarParts { points: scaled.points.into_iter().map(round_to_grid).collect(), ..scaled }
     });
     super::check_coordinate_range(a.coords().chain(b.coords()))?;
-    Ok(overlay_with_noder([&a, &b], operation, node_on_grid)?.map(|at| at * by / times))
+    Ok(overlay_with_noder([&a, &b], operation, node_paths_on_grid)?.map(|at| at * by / times))
 }
 
 /// Rounds the vertices of points and lines to a grid. Lines that collapse to a point are dropped.
@@ -137,13 +137,13 @@ fn simplify_outside_bbox(parts: &PlanarParts, window: BBox) -> PlanarParts {
     let mut shortcuts: usize = 0;
     let short = replace_paths(
         &near,
-        &mut near.paths().map(|path| shorten_outside_bbox(path, window, &mut shortcuts)),
+        &mut near.paths().map(|path| simplify_path_outside_bbox(path, window, &mut shortcuts)),
     );
     // Use the shortened paths only if there are few shortcuts, because they may all cross each other, and only if no
     // ring's orientation has changed.
     let directions = |of: &PlanarParts| {
         Vec::from_iter(
-            of.polygons.iter().flat_map(interior_on_left).zip(of.rings().map(Winding::winding_order)),
+            of.polygons.iter().flat_map(interior_on_left_by_ring).zip(of.rings().map(Winding::winding_order)),
         )
     };
     if shortcuts > 0 && shortcuts.pow(2) <= near.coords().count() && directions(&near) == directions(&short) {
@@ -156,7 +156,11 @@ fn simplify_outside_bbox(parts: &PlanarParts, window: BBox) -> PlanarParts {
 /// Shortens a path outside `window`: each run of vertices beyond the same side of `window` is replaced by a direct
 /// segment. `shortcuts` counts these replacements. The corner at the path's smallest vertex is kept, because it
 /// determines a ring's orientation.
-fn shorten_outside_bbox(LineString(path): &LineString, window: BBox, shortcuts: &mut usize) -> LineString {
+fn simplify_path_outside_bbox(
+    LineString(path): &LineString,
+    window: BBox,
+    shortcuts: &mut usize,
+) -> LineString {
     let ([left, bottom], [right, top]) = (window.lower(), window.upper());
     let beyond = |at: Coord| {
         u8::from(at.x < left)
@@ -164,7 +168,7 @@ fn shorten_outside_bbox(LineString(path): &LineString, window: BBox, shortcuts: 
             | u8::from(at.y < bottom) << 2
             | u8::from(at.y > top) << 3
     };
-    let least = (0..path.len()).min_by(|a, b| compare_positions(&path[*a], &path[*b])).unwrap_or(0);
+    let least = (0..path.len()).min_by(|a, b| compare_x_then_y(&path[*a], &path[*b])).unwrap_or(0);
     let (mut kept, mut last) = (Vec::new(), 0);
     for at in 0..path.len() {
         let is_fixed = at == 0 || at + 2 >= path.len() || at.abs_diff(least) <= 1;
@@ -185,7 +189,7 @@ fn overlay_with_noder(
     noder: NodingFn,
 ) -> PgResult<PlanarParts> {
     let paths = noder(&Vec::from_iter(inputs.iter().flat_map(|parts| parts.paths()).cloned()))?;
-    let nodes = Nodes::from_paths(&paths);
+    let nodes = NodeSet::from_paths(&paths);
     let mut remaining = paths.iter().cloned();
     let noded = inputs.map(|parts| replace_paths(parts, &mut remaining));
     let rings: Vec<LineString> = (0..2).flat_map(|side| oriented_rings(inputs[side], &noded[side])).collect();
@@ -201,7 +205,7 @@ fn overlay_with_noder(
     let mut lines = Vec::new();
     for side in &sides {
         // Where polygons only touch, the intersection consists of parts of their rings.
-        let parts = &side.indexed.parts;
+        let parts = &side.indexed_shape.parts;
         let paths = parts.lines.iter().chain(parts.rings().filter(|_| is_intersection));
         for edge in paths.flat_map(|path| nodes.split_into_edges(path)) {
             interrupts::check()?;
@@ -215,11 +219,13 @@ fn overlay_with_noder(
     let mut points = result_points(inputs, operation)?;
     if is_intersection {
         let of_a: FxHashSet<CoordKey> =
-            sides[0].indexed.parts.paths().flatten().map(|at| coord_key(*at)).collect();
-        points.extend(sides[1].indexed.parts.paths().flatten().filter(|at| of_a.contains(&coord_key(**at))));
+            sides[0].indexed_shape.parts.paths().flatten().map(|at| coord_key(*at)).collect();
+        points.extend(
+            sides[1].indexed_shape.parts.paths().flatten().filter(|at| of_a.contains(&coord_key(**at))),
+        );
     }
-    let result = IndexedShape::new(PlanarParts { lines, ..area.indexed.parts });
-    points.sort_by(compare_positions);
+    let result = IndexedShape::new(PlanarParts { lines, ..area.indexed_shape.parts });
+    points.sort_by(compare_x_then_y);
     points.dedup();
     points.retain(|at| !result.covers(*at));
     Ok(PlanarParts { points, ..result.parts })
@@ -251,7 +257,7 @@ fn oriented_rings(original: &PlanarParts, noded: &PlanarParts) -> impl Iterator<
     original
         .polygons
         .iter()
-        .flat_map(interior_on_left)
+        .flat_map(interior_on_left_by_ring)
         .zip(noded.rings())
         .map(|(is_left, ring)| reversed_if(is_left, ring))
 }
@@ -259,20 +265,20 @@ fn oriented_rings(original: &PlanarParts, noded: &PlanarParts) -> impl Iterator<
 /// An input shape after noding, that is, with a vertex added at every intersection, so that no segment of the overlay
 /// crosses its edges.
 struct NodedShape {
-    indexed: IndexedShape,
+    indexed_shape: IndexedShape,
     edges: FxHashSet<(CoordKey, CoordKey)>,
 }
 
 impl NodedShape {
     fn new(parts: PlanarParts) -> NodedShape {
         let edges = segments(parts.paths()).map(|segment| edge_key(segment.line)).collect();
-        NodedShape { indexed: IndexedShape::new(parts), edges }
+        NodedShape { indexed_shape: IndexedShape::new(parts), edges }
     }
 
     fn covers(&self, line: Line) -> bool {
         // Test the end points first, because they are exact and the midpoint is not.
         let mut positions =
-            [line.start, line.end, midpoint(line)].into_iter().map(|at| self.indexed.locate_point(at));
+            [line.start, line.end, midpoint(line)].into_iter().map(|at| self.indexed_shape.locate_point(at));
         self.edges.contains(&edge_key(line))
             || positions.find(|position| *position != CoordPos::OnBoundary) != Some(CoordPos::Outside)
     }

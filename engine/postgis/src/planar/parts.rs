@@ -1,9 +1,9 @@
 //! A geometry's points, lines and polygons in the plane, with spatial indexes that are only built once enough searches
 //! have been made to justify them.
 
-use super::area::AreaIndex;
+use super::area::PointInPolygonIndex;
 use super::segments::{BBox, Segment, bbox_from_corners, bbox_of_coords, segments};
-use crate::calls::{count_steps, interruptible};
+use crate::calls::{count_steps_and_check_interrupts, interruptible};
 use geo::coordinate_position::CoordPos;
 
 use geo::{Area, Coord, CoordinatePosition, Intersects, Line, LineString, MapCoords, MultiPolygon, Polygon};
@@ -84,11 +84,11 @@ impl PlanarParts {
 
     /// Iterates over the lines, and then over the polygon rings.
     pub fn paths(&self) -> impl Iterator<Item = &LineString> {
-        self.lines.iter().inspect(|line| count_steps(line.0.len())).chain(self.rings())
+        self.lines.iter().inspect(|line| count_steps_and_check_interrupts(line.0.len())).chain(self.rings())
     }
 
     pub fn coords(&self) -> impl Iterator<Item = &Coord> {
-        count_steps(self.points.len());
+        count_steps_and_check_interrupts(self.points.len());
         self.points.iter().chain(self.paths().flatten())
     }
 
@@ -135,12 +135,14 @@ impl PlanarParts {
 
 /// Iterates over a polygon's shell and then its holes.
 pub fn rings(polygon: &Polygon) -> impl Iterator<Item = &LineString> {
-    std::iter::once(polygon.exterior()).chain(polygon.interiors()).inspect(|ring| count_steps(ring.0.len()))
+    std::iter::once(polygon.exterior())
+        .chain(polygon.interiors())
+        .inspect(|ring| count_steps_and_check_interrupts(ring.0.len()))
 }
 
 /// Returns for each ring whether the polygon's interior is on its left. For a self-intersecting ring, the side with the
 /// larger area counts.
-pub fn interior_on_left(polygon: &Polygon) -> impl Iterator<Item = bool> {
+pub fn interior_on_left_by_ring(polygon: &Polygon) -> impl Iterator<Item = bool> {
     let is_counterclockwise = |ring: &LineString| Polygon::new(ring.clone(), Vec::new()).signed_area() > 0.0;
     rings(polygon).enumerate().map(move |(index, ring)| is_counterclockwise(ring) == (index == 0))
 }
@@ -155,7 +157,7 @@ pub struct IndexedShape {
     pub bbox: BBox,
     pub vertex_count: usize,
     scan_count: Cell<usize>,
-    area_index: OnceCell<AreaIndex>,
+    area_index: OnceCell<PointInPolygonIndex>,
     segment_tree: OnceCell<RTree<Segment>>,
 }
 
@@ -183,15 +185,15 @@ impl IndexedShape {
         if polygons.is_empty() || !self.bbox.contains_point(&at.into()) {
             return CoordPos::Outside;
         }
-        if self.should_scan() {
-            count_steps(self.vertex_count);
+        if self.should_use_linear_scan() {
+            count_steps_and_check_interrupts(self.vertex_count);
             let positions = polygons.iter().map(|polygon| polygon.coordinate_position(&at));
             let found = positions.filter(|position| *position != CoordPos::Outside);
             return found
                 .max_by_key(|position| *position == CoordPos::OnBoundary)
                 .unwrap_or(CoordPos::Outside);
         }
-        self.area_index.get_or_init(|| AreaIndex::new(polygons)).locate(at)
+        self.area_index.get_or_init(|| PointInPolygonIndex::new(polygons)).locate(at)
     }
 
     pub fn area_covers(&self, at: Coord) -> bool {
@@ -210,7 +212,7 @@ impl IndexedShape {
         if !self.bbox.intersects(&window) {
             return false;
         }
-        match self.should_scan() {
+        match self.should_use_linear_scan() {
             true => self.parts.segments().any(|own| own.envelope().intersects(&window) && test(&own)),
             false => self.segment_tree().locate_in_envelope_intersecting(window).any(test),
         }
@@ -231,7 +233,7 @@ impl IndexedShape {
 
     /// Returns a vertex of one shape that lies in the other shape's polygons, trying both directions. Only the first
     /// vertex of each point, line and ring is tested.
-    pub fn enclosed_vertex(&self, other: &IndexedShape) -> PgResult<Option<Coord>> {
+    pub fn find_vertex_inside_either(&self, other: &IndexedShape) -> PgResult<Option<Coord>> {
         match self.first_point_with_coverage(other.parts.first_vertices(), true)? {
             None => other.first_point_with_coverage(self.parts.first_vertices(), true),
             found => Ok(found),
@@ -256,7 +258,7 @@ impl IndexedShape {
 
     pub fn intersects(&self, other: &IndexedShape) -> PgResult<bool> {
         Ok(self.bbox.intersects(&other.bbox)
-            && (self.enclosed_vertex(other)?.is_some() || self.outlines_intersect(other)?))
+            && (self.find_vertex_inside_either(other)?.is_some() || self.outlines_intersect(other)?))
     }
 
     pub fn segment_tree(&self) -> &RTree<Segment> {
@@ -265,7 +267,7 @@ impl IndexedShape {
 
     /// Counts one search, and returns whether it should use a linear scan because building an index would not pay off
     /// yet.
-    pub fn should_scan(&self) -> bool {
+    pub fn should_use_linear_scan(&self) -> bool {
         self.vertex_count <= MAX_VERTICES_WITHOUT_INDEX
             || self.scan_count.replace(self.scan_count.get() + 1) < SCANS_BEFORE_INDEXING
     }

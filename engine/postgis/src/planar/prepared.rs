@@ -12,7 +12,7 @@ use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
-const MAX_ENTRIES: usize = 16;
+const MAX_PREPARED_GEOMETRIES: usize = 16;
 /// The size limit for geometries that stay in the statement's cache although no row refers to them any more. It counts
 /// their stored bytes; their indexes take about ten times as much memory.
 const MAX_UNREFERENCED_BYTES: usize = 4 << 20;
@@ -24,11 +24,11 @@ type CacheEntry = (Arc<[u8]>, Rc<PreparedGeometry>);
 #[derive(Default)]
 struct PreparedCache(RefCell<Vec<CacheEntry>>);
 
-/// Like `scalar!`, but for a closure whose first two arguments are [`Operand`]s.
+/// Like `scalar!`, but for a closure whose first two arguments are [`GeometryArg`]s.
 macro_rules! of_operands {
     (|$a:ident, $b:ident $(, $name:ident: $type:ty)?| $body:expr) => {
         crate::scalar!(ctx, |$a: &redoubt_functions::Datum, $b: &redoubt_functions::Datum $(, $name: $type)?| {
-            let ($a, $b) = (Operand::new(ctx.env, $a)?, Operand::new(ctx.env, $b)?);
+            let ($a, $b) = (GeometryArg::new(ctx.env, $a)?, GeometryArg::new(ctx.env, $b)?);
             $body
         })
     };
@@ -37,16 +37,16 @@ pub(super) use of_operands;
 
 /// A geometry argument whose decoded and indexed form may already be in the statement's cache.
 #[derive(Clone, Copy)]
-pub struct Operand<'a> {
+pub struct GeometryArg<'a> {
     pub stored: StoredGeometry<'a>,
     env: &'a dyn Env,
     shared_bytes: Option<&'a Arc<[u8]>>,
 }
 
-impl<'a> Operand<'a> {
+impl<'a> GeometryArg<'a> {
     pub fn new(env: &'a dyn Env, datum: &'a Datum) -> PgResult<Self> {
         let shared_bytes = if let Datum::Extension { bytes, .. } = datum { Some(bytes) } else { None };
-        Ok(Operand { stored: StoredGeometry::from_datum(datum)?, env, shared_bytes })
+        Ok(GeometryArg { stored: StoredGeometry::from_datum(datum)?, env, shared_bytes })
     }
 
     pub fn get_or_prepare(&self) -> PgResult<Rc<PreparedGeometry>> {
@@ -62,7 +62,7 @@ impl<'a> Operand<'a> {
             return Ok(recent[0].1.clone());
         }
         let prepared = self.prepare()?;
-        recent.truncate(MAX_ENTRIES - 1);
+        recent.truncate(MAX_PREPARED_GEOMETRIES - 1);
         let mut idle_bytes = 0;
         recent.retain(|(bytes, _)| {
             let is_idle = Arc::strong_count(bytes) == 1;

@@ -1,7 +1,9 @@
 //! Computes the intersection matrix of any two shapes. The points, lines and area of a collection are related
 //! separately, and this module combines the resulting matrices.
 
-use super::matrix::{BoundaryRule, MOD_2_BOUNDARY_RULE, MatrixCells, compute_cells, line_boundary};
+use super::matrix::{
+    BoundaryRule, MOD_2_BOUNDARY_RULE, MatrixCells, compute_intersection_matrix, line_boundary,
+};
 use super::overlay::{OverlayOperation, overlay, union_polygons};
 use super::parts::{IndexedShape, PlanarParts};
 use super::prepared::PreparedGeometry;
@@ -31,16 +33,16 @@ pub fn matrix_with_boundary_rule(
     if a.may_members_overlap || b.may_members_overlap {
         return Err(PgError::unsupported("ST_Relate of a collection with a boundary node rule"));
     }
-    let cells = compute_cells([&a.indexed, &b.indexed], rule);
+    let cells = compute_intersection_matrix([&a.indexed, &b.indexed], rule);
     Ok(format_matrix(|in_a, in_b| cells[in_a as usize][in_b as usize]))
 }
 
 /// Returns the intersection matrix as a nine-character string.
 pub fn intersection_matrix(a: &PreparedGeometry, b: &PreparedGeometry) -> PgResult<String> {
     let (of_a, of_b) = (a.layers_by_dimension()?, b.layers_by_dimension()?);
-    let pairs = Vec::from_iter(
-        of_a.iter().map(|a| Vec::from_iter(of_b.iter().map(|b| compute_cells([a, b], MOD_2_BOUNDARY_RULE)))),
-    );
+    let pairs = Vec::from_iter(of_a.iter().map(|a| {
+        Vec::from_iter(of_b.iter().map(|b| compute_intersection_matrix([a, b], MOD_2_BOUNDARY_RULE)))
+    }));
     let get = |pair: &MatrixCells, in_a: CoordPos, in_b: CoordPos| pair[in_a as usize][in_b as usize];
     if let ([_], [_]) = (of_a, of_b) {
         return Ok(format_matrix(|in_a, in_b| get(&pairs[0][0], in_a, in_b)));

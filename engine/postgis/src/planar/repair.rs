@@ -34,7 +34,7 @@ pub fn repair_by_linework(parts: &PlanarParts) -> PgResult<PlanarParts> {
     let mut repaired = PlanarParts { points: Vec::new(), lines, polygons };
     let mut kept: FxHashSet<CoordKey> = repaired.coords().map(|at| coord_key(*at)).collect();
     repaired.points =
-        parts.rings().filter_map(collapsed_position).filter(|at| kept.insert(coord_key(*at))).collect();
+        parts.rings().filter_map(position_if_single_point).filter(|at| kept.insert(coord_key(*at))).collect();
     Ok(repaired)
 }
 
@@ -49,7 +49,7 @@ pub fn repair_by_structure(polygons: &[Polygon], keep_collapsed: bool) -> PgResu
     for polygon in polygons {
         let (shell, mut holes) = (IndexedShape::new(inside(polygon.exterior())?), Vec::new());
         if shell.parts.is_empty() {
-            match collapsed_position(polygon.exterior()) {
+            match position_if_single_point(polygon.exterior()) {
                 _ if !keep_collapsed => {}
                 Some(point) => all.points.push(point),
                 None => all.lines.push(polygon.exterior().clone()),
@@ -94,7 +94,7 @@ pub fn build_area(lines: &[LineString]) -> PgResult<Vec<Polygon>> {
 }
 
 /// If all vertices of a path are the same, returns that position.
-pub fn collapsed_position(path: &LineString) -> Option<Coord> {
+pub fn position_if_single_point(path: &LineString) -> Option<Coord> {
     path.0.first().copied().filter(|first| path.coords().all(|at| at == first))
 }
 

@@ -2,7 +2,7 @@
 //! comparisons, so the tree indexes runs of consecutive segments rather than single segments.
 
 use super::segments::{BBox, Segment, bbox_of_coords, build_rtree};
-use crate::calls::count_steps;
+use crate::calls::count_steps_and_check_interrupts;
 use geo::{Coord, Line, LineString, Vector2DOps};
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
@@ -23,23 +23,23 @@ pub fn for_each_candidate_pair(
         for first_segment_index in (0..all.len().saturating_sub(1)).step_by(SEGMENTS_PER_RUN) {
             let vertices =
                 &all[first_segment_index..all.len().min(first_segment_index + SEGMENTS_PER_RUN + 1)];
-            count_steps(SEGMENTS_PER_RUN);
-            let selected_mask = segment_mask(vertices, &is_selected);
+            count_steps_and_check_interrupts(SEGMENTS_PER_RUN);
+            let selected_mask = matching_segments_mask(vertices, &is_selected);
             runs.extend(bbox_of_coords(vertices).map(|bbox| SegmentRun {
                 path_index,
                 first_segment_index,
                 vertices,
                 bbox,
-                selected_mask,
+                selected_segments_mask: selected_mask,
             }));
         }
     }
-    let wanted = runs.iter().enumerate().filter(|(_, run)| run.selected_mask != 0);
+    let wanted = runs.iter().enumerate().filter(|(_, run)| run.selected_segments_mask != 0);
     let tree = build_rtree(wanted.map(|(at, run)| GeomWithData::new(Rectangle::from(run.bbox), at)));
     for (own, run) in runs.iter().enumerate() {
         interrupts::check()?;
         for other in tree.locate_in_envelope_intersecting(run.bbox).map(|found| found.data) {
-            if other > own || run.selected_mask == 0 || (other == own && !run.is_monotone()) {
+            if other > own || run.selected_segments_mask == 0 || (other == own && !run.is_monotone()) {
                 runs[own.min(other)].visit_candidate_pairs(&runs[own.max(other)], &mut visit)?;
             }
         }
@@ -54,7 +54,7 @@ struct SegmentRun<'a> {
     bbox: BBox,
     /// A bit mask of the run's segments that were selected by the `is_selected` argument of
     /// [`for_each_candidate_pair`].
-    selected_mask: u32,
+    selected_segments_mask: u32,
 }
 
 impl SegmentRun<'_> {
@@ -74,7 +74,7 @@ impl SegmentRun<'_> {
 
     fn segment_mask_in_window(&self, window: BBox) -> u32 {
         let diagonal = Line::new(window.lower(), window.upper());
-        segment_mask(self.vertices, |line| bboxes_intersect(line, diagonal))
+        matching_segments_mask(self.vertices, |line| bboxes_intersect(line, diagonal))
     }
 
     fn visit_candidate_pairs(
@@ -82,12 +82,15 @@ impl SegmentRun<'_> {
         later: &SegmentRun<'_>,
         visit: &mut impl FnMut(Segment, Segment) -> PgResult<()>,
     ) -> PgResult<()> {
-        count_steps(SEGMENTS_PER_RUN);
+        count_steps_and_check_interrupts(SEGMENTS_PER_RUN);
         let near = later.segment_mask_in_window(self.bbox);
         for at in set_bit_indexes(if near == 0 { 0 } else { self.segment_mask_in_window(later.bbox) }) {
             let a = self.segment(at);
-            let mut others =
-                if self.selected_mask >> at & 1 == 1 { near } else { near & later.selected_mask };
+            let mut others = if self.selected_segments_mask >> at & 1 == 1 {
+                near
+            } else {
+                near & later.selected_segments_mask
+            };
             if std::ptr::eq(self, later) {
                 others &= u32::MAX << (at + 1);
             }
@@ -109,7 +112,7 @@ fn bboxes_intersect(a: Line, b: Line) -> bool {
         && meet(sorted(a.start.y, a.end.y), sorted(b.start.y, b.end.y))
 }
 
-fn segment_mask(vertices: &[Coord], test: impl Fn(Line) -> bool) -> u32 {
+fn matching_segments_mask(vertices: &[Coord], test: impl Fn(Line) -> bool) -> u32 {
     vertices
         .windows(2)
         .rfold(0, |mask, ends| mask << 1 | u32::from(test(Line { start: ends[0], end: ends[1] })))

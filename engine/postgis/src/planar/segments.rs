@@ -1,6 +1,6 @@
 //! Line segments, R-trees of them, and basic operations on 2D coordinates.
 
-use crate::calls::{count_steps, interruptible};
+use crate::calls::{count_steps_and_check_interrupts, interruptible};
 use geo::kernels::RobustKernel;
 use geo::{Coord, Kernel, Line, LineString, Orientation, Vector2DOps};
 use redoubt_error::PgResult;
@@ -33,28 +33,28 @@ impl RTreeObject for Segment {
     type Envelope = BBox;
 
     fn envelope(&self) -> BBox {
-        count_steps(1);
+        count_steps_and_check_interrupts(1);
         bbox_from_corners(self.line.start, self.line.end)
     }
 }
 
 impl PointDistance for Segment {
     fn distance_2(&self, point: &[f64; 2]) -> f64 {
-        count_steps(1);
+        count_steps_and_check_interrupts(1);
         let point = Coord::from(*point);
         (nearest_point_on_segment(self.line, point) - point).magnitude_squared()
     }
 }
 
-/// An R-tree item that calls `count_steps` whenever the tree accesses it, so that loading and searching can be
-/// cancelled.
+/// An R-tree item that calls `count_steps_and_check_interrupts` whenever the tree accesses it, so that loading and
+/// searching can be cancelled.
 #[derive(PartialEq)]
-pub struct Interruptible<T>(pub T);
+pub struct InterruptibleRTreeItem<T>(pub T);
 
 /// A point in an R-tree.
-pub type IndexedPoint = Interruptible<[f64; 2]>;
+pub type IndexedPoint = InterruptibleRTreeItem<[f64; 2]>;
 
-impl<T> Deref for Interruptible<T> {
+impl<T> Deref for InterruptibleRTreeItem<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -62,31 +62,31 @@ impl<T> Deref for Interruptible<T> {
     }
 }
 
-impl<T: RTreeObject> RTreeObject for Interruptible<T> {
+impl<T: RTreeObject> RTreeObject for InterruptibleRTreeItem<T> {
     type Envelope = T::Envelope;
 
     fn envelope(&self) -> T::Envelope {
-        count_steps(1);
+        count_steps_and_check_interrupts(1);
         self.0.envelope()
     }
 }
 
-impl<T: PointDistance> PointDistance for Interruptible<T> {
+impl<T: PointDistance> PointDistance for InterruptibleRTreeItem<T> {
     fn distance_2(&self, point: &EnvelopePoint<T>) -> <EnvelopePoint<T> as Point>::Scalar {
-        count_steps(1);
+        count_steps_and_check_interrupts(1);
         self.0.distance_2(point)
     }
 
     fn contains_point(&self, point: &EnvelopePoint<T>) -> bool {
-        count_steps(1);
+        count_steps_and_check_interrupts(1);
         self.0.contains_point(point)
     }
 }
 
 type EnvelopePoint<T> = <<T as RTreeObject>::Envelope as Envelope>::Point;
 
-pub fn build_rtree<T: RTreeObject>(items: impl IntoIterator<Item = T>) -> RTree<Interruptible<T>> {
-    RTree::bulk_load(interruptible(items).map(Interruptible).collect())
+pub fn build_rtree<T: RTreeObject>(items: impl IntoIterator<Item = T>) -> RTree<InterruptibleRTreeItem<T>> {
+    RTree::bulk_load(interruptible(items).map(InterruptibleRTreeItem).collect())
 }
 
 pub fn point_tree(sites: impl IntoIterator<Item = Coord>) -> RTree<IndexedPoint> {
@@ -120,7 +120,7 @@ pub fn find_segment_pair<T>(
             tree.locate_in_envelope_intersecting(a.envelope())
                 .filter(|b| b.path_and_index() > a.path_and_index()),
         );
-        count_steps(later.len());
+        count_steps_and_check_interrupts(later.len());
         later.sort_by_key(|b| b.path_and_index());
         if let Some(found) = later.drain(..).find_map(|b| visit(&a, b)) {
             return Ok(Some(found));
@@ -153,7 +153,7 @@ pub fn bbox_distance(a: &BBox, b: &BBox) -> f64 {
 }
 
 pub fn coord_key(at: Coord) -> CoordKey {
-    count_steps(1);
+    count_steps_and_check_interrupts(1);
     // Adding zero turns -0 into 0.
     ((at.x + 0.0).to_bits(), (at.y + 0.0).to_bits())
 }
@@ -165,8 +165,8 @@ pub fn edge_key(line: Line) -> (CoordKey, CoordKey) {
 }
 
 /// Compares positions by X, and then by Y.
-pub fn compare_positions(a: &Coord, b: &Coord) -> Ordering {
-    count_steps(1);
+pub fn compare_x_then_y(a: &Coord, b: &Coord) -> Ordering {
+    count_steps_and_check_interrupts(1);
     (a.x + 0.0).total_cmp(&(b.x + 0.0)).then((a.y + 0.0).total_cmp(&(b.y + 0.0)))
 }
 
@@ -181,14 +181,14 @@ pub fn compare_angles(center: Coord, a: Coord, b: Coord) -> Ordering {
 }
 
 pub fn orientation(a: Coord, b: Coord, c: Coord) -> Orientation {
-    count_steps(1);
+    count_steps_and_check_interrupts(1);
     RobustKernel::orient2d(a, b, c)
 }
 
 /// Returns the Euclidean distance. It avoids `hypot`, which is slower and differs from PostGIS's result in the last
 /// digit.
 pub fn distance(a: Coord, b: Coord) -> f64 {
-    count_steps(1);
+    count_steps_and_check_interrupts(1);
     (a - b).magnitude_squared().sqrt()
 }
 
@@ -198,7 +198,7 @@ pub fn midpoint(line: Line) -> Coord {
 
 /// Returns the position of the segment's point closest to `at`, as a fraction from 0 to 1.
 pub fn closest_point_fraction(line: Line, at: Coord) -> f64 {
-    count_steps(1);
+    count_steps_and_check_interrupts(1);
     geo::LineLocatePoint::line_locate_point(&line, &at.into()).unwrap_or(0.0)
 }
 
@@ -210,7 +210,7 @@ pub fn nearest_point_on_segment(line: Line, at: Coord) -> Coord {
 }
 
 pub fn without_repeated_points(path: &LineString) -> LineString {
-    count_steps(path.0.len());
+    count_steps_and_check_interrupts(path.0.len());
     geo::RemoveRepeatedPoints::remove_repeated_points(path)
 }
 

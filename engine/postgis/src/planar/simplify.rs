@@ -2,7 +2,7 @@
 
 use super::convert::to_line_string;
 use super::segments::{Segment, bbox_of_coords, segment_tree};
-use crate::calls::count_steps;
+use crate::calls::count_steps_and_check_interrupts;
 use crate::model::{Coord, Kind, Shape};
 use geo::coordinate_position::{CoordPos, coord_pos_relative_to_ring};
 use geo::line_intersection::line_intersection;
@@ -16,7 +16,7 @@ use std::ops::Range;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum PathRole {
     Line,
-    Shell,
+    OuterRing,
     Hole,
 }
 
@@ -36,7 +36,7 @@ pub fn map_paths(shape: &Shape, edit: &mut PathEdit<'_>) -> PgResult<Shape> {
         _ if shape.is_empty() => shape.clone(),
         Shape::LineString(path) => Shape::LineString(edit(path, PathRole::Line)?),
         Shape::Polygon(rings) => {
-            let mut edited = vec![edit(&rings[0], PathRole::Shell)?];
+            let mut edited = vec![edit(&rings[0], PathRole::OuterRing)?];
             if !edited[0].is_empty() {
                 for hole in rings[1..].iter().filter(|hole| !hole.is_empty()) {
                     edited.push(edit(hole, PathRole::Hole)?);
@@ -46,7 +46,7 @@ pub fn map_paths(shape: &Shape, edit: &mut PathEdit<'_>) -> PgResult<Shape> {
             Shape::Polygon(edited)
         }
         // A triangle can be removed, but not modified.
-        Shape::Triangle(ring) if edit(ring, PathRole::Shell)?.is_empty() => Shape::empty(Kind::Triangle),
+        Shape::Triangle(ring) if edit(ring, PathRole::OuterRing)?.is_empty() => Shape::empty(Kind::Triangle),
         Shape::Collection(kind, members) if *kind <= Kind::GeometryCollection || *kind == Kind::Tin => {
             let mut edited = Vec::new();
             for member in members {
@@ -61,7 +61,7 @@ pub fn map_paths(shape: &Shape, edit: &mut PathEdit<'_>) -> PgResult<Shape> {
 
 pub fn simplify(shape: &Shape, tolerance: f64, keep_collapsed: bool) -> PgResult<Shape> {
     map_paths(shape, &mut |path, role| {
-        let least = if keep_collapsed && role == PathRole::Shell { 4 } else { 2 };
+        let least = if keep_collapsed && role == PathRole::OuterRing { 4 } else { 2 };
         let kept = douglas_peucker(path, tolerance, least, |_, _| true)?;
         let is_point = matches!(kept[..], [first, last] if first.same_xy(last) && !keep_collapsed);
         Ok(if is_point || kept.len() < role.min_vertices() { Vec::new() } else { kept })
@@ -158,7 +158,7 @@ impl SimplificationState {
                 None => false,
             };
             let is_swept = |at: &geo::Coord| {
-                count_steps(swept.0.len());
+                count_steps_and_check_interrupts(swept.0.len());
                 coord_pos_relative_to_ring(*at, &swept) == CoordPos::Inside
             };
             meets || (other.index_in_path == 0 && other.path_index != path_index && ends.iter().any(is_swept))

@@ -3,7 +3,7 @@
 
 use super::graph::{UnionFind, build_box_tree};
 use super::parts::{IndexedShape, PlanarParts, rings};
-use super::repair::collapsed_position;
+use super::repair::position_if_single_point;
 use super::segments::{
     Segment, compare_angles, coord_key, find_segment_pair, midpoint, without_repeated_points,
 };
@@ -25,7 +25,7 @@ const DISCONNECTED_INTERIOR_MESSAGE: &str = "Interior is disconnected";
 /// form a hole.
 pub fn find_violation(parts: &PlanarParts, allow_inverted: bool) -> PgResult<Option<Violation>> {
     let all_rings: Vec<LineString> = parts.rings().map(without_repeated_points).collect();
-    let short_line = parts.lines.iter().find(|line| collapsed_position(line).is_some());
+    let short_line = parts.lines.iter().find(|line| position_if_single_point(line).is_some());
     if let Some(short) = short_line.or(all_rings.iter().find(|ring| ring.0.len() < 4)) {
         return Ok(Some(("Too few points in geometry component", short[0])));
     }
@@ -47,8 +47,8 @@ pub fn find_violation(parts: &PlanarParts, allow_inverted: bool) -> PgResult<Opt
                 return Some((SELF_INTERSECTION_MESSAGE, intersection.start));
             }
         };
-        if a.path_index == b.path_index && (are_adjacent(&all_rings, a, b) || !allow_inverted) {
-            return (!are_adjacent(&all_rings, a, b)).then_some(("Ring Self-intersection", at));
+        if a.path_index == b.path_index && (are_segments_adjacent(&all_rings, a, b) || !allow_inverted) {
+            return (!are_segments_adjacent(&all_rings, a, b)).then_some(("Ring Self-intersection", at));
         }
         let [before, after] = neighbouring_vertices(&all_rings, a, at)?;
         let [enters, leaves] = neighbouring_vertices(&all_rings, b, at)?
@@ -87,7 +87,7 @@ pub fn are_simple(lines: &[LineString]) -> PgResult<bool> {
     };
     let meeting = find_segment_pair(&lines, |a, b| match line_intersection(a.line, b.line)? {
         LineIntersection::SinglePoint { intersection: at, is_proper: false }
-            if are_adjacent(&lines, a, b) || (ends_at(a, at) && ends_at(b, at)) =>
+            if are_segments_adjacent(&lines, a, b) || (ends_at(a, at) && ends_at(b, at)) =>
         {
             None
         }
@@ -96,7 +96,7 @@ pub fn are_simple(lines: &[LineString]) -> PgResult<bool> {
     Ok(meeting.is_none())
 }
 
-fn are_adjacent(paths: &[LineString], a: &Segment, later: &Segment) -> bool {
+fn are_segments_adjacent(paths: &[LineString], a: &Segment, later: &Segment) -> bool {
     let path = &paths[a.path_index];
     let wraps = a.index_in_path == 0 && later.index_in_path + 2 == path.0.len() && path.is_closed();
     a.path_index == later.path_index && (a.index_in_path + 1 == later.index_in_path || wraps)

@@ -4,9 +4,9 @@
 use super::convert::to_path;
 use super::distance_3d::triangle_area;
 use super::noding::node_paths;
-use super::parts::{interior_on_left, reversed_if, rings};
-use super::segments::{BBox, IndexedPoint, Interruptible, orientation, point_tree};
-use crate::calls::count_steps;
+use super::parts::{interior_on_left_by_ring, reversed_if, rings};
+use super::segments::{BBox, IndexedPoint, InterruptibleRTreeItem, orientation, point_tree};
+use crate::calls::count_steps_and_check_interrupts;
 use crate::model::Coord;
 use geo::{LineString, Orientation, Polygon};
 use redoubt_error::PgResult;
@@ -34,7 +34,7 @@ pub fn effective_areas(path: &[Coord], least_vertices: usize) -> PgResult<Vec<f6
 /// Simplifies polygons to about `fraction` of their vertices, such that the results cover the input if `is_outer` is
 /// true, and are covered by it otherwise.
 pub fn polygon_hulls(polygons: &[Polygon], fraction: f64, is_outer: bool) -> PgResult<Vec<Polygon>> {
-    let sided = polygons.iter().flat_map(|polygon| rings(polygon).zip(interior_on_left(polygon)));
+    let sided = polygons.iter().flat_map(|polygon| rings(polygon).zip(interior_on_left_by_ring(polygon)));
     // After the rings are noded, only a vertex can obstruct the removal of a corner.
     let mut all =
         node_paths(&Vec::from_iter(sided.map(|(ring, is_left)| reversed_if(is_left == is_outer, ring))))?;
@@ -81,7 +81,7 @@ fn remove_left_turns(
             if orientation(a, b, c) != Orientation::Clockwise
                 && vertices.locate_in_envelope(window).filter(holds).nth(3).is_none()
             {
-                vertices.remove(&Interruptible([b.x, b.y]));
+                vertices.remove(&InterruptibleRTreeItem([b.x, b.y]));
                 corners.remove(at);
                 kept.remove(&at);
             }
@@ -120,7 +120,7 @@ impl VertexQueue<'_> {
     }
 
     fn enqueue(&mut self, at: usize) {
-        count_steps(1);
+        count_steps_and_check_interrupts(1);
         let [before, after] = self.neighbours[at];
         self.queue.remove(&(self.areas[at].to_bits(), at));
         let area = triangle_area([at, before, after].map(|at| self.path[at]));

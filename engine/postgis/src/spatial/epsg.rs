@@ -13,7 +13,7 @@ pub struct BuiltInSystem {
     pub authority: String,
     pub datum_code: u32,
     pub proj_string: String,
-    pub is_in_grads: bool,
+    pub uses_gradian_angles: bool,
     /// The name of the vertical reference surface from which heights are measured, if the system has heights.
     pub vertical_reference: Option<String>,
 }
@@ -25,7 +25,7 @@ pub struct DatumShift {
     pub area_of_use: [f64; 4],
     pub accuracy_meters: f64,
     /// The offsets, in radians, that are added to longitude and latitude as the first step of the datum shift.
-    pub offset: [f64; 2],
+    pub lon_lat_offset_radians: [f64; 2],
     /// The PROJ parameter that performs this datum shift. Empty if the coordinates do not change.
     pub proj_parameter: String,
 }
@@ -42,12 +42,12 @@ pub static SYSTEMS_BY_SRID: LazyLock<BTreeMap<i32, BuiltInSystem>> = LazyLock::n
                 authority: authority.into(),
                 datum_code: datum.parse().ok()?,
                 proj_string: proj.into(),
-                is_in_grads,
+                uses_gradian_angles: is_in_grads,
                 vertical_reference,
             },
         ))
     };
-    systems_file().lines().map(split_fields).filter_map(entry).collect()
+    load_reference_systems_tsv().lines().map(split_fields).filter_map(entry).collect()
 });
 
 static SHIFTS_BY_DATUM: LazyLock<BTreeMap<u32, Vec<DatumShift>>> = LazyLock::new(|| {
@@ -61,7 +61,7 @@ static SHIFTS_BY_DATUM: LazyLock<BTreeMap<u32, Vec<DatumShift>>> = LazyLock::new
         shifts.entry(datum as u32).or_default().push(DatumShift {
             area_of_use,
             accuracy_meters,
-            offset,
+            lon_lat_offset_radians: offset,
             proj_parameter: parameter.into(),
         });
     }
@@ -75,7 +75,9 @@ pub fn find_system(authority: &str, code: i32) -> Option<&'static BuiltInSystem>
 /// Returns the rows of `spatial_ref_sys`, as (SRID, authority, authority's code, WKT, PROJ string).
 pub fn spatial_ref_sys_rows() -> Vec<(i32, &'static str, i32, String, String)> {
     let mut rows = Vec::new();
-    for ([.., wkt], (&code, entry)) in systems_file().lines().map(split_fields::<5>).zip(&*SYSTEMS_BY_SRID) {
+    for ([.., wkt], (&code, entry)) in
+        load_reference_systems_tsv().lines().map(split_fields::<5>).zip(&*SYSTEMS_BY_SRID)
+    {
         // Include the datum shift, because clients that reproject data themselves get the datum only from this string.
         let usual = entry.datum_shifts().iter().find(|shift| shift.grid_file().is_none());
         let proj = match usual
@@ -111,7 +113,7 @@ impl DatumShift {
     }
 }
 
-fn systems_file() -> String {
+fn load_reference_systems_tsv() -> String {
     decompress(include_bytes!("../../data/systems.tsv.zst"))
 }
 

@@ -41,7 +41,7 @@ struct HistogramCell {
     row_fraction: f64,
     /// For each axis: the minimum and the maximum center of the bounding boxes in this histogram cell, and half of the
     /// boxes' mean length.
-    axes: [[f64; 3]; 3],
+    axis_statistics: [[f64; 3]; 3],
 }
 
 pub fn define_objects(x: &mut ExtensionDefinition) {
@@ -112,7 +112,10 @@ impl CoordinateSpace {
             } else {
                 let cell = HistogramCell::from_extents(part, values.len());
                 numbers.extend(
-                    [cell.row_fraction].iter().chain(cell.axes.as_flattened()).map(|number| *number as f32),
+                    [cell.row_fraction]
+                        .iter()
+                        .chain(cell.axis_statistics.as_flattened())
+                        .map(|number| *number as f32),
                 );
             }
         }
@@ -124,7 +127,7 @@ impl CoordinateSpace {
             Operand::Value(value) => Some(Vec::from_iter(
                 self.extent(value)?.map(|extent| HistogramCell::from_extents(&[extent], 1)),
             )),
-            Operand::Summary(numbers) => numbers
+            Operand::ColumnStatistics(numbers) => numbers
                 .get(SUMMARY_HEADER_LEN..)
                 .map(|cells| cells.as_chunks().0.iter().map(HistogramCell::read).collect()),
             Operand::Unknown => None,
@@ -138,11 +141,12 @@ impl CoordinateSpace {
         };
         let mut sum = 0.0;
         for (a, b) in left.iter().flat_map(|a| right.iter().map(move |b| (a, b))) {
-            let on_axis = |axis: usize| overlap_probability(a.axes[axis], b.axes[axis], distance);
+            let on_axis =
+                |axis: usize| overlap_probability(a.axis_statistics[axis], b.axis_statistics[axis], distance);
             if (0..3).all(|axis| on_axis(axis) > 0.0) {
                 // On the surface of the sphere, two ordinates determine the third.
                 let upward = if self == CoordinateSpace::Globe {
-                    greatest_axis(a.axes.map(|[low, high, _]| low + high))
+                    greatest_axis(a.axis_statistics.map(|[low, high, _]| low + high))
                 } else {
                     2
                 };
@@ -162,14 +166,14 @@ impl HistogramCell {
             |axis: usize| extents.iter().map(|extent| extent.lengths()[axis]).sum::<f64>() / count / 2.0;
         HistogramCell {
             row_fraction: count / sampled as f64,
-            axes: from_fn(|axis| [centers[axis][0], centers[axis][1], half_length(axis)]),
+            axis_statistics: from_fn(|axis| [centers[axis][0], centers[axis][1], half_length(axis)]),
         }
     }
 
     fn read([share, axes @ ..]: &[f32; 10]) -> HistogramCell {
         HistogramCell {
             row_fraction: f64::from(*share),
-            axes: from_fn(|axis| from_fn(|at| axes[3 * axis + at].into())),
+            axis_statistics: from_fn(|axis| from_fn(|at| axes[3 * axis + at].into())),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::sphere::{TOLERANCE_RADIANS, Vector};
 use super::surface::SphericalShape;
-use crate::calls::guard;
+use crate::calls::catch_unwind_as_error;
 use crate::model::Dims;
 use crate::stored::StoredGeometry;
 use redoubt_error::PgResult;
@@ -28,7 +28,7 @@ impl<const N: usize> Extent<N> {
         let bounds = if N == 2 || stored.dims == Dims::XY {
             stored.bounds()
         } else {
-            guard(|| Ok(stored.decode()?.shape.bounds()))?
+            catch_unwind_as_error(|| Ok(stored.decode()?.shape.bounds()))?
         };
         let Some(bounds) = bounds else { return Ok(Self::EMPTY) };
         let [low, high] = [bounds.min, bounds.max].map(|at| [at.x, at.y, at.z, at.m]);
@@ -100,7 +100,7 @@ impl Extent<3> {
     /// handling.
     pub fn from_geography(value: &Datum) -> PgResult<Self> {
         let stored = StoredGeometry::from_datum(value)?;
-        let sides = guard(|| {
+        let sides = catch_unwind_as_error(|| {
             Ok(match stored.point().map(Vector::from_lon_lat) {
                 Some(at) => at.0.map(|ordinate| [ordinate; 2]),
                 None => SphericalShape::new(&stored.decode()?.shape).bbox(),
@@ -118,8 +118,11 @@ impl Extent<3> {
 
 /// Returns the same geography with its bounding box expanded by an angle. The angle is stored in the datum, after the
 /// bytes that form its sort key.
-pub fn with_margin(value: &Datum, radians: f64) -> PgResult<Datum> {
-    Datum::extension(value.as_extension()?.0, &(stored_margin(value)? + radians.max(0.0)).to_le_bytes())
+pub fn with_expanded_bbox(value: &Datum, radians: f64) -> PgResult<Datum> {
+    Datum::from_extension_bytes(
+        value.as_extension()?.0,
+        &(stored_margin(value)? + radians.max(0.0)).to_le_bytes(),
+    )
 }
 
 fn stored_margin(value: &Datum) -> PgResult<f64> {

@@ -207,7 +207,7 @@ fn define_constructors(x: &mut ExtensionDefinition) {
             })
         }),
     )
-    .called_on_null();
+    .mark_called_on_null_input();
     x.function(
         "st_segmentize(geog geography, max_segment_length float8) geography",
         scalar!(ctx, |g: Geometry, meters: f64| measures::segmentize(
@@ -221,7 +221,7 @@ fn define_constructors(x: &mut ExtensionDefinition) {
             Datum::Int4(segments) => Datum::text(format!("quad_segs={segments}")),
             text => text.clone(),
         };
-        call_in_projection(
+        call_planar_function_projected(
             ctx,
             "postgis:st_buffer(geometry,float8,text)",
             vec![g],
@@ -234,7 +234,7 @@ fn define_constructors(x: &mut ExtensionDefinition) {
     x.function(
         "st_intersection(geography, geography) geography",
         scalar!(ctx, |a: Geometry, b: Geometry| {
-            call_in_projection(
+            call_planar_function_projected(
                 ctx,
                 "postgis:st_intersection(geometry,geometry,float8)",
                 vec![a, b],
@@ -332,7 +332,7 @@ fn covers(env: &dyn Env, a: StoredGeometry<'_>, b: StoredGeometry<'_>) -> PgResu
 }
 
 /// Projects `shapes` with a suitable map projection, calls a planar function on them, and projects the result back.
-fn call_in_projection(
+fn call_planar_function_projected(
     ctx: &CallContext<'_>,
     symbol: &str,
     shapes: Vec<Geometry>,

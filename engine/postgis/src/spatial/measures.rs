@@ -25,7 +25,8 @@ pub fn length(shape: &Shape, earth: Spheroid) -> PgResult<f64> {
 }
 
 pub fn area(shape: &Shape, earth: Spheroid) -> PgResult<f64> {
-    signed_rings(shape).try_fold(0.0, |sum, (sign, ring)| Ok(sum + sign * signed_area(ring, earth)?.abs()))
+    rings_with_area_sign(shape)
+        .try_fold(0.0, |sum, (sign, ring)| Ok(sum + sign * signed_area(ring, earth)?.abs()))
 }
 
 /// Returns the centroid, as a mean of directions from the Earth's center. For a point set, the points are averaged. For
@@ -45,7 +46,7 @@ pub fn centroid(of: Geometry, earth: Spheroid) -> PgResult<Geometry> {
             }
         }
         Kind::Polygon | Kind::MultiPolygon => {
-            for (sign, ring) in signed_rings(&of.shape) {
+            for (sign, ring) in rings_with_area_sign(&of.shape) {
                 let sign = sign * signed_area(ring, earth)?.signum();
                 for triangle in ring.windows(2).map(|ends| [ring[0], ends[0], ends[1]]) {
                     sum = sum + total(&triangle).normalized() * (sign * signed_area(&triangle, earth)?);
@@ -126,7 +127,7 @@ pub fn segmentize(most_radians: f64, mut geography: Geometry) -> PgResult<Geomet
 }
 
 /// Returns the rings of all polygons, each with a sign: 1 for a shell and -1 for a hole.
-fn signed_rings(shape: &Shape) -> impl Iterator<Item = (f64, &[Coord])> {
+fn rings_with_area_sign(shape: &Shape) -> impl Iterator<Item = (f64, &[Coord])> {
     let polygons = shape.leaves().filter(|leaf| leaf.kind() == Kind::Polygon);
     polygons
         .flat_map(|polygon| polygon.paths().enumerate())

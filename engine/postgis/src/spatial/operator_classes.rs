@@ -3,21 +3,21 @@
 //! A key is the minimum and maximum on each axis, as little-endian `real`s.
 
 use super::extent::{Extent, greatest_axis, partition_at_median};
-use super::operators::{BOX_OPERATORS, OVERLAPS_STRATEGY, evaluate_box_operator, may_match_inner_box};
+use super::operators::{BOX_OPERATORS, OVERLAPS_STRATEGY, could_any_box_inside_match, evaluate_box_operator};
 use super::spheroid::Spheroid;
 use crate::stored::{StoredGeometry, hilbert_distance};
 use redoubt_catalog::{BRIN, GIST, SPGIST};
 use redoubt_error::PgResult;
 use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::extension::{ExtensionSymbol, FromDatum};
-use redoubt_functions::{Datum, Env, GistClass, Oid, Penalty, SpaceFillingCurveFn};
+use redoubt_functions::{Datum, Env, GistClass, InsertPenalty, Oid, SpaceFillingCurveFn};
 
 const DISTANCE_STRATEGY: i16 = 13;
 const BOX_DISTANCE_STRATEGY: i16 = 14;
 const TRAJECTORY_DISTANCE_STRATEGY: i16 = 20;
 /// A factor slightly below 1, by which an index's distance estimate is multiplied so that it stays below the exact
 /// distance despite rounding errors.
-const LOWER_BOUND_FACTOR: f64 = 1.0 - 1e-9;
+const DISTANCE_UNDERESTIMATE_FACTOR: f64 = 1.0 - 1e-9;
 
 #[derive(Debug)]
 struct RTreeClass<const N: usize> {
@@ -111,7 +111,7 @@ impl<const N: usize> GistClass for RTreeClass<N> {
         if is_leaf {
             evaluate_box_operator(key, strategy, query)
         } else {
-            may_match_inner_box(key, strategy, query)
+            could_any_box_inside_match(key, strategy, query)
         }
     }
 
@@ -123,7 +123,7 @@ impl<const N: usize> GistClass for RTreeClass<N> {
 
     /// Computes the GiST insertion penalty from side lengths rather than volume, because the volume is 0 if any side
     /// has length 0. Empty values are kept in separate subtrees from non-empty ones.
-    fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
+    fn penalty(&self, key: &[u8], added: &[u8]) -> InsertPenalty {
         let (key, added) = (Extent::<N>::read(key), Extent::read(added));
         let [before, after] =
             [key, key.union(added)].map(|extent| extent.lengths().iter().sum::<f64>().powi(2));
@@ -144,7 +144,7 @@ impl<const N: usize> GistClass for RTreeClass<N> {
 
     fn min_distance(&self, key: &[u8], query: &[u8]) -> f64 {
         let over = |axes| Extent::<N>::read(key).distance(Extent::read(query), axes);
-        LOWER_BOUND_FACTOR
+        DISTANCE_UNDERESTIMATE_FACTOR
             * match query.last_chunk::<8>() {
                 Some(radius) if self.is_geography => {
                     2.0 * (over(N) / 2.0).min(1.0).asin() * f64::from_le_bytes(*radius)
@@ -155,14 +155,14 @@ impl<const N: usize> GistClass for RTreeClass<N> {
     }
 
     fn space_filling_curve(&self) -> Option<SpaceFillingCurveFn> {
-        Some(if self.is_geography { spherical_curve_position } else { planar_curve_position })
+        Some(if self.is_geography { spherical_space_filling_position } else { planar_space_filling_position })
     }
 }
 
 /// Returns a key's position on a space-filling curve. The extent of the data is not known in advance, so the plane is
 /// divided into nested squares, each 16 times as wide as the previous one and each with its own curve. A curve over the
 /// raw floating-point bits would produce long, thin nodes near the axes.
-fn planar_curve_position(key: &[u8]) -> u64 {
+fn planar_space_filling_position(key: &[u8]) -> u64 {
     let extent = Extent::<2>::read(key);
     let [x, y] = extent.center();
     let square = (x.abs().max(y.abs()) as f32).to_bits() >> 25;
@@ -172,7 +172,7 @@ fn planar_curve_position(key: &[u8]) -> u64 {
 
 /// Returns a geography key's position on a space-filling curve. There is one curve for each face of the cube around the
 /// sphere.
-fn spherical_curve_position(key: &[u8]) -> u64 {
+fn spherical_space_filling_position(key: &[u8]) -> u64 {
     let center = Extent::<3>::read(key).center();
     let axis = greatest_axis(center);
     hilbert_position(

@@ -2,7 +2,7 @@
 
 use super::SHAPE_FUNCTION_COST;
 use super::extent::Extent;
-use crate::calls::guard;
+use crate::calls::catch_unwind_as_error;
 use crate::model::Geometry;
 use crate::planar::nearest_m_value;
 use crate::scalar;
@@ -83,7 +83,9 @@ pub fn define_objects(x: &mut ExtensionDefinition) {
         1.0,
         scalar!(|a: &Datum, b: &Datum| Extent::<2>::from_geometry(a)?.distance(Extent::from_geometry(b)?, 2)),
     );
-    distance("centroid_nd", "<<->>", SHAPE_FUNCTION_COST, |ctx, args| guard(|| distance_nd(ctx, args)));
+    distance("centroid_nd", "<<->>", SHAPE_FUNCTION_COST, |ctx, args| {
+        catch_unwind_as_error(|| distance_nd(ctx, args))
+    });
     distance("cpa", "|=|", SHAPE_FUNCTION_COST, |ctx, args| {
         call_built_in(ctx, "postgis:st_distancecpa(geometry,geometry)", args)
     });
@@ -108,7 +110,7 @@ pub fn evaluate_box_operator<const N: usize>(a: Extent<N>, strategy: i16, b: Ext
 
 /// Whether some box inside `around` could satisfy a bounding box operator with `b` as the other operand. See
 /// [`evaluate_box_operator`].
-pub fn may_match_inner_box<const N: usize>(around: Extent<N>, strategy: i16, b: Extent<N>) -> bool {
+pub fn could_any_box_inside_match<const N: usize>(around: Extent<N>, strategy: i16, b: Extent<N>) -> bool {
     let opposite = match strategy {
         LEFT_STRATEGY => OVER_RIGHT_STRATEGY,
         OVER_LEFT_STRATEGY => RIGHT_STRATEGY,

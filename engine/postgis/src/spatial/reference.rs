@@ -3,7 +3,7 @@
 use super::SHAPE_FUNCTION_COST;
 use super::epsg;
 use super::system::ReferenceSystem;
-use crate::calls::{guard, postgis_error};
+use crate::calls::{catch_unwind_as_error, postgis_error};
 use crate::model::{Geometry, WGS84_SRID};
 use crate::scalar;
 use redoubt_error::PgResult;
@@ -156,7 +156,7 @@ pub fn system_for_srid(env: &dyn Env, srid: i32) -> PgResult<Rc<ReferenceSystem>
             row.proj.iter().chain(&row.wkt).find(|text| !text.trim().is_empty()).map_or("", String::as_str),
         ),
     };
-    row.system.get_or_init(|| guard(make).map(Rc::new)).clone()
+    row.system.get_or_init(|| catch_unwind_as_error(make).map(Rc::new)).clone()
 }
 
 fn source_system(env: &dyn Env, geometry: &Geometry) -> PgResult<Rc<ReferenceSystem>> {

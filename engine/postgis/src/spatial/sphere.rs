@@ -1,6 +1,6 @@
 //! Points, great-circle arcs and rings on the unit sphere, represented as 3D vectors.
 
-use crate::calls::{count_steps, interruptible};
+use crate::calls::{count_steps_and_check_interrupts, interruptible};
 use crate::model::Coord;
 use std::array::from_fn;
 use std::cell::OnceCell;
@@ -41,14 +41,14 @@ pub struct Ring {
 impl Vector {
     /// Converts a longitude and latitude in degrees to a unit vector.
     pub fn from_lon_lat(at: Coord) -> Vector {
-        count_steps(1);
+        count_steps_and_check_interrupts(1);
         let ((sin_x, cos_x), (sin_y, cos_y)) = (at.x.to_radians().sin_cos(), at.y.to_radians().sin_cos());
         Vector([cos_y * cos_x, cos_y * sin_x, sin_y])
     }
 
     /// Converts a vector of any length to longitude and latitude. This is the inverse of [`Vector::from_lon_lat`].
     pub fn to_lon_lat(self) -> Coord {
-        count_steps(1);
+        count_steps_and_check_interrupts(1);
         let [x, y, z] = self.0;
         Coord::xy(y.atan2(x).to_degrees(), z.atan2(x.hypot(y)).to_degrees())
     }
@@ -116,8 +116,8 @@ impl Edge {
 
     /// Returns the pole of the edge's great circle that lies on the edge's left, or `None` if the edge is a single
     /// point. Subtracting the end points first keeps the result precise for short edges.
-    pub fn pole(self) -> Option<Vector> {
-        count_steps(1);
+    pub fn great_circle_pole(self) -> Option<Vector> {
+        count_steps_and_check_interrupts(1);
         let normal = (self.0 + self.1).cross(self.1 - self.0);
         (normal.length() > TOLERANCE_RADIANS).then(|| normal.normalized())
     }
@@ -127,13 +127,13 @@ impl Edge {
         let nearer_end = || {
             if Edge(self.0, to).chord_length() <= Edge(self.1, to).chord_length() { self.0 } else { self.1 }
         };
-        self.pole().and_then(|pole| self.perpendicular_foot(pole, to)).unwrap_or_else(nearer_end)
+        self.great_circle_pole().and_then(|pole| self.perpendicular_foot(pole, to)).unwrap_or_else(nearer_end)
     }
 
     /// Returns the edge's end points, and the points between them at which the edge reaches a minimum or maximum along
     /// an axis.
     pub fn extreme_points(self) -> impl Iterator<Item = Vector> {
-        let pole = self.pole();
+        let pole = self.great_circle_pole();
         AXIS_POINTS
             .into_iter()
             .filter_map(move |axis| self.perpendicular_foot(pole?, axis))
@@ -142,7 +142,7 @@ impl Edge {
 
     /// Returns the point at which `other` crosses from one side of this edge to the other.
     pub fn crossing_point(self, other: Edge) -> Option<Vector> {
-        self.crossing_point_given_pole(self.pole()?, other)
+        self.crossing_point_given_pole(self.great_circle_pole()?, other)
     }
 
     /// Returns the shortest arc from this edge to another one.
@@ -152,10 +152,10 @@ impl Edge {
         }
         let [a, b] = [self.0, self.1].map(|end| Edge(end, other.nearest_point(end)));
         let [c, d] = [other.0, other.1].map(|end| Edge(self.nearest_point(end), end));
-        a.shorter(b).shorter(c.shorter(d))
+        a.shorter_edge(b).shorter_edge(c.shorter_edge(d))
     }
 
-    pub fn shorter(self, other: Edge) -> Edge {
+    pub fn shorter_edge(self, other: Edge) -> Edge {
         if other.chord_length() < self.chord_length() { other } else { self }
     }
 
@@ -194,17 +194,17 @@ impl Ring {
     pub fn contains(&self, at: Vector) -> bool {
         let which = usize::from(at.dot(REFERENCE_POINTS[0]).abs() > 0.7);
         let way = Edge(at, REFERENCE_POINTS[which].normalized());
-        let Some(pole) = way.pole() else { return false };
+        let Some(pole) = way.great_circle_pole() else { return false };
         let crossings =
             edges(&self.points).filter_map(|edge| way.crossing_point_given_pole(pole, edge)).count();
-        *self.contains_reference_point[which].get_or_init(|| self.contains_by_area(way.1))
+        *self.contains_reference_point[which].get_or_init(|| self.contains_by_signed_area(way.1))
             != (crossings % 2 == 1)
     }
 
     /// Whether the ring contains a point, determined by area. Each edge forms a triangle with the point's antipode. The
     /// triangles' signed areas add up to the area of the side of the ring that does not contain the point. Each term of
     /// the sum is half of a triangle's signed area.
-    fn contains_by_area(&self, at: Vector) -> bool {
+    fn contains_by_signed_area(&self, at: Vector) -> bool {
         let half_area = |Edge(a, b)| at.dot((a - at).cross(b - at)).atan2((a - at).dot(b - at));
         let sum: f64 = edges(&self.points).map(half_area).sum();
         // If the ring bounds two exact hemispheres, the one on its left is the interior.

@@ -6,7 +6,7 @@ use crate::calls::postgis_error;
 use crate::model::{Coord, WGS84_SRID};
 use geographiclib_rs::{Geodesic, InverseGeodesic};
 use redoubt_error::{PgError, PgResult};
-use redoubt_extensions::calls::{corrupt_value_error, stored_text};
+use redoubt_extensions::calls::{corrupt_value_error, decode_stored_text};
 use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::extension::{ExtensionType, FromDatum, TypeIo};
 use redoubt_functions::{Datum, Env};
@@ -25,7 +25,7 @@ static SPHEROID: ExtensionType = ExtensionType {
         recv: |_, _, _| Err(PgError::unsupported("binary input of spheroid")),
         send: |_, _, _| Err(PgError::unsupported("binary output of spheroid")),
     },
-    subscript: None,
+    subscript_handler: None,
     to_json: None,
 };
 
@@ -103,7 +103,7 @@ impl FromDatum<'_> for Spheroid {
 fn decode_spheroid(datum: &Datum) -> PgResult<([f64; 2], &str)> {
     let bytes = datum.as_extension()?.0;
     let numbers = bytes.as_chunks().0.first_chunk::<2>().ok_or_else(corrupt_value_error)?;
-    Ok((numbers.map(f64::from_le_bytes), stored_text(&bytes[16..])?))
+    Ok((numbers.map(f64::from_le_bytes), decode_stored_text(&bytes[16..])?))
 }
 
 fn input(text: &str, _: i32, _: &dyn Env) -> PgResult<Datum> {
@@ -115,7 +115,7 @@ fn input(text: &str, _: i32, _: &dyn Env) -> PgResult<Datum> {
         Some([&numbers.next()??, &numbers.next()??, name.as_bytes()].concat())
     };
     let invalid = || postgis_error("a spheroid is written as SPHEROID[\"name\",radius,inverse flattening]");
-    Datum::extension(&parse().ok_or_else(invalid)?, &[])
+    Datum::from_extension_bytes(&parse().ok_or_else(invalid)?, &[])
 }
 
 fn output(datum: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {

@@ -1,7 +1,7 @@
 //! The planner support function. It gives the bounding box condition that each spatial predicate implies, so that
 //! queries with such a predicate can use an index automatically.
 
-use super::extent::with_margin;
+use super::extent::with_expanded_bbox;
 use super::spheroid::Spheroid;
 use crate::model::{Coord, Dims, Geometry, Shape};
 use crate::scalar;
@@ -13,7 +13,7 @@ use redoubt_functions::extension::{ExtensionSymbol, FromDatum, ImpliedCondition}
 const SUPPORT_FUNCTION_NAME: &str = "postgis_index_supportfn";
 
 const BOXES_OVERLAP: ImpliedCondition = ImpliedCondition { operator: "&&", expand_function: None };
-const BOXES_WITHIN_DISTANCE: ImpliedCondition =
+const BOXES_WITHIN_DISTANCE_CONDITION: ImpliedCondition =
     ImpliedCondition { operator: "&&", expand_function: Some("st_expand") };
 /// The n-dimensional index condition implied by a distance predicate on X and Y. The condition uses `&&&`, which
 /// compares all ordinates that both operands have. The predicate ignores Z and M, so they are removed from one operand.
@@ -33,7 +33,7 @@ pub fn define_objects(x: &mut ExtensionDefinition) {
     );
     x.function(
         "_st_expand(geography, float8) geography",
-        scalar!(ctx, |g: &Datum, meters: f64| with_margin(
+        scalar!(ctx, |g: &Datum, meters: f64| with_expanded_bbox(
             g,
             meters / Spheroid::for_srid(ctx.env, StoredGeometry::from_datum(g)?.srid)?.min_radius()
         )),
@@ -64,9 +64,11 @@ fn implied_conditions(symbol: &str) -> &'static [ImpliedCondition] {
             &[ImpliedCondition { operator: "@", ..BOXES_OVERLAP }, BOXES_WITHIN_XY_DISTANCE]
         }
         ("equals" | "orderingequals", "geometry") => &[ImpliedCondition { operator: "~=", ..BOXES_OVERLAP }],
-        ("dwithin" | "dfullywithin", "geometry") => &[BOXES_WITHIN_DISTANCE, BOXES_WITHIN_XY_DISTANCE],
+        ("dwithin" | "dfullywithin", "geometry") => {
+            &[BOXES_WITHIN_DISTANCE_CONDITION, BOXES_WITHIN_XY_DISTANCE]
+        }
         ("3dintersects" | "3ddwithin" | "3ddfullywithin", "geometry") => &[
-            BOXES_WITHIN_DISTANCE,
+            BOXES_WITHIN_DISTANCE_CONDITION,
             BOXES_WITHIN_XYZ_DISTANCE,
             ImpliedCondition { operator: "&/&", ..BOXES_WITHIN_XYZ_DISTANCE },
         ],

@@ -2,7 +2,7 @@
 
 use super::extent::{axis_ranges, interval_gap, partition_at_median};
 use super::sphere::{AXIS_POINTS, Edge, Ring, TOLERANCE_RADIANS, Vector, edges};
-use crate::calls::{count_steps, interruptible, postgis_error};
+use crate::calls::{count_steps_and_check_interrupts, interruptible, postgis_error};
 use crate::model::{Coord, Shape};
 use crate::stored::StoredGeometry;
 use redoubt_error::{PgError, PgResult};
@@ -83,7 +83,7 @@ impl SphericalShape {
     /// Returns the 3D bounding box.
     pub fn bbox(&self) -> AxisRanges {
         let of_paths = self.paths.iter().flat_map(|path| edges(path)).flat_map(Edge::extreme_points);
-        bbox_of_points(of_paths.chain(self.polygons.iter().flat_map(|(sides, _)| corners(*sides))))
+        bbox_of_points(of_paths.chain(self.polygons.iter().flat_map(|(sides, _)| box_corners(*sides))))
     }
 
     /// Returns the shortest arc between two geographies, in either direction. Returns `None` if its chord is longer
@@ -125,7 +125,7 @@ impl SphericalShape {
             other.rings().chain(self.rings()).take_while(|_| !other.polygons.is_empty()).flat_map(edges)
         {
             interrupts::check()?;
-            let Some(pole) = edge.pole() else { continue };
+            let Some(pole) = edge.great_circle_pole() else { continue };
             let beside = [SIDE_TEST_OFFSET, -SIDE_TEST_OFFSET].map(|by| edge.midpoint() + pole * by);
             if beside.into_iter().any(|at| other.encloses(at) && !self.encloses(at)) {
                 return Ok(false);
@@ -192,11 +192,11 @@ impl EdgeTreeNode {
                 children: None,
             };
         }
-        count_steps(edges.len());
+        count_steps_and_check_interrupts(edges.len());
         let half = partition_at_median(edges, |edge| (edge.0 + edge.1).0);
         let halves = <[_; 2]>::from(edges.split_at_mut(half)).map(EdgeTreeNode::new);
         EdgeTreeNode {
-            bbox: bbox_of_points(halves.iter().flat_map(|half| corners(half.bbox))),
+            bbox: bbox_of_points(halves.iter().flat_map(|half| box_corners(half.bbox))),
             edges: Vec::new(),
             children: Some(halves.into()),
         }
@@ -248,7 +248,7 @@ fn bbox_of_points(points: impl Iterator<Item = Vector>) -> AxisRanges {
     axis_ranges(points.map(|at| at.0))
 }
 
-fn corners(sides: AxisRanges) -> [Vector; 2] {
+fn box_corners(sides: AxisRanges) -> [Vector; 2] {
     [0, 1].map(|end| Vector(sides.map(|side| side[end])))
 }
 

@@ -41,7 +41,7 @@ pub struct ReferenceSystem {
     datum_shifts: Cow<'static, [DatumShift]>,
     /// For each of this system's datum shifts, a longitude/latitude reference system whose datum is the one that the
     /// shift defines.
-    shifted_systems: Vec<OnceCell<PgResult<Proj>>>,
+    datum_shift_projections: Vec<OnceCell<PgResult<Proj>>>,
     has_reported_missing_grid: Cell<bool>,
 }
 
@@ -53,7 +53,7 @@ impl ReferenceSystem {
         // Drop the vertical parameters. Heights keep their unit, because they are never converted.
         let flat = Vec::from_iter(entry.proj_string.split(' ').filter(|word| !word.starts_with("+v")));
         let mut system = ReferenceSystem::parse(&flat.join(" "))?.with_shifts(entry.datum_shifts().into());
-        if entry.is_in_grads && system.is_geographic() {
+        if entry.uses_gradian_angles && system.is_geographic() {
             system.unit_factor = PI / 200.0;
         }
         Ok(ReferenceSystem { vertical_reference: entry.vertical_reference.as_deref(), ..system })
@@ -79,7 +79,7 @@ impl ReferenceSystem {
             Cow::from(vec![DatumShift {
                 area_of_use: [-180.0, -90.0, 180.0, 90.0],
                 accuracy_meters: 0.0,
-                offset: [0.0; 2],
+                lon_lat_offset_radians: [0.0; 2],
                 proj_parameter: parameter.into(),
             }])
         };
@@ -114,7 +114,7 @@ impl ReferenceSystem {
             vertical_reference: projection.is_geocent().then_some(ELLIPSOIDAL_HEIGHT_NAME),
             projection,
             datum_shifts: Cow::default(),
-            shifted_systems: Vec::new(),
+            datum_shift_projections: Vec::new(),
             has_reported_missing_grid: Cell::new(false),
         };
         Ok(system.with_shifts(given.or(named).unwrap_or_default()))
@@ -122,7 +122,7 @@ impl ReferenceSystem {
 
     fn with_shifts(self, datum_shifts: Cow<'static, [DatumShift]>) -> ReferenceSystem {
         ReferenceSystem {
-            shifted_systems: datum_shifts.iter().map(|_| OnceCell::new()).collect(),
+            datum_shift_projections: datum_shifts.iter().map(|_| OnceCell::new()).collect(),
             datum_shifts,
             ..self
         }
@@ -210,7 +210,7 @@ impl ReferenceSystem {
     /// Chooses the best datum shift to WGS 84 for a position. Returns the shift's longitude and latitude offsets, and a
     /// longitude/latitude system on the shift's datum. That system is `None` if the datum is WGS 84.
     fn choose_datum_shift(&self, env: &dyn Env, (x, y, _): Position) -> PgResult<([f64; 2], Option<&Proj>)> {
-        let all = || self.datum_shifts.iter().zip(&self.shifted_systems);
+        let all = || self.datum_shifts.iter().zip(&self.datum_shift_projections);
         let best = |with_grid: bool| {
             let fitting = all().filter(|(shift, _)| {
                 shift.grid_file().is_some() == with_grid && shift.covers(x.to_degrees(), y.to_degrees())
@@ -228,7 +228,7 @@ impl ReferenceSystem {
             return Err(PgError::unsupported(format!("a transformation with the grid \"{grid}\"")));
         };
         if shift.proj_parameter.is_empty() {
-            return Ok((shift.offset, None));
+            return Ok((shift.lon_lat_offset_radians, None));
         }
         if let Some(grid) = lacking.filter(|_| !self.has_reported_missing_grid.replace(true)) {
             notice(
@@ -242,7 +242,7 @@ impl ReferenceSystem {
         let datum = datum.get_or_init(|| {
             parse_proj_string(&format!("+proj=longlat +a={major} +b={minor} {}", shift.proj_parameter))
         });
-        datum.as_ref().map(|datum| (shift.offset, Some(datum))).map_err(Clone::clone)
+        datum.as_ref().map(|datum| (shift.lon_lat_offset_radians, Some(datum))).map_err(Clone::clone)
     }
 }
 

@@ -1,7 +1,7 @@
 //! The types `box2d` and `box3d`, and the bounding box functions.
 
 use crate::boxes::{Bounds, BoxValue};
-use crate::calls::{argument, declare_aggregate, guard, postgis_error};
+use crate::calls::{argument, catch_unwind_as_error, declare_aggregate, postgis_error};
 use crate::formats::number::{DEFAULT_DECIMALS, push_numbers, write_separated};
 use crate::formats::wkt::strip_keyword;
 use crate::model::{Coord, Dims, Geometry, Kind, Shape};
@@ -22,7 +22,7 @@ static BOX2D: ExtensionType = ExtensionType {
         recv: |_, _, _| Err(no_binary_format_error("input", "box2d")),
         send: |_, _, _| Err(no_binary_format_error("output", "box2d")),
     },
-    subscript: None,
+    subscript_handler: None,
     to_json: None,
 };
 
@@ -43,7 +43,7 @@ static BOX3D: ExtensionType = ExtensionType {
         recv: |_, _, _| Err(no_binary_format_error("input", "box3d")),
         send: |_, _, _| Err(no_binary_format_error("output", "box3d")),
     },
-    subscript: None,
+    subscript_handler: None,
     to_json: None,
 };
 
@@ -133,7 +133,7 @@ fn define_expand_functions(x: &mut ExtensionDefinition) {
     {
         x.function(&format!("st_expand({arguments}) geometry"), |_, args| {
             let (g, by) = (argument::<Geometry>(args, 0)?, expansion_margins(args)?);
-            guard(|| {
+            catch_unwind_as_error(|| {
                 g.shape
                     .bounds()
                     .map(|bounds| g.with_shape(bounds.expanded(by).to_polygon()))
@@ -159,7 +159,7 @@ fn define_expand_functions(x: &mut ExtensionDefinition) {
         ("(box3d, box3d) box3d", scalar!(|a: Option<BoxValue>, b: Option<BoxValue>| union_boxes(a, b))),
     ];
     for (signature, code) in combinations {
-        x.function(&format!("st_combinebbox{signature}"), code).called_on_null();
+        x.function(&format!("st_combinebbox{signature}"), code).mark_called_on_null_input();
     }
     declare_aggregate(
         x,
@@ -229,7 +229,8 @@ fn union_boxes(a: Option<BoxValue>, b: Option<BoxValue>) -> Option<BoxValue> {
 }
 
 fn geometry_to_box3d(g: StoredGeometry<'_>) -> PgResult<Option<BoxValue>> {
-    let bounds = if g.dims.has_z { guard(|| Ok(g.decode()?.shape.bounds()))? } else { g.bounds() };
+    let bounds =
+        if g.dims.has_z { catch_unwind_as_error(|| Ok(g.decode()?.shape.bounds()))? } else { g.bounds() };
     Ok(bounds.map(|bounds| BoxValue { bounds, srid: g.srid }))
 }
 

@@ -1,7 +1,7 @@
 //! Type modifiers, as in `geometry(PointZ, 4326)`. Clients decode the typmod themselves: the SRID starts at bit 8, the
 //! geometry type at bit 2, and bits 1 and 0 are Z and M.
 
-use super::{geographic_srid, valid_srid};
+use super::{clamp_srid, geographic_srid};
 use crate::formats::wkt::strip_keyword;
 use crate::model::{Dims, Geometry, Kind, Shape};
 use crate::scalar;
@@ -15,7 +15,7 @@ use redoubt_functions::{ArrayValue, Datum, Env, io, types};
 pub(super) fn define_objects(x: &mut ExtensionDefinition) {
     x.function(
         "geometry_typmod_in(cstring[]) int4",
-        scalar!(ctx, |words: &ArrayValue| parse(words, ctx.env, |srid, env| Ok(valid_srid(srid, env)))),
+        scalar!(ctx, |words: &ArrayValue| parse(words, ctx.env, |srid, env| Ok(clamp_srid(srid, env)))),
     );
     x.function(
         "geography_typmod_in(cstring[]) int4",
@@ -43,7 +43,7 @@ pub(super) fn define_objects(x: &mut ExtensionDefinition) {
     );
     x.function(
         "postgis_type_name(geomname varchar, coord_dimension int4, use_new_name bool = true) varchar",
-        scalar!(|name: &str, count: i32, is_new: bool| type_name(name, count, is_new)),
+        scalar!(|name: &str, count: i32, is_new: bool| geometry_type_name(name, count, is_new)),
     );
 }
 
@@ -135,7 +135,7 @@ fn format_typmod(typmod: i32) -> String {
 
 /// Returns the name that a type modifier uses for a geometry type with `count` ordinates. If `is_new` is false, returns
 /// the old-style name, which is in upper case and has a suffix only if there is M but no Z.
-fn type_name(name: &str, count: i32, is_new: bool) -> Option<String> {
+fn geometry_type_name(name: &str, count: i32, is_new: bool) -> Option<String> {
     let mut named = TypeModifier::from_name(name)?;
     if named.dims == Dims::XY {
         named.dims = Dims { has_z: count > 2, has_m: count > 3 };

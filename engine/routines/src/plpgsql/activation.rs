@@ -23,7 +23,7 @@ use std::sync::Arc;
 const MAX_IDLE_ACTIVATIONS: usize = 32;
 /// The generation number of a compiled expression that must be validated individually before each run. Other
 /// expressions are validated together, and share a generation number greater than this value.
-const INDIVIDUAL_CHECK_GENERATION: u64 = 0;
+const VALIDATE_INDIVIDUALLY_GENERATION: u64 = 0;
 /// The value of `Machine::verified_generation` while the catalogs, search path, user or settings may have changed since
 /// the function's compiled expressions were last validated.
 pub(super) const UNVERIFIED_GENERATION: u64 = u64::MAX;
@@ -147,7 +147,9 @@ impl Machine<'_> {
             {
                 Ok(true)
             }
-            Some(linked) if linked.generation != INDIVIDUAL_CHECK_GENERATION => self.reverify_program(number),
+            Some(linked) if linked.generation != VALIDATE_INDIVIDUALLY_GENERATION => {
+                self.reverify_program(number)
+            }
             _ => Ok(false),
         }
     }
@@ -208,7 +210,7 @@ impl Machine<'_> {
     }
 
     /// Returns the storage for those inputs of a compiled expression that are not PL/pgSQL variables.
-    pub fn extra_input_slots(&mut self, number: usize) -> &mut [Datum] {
+    pub fn non_variable_input_slots(&mut self, number: usize) -> &mut [Datum] {
         &mut self.values[self.activation.linked_program(number).program.copied_column_slots()]
     }
 
@@ -222,7 +224,7 @@ impl Machine<'_> {
         variables: impl Iterator<Item = Slot>,
     ) {
         let place = &mut self.activation.programs[number];
-        if place.as_ref().is_none_or(|linked| !Arc::ptr_eq(linked.program.source(), source)) {
+        if place.as_ref().is_none_or(|linked| !Arc::ptr_eq(linked.program.unrelocated_program(), source)) {
             let replaced = place.take().map(|linked| linked.program);
             let program = SharedFrameProgram::new(
                 source.clone(),
@@ -234,7 +236,7 @@ impl Machine<'_> {
                 program,
                 ty,
                 variable_types: Vec::new(),
-                generation: INDIVIDUAL_CHECK_GENERATION,
+                generation: VALIDATE_INDIVIDUALLY_GENERATION,
             }));
         }
     }
@@ -260,20 +262,20 @@ impl Machine<'_> {
         (linked.variable_types, linked.generation) = (shapes, generation);
         self.verified_generation.set(generation);
         self.verified_env = None;
-        self.is_scope_fresh.set(true);
+        self.is_cached_scope_current.set(true);
     }
 }
 
 /// Whether an expression runs no user code, has no side effects and reads no table, so that it needs no snapshot.
-pub(super) fn is_self_contained(expr: &Expr) -> bool {
+pub(super) fn needs_no_snapshot(expr: &Expr) -> bool {
     !visit::any_node(expr, &mut |node, _| match node {
         // A cast to a user-defined type may check the constraints of a domain.
         Expr::Relabel { ty, .. } | Expr::CoerceViaIo { ty, .. } => !is_built_in(ty.type_oid),
-        _ => !visit::direct_calls(node).all(is_self_contained_call),
+        _ => !visit::calls_made_by_node(node).all(call_needs_no_snapshot),
     })
 }
 
-fn is_self_contained_call(call: &Call) -> bool {
+fn call_needs_no_snapshot(call: &Call) -> bool {
     /// The OIDs of `textanycat`, `anytextcat`, `concat_ws`, `row_to_json`, `to_json`, `json_build_object`,
     /// `jsonb_build_object` and `to_jsonb`. The only reason why these are STABLE rather than IMMUTABLE is that they
     /// convert their arguments to text.

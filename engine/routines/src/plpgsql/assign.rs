@@ -1,13 +1,13 @@
 //! Assignment to variables and to their fields and elements (PostgreSQL's `exec_assign_value` and `exec_move_row`).
 
 use super::cast::{UNKNOWN_TYPE, column_type, not_a_row_error};
-use super::expression::{Columns, TypedValue};
+use super::expression::{ResultColumns, TypedValue};
 use super::extra_checks::{extra_check_severity, report_violation};
 use super::machine::Machine;
-use super::program::{Slot, Target, TargetStep, VariableType};
+use super::program::{AssignmentPathStep, Slot, Target, VariableType};
 use redoubt_analyze::query::ColumnType;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::extension::TextSubscript;
+use redoubt_functions::extension::TextSubscriptHandler;
 use redoubt_functions::limits::reserve_elements;
 use redoubt_functions::{
     ArrayValue, Datum, MAX_ARRAY_SIZE, Oid, RecordValue, TupleDesc, assign_element, assign_slice, types,
@@ -16,7 +16,7 @@ use redoubt_version::is_built_in;
 use std::sync::Arc;
 
 /// A field selection or subscript in an assignment target, with its subscripts evaluated.
-enum ResolvedStep {
+enum ResolvedTargetStep {
     Field(Arc<str>),
     Element(Vec<i32>),
     /// The subscripts of a `jsonb` or `hstore` value.
@@ -33,16 +33,16 @@ impl Machine<'_> {
         let ty = self.variable_type(target.slot);
         let is_array = matches!(self.values[target.slot], Datum::Array(_));
         let places = match &target.path[..] {
-            [TargetStep::Subscript { slice: false, upper: Some(index), .. }] if is_array => {
-                &[ResolvedStep::Element(vec![self.evaluate_subscript(index)?])][..]
+            [AssignmentPathStep::Subscript { slice: false, upper: Some(index), .. }] if is_array => {
+                &[ResolvedTargetStep::Element(vec![self.evaluate_subscript(index)?])][..]
             }
-            [TargetStep::Field(name)] => &[ResolvedStep::Field(name.clone())][..],
+            [AssignmentPathStep::Field(name)] => &[ResolvedTargetStep::Field(name.clone())][..],
             path => &self.resolve_steps(path, target.slot)?[..],
         };
         // Move the old value out of the variable, so that a large array or row does not have to be copied.
         let old = std::mem::replace(&mut self.values[target.slot], Datum::Null);
         let name = &self.function.variables[target.slot].name;
-        let (value, result) = match self.replace_part(old, ty, places, value, name) {
+        let (value, result) = match self.replace_field_or_element(old, ty, places, value, name) {
             Ok(new) => (new, Ok(())),
             Err((error, old)) => (old, Err(error)),
         };
@@ -71,7 +71,7 @@ impl Machine<'_> {
         };
         let array = Arc::make_mut(array);
         reserve_elements(&mut array.elems, 1)?;
-        redoubt_functions::memory::check()?;
+        redoubt_functions::memory::check_memory_limit()?;
         array.elems.push(element);
         array.dims[0].len += 1;
         Ok(true)
@@ -105,7 +105,7 @@ impl Machine<'_> {
                 Datum::Null => Datum::Null,
                 Datum::Record(record) if record.type_oid == ty.type_oid => value.datum,
                 Datum::Record(record) => {
-                    let desc = self.current_columns(ty.type_oid, desc)?;
+                    let desc = self.current_composite_columns(ty.type_oid, desc)?;
                     self.cast_row(record, ty.type_oid, &desc)?
                 }
                 Datum::Text(_) => self.cast(value.datum, value.ty, (ty.type_oid, -1))?,
@@ -122,7 +122,7 @@ impl Machine<'_> {
         Ok(())
     }
 
-    fn subscript_handler(&mut self, ty: ColumnType) -> PgResult<Option<TextSubscript>> {
+    fn subscript_handler(&mut self, ty: ColumnType) -> PgResult<Option<TextSubscriptHandler>> {
         if is_built_in(ty.type_oid) {
             return Ok(None);
         }
@@ -131,15 +131,15 @@ impl Machine<'_> {
             .catalog()
             .require_type_info(ty.type_oid)?
             .extension
-            .and_then(|code| code.subscript))
+            .and_then(|code| code.subscript_handler))
     }
 
     /// Returns the type of a variable, or of the nested field that `places` selects in it. Returns `None` unless every
     /// item of `places` names an existing field.
-    fn type_at_path(&mut self, slot: Slot, places: &[ResolvedStep]) -> Option<ColumnType> {
+    fn type_at_path(&mut self, slot: Slot, places: &[ResolvedTargetStep]) -> Option<ColumnType> {
         let mut ty = self.variable_type(slot);
         for (depth, place) in places.iter().enumerate() {
-            let ResolvedStep::Field(name) = place else { return None };
+            let ResolvedTargetStep::Field(name) = place else { return None };
             let desc = match self.record_columns(slot).filter(|_| depth == 0) {
                 Some((_, desc)) => desc.clone(),
                 None => self.row_of_nulls(ty.type_oid).ok()?.desc,
@@ -150,7 +150,7 @@ impl Machine<'_> {
     }
 
     /// Returns a `jsonb` or `hstore` value with the part at `keys` replaced.
-    fn replace_by_keys(
+    fn replace_at_key_path(
         &mut self,
         old: &Datum,
         ty: ColumnType,
@@ -175,13 +175,17 @@ impl Machine<'_> {
         }
     }
 
-    fn resolve_steps(&mut self, path: &[TargetStep], slot: Slot) -> PgResult<Vec<ResolvedStep>> {
+    fn resolve_steps(
+        &mut self,
+        path: &[AssignmentPathStep],
+        slot: Slot,
+    ) -> PgResult<Vec<ResolvedTargetStep>> {
         let mut places = Vec::with_capacity(path.len());
         let mut steps = path.iter().peekable();
         while let Some(step) = steps.next() {
-            let TargetStep::Subscript { .. } = step else {
-                if let TargetStep::Field(name) = step {
-                    places.push(ResolvedStep::Field(name.clone()));
+            let AssignmentPathStep::Subscript { .. } = step else {
+                if let AssignmentPathStep::Field(name) = step {
+                    places.push(ResolvedTargetStep::Field(name.clone()));
                 }
                 continue;
             };
@@ -189,30 +193,32 @@ impl Machine<'_> {
                 && (ty.type_oid == types::JSONB || self.subscript_handler(ty)?.is_some())
             {
                 let keys = std::iter::once(step).chain(steps).map(|step| match step {
-                    TargetStep::Subscript { slice: false, upper: Some(key), .. } => self.evaluate(key),
+                    AssignmentPathStep::Subscript { slice: false, upper: Some(key), .. } => {
+                        self.evaluate(key)
+                    }
                     _ => Err(PgError::new(
                         code::DATATYPE_MISMATCH,
                         "a value with keys has no slices or fields",
                     )),
                 });
-                places.push(ResolvedStep::Keys(keys.collect::<PgResult<_>>()?));
+                places.push(ResolvedTargetStep::Keys(keys.collect::<PgResult<_>>()?));
                 break;
             }
             let (mut bounds, mut is_slice) = (Vec::new(), false);
             let mut next = Some(step);
-            while let Some(TargetStep::Subscript { slice, lower, upper }) = next {
+            while let Some(AssignmentPathStep::Subscript { slice, lower, upper }) = next {
                 is_slice |= slice;
                 let lower = lower.as_ref().map(|bound| self.evaluate_subscript(bound)).transpose()?;
                 let upper = upper.as_ref().map(|bound| self.evaluate_subscript(bound)).transpose()?;
                 bounds.push((*slice, lower, upper));
-                next = steps.next_if(|step| matches!(step, TargetStep::Subscript { .. }));
+                next = steps.next_if(|step| matches!(step, AssignmentPathStep::Subscript { .. }));
             }
             places.push(match is_slice {
-                false => {
-                    ResolvedStep::Element(bounds.into_iter().filter_map(|(_, _, upper)| upper).collect())
-                }
+                false => ResolvedTargetStep::Element(
+                    bounds.into_iter().filter_map(|(_, _, upper)| upper).collect(),
+                ),
                 // In a list that contains slices, a single subscript `n` means the slice `1:n`.
-                true => ResolvedStep::Slice(
+                true => ResolvedTargetStep::Slice(
                     bounds
                         .into_iter()
                         .map(|(slice, lower, upper)| if slice { (lower, upper) } else { (Some(1), upper) })
@@ -231,11 +237,11 @@ impl Machine<'_> {
 
     /// Returns `old` with one field or element replaced by `value`. On failure, returns the error together with the
     /// unchanged old value.
-    fn replace_part(
+    fn replace_field_or_element(
         &mut self,
         old: Datum,
         ty: ColumnType,
-        places: &[ResolvedStep],
+        places: &[ResolvedTargetStep],
         value: TypedValue,
         name: &str,
     ) -> Result<Datum, (PgError, Datum)> {
@@ -244,17 +250,17 @@ impl Machine<'_> {
             return cast.map_err(|error| (error, old));
         };
         match place {
-            ResolvedStep::Keys(keys) => {
-                self.replace_by_keys(&old, ty, keys, value).map_err(|error| (error, old))
+            ResolvedTargetStep::Keys(keys) => {
+                self.replace_at_key_path(&old, ty, keys, value).map_err(|error| (error, old))
             }
-            ResolvedStep::Field(field)
+            ResolvedTargetStep::Field(field)
                 if matches!(&old, Datum::Record(row) if row.type_oid == ty.type_oid)
                     || !self.is_domain(ty) =>
             {
                 self.replace_field(old, ty, field, rest, value, name)
             }
             // For a domain, modify the base value and cast it back, so that the constraints check the whole value.
-            ResolvedStep::Field(field) => {
+            ResolvedTargetStep::Field(field) => {
                 let new = self.domain_base_type(ty).and_then(|base| {
                     let row = self
                         .replace_field(old.clone(), base, field, rest, value, name)
@@ -263,12 +269,12 @@ impl Machine<'_> {
                 });
                 new.map_err(|error| (error, old))
             }
-            ResolvedStep::Element(subscripts)
+            ResolvedTargetStep::Element(subscripts)
                 if rest.is_empty() && can_assign_in_place(&old, subscripts) && !self.is_domain(ty) =>
             {
                 self.replace_element_in_place(old, ty, subscripts[0], value)
             }
-            ResolvedStep::Element(_) | ResolvedStep::Slice(_) => {
+            ResolvedTargetStep::Element(_) | ResolvedTargetStep::Slice(_) => {
                 let new = self.replace_element(&old, ty, place, rest, value, name);
                 new.map_err(|error| (error, old))
             }
@@ -280,7 +286,7 @@ impl Machine<'_> {
         old: Datum,
         ty: ColumnType,
         field: &str,
-        rest: &[ResolvedStep],
+        rest: &[ResolvedTargetStep],
         value: TypedValue,
         name: &str,
     ) -> Result<Datum, (PgError, Datum)> {
@@ -305,7 +311,7 @@ impl Machine<'_> {
         };
         let ty = column_type(&record.desc.attrs[at]);
         let part = record.fields[at].clone();
-        match self.replace_part(part, ty, rest, value, field) {
+        match self.replace_field_or_element(part, ty, rest, value, field) {
             Ok(new) => {
                 match Arc::get_mut(&mut record) {
                     Some(own) => own.fields[at] = new,
@@ -359,15 +365,17 @@ impl Machine<'_> {
         &mut self,
         old: &Datum,
         ty: ColumnType,
-        place: &ResolvedStep,
-        rest: &[ResolvedStep],
+        place: &ResolvedTargetStep,
+        rest: &[ResolvedTargetStep],
         value: TypedValue,
         name: &str,
     ) -> PgResult<Datum> {
         let scope = self.cached_scope()?;
         let (base, typmod) = scope.catalog().base_type(ty.type_oid, ty.typmod)?;
         let info = scope.catalog().require_type_info(base)?;
-        if base == types::JSONB || info.extension.is_some_and(|extension| extension.subscript.is_some()) {
+        if base == types::JSONB
+            || info.extension.is_some_and(|extension| extension.subscript_handler.is_some())
+        {
             return Err(PgError::unsupported(format!("assigning to a part of a {} variable", info.name)));
         }
         if !info.is_array() {
@@ -379,7 +387,7 @@ impl Machine<'_> {
         let array = if let Datum::Array(array) = old { array.clone() } else { empty() };
         let element = ColumnType { type_oid: info.elem, typmod, collation: ty.collation };
         let new = match place {
-            ResolvedStep::Slice(bounds) => {
+            ResolvedTargetStep::Slice(bounds) => {
                 let source = self.cast(value.datum, value.ty, (base, typmod))?;
                 match source {
                     Datum::Array(source) => assign_slice(&array, bounds, &source)?,
@@ -388,12 +396,14 @@ impl Machine<'_> {
                     _ => return Ok(old.clone()),
                 }
             }
-            ResolvedStep::Element(subscripts) => {
+            ResolvedTargetStep::Element(subscripts) => {
                 let part = if rest.is_empty() { Datum::Null } else { array_element(&array, subscripts) };
-                let part = self.replace_part(part, element, rest, value, name).map_err(|(error, _)| error)?;
+                let part = self
+                    .replace_field_or_element(part, element, rest, value, name)
+                    .map_err(|(error, _)| error)?;
                 assign_element(&array, subscripts, part)?
             }
-            ResolvedStep::Field(_) | ResolvedStep::Keys(_) => {
+            ResolvedTargetStep::Field(_) | ResolvedTargetStep::Keys(_) => {
                 unreachable!("the caller has met fields and keys")
             }
         };
@@ -450,7 +460,7 @@ impl Machine<'_> {
         &mut self,
         targets: &[Target],
         row: Option<&[Datum]>,
-        columns: &Columns,
+        columns: &ResultColumns,
     ) -> PgResult<()> {
         self.check_column_count(targets, columns.len())?;
         if let [only] = targets
@@ -472,10 +482,17 @@ impl Machine<'_> {
         Ok(())
     }
 
-    fn assign_whole_row(&mut self, slot: Slot, row: Option<&[Datum]>, columns: &Columns) -> PgResult<()> {
+    fn assign_whole_row(
+        &mut self,
+        slot: Slot,
+        row: Option<&[Datum]>,
+        columns: &ResultColumns,
+    ) -> PgResult<()> {
         let function = self.function;
         let wanted = match &function.variables[slot].ty {
-            VariableType::Row(ty, desc) => Some((ty.type_oid, self.current_columns(ty.type_oid, desc)?)),
+            VariableType::Row(ty, desc) => {
+                Some((ty.type_oid, self.current_composite_columns(ty.type_oid, desc)?))
+            }
             VariableType::Scalar(ty) => self.domain_composite_base(ty.type_oid)?,
             VariableType::Record | VariableType::CaseValue => None,
         };
@@ -503,7 +520,7 @@ impl Machine<'_> {
             return Ok(());
         };
         let datum = match row {
-            Some(_) if record.matches_desc(&desc) => {
+            Some(_) if record.matches_tuple_desc(&desc) => {
                 Datum::Record(Arc::new(RecordValue { type_oid, desc, fields: record.fields }))
             }
             Some(_) => self.cast_row(&record, type_oid, &desc)?,
@@ -521,7 +538,7 @@ impl Machine<'_> {
 
     /// Returns the current columns of a composite type. This call or another session may have altered the type since
     /// the function was compiled.
-    pub fn current_columns(&mut self, type_oid: Oid, compiled: &TupleDesc) -> PgResult<TupleDesc> {
+    pub fn current_composite_columns(&mut self, type_oid: Oid, compiled: &TupleDesc) -> PgResult<TupleDesc> {
         if type_oid == types::RECORD {
             return Ok(compiled.clone());
         }
@@ -533,7 +550,7 @@ impl Machine<'_> {
     }
 }
 
-fn desc_matches_columns(desc: &TupleDesc, columns: &Columns) -> bool {
+fn desc_matches_columns(desc: &TupleDesc, columns: &ResultColumns) -> bool {
     desc.len() == columns.len()
         && desc.attrs.iter().zip(columns.iter()).all(|(attribute, (name, ty))| {
             Arc::ptr_eq(&attribute.name, name) && column_type(attribute) == *ty

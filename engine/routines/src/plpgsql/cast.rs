@@ -1,10 +1,10 @@
 //! Casts of values whose types are only known at run time, such as query results that are assigned to variables
 //! (PostgreSQL's `exec_cast_value`).
 
-use super::activation::{CastKey, is_self_contained};
+use super::activation::{CastKey, needs_no_snapshot};
 use super::machine::Machine;
 use redoubt_analyze::query::ColumnType;
-use redoubt_analyze::{AnalyzeContext, Params, TableShape, analyze_column_conversion};
+use redoubt_analyze::{AnalyzeContext, ExpressionTableInfo, Params, analyze_column_conversion};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Datum, Env, Oid, RecordValue, TupleDesc, io, types};
 use redoubt_plan::{RowProgram, compile_row_program};
@@ -27,7 +27,7 @@ struct CompiledCast {
     validity_conditions: Option<PlanConditions>,
     /// The compiled cast. `None` if the value must be converted through its text form.
     program: Option<Arc<RowProgram>>,
-    is_self_contained: bool,
+    needs_no_snapshot: bool,
 }
 
 impl Machine<'_> {
@@ -63,7 +63,7 @@ impl Machine<'_> {
         if !self.is_program_verified(number)? {
             return self.revalidate_and_cast(number, value, from, to);
         }
-        self.extra_input_slots(number)[0].set(value);
+        self.non_variable_input_slots(number)[0].set(value);
         let output = self.run_verified_program(number)?;
         Ok(self.take_output(output).datum)
     }
@@ -78,8 +78,8 @@ impl Machine<'_> {
     ) -> PgResult<Datum> {
         let (casts, key) = (&self.caller.routines.casts.0, ((from.type_oid, from.typmod), to));
         let known = casts.borrow().get(&key).cloned();
-        let may_be_marked = known.as_ref().is_none_or(|cast| cast.is_self_contained);
-        let scope = if may_be_marked { self.fresh_scope()? } else { self.cached_scope()? };
+        let may_be_marked = known.as_ref().is_none_or(|cast| cast.needs_no_snapshot);
+        let scope = if may_be_marked { self.up_to_date_scope()? } else { self.cached_scope()? };
         let cast = match known
             .filter(|cast| cast.validity_conditions.as_ref().is_some_and(|made| made.are_unchanged(&scope)))
         {
@@ -93,7 +93,7 @@ impl Machine<'_> {
         let Some(program) = &cast.program else {
             let env = scope.env();
             return match value {
-                Datum::Null => io::null_input(to.0, &env),
+                Datum::Null => io::domain_checked_null(to.0, &env),
                 _ => io::input(to.0, to.1, &io::output_text(&value, from.type_oid, &env)?, &env),
             };
         };
@@ -103,10 +103,10 @@ impl Machine<'_> {
             ColumnType { type_oid: to.0, typmod: to.1, collation: 0 },
             std::iter::empty(),
         );
-        if may_be_marked && cast.is_self_contained && cast.validity_conditions.is_some() {
+        if may_be_marked && cast.needs_no_snapshot && cast.validity_conditions.is_some() {
             self.mark_program_verified(number, &scope, std::iter::empty());
         }
-        self.extra_input_slots(number)[0].set(value);
+        self.non_variable_input_slots(number)[0].set(value);
         Ok(self.run_linked_program(number, &scope)?.datum)
     }
 
@@ -129,14 +129,14 @@ impl Machine<'_> {
         let attribute = Attribute::new("value", from.type_oid);
         let attribute = Attribute { typmod: from.typmod, collation: from.collation, ..attribute };
         let desc = TupleDesc::new(vec![attribute]);
-        let table = TableShape { name: "value".into(), relid: 0, desc: desc.clone(), row_type: 0 };
+        let table = ExpressionTableInfo { name: "value".into(), relid: 0, desc: desc.clone(), row_type: 0 };
         let env = scope.env();
         let params = Params::with_fixed_types(Vec::new());
         let context =
             AnalyzeContext { catalog: scope.catalog(), env: &env, search_path: &scope.search_path, params };
         let expr = analyze_column_conversion(None, 1, to, &table, context)?;
         let settings = self.caller.tx.planner_settings();
-        let is_self_contained = expr.as_ref().is_some_and(is_self_contained);
+        let is_self_contained = expr.as_ref().is_some_and(needs_no_snapshot);
         let program = match expr {
             None => None,
             Some(expr) => Some(self.caller.tx.with_planner(scope, &settings, |planner| {
@@ -146,7 +146,7 @@ impl Machine<'_> {
         Ok(CompiledCast {
             validity_conditions: PlanConditions::from_recording(scope, recording),
             program,
-            is_self_contained,
+            needs_no_snapshot: is_self_contained,
         })
     }
 
@@ -196,7 +196,7 @@ impl Machine<'_> {
             }
             self.take_output((output, ty))
         } else {
-            self.evaluate_unverified(expression)?
+            self.evaluate_slow_path(expression)?
         };
         Ok(matches!(self.cast(value.datum, value.ty, (types::BOOL, -1))?, Datum::Bool(true)))
     }

@@ -39,7 +39,7 @@ pub(super) struct CompileInput<'a> {
     pub collation: Oid,
     /// Whether the body is being compiled for a call, in which case its text is not part of the client's current
     /// statement.
-    pub is_for_call: bool,
+    pub is_compiling_for_call: bool,
     /// The byte offset of the body in the client's statement, if it appears there.
     pub statement_offset: Option<usize>,
 }
@@ -106,7 +106,7 @@ pub(super) fn compile(scope: &StatementScope<'_>, source: &CompileInput<'_>) -> 
     };
     // An error with a position in the client's own statement needs no context line.
     compiled.map_err(|error| match error.fields().position {
-        Some(_) if !source.is_for_call => written.with_original_position(error),
+        Some(_) if !source.is_compiling_for_call => written.with_original_position(error),
         _ => written.with_original_position(error).context(format!(
             "compilation of PL/pgSQL function \"{}\" near line {}",
             source.name,
@@ -151,7 +151,7 @@ fn compile_body(
     for variable in &mut compiler.variables {
         if let VariableType::Scalar(ty) = &mut variable.ty
             && ty.collation == redoubt_functions::collation::DEFAULT_OID
-            && source.collation != redoubt_functions::collation::INDETERMINATE_OID
+            && source.collation != redoubt_functions::collation::INDETERMINATE_COLLATION_OID
         {
             *ty = ty.with_collation(source.collation);
         }
@@ -181,9 +181,9 @@ fn compile_body(
         idle_activations: Default::default(),
         depends_on_catalog: compiler.depends_on_catalog
             || scope.catalog().require_type_info(source.result_type)?.typtype == 'c',
-        row_types,
+        variable_row_types: row_types,
         catalog_dependencies: recording.finish(),
-        required_leniency: compiler.required_leniency.get(),
+        non_strict_construct: compiler.required_leniency.get(),
     })
 }
 
@@ -224,7 +224,7 @@ impl Compiler<'_> {
     /// Sends a warning whose position refers to the original text of the body.
     fn warn(&self, warning: PgError) {
         self.scope.tx.notice(match self.source.statement_offset {
-            Some(begins) => warning.offset_position(begins),
+            Some(begins) => warning.shift_error_position(begins),
             None => warning.in_internal_query(self.original_body.text),
         });
     }
@@ -245,7 +245,7 @@ impl Compiler<'_> {
     fn declare_parameters(&mut self) -> PgResult<(Vec<Slot>, ResultShape)> {
         if self.source.argument_types.contains(&types::ANYARRAY) {
             let message = "PL/pgSQL functions cannot accept type anyarray";
-            self.require_leniency(
+            self.accept_unless_strict_mode(
                 Leniency::AnyarrayArguments,
                 PgError::new(code::FEATURE_NOT_SUPPORTED, message),
             )?;
@@ -368,13 +368,13 @@ impl Compiler<'_> {
         }
         let number = self.next_program_index.replace(self.next_program_index.get() + 2);
         let mut expression = Expression::parse(&fragment.text, form, inputs, self.variable_conflict, number)
-            .map_err(|error| error.offset_position(fragment.pos))?;
+            .map_err(|error| error.shift_error_position(fragment.pos))?;
         // As in PostgreSQL, each SQL fragment sends its own escape warnings: when the function is validated, and when
         // the fragment is first used.
         if self.source.is_validating() {
             self.send_escape_warnings(fragment.pos, fragment.text.len());
         } else if self.source.proc_row.is_some() {
-            *expression.escape_warnings.get_mut() = self.original_body.fragment_warnings(fragment);
+            *expression.escape_warnings.get_mut() = self.original_body.fragment_escape_warnings(fragment);
         }
         Ok(expression)
     }

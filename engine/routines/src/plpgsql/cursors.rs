@@ -1,7 +1,7 @@
 //! Cursors in PL/pgSQL. They belong to the session and may outlive the call. A variable of type `refcursor` contains a
 //! cursor's name.
 
-use super::expression::{Columns, Expression, TypedValue};
+use super::expression::{Expression, ResultColumns, TypedValue};
 use super::machine::Machine;
 use super::program::*;
 use super::query::TEXT_TYPE;
@@ -32,7 +32,7 @@ impl Machine<'_> {
         if !self.values[slot].is_null() {
             return self.cursor_name(slot);
         }
-        if self.caller.tx.rejects_leniency(Leniency::AssignedConstants) {
+        if self.caller.tx.strict_mode_rejects(Leniency::AssignedConstants) {
             self.function.variables[slot].check_assignable()?;
         }
         self.generate_cursor_name(slot)
@@ -79,7 +79,7 @@ impl Machine<'_> {
         let values = query.parameter_values(self);
         let host = self.caller.host;
         let variable = &self.function.variables[slot];
-        let has_first_name = !Behavior::UnnamedCursors.is_on()
+        let has_first_name = !Behavior::UnnamedCursors.is_enabled()
             && variable.cursor_index.is_some()
             && *variable.name == *name
             && !self.open_cursors.contains(&slot);
@@ -89,7 +89,7 @@ impl Machine<'_> {
             Err(error)
                 if has_first_name
                     && error.code() == code::DUPLICATE_CURSOR
-                    && !self.caller.tx.rejects_leniency(Leniency::DuplicateBoundCursors) =>
+                    && !self.caller.tx.strict_mode_rejects(Leniency::DuplicateBoundCursors) =>
             {
                 host.open_cursor(
                     &self.generate_cursor_name(slot)?,
@@ -166,7 +166,7 @@ impl Machine<'_> {
         &mut self,
         name: &str,
         direction: FetchDirection,
-    ) -> PgResult<(Columns, Option<Vec<Datum>>, u64)> {
+    ) -> PgResult<(ResultColumns, Option<Vec<Datum>>, u64)> {
         self.invalidate_scope();
         let mut row = None;
         let (columns, passed) = self.caller.host.advance_cursor(name, direction, &mut |values, _| {

@@ -7,8 +7,8 @@ mod plan_registry;
 mod simple;
 
 use super::machine::Machine;
-use super::program::{Slot, Target, TargetStep, VariableType};
-pub(super) use crate::caller::Columns;
+use super::program::{AssignmentPathStep, Slot, Target, VariableType};
+pub(super) use crate::caller::ResultColumns;
 use crate::routine::have_same_columns;
 pub(crate) use origin::{FragmentKind, SqlFragment};
 use parking_lot::Mutex;
@@ -77,7 +77,7 @@ pub(super) enum PlannedVariableType {
 
 enum PlanKind {
     Simple(Arc<SimpleExpression>),
-    Query(Arc<CachedPlan>, Columns),
+    Query(Arc<CachedPlan>, ResultColumns),
     /// A query whose plan was evicted to free memory.
     Evicted(Box<NameResolutionConditions>),
 }
@@ -148,7 +148,7 @@ impl Expression {
         Ok(Expression {
             origin: SqlFragment { text: text.into(), kind },
             program_index,
-            untyped_field_mask: untyped_field_mask(&statement),
+            untyped_field_mask: untyped_literal_field_mask(&statement),
             escape_warnings: Mutex::default(),
             statement,
             inputs,
@@ -176,7 +176,7 @@ impl Expression {
         matches!(self.utility(), Some(UtilityStatement::Call(_)))
     }
 
-    pub fn is_do(&self) -> bool {
+    pub fn is_do_statement(&self) -> bool {
         matches!(self.utility(), Some(UtilityStatement::Do { .. }))
     }
 
@@ -215,8 +215,8 @@ impl Expression {
 
     /// Returns the system columns of a trigger's OLD and NEW, if this expression's text may refer to them. They are
     /// passed as the query's last parameters.
-    fn system_column_rows<'m>(&self, machine: &'m Machine<'_>) -> &'m [Datum] {
-        if self.mentions_system_column { &machine.system_column_rows } else { &[] }
+    fn old_new_system_columns<'m>(&self, machine: &'m Machine<'_>) -> &'m [Datum] {
+        if self.mentions_system_column { &machine.trigger_system_columns } else { &[] }
     }
 
     /// Whether the variables still have the types for which a plan was built. `shapes` lists those types.
@@ -258,7 +258,7 @@ impl Expression {
             let ColumnType { type_oid, collation, typmod } = machine.variable_type(input.slot);
             names.push(VariableName {
                 qualifier,
-                qualified_only: false,
+                requires_qualifier: false,
                 name,
                 fields,
                 collation,
@@ -272,7 +272,7 @@ impl Expression {
             names.push(VariableName::default());
             transition_tables.push((name.clone(), oids.len() as u32));
         }
-        for (row, _) in ["old", "new"].into_iter().zip(self.system_column_rows(machine)) {
+        for (row, _) in ["old", "new"].into_iter().zip(self.old_new_system_columns(machine)) {
             oids.push(types::RECORD);
             names.push(VariableName::system_columns_record(row));
         }
@@ -287,7 +287,7 @@ impl Expression {
         let named = |name: &str| self.inputs.iter().rev().find(|input| *input.name == *name);
         let target = |input: &InputVariable, fields: &[ast::Ident]| Target {
             slot: input.slot,
-            path: fields.iter().map(|field| TargetStep::Field(field.name.clone())).collect(),
+            path: fields.iter().map(|field| AssignmentPathStep::Field(field.name.clone())).collect(),
         };
         let [first, rest @ ..] = column.parts.as_slice() else { return None };
         if let Some(second) = rest.first() {
@@ -304,7 +304,7 @@ impl Expression {
     pub fn parameter_values(&self, machine: &Machine<'_>) -> Vec<Datum> {
         let mut values = Vec::from_iter(self.inputs.iter().map(|input| machine.values[input.slot].clone()));
         self.mentioned_transition_tables(machine).for_each(|(_, _, rows)| values.push(rows.clone()));
-        values.extend_from_slice(self.system_column_rows(machine));
+        values.extend_from_slice(self.old_new_system_columns(machine));
         values
     }
 
@@ -321,7 +321,7 @@ impl Expression {
 
     /// Returns the plan for a query, with its tables locked. If a cached plan is reused, `machine.cached_scope` is set
     /// to the statement scope in which to run it.
-    pub fn plan(&self, machine: &mut Machine<'_>) -> PgResult<(PlannedStatement, Columns)> {
+    pub fn plan(&self, machine: &mut Machine<'_>) -> PgResult<(PlannedStatement, ResultColumns)> {
         let caller = machine.caller;
         let callers = machine.caller_snapshot.clone();
         let look = || super::machine::function_scope(caller.tx, callers.as_ref());
@@ -346,7 +346,7 @@ impl Expression {
                 return Ok((generic.planned.clone(), columns));
             }
         }
-        let mut columns: Columns = Arc::new([]);
+        let mut columns: ResultColumns = Arc::new([]);
         let (planned, cached) =
             caller.tx.plan_for_cache_in_scope(look, || self.build_plan(machine, &[], &mut columns))?;
         if let Some(generic) = cached.map(|cached| Arc::new(cached.for_prepared_statement())) {
@@ -376,8 +376,8 @@ impl Expression {
         &self,
         machine: &Machine<'_>,
         generic: &CachedPlan,
-    ) -> PgResult<Option<(PlannedStatement, Columns)>> {
-        let mut columns: Columns = Arc::new([]);
+    ) -> PgResult<Option<(PlannedStatement, ResultColumns)>> {
+        let mut columns: ResultColumns = Arc::new([]);
         let custom = ignore_parameter_value_errors(self.build_plan(
             machine,
             &self.parameter_values(machine),
@@ -401,7 +401,7 @@ impl Expression {
         &self,
         machine: &Machine<'_>,
         values: &[Datum],
-        columns: &mut Columns,
+        columns: &mut ResultColumns,
     ) -> PgResult<PlannedStatement> {
         let (tx, dml) = (machine.caller.tx, self.dml_statement()?);
         let plan = |scope: &StatementScope<'_>| {
@@ -422,13 +422,13 @@ impl Expression {
     }
 }
 
-pub(super) fn query_columns(query: &Query) -> Columns {
+pub(super) fn query_columns(query: &Query) -> ResultColumns {
     let outputs = query.output_columns();
     let shown = outputs.iter().filter(|entry| !entry.junk);
     shown.map(|entry| (entry.name.clone(), entry.expr.ty())).collect()
 }
 
-fn untyped_field_mask(statement: &StatementKind) -> u64 {
+fn untyped_literal_field_mask(statement: &StatementKind) -> u64 {
     let StatementKind::Query(query) = statement else { return 0 };
     let ast::QueryBody::Select(select) = &query.body else { return 0 };
     let [ast::Target { expr: ast::Expr::Row { fields, .. }, .. }] = &select.targets[..] else { return 0 };

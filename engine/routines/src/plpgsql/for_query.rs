@@ -20,7 +20,7 @@ use redoubt_version::Leniency;
 use std::collections::VecDeque;
 
 const FIRST_PREFETCH_ROWS: usize = 10;
-const LATER_PREFETCH_ROWS: usize = 50;
+const SUBSEQUENT_PREFETCH_ROWS: usize = 50;
 /// The maximum size of a batch of rows that a FOR loop prefetches. It keeps a loop over large values within the memory
 /// limit.
 const MAX_BATCH_BYTES: usize = 16 << 20;
@@ -73,7 +73,7 @@ impl PrefetchedRows {
         let has_effects = has_side_effects(&running.scope, plan)?;
         let is_needed = has_effects
             || !plan.read_only
-            || machine.caller.tx.rejects_leniency(Leniency::UnreachedLoopErrors);
+            || machine.caller.tx.strict_mode_rejects(Leniency::UnreachedLoopErrors);
         Ok(is_needed.then(|| PrefetchedRows {
             rows: VecDeque::new(),
             next_batch_size: FIRST_PREFETCH_ROWS,
@@ -94,7 +94,7 @@ impl PrefetchedRows {
     }
 
     fn fetch_batch(&mut self, machine: &Machine<'_>, source: &mut LoopSource<'_>) -> PgResult<()> {
-        let size = std::mem::replace(&mut self.next_batch_size, LATER_PREFETCH_ROWS);
+        let size = std::mem::replace(&mut self.next_batch_size, SUBSEQUENT_PREFETCH_ROWS);
         let mut bytes = 0;
         while self.rows.len() < size && bytes < MAX_BATCH_BYTES && !self.is_at_end {
             let before = self.next_unused_command_id(machine)?;
@@ -108,7 +108,7 @@ impl PrefetchedRows {
                     // Raise the error now if the failed call has written anything, because only raising it undoes those
                     // writes.
                     if error.is_transient()
-                        || machine.caller.tx.rejects_leniency(Leniency::UnreachedLoopErrors)
+                        || machine.caller.tx.strict_mode_rejects(Leniency::UnreachedLoopErrors)
                         || self.next_unused_command_id(machine)? != before
                     {
                         return Err(error);
@@ -149,7 +149,7 @@ fn detect_side_effects(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<bool
             return Ok(true);
         }
     }
-    Ok(plan.checks_domains)
+    Ok(plan.may_check_domain_constraints)
 }
 
 impl<'s> Machine<'s> {
@@ -168,11 +168,12 @@ impl<'s> Machine<'s> {
 
     /// Executes a FOR loop over the rows of a query.
     pub fn run_query_loop(&mut self, targets: &[Target], rows: &QuerySource, body: &Loop) -> PgResult<Flow> {
-        let mut rows = self.open_stream(rows, |tag, _| cannot_open_cursor_error(&format!("{tag} query")))?;
+        let mut rows =
+            self.open_row_stream(rows, |tag, _| cannot_open_cursor_error(&format!("{tag} query")))?;
         let mut forbids_commit = !rows.is_select();
         if let RowStream::Running(running) = &mut rows {
             forbids_commit |= running.statement.changes_rows()
-                && self.caller.tx.rejects_leniency(Leniency::CommitInChangingLoop);
+                && self.caller.tx.strict_mode_rejects(Leniency::CommitInChangingLoop);
             running.begin_loop(self)?;
         }
         let (columns, mut batches) = (rows.columns(), PrefetchedRows::for_loop(self, &rows)?);
@@ -183,7 +184,7 @@ impl<'s> Machine<'s> {
             rows => LoopSource::Local(rows),
         };
         let (mut found, mut flow) = (false, Flow::Next);
-        self.modifying_loop_count += u32::from(forbids_commit);
+        self.active_dml_loop_count += u32::from(forbids_commit);
         loop {
             if let Some(batches) = &mut batches {
                 let Some(row) = batches.next(self, &mut rows)? else { break };
@@ -199,7 +200,7 @@ impl<'s> Machine<'s> {
                 break;
             }
         }
-        self.modifying_loop_count -= u32::from(forbids_commit);
+        self.active_dml_loop_count -= u32::from(forbids_commit);
         match rows {
             LoopSource::Local(RowStream::Running(running))
                 if batches.is_some_and(|batches| batches.deferred_error.is_some()) =>

@@ -24,7 +24,7 @@ use std::cell::RefCell;
 
 /// The queries of a session's running FOR loops whose bodies may end the transaction, with the outermost loop first.
 #[derive(Default)]
-pub(crate) struct LoopQueries(RefCell<Vec<LoopQueryState>>);
+pub(crate) struct ForLoopQueryStack(RefCell<Vec<LoopQueryState>>);
 
 enum LoopQueryState {
     Running(Box<RunningLoopQuery>),
@@ -41,7 +41,7 @@ enum LoopQueryState {
 struct RunningLoopQuery {
     statement: RunningStatement,
     snapshot: Snapshot,
-    origin: SqlFragment,
+    source_fragment: SqlFragment,
     meter: NestedUsageMeter,
     /// The functions that the statement has called; see [`StatementScope::swap_called_functions`].
     called_functions: Vec<(Oid, Oid)>,
@@ -50,11 +50,11 @@ struct RunningLoopQuery {
     nesting_depths_at_start: (u32, usize),
 }
 
-/// A FOR loop's handle to its entry in `LoopQueries`. Dropping the handle removes the entry.
+/// A FOR loop's handle to its entry in `ForLoopQueryStack`. Dropping the handle removes the entry.
 pub(super) struct LoopQueryHandle<'s> {
     caller: Caller<'s>,
     entry_index: usize,
-    audit: AuditedPlan<'s>,
+    audited_plan: AuditedPlan<'s>,
     /// The most recently fetched row.
     pub row: Vec<Datum>,
 }
@@ -67,15 +67,15 @@ impl<'s> LoopQueryHandle<'s> {
         let query = RunningLoopQuery {
             statement,
             snapshot,
-            origin,
+            source_fragment: origin,
             meter,
             called_functions: Vec::new(),
-            nesting_depths_at_start: current_nesting(caller.tx),
+            nesting_depths_at_start: owner_and_subtransaction_depths(caller.tx),
         };
         let mut entries = caller.routines.loop_queries.0.borrow_mut();
         entries.push(LoopQueryState::Running(Box::new(query)));
         machine.invalidate_scope();
-        LoopQueryHandle { caller, entry_index: entries.len() - 1, audit, row: Vec::new() }
+        LoopQueryHandle { caller, entry_index: entries.len() - 1, audited_plan: audit, row: Vec::new() }
     }
 
     /// Fetches the next row. Returns false if there are no more.
@@ -103,7 +103,7 @@ impl<'s> LoopQueryHandle<'s> {
             LoopQueryState::Failed(error) => return Err(error),
             LoopQueryState::Running(_) | LoopQueryState::InUse => 0,
         };
-        self.audit.finish(rows);
+        self.audited_plan.finish(rows);
         machine.invalidate_scope();
         Ok(())
     }
@@ -118,8 +118,8 @@ impl Drop for LoopQueryHandle<'_> {
 impl Caller<'_> {
     /// Materializes the remaining rows of all running FOR loops, before a COMMIT or ROLLBACK.
     pub(crate) fn materialize_loop_queries(self) -> PgResult<()> {
-        self.materialize_matching(|query| match query.statement.changes_rows() {
-            true if self.tx.rejects_leniency(Leniency::CommitInChangingLoop) => {
+        self.materialize_matching_queries(|query| match query.statement.changes_rows() {
+            true if self.tx.strict_mode_rejects(Leniency::CommitInChangingLoop) => {
                 Err(commit_in_modifying_loop_error())
             }
             _ => Ok(true),
@@ -132,11 +132,12 @@ impl Caller<'_> {
     /// computed in any of those states.
     #[inline]
     pub(crate) fn materialize_loop_queries_early(self) -> PgResult<()> {
-        if self.routines.loop_queries.is_empty() || self.tx.rejects_leniency(Leniency::DdlUnderInnerQuery) {
+        if self.routines.loop_queries.is_empty() || self.tx.strict_mode_rejects(Leniency::DdlUnderInnerQuery)
+        {
             return Ok(());
         }
-        let now = current_nesting(self.tx);
-        self.materialize_matching(|query| {
+        let now = owner_and_subtransaction_depths(self.tx);
+        self.materialize_matching_queries(|query| {
             Ok(query.nesting_depths_at_start == now
                 && !query.statement.changes_rows()
                 && !query.statement.is_aborted())
@@ -154,7 +155,10 @@ impl Caller<'_> {
         }
     }
 
-    fn materialize_matching(self, is_chosen: impl Fn(&RunningLoopQuery) -> PgResult<bool>) -> PgResult<()> {
+    fn materialize_matching_queries(
+        self,
+        is_chosen: impl Fn(&RunningLoopQuery) -> PgResult<bool>,
+    ) -> PgResult<()> {
         let queries = &self.routines.loop_queries;
         let count = queries.0.borrow().len();
         for at in 0..count {
@@ -190,7 +194,7 @@ impl Machine<'_> {
     }
 }
 
-impl LoopQueries {
+impl ForLoopQueryStack {
     #[inline]
     fn is_empty(&self) -> bool {
         self.0.borrow().is_empty()
@@ -233,11 +237,11 @@ impl RunningLoopQuery {
         scope.swap_called_functions(&mut self.called_functions);
         let fetched = self.meter.measure(|| fetch(&mut self.statement, &scope));
         scope.swap_called_functions(&mut self.called_functions);
-        fetched.map_err(|error| annotate_loop_error(&self.origin, error))
+        fetched.map_err(|error| annotate_loop_error(&self.source_fragment, error))
     }
 
     fn finish(self, tx: Transaction<'_>) -> PgResult<u64> {
-        let RunningLoopQuery { statement, snapshot, origin, mut meter, .. } = self;
+        let RunningLoopQuery { statement, snapshot, source_fragment: origin, mut meter, .. } = self;
         let (scope, is_counted) =
             (StatementScope::new(tx, snapshot)?, counts_as_statement(&origin, statement.plan()));
         let rows = meter.measure(|| statement.finish_with_text(&scope, Some(&origin.text)));
@@ -249,6 +253,6 @@ impl RunningLoopQuery {
     }
 }
 
-fn current_nesting(tx: Transaction<'_>) -> (u32, usize) {
+fn owner_and_subtransaction_depths(tx: Transaction<'_>) -> (u32, usize) {
     (tx.run_as_owner_depth(), tx.subtransaction_depth())
 }

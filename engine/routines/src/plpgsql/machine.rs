@@ -2,7 +2,7 @@
 
 use super::activation::{Activation, UNVERIFIED_GENERATION};
 use super::expression::FragmentKind;
-use super::expression::{Columns, Expression, SqlFragment, TypedValue};
+use super::expression::{Expression, ResultColumns, SqlFragment, TypedValue};
 use super::program::{CompiledFunction, Slot, VariableType};
 use crate::caller::Caller;
 use redoubt_analyze::query::{ColumnType, CommandType};
@@ -13,7 +13,7 @@ use redoubt_functions::{Datum, Oid, TupleDesc, types};
 use redoubt_plan::Plan;
 use redoubt_statement::audit::AuditedPlan;
 use redoubt_statement::env::StatementEnv;
-use redoubt_statement::in_use::StatementOwner;
+use redoubt_statement::in_use::StatementCallerKind;
 use redoubt_statement::nested_usage::NestedUsageMeter;
 use redoubt_statement::run::{BoundParams, PlannedStatement};
 use redoubt_statement::running::{ALL_ROWS, RunningStatement};
@@ -29,7 +29,7 @@ use std::sync::Arc;
 pub(crate) struct CallFrame {
     pub function: Arc<CompiledFunction>,
     pub line: u32,
-    pub activity: &'static str,
+    pub error_context_activity: &'static str,
     /// The SQL fragment that the call is currently running.
     pub statement: Option<SqlFragment>,
 }
@@ -52,10 +52,10 @@ pub(super) struct Machine<'s> {
     pub verified_env: Option<&'s StatementEnv<'s>>,
     /// Whether `cached_scope` is still up to date. It stays so as long as the call only evaluates expressions that run
     /// no user code and read no table.
-    pub is_scope_fresh: Cell<bool>,
+    pub is_cached_scope_current: Cell<bool>,
     /// Whether this call's [`CallFrame`], which is used for error context, has already been updated to the current
     /// statement.
-    is_frame_current: Cell<bool>,
+    is_error_context_current: Cell<bool>,
     /// The types of the values that CASE statements are testing, by slot.
     case_value_types: Vec<(Slot, ColumnType)>,
     /// For a trigger function, the row type and the columns of the trigger's table.
@@ -63,7 +63,7 @@ pub(super) struct Machine<'s> {
     /// The transition tables of a trigger, which are only visible to this call.
     pub transition_tables: Vec<(Arc<str>, ColumnType, Datum)>,
     /// The system columns of a trigger's OLD and NEW, if the function refers to any.
-    pub system_column_rows: Vec<Datum>,
+    pub trigger_system_columns: Vec<Datum>,
     /// The caller's snapshot, if this function is not VOLATILE and therefore runs under that snapshot.
     pub caller_snapshot: Option<Snapshot>,
     /// The cached statement scope. It is reused until a change occurs that the next expression must see.
@@ -85,20 +85,20 @@ pub(super) struct Machine<'s> {
     /// The value of ROW_COUNT for GET DIAGNOSTICS.
     pub row_count: u64,
     /// The errors that exception handlers are currently handling, with the innermost last.
-    pub handled_errors: Vec<PgError>,
+    pub errors_being_handled: Vec<PgError>,
     /// The line of the current statement. `activity` is that statement's name, or a description of what else the
     /// function is doing.
     pub line: u32,
-    pub activity: &'static str,
+    pub error_context_activity: &'static str,
     /// Whether the error that is being propagated already has this function's context line.
     pub error_has_context: bool,
     /// The number of active FOR loops over data-modifying queries. The transaction may not end inside such a loop.
-    pub modifying_loop_count: u32,
+    pub active_dml_loop_count: u32,
     /// The variables of the bound cursors that have been opened under their declared names since execution entered the
     /// block that declares them.
     pub open_cursors: Vec<Slot>,
     /// The number of utility statements that the session's PL/pgSQL code had run when this call started.
-    pub utility_count_at_start: u64,
+    pub utility_statement_count_at_start: u64,
 }
 
 impl<'s> Machine<'s> {
@@ -120,12 +120,12 @@ impl<'s> Machine<'s> {
             caller_env: None,
             verified_generation: Cell::new(UNVERIFIED_GENERATION),
             verified_env: None,
-            is_scope_fresh: Cell::new(false),
-            is_frame_current: Cell::new(true),
+            is_cached_scope_current: Cell::new(false),
+            is_error_context_current: Cell::new(true),
             case_value_types: Vec::new(),
             trigger_table_row_type: None,
             transition_tables: Vec::new(),
-            system_column_rows: Vec::new(),
+            trigger_system_columns: Vec::new(),
             caller_snapshot,
             cached_scope: None,
             atomic,
@@ -135,13 +135,13 @@ impl<'s> Machine<'s> {
             return_untyped_field_mask: 0,
             expected_columns: None,
             row_count: 0,
-            handled_errors: Vec::new(),
+            errors_being_handled: Vec::new(),
             line: 0,
-            activity: "",
+            error_context_activity: "",
             error_has_context: false,
-            modifying_loop_count: 0,
+            active_dml_loop_count: 0,
             open_cursors: Vec::new(),
-            utility_count_at_start: caller.routines.utility_statement_count.get(),
+            utility_statement_count_at_start: caller.routines.utility_statement_count.get(),
         }
     }
 
@@ -188,7 +188,7 @@ impl<'s> Machine<'s> {
     /// sufficient for code that reads nothing but variables.
     pub fn cached_scope(&mut self) -> PgResult<Rc<StatementScope<'s>>> {
         if let Some(scope) = &self.cached_scope {
-            self.before_user_code();
+            self.prepare_for_user_code();
             return Ok(scope.clone());
         }
         self.new_scope()
@@ -196,8 +196,8 @@ impl<'s> Machine<'s> {
 
     /// Returns a statement scope that reflects the current search path and catalogs, reusing the cached scope if it is
     /// still up to date.
-    pub fn fresh_scope(&mut self) -> PgResult<Rc<StatementScope<'s>>> {
-        if self.is_scope_fresh.get() { self.cached_scope() } else { self.new_scope() }
+    pub fn up_to_date_scope(&mut self) -> PgResult<Rc<StatementScope<'s>>> {
+        if self.is_cached_scope_current.get() { self.cached_scope() } else { self.new_scope() }
     }
 
     /// Creates and caches a new statement scope.
@@ -215,28 +215,29 @@ impl<'s> Machine<'s> {
 
     /// Discards the cached statement scope, because of a change that the next expression must see.
     pub fn invalidate_scope(&mut self) {
-        self.before_user_code();
+        self.prepare_for_user_code();
         self.cached_scope = None;
     }
 
     /// Prepares for running user code, which may read this call's current line and statement, and may change settings
     /// or catalogs. Every method that returns a statement scope calls this.
     #[inline]
-    fn before_user_code(&self) {
+    fn prepare_for_user_code(&self) {
         self.verified_generation.set(UNVERIFIED_GENERATION);
-        self.is_scope_fresh.set(false);
-        if !self.is_frame_current.replace(true)
+        self.is_cached_scope_current.set(false);
+        if !self.is_error_context_current.replace(true)
             && let Some(frame) = self.caller.routines.plpgsql_stack.borrow_mut().last_mut()
         {
-            (frame.line, frame.activity, frame.statement) = (self.line, self.activity, None);
+            (frame.line, frame.error_context_activity, frame.statement) =
+                (self.line, self.error_context_activity, None);
         }
     }
 
     /// Sets the current line and activity.
     #[inline(always)]
-    pub fn set_position(&mut self, place: (u32, &'static str)) {
-        (self.line, self.activity) = place;
-        self.is_frame_current.set(false);
+    pub fn set_line_and_activity(&mut self, place: (u32, &'static str)) {
+        (self.line, self.error_context_activity) = place;
+        self.is_error_context_current.set(false);
     }
 
     /// Returns the caller's environment if it sees the current catalogs. Returns `None` if its search path is only
@@ -257,7 +258,7 @@ impl<'s> Machine<'s> {
     /// Evaluates an expression.
     pub fn evaluate(&mut self, expression: &Expression) -> PgResult<TypedValue> {
         if !self.is_program_verified(expression.program_index)? {
-            return self.evaluate_unverified(expression);
+            return self.evaluate_slow_path(expression);
         }
         let output = self
             .run_verified_program(expression.program_index)
@@ -267,7 +268,7 @@ impl<'s> Machine<'s> {
 
     /// Evaluates an expression by the slow path, because it has no compiled program that is known to be valid.
     #[inline(never)]
-    pub fn evaluate_unverified(&mut self, expression: &Expression) -> PgResult<TypedValue> {
+    pub fn evaluate_slow_path(&mut self, expression: &Expression) -> PgResult<TypedValue> {
         if let Some(value) = expression.evaluate_if_simple(self)? {
             return Ok(value);
         }
@@ -315,7 +316,7 @@ impl<'s> Machine<'s> {
 
     /// Records the running SQL fragment in this call's frame, so that callees can report it as context.
     pub fn set_frame_statement(&self, statement: Option<&SqlFragment>) {
-        self.before_user_code();
+        self.prepare_for_user_code();
         if let Some(frame) = self.caller.routines.plpgsql_stack.borrow_mut().last_mut() {
             frame.statement = statement.cloned();
         }
@@ -326,7 +327,7 @@ impl<'s> Machine<'s> {
         &mut self,
         PlannedStatement { plan, param_types, .. }: PlannedStatement,
         values: &[Datum],
-        columns: Columns,
+        columns: ResultColumns,
         origin: SqlFragment,
     ) -> PgResult<RunningQuery<'s>> {
         self.set_frame_statement(Some(&origin));
@@ -343,11 +344,11 @@ impl<'s> Machine<'s> {
         let scope = self.cached_scope()?;
         let meter = NestedUsageMeter::new(self.caller.tx, Some(&plan));
         let mut values = std::borrow::Cow::Borrowed(values);
-        if self.utility_count_at_start != self.caller.routines.utility_statement_count.get() {
+        if self.utility_statement_count_at_start != self.caller.routines.utility_statement_count.get() {
             for value in values.to_mut() {
                 // Update row values to their types' current columns, because sorts and index keys compare whole rows. A
                 // field that cannot be converted causes an error only where it is used.
-                let _unfit = value.upgrade_composites(&scope.env());
+                let _unfit = value.convert_to_current_row_types(&scope.env());
             }
         }
         let mut audit = AuditedPlan::default();
@@ -363,7 +364,7 @@ impl<'s> Machine<'s> {
                 BoundParams::from_numbered(&param_types, &values),
             )?;
         }
-        let mut statement = scope.start_plan(&plan, &values, StatementOwner::Nested);
+        let mut statement = scope.start_plan(&plan, &values, StatementCallerKind::Nested);
         if counts_as_statement(&origin, &plan) {
             statement.begin_auto_explain(self.caller.tx);
         }
@@ -375,7 +376,7 @@ impl<'s> Machine<'s> {
 pub(super) struct RunningQuery<'s> {
     pub scope: Rc<StatementScope<'s>>,
     pub statement: RunningStatement,
-    pub columns: Columns,
+    pub columns: ResultColumns,
     pub origin: SqlFragment,
     pub meter: NestedUsageMeter,
     pub audit: AuditedPlan<'s>,
@@ -389,13 +390,13 @@ impl RunningQuery<'_> {
     pub fn begin_loop(&mut self, machine: &Machine<'_>) -> PgResult<()> {
         self.is_read_by_loop = true;
         machine.set_frame_statement(None);
-        let completed = self.meter.measure(|| self.statement.run_changes_to_completion(&self.scope));
+        let completed = self.meter.measure(|| self.statement.run_dml_to_completion(&self.scope));
         completed.map_err(|error| self.annotate_error(error))
     }
 
     /// Fetches the next row. Returns false if there are no more.
     pub fn next(&mut self, machine: &Machine<'_>) -> PgResult<bool> {
-        machine.before_user_code();
+        machine.prepare_for_user_code();
         let has_row = self.meter.measure(|| self.statement.next_row(&self.scope));
         has_row.map_err(|error| self.annotate_error(error))
     }
@@ -415,7 +416,7 @@ impl RunningQuery<'_> {
         machine: &Machine<'_>,
         each: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
     ) -> PgResult<u64> {
-        machine.before_user_code();
+        machine.prepare_for_user_code();
         let count = self.meter.measure(|| self.statement.fetch(&self.scope, ALL_ROWS, each));
         count.map_err(|error| self.annotate_error(error))
     }

@@ -6,7 +6,7 @@ use super::expression::Expression;
 use crate::routine::ResultShape;
 use parking_lot::Mutex;
 use redoubt_analyze::query::ColumnType;
-use redoubt_catalog::Dependencies;
+use redoubt_catalog::CatalogDependencies;
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, SqlState, code};
 use redoubt_functions::{Oid, TupleDesc};
@@ -49,12 +49,12 @@ pub(crate) struct CompiledFunction {
     /// Whether the function uses the types of table rows or columns, so that catalog changes can invalidate it.
     pub(super) depends_on_catalog: bool,
     /// The row types of the function's variables.
-    pub(super) row_types: redoubt_statement::row_types::RowTypeRelations,
+    pub(super) variable_row_types: redoubt_statement::row_types::RowTypeRelations,
     /// The catalog lookups made to resolve the function's types. `None` if other sessions were changing the catalogs at
     /// the time.
-    pub(super) catalog_dependencies: Option<Dependencies>,
+    pub(super) catalog_dependencies: Option<CatalogDependencies>,
     /// The construct in the function, if any, that is only accepted while `redoubt.strict` is off.
-    pub(super) required_leniency: Option<Leniency>,
+    pub(super) non_strict_construct: Option<Leniency>,
 }
 
 /// The declaration of a variable.
@@ -135,7 +135,7 @@ pub(super) enum HandlerCondition {
 /// The target of an assignment: a variable, or a part of one.
 pub(super) struct Target {
     pub slot: Slot,
-    pub path: Vec<TargetStep>,
+    pub path: Vec<AssignmentPathStep>,
 }
 
 impl Target {
@@ -152,7 +152,7 @@ impl Target {
 }
 
 /// A field selection or subscript in an assignment target.
-pub(super) enum TargetStep {
+pub(super) enum AssignmentPathStep {
     Field(Arc<str>),
     Subscript { slice: bool, lower: Option<Box<Expression>>, upper: Option<Box<Expression>> },
 }
@@ -199,7 +199,7 @@ pub(super) enum StatementOp {
     },
     Case {
         /// For a simple CASE, the slot that stores the tested value, and the expression that computes it.
-        subject: Option<(Slot, Expression)>,
+        test_slot_and_expr: Option<(Slot, Expression)>,
         branches: Vec<(Expression, Vec<Statement>)>,
         otherwise: Option<Vec<Statement>>,
     },
@@ -254,14 +254,14 @@ pub(super) enum StatementOp {
         is_stacked: bool,
         items: Vec<(Target, DiagnosticsItem)>,
     },
-    OpenBound {
+    OpenBoundCursor {
         cursor: Slot,
         arguments: Vec<Expression>,
     },
-    OpenUnbound {
+    OpenUnboundCursor {
         cursor: Slot,
         scroll: Option<bool>,
-        rows: QuerySource,
+        query_source: QuerySource,
     },
     Fetch {
         cursor: Slot,
@@ -332,12 +332,12 @@ impl StatementOp {
             StatementOp::Assert(..) => "ASSERT",
             StatementOp::Perform(_) => "PERFORM",
             StatementOp::Sql { query, .. } if query.is_call() => "CALL",
-            StatementOp::Sql { query, .. } if query.is_do() => "DO",
+            StatementOp::Sql { query, .. } if query.is_do_statement() => "DO",
             StatementOp::Sql { .. } => "SQL statement",
             StatementOp::Execute { .. } => "EXECUTE",
             StatementOp::GetDiagnostics { is_stacked: true, .. } => "GET STACKED DIAGNOSTICS",
             StatementOp::GetDiagnostics { .. } => "GET DIAGNOSTICS",
-            StatementOp::OpenBound { .. } | StatementOp::OpenUnbound { .. } => "OPEN",
+            StatementOp::OpenBoundCursor { .. } | StatementOp::OpenUnboundCursor { .. } => "OPEN",
             StatementOp::Fetch { is_move, .. } => {
                 if *is_move {
                     "MOVE"

@@ -1,6 +1,6 @@
 //! Executes SQL statements from PL/pgSQL: planned statements, utility statements, and dynamic SQL.
 
-use super::expression::{Columns, Expression, FragmentKind, SqlFragment, TypedValue};
+use super::expression::{Expression, FragmentKind, ResultColumns, SqlFragment, TypedValue};
 use super::extra_checks::{extra_check_severity, report_violation};
 use super::machine::{Machine, RunningQuery, function_scope};
 use super::program::*;
@@ -23,11 +23,16 @@ use std::sync::Arc;
 /// The rows of a statement, either from a running query or already materialized.
 pub(super) enum RowStream<'s> {
     Running(RunningQuery<'s>),
-    Materialized { columns: Columns, rows: Box<StoredRows>, current: Vec<Datum>, processed_row_count: u64 },
+    Materialized {
+        columns: ResultColumns,
+        rows: Box<StoredRows>,
+        current: Vec<Datum>,
+        processed_row_count: u64,
+    },
 }
 
 impl<'s> RowStream<'s> {
-    pub fn columns(&self) -> Columns {
+    pub fn columns(&self) -> ResultColumns {
         match self {
             RowStream::Running(running) => running.columns.clone(),
             RowStream::Materialized { columns, .. } => columns.clone(),
@@ -132,7 +137,7 @@ enum ExecutedSql<'a> {
 
 /// A function that builds the error for a statement that should return rows but does not. It receives the statement's
 /// command tag.
-type NoRowsErrorFn = fn(&str, &SqlFragment) -> PgError;
+type ReturnsNoRowsErrorFn = fn(&str, &SqlFragment) -> PgError;
 
 impl<'s> Machine<'s> {
     /// Executes a static SQL statement from the body.
@@ -405,10 +410,10 @@ impl<'s> Machine<'s> {
         dml: &DmlStatement,
         params: &Params,
         origin: &SqlFragment,
-    ) -> PgResult<(PlannedStatement, Columns)> {
+    ) -> PgResult<(PlannedStatement, ResultColumns)> {
         self.begin_statement()?;
         let (caller, callers) = (self.caller, self.caller_snapshot.clone());
-        let mut columns: Columns = Arc::new([]);
+        let mut columns: ResultColumns = Arc::new([]);
         let planned = caller.tx.plan_and_lock(
             || function_scope(caller.tx, callers.as_ref()),
             |scope| {
@@ -522,7 +527,7 @@ impl<'s> Machine<'s> {
                 );
                 return Err(PgError::new(code::SYNTAX_ERROR, message));
             };
-            if self.caller.tx.rejects_leniency(Leniency::AssignedConstants) {
+            if self.caller.tx.strict_mode_rejects(Leniency::AssignedConstants) {
                 self.function.variables[target.slot].check_assignable()?;
             }
             let value = TypedValue { datum: value.clone(), ty: super::cast::column_type(attribute) };
@@ -532,10 +537,10 @@ impl<'s> Machine<'s> {
     }
 
     /// Starts a static or dynamic query, and returns its rows.
-    pub fn open_stream(
+    pub fn open_row_stream(
         &mut self,
         rows: &QuerySource,
-        without_rows: NoRowsErrorFn,
+        without_rows: ReturnsNoRowsErrorFn,
     ) -> PgResult<RowStream<'s>> {
         match rows {
             QuerySource::Query(query) => match query.utility() {
@@ -556,7 +561,7 @@ impl<'s> Machine<'s> {
     pub fn open_dynamic_stream(
         &mut self,
         dynamic: &DynamicSql,
-        without_rows: NoRowsErrorFn,
+        without_rows: ReturnsNoRowsErrorFn,
     ) -> PgResult<RowStream<'s>> {
         let Some(last) = dynamic.statements.last() else {
             return Err(without_rows("empty", &dynamic.origin));

@@ -10,7 +10,7 @@ use redoubt_statement::settings::Parameter;
 impl Machine<'_> {
     pub fn raise(&mut self, raise: &Raise) -> PgResult<()> {
         if raise.is_reraise {
-            return Err(match self.handled_errors.last() {
+            return Err(match self.errors_being_handled.last() {
                 Some(error) => {
                     // The error already has its context line.
                     self.error_has_context = true;
@@ -137,7 +137,7 @@ fn with_option(report: PgError, (option, text): (RaiseOption, String)) -> PgErro
         RaiseOption::Constraint => report.constraint(text),
         RaiseOption::Datatype => report.data_type_without_schema(text),
         RaiseOption::Table => report.table_without_schema(text),
-        RaiseOption::Schema => report.schema_only(text),
+        RaiseOption::Schema => report.with_schema_name(text),
         RaiseOption::Errcode | RaiseOption::Message => report,
     }
 }

@@ -1,7 +1,7 @@
 //! Function results: RETURN NEXT, RETURN QUERY, and the final return value.
 
 use super::cast::column_type;
-use super::expression::{Columns, Expression, SqlFragment};
+use super::expression::{Expression, ResultColumns, SqlFragment};
 use super::machine::Machine;
 use super::program::QuerySource;
 use super::query::{DynamicSql, RowStream};
@@ -73,10 +73,10 @@ impl<'s> Machine<'s> {
     /// Executes RETURN QUERY.
     pub fn return_query(&mut self, rows: &QuerySource) -> PgResult<()> {
         let (last, mut count) = match rows {
-            QuerySource::Query(_) => (self.open_stream(rows, no_tuples_error)?, 0),
+            QuerySource::Query(_) => (self.open_row_stream(rows, no_tuples_error)?, 0),
             QuerySource::Execute(query, using) => {
                 let mut dynamic = self.parse_dynamic(query, using)?;
-                let count = self.run_leading_statements(&mut dynamic)?;
+                let count = self.run_all_but_last_statement(&mut dynamic)?;
                 (self.open_dynamic_stream(&dynamic, no_tuples_error)?, count)
             }
         };
@@ -89,11 +89,11 @@ impl<'s> Machine<'s> {
     /// Runs all but the last statement of a RETURN QUERY EXECUTE, and removes them from `dynamic`. Returns the number
     /// of rows that they added to the function's result. If any of them does not match the result type, the rows of all
     /// of them are discarded. PostgreSQL raises an error in that case.
-    fn run_leading_statements(&mut self, dynamic: &mut DynamicSql) -> PgResult<u64> {
+    fn run_all_but_last_statement(&mut self, dynamic: &mut DynamicSql) -> PgResult<u64> {
         let earlier = dynamic.statements.len().saturating_sub(1);
         let (rows_before, mut all_fit) = (self.result_rows().store.len(), true);
         for statement in Vec::from_iter(dynamic.statements.drain(..earlier)) {
-            let is_strict = self.caller.tx.rejects_leniency(Leniency::DiscardedReturnQueries);
+            let is_strict = self.caller.tx.strict_mode_rejects(Leniency::DiscardedReturnQueries);
             let Some(rows) = self.start_dynamic_statement(dynamic, &statement)? else {
                 if is_strict {
                     return Err(no_tuples_error(&statement.kind.command_tag(), &dynamic.origin));
@@ -202,11 +202,12 @@ impl<'s> Machine<'s> {
             return Ok(Datum::Void);
         }
         let Some(value) = self.return_value.take().filter(|_| has_returned) else {
-            (self.line, self.activity) = (0, "");
+            (self.line, self.error_context_activity) = (0, "");
             let message = "control reached end of function without RETURN";
             return Err(PgError::new(code::S_R_E_FUNCTION_EXECUTED_NO_RETURN_STATEMENT, message));
         };
-        (self.line, self.activity) = (0, "while casting return value to function's return type");
+        (self.line, self.error_context_activity) =
+            (0, "while casting return value to function's return type");
         match &function.result_shape {
             ResultShape::Void => Ok(Datum::Void),
             ResultShape::Scalar(oid) => self.cast(value.datum, value.ty, (*oid, -1)),
@@ -216,7 +217,7 @@ impl<'s> Machine<'s> {
                 }
                 Datum::Record(record) => {
                     let message = "returned record type does not match expected record type";
-                    let desc = self.current_columns(*type_oid, desc)?;
+                    let desc = self.current_composite_columns(*type_oid, desc)?;
                     convert_row_by_position(self, &record, *type_oid, &desc, message)
                 }
                 Datum::Null => Ok(Datum::Null),
@@ -245,7 +246,7 @@ pub(super) fn null_row(type_oid: Oid, desc: &TupleDesc) -> Datum {
 }
 
 /// Converts a query's columns to a tuple descriptor.
-pub(super) fn columns_to_desc(columns: &Columns) -> TupleDesc {
+pub(super) fn columns_to_desc(columns: &ResultColumns) -> TupleDesc {
     let attribute = |(name, ty): &(Arc<str>, redoubt_analyze::query::ColumnType)| Attribute {
         typmod: ty.typmod,
         collation: ty.collation,
@@ -298,7 +299,7 @@ fn check_columns(
             let shown = |ty: &redoubt_analyze::query::ColumnType| {
                 scope.catalog().format_type(ty.type_oid, Some(ty.typmod), &scope.search_path)
             };
-            let column = match names.nth(at).filter(|_| Behavior::ReturnMismatchNamesColumn.is_on()) {
+            let column = match names.nth(at).filter(|_| Behavior::ReturnMismatchNamesColumn.is_enabled()) {
                 Some(name) => format!("\"{name}\" (position {})", at + 1),
                 None => (at + 1).to_string(),
             };

@@ -1,6 +1,6 @@
 //! Executes PL/pgSQL statements (PostgreSQL's src/pl/plpgsql/src/pl_exec.c).
 
-use super::expression::{Columns, Expression, TypedValue};
+use super::expression::{Expression, ResultColumns, TypedValue};
 use super::machine::Machine;
 use super::program::*;
 use redoubt_analyze::query::ColumnType;
@@ -25,9 +25,9 @@ impl Machine<'_> {
     /// Runs statements in sequence, and then restores the position (line and activity) that errors report.
     #[inline(never)]
     pub fn run_statements(&mut self, statements: &[Statement]) -> PgResult<Flow> {
-        let before = (self.line, self.activity);
+        let before = (self.line, self.error_context_activity);
         let flow = self.run_without_restoring_position(statements)?;
-        self.set_position(before);
+        self.set_line_and_activity(before);
         Ok(flow)
     }
 
@@ -41,7 +41,7 @@ impl Machine<'_> {
             backend.check_for_interrupts()?;
         }
         for statement in statements {
-            self.set_position((statement.line, statement.name));
+            self.set_line_and_activity((statement.line, statement.name));
             backend.check_for_interrupts().map_err(|error| self.with_function_context(error))?;
             if let StatementOp::Assign { target, value, directly_assignable_type } = &statement.kind {
                 self.run_assignment(target, value, *directly_assignable_type)
@@ -62,7 +62,7 @@ impl Machine<'_> {
             return Ok(());
         }
         if !self.is_program_verified(value.program_index)? {
-            let computed = self.evaluate_unverified(value)?;
+            let computed = self.evaluate_slow_path(value)?;
             return self.assign_with_error_context(target, computed, value);
         }
         let (output, ty) = self
@@ -100,7 +100,7 @@ impl Machine<'_> {
 
     /// Returns the context line that describes the function's current position.
     pub fn context_line(&self) -> String {
-        Self::format_context_line(&self.function.signature, self.line, self.activity)
+        Self::format_context_line(&self.function.signature, self.line, self.error_context_activity)
     }
 
     /// Extends an error context whose last line describes this function, by appending the context lines of all calling
@@ -118,7 +118,11 @@ impl Machine<'_> {
         for (at, frame) in self.caller.routines.plpgsql_stack.borrow().iter().enumerate().rev().skip(1) {
             lines.extend(in_sql(at + 1));
             lines.extend(frame.statement.as_ref().map(|statement| statement.context_line()));
-            lines.push(Self::format_context_line(&frame.function.signature, frame.line, frame.activity));
+            lines.push(Self::format_context_line(
+                &frame.function.signature,
+                frame.line,
+                frame.error_context_activity,
+            ));
         }
         lines.extend(in_sql(0));
         lines.join("\n")
@@ -150,7 +154,7 @@ impl Machine<'_> {
                     return self.run_statements(otherwise);
                 }
             }
-            StatementOp::Case { subject, branches, otherwise } => {
+            StatementOp::Case { test_slot_and_expr: subject, branches, otherwise } => {
                 return self.run_case(subject.as_ref(), branches, otherwise.as_deref());
             }
             StatementOp::Loop(body) => return self.run_while_loop(None, body),
@@ -195,8 +199,10 @@ impl Machine<'_> {
             StatementOp::GetDiagnostics { is_stacked, items } => {
                 self.run_get_diagnostics(*is_stacked, items)?
             }
-            StatementOp::OpenBound { cursor, arguments } => self.open_bound_cursor(*cursor, arguments)?,
-            StatementOp::OpenUnbound { cursor, scroll, rows } => {
+            StatementOp::OpenBoundCursor { cursor, arguments } => {
+                self.open_bound_cursor(*cursor, arguments)?
+            }
+            StatementOp::OpenUnboundCursor { cursor, scroll, query_source: rows } => {
                 self.open_unbound_cursor(*cursor, *scroll, rows)?
             }
             StatementOp::Fetch { cursor, direction, is_move, into } => {
@@ -228,13 +234,13 @@ impl Machine<'_> {
     /// Executes a block: initializes its variables, and runs its body under its exception handlers if it has any.
     pub fn run_block(&mut self, block: &Block) -> PgResult<Flow> {
         for (slot, line, default) in &block.initializers {
-            let before = (self.line, self.activity);
-            self.set_position((*line, "during statement block local variable initialization"));
+            let before = (self.line, self.error_context_activity);
+            self.set_line_and_activity((*line, "during statement block local variable initialization"));
             let ty = self.variable_type(*slot);
             let value = match default {
                 Some(default) => self.evaluate(default)?,
                 None if self.function.variables[*slot].cursor_index.is_some()
-                    && !Behavior::UnnamedCursors.is_on() =>
+                    && !Behavior::UnnamedCursors.is_enabled() =>
                 {
                     self.open_cursors.retain(|open| open != slot);
                     TypedValue { datum: Datum::Text(self.function.variables[*slot].name.clone()), ty }
@@ -243,7 +249,7 @@ impl Machine<'_> {
                 None => TypedValue { datum: Datum::Null, ty: self.domain_base_type(ty)? },
             };
             self.set_variable(*slot, value)?;
-            self.set_position(before);
+            self.set_line_and_activity(before);
         }
         let flow = match &block.handlers {
             None => self.run_statements(&block.body)?,
@@ -257,13 +263,13 @@ impl Machine<'_> {
 
     /// Runs statements in a subtransaction. If they fail, rolls it back and runs the matching exception handler.
     fn run_with_handlers(&mut self, body: &[Statement], handlers: &ExceptionSection) -> PgResult<Flow> {
-        let before = (self.line, self.activity);
+        let before = (self.line, self.error_context_activity);
         self.materialize_loop_queries_early()?;
         self.caller.tx.host.begin_subtransaction()?;
         self.invalidate_scope();
-        let (level, writing_loops) = (self.caller.tx.subtransaction_depth(), self.modifying_loop_count);
+        let (level, writing_loops) = (self.caller.tx.subtransaction_depth(), self.active_dml_loop_count);
         let result = self.run_statements(body);
-        self.modifying_loop_count = writing_loops;
+        self.active_dml_loop_count = writing_loops;
         self.invalidate_scope();
         let error = match result {
             Ok(flow) => {
@@ -283,12 +289,12 @@ impl Machine<'_> {
             return Err(error);
         };
         self.error_has_context = false;
-        self.set_position(before);
+        self.set_line_and_activity(before);
         self.values[handlers.sqlstate] = Datum::text(error.code().as_str());
         self.values[handlers.sqlerrm] = Datum::text(error.message());
-        self.handled_errors.push(error);
+        self.errors_being_handled.push(error);
         let flow = self.run_statements(body);
-        self.handled_errors.pop();
+        self.errors_being_handled.pop();
         flow
     }
 
@@ -414,7 +420,7 @@ impl Machine<'_> {
         let element = ColumnType { type_oid: array.elem_type, typmod: value.ty.typmod, collation: 0 };
         let inner = &array.dims[(dimensions - slice) as usize..];
         let size: usize = inner.iter().map(|dimension| dimension.len as usize).product();
-        let columns: Columns = std::sync::Arc::new([("value".into(), element)]);
+        let columns: ResultColumns = std::sync::Arc::new([("value".into(), element)]);
         let (mut found, mut flow) = (false, Flow::Next);
         for part in array.elems.chunks(size.max(1)) {
             found = true;
@@ -451,7 +457,7 @@ impl Machine<'_> {
     }
 
     fn run_get_diagnostics(&mut self, stacked: bool, items: &[(Target, DiagnosticsItem)]) -> PgResult<()> {
-        if stacked && self.handled_errors.is_empty() {
+        if stacked && self.errors_being_handled.is_empty() {
             let message = "GET STACKED DIAGNOSTICS cannot be used outside an exception handler";
             return Err(PgError::new(code::STACKED_DIAGNOSTICS_ACCESSED_WITHOUT_ACTIVE_HANDLER, message));
         }
@@ -478,7 +484,7 @@ impl Machine<'_> {
             I::Context => return text(&self.append_caller_context(self.context_line())),
             _ => {}
         }
-        let fields = self.handled_errors.last().expect("the caller has looked").fields();
+        let fields = self.errors_being_handled.last().expect("the caller has looked").fields();
         let field = |field: &Option<String>| text(field.as_deref().unwrap_or_default());
         match item {
             I::ErrorContext => text(&self.append_caller_context(fields.context.clone().unwrap_or_default())),
@@ -506,7 +512,7 @@ impl Machine<'_> {
             let message = format!("cannot {verb} while a subtransaction is active");
             return Err(PgError::new(code::INVALID_TRANSACTION_TERMINATION, message));
         }
-        if self.modifying_loop_count > 0 {
+        if self.active_dml_loop_count > 0 {
             return Err(crate::routine::commit_in_modifying_loop_error());
         }
         self.invalidate_scope();

@@ -39,7 +39,7 @@ pub fn call_trigger(caller: Caller<'_>, trigger_data: &TriggerData<'_>) -> PgRes
             argument_types: Vec::new(),
             result_type: types::TRIGGER,
             collation: 0,
-            trigger_table: caller.routines.trigger_table_key(row.oid, trigger_data.table.oid),
+            trigger_table: caller.routines.table_oid_for_cache_key(row.oid, trigger_data.table.oid),
         };
         let function = get_or_compile(caller, Some(&env), &row, shape)?;
         let mut machine = Machine::new(caller, &function, None, true);
@@ -49,7 +49,7 @@ pub fn call_trigger(caller: Caller<'_>, trigger_data: &TriggerData<'_>) -> PgRes
         if machine.function.reads_system_columns {
             let scope = machine.cached_scope()?;
             let rows = [&trigger_data.old, &trigger_data.new];
-            machine.system_column_rows =
+            machine.trigger_system_columns =
                 system_column_records(&scope, trigger_data.table.oid, rows, trigger_data.row_tids)?;
         }
         run_body(machine, |machine, returned| machine.trigger_result(returned, trigger_data))
@@ -95,8 +95,8 @@ impl Machine<'_> {
         let (trigger, table) = (trigger_data.trigger, trigger_data.table);
         // In a statement-level trigger, NEW and OLD are NULL, and so are their fields.
         self.trigger_table_row_type = Some((table.class.reltype, table.desc.clone()));
-        self.values[new].set_copy(&trigger_data.new);
-        self.values[old].set_copy(&trigger_data.old);
+        self.values[new].set_to_clone(&trigger_data.new);
+        self.values[old].set_to_clone(&trigger_data.old);
         for &at in &self.function.used_trigger_variables {
             // These variables were declared consecutively, right after NEW and OLD.
             self.values[old + 1 + at].set(match TRIGGER_VARIABLES[at].0 {
@@ -124,7 +124,7 @@ impl Machine<'_> {
     /// Returns the row that the trigger function returned, converted to the table's columns, or NULL.
     fn trigger_result(&mut self, has_returned: bool, trigger_data: &TriggerData<'_>) -> PgResult<Datum> {
         let Some(value) = self.return_value.take().filter(|_| has_returned) else {
-            (self.line, self.activity) = (0, "");
+            (self.line, self.error_context_activity) = (0, "");
             let message = "control reached end of trigger procedure without RETURN";
             return Err(PgError::new(code::S_R_E_FUNCTION_EXECUTED_NO_RETURN_STATEMENT, message));
         };
@@ -143,7 +143,7 @@ impl Machine<'_> {
         };
         if trigger_data.event == TriggerEvent::Delete
             || record.type_oid == trigger_data.table.class.reltype
-                && record.matches_desc(&trigger_data.table.desc)
+                && record.matches_tuple_desc(&trigger_data.table.desc)
         {
             return Ok(Datum::Record(record));
         }

@@ -1,7 +1,7 @@
 //! A session's cache of compiled function bodies, and its other state for running routines.
 
 use super::sql::SqlFunction;
-use crate::plpgsql::{CastCache, CompiledFunction, LoopQueries, PlanRegistry};
+use crate::plpgsql::{CastCache, CompiledFunction, ForLoopQueryStack, PlanRegistry};
 use redoubt_catalog::rows::PgProc;
 use redoubt_functions::Oid;
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -37,7 +37,7 @@ pub struct RoutineState {
     plpgsql_functions: RefCell<FxHashMap<CallSignature, Arc<CompiledFunction>>>,
     /// The (trigger function, table) pairs that have their own compiled body. These do not count towards
     /// `MAX_CACHED_FUNCTIONS`.
-    trigger_tables: RefCell<FxHashSet<(Oid, Oid)>>,
+    compiled_trigger_table_pairs: RefCell<FxHashSet<(Oid, Oid)>>,
     pub(crate) plan_registry: PlanRegistry,
     /// The casts that have been compiled for PL/pgSQL functions.
     pub(crate) casts: CastCache,
@@ -48,12 +48,12 @@ pub struct RoutineState {
     /// The cursors that FOR loops are reading.
     pub(crate) loop_cursor_names: RefCell<Vec<String>>,
     /// The queries of FOR loops whose bodies may end the transaction.
-    pub(crate) loop_queries: LoopQueries,
+    pub(crate) loop_queries: ForLoopQueryStack,
     /// Whether `set_ttdummy` has disabled the `ttdummy` trigger's history recording.
     pub is_ttdummy_disabled: Cell<bool>,
     /// For each of the `refint` library's `check_foreign_key` triggers, keyed by table and trigger name, whether it
     /// first fired for a DELETE.
-    pub(crate) refint_began_with_delete: RefCell<FxHashMap<(Oid, String), bool>>,
+    pub(crate) refint_first_fired_for_delete: RefCell<FxHashMap<(Oid, String), bool>>,
     /// The current positions of the running PL/pgSQL functions, with the outermost first.
     pub(crate) plpgsql_stack: RefCell<Vec<crate::plpgsql::CallFrame>>,
     /// The running SQL-language functions. Their calls may be interleaved with the PL/pgSQL calls in `plpgsql_stack`.
@@ -75,11 +75,11 @@ impl RoutineState {
         let RoutineState {
             unnamed_portal_count,
             is_ttdummy_disabled,
-            refint_began_with_delete,
+            refint_first_fired_for_delete: refint_began_with_delete,
             // These are caches, and are not transferred.
             sql_functions: _,
             plpgsql_functions: _,
-            trigger_tables: _,
+            compiled_trigger_table_pairs: _,
             plan_registry: _,
             casts: _,
             utility_statement_count: _,
@@ -97,11 +97,11 @@ impl RoutineState {
     }
 
     /// Restores the state of a session that has moved.
-    pub fn restore_moved(&mut self, moved: MovedRoutineState) {
+    pub fn restore_after_session_move(&mut self, moved: MovedRoutineState) {
         let MovedRoutineState { unnamed_portals, history_off, refint_began_with_delete } = moved;
         self.unnamed_portal_count.set(unnamed_portals);
         self.is_ttdummy_disabled.set(history_off);
-        self.refint_began_with_delete.get_mut().extend(refint_began_with_delete);
+        self.refint_first_fired_for_delete.get_mut().extend(refint_began_with_delete);
     }
 
     /// Evicts the cached plans of all functions. No function may be running.
@@ -136,8 +136,8 @@ impl RoutineState {
     /// Returns the table OID to use in the cache key of a trigger function's compiled body. Once `MAX_TRIGGER_TABLES`
     /// tables have a compiled body of their own, returns 0 for any further table. Those tables then share one compiled
     /// body.
-    pub(crate) fn trigger_table_key(&self, function: Oid, table: Oid) -> Oid {
-        let mut pairs = self.trigger_tables.borrow_mut();
+    pub(crate) fn table_oid_for_cache_key(&self, function: Oid, table: Oid) -> Oid {
+        let mut pairs = self.compiled_trigger_table_pairs.borrow_mut();
         let has_own = pairs.contains(&(function, table))
             || pairs.len() < MAX_TRIGGER_TABLES && pairs.insert((function, table));
         if has_own { table } else { 0 }
@@ -145,9 +145,9 @@ impl RoutineState {
 
     pub(crate) fn insert_plpgsql_function(&self, shape: CallSignature, function: Arc<CompiledFunction>) {
         let mut known = self.plpgsql_functions.borrow_mut();
-        if known.len() >= MAX_CACHED_FUNCTIONS + self.trigger_tables.borrow().len() {
+        if known.len() >= MAX_CACHED_FUNCTIONS + self.compiled_trigger_table_pairs.borrow().len() {
             known.clear();
-            self.trigger_tables.borrow_mut().clear();
+            self.compiled_trigger_table_pairs.borrow_mut().clear();
         }
         known.insert(shape, function);
     }

@@ -155,7 +155,7 @@ fn moddatetime(fired: &TriggerCall<'_, '_>, mut row: RecordValue) -> PgResult<Da
 /// `ttdummy(from, to)`: keeps a copy of each updated or deleted row. The copy's validity period ends at the next value
 /// of `ttdummy_seq`.
 fn ttdummy(fired: &TriggerCall<'_, '_>, mut row: RecordValue) -> PgResult<Datum> {
-    const OPEN_PERIOD_END: i32 = 999_999;
+    const NO_END_DATE: i32 = 999_999;
     if fired.caller.routines.is_ttdummy_disabled.get() {
         return Ok(Datum::Record(row.into()));
     }
@@ -171,7 +171,7 @@ fn ttdummy(fired: &TriggerCall<'_, '_>, mut row: RecordValue) -> PgResult<Datum>
             fired.usage_error(&format!("you cannot change {from} and/or {to} columns (use set_ttdummy)"))
         );
     }
-    if period(old)[1] != Some(OPEN_PERIOD_END) {
+    if period(old)[1] != Some(NO_END_DATE) {
         return Ok(Datum::Null);
     }
     // An update inserts the new row and replaces the old one with its closed version. A delete inserts the closed

@@ -98,7 +98,7 @@ pub fn do_block(
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
     super::with_stack_check(caller.tx, || run_do_block(caller, body, atomic)).map_err(|error| match begins {
-        Some(begins) => error.offset_position(begins),
+        Some(begins) => error.shift_error_position(begins),
         None if error.fields().position.is_some() => error.in_internal_query(body),
         None => error,
     })
@@ -143,9 +143,9 @@ pub fn resolve_call(
     let program =
         tx.with_planner(&scope, &settings, |planner| compile_row_program(&found.args, &desc, planner))?;
     let mut evaluator = RowEvaluator::new(program);
-    let storage = scope.storage();
+    let storage = scope.storage_context();
     evaluator.evaluate(&ExecContext { env: &env, storage: &storage }, values)?;
-    let args = (0..found.args.len()).map(|at| evaluator.output(at).clone()).collect();
+    let args = (0..found.args.len()).map(|at| evaluator.output_value(at).clone()).collect();
     let row = scope.catalog().proc_by_oid(found.proc_oid)?;
     let proc_row = row.ok_or_else(|| PgError::internal("a procedure that was found is there"))?;
     let signature = CallSignature {

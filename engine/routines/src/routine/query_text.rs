@@ -6,7 +6,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum};
 use redoubt_statement::client::OutputColumn;
 use redoubt_statement::env::StatementEnv;
-use redoubt_statement::in_use::StatementOwner;
+use redoubt_statement::in_use::StatementCallerKind;
 use redoubt_statement::run::BoundParams;
 use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::StatementScope;
@@ -65,7 +65,7 @@ pub fn run_read_only_query(
         audit.finish(look()?.run_plan_with_callback(
             &planned.plan,
             &[],
-            StatementOwner::Nested,
+            StatementCallerKind::Nested,
             ALL_ROWS,
             each,
         )?);

@@ -18,7 +18,7 @@ pub(crate) fn fixed_search_path(row: &PgProc) -> Option<Vec<Oid>> {
 /// Switches a statement scope back to the session's search path before a function body runs. The body's own fixed
 /// search path is only used to resolve its names. Computed values, such as the text of a `regclass`, follow the
 /// session's path.
-pub(crate) fn with_session_path<'s>(
+pub(crate) fn with_session_search_path<'s>(
     row: &PgProc,
     mut scope: StatementScope<'s>,
 ) -> PgResult<StatementScope<'s>> {

@@ -7,7 +7,7 @@ pub use inline::body_to_inline;
 
 use super::cache::CallSignature;
 use super::result::{ResultShape, have_same_columns, return_type_mismatch_error, shape_of_result};
-use super::search_path::{fixed_search_path, with_session_path};
+use super::search_path::{fixed_search_path, with_session_search_path};
 use super::{argument_types, called_function, run_nested_call, uses_backslash_escapes};
 use crate::caller::Caller;
 use parking_lot::Mutex;
@@ -25,7 +25,7 @@ use redoubt_sql::tree::DmlStatement;
 use redoubt_sql::tree::{StatementKind, UtilityStatement};
 use redoubt_statement::captured_output::CapturedOutput;
 use redoubt_statement::env::StatementEnv;
-use redoubt_statement::in_use::StatementOwner;
+use redoubt_statement::in_use::StatementCallerKind;
 use redoubt_statement::nested_usage::NestedUsageMeter;
 use redoubt_statement::plan_cache::CachedPlan;
 use redoubt_statement::run::{BoundParams, PlannedStatement};
@@ -59,7 +59,7 @@ pub(crate) struct BodyStatement {
     text: Option<String>,
     /// The statement's two cached plans. The first is built with a check of USAGE on schemas. The second is built
     /// without it, for later calls that need not repeat the check.
-    plans: [PlanSlot; 2],
+    cached_plans: [PlanSlot; 2],
 }
 
 /// A statement that needs planning, or a utility statement.
@@ -83,7 +83,7 @@ pub(crate) fn parse_body(tx: Transaction<'_>, row: &PgProc) -> PgResult<Vec<Body
         let statement = |dml| BodyStatement {
             parsed: ParsedStatement::Query(Box::new(dml)),
             text: None,
-            plans: <_>::default(),
+            cached_plans: <_>::default(),
         };
         return Ok(redoubt_analyze::RoutineBody::split_statements(stored)?
             .into_iter()
@@ -100,7 +100,7 @@ pub(crate) fn parse_body(tx: Transaction<'_>, row: &PgProc) -> PgResult<Vec<Body
             (None, StatementKind::Utility(utility)) => ParsedStatement::Utility(utility),
             _ => return Err(PgError::unsupported(format!("{tag} in a function in language SQL"))),
         };
-        Ok(BodyStatement { parsed, text: Some(text.unwrap_or(source).into()), plans: <_>::default() })
+        Ok(BodyStatement { parsed, text: Some(text.unwrap_or(source).into()), cached_plans: <_>::default() })
     };
     statements.into_iter().map(read).collect()
 }
@@ -132,7 +132,7 @@ pub fn call(
     args: &[Datum],
 ) -> PgResult<Datum> {
     let mut value = None;
-    let function = prepare(caller, env, context, args)?;
+    let function = get_or_prepare_function(caller, env, context, args)?;
     run_body(caller, env, &function, args, &mut |row| {
         value.get_or_insert(row);
         Ok(())
@@ -149,13 +149,13 @@ pub fn call_set_returning(
     args: &[Datum],
 ) -> PgResult<Rows> {
     let mut rows = StoreWriter::new(env.tx.work_limits());
-    let function = prepare(caller, env, context, args)?;
+    let function = get_or_prepare_function(caller, env, context, args)?;
     run_body(caller, env, &function, args, &mut |row| rows.push([row]))?;
     Ok(rows.store.into_values())
 }
 
 /// Returns the prepared function for this call, rebuilding it if the cached one is out of date.
-fn prepare(
+fn get_or_prepare_function(
     caller: Caller<'_>,
     env: &StatementEnv<'_>,
     context: &CallContext<'_>,
@@ -211,7 +211,7 @@ impl SqlFunction {
         let outputs = output_parameter_types(row, &call.argument_types, context)?;
         let mut names = argument_names(row);
         names.names.resize(call.argument_types.len(), VariableName::default());
-        if call.collation != redoubt_functions::collation::INDETERMINATE_OID {
+        if call.collation != redoubt_functions::collation::INDETERMINATE_COLLATION_OID {
             names.names.iter_mut().for_each(|name| name.collation = call.collation);
         }
         Ok(SqlFunction {
@@ -286,12 +286,16 @@ impl SqlFunction {
     ) -> PgResult<(Arc<Plan>, OutputDescription, StatementScope<'s>)> {
         // As in PostgreSQL, USAGE on schemas is only checked the first time that a statement calls the function.
         let (tx, is_checked) = (calling.tx, calling.has_called_as_another_role(self.proc_row.oid));
-        let (look, kept) = (|| self.new_scope(tx, callers), &statement.plans[usize::from(is_checked)]);
+        let (look, kept) = (|| self.new_scope(tx, callers), &statement.cached_plans[usize::from(is_checked)]);
         let ready = kept.lock().clone();
         if let Some((cached, output)) = ready {
             let mut scope = look()?;
             if tx.revalidate_in_scope(&cached, &mut scope, look)? {
-                return Ok((cached.planned.plan.clone(), output, with_session_path(&self.proc_row, scope)?));
+                return Ok((
+                    cached.planned.plan.clone(),
+                    output,
+                    with_session_search_path(&self.proc_row, scope)?,
+                ));
             }
         }
         let mut output: OutputDescription = (Arc::new([]), ResultShape::Void);
@@ -319,13 +323,13 @@ impl SqlFunction {
             // The plan is only valid for the current role, because another role may lack USAGE on the schemas that the
             // body refers to.
             Ok(PlannedStatement {
-                only_for_user: Some(tx.session_info.user_oid()),
+                valid_only_for_user: Some(tx.session_info.user_oid()),
                 ..tx.plan_for_row_executor(scope, query, &params)?
             })
         };
         let (planned, cached) = tx.plan_for_cache_in_scope(look, || tx.plan_and_lock(look, plan))?;
         *kept.lock() = cached.map(|cached| (Arc::new(cached), output.clone()));
-        Ok((planned.plan, output, with_session_path(&self.proc_row, look()?)?))
+        Ok((planned.plan, output, with_session_search_path(&self.proc_row, look()?)?))
     }
 }
 
@@ -408,7 +412,7 @@ pub(crate) fn check_result(
 
 /// Returns the error for a body whose last statement does not return rows.
 pub(crate) fn final_statement_error(declared: &str) -> PgError {
-    let detail = redoubt_version::Behavior::ExtendedMerge.choose(
+    let detail = redoubt_version::Behavior::ExtendedMerge.select_if_enabled(
         "Function's final statement must be SELECT or INSERT/UPDATE/DELETE/MERGE RETURNING.",
         "Function's final statement must be SELECT or INSERT/UPDATE/DELETE RETURNING.",
     );
@@ -442,7 +446,7 @@ fn run_body(
         let Some(last) = function.statements.len().checked_sub(1) else {
             return match function.result_shape {
                 ResultShape::Void => Ok(()),
-                _ if redoubt_version::Behavior::EmptyBodyContext.is_on() => {
+                _ if redoubt_version::Behavior::EmptyBodyContext.is_enabled() => {
                     Err(final_statement_error(&function.result_type_name)
                         .context(format!("SQL function \"{}\" during startup", function.proc_row.proname)))
                 }
@@ -478,7 +482,7 @@ fn run_body(
                 with_body_as_internal_query(error, &function.proc_row).context(frame.context_line())
             })?;
         }
-        env.scope.record_sql_function_call(function.proc_row.oid, role);
+        env.scope.record_called_sql_function(function.proc_row.oid, role);
         Ok(())
     })
 }
@@ -547,7 +551,7 @@ fn run_statement(
     // name.
     let mut printed = None;
     if statement.1.text.is_none() && (tx.host.tracks_nested_statements() || tx.is_audited()) {
-        let text = redoubt_error::propagate_transient(deparse_stored_statement(
+        let text = redoubt_error::propagate_transient_error(deparse_stored_statement(
             &scope.env(),
             function,
             statement.1,
@@ -557,7 +561,7 @@ fn run_statement(
     let text = printed.as_deref().or(statement.1.text.as_deref());
     let mut audit = tx.audit_plan(plan, text, BoundParams::from_named(&function.params, args))?;
     let gives = is_last && !matches!(function.result_shape, ResultShape::Void);
-    let mut running = scope.start_plan(plan, args, StatementOwner::Nested);
+    let mut running = scope.start_plan(plan, args, StatementCallerKind::Nested);
     running.begin_auto_explain(tx);
     // A function that returns a single value only needs the first row, unless the query modifies data.
     let limit = if gives && !function.proc_row.proretset && !running.changes_rows() { 1 } else { ALL_ROWS };

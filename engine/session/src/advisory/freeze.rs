@@ -21,25 +21,25 @@ pub(crate) type MovedLock = (LockTag, LockMode, u32);
 #[derive(Default)]
 pub(crate) struct AdvisoryLockFreeze {
     is_frozen: AtomicBool,
-    locks_at_freeze: Mutex<LocksAtFreeze>,
-    thawed: Condvar,
+    locks_at_freeze: Mutex<AdvisoryLocksAtFreeze>,
+    unfrozen_condvar: Condvar,
 }
 
 /// The advisory locks that were held when the instance stopped granting them in order to move sessions.
 #[derive(Default)]
-struct LocksAtFreeze {
+struct AdvisoryLocksAtFreeze {
     by_process: FxHashMap<i32, Vec<(LockTag, LockMode)>>,
     by_tag: FxHashMap<LockTag, LockMode>,
 }
 
 impl AdvisoryLockFreeze {
     /// Blocks while the instance grants no advisory locks because sessions are being moved.
-    pub(super) fn wait(&self, backend: &Backend) -> PgResult<()> {
+    pub(super) fn wait_while_frozen(&self, backend: &Backend) -> PgResult<()> {
         let is_on = || self.is_frozen.load(Ordering::SeqCst);
         while is_on() {
             backend.check_for_interrupts()?;
             WaitEvent::SyncRep.report_while_blocking(|| {
-                self.thawed.wait_while_for(
+                self.unfrozen_condvar.wait_while_for(
                     &mut self.locks_at_freeze.lock(),
                     |_| is_on(),
                     INTERRUPT_CHECK_INTERVAL,
@@ -54,7 +54,7 @@ impl Instance {
     /// Blocks all advisory lock requests until [`Instance::thaw_advisory_locks`] is called.
     pub fn freeze_advisory_locks(&self) {
         self.advisory_freeze.is_frozen.store(true, Ordering::SeqCst);
-        let mut held = LocksAtFreeze::default();
+        let mut held = AdvisoryLocksAtFreeze::default();
         for LockInfo { tag, mode, backend, .. } in self.advisory_locks().filter(|lock| lock.granted) {
             held.by_process.entry(backend.pid()).or_default().push((tag, mode));
             held.by_tag.entry(tag).and_modify(|strongest| *strongest = mode.max(*strongest)).or_insert(mode);
@@ -65,12 +65,12 @@ impl Instance {
     /// Resumes granting advisory locks after [`Instance::freeze_advisory_locks`].
     pub fn thaw_advisory_locks(&self) {
         self.advisory_freeze.is_frozen.store(false, Ordering::SeqCst);
-        *self.advisory_freeze.locks_at_freeze.lock() = LocksAtFreeze::default();
-        self.advisory_freeze.thawed.notify_all();
+        *self.advisory_freeze.locks_at_freeze.lock() = AdvisoryLocksAtFreeze::default();
+        self.advisory_freeze.unfrozen_condvar.notify_all();
     }
 
     /// Returns the number of sessions that hold advisory locks, or `None` if any session is waiting for one.
-    pub fn uncontended_advisory_holders(&self) -> Option<usize> {
+    pub fn advisory_holder_count_if_no_waiters(&self) -> Option<usize> {
         let holders = self.advisory_locks().map(|lock| lock.granted.then(|| lock.backend.pid()));
         Some(holders.collect::<Option<FxHashSet<_>>>()?.len())
     }

@@ -48,7 +48,7 @@ fn open_job_session(instance: &Arc<Instance>, job: &Job) -> PgResult<(Session, O
     let mut session = tables::connect(instance, &parameters, false)?;
     check_superuser_jobs_allowed(session.tx(), session.info.is_login_superuser)?;
     session.fire_login_triggers()?;
-    let statements = redoubt_sql::parse(&session.to_standard_conforming(&job.command)?)?;
+    let statements = redoubt_sql::parse(&session.to_standard_conforming_text(&job.command)?)?;
     if statements.iter().any(|statement| statement.kind.as_dml().is_none()) {
         return Ok((session, None));
     }
@@ -86,7 +86,7 @@ impl Client for LastResultClient {
         Err(PgError::unsupported("COPY FROM STDIN in a job"))
     }
 
-    fn read_copy(&mut self, _: &mut Vec<u8>) -> PgResult<CopyReadResult> {
+    fn read_copy_data(&mut self, _: &mut Vec<u8>) -> PgResult<CopyReadResult> {
         Ok(CopyReadResult::Done)
     }
 

@@ -8,7 +8,7 @@ use redoubt_extensions::CronSchedule;
 use redoubt_functions::timestamp::now_us;
 use redoubt_functions::types::{BOOL, INT8, TEXT, TIMESTAMPTZ};
 use redoubt_functions::{Datum, Oid};
-use redoubt_statement::in_use::StatementOwner;
+use redoubt_statement::in_use::StatementCallerKind;
 use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
@@ -28,7 +28,7 @@ pub(super) struct Job {
     pub database: String,
     pub user: String,
     /// The time up to which the job's scheduled runs are done, or `None` while the job is inactive.
-    pub done_until_us: Option<i64>,
+    pub runs_done_until_us: Option<i64>,
 }
 
 /// The result of a run, with its `return_message`.
@@ -52,7 +52,7 @@ pub(super) fn query(tx: Transaction<'_>, sql: &str, values: &[Datum]) -> PgResul
         StatementScope::current(tx)?.run_plan_with_callback(
             &plan,
             values,
-            StatementOwner::Nested,
+            StatementCallerKind::Nested,
             ALL_ROWS,
             &mut |row| {
                 rows.push(row.to_vec());
@@ -62,7 +62,7 @@ pub(super) fn query(tx: Transaction<'_>, sql: &str, values: &[Datum]) -> PgResul
         tx.txn().advance_command().map(|()| rows)
     };
     let settings = [("search_path", "pg_catalog, pg_temp"), ("session_replication_role", "replica")];
-    tx.settings.with_values(&settings, || tx.run_as_owner(BOOTSTRAP_SUPERUSER, run))
+    tx.settings.with_temporary_values(&settings, || tx.run_as_owner(BOOTSTRAP_SUPERUSER, run))
 }
 
 pub(super) fn connect(
@@ -127,7 +127,7 @@ pub(super) fn read_jobs(tx: Transaction<'_>, launches: bool) -> PgResult<Vec<Job
             host: row[3].as_str()?.into(),
             database: row[4].as_str()?.into(),
             user: row[5].as_str()?.into(),
-            done_until_us: if let Datum::TimestampTz(at_us) = row[6] { Some(at_us) } else { None },
+            runs_done_until_us: if let Datum::TimestampTz(at_us) = row[6] { Some(at_us) } else { None },
         })
     };
     query(tx, SELECT_JOBS_SQL, &[])?.iter().map(job).collect()
@@ -146,13 +146,13 @@ pub(super) fn skip_missed_runs(tx: Transaction<'_>) -> PgResult<()> {
 
 /// Resets the timestamps up to which jobs count as done, if they lie in the future because the clock was ahead when
 /// they were recorded. If a job's last run is only slightly in the future, that run is not repeated.
-pub(super) fn reset_future_times(tx: Transaction<'_>) -> PgResult<()> {
+pub(super) fn reset_future_job_progress(tx: Transaction<'_>) -> PgResult<()> {
     const SELECT_FUTURE_PROGRESS_SQL: &str = "SELECT jobid, schedule FROM cron.job_progress WHERE runid IS NULL AND done_until > clock_timestamp()";
     const RESET_PROGRESS_SQL: &str = "UPDATE cron.job_progress
         SET done_until = least(done_until, CASE WHEN started BETWEEN $2 AND $3 THEN started ELSE $2 END) WHERE jobid = $1";
     for row in query(tx, SELECT_FUTURE_PROGRESS_SQL, &[])? {
         let tolerance_us =
-            CronSchedule::parse(row[1].as_str()?).map_or(0, |schedule| schedule.clock_tolerance_us());
+            CronSchedule::parse(row[1].as_str()?).map_or(0, |schedule| schedule.max_backward_clock_jump_us());
         let now_us = now_us();
         query(
             tx,

@@ -72,7 +72,7 @@ impl Cursor {
             }
             CursorRowMapping::FromRowLocks(locks) => execution.locked_row(locks[0]),
             CursorRowMapping::FromSingleScan if self.scroll == ScrollMethod::Materialize => {
-                self.rows.location(self.position)?
+                self.rows.row_table_and_tid(self.position)?
             }
             CursorRowMapping::FromSingleScan => execution.scanned_row(),
         };

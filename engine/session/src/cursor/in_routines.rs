@@ -10,12 +10,12 @@ use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Datum, TupleDesc};
 use redoubt_plan::{NodeKind, Plan};
-use redoubt_routines::caller::{Columns, CursorQuery, RowSink};
+use redoubt_routines::caller::{CursorQuery, ResultColumns, RowSink};
 use redoubt_routines::routine::{call_result_columns, commit_in_modifying_loop_error, output_columns};
 use redoubt_sql::tree::{FetchDirection, UtilityStatement};
 use redoubt_statement::captured_output::CapturedOutput;
 use redoubt_statement::client::OutputColumn;
-use redoubt_statement::in_use::StatementOwner;
+use redoubt_statement::in_use::StatementCallerKind;
 use redoubt_statement::run::BoundParams;
 use redoubt_statement::scope::{StatementScope, analyze_context};
 use redoubt_version::Leniency;
@@ -83,7 +83,7 @@ impl Session {
         name: &str,
         direction: FetchDirection,
         sink: RowSink<'_>,
-    ) -> PgResult<(Columns, u64)> {
+    ) -> PgResult<(ResultColumns, u64)> {
         self.with_cursor(name, |cursor| Ok((cursor.typed_columns(), cursor.fetch(self, direction, sink)?)))
     }
 
@@ -93,8 +93,8 @@ impl Session {
         &self,
         utility: &UtilityStatement,
         params: &Params,
-    ) -> PgResult<Option<Columns>> {
-        let typed = |columns: &[OutputColumn]| -> Columns {
+    ) -> PgResult<Option<ResultColumns>> {
+        let typed = |columns: &[OutputColumn]| -> ResultColumns {
             let ty = |column: &OutputColumn| ColumnType {
                 type_oid: column.type_oid,
                 typmod: column.typmod,
@@ -105,7 +105,7 @@ impl Session {
         Ok(match utility {
             UtilityStatement::Execute(execute) => {
                 let prepared = self.find_prepared(execute.name.as_str())?;
-                if prepared.dml.is_none() || !prepared.returns_rows() {
+                if prepared.plannable_tree.is_none() || !prepared.returns_rows() {
                     return Ok(None);
                 }
                 let dml = prepared.syntax_tree()?;
@@ -129,7 +129,7 @@ impl Session {
         // Remove the cursor from the table while it runs, because its query may use other cursors.
         let Some(mut cursor) = self.cursors.borrow_mut().remove(name) else { return Ok(()) };
         let kept = match cursor.query {
-            CursorQuery::Modifying(..) if self.tx().rejects_leniency(Leniency::CommitInChangingLoop) => {
+            CursorQuery::Modifying(..) if self.tx().strict_mode_rejects(Leniency::CommitInChangingLoop) => {
                 Err(commit_in_modifying_loop_error())
             }
             _ if cursor.snapshot.is_some() => cursor.materialize_all(self),
@@ -142,7 +142,7 @@ impl Session {
 }
 
 impl Cursor {
-    fn typed_columns(&self) -> Columns {
+    fn typed_columns(&self) -> ResultColumns {
         let of_plan =
             |plan: &Plan| plan.columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
         match &self.query {
@@ -155,7 +155,7 @@ impl Cursor {
     /// the current rows and table definitions.
     pub(super) fn run_modifying_statement(&mut self, session: &Session) -> PgResult<()> {
         let (CursorQuery::Modifying(old, dml, params), Some(definitions)) =
-            (&self.query, self.definitions.take())
+            (&self.query, self.table_definitions_at_open.take())
         else {
             return Ok(());
         };
@@ -183,8 +183,8 @@ impl Cursor {
         tx.check_read_only(plan)?;
         let scope = StatementScope::current(tx)?;
         self.statement
-            .insert(tx.start_with_new_execution(plan, &self.params, StatementOwner::Client))
-            .run_changes_to_completion(&scope)?;
+            .insert(tx.start_with_new_execution(plan, &self.params, StatementCallerKind::Client))
+            .run_dml_to_completion(&scope)?;
         tx.txn().advance_command()
     }
 

@@ -7,7 +7,7 @@ use redoubt_functions::{Datum, Oid, TidValue};
 use redoubt_statement::running::RunningStatement;
 
 /// The number of extra values stored after a row for its location: the table OID and the TID.
-const LOCATION_VALUE_COUNT: usize = 2;
+const TABLE_OID_AND_TID_VALUE_COUNT: usize = 2;
 
 /// A cursor's stored rows, addressed by their 1-based row numbers.
 #[derive(Default)]
@@ -16,7 +16,7 @@ pub(super) struct CursorRowStore {
     /// The number of rows before the first stored row.
     skipped_row_count: u64,
     /// Whether each row is stored with its table OID and TID, for WHERE CURRENT OF.
-    has_locations: bool,
+    has_table_oids_and_tids: bool,
 }
 
 impl CursorRowStore {
@@ -31,8 +31,8 @@ impl CursorRowStore {
     }
 
     /// Creates an empty store that records the table OID and TID of each row.
-    pub(super) fn with_locations() -> CursorRowStore {
-        CursorRowStore { has_locations: true, ..CursorRowStore::default() }
+    pub(super) fn with_row_locations() -> CursorRowStore {
+        CursorRowStore { has_table_oids_and_tids: true, ..CursorRowStore::default() }
     }
 
     /// Returns the number of the last stored row.
@@ -47,25 +47,25 @@ impl CursorRowStore {
 
     /// Adds the statement's current row.
     pub(super) fn push(&mut self, work: &WorkLimits, statement: &RunningStatement) -> PgResult<()> {
-        let place = self.has_locations.then(|| match statement.execution().scanned_row() {
+        let place = self.has_table_oids_and_tids.then(|| match statement.execution().scanned_row() {
             Some((table, tid)) => {
                 [Datum::Oid(table), Datum::Tid(TidValue { block: tid.block, slot: tid.slot })]
             }
             None => [Datum::Null, Datum::Null],
         });
         self.store
-            .push_result(work, statement.current_row().iter().cloned().chain(place.into_iter().flatten()))
+            .push_result_row(work, statement.current_row().iter().cloned().chain(place.into_iter().flatten()))
     }
 
     /// Returns the values of a stored row.
     pub(super) fn values(&mut self, row: u64) -> PgResult<&[Datum]> {
-        let extra = if self.has_locations { LOCATION_VALUE_COUNT } else { 0 };
+        let extra = if self.has_table_oids_and_tids { TABLE_OID_AND_TID_VALUE_COUNT } else { 0 };
         self.stored_values(row).map(|values| &values[..values.len() - extra])
     }
 
     /// Returns the table OID and TID from which a stored row was read.
-    pub(super) fn location(&mut self, row: u64) -> PgResult<Option<(Oid, Tid)>> {
-        let has_places = self.has_locations;
+    pub(super) fn row_table_and_tid(&mut self, row: u64) -> PgResult<Option<(Oid, Tid)>> {
+        let has_places = self.has_table_oids_and_tids;
         Ok(match self.stored_values(row)? {
             [.., Datum::Oid(table), Datum::Tid(tid)] if has_places => {
                 Some((*table, Tid::new(tid.block, tid.slot)))

@@ -71,7 +71,7 @@ fn pg_terminate_backend(
             );
             return Ok(Datum::Bool(false));
         }
-        redoubt_buffer::blocking(|| {
+        redoubt_buffer::run_blocking(|| {
             backend.interrupts().wait(Some(Instant::now() + POLL_INTERVAL), || false)
         });
         backend.check_for_interrupts()?;
@@ -181,7 +181,7 @@ fn pg_stat_get_progress_info(
         let Some(&(_, (relation, mut params))) = running.iter().find(|(own, _)| *own == pid) else {
             continue;
         };
-        if matches!(command, Command::Vacuum) && Behavior::DetailedStatistics.is_on() {
+        if matches!(command, Command::Vacuum) && Behavior::DetailedStatistics.is_enabled() {
             // The limit and the number of dead rows are converted to bytes, and the number of rows follows them.
             let row_bytes = size_of::<redoubt_access::Tid>() as i64;
             [params[5], params[6], params[7]] = [params[5] * row_bytes, params[6] * row_bytes, params[6]];
@@ -261,7 +261,7 @@ fn pg_stat_get_activity(
         }
         rows.push(make_row(&desc, fields));
     }
-    super::project_declared_rows(env, context, rows)
+    super::project_declared_columns(env, context, rows)
 }
 
 fn session_memory(instance: &Instance, env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
@@ -286,7 +286,7 @@ fn session_memory(instance: &Instance, env: &Env<'_>, _: &Context<'_>, _: &[Datu
 pub(super) fn certificate_serial_datum(bytes: &[u8]) -> PgResult<Datum> {
     use redoubt_functions::numeric::Numeric;
     let append = |number: Numeric, byte: &u8| {
-        number.times(&Numeric::from(256))?.plus(&Numeric::from(i32::from(*byte)))
+        number.multiply(&Numeric::from(256))?.add(&Numeric::from(i32::from(*byte)))
     };
     bytes.iter().try_fold(Numeric::from(0), append).map(Datum::numeric)
 }
@@ -376,7 +376,7 @@ fn backend_xact_start(instance: &Instance, _: &Env<'_>, _: &Context<'_>, args: &
 }
 
 /// Returns a field of a session's activity if the current role may see it, and NULL otherwise.
-fn restricted_field(
+fn activity_field_if_permitted(
     instance: &Instance,
     env: &Env<'_>,
     args: &[Datum],
@@ -393,7 +393,7 @@ fn backend_client_address(
     _: &Context<'_>,
     args: &[Datum],
 ) -> PgResult<Datum> {
-    restricted_field(instance, env, args, |_, seen| {
+    activity_field_if_permitted(instance, env, args, |_, seen| {
         seen.client_address.map(|(address, _)| super::server::host_to_inet(address))
     })
 }
@@ -405,13 +405,15 @@ fn backend_client_port(
     _: &Context<'_>,
     args: &[Datum],
 ) -> PgResult<Datum> {
-    restricted_field(instance, env, args, |_, seen| {
+    activity_field_if_permitted(instance, env, args, |_, seen| {
         Some(Datum::Int4(seen.client_address.map_or(-1, |(_, port)| port.into())))
     })
 }
 
 fn backend_wait_type(instance: &Instance, env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    restricted_field(instance, env, args, |_, seen| seen.wait_event.map(|(kind, _)| Datum::text(kind)))
+    activity_field_if_permitted(instance, env, args, |_, seen| {
+        seen.wait_event.map(|(kind, _)| Datum::text(kind))
+    })
 }
 
 fn backend_wait_event(
@@ -420,7 +422,9 @@ fn backend_wait_event(
     _: &Context<'_>,
     args: &[Datum],
 ) -> PgResult<Datum> {
-    restricted_field(instance, env, args, |_, seen| seen.wait_event.map(|(_, event)| Datum::text(event)))
+    activity_field_if_permitted(instance, env, args, |_, seen| {
+        seen.wait_event.map(|(_, event)| Datum::text(event))
+    })
 }
 
 fn database_session_count(

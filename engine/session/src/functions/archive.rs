@@ -44,7 +44,7 @@ fn create_snapshot(
     args: &[Datum],
 ) -> PgResult<Datum> {
     let archiving = instance.archiver.get().ok_or_else(|| archiving_disabled_error("a snapshot"))?;
-    redoubt_buffer::blocking(|| {
+    redoubt_buffer::run_blocking(|| {
         let lsn = archiving.archive_now(None, &|| env.session_info.backend.check_for_interrupts())?;
         archiving.create_snapshot(args[0].as_str()?, lsn).map(|()| Datum::Lsn(lsn.get()))
     })
@@ -63,7 +63,8 @@ fn switch_wal(
 fn archive_now(instance: &Instance, env: &StatementEnv<'_>, point: Option<&str>) -> PgResult<Option<Datum>> {
     let Some(archiving) = instance.archiver.get() else { return Ok(None) };
     let check = || env.session_info.backend.check_for_interrupts();
-    redoubt_buffer::blocking(|| archiving.archive_now(point, &check)).map(|lsn| Some(Datum::Lsn(lsn.get())))
+    redoubt_buffer::run_blocking(|| archiving.archive_now(point, &check))
+        .map(|lsn| Some(Datum::Lsn(lsn.get())))
 }
 
 fn pg_stat_get_archiver(

@@ -16,12 +16,13 @@ pub(super) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "aurora_stat_system_waits": |env, call, _| output_rows(env, call, all_wait_events().iter().filter_map(WaitEventInfo::totals_row).collect());
     "aurora_stat_wait_event": |env, call, _| output_rows(env, call, all_wait_events().iter().map(WaitEventInfo::name_row).collect());
     "aurora_stat_wait_type": |env, call, _| {
-        output_rows(env, call, WAIT_TYPES.map(|(id, name)| vec![Datum::Int4(id), Datum::text(name)]).into())
+        output_rows(env, call, WAIT_EVENT_TYPES.map(|(id, name)| vec![Datum::Int4(id), Datum::text(name)]).into())
     };
 };
 
 /// The wait event types that occur in Redoubt, with Aurora's type IDs.
-const WAIT_TYPES: [(i32, &str); 5] = [(3, "Lock"), (6, "Client"), (8, "IPC"), (9, "Timeout"), (10, "IO")];
+const WAIT_EVENT_TYPES: [(i32, &str); 5] =
+    [(3, "Lock"), (6, "Client"), (8, "IPC"), (9, "Timeout"), (10, "IO")];
 
 struct WaitEventInfo {
     type_id: i32,
@@ -51,7 +52,7 @@ fn all_wait_events() -> Vec<WaitEventInfo> {
     let locks = LockTag::TYPE_NAMES.map(|name| (("Lock", name), LockManager::wait_totals(name)));
     let others = WaitEvent::ALL.map(|(wait, _)| (wait_event_names(wait), wait.totals()));
     let mut events = Vec::new();
-    for (type_id, type_name) in WAIT_TYPES {
+    for (type_id, type_name) in WAIT_EVENT_TYPES {
         let of_type = locks.iter().chain(&others).filter(|((kind, _), _)| *kind == type_name);
         events.extend(of_type.zip(type_id << 24..).map(|(&((_, name), totals), id)| WaitEventInfo {
             type_id,

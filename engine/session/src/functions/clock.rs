@@ -27,7 +27,7 @@ fn export_snapshot(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datu
 }
 
 fn conf_load_time(instance: &Instance, _: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::TimestampTz(instance.config_loaded_us()))
+    Ok(Datum::TimestampTz(instance.config_load_time_us()))
 }
 
 fn start_time(instance: &Instance, _: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
@@ -60,7 +60,7 @@ fn xact_status(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum
     let number = match args[0] {
         Datum::Xid8(number) => number,
         Datum::Int8(number) => number as u64,
-        _ => return Err(args[0].mismatch("xid8")),
+        _ => return Err(args[0].type_mismatch_error("xid8")),
     };
     let txns = env.session_info.shared.engine.txns();
     let xid = redoubt_txn::Xid::new(number);
@@ -78,7 +78,7 @@ fn xact_status(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum
     Ok(Datum::text(match txns.xid_state_blocking(xid)? {
         redoubt_txn::XidState::Running(_) => "in progress",
         redoubt_txn::XidState::Committed(_) => {
-            env.tx.txn().depend_on_xid(xid);
+            env.tx.txn().add_commit_dependency(xid);
             "committed"
         }
         redoubt_txn::XidState::Aborted if txns.is_in_doubt(xid) => "in progress",

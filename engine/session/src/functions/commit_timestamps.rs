@@ -6,7 +6,7 @@ use redoubt_functions::types::{OID, TIMESTAMPTZ, XID};
 use redoubt_functions::{CallContext, Datum};
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::settings::Parameter;
-use redoubt_txn::{CommitTimestamp, TrackedCommits, Xid};
+use redoubt_txn::{CommitTimestamp, CommitTimestampRange, Xid};
 
 pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_xact_commit_timestamp": |env, _, args| Ok(timestamp_or_null(look_up_commit_timestamp(env, &args[0])?));
@@ -29,7 +29,7 @@ fn commit_timestamp_and_origin(
 fn pg_last_committed_xact(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
     let (xid, found) = require_tracking(env)?.last_commit.unzip();
     if let Some(xid) = xid {
-        env.tx.txn().depend_on_xid(xid);
+        env.tx.txn().add_commit_dependency(xid);
     }
     Ok(make_record([
         ("xid", XID, xid.map_or(Datum::Null, |xid| Datum::Oid(xid.low_32_bits()))),
@@ -52,7 +52,7 @@ fn look_up_commit_timestamp(env: &StatementEnv<'_>, xid: &Datum) -> PgResult<Opt
         && let Some(timestamp) = found?
     {
         // The result reveals a commit, so it must wait until that commit is durable.
-        env.tx.txn().depend_on_xid(xid);
+        env.tx.txn().add_commit_dependency(xid);
         return Ok(Some(timestamp));
     }
     require_tracking(env).map(|_| None)
@@ -65,8 +65,8 @@ fn widen_xid(low_bits: u32, next: Xid) -> Option<Xid> {
 
 /// Returns the state of commit timestamp tracking, or fails if tracking is off. A reader follows the writer's setting
 /// and ignores its own.
-fn require_tracking(env: &StatementEnv<'_>) -> PgResult<TrackedCommits> {
-    env.session_info.shared.engine.txns().tracked_commits()?.ok_or_else(|| {
+fn require_tracking(env: &StatementEnv<'_>) -> PgResult<CommitTimestampRange> {
+    env.session_info.shared.engine.txns().tracked_commit_range()?.ok_or_else(|| {
         let place = if env.tx.settings.bool(Parameter::InHotStandby) { " on the primary server" } else { "" };
         PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, "could not get commit timestamp data")
             .hint(format!("Make sure the configuration parameter \"track_commit_timestamp\" is set{place}."))

@@ -98,7 +98,7 @@ fn control_checkpoint(
 ) -> PgResult<Datum> {
     let lsn = Datum::Lsn(instance.durable_lsn().get());
     let next = env.session_info.shared.engine.txns().next_xid();
-    let tracked = env.session_info.shared.engine.txns().tracked_commits()?;
+    let tracked = env.session_info.shared.engine.txns().tracked_commit_range()?;
     let [oldest_tracked, newest_tracked] = tracked.map_or([Datum::Null, Datum::Null], |tracked| {
         [tracked.oldest_xid, tracked.oldest_xid.max(Xid::new(next.get() - 1))]
             .map(|xid| Datum::Oid(xid.low_32_bits()))
@@ -134,8 +134,8 @@ fn control_checkpoint(
 /// Returns the name of the WAL file that would contain an LSN in PostgreSQL, and the offset in that file. In version
 /// 15, an LSN on a boundary belongs to the previous file.
 fn wal_file_and_offset(position: &Datum) -> PgResult<(Datum, Datum)> {
-    let Datum::Lsn(lsn) = position else { return Err(position.mismatch("pg_lsn")) };
-    let last = Behavior::WalBoundaryStartsSegment.choose(*lsn, lsn.wrapping_sub(1));
+    let Datum::Lsn(lsn) = position else { return Err(position.type_mismatch_error("pg_lsn")) };
+    let last = Behavior::WalBoundaryStartsSegment.select_if_enabled(*lsn, lsn.wrapping_sub(1));
     let name = format!("{TIMELINE_ID:08X}{:08X}{:08X}", last >> 32, last as u32 >> WAL_SEGMENT_SIZE_LOG2);
     Ok((Datum::text(name), Datum::Int4((lsn % (1 << WAL_SEGMENT_SIZE_LOG2)) as i32)))
 }

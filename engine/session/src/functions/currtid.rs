@@ -35,7 +35,7 @@ fn find_latest_tid(env: &StatementEnv<'_>, relid: Oid, place: TidValue) -> PgRes
     }
     match relation.class.relkind {
         'r' | 'm' | 'S' => {}
-        'v' => return find_latest_tid(env, table_of_view(env, &relation)?, place),
+        'v' => return find_latest_tid(env, ctid_source_table_of_view(env, &relation)?, place),
         'i' | 'I' => return Err(cannot_open_error(&relation.name, relation.kind, "is an index")),
         _ => {
             let schema = env.catalog.namespace_by_oid(relation.namespace)?.ok_or_else(missing)?;
@@ -55,7 +55,7 @@ fn find_latest_tid(env: &StatementEnv<'_>, relid: Oid, place: TidValue) -> PgRes
 }
 
 /// Returns the table whose `ctid` a view exposes as its own `ctid` column.
-fn table_of_view(env: &StatementEnv<'_>, view: &Relation) -> PgResult<Oid> {
+fn ctid_source_table_of_view(env: &StatementEnv<'_>, view: &Relation) -> PgResult<Oid> {
     let at = view.desc.attrs.iter().position(|column| &*column.name == "ctid");
     let at = at.ok_or_else(|| not_supported_error("currtid cannot handle views with no CTID"))?;
     if view.desc.attrs[at].type_oid != types::TID {

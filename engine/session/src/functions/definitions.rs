@@ -4,7 +4,7 @@ use super::{
     FunctionTable, SrfTable, make_row, make_tuple_desc, rows_from_vec, session_functions, session_srfs,
 };
 use redoubt_analyze::query::{ColumnType, Expr};
-use redoubt_analyze::{DeparseContext, TableShape, deparse_expr};
+use redoubt_analyze::{DeparseContext, ExpressionTableInfo, deparse_expr};
 use redoubt_catalog::ddl::ObjectAddress;
 use redoubt_catalog::names::{quote_identifier, quote_qualified};
 use redoubt_catalog::rows::{PgDepend, PgPartitionedTable, PgRewrite, PgStatisticExt, PgTrigger};
@@ -83,7 +83,8 @@ fn pg_get_expr(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum
     let printer = deparse_context(env, pretty_argument(args, 2));
     // The argument defaults of a built-in function are also stored in display form, as one list.
     let is_expression = |text: &str| {
-        redoubt_error::propagate_transient(redoubt_sql::parse_expression(text)).map(|parsed| parsed.is_ok())
+        redoubt_error::propagate_transient_error(redoubt_sql::parse_expression(text))
+            .map(|parsed| parsed.is_ok())
     };
     if !is_expression(text)? && is_expression(&format!("ROW({text})"))? {
         return Ok(Datum::text(text));
@@ -304,7 +305,7 @@ fn partition_constraintdef(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> Pg
             condition => parts.push(condition),
         }
     }
-    let shape = TableShape {
+    let shape = ExpressionTableInfo {
         name: relation.name.clone(),
         relid: relation.oid,
         desc: relation.desc.clone(),

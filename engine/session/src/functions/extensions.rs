@@ -72,7 +72,7 @@ fn update_paths(env: &StatementEnv<'_>, name: &str) -> PgResult<Rows> {
     let desc = make_tuple_desc(&[("source", TEXT), ("target", TEXT), ("path", TEXT)]);
     let (versions, mut rows) = (ExtensionPackage::find(env.tx, name)?.versions, Vec::new());
     for from in versions.all() {
-        let paths = versions.paths_from(from);
+        let paths = versions.update_paths_from(from);
         for to in versions.all().filter(|to| *to != from) {
             let path = text_or_null(paths.get(to).map(|path| path.join("--")));
             rows.push(make_row(&desc, vec![Datum::text(from), Datum::text(to), path]));

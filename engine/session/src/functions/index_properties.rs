@@ -136,7 +136,7 @@ fn brin_desummarize(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<
 }
 
 fn block_number(value: &Datum) -> PgResult<u32> {
-    let &Datum::Int8(block) = value else { return Err(value.mismatch("int8")) };
+    let &Datum::Int8(block) = value else { return Err(value.type_mismatch_error("int8")) };
     u32::try_from(block).map_err(|_| {
         PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, format!("block number out of range: {block}"))
     })

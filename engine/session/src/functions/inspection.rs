@@ -19,7 +19,7 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_buffercache:evict": |env, call, args| Ok(make_row(&output_tuple_desc(env, call)?, buffercache::evict(env.tx, args[0].as_int4()?)?));
     "pg_buffercache:evict_all": |env, call, _| Ok(make_row(&output_tuple_desc(env, call)?, buffercache::evict_all(env.tx)?));
     "pg_buffercache:evict_relation": |env, call, args| relation_statistics_row(env, call, args, buffercache::evict_relation);
-    "pg_buffercache:summary": |env, call, _| Ok(make_row(&output_tuple_desc(env, call)?, buffercache::summary(env.tx)));
+    "pg_buffercache:summary": |env, call, _| Ok(make_row(&output_tuple_desc(env, call)?, buffercache::buffercache_summary(env.tx)));
     "pg_prewarm:pg_prewarm": |env, _, args| prewarm::prewarm(env.tx, args);
     "pgstattuple:pg_relpages": |env, _, args| pgstattuple::relation_pages(env.tx, relation_argument(env, args)?);
     "pgstattuple:pgstattuple": |env, call, args| relation_statistics_row(env, call, args, pgstattuple::tuple_stats);

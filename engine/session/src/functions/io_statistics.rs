@@ -17,11 +17,11 @@ use redoubt_statement::env::StatementEnv as Env;
 
 pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_stat_get_wal"(&Instance): |instance, env, context, _| {
-        let total = instance.totals().wal;
-        project_declared_row(env, context, wal_row(&with_default_reset_time(instance, total)))
+        let total = instance.lock_cumulative_statistics().wal;
+        project_declared_row(env, context, pg_stat_wal_row(&with_default_reset_time(instance, total)))
     };
     "pg_stat_get_backend_wal"(&Instance): |instance, env, context, args| {
-        project_declared_row(env, context, session_type_and_usage(instance, env, args)?.map_or(Datum::Null, |(_, total)| wal_row(&total)))
+        project_declared_row(env, context, session_type_and_usage(instance, env, args)?.map_or(Datum::Null, |(_, total)| pg_stat_wal_row(&total)))
     };
     "pg_stat_reset_backend_stats"(&Instance): reset_session_statistics;
 };
@@ -43,7 +43,7 @@ fn session_type_and_usage(
     env: &Env<'_>,
     args: &[Datum],
 ) -> PgResult<Option<(&'static str, ResettableUsage)>> {
-    let Some((seen, lifeline)) = instance.session_with_totals(args[0].as_int4()?) else {
+    let Some((seen, lifeline)) = instance.refreshed_session_activity(args[0].as_int4()?) else {
         return Ok(None);
     };
     let total = *lifeline.cumulative_usage().lock();
@@ -56,14 +56,14 @@ fn reset_session_statistics(
     _: &CallContext<'_>,
     args: &[Datum],
 ) -> PgResult<Datum> {
-    if let Some((_, lifeline)) = instance.session_with_totals(args[0].as_int4()?) {
+    if let Some((_, lifeline)) = instance.refreshed_session_activity(args[0].as_int4()?) {
         lifeline.cumulative_usage().lock().reset();
     }
     Ok(Datum::Void)
 }
 
 fn pg_stat_get_io(instance: &Instance, _: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let totals = instance.totals().io;
+    let totals = instance.lock_cumulative_statistics().io_totals;
     Ok(rows_from_vec(
         BACKEND_TYPES
             .iter()
@@ -110,7 +110,7 @@ fn io_rows(kind: &str, ResettableUsage { usage, reset_us }: &ResettableUsage) ->
 }
 
 /// Builds a row of `pg_stat_wal`. Its write and sync counters are 0, because storage nodes write and flush the log.
-fn wal_row(total: &ResettableUsage) -> Datum {
+fn pg_stat_wal_row(total: &ResettableUsage) -> Datum {
     make_record([
         ("wal_records", INT8, count_datum(total.usage[UsageCounter::RedoRecords])),
         ("wal_fpi", INT8, count_datum(0)),

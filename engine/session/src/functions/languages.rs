@@ -10,14 +10,14 @@ use redoubt_statement::env::StatementEnv;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 
-pub(super) const HANDLERS: FunctionTable = session_functions! {
+pub(super) const LANGUAGE_HANDLERS: FunctionTable = session_functions! {
     "fmgr_sql"(&Session): |session, env, context, args| sql::call(session.routine_caller(), env, context, args);
     "plpgsql_call_handler"(&Session): |session, env, context, args| plpgsql::call(session.routine_caller(), env, context, args);
     "fmgr_sql_validator": |env, _, args| validate_function_body(env, args, "sql", check_sql_body);
     "plpgsql_validator": |env, _, args| validate_function_body(env, args, "plpgsql", |scope, row| plpgsql::check_plpgsql_body(scope, row, None));
 };
 
-pub(super) const SET_HANDLERS: SrfTable = session_srfs! {
+pub(super) const SET_RETURNING_HANDLERS: SrfTable = session_srfs! {
     "fmgr_sql"(&Session): |session, env, context, args| sql::call_set_returning(session.routine_caller(), env, context, args);
     "plpgsql_call_handler"(&Session): |session, env, context, args| plpgsql::call_set_returning(session.routine_caller(), env, context, args);
 };

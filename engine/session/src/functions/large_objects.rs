@@ -250,7 +250,7 @@ fn create_from_reader(env: &Env<'_>, function: &str, oid: Oid, mut source: impl 
 fn lo_import(env: &Env<'_>, name: &str, oid: Oid) -> PgResult<Datum> {
     let file = std::fs::File::open(name)
         .map_err(|error| file_error(&format!("open server file \"{name}\""), &error))?;
-    redoubt_buffer::blocking(|| create_from_reader(env, "lo_import", oid, file))
+    redoubt_buffer::run_blocking(|| create_from_reader(env, "lo_import", oid, file))
 }
 
 fn lo_export(env: &Env<'_>, oid: Oid, name: &str) -> PgResult<Datum> {
@@ -259,7 +259,7 @@ fn lo_export(env: &Env<'_>, oid: Oid, name: &str) -> PgResult<Datum> {
     let failed = |verb, error| file_error(&format!("{verb} server file \"{name}\""), &error);
     let mut file =
         redoubt_commands::copy::create_export_file(name).map_err(|error| failed("create", error))?;
-    redoubt_buffer::blocking(|| {
+    redoubt_buffer::run_blocking(|| {
         loop {
             match object.read(env, TRANSFER_CHUNK_BYTES as i32)?.as_slice() {
                 [] => return Ok(Datum::Int4(1)),
@@ -311,7 +311,7 @@ fn lo_open(
 ) -> PgResult<Datum> {
     if mode & INV_WRITE != 0
         && env.tx.settings.bool(Parameter::TransactionReadOnly)
-        && redoubt_version::Behavior::ReadOnlyLargeObjects.is_on()
+        && redoubt_version::Behavior::ReadOnlyLargeObjects.is_enabled()
     {
         let message = "cannot execute lo_open(INV_WRITE) in a read-only transaction";
         return Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, message));

@@ -103,8 +103,9 @@ fn pg_identify_object(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &
 
 fn identify_as_address(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (kind, found) = object_type_and_identity(env, args)?;
-    let (names, args) =
-        found.map_or((Datum::Null, Datum::Null), |found| (text_array(&found.names), text_array(&found.args)));
+    let (names, args) = found.map_or((Datum::Null, Datum::Null), |found| {
+        (text_array(&found.object_names), text_array(&found.args))
+    });
     Ok(make_row(&output_tuple_desc(env, context)?, vec![kind, names, args]))
 }
 

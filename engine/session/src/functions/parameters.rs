@@ -182,7 +182,7 @@ fn all_settings(instance: &Instance, env: &Env<'_>, _: &Context<'_>, _: &[Datum]
         }
         let definition = parameter.definition();
         let (setting, reset, source) = settings.pg_settings_values(parameter);
-        let (unit, vartype, limits, words) = match definition.kind.unrestricted() {
+        let (unit, vartype, limits, words) = match definition.kind.without_value_restriction() {
             ParameterKind::Bool => (None, "bool", None, None),
             ParameterKind::Int(least, most, unit) => {
                 (unit_name(unit), "integer", Some((least.to_string(), most.to_string())), None)

@@ -100,7 +100,7 @@ fn satisfies_hash_partition(env: &Env<'_>, context: &Context<'_>, args: &[Datum]
         return Err(PgError::new(code::UNDEFINED_TABLE, format!("could not open relation with OID {oid}")));
     };
     let facts = CatalogReader { view: env.catalog, env, search_path: env.search_path, host: env.scope };
-    let key = match table.partitioned {
+    let key = match table.partition_key_row {
         Some(_) => Some(facts.partition_key(&table)?),
         None => None,
     };

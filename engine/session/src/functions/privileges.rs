@@ -3,7 +3,7 @@
 
 use super::acl::privilege_named;
 use super::{FunctionTable, session_functions};
-use redoubt_catalog::acl::{Acl, AclObjectKind, PARAMETER_OWNER, Privileges};
+use redoubt_catalog::acl::{Acl, AclObjectKind, PARAMETER_OWNER_OID, Privileges};
 use redoubt_catalog::rows::{self, PgForeignDataWrapper, PgForeignServer};
 use redoubt_catalog::{Relation, index_oids};
 use redoubt_error::{PgError, PgResult, code};
@@ -74,7 +74,7 @@ fn parse_privilege_list(text: &str, kind: AclObjectKind) -> PgResult<Vec<Request
             None => (upper.as_str(), false),
         };
         // RULE is an obsolete privilege that no role has.
-        if name == "RULE" && kind == AclObjectKind::Table && !Behavior::NoRulePrivilege.is_on() {
+        if name == "RULE" && kind == AclObjectKind::Table && !Behavior::NoRulePrivilege.is_enabled() {
             return Ok(RequestedPrivilege { privileges: Privileges::NONE, grantable });
         }
         match privilege_named(name)
@@ -141,7 +141,7 @@ fn held_privileges(
     Ok((privileges, options))
 }
 
-fn holds_any(wanted: &[RequestedPrivilege], (privileges, options): (Privileges, Privileges)) -> bool {
+fn has_any_privilege(wanted: &[RequestedPrivilege], (privileges, options): (Privileges, Privileges)) -> bool {
     wanted.iter().any(|wanted| {
         let have = if wanted.grantable { options } else { privileges };
         !wanted.privileges.is_empty() && have.contains(wanted.privileges)
@@ -188,10 +188,10 @@ fn has_parameter_privilege(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> Pg
         env,
         resolve_role_argument(env, who)?,
         AclObjectKind::Parameter,
-        PARAMETER_OWNER,
+        PARAMETER_OWNER_OID,
         acl.as_ref(),
     )?;
-    Ok(Datum::Bool(holds_any(&parse_privilege_list(list.as_str()?, AclObjectKind::Parameter)?, held)))
+    Ok(Datum::Bool(has_any_privilege(&parse_privilege_list(list.as_str()?, AclObjectKind::Parameter)?, held)))
 }
 
 fn has_table_privilege(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -203,7 +203,9 @@ fn has_table_privilege(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResu
         Some(_) if who != 0 && env.catalog.is_superuser(who)? => {
             Ok(Datum::Bool(wanted.iter().any(|one| one.privileges != Privileges::NONE)))
         }
-        Some(relation) => Ok(Datum::Bool(holds_any(&wanted, held_relation_privileges(env, who, &relation)?))),
+        Some(relation) => {
+            Ok(Datum::Bool(has_any_privilege(&wanted, held_relation_privileges(env, who, &relation)?)))
+        }
         None => Ok(Datum::Null),
     }
 }
@@ -218,7 +220,7 @@ fn has_sequence_privilege(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgR
         let message = format!("\"{}\" is not a sequence", relation.name);
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
     }
-    Ok(Datum::Bool(holds_any(&wanted, held_relation_privileges(env, who, &relation)?)))
+    Ok(Datum::Bool(has_any_privilege(&wanted, held_relation_privileges(env, who, &relation)?)))
 }
 
 fn held_column_privileges(
@@ -241,11 +243,12 @@ fn has_any_column_privilege(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> P
     let oid = resolve_object_argument(env, RegKind::Class, object_arg)?;
     let wanted = parse_privilege_list(list.as_str()?, AclObjectKind::Column)?;
     let Some(relation) = env.catalog.relation_by_oid(oid)? else { return Ok(Datum::Null) };
-    if holds_any(&wanted, held_relation_privileges(env, who, &relation)?) {
+    if has_any_privilege(&wanted, held_relation_privileges(env, who, &relation)?) {
         return Ok(Datum::Bool(true));
     }
     for (at, attribute) in relation.desc.attrs.iter().enumerate() {
-        if !attribute.dropped && holds_any(&wanted, held_column_privileges(env, who, &relation, at)?) {
+        if !attribute.dropped && has_any_privilege(&wanted, held_column_privileges(env, who, &relation, at)?)
+        {
             return Ok(Datum::Bool(true));
         }
     }
@@ -263,7 +266,7 @@ fn has_column_privilege(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgRes
         given => given.as_str().is_ok_and(|given| given == *name),
     });
     if is_system && !matches!(relation.kind, 'v' | 'c' | 'i' | 'I') {
-        return Ok(Datum::Bool(holds_any(&wanted, held_relation_privileges(env, who, &relation)?)));
+        return Ok(Datum::Bool(has_any_privilege(&wanted, held_relation_privileges(env, who, &relation)?)));
     }
     let at = match &rest[1] {
         Datum::Int2(number) => usize::try_from(*number).ok().and_then(|number| number.checked_sub(1)),
@@ -275,7 +278,9 @@ fn has_column_privilege(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgRes
         }
     };
     match at.filter(|at| relation.desc.attrs.get(*at).is_some_and(|attribute| !attribute.dropped)) {
-        Some(at) => Ok(Datum::Bool(holds_any(&wanted, held_column_privileges(env, who, &relation, at)?))),
+        Some(at) => {
+            Ok(Datum::Bool(has_any_privilege(&wanted, held_column_privileges(env, who, &relation, at)?)))
+        }
         None => Ok(Datum::Null),
     }
 }
@@ -295,7 +300,7 @@ fn has_object_privilege(
     let wanted = parse_privilege_list(list.as_str()?, kind)?;
     match found {
         Some((owner, acl)) => {
-            Ok(Datum::Bool(holds_any(&wanted, held_privileges(env, who, kind, owner, acl.as_ref())?)))
+            Ok(Datum::Bool(has_any_privilege(&wanted, held_privileges(env, who, kind, owner, acl.as_ref())?)))
         }
         None => Ok(Datum::Null),
     }

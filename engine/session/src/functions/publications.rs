@@ -1,6 +1,6 @@
 //! `pg_get_publication_tables`.
 
-use super::{make_record, project_declared_rows};
+use super::{make_record, project_declared_columns};
 use redoubt_catalog::rows::{CatalogRow, PgClass, PgPublicationRel};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types::{INT2VECTOR, OID, PG_NODE_TREE};
@@ -50,7 +50,7 @@ pub(super) fn published_tables(
             let member = env.catalog.publication_rel_row(prpubid, prrelid)?.filter(|_| !is_whole);
             let mut member =
                 member.unwrap_or(PgPublicationRel { oid: 0, prpubid, prrelid, prqual: None, prattrs: None });
-            if member.prattrs.is_none() && Behavior::PublishedGeneratedColumns.is_on() {
+            if member.prattrs.is_none() && Behavior::PublishedGeneratedColumns.is_enabled() {
                 member.prattrs =
                     Some(publication.default_published_columns(&table)).filter(|columns| !columns.is_empty());
             }
@@ -64,5 +64,5 @@ pub(super) fn published_tables(
             ]));
         }
     }
-    project_declared_rows(env, context, rows)
+    project_declared_columns(env, context, rows)
 }

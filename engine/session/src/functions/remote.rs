@@ -25,7 +25,7 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "dblink:error_message": |env, call, args| run_as_routine(env, call, || DblinkCall::new(env, args, 0)?.error_message());
     "dblink:exec": |env, call, args| run_as_routine(env, call, || DblinkCall::new(env, args, 1)?.exec());
     "dblink:is_busy": |env, call, args| run_as_routine(env, call, || DblinkCall::new(env, args, 0)?.is_busy());
-    "dblink:open": |env, call, args| run_as_routine(env, call, || DblinkCall::new(env, args, 2)?.open());
+    "dblink:open": |env, call, args| run_as_routine(env, call, || DblinkCall::new(env, args, 2)?.open_cursor());
     "dblink:send_query": |env, call, args| run_as_routine(env, call, || DblinkCall::new(env, args, 1)?.send_query());
     "dblink:current_query": |env, _, _| Ok(Datum::text(env.tx.host.client_query_text()));
     "dblink:get_connections": |env, _, _| {

@@ -19,7 +19,7 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_current_wal_flush_lsn"(&Instance): current_wal_lsn;
     "pg_current_wal_insert_lsn"(&Instance): current_wal_lsn;
     "pg_is_in_recovery"(&Instance): |instance, env, _, _| Ok(Datum::Bool(cluster_status(instance, env).local_member.role == Role::Reader));
-    "pg_is_wal_replay_paused"(&Instance): |instance, env, _, _| require_reader(env).map(|()| Datum::Bool(cluster_status(instance, env).pause_state != ReplayPauseState::Off));
+    "pg_is_wal_replay_paused"(&Instance): |instance, env, _, _| require_recovery_in_progress(env).map(|()| Datum::Bool(cluster_status(instance, env).pause_state != ReplayPauseState::NotPaused));
     "pg_get_wal_replay_pause_state"(&Instance): pause_state;
     "pg_wal_replay_pause"(&Instance): |instance, env, _, _| set_replay_paused(instance, env, true);
     "pg_wal_replay_resume"(&Instance): |instance, env, _, _| set_replay_paused(instance, env, false);
@@ -58,7 +58,7 @@ fn cluster_status(instance: &Instance, env: &Env<'_>) -> ClusterStatus {
     ClusterStatus { members: vec![local_member.clone()], local_member, ..ClusterStatus::default() }
 }
 
-fn require_reader(env: &Env<'_>) -> PgResult<()> {
+fn require_recovery_in_progress(env: &Env<'_>) -> PgResult<()> {
     if crate::cluster::in_recovery(env.tx.settings) {
         return Ok(());
     }
@@ -67,15 +67,15 @@ fn require_reader(env: &Env<'_>) -> PgResult<()> {
 }
 
 fn set_replay_paused(instance: &Instance, env: &Env<'_>, is_wanted: bool) -> PgResult<Datum> {
-    require_reader(env)?;
+    require_recovery_in_progress(env)?;
     instance.cluster().expect("a reader is in a cluster").pause_replay(is_wanted);
     Ok(Datum::Void)
 }
 
 fn pause_state(instance: &Instance, env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    require_reader(env)?;
+    require_recovery_in_progress(env)?;
     Ok(Datum::text(match cluster_status(instance, env).pause_state {
-        ReplayPauseState::Off => "not paused",
+        ReplayPauseState::NotPaused => "not paused",
         ReplayPauseState::Requested => "pause requested",
         ReplayPauseState::Paused => "paused",
     }))
@@ -101,7 +101,7 @@ fn lsn_on_reader(instance: &Instance, env: &Env<'_>, ahead: fn(&ClusterStatus) -
 }
 
 fn promote(session: &Session, env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    require_reader(env)?;
+    require_recovery_in_progress(env)?;
     let (waits, wait_s) = (args[0].as_bool()?, args[1].as_int4()?);
     if wait_s <= 0 {
         return Err(PgError::new(
@@ -128,7 +128,7 @@ fn pg_stat_get_wal_senders(
 ) -> PgResult<Rows> {
     let status = cluster_status(instance, env);
     let rows = status.members.iter().filter_map(|member| {
-        let sender = status.senders.get(&member.run)?;
+        let sender = status.wal_senders.get(&member.run)?;
         let reported = |value| if sender.applied_lsn > 0 { value } else { Datum::Null };
         let lsn = reported(Datum::Lsn(sender.applied_lsn));
         let lag = reported(Datum::Interval(Interval {
@@ -148,7 +148,7 @@ fn pg_stat_get_wal_senders(
             ("replay_lag", INTERVAL, lag),
             ("sync_priority", INT4, Datum::Int4(0)),
             ("sync_state", TEXT, Datum::text("async")),
-            ("reply_time", TIMESTAMPTZ, reported(Datum::TimestampTz(sender.replied_us))),
+            ("reply_time", TIMESTAMPTZ, reported(Datum::TimestampTz(sender.last_reply_us))),
         ]))
     });
     Ok(rows_from_vec(rows.chain(crate::replication::functions::wal_sender_rows(instance, env)?).collect()))
@@ -186,7 +186,7 @@ fn pg_stat_get_wal_receiver(
 fn replica_status(instance: &Instance, env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
     let status = cluster_status(instance, env);
     let rows = status.members.iter().filter(|member| member.role != Role::Starting).map(|member| {
-        let sender = status.senders.get(&member.run).filter(|sender| sender.applied_lsn > 0);
+        let sender = status.wal_senders.get(&member.run).filter(|sender| sender.applied_lsn > 0);
         let (session_id, lag) = match member.role {
             Role::Writer => ("MASTER_SESSION_ID".to_owned(), Datum::Null),
             _ => (member.run.to_string(), Datum::Float4(member.effective_lag_us() as f32 / 1000.0)),

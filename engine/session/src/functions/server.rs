@@ -159,7 +159,7 @@ fn pg_config(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
     let program = std::env::current_exe().ok();
     let directory = program.as_deref().and_then(|program| program.parent());
     let directory = directory.map(|directory| ("BINDIR", directory.display().to_string()));
-    let version = ("VERSION", product_name());
+    let version = ("VERSION", version_string_prefix());
     let rows = directory.into_iter().chain([version]);
     Ok(rows_from_vec(
         rows.map(|(name, setting)| make_row(&desc, vec![Datum::text(name), Datum::text(setting)])).collect(),
@@ -210,7 +210,7 @@ fn databases_of_tablespace(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> Pg
 }
 
 /// Returns the first part of the `version()` string.
-pub(super) fn product_name() -> String {
+pub(super) fn version_string_prefix() -> String {
     let release = redoubt_version::PostgresVersion::current().version_string();
     format!("PostgreSQL {release} (Redoubt {})", env!("CARGO_PKG_VERSION"))
 }

@@ -85,7 +85,7 @@ fn read_bytes(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Da
     let length = u64::try_from(args.get(2).map_or(Ok(i64::MAX), Datum::as_int8)?)
         .map_err(|_| invalid("requested length cannot be negative"))?;
     let path = permitted_path(env, name)?;
-    redoubt_buffer::blocking(|| {
+    redoubt_buffer::run_blocking(|| {
         let opened =
             apply_missing_ok(File::open(path), missing_ok, &format!("open file \"{name}\" for reading"))?;
         let Some(mut file) = opened else { return Ok(Datum::Null) };

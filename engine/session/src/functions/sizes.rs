@@ -8,7 +8,7 @@ use redoubt_catalog::rows::PgClass;
 use redoubt_catalog::{Relation, database_page_count, has_storage};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::numeric::Numeric;
-use redoubt_functions::{CallContext, Datum, Oid, builtin, io, types};
+use redoubt_functions::{CallContext, Datum, Oid, find_builtin_by_prosrc, io, types};
 use redoubt_statement::env::StatementEnv;
 use std::sync::Arc;
 
@@ -41,7 +41,7 @@ fn main_fork_pages(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
         return env
             .catalog
             .owner_of_toast(relation)?
-            .map_or(Ok(0), |table| Ok(env.scope.overflow_block_count(&table)?.into()));
+            .map_or(Ok(0), |table| Ok(env.scope.toast_block_count(&table)?.into()));
     }
     if !relation.has_storage() {
         return Ok(0);
@@ -57,8 +57,7 @@ fn main_fork_pages(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
 
 /// Returns the number of pages of a relation, including its TOASTed values.
 fn pages_with_toast(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
-    let long =
-        if matches!(relation.kind, 'r' | 'm') { env.scope.overflow_block_count(relation)? } else { 0 };
+    let long = if matches!(relation.kind, 'r' | 'm') { env.scope.toast_block_count(relation)? } else { 0 };
     Ok(main_fork_pages(env, relation)? + i64::from(long))
 }
 
@@ -287,13 +286,14 @@ fn size_bytes(env: &Env<'_>, context: &Context<'_>, args: &[Datum]) -> PgResult<
         _ => {
             return Err(invalid().detail(format!("Invalid size unit: \"{unit}\".")).hint(format!(
                 "Valid units are \"bytes\", {}\"kB\", \"MB\", \"GB\", \"TB\", and \"PB\".",
-                Behavior::SizeUnitB.choose("\"B\", ", "")
+                Behavior::SizeUnitB.select_if_enabled("\"B\", ", "")
             )));
         }
     };
     let number = io::input(types::NUMERIC, -1, number, env)?;
-    let bytes = Datum::numeric(number.as_numeric()?.times(&Numeric::from(1_i64 << shift))?);
-    let to_int8 = builtin("numeric_int8").ok_or_else(|| PgError::internal("numeric_int8 is missing"))?;
+    let bytes = Datum::numeric(number.as_numeric()?.multiply(&Numeric::from(1_i64 << shift))?);
+    let to_int8 =
+        find_builtin_by_prosrc("numeric_int8").ok_or_else(|| PgError::internal("numeric_int8 is missing"))?;
     to_int8(context, &[bytes])
 }
 

@@ -27,7 +27,7 @@ pub(super) const COUNTER_FUNCTIONS: FunctionTable = session_functions! {
     "pg_stat_get_numscans": |env, _, args| sum_read_counters(env, args, &[UsageCounter::Scans]);
     "pg_stat_get_tuples_returned": |env, _, args| sum_read_counters(env, args, &[UsageCounter::RowsReturned]);
     "pg_stat_get_tuples_fetched": |env, _, args| sum_read_counters(env, args, &[UsageCounter::RowsFetched]);
-    "pg_stat_get_xact_numscans": |env, _, args| Ok(count_datum(xact_scans(env, args)?.scans));
+    "pg_stat_get_xact_numscans": |env, _, args| Ok(count_datum(xact_scans(env, args)?.scan_count));
     "pg_stat_get_xact_tuples_returned": |env, _, args| Ok(count_datum(xact_scans(env, args)?.tuples_returned));
     "pg_stat_get_xact_tuples_fetched": |env, _, args| Ok(count_datum(xact_scans(env, args)?.tuples_fetched));
     "pg_stat_get_blocks_hit": |env, _, args| sum_read_counters(env, args, &[UsageCounter::BlocksHit]);
@@ -44,14 +44,14 @@ pub(super) const COUNTER_FUNCTIONS: FunctionTable = session_functions! {
     "pg_stat_get_dead_tuples": |env, _, args| Ok(count_datum(table_counters(env, args)?.dead_rows));
     "pg_stat_get_mod_since_analyze": |env, _, args| Ok(count_datum(table_counters(env, args)?.changed_since_analyze));
     "pg_stat_get_ins_since_vacuum": |env, _, args| Ok(count_datum(table_counters(env, args)?.inserted_since_vacuum));
-    "pg_stat_get_vacuum_count": |env, _, args| Ok(count_datum(table_counters(env, args)?.vacuums[0].count));
-    "pg_stat_get_last_vacuum_time": |env, _, args| Ok(timestamp_or_null(table_counters(env, args)?.vacuums[0].last_run_at_us));
-    "pg_stat_get_autovacuum_count": |env, _, args| Ok(count_datum(table_counters(env, args)?.vacuums[1].count));
-    "pg_stat_get_last_autovacuum_time": |env, _, args| Ok(timestamp_or_null(table_counters(env, args)?.vacuums[1].last_run_at_us));
-    "pg_stat_get_analyze_count": |env, _, args| Ok(count_datum(table_counters(env, args)?.analyzes[0].count));
-    "pg_stat_get_last_analyze_time": |env, _, args| Ok(timestamp_or_null(table_counters(env, args)?.analyzes[0].last_run_at_us));
-    "pg_stat_get_autoanalyze_count": |env, _, args| Ok(count_datum(table_counters(env, args)?.analyzes[1].count));
-    "pg_stat_get_last_autoanalyze_time": |env, _, args| Ok(timestamp_or_null(table_counters(env, args)?.analyzes[1].last_run_at_us));
+    "pg_stat_get_vacuum_count": |env, _, args| Ok(count_datum(table_counters(env, args)?.manual_and_auto_vacuums[0].count));
+    "pg_stat_get_last_vacuum_time": |env, _, args| Ok(timestamp_or_null(table_counters(env, args)?.manual_and_auto_vacuums[0].last_run_at_us));
+    "pg_stat_get_autovacuum_count": |env, _, args| Ok(count_datum(table_counters(env, args)?.manual_and_auto_vacuums[1].count));
+    "pg_stat_get_last_autovacuum_time": |env, _, args| Ok(timestamp_or_null(table_counters(env, args)?.manual_and_auto_vacuums[1].last_run_at_us));
+    "pg_stat_get_analyze_count": |env, _, args| Ok(count_datum(table_counters(env, args)?.manual_and_auto_analyzes[0].count));
+    "pg_stat_get_last_analyze_time": |env, _, args| Ok(timestamp_or_null(table_counters(env, args)?.manual_and_auto_analyzes[0].last_run_at_us));
+    "pg_stat_get_autoanalyze_count": |env, _, args| Ok(count_datum(table_counters(env, args)?.manual_and_auto_analyzes[1].count));
+    "pg_stat_get_last_autoanalyze_time": |env, _, args| Ok(timestamp_or_null(table_counters(env, args)?.manual_and_auto_analyzes[1].last_run_at_us));
     "pg_stat_get_db_xact_commit"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::Commits]).map(count_datum);
     "pg_stat_get_db_xact_rollback"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::Rollbacks]).map(count_datum);
     "pg_stat_get_db_blocks_hit"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::BlocksHit]).map(count_datum);
@@ -76,16 +76,16 @@ pub(super) const COUNTER_FUNCTIONS: FunctionTable = session_functions! {
     "pg_stat_get_db_conflict_snapshot"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::SnapshotConflicts]).map(count_datum);
     "pg_stat_get_db_conflict_all"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::LockConflicts, UsageCounter::SnapshotConflicts]).map(count_datum);
     "pg_stat_get_db_stat_reset_time"(&Instance): database_reset_time;
-    "pg_stat_get_buf_alloc"(&Instance): |instance, _, _, _| Ok(count_datum(instance.totals().bgwriter.usage[UsageCounter::BlocksRead]));
+    "pg_stat_get_buf_alloc"(&Instance): |instance, _, _, _| Ok(count_datum(instance.lock_cumulative_statistics().bgwriter.usage[UsageCounter::BlocksRead]));
     "pg_stat_get_bgwriter_stat_reset_time"(&Instance): |instance, _, _, _| Ok(reset_time(instance, |totals| totals.bgwriter));
     "pg_stat_get_checkpointer_stat_reset_time"(&Instance): |instance, _, _, _| Ok(reset_time(instance, |totals| totals.checkpointer));
     "pg_stat_get_lastscan": |env, _, args| Ok(timestamp_or_null(with_read_stats(env, args[0].as_oid()?, RelationReadStats::last_scan_at_us)?.flatten()));
     "pg_stat_get_tuples_newpage_updated": |env, _, args| Ok(count_datum(table_counters(env, args)?.total_changes.new_page_updated));
     "pg_stat_get_xact_tuples_newpage_updated": |env, _, args| Ok(count_datum(xact_changes(env, args)?.new_page_updated));
-    "pg_stat_get_total_vacuum_time": |env, _, args| Ok(milliseconds_datum(table_counters(env, args)?.vacuums[0].total_duration_us));
-    "pg_stat_get_total_autovacuum_time": |env, _, args| Ok(milliseconds_datum(table_counters(env, args)?.vacuums[1].total_duration_us));
-    "pg_stat_get_total_analyze_time": |env, _, args| Ok(milliseconds_datum(table_counters(env, args)?.analyzes[0].total_duration_us));
-    "pg_stat_get_total_autoanalyze_time": |env, _, args| Ok(milliseconds_datum(table_counters(env, args)?.analyzes[1].total_duration_us));
+    "pg_stat_get_total_vacuum_time": |env, _, args| Ok(milliseconds_datum(table_counters(env, args)?.manual_and_auto_vacuums[0].total_duration_us));
+    "pg_stat_get_total_autovacuum_time": |env, _, args| Ok(milliseconds_datum(table_counters(env, args)?.manual_and_auto_vacuums[1].total_duration_us));
+    "pg_stat_get_total_analyze_time": |env, _, args| Ok(milliseconds_datum(table_counters(env, args)?.manual_and_auto_analyzes[0].total_duration_us));
+    "pg_stat_get_total_autoanalyze_time": |env, _, args| Ok(milliseconds_datum(table_counters(env, args)?.manual_and_auto_analyzes[1].total_duration_us));
     "pg_restore_relation_stats": import::restore_relation_stats;
     "pg_restore_attribute_stats": import::restore_attribute_stats;
     "pg_clear_relation_stats": import::clear_relation_stats;
@@ -100,7 +100,7 @@ pub(super) const COUNTER_FUNCTIONS: FunctionTable = session_functions! {
     "pg_stat_reset_single_function_counters": |env, _, args| Ok(reset_function_statistics(env, Some(args[0].as_oid()?)));
     "pg_stat_reset"(&Instance): reset_database;
     "pg_stat_reset_shared"(&Instance): reset_shared;
-    "pg_stat_reset_single_table_counters"(&Instance): reset_one_relation;
+    "pg_stat_reset_single_table_counters"(&Instance): reset_relation_counters;
 };
 
 #[rustfmt::skip]
@@ -206,7 +206,7 @@ fn xact_changes(env: &Env<'_>, args: &[Datum]) -> PgResult<ChangeCounts> {
 fn xact_scans(env: &Env<'_>, args: &[Datum]) -> PgResult<redoubt_exec::ScanCounts> {
     let relation = env.catalog.relation_by_oid(args[0].as_oid()?)?.filter(|relation| relation.has_storage());
     Ok(relation
-        .map(|relation| env.tx.state.transaction_stats.borrow().scans.for_storage(relation.node))
+        .map(|relation| env.tx.state.transaction_stats.borrow().scan_stats.for_storage(relation.node))
         .unwrap_or_default())
 }
 
@@ -235,7 +235,7 @@ fn sum_read_counters(env: &Env<'_>, args: &[Datum], counts: &[UsageCounter]) -> 
 }
 
 fn sum_database_counters(instance: &Instance, args: &[Datum], counts: &[UsageCounter]) -> PgResult<u64> {
-    let totals = instance.totals();
+    let totals = instance.lock_cumulative_statistics();
     Ok(totals
         .databases
         .get(&args[0].as_oid()?)
@@ -244,12 +244,16 @@ fn sum_database_counters(instance: &Instance, args: &[Datum], counts: &[UsageCou
 
 fn database_reset_time(instance: &Instance, _: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(timestamp_or_null(
-        instance.totals().databases.get(&args[0].as_oid()?).and_then(|total| total.reset_us),
+        instance
+            .lock_cumulative_statistics()
+            .databases
+            .get(&args[0].as_oid()?)
+            .and_then(|total| total.reset_us),
     ))
 }
 
 fn reset_time(instance: &Instance, of: fn(&CumulativeStatistics) -> ResettableUsage) -> Datum {
-    let total = of(&instance.totals());
+    let total = of(&instance.lock_cumulative_statistics());
     timestamp_or_null(super::io_statistics::with_default_reset_time(instance, total).reset_us)
 }
 
@@ -263,7 +267,7 @@ fn have_statistics(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<D
     };
     Ok(Datum::Bool(match kind.to_ascii_lowercase().as_str() {
         "archiver" | "bgwriter" | "checkpointer" | "slru" | "wal" => true,
-        "io" if Behavior::DetailedStatistics.is_on() => true,
+        "io" if Behavior::DetailedStatistics.is_enabled() => true,
         "database" => object == 0 && env.catalog.database_by_oid(database)?.is_some(),
         "relation" => {
             env.catalog.relation_by_oid(object)?.is_some_and(|relation| relation.database == database)
@@ -290,7 +294,7 @@ fn reset_relation(env: &Env<'_>, database: Oid, relation: Oid) -> PgResult<()> {
 
 /// Resets a relation's counters, and updates the reset time of its database. For a shared catalog, that database has
 /// OID 0.
-fn reset_one_relation(
+fn reset_relation_counters(
     instance: &Instance,
     env: &Env<'_>,
     _: &Context<'_>,
@@ -301,7 +305,7 @@ fn reset_one_relation(
         env.catalog.relation_by_oid(oid)?.map_or(env.session_info.database, |table| table.database);
     reset_relation(env, database, oid)?;
     let now_us = redoubt_functions::timestamp::now_us();
-    instance.totals().databases.entry(database).or_default().reset_us = Some(now_us);
+    instance.lock_cumulative_statistics().databases.entry(database).or_default().reset_us = Some(now_us);
     Ok(Datum::Void)
 }
 
@@ -309,13 +313,13 @@ fn reset_database(instance: &Instance, env: &Env<'_>, _: &Context<'_>, _: &[Datu
     for class in env.catalog.scan::<PgClass>()?.iter().filter(|class| !class.relisshared) {
         reset_relation(env, env.session_info.database, class.oid)?;
     }
-    instance.totals().databases.entry(env.session_info.database).or_default().reset();
+    instance.lock_cumulative_statistics().databases.entry(env.session_info.database).or_default().reset();
     Ok(reset_function_statistics(env, None))
 }
 
 fn reset_shared(instance: &Instance, _: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let target = (!args[0].is_null()).then(|| args[0].as_str()).transpose()?;
-    let known = Behavior::DetailedStatistics.choose::<&[&str]>(
+    let known = Behavior::DetailedStatistics.select_if_enabled::<&[&str]>(
         &["archiver", "bgwriter", "checkpointer", "io", "recovery_prefetch", "slru", "wal"],
         &["archiver", "bgwriter", "recovery_prefetch", "wal"],
     );
@@ -326,8 +330,8 @@ fn reset_shared(instance: &Instance, _: &Env<'_>, _: &Context<'_>, args: &[Datum
         ));
     }
     // The archiver's counters are not reset, because `/metrics` also reports them.
-    let mut totals = instance.totals();
-    let CumulativeStatistics { wal, bgwriter, checkpointer, io, .. } = &mut *totals;
+    let mut totals = instance.lock_cumulative_statistics();
+    let CumulativeStatistics { wal, bgwriter, checkpointer, io_totals: io, .. } = &mut *totals;
     let all = io.iter_mut().map(|total| ("io", total)).chain([
         ("wal", wal),
         ("bgwriter", bgwriter),

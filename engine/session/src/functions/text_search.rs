@@ -7,7 +7,9 @@ use redoubt_catalog::regnames::split_name;
 use redoubt_catalog::rows::PgTsParser;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::text_search::{DEFAULT_PARSER_OID, rewrite_by_rules};
-use redoubt_functions::{CallContext, Datum, Env, Oid, RegKind, Rows, builtin, builtin_srf, types};
+use redoubt_functions::{
+    CallContext, Datum, Env, Oid, RegKind, Rows, builtin_srf, find_builtin_by_prosrc, types,
+};
 use redoubt_routines::routine::run_read_only_query;
 use redoubt_statement::client::OutputColumn;
 use redoubt_statement::env::StatementEnv;
@@ -31,8 +33,8 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "ts_headline_json_opt": |env, context, args| call_with_current_config("ts_headline_json_byid_opt", env, context, args);
     "ts_headline_jsonb": |env, context, args| call_with_current_config("ts_headline_jsonb_byid", env, context, args);
     "ts_headline_jsonb_opt": |env, context, args| call_with_current_config("ts_headline_jsonb_byid_opt", env, context, args);
-    "ts_match_tq": text_matches;
-    "ts_match_tt": text_matches;
+    "ts_match_tq": text_matches_query;
+    "ts_match_tt": text_matches_query;
     "tsquery_rewrite_query": rewrite_by_query;
 };
 
@@ -94,11 +96,11 @@ fn call_with_current_config(
 }
 
 fn call_builtin(function: &str, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    builtin(function).ok_or_else(|| PgError::internal("a function is missing"))?(context, args)
+    find_builtin_by_prosrc(function).ok_or_else(|| PgError::internal("a function is missing"))?(context, args)
 }
 
 /// Implements the operators `text @@ tsquery` and `text @@ text`.
-fn text_matches(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn text_matches_query(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (text, query) = args.split_at(args.len().min(1));
     let vector = call_with_current_config("to_tsvector_byid", env, context, text)?;
     let query = match query {
@@ -113,7 +115,7 @@ fn rewrite_by_query(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[D
         return Err(PgError::internal("ts_rewrite takes a tsquery"));
     };
     let mut rules = Vec::new();
-    let wanted = has_column_types(&[types::TSQUERY; 2]);
+    let wanted = column_types_matcher(&[types::TSQUERY; 2]);
     let fits = run_read_only_query(env, context, text.as_str()?, wanted, &mut |row| {
         if let [Datum::TsQuery(target), Datum::TsQuery(substitute)] = row {
             rules.push((target.clone(), substitute.clone()));
@@ -140,7 +142,7 @@ fn ts_stat(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) ->
         env,
         context,
         args[0].as_str()?,
-        has_column_types(&[types::TSVECTOR]),
+        column_types_matcher(&[types::TSVECTOR]),
         &mut |row| {
             let [Datum::TsVector(vector)] = row else { return Ok(()) };
             for lexeme in &vector.lexemes {
@@ -173,6 +175,6 @@ fn ts_stat(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) ->
     Ok(rows_from_vec(rows.collect()))
 }
 
-fn has_column_types(wanted: &[Oid]) -> impl Fn(&[OutputColumn]) -> bool {
+fn column_types_matcher(wanted: &[Oid]) -> impl Fn(&[OutputColumn]) -> bool {
     move |found| found.iter().map(|column| &column.type_oid).eq(wanted)
 }

@@ -46,7 +46,7 @@ fn binary_coercible(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum])
 
 /// Returns the total length in bytes of columns of these types, each aligned as specified in `pg_type`.
 fn aligned_columns_length(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let Datum::Array(array) = &args[0] else { return Err(args[0].mismatch("array")) };
+    let Datum::Array(array) = &args[0] else { return Err(args[0].type_mismatch_error("array")) };
     let mut bytes = 0_usize;
     for element in &array.elems {
         let info = env.catalog.require_type_info(element.as_oid()?)?;
@@ -60,7 +60,7 @@ fn aligned_columns_length(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[D
 
 /// The regression suite's `overpaid` function: returns whether a row's `salary` is 700 or more.
 fn overpaid(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let Datum::Record(record) = &args[0] else { return Err(args[0].mismatch("record")) };
+    let Datum::Record(record) = &args[0] else { return Err(args[0].type_mismatch_error("record")) };
     match env.catalog.composite_desc(record.type_oid)?.position("salary").and_then(|at| record.fields.get(at))
     {
         Some(Datum::Null) => Ok(Datum::Null),

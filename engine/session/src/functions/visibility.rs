@@ -70,11 +70,11 @@ fn type_is_visible(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) 
 fn function_is_visible(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let oid = args[0].as_oid()?;
     let Some(row) = env.catalog.proc_by_oid(oid)? else { return Ok(Datum::Null) };
-    let namesakes = env.catalog.procs_for_path(&row.proname, env.search_path)?;
+    let namesakes = env.catalog.procs_by_name_with_overrides(&row.proname, env.search_path)?;
     let same = |other: &&Arc<PgProc>| other.proargtypes == row.proargtypes;
     let namesakes = namesakes.iter().filter(same).map(|other| (other.pronamespace, other.oid));
     bool_or_null(Some(
-        first_in_path(&env.catalog.path_without_temp_schema(env.search_path), namesakes.collect())
+        first_in_search_path(&env.catalog.path_without_temp_schema(env.search_path), namesakes.collect())
             == Some(oid),
     ))
 }
@@ -86,13 +86,13 @@ fn operator_is_visible(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datu
     let same = |other: &&Arc<PgOperator>| (other.oprleft, other.oprright) == (row.oprleft, row.oprright);
     let namesakes = namesakes.iter().filter(same).map(|other| (other.oprnamespace, other.oid));
     bool_or_null(Some(
-        first_in_path(&env.catalog.path_without_temp_schema(env.search_path), namesakes.collect())
+        first_in_search_path(&env.catalog.path_without_temp_schema(env.search_path), namesakes.collect())
             == Some(oid),
     ))
 }
 
 /// Of several objects with the same name in different schemas, returns the one that comes first in the search path.
-fn first_in_path(path: &[Oid], namesakes: Vec<(Oid, Oid)>) -> Option<Oid> {
+fn first_in_search_path(path: &[Oid], namesakes: Vec<(Oid, Oid)>) -> Option<Oid> {
     path.iter()
         .find_map(|schema| namesakes.iter().find(|(namespace, _)| namespace == schema).map(|(_, oid)| *oid))
 }
@@ -106,7 +106,7 @@ macro_rules! visible_by_scan {
             let Some(own) = rows.iter().find(|row| row.oid == oid) else { return Ok(Datum::Null) };
             let same = |row: &&$row| row.$name == own.$name $(&& row.$method == own.$method)?;
             let namesakes = rows.iter().filter(same).map(|row| (row.$schema, row.oid));
-            bool_or_null(Some(first_in_path(&env.catalog.path_without_temp_schema(env.search_path), namesakes.collect()) == Some(oid)))
+            bool_or_null(Some(first_in_search_path(&env.catalog.path_without_temp_schema(env.search_path), namesakes.collect()) == Some(oid)))
         }
     )*};
 }

@@ -54,7 +54,7 @@ struct XmlMapper<'a> {
 }
 
 /// The query, cursor, table, schema or database that is mapped to XML.
-struct MappedObject {
+struct XmlMappedObject {
     /// The XML names of the object's database, its schema and the object itself. Any of these that the object does not
     /// have is left out.
     qualified_name: Vec<String>,
@@ -65,10 +65,10 @@ struct MappedObject {
 enum MappedContent {
     Query(String),
     Cursor(String, i64),
-    Members(Vec<MappedObject>),
+    Members(Vec<XmlMappedObject>),
 }
 
-type ObjectResolver = fn(&XmlMapper<'_>, &[Datum]) -> PgResult<MappedObject>;
+type ObjectResolver = fn(&XmlMapper<'_>, &[Datum]) -> PgResult<XmlMappedObject>;
 
 fn map_to_xml(
     session: &Session,
@@ -115,29 +115,29 @@ fn xml_columns(columns: &[OutputColumn]) -> Vec<(String, Oid)> {
     columns.iter().map(|column| (identifier_to_name(&column.name, true), column.type_oid)).collect()
 }
 
-fn resolve_query(mapping: &XmlMapper<'_>, args: &[Datum]) -> PgResult<MappedObject> {
+fn resolve_query(mapping: &XmlMapper<'_>, args: &[Datum]) -> PgResult<XmlMappedObject> {
     let (text, mut columns) = (args[0].as_str()?, Vec::new());
     let describe = |found: &[OutputColumn]| {
         columns = xml_columns(found);
         false
     };
     run_read_only_query(mapping.env, mapping.context, text, describe, &mut |_| Ok(()))?;
-    Ok(MappedObject { qualified_name: Vec::new(), columns, content: MappedContent::Query(text.into()) })
+    Ok(XmlMappedObject { qualified_name: Vec::new(), columns, content: MappedContent::Query(text.into()) })
 }
 
-fn resolve_cursor(mapping: &XmlMapper<'_>, args: &[Datum]) -> PgResult<MappedObject> {
+fn resolve_cursor(mapping: &XmlMapper<'_>, args: &[Datum]) -> PgResult<XmlMappedObject> {
     let name = args[0].as_str()?;
     let columns = mapping.session.cursors.borrow().get(name).map(|cursor| xml_columns(&cursor.columns));
     let columns = columns.ok_or_else(|| crate::cursor::cursor_not_found_error(name))?;
     let count = if let Some(Datum::Int4(count)) = args.get(1) { *count } else { 0 };
-    Ok(MappedObject {
+    Ok(XmlMappedObject {
         qualified_name: Vec::new(),
         columns,
         content: MappedContent::Cursor(name.into(), count.into()),
     })
 }
 
-fn resolve_table(mapping: &XmlMapper<'_>, args: &[Datum]) -> PgResult<MappedObject> {
+fn resolve_table(mapping: &XmlMapper<'_>, args: &[Datum]) -> PgResult<XmlMappedObject> {
     let oid = args[0].as_oid()?;
     let missing = || PgError::new(code::UNDEFINED_TABLE, format!("relation with OID {oid} does not exist"));
     let relation = mapping.env.scope.catalog().relation_by_oid(oid)?.ok_or_else(missing)?;
@@ -150,14 +150,14 @@ fn resolve_table(mapping: &XmlMapper<'_>, args: &[Datum]) -> PgResult<MappedObje
         .filter(|column| !column.dropped)
         .map(|column| (identifier_to_name(&column.name, true), column.type_oid))
         .collect();
-    Ok(MappedObject {
+    Ok(XmlMappedObject {
         qualified_name: mapping.object_path(relation.namespace, &relation.name)?,
         columns,
         ..resolve_query(mapping, &[Datum::text(text)])?
     })
 }
 
-fn resolve_schema(mapping: &XmlMapper<'_>, args: &[Datum]) -> PgResult<MappedObject> {
+fn resolve_schema(mapping: &XmlMapper<'_>, args: &[Datum]) -> PgResult<XmlMappedObject> {
     let name = args[0].as_str()?;
     let oid = io::input(types::REGNAMESPACE, -1, &quote_identifier(name), mapping.env)?.as_oid()?;
     let tables = format!(
@@ -171,7 +171,7 @@ fn resolve_schema(mapping: &XmlMapper<'_>, args: &[Datum]) -> PgResult<MappedObj
     )
 }
 
-fn resolve_database(mapping: &XmlMapper<'_>, _: &[Datum]) -> PgResult<MappedObject> {
+fn resolve_database(mapping: &XmlMapper<'_>, _: &[Datum]) -> PgResult<XmlMappedObject> {
     let schemas = "SELECT nspname FROM pg_catalog.pg_namespace WHERE nspname !~ '^(pg_|information_schema$)' \
                    AND pg_catalog.has_schema_privilege(oid, 'USAGE') ORDER BY 1";
     mapping.resolve_members(vec![mapping.database.clone()], schemas, resolve_schema)
@@ -193,20 +193,20 @@ impl XmlMapper<'_> {
         qualified_name: Vec<String>,
         listing: &str,
         find: ObjectResolver,
-    ) -> PgResult<MappedObject> {
+    ) -> PgResult<XmlMappedObject> {
         let rows = self.context.env.run_select(self.context, listing)?.1;
         let members = rows.iter().map(|row| find(self, row)).collect::<PgResult<_>>()?;
-        Ok(MappedObject { qualified_name, columns: Vec::new(), content: MappedContent::Members(members) })
+        Ok(XmlMappedObject { qualified_name, columns: Vec::new(), content: MappedContent::Members(members) })
     }
 
-    fn element_name(&self, object: &MappedObject) -> String {
+    fn element_name(&self, object: &XmlMappedObject) -> String {
         let nameless = if self.is_table_forest { "row" } else { "table" };
         object.qualified_name.last().map_or(nameless.into(), |name| name.replace("_x002E_", "."))
     }
 
     fn write_data(
         &self,
-        object: &MappedObject,
+        object: &XmlMappedObject,
         schema: Option<&str>,
         is_top: bool,
         out: &mut String,
@@ -251,7 +251,7 @@ impl XmlMapper<'_> {
 
     fn write_row(
         &self,
-        object: &MappedObject,
+        object: &XmlMappedObject,
         [start, end]: [&str; 2],
         row: &[Datum],
         out: &mut String,

@@ -5,7 +5,7 @@
 //! same text as the activity samples, so counts and samples group statements identically.
 
 use super::latencies::SessionLatencies;
-use super::observation::{Observation, ObservedPlan};
+use super::observation::{CapturedPlan, Observation};
 use super::{HistoryKey, redact, shape};
 use crate::Session;
 use crate::activity::Activity;
@@ -23,7 +23,7 @@ use std::time::Duration;
 const MAX_STATEMENTS_PER_SESSION: usize = 256;
 /// The maximum number of new distinct statements that are counted separately between two samples of the history.
 /// Further new statements are counted together, under the default [`HistoryKey`].
-const MAX_NEW_STATEMENTS: usize = 2000;
+const MAX_NEW_STATEMENTS_PER_SAMPLE: usize = 2000;
 /// Between two samples of the history, plans are captured automatically for at most this many new statements. Other
 /// plans are captured only on request.
 const MAX_AUTO_CAPTURED_PLANS: usize = 16;
@@ -33,27 +33,27 @@ const MAX_AUTO_CAPTURED_PLANS: usize = 16;
 #[derive(Default)]
 pub(crate) struct CallStatistics {
     pub(super) is_enabled: AtomicBool,
-    counter_table: Mutex<CounterTable>,
+    counter_table: Mutex<StatementCounterTable>,
     /// The number of failed statements since the last sample.
     errors: AtomicU64,
     deadlocks: AtomicU64,
 }
 
 #[derive(Default)]
-struct CounterTable {
+struct StatementCounterTable {
     counters: FxHashMap<HistoryKey, Arc<StatementCounters>>,
     new_statement_count: usize,
 }
 
 /// The number of calls, their time in microseconds, the number of rows, the number of waits for a write quorum, and the
 /// time of those waits.
-type CallCounts<T> = [T; 5];
+type CallStatValues<T> = [T; 5];
 
 /// The call counts that sessions have reported for one statement since the history's last sample.
 #[derive(Default)]
 struct StatementCounters {
     text: Arc<str>,
-    counts: CallCounts<AtomicU64>,
+    counts: CallStatValues<AtomicU64>,
     /// Whether the next call must store its plan in `plan`.
     is_plan_requested: AtomicBool,
     plan: Mutex<Option<Arc<Plan>>>,
@@ -61,19 +61,19 @@ struct StatementCounters {
 
 /// One session's counts for the statements that it has run.
 #[derive(Default)]
-pub(crate) struct SessionCalls {
+pub(crate) struct SessionCallStats {
     statements: Vec<TrackedStatement>,
     /// Indexes into `statements`, keyed by the memory address of the statement's plan.
     index_by_plan: FxHashMap<usize, usize>,
     index_by_shape_hash: FxHashMap<u64, usize>,
     last_statement_index: usize,
-    has_unpublished: bool,
+    has_unpublished_stats: bool,
     pub(crate) latencies: SessionLatencies,
 }
 
 struct TrackedStatement {
     shared_counters: Arc<StatementCounters>,
-    unpublished_counts: CallCounts<u64>,
+    unpublished_counts: CallStatValues<u64>,
     /// The statement's last plan. Holding a weak reference keeps the plan's address, which is a key of `by_plan`, from
     /// being reused.
     plan: Weak<Plan>,
@@ -85,7 +85,7 @@ impl CallStatistics {
         self.is_enabled.load(Relaxed)
     }
 
-    pub(super) fn request_plan(&self, statement: &HistoryKey) {
+    pub(super) fn request_plan_capture(&self, statement: &HistoryKey) {
         if let Some(counters) = self.counter_table.lock().counters.get(statement) {
             counters.is_plan_requested.store(true, Relaxed);
         }
@@ -105,7 +105,7 @@ impl CallStatistics {
                 into.commit_wait_us += commit_wait_us;
                 let seen = into.statement_entry(*statement, &counters.text);
                 (seen.calls, seen.time_us, seen.rows) = (calls, time_us + commit_wait_us, rows);
-                seen.plan = counters.plan.lock().take().map(ObservedPlan).or(seen.plan.take());
+                seen.plan = counters.plan.lock().take().map(CapturedPlan).or(seen.plan.take());
             }
             is_remembered
         });
@@ -116,8 +116,8 @@ impl CallStatistics {
     fn counters_for_statement(&self, running: &Activity) -> (Arc<StatementCounters>, bool) {
         let (query_id, text) = redact::redact_statement(running.running_statement_text());
         let statement = HistoryKey { database: running.database, user: running.user, query_id };
-        let CounterTable { counters, new_statement_count } = &mut *self.counter_table.lock();
-        if *new_statement_count >= MAX_NEW_STATEMENTS && !counters.contains_key(&statement) {
+        let StatementCounterTable { counters, new_statement_count } = &mut *self.counter_table.lock();
+        if *new_statement_count >= MAX_NEW_STATEMENTS_PER_SAMPLE && !counters.contains_key(&statement) {
             return (counters.entry(HistoryKey::default()).or_default().clone(), false);
         }
         let add = || {
@@ -133,7 +133,7 @@ impl CallStatistics {
     }
 }
 
-impl SessionCalls {
+impl SessionCallStats {
     /// Records how long the last statement's response was delayed while waiting for a write quorum to acknowledge its
     /// commit.
     pub(crate) fn count_commit_wait(&mut self, wait: Duration) {
@@ -144,7 +144,7 @@ impl SessionCalls {
 
     /// Adds the session's counts to the instance's.
     pub(crate) fn publish(&mut self) {
-        if !std::mem::take(&mut self.has_unpublished) {
+        if !std::mem::take(&mut self.has_unpublished_stats) {
             return;
         }
         for known in self.statements.iter_mut().filter(|known| known.unpublished_counts != [0; 5]) {
@@ -156,22 +156,23 @@ impl SessionCalls {
         }
     }
 
-    fn add_to_last_statement(&mut self, counts: CallCounts<u64>) {
+    fn add_to_last_statement(&mut self, counts: CallStatValues<u64>) {
         if let Some(known) = self.statements.get_mut(self.last_statement_index) {
             known.unpublished_counts.iter_mut().zip(counts).for_each(|(sum, more)| *sum += more);
-            self.has_unpublished = true;
+            self.has_unpublished_stats = true;
         }
     }
 
     fn find_counters(&mut self, running: &Activity, all: &CallStatistics) -> &StatementCounters {
         let by_plan =
             running.plan.as_ref().and_then(|plan| self.index_by_plan.get(&Arc::as_ptr(plan).addr()));
-        self.last_statement_index = by_plan.copied().unwrap_or_else(|| self.index_for_shape(running, all));
+        self.last_statement_index =
+            by_plan.copied().unwrap_or_else(|| self.index_for_statement_shape(running, all));
         &self.statements[self.last_statement_index].shared_counters
     }
 
-    fn index_for_shape(&mut self, running: &Activity, all: &CallStatistics) -> usize {
-        let shape = shape::hash_shape(running.running_statement_text(), FxHasher::default());
+    fn index_for_statement_shape(&mut self, running: &Activity, all: &CallStatistics) -> usize {
+        let shape = shape::hash_without_literals(running.running_statement_text(), FxHasher::default());
         let Some(&at) = self.index_by_shape_hash.get(&shape) else {
             return self.track_statement(shape, running, all);
         };
@@ -189,8 +190,10 @@ impl SessionCalls {
             self.publish();
             *self = Self { latencies: std::mem::take(&mut self.latencies), ..Self::default() };
         }
-        let (at, (shared_counters, is_own)) =
-            (self.statements.len(), memory::without_charging(|| all.counters_for_statement(running)));
+        let (at, (shared_counters, is_own)) = (
+            self.statements.len(),
+            memory::without_memory_accounting(|| all.counters_for_statement(running)),
+        );
         self.statements.push(TrackedStatement {
             shared_counters,
             unpublished_counts: [0; 5],

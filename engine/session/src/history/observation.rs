@@ -25,7 +25,7 @@ pub struct Observation {
     /// The statements of the active sessions, and those that have finished since the previous sample.
     pub statements: FxHashMap<HistoryKey, ObservedStatement>,
     /// The number of transactions committed.
-    pub commits: u64,
+    pub commit_count: u64,
     /// The number of responses to clients that had to wait for a write quorum to acknowledge a commit.
     pub commit_waits: u64,
     /// The total time of the waits for a write quorum.
@@ -37,7 +37,7 @@ pub struct Observation {
     /// The number of statements that failed because of a deadlock.
     pub deadlocks: u64,
     /// The number of client sessions, including idle ones.
-    pub connections: u64,
+    pub connection_count: u64,
 }
 
 /// An active session.
@@ -64,12 +64,12 @@ pub struct ObservedStatement {
     /// The number of rows that the calls returned or changed.
     pub rows: u64,
     /// The statement's plan. It is captured if the statement was running during a sample, if it is new, or if the plan
-    /// was requested with [`Instance::request_plan`].
-    pub plan: Option<ObservedPlan>,
+    /// was requested with [`Instance::request_plan_capture`].
+    pub plan: Option<CapturedPlan>,
 }
 
 /// A captured plan, for [`Instance::print_plan`]. Dropping it needs a stack as large as a session's.
-pub struct ObservedPlan(pub(super) Arc<Plan>);
+pub struct CapturedPlan(pub(super) Arc<Plan>);
 
 impl Observation {
     pub(super) fn add_session(&mut self, seen: &Activity, statement: HistoryKey, text: &Arc<str>) {
@@ -80,7 +80,7 @@ impl Observation {
         );
         self.sessions.push(ObservedSession { statement, wait_event: seen.wait_event, application, client });
         let plan = &mut self.statement_entry(statement, text).plan;
-        *plan = seen.plan.clone().map(ObservedPlan).or(plan.take());
+        *plan = seen.plan.clone().map(CapturedPlan).or(plan.take());
     }
 
     pub(super) fn statement_entry(
@@ -95,8 +95,8 @@ impl Observation {
 
 impl Instance {
     /// Makes the statement's next call capture its plan, for the next sample of the active sessions.
-    pub fn request_plan(&self, statement: &HistoryKey) {
-        self.call_statistics.request_plan(statement);
+    pub fn request_plan_capture(&self, statement: &HistoryKey) {
+        self.call_statistics.request_plan_capture(statement);
     }
 
     /// Returns a hash of the plan that ignores the estimates, and the plan's text. Returns `None` if its database no
@@ -107,12 +107,12 @@ impl Instance {
     pub fn print_plan(
         self: &Arc<Self>,
         of: &HistoryKey,
-        plan: &ObservedPlan,
+        plan: &CapturedPlan,
     ) -> PgResult<Option<(u64, String)>> {
-        let Some(mut session) = Session::start_worker(self, AUTOVACUUM_USER, of.database)? else {
+        let Some(mut session) = Session::start_worker_session(self, AUTOVACUUM_USER, of.database)? else {
             return Ok(None);
         };
-        session.begin_work();
+        session.reset_for_next_request();
         // The database's default isolation level may wait for other transactions, or be rejected on a reader.
         session.tx().start_transaction("read committed")?;
         let lines = StatementScope::current(session.tx()).and_then(|scope| plan_lines(&scope.env(), &plan.0));

@@ -5,7 +5,7 @@ use std::hash::Hasher;
 
 /// Hashes a statement's text without its numbers, plain strings and block comments. Texts with the same hash have the
 /// same query ID. If a construct needs the real lexer, the rest of the text is hashed unchanged.
-pub(super) fn hash_shape(text: &str, mut hasher: impl Hasher) -> u64 {
+pub(super) fn hash_without_literals(text: &str, mut hasher: impl Hasher) -> u64 {
     let is_name = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'$' | 0x80..);
     // Numbers after ORDER BY and GROUP BY are column positions, so they are hashed.
     let (bytes, mut hashed, mut at, mut in_positions) = (text.as_bytes(), 0, 0, false);
@@ -67,7 +67,7 @@ mod tests {
             ("-- '\nTABLE a", "-- '\nTABLE b", false),
             ("/* /* */ ' */ TABLE a", "/* /* */ ' */ TABLE b", false),
         ] {
-            let hash = |text| super::hash_shape(text, std::hash::DefaultHasher::new());
+            let hash = |text| super::hash_without_literals(text, std::hash::DefaultHasher::new());
             assert_eq!(hash(one) == hash(other), is_same, "{one}");
         }
     }

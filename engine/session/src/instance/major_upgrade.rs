@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 impl Instance {
     /// Creates an instance that serves no clients.
-    pub fn offline(engine: &Arc<Engine>) -> Arc<Self> {
+    pub fn new_offline(engine: &Arc<Engine>) -> Arc<Self> {
         Self::new(
             engine.clone(),
             Catalog::new(),
@@ -31,7 +31,7 @@ impl Instance {
     ///
     /// # Errors
     /// Fails if a page cannot be read.
-    pub fn check_logins(&self) -> PgResult<()> {
+    pub fn check_login_catalogs_readable(&self) -> PgResult<()> {
         login::role_and_database_names(self, SCHEMA_OWNER).map(drop)
     }
 

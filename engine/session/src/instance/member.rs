@@ -1,6 +1,6 @@
 //! The operations that the cluster performs on an instance and its sessions.
 
-use super::{Instance, Registration, raise_and_wake};
+use super::{Instance, SessionRegistration, interrupt_and_wake};
 use crate::CancelSecret;
 use crate::activity::MovedActivity;
 use crate::cluster::{Cluster, ReadReplicaDirectory};
@@ -13,11 +13,11 @@ use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-impl Registration {
+impl SessionRegistration {
     /// Returns the session's cancel key and its `pg_stat_activity` row, for its move to another instance. The session
     /// handle does not move, because its statistics and interrupts belong to this instance.
     pub(crate) fn export_for_move(&self) -> ((i32, CancelSecret), MovedActivity) {
-        let Registration { process_id, secret, activity, handle: _, waker: _, instance: _ } = self;
+        let SessionRegistration { process_id, secret, activity, handle: _, waker: _, instance: _ } = self;
         ((*process_id, *secret), activity.lock().export_for_move())
     }
 }
@@ -38,7 +38,7 @@ impl Instance {
     }
 
     /// Returns the process IDs of the sessions that have been told to terminate.
-    pub fn terminated_sessions(&self) -> Vec<i32> {
+    pub fn terminating_session_pids(&self) -> Vec<i32> {
         let sessions = self.sessions.lock();
         sessions.iter().filter(|(_, session)| session.handle.is_terminated()).map(|(pid, _)| *pid).collect()
     }
@@ -63,7 +63,7 @@ impl Instance {
 
     /// Runs the query fragments that another instance sends over a socket.
     pub fn run_query_fragments(&self, socket: UnixStream) {
-        if let Some(peers) = self.shared.peers.get() {
+        if let Some(peers) = self.shared.peer_connections.get() {
             peers.serve(socket);
         }
     }
@@ -81,14 +81,14 @@ impl Instance {
             sessions.iter().filter(|(_, session)| !session.is_worker).filter_map(|(pid, session)| {
                 let activity = session.activity.lock();
                 (activity.wal_sender_progress.is_some() == replication)
-                    .then(|| (*pid, crate::session_move::name(*pid, &activity)))
+                    .then(|| (*pid, crate::session_move::describe_session(*pid, &activity)))
             });
         clients.collect()
     }
 
     /// Whether responses may be sent to clients. False while this is a writer whose lease has expired.
-    pub fn may_respond(&self) -> bool {
-        self.durability.may_respond()
+    pub fn may_respond_to_clients(&self) -> bool {
+        self.durability.may_send_responses()
     }
 
     /// Marks the instance as the writer. Sessions may write from their next transaction on.
@@ -121,7 +121,7 @@ impl Instance {
     pub fn terminate_sessions_in_databases(&self, locked: &[LockTag]) {
         for session in self.sessions.lock().values() {
             if locked.contains(&database_lock_tag(session.activity.lock().database)) {
-                raise_and_wake(session, Interrupt::RecoveryConflict);
+                interrupt_and_wake(session, Interrupt::RecoveryConflict);
             }
         }
     }

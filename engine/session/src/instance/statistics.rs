@@ -25,7 +25,7 @@ pub(crate) struct CumulativeStatistics {
     /// The totals over all databases, for `pg_stat_bgwriter`.
     pub bgwriter: ResettableUsage,
     /// The totals for `pg_stat_io`, in the order of [`BACKEND_TYPES`].
-    pub io: [ResettableUsage; BACKEND_TYPES.len()],
+    pub io_totals: [ResettableUsage; BACKEND_TYPES.len()],
     /// The checkpointer's totals. There are no checkpoints, so only the reset time is used.
     pub checkpointer: ResettableUsage,
     /// The number of commits since the console's history last sampled the sessions.
@@ -55,7 +55,7 @@ impl ResettableUsage {
 }
 
 impl CumulativeStatistics {
-    pub(super) fn collect(&mut self, activity: &SharedActivity, lifeline: &SessionHandle) {
+    pub(super) fn collect_from_session(&mut self, activity: &SharedActivity, lifeline: &SessionHandle) {
         let mut calls = lifeline.statement_calls().lock();
         calls.publish();
         let waits_for_commit = || matches!(lifeline.wait_state().get(), Some(crate::WaitEvent::QuorumCommit));
@@ -64,7 +64,7 @@ impl CumulativeStatistics {
         let used = lifeline.take_usage();
         if used != Usage::default() {
             self.databases.entry(activity.lock().database).or_default().usage += used;
-            self.io[backend_type_index(&activity.lock())].usage += used;
+            self.io_totals[backend_type_index(&activity.lock())].usage += used;
             lifeline.cumulative_usage().lock().usage += used;
             self.wal.usage += used;
             self.bgwriter.usage += used;
@@ -78,10 +78,10 @@ impl CumulativeStatistics {
 impl Instance {
     /// Collects and returns the instance's cumulative statistics, up to the last message that each session has
     /// processed.
-    pub(crate) fn totals(&self) -> MutexGuard<'_, CumulativeStatistics> {
+    pub(crate) fn lock_cumulative_statistics(&self) -> MutexGuard<'_, CumulativeStatistics> {
         let sessions = self.sessions.lock();
-        let mut totals = self.totals.lock();
-        sessions.values().for_each(|session| totals.collect(&session.activity, &session.handle));
+        let mut totals = self.cumulative_statistics.lock();
+        sessions.values().for_each(|session| totals.collect_from_session(&session.activity, &session.handle));
         totals
     }
 
@@ -95,8 +95,8 @@ impl Instance {
     }
 
     /// Returns a session's activity and handle, after updating its totals up to its last message.
-    pub(crate) fn session_with_totals(&self, pid: i32) -> Option<(Activity, SessionHandle)> {
-        drop(self.totals());
+    pub(crate) fn refreshed_session_activity(&self, pid: i32) -> Option<(Activity, SessionHandle)> {
+        drop(self.lock_cumulative_statistics());
         self.sessions
             .lock()
             .get(&pid)

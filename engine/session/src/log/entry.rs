@@ -19,14 +19,14 @@ const TIME_FORMAT_MILLISECONDS: &str = "%F %T%.3f %Z";
 
 /// A session's log line counters: one for text lines, and one for CSV and JSON entries.
 #[derive(Default)]
-pub(super) struct LineNumbers {
+pub(super) struct LogLineCounters {
     text_lines: AtomicU64,
     structured_entries: AtomicU64,
 }
 
-impl LineNumbers {
+impl LogLineCounters {
     pub(super) const fn new() -> Self {
-        LineNumbers { text_lines: AtomicU64::new(0), structured_entries: AtomicU64::new(0) }
+        LogLineCounters { text_lines: AtomicU64::new(0), structured_entries: AtomicU64::new(0) }
     }
 
     pub(super) fn last_line_number(&self) -> u64 {
@@ -74,7 +74,7 @@ pub(super) struct LogEntry<'a> {
     report: &'a Report,
     /// The text that the report's position refers to. It may be empty.
     statement: &'a str,
-    line_numbers: &'a LineNumbers,
+    line_numbers: &'a LogLineCounters,
     process: ProcessInfo,
     at_us: i64,
 }
@@ -116,7 +116,7 @@ impl<'a> LogEntry<'a> {
         settings: &'a Settings,
         report: &'a PgError,
         statement: &'a str,
-        line_numbers: &'a LineNumbers,
+        line_numbers: &'a LogLineCounters,
         origin: impl FnOnce() -> ProcessInfo,
     ) -> Option<Self> {
         let report = report.fields();
@@ -152,7 +152,7 @@ impl<'a> LogEntry<'a> {
                 Format::Csv => self.format_csv(number),
                 Format::Json => self.format_json(number),
             };
-            is_written &= files::append(format, &text);
+            is_written &= files::append_to_log_file(format, &text);
         }
         is_written
     }

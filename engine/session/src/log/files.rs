@@ -108,7 +108,7 @@ impl Instance {
 }
 
 /// Appends text to the file of a format. Returns false if there is no such file or the write failed.
-pub(super) fn append(format: Format, text: &str) -> bool {
+pub(super) fn append_to_log_file(format: Format, text: &str) -> bool {
     with_collector(|collector| {
         collector.rotate_if_due(format);
         collector.files[format as usize].as_mut().is_some_and(|log| log.append(text.as_bytes()))
@@ -165,7 +165,7 @@ pub(crate) fn log_file_name_prefix(settings: &Settings) -> String {
 }
 
 fn with_collector<T>(act: impl FnOnce(&mut LogCollector) -> T) -> Option<T> {
-    memory::without_charging(|| COLLECTOR.lock().as_mut().map(act))
+    memory::without_memory_accounting(|| COLLECTOR.lock().as_mut().map(act))
 }
 
 /// Returns the path of `current_logfiles`, which lists the current log files.

@@ -7,7 +7,7 @@ use redoubt_catalog::CatalogView;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, interrupts};
 use redoubt_statement::settings::Parameter;
-use redoubt_txn::{LongWait, RowAction, RowWait};
+use redoubt_txn::{LongWaitReport, RowAction, RowWait};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -24,7 +24,7 @@ impl Session {
         let log = is_wanted.then(|| {
             let (subject, instance) = (self.log_context.clone(), Arc::downgrade(&self.instance));
             let database = self.info.database;
-            Arc::new(move |wait: LongWait| {
+            Arc::new(move |wait: LongWaitReport| {
                 if let Some(instance) = instance.upgrade() {
                     subject.log_lock_wait(&instance, database, wait);
                 }
@@ -58,9 +58,9 @@ impl Session {
 }
 
 impl LogContext {
-    fn log_lock_wait(&self, instance: &Instance, database: Oid, wait: LongWait) {
+    fn log_lock_wait(&self, instance: &Instance, database: Oid, wait: LongWaitReport) {
         let mut report = make_log_report(wait.message);
-        if let Some((holders, queue)) = wait.holders_and_queue {
+        if let Some((holders, queue)) = wait.holder_and_waiter_pids {
             let list = |pids: &[i32]| Vec::from_iter(pids.iter().map(i32::to_string)).join(", ");
             let noun = if holders.len() == 1 { "Process" } else { "Processes" };
             let (holders, queue) = (list(&holders), list(&queue));

@@ -24,11 +24,11 @@ type BindLogInfo = (String, Option<String>);
 pub(super) struct StatementLogState {
     /// A bit mask of [`LOG_STATEMENTS_BIT`] and [`LOG_TEMP_FILES_BIT`] that says which kinds of logging the settings
     /// may require. While it is 0, statements skip all other logging checks.
-    enabled_bits: AtomicU8,
-    /// Whether `log_transaction_sample_rate` selected the current transaction for logging. `sample_decided_us` is the
+    enabled_logging_mask: AtomicU8,
+    /// Whether `log_transaction_sample_rate` selected the current transaction for logging. `sample_decided_at_us` is the
     /// timestamp of the message at which that was decided.
     is_sampled: AtomicBool,
-    sample_decided_us: AtomicI64,
+    sample_decided_at_us: AtomicI64,
     /// When the last logged duration ended. If an Execute directly follows its Bind, its duration is measured from this
     /// time, because that Execute has no arrival time of its own.
     last_duration_end_us: AtomicI64,
@@ -52,7 +52,7 @@ impl Session {
     /// Whether the settings could cause any statement to be logged.
     #[inline]
     pub(crate) fn may_log_statements(&self) -> bool {
-        self.log_context.statement_log_state.enabled_bits.load(Relaxed) & LOG_STATEMENTS_BIT != 0
+        self.log_context.statement_log_state.enabled_logging_mask.load(Relaxed) & LOG_STATEMENTS_BIT != 0
     }
 
     /// Runs a client's statement, and logs it as the settings require.
@@ -65,9 +65,9 @@ impl Session {
     ) -> PgResult<()> {
         let is_logged = self.may_log_statements() && self.log_statement_start(text, bound)?;
         run(self)?;
-        if self.log_context.statement_log_state.enabled_bits.load(Relaxed) != 0 {
+        if self.log_context.statement_log_state.enabled_logging_mask.load(Relaxed) != 0 {
             self.log_temporary_files();
-            self.log_duration(is_logged, |before| self.statement_report(before, text, bound));
+            self.log_duration(is_logged, |before| self.statement_log_report(before, text, bound));
         }
         Ok(())
     }
@@ -99,7 +99,7 @@ impl Session {
     /// Logs the temporary files that have been removed since the last call. Other threads may have removed them.
     #[cold]
     pub(crate) fn log_temporary_files(&self) {
-        if self.log_context.statement_log_state.enabled_bits.load(Relaxed) & LOG_TEMP_FILES_BIT == 0 {
+        if self.log_context.statement_log_state.enabled_logging_mask.load(Relaxed) & LOG_TEMP_FILES_BIT == 0 {
             return;
         }
         for (name, bytes) in self.state.work_space.take_removed_files() {
@@ -121,12 +121,14 @@ impl Session {
             || state.is_sampled.load(Relaxed);
         let least_bytes = u64::try_from(settings.int(Parameter::LogTempFiles)).ok().map(|kib| kib * 1024);
         drop(settings);
-        if least_bytes.is_some() || state.enabled_bits.load(Relaxed) & LOG_TEMP_FILES_BIT != 0 {
+        if least_bytes.is_some() || state.enabled_logging_mask.load(Relaxed) & LOG_TEMP_FILES_BIT != 0 {
             self.log_temporary_files();
-            self.state.work_space.track_removed_files(least_bytes);
+            self.state.work_space.track_temp_file_removals(least_bytes);
         }
         let files = if least_bytes.is_some() { LOG_TEMP_FILES_BIT } else { 0 };
-        state.enabled_bits.store(if has_statements { LOG_STATEMENTS_BIT | files } else { files }, Relaxed);
+        state
+            .enabled_logging_mask
+            .store(if has_statements { LOG_STATEMENTS_BIT | files } else { files }, Relaxed);
     }
 
     /// If the current client message begins a transaction, decides by `log_transaction_sample_rate` whether all of that
@@ -134,7 +136,7 @@ impl Session {
     fn sample_transaction(&self) {
         let (state, now_us) = (&self.log_context.statement_log_state, self.info.statement_timestamp_us);
         let begins = self.is_between_transactions() || self.info.transaction_timestamp_us.get() == now_us;
-        if begins && state.sample_decided_us.swap(now_us, Relaxed) != now_us {
+        if begins && state.sample_decided_at_us.swap(now_us, Relaxed) != now_us {
             let is_sampled = sample_at_rate(self.settings.real(Parameter::LogTransactionSampleRate));
             if state.is_sampled.swap(is_sampled, Relaxed) && !is_sampled {
                 self.apply_statement_logging();
@@ -149,7 +151,7 @@ impl Session {
         let is_logged = self.should_log_text(text)?;
         if is_logged {
             let idle = if self.is_between_transactions() { "idle" } else { "idle in transaction" };
-            let report = self.statement_report("", text, bound);
+            let report = self.statement_log_report("", text, bound);
             self.log_context
                 .with_phase_label(bound.is_none().then_some(idle), || self.notice_for_statement(&report, ""));
         }
@@ -185,16 +187,16 @@ impl Session {
         }
     }
 
-    fn statement_report(&self, before: &str, text: &str, bound: Option<&BindLogInfo>) -> PgError {
+    fn statement_log_report(&self, before: &str, text: &str, bound: Option<&BindLogInfo>) -> PgError {
         let (message, detail) = match bound {
-            None => (format!("{before}statement: {text}"), self.prepare_text_for_execute(text)),
+            None => (format!("{before}statement: {text}"), self.prepare_detail_for_execute(text)),
             Some((name, parameters)) => (format!("{before}execute {name}: {text}"), parameters.clone()),
         };
         detail.into_iter().fold(make_log_report(message), PgError::detail)
     }
 
     /// Finds the first EXECUTE in `text`, and returns the text of the PREPARE that created the statement it runs.
-    fn prepare_text_for_execute(&self, text: &str) -> Option<String> {
+    fn prepare_detail_for_execute(&self, text: &str) -> Option<String> {
         if text.len() > MAX_EXECUTE_SEARCH_BYTES {
             return None;
         }
@@ -236,8 +238,10 @@ impl Session {
                 self.log_level_of(&explain.statement)
             }
             U::Execute(execute) => {
-                let prepared =
-                    self.find_prepared(execute.name.as_str()).ok().filter(|prepared| prepared.dml.is_some());
+                let prepared = self
+                    .find_prepared(execute.name.as_str())
+                    .ok()
+                    .filter(|prepared| prepared.plannable_tree.is_some());
                 if prepared.is_some_and(|prepared| !prepared.is_query()) {
                     LogStatementLevel::Mod
                 } else {

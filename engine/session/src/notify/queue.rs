@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 /// The process ID of a placeholder listener that represents the listeners moving here from another instance. No session
 /// has this ID.
-const PLACEHOLDER_LISTENER: i32 = 0;
+const PLACEHOLDER_LISTENER_PID: i32 = 0;
 
 /// A database OID and a channel name.
 type ChannelKey = (Oid, Arc<str>);
@@ -33,16 +33,16 @@ pub(super) struct Notification {
 /// The queue of committed notifications, organised by channel. It has only the channels that have listeners. Listeners
 /// are identified by their process IDs.
 #[derive(Default)]
-pub(super) struct Queue {
+pub(super) struct NotificationQueue {
     channels: FxHashMap<ChannelKey, Channel>,
     listeners: FxHashMap<i32, Listener>,
     /// The position that the next notification will get.
     next_position: QueuePosition,
     /// The memory used by all entries.
-    bytes: usize,
+    used_bytes: usize,
     /// Whether all notifications are retained for listeners that are moving here from another instance.
-    /// [`PLACEHOLDER_LISTENER`] then listens on every channel that is notified.
-    retains_for_moves: bool,
+    /// [`PLACEHOLDER_LISTENER_PID`] then listens on every channel that is notified.
+    retains_for_moved_listeners: bool,
 }
 
 #[derive(Default)]
@@ -68,29 +68,30 @@ struct Listener {
     unread_channels: BTreeMap<QueuePosition, ChannelKey>,
 }
 
-impl Queue {
+impl NotificationQueue {
     pub fn bytes(&self) -> usize {
         // No session is charged for the placeholder listener's channels.
-        self.bytes + self.channel_count(PLACEHOLDER_LISTENER) * super::BYTES_PER_LISTENED_CHANNEL as usize
+        self.used_bytes
+            + self.channel_count(PLACEHOLDER_LISTENER_PID) * super::BYTES_PER_LISTENED_CHANNEL as usize
     }
 
-    /// Retains all notifications pushed from now on, for [`Queue::listen_with_retained`].
-    pub fn start_retaining(&mut self) {
-        self.stop_retaining();
-        self.retains_for_moves = true;
+    /// Retains all notifications pushed from now on, for [`Queue::listen_and_replay_retained`].
+    pub fn start_retaining_notifications(&mut self) {
+        self.stop_retaining_notifications();
+        self.retains_for_moved_listeners = true;
     }
 
-    pub fn stop_retaining(&mut self) {
-        self.retains_for_moves = false;
-        self.unlisten_all(PLACEHOLDER_LISTENER);
+    pub fn stop_retaining_notifications(&mut self) {
+        self.retains_for_moved_listeners = false;
+        self.unlisten_all(PLACEHOLDER_LISTENER_PID);
     }
 
     /// Like [`Queue::listen`], but a new listener first receives the channel's retained notifications.
-    pub fn listen_with_retained(&mut self, process_id: i32, key: ChannelKey) {
+    pub fn listen_and_replay_retained(&mut self, process_id: i32, key: ChannelKey) {
         let retained = self
             .channels
             .get_mut(&key)
-            .and_then(|channel| Some((*channel.lagging_listeners.get(&PLACEHOLDER_LISTENER)?, channel)));
+            .and_then(|channel| Some((*channel.lagging_listeners.get(&PLACEHOLDER_LISTENER_PID)?, channel)));
         let Some((position, channel)) = retained else { return self.listen(process_id, key) };
         let listener = self.listeners.entry(process_id).or_default();
         if listener.channels.insert(key.clone()) {
@@ -120,7 +121,7 @@ impl Queue {
             listener.unread_channels.remove(&position);
             let first = channel.index_of(position);
             channel.entries.range_mut(first..).for_each(|entry| entry.remaining_reader_count -= 1);
-            self.bytes -= channel.drop_read_entries();
+            self.used_bytes -= channel.drop_fully_read_entries();
         }
         if channel.listener_count() == 0 {
             self.channels.remove(key);
@@ -154,8 +155,8 @@ impl Queue {
 
     /// Appends a notification, unless its channel has no listeners.
     pub fn push(&mut self, key: &ChannelKey, sender_pid: i32, payload: &str, commit_lsn: Lsn) {
-        if self.retains_for_moves {
-            self.listen(PLACEHOLDER_LISTENER, key.clone());
+        if self.retains_for_moved_listeners {
+            self.listen(PLACEHOLDER_LISTENER_PID, key.clone());
         }
         let Some(channel) = self.channels.get_mut(key) else { return };
         let position = self.next_position;
@@ -171,12 +172,12 @@ impl Queue {
         }
         let notification = Notification { sender_pid, payload: payload.into(), commit_lsn };
         let entry = Entry { position, remaining_reader_count: channel.listener_count(), notification };
-        self.bytes += entry.bytes();
+        self.used_bytes += entry.bytes();
         channel.entries.push_back(entry);
     }
 
     /// Returns the end position of the queue, if the listener has unread notifications.
-    pub fn end_of_unread(&self, process_id: i32) -> Option<QueuePosition> {
+    pub fn end_position_if_unread(&self, process_id: i32) -> Option<QueuePosition> {
         self.listeners
             .get(&process_id)
             .filter(|listener| !listener.unread_channels.is_empty())
@@ -216,7 +217,7 @@ impl Queue {
                 channel.lagging_listeners.remove(&process_id);
                 channel.caught_up_listeners.insert(process_id);
             }
-            self.bytes -= channel.drop_read_entries();
+            self.used_bytes -= channel.drop_fully_read_entries();
         }
         read
     }
@@ -233,7 +234,7 @@ impl Channel {
 
     /// Drops the entries that all listeners have read, and returns their size. Listeners start at the end and read in
     /// order, so these entries are at the front.
-    fn drop_read_entries(&mut self) -> usize {
+    fn drop_fully_read_entries(&mut self) -> usize {
         let count = self.entries.iter().take_while(|entry| entry.remaining_reader_count == 0).count();
         let bytes = self.entries.drain(..count).map(|entry| entry.bytes()).sum();
         if self.entries.len() < self.entries.capacity() / 8 {
@@ -258,18 +259,18 @@ mod tests {
         (1, name.into())
     }
 
-    fn push(queue: &mut Queue, channel: &str, payload: &str) {
+    fn push(queue: &mut NotificationQueue, channel: &str, payload: &str) {
         queue.push(&channel_key(channel), 0, payload, Lsn::ZERO);
     }
 
-    fn read(queue: &mut Queue, process_id: i32, max_bytes: usize) -> String {
+    fn read(queue: &mut NotificationQueue, process_id: i32, max_bytes: usize) -> String {
         let read = queue.read(process_id, queue.next_position, max_bytes);
         Vec::from_iter(read.iter().map(|(channel, read)| format!("{channel}{}", read.payload))).join(" ")
     }
 
     #[test]
     fn a_notification_is_stored_once_until_its_last_listener_has_read_it() {
-        let mut queue = Queue::default();
+        let mut queue = NotificationQueue::default();
         push(&mut queue, "a", "0");
         assert_eq!(queue.bytes(), 0);
         (1..=100).for_each(|process_id| queue.listen(process_id, channel_key("a")));
@@ -278,14 +279,14 @@ mod tests {
         for process_id in 1..=100 {
             assert!(queue.bytes() > 0);
             assert_eq!(read(&mut queue, process_id, usize::MAX), "a1");
-            assert_eq!(queue.end_of_unread(process_id), None);
+            assert_eq!(queue.end_position_if_unread(process_id), None);
         }
         assert_eq!(queue.bytes(), 0);
     }
 
     #[test]
     fn channels_are_read_in_the_order_of_sending() {
-        let mut queue = Queue::default();
+        let mut queue = NotificationQueue::default();
         for (process_id, channel) in [(1, "a"), (1, "b"), (1, "a"), (2, "b"), (2, "c")] {
             queue.listen(process_id, channel_key(channel));
         }
@@ -294,7 +295,7 @@ mod tests {
         }
         assert_eq!(read(&mut queue, 1, 1), "a0");
         assert_eq!(read(&mut queue, 1, usize::MAX), "a1 b2 a4 b5");
-        let end = queue.end_of_unread(2).expect("it has read nothing");
+        let end = queue.end_position_if_unread(2).expect("it has read nothing");
         push(&mut queue, "b", "6");
         assert_eq!(queue.read(2, end, usize::MAX).len(), 3);
         assert_eq!(read(&mut queue, 2, usize::MAX), "b6");
@@ -302,28 +303,28 @@ mod tests {
 
     #[test]
     fn a_listener_that_arrives_gets_what_was_retained() {
-        let mut queue = Queue::default();
+        let mut queue = NotificationQueue::default();
         queue.listen(1, channel_key("a"));
         push(&mut queue, "a", "0");
-        queue.start_retaining();
+        queue.start_retaining_notifications();
         for (channel, payload) in [("b", "1"), ("a", "2"), ("c", "3")] {
             push(&mut queue, channel, payload);
         }
         assert_eq!(read(&mut queue, 1, usize::MAX), "a0 a2");
         for channel in ["a", "b", "d"] {
-            queue.listen_with_retained(2, channel_key(channel));
+            queue.listen_and_replay_retained(2, channel_key(channel));
         }
         queue.listen(3, channel_key("b"));
         push(&mut queue, "d", "4");
-        queue.stop_retaining();
+        queue.stop_retaining_notifications();
         push(&mut queue, "c", "5");
         assert_eq!(read(&mut queue, 2, usize::MAX), "b1 a2 d4");
-        assert_eq!((queue.end_of_unread(3), queue.bytes(), queue.channels.len()), (None, 0, 3));
+        assert_eq!((queue.end_position_if_unread(3), queue.bytes(), queue.channels.len()), (None, 0, 3));
     }
 
     #[test]
     fn a_listener_retains_only_notifications_sent_while_it_listened() {
-        let mut queue = Queue::default();
+        let mut queue = NotificationQueue::default();
         queue.listen(1, channel_key("a"));
         queue.listen(3, (2, "a".into()));
         push(&mut queue, "a", "0");
@@ -334,7 +335,7 @@ mod tests {
         assert_eq!((queue.bytes(), read(&mut queue, 1, usize::MAX)), (bytes / 2, String::new()));
         assert_eq!(read(&mut queue, 2, usize::MAX), "a1");
         push(&mut queue, "a", "2");
-        assert_eq!(queue.end_of_unread(3), None);
+        assert_eq!(queue.end_position_if_unread(3), None);
         [2, 3].into_iter().for_each(|process_id| queue.unlisten_all(process_id));
         assert_eq!((queue.bytes(), queue.channels.len(), queue.listeners.len()), (0, 0, 0));
     }

@@ -17,7 +17,7 @@ const MAX_MESSAGE_BYTES: usize = 1 << 30;
 
 /// How a plugin's output for a transaction is sent.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Framing {
+pub(super) enum TransactionFraming {
     /// The changes are sent between begin and commit messages, but nothing is sent for a transaction that produces no
     /// output.
     UnlessEmpty,
@@ -26,7 +26,7 @@ pub(super) enum Framing {
     /// The changes are sent without begin and commit messages.
     Never,
     /// Each transaction is sent as a single message that contains the begin, the changes and the commit.
-    OneMessage,
+    OneMessagePerTransaction,
 }
 
 /// The commit, LSN and replication origin of a change.
@@ -38,18 +38,18 @@ pub(super) struct ChangeInfo<'a> {
 }
 
 /// An output plugin, which formats changes for a client. Nothing is sent for a call that leaves `out` empty.
-pub(super) trait Plugin {
+pub(super) trait OutputPlugin {
     fn is_binary(&self) -> bool;
-    fn framing(&self) -> Framing {
-        Framing::UnlessEmpty
+    fn transaction_framing(&self) -> TransactionFraming {
+        TransactionFraming::UnlessEmpty
     }
     /// Called before each change. Returns whether the plugin accepts it.
     fn accepts_change(&mut self, position: &ChangeInfo<'_>, scope: &StatementScope<'_>) -> PgResult<bool>;
     fn begin(&self, commit: &LoggedCommit) -> Vec<u8>;
     fn commit(&self, commit: &LoggedCommit, scope: &StatementScope<'_>) -> PgResult<Vec<u8>>;
     /// Called when a table is seen for the first time or its definition has changed. `description.tables` is not empty.
-    fn describe(&mut self, description: Description, scope: &StatementScope<'_>) -> PgResult<()>;
-    /// Called after [`Plugin::describe`] if the log contains column details.
+    fn describe_tables(&mut self, description: Description, scope: &StatementScope<'_>) -> PgResult<()>;
+    /// Called after [`Plugin::describe_tables`] if the log contains column details.
     fn add_column_details(&mut self, _table: Oid, _details: Vec<ColumnDetails>) {}
     /// Formats a row change. The table has already been described, and the rows match its columns.
     fn format_row_change(
@@ -59,7 +59,7 @@ pub(super) trait Plugin {
         out: &mut Vec<Vec<u8>>,
     ) -> PgResult<()>;
     fn truncate(&mut self, change: &Truncation, out: &mut Vec<Vec<u8>>) -> PgResult<()>;
-    fn message(&self, message: &Message, is_transactional: bool, lsn: Lsn) -> Option<Vec<u8>>;
+    fn format_logical_message(&self, message: &Message, is_transactional: bool, lsn: Lsn) -> Option<Vec<u8>>;
 }
 
 /// The destination of a plugin's output.
@@ -72,7 +72,7 @@ pub(super) trait MessageSink {
     }
 }
 
-type PluginConstructor = fn(&Options, &StatementScope<'_>) -> PgResult<Box<dyn Plugin>>;
+type PluginConstructor = fn(&Options, &StatementScope<'_>) -> PgResult<Box<dyn OutputPlugin>>;
 
 pub(super) fn plugin_named(name: &str) -> PgResult<PluginConstructor> {
     match name {
@@ -91,7 +91,7 @@ pub(super) fn logged_type(column: &Column) -> Oid {
 
 pub(super) struct Decoder {
     pub reader: ChangeReader,
-    pub plugin: Box<dyn Plugin>,
+    pub plugin: Box<dyn OutputPlugin>,
     /// For each table, the description most recently read from the change log, in its logged form, and the table's
     /// number of columns.
     table_descriptions: FxHashMap<Oid, (Vec<u8>, usize)>,
@@ -106,7 +106,7 @@ impl Decoder {
         let (name, plugin) = (&slot.definition.name, &slot.definition.plugin);
         let context = format!("slot \"{name}\", output plugin \"{plugin}\", in the startup callback");
         let plugin = plugin_named(plugin)?(options, scope).map_err(|error| error.context(context))?;
-        Ok(Decoder { reader: slot.reader()?, plugin, table_descriptions: FxHashMap::default() })
+        Ok(Decoder { reader: slot.open_change_reader()?, plugin, table_descriptions: FxHashMap::default() })
     }
 
     /// Decodes and sends the commit that the reader has just returned, unless the plugin produces no output for it.
@@ -118,7 +118,7 @@ impl Decoder {
     ) -> PgResult<()> {
         let Decoder { reader, plugin, table_descriptions } = self;
         let (is_transaction, mut has_begun, mut out) = (commit.xid.is_valid(), false, Vec::new());
-        let framing = if is_transaction { plugin.framing() } else { Framing::Never };
+        let framing = if is_transaction { plugin.transaction_framing() } else { TransactionFraming::Never };
         let mut whole = ConcatenatingSink(Vec::new());
         reader.read_changes(|change| {
             scope.session_info().backend.check_for_interrupts()?;
@@ -132,19 +132,19 @@ impl Decoder {
                 kind::LEGACY_ORIGIN => (Oid::MAX, u8::read(values)?),
                 other => (0, other),
             };
-            if first != kind::DESCRIPTION
+            if first != kind::TABLE_DESCRIPTION_KIND
                 && !plugin.accepts_change(&ChangeInfo { commit, lsn, origin }, scope)?
             {
                 return Ok(());
             }
             match first {
-                kind::DESCRIPTION => {
+                kind::TABLE_DESCRIPTION_KIND => {
                     let description = Description::read(values)?;
                     let table = description.tables.first().ok_or_else(corrupt_change_error)?;
                     if table_descriptions.get(&table.oid).is_none_or(|(known, _)| known != change.bytes) {
                         table_descriptions.insert(table.oid, (change.bytes.to_vec(), table.columns.len()));
                         let oid = table.oid;
-                        plugin.describe(description, scope)?;
+                        plugin.describe_tables(description, scope)?;
                         if !values.is_empty() {
                             plugin.add_column_details(oid, Vec::read(values)?);
                         }
@@ -160,13 +160,16 @@ impl Decoder {
                     plugin.format_row_change(row, scope, &mut out)?;
                 }
                 kind::TRUNCATION => plugin.truncate(&Truncation::read(values)?, &mut out)?,
-                kind::MESSAGE => out.extend(plugin.message(&Message::read(values)?, is_transaction, lsn)),
+                kind::MESSAGE => {
+                    out.extend(plugin.format_logical_message(&Message::read(values)?, is_transaction, lsn))
+                }
                 _ => return Err(corrupt_change_error()),
             }
             let count = out.len();
             let sink: &mut dyn MessageSink =
-                if framing == Framing::OneMessage { &mut whole } else { &mut *sink };
-            let is_framed = framing != Framing::Never && (count > 0 || framing != Framing::UnlessEmpty);
+                if framing == TransactionFraming::OneMessagePerTransaction { &mut whole } else { &mut *sink };
+            let is_framed = framing != TransactionFraming::Never
+                && (count > 0 || framing != TransactionFraming::UnlessEmpty);
             if is_framed && !std::mem::replace(&mut has_begun, true) {
                 sink.send(lsn, true, commit, plugin.begin(commit))?;
             }
@@ -188,11 +191,11 @@ pub(super) fn commit_time(commit: &LoggedCommit, scope: &StatementScope<'_>) -> 
     let print = || io::output_string(&Datum::TimestampTz(commit.time_us), types::TIMESTAMPTZ, &scope.env());
     match scope.tx.settings.formats().date_format {
         DateFormat::Iso => print(),
-        _ => scope.tx.settings.with_values(&[("datestyle", "ISO")], print),
+        _ => scope.tx.settings.with_temporary_values(&[("datestyle", "ISO")], print),
     }
 }
 
-/// A sink that collects the single message of [`Framing::OneMessage`].
+/// A sink that collects the single message of [`Framing::OneMessagePerTransaction`].
 struct ConcatenatingSink(Vec<u8>);
 
 impl MessageSink for ConcatenatingSink {
@@ -204,7 +207,7 @@ impl MessageSink for ConcatenatingSink {
             )
             .hint("Use the option write-in-chunks, or format-version 2."));
         }
-        memory::check()?;
+        memory::check_memory_limit()?;
         self.0.extend(data);
         Ok(())
     }

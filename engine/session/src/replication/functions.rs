@@ -3,8 +3,8 @@
 use super::decoding::{Decoder, MessageSink};
 use super::{invalid_parameter_error, max_slot_wal_keep_bytes, reject_two_phase};
 use crate::functions::{
-    FunctionTable, SrfTable, make_record, make_row, make_tuple_desc, may_see_sessions, project_declared_rows,
-    session_functions, session_srfs,
+    FunctionTable, SrfTable, make_record, make_row, make_tuple_desc, may_see_sessions,
+    project_declared_columns, session_functions, session_srfs,
 };
 use crate::instance::Instance;
 use crate::session::Session;
@@ -126,7 +126,7 @@ fn advance_slot(session: &Session, env: &Env<'_>, _: &CallContext<'_>, args: &[D
         return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
     }
     slot.allow_client_without_position()?;
-    env.session_info.backend.record_permanent_change(slot.confirm(Lsn::new(target))?);
+    env.session_info.backend.record_nontransactional_change(slot.confirm(Lsn::new(target))?);
     Ok(slot_lsn_row(&args[0], "end_lsn", slot.confirmed_lsn()))
 }
 
@@ -194,7 +194,7 @@ fn decode_slot_changes(
         }
     }
     if consumes {
-        env.session_info.backend.record_permanent_change(slot.confirm(up_to)?);
+        env.session_info.backend.record_nontransactional_change(slot.confirm(up_to)?);
     }
     Ok(gathered.rows.store.into_shared_result_set())
 }
@@ -251,7 +251,7 @@ fn pg_get_replication_slots(env: &Env<'_>, context: &CallContext<'_>, _: &[Datum
             ("synced", BOOL, Datum::Bool(false)),
         ])
     });
-    project_declared_rows(env, context, rows.collect())
+    project_declared_columns(env, context, rows.collect())
 }
 
 /// `pg_stat_get_replication_slot`. Decoding never spills to disk or streams in-progress transactions, so those counters
@@ -299,9 +299,9 @@ pub(crate) fn wal_sender_rows(instance: &Instance, env: &Env<'_>) -> PgResult<Ve
             ("pid", INT4, Datum::Int4(pid)),
             ("state", TEXT, shown(Datum::text(progress.state.unwrap_or("startup")))),
             lsn("sent_lsn", progress.sent_lsn),
-            lsn("write_lsn", progress.reported_lsns[0]),
-            lsn("flush_lsn", progress.reported_lsns[1]),
-            lsn("replay_lsn", progress.reported_lsns[2]),
+            lsn("write_lsn", progress.write_flush_apply_lsns[0]),
+            lsn("flush_lsn", progress.write_flush_apply_lsns[1]),
+            lsn("replay_lsn", progress.write_flush_apply_lsns[2]),
             ("write_lag", INTERVAL, write_lag),
             ("flush_lag", INTERVAL, flush_lag),
             ("replay_lag", INTERVAL, replay_lag),

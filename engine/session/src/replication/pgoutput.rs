@@ -1,9 +1,9 @@
 //! The output plugin `pgoutput`, which sends the changes of a set of publications in the logical replication protocol.
 
-use super::decoding::{ChangeInfo, Plugin, logged_type};
+use super::decoding::{ChangeInfo, OutputPlugin, logged_type};
 use super::{check_no_duplicate_options, invalid_parameter_error, parse_boolean_option, reject_two_phase};
 use bytes::BufMut;
-use redoubt_analyze::TableShape;
+use redoubt_analyze::ExpressionTableInfo;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{RowEvaluator, SessionInterface};
 use redoubt_functions::{Attribute, Datum, Encoding, Env, Oid, TupleDesc, builtin_type, io};
@@ -41,12 +41,12 @@ struct PublishedTable {
     is_schema_sent: bool,
 }
 
-pub(super) fn start(options: &Options, scope: &StatementScope<'_>) -> PgResult<Box<dyn Plugin>> {
+pub(super) fn start(options: &Options, scope: &StatementScope<'_>) -> PgResult<Box<dyn OutputPlugin>> {
     check_no_duplicate_options(options)?;
     let (mut version, mut publications, mut sends_binary, mut sends_messages, mut streams) =
         (0, Vec::new(), false, false, false);
     let (mut only_local_changes, mut is_parallel, newest) =
-        (false, false, Behavior::ParallelStreaming.choose(4, 3));
+        (false, false, Behavior::ParallelStreaming.select_if_enabled(4, 3));
     for (name, value) in options {
         let text = value.as_deref().unwrap_or_default();
         match name.as_str() {
@@ -60,11 +60,13 @@ pub(super) fn start(options: &Options, scope: &StatementScope<'_>) -> PgResult<B
             "binary" => sends_binary = parse_boolean_option(name, value)?,
             "messages" => sends_messages = parse_boolean_option(name, value)?,
             // This option permits the server to send uncommitted changes, but does not require it to.
-            "streaming" if Behavior::ParallelStreaming.is_on() && text.eq_ignore_ascii_case("parallel") => {
+            "streaming"
+                if Behavior::ParallelStreaming.is_enabled() && text.eq_ignore_ascii_case("parallel") =>
+            {
                 is_parallel = true
             }
             "streaming" => streams = parse_boolean_option(name, value)?,
-            "origin" if Behavior::OriginFilter.is_on() => {
+            "origin" if Behavior::OriginFilter.is_enabled() => {
                 only_local_changes = requests_local_changes_only(text)?
             }
             "two_phase" => reject_two_phase(parse_boolean_option(name, value)?)?,
@@ -103,7 +105,7 @@ pub(super) fn start(options: &Options, scope: &StatementScope<'_>) -> PgResult<B
     }))
 }
 
-impl Plugin for PgOutput {
+impl OutputPlugin for PgOutput {
     fn is_binary(&self) -> bool {
         true
     }
@@ -128,7 +130,7 @@ impl Plugin for PgOutput {
         Ok(out)
     }
 
-    fn describe(
+    fn describe_tables(
         &mut self,
         Description { tables, mut publications }: Description,
         scope: &StatementScope<'_>,
@@ -143,7 +145,7 @@ impl Plugin for PgOutput {
                 .chain(publications.iter().map(|member| &member.publication))
         };
         for name in self.publications.iter().filter(|name| known().all(|known| **known != ***name)) {
-            if !redoubt_version::Behavior::MissingPublicationsSkipped.is_on() {
+            if !redoubt_version::Behavior::MissingPublicationsSkipped.is_enabled() {
                 return Err(PgError::new(
                     code::UNDEFINED_OBJECT,
                     format!("publication \"{name}\" does not exist"),
@@ -234,7 +236,7 @@ impl Plugin for PgOutput {
         Ok(())
     }
 
-    fn message(&self, message: &Message, is_transactional: bool, lsn: Lsn) -> Option<Vec<u8>> {
+    fn format_logical_message(&self, message: &Message, is_transactional: bool, lsn: Lsn) -> Option<Vec<u8>> {
         self.sends_messages.then(|| {
             let mut out = vec![b'M', is_transactional.into()];
             out.put_u64(lsn.get());
@@ -275,7 +277,7 @@ impl PublishedTable {
             ..Attribute::new(column.name.clone(), logged_type(column)).with_typmod(column.typmod)
         };
         let desc = TupleDesc::new(shown.columns.iter().map(attribute).collect::<Vec<_>>());
-        let shape = TableShape { name: shown.name.clone(), relid: 0, desc, row_type: 0 };
+        let shape = ExpressionTableInfo { name: shown.name.clone(), relid: 0, desc, row_type: 0 };
         let compile =
             |text: &str| scope.compile(&read_standalone_expression(scope, text, Some(&shape))?, &shape.desc);
         let rules = members
@@ -297,7 +299,7 @@ impl PublishedTable {
         {
             let Some(filter) = filter else { return Ok(true) };
             scope.with_executor(|context| filter.evaluate(context, row))?;
-            if matches!(filter.output(0), Datum::Bool(true)) {
+            if matches!(filter.output_value(0), Datum::Bool(true)) {
                 return Ok(true);
             }
         }

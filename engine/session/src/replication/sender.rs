@@ -26,7 +26,7 @@ pub(crate) struct WalSenderProgress {
     pub state: Option<&'static str>,
     pub sent_lsn: u64,
     /// The written, flushed and applied LSNs that the client reported. 0 means unknown.
-    pub reported_lsns: [u64; 3],
+    pub write_flush_apply_lsns: [u64; 3],
     pub lags_us: [Option<i64>; 3],
     pub replied_us: Option<i64>,
 }
@@ -54,7 +54,7 @@ pub(super) fn stream_changes(
 ) -> PgResult<()> {
     let slot = session.acquire_slot(slot)?;
     slot.validate_start_position(start)?;
-    let decoder = Decoder::new(&slot, options, &StatementScope::latest(session.tx())?)?;
+    let decoder = Decoder::new(&slot, options, &StatementScope::with_latest_snapshot(session.tx())?)?;
     let timeout = Some(Duration::from_millis(session.settings.int(Parameter::WalSenderTimeout) as u64))
         .filter(|time| !time.is_zero());
     let progress = WalSenderProgress {
@@ -91,7 +91,7 @@ impl WalSender<'_> {
         // A client may confirm a position and close its connection while changes are still being sent.
         if result.as_ref().is_err_and(|error| error.code() == code::CONNECTION_FAILURE) {
             let mut reports = Vec::new();
-            self.client.read_buffered_copy(&mut reports);
+            self.client.read_buffered_copy_data(&mut reports);
             // Ignore a failure here, because the lost connection is the error to report.
             self.process_replies(&reports).ok();
         }
@@ -108,7 +108,11 @@ impl WalSender<'_> {
             let end = self.slot.log_end()?;
             while let Some(commit) = decoder.reader.next_commit(&end, Lsn::MAX)? {
                 if commit.lsn >= start {
-                    decoder.decode(&commit, &StatementScope::latest(self.session.tx())?, self)?;
+                    decoder.decode(
+                        &commit,
+                        &StatementScope::with_latest_snapshot(self.session.tx())?,
+                        self,
+                    )?;
                 }
                 self.progress.sent_lsn = commit.end_lsn().get();
                 self.lags.iter_mut().for_each(|lag| lag.record_sent(commit.end_lsn().get(), commit.time_us));
@@ -130,7 +134,7 @@ impl WalSender<'_> {
     fn poll_client(&mut self, max_wait: Duration) -> PgResult<()> {
         let mut data = Vec::new();
         self.session.registration.activity.lock().wal_sender_progress = Some(self.progress);
-        match self.client.flush_and_read_copy(&mut data, max_wait)? {
+        match self.client.flush_and_read_copy_data(&mut data, max_wait)? {
             CopyReadResult::Received => self.process_replies(&data)?,
             CopyReadResult::Done | CopyReadResult::Failed(_) => self.has_client_finished = true,
             CopyReadResult::Interrupted => {}
@@ -160,9 +164,10 @@ impl WalSender<'_> {
         while data.has_remaining() {
             match data.get_u8() {
                 b'r' if data.len() >= STATUS_UPDATE_BYTES => {
-                    self.progress.reported_lsns = [(); 3].map(|()| data.get_u64());
-                    self.progress.lags_us = [0, 1, 2]
-                        .map(|at| self.lags[at].record_report(self.progress.reported_lsns[at], now_us()));
+                    self.progress.write_flush_apply_lsns = [(); 3].map(|()| data.get_u64());
+                    self.progress.lags_us = [0, 1, 2].map(|at| {
+                        self.lags[at].record_report(self.progress.write_flush_apply_lsns[at], now_us())
+                    });
                     self.progress.replied_us = Some(data.get_i64());
                     wants_reply |= data.get_u8() != 0;
                 }
@@ -178,9 +183,9 @@ impl WalSender<'_> {
             }
         }
         // Do not confirm beyond what has been sent, because the log that the reader still needs must be retained.
-        let flushed = Lsn::new(self.progress.reported_lsns[1].min(self.progress.sent_lsn));
+        let flushed = Lsn::new(self.progress.write_flush_apply_lsns[1].min(self.progress.sent_lsn));
         if flushed > self.slot.confirmed_lsn() {
-            self.session.info.backend.record_permanent_change(self.slot.confirm(flushed)?);
+            self.session.info.backend.record_nontransactional_change(self.slot.confirm(flushed)?);
         }
         if wants_reply { self.send_keepalive(false) } else { Ok(()) }
     }

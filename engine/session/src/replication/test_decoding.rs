@@ -1,6 +1,6 @@
 //! The output plugin `test_decoding`: a line of text for each change.
 
-use super::decoding::{ChangeInfo, Plugin, commit_time, logged_type};
+use super::decoding::{ChangeInfo, OutputPlugin, commit_time, logged_type};
 use super::{invalid_parameter_error, parse_boolean_option};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Env, Oid, io, quote_identifier, types};
@@ -22,7 +22,7 @@ struct TestDecoding {
     tables: FxHashMap<Oid, Table>,
 }
 
-pub(super) fn start(options: &Options, _: &StatementScope<'_>) -> PgResult<Box<dyn Plugin>> {
+pub(super) fn start(options: &Options, _: &StatementScope<'_>) -> PgResult<Box<dyn OutputPlugin>> {
     let mut plugin = TestDecoding::default();
     for (name, value) in options {
         match name.as_str() {
@@ -56,7 +56,7 @@ impl TestDecoding {
     }
 }
 
-impl Plugin for TestDecoding {
+impl OutputPlugin for TestDecoding {
     fn is_binary(&self) -> bool {
         self.is_binary
     }
@@ -77,7 +77,7 @@ impl Plugin for TestDecoding {
         Ok(line.into())
     }
 
-    fn describe(&mut self, description: Description, _: &StatementScope<'_>) -> PgResult<()> {
+    fn describe_tables(&mut self, description: Description, _: &StatementScope<'_>) -> PgResult<()> {
         self.tables.extend(description.tables.into_iter().next().map(|table| (table.oid, table)));
         Ok(())
     }
@@ -123,7 +123,7 @@ impl Plugin for TestDecoding {
         Ok(())
     }
 
-    fn message(
+    fn format_logical_message(
         &self,
         Message { prefix, content }: &Message,
         is_transactional: bool,

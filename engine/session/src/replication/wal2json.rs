@@ -4,7 +4,7 @@ mod columns;
 mod json;
 mod options;
 
-use super::decoding::{ChangeInfo, Framing, Plugin, commit_time};
+use super::decoding::{ChangeInfo, OutputPlugin, TransactionFraming, commit_time};
 use columns::{ColumnListKind, ColumnWriter};
 use json::{JsonLayout, JsonMembers, quote_json_string};
 use options::JsonOptions;
@@ -34,7 +34,7 @@ struct Wal2Json {
     has_written_change: Cell<bool>,
 }
 
-pub(super) fn start(options: &Options, _: &StatementScope<'_>) -> PgResult<Box<dyn Plugin>> {
+pub(super) fn start(options: &Options, _: &StatementScope<'_>) -> PgResult<Box<dyn OutputPlugin>> {
     let options = JsonOptions::read(options)?;
     Ok(Box::new(Wal2Json {
         layout: if options.is_pretty && !options.is_version_2 {
@@ -51,16 +51,16 @@ pub(super) fn start(options: &Options, _: &StatementScope<'_>) -> PgResult<Box<d
     }))
 }
 
-impl Plugin for Wal2Json {
+impl OutputPlugin for Wal2Json {
     fn is_binary(&self) -> bool {
         false
     }
 
-    fn framing(&self) -> Framing {
+    fn transaction_framing(&self) -> TransactionFraming {
         match self.options.is_version_2 {
-            true if !self.options.include.transaction => Framing::Never,
-            false if !self.options.writes_chunks => Framing::OneMessage,
-            _ => Framing::Always,
+            true if !self.options.include.transaction => TransactionFraming::Never,
+            false if !self.options.writes_chunks => TransactionFraming::OneMessagePerTransaction,
+            _ => TransactionFraming::Always,
         }
     }
 
@@ -103,7 +103,7 @@ impl Plugin for Wal2Json {
         })
     }
 
-    fn describe(&mut self, description: Description, _: &StatementScope<'_>) -> PgResult<()> {
+    fn describe_tables(&mut self, description: Description, _: &StatementScope<'_>) -> PgResult<()> {
         let table = description.tables.into_iter().next().ok_or_else(corrupt_change_error)?;
         if self.options.includes_table(&table) {
             self.tables.insert(table.oid, (table, Vec::new()));
@@ -138,7 +138,7 @@ impl Plugin for Wal2Json {
             scope.tx.warn(code::WARNING, self.missing_identity_message(table, action));
             return Ok(());
         };
-        let (env, mut members) = (scope.env(), self.leading_table_members(action, table));
+        let (env, mut members) = (scope.env(), self.leading_table_json_members(action, table));
         let writer =
             ColumnWriter { options, layout: self.layout, columns: &table.columns, details, env: &env };
         new.iter().try_for_each(|row| writer.add_column_list(&mut members, ColumnListKind::Row, row))?;
@@ -158,17 +158,19 @@ impl Plugin for Wal2Json {
     fn truncate(&mut self, change: &Truncation, out: &mut Vec<Vec<u8>>) -> PgResult<()> {
         if self.options.is_version_2 && self.options.action_letters.contains(&b'T') {
             let tables = change.tables.iter().filter_map(|oid| self.tables.get(oid));
-            out.extend(tables.map(|(table, _)| self.format_change(&self.leading_table_members(b'T', table))));
+            out.extend(
+                tables.map(|(table, _)| self.format_change(&self.leading_table_json_members(b'T', table))),
+            );
         }
         Ok(())
     }
 
-    fn message(&self, message: &Message, is_transactional: bool, lsn: Lsn) -> Option<Vec<u8>> {
-        if !self.options.includes_prefix(&message.prefix) {
+    fn format_logical_message(&self, message: &Message, is_transactional: bool, lsn: Lsn) -> Option<Vec<u8>> {
+        if !self.options.includes_message_prefix(&message.prefix) {
             return None;
         }
         let content = message.content.split(|byte| *byte == 0).next().unwrap_or_default();
-        let mut members = self.leading_members(b'M', lsn);
+        let mut members = self.common_change_members(b'M', lsn);
         members.add("transactional", is_transactional);
         members.add("prefix", quote_json_string(&message.prefix));
         members.add("content", quote_json_string(&String::from_utf8_lossy(content)));
@@ -186,7 +188,7 @@ impl Plugin for Wal2Json {
 
 impl Wal2Json {
     /// Returns the JSON members that every change begins with.
-    fn leading_members(&self, action: u8, lsn: Lsn) -> JsonMembers {
+    fn common_change_members(&self, action: u8, lsn: Lsn) -> JsonMembers {
         let mut members = JsonMembers::default();
         if self.options.is_version_2 {
             members.add("action", format_args!("\"{}\"", char::from(action)));
@@ -198,8 +200,8 @@ impl Wal2Json {
         members
     }
 
-    fn leading_table_members(&self, action: u8, table: &Table) -> JsonMembers {
-        let mut members = self.leading_members(action, self.change_lsn);
+    fn leading_table_json_members(&self, action: u8, table: &Table) -> JsonMembers {
+        let mut members = self.common_change_members(action, self.change_lsn);
         members.add_if(self.options.include.schemas, "schema", || quote_json_string(&table.schema));
         members.add("table", quote_json_string(&table.name));
         members
@@ -213,7 +215,7 @@ impl Wal2Json {
 
     /// Returns the begin or commit message of a transaction in format 2.
     fn begin_or_commit_message(&self, action: u8, commit: &LoggedCommit) -> Vec<u8> {
-        let mut members = self.leading_members(action, commit.lsn);
+        let mut members = self.common_change_members(action, commit.lsn);
         members.add_if(self.options.include.lsn, "nextlsn", || lsn_text(commit.end_lsn()));
         self.format_change(&members)
     }

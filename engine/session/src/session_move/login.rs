@@ -3,7 +3,7 @@
 use crate::session::SessionStart;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Oid;
-use redoubt_statement::session_info::{EncryptionInfo, SessionInfo, Users};
+use redoubt_statement::session_info::{EncryptionInfo, SessionAndCurrentUser, SessionInfo};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 
@@ -61,8 +61,13 @@ impl MovedLogin {
             statement_timestamp_us: _,
         } = facts;
         // The names are stored as settings. Whether the current user is a superuser is looked up again.
-        let Users { session_user_oid, user_oid, session_user: _, current_user: _, is_superuser: _ } =
-            *users.borrow();
+        let SessionAndCurrentUser {
+            session_user_oid,
+            user_oid,
+            session_user: _,
+            current_user: _,
+            is_superuser: _,
+        } = *users.borrow();
         Self {
             parameters: parameters.to_vec(),
             system_user: system_user.clone(),

@@ -44,13 +44,13 @@ impl MovedStatement {
             param_types,
             columns,
             prepared_at_us,
-            from_sql,
+            is_from_sql_prepare: from_sql,
             generic_plans,
             custom_plans,
             analysis,
             // These fields are rebuilt by parsing the text.
             utility: _,
-            dml: _,
+            plannable_tree: _,
             // Parse has resolved these into `param_types`.
             declared_types: _,
             // Caches.
@@ -72,7 +72,9 @@ impl MovedStatement {
             from_sql: *from_sql,
             generic_plans: generic_plans.load(Ordering::Relaxed),
             custom_plans: custom_plans.load(Ordering::Relaxed),
-            constants: analysis.as_ref().and_then(|analysis| analysis.constant_settings_for_move(formats)),
+            constants: analysis
+                .as_ref()
+                .and_then(|analysis| analysis.constant_settings_for_session_move(formats)),
         }
     }
 
@@ -97,7 +99,7 @@ impl MovedStatement {
             param_types: self.param_types.into(),
             columns: columns.collect(),
             prepared_at_us: self.prepared_us,
-            from_sql: self.from_sql,
+            is_from_sql_prepare: self.from_sql,
             generic_plans: self.generic_plans.into(),
             custom_plans: self.custom_plans.into(),
             ..PreparedStatement::new(&self.name, &self.text, statement, true)
@@ -106,7 +108,7 @@ impl MovedStatement {
             *analysis = CachedAnalysis::for_moved_statement(scope.tx.settings.formats());
         }
         if let (Some(constants), Some(analysis), Some(_)) =
-            (self.constants, &prepared.analysis, &prepared.dml)
+            (self.constants, &prepared.analysis, &prepared.plannable_tree)
         {
             let params = Params::with_fixed_types(prepared.param_types.to_vec());
             let restored =
@@ -138,8 +140,8 @@ impl Session {
         );
         if moved.iter().any(|statement| statement.constants.is_some()) {
             self.handle().run_in_session(|| {
-                self.begin_work();
-                self.discard_outdated_constants(&mut moved)?;
+                self.reset_for_next_request();
+                self.discard_stale_literal_settings(&mut moved)?;
                 self.commit()
             })?;
         }
@@ -149,7 +151,7 @@ impl Session {
     /// For each prepared statement that DDL has invalidated, discards the saved time and settings under which its
     /// literals were parsed. They are not needed, because such a statement would parse its literals again on its next
     /// use even if the session had not moved to another instance.
-    fn discard_outdated_constants(&self, moved: &mut [MovedStatement]) -> PgResult<()> {
+    fn discard_stale_literal_settings(&self, moved: &mut [MovedStatement]) -> PgResult<()> {
         self.tx().start_transaction("read committed")?;
         let (scope, all) = (StatementScope::current(self.tx())?, self.prepared.borrow());
         for statement in moved {

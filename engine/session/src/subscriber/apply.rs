@@ -14,7 +14,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Datum, Oid, io};
 use redoubt_sql::StatementKind;
 use redoubt_statement::captured_output::CapturedOutput;
-use redoubt_statement::in_use::StatementOwner;
+use redoubt_statement::in_use::StatementCallerKind;
 use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
@@ -23,7 +23,7 @@ use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
 /// The publisher's tables, and the local tables that their changes are applied to.
-pub(super) struct TableMap {
+pub(super) struct SubscriptionTableMap {
     subscription: Oid,
     run_as_owner: bool,
     /// The subscription's tables, each with the LSN of its initial copy.
@@ -61,11 +61,13 @@ struct BoundParameters {
     values: Vec<Datum>,
 }
 
-impl TableMap {
-    pub(super) fn new(SubscriptionDefinition { row, tables, .. }: &SubscriptionDefinition) -> TableMap {
+impl SubscriptionTableMap {
+    pub(super) fn new(
+        SubscriptionDefinition { row, tables, .. }: &SubscriptionDefinition,
+    ) -> SubscriptionTableMap {
         let initial_copy_lsns =
             tables.iter().map(|table| (table.srrelid, table.srsublsn.unwrap_or(0))).collect();
-        TableMap {
+        SubscriptionTableMap {
             subscription: row.oid,
             run_as_owner: row.subrunasowner,
             initial_copy_lsns,
@@ -125,7 +127,7 @@ impl TableMap {
             _ => return changed.map(drop),
         };
         let subscriptions = &session.instance.subscriptions;
-        subscriptions.with_status(self.subscription, |status| status.conflicts[conflict as usize] += 1);
+        subscriptions.with_status(self.subscription, |status| status.conflict_counts[conflict as usize] += 1);
         changed.map(drop)
     }
 
@@ -401,7 +403,7 @@ impl BoundParameters {
             tx.check_relation_privileges(&StatementScope::current(tx)?, &plan)?;
         }
         let scope = StatementScope::current(tx)?;
-        let mut statement = scope.start_plan(&plan, &self.values, StatementOwner::Client);
+        let mut statement = scope.start_plan(&plan, &self.values, StatementCallerKind::Client);
         statement.fetch(&scope, ALL_ROWS, &mut |_| Ok(()))?;
         let changed = statement.execution().rows_processed();
         statement.finish(&scope)?;

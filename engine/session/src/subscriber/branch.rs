@@ -17,7 +17,7 @@ impl Instance {
     /// Fails if a page cannot be read or written.
     pub fn suspend_subscriptions(&self) -> PgResult<()> {
         let rows = crate::login::read_shared_catalogs(self, |catalog| catalog.scan::<PgSubscription>())?;
-        rows.iter().try_for_each(|row| self.shared.engine.txns().mark_origin_branched(row.oid))
+        rows.iter().try_for_each(|row| self.shared.engine.txns().mark_origin_possibly_diverged(row.oid))
     }
 
     /// Returns the names of the subscriptions of all databases.
@@ -47,7 +47,7 @@ pub(super) fn suspend_if_ahead_of_publisher(
     if applied_lsn <= publisher_lsn {
         return Ok(());
     }
-    session.txns().mark_origin_branched(row.oid)?;
+    session.txns().mark_origin_possibly_diverged(row.oid)?;
     let [applied, end] = [applied_lsn, publisher_lsn].map(format_lsn);
     let message =
         format!("the publisher of subscription \"{}\" is on another branch of its history", row.subname);
@@ -58,7 +58,7 @@ pub(super) fn suspend_if_ahead_of_publisher(
 
 /// Resumes a suspended subscription from its slot's position on the publisher, if the user has confirmed that position
 /// with ALTER SUBSCRIPTION ... SKIP.
-pub(super) fn resume(
+pub(super) fn resume_subscription(
     session: &mut Session,
     remote: &mut RemoteConnection,
     row: &PgSubscription,
@@ -84,14 +84,14 @@ pub(super) fn resume(
             .detail(format!("It has the publisher's changes up to {applied}, and its slot is at {confirmed}."))
             .hint(format!("Create a new subscription with another slot. If no other cluster uses this one, and no changes in between are needed, run ALTER SUBSCRIPTION ... SKIP (lsn = '{next}').")));
     }
-    session.begin_work();
+    session.reset_for_next_request();
     if SubscriptionDefinition::read(session, row.oid)?.is_some_and(|now| now.row == *row) {
         update_subscription_row(session, row.oid, |row| row.subskiplsn = 0)?;
         // Commit the cleared skip LSN first. If a crash left it set, it would skip a transaction that begins exactly
         // there.
         session.commit()?;
         session.tx().ensure_transaction()?;
-        session.tx().txn().advance_origin(row.oid, next_lsn)?;
+        session.tx().txn().advance_replication_origin(row.oid, next_lsn)?;
     }
     session.commit().map(drop)
 }

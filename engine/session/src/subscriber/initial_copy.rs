@@ -32,7 +32,7 @@ pub(super) fn copy_tables(
         .ok_or_else(protocol_violation_error)?;
     let remote = Rc::new(RefCell::new(remote));
     for table in tables.iter().filter(|table| table.srsubstate == 'i') {
-        session.begin_work();
+        session.reset_for_next_request();
         session.tx().lock_relation(
             &SubscriptionDefinition::lock(session, row.oid)?,
             table.srrelid,

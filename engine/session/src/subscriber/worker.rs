@@ -1,6 +1,6 @@
 //! A subscription's worker: a session that copies new tables and then follows the publisher's stream.
 
-use super::apply::TableMap;
+use super::apply::SubscriptionTableMap;
 use super::{WorkerFailure, branch, initial_copy};
 use crate::instance::Instance;
 use crate::session::Session;
@@ -45,8 +45,8 @@ pub(super) struct SubscriptionDefinition {
 /// Runs a worker until the subscription changes or an error occurs. Returns whether it failed.
 pub(super) fn run(instance: &Arc<Instance>, row: &PgSubscription) -> PgResult<bool> {
     let owner = crate::login::read_shared_catalogs(instance, |catalog| catalog.role_by_oid(row.subowner))?;
-    let Some(mut session) =
-        owner.map_or(Ok(None), |owner| Session::start_worker(instance, &owner.rolname, row.subdbid))?
+    let Some(mut session) = owner
+        .map_or(Ok(None), |owner| Session::start_worker_session(instance, &owner.rolname, row.subdbid))?
     else {
         return Ok(true);
     };
@@ -73,7 +73,7 @@ pub(super) fn run(instance: &Arc<Instance>, row: &PgSubscription) -> PgResult<bo
     instance.subscriptions.state.lock().last_errors.insert(row.oid, failure);
     let Some(is_copying) = is_copying else { return Ok(true) };
     instance.subscriptions.with_status(row.oid, |status| {
-        *if is_copying { &mut status.copy_errors } else { &mut status.apply_errors } += 1
+        *if is_copying { &mut status.copy_errors } else { &mut status.apply_error_count } += 1
     });
     if SubscriptionDefinition::read(&session, row.oid)?
         .is_some_and(|definition| definition.row.subdisableonerr)
@@ -119,7 +119,7 @@ fn replicate(
     session.commit()?;
     if session.txns().is_origin_branched(row.oid) {
         *is_copying = Some(false);
-        return branch::resume(session, &mut remote, row);
+        return branch::resume_subscription(session, &mut remote, row);
     }
     if *is_copying.insert(definition.tables.iter().any(|table| table.srsubstate == 'i')) {
         return initial_copy::copy_tables(session, remote, &definition);
@@ -144,7 +144,7 @@ fn replicate(
     remote.query(&format!("START_REPLICATION SLOT {slot} LOGICAL {start} (proto_version '1', publication_names '{names}'{binary}{origin})"))?;
     // Check only after the publisher has made its own check, whose result a Redoubt slot records.
     branch::suspend_if_ahead_of_publisher(session, row, publisher_lsn)?;
-    let tables = TableMap::new(&definition);
+    let tables = SubscriptionTableMap::new(&definition);
     let last_feedback = (0, Instant::now());
     let mut stream = ApplyStream {
         session,
@@ -155,7 +155,7 @@ fn replicate(
         final_lsn: None,
         uncommitted_lsn: None,
         applied_lsn,
-        last_feedback,
+        last_feedback_lsn_and_time: last_feedback,
         applied_transaction_count: 0,
     };
     let outcome = stream.follow_stream();
@@ -210,14 +210,14 @@ struct ApplyStream<'a> {
     definition: SubscriptionDefinition,
     /// The state of the catalogs when the worker last checked that the subscription's definition is unchanged.
     checked_catalog_state: Option<CatalogState>,
-    tables: TableMap,
+    tables: SubscriptionTableMap,
     /// The commit LSN of the publisher transaction that is being applied, if any.
     final_lsn: Option<u64>,
     /// The end LSN of the last publisher transaction that has been applied but not committed locally.
     uncommitted_lsn: Option<u64>,
     /// The publisher's LSN before which all changes have been applied and are durable locally.
     applied_lsn: u64,
-    last_feedback: (u64, Instant),
+    last_feedback_lsn_and_time: (u64, Instant),
     applied_transaction_count: u64,
 }
 
@@ -238,7 +238,7 @@ impl ApplyStream<'_> {
             }
             if self.final_lsn.is_none() && !self.remote.has_message(false)? {
                 self.commit()?;
-                if !self.begin()? {
+                if !self.begin_local_transaction()? {
                     return Ok(());
                 }
                 // The transaction only checked the definition, so it is not counted in the statistics.
@@ -257,7 +257,10 @@ impl ApplyStream<'_> {
                 ));
             }
             let asks = heard.elapsed() > timeout / 2 && !std::mem::replace(&mut has_asked, true);
-            if asks || self.last_feedback.0 != self.applied_lsn || self.last_feedback.1.elapsed() > interval {
+            if asks
+                || self.last_feedback_lsn_and_time.0 != self.applied_lsn
+                || self.last_feedback_lsn_and_time.1.elapsed() > interval
+            {
                 self.send_feedback(asks)?;
             }
         }
@@ -288,7 +291,11 @@ impl ApplyStream<'_> {
             }
             (b'w', b'B', None) => {
                 self.final_lsn = Some(message.u64()?);
-                return if self.uncommitted_lsn.is_some() { Ok(true) } else { self.begin() };
+                return if self.uncommitted_lsn.is_some() {
+                    Ok(true)
+                } else {
+                    self.begin_local_transaction()
+                };
             }
             (b'w', b'C', Some(final_lsn)) => {
                 let (_flags, _commit_lsn, end_lsn) = (message.u8()?, message.u64()?, message.u64()?);
@@ -316,7 +323,7 @@ impl ApplyStream<'_> {
     }
 
     /// Begins a local transaction. Returns false if the subscription has changed.
-    fn begin(&mut self) -> PgResult<bool> {
+    fn begin_local_transaction(&mut self) -> PgResult<bool> {
         self.session.info.statement_timestamp_us = timestamp::now_us();
         self.session.apply_reloaded_settings();
         self.tables.clear_targets();
@@ -351,11 +358,11 @@ impl ApplyStream<'_> {
 
     fn commit(&mut self) -> PgResult<()> {
         let Some(end_lsn) = self.uncommitted_lsn.take() else { return Ok(()) };
-        self.session.tx().txn().advance_origin(self.definition.row.oid, end_lsn)?;
+        self.session.tx().txn().advance_replication_origin(self.definition.row.oid, end_lsn)?;
         let lsn = self.session.commit()?.unwrap_or_default();
         self.session.info.shared.engine.pool().wait_durable(lsn)?;
         if &*self.definition.row.subsynccommit == "remote_apply" {
-            self.session.wait_for_readers(lsn);
+            self.session.wait_for_readers_to_apply(lsn);
         }
         self.applied_lsn = end_lsn;
         Ok(())
@@ -363,7 +370,7 @@ impl ApplyStream<'_> {
 
     fn send_feedback(&mut self, wants_reply: bool) -> PgResult<()> {
         let lsn = self.applied_lsn.to_be_bytes();
-        self.last_feedback = (self.applied_lsn, Instant::now());
+        self.last_feedback_lsn_and_time = (self.applied_lsn, Instant::now());
         self.remote.send_copy_data(
             [&b"r"[..], &lsn, &lsn, &lsn, &timestamp::now_us().to_be_bytes(), &[wants_reply.into()]].concat(),
         )

@@ -1,7 +1,7 @@
 //! Expressions (a_expr, b_expr): operators by precedence.
 
 use super::operator::{Precedence, infix_precedence};
-use crate::cursor::{Cursor, MAX_EXPRESSION_HEIGHT, stack_depth_error};
+use crate::cursor::{Cursor, MAX_EXPRESSION_DEPTH, stack_depth_error};
 use crate::tree::*;
 use redoubt_error::PgResult;
 use sqlparser::tokenizer::Token;
@@ -34,17 +34,17 @@ impl Cursor<'_> {
     /// Parses an expression whose operators bind at least as tightly as `level`.
     pub(crate) fn parse_expr_with_precedence(&mut self, level: Precedence, mode: ExprMode) -> PgResult<Expr> {
         self.with_nesting(|c| {
-            let before = std::mem::take(&mut c.expr_height);
+            let before = std::mem::take(&mut c.deepest_subexpr_depth);
             let left = c.parse_prefix_expr(mode)?;
-            c.expr_height += 1;
+            c.deepest_subexpr_depth += 1;
             let expr = c.parse_infix_rest(left, level, mode)?;
-            c.expr_height = c.expr_height.max(before);
+            c.deepest_subexpr_depth = c.deepest_subexpr_depth.max(before);
             Ok(expr)
         })
     }
 
-    /// Parses the rest of an expression whose first operand has been parsed. `self.expr_height` is the height of that
-    /// operand on entry, and of the whole expression on return.
+    /// Parses the rest of an expression whose first operand has been parsed. `self.deepest_subexpr_depth` is the height
+    /// of that operand on entry, and of the whole expression on return.
     pub(crate) fn parse_infix_rest(
         &mut self,
         mut left: Expr,
@@ -65,14 +65,14 @@ impl Cursor<'_> {
                 (next, &left),
                 (Precedence::And, Expr::And { .. }) | (Precedence::Or, Expr::Or { .. })
             );
-            let left_height = std::mem::take(&mut self.expr_height);
+            let left_height = std::mem::take(&mut self.deepest_subexpr_depth);
             let is_open;
             (left, is_open) = self.parse_infix_expr(left, next, mode)?;
-            self.expr_height = match flat {
-                true => left_height.max(self.expr_height + 1),
-                false => left_height.max(self.expr_height) + 1,
+            self.deepest_subexpr_depth = match flat {
+                true => left_height.max(self.deepest_subexpr_depth + 1),
+                false => left_height.max(self.deepest_subexpr_depth) + 1,
             };
-            if self.expr_height > MAX_EXPRESSION_HEIGHT {
+            if self.deepest_subexpr_depth > MAX_EXPRESSION_DEPTH {
                 return Err(stack_depth_error());
             }
             open = is_open.then_some(next);
@@ -217,7 +217,7 @@ impl Cursor<'_> {
             Some("nfc" | "nfd" | "nfkc" | "nfkd" | "normalized") => {
                 return self.parse_is_normalized(*arg, negated, pos);
             }
-            Some("json") if redoubt_version::Behavior::SqlJson.is_on() => {
+            Some("json") if redoubt_version::Behavior::SqlJson.is_enabled() => {
                 return Ok((self.parse_json_predicate(*arg, negated)?, false));
             }
             Some("document") => {

@@ -101,7 +101,7 @@ impl Cursor<'_> {
         if self.at_seq(&["rows", "from"]) && *self.peek_nth(2) == Token::LParen {
             return self.parse_rows_from(lateral, pos);
         }
-        let is_json = self.at("json_table") && redoubt_version::Behavior::SqlJson.is_on();
+        let is_json = self.at("json_table") && redoubt_version::Behavior::SqlJson.is_enabled();
         if (is_json || self.at("xmltable")) && *self.peek_nth(1) == Token::LParen {
             let form = if is_json { Self::parse_json_table } else { Self::parse_xml_table };
             let (calls, alias) = (vec![(self.with_nesting(form)?, Vec::new())], self.parse_optional_alias()?);
@@ -133,7 +133,7 @@ impl Cursor<'_> {
 
     fn parse_subquery(&mut self, query: Query, lateral: bool, pos: usize) -> PgResult<TableRef> {
         let alias = self.parse_optional_alias()?;
-        if alias.is_none() && !redoubt_version::Behavior::SubqueriesWithoutAlias.is_on() {
+        if alias.is_none() && !redoubt_version::Behavior::SubqueriesWithoutAlias.is_enabled() {
             let (what, example) = match query.body {
                 QueryBody::Values { .. } => ("VALUES", "VALUES"),
                 _ => ("subquery", "SELECT"),

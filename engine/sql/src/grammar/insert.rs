@@ -69,7 +69,7 @@ impl Cursor<'_> {
             return Ok(Returning::default());
         }
         let mut aliases = Vec::new();
-        if Behavior::ReturningOldAndNew.is_on() && self.eat("with") {
+        if Behavior::ReturningOldAndNew.is_enabled() && self.eat("with") {
             self.expect_lparen()?;
             aliases = self.parse_comma_list(Self::parse_returning_alias)?;
             self.expect_rparen()?;

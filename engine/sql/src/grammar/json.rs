@@ -81,7 +81,7 @@ impl Cursor<'_> {
 
     /// Whether FORMAT JSON is next, in which case FORMAT is not an alias.
     pub(crate) fn at_json_format(&self) -> bool {
-        self.at_seq(&["format", "json"]) && Behavior::SqlJson.is_on()
+        self.at_seq(&["format", "json"]) && Behavior::SqlJson.is_enabled()
     }
 
     /// Parses the JSON_OBJECT constructor, or a call of the older `json_object` function.
@@ -233,9 +233,9 @@ impl Cursor<'_> {
     /// Parses the WRAPPER and QUOTES clauses. A JSON_TABLE column with either clause behaves like JSON_QUERY.
     fn parse_wrapper_and_quotes(&mut self, search: &mut JsonPathQuery) -> PgResult<()> {
         if self.eat("with") {
-            search.wrapper = Some(self.eat("unconditional") || !self.eat("conditional"));
+            search.is_wrapper_unconditional = Some(self.eat("unconditional") || !self.eat("conditional"));
         }
-        if search.wrapper.is_some() || self.eat("without") {
+        if search.is_wrapper_unconditional.is_some() || self.eat("without") {
             self.eat("array");
             self.expect("wrapper")?;
             search.kind = JsonPathQueryKind::Query;
@@ -325,7 +325,7 @@ fn make_path_query(
         name,
         path,
         returning: None,
-        wrapper: None,
+        is_wrapper_unconditional: None,
         omits_quotes: false,
         on_empty: None,
         on_error: None,

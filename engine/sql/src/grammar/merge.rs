@@ -22,7 +22,7 @@ impl Cursor<'_> {
             whens.push(self.parse_merge_when()?);
         }
         let returning =
-            if Behavior::ExtendedMerge.is_on() { self.parse_returning()? } else { Returning::default() };
+            if Behavior::ExtendedMerge.is_enabled() { self.parse_returning()? } else { Returning::default() };
         Ok(Merge { with, relation, source, condition, whens, returning, hints: None, pos })
     }
 
@@ -33,7 +33,7 @@ impl Cursor<'_> {
         self.expect("matched")?;
         let kind = if matched {
             MatchKind::Matched
-        } else if Behavior::ExtendedMerge.is_on()
+        } else if Behavior::ExtendedMerge.is_enabled()
             && self.eat("by")
             && self.expect_one_of(&["source", "target"])? == "source"
         {

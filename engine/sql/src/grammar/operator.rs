@@ -85,7 +85,7 @@ pub(crate) fn infix_precedence(c: &Cursor<'_>, mode: ExprMode) -> Option<Precede
             }
             "operator" if *c.peek_nth(1) == Token::LParen => Precedence::Operator,
             "at" if full && c.at_nth(1, "time") => Precedence::AtTimeZone,
-            "at" if full && c.at_nth(1, "local") && Behavior::AtLocal.is_on() => Precedence::AtTimeZone,
+            "at" if full && c.at_nth(1, "local") && Behavior::AtLocal.is_enabled() => Precedence::AtTimeZone,
             "collate" if full => Precedence::Collate,
             _ => return None,
         },

@@ -278,7 +278,7 @@ impl Cursor<'_> {
         let (limit, ties_pos) = self.parse_limit_clauses()?;
         let locking = if locking.is_empty() { self.parse_locking_clauses()? } else { locking };
         query.locking.extend(locking);
-        let ties_pos = ties_pos.filter(|_| redoubt_version::Behavior::WithTiesPositions.is_on());
+        let ties_pos = ties_pos.filter(|_| redoubt_version::Behavior::WithTiesPositions.is_enabled());
         self.add_limit(query, limit, limit_pos).map_err(|error| error.at(ties_pos))
     }
 
@@ -471,7 +471,7 @@ impl Cursor<'_> {
         let columns = self.parse_comma_list(Self::parse_col_id)?;
         self.expect("set")?;
         let sequence = self.parse_col_id()?;
-        Ok(CteSearch { breadth_first, columns, sequence, pos })
+        Ok(CteSearch { breadth_first, columns, sequence_column: sequence, pos })
     }
 
     /// Parses the TO or DEFAULT value of a CYCLE clause. The value must be a constant, but a cast is accepted too,
@@ -497,7 +497,7 @@ impl Cursor<'_> {
         };
         self.expect("using")?;
         let path = self.parse_col_id()?;
-        Ok(CteCycle { columns, mark, values, path, pos })
+        Ok(CteCycle { columns, mark_column: mark, mark_values: values, path_column: path, pos })
     }
 
     /// Parses SELECT, INSERT, UPDATE, DELETE or MERGE, optionally preceded by WITH (PreparableStmt).

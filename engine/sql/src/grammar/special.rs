@@ -38,7 +38,7 @@ impl Cursor<'_> {
     }
 
     pub(super) fn at_system_user(&self) -> bool {
-        self.at("system_user") && redoubt_version::Behavior::SystemUser.is_on()
+        self.at("system_user") && redoubt_version::Behavior::SystemUser.is_enabled()
     }
 
     /// Parses `COLLATION FOR (x)`.

@@ -13,7 +13,7 @@ mod field {
     pub(super) const HOUR: i32 = 1 << 10;
     pub(super) const MINUTE: i32 = 1 << 11;
     pub(super) const SECOND: i32 = 1 << 12;
-    pub(super) const FULL_RANGE: i32 = 0x7fff;
+    pub(super) const INTERVAL_FULL_RANGE: i32 = 0x7fff;
     pub(super) const FULL_PRECISION: i32 = 0xffff;
 }
 
@@ -45,7 +45,7 @@ fn int_literal(value: i32, pos: usize) -> Expr {
 
 /// Builds the type name `interval(p)`.
 pub(super) fn interval_type_with_precision(precision: i32, pos: usize) -> TypeName {
-    let typmods = vec![int_literal(field::FULL_RANGE, pos), int_literal(precision, pos)];
+    let typmods = vec![int_literal(field::INTERVAL_FULL_RANGE, pos), int_literal(precision, pos)];
     TypeName::in_pg_catalog("interval", typmods, pos)
 }
 
@@ -119,7 +119,7 @@ impl Cursor<'_> {
             "bigint" => "int8",
             "real" => "float4",
             "boolean" => "bool",
-            "json" if redoubt_version::Behavior::SqlJson.is_on() => "json",
+            "json" if redoubt_version::Behavior::SqlJson.is_enabled() => "json",
             "double" if self.at_nth(1, "precision") => {
                 self.advance();
                 "float8"
@@ -232,7 +232,8 @@ impl Cursor<'_> {
         // WITHOUT WRAPPER may follow a type.
         let with_zone = self.at_seq(&["with", "time"]);
         if with_zone
-            || self.at("without") && (self.at_nth(1, "time") || !redoubt_version::Behavior::SqlJson.is_on())
+            || self.at("without")
+                && (self.at_nth(1, "time") || !redoubt_version::Behavior::SqlJson.is_enabled())
         {
             self.advance();
             self.expect_seq(&["time", "zone"])?;

@@ -69,7 +69,8 @@ impl Cursor<'_> {
         let mut args = self.parse_document_or_content(pos)?;
         self.expect("as")?;
         args.push(typed_null(self.parse_type_name()?));
-        if Behavior::XmlSerializeIndent.is_on() && !self.eat_seq(&["no", "indent"]) && self.eat("indent") {
+        if Behavior::XmlSerializeIndent.is_enabled() && !self.eat_seq(&["no", "indent"]) && self.eat("indent")
+        {
             args.push(bool_literal(Some(true), pos));
         }
         Ok(make_pg_catalog_call("xmlserialize", args, pos))

@@ -90,6 +90,6 @@ fn unsafe_quote_error() -> PgError {
 
 fn unsafe_unicode_error() -> PgError {
     PgError::new(code::FEATURE_NOT_SUPPORTED, "unsafe use of string constant with Unicode escapes").detail(
-        format!("String constants with Unicode escapes cannot be used when {0}standard_conforming_strings{0} is off.", Behavior::QuotedParameterInEscapeError.choose("\"", "")),
+        format!("String constants with Unicode escapes cannot be used when {0}standard_conforming_strings{0} is off.", Behavior::QuotedParameterInEscapeError.select_if_enabled("\"", "")),
     )
 }

@@ -197,7 +197,9 @@ impl Cursor<'_> {
         self.advance();
         let name = ObjectName { parts };
         let named = if of_row { DeclaredType::RowType(name) } else { DeclaredType::TypeOf(name) };
-        if !Behavior::ArraysOfDeclaredTypes.is_on() || !self.eat("array") && *self.peek() != Token::LBracket {
+        if !Behavior::ArraysOfDeclaredTypes.is_enabled()
+            || !self.eat("array") && *self.peek() != Token::LBracket
+        {
             return Ok(named);
         }
         while self.eat_token(&Token::LBracket) {

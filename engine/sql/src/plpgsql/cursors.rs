@@ -36,7 +36,7 @@ impl Cursor<'_> {
             if self.eat("execute") {
                 let query = self
                     .read_expr_fragment(&[Terminator::Word("using"), Terminator::Semicolon], "USING or ;")?;
-                OpenSource::Execute { scroll, query, using: self.parse_using_clause()? }
+                OpenSource::DynamicQuery { scroll, query, using: self.parse_using_clause()? }
             } else {
                 OpenSource::Query { scroll, query: self.read_sql_fragment(&[Terminator::Semicolon], ";")? }
             }

@@ -377,7 +377,7 @@ fn lookup_diagnostics_item(word: &str) -> Option<(DiagnosticsItem, Option<bool>)
     use DiagnosticsItem as I;
     Some(match word {
         "row_count" => (I::RowCount, Some(false)),
-        "pg_routine_oid" if Behavior::RoutineOidDiagnostic.is_on() => (I::RoutineOid, Some(false)),
+        "pg_routine_oid" if Behavior::RoutineOidDiagnostic.is_enabled() => (I::RoutineOid, Some(false)),
         "pg_context" => (I::Context, None),
         "pg_exception_context" => (I::ErrorContext, Some(true)),
         "pg_exception_detail" => (I::ErrorDetail, Some(true)),

@@ -286,7 +286,7 @@ pub enum OpenSource {
         scroll: Option<bool>,
         query: Fragment,
     },
-    Execute {
+    DynamicQuery {
         scroll: Option<bool>,
         query: Fragment,
         using: Vec<Fragment>,

@@ -72,7 +72,7 @@ pub enum ObjectStatement {
     CreateConversion {
         name: ObjectName,
         default: bool,
-        encodings: [String; 2],
+        source_and_target_encodings: [String; 2],
         function: ObjectName,
     },
     /// CREATE LANGUAGE with a handler, and optionally an inline handler and a validator.
@@ -212,7 +212,7 @@ pub struct ForeignServer {
 pub struct UserMapping {
     pub action: ListAction,
     /// Whether IF EXISTS or IF NOT EXISTS was specified.
-    pub has_existence_clause: bool,
+    pub has_if_exists_or_not_exists: bool,
     pub user: RoleSpec,
     pub server: Ident,
     pub options: Vec<ForeignOption>,

@@ -156,7 +156,7 @@ pub enum Expr {
     Call(Box<FuncCall>),
     /// An SQL/JSON expression.
     Json(Box<super::JsonExpr>),
-    /// A cast, written as `CAST(x AS t)`, `x::type_or_func` or `t 'literal'`.
+    /// A cast, written as `CAST(x AS t)`, `x::type_or_func_keyword` or `t 'literal'`.
     Cast {
         arg: Box<Expr>,
         type_name: Box<TypeName>,
@@ -496,7 +496,7 @@ pub struct StoredExpr {
     pub text: Arc<str>,
     /// The OID of the table that the stored expression was defined on. It is set only if the expression is being copied
     /// to another table, whose columns are then matched by name.
-    pub copied_from: Option<u32>,
+    pub source_table_oid: Option<u32>,
     /// The name of the index column that the expression computes.
     pub column_name: Option<Arc<str>>,
 }

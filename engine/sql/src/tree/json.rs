@@ -100,7 +100,7 @@ pub struct JsonPathQuery {
     /// The result's type.
     pub returning: Option<JsonReturning>,
     /// The WITH WRAPPER option: true for UNCONDITIONAL, false for CONDITIONAL, and `None` for no wrapper.
-    pub wrapper: Option<bool>,
+    pub is_wrapper_unconditional: Option<bool>,
     /// Whether OMIT QUOTES was specified.
     pub omits_quotes: bool,
     /// The ON EMPTY behavior, if specified.

@@ -165,7 +165,7 @@ pub struct Cte {
 pub struct CteSearch {
     pub breadth_first: bool,
     pub columns: Vec<Ident>,
-    pub sequence: Ident,
+    pub sequence_column: Ident,
     pub pos: usize,
 }
 
@@ -173,10 +173,10 @@ pub struct CteSearch {
 #[derive(Clone, Debug)]
 pub struct CteCycle {
     pub columns: Vec<Ident>,
-    pub mark: Ident,
+    pub mark_column: Ident,
     /// The TO and DEFAULT values of the cycle mark column, if given.
-    pub values: Option<(Expr, Expr)>,
-    pub path: Ident,
+    pub mark_values: Option<(Expr, Expr)>,
+    pub path_column: Ident,
     pub pos: usize,
 }
 

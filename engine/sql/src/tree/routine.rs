@@ -90,7 +90,7 @@ pub enum AlterEnum {
         if_not_exists: bool,
         label: String,
         /// The existing label named in BEFORE or AFTER, with a flag that is true for AFTER.
-        neighbour: Option<(String, bool)>,
+        neighbor_label_and_is_after: Option<(String, bool)>,
     },
     RenameValue {
         name: ObjectName,
@@ -154,7 +154,7 @@ pub struct SqlBody {
     /// The body's statements. A RETURN is represented as a SELECT of one value.
     pub statements: Vec<Statement>,
     /// For each statement, whether it was written as RETURN.
-    pub is_return: Vec<bool>,
+    pub is_return_statement: Vec<bool>,
 }
 
 /// An ALTER FUNCTION, PROCEDURE or ROUTINE statement that changes options.
@@ -266,6 +266,6 @@ pub enum TriggerEvent {
 pub struct TransitionTable {
     pub is_new: bool,
     /// Whether the item was written with TABLE rather than ROW.
-    pub is_table: bool,
+    pub has_table_keyword: bool,
     pub name: Ident,
 }

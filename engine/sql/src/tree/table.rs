@@ -170,7 +170,7 @@ pub struct References {
     /// Whether the last referencing column is marked PERIOD.
     pub from_period: bool,
     /// Whether the last referenced column is marked PERIOD.
-    pub to_period: bool,
+    pub references_period: bool,
     pub match_type: MatchType,
     pub on_update: ReferentialAction,
     pub on_delete: ReferentialAction,
@@ -385,12 +385,12 @@ pub enum AlterTableCommand {
     },
     ReplicaIdentity(ReplicaIdentity),
     /// Enables or disables triggers.
-    Trigger {
+    SetTriggerState {
         name: TriggerTarget,
         state: TriggerState,
     },
     /// Enables or disables a rule.
-    Rule {
+    SetRuleState {
         name: Ident,
         state: TriggerState,
     },

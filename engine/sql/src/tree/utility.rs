@@ -71,7 +71,7 @@ pub enum UtilityStatement {
     /// An `ALTER GROUP name ADD USER` or `DROP USER` statement.
     AlterGroup {
         group: RoleSpec,
-        add: bool,
+        is_add: bool,
         members: Vec<RoleSpec>,
     },
     DropRole {
@@ -229,9 +229,9 @@ pub enum UtilityStatement {
     },
     Object(Box<super::ObjectStatement>),
     /// A PostgreSQL statement that is not implemented yet. Executing it fails with 0A000.
-    NotYet {
+    NotImplemented {
         /// The statement's name, such as `CREATE TRIGGER`.
-        what: &'static str,
+        statement_name: &'static str,
     },
 }
 
@@ -243,7 +243,7 @@ pub enum AlterExtension {
     SetSchema(Ident),
     /// Adds an object to the extension or removes it (ADD or DROP).
     Member {
-        add: bool,
+        is_add: bool,
         object: ObjectType,
         target: CommentTarget,
     },

@@ -302,7 +302,8 @@ impl Cursor<'_> {
                 }
                 false => None,
             };
-            let add = AlterEnum::AddValue { name, if_not_exists, label, neighbour };
+            let add =
+                AlterEnum::AddValue { name, if_not_exists, label, neighbor_label_and_is_after: neighbour };
             return Ok(UtilityStatement::AlterEnum(add));
         }
         if self.at("set") && *self.peek_nth(1) == Token::LParen {

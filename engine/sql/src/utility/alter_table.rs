@@ -123,7 +123,7 @@ impl Cursor<'_> {
             "unlogged" => C::SetUnlogged,
             "access" => {
                 self.expect("method")?;
-                let is_default = Behavior::DefaultAccessMethod.is_on() && self.eat("default");
+                let is_default = Behavior::DefaultAccessMethod.is_enabled() && self.eat("default");
                 C::SetAccessMethod(if is_default { None } else { Some(self.parse_col_id()?) })
             }
             _ => match self.expect_one_of(&["oids", "cluster"])? {
@@ -186,7 +186,7 @@ impl Cursor<'_> {
         if *self.peek() == Token::LParen {
             return Ok(C::SetColumnOptions { name, options: self.parse_reloptions()? });
         }
-        if Behavior::VirtualColumns.is_on() && self.eat("expression") {
+        if Behavior::VirtualColumns.is_enabled() && self.eat("expression") {
             self.expect("as")?;
             self.expect_lparen()?;
             let expr = self.parse_expr()?;
@@ -230,7 +230,7 @@ impl Cursor<'_> {
 
     /// Parses the target after SET STATISTICS. DEFAULT is returned as -1.
     pub(super) fn parse_statistics_target(&mut self) -> PgResult<i32> {
-        if Behavior::DefaultStatisticsTarget.is_on() && self.eat("default") {
+        if Behavior::DefaultStatisticsTarget.is_enabled() && self.eat("default") {
             Ok(-1)
         } else {
             self.parse_signed_integer()
@@ -239,9 +239,9 @@ impl Cursor<'_> {
 
     fn parse_alter_constraint(&mut self) -> PgResult<AlterTableCommand> {
         let name = self.parse_col_id()?;
-        let (pos, inherit) = (self.pos(), Behavior::NamedNotNull.is_on() && self.eat("inherit"));
+        let (pos, inherit) = (self.pos(), Behavior::NamedNotNull.is_enabled() && self.eat("inherit"));
         let attributes = if inherit { Default::default() } else { self.parse_constraint_attributes()? };
-        if attributes.not_valid && Behavior::AlterConstraintNotValidError.is_on() {
+        if attributes.not_valid && Behavior::AlterConstraintNotValidError.is_enabled() {
             let message = "constraints cannot be altered to be NOT VALID";
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(pos)));
         }
@@ -292,7 +292,7 @@ impl Cursor<'_> {
         }
         let state = self.parse_trigger_state(enable);
         if self.expect_one_of(&["trigger", "rule"])? == "rule" {
-            return Ok(C::Rule { name: self.parse_col_id()?, state });
+            return Ok(C::SetRuleState { name: self.parse_col_id()?, state });
         }
         let plain = matches!(state, TriggerState::Enabled | TriggerState::Disabled);
         let name = if plain && self.eat("all") {
@@ -302,6 +302,6 @@ impl Cursor<'_> {
         } else {
             TriggerTarget::Named(self.parse_col_id()?)
         };
-        Ok(C::Trigger { name, state })
+        Ok(C::SetTriggerState { name, state })
     }
 }

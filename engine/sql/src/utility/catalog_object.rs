@@ -78,7 +78,7 @@ impl Cursor<'_> {
 
     pub(super) fn parse_create_statistics(&mut self) -> PgResult<UtilityStatement> {
         self.expect("statistics")?;
-        let is_unnamed = Behavior::StatisticsWithoutName.is_on()
+        let is_unnamed = Behavior::StatisticsWithoutName.is_enabled()
             && (self.at("on") || *self.peek() == sqlparser::tokenizer::Token::LParen);
         let if_not_exists = self.parse_if_not_exists()?;
         let name = if is_unnamed { None } else { Some(self.parse_any_name()?) };

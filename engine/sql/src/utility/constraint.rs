@@ -43,7 +43,7 @@ impl Cursor<'_> {
             match self.parse_column_constraint_kind()? {
                 Some(kind) => {
                     let no_inherit = matches!(kind, ColumnConstraintKind::NotNull)
-                        && Behavior::NamedNotNull.is_on()
+                        && Behavior::NamedNotNull.is_enabled()
                         && self.eat_first_expect_rest(&["no", "inherit"])?;
                     let attributes = ConstraintAttributes { no_inherit, ..Default::default() };
                     constraints.push(ColumnConstraint { name, kind, attributes, pos });
@@ -56,7 +56,7 @@ impl Cursor<'_> {
     }
 
     fn reject_domain_attribute(&mut self) -> PgResult<()> {
-        let pos = Behavior::DefinitionErrorPositions.is_on().then(|| self.pos());
+        let pos = Behavior::DefinitionErrorPositions.is_enabled().then(|| self.pos());
         let (code, what) = if self.at("initially") || self.at_nth(usize::from(self.at("not")), "deferrable") {
             (code::FEATURE_NOT_SUPPORTED, "deferrability")
         } else if self.parse_enforced_option().is_some() {
@@ -112,7 +112,9 @@ impl Cursor<'_> {
 
     /// Parses ENFORCED (true) or NOT ENFORCED (false), if one is next.
     fn parse_enforced_option(&mut self) -> Option<bool> {
-        if !Behavior::UnenforcedConstraints.is_on() || !self.at_nth(usize::from(self.at("not")), "enforced") {
+        if !Behavior::UnenforcedConstraints.is_enabled()
+            || !self.at_nth(usize::from(self.at("not")), "enforced")
+        {
             return None;
         }
         let enforced = !self.eat("not");
@@ -187,7 +189,7 @@ impl Cursor<'_> {
         self.expect_lparen()?;
         let expr = self.parse_expr()?;
         self.expect_rparen()?;
-        let stored = match Behavior::VirtualColumns.is_on() {
+        let stored = match Behavior::VirtualColumns.is_enabled() {
             true => !self.eat("virtual") && self.eat("stored"),
             false => self.expect("stored").map(|()| true)?,
         };
@@ -237,7 +239,7 @@ impl Cursor<'_> {
         self.expect_lparen()?;
         let (mut columns, mut period) = (vec![self.parse_col_id()?], false);
         while !period && self.eat_token(&Token::Comma) {
-            period = Behavior::TemporalKeys.is_on() && self.at_col_id_nth(1) && self.eat("period");
+            period = Behavior::TemporalKeys.is_enabled() && self.at_col_id_nth(1) && self.eat("period");
             columns.push(self.parse_col_id()?);
         }
         self.expect_rparen()?;
@@ -256,7 +258,7 @@ impl Cursor<'_> {
             table,
             columns,
             from_period: false,
-            to_period,
+            references_period: to_period,
             match_type: MatchType::Simple,
             on_update: ReferentialAction::NoAction,
             on_delete: ReferentialAction::NoAction,
@@ -329,7 +331,7 @@ impl Cursor<'_> {
     pub(super) fn at_table_constraint(&self) -> bool {
         match self.peek_word() {
             Some("constraint" | "check" | "unique" | "primary" | "foreign") => true,
-            Some("not") => Behavior::NamedNotNull.is_on(),
+            Some("not") => Behavior::NamedNotNull.is_enabled(),
             Some("exclude") => *self.peek_nth(1) == Token::LParen || self.at_nth(1, "using"),
             _ => false,
         }
@@ -340,10 +342,11 @@ impl Cursor<'_> {
         use TableConstraintKind as K;
         let pos = self.pos();
         let name = if self.eat("constraint") { Some(self.parse_col_id()?) } else { None };
-        let word = match Behavior::NamedNotNull.is_on() && self.eat_first_expect_rest(&["not", "null"])? {
-            true => "not",
-            false => self.expect_one_of(&["check", "unique", "primary", "foreign", "exclude"])?,
-        };
+        let word =
+            match Behavior::NamedNotNull.is_enabled() && self.eat_first_expect_rest(&["not", "null"])? {
+                true => "not",
+                false => self.expect_one_of(&["check", "unique", "primary", "foreign", "exclude"])?,
+            };
         let kind = match word {
             "not" => K::NotNull { column: self.parse_col_id()? },
             "check" => {
@@ -373,56 +376,50 @@ impl Cursor<'_> {
             _ => self.parse_exclusion_constraint()?,
         };
         let attributes = match kind {
-            K::NotNull { .. } => self.parse_restricted_attributes("NOT NULL", &["NOT VALID", "NO INHERIT"]),
-            K::Check { .. } => self.parse_restricted_attributes(
-                "CHECK",
-                &["NOT VALID", "NO INHERIT", "ENFORCED", "NOT ENFORCED"],
-            ),
-            K::Unique { .. } => self.parse_restricted_attributes("UNIQUE", &["DEFERRABLE"]),
-            K::PrimaryKey { .. } => self.parse_restricted_attributes("PRIMARY KEY", &["DEFERRABLE"]),
-            K::ForeignKey { .. } => self.parse_restricted_attributes(
+            K::NotNull { .. } => self.parse_allowed_attributes("NOT NULL", &["NOT VALID", "NO INHERIT"]),
+            K::Check { .. } => self
+                .parse_allowed_attributes("CHECK", &["NOT VALID", "NO INHERIT", "ENFORCED", "NOT ENFORCED"]),
+            K::Unique { .. } => self.parse_allowed_attributes("UNIQUE", &["DEFERRABLE"]),
+            K::PrimaryKey { .. } => self.parse_allowed_attributes("PRIMARY KEY", &["DEFERRABLE"]),
+            K::ForeignKey { .. } => self.parse_allowed_attributes(
                 "FOREIGN KEY",
                 &["DEFERRABLE", "NOT VALID", "ENFORCED", "NOT ENFORCED"],
             ),
-            K::Exclude { .. } => self.parse_restricted_attributes("EXCLUDE", &["DEFERRABLE"]),
+            K::Exclude { .. } => self.parse_allowed_attributes("EXCLUDE", &["DEFERRABLE"]),
         }?;
         Ok(TableConstraint { name, kind, attributes, pos })
     }
 
     /// Parses the constraint of ALTER DOMAIN ... ADD.
     pub(super) fn parse_domain_constraint(&mut self) -> PgResult<AlterDomainCommand> {
-        if !Behavior::NamedNotNull.is_on() {
+        if !Behavior::NamedNotNull.is_enabled() {
             return self.parse_table_constraint().map(AlterDomainCommand::AddConstraint);
         }
         let pos = self.pos();
         let name = if self.eat("constraint") { Some(self.parse_col_id()?) } else { None };
         if self.eat_first_expect_rest(&["not", "null"])? {
-            self.parse_restricted_attributes("NOT NULL", &[])?;
+            self.parse_allowed_attributes("NOT NULL", &[])?;
             return Ok(AlterDomainCommand::AddNotNull(name));
         }
         self.expect("check")?;
         self.expect_lparen()?;
         let kind = TableConstraintKind::Check { expr: self.parse_expr()? };
         self.expect_rparen()?;
-        let attributes = self.parse_restricted_attributes("CHECK", &["NOT VALID", "NO INHERIT"])?;
+        let attributes = self.parse_allowed_attributes("CHECK", &["NOT VALID", "NO INHERIT"])?;
         Ok(AlterDomainCommand::AddConstraint(TableConstraint { name, kind, attributes, pos }))
     }
 
     /// Parses the attributes of a constraint trigger.
     pub(super) fn parse_trigger_attributes(&mut self) -> PgResult<ConstraintAttributes> {
-        match Behavior::CheckedTriggerAttributes.is_on() {
-            true => self.parse_restricted_attributes("TRIGGER", &["DEFERRABLE"]),
+        match Behavior::CheckedTriggerAttributes.is_enabled() {
+            true => self.parse_allowed_attributes("TRIGGER", &["DEFERRABLE"]),
             false => self.parse_constraint_attributes(),
         }
     }
 
     /// Parses constraint attributes, and rejects those that are not in `allowed`.
-    fn parse_restricted_attributes(
-        &mut self,
-        kind: &str,
-        allowed: &[&str],
-    ) -> PgResult<ConstraintAttributes> {
-        let position = Behavior::ConstraintAttributePositions.is_on().then_some(self.pos());
+    fn parse_allowed_attributes(&mut self, kind: &str, allowed: &[&str]) -> PgResult<ConstraintAttributes> {
+        let position = Behavior::ConstraintAttributePositions.is_enabled().then_some(self.pos());
         let found = self.parse_constraint_attributes()?;
         let marks = [
             ("DEFERRABLE", found.deferrable == Some(true)),
@@ -447,7 +444,7 @@ impl Cursor<'_> {
         self.expect_lparen()?;
         let columns = self.parse_comma_list(Self::parse_col_id)?;
         let without_overlaps =
-            Behavior::TemporalKeys.is_on() && self.eat_first_expect_rest(&["without", "overlaps"])?;
+            Behavior::TemporalKeys.is_enabled() && self.eat_first_expect_rest(&["without", "overlaps"])?;
         self.expect_rparen()?;
         let include = if self.eat("include") { self.parse_column_list()? } else { Vec::new() };
         Ok((columns, IndexConstraint { include, without_overlaps, ..self.parse_index_parameters()? }))

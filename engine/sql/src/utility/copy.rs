@@ -134,7 +134,9 @@ impl Cursor<'_> {
                 "force_not_null"
             }
         };
-        if (name == "force_quote" || Behavior::CopyForceAllColumns.is_on()) && self.eat_token(&Token::Mul) {
+        if (name == "force_quote" || Behavior::CopyForceAllColumns.is_enabled())
+            && self.eat_token(&Token::Mul)
+        {
             return Ok(Self::make_option(name, Some(DefValue::Star), pos));
         }
         let columns = self.parse_comma_list(Self::parse_col_id)?;

@@ -172,7 +172,7 @@ impl Cursor<'_> {
         let name = self.parse_col_id()?;
         let pos = name.pos;
         let type_name = Some(self.parse_type_name()?);
-        let has_storage = Behavior::ColumnStorageClause.is_on() && self.eat("storage");
+        let has_storage = Behavior::ColumnStorageClause.is_enabled() && self.eat("storage");
         let storage = if has_storage { Some(self.parse_storage_mode()?) } else { None };
         let compression = if self.eat("compression") { Some(self.parse_compression_method()?) } else { None };
         let options = self.parse_foreign_options(false)?;
@@ -182,7 +182,7 @@ impl Cursor<'_> {
 
     /// Parses the storage mode after STORAGE.
     pub(super) fn parse_storage_mode(&mut self) -> PgResult<Ident> {
-        if Behavior::ColumnStorageClause.is_on() && self.at("default") {
+        if Behavior::ColumnStorageClause.is_enabled() && self.at("default") {
             self.parse_col_label()
         } else {
             self.parse_col_id()

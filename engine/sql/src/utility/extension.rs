@@ -30,6 +30,6 @@ impl Cursor<'_> {
                 "cannot add an object of this type to an extension",
             ));
         }
-        Ok(AlterExtension::Member { add, object, target })
+        Ok(AlterExtension::Member { is_add: add, object, target })
     }
 }

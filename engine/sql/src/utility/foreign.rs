@@ -94,8 +94,14 @@ impl Cursor<'_> {
             ListAction::Drop => Vec::new(),
             _ => self.parse_foreign_options(action == ListAction::Set)?,
         };
-        Ok(ObjectStatement::UserMapping(UserMapping { action, has_existence_clause, user, server, options })
-            .into())
+        Ok(ObjectStatement::UserMapping(UserMapping {
+            action,
+            has_if_exists_or_not_exists: has_existence_clause,
+            user,
+            server,
+            options,
+        })
+        .into())
     }
 
     pub(super) fn parse_import_foreign_schema(&mut self) -> PgResult<UtilityStatement> {
@@ -126,7 +132,7 @@ impl Cursor<'_> {
         self.expect_lparen()?;
         let options = self.parse_comma_list(|c| {
             let has_action = alters && c.at_any(&["add", "set", "drop"]) && !c.at_string_nth(1);
-            let action = if has_action { c.parse_list_action()? } else { ListAction::Add };
+            let action = if has_action { c.parse_add_set_or_drop()? } else { ListAction::Add };
             let name = c.parse_col_label()?;
             let value = if action == ListAction::Drop { String::new() } else { c.parse_string()? };
             Ok(ForeignOption { action, name, value })
@@ -134,7 +140,7 @@ impl Cursor<'_> {
         self.expect_rparen().map(|()| options)
     }
 
-    pub(super) fn parse_list_action(&mut self) -> PgResult<ListAction> {
+    pub(super) fn parse_add_set_or_drop(&mut self) -> PgResult<ListAction> {
         Ok(match self.expect_one_of(&["add", "set", "drop"])? {
             "add" => ListAction::Add,
             "set" => ListAction::Set,

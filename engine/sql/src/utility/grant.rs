@@ -206,7 +206,7 @@ impl Cursor<'_> {
         let option = self.parse_revoked_option(is_grant)?;
         let privileges = self.parse_privileges()?;
         self.expect("on")?;
-        let object = if Behavior::LargeObjectDefaultPrivileges.is_on()
+        let object = if Behavior::LargeObjectDefaultPrivileges.is_enabled()
             && self.eat_first_expect_rest(&["large", "objects"])?
         {
             O::LargeObject

@@ -26,8 +26,13 @@ impl Cursor<'_> {
         let encodings = [source, self.parse_string()?];
         self.expect("from")?;
         Ok(UtilityStatement::Object(
-            ObjectStatement::CreateConversion { name, default, encodings, function: self.parse_any_name()? }
-                .into(),
+            ObjectStatement::CreateConversion {
+                name,
+                default,
+                source_and_target_encodings: encodings,
+                function: self.parse_any_name()?,
+            }
+            .into(),
         ))
     }
 

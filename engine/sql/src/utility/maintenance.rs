@@ -42,7 +42,7 @@ impl Cursor<'_> {
     }
 
     fn parse_vacuum_relations(&mut self) -> PgResult<Vec<VacuumRelation>> {
-        let takes_only = Behavior::VacuumInheritanceChildren.is_on();
+        let takes_only = Behavior::VacuumInheritanceChildren.is_enabled();
         if !(self.at_col_id() || takes_only && self.at("only")) {
             return Ok(Vec::new());
         }
@@ -93,7 +93,7 @@ impl Cursor<'_> {
             options.push(Self::make_option("concurrently", None, pos));
         }
         let is_optional = matches!(kind, ReindexKind::System | ReindexKind::Database)
-            && Behavior::ReindexWithoutName.is_on();
+            && Behavior::ReindexWithoutName.is_enabled();
         let name = (!is_optional || self.at_col_id()).then(|| self.parse_qualified_name()).transpose()?;
         Ok(UtilityStatement::Reindex { kind, options, name })
     }

@@ -133,7 +133,7 @@ impl Cursor<'_> {
                     c.expect_rparen()?;
                     Some(DefValue::List(items))
                 }
-                _ if redoubt_version::Behavior::CopyLogVerbosity.is_on() && c.at("default") => {
+                _ if redoubt_version::Behavior::CopyLogVerbosity.is_enabled() && c.at("default") => {
                     c.advance();
                     Some(DefValue::String("default".into()))
                 }

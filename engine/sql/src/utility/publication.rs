@@ -17,7 +17,7 @@ impl Cursor<'_> {
     }
 
     pub(super) fn parse_alter_publication(&mut self, name: Ident) -> PgResult<ObjectStatement> {
-        let action = self.parse_list_action()?;
+        let action = self.parse_add_set_or_drop()?;
         if action == ListAction::Set && *self.peek() == Token::LParen {
             return Ok(ObjectStatement::AlterPublicationOptions {
                 name,

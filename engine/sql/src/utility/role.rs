@@ -72,7 +72,11 @@ impl Cursor<'_> {
         if is_group {
             let add = self.expect_one_of(&["add", "drop"])? == "add";
             self.expect("user")?;
-            return Ok(UtilityStatement::AlterGroup { group: role, add, members: self.parse_role_list()? });
+            return Ok(UtilityStatement::AlterGroup {
+                group: role,
+                is_add: add,
+                members: self.parse_role_list()?,
+            });
         }
         if self.at_any(&["in", "set", "reset"]) {
             let database = self.parse_in_database_clause()?;

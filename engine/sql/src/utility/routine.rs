@@ -51,8 +51,12 @@ impl Cursor<'_> {
     /// Parses an SQL-standard routine body, if present: `RETURN expr` or `BEGIN ATOMIC ... END`.
     fn parse_sql_body(&mut self) -> PgResult<Option<SqlBody>> {
         let start = self.pos();
-        let mut body =
-            SqlBody { range: start..start, is_atomic: false, statements: Vec::new(), is_return: Vec::new() };
+        let mut body = SqlBody {
+            range: start..start,
+            is_atomic: false,
+            statements: Vec::new(),
+            is_return_statement: Vec::new(),
+        };
         if self.at("return") {
             self.parse_body_statement(&mut body)?;
         } else {
@@ -91,7 +95,7 @@ impl Cursor<'_> {
                 parsed.pop().expect("an expression makes a statement")
             }
         };
-        body.is_return.push(is_return);
+        body.is_return_statement.push(is_return);
         body.statements.push(statement);
         Ok(())
     }

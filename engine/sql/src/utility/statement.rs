@@ -111,7 +111,7 @@ impl Cursor<'_> {
             }
             self.advance();
         }
-        Ok(UtilityStatement::NotYet { what })
+        Ok(UtilityStatement::NotImplemented { statement_name: what })
     }
 }
 

@@ -19,7 +19,7 @@ impl Cursor<'_> {
         let action = if self.eat_first_expect_rest(&["refresh", "publication"])? {
             Action::Refresh
         } else if self.at_nth(1, "publication") {
-            let action = self.parse_list_action()?;
+            let action = self.parse_add_set_or_drop()?;
             self.advance();
             Action::Publications(action, self.parse_comma_list(Self::parse_col_id)?)
         } else {

@@ -119,7 +119,7 @@ impl Cursor<'_> {
             let is_new = self.expect_one_of(&["old", "new"])? == "new";
             let is_table = self.expect_one_of(&["table", "row"])? == "table";
             self.eat("as");
-            tables.push(TransitionTable { is_new, is_table, name: self.parse_col_id()? });
+            tables.push(TransitionTable { is_new, has_table_keyword: is_table, name: self.parse_col_id()? });
         }
         if tables.is_empty() { self.fail_unexpected() } else { Ok(tables) }
     }

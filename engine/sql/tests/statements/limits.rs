@@ -2,7 +2,7 @@
 //! 2 MiB.
 
 use super::parse_and_format_expr;
-use redoubt_sql::{MAX_EXPRESSION_HEIGHT, MAX_NESTING_DEPTH, MAX_QUERY_CHAIN_LENGTH, parse};
+use redoubt_sql::{MAX_EXPRESSION_DEPTH, MAX_NESTING_DEPTH, MAX_QUERY_CHAIN_LENGTH, parse};
 
 const STACK_DEPTH_MESSAGE: &str = "stack depth limit exceeded";
 
@@ -27,8 +27,8 @@ fn long_lists_and_flat_chains_are_accepted() {
 #[test]
 fn deep_expression_trees_are_rejected() {
     let chain = |n: usize| format!("SELECT {}", vec!["1"; n].join(" + "));
-    assert_eq!(parse_outcome(&chain(MAX_EXPRESSION_HEIGHT)), "ok");
-    assert_eq!(parse_outcome(&chain(MAX_EXPRESSION_HEIGHT + 2)), STACK_DEPTH_MESSAGE);
+    assert_eq!(parse_outcome(&chain(MAX_EXPRESSION_DEPTH)), "ok");
+    assert_eq!(parse_outcome(&chain(MAX_EXPRESSION_DEPTH + 2)), STACK_DEPTH_MESSAGE);
     assert_eq!(parse_outcome(&chain(200_000)), STACK_DEPTH_MESSAGE);
     assert_eq!(
         parse_and_format_expr(&format!("a{}", "::int".repeat(10_000))),

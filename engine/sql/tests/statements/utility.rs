@@ -345,7 +345,9 @@ fn copy() {
 fn unimplemented_statements_are_recognised() {
     check(
         "ALTER INDEX i DEPENDS ON EXTENSION e",
-        expect![[r#"ALTER INDEX DEPENDS ON EXTENSION: NotYet { what: "ALTER INDEX DEPENDS ON EXTENSION" }"#]],
+        expect![[
+            r#"ALTER INDEX DEPENDS ON EXTENSION: NotImplemented { what: "ALTER INDEX DEPENDS ON EXTENSION" }"#
+        ]],
     );
     let statements =
         redoubt_sql::parse("CREATE RULE r AS ON INSERT TO t DO (SELECT 1; SELECT 2); SELECT 3").unwrap();

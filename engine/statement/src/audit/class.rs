@@ -57,7 +57,9 @@ impl AuditClass {
                     other => other,
                 }
             }
-            U::Reindex { .. } => Behavior::RevisedAuditEntries.choose(AuditClass::Ddl, AuditClass::Misc),
+            U::Reindex { .. } => {
+                Behavior::RevisedAuditEntries.select_if_enabled(AuditClass::Ddl, AuditClass::Misc)
+            }
             U::Do { .. } => AuditClass::Function,
             U::Set(_) => AuditClass::MiscSet,
             U::Grant(_) | U::GrantRole(_) | U::AlterDefaultPrivileges(_) => AuditClass::Role,

@@ -8,7 +8,7 @@ use redoubt_catalog::Relation;
 use redoubt_catalog::acl::{Acl, Privileges};
 use redoubt_error::PgResult;
 use redoubt_functions::Oid;
-use redoubt_plan::node::{Permission, Plan};
+use redoubt_plan::node::{Plan, RequiredPrivileges};
 
 pub(super) fn plan_audit_entries(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<Vec<AuditEntry>> {
     let (catalog, settings) = (scope.catalog(), scope.tx.settings);
@@ -54,7 +54,7 @@ fn entry_for_command(command: CommandType) -> AuditEntry {
     }
 }
 
-fn command_for_permission(used: &Permission) -> CommandType {
+fn command_for_permission(used: &RequiredPrivileges) -> CommandType {
     let only_locks = used.modified_columns.is_empty();
     match Privileges(used.perms.0) {
         needed if needed.contains(Privileges::INSERT) => CommandType::Insert,
@@ -67,7 +67,7 @@ fn command_for_permission(used: &Permission) -> CommandType {
 /// Whether the audit role was granted any privilege that the plan uses on this relation. Grants to PUBLIC do not count.
 fn is_granted_to_audit_role(
     relation: &Relation,
-    used: &Permission,
+    used: &RequiredPrivileges,
     is_auditor: &dyn Fn(Oid) -> bool,
 ) -> bool {
     let needed = Privileges(used.perms.0);

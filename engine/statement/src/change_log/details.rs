@@ -2,7 +2,7 @@
 
 use super::format::{ColumnDetails, TypeNames};
 use crate::scope::{PG_CATALOG, StatementScope};
-use crate::stored_text::{canonical_env, read_expression};
+use crate::stored_text::{canonical_output_env, read_expression};
 use redoubt_analyze::{DeparseContext, deparse_expr};
 use redoubt_catalog::Relation;
 use redoubt_error::PgResult;
@@ -48,7 +48,7 @@ impl StatementScope<'_> {
     fn deparse_default(&self, stored: &str, table: &Relation) -> PgResult<Arc<str>> {
         let public = self.catalog().namespace_by_name("public")?.map(|row| row.oid);
         let path = Vec::from_iter([PG_CATALOG].into_iter().chain(public));
-        let mut env = canonical_env(self);
+        let mut env = canonical_output_env(self);
         env.search_path = &path;
         let context =
             DeparseContext { catalog: self.catalog(), env: &env, search_path: &path, pretty: false };

@@ -59,7 +59,7 @@ pub mod kind {
     /// The change kind of a table description: a [`Description`](super::Description) follows. If the database has a
     /// slot that uses [`WAL2JSON_PLUGIN`](super::WAL2JSON_PLUGIN), a list of [`ColumnDetails`](super::ColumnDetails)
     /// follows that.
-    pub const DESCRIPTION: u8 = b'R';
+    pub const TABLE_DESCRIPTION_KIND: u8 = b'R';
     /// The change kind of an insert, update or delete: a [`RowChange`](super::RowChange) follows.
     pub const ROW: u8 = b'W';
     /// The change kind of a TRUNCATE: a [`Truncation`](super::Truncation) follows.

@@ -2,12 +2,12 @@
 //! version 1.8 by its query identifier.
 
 use super::StatementTextSource;
-use crate::in_use::StatementOwner;
+use crate::in_use::StatementCallerKind;
 use crate::scope::StatementScope;
 use crate::settings::Parameter;
 use crate::transaction::Transaction;
 use redoubt_catalog::Relation;
-use redoubt_error::{PgResult, propagate_transient};
+use redoubt_error::{PgResult, propagate_transient_error};
 use redoubt_functions::{ArrayValue, Datum, types};
 use redoubt_sql::lexer::{byte_range, lex};
 use std::ops::Range;
@@ -85,7 +85,7 @@ impl Transaction<'_> {
         StatementScope::current(self)?.run_plan_with_callback(
             &plan,
             &[key, application],
-            StatementOwner::Nested,
+            StatementCallerKind::Nested,
             1,
             &mut |row| {
                 if let [Datum::Text(hints)] = row {
@@ -100,7 +100,7 @@ impl Transaction<'_> {
     /// Returns the keys under which the statement at byte offset `at` is looked up in the hint table: its query
     /// identifier, and the normalized texts by which a row of that table may identify it.
     fn hint_table_keys(self, text: &str, at: usize) -> PgResult<Option<(i64, Vec<String>)>> {
-        let statements = propagate_transient(redoubt_sql::parse(text))?.unwrap_or_default();
+        let statements = propagate_transient_error(redoubt_sql::parse(text))?.unwrap_or_default();
         let statement = statements.iter().find(|statement| at < statement.text_range.end);
         let ranges =
             statement.and_then(|found| Some((found.text_range.clone(), found.plannable_text_range()?)));

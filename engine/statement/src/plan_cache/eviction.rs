@@ -5,7 +5,7 @@ use super::{CachedPlan, PlanConditions};
 use crate::run::PlannedStatement;
 use crate::scope::StatementScope;
 use crate::transaction::{StatementState, Transaction};
-use redoubt_error::{PgResult, propagate_transient};
+use redoubt_error::{PgResult, propagate_transient_error};
 use redoubt_functions::{Oid, Settings as FormatSettings};
 use std::sync::{Arc, Weak};
 
@@ -22,14 +22,14 @@ pub struct EvictedPlan {
 #[derive(Clone)]
 pub struct NameResolutionConditions {
     conditions: PlanConditions,
-    only_for_user: Option<Oid>,
+    valid_only_for_user: Option<Oid>,
 }
 
 impl NameResolutionConditions {
     /// Whether the names in the statement still resolve to the same objects as when its evicted plan was built.
     pub fn is_valid(&self, scope: &StatementScope<'_>) -> bool {
         self.conditions.are_unchanged(scope)
-            && self.only_for_user.is_none_or(|user| user == scope.session_info().user_oid())
+            && self.valid_only_for_user.is_none_or(|user| user == scope.session_info().user_oid())
     }
 
     /// Interns the dependency list, so that it is shared with other sessions.
@@ -44,7 +44,7 @@ impl CachedPlan {
     pub fn name_resolution_conditions(&self) -> NameResolutionConditions {
         NameResolutionConditions {
             conditions: self.conditions.clone(),
-            only_for_user: self.planned.only_for_user,
+            valid_only_for_user: self.planned.valid_only_for_user,
         }
     }
 
@@ -82,7 +82,7 @@ impl EvictedPlan {
         let planned = tx.without_notices(|| tx.plan_tracking_clock_reads(plan));
         let allowed = planned
             .and_then(|planned| tx.check_non_system_views_allowed(scope, &planned.plan).map(|()| planned));
-        let Ok(planned) = propagate_transient(allowed)? else { return Ok(None) };
+        let Ok(planned) = propagate_transient_error(allowed)? else { return Ok(None) };
         let Some(made_under) = PlanConditions::from_recording(scope, recording) else { return Ok(None) };
         let mut cached = CachedPlan::new(scope, made_under, planned).for_prepared_statement();
         *cached.custom_plan_stats.get_mut() = self.custom_plan_stats;
@@ -93,9 +93,9 @@ impl EvictedPlan {
 impl Transaction<'_> {
     /// Calls `run` with notices suppressed. Used to repeat work whose notices the client has already received.
     pub(crate) fn without_notices<T>(self, run: impl FnOnce() -> T) -> T {
-        let outer = self.state.notice_suppression.replace(Some(false));
+        let outer = self.state.suppressed_notice_flag.replace(Some(false));
         let result = run();
-        self.state.notice_suppression.set(outer);
+        self.state.suppressed_notice_flag.set(outer);
         result
     }
 }

@@ -19,7 +19,7 @@ const MAX_NODES_PER_PLAN: usize = MAX_CACHED_NODES / 4;
 pub(super) struct CachedExecutionSlot {
     /// The cached executor state. `None` while it is in use, so that a recursive call creates another one.
     idle_execution: Option<Box<Execution>>,
-    conditions: Option<ExecutionConditions>,
+    conditions: Option<ExecutorStateDependencies>,
     /// A weak reference that keeps the format settings allocated. `conditions` identifies them by address, so that
     /// address must not be reused for other settings.
     _settings: Weak<FormatSettings>,
@@ -29,11 +29,11 @@ pub(super) struct CachedExecutionSlot {
 
 /// Everything besides the plan that cached executor state may depend on.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct ExecutionConditions {
+struct ExecutorStateDependencies {
     catalog_state: CatalogState,
     user: Oid,
     /// The address of the session's format settings. It is compared to detect a change to the session's settings.
-    settings_address: usize,
+    format_settings_address: usize,
 }
 
 /// The set of a session's plans that are allowed to cache their executor state between runs.
@@ -47,18 +47,18 @@ pub(crate) struct ExecutionCache {
 }
 
 struct PlanWithCachedState {
-    slot: Weak<Mutex<CachedExecutionSlot>>,
+    execution_slot: Weak<Mutex<CachedExecutionSlot>>,
     node_count: usize,
 }
 
 impl ExecutionCache {
     /// Allows a plan to cache its executor state between runs, evicting the state of other plans if necessary.
     #[inline]
-    pub(super) fn admit(&mut self, plan: &Arc<Plan>, slot: &Arc<Mutex<CachedExecutionSlot>>) {
+    pub(super) fn admit_plan(&mut self, plan: &Arc<Plan>, slot: &Arc<Mutex<CachedExecutionSlot>>) {
         if Arc::weak_count(slot) == 0 && plan.nodes.len() <= MAX_NODES_PER_PLAN {
             self.insert(
                 Arc::as_ptr(plan).addr(),
-                PlanWithCachedState { slot: Arc::downgrade(slot), node_count: plan.nodes.len() },
+                PlanWithCachedState { execution_slot: Arc::downgrade(slot), node_count: plan.nodes.len() },
             );
         }
     }
@@ -68,7 +68,7 @@ impl ExecutionCache {
     fn insert(&mut self, address: usize, new: PlanWithCachedState) {
         self.evict(address);
         if self.total_node_count + new.node_count > MAX_CACHED_NODES {
-            let gone = self.by_plan.extract_if(|_, old| old.slot.strong_count() == 0);
+            let gone = self.by_plan.extract_if(|_, old| old.execution_slot.strong_count() == 0);
             self.total_node_count -= gone.map(|(_, old)| old.node_count).sum::<usize>();
         }
         while self.total_node_count + new.node_count > MAX_CACHED_NODES
@@ -84,13 +84,13 @@ impl ExecutionCache {
     fn evict(&mut self, address: usize) {
         let Some(old) = self.by_plan.remove(&address) else { return };
         self.total_node_count -= old.node_count;
-        if let Some(slot) = old.slot.upgrade() {
+        if let Some(slot) = old.execution_slot.upgrade() {
             slot.lock().idle_execution = None;
         }
     }
 
     fn slot_for_plan(&self, plan: &Arc<Plan>) -> Option<Arc<Mutex<CachedExecutionSlot>>> {
-        self.by_plan.get(&Arc::as_ptr(plan).addr())?.slot.upgrade()
+        self.by_plan.get(&Arc::as_ptr(plan).addr())?.execution_slot.upgrade()
     }
 }
 
@@ -139,11 +139,11 @@ impl StatementScope<'_> {
     /// Returns the current catalog state, user and settings, which cached executor state must match. Returns `None` if
     /// another transaction has changed the catalogs since the scope was created.
     #[inline]
-    fn execution_conditions(&self) -> Option<ExecutionConditions> {
-        Some(ExecutionConditions {
+    fn execution_conditions(&self) -> Option<ExecutorStateDependencies> {
+        Some(ExecutorStateDependencies {
             catalog_state: self.initial_catalog().state()?,
             user: self.session_info().user_oid(),
-            settings_address: Arc::as_ptr(self.tx.settings.borrow().formats()).addr(),
+            format_settings_address: Arc::as_ptr(self.tx.settings.borrow().formats()).addr(),
         })
     }
 }
@@ -157,7 +157,10 @@ mod tests {
         let mut kept = ExecutionCache::default();
         let slots: Vec<Arc<Mutex<CachedExecutionSlot>>> = (0..1000).map(|_| Arc::default()).collect();
         for (at, slot) in slots.iter().enumerate() {
-            kept.insert(at % 300, PlanWithCachedState { slot: Arc::downgrade(slot), node_count: 3 });
+            kept.insert(
+                at % 300,
+                PlanWithCachedState { execution_slot: Arc::downgrade(slot), node_count: 3 },
+            );
             let admitted: usize = slots.iter().map(Arc::weak_count).sum();
             assert_eq!((Arc::weak_count(slot), kept.total_node_count), (1, 3 * admitted));
             assert!(kept.total_node_count <= MAX_CACHED_NODES);

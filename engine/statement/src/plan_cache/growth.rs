@@ -29,7 +29,7 @@ impl TableSizeLimits {
         }
         let mut scanned = Vec::new();
         for plan in planned.plan.rule_plans().iter().chain([&planned.plan]) {
-            for range in plan.nodes.iter().filter_map(|node| node.kind.scanned_range()) {
+            for range in plan.nodes.iter().filter_map(|node| node.kind.scanned_rt_index()) {
                 if let PlanRange { kind: RangeKind::Relation { relid, .. }, parent, .. } = plan.ranges[range]
                 {
                     scanned.push((relid, parent.is_some()));

@@ -54,7 +54,7 @@ pub(super) struct GenericPlanCost {
 impl GenericPlanCost {
     pub(super) fn from_plan(generic: &PlannedStatement) -> GenericPlanCost {
         GenericPlanCost {
-            is_always_expensive: generic.is_always_expensive(),
+            is_always_expensive: generic.is_expensive_for_all_params(),
             has_negligible_planning_cost: generic.has_negligible_planning_cost(),
         }
     }
@@ -89,7 +89,7 @@ impl CachedPlan {
         let may_gain = generic.is_parameter_sensitive
             || count_scans(generic) > 1
             || custom.has_negligible_planning_cost();
-        let pays = may_gain && !have_same_shape(generic, &custom.plan);
+        let pays = may_gain && !plans_have_same_shape(generic, &custom.plan);
         let mut made = self.custom_plan_stats.lock();
         made.plan_count += 1;
         made.total_cost += custom.total_cost() + custom.planning_cost();
@@ -108,11 +108,11 @@ impl PlannedStatement {
     /// Whether this generic plan is unsuitable for a statement that was sent without being prepared. The statement then
     /// always gets a custom plan, which is what its client expects.
     pub fn requires_custom_plan(&self) -> bool {
-        self.plan.is_parameter_sensitive || self.is_always_expensive()
+        self.plan.is_parameter_sensitive || self.is_expensive_for_all_params()
     }
 
     /// Whether the generic plan is expensive for all parameter values.
-    fn is_always_expensive(&self) -> bool {
+    fn is_expensive_for_all_params(&self) -> bool {
         let reads_table = |node: &PlanNode| matches!(node.kind, NodeKind::SeqScan(_));
         self.reads_many_partitions()
             || self.has_negligible_planning_cost() && self.plan.nodes.iter().any(reads_table)
@@ -136,11 +136,11 @@ impl PlannedStatement {
 }
 
 fn count_scans(plan: &Plan) -> usize {
-    plan.nodes.iter().filter_map(|node| node.kind.scanned_range()).count()
+    plan.nodes.iter().filter_map(|node| node.kind.scanned_rt_index()).count()
 }
 
 /// Whether two plans of a statement have the same nodes and indexes, and the same number of expression steps per row.
-fn have_same_shape(one: &Plan, other: &Plan) -> bool {
+fn plans_have_same_shape(one: &Plan, other: &Plan) -> bool {
     let shape = |node: &PlanNode| {
         let index = match &node.kind {
             NodeKind::IndexScan(scan) => Some((scan.index.oid, scan.conditions.len())),
@@ -150,7 +150,7 @@ fn have_same_shape(one: &Plan, other: &Plan) -> bool {
         let tests = node.filter.as_ref().map(|filter| filter.program.steps.len());
         (
             discriminant(&node.kind),
-            node.kind.scanned_range(),
+            node.kind.scanned_rt_index(),
             index,
             tests,
             node.projection_program.steps.len(),

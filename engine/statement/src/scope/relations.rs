@@ -6,8 +6,8 @@ use redoubt_analyze::properties::FunctionProperties;
 use redoubt_analyze::query::Expr;
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::{
-    DeferredEvents, ExecContext, Execution, ForeignChange, ForeignRead, ForeignScanProgress, OpenTable,
-    RowEvaluator, SessionInterface, TriggerFiring,
+    DeferredEvents, ExecContext, Execution, ForeignChange, ForeignScanProgress, ForeignScanRequest,
+    OpenTable, RowEvaluator, SessionInterface, TriggerFiring,
 };
 use redoubt_functions::{Datum, Oid, TupleDesc};
 use redoubt_plan::metadata::{ForeignKey, PgTrigger, TableWriteInfo};
@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 impl SessionInterface for StatementScope<'_> {
     fn scan_counters(&self) -> redoubt_exec::TransactionScans {
-        self.tx.state.transaction_stats.borrow().scans.clone()
+        self.tx.state.transaction_stats.borrow().scan_stats.clone()
     }
 
     fn count_changes(&self, relid: Oid, changes: redoubt_exec::ChangeCounts) {
@@ -47,8 +47,8 @@ impl SessionInterface for StatementScope<'_> {
         self.initial_catalog().state().is_none()
     }
 
-    fn has_lost_partition_values(&self, partition: Oid) -> bool {
-        self.tx.is_partition_narrowed(partition)
+    fn has_default_partition_shrunk(&self, partition: Oid) -> bool {
+        self.tx.has_default_partition_shrunk(partition)
     }
 
     fn with_snapshot(
@@ -63,7 +63,7 @@ impl SessionInterface for StatementScope<'_> {
         self.tx.may_read_columns(self, relid, columns)
     }
 
-    fn is_subject_to_policies(&self, relid: Oid) -> PgResult<bool> {
+    fn is_subject_to_row_security(&self, relid: Oid) -> PgResult<bool> {
         redoubt_analyze::policies_apply_to(
             &self.catalog(),
             self.session_info().user_oid(),
@@ -90,7 +90,7 @@ impl SessionInterface for StatementScope<'_> {
     ) -> PgResult<()> {
         let txn = self.tx.txn();
         // Functions may have used later command IDs, even if the previous command wrote nothing itself.
-        txn.command_for_write();
+        txn.command_id_for_write();
         txn.advance_command()?;
         self.with_snapshot(snapshot.with_command(txn.command()), run)
     }
@@ -101,7 +101,7 @@ impl SessionInterface for StatementScope<'_> {
 
     fn read_foreign_rows(
         &self,
-        read: &ForeignRead<'_>,
+        read: &ForeignScanRequest<'_>,
         cursor: &mut Option<u64>,
         take: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
     ) -> PgResult<ForeignScanProgress> {
@@ -157,7 +157,7 @@ impl SessionInterface for StatementScope<'_> {
     }
 
     fn detaching_partition_fkeys(&self, key: &ForeignKey) -> PgResult<Vec<Arc<ForeignKey>>> {
-        StatementScope::latest(self.tx)?.foreign_keys_in_detaching_partitions(key)
+        StatementScope::with_latest_snapshot(self.tx)?.foreign_keys_in_detaching_partitions(key)
     }
 
     fn run_internal(
@@ -166,7 +166,7 @@ impl SessionInterface for StatementScope<'_> {
         params: &[Datum],
         run: &mut dyn FnMut(&mut Execution) -> PgResult<bool>,
     ) -> PgResult<bool> {
-        let mut statement = self.start_plan(plan, params, crate::in_use::StatementOwner::Nested);
+        let mut statement = self.start_plan(plan, params, crate::in_use::StatementCallerKind::Nested);
         // In PostgreSQL a foreign key's action is a trigger, so it counts for `pg_trigger_depth()`.
         let depth = &self.tx.state.triggers.trigger_depth;
         let outer_depth = depth.replace(depth.get() + 1);

@@ -14,7 +14,7 @@ pub struct SavedSetting {
     /// The length of the undo stack before the call.
     undo_stack_len: usize,
     derived_before_call: DerivedSettings,
-    derived_during_call: DerivedSettings,
+    derived_settings_during_call: DerivedSettings,
 }
 
 impl super::SessionSettings {
@@ -22,22 +22,31 @@ impl super::SessionSettings {
     ///
     /// # Errors
     /// Fails if a value cannot be set or `run` fails.
-    pub fn with_values<T>(&self, values: &[(&str, &str)], run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
+    pub fn with_temporary_values<T>(
+        &self,
+        values: &[(&str, &str)],
+        run: impl FnOnce() -> PgResult<T>,
+    ) -> PgResult<T> {
         let Some(((name, text), rest)) = values.split_first() else { return run() };
-        let before = self.set_for_call(name, text, true)?;
-        let result = self.with_values(rest, run);
-        self.end_call(before);
+        let before = self.set_for_function_call(name, text, true)?;
+        let result = self.with_temporary_values(rest, run);
+        self.restore_after_function_call(before);
         result
     }
 }
 
 impl Settings {
-    /// Sets a parameter for the duration of a call (a function's SET clause). Pass the result to [`Settings::end_call`]
+    /// Sets a parameter for the duration of a call (a function's SET clause). Pass the result to [`Settings::restore_after_function_call`]
     /// afterwards.
     ///
     /// # Errors
     /// Same as [`Settings::set`].
-    pub fn set_for_call(&mut self, name: &str, text: &str, superuser: bool) -> PgResult<SavedSetting> {
+    pub fn set_for_function_call(
+        &mut self,
+        name: &str,
+        text: &str,
+        superuser: bool,
+    ) -> PgResult<SavedSetting> {
         let (undo_stack_len, derived_before_call) = (self.undo_stack.len(), self.derived_settings());
         let Some(parameter) = self.assignable_parameter(name) else {
             self.set_custom(name, Some(text), true, 0)?;
@@ -49,7 +58,7 @@ impl Settings {
                 target,
                 previous,
                 undo_stack_len,
-                derived_during_call: derived_before_call.clone(),
+                derived_settings_during_call: derived_before_call.clone(),
                 derived_before_call,
             });
         };
@@ -63,25 +72,30 @@ impl Settings {
             && self.bool(parameter)
             && value.0 == Value::Bool(false)
         {
-            return Err(super::late_read_write_error());
+            return Err(super::read_write_after_query_error());
         }
         let previous = Some(std::mem::replace(&mut self.values[parameter as usize], value));
         self.queue_report(parameter);
         self.refresh_derived();
-        let target = UndoTarget::Defined(parameter);
+        let target = UndoTarget::Builtin(parameter);
         Ok(SavedSetting {
             target,
             previous,
             undo_stack_len,
-            derived_during_call: self.derived_settings(),
+            derived_settings_during_call: self.derived_settings(),
             derived_before_call,
         })
     }
 
     /// Restores a parameter to its previous value at the end of a call.
-    pub fn end_call(&mut self, call: SavedSetting) {
-        let SavedSetting { target, previous, undo_stack_len, derived_before_call, derived_during_call } =
-            call;
+    pub fn restore_after_function_call(&mut self, call: SavedSetting) {
+        let SavedSetting {
+            target,
+            previous,
+            undo_stack_len,
+            derived_before_call,
+            derived_settings_during_call: derived_during_call,
+        } = call;
         // A plain SET inside the function outlives the call. If it is rolled back, the caller's value must be restored.
         if self
             .undo_stack

@@ -81,7 +81,7 @@ impl Settings {
                 None => Err(invalid_value_error(definition, text)),
             },
             Parameter::DefaultTableAccessMethod if text.is_empty() => {
-                let quote = redoubt_version::Behavior::QuotedAccessMethodSetting.choose("\"", "");
+                let quote = redoubt_version::Behavior::QuotedAccessMethodSetting.select_if_enabled("\"", "");
                 Err(invalid_value_error(definition, text)
                     .detail(format!("{quote}default_table_access_method{quote} cannot be empty.")))
             }
@@ -239,7 +239,7 @@ pub(super) fn check_context_allows_set(parameter: Parameter, superuser: bool) ->
 }
 
 /// Builds the error for switching to READ WRITE in a transaction that has already run a query.
-pub fn late_read_write_error() -> PgError {
+pub fn read_write_after_query_error() -> PgError {
     PgError::new(code::ACTIVE_SQL_TRANSACTION, "transaction read-write mode must be set before any query")
 }
 

@@ -77,7 +77,7 @@ pub enum Flag {
     /// SET accepts a list of values.
     List,
     /// The parameter is accepted but has no effect in Redoubt.
-    Inert,
+    NoEffect,
     /// The parameter cannot be reset, or set in a function's SET clause.
     NoReset,
     /// The parameter does not exist before PostgreSQL 18.
@@ -99,7 +99,7 @@ impl Flag {
             Flag::Report
             | Flag::SuperuserOnly
             | Flag::List
-            | Flag::Inert
+            | Flag::NoEffect
             | Flag::AddedIn18
             | Flag::RemovedIn18 => None,
         }
@@ -125,7 +125,7 @@ pub enum ParameterKind {
 
 impl ParameterKind {
     /// Returns the parameter's kind as PostgreSQL defines it, without Redoubt's restriction to the implemented values.
-    pub fn unrestricted(self) -> ParameterKind {
+    pub fn without_value_restriction(self) -> ParameterKind {
         if let ParameterKind::RestrictedTo(kind, _) = self { *kind } else { self }
     }
 }

@@ -19,7 +19,7 @@ pub(super) type DerivedSettings = (Arc<FormatSettings>, Arc<[String]>);
 
 /// A combination of non-default parameter values, with the settings derived from it.
 #[derive(Debug)]
-pub(super) struct ValueCombination {
+pub(super) struct DerivedSettingsEntry {
     values: Vec<(Parameter, Value)>,
     derived: DerivedSettings,
 }
@@ -45,7 +45,7 @@ impl Settings {
     /// Updates the format settings and the search path after the session has set or reset parameters.
     pub(super) fn refresh_derived(&mut self) {
         let values: Vec<_> = self.non_default_values().collect();
-        let is_same = |known: &Arc<ValueCombination>| {
+        let is_same = |known: &Arc<DerivedSettingsEntry>| {
             known.values.iter().map(|(parameter, value)| (*parameter, value)).eq(values.iter().copied())
         };
         if let Some(at) = self.derived_settings_cache.iter().position(is_same) {
@@ -57,7 +57,7 @@ impl Settings {
         self.recompute_derived();
         self.derived_settings_cache.truncate(MAX_CACHED_COMBINATIONS - 1);
         self.derived_settings_cache
-            .insert(0, Arc::new(ValueCombination { values, derived: self.derived_settings() }));
+            .insert(0, Arc::new(DerivedSettingsEntry { values, derived: self.derived_settings() }));
     }
 
     /// Recomputes the format settings and the search path after a parameter's base value (the one that RESET restores)

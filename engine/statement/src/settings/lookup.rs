@@ -72,7 +72,7 @@ mod tests {
                 matches!(kind, ParameterKind::RestrictedTo(..)),
                 "{name}"
             );
-            assert_eq!(inert.contains(&quoted), flags.contains(&Flag::Inert), "{name}");
+            assert_eq!(inert.contains(&quoted), flags.contains(&Flag::NoEffect), "{name}");
         }
     }
 }

@@ -31,7 +31,7 @@ impl Settings {
             }
             self.reset_values[index] = new.reset_values[index].clone();
             for entry in &mut self.undo_stack {
-                if let (UndoTarget::Defined(target), Some(previous)) = (&entry.target, &mut entry.previous)
+                if let (UndoTarget::Builtin(target), Some(previous)) = (&entry.target, &mut entry.previous)
                     && target == parameter
                     && is_overridden_by_reload(previous.1)
                 {
@@ -73,7 +73,7 @@ impl Settings {
 mod tests {
     use super::*;
 
-    fn with_base_values(values: &[(&str, &str, SettingSource)]) -> Settings {
+    fn settings_with_base_values(values: &[(&str, &str, SettingSource)]) -> Settings {
         let mut settings = Settings::default();
         for (name, value, source) in values {
             settings.set_base_value(name, value, *source).expect("a valid value");
@@ -84,14 +84,14 @@ mod tests {
     #[test]
     fn reload_applies_unless_a_higher_priority_source_is_set() {
         use SettingSource::{Client, CommandLine, ConfigurationFile};
-        let mut settings = with_base_values(&[
+        let mut settings = settings_with_base_values(&[
             ("work_mem", "1MB", ConfigurationFile),
             ("lock_timeout", "5s", CommandLine),
             ("statement_timeout", "7s", Client),
         ]);
         settings.set_internal(Parameter::SessionAuthorization, "bob");
         settings.set("deadlock_timeout", Some("3s"), false, 1, true).expect("set");
-        let refused = settings.apply_reload(&with_base_values(&[
+        let refused = settings.apply_reload(&settings_with_base_values(&[
             ("port", "1234", ConfigurationFile),
             ("lock_timeout", "6s", ConfigurationFile),
             ("statement_timeout", "6s", ConfigurationFile),

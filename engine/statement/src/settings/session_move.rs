@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 /// The defaults of release 0.5.0 and earlier that have since changed. Those releases send the values of all parameters
 /// without their sources, so a former default looks like a value that a role or a file has set.
-const FORMER_DEFAULTS: &[(&str, &str)] = &[("geqo", "off")];
+const OLD_RELEASE_DEFAULTS: &[(&str, &str)] = &[("geqo", "off")];
 
 /// The session-specific settings that are transferred when a session moves to another instance.
 #[derive(Serialize, Deserialize)]
@@ -85,7 +85,7 @@ impl Settings {
         );
         let is_pending =
             |name: &str| pending_reports.iter().any(|parameter| parameter.definition().name == name);
-        let known_to_client = self.all_reports().into_iter().filter(|(name, _)| !is_pending(name));
+        let known_to_client = self.all_reported_settings().into_iter().filter(|(name, _)| !is_pending(name));
         MovedSettings {
             parameters: parameters
                 .filter(|setting| setting.value.is_some() || setting.reset.is_some())
@@ -102,7 +102,7 @@ impl Settings {
     ///
     /// # Errors
     /// Fails if this instance does not know a parameter or rejects its value.
-    pub fn restore_moved(
+    pub fn restore_after_session_move(
         &mut self,
         moved: &MovedSettings,
         server: &Settings,
@@ -146,11 +146,11 @@ impl Settings {
         Ok(())
     }
 
-    /// Like [`Settings::restore_moved`], for settings exported by release 0.5.0 or earlier: names, values, and whether
+    /// Like [`Settings::restore_after_session_move`], for settings exported by release 0.5.0 or earlier: names, values, and whether
     /// each came from SET.
     ///
     /// # Errors
-    /// Same as [`Settings::restore_moved`]. Also fails if the source of a value cannot be inferred.
+    /// Same as [`Settings::restore_after_session_move`]. Also fails if the source of a value cannot be inferred.
     pub fn restore_from_legacy_form(
         &mut self,
         values: &[(String, String, bool)],
@@ -177,7 +177,7 @@ impl Settings {
                     }
                     // The session has the default of its release, and takes this release's default instead.
                     Some((_, SettingSource::Default))
-                        if FORMER_DEFAULTS.contains(&(name.as_str(), text.as_str())) => {}
+                        if OLD_RELEASE_DEFAULTS.contains(&(name.as_str(), text.as_str())) => {}
                     // The setting has since been removed from a file or from a role. Only the former would apply to the
                     // session, and the two cannot be told apart.
                     Some((_, SettingSource::Default)) | None => {
@@ -193,7 +193,7 @@ impl Settings {
 
     /// Queues a ParameterStatus report for each parameter whose current value the client has not been told. Called
     /// after a session has moved here from another instance.
-    pub fn restore_reports(&mut self, moved: &MovedSettings) {
+    pub fn queue_status_reports_after_move(&mut self, moved: &MovedSettings) {
         let is_known = |parameter: Parameter| {
             let (name, value) = (parameter.definition().name, self.show_parameter(parameter));
             moved.known_to_client.iter().any(|known| known.0 == name && known.1 == value)
@@ -294,13 +294,13 @@ mod tests {
         let mut new =
             with_base_values(server.clone(), &[("lock_timeout", "1s", User), ("my.later", "1", User)]);
         let moved = old.export_for_move();
-        new.restore_moved(&moved, &server, false).expect("restored");
-        new.restore_reports(&moved);
+        new.restore_after_session_move(&moved, &server, false).expect("restored");
+        new.queue_status_reports_after_move(&moved);
         assert_eq!(describe_setting(&new, "synchronous_commit"), "on, on, default");
         assert_eq!(describe_setting(&new, "work_mem"), "2048, 1024, session");
         assert_eq!(describe_setting(&new, "lock_timeout"), "0, 0, default");
         assert_eq!(new.real(Parameter::by_name("random_page_cost").expect("known")), 1.23456789);
-        assert_eq!(new.take_reports(), [("DateStyle", "German, DMY".to_owned())]);
+        assert_eq!(new.take_changed_reported_settings(), [("DateStyle", "German, DMY".to_owned())]);
         new.reset_all(0, &[]);
         assert_eq!(
             ["my.a", "my.named", "my.later"].map(|name| new.show(name).ok()),

@@ -96,19 +96,19 @@ impl SessionSettings {
     /// Sets a parameter for the duration of a call.
     ///
     /// # Errors
-    /// Same as [`Settings::set_for_call`].
-    pub fn set_for_call(&self, name: &str, text: &str, superuser: bool) -> PgResult<SavedSetting> {
-        self.0.borrow_mut().set_for_call(name, text, superuser)
+    /// Same as [`Settings::set_for_function_call`].
+    pub fn set_for_function_call(&self, name: &str, text: &str, superuser: bool) -> PgResult<SavedSetting> {
+        self.0.borrow_mut().set_for_function_call(name, text, superuser)
     }
 
-    /// Restores a parameter at the end of a call. See [`Settings::end_call`].
-    pub fn end_call(&self, before: SavedSetting) {
-        self.0.borrow_mut().end_call(before);
+    /// Restores a parameter at the end of a call. See [`Settings::restore_after_function_call`].
+    pub fn restore_after_function_call(&self, before: SavedSetting) {
+        self.0.borrow_mut().restore_after_function_call(before);
     }
 
     /// Returns the number of changes on the undo stack. See [`Settings::undo_len`].
     #[inline]
-    pub fn undo_len(&self) -> usize {
+    pub fn undo_stack_len(&self) -> usize {
         self.0.borrow().undo_len()
     }
 
@@ -148,13 +148,13 @@ impl SessionSettings {
         self.0.borrow_mut().apply_reload(new)
     }
 
-    /// Returns all parameters that are reported to the client. See [`Settings::all_reports`].
+    /// Returns all parameters that are reported to the client. See [`Settings::all_reported_settings`].
     pub fn all_reports(&self) -> Vec<(&'static str, String)> {
-        self.0.borrow().all_reports()
+        self.0.borrow().all_reported_settings()
     }
 
-    /// Returns the reported parameters that have changed. See [`Settings::take_reports`].
-    pub fn take_reports(&self) -> Vec<(&'static str, String)> {
-        self.0.borrow_mut().take_reports()
+    /// Returns the reported parameters that have changed. See [`Settings::take_changed_reported_settings`].
+    pub fn take_changed_reported_settings(&self) -> Vec<(&'static str, String)> {
+        self.0.borrow_mut().take_changed_reported_settings()
     }
 }

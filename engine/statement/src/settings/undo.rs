@@ -7,7 +7,7 @@ use super::{Parameter, SettingSource, Settings, derived};
 /// name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum UndoTarget {
-    Defined(Parameter),
+    Builtin(Parameter),
     Custom(String),
 }
 
@@ -31,7 +31,7 @@ impl Settings {
             let own =
                 self.undo_stack.iter().rposition(|entry| entry.nesting_level < level).map_or(0, |at| at + 1);
             let is_mode =
-                |entry: &mut UndoEntry| entry.target == UndoTarget::Defined(Parameter::TransactionReadOnly);
+                |entry: &mut UndoEntry| entry.target == UndoTarget::Builtin(Parameter::TransactionReadOnly);
             let modes: Vec<_> = self.undo_stack.extract_if(own.., is_mode).collect();
             modes.into_iter().rev().for_each(|entry| self.apply_undo_entry(entry));
             for entry in &mut self.undo_stack[own..] {
@@ -52,7 +52,7 @@ impl Settings {
                 settled.push(entry.target);
             } else {
                 affects_plans |=
-                    matches!(entry.target, UndoTarget::Defined(known) if derived::may_affect_plans(known));
+                    matches!(entry.target, UndoTarget::Builtin(known) if derived::may_affect_plans(known));
                 self.apply_undo_entry(entry);
             }
         }
@@ -63,11 +63,11 @@ impl Settings {
 
     pub(super) fn apply_undo_entry(&mut self, entry: UndoEntry) {
         match (entry.target, entry.previous) {
-            (UndoTarget::Defined(parameter), Some(previous)) => {
+            (UndoTarget::Builtin(parameter), Some(previous)) => {
                 self.values[parameter as usize] = previous;
                 self.queue_report(parameter);
             }
-            (UndoTarget::Defined(_), None) => unreachable!("known parameters always have a value"),
+            (UndoTarget::Builtin(_), None) => unreachable!("known parameters always have a value"),
             (UndoTarget::Custom(name), Some(previous)) => {
                 self.custom_values.insert(name, previous);
             }

@@ -35,13 +35,13 @@ fn parse_as_kind(definition: &Definition, kind: ParameterKind, text: &str) -> Pg
         ParameterKind::Real(min, max, unit) => parse_real(definition, text, min, max, unit),
         ParameterKind::Enum(words) => parse_enum(definition, text, words),
         ParameterKind::Text => Ok(Value::Text(text.to_string())),
-        ParameterKind::RestrictedTo(kind, words) => parse_restricted(definition, *kind, text, words),
+        ParameterKind::RestrictedTo(kind, words) => parse_restricted_value(definition, *kind, text, words),
     }
 }
 
 /// Formats a parameter's value as `SHOW` prints it.
 pub fn show(definition: &Definition, value: &Value) -> String {
-    match (value, definition.kind.unrestricted()) {
+    match (value, definition.kind.without_value_restriction()) {
         (Value::Int(number), ParameterKind::Int(_, _, Unit::FileMode)) => format!("{number:04o}"),
         (Value::Int(number), ParameterKind::Int(_, _, unit)) => {
             format_with_unit(*number as f64, unit).unwrap_or_else(|| show_without_unit(value))
@@ -144,8 +144,8 @@ fn parse_number(definition: &Definition, text: &str, unit: Unit) -> PgResult<f64
 
 fn out_of_range_error(definition: &Definition, unit: Unit, [value, min, max]: [String; 3]) -> PgError {
     let (name, unit) = (definition.name, unit_name(unit).map_or(String::new(), |name| format!(" {name}")));
-    let [min, max] =
-        [min, max].map(|limit| limit + Behavior::ParameterRangesShowUnits.choose(unit.as_str(), ""));
+    let [min, max] = [min, max]
+        .map(|limit| limit + Behavior::ParameterRangesShowUnits.select_if_enabled(unit.as_str(), ""));
     let message =
         format!("{value}{unit} is outside the valid range for parameter \"{name}\" ({min} .. {max})");
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
@@ -195,7 +195,7 @@ fn parse_enum(definition: &Definition, text: &str, words: &[&str]) -> PgResult<V
 
 /// Parses the value of a restricted (`Only`) parameter, which must match one of the implemented values. Names are
 /// compared loosely.
-fn parse_restricted(
+fn parse_restricted_value(
     definition: &Definition,
     kind: ParameterKind,
     text: &str,

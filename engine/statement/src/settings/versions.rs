@@ -63,7 +63,7 @@ impl Parameter {
 impl Settings {
     /// Returns the configuration file and command line assignments that were ignored because they are valid only in
     /// another PostgreSQL version.
-    pub fn ignored_assignments(&self) -> &[String] {
+    pub fn ignored_other_version_settings(&self) -> &[String] {
         &self.ignored_assignments
     }
 

@@ -10,11 +10,7 @@ use redoubt_txn::LockMode;
 
 impl StatementScope<'_> {
     /// Returns a column's attribute number, if the current user may read it in every row.
-    pub(crate) fn column_readable_in_all_rows(
-        &self,
-        table: &Relation,
-        column: &str,
-    ) -> PgResult<Option<i16>> {
+    pub(crate) fn attno_if_fully_readable(&self, table: &Relation, column: &str) -> PgResult<Option<i16>> {
         let (catalog, user) = (self.catalog(), self.session_info().user_oid());
         let Some((attno, _)) = (1..).zip(table.desc.attrs.iter()).find(|(_, attr)| *attr.name == *column)
         else {
@@ -39,7 +35,7 @@ impl StatementScope<'_> {
     ) -> PgResult<Option<Vec<u8>>> {
         // The lock prevents the indexes' storage from being replaced.
         let Some(table) = self.try_open_relation(table, LockMode::AccessShare)? else { return Ok(None) };
-        let Some(attno) = self.column_readable_in_all_rows(&table, column)? else { return Ok(None) };
+        let Some(attno) = self.attno_if_fully_readable(&table, column)? else { return Ok(None) };
         self.tx.check_not_other_session_temp(self, &table)?;
         let catalog = self.catalog();
         if !table.has_storage() || inherited && !catalog.direct_children(table.oid)?.is_empty() {

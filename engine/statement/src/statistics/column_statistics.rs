@@ -93,7 +93,7 @@ pub(super) fn compute_statistics(sample: &ColumnSample<'_>) -> ColumnStatistics 
         .iter()
         .map(|run| (sorted[run.first_index].1.clone(), run.count as f64 / rows as f64))
         .collect();
-    statistics.histogram = histogram(sample.statistics_target, &sorted, &runs, &common);
+    statistics.histogram = histogram_bounds(sample.statistics_target, &sorted, &runs, &common);
     statistics.correlation = if runs.len() > 1 { correlation(&sorted) } else { None };
     statistics
 }
@@ -152,14 +152,14 @@ fn most_common_runs<'r>(
     }
     candidates.sort_by(|a, b| b.count.cmp(&a.count).then(a.first_index.cmp(&b.first_index)));
     candidates.truncate(sample.statistics_target);
-    let kept = count_significant(sample, rows, &candidates, distinct, null_fraction);
+    let kept = count_significant_values(sample, rows, &candidates, distinct, null_fraction);
     candidates.truncate(kept);
     candidates
 }
 
 /// Returns how many of the candidate values, which are sorted most common first, are significantly more common than the
 /// remaining values. Significant means by more than two standard deviations of a hypergeometric distribution.
-fn count_significant(
+fn count_significant_values(
     sample: &ColumnSample<'_>,
     rows: usize,
     candidates: &[&EqualValueRun],
@@ -195,7 +195,7 @@ fn count_significant(
 }
 
 /// Returns the bounds of an equi-depth histogram of the values that are not most common.
-fn histogram(
+fn histogram_bounds(
     target: usize,
     sorted: &[(usize, &Datum)],
     runs: &[EqualValueRun],

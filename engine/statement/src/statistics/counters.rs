@@ -26,9 +26,9 @@ pub struct TableActivity {
     /// Live rows, as of the last vacuum or analyze, adjusted for the commits since.
     pub live_rows: i64,
     /// Statistics of manual vacuums and of automatic ones, in that order.
-    pub vacuums: [MaintenanceRuns; 2],
+    pub manual_and_auto_vacuums: [MaintenanceRuns; 2],
     /// Statistics of manual analyzes and of automatic ones, in that order.
-    pub analyzes: [MaintenanceRuns; 2],
+    pub manual_and_auto_analyzes: [MaintenanceRuns; 2],
 }
 
 /// Statistics of the runs of a maintenance operation on a table.
@@ -95,8 +95,8 @@ impl TableActivity {
         let fields = [
             [total_changes.inserted, total_changes.updated, total_changes.hot_updated, total_changes.deleted],
             [dead_rows, inserted_since_vacuum, changed_since_analyze, live_rows as u64],
-            runs(self.vacuums),
-            runs(self.analyzes),
+            runs(self.manual_and_auto_vacuums),
+            runs(self.manual_and_auto_analyzes),
         ];
         (key, std::array::from_fn(|at| fields[at / 4][at % 4]))
     }
@@ -182,8 +182,8 @@ impl TableCounters {
             inserted_since_vacuum,
             changed_since_analyze,
             live_rows: live as i64,
-            vacuums: [0, 2].map(runs),
-            analyzes: [4, 6].map(runs),
+            manual_and_auto_vacuums: [0, 2].map(runs),
+            manual_and_auto_analyzes: [4, 6].map(runs),
         };
         self.update_activity(((key >> 32) as Oid, key as Oid), |counted| *counted = restored);
     }

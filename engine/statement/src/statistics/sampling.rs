@@ -69,7 +69,7 @@ impl Transaction<'_> {
             progress.set(ProgressParam::ANALYZE_SAMPLE_BLKS_SCANNED, at + 1);
             if at.is_multiple_of(together) {
                 let next = blocks[at..].iter().take(together).copied();
-                table.heap.read_ahead(next, redoubt_buffer::Access::Once);
+                table.heap.read_ahead(next, redoubt_buffer::AccessHint::Once);
             }
             self.session_info.backend.check_for_interrupts()?;
             let mut scan = HeapScan::for_blocks(

@@ -19,7 +19,7 @@ pub struct TransactionStats {
     /// This transaction's call statistics for tracked functions.
     pub function_calls: FxHashMap<Oid, super::calls::FunctionCallStats>,
     /// The transaction's scan statistics, including those of aborted subtransactions.
-    pub scans: redoubt_exec::TransactionScans,
+    pub scan_stats: redoubt_exec::TransactionScans,
     /// The changes per table: first for the transaction, then for each open subtransaction.
     changes_by_level: Vec<FxHashMap<Oid, TableChanges>>,
 }
@@ -28,12 +28,12 @@ pub struct TransactionStats {
 struct TableChanges {
     changes: ChangeCounts,
     /// The row changes made before the first TRUNCATE. They are counted if the TRUNCATE is rolled back.
-    before_truncate: Option<ChangeCounts>,
+    counts_before_truncate: Option<ChangeCounts>,
 }
 
 impl TableChanges {
     fn record_truncate(&mut self) {
-        self.before_truncate.get_or_insert(std::mem::take(&mut self.changes));
+        self.counts_before_truncate.get_or_insert(std::mem::take(&mut self.changes));
     }
 }
 
@@ -60,7 +60,7 @@ impl TransactionStats {
         while self.changes_by_level.len() > depth.max(1) {
             for (table, inner) in self.changes_by_level.pop().unwrap_or_default() {
                 let outer = self.table_changes_at_level(self.changes_by_level.len() - 1, table);
-                if inner.before_truncate.is_some() {
+                if inner.counts_before_truncate.is_some() {
                     outer.record_truncate();
                 }
                 outer.changes += inner.changes;
@@ -91,32 +91,32 @@ impl Transaction<'_> {
     /// Adds the changes of an ended transaction (depth 0), or of an aborted subtransaction, to the shared counters.
     pub fn publish_changes(self, depth: usize, is_committed: bool) {
         /// The map of change counts by table is reused by the next transaction. This is the capacity that it may keep.
-        const RETAINED_CAPACITY: usize = 14;
+        const MAX_RETAINED_MAP_CAPACITY: usize = 14;
         let mut ledger = self.state.transaction_stats.borrow_mut();
         ledger.merge_into_parent(depth + 1);
         if depth == 0 {
             ledger.function_calls.clear();
-            ledger.scans.clear(RETAINED_CAPACITY);
+            ledger.scan_stats.clear(MAX_RETAINED_MAP_CAPACITY);
         }
         let Some(level) = ledger.changes_by_level.get_mut(depth).filter(|level| !level.is_empty()) else {
             return;
         };
         for (table, entry) in level.drain() {
-            let changes = entry.before_truncate.filter(|_| !is_committed).unwrap_or(entry.changes);
+            let changes = entry.counts_before_truncate.filter(|_| !is_committed).unwrap_or(entry.changes);
             UsageCounter::RowsInserted.record(changes.inserted);
             UsageCounter::RowsUpdated.record(changes.updated);
             UsageCounter::RowsDeleted.record(changes.deleted);
             self.session_info.shared.table_counters.update_activity(
                 (self.session_info.database, table),
                 |counted| {
-                    if is_committed && entry.before_truncate.is_some() {
+                    if is_committed && entry.counts_before_truncate.is_some() {
                         (counted.live_rows, counted.dead_rows, counted.inserted_since_vacuum) = (0, 0, 0);
                     }
                     counted.total_changes += changes;
                     counted.inserted_since_vacuum += changes.inserted;
                     counted.dead_rows +=
                         changes.updated + if is_committed { changes.deleted } else { changes.inserted };
-                    counted.dead_rows = counted.dead_rows.saturating_sub(changes.pruned);
+                    counted.dead_rows = counted.dead_rows.saturating_sub(changes.pruned_versions);
                     if is_committed {
                         counted.live_rows += changes.net_row_change();
                         counted.changed_since_analyze += changes.inserted + changes.updated + changes.deleted;
@@ -124,18 +124,19 @@ impl Transaction<'_> {
                 },
             );
         }
-        level.shrink_to(RETAINED_CAPACITY);
+        level.shrink_to(MAX_RETAINED_MAP_CAPACITY);
     }
 
     /// Records a vacuum. `dead` is the number of dead rows that it left, and `live` holds the number of live rows and
     /// the vacuum's duration. A vacuum that rewrote the table passes `None` for `live` and is not counted as a run.
-    pub fn count_vacuum(self, table: TableKey, live: Option<(f64, Duration)>, dead: u64) {
+    pub fn record_vacuum(self, table: TableKey, live: Option<(f64, Duration)>, dead: u64) {
         self.session_info.shared.table_counters.update_activity(table, |counted| {
             (counted.dead_rows, counted.inserted_since_vacuum) = (dead, 0);
             if let Some((live, spent)) = live {
                 counted.live_rows = live as i64;
-                counted.vacuums[usize::from(self.state.transaction_stats.borrow().is_autovacuum)]
-                    .record_run(spent);
+                counted.manual_and_auto_vacuums
+                    [usize::from(self.state.transaction_stats.borrow().is_autovacuum)]
+                .record_run(spent);
             }
         });
     }
@@ -147,7 +148,7 @@ impl Transaction<'_> {
         self.session_info.shared.table_counters.update_activity(table, |counted| {
             (counted.live_rows, counted.changed_since_analyze) =
                 (rows as i64 - ledger.table_changes(table.1).net_row_change(), 0);
-            counted.analyzes[usize::from(ledger.is_autovacuum)].record_run(spent);
+            counted.manual_and_auto_analyzes[usize::from(ledger.is_autovacuum)].record_run(spent);
         });
     }
 }

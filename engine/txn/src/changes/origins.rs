@@ -47,7 +47,7 @@ impl TxnManager {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn mark_origin_branched(&self, subscription: u32) -> PgResult<()> {
+    pub fn mark_origin_possibly_diverged(&self, subscription: u32) -> PgResult<()> {
         let lsn = self.origin_progress(subscription)?;
         let written = self.store_origin(subscription, |block| OriginProgress {
             subscription,
@@ -61,7 +61,7 @@ impl TxnManager {
     }
 
     /// Whether a subscription may have continued in another branch of this volume, as recorded by
-    /// [`TxnManager::mark_origin_branched`].
+    /// [`TxnManager::mark_origin_possibly_diverged`].
     pub fn is_origin_branched(&self, subscription: u32) -> bool {
         self.inner.change_log.state.lock().origins.get(&subscription).is_some_and(|origin| origin.is_branched)
     }
@@ -83,7 +83,7 @@ impl TxnManager {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn retain_origins(&self, exists: impl Fn(u32) -> bool) -> PgResult<()> {
+    pub fn remove_stale_origins(&self, exists: impl Fn(u32) -> bool) -> PgResult<()> {
         let mut state = self.inner.change_log.state.lock();
         while let Some(origin) = state.origins.values().find(|origin| !exists(origin.subscription)).copied() {
             state.state_store.erase(self.space(), origin.block)?;
@@ -99,7 +99,7 @@ impl Txn {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn advance_origin(&self, subscription: u32, after_lsn: u64) -> PgResult<()> {
+    pub fn advance_replication_origin(&self, subscription: u32, after_lsn: u64) -> PgResult<()> {
         let (txns, xid) = (self.manager(), self.xid()?);
         let before_lsn = txns.origin_progress(subscription)?;
         let origin =

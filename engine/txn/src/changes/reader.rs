@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use redoubt_buffer::fields::{u32_at, u64_at};
-use redoubt_buffer::{Access, Lsn, Relation};
+use redoubt_buffer::{AccessHint, Lsn, Relation};
 use redoubt_error::PgResult;
 use redoubt_page::Page;
 
@@ -13,7 +13,7 @@ use crate::{TxnManager, Xid, XidState};
 
 /// The end of the change log at some point in time. All commits before this end are durable.
 #[derive(Clone, Copy)]
-pub struct LogEnd {
+pub struct ChangeLogEnd {
     pub(super) cursor: ChangeLogCursor,
     /// The LSN of the end of the change log. Every commit before `cursor` ends at or below this LSN, and every other
     /// commit starts above it.
@@ -45,7 +45,7 @@ impl ChangeReader {
     ///
     /// # Errors
     /// `55000` if that part of the change log has been overwritten, or an error from the volume.
-    pub fn next_commit(&mut self, end: &LogEnd, up_to: Lsn) -> PgResult<Option<LoggedCommit>> {
+    pub fn next_commit(&mut self, end: &ChangeLogEnd, up_to: Lsn) -> PgResult<Option<LoggedCommit>> {
         let mut place = self.cursor.place;
         while place < end.cursor.place {
             let commit;
@@ -133,9 +133,9 @@ impl ChangeReader {
             // backwards.
             let first = position.block - position.block % READ_AHEAD_BLOCKS;
             let blocks = first..first.saturating_add(READ_AHEAD_BLOCKS).min(self.relation.nblocks());
-            space.read_ahead(&self.relation, blocks, Access::Once);
+            space.read_ahead(&self.relation, blocks, AccessHint::Once);
         }
-        let pin = space.pin_with_hint(&self.relation, position.block, Access::Once)?;
+        let pin = space.pin_with_hint(&self.relation, position.block, AccessHint::Once)?;
         let page = pin.read();
         if read_page_links(&page)?.0 == position.page {
             read(&page)

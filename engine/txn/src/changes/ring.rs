@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use redoubt_buffer::fields::{u32_at, u64_at};
 use redoubt_buffer::{
-    Access, BlockNo, CHANGE_LOG_NODE, Lsn, Mtr, PinnedPage, RelKey, Relation, Space, kinds,
+    AccessHint, BlockNo, CHANGE_LOG_NODE, Lsn, Mtr, PinnedPage, RelKey, Relation, Space, kinds,
 };
 use redoubt_error::{PgError, PgResult};
 use redoubt_page::{Op, Page, PatchTarget, SLOT_BYTES};
@@ -56,14 +56,14 @@ impl LoggedCommit {
 pub(super) struct PageRing {
     relation: Arc<Relation>,
     /// Block 0, whose next-block link points to the newest page of the log.
-    head: PinnedPage,
+    head_page: PinnedPage,
     tail: PinnedPage,
     tail_page_number: u64,
     pub(super) oldest_page_number: u64,
 }
 
 /// An encoded item to append to the last page of the change log, which must have space for it.
-pub(crate) struct NewItem<'a> {
+pub(crate) struct PendingLogItem<'a> {
     ring: &'a PageRing,
     pub(crate) bytes: Vec<u8>,
 }
@@ -85,14 +85,14 @@ impl PageRing {
         let tail = space.pin(&relation, tail_block)?;
         let (tail_page_number, oldest_block) = read_page_links(&tail.read())?;
         let (oldest_page_number, _) = read_page_links(&space.pin(&relation, oldest_block)?.read())?;
-        Ok(Some(PageRing { relation, head, tail, tail_page_number, oldest_page_number }))
+        Ok(Some(PageRing { relation, head_page: head, tail, tail_page_number, oldest_page_number }))
     }
 
     pub(super) fn create(space: &Space) -> PgResult<PageRing> {
         let relation =
             space.relation(RELATION_KEY)?.map_or_else(|| space.create_relation(RELATION_KEY, 0), Ok)?;
         for block in relation.nblocks()..2 {
-            space.extend(&relation, kinds::CHANGE_LOG, &encode_special(block.into(), 1))?;
+            space.extend(&relation, kinds::CHANGE_LOG, &encode_special_space(block.into(), 1))?;
         }
         PageRing::open(space)?.ok_or_else(corrupt_log_error)
     }
@@ -103,7 +103,7 @@ impl PageRing {
 
     /// Returns the position at which the next item will be stored.
     pub(super) fn end_position(&self) -> ChangeLogPosition {
-        let block = next_block(&self.head);
+        let block = next_block(&self.head_page);
         ChangeLogPosition { page: self.tail_page_number, block, slot: self.tail.read().slot_count() }
     }
 
@@ -121,16 +121,16 @@ impl PageRing {
         };
         let next = if reuses { read_page_links(&pin.read())?.1 } else { oldest };
         // Prefetch the next page to be reused, since commits would otherwise wait for that read.
-        space.read_ahead(&self.relation, [next].into_iter().filter(|_| reuses), Access::Normal);
+        space.read_ahead(&self.relation, [next].into_iter().filter(|_| reuses), AccessHint::Normal);
         let mut mtr = space.pool().begin_mtr(3, 192)?;
-        set_next_block(&mut mtr, &self.head, block);
+        set_next_block(&mut mtr, &self.head_page, block);
         set_next_block(&mut mtr, &self.tail, block);
         let page = mtr.latch(&pin);
         mtr.change(
             page,
             &Op::Initialise {
                 kind: kinds::CHANGE_LOG,
-                special: &encode_special(self.tail_page_number + 1, next),
+                special: &encode_special_space(self.tail_page_number + 1, next),
             },
         );
         mtr.commit();
@@ -139,16 +139,20 @@ impl PageRing {
         Ok(())
     }
 
-    pub(super) fn fragment_item(&self, previous: Option<ChangeLogPosition>, changes: &[u8]) -> NewItem<'_> {
+    pub(super) fn encode_fragment_item(
+        &self,
+        previous: Option<ChangeLogPosition>,
+        changes: &[u8],
+    ) -> PendingLogItem<'_> {
         self.encode_item(previous, &[], changes)
     }
 
-    pub(super) fn commit_item(
+    pub(super) fn new_commit_item(
         &self,
         previous: Option<ChangeLogPosition>,
         commit: &LoggedCommit,
         changes: &[u8],
-    ) -> NewItem<'_> {
+    ) -> PendingLogItem<'_> {
         let words =
             [commit.xid.get(), commit.lsn.get(), commit.time_us.cast_unsigned(), commit.oldest_needed_page];
         self.encode_item(
@@ -158,18 +162,23 @@ impl PageRing {
         )
     }
 
-    fn encode_item(&self, previous: Option<ChangeLogPosition>, commit: &[u8], changes: &[u8]) -> NewItem<'_> {
+    fn encode_item(
+        &self,
+        previous: Option<ChangeLogPosition>,
+        commit: &[u8],
+        changes: &[u8],
+    ) -> PendingLogItem<'_> {
         let ChangeLogPosition { page, block, slot } =
             previous.unwrap_or(ChangeLogPosition { page: 0, block: 0, slot: 0 });
         let kind = [u8::from(!commit.is_empty())];
         let bytes =
             [&kind[..], &page.to_le_bytes(), &block.to_le_bytes(), &slot.to_le_bytes(), commit, changes]
                 .concat();
-        NewItem { ring: self, bytes }
+        PendingLogItem { ring: self, bytes }
     }
 }
 
-impl NewItem<'_> {
+impl PendingLogItem<'_> {
     pub(crate) fn add_to_mtr(&self, mtr: &mut Mtr<'_>) {
         let page = mtr.latch(&self.ring.tail);
         let slot = mtr.page(page).slot_count();
@@ -186,7 +195,7 @@ impl NewItem<'_> {
     /// requires of every commit; see `ChangeLog::commit`.
     pub(super) fn append_with_filler(&self, space: &Space) -> PgResult<Lsn> {
         let mut mtr = space.pool().begin_mtr(2, 128 + self.bytes.len())?;
-        set_next_block(&mut mtr, &self.ring.head, next_block(&self.ring.head));
+        set_next_block(&mut mtr, &self.ring.head_page, next_block(&self.ring.head_page));
         self.add_to_mtr(&mut mtr);
         Ok(mtr.commit())
     }
@@ -243,6 +252,6 @@ fn set_next_block(mtr: &mut Mtr<'_>, from: &PinnedPage, to: BlockNo) {
     );
 }
 
-fn encode_special(page: u64, next: BlockNo) -> Vec<u8> {
+fn encode_special_space(page: u64, next: BlockNo) -> Vec<u8> {
     [&page.to_le_bytes()[..], &next.to_le_bytes()].concat()
 }

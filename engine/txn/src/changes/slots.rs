@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::ring::PageRing;
 use super::state_store::StateRecord;
-use super::{ChangeLog, ChangeLogCursor, ChangeLogState, ChangeReader, LogEnd};
+use super::{ChangeLog, ChangeLogCursor, ChangeLogEnd, ChangeLogState, ChangeReader};
 use crate::manager::now_us;
 use crate::{Backend, CommandId, Snapshot, TxnManager, Xid};
 
@@ -127,7 +127,12 @@ impl TxnManager {
     ///
     /// # Errors
     /// `42710` if the name is in use, `53400` if the limit is reached, or an error from the volume.
-    pub fn reserve_slot(&self, definition: SlotDefinition, pid: i32, limit: usize) -> PgResult<AcquiredSlot> {
+    pub fn reserve_slot_name(
+        &self,
+        definition: SlotDefinition,
+        pid: i32,
+        limit: usize,
+    ) -> PgResult<AcquiredSlot> {
         let (log, name) = (&self.inner.change_log, definition.name.clone());
         let mut state = log.state.lock();
         if state.slots.contains_key(&name) {
@@ -213,14 +218,14 @@ impl AcquiredSlot {
         let (txns, pool) = (&self.txns, self.txns.space().pool());
         // Any transaction that is assigned an ID after this sees the slot, because both write the same counter.
         txns.inner.next_xid.fetch_add(0, std::sync::atomic::Ordering::AcqRel);
-        for xid in (txns.settled_watermark().get()..txns.next_xid().get()).map(Xid::new) {
+        for xid in (txns.advance_settled_xid_watermark().get()..txns.next_xid().get()).map(Xid::new) {
             txns.wait_for_xid(backend, xid)?;
-            txns.depend_on_xid(backend, xid);
+            txns.add_commit_dependency(backend, xid);
         }
         let mut state = txns.inner.change_log.state.lock();
         pool.wait_durable(state.last_commit_lsn)?;
         let snapshot = txns.take_snapshot(backend, command)?;
-        let cursor = state.end_cursor_excluding(Xid::INVALID);
+        let cursor = state.end_cursor_as_if_committed(Xid::INVALID);
         let written = self.store_position(&mut state, cursor, snapshot.lsn())?;
         drop(state);
         pool.wait_durable(written).map(|()| snapshot)
@@ -252,7 +257,7 @@ impl AcquiredSlot {
     ///
     /// # Errors
     /// `55000` if that position has been overwritten.
-    pub fn reader(&self) -> PgResult<ChangeReader> {
+    pub fn open_change_reader(&self) -> PgResult<ChangeReader> {
         self.txns.inner.change_log.state.lock().check_not_invalidated(&self.definition.name)?;
         let cursor = self.lock_slot().cursor;
         ChangeReader::new(self.txns.clone(), self.definition.clone(), cursor)
@@ -267,14 +272,16 @@ impl AcquiredSlot {
     /// Returns the current end of the change log, after waiting until it is durable.
     ///
     /// # Errors
-    /// Same as [`AcquiredSlot::reader`]. Also fails if this instance is fenced.
-    pub fn log_end(&self) -> PgResult<LogEnd> {
+    /// Same as [`AcquiredSlot::open_change_reader`]. Also fails if this instance is fenced.
+    pub fn log_end(&self) -> PgResult<ChangeLogEnd> {
         let log = &self.txns.inner.change_log;
         let state = log.state.lock();
         // Changes are not logged for an invalidated slot, even if its reader is ahead of the overwritten pages.
         state.check_not_invalidated(&self.definition.name)?;
-        let end =
-            LogEnd { cursor: state.end_cursor_excluding(Xid::INVALID), lsn: log.complete_up_to_lsn(&state) };
+        let end = ChangeLogEnd {
+            cursor: state.end_cursor_as_if_committed(Xid::INVALID),
+            lsn: log.complete_up_to_lsn(&state),
+        };
         drop(state);
         log.space.pool().wait_durable(end.lsn).map(|()| end)
     }
@@ -283,9 +290,9 @@ impl AcquiredSlot {
     /// must be durable for the confirmation to persist.
     ///
     /// # Errors
-    /// Same as [`AcquiredSlot::reader`], or an error from the volume.
+    /// Same as [`AcquiredSlot::open_change_reader`], or an error from the volume.
     pub fn confirm(&self, lsn: Lsn) -> PgResult<Lsn> {
-        let (mut reader, end) = (self.reader()?, self.log_end()?);
+        let (mut reader, end) = (self.open_change_reader()?, self.log_end()?);
         let (lsn, before) = (lsn.min(end.lsn).max(self.confirmed_lsn()), reader.cursor);
         while reader.next_commit(&end, lsn)?.is_some() {}
         if reader.cursor == before {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::origins::OriginProgress;
 use super::slots::Slot;
-use crate::commit_record::mark_time;
+use crate::commit_record::log_current_timestamp_record;
 
 const RELATION_KEY: RelKey = RelKey::main(REPLICATION_STATE_NODE);
 
@@ -47,7 +47,7 @@ impl ReplicationStateStore {
     }
 
     pub(super) fn erase(&mut self, space: &Space, block: BlockNo) -> PgResult<Lsn> {
-        mark_time(space)?;
+        log_current_timestamp_record(space)?;
         write_page(space, block, &[]).inspect(|_| self.free_blocks.push(block))
     }
 }
@@ -55,7 +55,7 @@ impl ReplicationStateStore {
 impl StateRecord {
     pub(super) fn write(&self, space: &Space, block: BlockNo) -> PgResult<Lsn> {
         if !matches!(self, Self::Origin(origin) if origin.depends_on_commit()) {
-            mark_time(space)?;
+            log_current_timestamp_record(space)?;
         }
         write_page(space, block, &serde_json::to_vec(self).expect("a record has only strings and numbers"))
     }

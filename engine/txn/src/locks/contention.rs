@@ -19,12 +19,12 @@ pub(super) struct LockContention {
 }
 
 /// One backend's lock wait, as tracked by [`LockContention`].
-pub(super) struct CountedWait<'a> {
+pub(super) struct TrackedLockWait<'a> {
     contention: &'a LockContention,
     start: Instant,
     last_ended_wait_count: usize,
-    /// The time at which [`CountedWait::recheck`] is next due, or `None` once the lock wait no longer counts toward the
-    /// measure of lock contention.
+    /// The time at which [`TrackedLockWait::recheck_contention`] is next due, or `None` once the lock wait no longer
+    /// counts toward the measure of lock contention.
     pub(super) recheck_at: Option<Instant>,
 }
 
@@ -33,10 +33,10 @@ impl LockContention {
         self.waiter_count.load(Ordering::Relaxed)
     }
 
-    pub(super) fn register_wait(&self, start: Instant) -> CountedWait<'_> {
+    pub(super) fn register_wait(&self, start: Instant) -> TrackedLockWait<'_> {
         self.waiter_count.fetch_add(1, Ordering::Relaxed);
         let last_ended_wait_count = self.ended_wait_count.load(Ordering::Relaxed);
-        CountedWait {
+        TrackedLockWait {
             contention: self,
             start,
             last_ended_wait_count,
@@ -45,10 +45,10 @@ impl LockContention {
     }
 }
 
-impl CountedWait<'_> {
+impl TrackedLockWait<'_> {
     /// Decides whether the lock wait still counts as contention. `last_progress` is when the wait began, or was last
     /// moved to a new version of its row.
-    pub(super) fn recheck(&mut self, now: Instant, last_progress: Instant) {
+    pub(super) fn recheck_contention(&mut self, now: Instant, last_progress: Instant) {
         if self.recheck_at.take_if(|at| *at <= now).is_none() {
             return;
         }
@@ -64,7 +64,7 @@ impl CountedWait<'_> {
     }
 }
 
-impl Drop for CountedWait<'_> {
+impl Drop for TrackedLockWait<'_> {
     fn drop(&mut self) {
         self.contention.ended_wait_count.fetch_add(1, Ordering::Relaxed);
         self.contention.waiter_count.fetch_sub(usize::from(self.recheck_at.is_some()), Ordering::Relaxed);
@@ -83,13 +83,13 @@ mod tests {
         {
             let mut wait = contention.register_wait(start);
             drop(others_end.then(|| contention.register_wait(start)));
-            wait.recheck(start + after, start);
+            wait.recheck_contention(start + after, start);
             assert_eq!(contention.waiter_count(), counted);
         }
         assert_eq!(contention.waiter_count(), 0);
         let mut wait = contention.register_wait(start);
         drop(contention.register_wait(start));
-        wait.recheck(start + 9 * MAX_COUNTED_WAIT, start + 9 * MAX_COUNTED_WAIT - STALL_TIMEOUT);
+        wait.recheck_contention(start + 9 * MAX_COUNTED_WAIT, start + 9 * MAX_COUNTED_WAIT - STALL_TIMEOUT);
         assert_eq!(contention.waiter_count(), 1, "a long queue that moves");
     }
 }

@@ -35,7 +35,7 @@ pub(super) fn find_deadlock(
     shards: &mut [MutexGuard<'_, Shard>],
     checking_backend: &Arc<Backend>,
 ) -> Option<PgError> {
-    if !is_awaited_by_a_holder(shards, checking_backend.awaited_lock_tag()?) {
+    if !has_holder_wait_cycle(shards, checking_backend.awaited_lock_tag()?) {
         return None;
     }
     let cycle = find_cycle(shards, checking_backend)?;
@@ -51,7 +51,7 @@ pub(super) fn find_deadlock(
 /// Whether a holder of the lock `start` is itself waiting for that same lock, directly or through the holders of other
 /// locks. If not, none of the lock's waiters can be in a deadlock. This test is cheap, because it examines no wait
 /// queue.
-fn is_awaited_by_a_holder(shards: &[MutexGuard<'_, Shard>], start: LockTag) -> bool {
+fn has_holder_wait_cycle(shards: &[MutexGuard<'_, Shard>], start: LockTag) -> bool {
     let (mut reached, mut open) = (FxHashSet::default(), vec![start]);
     while let Some(tag) = open.pop() {
         let holders = shards.iter().filter_map(|shard| shard.get(&tag)).flat_map(|lock| lock.holders());
@@ -130,7 +130,7 @@ impl QueueReordering<'_, '_> {
     fn wake_reordered_queues(self) {
         for (tag, _) in self.original_queues {
             let lock = self.shards.iter_mut().find_map(|shard| shard.get_mut(&tag));
-            lock.expect("the lock is waited for").wake_queue();
+            lock.expect("the lock is waited for").grant_to_waiters();
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::locks::{LockMode, LockModeSet, LockScope, LockTag};
 pub(crate) struct HeldLocks {
     by_tag: FxHashMap<LockTag, HeldModes>,
     /// Each transaction-scoped lock, listed once with the depth of its (sub)transaction. Deeper ones come last.
-    acquisition_order: Vec<(u32, LockTag, LockMode)>,
+    transaction_locks: Vec<(u32, LockTag, LockMode)>,
 }
 
 #[derive(Default)]
@@ -31,7 +31,7 @@ impl HeldModes {
     }
 
     /// Records that `mode` is held with the given scope. If the scope is a transaction that did not hold the mode yet,
-    /// returns its subtransaction depth, for the caller to record in `acquisition_order`.
+    /// returns its subtransaction depth, for the caller to record in `transaction_locks`.
     fn add(&mut self, mode: LockMode, scope: LockScope) -> Option<u32> {
         let LockScope::Transaction { depth } = scope else {
             self.session_counts[mode as usize] += 1;
@@ -47,13 +47,13 @@ impl HeldModes {
 /// The result of releasing a lock in the backend's own records, which determines whether the shared lock table must be
 /// updated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ReleaseResult {
+pub(super) enum LocalReleaseResult {
     /// The backend still holds the lock, so the shared lock table is unchanged.
     StillHeld,
     /// The lock was held on the fast path, so the shared lock table is unchanged.
-    FastPath,
+    ReleasedOnFastPath,
     /// The lock must be removed from the shared table.
-    SharedTable,
+    MustRemoveFromSharedTable,
 }
 
 impl HeldLocks {
@@ -65,7 +65,7 @@ impl HeldLocks {
             return false;
         }
         if let Some(depth) = held.add(mode, scope) {
-            self.acquisition_order.push((depth, tag, mode));
+            self.transaction_locks.push((depth, tag, mode));
         }
         true
     }
@@ -83,7 +83,7 @@ impl HeldLocks {
             held.shared_table_modes = held.shared_table_modes.union(LockModeSet::single(mode));
         }
         if let Some(depth) = held.add(mode, scope) {
-            self.acquisition_order.push((depth, tag, mode));
+            self.transaction_locks.push((depth, tag, mode));
         }
     }
 
@@ -91,14 +91,14 @@ impl HeldLocks {
     pub(super) fn release_if_all_fast_path(&mut self) -> bool {
         /// The maximum ratio of the hash table's capacity to the number of entries used. A larger table is shrunk,
         /// because clearing it takes time proportional to its capacity.
-        const MAX_CAPACITY_FACTOR: usize = 32;
+        const MAX_CAPACITY_TO_LEN_RATIO: usize = 32;
         let used = self.by_tag.len();
         let is_fast =
             self.by_tag.values().all(|held| held.shared_table_modes.union(held.session_modes).is_empty());
         if is_fast && used > 0 {
             self.by_tag.clear();
-            self.acquisition_order.clear();
-            if self.by_tag.capacity() > MAX_CAPACITY_FACTOR * used {
+            self.transaction_locks.clear();
+            if self.by_tag.capacity() > MAX_CAPACITY_TO_LEN_RATIO * used {
                 self.by_tag.shrink_to(used);
             }
         }
@@ -117,19 +117,19 @@ impl HeldLocks {
     pub(super) fn release_last_deeper_than(
         &mut self,
         depth: u32,
-    ) -> Option<(LockTag, LockMode, ReleaseResult)> {
-        let &(at, tag, mode) = self.acquisition_order.last()?;
+    ) -> Option<(LockTag, LockMode, LocalReleaseResult)> {
+        let &(at, tag, mode) = self.transaction_locks.last()?;
         if at <= depth {
             return None;
         }
-        self.acquisition_order.pop();
+        self.transaction_locks.pop();
         let held = self.by_tag.get_mut(&tag).expect("what is in the log is held");
         held.transaction_modes = held.transaction_modes.without(LockModeSet::single(mode));
         Some((tag, mode, self.finish_release(tag, mode)))
     }
 
     /// Releases one session-level acquisition. Returns `None` if the session does not hold the lock.
-    pub(super) fn release_session(&mut self, tag: LockTag, mode: LockMode) -> Option<ReleaseResult> {
+    pub(super) fn release_session(&mut self, tag: LockTag, mode: LockMode) -> Option<LocalReleaseResult> {
         let held = self.by_tag.get_mut(&tag)?;
         let count = &mut held.session_counts[mode as usize];
         *count = count.checked_sub(1)?;
@@ -140,9 +140,9 @@ impl HeldLocks {
     }
 
     /// Releases one mode before the end of its transaction. The search starts with the most recently acquired lock.
-    pub(super) fn release_early(&mut self, tag: LockTag, mode: LockMode) -> Option<ReleaseResult> {
-        let place = self.acquisition_order.iter().rposition(|&(_, t, m)| t == tag && m == mode)?;
-        self.acquisition_order.remove(place);
+    pub(super) fn release_early(&mut self, tag: LockTag, mode: LockMode) -> Option<LocalReleaseResult> {
+        let place = self.transaction_locks.iter().rposition(|&(_, t, m)| t == tag && m == mode)?;
+        self.transaction_locks.remove(place);
         let held = self.by_tag.get_mut(&tag).expect("what is in the log is held");
         held.transaction_modes = held.transaction_modes.without(LockModeSet::single(mode));
         Some(self.finish_release(tag, mode))
@@ -158,14 +158,14 @@ impl HeldLocks {
 
     /// Returns the locks that the transaction holds, or `None` if one of the same objects is also locked at session
     /// level.
-    pub(crate) fn transferable_locks(&self) -> Option<Vec<(LockTag, LockMode)>> {
+    pub(crate) fn locks_transferable_to_prepared(&self) -> Option<Vec<(LockTag, LockMode)>> {
         let is_free = |tag: &LockTag| self.by_tag[tag].session_counts.iter().all(|count| *count == 0);
-        self.acquisition_order.iter().map(|(_, tag, mode)| is_free(tag).then_some((*tag, *mode))).collect()
+        self.transaction_locks.iter().map(|(_, tag, mode)| is_free(tag).then_some((*tag, *mode))).collect()
     }
 
     /// Reassigns the locks of a committed subtransaction to its parent at `depth`.
     pub(super) fn reassign_to_parent(&mut self, depth: u32) {
-        let deeper = self.acquisition_order.iter_mut().rev().take_while(|(at, _, _)| *at > depth);
+        let deeper = self.transaction_locks.iter_mut().rev().take_while(|(at, _, _)| *at > depth);
         deeper.for_each(|(at, _, _)| *at = depth);
     }
 
@@ -202,16 +202,20 @@ impl HeldLocks {
     }
 
     /// Determines the result of a release, and removes the entry if no mode is held any more.
-    fn finish_release(&mut self, tag: LockTag, mode: LockMode) -> ReleaseResult {
+    fn finish_release(&mut self, tag: LockTag, mode: LockMode) -> LocalReleaseResult {
         let held = self.by_tag.get_mut(&tag).expect("the caller has just changed it");
         if held.modes().contains(mode) {
-            return ReleaseResult::StillHeld;
+            return LocalReleaseResult::StillHeld;
         }
         let was_shared = held.shared_table_modes.contains(mode);
         held.shared_table_modes = held.shared_table_modes.without(LockModeSet::single(mode));
         if held.modes().is_empty() {
             self.by_tag.remove(&tag);
         }
-        if was_shared { ReleaseResult::SharedTable } else { ReleaseResult::FastPath }
+        if was_shared {
+            LocalReleaseResult::MustRemoveFromSharedTable
+        } else {
+            LocalReleaseResult::ReleasedOnFastPath
+        }
     }
 }

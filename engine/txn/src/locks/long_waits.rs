@@ -3,19 +3,19 @@
 use std::sync::Arc;
 
 use crate::backend::Backend;
-use crate::locks::{LastWait, LockManager};
+use crate::locks::{LastLockWait, LockManager};
 use crate::transaction::Txn;
 
 /// The callback that receives reports of long lock waits. It is called on the waiting thread, with no latch or lock
 /// table mutex held.
-pub type LongWaitCallback = Arc<dyn Fn(LongWait) + Send + Sync>;
+pub type LongLockWaitCallback = Arc<dyn Fn(LongWaitReport) + Send + Sync>;
 
 /// A report about a long wait.
-pub struct LongWait {
+pub struct LongWaitReport {
     /// The log message, naming the process, the lock, and the time waited.
     pub message: String,
     /// The process IDs of the lock's holders and of its waiters, or `None` if the lock has been granted.
-    pub holders_and_queue: Option<(Vec<i32>, Vec<i32>)>,
+    pub holder_and_waiter_pids: Option<(Vec<i32>, Vec<i32>)>,
     /// The row that is being waited for, if any.
     pub row: Option<RowWait>,
 }
@@ -54,15 +54,15 @@ pub enum RowAction {
 }
 
 #[derive(Default)]
-pub(crate) struct WaitLogging {
-    pub(crate) callback: Option<LongWaitCallback>,
+pub(crate) struct LockWaitLogState {
+    pub(crate) callback: Option<LongLockWaitCallback>,
     awaited_row: Option<RowWait>,
 }
 
 impl Txn {
     /// Runs `wait`, attributing any long lock waits that it logs to `row`.
     #[cold]
-    pub fn with_row_wait<T>(&self, row: RowWait, wait: impl FnOnce() -> T) -> T {
+    pub fn with_awaited_row<T>(&self, row: RowWait, wait: impl FnOnce() -> T) -> T {
         self.backend().wait_log.lock().awaited_row = Some(row);
         let result = wait();
         self.backend().wait_log.lock().awaited_row = None;
@@ -77,7 +77,7 @@ impl LockManager {
         let logging = backend.wait_log.lock();
         let (Some(log), row) = (logging.callback.clone(), logging.awaited_row) else { return };
         drop(logging);
-        let LastWait { tag, mode, since, .. } = backend.last_wait();
+        let LastLockWait { tag, mode, since, .. } = backend.last_lock_wait();
         let (pid, mode, waited_ms) = (backend.pid(), mode.name(), since.elapsed().as_secs_f64() * 1e3);
         let holders_and_queue = (!is_granted).then(|| {
             let shard = self.lock_shard(tag);
@@ -89,6 +89,6 @@ impl LockManager {
             (holders, queue)
         });
         let message = format!("process {pid} {action} {mode} on {tag} after {waited_ms:.3} ms");
-        log(LongWait { message, holders_and_queue, row });
+        log(LongWaitReport { message, holder_and_waiter_pids: holders_and_queue, row });
     }
 }

@@ -10,11 +10,11 @@ use redoubt_buffer::Lsn;
 use redoubt_error::PgResult;
 use rustc_hash::{FxHashMap, FxHasher};
 
-use crate::active::HeldResource;
+use crate::active::HeldResourceKind;
 use crate::backend::{Backend, BackendRegistry};
 use crate::interrupts::Interrupt;
 use crate::locks::contention::LockContention;
-use crate::locks::held::ReleaseResult;
+use crate::locks::held::LocalReleaseResult;
 use crate::locks::shard::{Lock, start_waiting};
 use crate::locks::{LockMode, LockOutcome, LockScope, LockTag, LockWait};
 use crate::manager::TxnManagerState;
@@ -45,13 +45,13 @@ pub struct LockManager {
 struct StrongLockSlot {
     /// The number of strong locks held or requested. While it is nonzero, weak locks must use the shared lock table
     /// instead of the fast path.
-    count: AtomicU32,
+    strong_lock_count: AtomicU32,
     /// The LSN of the latest commit that released a strong lock. Transactions that take the lock afterwards depend on
     /// that commit becoming durable.
-    strong_release_lsn: AtomicU64,
+    strong_lock_release_lsn: AtomicU64,
     /// The LSN of the latest commit that released an ACCESS EXCLUSIVE lock, the only mode that conflicts with a query.
     ///
-    /// Queries depend on this instead of `strong_release_lsn`, so that they do not wait for an ANALYZE or a CREATE
+    /// Queries depend on this instead of `strong_lock_release_lsn`, so that they do not wait for an ANALYZE or a CREATE
     /// INDEX to become durable. Such a wait would never end while storage has no write quorum.
     access_exclusive_release_lsn: AtomicU64,
 }
@@ -117,8 +117,8 @@ impl LockManager {
                 return Ok(LockOutcome::AlreadyHeld);
             }
             let is_fast = mode.is_weak() && tag.has_fast_path();
-            backend.active_bits.set(HeldResource::FastPathLocks);
-            if is_fast && self.strong_lock_slot(tag).count.load(Ordering::SeqCst) == 0 {
+            backend.active_bitmap_handle.set(HeldResourceKind::FastPathLocks);
+            if is_fast && self.strong_lock_slot(tag).strong_lock_count.load(Ordering::SeqCst) == 0 {
                 held.record_acquired(tag, mode, scope, false);
                 drop(held);
                 self.depend_on_releasing_commits(backend, tag, mode);
@@ -142,18 +142,18 @@ impl LockManager {
     ) -> PgResult<LockOutcome> {
         let is_strong = mode.is_strong() && tag.has_fast_path();
         if is_strong {
-            self.strong_lock_slot(tag).count.fetch_add(1, Ordering::SeqCst);
+            self.strong_lock_slot(tag).strong_lock_count.fetch_add(1, Ordering::SeqCst);
         }
         let (granted, is_stuck) = {
             let mut shard = self.lock_shard(tag);
             let lock = shard.entry(tag).or_default();
             if is_strong {
                 // Later weak lockers see the count. Earlier weak locks are moved to the shared table here.
-                self.backends.for_each_active(HeldResource::FastPathLocks, |other| {
+                self.backends.for_each_possible_holder(HeldResourceKind::FastPathLocks, |other| {
                     let mut held = other.held_locks.lock();
                     held.move_weak_to_shared_table(tag).iter().for_each(|weak| lock.grant(other, weak));
                     if !held.has_fast_path_locks() {
-                        other.active_bits.clear(HeldResource::FastPathLocks);
+                        other.active_bitmap_handle.clear(HeldResourceKind::FastPathLocks);
                     }
                 });
             }
@@ -187,7 +187,7 @@ impl LockManager {
             }
             not_granted => {
                 if is_strong {
-                    self.strong_lock_slot(tag).count.fetch_sub(1, Ordering::SeqCst);
+                    self.strong_lock_slot(tag).strong_lock_count.fetch_sub(1, Ordering::SeqCst);
                 }
                 not_granted.map(|_| LockOutcome::NotAvailable)
             }
@@ -197,7 +197,7 @@ impl LockManager {
     /// Grants a prepared transaction a lock that it held before, regardless of other holders and waiters.
     pub(crate) fn grant(&self, backend: &Arc<Backend>, tag: LockTag, mode: LockMode) {
         if mode.is_strong() && tag.has_fast_path() {
-            self.strong_lock_slot(tag).count.fetch_add(1, Ordering::SeqCst);
+            self.strong_lock_slot(tag).strong_lock_count.fetch_add(1, Ordering::SeqCst);
         }
         let mut shard = self.lock_shard(tag);
         shard.entry(tag).or_default().grant(backend, mode);
@@ -207,7 +207,7 @@ impl LockManager {
     /// Transfers the lock on `xid` to `backend`, so that its waiters now wait for that backend.
     pub(crate) fn transfer_xid_lock(&self, xid: Xid, backend: &Arc<Backend>) {
         let tag = LockTag::Transaction(xid);
-        self.lock_shard(tag).entry(tag).and_modify(|lock| lock.change_owner(backend));
+        self.lock_shard(tag).entry(tag).and_modify(|lock| lock.set_sole_holder(backend));
     }
 
     /// Terminates the sessions that hold a conflicting lock. Used when a read replica is promoted, because its sessions
@@ -358,7 +358,7 @@ impl LockManager {
     /// Releases one acquisition of a session-level lock. Returns whether the session held it.
     pub fn release_session_lock(&self, backend: &Arc<Backend>, tag: LockTag, mode: LockMode) -> bool {
         let Some(released) = backend.held_locks.lock().release_session(tag, mode) else { return false };
-        self.release_shared_state(backend, tag, mode, released, backend.dependency_lsn());
+        self.release_in_shared_lock_table(backend, tag, mode, released, backend.dependency_lsn());
         true
     }
 
@@ -367,7 +367,7 @@ impl LockManager {
     pub fn release_before_txn_end(&self, backend: &Arc<Backend>, tag: LockTag, mode: LockMode) {
         let released = backend.held_locks.lock().release_early(tag, mode);
         let released = released.expect("what is released early was acquired by this transaction");
-        self.release_shared_state(backend, tag, mode, released, Lsn::ZERO);
+        self.release_in_shared_lock_table(backend, tag, mode, released, Lsn::ZERO);
     }
 
     /// Releases all session-level locks (`pg_advisory_unlock_all`).
@@ -394,7 +394,7 @@ impl LockManager {
         loop {
             let popped = backend.held_locks.lock().release_last_deeper_than(depth);
             let Some((tag, mode, released)) = popped else { return };
-            self.release_shared_state(backend, tag, mode, released, lsn);
+            self.release_in_shared_lock_table(backend, tag, mode, released, lsn);
         }
     }
 
@@ -403,30 +403,30 @@ impl LockManager {
     }
 
     /// Updates the state shared between backends, after a backend has removed a lock from its own list of held locks.
-    fn release_shared_state(
+    fn release_in_shared_lock_table(
         &self,
         backend: &Backend,
         tag: LockTag,
         mode: LockMode,
-        released: ReleaseResult,
+        released: LocalReleaseResult,
         lsn: Lsn,
     ) {
-        if released == ReleaseResult::StillHeld {
+        if released == LocalReleaseResult::StillHeld {
             return;
         }
         let slot = self.strong_lock_slot(tag);
         if !mode.is_weak() && lsn > Lsn::ZERO {
             // Record the LSN before releasing the lock, so that the next holder sees it.
-            slot.strong_release_lsn.fetch_max(lsn.get(), Ordering::AcqRel);
+            slot.strong_lock_release_lsn.fetch_max(lsn.get(), Ordering::AcqRel);
             if mode == LockMode::AccessExclusive {
                 slot.access_exclusive_release_lsn.fetch_max(lsn.get(), Ordering::AcqRel);
             }
         }
-        if released == ReleaseResult::SharedTable {
+        if released == LocalReleaseResult::MustRemoveFromSharedTable {
             Self::release_in_shard(&mut self.lock_shard(tag), backend, tag, mode);
         }
         if mode.is_strong() && tag.has_fast_path() {
-            slot.count.fetch_sub(1, Ordering::SeqCst);
+            slot.strong_lock_count.fetch_sub(1, Ordering::SeqCst);
         }
     }
 
@@ -446,7 +446,7 @@ impl LockManager {
         let released = if mode == LockMode::AccessShare {
             &slot.access_exclusive_release_lsn
         } else {
-            &slot.strong_release_lsn
+            &slot.strong_lock_release_lsn
         };
         backend.depend_on_commit(Lsn::new(released.load(Ordering::Acquire)));
         if mode.is_strong() {
@@ -483,7 +483,7 @@ impl LockManager {
             for (&tag, lock) in shard.iter() {
                 let waits = lock.queue.iter().map(|waiter| LockInfo {
                     granted: false,
-                    wait_start: Some(waiter.backend.last_wait().since),
+                    wait_start: Some(waiter.backend.last_lock_wait().since),
                     ..granted_lock_info(tag, waiter.mode, &waiter.backend, false)
                 });
                 list.extend(waits);

@@ -61,7 +61,7 @@ impl<'a> TupleLock<'a> {
         if !backend.is_lock_granted.load(Ordering::SeqCst) {
             locks.wait(backend, false)?;
         }
-        self.held_tag = Some(backend.last_wait().tag);
+        self.held_tag = Some(backend.last_lock_wait().tag);
         Ok(())
     }
 
@@ -104,7 +104,7 @@ impl<'a> TupleLock<'a> {
         let (lock, now) = (target.entry(to).or_default(), Instant::now());
         lock.queue.reserve(moved.len() + 1);
         for waiter in caller_waiter.into_iter().chain(moved) {
-            let has_no_timer = waiter.backend.last_wait().is_deadlock_checked;
+            let has_no_timer = waiter.backend.last_lock_wait().is_deadlock_checked;
             start_waiting(&waiter.backend, to, waiter.mode, now);
             if has_no_timer {
                 waiter.backend.interrupts().wake();
@@ -112,7 +112,7 @@ impl<'a> TupleLock<'a> {
             let ahead = lock.queue.iter().rposition(|other| other.arrival_number < waiter.arrival_number);
             lock.queue.insert(ahead.map_or(0, |place| place + 1), waiter);
         }
-        lock.wake_queue();
+        lock.grant_to_waiters();
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use crate::backend::Backend;
-use crate::locks::{LastWait, LockMode, LockModeSet, LockTag};
+use crate::locks::{LastLockWait, LockMode, LockModeSet, LockTag};
 
 #[derive(Default)]
 pub(super) struct Lock {
@@ -84,7 +84,7 @@ impl Lock {
     }
 
     /// Makes `backend` the only holder of a transaction ID lock.
-    pub(super) fn change_owner(&mut self, backend: &Arc<Backend>) {
+    pub(super) fn set_sole_holder(&mut self, backend: &Arc<Backend>) {
         (self.holders, self.granted_counts) = Default::default();
         self.grant(backend, LockMode::Exclusive);
     }
@@ -100,7 +100,7 @@ impl Lock {
             self.holders.swap_remove(place);
         }
         self.granted_counts[mode as usize] -= 1;
-        self.wake_queue();
+        self.grant_to_waiters();
     }
 
     /// Grants the lock and returns true, or queues the backend and returns false. As in PostgreSQL's `ProcSleep`, a
@@ -155,12 +155,12 @@ impl Lock {
         if let Some(place) = place {
             self.queue.remove(place);
             backend.last_wait.lock().has_ended = true;
-            self.wake_queue();
+            self.grant_to_waiters();
         }
     }
 
     /// Grants the lock to as many waiters as possible, in queue order. No waiter overtakes a conflicting one.
-    pub(super) fn wake_queue(&mut self) {
+    pub(super) fn grant_to_waiters(&mut self) {
         let mut ahead = LockModeSet::default();
         let mut at = 0;
         while at < self.queue.len() {
@@ -188,7 +188,7 @@ impl Lock {
 /// Records that a backend is waiting for `tag`. The caller must hold the shard's lock.
 pub(super) fn start_waiting(backend: &Backend, tag: LockTag, mode: LockMode, since: Instant) {
     backend.is_lock_granted.store(false, Ordering::SeqCst);
-    *backend.last_wait.lock() = LastWait {
+    *backend.last_wait.lock() = LastLockWait {
         tag,
         mode,
         since,

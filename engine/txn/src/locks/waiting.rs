@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use redoubt_buffer::{WaitTotals, blocking};
+use redoubt_buffer::{WaitTotals, run_blocking};
 use redoubt_error::{PgError, PgResult, code};
 
 use crate::backend::Backend;
@@ -25,7 +25,7 @@ const MAX_WAIT_CHAIN_LENGTH: usize = 24;
 /// locked. Moving to a later version of a row starts a new wait; in PostgreSQL, too, the timeouts restart at each
 /// version.
 #[derive(Clone, Copy)]
-pub(crate) struct LastWait {
+pub(crate) struct LastLockWait {
     pub(super) tag: LockTag,
     pub(super) mode: LockMode,
     pub(super) since: Instant,
@@ -36,7 +36,7 @@ pub(crate) struct LastWait {
     pub(super) has_ended: bool,
 }
 
-impl Default for LastWait {
+impl Default for LastLockWait {
     fn default() -> Self {
         let tag = LockTag::Transaction(Xid::INVALID);
         Self {
@@ -51,12 +51,12 @@ impl Default for LastWait {
 }
 
 impl Backend {
-    pub(super) fn last_wait(&self) -> LastWait {
+    pub(super) fn last_lock_wait(&self) -> LastLockWait {
         *self.last_wait.lock()
     }
 
     pub(crate) fn awaited_lock(&self) -> Option<(LockTag, LockMode)> {
-        let wait = self.last_wait();
+        let wait = self.last_lock_wait();
         (!wait.has_ended).then_some((wait.tag, wait.mode))
     }
 }
@@ -73,8 +73,8 @@ impl LockManager {
             victim.last_wait.lock().is_deadlock_suspected = true;
             victim.interrupts().wake();
         }
-        let result = blocking(|| self.sleep_until_granted(backend));
-        let LastWait { tag, since, .. } = backend.last_wait();
+        let result = run_blocking(|| self.sleep_until_granted(backend));
+        let LastLockWait { tag, since, .. } = backend.last_lock_wait();
         if let Some(totals) = Self::wait_totals(tag.type_name()) {
             totals.add(since.elapsed());
         }
@@ -103,9 +103,11 @@ impl LockManager {
             }
             let holder = self.lock_shard(tag).get(&tag)?.conflicting_holders(waiter, mode).next()?.clone();
             if let Some(first) = chain.iter().position(|member| Arc::ptr_eq(member, &holder)) {
-                let unchecked =
-                    chain.into_iter().skip(first).filter(|member| !member.last_wait().is_deadlock_checked);
-                return unchecked.min_by_key(|member| member.last_wait().since);
+                let unchecked = chain
+                    .into_iter()
+                    .skip(first)
+                    .filter(|member| !member.last_lock_wait().is_deadlock_checked);
+                return unchecked.min_by_key(|member| member.last_lock_wait().since);
             }
             chain.push(holder);
         }
@@ -116,13 +118,13 @@ impl LockManager {
     /// granted in the meantime.
     fn abandon_wait(&self, backend: &Backend, reason: impl FnOnce() -> PgResult<()>) -> PgResult<()> {
         let (tag, mut shard) = loop {
-            let tag = backend.last_wait().tag;
+            let tag = backend.last_lock_wait().tag;
             let shard = self.lock_shard(tag);
-            if backend.last_wait().tag == tag {
+            if backend.last_lock_wait().tag == tag {
                 break (tag, shard);
             }
         };
-        if backend.last_wait().has_ended {
+        if backend.last_lock_wait().has_ended {
             return Ok(());
         }
         reason().inspect_err(|_| leave_queue(&mut shard, backend, tag))
@@ -130,7 +132,7 @@ impl LockManager {
 
     fn sleep_until_granted(&self, backend: &Arc<Backend>) -> PgResult<()> {
         let is_granted = || backend.is_lock_granted.load(Ordering::SeqCst);
-        let mut counted = self.contention.register_wait(backend.last_wait().since);
+        let mut counted = self.contention.register_wait(backend.last_lock_wait().since);
         while !is_granted() {
             if backend.interrupts().is_pending() {
                 // An interrupt is consumed only under the shard's lock, so a simultaneous grant cannot cause it to be
@@ -138,9 +140,9 @@ impl LockManager {
                 self.abandon_wait(backend, || backend.check_for_interrupts())?;
                 continue;
             }
-            let (LastWait { since, is_deadlock_suspected, is_deadlock_checked, .. }, now) =
-                (backend.last_wait(), Instant::now());
-            counted.recheck(now, since);
+            let (LastLockWait { since, is_deadlock_suspected, is_deadlock_checked, .. }, now) =
+                (backend.last_lock_wait(), Instant::now());
+            counted.recheck_contention(now, since);
             let give_up = backend.lock_timeout().map(|timeout| since + timeout);
             if give_up.is_some_and(|at| at <= now) {
                 let message = "canceling statement due to lock timeout";
@@ -152,7 +154,7 @@ impl LockManager {
                 backend.last_wait.lock().is_deadlock_checked = true;
                 if let Some(deadlock) = find_deadlock(&mut shards, backend) {
                     // Leave the queue before unlocking the shards, or the same cycle could get a second victim.
-                    let tag = backend.last_wait().tag;
+                    let tag = backend.last_lock_wait().tag;
                     leave_queue(&mut shards[shard_index(tag)], backend, tag);
                     drop(shards);
                     self.log_wait(backend, "detected deadlock while waiting for", false);
@@ -163,13 +165,13 @@ impl LockManager {
                 continue;
             }
             let until = [check, give_up, counted.recheck_at].into_iter().flatten().min();
-            let has_changed = |wait: LastWait| {
+            let has_changed = |wait: LastLockWait| {
                 (wait.is_deadlock_suspected, wait.is_deadlock_checked)
                     != (is_deadlock_suspected, is_deadlock_checked)
             };
-            backend.interrupts().wait(until, || is_granted() || has_changed(backend.last_wait()));
+            backend.interrupts().wait(until, || is_granted() || has_changed(backend.last_lock_wait()));
         }
-        if backend.last_wait().is_deadlock_checked {
+        if backend.last_lock_wait().is_deadlock_checked {
             self.log_wait(backend, "acquired", true);
         }
         Ok(())

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use redoubt_buffer::ReservedLimit;
+use redoubt_buffer::ReservedIdKind;
 use redoubt_error::{PgError, PgResult, code};
 
 use super::TxnManagerState;
@@ -47,8 +47,8 @@ impl TxnManagerState {
     fn extend_assignable_xids(&self) -> PgResult<()> {
         let _turn = self.xid_limit_lock.lock();
         let xid = Xid::new(self.next_xid.load(Ordering::Acquire));
-        if xid.get() >= self.space.reserved_limit(ReservedLimit::Xid) {
-            self.space.raise_reserved_limit(ReservedLimit::Xid, xid.get() + XID_RESERVATION_STEP)?;
+        if xid.get() >= self.space.reserved_id_limit(ReservedIdKind::Xid) {
+            self.space.raise_reserved_limit(ReservedIdKind::Xid, xid.get() + XID_RESERVATION_STEP)?;
         }
         self.status_log.ensure_page(&self.space, xid)?;
         let settled = Xid::new(self.settled_watermark.load(Ordering::Acquire));
@@ -57,7 +57,7 @@ impl TxnManagerState {
         self.commit_table.ensure_chunk_for_xid(xid, settled.min(for_readers));
         let end = (xid.get() + 1)
             .next_multiple_of(XID_ASSIGNMENT_BATCH)
-            .min(self.space.reserved_limit(ReservedLimit::Xid));
+            .min(self.space.reserved_id_limit(ReservedIdKind::Xid));
         self.assignable_xid_limit.store(end, Ordering::Release);
         Ok(())
     }

@@ -23,7 +23,7 @@ pub struct RowVersion {
     /// The transaction that updated or deleted the version, if any.
     pub xmax: Xid,
     /// The next version, created by `xmax`. If `xmax` was rolled back, that slot may hold another row by now.
-    pub next: Option<RowKey>,
+    pub next_version: Option<RowKey>,
 }
 
 /// A prepared transaction's row locks of one mode within one [`RowTile`] (a fixed group of row positions). The fields
@@ -98,8 +98,8 @@ pub(super) fn restore_row_locks(
                 if locks.rows_locked_by(backend, tile, mode).contains(place) {
                     break;
                 }
-                locks.grant(backend, xid, tile, &Bitmap::single(place), mode);
-                let Some(next) = version.next else { break };
+                locks.grant(backend, xid, tile, &Bitmap::with_single_row(place), mode);
+                let Some(next) = version.next_version else { break };
                 if txns.xid_state_blocking(version.xmax)? == XidState::Aborted {
                     break;
                 }
@@ -116,7 +116,7 @@ fn locked_tiles(record: &PrepareRecord) -> impl Iterator<Item = (RowTile, Bitmap
     let tile_of = |node, block, slot| RowTile::containing_row(RowKey { node: RelNode(node), block, slot });
     let single = record.row_locks.iter().map(move |&(node, block, slot, mode)| {
         let (tile, place) = tile_of(node, block, slot);
-        (tile, Bitmap::single(place), mode)
+        (tile, Bitmap::with_single_row(place), mode)
     });
     let tiles = record.row_lock_tiles.iter();
     single.chain(

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::PreparedInfo;
 use super::row_locks::LockedTile;
-use crate::commit_record::mark_time;
+use crate::commit_record::log_current_timestamp_record;
 use crate::locks::{LockMode, LockTag};
 use crate::rowlocks::RowLockMode;
 use crate::serializable::TableId;
@@ -54,7 +54,7 @@ impl PrepareRecordStore {
     pub(super) fn write(&self, space: &Space, record: &PrepareRecord) -> PgResult<(Vec<BlockNo>, Lsn)> {
         let bytes = serde_json::to_vec(record).expect("a record has only lists, strings and numbers");
         let (blocks, mut end) = (self.allocate(space, bytes.len().div_ceil(CHUNK_BYTES))?, Lsn::ZERO);
-        mark_time(space).inspect_err(|_| self.release_blocks(&blocks))?;
+        log_current_timestamp_record(space).inspect_err(|_| self.release_blocks(&blocks))?;
         for (number, (block, piece)) in (0..).zip(blocks.iter().zip(bytes.chunks(CHUNK_BYTES))) {
             let header = [record.info.xid.get(), number, blocks.len() as u64].map(u64::to_le_bytes);
             end = write_page(space, *block, &[header.as_flattened(), piece].concat())
@@ -65,7 +65,7 @@ impl PrepareRecordStore {
 
     /// Invalidates a record by erasing its first chunk.
     pub(super) fn invalidate_record(space: &Space, blocks: &[BlockNo]) -> PgResult<Lsn> {
-        mark_time(space)?;
+        log_current_timestamp_record(space)?;
         write_page(space, blocks[0], &[])
     }
 
@@ -75,8 +75,11 @@ impl PrepareRecordStore {
 
     /// Reads the complete prepare records of the transactions for which `is_open` returns true, each with the blocks
     /// that store it. Lists all other blocks as unused.
-    pub(super) fn read(space: &Space, is_open: impl Fn(Xid) -> PgResult<bool>) -> PgResult<StoreContents> {
-        let mut contents = StoreContents::default();
+    pub(super) fn read(
+        space: &Space,
+        is_open: impl Fn(Xid) -> PgResult<bool>,
+    ) -> PgResult<PreparedStoreContents> {
+        let mut contents = PreparedStoreContents::default();
         let Some(relation) = space.relation(RELATION_KEY)? else { return Ok(contents) };
         let mut found = BTreeMap::<_, Vec<_>>::new();
         for block in 0..relation.nblocks() {
@@ -117,7 +120,7 @@ impl PrepareRecordStore {
 }
 
 #[derive(Default)]
-pub(super) struct StoreContents {
+pub(super) struct PreparedStoreContents {
     /// The records with their blocks, oldest first.
     pub(super) records: Vec<(PrepareRecord, Vec<BlockNo>)>,
     pub(super) unused_blocks: Vec<BlockNo>,

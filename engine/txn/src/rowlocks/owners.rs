@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 use redoubt_interrupts::memory;
 
-use super::{Bitmap, RowKey, RowLockMode, RowLockOwner, RowLocks, RowTile, TileHolder};
+use super::{Bitmap, RowKey, RowLockMode, RowLockOwner, RowLocks, RowTile, TileLockHolder};
 use crate::backend::Backend;
 use crate::manager::TxnManagerState;
 use crate::table::XidState;
@@ -17,14 +17,14 @@ use crate::xid::Xid;
 /// The capacity, in transaction IDs, that a backend's list of row locks keeps allocated between transactions.
 const RETAINED_XID_CAPACITY: usize = 16;
 /// The capacity above which a shard of the row lock table is shrunk when it is mostly empty.
-const RETAINED_TILE_CAPACITY: usize = 64;
+const SHARD_SHRINK_THRESHOLD: usize = 64;
 
 /// The [`RowTile`]s (groups of row positions) in which a backend has row locks, grouped by ascending transaction ID. A
 /// tile is listed once for each transaction ID and lock mode that the backend holds in it.
 #[derive(Default)]
-pub(crate) struct OwnedTiles(Vec<(Xid, Vec<RowTile>)>);
+pub(crate) struct LockedRowTiles(Vec<(Xid, Vec<RowTile>)>);
 
-impl OwnedTiles {
+impl LockedRowTiles {
     #[inline]
     pub(super) fn add(&mut self, xid: Xid, tile: RowTile) {
         match self.0.binary_search_by_key(&xid, |(xid, _)| *xid) {
@@ -48,7 +48,12 @@ impl OwnedTiles {
 impl RowLocks {
     /// Releases the row locks that a backend holds under transaction ID `first` or any higher ID. The transaction table
     /// must already record that these transactions have ended.
-    pub(crate) fn release_from_xid(&self, backend: &Backend, first: Xid, inner: &TxnManagerState) {
+    pub(crate) fn release_locks_from_xid_onward(
+        &self,
+        backend: &Backend,
+        first: Xid,
+        inner: &TxnManagerState,
+    ) {
         loop {
             let Some((xid, tiles)) = backend.row_locks.lock().pop_if_xid_at_least(first) else { return };
             let state = inner.commit_table.state(xid);
@@ -73,7 +78,7 @@ impl RowLocks {
             entry.remove();
             self.tile_count.fetch_sub(1, Ordering::AcqRel);
             let len = shard.len();
-            if shard.capacity() > RETAINED_TILE_CAPACITY && shard.capacity() / 8 > len {
+            if shard.capacity() > SHARD_SHRINK_THRESHOLD && shard.capacity() / 8 > len {
                 shard.shrink_to(2 * len);
             }
         }
@@ -112,10 +117,12 @@ impl RowLocks {
                 .for_each(|holder| holder.owner.backend = to.id());
         }
         let bytes = |tiles: &Vec<RowTile>| {
-            tiles.len() * size_of::<TileHolder>() + tiles.capacity() * size_of::<RowTile>()
+            tiles.len() * size_of::<TileLockHolder>() + tiles.capacity() * size_of::<RowTile>()
         };
-        memory::adjust_charge(-(owned.0.iter().map(|(_, tiles)| bytes(tiles)).sum::<usize>() as i64));
-        memory::without_charging(|| adopted.0.append(&mut owned.0));
+        memory::adjust_session_memory_charge(
+            -(owned.0.iter().map(|(_, tiles)| bytes(tiles)).sum::<usize>() as i64),
+        );
+        memory::without_memory_accounting(|| adopted.0.append(&mut owned.0));
         owned.0.shrink_to(RETAINED_XID_CAPACITY);
     }
 
@@ -125,7 +132,7 @@ impl RowLocks {
         self.add_locks(&mut backend.row_locks.lock(), owner, tile, rows);
     }
 
-    fn add_locks(&self, owned: &mut OwnedTiles, owner: RowLockOwner, tile: RowTile, rows: &Bitmap) {
+    fn add_locks(&self, owned: &mut LockedRowTiles, owner: RowLockOwner, tile: RowTile, rows: &Bitmap) {
         let mut shard = self.lock_shard(tile);
         let holders = shard.entry(tile).or_default();
         match holders.iter_mut().find(|holder| holder.owner == owner) {
@@ -157,7 +164,9 @@ impl RowLocks {
         {
             let (tile, place) = RowTile::containing_row(to);
             // Do not charge the updater, which never frees this memory.
-            memory::without_charging(|| self.add_locks(&mut owned, owner, tile, &Bitmap::single(place)));
+            memory::without_memory_accounting(|| {
+                self.add_locks(&mut owned, owner, tile, &Bitmap::with_single_row(place))
+            });
         }
         true
     }

@@ -12,14 +12,14 @@ const SLOTS_PER_TILE_BLOCK: u16 = 4;
 /// Identifies a group of row positions in a table: 4 slots on each of 64 consecutive blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct RowTile {
-    node: RelNode,
+    rel_node: RelNode,
     first_block: u32,
     first_slot: u16,
 }
 
 /// The position of one row in the lock bitmap of its [`RowTile`] (a group of 4 slots on each of 64 blocks).
 #[derive(Clone, Copy)]
-pub(crate) struct TilePosition {
+pub(crate) struct TileBitPosition {
     word_index: usize,
     bit_mask: u64,
 }
@@ -32,18 +32,21 @@ pub(crate) struct Bitmap([u64; SLOTS_PER_TILE_BLOCK as usize]);
 impl RowTile {
     /// Returns the group of row positions that contains a row version, and the row's position in that group's bitmap.
     #[inline]
-    pub(crate) fn containing_row(key: RowKey) -> (Self, TilePosition) {
+    pub(crate) fn containing_row(key: RowKey) -> (Self, TileBitPosition) {
         // Slots count from 1.
         let (word, bit) = (key.slot.wrapping_sub(1) % SLOTS_PER_TILE_BLOCK, key.block % BLOCKS_PER_TILE);
-        let tile =
-            Self { node: key.node, first_block: key.block - bit, first_slot: key.slot.wrapping_sub(word) };
-        (tile, TilePosition { word_index: word.into(), bit_mask: 1 << bit })
+        let tile = Self {
+            rel_node: key.node,
+            first_block: key.block - bit,
+            first_slot: key.slot.wrapping_sub(word),
+        };
+        (tile, TileBitPosition { word_index: word.into(), bit_mask: 1 << bit })
     }
 
     /// Returns the first row position in this tile. Passing it to [`RowTile::containing_row`] yields the same tile
     /// again.
     pub(crate) fn first_row(self) -> RowKey {
-        RowKey { node: self.node, block: self.first_block, slot: self.first_slot }
+        RowKey { node: self.rel_node, block: self.first_block, slot: self.first_slot }
     }
 
     /// Calls `visit` for each row version whose bit is set in `rows`, a bitmap over this group of row positions.
@@ -53,7 +56,7 @@ impl RowTile {
             let mut bits = rows.0[usize::from(word)];
             while bits != 0 {
                 let block = self.first_block + bits.trailing_zeros();
-                visit(RowKey { node: self.node, block, slot: self.first_slot.wrapping_add(word) });
+                visit(RowKey { node: self.rel_node, block, slot: self.first_slot.wrapping_add(word) });
                 bits &= bits - 1;
             }
         }
@@ -69,7 +72,7 @@ impl RowTile {
 
 impl Bitmap {
     #[inline]
-    pub(crate) fn single(position: TilePosition) -> Self {
+    pub(crate) fn with_single_row(position: TileBitPosition) -> Self {
         let mut rows = Self::default();
         rows.insert(position);
         rows
@@ -80,16 +83,16 @@ impl Bitmap {
     }
 
     #[inline]
-    pub(crate) fn contains(&self, position: TilePosition) -> bool {
+    pub(crate) fn contains(&self, position: TileBitPosition) -> bool {
         self.0[position.word_index] & position.bit_mask != 0
     }
 
     #[inline]
-    pub(crate) fn insert(&mut self, position: TilePosition) {
+    pub(crate) fn insert(&mut self, position: TileBitPosition) {
         self.0[position.word_index] |= position.bit_mask;
     }
 
-    pub(crate) fn remove(&mut self, position: TilePosition) {
+    pub(crate) fn remove(&mut self, position: TileBitPosition) {
         self.0[position.word_index] &= !position.bit_mask;
     }
 
@@ -112,7 +115,7 @@ mod tests {
             for slot in [0, 1, 4, 5, 291, u16::MAX] {
                 let key = RowKey { node: RelNode(7), block, slot };
                 let (tile, place) = RowTile::containing_row(key);
-                assert_eq!(tile.row_keys(&Bitmap::single(place)), [key]);
+                assert_eq!(tile.row_keys(&Bitmap::with_single_row(place)), [key]);
                 assert_eq!(RowTile::containing_row(tile.first_row()).0, tile);
             }
         }

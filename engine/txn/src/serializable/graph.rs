@@ -11,7 +11,7 @@ use redoubt_buffer::{Lsn, RelNode};
 use redoubt_error::PgResult;
 use rustc_hash::FxHashMap;
 
-use super::predicate_locks::{PredicateLockExtent, PredicateLockSet, TableId, WriteTarget};
+use super::predicate_locks::{PredicateCheckTarget, PredicateLockExtent, PredicateLockSet, TableId};
 use super::{PredicateLock, SerializableTxn, serialization_failure};
 use crate::xid::Xid;
 
@@ -37,10 +37,10 @@ pub(crate) struct ConflictGraph {
     summarized_readers: FxHashMap<TableId, Lsn>,
     /// The committed writing transactions, keyed by commit LSN. Each value is the transaction's earliest conflict out:
     /// the LSN of the first commit that overwrote data that the transaction had read.
-    committed_writers: BTreeMap<Lsn, Lsn>,
-    /// A summary of the transactions evicted from `committed_writers`: their last commit LSN, and the earliest commit
+    out_conflict_by_commit_lsn: BTreeMap<Lsn, Lsn>,
+    /// A summary of the transactions evicted from `out_conflict_by_commit_lsn`: their last commit LSN, and the earliest commit
     /// LSN among the transactions that overwrote data that they had read.
-    summarized_writers: Option<(Lsn, Lsn)>,
+    evicted_writers_summary: Option<(Lsn, Lsn)>,
     last_commit_lsn: Lsn,
     last_id: u64,
 }
@@ -57,9 +57,9 @@ struct OpenTxn {
     conflicts_out: BTreeSet<u64>,
     /// The latest position in the serial order among the committed transactions that read data that this one has
     /// overwritten. A transaction's position is its commit LSN, or its snapshot LSN if it wrote nothing.
-    latest_conflict_in_lsn: Lsn,
+    latest_rw_conflict_in_lsn: Lsn,
     /// The lowest commit LSN of any committed transaction that overwrote data that this one has read.
-    earliest_conflict_out: Lsn,
+    earliest_rw_conflict_out_lsn: Lsn,
 }
 
 impl OpenTxn {
@@ -72,7 +72,7 @@ impl OpenTxn {
 
     /// Whether this transaction can be the pivot (the middle transaction of two consecutive read-write conflicts) for a
     /// read-only transaction with this snapshot.
-    fn may_be_pivot_for(&self, snapshot: Lsn) -> bool {
+    fn may_be_pivot_for_snapshot(&self, snapshot: Lsn) -> bool {
         !self.txn.options.read_only && self.txn.snapshot_lsn < snapshot
     }
 }
@@ -87,16 +87,16 @@ impl ConflictGraph {
         if serial.options.read_only {
             // Commits that are not durable yet are concurrent with the snapshot.
             let unseen = self
-                .committed_writers
+                .out_conflict_by_commit_lsn
                 .range(serial.snapshot_lsn.next()..)
                 .map(|(commit, out)| (*commit, *out));
             if unseen
-                .chain(self.summarized_writers)
+                .chain(self.evicted_writers_summary)
                 .any(|(commit, out)| (out..commit).contains(&serial.snapshot_lsn))
             {
                 serial.has_unsafe_snapshot.store(true, Ordering::SeqCst);
             } else if self.possible_pivot_pids(serial.snapshot_lsn).next().is_none() {
-                return serial.is_released.store(true, Ordering::SeqCst);
+                return serial.is_removed_from_graph.store(true, Ordering::SeqCst);
             }
         }
         let (xids, conflicts_in, conflicts_out) = Default::default();
@@ -106,17 +106,17 @@ impl ConflictGraph {
             min_commit_lsn: NEVER_LSN,
             conflicts_in,
             conflicts_out,
-            latest_conflict_in_lsn: Lsn::ZERO,
-            earliest_conflict_out: NEVER_LSN,
+            latest_rw_conflict_in_lsn: Lsn::ZERO,
+            earliest_rw_conflict_out_lsn: NEVER_LSN,
         };
         self.open_txns.insert(serial.id, member);
     }
 
     /// Assumes the worst possible read-write conflicts for a prepared transaction, because its actual conflicts were
     /// only in the previous writer instance's memory.
-    pub(super) fn assume_worst_conflicts(&mut self, id: u64) {
+    pub(super) fn assume_worst_case_conflicts(&mut self, id: u64) {
         self.update_txn(id, |member| {
-            (member.min_commit_lsn, member.earliest_conflict_out) = (Lsn::ZERO.next(), Lsn::ZERO)
+            (member.min_commit_lsn, member.earliest_rw_conflict_out_lsn) = (Lsn::ZERO.next(), Lsn::ZERO)
         });
     }
 
@@ -145,8 +145,8 @@ impl ConflictGraph {
             if id == reader.id || writer.txn.is_doomed() || own.conflicts_out.contains(&id) {
                 return Ok(());
             }
-            if commits_at_or_before(self.earliest_conflict_out(writer), own.serial_order_lsn())
-                || commits_at_or_before(writer.min_commit_lsn, self.latest_conflict_in(own))
+            if commits_at_or_before(self.earliest_rw_conflict_out_lsn(writer), own.serial_order_lsn())
+                || commits_at_or_before(writer.min_commit_lsn, self.latest_rw_conflict_in_lsn(own))
             {
                 if writer.min_commit_lsn != NEVER_LSN {
                     return pivot();
@@ -158,12 +158,12 @@ impl ConflictGraph {
             commit().and_then(|commit| self.find_committed_writer(commit, reader))
         {
             if commits_at_or_before(out, own.serial_order_lsn())
-                || commits_at_or_before(commit, self.latest_conflict_in(own))
+                || commits_at_or_before(commit, self.latest_rw_conflict_in_lsn(own))
             {
                 return pivot();
             }
             self.update_txn(reader.id, |own| {
-                own.earliest_conflict_out = own.earliest_conflict_out.min(commit)
+                own.earliest_rw_conflict_out_lsn = own.earliest_rw_conflict_out_lsn.min(commit)
             });
         }
         Ok(())
@@ -176,15 +176,15 @@ impl ConflictGraph {
         if commit == Lsn::ZERO {
             return Some((reader.snapshot_lsn.next(), Lsn::ZERO));
         }
-        let old = self.summarized_writers.filter(|(last, _)| commit <= *last).map(|(_, out)| out);
-        Some((commit, self.committed_writers.get(&commit).copied().or(old)?))
+        let old = self.evicted_writers_summary.filter(|(last, _)| commit <= *last).map(|(_, out)| out);
+        Some((commit, self.out_conflict_by_commit_lsn.get(&commit).copied().or(old)?))
     }
 
     pub(super) fn record_conflicts_in(
         &mut self,
         writer: &SerializableTxn,
         table: TableId,
-        write: WriteTarget<'_>,
+        write: PredicateCheckTarget<'_>,
     ) -> PgResult<()> {
         let Some(own) = self.open_txns.get(&writer.id) else { return Ok(()) };
         let has_read = |serial: &SerializableTxn| serial.predicate_locks.lock().covers(table, write);
@@ -193,18 +193,18 @@ impl ConflictGraph {
         };
         let open = self.open_txns.values().filter(|other| is_new(&other.txn) && has_read(&other.txn));
         let open: Vec<_> = open.map(|other| (other.txn.id, other.serial_order_lsn())).collect();
-        let known = own.latest_conflict_in_lsn.max(writer.snapshot_lsn);
+        let known = own.latest_rw_conflict_in_lsn.max(writer.snapshot_lsn);
         let committed =
             self.committed_readers.range((known.next(), 0)..).rev().find(|(_, serial)| has_read(serial));
         let committed =
             committed.map(|((position, _), _)| *position).max(self.summarized_readers.get(&table).copied());
         let last = open.iter().map(|(_, position)| *position).chain(committed).max();
-        if last.is_some_and(|last| commits_at_or_before(self.earliest_conflict_out(own), last)) {
+        if last.is_some_and(|last| commits_at_or_before(self.earliest_rw_conflict_out_lsn(own), last)) {
             return Err(serialization_failure("identification as a pivot, during write"));
         }
         open.iter().for_each(|(reader, _)| self.add_edge(*reader, writer.id));
         self.update_txn(writer.id, |own| {
-            own.latest_conflict_in_lsn = own.latest_conflict_in_lsn.max(committed.unwrap_or_default())
+            own.latest_rw_conflict_in_lsn = own.latest_rw_conflict_in_lsn.max(committed.unwrap_or_default())
         });
         Ok(())
     }
@@ -232,7 +232,7 @@ impl ConflictGraph {
             .conflicts_in
             .iter()
             .map(|id| &self.open_txns[id])
-            .filter(|near| decided <= self.latest_conflict_in(near))
+            .filter(|near| decided <= self.latest_rw_conflict_in_lsn(near))
         {
             if pivot.min_commit_lsn != NEVER_LSN {
                 return Err(serialization_failure("commit attempt with conflict in from prepared pivot"));
@@ -249,7 +249,7 @@ impl ConflictGraph {
         let position = if has_written { lsn } else { serial.snapshot_lsn };
         own.conflicts_out.iter().for_each(|id| {
             self.update_txn(*id, |writer| {
-                writer.latest_conflict_in_lsn = writer.latest_conflict_in_lsn.max(position)
+                writer.latest_rw_conflict_in_lsn = writer.latest_rw_conflict_in_lsn.max(position)
             })
         });
         self.committed_readers.insert((position, serial.id), serial.clone());
@@ -258,11 +258,11 @@ impl ConflictGraph {
         }
         own.conflicts_in.iter().for_each(|id| {
             self.update_txn(*id, |reader| {
-                reader.earliest_conflict_out = reader.earliest_conflict_out.min(lsn)
+                reader.earliest_rw_conflict_out_lsn = reader.earliest_rw_conflict_out_lsn.min(lsn)
             })
         });
-        let out = Some(self.earliest_conflict_out(&own)).filter(|out| *out < lsn).unwrap_or(NEVER_LSN);
-        self.committed_writers.insert(lsn, out);
+        let out = Some(self.earliest_rw_conflict_out_lsn(&own)).filter(|out| *out < lsn).unwrap_or(NEVER_LSN);
+        self.out_conflict_by_commit_lsn.insert(lsn, out);
         self.last_commit_lsn = self.last_commit_lsn.max(lsn);
         for reader in self.open_txns.values().filter(|other| (out..lsn).contains(&other.serial_order_lsn())) {
             reader.txn.has_unsafe_snapshot.store(true, Ordering::SeqCst);
@@ -272,7 +272,7 @@ impl ConflictGraph {
 
     pub(super) fn stop_tracking(&mut self, serial: &SerializableTxn) {
         self.remove(serial.id);
-        serial.is_released.store(true, Ordering::SeqCst);
+        serial.is_removed_from_graph.store(true, Ordering::SeqCst);
         *serial.predicate_locks.lock() = PredicateLockSet::default();
     }
 
@@ -305,20 +305,22 @@ impl ConflictGraph {
             self.committed_readers.pop_first();
         }
         self.summarized_readers.retain(|_, last| *last > oldest_writer);
-        while let Some((&commit, &out)) = self.committed_writers.first_key_value()
-            && (commit <= oldest || self.committed_writers.len() > MAX_COMMITTED_WRITERS)
+        while let Some((&commit, &out)) = self.out_conflict_by_commit_lsn.first_key_value()
+            && (commit <= oldest || self.out_conflict_by_commit_lsn.len() > MAX_COMMITTED_WRITERS)
         {
-            let (last, first_out) = self.summarized_writers.unwrap_or((commit, out));
-            self.summarized_writers = Some((last.max(commit), first_out.min(out)));
-            self.committed_writers.pop_first();
+            let (last, first_out) = self.evicted_writers_summary.unwrap_or((commit, out));
+            self.evicted_writers_summary = Some((last.max(commit), first_out.min(out)));
+            self.out_conflict_by_commit_lsn.pop_first();
         }
-        self.summarized_writers.take_if(|(last, _)| *last <= oldest);
+        self.evicted_writers_summary.take_if(|(last, _)| *last <= oldest);
     }
 
     pub(super) fn safe_snapshot_blockers(&self, pid: i32) -> Vec<i32> {
         let open = self.open_txns.values().map(|member| &member.txn);
         let waiting = open.filter(|serial| {
-            serial.pid() == pid && serial.options.waits_for_safe_snapshot() && !serial.is_safety_known()
+            serial.pid() == pid
+                && serial.options.waits_for_safe_snapshot()
+                && !serial.is_snapshot_safety_known()
         });
         waiting.flat_map(|serial| self.possible_pivot_pids(serial.snapshot_lsn)).collect()
     }
@@ -343,22 +345,22 @@ impl ConflictGraph {
     fn possible_pivot_pids(&self, snapshot: Lsn) -> impl Iterator<Item = i32> {
         self.open_txns
             .values()
-            .filter(move |other| other.may_be_pivot_for(snapshot))
+            .filter(move |other| other.may_be_pivot_for_snapshot(snapshot))
             .map(|other| other.txn.pid())
     }
 
-    fn earliest_conflict_out(&self, member: &OpenTxn) -> Lsn {
+    fn earliest_rw_conflict_out_lsn(&self, member: &OpenTxn) -> Lsn {
         member
             .conflicts_out
             .iter()
             .map(|id| self.open_txns[id].min_commit_lsn)
-            .fold(member.earliest_conflict_out, Lsn::min)
+            .fold(member.earliest_rw_conflict_out_lsn, Lsn::min)
     }
 
-    fn latest_conflict_in(&self, member: &OpenTxn) -> Lsn {
+    fn latest_rw_conflict_in_lsn(&self, member: &OpenTxn) -> Lsn {
         let living =
             member.conflicts_in.iter().map(|id| &self.open_txns[id]).filter(|other| !other.txn.is_doomed());
-        living.map(OpenTxn::serial_order_lsn).fold(member.latest_conflict_in_lsn, Lsn::max)
+        living.map(OpenTxn::serial_order_lsn).fold(member.latest_rw_conflict_in_lsn, Lsn::max)
     }
 
     fn add_edge(&mut self, reader: u64, writer: u64) {

@@ -10,7 +10,7 @@ use crate::rowlocks::RowKey;
 
 /// The maximum size of the bounds or conditions that a predicate lock on an index stores. A search with larger ones
 /// locks the whole index instead.
-const MAX_SEARCH_BYTES: usize = 4096;
+const MAX_SEARCH_CONDITION_BYTES: usize = 4096;
 /// The slot number that represents a whole page. Row slots start at 1.
 const WHOLE_PAGE_SLOT: u16 = 0;
 
@@ -24,7 +24,7 @@ pub struct TableId {
 }
 
 /// A predicate that returns whether a search would have found an index key.
-pub type KeyTest = Box<dyn Fn(&[u8]) -> bool + Send>;
+pub type IndexKeyPredicate = Box<dyn Fn(&[u8]) -> bool + Send>;
 
 /// The target of a read, which a predicate lock must cover.
 pub enum ReadTarget<'a> {
@@ -45,12 +45,12 @@ pub enum IndexKeySet<'a> {
     /// The keys from the first bound (inclusive) to the second (exclusive), in byte order.
     Range(&'a [u8], Option<&'a [u8]>),
     /// The keys that pass a test. The number is the test's memory usage in bytes.
-    Matching(KeyTest, usize),
+    Matching(IndexKeyPredicate, usize),
 }
 
 /// The target of a write, which is checked against predicate locks.
 #[derive(Clone, Copy)]
-pub enum WriteTarget<'a> {
+pub enum PredicateCheckTarget<'a> {
     /// All rows were removed.
     Table,
     /// A row was added.
@@ -68,7 +68,7 @@ pub struct LockPromotionLimits {
     pub max_per_page: usize,
     /// The maximum number of row and page locks on one table, or of locked searches on one index, before they are
     /// promoted to a coarser lock.
-    pub max_per_relation: usize,
+    pub max_locks_per_relation: usize,
 }
 
 /// How much of a table or index a predicate lock covers.
@@ -97,7 +97,7 @@ struct RelationLocks {
     tids: BTreeSet<(u32, u16)>,
     /// Non-overlapping key ranges, mapping each lower bound to its upper bound.
     ranges: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
-    key_tests: Vec<KeyTest>,
+    key_predicates: Vec<IndexKeyPredicate>,
 }
 
 impl PredicateLockSet {
@@ -114,19 +114,19 @@ impl PredicateLockSet {
         };
         let part = parts.entry(place.node).or_default();
         part.add_row(place, limits);
-        if part.tids.len() > limits.max_per_relation {
+        if part.tids.len() > limits.max_locks_per_relation {
             *entry = None;
         }
     }
 
-    pub(super) fn covers(&self, table: TableId, write: WriteTarget<'_>) -> bool {
+    pub(super) fn covers(&self, table: TableId, write: PredicateCheckTarget<'_>) -> bool {
         let Some(entry) = self.tables.get(&table) else { return false };
         let Some(parts) = entry else { return true };
         match write {
-            WriteTarget::Table => true,
-            WriteTarget::NewRow => false,
-            WriteTarget::Row(row) => parts.get(&row.node).is_some_and(|part| part.covers_row(row)),
-            WriteTarget::Key(node, key) => parts.get(&node).is_some_and(|part| part.covers_key(key)),
+            PredicateCheckTarget::Table => true,
+            PredicateCheckTarget::NewRow => false,
+            PredicateCheckTarget::Row(row) => parts.get(&row.node).is_some_and(|part| part.covers_row(row)),
+            PredicateCheckTarget::Key(node, key) => parts.get(&node).is_some_and(|part| part.covers_key(key)),
         }
     }
 
@@ -158,7 +158,10 @@ impl PredicateLockSet {
                 } else {
                     PredicateLockExtent::Range
                 };
-                list.extend(std::iter::repeat_n((index, extent), part.ranges.len() + part.key_tests.len()));
+                list.extend(std::iter::repeat_n(
+                    (index, extent),
+                    part.ranges.len() + part.key_predicates.len(),
+                ));
             }
         }
         list
@@ -190,7 +193,7 @@ impl RelationLocks {
     fn covers_key(&self, key: &[u8]) -> bool {
         self.range_starting_at_or_before(Some(key))
             .is_some_and(|(_, high)| high.is_none_or(|high| key < high))
-            || self.key_tests.iter().any(|test| test(key))
+            || self.key_predicates.iter().any(|test| test(key))
     }
 
     /// Returns the last locked range that starts at or before `key`, or the last range of all if `key` is `None`.
@@ -204,14 +207,18 @@ impl RelationLocks {
         self.index_oid = index;
         match keys {
             _ if self.covers_all_keys() => return,
-            IndexKeySet::Range(low, high) if low.len() + high.map_or(0, <[u8]>::len) <= MAX_SEARCH_BYTES => {
+            IndexKeySet::Range(low, high)
+                if low.len() + high.map_or(0, <[u8]>::len) <= MAX_SEARCH_CONDITION_BYTES =>
+            {
                 self.add_range(low.to_vec(), high.map(<[u8]>::to_vec));
             }
-            IndexKeySet::Matching(test, ..=MAX_SEARCH_BYTES) => self.key_tests.push(test),
+            IndexKeySet::Matching(test, ..=MAX_SEARCH_CONDITION_BYTES) => self.key_predicates.push(test),
             _ => self.add_range(Vec::new(), None),
         }
-        if self.covers_all_keys() || self.ranges.len() + self.key_tests.len() > limits.max_per_relation {
-            self.key_tests.clear();
+        if self.covers_all_keys()
+            || self.ranges.len() + self.key_predicates.len() > limits.max_locks_per_relation
+        {
+            self.key_predicates.clear();
             self.add_range(Vec::new(), None);
         }
     }

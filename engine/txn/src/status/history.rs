@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use parking_lot::{Mutex, RwLock};
 use redoubt_buffer::{
-    Access, BlockNo, Fork, PageId, RelKey, Relation, Space, TRANSACTION_STATUS_NODE, kinds,
+    AccessHint, BlockNo, Fork, PageId, RelKey, Relation, Space, TRANSACTION_STATUS_NODE, kinds,
 };
 use redoubt_error::PgResult;
 use redoubt_page::{Op, Page};
@@ -39,7 +39,7 @@ impl TxnManager {
         let (space, status) = (&*self.inner.space, &self.inner.status_log);
         let _turn = status.history.truncation_lock.lock();
         self.inner.advance_watermark_fully();
-        let watermark = block_for_xid(self.settled_watermark())
+        let watermark = block_for_xid(self.advance_settled_xid_watermark())
             .min(status.relation.nblocks())
             .saturating_sub(RETAINED_STATUS_BLOCKS);
         let end = watermark.min(status.relation.first_block().saturating_add(TRUNCATE_BATCH_BLOCKS));
@@ -50,13 +50,13 @@ impl TxnManager {
             space.relation(RELATION_KEY)?.map_or_else(|| space.create_relation(RELATION_KEY, 0), Ok)?;
         // A crash may have left summaries of pages that are not truncated yet.
         let blocks = first_unsummarized_block(space, &history)?..end;
-        space.read_ahead(&status.relation, blocks.clone(), Access::Once);
+        space.read_ahead(&status.relation, blocks.clone(), AccessHint::Once);
         for block in blocks {
-            let pin = space.pin_with_hint(&status.relation, block, Access::Once)?;
+            let pin = space.pin_with_hint(&status.relation, block, AccessHint::Once)?;
             let summary = status_bits(&pin.read(), block).map(StatusSummary::from_bits);
             append_summary(space, &history, block, &summary.ok_or_else(|| status_access_error(block))?)?;
         }
-        space.truncate_front(&status.relation, end)?;
+        space.truncate_leading_blocks(&status.relation, end)?;
         Ok(end < watermark)
     }
 }
@@ -65,7 +65,7 @@ impl StatusHistory {
     /// Returns the summary of a status block, if its page is in memory. Never blocks.
     pub(super) fn cached_summary(&self, space: &Space, block: BlockNo) -> Option<StatusSummary> {
         let id = *self.pages.read().range(..=block).next_back()?.1;
-        read_summary(&space.pool().pin_cached(id, Access::Normal)?.read(), block)
+        read_summary(&space.pool().pin_cached(id, AccessHint::Normal)?.read(), block)
     }
 
     /// Finds and loads the page with the summary of `block`, by binary search. May block.
@@ -74,7 +74,7 @@ impl StatusHistory {
             // A read replica's relation directory briefly lags behind its pages, and the caller will retry.
             return if space.pool().is_replaying() { Ok(()) } else { Err(status_access_error(block)) };
         };
-        space.reload(&history)?;
+        space.reload_relation_bounds(&history)?;
         let (mut low, mut high) = (0, history.nblocks());
         while low < high {
             let middle = low.midpoint(high);

@@ -14,7 +14,7 @@ const BITMAP_BYTES: usize = STATUS_BITS_BYTES / 2;
 const CACHE_ENTRIES: usize = 16384;
 /// The number of accesses to a status page after which a summary of it is built. Building one costs as much as many
 /// accesses, so it is not done on every access.
-const ACCESSES_PER_SUMMARY_BUILD: u8 = 32;
+const ACCESSES_BEFORE_SUMMARY_BUILD: u8 = 32;
 
 /// A run-length encoding of a status page. It lists, in ascending order, the transaction indexes (`u16`) at which the
 /// status switches between committed and not committed. The initial status is committed. If this list would not be
@@ -81,7 +81,7 @@ impl SummaryCache {
         self.slot(block)
             .access_count
             .fetch_add(1, Ordering::Relaxed)
-            .is_multiple_of(ACCESSES_PER_SUMMARY_BUILD)
+            .is_multiple_of(ACCESSES_BEFORE_SUMMARY_BUILD)
     }
 
     pub(super) fn put(&self, block: BlockNo, summary: StatusSummary, is_final: bool) {

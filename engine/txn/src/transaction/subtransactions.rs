@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 
 use redoubt_error::{PgError, PgResult, code};
 
-use super::{NestingLevel, SubId, Txn, TxnState};
+use super::{NestingLevel, SubTransactionId, Txn, TxnState};
 use crate::manager::too_many_subtransactions_error;
 use crate::status::commit_fits_one_mtr;
 use crate::xid::Xid;
@@ -47,7 +47,7 @@ impl Txn {
         let xid = inner.assign_xid(self.backend.id())?;
         if top.is_none() {
             self.backend.top_xid.store(xid.get(), Ordering::Release);
-            inner.change_log.decide_logging(&self.backend);
+            inner.change_log.decide_if_txn_logs_changes(&self.backend);
         }
         if let Some(serial) = state.serializable_txn() {
             inner.conflict_graph.lock().add_xid(&serial, xid);
@@ -65,10 +65,10 @@ impl Txn {
     ///
     /// # Errors
     /// `54000` after 2^32 - 2 subtransactions.
-    pub fn begin_sub(&self) -> PgResult<SubId> {
+    pub fn begin_sub(&self) -> PgResult<SubTransactionId> {
         let mut state = self.state.lock();
         let parent = state.levels.last().expect("the transaction has not ended").xid;
-        let sub_id = SubId(state.next_sub_id);
+        let sub_id = SubTransactionId(state.next_sub_id);
         state.next_sub_id = state.next_sub_id.checked_add(1).ok_or_else(|| {
             let message = "cannot have more than 2^32-1 subtransactions in a transaction";
             PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message)
@@ -113,9 +113,9 @@ impl Txn {
         }
         drop(state);
         let inner = &self.txns.inner;
-        failed.iter().for_each(|&xid| inner.commit_table.set_aborted(xid));
+        failed.iter().for_each(|&xid| inner.commit_table.mark_aborted(xid));
         if let Some(&first) = failed.first() {
-            inner.row_locks.release_from_xid(&self.backend, first, inner);
+            inner.row_locks.release_locks_from_xid_onward(&self.backend, first, inner);
         }
         inner.locks.release_aborted_deeper_than(&self.backend, self.nesting_depth());
         inner.locks.wake_transaction_waiters(&failed);

@@ -1,7 +1,7 @@
 //! Tests that old commit status pages are truncated, and that every outcome can still be looked up.
 
 use redoubt_buffer::{
-    MemVolume, PageId, PageVolume, RelKey, ReservedLimit, TRANSACTION_STATUS_NODE, pages_in_use,
+    MemVolume, PageId, PageVolume, RelKey, ReservedIdKind, TRANSACTION_STATUS_NODE, pages_in_use,
 };
 use redoubt_txn::{Isolation, TxnManager, Xid, XidState};
 
@@ -14,7 +14,7 @@ fn open_skipping_pages(volume: &MemVolume, pages: u64) -> TxnManager {
     let txns = open(volume);
     txns.space()
         .raise_reserved_limit(
-            ReservedLimit::Xid,
+            ReservedIdKind::Xid,
             (txns.next_xid().get() / XIDS_PER_PAGE + pages) * XIDS_PER_PAGE - 5,
         )
         .unwrap();

@@ -9,7 +9,7 @@ const XIDS_PER_PAGE: u64 = 672;
 
 fn open_with_tracking(volume: &MemVolume, retained_xids: Option<u64>) -> TxnManager {
     let txns = open(volume);
-    txns.track_commit_timestamps(retained_xids).unwrap();
+    txns.configure_commit_timestamps(retained_xids).unwrap();
     txns
 }
 
@@ -45,7 +45,7 @@ fn trim_and_count_pages(txns: &TxnManager) -> u32 {
 fn nothing_is_stored_while_tracking_is_off() {
     let txns = open_with_tracking(&MemVolume::new(), None);
     assert!(!has_timestamp(&txns, commit_transactions(&txns, 1)[0]));
-    assert!(txns.tracked_commits().unwrap().is_none());
+    assert!(txns.tracked_commit_range().unwrap().is_none());
     assert!(txns.space().relation_forks(COMMIT_TIMESTAMPS_NODE).is_empty());
 }
 
@@ -73,7 +73,7 @@ fn after_any_crash_exactly_the_committed_subtransactions_have_the_timestamp() {
         for &xid in &xids {
             assert_eq!(txns.commit_timestamp(xid).unwrap(), expected(xid), "{xid} at {cpl:?}");
         }
-        let last = txns.tracked_commits().unwrap().unwrap().last_commit;
+        let last = txns.tracked_commit_range().unwrap().unwrap().last_commit;
         assert_eq!(last, expected(xids[0]).map(|timestamp| (xids[0], timestamp)));
         assert!(has_timestamp(&txns, commit_transactions(&txns, 1)[0]));
     }
@@ -92,7 +92,7 @@ fn old_timestamps_are_trimmed_unless_a_transaction_is_still_running() {
     // These commits reuse the trimmed pages.
     xids.extend(commit_transactions(&txns, 15 * XIDS_PER_PAGE));
     let txns = open_with_tracking(&volume, Some(u64::MAX));
-    let oldest = txns.tracked_commits().unwrap().unwrap().oldest_xid;
+    let oldest = txns.tracked_commit_range().unwrap().unwrap().oldest_xid;
     assert_eq!(oldest, xids[33 * XIDS_PER_PAGE as usize - 1]);
     assert!(xids.iter().all(|xid| has_timestamp(&txns, *xid) == (*xid >= oldest)));
 }
@@ -105,7 +105,7 @@ fn turning_tracking_off_discards_the_timestamps() {
     let untracked = commit_transactions(&off, 1);
     assert_eq!(trim_and_count_pages(&off), 1);
     let txns = open_with_tracking(&volume, Some(u64::MAX));
-    assert_eq!(txns.tracked_commits().unwrap().unwrap().last_commit, None);
+    assert_eq!(txns.tracked_commit_range().unwrap().unwrap().last_commit, None);
     assert!(has_timestamp(&txns, commit_transactions(&txns, 1)[0]));
     assert!(!first.iter().chain(&untracked).any(|xid| has_timestamp(&txns, *xid)));
 }

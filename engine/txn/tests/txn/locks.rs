@@ -374,7 +374,7 @@ fn rows_are_locked_by_mode_and_followed_to_their_successors() {
     assert_eq!(rows.conflicting_lockers(&c, key(1), RowLockMode::Update), [xid_a, xid_b]);
     b.abort();
     assert!(rows.conflicting_lockers(&c, key(1), RowLockMode::NoKeyUpdate).is_empty());
-    rows.copy_locks_to_successor(&c, key(1), key(2));
+    rows.copy_locks_to_new_version(&c, key(1), key(2));
     assert_eq!(rows.conflicting_lockers(&c, key(2), RowLockMode::Update), [xid_a]);
     assert_eq!(rows.strongest_mode_held_by(&a, key(2)), Some(RowLockMode::KeyShare));
     a.begin_sub().unwrap();

@@ -126,7 +126,7 @@ fn a_pruned_version_leaves_its_slot_unlocked() {
     let txns = open(&MemVolume::new());
     let (holder, other) = (begin(&txns, 1), begin(&txns, 2));
     lock(&holder, row_key(0, 1), KeyShare);
-    txns.row_locks().copy_locks_to_successor(&other, row_key(0, 1), row_key(0, 2));
+    txns.row_locks().copy_locks_to_new_version(&other, row_key(0, 1), row_key(0, 2));
     txns.row_locks().clear_locks([row_key(0, 1)].into_iter());
     assert!(blockers(&other, row_key(0, 1), Update).is_empty());
     assert_eq!(blockers(&other, row_key(0, 2), Update), [holder.xid().unwrap()]);
@@ -143,7 +143,7 @@ fn the_release_of_a_key_share_lock_carries_over_to_the_next_version() {
     volume.pause_durability();
     let commit = child.commit().unwrap();
     assert!(blockers(&parent, row_key(0, 1), NoKeyUpdate).is_empty());
-    txns.row_locks().copy_locks_to_successor(&parent, row_key(0, 1), row_key(0, 2));
+    txns.row_locks().copy_locks_to_new_version(&parent, row_key(0, 1), row_key(0, 2));
     assert!(parent.backend().dependency_lsn() < commit);
     assert!(blockers(&parent, row_key(0, 2), Update).is_empty());
     assert_eq!(parent.backend().dependency_lsn(), commit);
@@ -160,7 +160,7 @@ fn locks_follow_a_row_while_their_subtransactions_end() {
             let updater = begin(&txns, 2);
             while !is_done.load(Ordering::Relaxed) {
                 let mut version = version.lock().unwrap();
-                txns.row_locks().copy_locks_to_successor(&updater, row(*version), row(*version + 1));
+                txns.row_locks().copy_locks_to_new_version(&updater, row(*version), row(*version + 1));
                 txns.row_locks().clear_locks([row(*version)].into_iter());
                 *version += 1;
                 drop(version);

@@ -23,7 +23,7 @@ fn xid_visibility(txns: &TxnManager, snapshot: &Snapshot, xid: Xid) -> XidVisibi
     loop {
         match snapshot.xid_visibility(xid) {
             Ok(view) => return view,
-            Err(missing) => txns.load_status(missing).unwrap(),
+            Err(missing) => txns.load_status_page(missing).unwrap(),
         }
     }
 }
@@ -63,17 +63,19 @@ fn a_borrowed_snapshot_is_valid_until_its_lsn_is_no_longer_borrowable() {
     early.commit().unwrap();
     let (lsn, xmin) = begin(&txns).statement_snapshot().map(|own| (own.lsn(), own.xmin())).unwrap();
     let later = late.commit().unwrap();
-    let borrowed = txns.borrow_snapshot(lsn, xmin).unwrap();
+    let borrowed = txns.borrow_remote_snapshot(lsn, xmin).unwrap();
     assert_eq!(
         xids.map(|xid| xid_visibility(&txns, &borrowed, xid)),
         [XidVisibility::Committed, XidVisibility::Invisible]
     );
     assert!(txns.horizon().lsn() >= later, "it holds nothing back");
-    assert!(txns.borrow_snapshot(Lsn::MAX, xmin).is_err());
-    txns.set_min_borrowable_lsn(lsn);
-    assert!(borrowed.check_borrowed_is_valid().is_ok());
-    txns.set_min_borrowable_lsn(later);
-    assert!(borrowed.check_borrowed_is_valid().is_err() && txns.borrow_snapshot(lsn, xmin).is_err());
+    assert!(txns.borrow_remote_snapshot(Lsn::MAX, xmin).is_err());
+    txns.set_min_remote_snapshot_lsn(lsn);
+    assert!(borrowed.check_borrowed_not_too_old().is_ok());
+    txns.set_min_remote_snapshot_lsn(later);
+    assert!(
+        borrowed.check_borrowed_not_too_old().is_err() && txns.borrow_remote_snapshot(lsn, xmin).is_err()
+    );
 }
 
 #[test]
@@ -135,7 +137,7 @@ fn a_non_durable_snapshot_waits_for_a_commit_still_being_appended() {
     let lsn = writer.commit().unwrap();
     // After fencing, any snapshot that has to wait fails.
     volume.fence();
-    reader.depend_on_xid(xid);
+    reader.add_commit_dependency(xid);
     assert_eq!(reader.statement_snapshot().unwrap().lsn(), lsn);
     reader.backend().depend_on_row_commit(lsn.next());
     assert!(reader.statement_snapshot().is_err(), "its subtransactions may not be in the table yet");
@@ -147,7 +149,7 @@ fn visibility_of_own_rows_depends_on_the_command() {
     let txn = begin(&txns);
     let early = txn.statement_snapshot().unwrap();
     let xid = txn.xid().unwrap();
-    let cmin = txn.command_for_write();
+    let cmin = txn.command_id_for_write();
     let made = MvccHeader { xmin: xid, xmax: Xid::INVALID, command: cmin.into() };
     let sees = |snapshot: &Snapshot, stamps: &MvccHeader| {
         snapshot.is_visible(stamps, &mut VisibilityCache::default()).unwrap()

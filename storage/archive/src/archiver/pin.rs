@@ -21,16 +21,16 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const WRITE_STALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// If writes stall for this long, the archiver stops holding back the read floor, however few records are unarchived.
 /// The reason is that a storage node's log may be smaller than this writer's settings indicate.
-const LONG_STALL_TIMEOUT: Duration = Duration::from_secs(30);
+const STALL_TIMEOUT_TO_UNPIN: Duration = Duration::from_secs(30);
 /// A generous bound on the log space that one record can take on the storage nodes. It is more than twice the size of
 /// six copies of a page, each with a block of padding.
 const MAX_LOG_BYTES_PER_RECORD: usize = 160 << 10;
 
 /// Holds back the read floor at the end of the archived log, until the last clone of this handle is dropped.
 #[derive(Clone)]
-pub struct LogPin(Arc<AtomicU64>);
+pub struct ArchiverReadFloorPin(Arc<AtomicU64>);
 
-impl LogPin {
+impl ArchiverReadFloorPin {
     /// Starts holding the read floor at the end of the archived log. Must be called right after the volume is opened,
     /// because the read floor never moves back. At most `max_pinned_bytes` of records are retained this way.
     /// `log_bytes` is the size of a storage node's log.
@@ -51,10 +51,10 @@ impl LogPin {
         let skipped_lsns = volume.vdl().get()..volume.status().next_lsn.get();
         let room = PinLimits {
             max_pinned_bytes,
-            max_safe_records: (log_bytes / MAX_LOG_BYTES_PER_RECORD) as u64,
-            skipped_lsns,
+            max_unarchived_records: (log_bytes / MAX_LOG_BYTES_PER_RECORD) as u64,
+            lsns_skipped_by_recovery: skipped_lsns,
         };
-        thread.spawn(move || run_pin_loop(&volume, &follower, &archived, &room))?;
+        thread.spawn(move || run_log_retention_loop(&volume, &follower, &archived, &room))?;
         Ok(Self(pin))
     }
 
@@ -67,19 +67,25 @@ struct PinLimits {
     max_pinned_bytes: usize,
     /// How many unarchived records can be retained without any risk of filling a storage node's log. Unlike
     /// `max_pinned_bytes`, a record count also covers padding and the log of earlier writers.
-    max_safe_records: u64,
+    max_unarchived_records: u64,
     /// The LSN range that this writer's recovery skipped.
-    skipped_lsns: Range<u64>,
+    lsns_skipped_by_recovery: Range<u64>,
 }
 
 impl PinLimits {
-    fn may_fill_log(&self, after: Lsn, vdl: Lsn) -> bool {
-        let earlier = self.skipped_lsns.start.saturating_sub(after.get());
-        earlier + vdl.get().saturating_sub(after.get().max(self.skipped_lsns.end)) > self.max_safe_records
+    fn may_pin_fill_log(&self, after: Lsn, vdl: Lsn) -> bool {
+        let earlier = self.lsns_skipped_by_recovery.start.saturating_sub(after.get());
+        earlier + vdl.get().saturating_sub(after.get().max(self.lsns_skipped_by_recovery.end))
+            > self.max_unarchived_records
     }
 }
 
-fn run_pin_loop(volume: &Volume, follower: &LogFollower, archived: &Weak<AtomicU64>, limits: &PinLimits) {
+fn run_log_retention_loop(
+    volume: &Volume,
+    follower: &LogFollower,
+    archived: &Weak<AtomicU64>,
+    limits: &PinLimits,
+) {
     let (mut vdl, mut moved) = (volume.vdl(), Instant::now());
     while let Some(after) = archived.upgrade().map(|after| Lsn::new(after.load(Ordering::Relaxed)))
         && volume.terminal_error().is_none()
@@ -90,10 +96,10 @@ fn run_pin_loop(volume: &Volume, follower: &LogFollower, archived: &Weak<AtomicU
         follower.release_up_to(after);
         // A clone can detach from its origin only after the read floor has passed all its pages.
         let must_yield = follower.retained_bytes() >= limits.max_pinned_bytes
-            || moved.elapsed() >= WRITE_STALL_TIMEOUT && limits.may_fill_log(after, vdl)
-            || moved.elapsed() >= LONG_STALL_TIMEOUT
+            || moved.elapsed() >= WRITE_STALL_TIMEOUT && limits.may_pin_fill_log(after, vdl)
+            || moved.elapsed() >= STALL_TIMEOUT_TO_UNPIN
             || follower.is_disk_low()
-            || volume.origin_lsn().is_some();
+            || volume.clone_origin_lsn().is_some();
         follower.pin_read_floor(if must_yield { Lsn::MAX } else { after });
         std::thread::park_timeout(POLL_INTERVAL);
     }

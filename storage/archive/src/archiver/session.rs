@@ -13,17 +13,17 @@ use redoubt_protocol::ClockStamp;
 
 use super::{ArchiveRequest, HEARTBEAT_INTERVAL, POLL_INTERVAL, PendingRequest, StopReason, Worker};
 use crate::ArchivedConfigFiles;
-use crate::base_backup::{Manifest, PART_PAGES, RunningBackup};
+use crate::base_backup::{Manifest, PAGES_PER_BACKUP_PART, RunningBackup};
 use crate::error::{ArchiveError, Result};
 use crate::holds;
 use crate::merge;
-use crate::name::{ObjectKind, ObjectName};
-use crate::origin::head::{self, HeadUpdater};
+use crate::name::{ArchiveObjectName, ObjectKind};
+use crate::origin::head::{self, PageSortedLogUpdater};
 use crate::owner::Heartbeat;
 use crate::ownership::OwnedFolder;
 use crate::parallel::parallel_map;
 use crate::point_in_time::{PgLsn, PointInTime, Time};
-use crate::retention::{ArchiveLimits, orphaned_images};
+use crate::retention::{ArchiveLimits, orphaned_image_objects};
 pub(super) use scrub::ScrubState;
 
 /// The longest time between two maintenance runs, which delete expired objects and start base backups. Maintenance also
@@ -32,7 +32,7 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(60);
 const MAINTENANCE_RUNS_PER_SIZE_LIMIT: u32 = 32;
 /// How many objects of a full base backup are read back, to check them, before an incremental backup uses it as its
 /// parent.
-const PARENT_PARTS_TO_CHECK: usize = 64;
+const PARENT_BACKUP_OBJECTS_TO_VERIFY: usize = 64;
 /// How many log objects are archived between two checks for objects to merge.
 const OBJECTS_PER_MERGE_CHECK: u64 = 16;
 /// The maximum number of record batches in one log object. Each object costs several round trips, so objects grow while
@@ -51,30 +51,30 @@ pub(super) struct ArchiveSession<'a> {
     /// The end of the archived log.
     archived_end: PointInTime,
     /// The start of the restorable range that extends to `archived_end`.
-    window_start: Option<PointInTime>,
+    restore_window_start: Option<PointInTime>,
     backup: Option<RunningBackup>,
     archived_config_files: Option<ArchivedConfigFiles>,
     /// The ID of the master key that encrypts all objects needed to restore the latest state. While a base backup is
     /// running, some of those objects may still use another key.
     master_key_id: Option<KeyId>,
-    head_updater: HeadUpdater,
+    head_updater: PageSortedLogUpdater,
     /// The total number of archived objects at which the archiver next looks for log objects to merge.
-    next_merge_check_count: u64,
-    unmergeable_objects: BTreeSet<ObjectName>,
+    object_count_at_next_merge_check: u64,
+    unmergeable_objects: BTreeSet<ArchiveObjectName>,
     /// How many record batches the next log object may contain.
-    max_batches: usize,
+    max_batches_per_log_object: usize,
     /// Whether the catalog includes orphans: page image objects that no base backup's manifest refers to.
     catalog_includes_orphans: bool,
     /// When the log was last flushed to the archive.
     last_flush: Instant,
-    last_maintenance_time_and_size: (Instant, u64),
+    last_maintenance_time_and_bytes: (Instant, u64),
     /// When the last heartbeat was sent.
     last_heartbeat: Instant,
 }
 
 impl<'a> ArchiveSession<'a> {
     pub(super) fn begin(worker: &'a Worker) -> Result<Self> {
-        let commit_time = worker.host.commit_time();
+        let commit_time = worker.host.commit_time_extractor();
         let folder = OwnedFolder::acquire(&worker.location, &worker.follower, worker.identity, commit_time)?;
         worker.status.lock().busy_since = Some(Instant::now());
         worker.host.record_folder(&folder.name)?;
@@ -90,7 +90,7 @@ impl<'a> ArchiveSession<'a> {
         let mut newest = [ObjectKind::ConfigFiles, ObjectKind::BaseBackup]
             .into_iter()
             .filter_map(|kind| catalog.names_of_kind(kind).next_back());
-        let is_current = |name: &ObjectName| {
+        let is_current = |name: &ArchiveObjectName| {
             name.kind == ObjectKind::BaseBackup && unfinished.is_some()
                 || store.uses_current_key(name).unwrap_or(true)
         };
@@ -101,19 +101,19 @@ impl<'a> ArchiveSession<'a> {
         );
         let mut shift = Self {
             worker,
-            head_updater: HeadUpdater::new(store.location.clone(), commit_time),
+            head_updater: PageSortedLogUpdater::new(store.location.clone(), commit_time),
             folder,
             archived_end,
-            window_start,
+            restore_window_start: window_start,
             backup: None,
-            next_merge_check_count: 0,
+            object_count_at_next_merge_check: 0,
             unmergeable_objects: BTreeSet::new(),
-            max_batches: 1,
+            max_batches_per_log_object: 1,
             catalog_includes_orphans: false,
             archived_config_files,
             master_key_id,
             last_flush: now,
-            last_maintenance_time_and_size: (now, 0),
+            last_maintenance_time_and_bytes: (now, 0),
             last_heartbeat: now,
         };
         if let Some((name, _)) = unfinished {
@@ -123,7 +123,7 @@ impl<'a> ArchiveSession<'a> {
         let flushed = shift.flush();
         // The store may be full, so free space even if the flush failed.
         if matches!(flushed, Err(ArchiveError::Store { .. })) && worker.location.directory().is_some() {
-            let _in_vain = head::remove_all_except(&shift.folder.store, &[]);
+            let _in_vain = head::remove_sorted_logs_except(&shift.folder.store, &[]);
         }
         flushed.and(shift.run_maintenance(&worker.host.limits()))?;
         worker.host.on_caught_up();
@@ -141,19 +141,19 @@ impl<'a> ArchiveSession<'a> {
             self.rearchive_files_and_pages()?;
         }
         if self.last_flush.elapsed() >= limits.flush_interval || self.has_backlog() {
-            self.flush_if_changed()?;
+            self.flush_if_log_advanced()?;
         }
         if self.last_heartbeat.elapsed() >= HEARTBEAT_INTERVAL {
             self.send_heartbeat(false)?;
         }
-        if self.last_maintenance_time_and_size.0.elapsed() >= maintenance_interval(&limits)
+        if self.last_maintenance_time_and_bytes.0.elapsed() >= maintenance_interval(&limits)
             || self.folder.catalog.total_bytes()
-                >= self.last_maintenance_time_and_size.1
+                >= self.last_maintenance_time_and_bytes.1
                     + limits.max_size_bytes / u64::from(MAINTENANCE_RUNS_PER_SIZE_LIMIT)
         {
             self.run_maintenance(&limits)?;
         }
-        if self.window_start.is_none()
+        if self.restore_window_start.is_none()
             || requests.iter().any(|(request, _)| matches!(request, ArchiveRequest::FullBase))
         {
             self.begin_full_backup()?;
@@ -162,9 +162,9 @@ impl<'a> ArchiveSession<'a> {
         }
         self.worker.is_backup_running.set(self.backup.is_some());
         self.copy_next_backup_part(&limits)?;
-        if self.window_start.is_some() {
+        if self.restore_window_start.is_some() {
             let are_writers_waiting = self.worker.volume.throttle_status().cause.is_some();
-            self.head_updater.poll(&limits, &self.folder.catalog, are_writers_waiting);
+            self.head_updater.start_update_if_due(&limits, &self.folder.catalog, are_writers_waiting);
         }
         self.publish_status();
         self.complete_requests(requests)?;
@@ -174,7 +174,7 @@ impl<'a> ArchiveSession<'a> {
             self.merge_log()?;
             self.scrub(&limits)?.min(POLL_INTERVAL)
         };
-        Ok(match (&self.backup, self.window_start) {
+        Ok(match (&self.backup, self.restore_window_start) {
             (_, None) => Duration::ZERO,
             // While an older base backup is usable, leave the storage nodes half of their time for other work.
             (Some(_), _) => begun.elapsed().min(look),
@@ -191,10 +191,10 @@ impl<'a> ArchiveSession<'a> {
         self.worker.follower.wait_until_all_durable()?;
         self.flush()?;
         if stop == StopReason::ClusterShutdown {
-            self.folder.put(ObjectName { part: 1, ..self.new_object_name(ObjectKind::Log) }, &[])?;
+            self.folder.put(ArchiveObjectName { part: 1, ..self.new_object_name(ObjectKind::Log) }, &[])?;
         }
         self.publish_status();
-        self.send_heartbeat(stop != StopReason::Resign)
+        self.send_heartbeat(stop != StopReason::ShutdownRequested)
     }
 
     fn send_heartbeat(&mut self, is_last: bool) -> Result<()> {
@@ -213,12 +213,12 @@ impl<'a> ArchiveSession<'a> {
     fn complete_requests(&mut self, requests: &mut Vec<PendingRequest>) -> Result<()> {
         let is_copying = self.backup.is_some();
         let is_due = |(request, _): &PendingRequest| !(is_copying && request.is_base_backup());
-        if self.window_start.is_some() && requests.iter().any(is_due) {
+        if self.restore_window_start.is_some() && requests.iter().any(is_due) {
             self.worker.follower.wait_until_all_durable()?;
             self.flush()?;
             self.publish_status();
         }
-        while let (Some(at), Some(_)) = (requests.iter().position(is_due), self.window_start) {
+        while let (Some(at), Some(_)) = (requests.iter().position(is_due), self.restore_window_start) {
             if let ArchiveRequest::Point(point) = &requests[at].0 {
                 self.folder.put(self.new_object_name(ObjectKind::RestorePoint), point.as_bytes())?;
                 tracing::info!("restore point \"{point}\" created at {}", PgLsn(self.archived_end.lsn));
@@ -236,11 +236,11 @@ impl<'a> ArchiveSession<'a> {
 
     fn publish_status(&self) {
         let mut status = self.worker.status.lock();
-        (status.restorable_from, status.archived_up_to) = (self.window_start, self.archived_end);
+        (status.restorable_from, status.archived_up_to) = (self.restore_window_start, self.archived_end);
         (status.archive_bytes, status.error) = (self.folder.catalog.total_bytes(), None);
     }
 
-    fn flush_if_changed(&mut self) -> Result<()> {
+    fn flush_if_log_advanced(&mut self) -> Result<()> {
         let now = self.current_stamp()?;
         if now.lsn > self.archived_end.lsn {
             return self.flush();
@@ -266,14 +266,14 @@ impl<'a> ArchiveSession<'a> {
             if stamp.lsn >= self.archived_end.lsn {
                 self.flush_up_to(stamp)?;
             }
-            clock.borrow_mut().on_archived();
+            clock.borrow_mut().on_stamp_archived();
         }
         Ok(now)
     }
 
     /// Returns the current time and VDL. If the clock has jumped and the archive does not record the jump yet, returns
     /// the time and VDL at the jump instead. Does not access the object store.
-    fn last_safe_stamp(&self) -> ClockStamp {
+    fn last_safe_clock_stamp(&self) -> ClockStamp {
         let now = self.worker.read_clock();
         self.worker.clock_jump_detector.borrow().next_pending_stamp().unwrap_or(now)
     }
@@ -287,20 +287,25 @@ impl<'a> ArchiveSession<'a> {
                 continue;
             };
             let time = if stretch.last_lsn == vdl { time } else { self.archived_end.time };
-            let name = ObjectName { upto: stretch.last_lsn, time, ..self.new_object_name(ObjectKind::Log) };
+            let name = ArchiveObjectName {
+                upto_lsn: stretch.last_lsn,
+                time,
+                ..self.new_object_name(ObjectKind::Log)
+            };
             self.folder.put(name, &stretch.records)?;
             self.archived_end = name.end_point();
-            self.worker.log_pin.on_archived(name.upto);
+            self.worker.log_pin.on_archived(name.upto_lsn);
             self.head_updater.on_log_archived(&stretch.records);
-            self.worker.follower.release_up_to(name.upto);
+            self.worker.follower.release_up_to(name.upto_lsn);
             self.worker.renew_throttle_lease();
             let quick_bytes = if begun.elapsed() < FAST_UPLOAD_TIME { stretch.records.len() } else { 0 };
-            self.max_batches = (quick_bytes / MAX_RECORD_RANGE_BYTES * 2).clamp(1, MAX_BATCHES_PER_OBJECT);
+            self.max_batches_per_log_object =
+                (quick_bytes / MAX_RECORD_RANGE_BYTES * 2).clamp(1, MAX_BATCHES_PER_OBJECT);
             let mut status = self.worker.status.lock();
             status.archived_count += 1;
             status.busy_since = Some(Instant::now());
             status.last_archived = Some((name, Time::now()));
-            if name.upto == vdl {
+            if name.upto_lsn == vdl {
                 return Ok(());
             }
         }
@@ -312,7 +317,7 @@ impl<'a> ArchiveSession<'a> {
             return Ok(None);
         };
         while all.last_lsn < vdl
-            && all.records.len() < self.max_batches * MAX_RECORD_RANGE_BYTES
+            && all.records.len() < self.max_batches_per_log_object * MAX_RECORD_RANGE_BYTES
             && let Some(more) = self.worker.follower.read_records(all.last_lsn, vdl)?
         {
             all.records.reserve_exact(more.records.len());
@@ -325,13 +330,16 @@ impl<'a> ArchiveSession<'a> {
     /// Marks a gap in the archived log, up to `vdl`. Used when the next records to archive are no longer available
     /// anywhere.
     fn record_gap_up_to(&mut self, vdl: Lsn) -> Result<()> {
-        self.folder.put(ObjectName { upto: vdl, ..self.new_object_name(ObjectKind::Gap) }, &[])?;
+        self.folder.put(
+            ArchiveObjectName { upto_lsn: vdl, ..self.new_object_name(ObjectKind::LogGapMarker) },
+            &[],
+        )?;
         tracing::warn!(
             after = %self.archived_end,
             "log records were discarded before they were archived; point-in-time restore resumes at the end of the next base backup"
         );
         self.worker.status.lock().gap_count += 1;
-        (self.archived_end.lsn, self.window_start, self.backup) = (vdl, None, None);
+        (self.archived_end.lsn, self.restore_window_start, self.backup) = (vdl, None, None);
         Ok(())
     }
 
@@ -339,13 +347,13 @@ impl<'a> ArchiveSession<'a> {
     /// long.
     fn merge_log(&mut self) -> Result<()> {
         let count = self.worker.status.lock().archived_count;
-        if count < self.next_merge_check_count {
+        if count < self.object_count_at_next_merge_check {
             return Ok(());
         }
         let Some((run, level)) =
             merge::next_objects_to_merge(&self.folder.catalog, &self.unmergeable_objects)
         else {
-            self.next_merge_check_count = count + OBJECTS_PER_MERGE_CHECK;
+            self.object_count_at_next_merge_check = count + OBJECTS_PER_MERGE_CHECK;
             return Ok(());
         };
         match merge::merge(&self.folder.store, &run, level).and_then(|merged| self.folder.put_merged(&merged))
@@ -355,7 +363,7 @@ impl<'a> ArchiveSession<'a> {
             Err(error) => {
                 tracing::warn!(%error, "some objects of the log are not merged");
                 self.unmergeable_objects.extend(run);
-                self.next_merge_check_count = count + OBJECTS_PER_MERGE_CHECK;
+                self.object_count_at_next_merge_check = count + OBJECTS_PER_MERGE_CHECK;
             }
         }
         Ok(())
@@ -382,10 +390,10 @@ impl<'a> ArchiveSession<'a> {
             return Ok(());
         }
         // An incremental backup finds its changed pages in the archived log.
-        self.flush_if_changed()?;
-        let parts = self.pages_in_use()?.div_ceil(PART_PAGES);
-        let name = ObjectName {
-            parent: limits.choose_parent(&self.folder.catalog, parts, Time::now()),
+        self.flush_if_log_advanced()?;
+        let parts = self.pages_in_use()?.div_ceil(PAGES_PER_BACKUP_PART);
+        let name = ArchiveObjectName {
+            parent_backup: limits.choose_parent_backup(&self.folder.catalog, parts, Time::now()),
             ..self.new_object_name(ObjectKind::BaseBackup)
         };
         // After a key rotation, the old key must not be needed for longer than the retention time.
@@ -399,11 +407,11 @@ impl<'a> ArchiveSession<'a> {
         }
     }
 
-    fn is_parent_backup_intact(&self, base: &ObjectName) -> Result<bool> {
-        let parent = base.full_backup();
+    fn is_parent_backup_intact(&self, base: &ArchiveObjectName) -> Result<bool> {
+        let parent = base.full_base_backup();
         let first = getrandom::u64().unwrap_or(0) % parent.part.max(1);
         let (store, parts) =
-            (&self.folder.store, (first..parent.part).chain(0..first).take(PARENT_PARTS_TO_CHECK));
+            (&self.folder.store, (first..parent.part).chain(0..first).take(PARENT_BACKUP_OBJECTS_TO_VERIFY));
         for read in
             parallel_map(&parts.collect::<Vec<_>>(), |part| store.get(&parent.image_object_name(*part)))
         {
@@ -412,7 +420,7 @@ impl<'a> ArchiveSession<'a> {
             read?;
         }
         // The catalog takes these names from the manifest, so list the store to check that the objects still exist.
-        let listed = store.list_from_lsn(ObjectKind::Images, parent.after)?;
+        let listed = store.list_from_lsn(ObjectKind::PageImages, parent.after_lsn)?;
         Ok(parent.possible_image_objects().all(|images| listed.contains(&images)))
     }
 
@@ -432,15 +440,15 @@ impl<'a> ArchiveSession<'a> {
     /// Starts a full base backup unless one is running. Abandons a running incremental backup.
     fn begin_full_backup(&mut self) -> Result<()> {
         match &self.backup {
-            Some(copying) if copying.name.parent.is_none() => Ok(()),
+            Some(copying) if copying.name.parent_backup.is_none() => Ok(()),
             _ => self.resume_backup(self.new_object_name(ObjectKind::BaseBackup)),
         }
     }
 
     /// Starts or resumes a base backup at the part (page range) `name.part`.
-    fn resume_backup(&mut self, name: ObjectName) -> Result<()> {
+    fn resume_backup(&mut self, name: ArchiveObjectName) -> Result<()> {
         let (pages, OwnedFolder { store, catalog, .. }) = (self.pages_in_use()?, &self.folder);
-        self.backup = match name.parent {
+        self.backup = match name.parent_backup {
             None => Some(RunningBackup::full(name, pages)),
             Some(_) => self.default_if_unreadable(RunningBackup::incremental(name, pages, store, catalog))?,
         };
@@ -479,13 +487,13 @@ impl<'a> ArchiveSession<'a> {
             (self.worker.host.format_version(), self.worker.follower.segment_pages());
         let (name, contents) =
             copying.finish(Manifest { format_version, segment_pages }, &self.folder.catalog);
-        let name = ObjectName { upto, time, ..name };
+        let name = ArchiveObjectName { upto_lsn: upto, time, ..name };
         self.folder.put_json(name, &contents)?;
-        self.window_start.get_or_insert(name.end_point());
+        self.restore_window_start.get_or_insert(name.end_point());
         self.run_maintenance(limits)?;
         let (bytes, from) =
-            (self.folder.catalog.base_backup_bytes(&name), self.window_start.unwrap_or_default());
-        tracing::info!(target: "event::backup", bytes, incremental = name.parent.is_some(), restorable_from = %from, "a base backup is done");
+            (self.folder.catalog.base_backup_bytes(&name), self.restore_window_start.unwrap_or_default());
+        tracing::info!(target: "event::backup", bytes, incremental = name.parent_backup.is_some(), restorable_from = %from, "a base backup is done");
         if self.folder.catalog.total_bytes() > limits.max_size_bytes {
             tracing::warn!(
                 bytes = self.folder.catalog.total_bytes(),
@@ -497,7 +505,7 @@ impl<'a> ArchiveSession<'a> {
 
     /// Deletes expired objects, and starts a base backup if one is due.
     fn run_maintenance(&mut self, limits: &ArchiveLimits) -> Result<()> {
-        let checked = self.folder.check_listing();
+        let checked = self.folder.spot_check_saved_listing();
         if matches!(checked, Ok(false)) {
             return Err(self
                 .folder
@@ -507,9 +515,9 @@ impl<'a> ArchiveSession<'a> {
         }
         let expired = self
             .delete_expired_objects(limits)
-            .and_then(|()| self.folder.save_listing(self.new_object_name(ObjectKind::Listing)));
-        self.last_maintenance_time_and_size = (Instant::now(), self.folder.catalog.total_bytes());
-        if limits.is_base_backup_due(&self.folder.catalog, self.last_safe_stamp()) {
+            .and_then(|()| self.folder.save_listing(self.new_object_name(ObjectKind::SavedListing)));
+        self.last_maintenance_time_and_bytes = (Instant::now(), self.folder.catalog.total_bytes());
+        if limits.is_base_backup_due(&self.folder.catalog, self.last_safe_clock_stamp()) {
             self.begin_base_backup(limits)?;
         }
         let error = match expired.and(checked).and(self.worker.scrub.borrow().outcome()) {
@@ -527,33 +535,42 @@ impl<'a> ArchiveSession<'a> {
     fn delete_expired_objects(&mut self, limits: &ArchiveLimits) -> Result<()> {
         loop {
             let mut others: Vec<_> = self.backup.iter().map(|copying| copying.name).collect();
-            if !orphaned_images(&self.folder.catalog, &others).is_empty() {
+            if !orphaned_image_objects(&self.folder.catalog, &others).is_empty() {
                 others.extend(holds::delete_expired_holds(&self.folder.store)?);
             }
-            let unused = orphaned_images(&self.folder.catalog, &others);
+            let unused = orphaned_image_objects(&self.folder.catalog, &others);
             self.folder.delete(&[unused, self.folder.garbage_objects.clone()].concat())?;
             self.folder.garbage_objects.clear();
-            let expired = limits.expired_objects(&self.folder.catalog, self.last_safe_stamp());
+            let expired = limits.expired_objects(&self.folder.catalog, self.last_safe_clock_stamp());
             if expired.is_empty() {
                 return Ok(());
             }
             if !self.catalog_includes_orphans {
-                self.folder.catalog.merge_from(self.folder.store.list_kinds(&[ObjectKind::Images])?);
+                self.folder.catalog.merge_from(self.folder.store.list_kinds(&[ObjectKind::PageImages])?);
                 self.catalog_includes_orphans = true;
             }
             self.folder.delete(&expired)?;
-            self.window_start = self
-                .window_start
+            self.restore_window_start = self
+                .restore_window_start
                 .and(self.folder.catalog.restore_windows().pop())
                 .map(|window| window.earliest);
         }
     }
 
     /// Returns a new, unique object name whose LSNs are those of the end of the archived log.
-    fn new_object_name(&self, kind: ObjectKind) -> ObjectName {
+    fn new_object_name(&self, kind: ObjectKind) -> ArchiveObjectName {
         let serial = self.worker.next_object_serial.replace(self.worker.next_object_serial.get() + 1);
         let (PointInTime { lsn, time }, epoch) = (self.archived_end, self.worker.volume.volume_epoch());
-        ObjectName { kind, after: lsn, upto: lsn, epoch, serial, part: 0, time, parent: None }
+        ArchiveObjectName {
+            kind,
+            after_lsn: lsn,
+            upto_lsn: lsn,
+            epoch,
+            serial,
+            part: 0,
+            time,
+            parent_backup: None,
+        }
     }
 }
 

@@ -18,16 +18,16 @@ use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId};
 use rustc_hash::FxHashMap;
 
 use super::{Origin, volume_error};
-use crate::base_backup::PART_PAGES;
+use crate::base_backup::PAGES_PER_BACKUP_PART;
 use crate::error::{ArchiveError, Result};
-use crate::name::ObjectName;
+use crate::name::ArchiveObjectName;
 
-const PART_BYTES: u64 = PART_PAGES * PAGE_BYTES as u64;
+const PART_BYTES: u64 = PAGES_PER_BACKUP_PART * PAGE_BYTES as u64;
 const MIN_SLOTS: u64 = 16;
 /// The maximum number of page ranges loaded concurrently. Each load takes up to 20 MB of memory.
 const MAX_CONCURRENT_LOADS: usize = 8;
 /// How many further page ranges are prefetched once half of a range has been read, which indicates a sequential scan.
-const READ_AHEAD_PARTS: u64 = 3;
+const READ_AHEAD_PAGE_RANGES: u64 = 3;
 /// How long a failure to load a page range is cached. Otherwise each page of a scan would wait for its own failed
 /// request.
 const FAILURE_CACHE_TIME: Duration = Duration::from_secs(1);
@@ -40,7 +40,7 @@ pub struct CachedOrigin(Arc<OriginCache>);
 
 struct OriginCache {
     origin: Origin,
-    objects_by_part: BTreeMap<u64, Vec<ObjectName>>,
+    objects_by_part: BTreeMap<u64, Vec<ArchiveObjectName>>,
     file: ScratchFile,
     table: Mutex<SlotTable>,
     load_finished_condvar: Condvar,
@@ -91,14 +91,16 @@ impl CachedOrigin {
     }
 
     fn read(&self, id: PageId, logs_failure: bool) -> Result<Page> {
-        let (cache, number) = (&self.0, id.get() / PART_PAGES);
+        let (cache, number) = (&self.0, id.get() / PAGES_PER_BACKUP_PART);
         if !cache.objects_by_part.contains_key(&number) {
             return Ok(Page::never_written(id));
         }
         let part = cache.pin_part(number);
         let read = cache.read(&part, id);
         match &read {
-            Ok(_) if part.read_count.fetch_add(1, Relaxed) == PART_PAGES / 2 => self.read_ahead(number),
+            Ok(_) if part.read_count.fetch_add(1, Relaxed) == PAGES_PER_BACKUP_PART / 2 => {
+                self.read_ahead(number)
+            }
             Err(error) if logs_failure && !part.is_failure_logged.swap(true, Relaxed) => {
                 cache.origin.log_failure(error);
             }
@@ -108,10 +110,10 @@ impl CachedOrigin {
     }
 
     fn read_ahead(&self, number: u64) {
-        for (&next, _) in self.0.objects_by_part.range(number + 1..=number + READ_AHEAD_PARTS) {
+        for (&next, _) in self.0.objects_by_part.range(number + 1..=number + READ_AHEAD_PAGE_RANGES) {
             if self.0.origin.source.is_some() && !self.0.table.lock().parts.contains_key(&next) {
                 let (cache, part) = (self.0.clone(), self.0.pin_part(next));
-                let load = move || drop(cache.load(&part, next));
+                let load = move || drop(cache.load_page_range(&part, next));
                 let _left_to_its_first_reader =
                     thread::Builder::new().name("redoubt-origin".into()).spawn(load);
             }
@@ -143,19 +145,21 @@ impl OriginCache {
     }
 
     fn read(&self, part: &CachedPart, id: PageId) -> Result<Page> {
-        let within = id.get() % PART_PAGES;
-        if !self.load(part, id.get() / PART_PAGES)?[within as usize] {
+        let within = id.get() % PAGES_PER_BACKUP_PART;
+        if !self.load_page_range(part, id.get() / PAGES_PER_BACKUP_PART)?[within as usize] {
             return Ok(Page::never_written(id));
         }
         let mut bytes = Box::new([0; PAGE_BYTES]);
-        self.file.read(part.file_slot * PART_PAGES + within, &mut *bytes).map_err(scratch_error)?;
+        self.file
+            .read(part.file_slot * PAGES_PER_BACKUP_PART + within, &mut *bytes)
+            .map_err(scratch_error)?;
         let mut page = Page::from_box(bytes);
         page.verify_and_clear_checksum(id).map_err(scratch_error)?;
         Ok(page)
     }
 
     /// Loads a page range into its cache slot. The first caller does the work, and concurrent callers wait for it.
-    fn load<'a>(&self, part: &'a CachedPart, number: u64) -> Result<&'a [bool]> {
+    fn load_page_range<'a>(&self, part: &'a CachedPart, number: u64) -> Result<&'a [bool]> {
         let loaded = part.load_result.get_or_init(|| {
             let mut table = self.table.lock();
             self.load_finished_condvar
@@ -171,10 +175,10 @@ impl OriginCache {
     }
 
     fn unpack_into_slot(&self, number: u64, slot: u64) -> Result<Vec<bool>> {
-        let mut written = vec![false; PART_PAGES as usize];
-        for page in self.origin.assemble_part(number, &self.objects_by_part[&number], &[])? {
-            let within = page.page_id().get() % PART_PAGES;
-            self.file.write(slot * PART_PAGES + within, page.bytes()).map_err(scratch_error)?;
+        let mut written = vec![false; PAGES_PER_BACKUP_PART as usize];
+        for page in self.origin.build_pages_of_part(number, &self.objects_by_part[&number], &[])? {
+            let within = page.page_id().get() % PAGES_PER_BACKUP_PART;
+            self.file.write(slot * PAGES_PER_BACKUP_PART + within, page.bytes()).map_err(scratch_error)?;
             written[within as usize] = true;
         }
         Ok(written)

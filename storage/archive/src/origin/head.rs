@@ -12,31 +12,31 @@ use redoubt_page::records;
 
 use super::source::OriginSource;
 use super::{Origin, OriginIndex, published};
-use crate::base_backup::PART_PAGES;
-use crate::catalog::Catalog;
+use crate::base_backup::PAGES_PER_BACKUP_PART;
+use crate::catalog::ArchiveCatalog;
 use crate::error::{ArchiveError, Result};
 use crate::holds;
 use crate::location::Location;
-use crate::name::{ObjectKind, ObjectName};
+use crate::name::{ArchiveObjectName, ObjectKind};
 use crate::owner::OwnerObject;
 use crate::parallel::parallel_map;
 use crate::restore::{Archive, CommitTimeFn, RestoreTarget};
 use crate::retention::ArchiveLimits;
 use crate::store::Store;
 
-const HEADS_FOLDER: &str = "head";
+const PAGE_SORTED_LOGS_FOLDER: &str = "head";
 pub(crate) const HEAD_OBJECT_KINDS: [ObjectKind; 3] =
-    [ObjectKind::Index, ObjectKind::Images, ObjectKind::Changes];
+    [ObjectKind::BaseImageIndex, ObjectKind::PageImages, ObjectKind::Changes];
 /// A head (the archive's copy of the log, sorted by page) is updated only when there is at least this much new log per
 /// page range of the volume. This minimum overrides `redoubt.archive_head_lag`, because an update may write one object
 /// per page range.
-const MIN_LOG_BYTES_PER_PART: u64 = 16 << 10;
+const MIN_NEW_LOG_BYTES_PER_PAGE_RANGE: u64 = 16 << 10;
 /// If the archive is in an S3 bucket, a head (the archive's copy of the log, sorted by page) is only updated once there
 /// is this much new log per changed page range. The reason is that requests to a bucket cost money.
-const LOG_BYTES_PER_PART_IN_BUCKET: u64 = 256 << 10;
+const BUCKET_UPDATE_MIN_LOG_BYTES_PER_PART: u64 = 256 << 10;
 /// While writes are throttled, a head (the archive's copy of the log, sorted by page) is updated only when its lag
 /// reaches `redoubt.archive_head_lag` times this factor.
-const THROTTLED_LAG_FACTOR: u64 = 16;
+const THROTTLED_HEAD_LAG_FACTOR: u64 = 16;
 /// All heads (copies of the log, sorted by page) together may use the archive's size limit divided by this. Above that
 /// size, some of their checkpoints (saved earlier states) are deleted.
 const HEAD_BUDGET_DIVISOR: u64 = 4;
@@ -55,14 +55,19 @@ const NICE_INCREMENT: i32 = 10;
 
 /// Returns the location of a base backup's head (a copy of the log after the backup, sorted by page). `base` is the
 /// name of the backup, or of a retention hold on it.
-pub(crate) fn location(archive: &Location, base: &ObjectName) -> Location {
-    archive.join(HEADS_FOLDER).join(&format!("{:016X}-{}-{}", base.after.get(), base.epoch, base.serial))
+pub(crate) fn head_location(archive: &Location, base: &ArchiveObjectName) -> Location {
+    archive.join(PAGE_SORTED_LOGS_FOLDER).join(&format!(
+        "{:016X}-{}-{}",
+        base.after_lsn.get(),
+        base.epoch,
+        base.serial
+    ))
 }
 
 /// Reads every object of every head (a copy of the log, sorted by page), and returns the errors.
 pub(crate) fn verify(archive: &Store) -> Result<Vec<ArchiveError>> {
     let mut errors = Vec::new();
-    for head in open_heads(archive)? {
+    for head in open_page_sorted_logs(archive)? {
         let failed: Vec<_> = head
             .list_kinds(&HEAD_OBJECT_KINDS)?
             .names()
@@ -75,9 +80,10 @@ pub(crate) fn verify(archive: &Store) -> Result<Vec<ArchiveError>> {
 }
 
 /// Deletes all heads (copies of the log, sorted by page) except those of the given base backups.
-pub(crate) fn remove_all_except(archive: &Store, bases: &[ObjectName]) -> Result<()> {
-    let is_kept = |head: &&Store| bases.iter().any(|base| location(&archive.location, base) == head.location);
-    open_heads(archive)?
+pub(crate) fn remove_sorted_logs_except(archive: &Store, bases: &[ArchiveObjectName]) -> Result<()> {
+    let is_kept =
+        |head: &&Store| bases.iter().any(|base| head_location(&archive.location, base) == head.location);
+    open_page_sorted_logs(archive)?
         .iter()
         .filter(|head| !is_kept(head))
         .try_for_each(|head| prune_checkpoints(archive, head, |_| false))
@@ -85,30 +91,30 @@ pub(crate) fn remove_all_except(archive: &Store, bases: &[ObjectName]) -> Result
 
 /// Schedules the updates of heads, which are copies of the archived log sorted by page. The updates run on a separate
 /// thread, so that they never delay archiving of the log.
-pub(crate) struct HeadUpdater {
+pub(crate) struct PageSortedLogUpdater {
     archive: Location,
     commit_time: CommitTimeFn,
     /// The number of bytes of log archived since the last update of the heads (copies of the log, sorted by page)
     /// started.
-    lag_bytes: u64,
+    bytes_archived_since_update: u64,
     /// The parts (page ranges) changed by the log that was archived since the last update of the heads (copies of the
     /// log, sorted by page) started. Tracked only when the archive is in a bucket.
-    changed_parts: BTreeSet<u64>,
+    changed_page_ranges: BTreeSet<u64>,
     /// The base backups that have a head (a copy of the later log, sorted by page), as of the last update of the heads.
-    base_backups: Option<Vec<ObjectName>>,
+    base_backups: Option<Vec<ArchiveObjectName>>,
     /// The damaged objects found in heads (copies of the log, sorted by page), each paired with its head's base backup.
     /// The next update first removes these heads.
-    damaged_objects: Vec<(ObjectName, ObjectName)>,
+    damaged_objects: Vec<(ArchiveObjectName, ArchiveObjectName)>,
     update_thread: Option<JoinHandle<()>>,
 }
 
-impl HeadUpdater {
+impl PageSortedLogUpdater {
     pub(crate) fn new(archive: Location, commit_time: CommitTimeFn) -> Self {
         Self {
             archive,
             commit_time,
-            lag_bytes: 0,
-            changed_parts: BTreeSet::new(),
+            bytes_archived_since_update: 0,
+            changed_page_ranges: BTreeSet::new(),
             base_backups: None,
             damaged_objects: Vec::new(),
             update_thread: None,
@@ -116,20 +122,25 @@ impl HeadUpdater {
     }
 
     pub(crate) fn on_log_archived(&mut self, content: &[u8]) {
-        self.lag_bytes += content.len() as u64;
+        self.bytes_archived_since_update += content.len() as u64;
         if self.archive.directory().is_none() {
             let pages = records(content).map_while(|record| Some(record.ok()?.page_id()));
-            self.changed_parts.extend(pages.map(|id| id.get() / PART_PAGES));
+            self.changed_page_ranges.extend(pages.map(|id| id.get() / PAGES_PER_BACKUP_PART));
         }
     }
 
-    pub(crate) fn on_damage(&mut self, base: ObjectName, object: ObjectName) {
+    pub(crate) fn on_damage(&mut self, base: ArchiveObjectName, object: ArchiveObjectName) {
         self.damaged_objects.push((base, object));
     }
 
     /// Starts a thread that sorts newly archived log by page, if that is due. Call this only when the archive can be
     /// restored up to its last LSN.
-    pub(crate) fn poll(&mut self, limits: &ArchiveLimits, catalog: &Catalog, are_writers_waiting: bool) {
+    pub(crate) fn start_update_if_due(
+        &mut self,
+        limits: &ArchiveLimits,
+        catalog: &ArchiveCatalog,
+        are_writers_waiting: bool,
+    ) {
         if self.update_thread.as_ref().is_some_and(|moving| !moving.is_finished()) {
             return;
         }
@@ -138,21 +149,23 @@ impl HeadUpdater {
             .filter(|_| limits.head_lag_bytes > 0)
             .copied()
             .collect();
-        let least_bytes =
-            limits.head_lag_bytes.max(self.changed_parts.len() as u64 * LOG_BYTES_PER_PART_IN_BUCKET);
-        let lag_bytes =
-            bases.last().map_or(u64::MAX, |base| least_bytes.max(base.part * MIN_LOG_BYTES_PER_PART));
-        let lags = if are_writers_waiting { THROTTLED_LAG_FACTOR } else { 1 };
+        let least_bytes = limits
+            .head_lag_bytes
+            .max(self.changed_page_ranges.len() as u64 * BUCKET_UPDATE_MIN_LOG_BYTES_PER_PART);
+        let lag_bytes = bases
+            .last()
+            .map_or(u64::MAX, |base| least_bytes.max(base.part * MIN_NEW_LOG_BYTES_PER_PAGE_RANGE));
+        let lags = if are_writers_waiting { THROTTLED_HEAD_LAG_FACTOR } else { 1 };
         let due_bytes = lag_bytes.max(limits.head_lag_bytes.saturating_mul(lags));
         let (is_due, has_other_bases) =
-            (self.lag_bytes >= due_bytes, self.base_backups.as_ref() != Some(&bases));
+            (self.bytes_archived_since_update >= due_bytes, self.base_backups.as_ref() != Some(&bases));
         if !is_due && !has_other_bases && self.damaged_objects.is_empty() {
             return;
         }
-        let next = HeadUpdate {
+        let next = PageSortedLogUpdate {
             base_backups: bases.clone(),
             damaged_objects: std::mem::take(&mut self.damaged_objects),
-            commit_time: self.commit_time,
+            commit_time_fn: self.commit_time,
             // Only the stored sizes show how far behind an earlier writer left the head.
             min_log_bytes: if is_due { 1 } else { lag_bytes / LOG_COMPRESSION_RATIO },
             max_total_bytes: limits.max_size_bytes / HEAD_BUDGET_DIVISOR,
@@ -160,7 +173,7 @@ impl HeadUpdater {
         };
         let (archive, catalog) = (self.archive.clone(), catalog.clone());
         let work = move || {
-            lower_priority();
+            lower_thread_priority();
             let _alone = UPDATE_LOCK.lock();
             if let Err(error) = Store::open(archive)
                 .map(Store::without_page_cache)
@@ -172,46 +185,49 @@ impl HeadUpdater {
         self.update_thread = std::thread::Builder::new().name("redoubt-head".into()).spawn(work).ok();
         self.base_backups = Some(bases);
         if is_due {
-            self.lag_bytes = 0;
-            self.changed_parts.clear();
+            self.bytes_archived_since_update = 0;
+            self.changed_page_ranges.clear();
         }
     }
 }
 
 /// Lowers this thread's priority below that of sessions and the archiver. To avoid priority inversion, this thread and
 /// those that it starts must not take locks that sessions or the archiver use.
-fn lower_priority() {
+fn lower_thread_priority() {
     // On Linux, niceness is per thread. If the call fails, the work just runs at normal priority.
     let _ = rustix::process::nice(NICE_INCREMENT);
 }
 
-struct HeadUpdate {
-    base_backups: Vec<ObjectName>,
-    damaged_objects: Vec<(ObjectName, ObjectName)>,
-    commit_time: CommitTimeFn,
+struct PageSortedLogUpdate {
+    base_backups: Vec<ArchiveObjectName>,
+    damaged_objects: Vec<(ArchiveObjectName, ArchiveObjectName)>,
+    commit_time_fn: CommitTimeFn,
     /// The update sorts new log by page only if that log takes at least this many bytes in the archive.
     min_log_bytes: u64,
     max_total_bytes: u64,
     is_size_check_due: bool,
 }
 
-impl HeadUpdate {
+impl PageSortedLogUpdate {
     fn run(&self, archive: &Archive) -> Result<()> {
         let mut sound = self.base_backups.clone();
         for (base, object) in &self.damaged_objects {
             // After an error, the scrub's next pass reports the object again.
-            if sound.contains(base) && can_repair_by_removal(&archive.store, base, object).unwrap_or(false) {
+            if sound.contains(base)
+                && can_repair_by_removing_head(&archive.store, base, object).unwrap_or(false)
+            {
                 sound.retain(|other| other != base);
             }
         }
         let least_bytes = if sound.last() == self.base_backups.last() { self.min_log_bytes } else { 1 };
-        let removed = remove_all_except(&archive.store, &sound);
-        let Some(newest) = self.base_backups.last().map(|base| location(archive.location(), base)) else {
+        let removed = remove_sorted_logs_except(&archive.store, &sound);
+        let Some(newest) = self.base_backups.last().map(|base| head_location(archive.location(), base))
+        else {
             return removed;
         };
         let reviews = || -> Result<usize> {
             let listed = Store::open_if_exists(newest.clone())?
-                .map(|head| head.list_kinds(&[ObjectKind::Index]))
+                .map(|head| head.list_kinds(&[ObjectKind::BaseImageIndex]))
                 .transpose()?;
             Ok(listed.map_or(0, |listed| listed.names().len()) / CHECKPOINTS_PER_HEAD_SIZE_CHECK)
         };
@@ -219,12 +235,12 @@ impl HeadUpdate {
         if let Err(error) = self.advance(archive, least_bytes) {
             // A bucket may only be throttling, but an error in a directory more likely means a full disk.
             if newest.directory().is_some() || matches!(error, ArchiveError::Damaged { .. }) {
-                remove_all_except(&archive.store, &self.base_backups[..self.base_backups.len() - 1])?;
+                remove_sorted_logs_except(&archive.store, &self.base_backups[..self.base_backups.len() - 1])?;
             }
             return Err(error);
         }
         if self.is_size_check_due || reviews()? > before {
-            self.thin_checkpoints(&archive.store, &newest)?;
+            self.delete_every_second_checkpoint(&archive.store, &newest)?;
         }
         removed
     }
@@ -239,21 +255,21 @@ impl HeadUpdate {
         let log = archive.required_log_objects(&plan, &base);
         if log
             .iter()
-            .filter(|log| log.upto > start.1)
+            .filter(|log| log.upto_lsn > start.1)
             .map(|log| archive.catalog.object_bytes(log))
             .sum::<u64>()
             < least_bytes
         {
             return Ok(());
         }
-        let store = Store::create(location(archive.location(), &base))?.without_page_cache();
+        let store = Store::create(head_location(archive.location(), &base))?.without_page_cache();
         store.clear_staging_folder()?;
         let scratch = store.location.directory().map_or_else(std::env::temp_dir, Into::into);
         let head = Origin::from_index(store, Some(source), start, &scratch)?;
         head.advance_to_target(
             archive,
             &plan,
-            self.commit_time,
+            self.commit_time_fn,
             |head| head.checkpoint().map(drop),
             &mut |_, _| {},
         )?;
@@ -262,8 +278,8 @@ impl HeadUpdate {
 
     /// Deletes every second checkpoint (saved earlier state) of the heads if they exceed their size budget. A head is a
     /// copy of the log, sorted by page. The newest checkpoint is kept.
-    fn thin_checkpoints(&self, archive: &Store, newest: &Location) -> Result<()> {
-        let heads = open_heads(archive)?;
+    fn delete_every_second_checkpoint(&self, archive: &Store, newest: &Location) -> Result<()> {
+        let heads = open_page_sorted_logs(archive)?;
         if heads
             .iter()
             .map(|head| Ok(head.list_kinds(&HEAD_OBJECT_KINDS)?.total_bytes()))
@@ -281,13 +297,17 @@ impl HeadUpdate {
 /// Whether it would help to remove a base backup's head (the later log, sorted by page), in which `object` is damaged.
 /// It helps if the removal deletes the object, or a checkpoint that needs the object. Objects under a clone's retention
 /// hold are never deleted.
-fn can_repair_by_removal(archive: &Store, base: &ObjectName, object: &ObjectName) -> Result<bool> {
-    let Some(head) = Store::open_if_exists(location(&archive.location, base))? else { return Ok(false) };
+fn can_repair_by_removing_head(
+    archive: &Store,
+    base: &ArchiveObjectName,
+    object: &ArchiveObjectName,
+) -> Result<bool> {
+    let Some(head) = Store::open_if_exists(head_location(&archive.location, base))? else { return Ok(false) };
     let Some(held) = objects_held_by_clones(archive, &head)? else { return Ok(false) };
     if !held.contains(object) {
         return head.has_object(object);
     }
-    for index in head.list_kinds(&[ObjectKind::Index])?.names() {
+    for index in head.list_kinds(&[ObjectKind::BaseImageIndex])?.names() {
         if head.get_json::<OriginIndex>(index)?.objects().any(|needed| needed == *object) {
             return Ok(true);
         }
@@ -297,8 +317,9 @@ fn can_repair_by_removal(archive: &Store, base: &ObjectName, object: &ObjectName
 
 /// Opens all of an archive's heads, which are copies of the log sorted by page. Archive format 3 kept its only head
 /// directly in the heads folder; that head's subfolders are treated as heads without a base backup.
-fn open_heads(archive: &Store) -> Result<Vec<Store>> {
-    let (folders, all) = (archive.list_subfolders(HEADS_FOLDER)?, archive.location.join(HEADS_FOLDER));
+fn open_page_sorted_logs(archive: &Store) -> Result<Vec<Store>> {
+    let (folders, all) =
+        (archive.list_subfolders(PAGE_SORTED_LOGS_FOLDER)?, archive.location.join(PAGE_SORTED_LOGS_FOLDER));
     Ok(folders.iter().filter_map(|folder| Store::open(all.join(folder)).ok()).collect())
 }
 
@@ -311,7 +332,7 @@ fn prune_checkpoints(archive: &Store, head: &Store, keep: impl Fn(usize) -> bool
     }
     let all = head.list_kinds(&HEAD_OBJECT_KINDS)?;
     let kept: Vec<_> = all
-        .names_of_kind(ObjectKind::Index)
+        .names_of_kind(ObjectKind::BaseImageIndex)
         .rev()
         .enumerate()
         .filter(|(age, _)| keep(*age))
@@ -324,8 +345,10 @@ fn prune_checkpoints(archive: &Store, head: &Store, keep: impl Fn(usize) -> bool
             index => needed.extend(index?.objects()),
         }
     }
-    let (indexes, mut others): (Vec<ObjectName>, Vec<ObjectName>) =
-        all.names().filter(|name| !needed.contains(name)).partition(|name| name.kind == ObjectKind::Index);
+    let (indexes, mut others): (Vec<ArchiveObjectName>, Vec<ArchiveObjectName>) = all
+        .names()
+        .filter(|name| !needed.contains(name))
+        .partition(|name| name.kind == ObjectKind::BaseImageIndex);
     head.delete(&indexes)?;
     let Some(held) = objects_held_by_clones(archive, head)? else { return Ok(()) };
     needed.extend(held.into_iter().filter(|name| all.contains(name)));
@@ -340,9 +363,9 @@ fn prune_checkpoints(archive: &Store, head: &Store, keep: impl Fn(usize) -> bool
 
 /// Returns the objects in `head` (a folder of log, sorted by page) that must be kept, because clones with a retention
 /// hold read them. Returns `None` if a clone may read any object in the folder.
-fn objects_held_by_clones(archive: &Store, head: &Store) -> Result<Option<Vec<ObjectName>>> {
+fn objects_held_by_clones(archive: &Store, head: &Store) -> Result<Option<Vec<ArchiveObjectName>>> {
     let holds = holds::delete_expired_holds(archive)?;
-    let on_head = holds.iter().filter(|hold| location(&archive.location, hold) == head.location);
+    let on_head = holds.iter().filter(|hold| head_location(&archive.location, hold) == head.location);
     let objects: Option<Vec<_>> =
         on_head.map(|hold| published::objects_read_by_clone(archive, hold)).collect();
     Ok(objects.map(|objects| objects.concat()))

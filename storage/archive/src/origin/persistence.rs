@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use redoubt_page::PAGE_BYTES;
 
 use super::Origin;
-use crate::base_backup::PART_PAGES;
+use crate::base_backup::PAGES_PER_BACKUP_PART;
 use crate::error::Result;
-use crate::name::{ObjectKind, ObjectName};
+use crate::name::{ArchiveObjectName, ObjectKind};
 use crate::parallel::parallel_map;
 use crate::point_in_time::Time;
 
@@ -16,7 +16,7 @@ use crate::point_in_time::Time;
 const MAX_OBJECTS_PER_PART: usize = 16;
 /// When the stored log records of a page range reach this size, they are applied to the range's page images. The images
 /// are never larger than this.
-const MAX_PART_LOG_BYTES: u64 = PART_PAGES * PAGE_BYTES as u64;
+const MAX_PART_LOG_BYTES: u64 = PAGES_PER_BACKUP_PART * PAGE_BYTES as u64;
 
 impl Origin {
     /// Saves this point-in-time image, so that it reopens at its current LSN. Pages can be read concurrently.
@@ -26,12 +26,12 @@ impl Origin {
     pub fn save(&self) -> Result<()> {
         let index = self.checkpoint()?;
         let needed: BTreeSet<_> = self.state.lock().index.objects().chain([index]).collect();
-        let is_needed = |name: &ObjectName| {
-            needed.contains(name) || name.kind == ObjectKind::Log && name.upto >= index.upto
+        let is_needed = |name: &ArchiveObjectName| {
+            needed.contains(name) || name.kind == ObjectKind::Log && name.upto_lsn >= index.upto_lsn
         };
         let all = self.store.list_kinds(&[
-            ObjectKind::Index,
-            ObjectKind::Images,
+            ObjectKind::BaseImageIndex,
+            ObjectKind::PageImages,
             ObjectKind::Changes,
             ObjectKind::Log,
         ])?;
@@ -40,25 +40,25 @@ impl Origin {
 
     /// Saves this point-in-time image, and keeps the objects of its earlier saved states. Returns the name of the index
     /// object that lists the new state's objects. The name's `serial` field holds the time of the last change.
-    pub(super) fn checkpoint(&self) -> Result<ObjectName> {
+    pub(super) fn checkpoint(&self) -> Result<ArchiveObjectName> {
         let (mut index, lsn, changed) = {
             let state = self.state.lock();
             (state.index.clone(), state.lsn, state.unsaved_records.keys().copied().collect::<Vec<_>>())
         };
-        let name = ObjectName {
-            kind: ObjectKind::Index,
-            after: lsn,
-            upto: lsn,
+        let name = ArchiveObjectName {
+            kind: ObjectKind::BaseImageIndex,
+            after_lsn: lsn,
+            upto_lsn: lsn,
             time: Time::now(),
-            ..ObjectName::default()
+            ..ArchiveObjectName::default()
         };
         let save = |part: &u64| {
             let objects = index.parts.get(part).cloned().unwrap_or_default();
-            Ok((*part, self.save_page_range(ObjectName { part: *part, ..name }, objects)?))
+            Ok((*part, self.save_page_range(ArchiveObjectName { part: *part, ..name }, objects)?))
         };
         let saved = parallel_map(&changed, save).collect::<Result<Vec<_>>>()?;
         index.parts.extend(saved);
-        let name = ObjectName {
+        let name = ArchiveObjectName {
             serial: index.last_commit_us.max(index.last_change_us).unwrap_or(0).max(0).cast_unsigned(),
             ..name
         };
@@ -71,21 +71,27 @@ impl Origin {
 
     /// Saves the unsaved log records of a page range, and returns the range's new list of objects. In the name of each
     /// new object, the `serial` field holds the size of the object's content.
-    fn save_page_range(&self, name: ObjectName, mut objects: Vec<ObjectName>) -> Result<Vec<ObjectName>> {
+    fn save_page_range(
+        &self,
+        name: ArchiveObjectName,
+        mut objects: Vec<ArchiveObjectName>,
+    ) -> Result<Vec<ArchiveObjectName>> {
         let (mut kind, mut content) =
             (ObjectKind::Changes, self.state.lock().unsaved_records[&name.part].clone());
         let changes = objects.iter().filter(|object| object.kind == ObjectKind::Changes);
         if changes.map(|object| object.serial).fold(content.len() as u64, u64::saturating_add)
             >= MAX_PART_LOG_BYTES
         {
-            let pages = self.assemble_part(name.part, &std::mem::take(&mut objects), &content)?;
-            (kind, content) =
-                (ObjectKind::Images, pages.iter().map(|page| &page.bytes()[..]).collect::<Vec<_>>().concat());
+            let pages = self.build_pages_of_part(name.part, &std::mem::take(&mut objects), &content)?;
+            (kind, content) = (
+                ObjectKind::PageImages,
+                pages.iter().map(|page| &page.bytes()[..]).collect::<Vec<_>>().concat(),
+            );
         } else if objects.len() >= MAX_OBJECTS_PER_PART {
             let newer = objects.split_off(first_index_to_merge(&objects));
             content = [self.read_objects(&newer)?.concat(), content].concat();
         }
-        let name = ObjectName { kind, serial: content.len() as u64, ..name };
+        let name = ArchiveObjectName { kind, serial: content.len() as u64, ..name };
         self.store.put(&name, &content)?;
         objects.push(name);
         Ok(objects)
@@ -95,7 +101,7 @@ impl Origin {
 /// Returns the position in a page range's `objects` from which the objects with log records are merged. An object is
 /// skipped if it exceeds a quarter of the total size of the later ones, so that a record is not rewritten in every
 /// merge.
-fn first_index_to_merge(objects: &[ObjectName]) -> usize {
+fn first_index_to_merge(objects: &[ArchiveObjectName]) -> usize {
     let later_bytes =
         |at: usize| objects[at + 1..].iter().map(|object| object.serial).fold(0, u64::saturating_add);
     let is_small =

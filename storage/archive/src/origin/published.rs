@@ -9,25 +9,25 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::source::{HOLD_FILE, HoldRef, OriginSource};
+use super::source::{HOLD_FILE, OriginSource, RetentionHoldRef};
 use super::{Origin, OriginIndex, head};
 use crate::error::{ArchiveError, Result};
 use crate::holds;
 use crate::location::Location;
-use crate::name::{ObjectKind, ObjectName};
+use crate::name::{ArchiveObjectName, ObjectKind};
 use crate::parallel::parallel_map;
 use crate::store::Store;
 
-const PUBLISHED_FOLDER: &str = "origins";
+const PUBLISHED_ORIGINS_FOLDER: &str = "origins";
 
 /// Describes how a clone's origin (the point-in-time image that it was created from) is stored in the archive, so that
 /// several machines can read it. This description is kept in the origin's index.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct PublishedOrigin {
-    held: HoldRef,
+    held: RetentionHoldRef,
     /// The objects that were written for this point-in-time image alone. Its other objects are shared with a base
     /// backup, or with the archive's page-sorted copy of the log.
-    own: BTreeSet<ObjectName>,
+    own: BTreeSet<ArchiveObjectName>,
 }
 
 impl PublishedOrigin {
@@ -36,27 +36,27 @@ impl PublishedOrigin {
     }
 
     fn source_in_archive(&self, archive: Store) -> Result<OriginSource> {
-        let folder = Store::open_if_exists(location(&archive, &self.held.hold))?;
+        let folder = Store::open_if_exists(published_location(&archive, &self.held.hold))?;
         Ok(OriginSource::new(archive, &self.held.hold).with_published_objects(folder, &self.own))
     }
 }
 
 impl Origin {
     /// Makes this new point-in-time image available to other machines. Does nothing unless the image reads the archive
-    /// on demand. The image's retention hold is made permanent for `clone`. From then on only [`HoldRef::release`] ends
-    /// the hold, whatever happens to `directory`.
+    /// on demand. The image's retention hold is made permanent for `clone`. From then on only
+    /// [`RetentionHoldRef::release`] ends the hold, whatever happens to `directory`.
     ///
     /// # Errors
     /// When an object store fails, or the hold no longer exists.
-    pub fn publish_to_archive(&self, directory: &Path, clone: &str) -> Result<Option<HoldRef>> {
+    pub fn publish_to_archive(&self, directory: &Path, clone: &str) -> Result<Option<RetentionHoldRef>> {
         let mut index = self.state.lock().index.clone();
         let Some(held) = index.held.take() else { return Ok(None) };
         let (archive, here) = (
             held.open_store()?,
-            self.store.list_kinds(&[ObjectKind::BaseBackup, ObjectKind::Images, ObjectKind::Changes])?,
+            self.store.list_kinds(&[ObjectKind::BaseBackup, ObjectKind::PageImages, ObjectKind::Changes])?,
         );
-        let folder = Store::create(location(&archive, &held.hold))?;
-        let share = |names: &[ObjectName]| {
+        let folder = Store::create(published_location(&archive, &held.hold))?;
+        let share = |names: &[ArchiveObjectName]| {
             self.store.link_or_copy(names, &folder).and(folder.chown_to_archive_owner(&archive, names))
         };
         share(&Vec::from_iter(here.names().copied()))?;
@@ -91,23 +91,24 @@ impl Origin {
     }
 }
 
-impl HoldRef {
+impl RetentionHoldRef {
     /// Sets up a new directory to read a clone's base image, which the archive stores under this retention hold.
     ///
     /// # Errors
     /// When an object store fails, or that image no longer exists.
-    pub fn attach_origin(&self, directory: &Path) -> Result<()> {
-        let folder = Store::open(location(&self.open_store()?, &self.hold))?;
+    pub fn attach_clone_base_image(&self, directory: &Path) -> Result<()> {
+        let folder = Store::open(published_location(&self.open_store()?, &self.hold))?;
         OriginIndex::read_newest(&folder)?;
-        let names =
-            Vec::from_iter(folder.list_kinds(&[ObjectKind::BaseBackup, ObjectKind::Index])?.names().copied());
+        let names = Vec::from_iter(
+            folder.list_kinds(&[ObjectKind::BaseBackup, ObjectKind::BaseImageIndex])?.names().copied(),
+        );
         folder.link_or_copy(&names, &Store::create(directory.to_owned().into())?)
     }
 
     /// Whether a directory has a readable index of the clone's base image that the archive stores under this retention
     /// hold. A complete local copy of a base image also counts: release 0.4.0 creates such a copy, and the instance
     /// keeps reading it after an upgrade.
-    pub fn is_attached(&self, directory: &Path) -> bool {
+    pub fn has_local_origin_index(&self, directory: &Path) -> bool {
         let index =
             Store::open(directory.to_owned().into()).and_then(|store| OriginIndex::read_newest(&store));
         index.is_ok_and(|(index, _)| {
@@ -118,12 +119,15 @@ impl HoldRef {
 
 /// Returns the objects that the clone with this retention hold reads, according to the index that the clone stored in
 /// the archive. Returns `None` if there is no such index, or this process cannot read it.
-pub(super) fn objects_read_by_clone(archive: &Store, hold: &ObjectName) -> Option<Vec<ObjectName>> {
+pub(super) fn objects_read_by_clone(
+    archive: &Store,
+    hold: &ArchiveObjectName,
+) -> Option<Vec<ArchiveObjectName>> {
     Some(read_index(archive, hold).ok()??.objects().collect())
 }
 
 /// Reads every object that a clone has stored in the archive under this retention hold, and returns the errors.
-pub(crate) fn verify_clone_objects(archive: &Store, hold: &ObjectName) -> Result<Vec<ArchiveError>> {
+pub(crate) fn verify_clone_objects(archive: &Store, hold: &ArchiveObjectName) -> Result<Vec<ArchiveError>> {
     let Some(index) = read_index(archive, hold)? else { return Ok(Vec::new()) };
     let Some(published) = &index.published else { return Ok(Vec::new()) };
     let (source, objects) = (published.source_in_archive(archive.clone())?, Vec::from_iter(index.objects()));
@@ -131,19 +135,24 @@ pub(crate) fn verify_clone_objects(archive: &Store, hold: &ObjectName) -> Result
 }
 
 /// Deletes the objects that a clone has stored in the archive under this retention hold, starting with the index.
-pub(crate) fn remove(archive: &Store, hold: &ObjectName) -> Result<()> {
-    let Some(folder) = Store::open_if_exists(location(archive, hold))? else { return Ok(()) };
+pub(crate) fn remove_clone_objects(archive: &Store, hold: &ArchiveObjectName) -> Result<()> {
+    let Some(folder) = Store::open_if_exists(published_location(archive, hold))? else { return Ok(()) };
     for kind in head::HEAD_OBJECT_KINDS {
         folder.delete(&Vec::from_iter(folder.list_kinds(&[kind])?.names().copied()))?;
     }
     folder.destroy()
 }
 
-fn read_index(archive: &Store, hold: &ObjectName) -> Result<Option<OriginIndex>> {
-    let Some(folder) = Store::open_if_exists(location(archive, hold))? else { return Ok(None) };
-    folder.list_kinds(&[ObjectKind::Index])?.names().last().map(|name| folder.get_json(name)).transpose()
+fn read_index(archive: &Store, hold: &ArchiveObjectName) -> Result<Option<OriginIndex>> {
+    let Some(folder) = Store::open_if_exists(published_location(archive, hold))? else { return Ok(None) };
+    folder
+        .list_kinds(&[ObjectKind::BaseImageIndex])?
+        .names()
+        .last()
+        .map(|name| folder.get_json(name))
+        .transpose()
 }
 
-fn location(archive: &Store, hold: &ObjectName) -> Location {
-    archive.location.join(PUBLISHED_FOLDER).join(&hold.time.0.to_string())
+fn published_location(archive: &Store, hold: &ArchiveObjectName) -> Location {
+    archive.location.join(PUBLISHED_ORIGINS_FOLDER).join(&hold.time.0.to_string())
 }

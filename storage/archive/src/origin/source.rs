@@ -12,7 +12,7 @@ use super::{Origin, OriginIndex, head};
 use crate::error::{ArchiveError, Result, damaged_object_error};
 use crate::holds;
 use crate::location::Location;
-use crate::name::{ObjectKind, ObjectName};
+use crate::name::{ArchiveObjectName, ObjectKind};
 use crate::parallel::parallel_map;
 use crate::point_in_time::Time;
 use crate::restore::{Archive, CommitTimeFn, ProgressCallback, RestorePlan};
@@ -26,21 +26,21 @@ pub(super) const HOLD_FILE: &str = "hold";
 /// page-sorted copy of the log since one of its base backups.
 pub(super) struct OriginSource {
     archive: Store,
-    head_store: Option<Store>,
+    page_sorted_log_store: Option<Store>,
     /// If machines share this point-in-time image through the archive: the image's folder in the archive, and the
     /// objects in that folder.
-    published_objects: Option<(Store, BTreeSet<ObjectName>)>,
+    published_objects: Option<(Store, BTreeSet<ArchiveObjectName>)>,
 }
 
 /// A reference to a retention hold: the archive, and the hold's object in that archive. The hold keeps the archived
 /// objects that a clone needs from expiring.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
-pub struct HoldRef {
+pub struct RetentionHoldRef {
     archive: String,
-    pub(super) hold: ObjectName,
+    pub(super) hold: ArchiveObjectName,
 }
 
-impl HoldRef {
+impl RetentionHoldRef {
     /// Returns when the retention hold was created, which also identifies it.
     pub fn created_at(&self) -> Time {
         self.hold.time
@@ -64,13 +64,13 @@ impl HoldRef {
 }
 
 impl OriginSource {
-    pub(super) fn open(archive: &Location, base: &ObjectName) -> Result<Self> {
+    pub(super) fn open(archive: &Location, base: &ArchiveObjectName) -> Result<Self> {
         Ok(Self::new(Store::open(archive.clone())?, base))
     }
 
-    pub(super) fn new(archive: Store, base: &ObjectName) -> Self {
+    pub(super) fn new(archive: Store, base: &ArchiveObjectName) -> Self {
         Self {
-            head_store: Store::open(head::location(&archive.location, base)).ok(),
+            page_sorted_log_store: Store::open(head::head_location(&archive.location, base)).ok(),
             archive,
             published_objects: None,
         }
@@ -79,7 +79,7 @@ impl OriginSource {
     pub(super) fn with_published_objects(
         self,
         folder: Option<Store>,
-        objects: &BTreeSet<ObjectName>,
+        objects: &BTreeSet<ArchiveObjectName>,
     ) -> Self {
         Self { published_objects: folder.map(|folder| (folder, objects.clone())), ..self }
     }
@@ -87,12 +87,13 @@ impl OriginSource {
     /// Returns the last checkpoint (saved state) of the archive's page-sorted log that contains no record or commit
     /// beyond the plan's target.
     pub(super) fn find_checkpoint(&self, plan: &RestorePlan) -> Option<(OriginIndex, Lsn)> {
-        let head = self.head_store.as_ref()?;
-        let is_before =
-            |name: &&ObjectName| !plan.is_beyond_target(name.upto, Some(Time(name.serial.cast_signed())));
-        let all = head.list_kinds(&[ObjectKind::Index]).ok()?;
-        let read = |name: &ObjectName| Some((head.get_json::<OriginIndex>(name).ok()?, name.upto));
-        all.names_of_kind(ObjectKind::Index)
+        let head = self.page_sorted_log_store.as_ref()?;
+        let is_before = |name: &&ArchiveObjectName| {
+            !plan.is_beyond_target(name.upto_lsn, Some(Time(name.serial.cast_signed())))
+        };
+        let all = head.list_kinds(&[ObjectKind::BaseImageIndex]).ok()?;
+        let read = |name: &ArchiveObjectName| Some((head.get_json::<OriginIndex>(name).ok()?, name.upto_lsn));
+        all.names_of_kind(ObjectKind::BaseImageIndex)
             .rev()
             .filter(is_before)
             .find_map(read)
@@ -102,7 +103,7 @@ impl OriginSource {
     /// Whether the head (the archive's copy of the log, sorted by page) still has all objects that the checkpoint
     /// `index` needs from it.
     pub(super) fn has_all_objects(&self, index: &OriginIndex) -> bool {
-        let listed = self.head_or_archive_store().list_kinds(&[ObjectKind::Images, ObjectKind::Changes]);
+        let listed = self.head_or_archive_store().list_kinds(&[ObjectKind::PageImages, ObjectKind::Changes]);
         listed.is_ok_and(|listed| {
             index.objects().all(|name| name.is_base_backup_images() || listed.contains(&name))
         })
@@ -110,13 +111,13 @@ impl OriginSource {
 
     /// Checks that every base backup object named in `index` appears in a listing of the archive. Checking the backup's
     /// manifest is not enough, because a manifest still names objects that have been lost.
-    pub(super) fn check_images(&self, index: &OriginIndex, base: &ObjectName) -> Result<()> {
-        let listed = self.archive.list_from_lsn(ObjectKind::Images, base.full_backup().after)?;
+    pub(super) fn check_images(&self, index: &OriginIndex, base: &ArchiveObjectName) -> Result<()> {
+        let listed = self.archive.list_from_lsn(ObjectKind::PageImages, base.full_base_backup().after_lsn)?;
         let missing = index.objects().find(|name| name.is_base_backup_images() && !listed.contains(name));
         missing.map_or(Ok(()), |name| Err(damaged_object_error(&name, "it is missing")))
     }
 
-    pub(super) fn get(&self, name: &ObjectName) -> Result<Vec<u8>> {
+    pub(super) fn get(&self, name: &ArchiveObjectName) -> Result<Vec<u8>> {
         match &self.published_objects {
             Some((folder, objects)) if objects.contains(name) => folder.get(name),
             _ if name.is_base_backup_images() => self.archive.get(name),
@@ -127,19 +128,21 @@ impl OriginSource {
     /// Returns those of `objects` that are missing from the stores' listings.
     pub(super) fn missing_objects(
         &self,
-        objects: impl Iterator<Item = ObjectName>,
-    ) -> Result<Vec<ObjectName>> {
-        let mut listed = self.archive.list_kinds(&[ObjectKind::Images])?;
-        for store in self.head_store.iter().chain(self.published_objects.iter().map(|(folder, _)| folder)) {
-            listed.merge_from(store.list_kinds(&[ObjectKind::Images, ObjectKind::Changes])?);
+        objects: impl Iterator<Item = ArchiveObjectName>,
+    ) -> Result<Vec<ArchiveObjectName>> {
+        let mut listed = self.archive.list_kinds(&[ObjectKind::PageImages])?;
+        for store in
+            self.page_sorted_log_store.iter().chain(self.published_objects.iter().map(|(folder, _)| folder))
+        {
+            listed.merge_from(store.list_kinds(&[ObjectKind::PageImages, ObjectKind::Changes])?);
         }
         Ok(objects.filter(|name| !listed.contains(name)).collect())
     }
 
-    pub(super) fn link_or_copy(&self, mut objects: Vec<ObjectName>, to: &Store) -> Result<()> {
+    pub(super) fn link_or_copy(&self, mut objects: Vec<ArchiveObjectName>, to: &Store) -> Result<()> {
         objects.sort_unstable();
         let (of_base, of_head): (Vec<_>, Vec<_>) =
-            objects.into_iter().partition(ObjectName::is_base_backup_images);
+            objects.into_iter().partition(ArchiveObjectName::is_base_backup_images);
         self.head_or_archive_store().link_or_copy(&of_head, to)?;
         self.archive.link_or_copy(&of_base, to)
     }
@@ -147,7 +150,7 @@ impl OriginSource {
     /// Returns the store of the head (the archive's copy of the log, sorted by page). If there is no head, returns the
     /// archive's store, so that reading the head's objects reports them as missing.
     fn head_or_archive_store(&self) -> &Store {
-        self.head_store.as_ref().unwrap_or(&self.archive)
+        self.page_sorted_log_store.as_ref().unwrap_or(&self.archive)
     }
 }
 
@@ -162,7 +165,7 @@ impl Origin {
         let (mut index, _) = OriginIndex::read_newest(&store)?;
         let Some(held) = index.held.take() else { return Ok(false) };
         let (source, here) =
-            (held.open_source()?, store.list_kinds(&[ObjectKind::Images, ObjectKind::Changes])?);
+            (held.open_source()?, store.list_kinds(&[ObjectKind::PageImages, ObjectKind::Changes])?);
         source.link_or_copy(index.objects().filter(|name| !here.contains(name)).collect(), &store)?;
         held.release()?;
         index.write_as_newest(&store).map(|_| true)
@@ -183,10 +186,10 @@ impl Origin {
     ///
     /// # Errors
     /// When the archive's store fails.
-    pub fn abandon(directory: &Path) -> Result<()> {
+    pub fn release_hold_of_abandoned_image(directory: &Path) -> Result<()> {
         let noted =
             fs::read(directory.join(HOLD_FILE)).ok().and_then(|json| serde_json::from_slice(&json).ok());
-        noted.map_or(Ok(()), |held: HoldRef| held.release())
+        noted.map_or(Ok(()), |held: RetentionHoldRef| held.release())
     }
 
     /// Creates a point-in-time image that reads from the archive on demand. Its retention hold is written first, before
@@ -200,8 +203,8 @@ impl Origin {
         directory: &Path,
         progress: ProgressCallback<'_>,
     ) -> Result<Self> {
-        let hold = ObjectName { kind: ObjectKind::Hold, time: Time::now(), ..plan.best_base_backup() };
-        let held = HoldRef { archive: archive.location().to_absolute().to_string(), hold };
+        let hold = ArchiveObjectName { kind: ObjectKind::Hold, time: Time::now(), ..plan.best_base_backup() };
+        let held = RetentionHoldRef { archive: archive.location().to_absolute().to_string(), hold };
         let (store, path) = (Store::create(directory.to_owned().into())?, directory.join(HOLD_FILE));
         fs::write(&path, serde_json::to_vec(&held).expect("texts are JSON"))
             .and_then(|()| {
@@ -218,11 +221,11 @@ impl Origin {
 
     /// Reads the contents of the given objects of this origin (a clone's point-in-time image), from the local store or
     /// else from the archive.
-    pub(super) fn read_objects(&self, names: &[ObjectName]) -> Result<Vec<Vec<u8>>> {
+    pub(super) fn read_objects(&self, names: &[ArchiveObjectName]) -> Result<Vec<Vec<u8>>> {
         let Some(source) = &self.source else {
             return names.iter().map(|name| self.store.get(name)).collect();
         };
-        let get = |name: &ObjectName| match self.store.get(name) {
+        let get = |name: &ArchiveObjectName| match self.store.get(name) {
             // Between the first two attempts, the object may be copied to the local store and then expire from the
             // archive.
             Err(ArchiveError::Damaged { .. }) => {

@@ -23,9 +23,9 @@ impl Origin {
         directory: &Path,
         progress: ProgressCallback<'_>,
     ) -> Result<Self> {
-        Self::create_with_check(
+        Self::create_verified_with_fallback(
             archive,
-            plan.clone().with_on_demand(false),
+            plan.clone().with_on_demand_fetch(false),
             commit_time,
             directory,
             progress,
@@ -36,7 +36,7 @@ impl Origin {
     /// Creates a point-in-time image that passes `check`. If an object is damaged, retries without the archive's
     /// page-sorted copy of the log, using only the base backup and the ordinary log. After that it tries older base
     /// backups.
-    pub(super) fn create_with_check(
+    pub(super) fn create_verified_with_fallback(
         archive: &Archive,
         mut plan: RestorePlan,
         commit_time: CommitTimeFn,
@@ -53,7 +53,7 @@ impl Origin {
                     if name.kind != ObjectKind::Log && (uses_head || plan.base_backups.len() > 1) =>
                 {
                     tracing::warn!("{error}; reading from further back");
-                    Self::abandon(directory)?;
+                    Self::release_hold_of_abandoned_image(directory)?;
                     let _not_made_yet = std::fs::remove_dir_all(directory);
                     if !std::mem::take(&mut uses_head) {
                         plan.base_backups.pop();

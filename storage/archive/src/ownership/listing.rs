@@ -4,32 +4,33 @@
 use redoubt_page::Lsn;
 
 use super::OwnedFolder;
-use crate::catalog::Catalog;
+use crate::catalog::ArchiveCatalog;
 use crate::error::Result;
 use crate::merge;
-use crate::name::{ObjectKind, ObjectName};
+use crate::name::{ArchiveObjectName, ObjectKind};
 use crate::store::Store;
 
-const LISTED_OBJECT_KINDS: [ObjectKind; 2] = [ObjectKind::Log, ObjectKind::MergedTimes];
+const LISTED_OBJECT_KINDS: [ObjectKind; 2] = [ObjectKind::Log, ObjectKind::MergedObjectTimes];
 /// The number of objects that one list request to a bucket returns.
 const OBJECTS_PER_LIST_REQUEST: usize = 1000;
 /// Controls how often the list of older log objects is saved again. A new list is due when the unlisted objects number
 /// at least the listed ones divided by this, or `OBJECTS_PER_LIST_REQUEST` if that is fewer.
-const LISTING_GROWTH_DIVISOR: usize = 8;
-const MIN_UNLISTED_OBJECTS: usize = 4;
+const LISTING_RESAVE_DIVISOR: usize = 8;
+const MIN_OBJECTS_TO_UPDATE_LISTING: usize = 4;
 
 /// Builds the catalog from `saved`, a stored list of the older log objects, and from a listing of the newer objects.
 /// Older page images that no base backup refers to are not included. Also returns `saved` if it could be read.
 pub(crate) fn load_catalog(
     store: &Store,
-    saved: Option<ObjectName>,
-) -> Result<(Catalog, Option<ObjectName>)> {
+    saved: Option<ArchiveObjectName>,
+) -> Result<(ArchiveCatalog, Option<ArchiveObjectName>)> {
     let mut catalog = store.catalog_from_manifests()?;
-    let read = |name: ObjectName| Some((name, store.get_json::<Vec<(ObjectName, u64)>>(&name).ok()?));
+    let read =
+        |name: ArchiveObjectName| Some((name, store.get_json::<Vec<(ArchiveObjectName, u64)>>(&name).ok()?));
     let (saved, objects) = saved.and_then(read).unzip();
     catalog.extend(objects.into_iter().flatten());
     for kind in LISTED_OBJECT_KINDS {
-        catalog.merge_from(store.list_from_lsn(kind, saved.map_or(Lsn::ZERO, |saved| saved.after))?);
+        catalog.merge_from(store.list_from_lsn(kind, saved.map_or(Lsn::ZERO, |saved| saved.after_lsn))?);
     }
     Ok((catalog, saved))
 }
@@ -37,7 +38,7 @@ pub(crate) fn load_catalog(
 impl OwnedFolder {
     /// Saves a new listing (an object that names the older log objects) if one is due. The listing's epoch and serial
     /// number are taken from `name`.
-    pub(crate) fn save_listing(&mut self, name: ObjectName) -> Result<()> {
+    pub(crate) fn save_listing(&mut self, name: ArchiveObjectName) -> Result<()> {
         let Some(end) =
             merge::fully_merged_end_lsn(&self.catalog).filter(|_| self.garbage_objects.is_empty())
         else {
@@ -46,18 +47,18 @@ impl OwnedFolder {
         let objects = LISTED_OBJECT_KINDS
             .iter()
             .flat_map(|kind| self.catalog.names_of_kind(*kind))
-            .filter(|name| name.after < end);
+            .filter(|name| name.after_lsn < end);
         let objects: Vec<_> = objects.map(|name| (*name, self.catalog.object_bytes(name))).collect();
         let saved = objects.iter().filter(|(name, _)| self.is_in_listing(name)).count();
         if objects.len() - saved
-            < (saved / LISTING_GROWTH_DIVISOR).clamp(MIN_UNLISTED_OBJECTS, OBJECTS_PER_LIST_REQUEST)
+            < (saved / LISTING_RESAVE_DIVISOR).clamp(MIN_OBJECTS_TO_UPDATE_LISTING, OBJECTS_PER_LIST_REQUEST)
         {
             return Ok(());
         }
         self.confirm_ownership()?;
         self.store
-            .delete(&Vec::from_iter(self.store.list_kinds(&[ObjectKind::Listing])?.names().copied()))?;
-        let name = ObjectName { after: end, upto: end, ..name };
+            .delete(&Vec::from_iter(self.store.list_kinds(&[ObjectKind::SavedListing])?.names().copied()))?;
+        let name = ArchiveObjectName { after_lsn: end, upto_lsn: end, ..name };
         // A write that reports failure may still have taken effect.
         self.saved_listing = Some(name);
         self.store.put_json(&name, &objects)?;
@@ -66,8 +67,8 @@ impl OwnedFolder {
 
     /// Compares a random range of the saved list of older log objects with the store's contents. If they differ,
     /// deletes the list and returns false.
-    pub(crate) fn check_listing(&mut self) -> Result<bool> {
-        let saved: Vec<ObjectName> = self
+    pub(crate) fn spot_check_saved_listing(&mut self) -> Result<bool> {
+        let saved: Vec<ArchiveObjectName> = self
             .catalog
             .names_of_kind(ObjectKind::Log)
             .filter(|log| self.is_in_listing(log))
@@ -77,8 +78,10 @@ impl OwnedFolder {
         let mut stretches = saved.chunks(OBJECTS_PER_LIST_REQUEST / 2);
         let lot = getrandom::u64().unwrap_or(0) as usize % stretches.len().max(1);
         let Some(expected) = stretches.nth(lot) else { return Ok(true) };
-        let listed = self.store.list_limited(ObjectKind::Log, expected[0].after, OBJECTS_PER_LIST_REQUEST)?;
-        let is_known = |log: &ObjectName| self.catalog.contains(log) || self.garbage_objects.contains(log);
+        let listed =
+            self.store.list_limited(ObjectKind::Log, expected[0].after_lsn, OBJECTS_PER_LIST_REQUEST)?;
+        let is_known =
+            |log: &ArchiveObjectName| self.catalog.contains(log) || self.garbage_objects.contains(log);
         let mut is_right = listed.names().filter(|log| self.is_in_listing(log)).all(is_known);
         for log in expected.iter().filter(|log| !listed.contains(log)) {
             is_right = is_right && self.store.has_object(log)?;
@@ -91,7 +94,7 @@ impl OwnedFolder {
 
     /// Deletes the saved list of older log objects if it covers any of these objects. Must be called before they are
     /// written or deleted.
-    pub(super) fn invalidate_listing(&mut self, changed: &[ObjectName]) -> Result<()> {
+    pub(super) fn invalidate_listing(&mut self, changed: &[ArchiveObjectName]) -> Result<()> {
         if changed.iter().any(|name| self.is_in_listing(name)) {
             self.store.delete(self.saved_listing.as_slice())?;
             self.saved_listing = None;
@@ -99,8 +102,8 @@ impl OwnedFolder {
         Ok(())
     }
 
-    fn is_in_listing(&self, name: &ObjectName) -> bool {
+    fn is_in_listing(&self, name: &ArchiveObjectName) -> bool {
         LISTED_OBJECT_KINDS.contains(&name.kind)
-            && self.saved_listing.is_some_and(|listing| name.after < listing.after)
+            && self.saved_listing.is_some_and(|listing| name.after_lsn < listing.after_lsn)
     }
 }

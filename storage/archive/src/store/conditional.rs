@@ -30,7 +30,7 @@ impl Store {
             let content = read_file(&root.join(name)).map_err(|error| self.location.store_error(error))?;
             return Ok(content.map(|content| (content.clone(), ObjectVersion(content))));
         }
-        self.request(async || {
+        self.run_request(async || {
             let object = match self.objects.get(&self.path(name)).await {
                 Err(Error::NotFound { .. }) => return Ok(None),
                 object => object?,

@@ -14,7 +14,7 @@ use crate::{holds, snapshot};
 /// When a clone has a retention hold on the archive, `is_clone_snapshot` is true for a snapshot's name, there are
 /// several volumes, or the store fails.
 pub fn destroy_archive(location: Location, is_clone_snapshot: impl Fn(&str) -> bool) -> Result<bool> {
-    let found = Store::open_if_exists(location)?.map(Store::into_single_volume).transpose()?;
+    let found = Store::open_if_exists(location)?.map(Store::into_only_volume_store).transpose()?;
     let Some(store) = found.filter(Store::is_volume_folder) else { return Ok(false) };
     ensure_no_holds(&store)?;
     for name in store.list_subfolders(snapshot::SNAPSHOTS_FOLDER)? {
@@ -30,7 +30,9 @@ pub fn destroy_archive(location: Location, is_clone_snapshot: impl Fn(&str) -> b
     store.destroy()?;
     if store.location.directory().is_none() {
         let rest = || store.objects.list(Some(&store.prefix)).map_ok(|object| object.location).boxed();
-        store.request(async || store.objects.delete_stream(rest()).map_ok(drop).try_collect::<()>().await)?;
+        store.run_request(async || {
+            store.objects.delete_stream(rest()).map_ok(drop).try_collect::<()>().await
+        })?;
     }
     Ok(had_objects)
 }

@@ -9,14 +9,14 @@ use object_store::{Error, Result};
 use redoubt_s3::{Client, Download};
 
 use super::{ENCRYPTED_MAGIC, Store, check_free_space, make_directory, verified_payload};
-use crate::name::{ObjectKind, ObjectName};
+use crate::name::{ArchiveObjectName, ObjectKind};
 
 impl Store {
     /// Downloads an object from a bucket, without decoding it.
-    pub(super) fn download(&self, client: &Client, name: &ObjectName) -> Result<Vec<u8>> {
+    pub(super) fn download(&self, client: &Client, name: &ArchiveObjectName) -> Result<Vec<u8>> {
         // Manifests are not cached, because reading one also checks that it has not expired. See README, rule 14.
         let kept =
-            self.cache_path(name).filter(|_| matches!(name.kind, ObjectKind::Images | ObjectKind::Log));
+            self.cache_path(name).filter(|_| matches!(name.kind, ObjectKind::PageImages | ObjectKind::Log));
         if let Some(object) =
             kept.iter().flat_map(fs::read).find(|object| verified_payload(name, object).is_ok())
         {
@@ -28,7 +28,7 @@ impl Store {
             Err(Error::Precondition { .. }) => fetch()?,
             object => object?,
         };
-        let may_be_kept = !redoubt_crypto::is_enabled() || object.starts_with(ENCRYPTED_MAGIC);
+        let may_be_kept = !redoubt_crypto::is_encryption_enabled() || object.starts_with(ENCRYPTED_MAGIC);
         if let Some((folder, path)) = self.download_cache_directory.as_ref().zip(kept).filter(|_| may_be_kept)
         {
             // No flush is needed, because the checksum detects an incomplete file.
@@ -41,7 +41,7 @@ impl Store {
 
     /// Returns an object's path in the download cache. It includes a hash of the location, because two volumes may have
     /// objects with the same name.
-    fn cache_path(&self, name: &ObjectName) -> Option<PathBuf> {
+    fn cache_path(&self, name: &ArchiveObjectName) -> Option<PathBuf> {
         let mut folder = DefaultHasher::new();
         self.location.to_string().hash(&mut folder);
         Some(self.download_cache_directory.as_ref()?.join(format!(

@@ -40,7 +40,7 @@ impl Store {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::name::ObjectName;
+    use crate::name::ArchiveObjectName;
 
     /// Returns the bytes that this thread reads from disk during `work`, as counted by the kernel.
     fn count_disk_read_bytes<T>(work: impl FnOnce() -> T) -> usize {
@@ -67,10 +67,10 @@ mod tests {
             return;
         }
         let store = Store::open(dir.path().to_owned().into()).expect("opened").without_page_cache();
-        store.put(&ObjectName::default(), &content).expect("stored");
+        store.put(&ArchiveObjectName::default(), &content).expect("stored");
         for turn in 0..2 {
             let bytes = count_disk_read_bytes(|| {
-                assert!(store.get(&ObjectName::default()).expect("read") == content)
+                assert!(store.get(&ArchiveObjectName::default()).expect("read") == content)
             });
             assert!(bytes >= content.len() / 2, "{bytes} bytes in turn {turn}");
         }

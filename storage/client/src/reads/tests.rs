@@ -54,7 +54,7 @@ impl PageSource for MockSegments {
         let address = |node: u16| Address { pg: PgId::new(0), segment: SegmentId::new(node.into()) };
         let nodes = 0..self.rejections.lock().len() as u16;
         let targets = nodes.map(|node| (address(node), NodeId::new(node), epochs)).collect();
-        Ok(ReadPlan { targets, preferred_target_count: 1, pg_tail: Lsn::ZERO })
+        Ok(ReadPlan { target_segments: targets, preferred_target_count: 1, pg_tail: Lsn::ZERO })
     }
 }
 

@@ -13,7 +13,7 @@ const PROGRESS_REPORT_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) struct ProgressTracker {
     /// Each segment's progress during recovery: its SCL, and the furthest page whose image it has requested from a peer
     /// since reaching that SCL.
-    positions: HashMap<SegmentId, (Lsn, Option<PageId>)>,
+    scl_and_page_by_segment: HashMap<SegmentId, (Lsn, Option<PageId>)>,
     /// When any segment last made progress.
     pub(super) last_progress_at: Instant,
     last_logged_at: Instant,
@@ -21,7 +21,7 @@ pub(super) struct ProgressTracker {
 
 impl ProgressTracker {
     pub(super) fn new(now: Instant) -> Self {
-        Self { positions: HashMap::new(), last_progress_at: now, last_logged_at: now }
+        Self { scl_and_page_by_segment: HashMap::new(), last_progress_at: now, last_logged_at: now }
     }
 
     /// Records the progress that a message shows. A repeated response does not count as progress.
@@ -32,10 +32,10 @@ impl ProgressTracker {
             Message::ImageRequest(ask) => (ask.from, Lsn::ZERO, Some(ask.first_page)),
             _ => return,
         };
-        let before = self.positions.get(&segment).copied();
+        let before = self.scl_and_page_by_segment.get(&segment).copied();
         let scl = scl.max(before.unwrap_or_default().0);
         if before < Some((scl, page)) {
-            self.positions.insert(segment, (scl, page));
+            self.scl_and_page_by_segment.insert(segment, (scl, page));
             self.last_progress_at = now;
             if now >= self.last_logged_at + PROGRESS_REPORT_INTERVAL {
                 self.last_logged_at = now;

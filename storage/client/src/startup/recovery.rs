@@ -13,7 +13,7 @@ use redoubt_protocol::{
 };
 
 use super::progress::ProgressTracker;
-use super::{MessageReceiver, OpenOptions};
+use super::{NodeMessageReceiver, OpenOptions};
 use crate::core::VolumeCore;
 use crate::error::{OpenError, VolumeError};
 use crate::growth::read_groups;
@@ -33,8 +33,8 @@ pub(super) struct Recovery {
     epoch: VolumeEpoch,
     metadata: Arc<dyn MetadataStore>,
     transport: Arc<dyn Transport>,
-    receiver: MessageReceiver,
-    nodes: HashMap<SegmentId, NodeId>,
+    receiver: NodeMessageReceiver,
+    node_by_segment: HashMap<SegmentId, NodeId>,
     progress: ProgressTracker,
     tick_interval: Duration,
     next_tick: Instant,
@@ -46,7 +46,7 @@ impl Recovery {
         options: &OpenOptions,
         metadata: Arc<dyn MetadataStore>,
         transport: Arc<dyn Transport>,
-        receiver: MessageReceiver,
+        receiver: NodeMessageReceiver,
     ) -> Result<Self, OpenError> {
         let groups: Vec<_> = read_groups(&*metadata, record.group_count)?.into_iter().map(Some).collect();
         if groups.is_empty() {
@@ -64,7 +64,7 @@ impl Recovery {
             metadata,
             transport,
             receiver,
-            nodes,
+            node_by_segment: nodes,
             progress: ProgressTracker::new(now),
             tick_interval: resend_interval(record.group_count),
             next_tick: now + resend_interval(record.group_count),
@@ -75,7 +75,7 @@ impl Recovery {
     /// soon as pages can be read.
     pub(super) fn run(&mut self, changes: &MembershipDriver, reads_early: bool) -> Result<(), OpenError> {
         let begun = Instant::now();
-        while !self.state_machine.is_readable() {
+        while !self.state_machine.can_read_at_recovered_vdl() {
             if reads_early && begun.elapsed() >= EARLY_READS_DELAY {
                 self.state_machine.request_early_reads();
             }
@@ -100,10 +100,13 @@ impl Recovery {
         core: Arc<VolumeCore>,
         read_lease: Duration,
     ) -> Result<(), OpenError> {
-        tracing::warn!("the volume serves reads, and commits wait: {}", describe_stall(&self.state_machine));
+        tracing::warn!(
+            "the volume serves reads, and commits wait: {}",
+            describe_recovery_stall(&self.state_machine)
+        );
         let (tell, told) = mpsc::channel::<()>();
         let finish = move || {
-            let _no_growth = core.unfinished_group.lock();
+            let _no_growth = core.interrupted_group_creation.lock();
             drop(tell);
             match self.finish(&core, read_lease) {
                 Ok(()) => self.enable_writes(&core),
@@ -123,7 +126,7 @@ impl Recovery {
 
     fn finish(&mut self, core: &VolumeCore, read_lease: Duration) -> Result<(), OpenError> {
         let mut sealed_at = Instant::now();
-        self.state_machine.set_history_deferred(true);
+        self.state_machine.set_truncation_write_deferred(true);
         while !self.is_done() {
             let was_sealed = self.state_machine.is_sealed();
             if let Some(error) = core.waiters.terminal_error() {
@@ -132,9 +135,9 @@ impl Recovery {
                 // Do not time out, because another attempt would wait for the same nodes.
                 self.progress.last_progress_at = Instant::now();
             }
-            self.step(&core.membership_changes)?;
+            self.step(&core.membership_driver)?;
             match was_sealed {
-                true => self.state_machine.set_history_deferred(sealed_at.elapsed() < read_lease),
+                true => self.state_machine.set_truncation_write_deferred(sealed_at.elapsed() < read_lease),
                 false => sealed_at = Instant::now(),
             }
         }
@@ -158,10 +161,12 @@ impl Recovery {
         let Self { state_machine, transport, receiver, .. } = self;
         let outputs = std::iter::from_fn(|| state_machine.poll_output());
         transport.send_all(
-            outputs.filter_map(|(to, message)| Some((*self.nodes.get(&to.segment)?, message))).collect(),
+            outputs
+                .filter_map(|(to, message)| Some((*self.node_by_segment.get(&to.segment)?, message)))
+                .collect(),
         );
         state_machine
-            .poll_lookups()
+            .poll_segment_lookups()
             .into_iter()
             .for_each(|ask| transport.send(ask.node, Message::SegmentLookup(ask)));
         match state_machine.state() {
@@ -172,7 +177,9 @@ impl Recovery {
             _ => {}
         }
         let is_late = self.progress.last_progress_at.elapsed() >= STALL_TIMEOUT;
-        if let Some(reason) = receiver.failure().or_else(|| is_late.then(|| describe_stall(state_machine))) {
+        if let Some(reason) =
+            receiver.failure_message().or_else(|| is_late.then(|| describe_recovery_stall(state_machine)))
+        {
             return Err(OpenError::Unavailable(reason));
         }
         match receiver.recv_until(self.next_tick) {
@@ -190,7 +197,7 @@ impl Recovery {
                 state_machine.on_tick();
                 let unreachable = receiver.shared.unreachable_nodes.lock().clone();
                 if changes.tick_recovery(state_machine, &unreachable, &*self.metadata, &**transport) {
-                    (self.nodes, self.progress.last_progress_at) =
+                    (self.node_by_segment, self.progress.last_progress_at) =
                         (segment_nodes(state_machine), Instant::now());
                 }
                 self.next_tick = Instant::now() + self.tick_interval;
@@ -222,12 +229,13 @@ fn segment_nodes(opening: &RecoveryCore) -> HashMap<SegmentId, NodeId> {
 }
 
 /// Describes what a stalled recovery is waiting for, and what the operator can do about it.
-fn describe_stall(opening: &RecoveryCore) -> String {
+fn describe_recovery_stall(opening: &RecoveryCore) -> String {
     let Some((pg, group)) = opening.groups_without_quorum().next() else {
         return format!("recovery is waiting in state {:?}", opening.state());
     };
-    let votes =
-        |segment| group.reports.iter().any(|r| r.from.segment == segment && r.has_joined && r.is_healthy());
+    let votes = |segment| {
+        group.reports.iter().any(|r| r.from.segment == segment && r.has_caught_up_once && r.is_healthy())
+    };
     let missing = group.membership.members().iter().filter(|member| !votes(member.segment));
     let missing: Vec<String> = missing.map(|member| member.node.to_string()).collect();
     let remedy = match group.membership.read_quorum().is_satisfied(votes) {

@@ -138,7 +138,7 @@ async fn copy_storage(storage: &CrashSimStorage) -> std::io::Result<CrashSimStor
 
 /// Chooses the blocks to damage: the ends of each file and a sample of the rest. With `EVERY_BLOCK=prefix`, chooses all
 /// written blocks of the files with that prefix.
-fn blocks_to_try(storage: &CrashSimStorage) -> Vec<(String, usize)> {
+fn blocks_to_damage(storage: &CrashSimStorage) -> Vec<(String, usize)> {
     let (mut chosen, prefix) = (Vec::new(), std::env::var("EVERY_BLOCK").ok());
     for name in block_on(storage.list_names()).expect("names") {
         let bytes = storage.durable_contents(&name).unwrap_or_default();
@@ -165,7 +165,7 @@ fn no_single_bad_block_loses_a_commit_after_log_wraparound() {
         let last = running.0.vdl();
         sound.kill(0);
         drop(running);
-        for (turn, (name, block)) in blocks_to_try(&sound).into_iter().enumerate() {
+        for (turn, (name, block)) in blocks_to_damage(&sound).into_iter().enumerate() {
             println!("{copies:?}: {name}, block {block}, damage {}", turn % 3);
             let (storage, mut model) = (block_on(copy_storage(&sound)).expect("a copy"), model.clone());
             let at = (block * BLOCK_BYTES) as u64;

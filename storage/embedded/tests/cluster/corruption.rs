@@ -163,7 +163,11 @@ fn offline_corruption_of_single_blocks_is_repaired() {
         append_random_mtrs(&mut random, &mut model, &volume, 6000);
         assert!(cluster.counters().chunks_recycled > 5, "seed {seed}: {:?}", cluster.counters());
         model.check_all(&volume, volume.vdl());
-        let ready = volume.status().groups.iter().all(|group| group.segments.iter().all(|s| s.view.is_ready));
+        let ready = volume
+            .status()
+            .groups
+            .iter()
+            .all(|group| group.segments.iter().all(|s| s.view.is_connected_and_current));
         assert!(ready, "seed {seed}: {:?}", volume.status());
         cluster.shutdown().expect("a clean end");
     }

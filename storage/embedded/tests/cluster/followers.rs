@@ -5,7 +5,7 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use redoubt_client::{
-    Backpressure, DeferThrottleGuard, LogFollower, SessionWrites, ThrottleCause, Volume,
+    DeferThrottleGuard, FollowerBackpressure, LogFollower, SessionWriteCounters, ThrottleCause, Volume,
     needs_throttle_admission,
 };
 use redoubt_crash_sim::CrashSimStorage;
@@ -40,14 +40,14 @@ fn replay(follower: &LogFollower, upto: Lsn) -> Option<BTreeMap<PageId, Page>> {
 }
 
 /// Writes until a follower's backpressure throttles this thread, and checks that `release` ends the throttling.
-fn check_throttle_ends(release: impl Fn(&LogFollower, Lsn, Backpressure)) {
+fn check_throttle_ends(release: impl Fn(&LogFollower, Lsn, FollowerBackpressure)) {
     const LIMIT_BYTES: usize = 1 << 20;
     let (volume, _cluster) =
         EmbeddedCluster::create_on_storage(CrashSimStorage::new(), small_options()).expect("a new cluster");
     let (follower, mut model) = (volume.follow_log(LIMIT_BYTES, || {}), Model::default());
-    let backpressure = Backpressure::ArchiveLag(NonZeroU64::MIN);
+    let backpressure = FollowerBackpressure::ArchiveLag(NonZeroU64::MIN);
     follower.set_backpressure(Some(backpressure), Duration::from_secs(3600));
-    let session = SessionWrites::default();
+    let session = SessionWriteCounters::default();
     let mut wait = session.track_writes(|| {
         loop {
             assert!(follower.retained_bytes() < LIMIT_BYTES, "the follower loses records");
@@ -57,8 +57,8 @@ fn check_throttle_ends(release: impl Fn(&LogFollower, Lsn, Backpressure)) {
                 continue;
             };
             // A session also waits while the base delay is measured.
-            while !wait.wait_briefly() {
-                if volume.throttle_status().waited_us[ThrottleCause::Archive as usize] > 0 {
+            while !wait.wait_briefly_for_admission() {
+                if volume.throttle_status().waited_us_by_cause[ThrottleCause::ArchiveLag as usize] > 0 {
                     return wait;
                 }
             }
@@ -66,13 +66,13 @@ fn check_throttle_ends(release: impl Fn(&LogFollower, Lsn, Backpressure)) {
     });
     assert!(!needs_throttle_admission(), "the debt is the session's, and not the thread's");
     session.track_writes(|| {
-        assert!(!wait.wait_briefly() && follower.retained_bytes() > LIMIT_BYTES / 2);
+        assert!(!wait.wait_briefly_for_admission() && follower.retained_bytes() > LIMIT_BYTES / 2);
         let deferred = DeferThrottleGuard::begin();
         assert!(!needs_throttle_admission());
         drop(deferred);
         assert!(needs_throttle_admission(), "it pays afterwards");
         release(&follower, volume.vdl(), backpressure);
-        assert!((0..5).any(|_| wait.wait_briefly()) && !needs_throttle_admission());
+        assert!((0..5).any(|_| wait.wait_briefly_for_admission()) && !needs_throttle_admission());
     });
 }
 

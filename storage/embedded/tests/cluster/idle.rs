@@ -3,7 +3,7 @@
 use redoubt_crash_sim::CrashSimStorage;
 use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions};
 use redoubt_io::{Storage, block_on};
-use redoubt_node::{Salvage, SalvagedShard};
+use redoubt_node::{SalvagedShard, SalvagedVolume};
 use redoubt_page::{PageId, PgId};
 use redoubt_protocol::CopyCount;
 
@@ -39,7 +39,7 @@ fn log_generations_do_not_repeat_the_states_of_idle_groups() {
             storage.kill(round);
             drop((volume, cluster));
             let remains = block_on(SalvagedShard::open(storage.clone().into(), None)).expect("read");
-            let salvage = block_on(Salvage::from_shards(&[remains])).expect("a volume");
+            let salvage = block_on(SalvagedVolume::from_shards(&[remains])).expect("a volume");
             assert_eq!(salvage.group_complete_lsn(PgId::new(1)), Some(last), "an idle group lacks nothing");
             drop(salvage);
             (volume, cluster) =

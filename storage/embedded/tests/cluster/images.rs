@@ -119,7 +119,10 @@ fn reads_combine_image_delta_and_records() {
     }
     let after = cluster.counters();
     assert!(before.deltas_written > 0 && after.records_applied > before.records_applied, "{after:?}");
-    assert!(after.pages_served_in_parts - before.pages_served_in_parts >= PAGE_COUNT, "{after:?}");
+    assert!(
+        after.pages_served_in_stored_form - before.pages_served_in_stored_form >= PAGE_COUNT,
+        "{after:?}"
+    );
     model.check_all(&volume, at);
 }
 
@@ -314,9 +317,9 @@ fn scattered_records_are_coalesced_in_few_passes_over_the_log() {
     let (volume, cluster) =
         EmbeddedCluster::create_on_storage(storage.clone(), options).expect("a new cluster");
     let (mut model, mut random) = (Model::default(), SeededRng::new(3));
-    // As in an index that grows under a bulk UPDATE, each chunk is the first to change a few pages. The read floor holds
-    // coalescing back meanwhile.
-    // Each mini-transaction is flushed on its own, so that the sizes of the log's blocks do not depend on timing.
+    // As in an index that grows under a bulk UPDATE, each chunk is the first to change a few pages. The read floor
+    // holds coalescing back meanwhile. Each mini-transaction is flushed on its own, so that the sizes of the log's
+    // blocks do not depend on timing.
     for record in (0..RECORD_COUNT).step_by(RECORDS_PER_MTR) {
         let mut pages = std::collections::BTreeSet::new();
         while pages.len() < RECORDS_PER_MTR {
@@ -336,8 +339,8 @@ fn scattered_records_are_coalesced_in_few_passes_over_the_log() {
         assert!(Instant::now() < deadline, "{:?}", cluster.counters());
         std::thread::yield_now();
     }
-    // One pass reads nearly the whole log, since it has the six copies of a block side by side. A pass for each chunk would
-    // read about twice the log's size.
+    // One pass reads nearly the whole log, since it has the six copies of a block side by side. A pass for each chunk
+    // would read about twice the log's size.
     let read_bytes = storage.log_bytes.load(Ordering::Relaxed) - before;
     assert!(read_bytes <= used_bytes, "{read_bytes} bytes were read from a log of {used_bytes}");
     model.check_all(&volume, volume.vdl());

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use redoubt_client::{PendingRecord, Volume};
 use redoubt_embedded::{EmbeddedOptions, FailureAction};
 use redoubt_node::ShardOptions;
-use redoubt_page::{Lsn, Op, OpsBuf, Page, PageId, PageKind, apply_op, finish_record};
+use redoubt_page::{Lsn, Op, OpsBuf, Page, PageId, PageKind, apply_op, set_lsn_after_record};
 
 /// Options with small segments and chunks, so that a short test uses many of both.
 pub fn small_options() -> EmbeddedOptions {
@@ -52,7 +52,7 @@ impl Model {
         mut text: impl FnMut() -> Vec<u8>,
     ) -> Lsn {
         let highest = pages.iter().max().expect("a mini-transaction has a page");
-        volume.reserve_pages(*highest).expect("the volume grows");
+        volume.ensure_groups_for_pages(*highest).expect("the volume grows");
         let mut records: Vec<PendingRecord> =
             pages.iter().map(|page| self.change_page(*page, &text())).collect();
         let bytes: usize = records.iter().map(|record| record.ops.len_bytes()).sum();
@@ -61,7 +61,7 @@ impl Model {
         let appended = volume.append(reservation, &mut records, |at, lsn| changed.push((pages[at], lsn)));
         for (page, lsn) in changed {
             let image = self.newest_pages.get_mut(&page).expect("a changed page is known");
-            finish_record(image, lsn);
+            set_lsn_after_record(image, lsn);
             self.versions.entry(page).or_default().insert(lsn, image.clone());
         }
         self.pages_by_mtr.insert(appended.cpl, pages.to_vec());

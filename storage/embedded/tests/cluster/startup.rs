@@ -154,7 +154,7 @@ fn startup_reads_only_the_log_tail_and_chunk_summaries() {
 #[test]
 fn startup_does_not_read_the_image_index() {
     struct NullOutbound;
-    impl redoubt_node::Outbound for NullOutbound {
+    impl redoubt_node::OutboundTransport for NullOutbound {
         fn deliver(&self, _: redoubt_protocol::SenderId, _: &mut Vec<redoubt_protocol::Message>) {}
     }
     let options = EmbeddedOptions { segment_pages: 1 << 20, ..small_options() };

@@ -23,7 +23,7 @@ pub(crate) fn unavailable_reason() -> Option<String> {
 pub(crate) fn io_uring_unavailable_reason() -> Option<String> {
     let ring = match IoUring::new(4) {
         Ok(ring) => ring,
-        Err(error) => return Some(format!("io_uring is refused: {error}{}", denial_cause(&error))),
+        Err(error) => return Some(format!("io_uring is refused: {error}{}", io_uring_denial_cause(&error))),
     };
     let mut probe = Probe::new();
     if let Err(error) = ring.submitter().register_probe(&mut probe) {
@@ -47,7 +47,7 @@ pub(crate) fn io_uring_unavailable_reason() -> Option<String> {
 
 /// Returns a message suffix that names the cause of an io_uring denial. The error code alone does not distinguish a
 /// seccomp filter from the kernel setting.
-fn denial_cause(error: &std::io::Error) -> &'static str {
+fn io_uring_denial_cause(error: &std::io::Error) -> &'static str {
     let has_line =
         |path, line| std::fs::read_to_string(path).is_ok_and(|text| text.lines().any(|own| own == line));
     let is_disabled =

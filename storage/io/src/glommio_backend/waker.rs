@@ -100,7 +100,7 @@ impl Drop for ClearWakerGuard {
 ///
 /// Even if the future keeps waking itself, like a background loop that yields, I/O completions are still processed.
 /// Without this wrapper, the executor, which never preempts a task, would run nothing else.
-pub(super) async fn run<F: Future>(future: F) -> F::Output {
+pub(super) async fn run_with_task_waker<F: Future>(future: F) -> F::Output {
     let bell = Arc::new(TaskWaker::default());
     let waker = Waker::from(Arc::clone(&bell));
     let silence = ClearWakerGuard(Arc::clone(&bell));

@@ -24,7 +24,7 @@ impl GlommioWatch {
         Self { socket: Rc::new(socket), peek_future: None, timer: None }
     }
 
-    pub(crate) fn take_readable(&mut self, context: &mut Context<'_>) -> bool {
+    pub(crate) fn poll_readable(&mut self, context: &mut Context<'_>) -> bool {
         self.peek_future.take_if(|peeking| peeking.poll_unpin(context).is_ready());
         self.peek_future.is_none()
     }
@@ -35,7 +35,7 @@ impl GlommioWatch {
         self.peek_future
             .get_or_insert_with(|| async move { drop(socket.peek_from(&mut [0]).await) }.boxed_local());
         let timer = self.timer.insert(Timer::new(deadline.saturating_duration_since(Instant::now())));
-        if timer.poll_unpin(context).is_ready() | self.take_readable(context) {
+        if timer.poll_unpin(context).is_ready() | self.poll_readable(context) {
             context.waker().wake_by_ref();
         }
     }

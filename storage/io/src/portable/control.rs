@@ -21,32 +21,34 @@ use super::{create_atomically, sync_parent};
 const MAGIC: [u8; 8] = *b"RDBTCTL\x01";
 const HEADER_BYTES: usize = 20;
 /// Space kept allocated for writing control files on a full disk. Several times the size of the largest control file.
-const RESERVE_BYTES: u64 = 256 * 1024;
+const RESERVED_DISK_BYTES: u64 = 256 * 1024;
 const RESERVE_FILE_NAME: &str = ".reserve";
 
 /// Writes the control files of one directory.
 #[derive(Debug)]
-pub(super) struct ControlFiles {
+pub(super) struct ControlFileWriter {
     /// Space that is released for a write when the disk is full. Its lock also serialises writes.
-    reserve: Mutex<ReserveFile>,
+    disk_full_reserve: Mutex<DiskReserveFile>,
 }
 
-impl ControlFiles {
+impl ControlFileWriter {
     /// Allocates the reserve file, which sets aside space for writing control files on a full disk, in `root`. Does not
     /// allocate it if the disk is already full.
     pub(super) fn open(root: &Path) -> io::Result<Self> {
-        let mut reserve = ReserveFile { path: root.join(RESERVE_FILE_NAME), is_allocated: false };
-        match reserve.refill() {
+        let mut reserve = DiskReserveFile { path: root.join(RESERVE_FILE_NAME), is_allocated: false };
+        match reserve.reserve_again() {
             Err(error) if !is_disk_full(&error) => Err(error),
-            _ => Ok(Self { reserve: Mutex::new(reserve) }),
+            _ => Ok(Self { disk_full_reserve: Mutex::new(reserve) }),
         }
     }
 
     /// Replaces a control file.
     pub(super) fn write(&self, path: &Path, payload: &[u8]) -> io::Result<()> {
         let framed = padded_frame(payload).repeat(2);
-        let mut reserve = self.reserve.lock().unwrap_or_else(PoisonError::into_inner);
-        with_reserve(&mut *reserve, || create_atomically(path, |mut file, _| file.write_all(&framed)))
+        let mut reserve = self.disk_full_reserve.lock().unwrap_or_else(PoisonError::into_inner);
+        write_using_reserve_if_full(&mut *reserve, || {
+            create_atomically(path, |mut file, _| file.write_all(&framed))
+        })
     }
 }
 
@@ -146,15 +148,15 @@ fn checksum(header: &[u8], payload: &[u8]) -> u32 {
 }
 
 /// Reserved disk space that can be released and allocated again.
-trait ReservedSpace {
+trait ReservedDiskSpace {
     fn release(&mut self) -> io::Result<()>;
-    fn refill(&mut self) -> io::Result<()>;
+    fn reserve_again(&mut self) -> io::Result<()>;
 }
 
 /// Runs `write`. If the disk is full, releases the space reserved for control files and tries again. That space is
 /// reserved again as soon as possible, from the space freed by replacing the old control file.
-fn with_reserve(
-    reserve: &mut impl ReservedSpace,
+fn write_using_reserve_if_full(
+    reserve: &mut impl ReservedDiskSpace,
     mut write: impl FnMut() -> io::Result<()>,
 ) -> io::Result<()> {
     let mut result = write();
@@ -163,17 +165,17 @@ fn with_reserve(
         result = write();
     }
     // Only the write's result matters. If the refill fails, it is retried after the next write.
-    let _ = reserve.refill();
+    let _ = reserve.reserve_again();
     result
 }
 
 #[derive(Debug)]
-struct ReserveFile {
+struct DiskReserveFile {
     path: PathBuf,
     is_allocated: bool,
 }
 
-impl ReservedSpace for ReserveFile {
+impl ReservedDiskSpace for DiskReserveFile {
     fn release(&mut self) -> io::Result<()> {
         self.is_allocated = false;
         // Truncate rather than remove, to free the blocks without changing the directory. The flush makes them
@@ -182,14 +184,15 @@ impl ReservedSpace for ReserveFile {
         file.sync_all()
     }
 
-    fn refill(&mut self) -> io::Result<()> {
+    fn reserve_again(&mut self) -> io::Result<()> {
         if self.is_allocated {
             return Ok(());
         }
-        if !fs::metadata(&self.path).is_ok_and(|found| found.len() == RESERVE_BYTES) {
+        if !fs::metadata(&self.path).is_ok_and(|found| found.len() == RESERVED_DISK_BYTES) {
             let file = File::options().write(true).create(true).truncate(true).open(&self.path)?;
             // Write the bytes instead of only allocating them, because some file systems overcommit space.
-            let filled = (&file).write_all(&vec![0; RESERVE_BYTES as usize]).and_then(|()| file.sync_all());
+            let filled =
+                (&file).write_all(&vec![0; RESERVED_DISK_BYTES as usize]).and_then(|()| file.sync_all());
             if let Err(error) = filled {
                 // A partial reserve would never be used as one, and would only waste space.
                 let _ = file.set_len(0);
@@ -216,13 +219,13 @@ mod tests {
         reserve_bytes: u64,
     }
 
-    impl ReservedSpace for MockDisk {
+    impl ReservedDiskSpace for MockDisk {
         fn release(&mut self) -> io::Result<()> {
             self.free_bytes += std::mem::take(&mut self.reserve_bytes);
             Ok(())
         }
 
-        fn refill(&mut self) -> io::Result<()> {
+        fn reserve_again(&mut self) -> io::Result<()> {
             if self.reserve_bytes == 0 && self.free_bytes < 20 {
                 return Err(io::ErrorKind::StorageFull.into());
             }
@@ -237,15 +240,15 @@ mod tests {
         let check = |free_bytes: u64, reserve_bytes: u64, expected: Option<(u64, u64)>| {
             let disk = std::cell::RefCell::new(MockDisk { free_bytes, reserve_bytes });
             struct SharedMockDisk<'a>(&'a std::cell::RefCell<MockDisk>);
-            impl ReservedSpace for SharedMockDisk<'_> {
+            impl ReservedDiskSpace for SharedMockDisk<'_> {
                 fn release(&mut self) -> io::Result<()> {
                     self.0.borrow_mut().release()
                 }
-                fn refill(&mut self) -> io::Result<()> {
-                    self.0.borrow_mut().refill()
+                fn reserve_again(&mut self) -> io::Result<()> {
+                    self.0.borrow_mut().reserve_again()
                 }
             }
-            let result = with_reserve(&mut SharedMockDisk(&disk), || {
+            let result = write_using_reserve_if_full(&mut SharedMockDisk(&disk), || {
                 let mut disk = disk.borrow_mut();
                 disk.free_bytes = disk.free_bytes.checked_sub(10).ok_or(io::ErrorKind::StorageFull)?;
                 Ok(())

@@ -25,7 +25,7 @@ const READ_AROUND_BYTES: u64 = 256 << 10;
 /// When a page file is opened, this many bytes at its start are dropped from the page cache, so that its superblocks
 /// are read from disk. The range is far larger than the superblocks, because the kernel drops only whole folios.
 /// Dropping the whole file would take time proportional to its size, and slow down the first reads.
-const PAGE_FILE_HEAD_BYTES: u64 = 32 << 20;
+const PAGE_CACHE_DROP_PREFIX_BYTES: u64 = 32 << 20;
 
 /// A log file; clones share it.
 #[derive(Clone, Debug)]
@@ -171,7 +171,7 @@ impl FileCore {
         // Flush the directory even if the file existed, because its creator may have crashed before the entry was
         // durable.
         sync_parent(path)?;
-        Self::from_files(path, file, None, NonZeroU64::new(PAGE_FILE_HEAD_BYTES))
+        Self::from_files(path, file, None, NonZeroU64::new(PAGE_CACHE_DROP_PREFIX_BYTES))
     }
 
     /// Wraps open descriptors. Drops the first `stale_bytes` of the file from the page cache, or the whole file if that
@@ -228,7 +228,7 @@ impl FileCore {
 
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.check_writable(offset, bytes.len())?;
-        self.write_handle(offset, bytes).write_all_at(bytes, offset)
+        self.file_for_write(offset, bytes).write_all_at(bytes, offset)
     }
 
     fn flush(&self) -> io::Result<()> {
@@ -297,7 +297,7 @@ impl FileCore {
     }
 
     /// Returns the descriptor for a write: the direct one if offset, length and memory address are all aligned.
-    pub(crate) fn write_handle(&self, offset: u64, bytes: &[u8]) -> &File {
+    pub(crate) fn file_for_write(&self, offset: u64, bytes: &[u8]) -> &File {
         let is_aligned = (offset as usize | bytes.len() | bytes.as_ptr().addr()).is_multiple_of(IO_ALIGNMENT);
         self.direct_file.as_ref().filter(|_| is_aligned).unwrap_or(&self.buffered_file)
     }
@@ -455,7 +455,7 @@ mod tests {
             counts.lines().find_map(|line| line.strip_prefix("read_bytes: ")?.parse().ok()).unwrap_or(0)
         };
         let dir = tempfile::tempdir().expect("a directory");
-        let (path, far) = (dir.path().join("file"), 2 * PAGE_FILE_HEAD_BYTES);
+        let (path, far) = (dir.path().join("file"), 2 * PAGE_CACHE_DROP_PREFIX_BYTES);
         let file = File::create(&path).expect("created");
         [0, far].into_iter().for_each(|at| file.write_all_at(&vec![7; RANGE_BYTES], at).expect("written"));
         let from_disk = |core: FileCore| {

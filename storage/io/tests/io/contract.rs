@@ -11,7 +11,7 @@ pub async fn check_all<S: Storage>(storage: &S) {
     check_logs(storage).await;
     check_page_files(storage).await;
     check_control_files(storage).await;
-    check_names(storage).await;
+    check_list_and_remove(storage).await;
 }
 
 async fn check_logs<S: Storage>(storage: &S) {
@@ -119,7 +119,7 @@ async fn check_control_files<S: Storage>(storage: &S) {
     }
 }
 
-async fn check_names<S: Storage>(storage: &S) {
+async fn check_list_and_remove<S: Storage>(storage: &S) {
     let expected = ["empty", "node-1/epoch", "node-1/log", "node-1/segment.pages"];
     assert_eq!(storage.list_names().await.expect("lists"), expected);
     storage.remove("node-1/log").await.expect("removes");

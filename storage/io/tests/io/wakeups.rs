@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::{FutureExt, try_join_all};
 use redoubt_io::portable::PortableOptions;
-use redoubt_io::{DiskStorage, IoBackend, IoBuf, LogDevice, SocketWatch, Storage, lend_thread};
+use redoubt_io::{DiskStorage, IoBackend, IoBuf, LogDevice, SocketWatch, Storage, wake_and_poll_inline};
 
 use crate::disk::available_backends;
 
@@ -210,14 +210,14 @@ fn datagrams_and_deadlines_wake_a_task() {
 
 #[test]
 fn a_dropped_write_keeps_its_buffer_and_a_full_queue_loses_nothing() {
-    const BLOCKS: u64 = 600;
+    const BLOCK_COUNT: u64 = 600;
     for device in available_backends() {
         let checked = run_with_timeout(device, |storage| async move {
-            let log = storage.open_log("log", 2 * BLOCKS * 4096).await.expect("opens");
+            let log = storage.open_log("log", 2 * BLOCK_COUNT * 4096).await.expect("opens");
             let write = |block: u64, byte: u8| log.write_at(block * 4096, IoBuf::from_slice(&[byte; 4096]));
-            (0..BLOCKS).for_each(|block| drop(write(block, 1).now_or_never()));
+            (0..BLOCK_COUNT).for_each(|block| drop(write(block, 1).now_or_never()));
             // These writes would reuse the buffers of the dropped writes if those had been freed.
-            try_join_all((BLOCKS..2 * BLOCKS).map(|block| write(block, 2))).await.expect("written");
+            try_join_all((BLOCK_COUNT..2 * BLOCK_COUNT).map(|block| write(block, 2))).await.expect("written");
             let all = log.read_at(0, log.len_bytes() as usize).await.expect("read");
             let (dropped, awaited) = all.split_at(all.len() / 2);
             dropped.iter().all(|byte| *byte <= 1) && awaited.iter().all(|byte| *byte == 2)
@@ -234,7 +234,9 @@ fn lent_threads_perform_writes_and_lose_no_wakeups() {
             let (own, mut rounds, mut elsewhere) = (thread::current().id(), 0_usize, 0);
             let lenders = [(); 2].map(|()| {
                 let (send, wakers) = mpsc::channel::<Waker>();
-                thread::spawn(move || wakers.into_iter().for_each(|waker| lend_thread(|| waker.wake())));
+                thread::spawn(move || {
+                    wakers.into_iter().for_each(|waker| wake_and_poll_inline(|| waker.wake()))
+                });
                 send
             });
             while rounds < 100 || device == IoBackend::IoUring && elsewhere < 10 {

@@ -22,7 +22,7 @@ const MAX_UNCOMPRESSED_BYTES: usize = 32 << 20;
 const SMALL_VALUE_BYTES: usize = 1024;
 
 #[derive(Clone, Default)]
-pub(super) struct Records {
+pub(super) struct StoredKeyValues {
     /// The revision of the last write.
     last_revision: u64,
     /// The random IDs of the most recent writes, newest first. A writer whose response was lost looks for its ID here.
@@ -31,7 +31,7 @@ pub(super) struct Records {
     values: BTreeMap<String, ValueWithRevision>,
 }
 
-impl Records {
+impl StoredKeyValues {
     pub(super) fn get(&self, key: &str) -> Option<&ValueWithRevision> {
         self.values.get(key)
     }

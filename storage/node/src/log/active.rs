@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, HashMap};
 use redoubt_page::{Lsn, PageId, PgId, RecordSummary};
 
 use super::entry::IndexEntry;
-use super::page_hash::PageHash;
+use super::page_hash::PageIdBuildHasher;
 
 /// Marks the end of a page's linked list of entries.
 const END_OF_LIST: u32 = u32::MAX;
-const LINKS_PER_STEP: usize = 8192;
+const ENTRIES_LINKED_PER_STEP: usize = 8192;
 
 /// The lowest and highest LSN of each protection group in a chunk. An ordered map, so that iteration is deterministic.
 pub type LsnRanges = BTreeMap<PgId, (Lsn, Lsn)>;
@@ -20,7 +20,7 @@ pub type LsnRanges = BTreeMap<PgId, (Lsn, Lsn)>;
 #[derive(Debug, Default)]
 pub struct ActiveIndex {
     entries: Vec<IndexEntry>,
-    page_lists: RefCell<PageLists>,
+    page_lists: RefCell<EntryListsByPage>,
     lsn_ranges: LsnRanges,
     /// The records that discard a page and that the shard has not collected yet.
     pub(super) discards: Vec<(PgId, PageId, Lsn)>,
@@ -29,9 +29,9 @@ pub struct ActiveIndex {
 /// A linked list of index entries for each page. The lists are built lazily on lookup, so a chunk that is never read
 /// needs none.
 #[derive(Debug, Default)]
-struct PageLists {
+struct EntryListsByPage {
     /// The newest entry of each page.
-    newest_entry: HashMap<PageId, u32, PageHash>,
+    newest_entry_by_page: HashMap<PageId, u32, PageIdBuildHasher>,
     /// For each entry, the previous entry of the same page.
     previous_entry: Vec<u32>,
 }
@@ -46,7 +46,7 @@ impl ActiveIndex {
     /// Adds an entry whose record is durable.
     pub fn add(&mut self, pg: PgId, entry: IndexEntry) {
         self.entries.push(entry);
-        extend_range(&mut self.lsn_ranges, pg, entry.lsn);
+        extend_lsn_range(&mut self.lsn_ranges, pg, entry.lsn);
     }
 
     /// Remembers a durable record if it discards a page, so that the shard can free the page's space.
@@ -72,9 +72,10 @@ impl ActiveIndex {
     }
 
     /// Links the next batch of index entries into the per-page lists. Returns whether unlinked entries remain.
-    pub fn link_next_batch(&self) -> bool {
-        let PageLists { newest_entry, previous_entry } = &mut *self.page_lists.borrow_mut();
-        for entry in self.entries[previous_entry.len()..].iter().take(LINKS_PER_STEP) {
+    pub fn link_next_entries_into_page_lists(&self) -> bool {
+        let EntryListsByPage { newest_entry_by_page: newest_entry, previous_entry } =
+            &mut *self.page_lists.borrow_mut();
+        for entry in self.entries[previous_entry.len()..].iter().take(ENTRIES_LINKED_PER_STEP) {
             let place = u32::try_from(previous_entry.len()).expect("a chunk has fewer than 2^32 records");
             previous_entry.push(newest_entry.insert(entry.page, place).unwrap_or(END_OF_LIST));
         }
@@ -83,8 +84,9 @@ impl ActiveIndex {
 
     /// Calls `visit` for each entry of the page, newest first.
     pub fn for_each_page_entry(&self, page: PageId, mut visit: impl FnMut(&IndexEntry)) {
-        while self.link_next_batch() {}
-        let PageLists { newest_entry, previous_entry } = &*self.page_lists.borrow();
+        while self.link_next_entries_into_page_lists() {}
+        let EntryListsByPage { newest_entry_by_page: newest_entry, previous_entry } =
+            &*self.page_lists.borrow();
         let mut place = newest_entry.get(&page).copied().unwrap_or(END_OF_LIST);
         while place != END_OF_LIST {
             visit(&self.entries[place as usize]);
@@ -116,7 +118,7 @@ pub fn index_sort_key(entry: &IndexEntry) -> (PageId, Lsn, u32) {
 }
 
 /// Extends a protection group's LSN range to include `lsn`.
-pub fn extend_range(ranges: &mut LsnRanges, pg: PgId, lsn: Lsn) {
+pub fn extend_lsn_range(ranges: &mut LsnRanges, pg: PgId, lsn: Lsn) {
     let range = ranges.entry(pg).or_insert((lsn, lsn));
     *range = (range.0.min(lsn), range.1.max(lsn));
 }

@@ -7,7 +7,7 @@ use std::ops::Range;
 use redoubt_page::{Lsn, VolumeEpoch};
 use redoubt_protocol::{LogPositions, SegmentId};
 
-use super::block::{BlockHeader, MAX_NODES};
+use super::block::{BlockHeader, MAX_NODES_PER_LOG};
 use super::bytes::u64_at;
 use super::ring::WriteGroup;
 
@@ -19,7 +19,7 @@ const LEGACY_DIRECTORY_BYTES: usize = 32;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BlockBatch {
     /// For each storage node, the segment that the records belong to. Indexed by the node's slot (index) in the log.
-    pub segments: [SegmentId; MAX_NODES],
+    pub segments: [SegmentId; MAX_NODES_PER_LOG],
     /// The VDL, read floor and other log positions that the writer sent with the records.
     pub positions: LogPositions,
     /// The byte range of the records in the uncompressed payload. Empty if the batch only updates log positions such as
@@ -28,7 +28,7 @@ pub struct BlockBatch {
 }
 
 /// Appends the directory of a log block that contains these batches.
-pub(super) fn encode_directory(groups: &[WriteGroup], out: &mut Vec<u8>) {
+pub(super) fn encode_batch_directory(groups: &[WriteGroup], out: &mut Vec<u8>) {
     let start = out.len();
     out.extend([0; size_of::<u16>()]);
     let mut put_number = |mut number: u64| {
@@ -45,7 +45,7 @@ pub(super) fn encode_directory(groups: &[WriteGroup], out: &mut Vec<u8>) {
         [group.body.len() as u64, volume_epoch.get(), vdl, vdl ^ pg_tail.get(), vdl ^ read_floor.get()]
             .into_iter()
             .for_each(&mut put_number);
-        for segment in group.copies.slots().map(|slot| group.segments[slot].get()) {
+        for segment in group.storing_nodes.slots().map(|slot| group.segments[slot].get()) {
             put_number(segment ^ std::mem::replace(&mut before, segment));
         }
     }
@@ -55,7 +55,7 @@ pub(super) fn encode_directory(groups: &[WriteGroup], out: &mut Vec<u8>) {
 
 /// Returns the offset at which the records start in a payload.
 pub(super) fn records_offset(header: &BlockHeader, payload: &[u8]) -> usize {
-    match header.holders.is_empty() {
+    match header.owning_nodes.is_empty() {
         true => LEGACY_DIRECTORY_BYTES,
         false => payload.first_chunk().map_or(0, |bytes| u16::from_le_bytes(*bytes).into()),
     }
@@ -65,9 +65,9 @@ pub(super) fn records_offset(header: &BlockHeader, payload: &[u8]) -> usize {
 pub fn decode_batches(header: &BlockHeader, payload: &[u8]) -> Option<Vec<BlockBatch>> {
     let mut at = records_offset(header, payload);
     let directory = payload.get(..at)?;
-    if header.holders.is_empty() {
+    if header.owning_nodes.is_empty() {
         let positions = decode_positions([0, 8, 16, 24].map(|at| u64_at(directory, at)));
-        let segments = [SegmentId::new(header.copy_layout); MAX_NODES];
+        let segments = [SegmentId::new(header.copy_layout); MAX_NODES_PER_LOG];
         return Some(vec![BlockBatch { segments, positions, record_range: at..payload.len() }]);
     }
     let (mut rest, mut parts) = (directory.get(size_of::<u16>()..)?, Vec::new());
@@ -75,8 +75,8 @@ pub fn decode_batches(header: &BlockHeader, payload: &[u8]) -> Option<Vec<BlockB
         let mut next = || read_leb128(&mut rest);
         let (end, epoch, vdl) = (at.checked_add(next()? as usize)?, next()?, next()?);
         let positions = decode_positions([epoch, vdl, vdl ^ next()?, vdl ^ next()?]);
-        let (mut segments, mut segment) = ([SegmentId::new(0); MAX_NODES], 0);
-        for slot in header.holders.slots() {
+        let (mut segments, mut segment) = ([SegmentId::new(0); MAX_NODES_PER_LOG], 0);
+        for slot in header.owning_nodes.slots() {
             segment ^= next()?;
             segments[slot] = SegmentId::new(segment);
         }

@@ -7,7 +7,7 @@ use redoubt_crypto::{Cipher, TRAILER_BYTES};
 use redoubt_protocol::NodeId;
 
 use super::bytes::{u16_at, u32_at, u64_at};
-use super::entry::CopySet;
+use super::entry::CopyHolderSet;
 use super::position::{LogGeneration, LogId, LogPosition};
 
 /// The size of a sector, which a device is assumed to write atomically.
@@ -15,7 +15,7 @@ pub const SECTOR_BYTES: usize = 512;
 /// The size of a block's header.
 pub const HEADER_BYTES: usize = 96;
 /// The maximum number of nodes that can share one log. Each has a counter in every block header.
-pub const MAX_NODES: usize = 8;
+pub const MAX_NODES_PER_LOG: usize = 8;
 
 const MAGIC: u32 = u32::from_le_bytes(*b"RdLg");
 const CRC_OFFSET: usize = 4;
@@ -58,12 +58,12 @@ pub struct BlockHeader {
     /// All of the log below this position was already flushed when the block was created.
     pub flushed_position: LogPosition,
     /// The location of the block's copies. The value is the same in every copy. The low 32 bits are the first copy's
-    /// sector in the chunk, and the high bits are the stride between copies, in sectors. If `holders` is empty, this is
-    /// the records' segment ID instead.
+    /// sector in the chunk, and the high bits are the stride between copies, in sectors. If `owning_nodes` is empty,
+    /// this is the records' segment ID instead.
     pub copy_layout: u64,
     /// The nodes that this block belongs to. Empty in on-disk formats 2 and 3, where each copy of a block is valid only
     /// for its own node.
-    pub holders: CopySet,
+    pub owning_nodes: CopyHolderSet,
     /// The node that stores the block.
     pub node: NodeId,
     /// The type of the payload.
@@ -75,7 +75,7 @@ pub struct BlockHeader {
     /// The uncompressed size of the records, or zero if the payload is not compressed. See the `compression` module.
     pub uncompressed_bytes: u32,
     /// For each node of the log, how many of its blocks in this chunk were already flushed when this block was created.
-    pub flushed_block_counts: [u32; MAX_NODES],
+    pub flushed_block_counts: [u32; MAX_NODES_PER_LOG],
 }
 
 /// The reason why bytes could not be decoded as a block. `scan` treats a corrupt block differently from a missing one.
@@ -118,7 +118,7 @@ impl BlockHeader {
         (self.copy_layout as u32 as usize * SECTOR_BYTES, (self.copy_layout >> 32) as usize * SECTOR_BYTES)
     }
 
-    /// Writes the header fields that are the same in all copies. [`Self::finish_copy`] writes the rest.
+    /// Writes the header fields that are the same in all copies. [`Self::finalize_node_copy`] writes the rest.
     pub(super) fn encode_common_fields(&self, out: &mut [u8]) {
         let out = &mut out[..HEADER_BYTES];
         out[0..4].copy_from_slice(&MAGIC.to_le_bytes());
@@ -127,7 +127,7 @@ impl BlockHeader {
         out[32..40].copy_from_slice(&self.flushed_position.get().to_le_bytes());
         out[40..48].copy_from_slice(&self.copy_layout.to_le_bytes());
         out[50] = self.kind as u8;
-        out[51] = self.holders.get();
+        out[51] = self.owning_nodes.to_bitmask();
         out[52..56].copy_from_slice(&self.payload_bytes.to_le_bytes());
         out[60..64].copy_from_slice(&self.uncompressed_bytes.to_le_bytes());
         for (at, count) in self.flushed_block_counts.iter().enumerate() {
@@ -138,7 +138,7 @@ impl BlockHeader {
     /// Turns the header and payload at the start of `out`, which are common to all copies of the block, into this
     /// node's copy: adds the per-copy fields, encrypts, and computes the checksum.
     #[inline]
-    pub(super) fn finish_copy(&self, cipher: Option<&Cipher>, out: &mut [u8]) {
+    pub(super) fn finalize_node_copy(&self, cipher: Option<&Cipher>, out: &mut [u8]) {
         let out = &mut out[..HEADER_BYTES + self.payload_bytes as usize];
         out[24..32].copy_from_slice(&self.offset.to_le_bytes());
         out[48..50].copy_from_slice(&self.node.get().to_le_bytes());
@@ -168,7 +168,7 @@ impl BlockHeader {
             return Err(BlockError::Damaged);
         }
         let kind = BlockKind::from_byte(bytes[50]).ok_or(BlockError::NotABlock)?;
-        let mut flushed_block_counts = [0; MAX_NODES];
+        let mut flushed_block_counts = [0; MAX_NODES_PER_LOG];
         for (at, count) in flushed_block_counts.iter_mut().enumerate() {
             *count = u32_at(bytes, 64 + 4 * at);
         }
@@ -178,7 +178,7 @@ impl BlockHeader {
             offset: u64_at(bytes, 24),
             flushed_position: LogPosition::new(u64_at(bytes, 32)),
             copy_layout: u64_at(bytes, 40),
-            holders: CopySet::new(bytes[51]),
+            owning_nodes: CopyHolderSet::new(bytes[51]),
             node: NodeId::new(u16_at(bytes, 48)),
             kind,
             payload_bytes,

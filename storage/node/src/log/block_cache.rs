@@ -17,17 +17,17 @@ use crate::lru::Lru;
 type BlockKey = (LogGeneration, usize);
 
 /// A running or finished block read. It yields `None` if the block was damaged or unreadable.
-type SharedRead<T> = Shared<LocalBoxFuture<'static, Option<Rc<T>>>>;
+type SharedBlockRead<T> = Shared<LocalBoxFuture<'static, Option<Rc<T>>>>;
 
 /// An LRU cache of a fixed number of log blocks.
 pub struct LogBlockCache<T> {
-    reads: RefCell<Lru<BlockKey, SharedRead<T>>>,
+    reads_by_block: RefCell<Lru<BlockKey, SharedBlockRead<T>>>,
 }
 
 impl<T: 'static> LogBlockCache<T> {
     /// Creates a cache of up to `capacity` blocks. With zero, every call performs a read.
     pub fn new(capacity: usize) -> Self {
-        Self { reads: Lru::new(capacity).into() }
+        Self { reads_by_block: Lru::new(capacity).into() }
     }
 
     /// Returns the block at `key`, using `read` on a cache miss. A failed read is not cached.
@@ -35,15 +35,15 @@ impl<T: 'static> LogBlockCache<T> {
     /// `read` must not keep the block's chunk from being recycled. All callers may be cancelled, and the unfinished
     /// read then stays in the cache.
     pub async fn get(&self, key: BlockKey, read: impl Future<Output = Option<T>> + 'static) -> Option<Rc<T>> {
-        let at_hand = self.reads.borrow_mut().get(key).cloned();
+        let at_hand = self.reads_by_block.borrow_mut().get(key).cloned();
         let reading = at_hand.unwrap_or_else(|| {
             let reading = read.map(|block| block.map(Rc::new)).boxed_local().shared();
-            self.reads.borrow_mut().insert(key, reading.clone());
+            self.reads_by_block.borrow_mut().insert(key, reading.clone());
             reading
         });
         let block = reading.await;
         if block.is_none() {
-            self.reads.borrow_mut().remove(key);
+            self.reads_by_block.borrow_mut().remove(key);
         }
         block
     }

@@ -18,7 +18,7 @@ const BLOCKS_PER_YIELD: usize = 64;
 
 /// The pages within a range of page numbers that have records in the log.
 pub(crate) struct ChangedPages {
-    pub range: Range<u64>,
+    pub page_range: Range<u64>,
     pub pages: BTreeSet<PageId>,
 }
 
@@ -28,8 +28,8 @@ impl ChangedPages {
     fn add<'a>(&mut self, entries: impl Iterator<Item = &'a IndexEntry>, limit: usize) {
         let mut previous = None;
         for page in entries.map(|entry| entry.page).filter(|page| previous.replace(*page) != Some(*page)) {
-            if self.range.contains(&page.get()) && self.pages.insert(page) && self.pages.len() > limit {
-                self.range.end = self.pages.pop_last().expect("one was just added").get();
+            if self.page_range.contains(&page.get()) && self.pages.insert(page) && self.pages.len() > limit {
+                self.page_range.end = self.pages.pop_last().expect("one was just added").get();
             }
         }
     }
@@ -45,15 +45,15 @@ impl<S: Storage> Log<S> {
         limit: usize,
         filter: impl Fn(&&IndexEntry) -> bool,
     ) -> Result<ChangedPages, LogError> {
-        let mut changed = ChangedPages { range, pages: BTreeSet::new() };
+        let mut changed = ChangedPages { page_range: range, pages: BTreeSet::new() };
         let mut blocks_read = 0_usize;
         for chunk in chunks {
             let blocks = match &*chunk.index.borrow() {
-                ChunkIndex::Sealed(index) => Some(index.blocks_for_range(&changed.range)),
+                ChunkIndex::Sealed(index) => Some(index.blocks_for_range(&changed.page_range)),
                 ChunkIndex::Open(_) => None,
             };
             let Some(blocks) = blocks else {
-                let entries = self.index_entries_for_pages(&chunk, &changed.range).await?;
+                let entries = self.index_entries_for_pages(&chunk, &changed.page_range).await?;
                 changed.add(entries.iter().filter(&filter), limit);
                 continue;
             };
@@ -64,7 +64,7 @@ impl<S: Storage> Log<S> {
                 if blocks_read.is_multiple_of(BLOCKS_PER_YIELD) {
                     yield_now().await;
                 }
-                if entries.last().is_some_and(|last| last.page.get() >= changed.range.end) {
+                if entries.last().is_some_and(|last| last.page.get() >= changed.page_range.end) {
                     break;
                 }
             }

@@ -73,7 +73,7 @@ impl BlockCompressor {
         batch: &RecordBatch,
     ) -> impl Iterator<Item = (SharedBytes, u32, Option<SharedBytes>)> {
         let mut sent = batch.compressed_blocks().cloned();
-        split_batch(batch).map(move |(body, count)| {
+        split_batch_into_blocks(batch).map(move |(body, count)| {
             let packed = match sent.as_mut().and_then(take_block) {
                 Some((plain_bytes, stored)) if plain_bytes == body.len() => {
                     (stored.len() < plain_bytes).then_some(stored)
@@ -133,13 +133,13 @@ fn decompress_into(packed: &[u8], out: &mut [u8]) -> Option<()> {
 
 /// Splits a batch's records into pieces that each fit in a block, unless a single record is larger, and yields each
 /// piece with its record count.
-pub(crate) fn split_batch(batch: &RecordBatch) -> impl Iterator<Item = (SharedBytes, u32)> {
+pub(crate) fn split_batch_into_blocks(batch: &RecordBatch) -> impl Iterator<Item = (SharedBytes, u32)> {
     let (bytes, mut start, mut records_left) = (batch.bytes(), 0, batch.summary().record_count());
     std::iter::from_fn(move || {
         let (len_bytes, count) = match &bytes[start..] {
             [] => return None,
             rest if rest.len() <= MAX_BLOCK_PAYLOAD_BYTES => (rest.len(), records_left),
-            rest => first_block_size(rest),
+            rest => first_block_bytes_and_count(rest),
         };
         let part = bytes.slice(start..start + len_bytes);
         (start, records_left) = (start + len_bytes, records_left - count);
@@ -148,7 +148,7 @@ pub(crate) fn split_batch(batch: &RecordBatch) -> impl Iterator<Item = (SharedBy
 }
 
 /// Returns the total length and count of the leading records that fit in one block. At least one record is included.
-fn first_block_size(records: &[u8]) -> (usize, u32) {
+fn first_block_bytes_and_count(records: &[u8]) -> (usize, u32) {
     let (mut len_bytes, mut count) = (0, 0);
     for record in redoubt_page::record_summaries(records) {
         if count > 0 && len_bytes + record.len_bytes > MAX_BLOCK_PAYLOAD_BYTES {

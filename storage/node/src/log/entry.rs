@@ -8,16 +8,16 @@ use super::block::SECTOR_BYTES;
 /// node list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(transparent)]
-pub struct CopySet(u8);
+pub struct CopyHolderSet(u8);
 
-impl CopySet {
+impl CopyHolderSet {
     /// Creates a set from a bitmask in which bit `n` represents the node in slot `n`.
     pub const fn new(bits: u8) -> Self {
         Self(bits)
     }
 
     /// Returns the set as a bitmask.
-    pub const fn get(self) -> u8 {
+    pub const fn to_bitmask(self) -> u8 {
         self.0
     }
 
@@ -68,7 +68,7 @@ pub struct IndexEntry {
     /// The record's LSN.
     pub lsn: Lsn,
     /// The nodes that hold a copy of the record.
-    pub copies: CopySet,
+    pub copies: CopyHolderSet,
     /// The sector, counted from the chunk's start, at which the first copy of the block begins.
     pub first_sector: u32,
     /// The number of sectors from one copy of the block to the next. Zero if a scan of the chunk found some copies
@@ -94,7 +94,7 @@ impl IndexEntry {
     /// Encodes the entry in its on-disk format.
     pub fn encode(&self) -> [u8; ENTRY_BYTES] {
         let mut out = [0; ENTRY_BYTES];
-        let page_and_copies = self.page.get() << 8 | u64::from(self.copies.get());
+        let page_and_copies = self.page.get() << 8 | u64::from(self.copies.to_bitmask());
         out[0..8].copy_from_slice(&page_and_copies.to_le_bytes());
         out[8..16].copy_from_slice(&self.lsn.get().to_le_bytes());
         out[16..20].copy_from_slice(&self.first_sector.to_le_bytes());
@@ -110,7 +110,7 @@ impl IndexEntry {
         Self {
             page: PageId::new(page_and_copies >> 8),
             lsn: Lsn::new(super::bytes::u64_at(bytes, 8)),
-            copies: CopySet::new(page_and_copies as u8),
+            copies: CopyHolderSet::new(page_and_copies as u8),
             first_sector: super::bytes::u32_at(bytes, 16),
             stride_sectors: super::bytes::u32_at(bytes, 20),
             payload_bytes: super::bytes::u32_at(bytes, 24),

@@ -9,9 +9,9 @@ use std::ops::Range;
 use redoubt_io::IO_ALIGNMENT;
 
 use super::active::ActiveIndex;
-use super::batch_directory::encode_directory;
+use super::batch_directory::encode_batch_directory;
 use super::block::{BlockKind, SECTOR_BYTES, block_bytes, trailer_bytes};
-use super::entry::{CopySet, IndexEntry};
+use super::entry::{CopyHolderSet, IndexEntry};
 use super::ring::{LogConfig, MAX_BLOCK_PAYLOAD_BYTES, WriteGroup};
 
 /// The bytes charged for each batch, beyond its records, when batches are combined into a log block. This bounds the
@@ -24,8 +24,8 @@ pub(super) struct BlockPlacement {
     /// The indexes of the write groups that the block contains. A write group is a batch of records, or a set of items
     /// of a node's state.
     pub(super) write_groups: Range<usize>,
-    /// The range of the block's directory in `WriteLayout::directories`.
-    pub(super) directory: Range<usize>,
+    /// The range of the block's directory in `WriteLayout::block_directories`.
+    pub(super) directory_range: Range<usize>,
     pub(super) payload_bytes: usize,
     pub(super) offset: usize,
     pub(super) stride: usize,
@@ -33,7 +33,7 @@ pub(super) struct BlockPlacement {
 }
 
 /// Returns the number of copies of a block that are written in a log shared by `nodes` nodes.
-pub(super) fn copy_count(kind: BlockKind, holders: CopySet, nodes: usize) -> usize {
+pub(super) fn copy_count(kind: BlockKind, holders: CopyHolderSet, nodes: usize) -> usize {
     if kind == BlockKind::Records { holders.len() } else { nodes.min(2) }
 }
 
@@ -42,7 +42,7 @@ pub(super) fn copy_count(kind: BlockKind, holders: CopySet, nodes: usize) -> usi
 #[derive(Default)]
 pub(super) struct WriteLayout {
     pub(super) blocks: Vec<BlockPlacement>,
-    directories: Vec<u8>,
+    block_directories: Vec<u8>,
     /// The end offset of the write. It is aligned to a device block, so that no later write touches a block that holds
     /// durable data.
     pub(super) end_offset: usize,
@@ -52,10 +52,10 @@ impl WriteLayout {
     /// Computes the layout of a write that starts at offset `at`, replacing the previous layout.
     pub(super) fn lay_out(&mut self, config: &LogConfig, groups: &[WriteGroup], mut at: usize) {
         self.blocks.clear();
-        self.directories.clear();
-        let holders = |group: &WriteGroup| (group.kind == BlockKind::Records).then_some(group.copies);
+        self.block_directories.clear();
+        let holders = |group: &WriteGroup| (group.kind == BlockKind::Records).then_some(group.storing_nodes);
         for run in groups.chunk_by(|a, b| config.nodes.len() == 1 || holders(a) == holders(b)) {
-            let lanes = copy_count(run[0].kind, run[0].copies, config.nodes.len());
+            let lanes = copy_count(run[0].kind, run[0].storing_nodes, config.nodes.len());
             let (first_block, run_at) = (self.blocks.len(), at);
             for block in split_into_blocks(run) {
                 at += self.push_block(config, block, at, lanes);
@@ -77,18 +77,18 @@ impl WriteLayout {
         offset: usize,
         copy_count: usize,
     ) -> usize {
-        let directory_at = self.directories.len();
+        let directory_at = self.block_directories.len();
         if block[0].kind == BlockKind::Records {
-            encode_directory(block, &mut self.directories);
+            encode_batch_directory(block, &mut self.block_directories);
         }
-        let directory = directory_at..self.directories.len();
+        let directory = directory_at..self.block_directories.len();
         let payload_bytes = directory.len()
             + block.iter().map(|group| stored_body(group).len()).sum::<usize>()
             + trailer_bytes(config.cipher.as_ref());
         let first = self.blocks.last().map_or(0, |before| before.write_groups.end);
         self.blocks.push(BlockPlacement {
             write_groups: first..first + block.len(),
-            directory,
+            directory_range: directory,
             payload_bytes,
             offset,
             stride: 0,
@@ -99,8 +99,8 @@ impl WriteLayout {
 
     /// Writes a block's payload, without a cipher's trailer, to the start of `out`.
     pub(super) fn put_payload(&self, block: &BlockPlacement, groups: &[WriteGroup], out: &mut [u8]) {
-        let mut at = block.directory.len();
-        out[..at].copy_from_slice(&self.directories[block.directory.clone()]);
+        let mut at = block.directory_range.len();
+        out[..at].copy_from_slice(&self.block_directories[block.directory_range.clone()]);
         for body in groups[block.write_groups.clone()].iter().map(stored_body) {
             out[at..][..body.len()].copy_from_slice(body);
             at += body.len();
@@ -135,7 +135,7 @@ impl BlockPlacement {
     pub(super) fn add_to_index(
         &self,
         index: &mut ActiveIndex,
-        copies: CopySet,
+        copies: CopyHolderSet,
         records: &[u8],
         mut record_at: usize,
     ) {

@@ -20,7 +20,7 @@ use super::error::LogError;
 use super::position::{LogGeneration, LogId};
 use super::ring::{CONCURRENT_CHUNK_READS, Chunk, ChunkIndex, INDEX_COPY_STEP_BYTES, Log};
 use super::sealed::{INDEX_BLOCK_BYTES, read_index_block};
-use crate::time_slice::{radix_sort, sort_by_key, yield_if_due};
+use crate::time_slice::{radix_sort, sort_by_key, yield_if_time_slice_used};
 
 /// The location of a record in the log. Holding this value keeps its chunk from being recycled.
 #[derive(Clone, Debug)]
@@ -35,11 +35,11 @@ pub struct RecordLocation {
 #[derive(Debug)]
 pub struct BlockCopy {
     header: BlockHeader,
-    payload: Payload,
+    payload: BlockPayload,
 }
 
 #[derive(Debug)]
-enum Payload {
+enum BlockPayload {
     /// An uncompressed block as it was read, and the length of its payload.
     Plain(IoBuf, usize),
     /// The payload alone, with its records decompressed.
@@ -55,8 +55,8 @@ impl BlockCopy {
     /// The block's payload.
     pub fn payload(&self) -> &[u8] {
         match &self.payload {
-            Payload::Plain(buffer, payload_bytes) => &buffer[HEADER_BYTES..HEADER_BYTES + payload_bytes],
-            Payload::Decompressed(payload) => payload,
+            BlockPayload::Plain(buffer, payload_bytes) => &buffer[HEADER_BYTES..HEADER_BYTES + payload_bytes],
+            BlockPayload::Decompressed(payload) => payload,
         }
     }
 }
@@ -77,8 +77,8 @@ impl<S: Storage> Log<S> {
         let wanted = |entry: &IndexEntry| entry.page == page && entry.lsn > above && entry.lsn <= upto;
         let (mut found, mut blocks) = (Vec::new(), Vec::new());
         for chunk in self.chunks_overlapping(pg, above, upto) {
-            while chunk.active_index().is_some_and(|index| index.link_next_batch()) {
-                yield_if_due().await;
+            while chunk.active_index().is_some_and(|index| index.link_next_entries_into_page_lists()) {
+                yield_if_time_slice_used().await;
             }
             match &*chunk.index.borrow() {
                 ChunkIndex::Open(index) => index.for_each_page_entry(page, |entry| {
@@ -135,7 +135,7 @@ impl<S: Storage> Log<S> {
         };
         sort_by_key(&mut entries, index_sort_key).await;
         for block in blocks {
-            yield_if_due().await;
+            yield_if_time_slice_used().await;
             let all = self.load_index_block(chunk, block).await?;
             entries.extend(all.iter().filter(|entry| pages.contains(&entry.page.get())));
         }
@@ -171,7 +171,7 @@ impl<S: Storage> Log<S> {
     /// records.
     pub fn cached_record(&self, found: &RecordLocation, slot: usize) -> Option<Ref<'_, [u8]>> {
         let record = Ref::filter_map(self.tail_cache.borrow(), |fresh| {
-            fresh.record(found.chunk.generation, &found.entry)
+            fresh.cached_record_bytes(found.chunk.generation, &found.entry)
         });
         record.ok().filter(|_| found.entry.copies.contains(slot))
     }
@@ -189,7 +189,7 @@ impl<S: Storage> Log<S> {
         entry: &IndexEntry,
         slot: usize,
     ) -> Result<Rc<BlockCopy>, LogError> {
-        yield_if_due().await;
+        yield_if_time_slice_used().await;
         let (written, device) = (self.expected_block(chunk, entry, slot), self.device(chunk));
         let (at, len) = (entry.block_offset(slot), HEADER_BYTES + entry.payload_bytes as usize);
         let read = async move { written.verify(device.read_at(at as u64, len).await.ok()?).ok() };
@@ -228,7 +228,7 @@ impl<S: Storage> Log<S> {
         };
         let mut copies = Vec::with_capacity(entries.len());
         for (entry, bytes) in entries.iter().zip(read) {
-            yield_if_due().await;
+            yield_if_time_slice_used().await;
             copies
                 .push(self.expected_block(chunk, entry, slot).verify(IoBuf::from_slice(&bytes)).map(Rc::new));
         }
@@ -236,8 +236,8 @@ impl<S: Storage> Log<S> {
     }
 
     /// Returns the header values expected in the block that an index entry points to.
-    fn expected_block(&self, chunk: &Chunk, entry: &IndexEntry, node_slot: usize) -> ExpectedBlock {
-        ExpectedBlock {
+    fn expected_block(&self, chunk: &Chunk, entry: &IndexEntry, node_slot: usize) -> ExpectedBlockHeader {
+        ExpectedBlockHeader {
             log_id: self.config.log_id,
             generation: chunk.generation,
             offset: self.chunk_offset(chunk.file_number) + entry.block_offset(node_slot) as u64,
@@ -252,7 +252,7 @@ impl<S: Storage> Log<S> {
 /// The header values that a log block must have. They distinguish the block from stale or misdirected data at the same
 /// position.
 #[derive(Clone, Copy)]
-struct ExpectedBlock {
+struct ExpectedBlockHeader {
     log_id: LogId,
     generation: LogGeneration,
     offset: u64,
@@ -262,7 +262,7 @@ struct ExpectedBlock {
     cipher: Option<Cipher>,
 }
 
-impl ExpectedBlock {
+impl ExpectedBlockHeader {
     fn verify(self, mut buffer: IoBuf) -> Result<BlockCopy, LogError> {
         let (header, payload) = match BlockHeader::decode(&buffer) {
             Ok(block) => block,
@@ -271,7 +271,7 @@ impl ExpectedBlock {
         let is_it = header.log_id == self.log_id
             && header.generation == self.generation
             && header.offset == self.offset
-            && (header.node == self.node || header.holders.contains(self.node_slot))
+            && (header.node == self.node || header.owning_nodes.contains(self.node_slot))
             && payload.len() == self.payload_bytes;
         if !is_it {
             return Err(LogError::Corrupt);
@@ -282,8 +282,8 @@ impl ExpectedBlock {
             match decompress_payload(stored, records_offset(&header, stored), header.uncompressed_bytes)
                 .ok_or(LogError::Corrupt)?
             {
-                Cow::Owned(unpacked) => Payload::Decompressed(unpacked),
-                Cow::Borrowed(_) => Payload::Plain(buffer, payload_bytes),
+                Cow::Owned(unpacked) => BlockPayload::Decompressed(unpacked),
+                Cow::Borrowed(_) => BlockPayload::Plain(buffer, payload_bytes),
             };
         Ok(BlockCopy { header, payload })
     }
@@ -304,30 +304,30 @@ impl Chunk {
     }
 
     /// Returns an empty in-memory index for the next chunk, with a capacity similar to this chunk's index.
-    pub(super) fn empty_successor_index(&self) -> Option<ActiveIndex> {
+    pub(super) fn empty_index_for_next_chunk(&self) -> Option<ActiveIndex> {
         Some(self.active_index()?.empty_with_similar_capacity())
     }
 
     /// Returns the sorted index entries and the LSN ranges of a full chunk, or `None` if its index is already on disk.
     pub(super) async fn sort_active_index(&self) -> Option<(Vec<IndexEntry>, LsnRanges)> {
-        const ENTRIES_PER_STEP: usize = INDEX_COPY_STEP_BYTES / size_of::<IndexEntry>();
+        const INDEX_ENTRIES_PER_YIELD: usize = INDEX_COPY_STEP_BYTES / size_of::<IndexEntry>();
         let count = self.active_index()?.entry_count();
         let mut order = Vec::with_capacity(count);
-        for first in (0..count).step_by(ENTRIES_PER_STEP) {
-            yield_if_due().await;
+        for first in (0..count).step_by(INDEX_ENTRIES_PER_YIELD) {
+            yield_if_time_slice_used().await;
             let index = self.active_index()?;
             order.extend(
                 index.entries()[first..]
                     .iter()
-                    .take(ENTRIES_PER_STEP)
+                    .take(INDEX_ENTRIES_PER_YIELD)
                     .map(|entry| entry.page.get())
                     .zip(first..),
             );
         }
         radix_sort(&mut order).await;
         let (mut entries, mut sorted) = (Vec::<IndexEntry>::with_capacity(count), true);
-        for some in order.chunks(ENTRIES_PER_STEP) {
-            yield_if_due().await;
+        for some in order.chunks(INDEX_ENTRIES_PER_YIELD) {
+            yield_if_time_slice_used().await;
             let (index, last) = (self.active_index()?, entries.len().saturating_sub(1));
             entries.extend(some.iter().map(|(_, place)| index.entries()[*place]));
             sorted &= entries[last..].is_sorted_by_key(index_sort_key);

@@ -12,7 +12,7 @@ use super::active::ActiveIndex;
 use super::batch_directory::records_offset;
 use super::block::{BlockHeader, BlockKind, SECTOR_BYTES, declared_block_bytes};
 use super::block_cache::LogBlockCache;
-use super::entry::CopySet;
+use super::entry::CopyHolderSet;
 use super::error::LogError;
 use super::layout::BlockPlacement;
 use super::position::LogGeneration;
@@ -28,12 +28,12 @@ use crate::bad_sectors::read_tolerating_bad_sectors;
 const CHUNK_HEAD_BYTES: usize = 4096;
 /// How many bytes at the start of a chunk are read to find its generation number, in a log that several nodes share. A
 /// chunk starts with blocks of node state. This size covers two of them, in case the write of the first was lost.
-const SHARED_CHUNK_HEAD_BYTES: usize = 40 << 10;
+const SHARED_LOG_CHUNK_PREFIX_BYTES: usize = 40 << 10;
 /// How many index blocks are cached per cached record block. Index blocks get more, because looking up a page reads one
 /// index block in most of the log's chunks.
-const INDEX_CACHE_FACTOR: usize = 4;
+const INDEX_BLOCKS_CACHED_PER_RECORD_BLOCK: usize = 4;
 /// How much of an apparently unused chunk is read to confirm that it is blank.
-const BLANK_CHECK_BYTES: usize = 64 << 10;
+const BLANK_CHUNK_CHECK_BYTES: usize = 64 << 10;
 
 /// A chunk that was scanned because it has no index.
 pub struct ScannedChunk {
@@ -110,7 +110,10 @@ impl<S: Storage> Log<S> {
     fn without_chunks(storage: Rc<S>, config: LogConfig) -> Self {
         assert!(config.chunk_bytes >= super::ring::MIN_CHUNK_BYTES, "a chunk has room for six long records");
         assert!(config.chunk_bytes.is_multiple_of(redoubt_io::IO_ALIGNMENT), "a chunk is aligned");
-        assert!(config.nodes.len() <= super::block::MAX_NODES, "a log has room for its nodes' counters");
+        assert!(
+            config.nodes.len() <= super::block::MAX_NODES_PER_LOG,
+            "a log has room for its nodes' counters"
+        );
         let ring = ChunkRing {
             chunks: std::collections::VecDeque::new(),
             free_files: Vec::new(),
@@ -128,8 +131,8 @@ impl<S: Storage> Log<S> {
             buffers: IoBufPool::default(),
             layout: Default::default(),
             tail_cache: TailCache::new(config.tail_cache_bytes).into(),
-            index_cache: LogBlockCache::new(config.cached_blocks * INDEX_CACHE_FACTOR),
-            block_cache: LogBlockCache::new(config.cached_blocks),
+            index_cache: LogBlockCache::new(config.max_cached_blocks * INDEX_BLOCKS_CACHED_PER_RECORD_BLOCK),
+            block_cache: LogBlockCache::new(config.max_cached_blocks),
             config,
         }
     }
@@ -154,7 +157,8 @@ impl<S: Storage> Log<S> {
     /// Returns the generation number under which a chunk file was last used, or `None` if it was never used. Reads only
     /// one block if possible.
     async fn read_generation(&self, file_number: u32) -> Result<Option<LogGeneration>, LogError> {
-        let head_bytes = if self.config.nodes.len() > 1 { SHARED_CHUNK_HEAD_BYTES } else { CHUNK_HEAD_BYTES };
+        let head_bytes =
+            if self.config.nodes.len() > 1 { SHARED_LOG_CHUNK_PREFIX_BYTES } else { CHUNK_HEAD_BYTES };
         let mut head = self.read(file_number, 0, head_bytes).await?.0;
         // A node with segments of many protection groups starts a generation with a larger block.
         if let Some(bytes) = declared_block_bytes(&head)
@@ -177,7 +181,7 @@ impl<S: Storage> Log<S> {
         // there is no trace of it, the rest of the chunk is unused too.
         let is_blank = |bytes: &[u8]| bytes.iter().all(|byte| *byte == 0);
         if is_blank(&head)
-            && is_blank(&self.read(file_number, head_bytes, BLANK_CHECK_BYTES - head_bytes).await?.0)
+            && is_blank(&self.read(file_number, head_bytes, BLANK_CHUNK_CHECK_BYTES - head_bytes).await?.0)
         {
             return Ok(None);
         }
@@ -299,7 +303,7 @@ impl<S: Storage> Log<S> {
     /// Whether the log chunk was written with redundant copies of its blocks, so that it survives the loss of any one
     /// device block.
     fn has_redundant_copies(&self, scan: &ChunkScan) -> bool {
-        self.config.nodes.len() > 1 && scan.blocks.iter().any(|block| !block.header.holders.is_empty())
+        self.config.nodes.len() > 1 && scan.blocks.iter().any(|block| !block.header.owning_nodes.is_empty())
     }
 
     fn chunk_from_scan(
@@ -309,7 +313,7 @@ impl<S: Storage> Log<S> {
         scan: &ChunkScan,
         index: ChunkIndex,
     ) -> Chunk {
-        let mut node_blocks = [0; super::block::MAX_NODES];
+        let mut node_blocks = [0; super::block::MAX_NODES_PER_LOG];
         for block in &scan.blocks {
             if let Some(slot) = self.slot_of_node(block.header.node) {
                 node_blocks[slot] = node_blocks[slot].max(block.header.sequence + 1);
@@ -337,7 +341,7 @@ impl<S: Storage> Log<S> {
             scan.blocks.iter().filter(|block| block.header.kind == BlockKind::Records).collect();
         let mut rest = records.as_slice();
         while let Some(first) = rest.first() {
-            let (copies, stride) = self.find_copies(bytes, rest);
+            let (copies, stride) = self.find_block_copies(bytes, rest);
             if !copies.is_empty() {
                 index_block_copies(&mut index, bytes, first, copies, stride);
             }
@@ -348,15 +352,15 @@ impl<S: Storage> Log<S> {
 
     /// Returns the nodes that have a copy of the first of `blocks`, and the stride between the copies. In a log of an
     /// older format, copies count only if they follow one another without a gap.
-    fn find_copies(&self, bytes: &[u8], blocks: &[&ScannedBlock]) -> (CopySet, usize) {
+    fn find_block_copies(&self, bytes: &[u8], blocks: &[&ScannedBlock]) -> (CopyHolderSet, usize) {
         let first = blocks[0];
-        if !first.header.holders.is_empty() {
+        if !first.header.owning_nodes.is_empty() {
             return (
-                first.header.holders,
+                first.header.owning_nodes,
                 if first.has_damaged_copies { 0 } else { first.header.first_copy_offset_and_stride().1 },
             );
         }
-        let mut copies = CopySet::default();
+        let mut copies = CopyHolderSet::default();
         let Some(slot) = self.slot_of_node(first.header.node) else { return (copies, 0) };
         copies.insert(slot);
         let stride = super::block::block_bytes(first.header.payload_bytes as usize);
@@ -402,7 +406,7 @@ fn index_block_copies(
     index: &mut ActiveIndex,
     bytes: &[u8],
     block: &ScannedBlock,
-    copies: CopySet,
+    copies: CopyHolderSet,
     stride: usize,
 ) {
     let Some(contents) = block.contents(bytes) else { return };

@@ -9,7 +9,7 @@ use super::ring::{ChunkIndex, Log, chunk_name};
 impl<S: Storage> Log<S> {
     /// Returns the records that discard a page and were appended since the last call. Such records are tracked only
     /// while their chunk's index is still in memory.
-    pub fn take_discards(&self) -> Vec<(PgId, PageId, Lsn)> {
+    pub fn take_page_discard_records(&self) -> Vec<(PgId, PageId, Lsn)> {
         let mut discards = Vec::new();
         for chunk in &self.ring.borrow().chunks {
             if let ChunkIndex::Open(index) = &mut *chunk.index.borrow_mut() {

@@ -14,9 +14,9 @@ use redoubt_page::{PageId, PgId};
 use redoubt_protocol::{LogPositions, NodeId, SegmentId, SharedBytes};
 
 use super::active::ActiveIndex;
-use super::block::{BlockHeader, BlockKind, HEADER_BYTES, MAX_NODES, SECTOR_BYTES};
+use super::block::{BlockHeader, BlockKind, HEADER_BYTES, MAX_NODES_PER_LOG, SECTOR_BYTES};
 use super::block_cache::LogBlockCache;
-use super::entry::{CopySet, IndexEntry};
+use super::entry::{CopyHolderSet, IndexEntry};
 use super::error::LogError;
 use super::layout::WriteLayout;
 use super::lookup::BlockCopy;
@@ -24,7 +24,7 @@ use super::position::{LogGeneration, LogId, LogPosition};
 use super::sealed::{Footer, SealedIndex, build, max_index_bytes};
 use super::state_block::state_write_groups;
 use super::tail_cache::TailCache;
-use crate::time_slice::yield_if_due;
+use crate::time_slice::yield_if_time_slice_used;
 
 /// The maximum payload of a log block, unless a single record is longer. This bounds how much a node can lose to one
 /// damaged sector, and how much must be read to get one record.
@@ -53,12 +53,12 @@ pub struct LogConfig {
     pub chunk_bytes: usize,
     /// The maximum number of chunks that the log may grow to.
     pub max_chunks: u32,
-    /// The nodes that share the log; at most `MAX_NODES`.
+    /// The nodes that share the log; at most `MAX_NODES_PER_LOG`.
     pub nodes: Vec<NodeId>,
     /// How many record blocks are cached after being read. See [`ShardOptions::cached_blocks`].
     ///
     /// [`ShardOptions::cached_blocks`]: crate::ShardOptions::cached_blocks
-    pub cached_blocks: usize,
+    pub max_cached_blocks: usize,
     /// The size of the cache of recently appended records.
     pub tail_cache_bytes: usize,
     /// The cipher for block payloads, if the log is encrypted.
@@ -72,9 +72,9 @@ pub struct WriteGroup {
     /// The type of the payload.
     pub kind: BlockKind,
     /// The nodes that store these records or items.
-    pub copies: CopySet,
+    pub storing_nodes: CopyHolderSet,
     /// The segment that the records belong to on each node, by the node's slot (index) in the log.
-    pub segments: [SegmentId; MAX_NODES],
+    pub segments: [SegmentId; MAX_NODES_PER_LOG],
     /// The protection group of the records. Unused for other kinds.
     pub pg: PgId,
     /// The VDL, read floor and other log positions that the writer sent with the records.
@@ -97,7 +97,7 @@ pub struct Chunk {
     pub(super) index: RefCell<ChunkIndex>,
     /// The end offset of the chunk's last block, once the chunk is full.
     pub(super) data_end: Cell<usize>,
-    pub(super) blocks_per_node: Cell<[u32; MAX_NODES]>,
+    pub(super) blocks_per_node: Cell<[u32; MAX_NODES_PER_LOG]>,
     pub(super) is_seal_started: Cell<bool>,
 }
 
@@ -119,8 +119,8 @@ pub(super) struct WriteCursor {
     /// The bytes appended since the log was opened, before compression and counting only one copy.
     pub appended_bytes: u64,
     pub flushed_position: LogPosition,
-    pub blocks_per_node: [u32; MAX_NODES],
-    pub flushed_blocks: [u32; MAX_NODES],
+    pub blocks_per_node: [u32; MAX_NODES_PER_LOG],
+    pub flushed_blocks_per_node: [u32; MAX_NODES_PER_LOG],
 }
 
 pub(super) struct ChunkRing<D> {
@@ -181,7 +181,7 @@ impl<S: Storage> Log<S> {
             if ring.has_failed {
                 return Err(LogError::FailedEarlier);
             }
-            let count = self.count_groups_that_fit(&ring, groups, self.config.chunk_bytes, &mut layout);
+            let count = self.count_write_groups_that_fit(&ring, groups, self.config.chunk_bytes, &mut layout);
             if count == 0 {
                 return Ok(0);
             }
@@ -198,9 +198,9 @@ impl<S: Storage> Log<S> {
         for block in
             layout.blocks.iter().filter(|block| groups[block.write_groups.start].kind == BlockKind::Records)
         {
-            let mut records_at = block.directory.len();
+            let mut records_at = block.directory_range.len();
             for group in &groups[block.write_groups.clone()] {
-                block.add_to_index(index, group.copies, &group.body, records_at);
+                block.add_to_index(index, group.storing_nodes, &group.body, records_at);
                 self.tail_cache.borrow_mut().add(
                     chunk.generation,
                     block.first_sector(),
@@ -218,8 +218,8 @@ impl<S: Storage> Log<S> {
 
     /// Returns how many of `groups` (record batches or state items) can be appended while leaving a quarter of the
     /// current chunk free.
-    pub fn groups_fitting_with_reserve(&self, groups: &[WriteGroup]) -> usize {
-        self.count_groups_that_fit(
+    pub fn count_groups_fitting_with_reserve(&self, groups: &[WriteGroup]) -> usize {
+        self.count_write_groups_that_fit(
             &self.ring.borrow(),
             groups,
             self.config.chunk_bytes / 4 * 3,
@@ -229,7 +229,7 @@ impl<S: Storage> Log<S> {
 
     /// Returns how many of `groups` (record batches or state items) fit within `limit_bytes`, leaving room for the
     /// chunk's index. If any fit, `layout` is set to their layout.
-    fn count_groups_that_fit(
+    fn count_write_groups_that_fit(
         &self,
         ring: &ChunkRing<S::Log>,
         groups: &[WriteGroup],
@@ -276,27 +276,27 @@ impl<S: Storage> Log<S> {
                 offset: chunk_at + block.offset as u64,
                 flushed_position: cursor.flushed_position,
                 copy_layout: ((block.stride / SECTOR_BYTES) as u64) << 32 | u64::from(block.first_sector()),
-                holders: group.copies,
+                owning_nodes: group.storing_nodes,
                 node: NodeId::default(),
                 kind: group.kind,
                 payload_bytes: block.payload_bytes as u32,
                 sequence: 0,
                 uncompressed_bytes: group.compressed.as_ref().map_or(0, |_| group.body.len() as u32),
-                flushed_block_counts: cursor.flushed_blocks,
+                flushed_block_counts: cursor.flushed_blocks_per_node,
             };
             header.encode_common_fields(out);
             layout.put_payload(block, groups, &mut out[HEADER_BYTES..]);
             for lane in 1..block.copy_count {
                 out.copy_within(..HEADER_BYTES + block.payload_bytes, lane * block.stride);
             }
-            let mut slots = group.copies.slots();
+            let mut slots = group.storing_nodes.slots();
             for lane in 0..block.copy_count {
                 // State and item blocks have a single holder, which is the same in all their lanes.
                 if let Some(slot) = slots.next() {
                     (header.node, header.sequence) = (self.config.nodes[slot], cursor.blocks_per_node[slot]);
                     cursor.blocks_per_node[slot] += 1;
                 }
-                header.finish_copy(self.config.cipher.as_ref(), &mut out[lane * block.stride..]);
+                header.finalize_node_copy(self.config.cipher.as_ref(), &mut out[lane * block.stride..]);
                 header.offset += block.stride as u64;
             }
             slots.for_each(|slot| cursor.blocks_per_node[slot] += 1);
@@ -327,7 +327,7 @@ impl<S: Storage> Log<S> {
         }
         let cursor = &mut ring.cursor;
         cursor.flushed_position = self.position(generation, cursor.end_offset);
-        cursor.flushed_blocks = cursor.blocks_per_node;
+        cursor.flushed_blocks_per_node = cursor.blocks_per_node;
         Ok(())
     }
 
@@ -346,8 +346,11 @@ impl<S: Storage> Log<S> {
         }
         let groups = {
             let ring = self.ring.borrow();
-            let counts =
-                if ring.is_writable { ring.cursor.blocks_per_node } else { self.newest_block_counts(&ring) };
+            let counts = if ring.is_writable {
+                ring.cursor.blocks_per_node
+            } else {
+                self.newest_chunk_blocks_per_node(&ring)
+            };
             state_write_groups(states, &counts)
         };
         let mut layout = WriteLayout::default();
@@ -365,7 +368,8 @@ impl<S: Storage> Log<S> {
             }
             let file_number = ring.free_files.pop().ok_or(LogError::Full)?;
             ring.next_generation = ring.next_generation.next();
-            let index = ring.chunks.back().and_then(|full| full.empty_successor_index()).unwrap_or_default();
+            let index =
+                ring.chunks.back().and_then(|full| full.empty_index_for_next_chunk()).unwrap_or_default();
             ring.chunks.push_back(Rc::new(Chunk {
                 generation: ring.next_generation,
                 file_number,
@@ -388,8 +392,8 @@ impl<S: Storage> Log<S> {
     }
 
     /// How many blocks each node has in the newest chunk.
-    fn newest_block_counts(&self, ring: &ChunkRing<S::Log>) -> [u32; MAX_NODES] {
-        ring.chunks.back().map_or([0; MAX_NODES], |chunk| chunk.blocks_per_node.get())
+    fn newest_chunk_blocks_per_node(&self, ring: &ChunkRing<S::Log>) -> [u32; MAX_NODES_PER_LOG] {
+        ring.chunks.back().map_or([0; MAX_NODES_PER_LOG], |chunk| chunk.blocks_per_node.get())
     }
 
     /// Adds a file for one more chunk.
@@ -457,7 +461,7 @@ impl<S: Storage> Log<S> {
         let at = (self.config.chunk_bytes - built.bytes.len()) as u64;
         let mut buffer = IoBuf::with_capacity(built.bytes.len());
         for part in built.bytes.chunks(INDEX_COPY_STEP_BYTES) {
-            yield_if_due().await;
+            yield_if_time_slice_used().await;
             buffer.extend_from_slice(part);
         }
         device.write_at_and_flush(at, buffer).await.map_err(LogError::WriteFailed)?;

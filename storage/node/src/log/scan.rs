@@ -17,7 +17,7 @@ use redoubt_crypto::Cipher;
 use redoubt_protocol::NodeId;
 
 use super::batch_directory::records_offset;
-use super::block::{BlockHeader, BlockKind, MAX_NODES, SECTOR_BYTES, block_bytes, decrypt};
+use super::block::{BlockHeader, BlockKind, MAX_NODES_PER_LOG, SECTOR_BYTES, block_bytes, decrypt};
 use super::bytes::u32_at;
 use super::compression::decompress_payload;
 use super::layout::copy_count;
@@ -69,7 +69,7 @@ pub struct ChunkScan {
     pub flushed_position: LogPosition,
     /// For each node of the log, how many of its blocks in this chunk are known to have been flushed. This is the
     /// highest such count in any block's header.
-    pub flushed_blocks: [u32; MAX_NODES],
+    pub flushed_blocks_per_node: [u32; MAX_NODES_PER_LOG],
 }
 
 /// Scans `bytes`, the contents of a chunk, for all blocks of the expected generation.
@@ -86,7 +86,7 @@ pub fn scan(bytes: &[u8], identity: ChunkIdentity) -> ChunkScan {
             found.unreadable_ranges.push(found.end_offset..offset);
         }
         found.flushed_position = found.flushed_position.max(header.flushed_position);
-        for (most, count) in found.flushed_blocks.iter_mut().zip(header.flushed_block_counts) {
+        for (most, count) in found.flushed_blocks_per_node.iter_mut().zip(header.flushed_block_counts) {
             *most = (*most).max(count);
         }
         let payload_at = offset + super::block::HEADER_BYTES;
@@ -125,7 +125,7 @@ impl ChunkScan {
     /// Replaces every node's copy of each block with the first undamaged copy, so that a node whose own copy is damaged
     /// still has the block. `from` is the offset in the chunk at which the scan started.
     pub(super) fn substitute_surviving_copies(&mut self, nodes: &[NodeId], from: usize) {
-        if self.blocks.iter().any(|block| block.header.holders.is_empty()) {
+        if self.blocks.iter().any(|block| block.header.owning_nodes.is_empty()) {
             return;
         }
         let mut found = std::mem::take(&mut self.blocks);
@@ -136,8 +136,8 @@ impl ChunkScan {
             for copies in write.chunk_by(|a, b| a.header.copy_layout == b.header.copy_layout) {
                 let header = copies[0].header;
                 let has_damaged_copies = header.first_copy_offset_and_stride().0 >= from
-                    && copies.len() < copy_count(header.kind, header.holders, nodes.len());
-                for slot in header.holders.slots().filter(|slot| *slot < nodes.len()) {
+                    && copies.len() < copy_count(header.kind, header.owning_nodes, nodes.len());
+                for slot in header.owning_nodes.slots().filter(|slot| *slot < nodes.len()) {
                     let header = BlockHeader { node: nodes[slot], sequence: sequences[slot], ..header };
                     self.blocks.push(ScannedBlock { header, has_damaged_copies, ..copies[0].clone() });
                     sequences[slot] = sequences[slot].saturating_add(1);
@@ -151,7 +151,7 @@ impl ChunkScan {
     /// `slot` is the node's index in the log's node list. `flushed_at_least` is how many blocks the node wrote in this
     /// chunk, according to a later chunk or a footer, or zero if that is unknown.
     pub fn has_corruption(&self, node: NodeId, slot: usize, flushed_at_least: u32) -> bool {
-        let flushed = self.flushed_blocks[slot].max(flushed_at_least);
+        let flushed = self.flushed_blocks_per_node[slot].max(flushed_at_least);
         let mut present = vec![false; flushed as usize];
         for block in self.blocks.iter().filter(|block| block.header.node == node) {
             if let Some(seen) = present.get_mut(block.header.sequence as usize) {
@@ -174,7 +174,7 @@ impl ChunkScan {
     /// Returns how many blocks each node wrote in the previous chunk of the log. The counts are stored with each node's
     /// state in this chunk, so one readable state is enough. All those blocks were flushed before this chunk was
     /// started.
-    pub fn previous_block_counts(&self, bytes: &[u8]) -> Option<[u32; MAX_NODES]> {
+    pub fn previous_chunk_block_counts(&self, bytes: &[u8]) -> Option<[u32; MAX_NODES_PER_LOG]> {
         let block = self.blocks.iter().find(|block| block.header.kind == BlockKind::NodeState)?;
         let counts = bytes[block.payload.clone()].get(4..STATE_HEADER_BYTES)?;
         Some(std::array::from_fn(|at| u32_at(counts, 4 * at)))

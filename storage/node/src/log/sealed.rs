@@ -7,12 +7,12 @@
 use redoubt_page::{Lsn, PageId, PgId};
 
 use super::active::LsnRanges;
-use super::block::{MAX_NODES, SECTOR_BYTES};
+use super::block::{MAX_NODES_PER_LOG, SECTOR_BYTES};
 use super::bytes::{u32_at, u64_at};
 use super::entry::{ENTRY_BYTES, IndexEntry};
 use super::page_hash::hash_page_id;
 use super::position::{LogGeneration, LogId};
-use crate::time_slice::yield_if_due;
+use crate::time_slice::yield_if_time_slice_used;
 
 /// The size of an index block, which is what one lookup reads.
 pub const INDEX_BLOCK_BYTES: usize = 4096;
@@ -41,7 +41,7 @@ pub struct Footer {
     /// The size of the index summary, which follows the index blocks.
     pub summary_bytes: u32,
     /// How many blocks each node has in the chunk.
-    pub blocks_per_node: [u32; MAX_NODES],
+    pub blocks_per_node: [u32; MAX_NODES_PER_LOG],
 }
 
 /// The in-memory summary of a chunk's on-disk index.
@@ -49,7 +49,7 @@ pub struct Footer {
 pub struct SealedIndex {
     index_offset: u32,
     /// The first page of each index block.
-    fence_keys: Vec<PageId>,
+    first_page_per_index_block: Vec<PageId>,
     bloom_filter: Vec<u64>,
     lsn_ranges: LsnRanges,
 }
@@ -57,7 +57,7 @@ pub struct SealedIndex {
 /// Returns the maximum size of a chunk's index, including the footer, for this many entries and protection groups.
 pub fn max_index_bytes(entries: usize, groups: usize) -> usize {
     let blocks = entries.div_ceil(ENTRIES_PER_INDEX_BLOCK);
-    let filter = filter_bytes(entries);
+    let filter = bloom_filter_bytes(entries);
     let summary = (32 + blocks * 8 + filter + groups * 20).div_ceil(SECTOR_BYTES) * SECTOR_BYTES;
     blocks * INDEX_BLOCK_BYTES + summary + SECTOR_BYTES + INDEX_BLOCK_BYTES
 }
@@ -69,7 +69,7 @@ fn checksum(log_id: LogId, generation: LogGeneration, part: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(whose.as_flattened()), part)
 }
 
-fn filter_bytes(pages: usize) -> usize {
+fn bloom_filter_bytes(pages: usize) -> usize {
     (pages * FILTER_BITS_PER_PAGE).div_ceil(64).max(1).next_power_of_two().min(FILTER_MAX_BYTES / 8) * 8
 }
 
@@ -80,12 +80,12 @@ pub struct BuiltIndex {
     pub index: SealedIndex,
     /// The bytes to write at the very end of the chunk.
     pub bytes: Vec<u8>,
-    /// The pages with at least [`HOT_PAGE_RECORDS`] records in the chunk, and their record counts.
+    /// The pages with at least [`HOT_PAGE_MIN_RECORDS`] records in the chunk, and their record counts.
     pub hot_pages: Vec<(PageId, u32)>,
 }
 
 /// A page with at least this many records in a chunk counts as hot.
-pub const HOT_PAGE_RECORDS: u32 = 8;
+pub const HOT_PAGE_MIN_RECORDS: u32 = 8;
 
 /// Builds the on-disk index of a full chunk from its sorted entries. Returns `None` if the index does not fit in the
 /// space after the chunk's blocks.
@@ -99,30 +99,31 @@ pub async fn build(
     for records in entries.chunk_by(|a, b| a.page == b.page) {
         pages += 1;
         if pages % ENTRIES_PER_INDEX_BLOCK == 0 {
-            yield_if_due().await;
+            yield_if_time_slice_used().await;
         }
-        if records.len() >= HOT_PAGE_RECORDS as usize {
+        if records.len() >= HOT_PAGE_MIN_RECORDS as usize {
             hot_pages.push((records[0].page, records.len() as u32));
         }
     }
-    let mut bloom_filter = vec![0_u64; filter_bytes(pages) / 8];
+    let mut bloom_filter = vec![0_u64; bloom_filter_bytes(pages) / 8];
     let mut fence_keys = Vec::with_capacity(entries.len().div_ceil(ENTRIES_PER_INDEX_BLOCK));
     let mut bytes = Vec::with_capacity(max_index_bytes(entries.len(), lsn_ranges.len()));
     for block in entries.chunks(ENTRIES_PER_INDEX_BLOCK) {
-        yield_if_due().await;
+        yield_if_time_slice_used().await;
         fence_keys.push(block[0].page);
         for records in block.chunk_by(|a, b| a.page == b.page) {
-            add_to_filter(&mut bloom_filter, records[0].page);
+            add_page_to_bloom_filter(&mut bloom_filter, records[0].page);
         }
         push_index_block(&mut bytes, block, footer);
     }
-    let sealed = SealedIndex { index_offset: 0, fence_keys, bloom_filter, lsn_ranges };
+    let sealed =
+        SealedIndex { index_offset: 0, first_page_per_index_block: fence_keys, bloom_filter, lsn_ranges };
     let summary = sealed.encode_summary(footer);
     let used = bytes.len() + summary.len() + SECTOR_BYTES;
     let index_at = chunk_bytes.checked_sub(used)?;
     let footer = Footer {
         index_offset_bytes: u32::try_from(index_at).expect("a chunk is smaller than 4 GiB"),
-        index_block_count: sealed.fence_keys.len() as u32,
+        index_block_count: sealed.first_page_per_index_block.len() as u32,
         summary_bytes: summary.len() as u32,
         ..*footer
     };
@@ -171,7 +172,7 @@ fn filter_bit_positions(page: PageId, bits: usize) -> impl Iterator<Item = usize
     (0..FILTER_PROBES as usize).map(move |probe| first.wrapping_add(probe.wrapping_mul(step)) % bits)
 }
 
-fn add_to_filter(filter: &mut [u64], page: PageId) {
+fn add_page_to_bloom_filter(filter: &mut [u64], page: PageId) {
     for place in filter_bit_positions(page, filter.len() * 64) {
         filter[place / 64] |= 1 << (place % 64);
     }
@@ -185,7 +186,7 @@ impl SealedIndex {
 
     /// Returns the index blocks that may contain entries for this range of pages.
     pub fn blocks_for_range(&self, pages: &std::ops::Range<u64>) -> std::ops::Range<usize> {
-        let below = |page: u64| self.fence_keys.partition_point(|fence| fence.get() < page);
+        let below = |page: u64| self.first_page_per_index_block.partition_point(|fence| fence.get() < page);
         // A page's entries may start in the last block whose first page is lower.
         below(pages.start).saturating_sub(1)..below(pages.end)
     }
@@ -207,10 +208,12 @@ impl SealedIndex {
     fn encode_summary(&self, footer: &Footer) -> Vec<u8> {
         let mut out = vec![0; 32];
         out[4..8].copy_from_slice(&SUMMARY_MAGIC.to_le_bytes());
-        out[8..12].copy_from_slice(&(self.fence_keys.len() as u32).to_le_bytes());
+        out[8..12].copy_from_slice(&(self.first_page_per_index_block.len() as u32).to_le_bytes());
         out[12..16].copy_from_slice(&(self.bloom_filter.len() as u32).to_le_bytes());
         out[16..20].copy_from_slice(&(self.lsn_ranges.len() as u32).to_le_bytes());
-        self.fence_keys.iter().for_each(|fence| out.extend_from_slice(&fence.get().to_le_bytes()));
+        self.first_page_per_index_block
+            .iter()
+            .for_each(|fence| out.extend_from_slice(&fence.get().to_le_bytes()));
         self.bloom_filter.iter().for_each(|word| out.extend_from_slice(&word.to_le_bytes()));
         for (pg, (low, high)) in &self.lsn_ranges {
             out.extend_from_slice(&pg.get().to_le_bytes());
@@ -241,7 +244,9 @@ impl SealedIndex {
         let ranges_at = filter_at + words * 8;
         Some(Self {
             index_offset: footer.index_offset_bytes,
-            fence_keys: (0..fences).map(|at| PageId::new(u64_at(bytes, 32 + at * 8))).collect(),
+            first_page_per_index_block: (0..fences)
+                .map(|at| PageId::new(u64_at(bytes, 32 + at * 8)))
+                .collect(),
             bloom_filter: (0..words).map(|at| u64_at(bytes, filter_at + at * 8)).collect(),
             lsn_ranges: (0..groups)
                 .map(|at| ranges_at + at * 20)
@@ -277,7 +282,7 @@ impl Footer {
         if crc32c::crc32c(&bytes[4..]) != u32_at(bytes, 0) {
             return None;
         }
-        let mut blocks_per_node = [0; MAX_NODES];
+        let mut blocks_per_node = [0; MAX_NODES_PER_LOG];
         for (at, count) in blocks_per_node.iter_mut().enumerate() {
             *count = u32_at(bytes, 40 + at * 4);
         }

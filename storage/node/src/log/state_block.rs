@@ -1,25 +1,25 @@
 //! Encodes the state blocks that begin each chunk.
 
-use super::block::{BlockKind, MAX_NODES};
-use super::entry::CopySet;
+use super::block::{BlockKind, MAX_NODES_PER_LOG};
+use super::entry::CopyHolderSet;
 use super::ring::WriteGroup;
 use redoubt_page::PgId;
 use redoubt_protocol::{SegmentId, SharedBytes};
 
 /// The size of the header inside a log block that holds part of a node's state. The header says how many parts the
 /// state has, and how many blocks each node wrote in the previous chunk.
-pub const STATE_HEADER_BYTES: usize = 4 + 4 * MAX_NODES;
+pub const STATE_HEADER_BYTES: usize = 4 + 4 * MAX_NODES_PER_LOG;
 
 /// Returns one write group (a unit to append to the log) for each part of each node's state.
 pub(super) fn state_write_groups(
     states: &[Vec<Vec<u8>>],
-    counts_before: &[u32; MAX_NODES],
+    counts_before: &[u32; MAX_NODES_PER_LOG],
 ) -> Vec<WriteGroup> {
     let mut groups = Vec::new();
     for (slot, parts) in states.iter().enumerate() {
         let count = u32::try_from(parts.len()).expect("a state has few parts");
         for part in parts {
-            let mut copies = CopySet::default();
+            let mut copies = CopyHolderSet::default();
             copies.insert(slot);
             let mut body = Vec::with_capacity(STATE_HEADER_BYTES + part.len());
             body.extend_from_slice(&count.to_le_bytes());
@@ -27,8 +27,8 @@ pub(super) fn state_write_groups(
             body.extend_from_slice(part);
             groups.push(WriteGroup {
                 kind: BlockKind::NodeState,
-                copies,
-                segments: [SegmentId::new(0); MAX_NODES],
+                storing_nodes: copies,
+                segments: [SegmentId::new(0); MAX_NODES_PER_LOG],
                 pg: PgId::new(0),
                 positions: None,
                 body: SharedBytes::from(body),

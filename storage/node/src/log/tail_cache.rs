@@ -20,13 +20,13 @@ const MIN_BUFFER_BYTES: usize = 2048;
 const PAGE_FILLING_RECORD_BYTES: usize = PAGE_BYTES / 3;
 /// A log block with more records than this is assumed not to be part of a bulk load, so it is not searched for records
 /// that fill a whole page.
-const MAX_BULK_LOAD_BLOCK_RECORDS: u32 = 64;
+const MAX_RECORDS_PER_BULK_LOAD_BLOCK: u32 = 64;
 /// Delays storing the pages of a bulk load as images. The pages whose records are in one cache buffer are stored once
 /// this many newer buffers have been started. The pages of a smaller load are left to normal coalescing.
-const STORE_DELAY_BUFFERS: usize = 3;
+const IMAGE_STORE_DELAY_BUFFERS: usize = 3;
 /// How many of the oldest cache buffers are ignored when looking for bulk-loaded pages to store. These buffers could be
 /// reused before the pages have been built from their records.
-const SKIPPED_OLDEST_BUFFERS: usize = 1;
+const OLDEST_BUFFERS_TO_SKIP: usize = 1;
 
 /// A page filled by a bulk load, and the record that filled it.
 #[derive(Clone, Copy, Debug)]
@@ -93,7 +93,8 @@ impl TailCache {
         buffer.records.reserve_exact(self.buffer_bytes - buffer.records.len());
         buffer.batch_offsets.push(((generation, first_sector, records_at), buffer.records.len()));
         buffer.records.extend_from_slice(records);
-        if records.len() >= PAGE_FILLING_RECORD_BYTES && group.record_count <= MAX_BULK_LOAD_BLOCK_RECORDS {
+        if records.len() >= PAGE_FILLING_RECORD_BYTES && group.record_count <= MAX_RECORDS_PER_BULK_LOAD_BLOCK
+        {
             let filling =
                 record_summaries(records).filter(|record| record.len_bytes >= PAGE_FILLING_RECORD_BYTES);
             let headers = filling.map(|record| record.header);
@@ -106,7 +107,7 @@ impl TailCache {
     }
 
     /// Returns a slice that starts with the entry's record, if the record is still cached.
-    pub(super) fn record(&self, generation: LogGeneration, entry: &IndexEntry) -> Option<&[u8]> {
+    pub(super) fn cached_record_bytes(&self, generation: LogGeneration, entry: &IndexEntry) -> Option<&[u8]> {
         let wanted = (generation, entry.first_sector, entry.record_offset);
         let buffer = self
             .buffers
@@ -123,7 +124,7 @@ impl TailCache {
     /// Returns the index of the oldest cache buffer that holds pages filled by a bulk load which should now be stored
     /// as images.
     fn next_buffer_to_store(&self) -> Option<usize> {
-        (STORE_DELAY_BUFFERS..self.buffers.len().min(BUFFER_COUNT - SKIPPED_OLDEST_BUFFERS))
+        (IMAGE_STORE_DELAY_BUFFERS..self.buffers.len().min(BUFFER_COUNT - OLDEST_BUFFERS_TO_SKIP))
             .rfind(|at| self.buffers[*at].is_bulk_load())
     }
 }

@@ -87,7 +87,7 @@ impl Blob {
     }
 
     /// Creates a compressed blob, or a plain one if compression saves less than an eighth.
-    pub fn compressed(contents: &[u8]) -> Self {
+    pub fn compress_if_worthwhile(contents: &[u8]) -> Self {
         assert!(contents.len() <= PAGE_BYTES, "no more than a page is decompressed");
         compress(contents)
             .map_or_else(|| Self::plain(contents.to_vec()), |bytes| Self { bytes, encoding: Encoding::Zstd })

@@ -12,7 +12,7 @@ use redoubt_page::PageId;
 use super::blob::BlobRef;
 use super::entry::PageEntry;
 use super::error::StoreError;
-use super::extents::SPARE_EXTENTS;
+use super::extents::RESERVED_FREE_EXTENTS;
 use super::injected_bugs::StoreBug;
 use super::staging::{PageUpdate, StagedUpdates, UpdateAction};
 use super::store::{MAX_CONCURRENT_READS, PageStore};
@@ -22,15 +22,15 @@ use crate::signal::yield_now;
 const INDEX_SCANS_PER_STEP: usize = 256;
 const ENTRIES_PER_SCAN: usize = 256;
 /// One step of garbage collection ends once it has found enough live data to copy to fill this many extents.
-const EXTENTS_PER_STEP: u64 = 16;
+const EXTENTS_PER_GC_STEP: u64 = 16;
 /// The maximum number of runs of free extents that one call to `punch_holes` returns to the file system.
-const MAX_HOLES_PER_CALL: usize = 64;
+const MAX_HOLES_PUNCHED_PER_CALL: usize = 64;
 
 impl<D: PageDevice> PageStore<D> {
     /// Whether there is enough garbage to justify the writes of a sweep (a garbage collection pass). Normally the
     /// garbage must exceed half the size of the live data. With `is_eager`, an eighth is enough. On a full disk, a
     /// small fixed amount is enough.
-    pub fn needs_sweep(&self, is_eager: bool) -> bool {
+    pub fn needs_garbage_collection(&self, is_eager: bool) -> bool {
         self.release_retired_blobs();
         let extents = self.file.extents.borrow();
         let least = 4 * extents.extent_bytes;
@@ -39,20 +39,21 @@ impl<D: PageDevice> PageStore<D> {
             false => least.max(extents.live_bytes / if is_eager { 8 } else { 2 }),
         };
         // Do not retry for garbage that the last sweep could not free, until the store has changed.
-        let is_news = self.last_empty_sweep_sequence.get() != Some(self.commit_sequence());
-        is_news && (self.is_migrating() || extents.garbage_bytes() > tolerated)
+        let is_news = self.last_no_op_gc_sequence.get() != Some(self.commit_sequence());
+        is_news && (self.has_version_1_pages() || extents.garbage_bytes() > tolerated)
     }
 
     /// Whether a sweep (a garbage collection pass) is under way.
-    pub fn is_sweeping(&self) -> bool {
+    pub fn is_gc_pass_running(&self) -> bool {
         self.sweep.get().is_some()
     }
 
     /// Whether garbage collection takes priority over writing new pages, because there is more garbage than live data
     /// or the disk is full.
-    pub fn is_sweep_urgent(&self) -> bool {
+    pub fn is_gc_urgent(&self) -> bool {
         let extents = self.file.extents.borrow();
-        self.is_sweeping() && (self.file.is_disk_full.get() || extents.garbage_bytes() > extents.live_bytes)
+        self.is_gc_pass_running()
+            && (self.file.is_disk_full.get() || extents.garbage_bytes() > extents.live_bytes)
     }
 
     /// Performs one step of a sweep (a garbage collection pass). If none is running, starts one that copies at most
@@ -60,36 +61,38 @@ impl<D: PageDevice> PageStore<D> {
     ///
     /// # Errors
     /// As [`PageStore::commit_staged`]. The sweep is then abandoned.
-    pub async fn sweep_step(&self, max_copy_bytes: u64) -> Result<Vec<PageId>, StoreError> {
+    pub async fn run_gc_sweep_step(&self, max_copy_bytes: u64) -> Result<Vec<PageId>, StoreError> {
         self.file.ensure_spare_extents().await?;
         self.migrate_index().await?;
         let mut sweep = match self.sweep.take() {
             Some(sweep) => sweep,
-            None => self.begin_sweep(max_copy_bytes).await?,
+            None => self.begin_gc_pass(max_copy_bytes).await?,
         };
         let mut staged = StagedUpdates::default();
         let stepped = match self.copy_next_batch(&mut sweep, &mut staged).await {
-            Ok(damaged) if staged.is_empty() && !self.has_list_in_victim_extent() => Ok(damaged),
+            Ok(damaged) if staged.is_empty() && !self.has_metadata_in_victim_extent() => Ok(damaged),
             Ok(damaged) => self.commit_staged(staged, &[]).await.map(|()| damaged),
             Err(error) => {
-                self.abandon(staged);
+                self.discard_staged_updates(staged);
                 Err(error)
             }
         };
         if stepped.is_ok() && sweep.next_page.is_some() {
             self.sweep.set(Some(sweep));
         } else {
-            self.file.extents.borrow_mut().clear_victims();
+            self.file.extents.borrow_mut().clear_gc_victims();
             let is_fruitless = stepped.is_ok() && sweep.start_commit_sequence == self.commit_sequence();
-            self.last_empty_sweep_sequence.set(is_fruitless.then_some(sweep.start_commit_sequence));
+            self.last_no_op_gc_sequence.set(is_fruitless.then_some(sweep.start_commit_sequence));
         }
         stepped
     }
 
     /// Whether there are surplus free extents for [`PageStore::punch_holes`] to return to the file system.
-    pub fn has_surplus_extents(&self) -> bool {
+    pub fn has_surplus_free_extents(&self) -> bool {
         self.release_retired_blobs();
-        self.can_punch_holes.get() && !self.is_sweeping() && self.file.extents.borrow().surplus_count() > 0
+        self.can_punch_holes.get()
+            && !self.is_gc_pass_running()
+            && self.file.extents.borrow().surplus_free_extent_count() > 0
     }
 
     /// Gives some of the surplus free extents back to the file system.
@@ -97,7 +100,7 @@ impl<D: PageDevice> PageStore<D> {
     /// # Errors
     /// When the device fails.
     pub async fn punch_holes(&self) -> Result<(), StoreError> {
-        for _ in (0..MAX_HOLES_PER_CALL).take_while(|_| self.has_surplus_extents()) {
+        for _ in (0..MAX_HOLES_PUNCHED_PER_CALL).take_while(|_| self.has_surplus_free_extents()) {
             let Some(run) = self.file.extents.borrow_mut().take_surplus_extents() else { break };
             let [start, end] = [run.start, run.end].map(|at| at as u64 * self.extent_bytes());
             let len = end.min(self.file.device.len_bytes()) - start;
@@ -113,7 +116,7 @@ impl<D: PageDevice> PageStore<D> {
         self.file.extents.borrow().is_in_victim_extent(blob)
     }
 
-    fn has_list_in_victim_extent(&self) -> bool {
+    fn has_metadata_in_victim_extent(&self) -> bool {
         self.current_superblock.borrow().table_and_journal_blobs().any(|blob| self.is_in_victim_extent(blob))
     }
 
@@ -123,23 +126,23 @@ impl<D: PageDevice> PageStore<D> {
 
     /// Starts a garbage collection pass by choosing the extents to empty. Those extents might not become free until the
     /// pass ends, so all their live data must fit in the space that is free now.
-    async fn begin_sweep(&self, max_copy_bytes: u64) -> Result<Sweep, StoreError> {
+    async fn begin_gc_pass(&self, max_copy_bytes: u64) -> Result<GcPassProgress, StoreError> {
         let extents = &self.file.extents;
         let budget_bytes =
-            (self.live_bytes() / 8).min(max_copy_bytes).max(4 * EXTENTS_PER_STEP * self.extent_bytes());
-        let mut moving_bytes = extents.borrow_mut().choose_victims(budget_bytes);
-        let wanted = (moving_bytes / self.extent_bytes()) as usize + SPARE_EXTENTS;
+            (self.live_bytes() / 8).min(max_copy_bytes).max(4 * EXTENTS_PER_GC_STEP * self.extent_bytes());
+        let mut moving_bytes = extents.borrow_mut().choose_gc_victims(budget_bytes);
+        let wanted = (moving_bytes / self.extent_bytes()) as usize + RESERVED_FREE_EXTENTS;
         self.file.is_disk_full.set(false);
-        while extents.borrow().free_count() < wanted && !self.file.is_disk_full.get() {
+        while extents.borrow().free_extent_count() < wanted && !self.file.is_disk_full.get() {
             match self.file.allocate_extents().await {
                 Err(StoreError::Full) => {
-                    let room_bytes = extents.borrow().free_count().max(1) as u64 * self.extent_bytes();
-                    moving_bytes = extents.borrow_mut().choose_victims(room_bytes / 2);
+                    let room_bytes = extents.borrow().free_extent_count().max(1) as u64 * self.extent_bytes();
+                    moving_bytes = extents.borrow_mut().choose_gc_victims(room_bytes / 2);
                 }
                 other => other?,
             }
         }
-        Ok(Sweep {
+        Ok(GcPassProgress {
             next_page: (moving_bytes > 0).then_some(0),
             start_commit_sequence: self.commit_sequence(),
         })
@@ -147,7 +150,7 @@ impl<D: PageDevice> PageStore<D> {
 
     async fn copy_next_batch(
         &self,
-        sweep: &mut Sweep,
+        sweep: &mut GcPassProgress,
         staged: &mut StagedUpdates,
     ) -> Result<Vec<PageId>, StoreError> {
         let moving = self.find_pages_to_move(sweep, staged).await?;
@@ -184,12 +187,12 @@ impl<D: PageDevice> PageStore<D> {
     /// extents are added to `staged`.
     async fn find_pages_to_move(
         &self,
-        sweep: &mut Sweep,
+        sweep: &mut GcPassProgress,
         staged: &mut StagedUpdates,
     ) -> Result<Vec<(PageId, PageEntry)>, StoreError> {
         let (mut moving, mut bytes) = (Vec::new(), 0);
         for _ in 0..INDEX_SCANS_PER_STEP {
-            let Some(first) = sweep.next_page.filter(|_| bytes < EXTENTS_PER_STEP * self.extent_bytes())
+            let Some(first) = sweep.next_page.filter(|_| bytes < EXTENTS_PER_GC_STEP * self.extent_bytes())
             else {
                 break;
             };
@@ -209,19 +212,19 @@ impl<D: PageDevice> PageStore<D> {
 
     async fn copy_page(&self, page: PageId, entry: PageEntry) -> Result<PageUpdate, StoreError> {
         let Some(lsn) = entry.lsn() else {
-            let mut image = self.read_entry(crate::PageJobPool::INLINE, page, entry).await?;
+            let mut image = self.read_entry(crate::PageJobPool::RUN_INLINE, page, entry).await?;
             image.set_checksum(page);
-            return Ok(PageUpdate::image(&image));
+            return Ok(PageUpdate::from_full_image(&image));
         };
         let image = self.read_blob(page, entry.image.filter(|blob| self.is_in_victim_extent(*blob))).await?;
         let delta = self.read_blob(page, entry.delta.filter(|blob| self.is_in_victim_extent(*blob))).await?;
-        Ok(PageUpdate { page, action: UpdateAction::Amend(lsn), lsn, image, delta })
+        Ok(PageUpdate { page, action: UpdateAction::UpdateExisting(lsn), lsn, image, delta })
     }
 }
 
 /// The progress of a garbage collection pass over a page store.
 #[derive(Clone, Copy)]
-pub(super) struct Sweep {
+pub(super) struct GcPassProgress {
     /// The next page to examine, or `None` when the garbage collection pass has finished.
     next_page: Option<u64>,
     /// The store's commit sequence number when the garbage collection pass started.

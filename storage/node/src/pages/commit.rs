@@ -11,8 +11,8 @@ use redoubt_protocol::SegmentId;
 use super::blob::{Blob, BlobRef};
 use super::entry::{EntryList, PageEntry, encode_list};
 use super::error::StoreError;
-use super::extents::BlobStream;
-use super::index::{Edit, FANOUT, NodesToMove};
+use super::extents::BlobKind;
+use super::index::{FANOUT, IndexEdit, NodesToMove};
 use super::injected_bugs::StoreBug;
 use super::staging::{StagedUpdates, UpdateAction};
 use super::store::{MAX_CONCURRENT_READS, PageCounts, PageStore};
@@ -32,8 +32,8 @@ const ENTRIES_PER_YIELD: usize = 4096;
 /// The blobs that a page store commit in progress has written for its index, and the blobs that the commit makes
 /// obsolete.
 #[derive(Default)]
-pub(super) struct CommitBlobs {
-    pub written: Vec<BlobRef>,
+pub(super) struct CommitBlobChanges {
+    pub written_blobs: Vec<BlobRef>,
     pub obsolete: Vec<BlobRef>,
 }
 
@@ -50,7 +50,7 @@ impl<D: PageDevice> PageStore<D> {
     ) -> Result<(), StoreError> {
         self.release_retired_blobs();
         self.file.ensure_spare_extents().await?;
-        let mut change = CommitBlobs::default();
+        let mut change = CommitBlobChanges::default();
         let prepared = async {
             self.migrate_index().await?;
             let (edits, counts) = self.resolve_staged_entries(&staged, &mut change).await?;
@@ -63,7 +63,7 @@ impl<D: PageDevice> PageStore<D> {
             Ok(prepared) => prepared,
             Err(error) => {
                 self.release_written_blobs(change);
-                self.abandon(staged);
+                self.discard_staged_updates(staged);
                 return Err(error);
             }
         };
@@ -84,7 +84,7 @@ impl<D: PageDevice> PageStore<D> {
     pub(super) async fn install_superblock(
         &self,
         mut next: Superblock,
-        change: CommitBlobs,
+        change: CommitBlobChanges,
     ) -> Result<(), StoreError> {
         next.sequence += 1;
         self.file.ensure_spare_extents().await?;
@@ -93,25 +93,25 @@ impl<D: PageDevice> PageStore<D> {
         }
         self.file.write_superblock((next.sequence % 2) as u32, &next.encode(self.store_id())).await?;
         self.file.flush().await?;
-        self.file.extents.borrow_mut().retire(next.sequence, change.obsolete);
+        self.file.extents.borrow_mut().mark_blobs_obsolete(next.sequence, change.obsolete);
         *self.current_superblock.borrow_mut() = next;
         self.release_retired_blobs();
         Ok(())
     }
 
-    pub(super) fn release_written_blobs(&self, change: CommitBlobs) {
+    pub(super) fn release_written_blobs(&self, change: CommitBlobChanges) {
         let is_wrong = self.has_bug(StoreBug::FailedCommitFreesLiveBlobs);
-        self.file.extents.borrow_mut().release(if is_wrong { change.obsolete } else { change.written });
+        self.file.extents.borrow_mut().release(if is_wrong { change.obsolete } else { change.written_blobs });
     }
 
     pub(super) async fn append_entry_lists(
         &self,
         lists: Vec<Blob>,
-        change: &mut CommitBlobs,
+        change: &mut CommitBlobChanges,
     ) -> Result<Vec<BlobRef>, StoreError> {
-        let written = self.file.append(BlobStream::Index, &lists.iter().collect::<Vec<_>>(), 0).await?;
+        let written = self.file.append(BlobKind::Index, &lists.iter().collect::<Vec<_>>(), 0).await?;
         written.iter().for_each(|blob| self.node_cache.borrow_mut().remove(blob.offset));
-        change.written.extend(&written);
+        change.written_blobs.extend(&written);
         Ok(written)
     }
 
@@ -120,8 +120,8 @@ impl<D: PageDevice> PageStore<D> {
     async fn resolve_staged_entries(
         &self,
         staged: &StagedUpdates,
-        change: &mut CommitBlobs,
-    ) -> Result<(Vec<Edit>, PageCounts), StoreError> {
+        change: &mut CommitBlobChanges,
+    ) -> Result<(Vec<IndexEdit>, PageCounts), StoreError> {
         let (mut edits, mut counts) = (Vec::with_capacity(staged.pages.len()), self.counts.get());
         let mut rest = staged.pages.iter();
         while rest.len() > 0 {
@@ -131,7 +131,7 @@ impl<D: PageDevice> PageStore<D> {
                 let new = match action {
                     UpdateAction::ReplaceEntry => Some(*own),
                     UpdateAction::Remove => None,
-                    UpdateAction::Amend(lsn) => {
+                    UpdateAction::UpdateExisting(lsn) => {
                         let old =
                             old.filter(|old| old.lsn == *lsn).expect("an amended entry has not changed");
                         Some(PageEntry {
@@ -155,7 +155,7 @@ impl<D: PageDevice> PageStore<D> {
         &self,
         next: &mut Superblock,
         applied: &[(SegmentId, Lsn)],
-        change: &mut CommitBlobs,
+        change: &mut CommitBlobChanges,
     ) -> Result<(), StoreError> {
         if applied.is_empty() && !next.applied_lsn_table.iter().any(|blob| self.is_in_victim_extent(*blob)) {
             return Ok(());
@@ -174,22 +174,22 @@ impl<D: PageDevice> PageStore<D> {
     async fn write_index(
         &self,
         next: &mut Superblock,
-        edits: &[Edit],
+        edits: &[IndexEdit],
         moved: &NodesToMove,
-        change: &mut CommitBlobs,
+        change: &mut CommitBlobChanges,
     ) -> Result<(), StoreError> {
         let blobs = next.journal.len() + edits.len().div_ceil(MAX_JOURNAL_BLOB_ENTRIES);
         let can_journal = next.applied_lsn_table.len() + blobs <= MAX_BLOB_REFS
             && edits.iter().all(|(_, entry)| entry.is_some())
-            && self.move_journal(next, change).await?;
+            && self.relocate_journal_blobs(next, change).await?;
         // A journal blob takes a device block, as much as four leaves. Keep the journal from outgrowing a small tree.
         let most_blobs = ((self.counts.get().pages / (4 * FANOUT)) as usize).clamp(4, MAX_JOURNAL_BLOBS);
         if !can_journal || blobs > most_blobs {
-            let (written, superfluous) = (change.written.len(), change.obsolete.len());
+            let (written, superfluous) = (change.written_blobs.len(), change.obsolete.len());
             match self.checkpoint(next, edits, moved, change).await {
                 // On a full disk, let the journal keep growing, because these edits may be the ones that free space.
-                Err(StoreError::Full) if can_journal => self.release_written_blobs(CommitBlobs {
-                    written: change.written.split_off(written),
+                Err(StoreError::Full) if can_journal => self.release_written_blobs(CommitBlobChanges {
+                    written_blobs: change.written_blobs.split_off(written),
                     obsolete: change.obsolete.split_off(superfluous),
                 }),
                 done => return done,
@@ -207,10 +207,10 @@ impl<D: PageDevice> PageStore<D> {
 
     /// Copies the journal's blobs out of the extents that garbage collection is emptying. Returns false if any of those
     /// blobs is damaged.
-    async fn move_journal(
+    async fn relocate_journal_blobs(
         &self,
         next: &mut Superblock,
-        change: &mut CommitBlobs,
+        change: &mut CommitBlobChanges,
     ) -> Result<bool, StoreError> {
         let moving: Vec<&mut BlobRef> =
             next.journal.iter_mut().filter(|at| self.is_in_victim_extent(**at)).collect();
@@ -226,11 +226,11 @@ impl<D: PageDevice> PageStore<D> {
     async fn checkpoint(
         &self,
         next: &mut Superblock,
-        edits: &[Edit],
+        edits: &[IndexEdit],
         moved: &NodesToMove,
-        change: &mut CommitBlobs,
+        change: &mut CommitBlobChanges,
     ) -> Result<(), StoreError> {
-        let mut all: Vec<Edit> = Vec::with_capacity(self.journal.borrow().len() + edits.len());
+        let mut all: Vec<IndexEdit> = Vec::with_capacity(self.journal.borrow().len() + edits.len());
         let (mut edits, mut from) = (edits.iter().copied().peekable(), Some(0));
         while let Some(first) = from.take() {
             for (page, entry) in self.journal.borrow().range(first..).take(ENTRIES_PER_YIELD) {
@@ -248,6 +248,6 @@ impl<D: PageDevice> PageStore<D> {
     }
 }
 
-fn inserted_entries(edits: &[Edit]) -> impl Iterator<Item = (u64, PageEntry)> {
+fn inserted_entries(edits: &[IndexEdit]) -> impl Iterator<Item = (u64, PageEntry)> {
     edits.iter().filter_map(|(page, entry)| Some((*page, (*entry)?)))
 }

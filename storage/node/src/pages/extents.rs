@@ -12,14 +12,14 @@ use super::blob::{BlobRef, Encoding};
 
 /// The number of free extents that are reserved for the index and for garbage collection, so that space can still be
 /// freed on a full disk.
-pub(super) const SPARE_EXTENTS: usize = 8;
+pub(super) const RESERVED_FREE_EXTENTS: usize = 8;
 /// The maximum number of extents allocated from or returned to the file system in one call.
-const MAX_RUN_EXTENTS: usize = 64;
+const MAX_EXTENTS_PER_FS_CALL: usize = 64;
 
 /// The kind of a blob (a byte string in the page file). Blobs of one kind have similar lifetimes, so each kind fills
 /// its own extents.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum BlobStream {
+pub(super) enum BlobKind {
     Images,
     Deltas,
     Index,
@@ -32,7 +32,7 @@ struct Extent {
     live_bytes: u32,
     has_version_1_slots: bool,
     /// Whether garbage collection is emptying this extent.
-    is_victim: bool,
+    is_gc_victim: bool,
 }
 
 /// The extent allocator of a page file. Extent 0 starts with the superblocks, and is never free.
@@ -43,14 +43,14 @@ pub(super) struct ExtentAllocator {
     /// Empty extents whose disk space is allocated.
     free_extents: BTreeSet<usize>,
     /// Empty extents whose disk space has been returned to the file system.
-    holes: BTreeSet<usize>,
+    hole_punched_extents: BTreeSet<usize>,
     /// Extents that were free when the store was opened, and so may be holes.
-    pub possible_holes: BTreeSet<usize>,
+    pub possibly_sparse_extents: BTreeSet<usize>,
     /// For each kind of blob, the extent being filled and the bytes used in it.
     open_extents: [Option<(usize, u64)>; 3],
     /// Each commit's sequence number and the blobs that it made obsolete, oldest first. Readers that started before the
     /// commit may still use them.
-    retired_blobs: VecDeque<(u64, Vec<BlobRef>)>,
+    obsolete_blobs: VecDeque<(u64, Vec<BlobRef>)>,
     pub live_bytes: u64,
     /// The part of `live_bytes` that is still in the uncompressed 8 KiB slots of format version 1.
     pub version_1_slot_bytes: u64,
@@ -65,14 +65,15 @@ impl ExtentAllocator {
 
     pub fn free_unmarked_extents(&mut self) {
         (0..self.extents.len()).for_each(|extent| self.free_if_empty(extent));
-        self.possible_holes = self.free_extents.clone();
+        self.possibly_sparse_extents = self.free_extents.clone();
     }
 
     /// Returns the next extent that needs disk space but may be a hole in the file. An extent needs space if it is in
     /// use or will be soon. Extents are used lowest first.
-    pub fn next_possible_hole(&self) -> Option<usize> {
-        let is_near = |extent: &usize| self.free_extents.range(..extent).nth(2 * SPARE_EXTENTS).is_none();
-        self.possible_holes
+    pub fn next_extent_to_preallocate(&self) -> Option<usize> {
+        let is_near =
+            |extent: &usize| self.free_extents.range(..extent).nth(2 * RESERVED_FREE_EXTENTS).is_none();
+        self.possibly_sparse_extents
             .first()
             .copied()
             .filter(|extent| !self.free_extents.contains(extent) || is_near(extent))
@@ -82,7 +83,7 @@ impl ExtentAllocator {
         self.extents.len() as u64 * self.extent_bytes
     }
 
-    pub fn free_count(&self) -> usize {
+    pub fn free_extent_count(&self) -> usize {
         self.free_extents.len()
     }
 
@@ -117,21 +118,21 @@ impl ExtentAllocator {
         }
     }
 
-    pub fn retire(&mut self, sequence: u64, blobs: Vec<BlobRef>) {
-        self.retired_blobs.push_back((sequence, blobs));
+    pub fn mark_blobs_obsolete(&mut self, sequence: u64, blobs: Vec<BlobRef>) {
+        self.obsolete_blobs.push_back((sequence, blobs));
     }
 
     /// Frees the blobs that commits up to `sequence` made obsolete.
-    pub fn release_retired(&mut self, sequence: u64) {
-        while self.retired_blobs.front().is_some_and(|(switch, _)| *switch <= sequence) {
-            let (_, blobs) = self.retired_blobs.pop_front().expect("the queue has a front");
+    pub fn free_obsolete_blobs(&mut self, sequence: u64) {
+        while self.obsolete_blobs.front().is_some_and(|(switch, _)| *switch <= sequence) {
+            let (_, blobs) = self.obsolete_blobs.pop_front().expect("the queue has a front");
             self.release(blobs);
         }
     }
 
     /// Advances the write position for one kind of blob to the next device block, so that no write touches a block that
     /// holds durable data.
-    pub fn align_stream(&mut self, stream: BlobStream) {
+    pub fn align_write_position(&mut self, stream: BlobKind) {
         if let Some((_, taken)) = &mut self.open_extents[stream as usize] {
             *taken = taken.next_multiple_of(IO_ALIGNMENT as u64);
         }
@@ -139,7 +140,7 @@ impl ExtentAllocator {
 
     /// Allocates `len` bytes for a blob of the given kind and returns their offset, or `None` if fewer than `spare`
     /// extents would stay free.
-    pub fn allocate(&mut self, stream: BlobStream, len: u64, spare: usize) -> Option<u64> {
+    pub fn allocate(&mut self, stream: BlobKind, len: u64, spare: usize) -> Option<u64> {
         let open = self.open_extents[stream as usize];
         let (extent, taken) = match open.filter(|(_, taken)| taken + len <= self.extent_bytes) {
             Some(open) => open,
@@ -158,53 +159,60 @@ impl ExtentAllocator {
 
     /// Returns how many extents to allocate from the file system at a time.
     pub fn extents_per_allocation(&self) -> usize {
-        (self.used_count() / 8).clamp(4, MAX_RUN_EXTENTS)
+        (self.used_count() / 8).clamp(4, MAX_EXTENTS_PER_FS_CALL)
     }
 
     /// Returns up to `limit` extents to allocate from the file system next: those of the file's first hole, or else new
     /// extents at its end.
     pub fn next_extents_to_allocate(&self, limit: usize) -> Range<usize> {
-        let Some(&first) = self.holes.first() else { return self.extents.len()..self.extents.len() + limit };
-        first..first + (first..first + limit).take_while(|extent| self.holes.contains(extent)).count()
+        let Some(&first) = self.hole_punched_extents.first() else {
+            return self.extents.len()..self.extents.len() + limit;
+        };
+        first
+            ..first
+                + (first..first + limit)
+                    .take_while(|extent| self.hole_punched_extents.contains(extent))
+                    .count()
     }
 
     pub fn mark_allocated(&mut self, run: Range<usize>) {
         self.extents.resize(self.extents.len().max(run.end), Extent::default());
         for extent in run {
-            self.holes.remove(&extent);
+            self.hole_punched_extents.remove(&extent);
             self.free_extents.insert(extent);
         }
     }
 
     /// Returns the number of free extents beyond those that will soon be needed again.
-    pub fn surplus_count(&self) -> usize {
-        self.free_extents.len().saturating_sub(SPARE_EXTENTS + 2 * self.extents_per_allocation())
+    pub fn surplus_free_extent_count(&self) -> usize {
+        self.free_extents.len().saturating_sub(RESERVED_FREE_EXTENTS + 2 * self.extents_per_allocation())
     }
 
     /// Removes and returns the last consecutive free extents that will not be needed soon. From now on they are treated
     /// as a hole in the file.
     pub fn take_surplus_extents(&mut self) -> Option<Range<usize>> {
-        let (end, most) = (self.free_extents.last()? + 1, self.surplus_count().min(MAX_RUN_EXTENTS));
+        let (end, most) =
+            (self.free_extents.last()? + 1, self.surplus_free_extent_count().min(MAX_EXTENTS_PER_FS_CALL));
         let start =
             (0..end).rev().take(most).take_while(|extent| self.free_extents.contains(extent)).last()?;
         for extent in self.free_extents.split_off(&start) {
-            self.possible_holes.remove(&extent);
-            self.holes.insert(extent);
+            self.possibly_sparse_extents.remove(&extent);
+            self.hole_punched_extents.insert(extent);
         }
         Some(start..end)
     }
 
-    pub fn clear_victims(&mut self) {
-        self.extents.iter_mut().for_each(|extent| extent.is_victim = false);
+    pub fn clear_gc_victims(&mut self) {
+        self.extents.iter_mut().for_each(|extent| extent.is_gc_victim = false);
     }
 
     /// Chooses the emptiest extents for garbage collection, with up to `budget_bytes` of live data to move. Returns the
     /// bytes to move.
-    pub fn choose_victims(&mut self, budget_bytes: u64) -> u64 {
-        self.clear_victims();
+    pub fn choose_gc_victims(&mut self, budget_bytes: u64) -> u64 {
+        self.clear_gc_victims();
         let is_worthwhile = |(at, extent): &(usize, &Extent)| {
             let is_sparse = (1..self.extent_bytes / 4 * 3).contains(&extent.live_bytes.into());
-            (is_sparse || extent.has_version_1_slots) && !self.is_open(*at)
+            (is_sparse || extent.has_version_1_slots) && !self.is_extent_open(*at)
         };
         let worthwhile = self.extents.iter().enumerate().filter(is_worthwhile);
         let mut candidates: Vec<_> = worthwhile.map(|(at, extent)| (extent.live_bytes, at)).collect();
@@ -215,25 +223,25 @@ impl ExtentAllocator {
                 break;
             }
             moving_bytes += u64::from(live_bytes);
-            self.extents[at].is_victim = true;
+            self.extents[at].is_gc_victim = true;
         }
         moving_bytes
     }
 
     pub fn is_in_victim_extent(&self, blob: BlobRef) -> bool {
-        self.extents_of_blob(blob).any(|(extent, _)| self.extents[extent].is_victim)
+        self.extents_of_blob(blob).any(|(extent, _)| self.extents[extent].is_gc_victim)
     }
 
     fn used_count(&self) -> usize {
-        self.extents.len() - self.free_extents.len() - self.holes.len()
+        self.extents.len() - self.free_extents.len() - self.hole_punched_extents.len()
     }
 
-    fn is_open(&self, extent: usize) -> bool {
+    fn is_extent_open(&self, extent: usize) -> bool {
         self.open_extents.iter().flatten().any(|(open, _)| *open == extent)
     }
 
     fn free_if_empty(&mut self, extent: usize) {
-        if self.extents[extent].live_bytes == 0 && !self.is_open(extent) {
+        if self.extents[extent].live_bytes == 0 && !self.is_extent_open(extent) {
             self.extents[extent] = Extent::default();
             self.free_extents.extend(Some(extent).filter(|extent| *extent > 0));
         }

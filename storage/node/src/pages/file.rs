@@ -11,7 +11,7 @@ use redoubt_page::PAGE_BYTES;
 
 use super::blob::{Blob, BlobRef, Encoding};
 use super::error::StoreError;
-use super::extents::{BlobStream, ExtentAllocator, SPARE_EXTENTS};
+use super::extents::{BlobKind, ExtentAllocator, RESERVED_FREE_EXTENTS};
 use crate::bad_sectors::read_tolerating_bad_sectors;
 use crate::log::block::{SECTOR_BYTES, trailer_bytes};
 use crate::log::bytes::u32_at;
@@ -51,12 +51,12 @@ impl<D: PageDevice> BlobFile<D> {
     /// written or none.
     pub async fn append(
         &self,
-        stream: BlobStream,
+        stream: BlobKind,
         blobs: &[&Blob],
         spare: usize,
     ) -> Result<Vec<BlobRef>, StoreError> {
         let mut places = Vec::with_capacity(blobs.len());
-        self.extents.borrow_mut().align_stream(stream);
+        self.extents.borrow_mut().align_write_position(stream);
         let written = async {
             for blob in blobs {
                 places.push(self.allocate_blob(stream, blob, spare).await?);
@@ -130,11 +130,11 @@ impl<D: PageDevice> BlobFile<D> {
     /// reserved for the writes that are needed to free space on a full disk.
     pub async fn ensure_spare_extents(&self) -> Result<(), StoreError> {
         loop {
-            let doubtful = self.extents.borrow().next_possible_hole();
-            let is_short = self.extents.borrow().free_count() < SPARE_EXTENTS;
+            let doubtful = self.extents.borrow().next_extent_to_preallocate();
+            let is_short = self.extents.borrow().free_extent_count() < RESERVED_FREE_EXTENTS;
             let allocated = match doubtful {
                 Some(extent) => self.allocate_extent_run(extent..extent + 1).await.map(|()| {
-                    self.extents.borrow_mut().possible_holes.remove(&extent);
+                    self.extents.borrow_mut().possibly_sparse_extents.remove(&extent);
                 }),
                 None if is_short => self.allocate_extents().await,
                 None => return Ok(()),
@@ -160,7 +160,7 @@ impl<D: PageDevice> BlobFile<D> {
 
     async fn allocate_blob(
         &self,
-        stream: BlobStream,
+        stream: BlobKind,
         blob: &Blob,
         spare: usize,
     ) -> Result<BlobRef, StoreError> {

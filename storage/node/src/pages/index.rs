@@ -12,7 +12,7 @@ use redoubt_io::PageDevice;
 use redoubt_page::PageId;
 
 use super::blob::{BlobRef, Encoding};
-use super::commit::CommitBlobs;
+use super::commit::CommitBlobChanges;
 use super::entry::{EntryList, PageEntry, encode_list};
 use super::error::StoreError;
 use super::migration::VERSION_1_FANOUT;
@@ -26,7 +26,7 @@ pub(super) const FANOUT: u64 = 64;
 pub(super) const MAX_HEIGHT: u32 = 8;
 
 /// A key with its new entry, or with `None` to remove it.
-pub(super) type Edit = (u64, Option<PageEntry>);
+pub(super) type IndexEdit = (u64, Option<PageEntry>);
 /// The levels and numbers of the index nodes that must be rewritten even if their entries do not change.
 pub(super) type NodesToMove = BTreeSet<(u32, u64)>;
 
@@ -126,11 +126,11 @@ impl<D: PageDevice> PageStore<D> {
         &self,
         tree: Tree,
         level: u32,
-        edits: &[Edit],
+        edits: &[IndexEdit],
         moved: &NodesToMove,
-        change: &mut CommitBlobs,
-    ) -> Result<Vec<Edit>, StoreError> {
-        let mut nodes: Vec<(u64, &[Edit])> =
+        change: &mut CommitBlobChanges,
+    ) -> Result<Vec<IndexEdit>, StoreError> {
+        let mut nodes: Vec<(u64, &[IndexEdit])> =
             edits.chunk_by(|a, b| a.0 / FANOUT == b.0 / FANOUT).map(|run| (run[0].0 / FANOUT, run)).collect();
         nodes.extend(moved.range((level, 0)..(level + 1, 0)).map(|(_, number)| (*number, &edits[..0])));
         // The sort is stable, so a node that is both edited and moved keeps its edits.
@@ -156,9 +156,9 @@ impl<D: PageDevice> PageStore<D> {
     pub(super) async fn rewrite_parents(
         &self,
         tree: Tree,
-        mut edits: Vec<Edit>,
+        mut edits: Vec<IndexEdit>,
         moved: &NodesToMove,
-        change: &mut CommitBlobs,
+        change: &mut CommitBlobChanges,
     ) -> Result<Tree, StoreError> {
         let mut height = 1;
         while height < tree.height || edits.last().is_some_and(|(number, _)| *number > 0) {
@@ -182,7 +182,7 @@ impl<D: PageDevice> PageStore<D> {
         tree: Tree,
         level: u32,
         number: u64,
-        edits: &[Edit],
+        edits: &[IndexEdit],
     ) -> Result<(Option<BlobRef>, EntryList), StoreError> {
         let old = self.find_entry(tree, level, number).await?.and_then(|entry| entry.image);
         let mut entries: BTreeMap<u64, PageEntry> = match old {

@@ -14,7 +14,7 @@ pub enum StoreBug {
     /// A commit that runs out of space frees the blobs that it would have replaced.
     FailedCommitFreesLiveBlobs,
     /// Space in the page file is freed although a read in progress may still use it.
-    ReadersIgnored,
+    SpaceFreedDuringRead,
     /// During a format migration, the old index is freed before the new one is current.
     MigrationFreesEarly,
 }

@@ -10,7 +10,7 @@ use redoubt_io::PageDevice;
 use redoubt_page::Lsn;
 
 use super::blob::BlobRef;
-use super::commit::CommitBlobs;
+use super::commit::CommitBlobChanges;
 use super::entry::{EntryList, PageEntry};
 use super::error::StoreError;
 use super::file::BlobFile;
@@ -25,12 +25,12 @@ pub(super) const VERSION_1_FANOUT: u64 = 1016;
 
 impl<D: PageDevice> BlobFile<D> {
     /// Decodes the slot reference at the start of `bytes`.
-    pub(super) fn decode_slot_ref(&self, bytes: &[u8]) -> Option<BlobRef> {
+    pub(super) fn decode_version_1_blob_ref(&self, bytes: &[u8]) -> Option<BlobRef> {
         (u32_at(bytes, 0) != 0).then(|| self.fixed_slot_ref(u32_at(bytes, 0), u32_at(bytes, 4)))
     }
 
     /// Decodes a version 1 index node, or a page of the table of applied LSNs.
-    pub(super) fn decode_slot_list(&self, bytes: &[u8]) -> Option<EntryList> {
+    pub(super) fn decode_version_1_entry_list(&self, bytes: &[u8]) -> Option<EntryList> {
         if is_valid_slot(bytes, b"RdAp") {
             let rows = bytes[16..].chunks(16).take(u32_at(bytes, 8) as usize);
             return Some(
@@ -42,7 +42,7 @@ impl<D: PageDevice> BlobFile<D> {
         let refs = (first..=u64::MAX).zip(bytes[64..].chunks(8));
         Some(
             refs.filter_map(|(key, bytes)| {
-                Some((key, PageEntry::from_blob_ref(self.decode_slot_ref(bytes)?)))
+                Some((key, PageEntry::from_blob_ref(self.decode_version_1_blob_ref(bytes)?)))
             })
             .collect(),
         )
@@ -51,7 +51,7 @@ impl<D: PageDevice> BlobFile<D> {
 
 impl<D: PageDevice> PageStore<D> {
     /// Whether any pages are still stored in the 8 KiB slots of format version 1.
-    pub fn is_migrating(&self) -> bool {
+    pub fn has_version_1_pages(&self) -> bool {
         self.file.extents.borrow().version_1_slot_bytes > 0
     }
 
@@ -61,7 +61,7 @@ impl<D: PageDevice> PageStore<D> {
         if old.tree.fanout() == FANOUT {
             return Ok(());
         }
-        let mut change = CommitBlobs::default();
+        let mut change = CommitBlobChanges::default();
         match self.copy_index(old.tree, &mut change).await {
             Ok(tree) => self.install_superblock(Superblock { tree, ..old }, change).await,
             Err(error) => {
@@ -71,7 +71,7 @@ impl<D: PageDevice> PageStore<D> {
         }
     }
 
-    async fn copy_index(&self, old: Tree, change: &mut CommitBlobs) -> Result<Tree, StoreError> {
+    async fn copy_index(&self, old: Tree, change: &mut CommitBlobChanges) -> Result<Tree, StoreError> {
         let (empty, none) = (Tree::default(), BTreeSet::new());
         let (mut walk, mut pages, mut leaves) = (TreeWalk::new(old, 0..u64::MAX), Vec::new(), Vec::new());
         while let Some(nodes) = walk.next(self, usize::MAX).await? {

@@ -8,7 +8,7 @@ use redoubt_page::{Lsn, Page, PageId, records};
 use super::blob::{Blob, BlobRef};
 use super::entry::PageEntry;
 use super::error::StoreError;
-use super::extents::{BlobStream, SPARE_EXTENTS};
+use super::extents::{BlobKind, RESERVED_FREE_EXTENTS};
 use super::index::NodesToMove;
 use super::injected_bugs::StoreBug;
 use super::store::PageStore;
@@ -23,7 +23,7 @@ pub(super) enum UpdateAction {
     ReplaceEntry,
     /// Update the page's existing index entry, keeping the blobs that the update does not replace. The value is the
     /// existing entry's LSN.
-    Amend(Lsn),
+    UpdateExisting(Lsn),
     Remove,
 }
 
@@ -39,10 +39,13 @@ pub struct PageUpdate {
 
 impl PageUpdate {
     /// Creates an update that replaces a page with a full image, which must already be sealed (in its stored form).
-    pub fn image(sealed: &Page) -> Self {
+    pub fn from_full_image(sealed: &Page) -> Self {
         let (page, lsn) = (sealed.page_id(), sealed.lsn());
         let is_blank = sealed.is_blank() && sealed.bytes()[4..] == Page::blank(page, lsn).bytes()[4..];
-        Self { image: (!is_blank).then(|| Blob::compressed(sealed.bytes())), ..Self::discard(page, lsn) }
+        Self {
+            image: (!is_blank).then(|| Blob::compress_if_worthwhile(sealed.bytes())),
+            ..Self::discard(page, lsn)
+        }
     }
 
     /// Creates an update that replaces a page with a blank one, which takes no space except its entry.
@@ -66,7 +69,7 @@ impl PageUpdate {
     }
 }
 
-/// Updates that have been written but not committed. Must be passed to `commit_staged` or `abandon`.
+/// Updates that have been written but not committed. Must be passed to `commit_staged` or `discard_staged_updates`.
 #[derive(Debug, Default)]
 pub struct StagedUpdates {
     /// The staged pages. Each entry has only the blobs that were newly written for it.
@@ -113,8 +116,8 @@ impl<D: PageDevice> PageStore<D> {
         };
         merged.extend_from_slice(new);
         Ok((merged.len() <= entry.max_delta_bytes()).then(|| PageUpdate {
-            action: UpdateAction::Amend(entry.lsn),
-            delta: Some(Blob::compressed(&merged)),
+            action: UpdateAction::UpdateExisting(entry.lsn),
+            delta: Some(Blob::compress_if_worthwhile(&merged)),
             ..PageUpdate::discard(page, lsn)
         }))
     }
@@ -126,7 +129,7 @@ impl<D: PageDevice> PageStore<D> {
     pub async fn stage_images(&self, staged: &mut StagedUpdates, images: &[Page]) -> Result<(), StoreError> {
         let mut updates = Vec::with_capacity(images.len());
         for image in images {
-            updates.push(PageUpdate::image(image));
+            updates.push(PageUpdate::from_full_image(image));
             if updates.len() % IMAGES_PER_YIELD == 1 {
                 yield_now().await;
             }
@@ -144,11 +147,11 @@ impl<D: PageDevice> PageStore<D> {
         staged: &mut StagedUpdates,
         updates: &[PageUpdate],
     ) -> Result<(), StoreError> {
-        self.stage_with_spare_extents(SPARE_EXTENTS, staged, updates).await
+        self.stage_with_spare_extents(RESERVED_FREE_EXTENTS, staged, updates).await
     }
 
     /// Discards staged updates and frees their space.
-    pub fn abandon(&self, staged: StagedUpdates) {
+    pub fn discard_staged_updates(&self, staged: StagedUpdates) {
         self.file
             .extents
             .borrow_mut()
@@ -164,8 +167,8 @@ impl<D: PageDevice> PageStore<D> {
         self.release_retired_blobs();
         let images: Vec<&Blob> = updates.iter().filter_map(|update| update.image.as_ref()).collect();
         let deltas: Vec<&Blob> = updates.iter().filter_map(|update| update.delta.as_ref()).collect();
-        let mut images = self.file.append(BlobStream::Images, &images, spare).await?.into_iter();
-        let deltas = self.file.append(BlobStream::Deltas, &deltas, spare).await;
+        let mut images = self.file.append(BlobKind::Images, &images, spare).await?.into_iter();
+        let deltas = self.file.append(BlobKind::Deltas, &deltas, spare).await;
         let mut extents = self.file.extents.borrow_mut();
         let mut deltas = deltas.inspect_err(|_| extents.release(&mut images))?.into_iter();
         for update in updates {

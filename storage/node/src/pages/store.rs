@@ -16,7 +16,7 @@ use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId, apply, records};
 use redoubt_protocol::SegmentId;
 
 use super::blob::{Blob, BlobRef, Encoding};
-use super::cleaner::Sweep;
+use super::cleaner::GcPassProgress;
 use super::entry::{EntryList, PageEntry, decode_list};
 use super::error::StoreError;
 use super::extents::ExtentAllocator;
@@ -71,9 +71,9 @@ pub struct PageStore<D> {
     /// The cache of index nodes, by file offset.
     pub(super) node_cache: RefCell<Lru<u64, Rc<EntryList>>>,
     pub(super) counts: Cell<PageCounts>,
-    pub(super) sweep: Cell<Option<Sweep>>,
+    pub(super) sweep: Cell<Option<GcPassProgress>>,
     /// The commit sequence number at which garbage collection last found nothing to move.
-    pub(super) last_empty_sweep_sequence: Cell<Option<u64>>,
+    pub(super) last_no_op_gc_sequence: Cell<Option<u64>>,
     /// Whether holes can be punched in the file. False once the file system has reported that it does not support them.
     pub(super) can_punch_holes: Cell<bool>,
     pub(super) injected_bug: Option<StoreBug>,
@@ -110,12 +110,12 @@ impl<D: PageDevice> PageStore<D> {
         store.file.write_superblock(1, &[0; PAGE_BYTES]).await?;
         store.file.write_superblock(0, &Superblock::default().encode(store_id)).await?;
         store.file.flush().await?;
-        store.find_free_space().await?;
+        store.scan_index_for_free_space().await?;
         Ok(store)
     }
 
-    /// Opens a store as of its last commit. It can be read immediately, but `find_free_space` must be called before
-    /// changing it.
+    /// Opens a store as of its last commit. It can be read immediately, but `scan_index_for_free_space` must be called
+    /// before changing it.
     ///
     /// # Errors
     /// `Lost` when neither superblock is valid for this store, and `Io` when the device fails.
@@ -166,7 +166,7 @@ impl<D: PageDevice> PageStore<D> {
             node_cache: Lru::new(options.cached_index_nodes).into(),
             counts: Cell::default(),
             sweep: Cell::default(),
-            last_empty_sweep_sequence: Cell::default(),
+            last_no_op_gc_sequence: Cell::default(),
             can_punch_holes: Cell::new(true),
             injected_bug: None,
             reader_counts: Rc::default(),
@@ -257,11 +257,11 @@ impl<D: PageDevice> PageStore<D> {
     pub fn is_log_only(&self, segment: SegmentId) -> bool {
         self.applied_lsns
             .borrow()
-            .get(&trimmed_lsn_key(segment))
+            .get(&key_for_trimmed_lsn(segment))
             .is_some_and(|shed| *shed >= self.applied_lsn(segment))
     }
 
-    /// Returns the page counts, which are zero until `find_free_space` has run.
+    /// Returns the page counts, which are zero until `scan_index_for_free_space` has run.
     pub fn page_counts(&self) -> PageCounts {
         self.counts.get()
     }
@@ -278,7 +278,7 @@ impl<D: PageDevice> PageStore<D> {
     /// # Errors
     /// `Corrupt` when the stored data is damaged. That is never reported as a missing page.
     pub async fn read(&self, page: PageId) -> Result<Option<Page>, StoreError> {
-        self.read_using_pool(PageJobPool::INLINE, page).await
+        self.read_using_pool(PageJobPool::RUN_INLINE, page).await
     }
 
     /// Like [`PageStore::read`], but uses `work` to decompress the page.
@@ -319,8 +319,8 @@ impl<D: PageDevice> PageStore<D> {
             .keys()
             .next()
             .copied()
-            .filter(|_| !self.has_bug(StoreBug::ReadersIgnored));
-        self.file.extents.borrow_mut().release_retired(oldest.unwrap_or(u64::MAX));
+            .filter(|_| !self.has_bug(StoreBug::SpaceFreedDuringRead));
+        self.file.extents.borrow_mut().free_obsolete_blobs(oldest.unwrap_or(u64::MAX));
     }
 
     pub(super) async fn read_entry(
@@ -347,7 +347,7 @@ impl<D: PageDevice> PageStore<D> {
     /// Reads a list of entries. Returns `None` if it is damaged.
     pub(super) async fn read_entry_list(&self, at: BlobRef) -> Result<Option<EntryList>, StoreError> {
         Ok(self.file.read(at).await?.and_then(|blob| match blob.encoding {
-            Encoding::Version1Slot => self.file.decode_slot_list(&blob.bytes),
+            Encoding::Version1Slot => self.file.decode_version_1_entry_list(&blob.bytes),
             Encoding::Plain | Encoding::Zstd => decode_list(&blob.into_contents()?),
         }))
     }
@@ -357,7 +357,7 @@ impl<D: PageDevice> PageStore<D> {
     ///
     /// # Errors
     /// `Lost` when an index node cannot be read.
-    pub async fn find_free_space(&self) -> Result<(), StoreError> {
+    pub async fn scan_index_for_free_space(&self) -> Result<(), StoreError> {
         let mut extents =
             ExtentAllocator::new(self.file.extents.borrow().extent_bytes, self.file.device.len_bytes());
         let mut mark = |blob: BlobRef| self.file.file_range(blob).map(|_| extents.mark_live(blob));
@@ -409,6 +409,6 @@ pub(super) fn assemble_page(
 
 /// Returns the key under which the table of applied LSNs stores a segment's trimmed LSN. The segment's records up to
 /// the trimmed LSN were dropped without being applied.
-pub(crate) fn trimmed_lsn_key(segment: SegmentId) -> SegmentId {
+pub(crate) fn key_for_trimmed_lsn(segment: SegmentId) -> SegmentId {
     SegmentId::new(segment.get() | 1 << 63)
 }

@@ -13,9 +13,9 @@ use crate::log::bytes::{u32_at, u64_at};
 
 const MAGIC: &[u8; 4] = b"RdSb";
 const VERSION: u32 = 2;
-const REFS_OFFSET: usize = 64;
+const BLOB_REFS_OFFSET: usize = 64;
 /// The maximum number of table and journal blobs that a superblock can refer to.
-pub(super) const MAX_BLOB_REFS: usize = (PAGE_BYTES - REFS_OFFSET) / BLOB_REF_BYTES;
+pub(super) const MAX_BLOB_REFS: usize = (PAGE_BYTES - BLOB_REFS_OFFSET) / BLOB_REF_BYTES;
 
 /// The root of a page store's state as of one commit.
 #[derive(Clone, Debug, Default)]
@@ -50,7 +50,7 @@ impl Superblock {
                 .map(|refs| (refs.len() as u32).to_le_bytes())
                 .as_flattened(),
         );
-        out.resize(REFS_OFFSET, 0);
+        out.resize(BLOB_REFS_OFFSET, 0);
         out.extend(self.table_and_journal_blobs().flat_map(BlobRef::encode));
         out.resize(PAGE_BYTES, 0);
         let checksum = crc32c::crc32c(&out[4..]);
@@ -66,11 +66,16 @@ impl Superblock {
         let count = |at: usize| u32_at(bytes, at) as usize;
         let (root, applied_lsn_table, journal) = match u32_at(bytes, 8) {
             1 => {
-                let refs = bytes[REFS_OFFSET..].chunks(8).map(|bytes| file.decode_slot_ref(bytes));
-                (file.decode_slot_ref(&bytes[32..]), refs.take(count(44)).collect::<Option<_>>()?, Vec::new())
+                let refs =
+                    bytes[BLOB_REFS_OFFSET..].chunks(8).map(|bytes| file.decode_version_1_blob_ref(bytes));
+                (
+                    file.decode_version_1_blob_ref(&bytes[32..]),
+                    refs.take(count(44)).collect::<Option<_>>()?,
+                    Vec::new(),
+                )
             }
             VERSION => {
-                let mut refs = bytes[REFS_OFFSET..].chunks(BLOB_REF_BYTES).map(BlobRef::decode);
+                let mut refs = bytes[BLOB_REFS_OFFSET..].chunks(BLOB_REF_BYTES).map(BlobRef::decode);
                 let table = refs.by_ref().take(count(48)).collect::<Option<_>>()?;
                 (BlobRef::decode(&bytes[32..]), table, refs.take(count(52)).collect::<Option<_>>()?)
             }

@@ -57,7 +57,7 @@ impl<D: PageDevice> PageStore<D> {
     /// image, and the records in `later`, which reach `lsn`. The caller must have held a `StoreReadGuard` since before
     /// it looked up `entry`. Returns `None` if a blob is damaged, or if the whole page would be no larger than its
     /// parts.
-    pub(crate) async fn read_page_parts(
+    pub(crate) async fn read_image_and_records(
         &self,
         page: PageId,
         entry: PageEntry,
@@ -78,13 +78,13 @@ impl<D: PageDevice> PageStore<D> {
 /// Converts a page to the compressed form in which a page store keeps it.
 pub fn to_stored_page(mut page: Page) -> StoredPage {
     page.set_checksum(page.page_id());
-    let PageUpdate { page, lsn, image, .. } = PageUpdate::image(&page);
+    let PageUpdate { page, lsn, image, .. } = PageUpdate::from_full_image(&page);
     StoredPage { page, lsn, image: image.map(to_wire_blob), delta: None }
 }
 
 /// Applies a stored page's delta to its image, and returns the result sealed (checksummed for storage). Returns `None`
 /// if the page is damaged.
-pub fn to_sealed_page(stored: &StoredPage) -> Option<Page> {
+pub fn to_checksummed_page(stored: &StoredPage) -> Option<Page> {
     let mut page = assemble_and_verify(stored)?;
     page.set_checksum(stored.page);
     Some(page)
@@ -95,7 +95,7 @@ impl PageUpdate {
     pub(crate) fn from_peer(stored: &StoredPage) -> Option<Self> {
         if stored.image.as_ref().is_some_and(|image| !image.is_compressed) {
             // Release 0.3.0 sends every page uncompressed.
-            return to_sealed_page(stored).as_ref().map(Self::image);
+            return to_checksummed_page(stored).as_ref().map(Self::from_full_image);
         }
         assemble_and_verify(stored)?;
         let [image, delta] = from_wire_blobs(stored);
@@ -129,7 +129,7 @@ mod tests {
     use super::*;
     use crate::pages::blob::decompress;
     use redoubt_page::{
-        Op, OpsBuf, PageKind, PgId, RecordFlags, RecordHeader, apply_op, encode_record, finish_record,
+        Op, OpsBuf, PageKind, PgId, RecordFlags, RecordHeader, apply_op, encode_record, set_lsn_after_record,
     };
     use redoubt_protocol::decode_served_page;
 
@@ -168,7 +168,7 @@ mod tests {
         let (id, before, lsn) = (PageId::new(4), Lsn::new(8), Lsn::new(9));
         let mut page = Page::never_written(id);
         apply_op(&mut page, &Op::Initialise { kind: PageKind::new(7), special: &[] }).expect("a new page");
-        finish_record(&mut page, before);
+        set_lsn_after_record(&mut page, before);
         let (mut ops, mut record) = (OpsBuf::new(), Vec::new());
         ops.push(&Op::InsertItem { slot: 0, bytes: b"row", shifts_slots: true });
         let header = RecordHeader {
@@ -187,7 +187,7 @@ mod tests {
         let update = PageUpdate::from_peer(&stored).expect("sound");
         let taken = assemble_page(id, PageEntry::from_lsn(update.lsn), update.image, update.delta)
             .expect("it reads back");
-        for page in [taken, to_sealed_page(&stored).expect("sound")] {
+        for page in [taken, to_checksummed_page(&stored).expect("sound")] {
             assert_eq!((page.lsn(), page.item(0)), (lsn, Some(&b"row"[..])));
         }
     }

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use redoubt_io::Storage;
 
 use super::Shard;
-use super::pacing::Priority;
-use super::page_updates::ImageTarget;
+use super::pacing::PageImageWritePriority;
+use super::page_updates::PageImageLsnTarget;
 use crate::error::ShardError;
 use crate::log::tail_cache::BulkLoadedPage;
 
@@ -18,11 +18,11 @@ impl<S: Storage> Shard<S> {
         let Some(last) = self.log.last_bulk_loaded_page().filter(|_| !self.disk_space.is_low()) else {
             return false;
         };
-        let is_ready = self.current_image_limit(last.pg).is_none_or(|limit| last.lsn <= limit);
+        let is_ready = self.current_max_image_lsn(last.pg).is_none_or(|limit| last.lsn <= limit);
         // Request a position update, because a protection group that the load has moved past gets no further batch that
         // would carry one.
-        if !is_ready && self.coalescing.positions_requested_at_lsn.replace(last.lsn) != last.lsn {
-            self.handle.request_positions(last.lsn);
+        if !is_ready && self.coalesce_state.vdl_requested_at_lsn.replace(last.lsn) != last.lsn {
+            self.handle.request_vdl_and_read_floor(last.lsn);
         }
         is_ready
     }
@@ -33,12 +33,12 @@ impl<S: Storage> Shard<S> {
         }
         let mut limits = BTreeMap::new();
         let with_limit = |BulkLoadedPage { pg, page, lsn }| {
-            let max_lsn = (*limits.entry(pg).or_insert_with(|| self.current_image_limit(pg)))?;
-            (lsn <= max_lsn).then_some((page, ImageTarget { pg, min_lsn: lsn, max_lsn }))
+            let max_lsn = (*limits.entry(pg).or_insert_with(|| self.current_max_image_lsn(pg)))?;
+            (lsn <= max_lsn).then_some((page, PageImageLsnTarget { pg, min_lsn: lsn, max_lsn }))
         };
         let pages = self.log.take_bulk_loaded_pages().into_iter().filter_map(with_limit).collect();
-        self.update_pages(pages, BTreeMap::new(), usize::MAX, Priority::Low).await?;
-        self.background_signal.set();
+        self.update_pages(pages, BTreeMap::new(), usize::MAX, PageImageWritePriority::Low).await?;
+        self.background_loop_wakeup.set();
         Ok(())
     }
 }

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, VecDeque};
 use redoubt_io::Storage;
 use redoubt_page::PgId;
 use redoubt_protocol::{
-    Append, CatchUpAction, CatchUpEvent, FillSource, LocalSegments, Message, NodeId, RequestId, Route,
-    SegmentCore, SegmentId, TransferId,
+    Append, CatchUpAction, CatchUpEvent, GapFillSender, LocalSegments, Message, MessageRoute, NodeId,
+    RequestId, SegmentCore, SegmentId, TransferId,
 };
 
 use super::donor::DonorReadAhead;
@@ -20,7 +20,7 @@ use super::{LOCAL_PEERS_ADDRESS, Shard};
 
 /// Segment statuses are published less often on a large shard: the interval grows by one gossip round per this many
 /// protection groups.
-const GROUPS_PER_STATUS_DELAY_ROUND: u64 = 512;
+const GROUPS_PER_EXTRA_STATUS_ROUND: u64 = 512;
 
 /// Buffers for records and pages in transit between the disk and a peer. No protocol decision depends on them.
 #[derive(Default)]
@@ -48,10 +48,10 @@ impl<S: Storage> LocalSegments for Shard<S> {
         groups.range(first..).chain(groups.range(..first)).take(count).map(|(pg, _)| *pg).collect()
     }
 
-    fn route(&self, node: NodeId, pg: PgId) -> Option<Route> {
+    fn route(&self, node: NodeId, pg: PgId) -> Option<MessageRoute> {
         match self.log.slot_of_node(node) {
-            Some(_) => Some(Route::Local(LOCAL_PEERS_ADDRESS)),
-            None => self.outbound.peer_connection(node, pg).map(Route::Remote),
+            Some(_) => Some(MessageRoute::Local(LOCAL_PEERS_ADDRESS)),
+            None => self.outbound_transport.peer_connection(node, pg).map(MessageRoute::Remote),
         }
     }
 }
@@ -73,7 +73,7 @@ impl<S: Storage> Shard<S> {
         if has_pins && self.writes.is_waiting_for_space() && self.could_aborting_transfers_free_space() {
             self.handle_catch_up_event(CatchUpEvent::OutOfSpace);
         }
-        self.transfers.listings.borrow_mut().expire(self.handle.now_ms());
+        self.transfer_buffers.listings.borrow_mut().expire(self.handle.now_ms());
         self.handle.set_deadline(self.catch_up.borrow().next_deadline());
     }
 
@@ -85,7 +85,7 @@ impl<S: Storage> Shard<S> {
             }
             CatchUpAction::ServePages { to, response } => self.queue_read(ReadJob::Images { to, response }),
             CatchUpAction::DropReadAhead(id) => {
-                self.transfers.read_ahead.borrow_mut().remove(&id);
+                self.transfer_buffers.read_ahead.borrow_mut().remove(&id);
             }
             CatchUpAction::PollSegment(segment) => {
                 if let Some((slot, mut core)) = self.segment_mut(segment) {
@@ -97,14 +97,14 @@ impl<S: Storage> Shard<S> {
             }
             CatchUpAction::GossipRound(round) => {
                 if round.is_multiple_of(
-                    1 + self.nodes[0].segment_by_group.borrow().len() as u64 / GROUPS_PER_STATUS_DELAY_ROUND,
+                    1 + self.nodes[0].segment_by_group.borrow().len() as u64 / GROUPS_PER_EXTRA_STATUS_ROUND,
                 ) {
                     self.publish_statuses();
                 }
                 self.request_repair_pages(round);
                 self.signal_reset_if_safe();
             }
-            CatchUpAction::WakeBackgroundWorker => self.background_signal.set(),
+            CatchUpAction::WakeBackgroundWorker => self.background_loop_wakeup.set(),
         }
     }
 
@@ -136,7 +136,7 @@ impl<S: Storage> Shard<S> {
                             counters.compression_saved_bytes += bytes.saturating_sub(packed.len() as u64);
                         }
                     }
-                    Message::GapFill(fill) if fill.source == FillSource::Peer => {
+                    Message::GapFill(fill) if fill.source == GapFillSender::Peer => {
                         counters.peer_record_bytes += fill.batch.bytes().len() as u64;
                     }
                     _ => {}

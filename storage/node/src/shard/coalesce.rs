@@ -13,23 +13,23 @@ use redoubt_page::{Lsn, PageId, PgId};
 use redoubt_protocol::{CatchUpEvent, RequestId, SegmentCore};
 
 use super::hot_pages::HotPages;
-use super::pacing::{CoalescePacing, Priority};
-use super::page_updates::{ImageTarget, UpdateOutcome};
+use super::pacing::{CoalescePacing, PageImageWritePriority};
+use super::page_updates::{PageImageLsnTarget, PageUpdateOutcome};
 use super::prefetch::PrefetchedRecords;
 use super::{Node, RESERVED_CHUNKS, Shard};
 use crate::error::ShardError;
 use crate::log::ring::Chunk;
 use crate::pages::error::StoreError;
 use crate::signal::yield_now;
-use crate::state::put_store_item;
-use crate::time_slice::yield_if_due;
+use crate::state::put_page_store_item;
+use crate::time_slice::yield_if_time_slice_used;
 
 /// For each protection group in a chunk, the highest LSN that may be coalesced into images.
-type CoalesceLimits = BTreeMap<PgId, Lsn>;
+type CoalesceLsnByGroup = BTreeMap<PgId, Lsn>;
 
 /// How many page images an idle storage node process writes per periodic tick. The limit exists because the node cannot
 /// detect whether a database instance on the same machine is busy.
-const IDLE_IMAGES_PER_TICK: usize = 1024;
+const IDLE_PAGE_IMAGES_PER_TICK: usize = 1024;
 
 /// The number of a chunk's index entries examined before yielding to the shard's other work.
 const ENTRIES_PER_YIELD: usize = 512;
@@ -47,7 +47,7 @@ pub(super) enum CoalesceReason {
 /// The reason why the oldest chunk cannot be coalesced yet.
 pub(super) enum CoalesceBlocker {
     /// The VDL and the read floor are not yet known to have reached this LSN.
-    AwaitingPositions(Lsn),
+    AwaitingVdlAndReadFloor(Lsn),
     /// Coalescing is blocked because every segment of some protection group is missing records.
     MissingRecords,
     /// A transfer of pages to a peer needs them as of a fixed LSN. Coalescing the chunk would advance the page images
@@ -76,7 +76,7 @@ pub(super) struct CoalesceState {
     pub(super) pacing: RefCell<CoalescePacing>,
     /// The LSN in the last request made for a bulk load's pages. Such a request asks the writer to send its VDL and
     /// read floor once they reach that LSN.
-    pub(super) positions_requested_at_lsn: Cell<Lsn>,
+    pub(super) vdl_requested_at_lsn: Cell<Lsn>,
     is_active: Cell<bool>,
     /// Whether coalescing is waiting for a newer VDL or read floor to be persisted, for a segment to receive missing
     /// records, or for a read to release the log chunk that is to be coalesced.
@@ -87,9 +87,9 @@ pub(super) struct CoalesceState {
     is_rejecting_out_of_order: Cell<bool>,
     /// The periodic tick after which coalescing last ran on an idle shard, and how many more page images it may write
     /// before the next tick.
-    idle_budget: Cell<(u64, usize)>,
+    idle_tick_and_image_budget: Cell<(u64, usize)>,
     /// Whether a tail (log-only) segment may have accumulated enough old records to drop since the last check.
-    is_trim_due: Cell<bool>,
+    is_tail_trim_due: Cell<bool>,
 }
 
 impl CoalesceState {
@@ -100,12 +100,12 @@ impl CoalesceState {
 
     /// Returns whether coalescing has been blocked since the last call. If so, the caller must wake the background
     /// loop.
-    pub(super) fn take_blocked(&self) -> bool {
+    pub(super) fn take_was_blocked(&self) -> bool {
         self.is_blocked.take()
     }
 
     /// Whether the background loop still had work to do at the end of its last time slice.
-    pub(super) fn has_yielded(&self) -> bool {
+    pub(super) fn has_work_left_after_slice(&self) -> bool {
         self.has_yielded.get()
     }
 
@@ -114,30 +114,30 @@ impl CoalesceState {
     }
 
     /// Counts one page image against the limit on images that coalescing may write per tick while the shard is idle.
-    pub(super) fn spend_idle_budget(&self) {
-        self.idle_budget.update(|(tick, left)| (tick, left.saturating_sub(1)));
+    pub(super) fn spend_idle_image_budget(&self) {
+        self.idle_tick_and_image_budget.update(|(tick, left)| (tick, left.saturating_sub(1)));
     }
 
     /// Makes the next pass of the background loop check whether tail (log-only) segments can be trimmed.
-    pub(super) fn request_trim(&self) {
-        self.is_trim_due.set(true);
+    pub(super) fn request_tail_segment_trim(&self) {
+        self.is_tail_trim_due.set(true);
     }
 
-    /// Returns whether `request_trim` has been called since the last call.
+    /// Returns whether `request_tail_segment_trim` has been called since the last call.
     pub(super) fn take_trim_request(&self) -> bool {
-        self.is_trim_due.take()
+        self.is_tail_trim_due.take()
     }
 }
 
 impl<S: Storage> Shard<S> {
     /// Runs background work whenever it is signalled, until the handle is closed.
     pub(super) async fn background_loop(&self) -> Result<(), ShardError> {
-        self.find_free_space().await?;
+        self.compute_store_free_space().await?;
         self.handle_lost_stores().await?;
         self.repairs.mark_stores_checked();
         while !self.is_closed.get() {
-            self.background_signal.wait().await;
-            self.seal_and_preallocate().await?;
+            self.background_loop_wakeup.wait().await;
+            self.seal_and_preallocate_chunks().await?;
             self.run_staging_jobs().await?;
             self.repair().await?;
             self.handle_catch_up_event(CatchUpEvent::BackgroundPassFinished);
@@ -157,25 +157,25 @@ impl<S: Storage> Shard<S> {
     /// not have to wait for it to end.
     async fn coalesce_if_due(&self) -> Result<(), ShardError> {
         let urge = self.coalesce_reason().filter(|_| !self.is_closed.get());
-        self.coalescing.is_active.set(urge.is_some());
+        self.coalesce_state.is_active.set(urge.is_some());
         let Some(urge) = urge else { return Ok(()) };
         if self.coalesce_oldest_chunk(urge).await? {
-            self.background_signal.set();
+            self.background_loop_wakeup.set();
         } else {
-            self.coalescing.is_active.set(false);
-            self.coalescing.idle_budget.set((self.handle.periodic_ticks(), 0));
+            self.coalesce_state.is_active.set(false);
+            self.coalesce_state.idle_tick_and_image_budget.set((self.handle.periodic_ticks(), 0));
         }
         Ok(())
     }
 
     /// Writes the indexes of full chunks, and keeps a spare chunk file ready.
-    pub(super) async fn seal_and_preallocate(&self) -> Result<(), ShardError> {
+    pub(super) async fn seal_and_preallocate_chunks(&self) -> Result<(), ShardError> {
         loop {
-            self.collect_discards();
+            self.queue_page_discards();
             let Some(busy) = self.log.seal_oldest_chunk().await? else { break };
             let imaged = busy.into_iter().filter(|(page, _)| !self.is_in_log_only_segment(*page));
             imaged.for_each(|(page, records)| {
-                self.coalescing.hot_pages.borrow_mut().add_records(page, records)
+                self.coalesce_state.hot_pages.borrow_mut().add_records(page, records)
             });
             yield_now().await;
         }
@@ -186,15 +186,15 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Determines the free space of every page store. That must be done before a store is first changed.
-    pub(super) async fn find_free_space(&self) -> Result<(), ShardError> {
+    pub(super) async fn compute_store_free_space(&self) -> Result<(), ShardError> {
         for (slot, node) in self.nodes.iter().enumerate() {
             if node.is_free_space_known.get() || node.needs_rebuild.get() {
                 continue;
             }
             let store = node.store.borrow().clone();
-            match store.find_free_space().await {
+            match store.scan_index_for_free_space().await {
                 Ok(()) => node.is_free_space_known.set(true),
-                Err(StoreError::Lost(_)) => self.mark_store_lost(slot),
+                Err(StoreError::Lost(_)) => self.mark_page_store_lost(slot),
                 Err(error) => return Err(error.into()),
             }
         }
@@ -203,7 +203,7 @@ impl<S: Storage> Shard<S> {
 
     fn coalesce_reason(&self) -> Option<CoalesceReason> {
         let full = self.log.full_chunk_count();
-        if full > self.coalesce_threshold() || full > 0 && self.writes.is_waiting_for_space() {
+        if full > self.coalesce_threshold_in_chunks() || full > 0 && self.writes.is_waiting_for_space() {
             return Some(CoalesceReason::LogPressure);
         }
         // Other users of this disk may need the space. This does not make a tail segment act as a full one, which would
@@ -214,19 +214,19 @@ impl<S: Storage> Shard<S> {
         // When idle, coalesce so that reads and the next startup have fewer records to apply.
         match self.nodes.len() {
             _ if full <= 1 || !self.handle.is_idle() => None,
-            1 => self.remaining_idle_budget().map(CoalesceReason::Opportunistic),
+            1 => self.remaining_idle_page_images().map(CoalesceReason::Opportunistic),
             _ => Some(CoalesceReason::Opportunistic(usize::MAX)),
         }
     }
 
     /// Returns how many more page images may be written by coalescing while idle, before the next periodic tick.
     /// Applies only to a node that is alone in its shard.
-    fn remaining_idle_budget(&self) -> Option<usize> {
+    fn remaining_idle_page_images(&self) -> Option<usize> {
         let ticks = self.handle.periodic_ticks();
-        if self.coalescing.idle_budget.get().0 != ticks {
-            self.coalescing.idle_budget.set((ticks, IDLE_IMAGES_PER_TICK));
+        if self.coalesce_state.idle_tick_and_image_budget.get().0 != ticks {
+            self.coalesce_state.idle_tick_and_image_budget.set((ticks, IDLE_PAGE_IMAGES_PER_TICK));
         }
-        Some(self.coalescing.idle_budget.get().1).filter(|left| *left > 0)
+        Some(self.coalesce_state.idle_tick_and_image_budget.get().1).filter(|left| *left > 0)
     }
 
     /// Recycles the full chunks whose contents are all stored elsewhere, such as those left by a short-lived process.
@@ -258,21 +258,21 @@ impl<S: Storage> Shard<S> {
     /// Coalesces all records in the oldest full chunk, and recycles it. Returns false if that is not possible yet.
     pub(super) async fn coalesce_oldest_chunk(&self, reason: CoalesceReason) -> Result<bool, ShardError> {
         let Some(chunk) = self.log.full_chunks().into_iter().next() else { return Ok(false) };
-        let mut limits = self.coalesce_limits(&chunk, OutOfOrderRecords::Retained);
+        let mut limits = self.coalescible_lsns_by_group(&chunk, OutOfOrderRecords::Retained);
         if matches!(limits, Err(CoalesceBlocker::MissingRecords)) && self.writes.is_waiting_for_space() {
             self.drop_out_of_order_records();
             let is_finished = Some(chunk.generation) < self.writes.partial_batch_generation();
-            limits = self.coalesce_limits(
+            limits = self.coalescible_lsns_by_group(
                 &chunk,
                 if is_finished { OutOfOrderRecords::Dropped } else { OutOfOrderRecords::Retained },
             );
         }
         let mut limits = match limits {
             Ok(limits) => limits,
-            Err(CoalesceBlocker::AwaitingPositions(lsn)) => {
+            Err(CoalesceBlocker::AwaitingVdlAndReadFloor(lsn)) => {
                 // A newer VDL or read floor is needed. Coalescing is retried once it has been persisted.
-                self.coalescing.is_blocked.set(true);
-                self.handle.request_positions(lsn);
+                self.coalesce_state.is_blocked.set(true);
+                self.handle.request_vdl_and_read_floor(lsn);
                 if self.writes.is_waiting_for_space() {
                     self.persist_received_positions();
                 }
@@ -281,7 +281,7 @@ impl<S: Storage> Shard<S> {
             // Coalescing is retried when the pin is released.
             Err(CoalesceBlocker::PinnedByTransfer) => return Ok(false),
             Err(CoalesceBlocker::MissingRecords) => {
-                self.coalescing.is_blocked.set(true);
+                self.coalesce_state.is_blocked.set(true);
                 return Ok(false);
             }
         };
@@ -292,17 +292,19 @@ impl<S: Storage> Shard<S> {
         let (pages, applied) = self.pages_to_coalesce(&chunk, &limits).await?;
         let generation = chunk.generation;
         drop(chunk);
-        if self.update_pages(pages, applied, most_images, Priority::Low).await? == UpdateOutcome::Incomplete {
+        if self.update_pages(pages, applied, most_images, PageImageWritePriority::Low).await?
+            == PageUpdateOutcome::Incomplete
+        {
             return Ok(false);
         }
         self.disk_space.set_store_full(false);
-        self.log_store_commits().await;
+        self.log_page_store_commit_numbers().await;
         let is_free = self.log.recycle(generation);
         if is_free {
             self.on_chunk_recycled();
         } else {
             // A read is still using the chunk. The next write triggers a retry.
-            self.coalescing.is_blocked.set(true);
+            self.coalesce_state.is_blocked.set(true);
         }
         Ok(is_free)
     }
@@ -312,7 +314,7 @@ impl<S: Storage> Shard<S> {
     pub(super) fn could_aborting_transfers_free_space(&self) -> bool {
         let is_pinned = |chunk: &Chunk| {
             matches!(
-                self.coalesce_limits(chunk, OutOfOrderRecords::Dropped),
+                self.coalescible_lsns_by_group(chunk, OutOfOrderRecords::Dropped),
                 Err(CoalesceBlocker::PinnedByTransfer)
             )
         };
@@ -326,7 +328,7 @@ impl<S: Storage> Shard<S> {
     fn exclude_log_only_segments(
         &self,
         chunk: &Chunk,
-        limits: &mut CoalesceLimits,
+        limits: &mut CoalesceLsnByGroup,
         reason: CoalesceReason,
     ) -> bool {
         let mut is_shed = true;
@@ -350,11 +352,11 @@ impl<S: Storage> Shard<S> {
     fn persist_received_positions(&self) {
         for (slot, node) in self.nodes.iter().enumerate() {
             for core in node.segments.borrow_mut().values_mut() {
-                core.persist_received_positions();
+                core.persist_vdl_and_read_floor();
                 self.process_outputs(slot, core);
             }
         }
-        if self.writes.pending.borrow().has_urgent_writes() {
+        if self.writes.pending_writes.borrow().has_urgent_writes() {
             self.writes.wake();
         }
     }
@@ -366,15 +368,17 @@ impl<S: Storage> Shard<S> {
         for node in &self.nodes {
             node.segments.borrow_mut().values_mut().for_each(|core| any |= core.drop_records_above_gap());
         }
-        self.coalescing.is_rejecting_out_of_order.set(self.coalescing.is_rejecting_out_of_order.get() || any);
+        self.coalesce_state
+            .is_rejecting_out_of_order
+            .set(self.coalesce_state.is_rejecting_out_of_order.get() || any);
     }
 
     /// Resumes accepting records that leave a gap in a segment's log, once half of the shard's log is free.
     fn resume_out_of_order_records(&self) {
-        if self.coalescing.is_rejecting_out_of_order.get()
+        if self.coalesce_state.is_rejecting_out_of_order.get()
             && self.log.available_chunk_count() >= self.log.full_chunks().len()
         {
-            self.coalescing.is_rejecting_out_of_order.set(false);
+            self.coalesce_state.is_rejecting_out_of_order.set(false);
             for node in &self.nodes {
                 node.segments.borrow_mut().values_mut().for_each(SegmentCore::allow_gaps);
             }
@@ -386,25 +390,25 @@ impl<S: Storage> Shard<S> {
     ///
     /// A segment that is behind the other segments in the shard does not block their coalescing. It receives their page
     /// images, and continues from the LSN of those images.
-    fn coalesce_limits(
+    fn coalescible_lsns_by_group(
         &self,
         chunk: &Chunk,
         waiting: OutOfOrderRecords,
-    ) -> Result<CoalesceLimits, CoalesceBlocker> {
-        let mut limits = CoalesceLimits::new();
+    ) -> Result<CoalesceLsnByGroup, CoalesceBlocker> {
+        let mut limits = CoalesceLsnByGroup::new();
         for (pg, _, high) in chunk.lsn_ranges() {
             let Some(best) = self.highest_scl(pg, high, waiting)? else { continue };
             // Records above this were truncated by a recovery, or were never acknowledged by any node.
             let needed = high.min(best);
             for node in &self.nodes {
-                let Some(known) = self.safe_image_lsn(node, pg) else { continue };
+                let Some(known) = self.max_safe_image_lsn(node, pg) else { continue };
                 if known < needed {
-                    return Err(CoalesceBlocker::AwaitingPositions(needed));
+                    return Err(CoalesceBlocker::AwaitingVdlAndReadFloor(needed));
                 }
                 let lowest = limits.entry(pg).or_insert(best);
                 *lowest = (*lowest).min(known);
             }
-            if let Some(pin) = self.pinned_lsn(pg) {
+            if let Some(pin) = self.min_transfer_lsn(pg) {
                 if pin < needed {
                     return Err(CoalesceBlocker::PinnedByTransfer);
                 }
@@ -427,7 +431,7 @@ impl<S: Storage> Shard<S> {
             let (by_group, segments) = (node.segment_by_group.borrow(), node.segments.borrow());
             let Some(core) = by_group.get(&pg).and_then(|segment| segments.get(segment)) else { continue };
             let waits = core
-                .waiting_extents()
+                .extents_above_scl()
                 .take_while(|(first, ..)| waiting == OutOfOrderRecords::Retained && *first <= high);
             top = waits.map(|(_, last, _)| last).fold(top.max(core.scl()), Lsn::max);
             if !node.needs_rebuild.get() {
@@ -445,10 +449,10 @@ impl<S: Storage> Shard<S> {
     /// Returns the highest LSN that a protection group's page images may contain, according to this node. No recovery
     /// can truncate records up to that LSN, and no reader needs an older page version. Returns `None` if the node has
     /// no segment of the group, or the segment has left the group or is behind the existing images.
-    pub(super) fn safe_image_lsn(&self, node: &Node<S>, pg: PgId) -> Option<Lsn> {
+    pub(super) fn max_safe_image_lsn(&self, node: &Node<S>, pg: PgId) -> Option<Lsn> {
         let (by_group, segments) = (node.segment_by_group.borrow(), node.segments.borrow());
         let core = by_group.get(&pg).and_then(|segment| segments.get(segment))?;
-        if core.is_retired() || core.scl() < self.max_applied_lsn(pg) {
+        if core.is_removed_from_group() || core.scl() < self.max_applied_lsn(pg) {
             // The segment is behind the images, and serves nothing of the group until it has caught up completely.
             return None;
         }
@@ -475,12 +479,13 @@ impl<S: Storage> Shard<S> {
     async fn pages_to_coalesce(
         &self,
         chunk: &std::rc::Rc<Chunk>,
-        limits: &CoalesceLimits,
-    ) -> Result<(BTreeMap<PageId, ImageTarget>, BTreeMap<PgId, Lsn>), ShardError> {
+        limits: &CoalesceLsnByGroup,
+    ) -> Result<(BTreeMap<PageId, PageImageLsnTarget>, BTreeMap<PgId, Lsn>), ShardError> {
         let mut applied: BTreeMap<PgId, Lsn> = BTreeMap::new();
         let mut pages = BTreeMap::new();
         let mut want = |page: PageId, pg: PgId, min_lsn: Lsn| {
-            let wanted = pages.entry(page).or_insert(ImageTarget { pg, min_lsn, max_lsn: limits[&pg] });
+            let wanted =
+                pages.entry(page).or_insert(PageImageLsnTarget { pg, min_lsn, max_lsn: limits[&pg] });
             wanted.min_lsn = wanted.min_lsn.max(min_lsn);
         };
         let group_of = |page: PageId| self.pg_of_page(page).filter(|pg| limits.contains_key(pg));
@@ -517,7 +522,7 @@ impl<S: Storage> Shard<S> {
             yield_now().await;
             for (count, entry) in (1_usize..).zip(self.log.index_entries(&later).await?) {
                 if count.is_multiple_of(ENTRIES_PER_YIELD) {
-                    yield_if_due().await;
+                    yield_if_time_slice_used().await;
                 }
                 let Some(pg) = group_of(entry.page) else { continue };
                 if is_lower(&pg, entry.lsn) && !self.is_truncated_on_any_node(pg, entry.lsn) {
@@ -539,7 +544,7 @@ impl<S: Storage> Shard<S> {
     /// Writes the page stores' commit sequence numbers to the log, and waits until they are durable. Required before a
     /// chunk is recycled. If a store later falls back to an older superblock, the logged number reveals that the store
     /// lacks the recycled chunk's records.
-    pub(super) async fn log_store_commits(&self) {
+    pub(super) async fn log_page_store_commit_numbers(&self) {
         if !self.is_running.get() || self.is_closed.get() {
             // The state at the start of the next generation will record them.
             return;
@@ -547,8 +552,8 @@ impl<S: Storage> Shard<S> {
         for (slot, node) in self.nodes.iter().enumerate() {
             let store = node.store.borrow();
             let mut items = Vec::new();
-            put_store_item(&mut items, (store.store_id(), store.commit_sequence()));
-            self.writes.pending.borrow_mut().push_store_commit(slot, items);
+            put_page_store_item(&mut items, (store.store_id(), store.commit_sequence()));
+            self.writes.pending_writes.borrow_mut().push_store_commit(slot, items);
         }
         self.writes.wake();
         self.writes.wait_for_store_commits().await;

@@ -17,10 +17,10 @@ use super::materialise::MaterialiseError;
 use crate::error::ShardError;
 use crate::page_work::PageJobPool;
 use crate::signal::yield_now;
-use crate::time_slice::yield_if_due;
+use crate::time_slice::yield_if_time_slice_used;
 
 /// The maximum number of pages of one request that are read concurrently.
-const CONCURRENT_PAGES: usize = 4;
+const MAX_CONCURRENT_PAGE_READS: usize = 4;
 
 impl<S: Storage> Shard<S> {
     pub(super) async fn report_page_copies(
@@ -29,13 +29,14 @@ impl<S: Storage> Shard<S> {
         to: SenderId,
         range: ReadRange,
     ) -> Result<(), ShardError> {
-        let ReadRange { first_read, page_mask, reply_format, .. } = range;
+        let ReadRange { first_page_request: first_read, page_mask, reply_format, .. } = range;
         let (pg, mut report, mut last) = (first_read.to.pg, CopyReport::default(), first_read.page);
         let replay = async |page: PageId| {
             (page, self.replay_local_page_copy(slot, pg, page, first_read.read_point).await)
         };
-        let mut pages =
-            stream::iter(ReadRange::pages(first_read.page, page_mask)).map(replay).buffered(CONCURRENT_PAGES);
+        let mut pages = stream::iter(ReadRange::pages(first_read.page, page_mask))
+            .map(replay)
+            .buffered(MAX_CONCURRENT_PAGE_READS);
         while let Some((page, replayed)) = pages.next().await {
             match replayed {
                 Ok(replay) => report.copies.push(Some(PageCopy::new(replay, reply_format))),
@@ -74,15 +75,15 @@ impl<S: Storage> Shard<S> {
         upto: Lsn,
     ) -> Result<PageReplay, MaterialiseError> {
         let attempt = async || {
-            let image = self.stored_image(PageJobPool::INLINE, slot, page).await?;
+            let image = self.stored_image(PageJobPool::RUN_INLINE, slot, page).await?;
             if image.lsn() > upto {
                 return Err(MaterialiseError::ImageTooNew(image.lsn()));
             }
             let found = self.find_records(pg, page, image.lsn(), upto).await?;
-            Ok(self.replay_records_at(PageJobPool::INLINE, slot, pg, image, &found).await?.0)
+            Ok(self.replay_records_at(PageJobPool::RUN_INLINE, slot, pg, image, &found).await?.0)
         };
         loop {
-            yield_if_due().await;
+            yield_if_time_slice_used().await;
             let contained = self.applied_lsn(slot, pg);
             let replayed = attempt().await;
             // Check that no records were recycled during the read (README, rule 21).

@@ -8,8 +8,8 @@ use redoubt_protocol::{NodeId, SegmentCore};
 use super::read_loop::ReadState;
 use super::{Node, RESERVED_CHUNKS, Shard, ShardOptions};
 use crate::error::ShardError;
-use crate::inbox::{Outbound, ShardHandle};
-use crate::log::block::MAX_NODES;
+use crate::inbox::{OutboundTransport, ShardHandle};
+use crate::log::block::MAX_NODES_PER_LOG;
 use crate::log::bytes::{u16_at, u32_at, u64_at};
 use crate::log::error::LogError;
 use crate::log::position::LogId;
@@ -20,7 +20,7 @@ pub(super) const IDENTITY_FILE_NAME: &str = "shard";
 const MAGIC: u32 = u32::from_le_bytes(*b"RdSh");
 /// The format version of a shard's identity file. Version 1 does not record the number of page stores, because each
 /// node has its own.
-const VERSION: u32 = 2;
+const IDENTITY_FILE_VERSION: u32 = 2;
 
 /// A shard's persistent identity and layout, written when it is created.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub struct ShardIdentity {
     /// The log's random ID.
     pub log_id: u64,
     /// The size of a log chunk.
-    pub chunk_bytes: usize,
+    pub log_chunk_bytes: usize,
     /// The nodes, each with the random ID of its page store. A damaged store is replaced under a new ID, so that an old
     /// file is never mistaken for the new one.
     pub nodes: Vec<(NodeId, u64)>,
@@ -41,9 +41,9 @@ impl ShardIdentity {
     fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         out.extend_from_slice(&MAGIC.to_le_bytes());
-        out.extend_from_slice(&VERSION.to_le_bytes());
+        out.extend_from_slice(&IDENTITY_FILE_VERSION.to_le_bytes());
         out.extend_from_slice(&self.log_id.to_le_bytes());
-        out.extend_from_slice(&(self.chunk_bytes as u64).to_le_bytes());
+        out.extend_from_slice(&(self.log_chunk_bytes as u64).to_le_bytes());
         for (node, store_id) in &self.nodes {
             out.extend_from_slice(&node.get().to_le_bytes());
             out.extend_from_slice(&store_id.to_le_bytes());
@@ -57,18 +57,18 @@ impl ShardIdentity {
         let (nodes, rest) = nodes.as_chunks::<10>();
         let store_count = match (u32_at(head, 4), rest) {
             (1, []) => nodes.len(),
-            (VERSION, [stores]) => usize::from(*stores),
+            (IDENTITY_FILE_VERSION, [stores]) => usize::from(*stores),
             _ => return None,
         };
         let chunk_bytes = usize::try_from(u64_at(head, 16)).ok()?;
         let sound = u32_at(head, 0) == MAGIC
             && (1..=nodes.len()).contains(&store_count)
-            && (1..=MAX_NODES).contains(&nodes.len())
+            && (1..=MAX_NODES_PER_LOG).contains(&nodes.len())
             && (MIN_CHUNK_BYTES..1 << 32).contains(&chunk_bytes)
             && chunk_bytes.is_multiple_of(redoubt_io::IO_ALIGNMENT);
         sound.then(|| Self {
             log_id: u64_at(head, 8),
-            chunk_bytes,
+            log_chunk_bytes: chunk_bytes,
             store_count,
             nodes: nodes.iter().map(|node| (NodeId::new(u16_at(node, 0)), u64_at(node, 2))).collect(),
         })
@@ -89,13 +89,13 @@ impl ShardIdentity {
     }
 
     pub(crate) fn log_config(&self, options: &ShardOptions) -> LogConfig {
-        let chunks = options.log_bytes / self.chunk_bytes as u64;
+        let chunks = options.log_bytes / self.log_chunk_bytes as u64;
         LogConfig {
             log_id: LogId::new(self.log_id),
-            chunk_bytes: self.chunk_bytes,
+            chunk_bytes: self.log_chunk_bytes,
             max_chunks: u32::try_from(chunks).unwrap_or(u32::MAX).max(RESERVED_CHUNKS as u32 + 2),
             nodes: self.nodes.iter().map(|(node, _)| *node).collect(),
-            cached_blocks: options.cached_blocks,
+            max_cached_blocks: options.cached_blocks,
             tail_cache_bytes: options.tail_cache_bytes,
             cipher: options.cipher,
         }
@@ -127,9 +127,12 @@ impl<S: Storage> Shard<S> {
         identity: ShardIdentity,
         options: ShardOptions,
         handle: ShardHandle,
-        outbound: Box<dyn Outbound>,
+        outbound: Box<dyn OutboundTransport>,
     ) -> Result<Self, ShardError> {
-        assert!((1..=MAX_NODES).contains(&identity.nodes.len()), "a shard has one to {MAX_NODES} nodes");
+        assert!(
+            (1..=MAX_NODES_PER_LOG).contains(&identity.nodes.len()),
+            "a shard has one to {MAX_NODES_PER_LOG} nodes"
+        );
         if ShardIdentity::read(&*storage).await?.is_some() {
             return Err(ShardError::AlreadyExists);
         }
@@ -144,7 +147,7 @@ impl<S: Storage> Shard<S> {
         }
         Node::add_nodes_sharing_stores(&mut nodes, &identity);
         let shard = Self::assemble(storage, log, nodes, options, identity, handle, outbound);
-        shard.begin_generation().await?;
+        shard.start_new_log_chunk().await?;
         if !shard.log.ensure_free_chunks(RESERVED_CHUNKS).await? {
             return Err(LogError::Full.into());
         }
@@ -160,28 +163,28 @@ impl<S: Storage> Shard<S> {
         options: ShardOptions,
         identity: ShardIdentity,
         handle: ShardHandle,
-        outbound: Box<dyn Outbound>,
+        outbound: Box<dyn OutboundTransport>,
     ) -> Self {
         Self {
             catch_up: redoubt_protocol::CatchUp::new(nodes.len(), outbound.has_remote_peers()).into(),
-            transfers: Default::default(),
+            transfer_buffers: Default::default(),
             storage,
             log,
             nodes,
             options,
             identity: identity.into(),
             handle,
-            outbound,
+            outbound_transport: outbound,
             outgoing: Default::default(),
             writes: Default::default(),
             reads: ReadState::new(options.cached_pages),
-            coalescing: Default::default(),
+            coalesce_state: Default::default(),
             disk_space: Default::default(),
-            reclaim: Default::default(),
+            reclaim_state: Default::default(),
             repairs: Default::default(),
-            background_signal: Default::default(),
+            background_loop_wakeup: Default::default(),
             checkpoint: Default::default(),
-            segment_slot_hints: std::array::from_fn(|_| Default::default()),
+            node_index_hints_by_segment: std::array::from_fn(|_| Default::default()),
             is_running: Default::default(),
             is_closed: Default::default(),
             #[cfg(feature = "injected-bugs")]
@@ -224,8 +227,9 @@ impl<S: Storage> Node<S> {
     /// Whether the node's segment has left its protection group, so that its records need not be kept.
     pub(super) fn is_segment_retired(&self, pg: redoubt_page::PgId) -> bool {
         let segment = self.segment_by_group.borrow().get(&pg).copied();
-        segment
-            .is_some_and(|segment| self.segments.borrow().get(&segment).is_some_and(SegmentCore::is_retired))
+        segment.is_some_and(|segment| {
+            self.segments.borrow().get(&segment).is_some_and(SegmentCore::is_removed_from_group)
+        })
     }
 
     /// Adds a segment to the node. If the node has an earlier segment of the same protection group, that segment has

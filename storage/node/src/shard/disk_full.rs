@@ -4,8 +4,8 @@ use std::cell::Cell;
 
 use redoubt_io::Storage;
 use redoubt_protocol::{
-    Address, DISK_FULL_NOTICE_ID, DISK_LOW_NOTICE_ID, Message, RejectReason, Rejected, RequestId,
-    USE_RESERVE_DURATION, USE_RESERVE_REQUEST_ID,
+    Address, DISK_FULL_NOTICE_ID, DISK_LOW_NOTICE_ID, DISK_RESERVE_USE_DURATION, Message, RejectReason,
+    Rejected, RequestId, USE_DISK_RESERVE_REQUEST_ID,
 };
 
 use super::Shard;
@@ -18,10 +18,10 @@ pub(super) struct DiskSpaceState {
     /// The periodic tick at which free disk space was last checked.
     last_check_tick: Cell<Option<u64>>,
     /// The periodic tick at which writers were last notified that the disk is full.
-    full_report_tick: Cell<Option<u64>>,
+    last_disk_full_notice_tick: Cell<Option<u64>>,
     /// The periodic tick at which a writer last asked to use reserved space. A writer asks in order to write records
     /// that will free space.
-    reserve_request_tick: Cell<Option<u64>>,
+    last_disk_reserve_request_tick: Cell<Option<u64>>,
 }
 
 impl DiskSpaceState {
@@ -57,13 +57,13 @@ impl<S: Storage> Shard<S> {
         let is_full = self.log.is_device_full()
             || self.disk_space.is_store_full()
             || self.writes.is_waiting_for_space() && self.is_reserved_disk_space_in_use();
-        if !is_full && self.disk_space.full_report_tick.take().is_some() {
+        if !is_full && self.disk_space.last_disk_full_notice_tick.take().is_some() {
             tracing::info!("the disk has free space again");
         }
         if !is_full || !self.writes.is_waiting_for_space() || self.will_space_be_freed() {
             return;
         }
-        match self.disk_space.full_report_tick.replace(Some(ticks)) {
+        match self.disk_space.last_disk_full_notice_tick.replace(Some(ticks)) {
             Some(told_at) if told_at == ticks => return,
             Some(_) => {}
             None => tracing::error!("the disk is full; writes wait until space is freed"),
@@ -76,52 +76,53 @@ impl<S: Storage> Shard<S> {
     ///
     /// The log's reserved chunks are used first, because the disk's reserved space may be shared with other nodes and
     /// could run out before a quorum has stored the records.
-    pub(super) fn unlock_reserve_if_requested(&self, message: &Message) {
-        if !matches!(message, Message::StatusRequest(ask) if ask.request == USE_RESERVE_REQUEST_ID) {
+    pub(super) fn allow_reserved_space_if_requested(&self, message: &Message) {
+        if !matches!(message, Message::StatusRequest(ask) if ask.request == USE_DISK_RESERVE_REQUEST_ID) {
             return;
         }
         let (was_open, now) = (self.is_log_reserve_unlocked(), Some(self.handle.periodic_ticks()));
-        if self.disk_space.reserve_request_tick.replace(now) != now
+        if self.disk_space.last_disk_reserve_request_tick.replace(now) != now
             && was_open
             && self.writes.is_waiting_for_space()
             && let Some(reserve) = self.storage.disk_reserve()
         {
-            reserve.unlock_temporarily(USE_RESERVE_DURATION);
-            self.background_signal.set();
+            reserve.unlock_temporarily(DISK_RESERVE_USE_DURATION);
+            self.background_loop_wakeup.set();
         }
     }
 
     /// Whether a writer has recently requested the use of reserved space. Its records may then fill most of one of the
     /// log's reserved chunks.
     pub(super) fn is_log_reserve_unlocked(&self) -> bool {
-        let asked_at = self.disk_space.reserve_request_tick.get();
-        asked_at.is_some_and(|nudge| self.handle.periodic_ticks() < nudge + USE_RESERVE_DURATION.as_secs())
+        let asked_at = self.disk_space.last_disk_reserve_request_tick.get();
+        asked_at
+            .is_some_and(|nudge| self.handle.periodic_ticks() < nudge + DISK_RESERVE_USE_DURATION.as_secs())
     }
 
     /// Whether the page files have grown into the disk space that is normally kept free. Free log chunks must then be
     /// deleted to restore that space. Writers' records may therefore not start a new chunk, even if a free one exists.
     pub(super) fn is_reserved_disk_space_in_use(&self) -> bool {
-        self.storage.disk_reserve().is_some_and(|reserve| reserve.is_used_while_locked())
+        self.storage.disk_reserve().is_some_and(|reserve| reserve.is_reserve_used_without_permission())
     }
 
     fn will_space_be_freed(&self) -> bool {
         // Coalescing ends with a write to the log, which may need a free chunk.
         let can_finish = !self.disk_space.is_store_full() && self.log.free_chunk_count() > 0;
-        self.coalescing.is_active() && can_finish || self.has_surplus_log_files()
+        self.coalesce_state.is_active() && can_finish || self.has_surplus_log_files()
     }
 
     fn notify_out_of_space(&self, request: RequestId) {
-        self.send_notice(|from| {
+        self.broadcast_notice(|from| {
             Message::Rejected(Rejected { from, request, reason: RejectReason::OutOfSpace })
         });
     }
 
     /// Sends a notice about the whole shard to all connected senders, using one segment as its source address.
-    pub(super) fn send_notice(&self, notice: impl Fn(Address) -> Message) {
+    pub(super) fn broadcast_notice(&self, notice: impl Fn(Address) -> Message) {
         // Prefer an active segment, because a writer does not recognise retired ones.
         let any_segment = |node: &super::Node<S>| {
             let segments = node.segments.borrow();
-            let member = segments.values().find(|core| !core.is_retired());
+            let member = segments.values().find(|core| !core.is_removed_from_group());
             member.or_else(|| segments.values().next()).map(|core| core.control_state().address)
         };
         let Some(from) = self.nodes.iter().find_map(any_segment) else { return };

@@ -25,14 +25,14 @@ use crate::pages::transfer::to_stored_page;
 const MAX_MESSAGE_PAGES: usize = 128;
 /// The maximum number of pages in one message that must be materialised by applying log records, which is much slower
 /// than reading an image.
-const MAX_MATERIALISED_PAGES: usize = 32;
+const MAX_MATERIALIZED_PAGES_PER_MESSAGE: usize = 32;
 /// How many pages are materialised concurrently, since each waits for its image and records to be read.
-const CONCURRENT_PAGES: usize = 16;
+const MAX_CONCURRENT_PAGE_BUILDS: usize = 16;
 /// The maximum number of stored pages examined for one message.
-const MAX_SCANNED_PAGES: usize = 1024;
+const MAX_SCANNED_PAGES_PER_MESSAGE: usize = 1024;
 /// A segment that is missing records from more than this many log chunks is sent pages instead, even if the log still
 /// has all the records. A frequently changed page is then sent once, rather than as many records.
-const MAX_RECORD_CATCH_UP_CHUNKS: usize = 8;
+const MAX_CHUNKS_TO_CATCH_UP_BY_RECORDS: usize = 8;
 
 /// Data that was read ahead for an outgoing page transfer.
 #[derive(Default)]
@@ -57,7 +57,7 @@ impl<S: Storage> Shard<S> {
         let (segment, above) = requested;
         let mut segments = self.nodes[slot].segments.borrow_mut();
         let Some(core) = segments.get_mut(&segment) else { return };
-        core.offer_images(to, peer, epochs, above);
+        core.offer_page_images(to, peer, epochs, above);
         self.process_outputs(slot, core);
     }
 
@@ -65,16 +65,16 @@ impl<S: Storage> Shard<S> {
     /// many log chunks hold records that the peer lacks and that this node has already coalesced.
     pub(super) fn is_peer_far_behind(&self, pg: PgId, above: Lsn, coalesced: Lsn) -> bool {
         above < coalesced
-            && self.log.chunks_overlapping(pg, above, coalesced).len() > MAX_RECORD_CATCH_UP_CHUNKS
+            && self.log.chunks_overlapping(pg, above, coalesced).len() > MAX_CHUNKS_TO_CATCH_UP_BY_RECORDS
     }
 
     /// Sends a peer one message of page images, and prepares the next message while that one is in transit.
-    pub(super) async fn serve_images(&self, to: SenderId, request: Images) -> Result<(), ShardError> {
+    pub(super) async fn serve_page_images(&self, to: SenderId, request: Images) -> Result<(), ShardError> {
         let id = TransferId::from_message(&request);
         if let Some(slot) = self.slot_of_segment(request.from) {
             self.send_and_read_ahead(slot, to, request).await?;
         }
-        self.handle_catch_up_event(CatchUpEvent::ServingEnded(id));
+        self.handle_catch_up_event(CatchUpEvent::ServePagesFinished(id));
         Ok(())
     }
 
@@ -85,7 +85,7 @@ impl<S: Storage> Shard<S> {
         request: Images,
     ) -> Result<(), ShardError> {
         let ahead = self.with_read_ahead(&request, |ahead| ahead.next_message.take());
-        let position = |message: &Images| (message.read_point, message.changed_after, message.first_page);
+        let position = |message: &Images| (message.read_point, message.changed_after_lsn, message.first_page);
         let made = match ahead.filter(|ahead| position(ahead) == position(&request)) {
             Some(Images { images, next_page, .. }) => Some(Images { images, next_page, ..request.clone() }),
             None => self.make_images_message(slot, request.clone()).await?,
@@ -103,11 +103,17 @@ impl<S: Storage> Shard<S> {
     }
 
     fn with_read_ahead<T>(&self, request: &Images, change: impl FnOnce(&mut DonorReadAhead) -> T) -> T {
-        change(self.transfers.read_ahead.borrow_mut().entry(TransferId::from_message(request)).or_default())
+        change(
+            self.transfer_buffers
+                .read_ahead
+                .borrow_mut()
+                .entry(TransferId::from_message(request))
+                .or_default(),
+        )
     }
 
     async fn make_images_message(&self, slot: usize, offer: Images) -> Result<Option<Images>, ShardError> {
-        let made = self.collect_images(slot, &offer).await?;
+        let made = self.collect_page_images(slot, &offer).await?;
         Ok(made.map(|(images, next_page)| Images {
             images: PageImages::StoredForm(images),
             next_page,
@@ -118,29 +124,30 @@ impl<S: Storage> Shard<S> {
     /// Returns the page images for one message of a transfer, and the page at which the next message starts. Returns
     /// `None` if they are damaged or no longer available at the requested LSN; the peer then retries or requests them
     /// from another node.
-    async fn collect_images(
+    async fn collect_page_images(
         &self,
         slot: usize,
         offer: &Images,
     ) -> Result<Option<(Vec<StoredPage>, Option<PageId>)>, ShardError> {
         let (pg, node) = (offer.to.pg, &self.nodes[slot]);
-        let Some(end) = node.segments.borrow().get(&offer.from).map(|core| core.control_state().pages().end)
+        let Some(end) =
+            node.segments.borrow().get(&offer.from).map(|core| core.control_state().page_range().end)
         else {
             return Ok(None);
         };
         let changed = self.find_pages_changed_in_log(slot, offer, end).await?;
-        let (in_log, known_end) = (&changed.pages, changed.range.end);
+        let (in_log, known_end) = (&changed.pages, changed.page_range.end);
         let store = Rc::clone(&node.store.borrow());
         let first = offer.first_page.get();
-        let stored = match store.page_ids_in_range(first..known_end, MAX_SCANNED_PAGES).await {
+        let stored = match store.page_ids_in_range(first..known_end, MAX_SCANNED_PAGES_PER_MESSAGE).await {
             Ok(stored) => stored,
             Err(StoreError::Lost(_)) => {
-                self.mark_store_lost(slot);
+                self.mark_page_store_lost(slot);
                 return Ok(None);
             }
             Err(error) => return Err(error.into()),
         };
-        let full = stored.last().filter(|_| stored.len() == MAX_SCANNED_PAGES);
+        let full = stored.last().filter(|_| stored.len() == MAX_SCANNED_PAGES_PER_MESSAGE);
         let stop = full.map_or(known_end, |last| last.get() + 1);
         let mut pages = stored;
         pages.extend(in_log.range(offer.first_page..).take_while(|page| page.get() < stop));
@@ -151,15 +158,15 @@ impl<S: Storage> Shard<S> {
         let (mut made_count, mut rest) = (0, &pages[..]);
         while let Some(next) = rest.first() {
             let room = most_pages - images.len();
-            if room == 0 || made_count == MAX_MATERIALISED_PAGES {
+            if room == 0 || made_count == MAX_MATERIALIZED_PAGES_PER_MESSAGE {
                 return Ok(Some((images, Some(*next))));
             }
             let may_be_made = |page: &&PageId| {
                 made_count += usize::from(in_log.contains(page));
-                made_count <= MAX_MATERIALISED_PAGES
+                made_count <= MAX_MATERIALIZED_PAGES_PER_MESSAGE
             };
             let (some, later) = rest.split_at(rest.iter().take(room).take_while(may_be_made).count());
-            made_count = made_count.min(MAX_MATERIALISED_PAGES);
+            made_count = made_count.min(MAX_MATERIALIZED_PAGES_PER_MESSAGE);
             let made = self.read_transfer_pages(slot, offer, some, in_log).await;
             // Images may have advanced past the transfer's LSN while it was not pinned.
             if self.applied_lsn(slot, pg) > offer.read_point {
@@ -191,29 +198,30 @@ impl<S: Storage> Shard<S> {
     ) -> Result<Vec<StoredPage>, (PageId, MaterialiseError)> {
         let stored: Vec<PageId> = pages.iter().filter(|page| !in_log.contains(page)).copied().collect();
         let store = Rc::clone(&self.nodes[slot].store.borrow());
-        let mut images = match store.read_stored_pages(&stored, offer.changed_after).await {
+        let mut images = match store.read_stored_pages(&stored, offer.changed_after_lsn).await {
             Ok(read) => read,
             Err(StoreError::Corrupt(page)) => return Err((page, MaterialiseError::DamagedImage)),
             Err(StoreError::Lost(_)) => {
-                self.mark_store_lost(slot);
+                self.mark_page_store_lost(slot);
                 return Err((pages[0], MaterialiseError::LostStore));
             }
             Err(error) => return Err((pages[0], MaterialiseError::Shard(error.into()))),
         };
-        let work = &self.handle.page_work;
+        let work = &self.handle.page_job_pool;
         let make = async |page: &PageId| {
             let made = self
                 .materialise_page(work, slot, offer.to.pg, *page, offer.read_point)
                 .await
                 .map_err(|error| (*page, error))?;
-            Ok(if made.lsn() > offer.changed_after {
+            Ok(if made.lsn() > offer.changed_after_lsn {
                 Some(work.run(move || to_stored_page(made)).await)
             } else {
                 None
             })
         };
         let logged = stream::iter(pages.iter().filter(|page| in_log.contains(page)));
-        let made: Vec<Option<StoredPage>> = logged.map(make).buffered(CONCURRENT_PAGES).try_collect().await?;
+        let made: Vec<Option<StoredPage>> =
+            logged.map(make).buffered(MAX_CONCURRENT_PAGE_BUILDS).try_collect().await?;
         images.extend(made.into_iter().flatten());
         images.sort_by_key(|image| image.page);
         Ok(images)
@@ -231,12 +239,14 @@ impl<S: Storage> Shard<S> {
         let (pg, first) = (offer.to.pg, offer.first_page.get());
         let known = self.with_read_ahead(offer, |ahead| ahead.changed_pages_in_log.clone());
         if let Some((_, known)) =
-            known.filter(|(at, known)| *at == offer.read_point && known.range.contains(&first))
+            known.filter(|(at, known)| *at == offer.read_point && known.page_range.contains(&first))
         {
             return Ok(known);
         }
-        let (contained, most) =
-            (self.applied_lsn(slot, pg), (self.options.cached_pages / 4).clamp(1, MAX_SCANNED_PAGES));
+        let (contained, most) = (
+            self.applied_lsn(slot, pg),
+            (self.options.cached_pages / 4).clamp(1, MAX_SCANNED_PAGES_PER_MESSAGE),
+        );
         let chunks = self.log.chunks_overlapping(pg, contained, offer.read_point);
         let found = self.log.changed_pages(chunks, first..end, most, |entry| {
             entry.lsn > contained && entry.lsn <= offer.read_point && entry.copies.contains(slot)
@@ -250,7 +260,7 @@ impl<S: Storage> Shard<S> {
 
     /// Each transfer to a peer sends pages as of a fixed LSN. Returns the lowest such LSN among a protection group's
     /// transfers. The group's page images must stay at or below it.
-    pub(super) fn pinned_lsn(&self, pg: PgId) -> Option<Lsn> {
-        self.catch_up.borrow().pinned_lsn(pg)
+    pub(super) fn min_transfer_lsn(&self, pg: PgId) -> Option<Lsn> {
+        self.catch_up.borrow().min_transfer_lsn(pg)
     }
 }

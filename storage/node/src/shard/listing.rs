@@ -35,7 +35,7 @@ pub(super) struct RecordListing {
 }
 
 impl RecordListing {
-    pub(super) fn first(&self) -> Option<RecordLocation> {
+    pub(super) fn first_record_location(&self) -> Option<RecordLocation> {
         self.entries
             .front()
             .map(|&(chunk, entry)| RecordLocation { chunk: Rc::clone(&self.chunks[chunk]), entry })

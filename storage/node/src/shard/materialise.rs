@@ -111,12 +111,12 @@ impl<S: Storage> Shard<S> {
         upto: Lsn,
         applied_lsn: Lsn,
     ) -> Result<(Page, usize), MaterialiseError> {
-        if let Some(cached) = self.reads.cached_page(page, applied_lsn, upto) {
-            if cached.complete_lsn == upto {
+        if let Some(cached) = self.reads.usable_cached_page(page, applied_lsn, upto) {
+            if cached.applied_up_to_lsn == upto {
                 return Ok((cached.page.clone(), 0));
             }
             let made =
-                self.apply_records(work, slot, pg, cached.page.clone(), cached.complete_lsn, upto).await;
+                self.apply_records(work, slot, pg, cached.page.clone(), cached.applied_up_to_lsn, upto).await;
             if made.is_ok() {
                 return made;
             }
@@ -148,7 +148,7 @@ impl<S: Storage> Shard<S> {
         match error {
             StoreError::Corrupt(_) => MaterialiseError::DamagedImage,
             StoreError::Lost(_) => {
-                self.mark_store_lost(slot);
+                self.mark_page_store_lost(slot);
                 MaterialiseError::LostStore
             }
             error => MaterialiseError::Shard(error.into()),
@@ -195,7 +195,7 @@ impl<S: Storage> Shard<S> {
         mut found: &[RecordLocation],
     ) -> Result<(PageReplay, usize), MaterialiseError> {
         let (mut replay, mut count) = (PageReplay::new(page), 0);
-        while work.is_shared() && found.len() >= MIN_OFFLOADED_RECORDS {
+        while work.uses_shared_queues() && found.len() >= MIN_OFFLOADED_RECORDS {
             // Keep all locations of one record in the same batch.
             let places = found.chunk_by(|a, b| a.entry.lsn == b.entry.lsn).take(RECORDS_PER_YIELD);
             let (some, rest) = found.split_at(places.map(<[RecordLocation]>::len).sum());
@@ -262,7 +262,7 @@ impl<S: Storage> Shard<S> {
         let on_disk =
             wanted.iter().take_while(|copies| self.log.cached_record(&copies[0], slot).is_none()).count();
         let is_unread = |copies: &&[RecordLocation]| {
-            self.coalescing.prefetched_records.borrow().record(copies[0].entry.lsn, slot).is_none()
+            self.coalesce_state.prefetched_records.borrow().record(copies[0].entry.lsn, slot).is_none()
         };
         let mut ahead = BlockReadAhead::new(wanted[..on_disk].iter().copied().filter(is_unread), slot);
         for (done, copies) in (1_usize..).zip(wanted) {
@@ -274,7 +274,8 @@ impl<S: Storage> Shard<S> {
                 visit(&record)?;
                 continue;
             }
-            if let Some(bytes) = self.coalescing.prefetched_records.borrow().record(copies[0].entry.lsn, slot)
+            if let Some(bytes) =
+                self.coalesce_state.prefetched_records.borrow().record(copies[0].entry.lsn, slot)
             {
                 let (record, _) = decode_record_prefix(bytes).map_err(|_| MaterialiseError::BrokenChain)?;
                 visit(&record)?;
@@ -359,9 +360,9 @@ impl<S: Storage> Shard<S> {
 }
 
 /// A block's address: its chunk's generation, and its offset in the chunk.
-type BlockAddress = (LogGeneration, usize);
+type LogBlockAddress = (LogGeneration, usize);
 
-fn block_address(location: &RecordLocation, slot: usize) -> BlockAddress {
+fn block_address(location: &RecordLocation, slot: usize) -> LogBlockAddress {
     (location.chunk.generation, location.entry.block_offset(slot))
 }
 
@@ -373,7 +374,7 @@ struct BlockReadAhead {
     /// The index in `planned_reads` of the first block that has not been read.
     next_read_index: usize,
     /// The most recently read blocks, with `None` for those that were damaged.
-    blocks: BTreeMap<BlockAddress, Option<Rc<BlockCopy>>>,
+    blocks: BTreeMap<LogBlockAddress, Option<Rc<BlockCopy>>>,
 }
 
 impl BlockReadAhead {

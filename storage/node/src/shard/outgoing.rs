@@ -2,7 +2,7 @@
 
 use redoubt_protocol::{Message, SenderId};
 
-use crate::inbox::Outbound;
+use crate::inbox::OutboundTransport;
 
 /// Undelivered messages, grouped by destination. There are only a few destinations.
 #[derive(Default)]
@@ -41,7 +41,7 @@ impl OutgoingMessages {
     }
 
     /// Delivers all buffered messages.
-    pub fn deliver(&mut self, outbound: &dyn Outbound) {
+    pub fn deliver(&mut self, outbound: &dyn OutboundTransport) {
         for (origin, messages) in &mut self.by_destination {
             if !messages.is_empty() {
                 outbound.deliver(*origin, messages);

@@ -18,11 +18,11 @@ const TIME_BETWEEN_PAUSES: Duration = Duration::from_millis(1);
 /// coalesce.
 const MAX_PAUSE: Duration = Duration::from_millis(16);
 /// How full the log must be, in thousandths, for coalescing to stop pausing for other threads.
-const NO_PAUSE_FILL_PERMILLE: u16 = 500;
+const STOP_PAUSING_LOG_FILL_PERMILLE: u16 = 500;
 /// CPU contention is measured over periods of at least this length.
 const MEASUREMENT_PERIOD: Duration = Duration::from_millis(50);
 /// The CPUs count as contended if the thread waited for a CPU for at least the measurement period divided by this.
-const CONTENTION_DIVISOR: u32 = 8;
+const CPU_WAIT_THRESHOLD_DIVISOR: u32 = 8;
 
 /// The operating system services that a shard needs to pace its coalescing.
 pub trait Scheduler: Send + Sync {
@@ -38,7 +38,7 @@ pub trait Scheduler: Send + Sync {
 
 /// The priority of writing page images. Work with `Low` priority pauses while other threads need the CPUs.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Priority {
+pub(super) enum PageImageWritePriority {
     Normal,
     Low,
 }
@@ -48,57 +48,62 @@ pub(super) struct CoalescePacing {
     /// When coalescing may pause next.
     next_pause_at: Duration,
     /// The start of the current period over which CPU contention is measured.
-    period_start: Duration,
+    contention_period_start: Duration,
     run_queue_time_at_start: Duration,
     appended_bytes_at_start: u64,
     /// Whether records arrived and the CPUs were contended in the last period.
-    is_contended: bool,
+    is_cpu_contended: bool,
 }
 
 impl CoalescePacing {
     fn is_pause_due(&mut self, scheduler: &dyn Scheduler, appended_bytes: u64) -> bool {
         let now = scheduler.now();
-        if now >= self.period_start + MEASUREMENT_PERIOD {
+        if now >= self.contention_period_start + MEASUREMENT_PERIOD {
             let run_queue_time = scheduler.run_queue_time();
             let waited = run_queue_time.saturating_sub(self.run_queue_time_at_start);
-            self.is_contended = appended_bytes > self.appended_bytes_at_start
-                && waited * CONTENTION_DIVISOR >= now - self.period_start;
-            (self.period_start, self.run_queue_time_at_start, self.appended_bytes_at_start) =
+            self.is_cpu_contended = appended_bytes > self.appended_bytes_at_start
+                && waited * CPU_WAIT_THRESHOLD_DIVISOR >= now - self.contention_period_start;
+            (self.contention_period_start, self.run_queue_time_at_start, self.appended_bytes_at_start) =
                 (now, run_queue_time, appended_bytes);
         }
-        self.is_contended && now >= self.next_pause_at
+        self.is_cpu_contended && now >= self.next_pause_at
     }
 }
 
 impl<S: Storage> Shard<S> {
     /// Pauses coalescing if the CPUs are contended. Called between the steps of writing page images. After a pause, the
     /// indexes of full log chunks are written at once, because that frees memory.
-    pub(super) async fn pause_if_contended(&self, priority: Priority) -> Result<(), ShardError> {
-        let Some(scheduler) = self.handle.scheduler.as_deref().filter(|_| priority == Priority::Low) else {
+    pub(super) async fn pause_if_contended(
+        &self,
+        priority: PageImageWritePriority,
+    ) -> Result<(), ShardError> {
+        let Some(scheduler) =
+            self.handle.scheduler.as_deref().filter(|_| priority == PageImageWritePriority::Low)
+        else {
             return Ok(());
         };
-        if !self.coalescing.pacing.borrow_mut().is_pause_due(scheduler, self.log.appended_bytes()) {
+        if !self.coalesce_state.pacing.borrow_mut().is_pause_due(scheduler, self.log.appended_bytes()) {
             return Ok(());
         }
-        let room_permille = NO_PAUSE_FILL_PERMILLE.saturating_sub(self.log_fill_permille());
-        if room_permille > 0 && !self.is_background_urgent() {
-            scheduler.sleep(MAX_PAUSE * room_permille.into() / NO_PAUSE_FILL_PERMILLE.into()).await;
-            self.seal_and_preallocate().await?;
+        let room_permille = STOP_PAUSING_LOG_FILL_PERMILLE.saturating_sub(self.log_fill_permille());
+        if room_permille > 0 && !self.has_urgent_background_work() {
+            scheduler.sleep(MAX_PAUSE * room_permille.into() / STOP_PAUSING_LOG_FILL_PERMILLE.into()).await;
+            self.seal_and_preallocate_chunks().await?;
         }
-        self.coalescing.pacing.borrow_mut().next_pause_at = scheduler.now() + TIME_BETWEEN_PAUSES;
+        self.coalesce_state.pacing.borrow_mut().next_pause_at = scheduler.now() + TIME_BETWEEN_PAUSES;
         Ok(())
     }
 
     /// Whether the background loop has urgent work: a shutdown, a repair, a page with many records since its last
     /// image, or a shortage of space.
-    fn is_background_urgent(&self) -> bool {
+    fn has_urgent_background_work(&self) -> bool {
         self.is_closed.get()
             || !self.is_running.get()
             || self.disk_space.is_low()
             || self.log.is_device_full()
             || !self.repairs.are_all_segments_clean()
-            || !self.transfers.staging_jobs.borrow().is_empty()
-            || self.coalescing.hot_pages.borrow().has_urgent_page
+            || !self.transfer_buffers.staging_jobs.borrow().is_empty()
+            || self.coalesce_state.hot_pages.borrow().has_urgent_page
             || !self.repairs.peer_repairs.borrow().is_empty()
             || self.repairs.has_damage()
     }

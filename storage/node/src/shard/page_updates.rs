@@ -10,7 +10,7 @@ use redoubt_page::{Lsn, Page, PageId, PgId};
 use redoubt_protocol::{SegmentCore, SegmentId};
 
 use super::materialise::MaterialiseError;
-use super::pacing::Priority;
+use super::pacing::PageImageWritePriority;
 use super::{Node, Shard};
 use crate::error::ShardError;
 use crate::page_work::PageJobPool;
@@ -18,7 +18,7 @@ use crate::pages::error::StoreError;
 use crate::pages::staging::{PageUpdate, StagedUpdates};
 use crate::pages::store::MAX_CONCURRENT_READS;
 use crate::signal::yield_now;
-use crate::time_slice::yield_if_due;
+use crate::time_slice::yield_if_time_slice_used;
 
 /// Pending page updates are written to the page stores when they reach this size in bytes, or when there are
 /// `STAGE_BATCH_PAGES` of them.
@@ -36,11 +36,11 @@ const PAGES_PER_YIELD: usize = 8;
 const LOOK_AHEAD_CHUNKS: usize = 16;
 /// When the log is this full, in thousandths, coalescing a chunk no longer includes pages from later chunks, because
 /// commits may be waiting for the chunk to be freed.
-const LOOK_AHEAD_MAX_FILL_PERMILLE: u16 = 950;
+const MAX_LOG_FILL_PERMILLE_FOR_LOOK_AHEAD: u16 = 950;
 
 /// The result of writing page images.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum UpdateOutcome {
+pub(super) enum PageUpdateOutcome {
     /// Every node with a usable page store has all the updates.
     Complete,
     /// Some page updates were not written, because space or the allowed number of images ran out, or a page has no
@@ -50,7 +50,7 @@ pub(super) enum UpdateOutcome {
 
 /// The range of LSNs that a page's stored image should be brought up to.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ImageTarget {
+pub(super) struct PageImageLsnTarget {
     pub pg: PgId,
     /// An existing page image needs no update if it already includes the record with this LSN.
     pub min_lsn: Lsn,
@@ -59,7 +59,7 @@ pub(super) struct ImageTarget {
 }
 
 /// The state of one pass of writing page updates to the stores.
-struct UpdatePass {
+struct PageUpdatePass {
     /// For each node, the page updates that are written but not committed. `None` if the node's page store is unusable,
     /// or is shared and updated by another node.
     staged_updates: Vec<Option<StagedUpdates>>,
@@ -77,15 +77,15 @@ impl<S: Storage> Shard<S> {
     /// skipped. One call therefore finds all damage, and the next call has only the skipped pages left.
     pub(super) async fn update_pages(
         &self,
-        pages: BTreeMap<PageId, ImageTarget>,
+        pages: BTreeMap<PageId, PageImageLsnTarget>,
         applied: BTreeMap<PgId, Lsn>,
         max_images: usize,
-        priority: Priority,
-    ) -> Result<UpdateOutcome, ShardError> {
+        priority: PageImageWritePriority,
+    ) -> Result<PageUpdateOutcome, ShardError> {
         let has_store = |(slot, node): (usize, &Node<S>)| {
             (node.store_owner_slot == slot && !node.needs_rebuild.get()).then(StagedUpdates::default)
         };
-        let mut imaging = UpdatePass {
+        let mut imaging = PageUpdatePass {
             staged_updates: self.nodes.iter().enumerate().map(has_store).collect(),
             pending_updates: Vec::new(),
             pending_bytes: 0,
@@ -96,7 +96,7 @@ impl<S: Storage> Shard<S> {
         // twice.
         let is_for_room = !applied.is_empty()
             && max_images == usize::MAX
-            && self.log_fill_permille() < LOOK_AHEAD_MAX_FILL_PERMILLE
+            && self.log_fill_permille() < MAX_LOG_FILL_PERMILLE_FOR_LOOK_AHEAD
             && !self.disk_space.is_low()
             && !self.disk_space.is_store_full();
         let mut ahead = Vec::from_iter(self.log.full_chunks().into_iter().skip(1).take(if is_for_room {
@@ -104,8 +104,8 @@ impl<S: Storage> Shard<S> {
         } else {
             0
         }));
-        let (mut pages, mut outcome) = (pages.into_iter(), UpdateOutcome::Complete);
-        while outcome == UpdateOutcome::Complete && imaging.remaining_page_budget > 0 && pages.len() > 0 {
+        let (mut pages, mut outcome) = (pages.into_iter(), PageUpdateOutcome::Complete);
+        while outcome == PageUpdateOutcome::Complete && imaging.remaining_page_budget > 0 && pages.len() > 0 {
             let batch = self
                 .prefetch_records(
                     &mut pages,
@@ -114,16 +114,16 @@ impl<S: Storage> Shard<S> {
                     priority,
                 )
                 .await?;
-            let made = self.update_batch(batch, &mut imaging, priority).await;
-            self.coalescing.prefetched_records.take();
+            let made = self.update_page_batch(batch, &mut imaging, priority).await;
+            self.coalesce_state.prefetched_records.take();
             outcome = made?;
         }
-        if outcome == UpdateOutcome::Complete {
+        if outcome == PageUpdateOutcome::Complete {
             outcome = self.stage_pending_updates(&mut imaging).await?;
         }
-        if outcome == UpdateOutcome::Incomplete {
+        if outcome == PageUpdateOutcome::Incomplete {
             for (node, staged) in self.nodes.iter().zip(imaging.staged_updates) {
-                staged.into_iter().for_each(|staged| node.store.borrow().abandon(staged));
+                staged.into_iter().for_each(|staged| node.store.borrow().discard_staged_updates(staged));
             }
             return Ok(outcome);
         }
@@ -131,25 +131,25 @@ impl<S: Storage> Shard<S> {
             return self
                 .commit_stores(imaging.staged_updates, &BTreeMap::new())
                 .await
-                .map(|_| UpdateOutcome::Incomplete);
+                .map(|_| PageUpdateOutcome::Incomplete);
         }
         self.commit_stores(imaging.staged_updates, &applied).await
     }
 
     /// Computes the updates for a batch of pages, and stages them whenever enough have accumulated.
-    async fn update_batch(
+    async fn update_page_batch(
         &self,
-        pages: Vec<(PageId, ImageTarget)>,
-        pass: &mut UpdatePass,
-        priority: Priority,
-    ) -> Result<UpdateOutcome, ShardError> {
-        let mut outcome = UpdateOutcome::Complete;
+        pages: Vec<(PageId, PageImageLsnTarget)>,
+        pass: &mut PageUpdatePass,
+        priority: PageImageWritePriority,
+    ) -> Result<PageUpdateOutcome, ShardError> {
+        let mut outcome = PageUpdateOutcome::Complete;
         let make = async |(page, wanted)| {
             // Otherwise all pages queued behind one that waits for the device would be processed without yielding.
-            yield_if_due().await;
+            yield_if_time_slice_used().await;
             (page, self.compute_update(page, wanted).await)
         };
-        let work = &self.handle.page_work;
+        let work = &self.handle.page_job_pool;
         let compress = async |(page, made): (PageId, Result<ComputedUpdate, ShardError>)| {
             Ok::<_, ShardError>((page, made?.compress(work, page).await))
         };
@@ -159,12 +159,12 @@ impl<S: Storage> Shard<S> {
             .map(compress)
             .buffered(work.concurrency())
             .enumerate();
-        while outcome == UpdateOutcome::Complete
+        while outcome == PageUpdateOutcome::Complete
             && pass.remaining_page_budget > 0
             && let Some((count, made)) = making.next().await
         {
             let (page, made) = made?;
-            if matches!(made, ComputedUpdate::Image(_)) && !work.is_shared()
+            if matches!(made, ComputedUpdate::Image(_)) && !work.uses_shared_queues()
                 || count.is_multiple_of(PAGES_PER_YIELD)
             {
                 yield_now().await;
@@ -172,8 +172,8 @@ impl<S: Storage> Shard<S> {
             }
             pass.has_unrecoverable_page |= matches!(made, ComputedUpdate::Unrecoverable);
             let (ComputedUpdate::Image(update) | ComputedUpdate::Delta(update)) = made else { continue };
-            self.coalescing.hot_pages.borrow_mut().remove(page);
-            self.coalescing.spend_idle_budget();
+            self.coalesce_state.hot_pages.borrow_mut().remove(page);
+            self.coalesce_state.spend_idle_image_budget();
             pass.remaining_page_budget -= 1;
             pass.pending_bytes += update.stored_bytes();
             pass.pending_updates.push(update);
@@ -187,8 +187,12 @@ impl<S: Storage> Shard<S> {
     /// Computes the update that brings a page to its target LSN, unless all page stores are already up to date. Uses
     /// the first node with undamaged copies, since nodes at the same LSN hold identical bytes. Every store is checked,
     /// because one store may be behind the others after a full disk or a crash between their commits.
-    async fn compute_update(&self, page: PageId, target: ImageTarget) -> Result<ComputedUpdate, ShardError> {
-        let ImageTarget { pg, max_lsn, .. } = target;
+    async fn compute_update(
+        &self,
+        page: PageId,
+        target: PageImageLsnTarget,
+    ) -> Result<ComputedUpdate, ShardError> {
+        let PageImageLsnTarget { pg, max_lsn, .. } = target;
         let mut any_damage = false;
         for slot in 0..self.nodes.len() {
             if self.nodes[slot].needs_rebuild.get() || !self.has_records_upto(slot, pg, max_lsn) {
@@ -196,10 +200,10 @@ impl<S: Storage> Shard<S> {
             }
             // If the stores differ, one may be ahead of this node's, and only a full image at the limit can safely
             // replace its page.
-            let made = if !any_damage && self.is_same_in_all_stores(page).await? {
+            let made = if !any_damage && self.is_page_same_in_all_stores(page).await? {
                 self.compute_update_from_node(slot, page, target).await
             } else {
-                self.image_from_node(slot, page, target).await.map(ComputedUpdate::Image)
+                self.materialize_page_from_node(slot, page, target).await.map(ComputedUpdate::Image)
             };
             match made {
                 // This store was lost meanwhile, so the others were not compared with it.
@@ -229,13 +233,13 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Whether all usable stores have the same image and delta for a page.
-    async fn is_same_in_all_stores(&self, page: PageId) -> Result<bool, ShardError> {
+    async fn is_page_same_in_all_stores(&self, page: PageId) -> Result<bool, ShardError> {
         let mut known = None;
         for (slot, store) in self.usable_stores() {
             match store.entry(page).await.map(|entry| entry.map(|entry| entry.fingerprint())) {
                 Ok(fingerprint) if *known.get_or_insert(fingerprint) == fingerprint => {}
                 Ok(_) => return Ok(false),
-                Err(StoreError::Lost(_)) => self.mark_store_lost(slot),
+                Err(StoreError::Lost(_)) => self.mark_page_store_lost(slot),
                 Err(error) => return Err(error.into()),
             }
         }
@@ -248,19 +252,19 @@ impl<S: Storage> Shard<S> {
         &self,
         slot: usize,
         page: PageId,
-        target: ImageTarget,
+        target: PageImageLsnTarget,
     ) -> Result<ComputedUpdate, MaterialiseError> {
         let (store, failed) =
             (Rc::clone(&self.nodes[slot].store.borrow()), |error| self.handle_store_error(slot, error));
         let entry = store.entry(page).await.map_err(failed)?.unwrap_or_default();
         let stored = match entry.lsn() {
             Some(lsn) => lsn,
-            None => self.stored_image(&self.handle.page_work, slot, page).await?.lsn(),
+            None => self.stored_image(&self.handle.page_job_pool, slot, page).await?.lsn(),
         };
         if stored >= target.min_lsn {
             return Ok(ComputedUpdate::UpToDate);
         }
-        if let Some(made) = self.coalescing.hot_pages.borrow_mut().take_materialised_page(page, target) {
+        if let Some(made) = self.coalesce_state.hot_pages.borrow_mut().take_materialised_page(page, target) {
             return Ok(ComputedUpdate::Image(made));
         }
         let found = self.find_records(target.pg, page, stored, target.max_lsn).await?;
@@ -270,32 +274,35 @@ impl<S: Storage> Shard<S> {
                 return Ok(ComputedUpdate::Delta(update));
             }
         }
-        let image = self.stored_image(&self.handle.page_work, slot, page).await?;
+        let image = self.stored_image(&self.handle.page_job_pool, slot, page).await?;
         let (image, count) =
-            self.apply_records_at(&self.handle.page_work, slot, target.pg, image, &found).await?;
+            self.apply_records_at(&self.handle.page_job_pool, slot, target.pg, image, &found).await?;
         Ok(if count > 0 { ComputedUpdate::Image(image) } else { ComputedUpdate::UpToDate })
     }
 
     /// Materialises a page as of `target.max_lsn` from one node's image and log records.
-    async fn image_from_node(
+    async fn materialize_page_from_node(
         &self,
         slot: usize,
         page: PageId,
-        target: ImageTarget,
+        target: PageImageLsnTarget,
     ) -> Result<Page, MaterialiseError> {
-        let image = self.stored_image(&self.handle.page_work, slot, page).await?;
+        let image = self.stored_image(&self.handle.page_job_pool, slot, page).await?;
         Ok(self
-            .apply_records(&self.handle.page_work, slot, target.pg, image, Lsn::ZERO, target.max_lsn)
+            .apply_records(&self.handle.page_job_pool, slot, target.pg, image, Lsn::ZERO, target.max_lsn)
             .await?
             .0)
     }
 
     /// Stages the pending page updates in all page stores, where they stay invisible until the commit.
-    async fn stage_pending_updates(&self, pass: &mut UpdatePass) -> Result<UpdateOutcome, ShardError> {
+    async fn stage_pending_updates(
+        &self,
+        pass: &mut PageUpdatePass,
+    ) -> Result<PageUpdateOutcome, ShardError> {
         let updates = &std::mem::take(&mut pass.pending_updates);
         pass.pending_bytes = 0;
         if updates.is_empty() {
-            return Ok(UpdateOutcome::Complete);
+            return Ok(PageUpdateOutcome::Complete);
         }
         let work = self.nodes.iter().zip(&mut pass.staged_updates).map(async |(node, staged)| {
             let store = Rc::clone(&node.store.borrow());
@@ -309,7 +316,7 @@ impl<S: Storage> Shard<S> {
             counters.images_written += stores * (updates.len() as u64 - deltas);
             counters.deltas_written += stores * deltas;
         });
-        self.seal_and_preallocate().await?;
+        self.seal_and_preallocate_chunks().await?;
         Ok(outcome)
     }
 
@@ -318,7 +325,7 @@ impl<S: Storage> Shard<S> {
         &self,
         staged: Vec<Option<StagedUpdates>>,
         applied: &BTreeMap<PgId, Lsn>,
-    ) -> Result<UpdateOutcome, ShardError> {
+    ) -> Result<PageUpdateOutcome, ShardError> {
         let contained: BTreeMap<PgId, Lsn> =
             applied.keys().map(|pg| (*pg, self.max_applied_lsn(*pg))).collect();
         let work = self.nodes.iter().zip(staged).map(|(node, staged)| {
@@ -355,7 +362,7 @@ impl<S: Storage> Shard<S> {
             core.on_coalesced(lsn);
             self.process_outputs(slot, core);
         }
-        if !self.writes.pending.borrow().is_empty() {
+        if !self.writes.pending_writes.borrow().is_empty() {
             self.writes.wake();
         }
     }
@@ -376,19 +383,19 @@ impl<S: Storage> Shard<S> {
     fn combine_store_results<T>(
         &self,
         results: Vec<Result<T, StoreError>>,
-    ) -> Result<(UpdateOutcome, Vec<Option<T>>), ShardError> {
-        let mut outcome = UpdateOutcome::Complete;
+    ) -> Result<(PageUpdateOutcome, Vec<Option<T>>), ShardError> {
+        let mut outcome = PageUpdateOutcome::Complete;
         let mut done = Vec::with_capacity(results.len());
         for (slot, result) in results.into_iter().enumerate() {
             done.push(match result {
                 Ok(value) => Some(value),
                 Err(StoreError::Full) => {
                     self.disk_space.set_store_full(true);
-                    outcome = UpdateOutcome::Incomplete;
+                    outcome = PageUpdateOutcome::Incomplete;
                     None
                 }
                 Err(StoreError::Lost(_)) => {
-                    self.mark_store_lost(slot);
+                    self.mark_page_store_lost(slot);
                     None
                 }
                 Err(error) => return Err(error.into()),
@@ -398,7 +405,7 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Marks a node's page store as damaged beyond use. The node serves no pages until the store has been rebuilt.
-    pub(super) fn mark_store_lost(&self, slot: usize) {
+    pub(super) fn mark_page_store_lost(&self, slot: usize) {
         let node = &self.nodes[slot];
         if node.needs_rebuild.replace(true) {
             return;
@@ -419,7 +426,7 @@ impl<S: Storage> Shard<S> {
         }
         self.update_counters(|counters| counters.damage_found_count += 1);
         self.update_lost_store_count();
-        self.background_signal.set();
+        self.background_loop_wakeup.set();
     }
 
     pub(super) fn update_lost_store_count(&self) {
@@ -447,7 +454,7 @@ impl ComputedUpdate {
             Self::Image(mut image) => {
                 let job = move || {
                     image.set_checksum(page);
-                    PageUpdate::image(&image)
+                    PageUpdate::from_full_image(&image)
                 };
                 ComputedUpdate::Image(work.run(job).await)
             }

@@ -67,7 +67,7 @@ impl<S: Storage> Shard<S> {
                 continue;
             };
             if wanted.received_page.is_some() {
-                self.background_signal.set();
+                self.background_loop_wakeup.set();
             } else if let Some((origin, to)) = select_peer(core, round, self) {
                 let pg_tail = wanted.min_lsn.max(self.applied_lsn(0, wanted.pg));
                 let (request, epochs) = (RequestId::new(pg_tail.get()), core.control_state().epochs());
@@ -86,7 +86,7 @@ impl<S: Storage> Shard<S> {
         core: &SegmentCore,
         read: ReadPage,
     ) {
-        let read_point = core.coalesce_limit();
+        let read_point = core.max_coalescible_lsn();
         if read_point >= read.pg_tail && core.check_page_read(&read).is_ok() {
             self.queue_read(ReadJob::Page { node_slot, to, read: ReadPage { read_point, ..read } });
         }
@@ -97,7 +97,7 @@ impl<S: Storage> Shard<S> {
         if let Some(wanted) = self.repairs.peer_repairs.borrow_mut().get_mut(&image.page_id()) {
             image.set_checksum(image.page_id());
             wanted.received_page.get_or_insert((image, Lsn::new(reply.request.get())));
-            self.background_signal.set();
+            self.background_loop_wakeup.set();
         }
     }
 
@@ -113,7 +113,7 @@ impl<S: Storage> Shard<S> {
             wanted.received_page.take_if(|(_, complete_to)| *complete_to < self.applied_lsn(0, wanted.pg));
             let given = wanted
                 .received_page
-                .take_if(|(image, _)| self.current_image_limit(wanted.pg) >= Some(image.lsn()));
+                .take_if(|(image, _)| self.current_max_image_lsn(wanted.pg) >= Some(image.lsn()));
             let is_done = given.is_some() || self.nodes[0].needs_rebuild.get() || self.is_log_only(wanted.pg);
             ready.extend(given.map(|(image, _)| image));
             !is_done && !self.is_record_truncated(0, wanted.pg, wanted.min_lsn)
@@ -123,7 +123,7 @@ impl<S: Storage> Shard<S> {
             match store.read(image.page_id()).await {
                 Ok(own) if own.as_ref().map_or(Lsn::ZERO, Page::lsn) >= image.lsn() => {}
                 Ok(_) | Err(StoreError::Corrupt(_)) => images.push(image),
-                Err(StoreError::Lost(_)) => self.mark_store_lost(0),
+                Err(StoreError::Lost(_)) => self.mark_page_store_lost(0),
                 Err(error) => return Err(error.into()),
             }
         }

@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use redoubt_page::PgId;
 use redoubt_protocol::{ControlToken, LogPositions, PersistToken, RecordBatch, SegmentId, SharedBytes};
 
-use crate::log::block::{BlockKind, MAX_NODES};
+use crate::log::block::{BlockKind, MAX_NODES_PER_LOG};
 use crate::log::compression::BlockCompressor;
-use crate::log::entry::CopySet;
+use crate::log::entry::CopyHolderSet;
 use crate::log::ring::{MAX_REUSED_VEC_CAPACITY, WriteGroup};
 
 /// When several nodes of a shard queue the same log write, the writes are merged. This is how many of the most recently
@@ -20,11 +20,11 @@ pub struct PendingWrite {
     /// The data to write.
     pub content: WriteContent,
     /// The nodes that share the write, by slot.
-    pub copies: CopySet,
+    pub sharing_nodes: CopyHolderSet,
     /// The segment that requested the write on each node, by the node's slot (index) in the shard.
-    pub segments: [SegmentId; MAX_NODES],
+    pub segment_by_node_slot: [SegmentId; MAX_NODES_PER_LOG],
     /// The token to report to each node when the write is durable, by the node's slot (index) in the shard.
-    pub tokens: [u64; MAX_NODES],
+    pub completion_tokens: [u64; MAX_NODES_PER_LOG],
 }
 
 /// The data of a pending log write.
@@ -56,7 +56,7 @@ pub enum StateWriteReason {
     /// A segment's control state has changed, and must be persisted.
     ControlState,
     /// The page store has committed a new superblock.
-    StoreCommit,
+    PageStoreCommit,
 }
 
 /// A write that has become durable.
@@ -71,7 +71,7 @@ pub enum CompletedWrite {
     /// A segment's control state is durable.
     Control(usize, SegmentId, ControlToken),
     /// The log entry that notes a commit of a node's page store has become durable.
-    StoreCommit(usize),
+    PageStoreCommit(usize),
 }
 
 impl CompletedWrite {
@@ -80,7 +80,7 @@ impl CompletedWrite {
     #[inline]
     pub fn slot_and_segment(&self) -> (usize, SegmentId) {
         match *self {
-            Self::StoreCommit(slot) => (slot, SegmentId::new(0)),
+            Self::PageStoreCommit(slot) => (slot, SegmentId::new(0)),
             Self::SegmentCreated(slot, segment)
             | Self::Positions(slot, segment, _)
             | Self::Records(slot, segment, _)
@@ -120,10 +120,10 @@ pub struct WriteBatch {
     pub groups: Vec<WriteGroup>,
     /// A pending write is split into write groups, the units that the log appends. This has one entry per group: the
     /// pending write if the group is its last, and otherwise `None`.
-    completed_by_group: Vec<Option<PendingWrite>>,
+    write_completed_by_group: Vec<Option<PendingWrite>>,
     /// How many of the first write groups (units that the log appends) are urgent. Urgent writes may use reserved log
     /// space, which ordinary records may not.
-    urgent_group_count: usize,
+    urgent_write_group_count: usize,
     /// Whether the first batch of records in this write is partly in the log already.
     pub is_partly_written: bool,
 }
@@ -164,10 +164,12 @@ impl PendingWrites {
         let queue = if batch.is_none() { &mut self.urgent_writes } else { &mut self.record_writes };
         for at in (queue.len().saturating_sub(DUPLICATE_SEARCH_DEPTH)..queue.len()).rev() {
             let intent = &mut queue[at];
-            if intent.copies.contains(slot) && intent.segments[slot] == segment {
+            if intent.sharing_nodes.contains(slot) && intent.segment_by_node_slot[slot] == segment {
                 break;
             }
-            if !intent.copies.contains(slot) && has_same_records(intent, pg, batch.as_ref(), &positions) {
+            if !intent.sharing_nodes.contains(slot)
+                && has_same_records(intent, pg, batch.as_ref(), &positions)
+            {
                 intent.add_node(slot, segment, token.get());
                 return;
             }
@@ -190,7 +192,7 @@ impl PendingWrites {
 
     /// Queues a write that records a commit of a node's page store.
     pub fn push_store_commit(&mut self, slot: usize, state_items: Vec<u8>) {
-        let content = WriteContent::StateItems { state_items, reason: StateWriteReason::StoreCommit };
+        let content = WriteContent::StateItems { state_items, reason: StateWriteReason::PageStoreCommit };
         self.urgent_writes.push_back(PendingWrite::new(slot, SegmentId::new(0), 0, content));
     }
 
@@ -204,16 +206,16 @@ impl PendingWrites {
     /// epoch, a partly written batch is harmless.
     pub fn discard(&mut self, slot: usize, segment: SegmentId, token: PersistToken) {
         for intent in self.record_writes.iter_mut().chain(&mut self.urgent_writes) {
-            let names = intent.copies.contains(slot)
-                && intent.segments[slot] == segment
-                && intent.tokens[slot] == token.get()
+            let names = intent.sharing_nodes.contains(slot)
+                && intent.segment_by_node_slot[slot] == segment
+                && intent.completion_tokens[slot] == token.get()
                 && matches!(intent.content, WriteContent::Records { .. });
             if names {
-                intent.copies = CopySet::new(intent.copies.get() & !(1 << slot));
+                intent.sharing_nodes = CopyHolderSet::new(intent.sharing_nodes.to_bitmask() & !(1 << slot));
             }
         }
-        self.record_writes.retain(|intent| !intent.copies.is_empty());
-        self.urgent_writes.retain(|intent| !intent.copies.is_empty());
+        self.record_writes.retain(|intent| !intent.sharing_nodes.is_empty());
+        self.urgent_writes.retain(|intent| !intent.sharing_nodes.is_empty());
     }
 
     /// Whether there is nothing to write.
@@ -227,20 +229,20 @@ impl PendingWrites {
     /// Whether a write of control state, or of LSNs such as the VDL, is pending. Such writes may use reserved log
     /// space.
     pub fn has_urgent_writes(&self) -> bool {
-        !self.urgent_writes.is_empty() || self.deferred_batch.urgent_group_count > 0
+        !self.urgent_writes.is_empty() || self.deferred_batch.urgent_write_group_count > 0
     }
 
     /// Removes all pending writes, and returns them as one batch.
-    pub fn take(&mut self) -> WriteBatch {
+    pub fn take_batch(&mut self) -> WriteBatch {
         let mut load = std::mem::take(&mut self.deferred_batch);
         if !self.urgent_writes.is_empty() {
             // Control writes keep their order, because a restart uses the last one in the log.
-            let mut groups = load.groups.split_off(load.urgent_group_count);
-            let mut completes = load.completed_by_group.split_off(load.urgent_group_count);
+            let mut groups = load.groups.split_off(load.urgent_write_group_count);
+            let mut completes = load.write_completed_by_group.split_off(load.urgent_write_group_count);
             self.urgent_writes.drain(..).for_each(|intent| load.add(intent, &mut self.compressor));
-            load.urgent_group_count = load.groups.len();
+            load.urgent_write_group_count = load.groups.len();
             load.groups.append(&mut groups);
-            load.completed_by_group.append(&mut completes);
+            load.write_completed_by_group.append(&mut completes);
         }
         while let Some(intent) = self.record_writes.pop_front() {
             load.add(intent, &mut self.compressor);
@@ -250,11 +252,11 @@ impl PendingWrites {
     }
 
     /// Puts the unwritten part of a batch back in the queue, to be written before any other records.
-    pub fn defer(&mut self, batch: WriteBatch) {
+    pub fn requeue_unwritten(&mut self, batch: WriteBatch) {
         assert!(self.deferred_batch.groups.is_empty(), "what was carried before was taken first");
         self.deferred_batch = batch;
         self.deferred_batch.groups.shrink_to(MAX_REUSED_VEC_CAPACITY);
-        self.deferred_batch.completed_by_group.shrink_to(MAX_REUSED_VEC_CAPACITY);
+        self.deferred_batch.write_completed_by_group.shrink_to(MAX_REUSED_VEC_CAPACITY);
     }
 }
 
@@ -262,9 +264,9 @@ impl PendingWrite {
     fn new(slot: usize, segment: SegmentId, token: u64, content: WriteContent) -> Self {
         let mut intent = Self {
             content,
-            copies: CopySet::default(),
-            segments: [SegmentId::new(0); MAX_NODES],
-            tokens: [0; MAX_NODES],
+            sharing_nodes: CopyHolderSet::default(),
+            segment_by_node_slot: [SegmentId::new(0); MAX_NODES_PER_LOG],
+            completion_tokens: [0; MAX_NODES_PER_LOG],
         };
         intent.add_node(slot, segment, token);
         intent
@@ -272,9 +274,9 @@ impl PendingWrite {
 
     #[inline]
     fn add_node(&mut self, slot: usize, segment: SegmentId, token: u64) {
-        self.copies.insert(slot);
-        self.segments[slot] = segment;
-        self.tokens[slot] = token;
+        self.sharing_nodes.insert(slot);
+        self.segment_by_node_slot[slot] = segment;
+        self.completion_tokens[slot] = token;
     }
 
     fn to_write_group(
@@ -284,8 +286,17 @@ impl PendingWrite {
         positions: Option<LogPositions>,
         body: SharedBytes,
     ) -> WriteGroup {
-        let (copies, segments) = (self.copies, self.segments);
-        WriteGroup { kind, copies, segments, pg, positions, body, compressed: None, record_count: 0 }
+        let (copies, segments) = (self.sharing_nodes, self.segment_by_node_slot);
+        WriteGroup {
+            kind,
+            storing_nodes: copies,
+            segments,
+            pg,
+            positions,
+            body,
+            compressed: None,
+            record_count: 0,
+        }
     }
 }
 
@@ -293,7 +304,7 @@ impl WriteBatch {
     /// Returns how many of the first write groups (units that the log appends) are urgent. Urgent writes may use
     /// reserved log space, which ordinary records may not.
     pub fn urgent_group_count(&self) -> usize {
-        self.urgent_group_count
+        self.urgent_write_group_count
     }
 
     fn add(&mut self, intent: PendingWrite, packer: &mut BlockCompressor) {
@@ -313,21 +324,21 @@ impl WriteBatch {
                 }
             }
         }
-        self.completed_by_group.resize_with(self.groups.len() - 1, || None);
-        self.completed_by_group.push(Some(intent));
+        self.write_completed_by_group.resize_with(self.groups.len() - 1, || None);
+        self.write_completed_by_group.push(Some(intent));
     }
 
     /// Removes the first `count` write groups (units that the log appends), which are now durable. Each pending write
     /// whose last group is among them is added to `completed`.
     pub fn complete_groups(&mut self, count: usize, completed: &mut Vec<CompletedWrite>) {
         self.groups.drain(..count);
-        if count > self.urgent_group_count {
-            self.is_partly_written = self.completed_by_group[count - 1].is_none();
+        if count > self.urgent_write_group_count {
+            self.is_partly_written = self.write_completed_by_group[count - 1].is_none();
         }
-        self.urgent_group_count = self.urgent_group_count.saturating_sub(count);
-        for intent in self.completed_by_group[..count].iter().flatten() {
-            for slot in intent.copies.slots() {
-                let (segment, token) = (intent.segments[slot], intent.tokens[slot]);
+        self.urgent_write_group_count = self.urgent_write_group_count.saturating_sub(count);
+        for intent in self.write_completed_by_group[..count].iter().flatten() {
+            for slot in intent.sharing_nodes.slots() {
+                let (segment, token) = (intent.segment_by_node_slot[slot], intent.completion_tokens[slot]);
                 completed.push(match intent.content {
                     WriteContent::Records { batch: None, .. } => {
                         CompletedWrite::Positions(slot, segment, PersistToken::new(token))
@@ -341,13 +352,13 @@ impl WriteBatch {
                     WriteContent::StateItems { reason: StateWriteReason::ControlState, .. } => {
                         CompletedWrite::Control(slot, segment, ControlToken::new(token))
                     }
-                    WriteContent::StateItems { reason: StateWriteReason::StoreCommit, .. } => {
-                        CompletedWrite::StoreCommit(slot)
+                    WriteContent::StateItems { reason: StateWriteReason::PageStoreCommit, .. } => {
+                        CompletedWrite::PageStoreCommit(slot)
                     }
                 });
             }
         }
-        self.completed_by_group.drain(..count);
+        self.write_completed_by_group.drain(..count);
     }
 }
 
@@ -359,10 +370,10 @@ mod tests {
     fn a_control_write_does_not_overtake_a_deferred_one() {
         let (mut pending, segment) = (PendingWrites::default(), SegmentId::new(1));
         pending.push_control(0, segment, ControlToken::new(1), vec![1]);
-        let unwritten = pending.take();
-        pending.defer(unwritten);
+        let unwritten = pending.take_batch();
+        pending.requeue_unwritten(unwritten);
         pending.push_control(0, segment, ControlToken::new(2), vec![2]);
-        let load = pending.take();
+        let load = pending.take_batch();
         assert_eq!(Vec::from_iter(load.groups.iter().map(|group| group.body[0])), [1, 2]);
         assert_eq!(load.urgent_group_count(), 2);
     }
@@ -378,18 +389,18 @@ mod tests {
         );
         let group = || intent.to_write_group(BlockKind::Records, pg, None, SharedBytes::from(Vec::new()));
         let groups = vec![group(), group()];
-        pending.defer(WriteBatch {
+        pending.requeue_unwritten(WriteBatch {
             groups,
-            completed_by_group: vec![None, Some(intent)],
+            write_completed_by_group: vec![None, Some(intent)],
             ..WriteBatch::default()
         });
         // Each batch starts with a control write.
         for (record_groups, expected) in [(0, false), (1, true), (0, true), (1, false)] {
             pending.push_store_commit(0, vec![1]);
-            let mut load = pending.take();
+            let mut load = pending.take_batch();
             load.complete_groups(1 + record_groups, &mut Vec::new());
             assert_eq!(load.is_partly_written, expected);
-            pending.defer(load);
+            pending.requeue_unwritten(load);
         }
     }
 }

@@ -13,8 +13,8 @@ use redoubt_io::Storage;
 use redoubt_protocol::{Message, RecordBatch};
 
 use super::{RESERVED_CHUNKS, Shard};
-use crate::inbox::WriteMessages;
-use crate::log::compression::split_batch;
+use crate::inbox::WriteLoopMessages;
+use crate::log::compression::split_batch_into_blocks;
 use crate::log::error::LogError;
 use crate::log::ring::WriteGroup;
 use crate::signal::yield_now;
@@ -41,8 +41,9 @@ impl<S: Storage> Shard<S> {
 
     /// How many more bytes of records may be fetched from senders for the next log write.
     #[inline]
-    pub(super) fn bytes_left_to_fetch(&self, next: &WriteMessages) -> usize {
-        self.max_write_bytes().saturating_sub(batches(&next.messages).map(|batch| batch.bytes().len()).sum())
+    pub(super) fn remaining_record_fetch_bytes(&self, next: &WriteLoopMessages) -> usize {
+        self.max_write_bytes()
+            .saturating_sub(record_batches_in(&next.messages).map(|batch| batch.bytes().len()).sum())
     }
 
     /// Appends to the log. Messages that arrive during the write are added to `next`, and their records are compressed
@@ -50,19 +51,19 @@ impl<S: Storage> Shard<S> {
     pub(super) async fn append_and_precompress(
         &self,
         groups: &[WriteGroup],
-        next: &mut WriteMessages,
+        next: &mut WriteLoopMessages,
     ) -> Result<usize, LogError> {
         let (append, packing) = (pin!(self.log.append(groups)), pin!(self.precompress(next)));
         let Either::Left((appended, _)) = select(append, packing).await;
         appended
     }
 
-    async fn precompress(&self, next: &mut WriteMessages) -> Infallible {
+    async fn precompress(&self, next: &mut WriteLoopMessages) -> Infallible {
         // Yield twice, because the event loop submits the write only after every second poll.
         yield_now().await;
         yield_now().await;
         loop {
-            let (known, max_bytes) = (next.messages.len(), self.bytes_left_to_fetch(next));
+            let (known, max_bytes) = (next.messages.len(), self.remaining_record_fetch_bytes(next));
             if max_bytes == 0
                 || !poll_fn(|context| self.handle.poll_write_messages(context, max_bytes, next)).await
             {
@@ -74,10 +75,11 @@ impl<S: Storage> Shard<S> {
             if next.messages.len() == known {
                 return pending().await;
             }
-            let mut distinct: Vec<_> = batches(&next.messages[known..]).collect();
+            let mut distinct: Vec<_> = record_batches_in(&next.messages[known..]).collect();
             distinct.dedup_by(|a, b| a.shares_bytes_with(b));
-            for (count, (body, _)) in (1_usize..).zip(distinct.into_iter().flat_map(split_batch)) {
-                self.writes.pending.borrow_mut().compressor.precompress(body);
+            for (count, (body, _)) in (1_usize..).zip(distinct.into_iter().flat_map(split_batch_into_blocks))
+            {
+                self.writes.pending_writes.borrow_mut().compressor.precompress(body);
                 if count.is_multiple_of(BLOCKS_PER_YIELD) {
                     yield_now().await;
                 }
@@ -87,7 +89,7 @@ impl<S: Storage> Shard<S> {
     }
 }
 
-fn batches(messages: &[Message]) -> impl Iterator<Item = &RecordBatch> {
+fn record_batches_in(messages: &[Message]) -> impl Iterator<Item = &RecordBatch> {
     messages.iter().filter_map(|message| match message {
         Message::Append(append) => append.batch.as_ref(),
         _ => None,

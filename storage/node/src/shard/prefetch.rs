@@ -11,25 +11,25 @@ use redoubt_io::Storage;
 use redoubt_page::{Lsn, PageId, decode_record_prefix};
 
 use super::Shard;
-use super::pacing::Priority;
-use super::page_updates::ImageTarget;
+use super::pacing::PageImageWritePriority;
+use super::page_updates::PageImageLsnTarget;
 use crate::error::ShardError;
 use crate::log::block::SECTOR_BYTES;
 use crate::log::entry::IndexEntry;
 use crate::log::lookup::RecordLocation;
-use crate::log::page_hash::PageHash;
+use crate::log::page_hash::PageIdBuildHasher;
 use crate::log::ring::Chunk;
-use crate::time_slice::{radix_sort, yield_if_due};
+use crate::time_slice::{radix_sort, yield_if_time_slice_used};
 
 /// A page's log records count as scattered, and are prefetched, if they are in at least this many blocks.
-const MIN_SCATTERED_BLOCKS: usize = 8;
+const MIN_BLOCKS_TO_PREFETCH: usize = 8;
 /// When a page's log records turn out not to be worth prefetching, this many following pages are skipped without an
 /// index lookup. Pages are skipped only while few lookups find records worth prefetching.
 const PAGES_SKIPPED_PER_MISS: usize = 7;
 /// The estimated memory use of one record and its location.
 const MEMORY_BYTES_PER_RECORD: usize = 128;
 /// The number of record locations processed between two checks of whether the task's time slice is used up.
-const LOCATIONS_PER_STEP: usize = 4096;
+const LOCATIONS_PER_YIELD_CHECK: usize = 4096;
 /// The number of blocks read at a time: at most a megabyte, unless single records are longer than a block.
 const BLOCKS_PER_READ: usize = 32;
 
@@ -38,7 +38,7 @@ const BLOCKS_PER_READ: usize = 32;
 pub(super) struct PrefetchedRecords {
     node_slot: usize,
     /// Where each record begins in `bytes`, by LSN.
-    offset_by_lsn: HashMap<Lsn, usize, PageHash>,
+    offset_by_lsn: HashMap<Lsn, usize, PageIdBuildHasher>,
     bytes: Vec<u8>,
 }
 
@@ -63,7 +63,7 @@ impl PrefetchedRecords {
 /// over many blocks.
 #[derive(Default)]
 struct PrefetchBatch {
-    pages: Vec<(PageId, ImageTarget)>,
+    pages: Vec<(PageId, PageImageLsnTarget)>,
     locations: Vec<RecordLocation>,
 }
 
@@ -73,12 +73,12 @@ impl<S: Storage> Shard<S> {
     /// errors are ignored here. They occur again, and are handled, when the page is materialised.
     pub(super) async fn prefetch_records(
         &self,
-        pages: &mut IntoIter<PageId, ImageTarget>,
+        pages: &mut IntoIter<PageId, PageImageLsnTarget>,
         mut max_pages: usize,
         ahead: &[Rc<Chunk>],
-        priority: Priority,
-    ) -> Result<Vec<(PageId, ImageTarget)>, ShardError> {
-        self.coalescing.prefetched_records.take();
+        priority: PageImageWritePriority,
+    ) -> Result<Vec<(PageId, PageImageLsnTarget)>, ShardError> {
+        self.coalesce_state.prefetched_records.take();
         let Some(slot) = self.nodes.iter().position(|node| !node.needs_rebuild.get()) else {
             return Ok(pages.collect());
         };
@@ -87,7 +87,7 @@ impl<S: Storage> Shard<S> {
             && max_pages > 0
             && let Some((page, wanted)) = pages.next()
         {
-            yield_if_due().await;
+            yield_if_time_slice_used().await;
             self.pause_if_contended(priority).await?;
             batch.pages.push((page, wanted));
             let Some(stored) = self.stored_lsn_if_outdated(slot, page, wanted).await else { continue };
@@ -102,17 +102,17 @@ impl<S: Storage> Shard<S> {
         }
         self.add_pages_of_later_chunks(slot, &mut batch, ahead, priority).await?;
         let prefetched =
-            self.read_in_log_order(slot, batch.locations, self.prefetch_bytes(), priority).await?;
-        self.coalescing.prefetched_records.replace(prefetched);
+            self.read_in_log_order(slot, batch.locations, self.prefetch_budget_bytes(), priority).await?;
+        self.coalesce_state.prefetched_records.replace(prefetched);
         Ok(batch.pages)
     }
 
-    fn prefetch_bytes(&self) -> usize {
+    fn prefetch_budget_bytes(&self) -> usize {
         self.options.tail_cache_bytes.max(self.options.prefetch_bytes).max(MEMORY_BYTES_PER_RECORD)
     }
 
     fn has_prefetch_capacity(&self, batch: &PrefetchBatch) -> bool {
-        batch.locations.len() < self.prefetch_bytes() / MEMORY_BYTES_PER_RECORD
+        batch.locations.len() < self.prefetch_budget_bytes() / MEMORY_BYTES_PER_RECORD
     }
 
     /// Adds to a coalescing batch the pages of later chunks whose records are scattered over many blocks. This is done
@@ -123,10 +123,10 @@ impl<S: Storage> Shard<S> {
         slot: usize,
         batch: &mut PrefetchBatch,
         ahead: &[Rc<Chunk>],
-        priority: Priority,
+        priority: PageImageWritePriority,
     ) -> Result<(), ShardError> {
-        let chunk_bytes = self.identity.borrow().chunk_bytes / self.nodes.len();
-        let (mut read_bytes, mut blocks) = (0, HashSet::<_, PageHash>::default());
+        let chunk_bytes = self.identity.borrow().log_chunk_bytes / self.nodes.len();
+        let (mut read_bytes, mut blocks) = (0, HashSet::<_, PageIdBuildHasher>::default());
         let exceeds_chunk = |place: &RecordLocation| {
             if blocks.insert(block_sort_key(place, slot)) {
                 read_bytes += place.entry.payload_bytes as usize;
@@ -138,7 +138,7 @@ impl<S: Storage> Shard<S> {
         }
         let mut limits = BTreeMap::new();
         limits.extend(batch.pages.iter().map(|(_, wanted)| (wanted.pg, wanted.max_lsn)));
-        let mut seen: HashSet<_, PageHash> = batch.pages.iter().map(|(page, _)| *page).collect();
+        let mut seen: HashSet<_, PageIdBuildHasher> = batch.pages.iter().map(|(page, _)| *page).collect();
         let mut examined = 0;
         for chunk in ahead {
             // Examining a page costs only a fraction of reading a block for one record.
@@ -147,7 +147,7 @@ impl<S: Storage> Shard<S> {
             }
             let Ok(entries) = self.log.index_entries(chunk).await else { break };
             for entry in entries.chunk_by(|a, b| a.page == b.page).map(|of_page| of_page[0]) {
-                yield_if_due().await;
+                yield_if_time_slice_used().await;
                 if !self.has_prefetch_capacity(batch) || !seen.insert(entry.page) {
                     continue;
                 }
@@ -158,7 +158,7 @@ impl<S: Storage> Shard<S> {
                 else {
                     continue;
                 };
-                let wanted = ImageTarget { pg, min_lsn: entry.lsn, max_lsn };
+                let wanted = PageImageLsnTarget { pg, min_lsn: entry.lsn, max_lsn };
                 if entry.lsn <= max_lsn
                     && let Some(stored) = self.stored_lsn_if_outdated(slot, entry.page, wanted).await
                     && let Some(found) = self.find_scattered_records(slot, entry.page, stored, wanted).await
@@ -172,7 +172,12 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Returns the LSN of the node's stored version of a page, if that version is older than `target` requires.
-    async fn stored_lsn_if_outdated(&self, slot: usize, page: PageId, target: ImageTarget) -> Option<Lsn> {
+    async fn stored_lsn_if_outdated(
+        &self,
+        slot: usize,
+        page: PageId,
+        target: PageImageLsnTarget,
+    ) -> Option<Lsn> {
         let store = Rc::clone(&self.nodes[slot].store.borrow());
         let stored = store.entry(page).await.ok()?.and_then(|entry| entry.lsn()).unwrap_or(Lsn::ZERO);
         (stored < target.min_lsn).then_some(stored)
@@ -186,7 +191,7 @@ impl<S: Storage> Shard<S> {
         slot: usize,
         page: PageId,
         stored: Lsn,
-        target: ImageTarget,
+        target: PageImageLsnTarget,
     ) -> Option<Vec<RecordLocation>> {
         let mut found = self.log.find_page_records(target.pg, page, stored, target.max_lsn).await.ok()?;
         found.retain(|place| place.entry.copies.contains(slot));
@@ -197,7 +202,7 @@ impl<S: Storage> Shard<S> {
             (a.chunk.generation, a.entry.block_offset(slot))
                 == (b.chunk.generation, b.entry.block_offset(slot))
         });
-        (blocks.count() >= MIN_SCATTERED_BLOCKS).then_some(found)
+        (blocks.count() >= MIN_BLOCKS_TO_PREFETCH).then_some(found)
     }
 
     /// Collects the records at these locations, up to about `max_bytes`, reading each log block only once.
@@ -206,19 +211,19 @@ impl<S: Storage> Shard<S> {
         node_slot: usize,
         mut locations: Vec<RecordLocation>,
         max_bytes: usize,
-        priority: Priority,
+        priority: PageImageWritePriority,
     ) -> Result<PrefetchedRecords, ShardError> {
-        let offset_by_lsn = HashMap::with_capacity_and_hasher(locations.len(), PageHash::default());
+        let offset_by_lsn = HashMap::with_capacity_and_hasher(locations.len(), PageIdBuildHasher::default());
         let mut prefetched = PrefetchedRecords { node_slot, offset_by_lsn, bytes: Vec::new() };
         let mut order = Vec::with_capacity(locations.len());
-        for some in locations.chunks(LOCATIONS_PER_STEP) {
-            yield_if_due().await;
+        for some in locations.chunks(LOCATIONS_PER_YIELD_CHECK) {
+            yield_if_time_slice_used().await;
             order.extend(some.iter().map(|place| (block_sort_key(place, node_slot), place)));
         }
         radix_sort(&mut order).await;
         let mut blocks = Vec::new();
         for same in order.chunk_by(|(a, _), (b, _)| a == b) {
-            yield_if_due().await;
+            yield_if_time_slice_used().await;
             blocks.push((same[0].1, same));
         }
         let of_chunks = blocks.chunk_by(|(a, _), (b, _)| a.chunk.generation == b.chunk.generation);
@@ -226,7 +231,7 @@ impl<S: Storage> Shard<S> {
             self.pause_if_contended(priority).await?;
             let mut unread = Vec::new();
             for (first, block) in some {
-                yield_if_due().await;
+                yield_if_time_slice_used().await;
                 let keep_fresh = |(_, place): &(u64, &RecordLocation)| {
                     self.log
                         .cached_record(place, node_slot)
@@ -244,7 +249,7 @@ impl<S: Storage> Shard<S> {
                 }
             };
             for ((_, block), copy) in unread.into_iter().zip(copies) {
-                yield_if_due().await;
+                yield_if_time_slice_used().await;
                 let Ok(copy) = copy else { continue };
                 for (_, RecordLocation { entry, .. }) in block {
                     prefetched.insert(
@@ -258,8 +263,8 @@ impl<S: Storage> Shard<S> {
             }
         }
         while !locations.is_empty() {
-            yield_if_due().await;
-            locations.truncate(locations.len().saturating_sub(LOCATIONS_PER_STEP));
+            yield_if_time_slice_used().await;
+            locations.truncate(locations.len().saturating_sub(LOCATIONS_PER_YIELD_CHECK));
         }
         Ok(prefetched)
     }

@@ -8,16 +8,16 @@ use redoubt_protocol::log_usage_notice;
 
 use super::{RESERVED_CHUNKS, Shard};
 use crate::signal::yield_now;
-use crate::time_slice::SliceMeasure;
+use crate::time_slice::TimeSliceUnit;
 
 /// The longest pause of the write loop for coalescing, used when the log is full.
-const MAX_PAUSE: Duration = Duration::from_millis(8);
+const MAX_COALESCING_PAUSE: Duration = Duration::from_millis(8);
 /// After a log write, the write loop may pause to let coalescing run. A write of at least this size is followed by the
 /// full pause, and a smaller write by a proportionally shorter one.
 const WRITE_BYTES_FOR_FULL_PAUSE: usize = 64 << 10;
 /// How full the log must be, in thousandths, before the write loop pauses to let coalescing run. Below this level,
 /// coalescing gets only the time that writes leave free.
-const PAUSE_START_PERMILLE: u16 = 500;
+const WRITE_PAUSE_LOG_FILL_PERMILLE: u16 = 500;
 const FULL_PERMILLE: u16 = 1000;
 /// If the log's fill level changes by this many thousandths, the new level is reported to writers immediately. A
 /// smaller change waits for the next periodic tick.
@@ -25,12 +25,12 @@ const IMMEDIATE_REPORT_CHANGE_PERMILLE: u16 = 20;
 
 /// The log's fill level as last reported to writers, and the periodic tick at which it was reported.
 #[derive(Clone, Copy, Default)]
-pub(super) struct FillReport {
+pub(super) struct LogFillReport {
     fill_permille: u16,
     tick: u64,
 }
 
-impl FillReport {
+impl LogFillReport {
     /// Whether to send this report of the log's fill level, given the last one sent. The writer lets a report expire,
     /// so a non-zero level is sent again after each periodic tick.
     fn should_send(self, last: Self) -> bool {
@@ -54,28 +54,28 @@ impl<S: Storage> Shard<S> {
         fill_permille(
             self.log.full_chunk_count(),
             self.log.available_chunk_count(),
-            self.coalesce_threshold(),
+            self.coalesce_threshold_in_chunks(),
         )
     }
 
     /// Reports to writers how full the log is, so that they can throttle themselves. Reports zero while throttling
     /// would not help: when coalescing is blocked, or the disk is low on space.
     pub(super) fn report_log_fill(&self) {
-        let can_catch_up = self.coalescing.is_active()
+        let can_catch_up = self.coalesce_state.is_active()
             && !self.disk_space.is_low()
             && !self.disk_space.is_store_full()
             && !self.log.is_device_full();
         let fill_permille = if can_catch_up { self.log_fill_permille() } else { 0 };
-        let report = FillReport { fill_permille, tick: self.handle.periodic_ticks() };
+        let report = LogFillReport { fill_permille, tick: self.handle.periodic_ticks() };
         if report.should_send(self.writes.last_fill_report.get()) {
             self.writes.last_fill_report.set(report);
-            self.send_notice(|from| log_usage_notice(from, fill_permille));
+            self.broadcast_notice(|from| log_usage_notice(from, fill_permille));
         }
     }
 
     /// Returns how many chunks may be full before the oldest is coalesced. Coalescing starts well before space runs
     /// low, because it may have to wait for a VDL that a writer has not sent yet.
-    pub(super) fn coalesce_threshold(&self) -> usize {
+    pub(super) fn coalesce_threshold_in_chunks(&self) -> usize {
         self.options
             .coalesce_threshold_chunks
             .min((self.log.full_chunk_count() + self.log.available_chunk_count()) / 2)
@@ -84,7 +84,7 @@ impl<S: Storage> Shard<S> {
     /// Pauses the write loop after a write, so that coalescing can use the thread for as long as coalescing has CPU
     /// work. Reads and the network keep running.
     pub(super) async fn pause_for_coalescing(&self, written_bytes: usize) {
-        if !self.is_coalescing_runnable() || self.handle.slice_measure != SliceMeasure::Time {
+        if !self.is_coalescing_runnable() || self.handle.slice_measure != TimeSliceUnit::Time {
             return;
         }
         let end = Instant::now() + pause_duration(self.log_fill_permille(), written_bytes);
@@ -94,8 +94,9 @@ impl<S: Storage> Shard<S> {
     }
 
     fn is_coalescing_runnable(&self) -> bool {
-        self.coalescing.is_active()
-            && (self.coalescing.has_yielded() || self.handle.page_work.waiting_job_count() > 0)
+        self.coalesce_state.is_active()
+            && (self.coalesce_state.has_work_left_after_slice()
+                || self.handle.page_job_pool.waiting_job_count() > 0)
     }
 }
 
@@ -106,11 +107,11 @@ fn fill_permille(full: usize, left: usize, lazy: usize) -> u16 {
 }
 
 /// Returns how long the write loop pauses so that coalescing can run. The pause grows quadratically as the log fills
-/// beyond `PAUSE_START_PERMILLE`, so that a small backlog barely affects commits.
+/// beyond `WRITE_PAUSE_LOG_FILL_PERMILLE`, so that a small backlog barely affects commits.
 fn pause_duration(fill_permille: u16, written_bytes: usize) -> Duration {
-    let fill = f64::from(fill_permille.saturating_sub(PAUSE_START_PERMILLE))
-        / f64::from(FULL_PERMILLE - PAUSE_START_PERMILLE);
-    MAX_PAUSE.mul_f64(
+    let fill = f64::from(fill_permille.saturating_sub(WRITE_PAUSE_LOG_FILL_PERMILLE))
+        / f64::from(FULL_PERMILLE - WRITE_PAUSE_LOG_FILL_PERMILLE);
+    MAX_COALESCING_PAUSE.mul_f64(
         fill * fill * written_bytes.min(WRITE_BYTES_FOR_FULL_PAUSE) as f64
             / WRITE_BYTES_FOR_FULL_PAUSE as f64,
     )
@@ -130,7 +131,7 @@ mod tests {
     #[test]
     fn large_changes_are_reported_at_once_and_a_backlog_at_each_tick() {
         let is_due = |(fill_permille, tick), last| {
-            FillReport { fill_permille, tick }.should_send(FillReport { fill_permille: last, tick: 0 })
+            LogFillReport { fill_permille, tick }.should_send(LogFillReport { fill_permille: last, tick: 0 })
         };
         assert_eq!(
             [(0, 0), (0, 1), (10, 0), (10, 1), (20, 0)].map(|now| is_due(now, 0)),
@@ -143,8 +144,8 @@ mod tests {
     fn the_pause_grows_with_the_fill_and_the_write() {
         assert_eq!(pause_duration(500, 1 << 20), Duration::ZERO);
         assert_eq!(pause_duration(1000, 0), Duration::ZERO);
-        assert_eq!(pause_duration(750, 1 << 20), MAX_PAUSE / 4);
-        assert_eq!(pause_duration(1000, WRITE_BYTES_FOR_FULL_PAUSE / 16), MAX_PAUSE / 16);
-        assert_eq!(pause_duration(1000, 1 << 20), MAX_PAUSE);
+        assert_eq!(pause_duration(750, 1 << 20), MAX_COALESCING_PAUSE / 4);
+        assert_eq!(pause_duration(1000, WRITE_BYTES_FOR_FULL_PAUSE / 16), MAX_COALESCING_PAUSE / 16);
+        assert_eq!(pause_duration(1000, 1 << 20), MAX_COALESCING_PAUSE);
     }
 }

@@ -8,19 +8,19 @@ use redoubt_protocol::{Message, RangeReply, RangeReplyFormat, ReadPage, ReadRang
 
 use super::Shard;
 use super::read_loop::ReadJob;
-use super::serving::sealed_bytes;
+use super::serving::checksummed_page_bytes;
 use crate::error::ShardError;
 use crate::signal::yield_now;
 
 /// The maximum number of pages of one range that are read concurrently.
-const CONCURRENT_PAGES: usize = 16;
+const MAX_CONCURRENT_PAGE_READS: usize = 16;
 /// The number of pages served before yielding to the network and the write loop, so that commits do not wait for a
 /// scan.
 const PAGES_PER_YIELD: u64 = 8;
 
 impl<S: Storage> Shard<S> {
     pub(super) fn admit_range_read(&self, from: SenderId, range: ReadRange) {
-        let ReadPage { to, request, .. } = range.first_read;
+        let ReadPage { to, request, .. } = range.first_page_request;
         let admit = |slot: usize| {
             self.nodes[slot].segments.borrow()[&to.segment].check_range_read(&range).map(|()| slot)
         };
@@ -41,8 +41,8 @@ impl<S: Storage> Shard<S> {
             // Boxed, so that its size does not add to every read.
             return Box::pin(self.report_page_copies(slot, to, range)).await;
         }
-        let ReadRange { first_read, page_mask, filter, .. } = range;
-        let work = &self.handle.page_work;
+        let ReadRange { first_page_request: first_read, page_mask, filter, .. } = range;
+        let work = &self.handle.page_job_pool;
         let part_of = async |page| match filter.clone() {
             Some(filter) => {
                 let image =
@@ -52,7 +52,8 @@ impl<S: Storage> Shard<S> {
             None => self.page_to_serve(work, slot, to, ReadPage { page, ..first_read }).await,
         };
         let pages = stream::iter(ReadRange::pages(first_read.page, page_mask));
-        let mut pages = pages.map(async |page| (page, part_of(page).await)).buffered(CONCURRENT_PAGES);
+        let mut pages =
+            pages.map(async |page| (page, part_of(page).await)).buffered(MAX_CONCURRENT_PAGE_READS);
         let whole_pages = if filter.is_some() { 1 } else { page_mask.count_ones() as usize };
         let (mut parts, mut count) = (Vec::with_capacity(whole_pages * (2 + PAGE_BYTES)), 0);
         while let Some((page, made)) = pages.next().await {
@@ -91,5 +92,5 @@ impl<S: Storage> Shard<S> {
 /// Returns the rows that pass the filter, or the whole page if the filter cannot be applied to it.
 fn apply_row_filter(page: PageId, image: Page, filter: &RowFilter) -> Vec<u8> {
     let mut rows = Vec::with_capacity(PAGE_BYTES);
-    if filter.run(&image, &mut rows) { rows } else { sealed_bytes(page, image) }
+    if filter.filter_page(&image, &mut rows) { rows } else { checksummed_page_bytes(page, image) }
 }

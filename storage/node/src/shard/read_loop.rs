@@ -17,7 +17,7 @@ use redoubt_protocol::{
 use super::Shard;
 use super::materialise::MaterialiseError;
 use crate::error::ShardError;
-use crate::inbox::ReadWork;
+use crate::inbox::ReadWaitResult;
 use crate::log::error::LogError;
 use crate::log::lookup::{BlockCopy, RecordLocation};
 use crate::lru::Lru;
@@ -53,9 +53,9 @@ pub(super) enum ReadJob {
         /// The epochs to include in the response.
         epochs: Epochs,
         /// The start of the LSN range (exclusive).
-        after: Lsn,
+        after_lsn: Lsn,
         /// The end of the LSN range (inclusive).
-        upto: Lsn,
+        upto_lsn: Lsn,
         /// The size limit of the response. At least one record is returned, even if it exceeds the limit.
         max_bytes: u32,
     },
@@ -72,14 +72,14 @@ pub(super) enum ReadJob {
 pub(super) struct CachedPage {
     pub(super) page: Page,
     /// All of the page's records up to this LSN have been applied.
-    pub(super) complete_lsn: Lsn,
+    pub(super) applied_up_to_lsn: Lsn,
 }
 
 /// The state of the read loop: the reads that wait to be served, and the cache of materialised pages.
 pub(super) struct ReadState {
     queue: RefCell<VecDeque<ReadJob>>,
     /// Wakes the read loop when there are reads to serve.
-    signal: Signal,
+    wake_signal: Signal,
     page_cache: RefCell<Lru<PageId, Rc<CachedPage>>>,
 }
 
@@ -87,27 +87,32 @@ impl ReadState {
     pub(super) fn new(cached_pages: usize) -> Self {
         Self {
             queue: RefCell::default(),
-            signal: Signal::default(),
+            wake_signal: Signal::default(),
             page_cache: Lru::new(cached_pages).into(),
         }
     }
 
-    /// Returns the cached version of a page, if applying log records can bring it to `upto`. A version older than the
-    /// applied LSN is unusable, because the records that it needs may have been recycled.
-    pub(super) fn cached_page(&self, page: PageId, contained: Lsn, upto: Lsn) -> Option<Rc<CachedPage>> {
+    /// Returns the cached version of a page, if applying log records can bring it to `upto_lsn`. A version older than
+    /// the applied LSN is unusable, because the records that it needs may have been recycled.
+    pub(super) fn usable_cached_page(
+        &self,
+        page: PageId,
+        contained: Lsn,
+        upto: Lsn,
+    ) -> Option<Rc<CachedPage>> {
         self.page_cache
             .borrow_mut()
             .get(page)
-            .filter(|cached| (contained..=upto).contains(&cached.complete_lsn))
+            .filter(|cached| (contained..=upto).contains(&cached.applied_up_to_lsn))
             .cloned()
     }
 
     /// Caches a version of a page, unless a newer one is cached.
     pub(super) fn cache_page(&self, page: PageId, image: &Page, complete_lsn: Lsn) {
         let mut cache = self.page_cache.borrow_mut();
-        let newer = cache.get(page).is_some_and(|cached| cached.complete_lsn > complete_lsn);
+        let newer = cache.get(page).is_some_and(|cached| cached.applied_up_to_lsn > complete_lsn);
         if !newer {
-            cache.insert(page, Rc::new(CachedPage { page: image.clone(), complete_lsn }));
+            cache.insert(page, Rc::new(CachedPage { page: image.clone(), applied_up_to_lsn: complete_lsn }));
         }
     }
 
@@ -119,7 +124,7 @@ impl ReadState {
 impl<S: Storage> Shard<S> {
     pub(super) fn queue_read(&self, job: ReadJob) {
         self.reads.queue.borrow_mut().push_back(job);
-        self.reads.signal.set();
+        self.reads.wake_signal.set();
     }
 
     /// Serves reads until the handle is closed and none is left.
@@ -138,8 +143,8 @@ impl<S: Storage> Shard<S> {
                 running.next().await.unwrap_or(Ok(()))?;
                 continue;
             }
-            let questions = self.handle.next_reads();
-            let queued = self.reads.signal.wait();
+            let questions = self.handle.wait_for_read_requests();
+            let queued = self.reads.wake_signal.wait();
             futures_util::pin_mut!(questions, queued);
             let news = select(questions, queued);
             let news = if running.is_empty() {
@@ -154,10 +159,10 @@ impl<S: Storage> Shard<S> {
                 }
             };
             match news {
-                Some(Either::Left((ReadWork::Messages(messages), _))) => {
+                Some(Either::Left((ReadWaitResult::Messages(messages), _))) => {
                     messages.into_iter().for_each(|(from, message)| self.admit_read(from, message));
                 }
-                Some(Either::Left((ReadWork::Closed, _))) => is_closed = true,
+                Some(Either::Left((ReadWaitResult::Closed, _))) => is_closed = true,
                 Some(Either::Right(_)) | None => {}
             }
         }
@@ -191,13 +196,22 @@ impl<S: Storage> Shard<S> {
     async fn serve(&self, job: ReadJob) -> Result<(), ShardError> {
         match job {
             ReadJob::Page { node_slot, to, read } => self.serve_page(node_slot, to, read).await?,
-            ReadJob::Records { slot, address, reply_to, requester_kind, epochs, after, upto, max_bytes } => {
+            ReadJob::Records {
+                slot,
+                address,
+                reply_to,
+                requester_kind,
+                epochs,
+                after_lsn: after,
+                upto_lsn: upto,
+                max_bytes,
+            } => {
                 let batch =
                     self.collect_records(slot, address, requester_kind, (after, upto), max_bytes).await?;
                 self.send_records(slot, address, reply_to, requester_kind, epochs, (after, batch));
             }
             ReadJob::Range { slot, to, range } => self.serve_range(slot, to, range).await?,
-            ReadJob::Images { to, response } => self.serve_images(to, response).await?,
+            ReadJob::Images { to, response } => self.serve_page_images(to, response).await?,
         }
         self.deliver_outgoing();
         Ok(())
@@ -205,7 +219,7 @@ impl<S: Storage> Shard<S> {
 
     async fn serve_page(&self, slot: usize, to: SenderId, read: ReadPage) -> Result<(), ShardError> {
         // Materialise inline: the reader is waiting for this single page, and queueing would cost more than the work.
-        match self.page_to_serve(PageJobPool::INLINE, slot, to, read).await {
+        match self.page_to_serve(PageJobPool::RUN_INLINE, slot, to, read).await {
             Ok(image) => {
                 self.count_served_pages(1, PAGE_BYTES);
                 let reply = PageReply { from: read.to, request: read.request, image: image.into() };
@@ -253,13 +267,14 @@ impl<S: Storage> Shard<S> {
             let Some(core) = segments.get(&address.segment) else {
                 return Ok(Err(RejectReason::UnknownSegment));
             };
-            (core.control_state().pages(), core.status(RequestId::new(0)).coalesced_lsn)
+            (core.control_state().page_range(), core.status(RequestId::new(0)).coalesced_lsn)
         };
         let is_for_peer = matches!(purpose, RecordRequester::Peer(_));
         if is_for_peer && self.is_peer_far_behind(address.pg, after, coalesced) {
             return Ok(Err(RejectReason::RecordsGarbageCollected { collected_lsn: coalesced }));
         }
-        let kept = is_for_peer.then(|| self.transfers.listings.borrow_mut().take(address.segment, after));
+        let kept =
+            is_for_peer.then(|| self.transfer_buffers.listings.borrow_mut().take(address.segment, after));
         let mut listing = match kept.flatten() {
             Some(listing) => listing,
             None => self.list_records(slot, address.pg, &pages, (after, upto), max_bytes).await?,
@@ -267,7 +282,7 @@ impl<S: Storage> Shard<S> {
         let mut bytes = Vec::new();
         let mut block: Option<(RecordLocation, Rc<BlockCopy>)> = None;
         while let Some(RecordLocation { chunk, entry }) =
-            listing.first().filter(|found| found.entry.lsn <= upto)
+            listing.first_record_location().filter(|found| found.entry.lsn <= upto)
         {
             if self.is_record_truncated(slot, address.pg, entry.lsn) {
                 listing.advance();
@@ -309,7 +324,12 @@ impl<S: Storage> Shard<S> {
             Ok(batch) if batch.summary().prev_pg_lsn() <= after => {
                 if is_for_peer {
                     let (last, now_ms) = (batch.summary().last_lsn(), self.handle.now_ms());
-                    self.transfers.listings.borrow_mut().insert(address.segment, last, listing, now_ms);
+                    self.transfer_buffers.listings.borrow_mut().insert(
+                        address.segment,
+                        last,
+                        listing,
+                        now_ms,
+                    );
                 }
                 Ok(Some(batch))
             }

@@ -25,7 +25,7 @@ pub(super) enum StagingJob {
     /// Write these pages to the page store, where they stay invisible until the commit.
     Stage {
         /// The receiving node's slot (index in the shard).
-        slot: usize,
+        receiver_slot: usize,
         /// The receiving segment.
         segment: SegmentId,
         /// Whether this starts a new transfer, so that previously staged pages are dropped.
@@ -53,34 +53,41 @@ pub(super) enum StagingJob {
 /// The pages staged so far by an incoming transfer.
 pub(super) struct StagedPages {
     /// The ID of the page store to which the uncommitted pages were written.
-    store_id: u64,
+    page_store_id: u64,
     updates: StagedUpdates,
 }
 
 impl<S: Storage> Shard<S> {
     pub(super) fn queue_staging(&self, job: StagingJob) {
-        self.transfers.staging_jobs.borrow_mut().push_back(job);
-        self.background_signal.set();
+        self.transfer_buffers.staging_jobs.borrow_mut().push_back(job);
+        self.background_loop_wakeup.set();
     }
 
     /// Runs the queued jobs that store pages received from a peer. Jobs that arrive meanwhile wait until the other
     /// background work has run.
     pub(super) async fn run_staging_jobs(&self) -> Result<(), ShardError> {
-        let count = self.transfers.staging_jobs.borrow().len();
+        let count = self.transfer_buffers.staging_jobs.borrow().len();
         for _ in 0..count {
-            let Some(job) = self.transfers.staging_jobs.borrow_mut().pop_front() else { break };
+            let Some(job) = self.transfer_buffers.staging_jobs.borrow_mut().pop_front() else { break };
             match job {
-                StagingJob::Stage { slot, segment, starts_transfer, pages, max_page_lsn, images } => {
+                StagingJob::Stage {
+                    receiver_slot: slot,
+                    segment,
+                    starts_transfer,
+                    pages,
+                    max_page_lsn,
+                    images,
+                } => {
                     if starts_transfer {
                         self.drop_staged_pages(slot, segment);
                         let store_id = self.nodes[slot].store.borrow().store_id();
-                        self.transfers.staged_pages.borrow_mut().insert(
+                        self.transfer_buffers.staged_pages.borrow_mut().insert(
                             (slot, segment),
-                            StagedPages { store_id, updates: StagedUpdates::default() },
+                            StagedPages { page_store_id: store_id, updates: StagedUpdates::default() },
                         );
                     }
                     let updates =
-                        verify_received_pages(&self.handle.page_work, images, pages, max_page_lsn).await;
+                        verify_received_pages(&self.handle.page_job_pool, images, pages, max_page_lsn).await;
                     self.stage_received_pages(slot, segment, updates).await?;
                 }
                 StagingJob::Commit { node_slot, segment, completion_token, complete_lsn } => {
@@ -95,8 +102,8 @@ impl<S: Storage> Shard<S> {
     /// Removes and returns the uncommitted pages that a segment has received. Returns `None` if its page store has been
     /// replaced since they were written.
     fn take_staged_pages(&self, slot: usize, segment: SegmentId) -> Option<StagedUpdates> {
-        let StagedPages { store_id, updates } =
-            self.transfers.staged_pages.borrow_mut().remove(&(slot, segment))?;
+        let StagedPages { page_store_id: store_id, updates } =
+            self.transfer_buffers.staged_pages.borrow_mut().remove(&(slot, segment))?;
         let node = &self.nodes[slot];
         let is_usable = !node.needs_rebuild.get() && node.is_free_space_known.get();
         (is_usable && node.store.borrow().store_id() == store_id).then_some(updates)
@@ -104,7 +111,7 @@ impl<S: Storage> Shard<S> {
 
     fn drop_staged_pages(&self, slot: usize, segment: SegmentId) {
         if let Some(staged) = self.take_staged_pages(slot, segment) {
-            self.nodes[slot].store.borrow().abandon(staged);
+            self.nodes[slot].store.borrow().discard_staged_updates(staged);
         }
     }
 
@@ -130,10 +137,10 @@ impl<S: Storage> Shard<S> {
             Err(error) => return Err(error.into()),
         }
         self.update_counters(|counters| counters.peer_images_received += count);
-        self.transfers
+        self.transfer_buffers
             .staged_pages
             .borrow_mut()
-            .insert((slot, segment), StagedPages { store_id: store.store_id(), updates: staged });
+            .insert((slot, segment), StagedPages { page_store_id: store.store_id(), updates: staged });
         self.report_segment_event(slot, segment, CatchUpEvent::PagesStaged);
         self.deliver_outgoing();
         Ok(())
@@ -144,7 +151,8 @@ impl<S: Storage> Shard<S> {
     /// when the segment has left its protection group, or the store was rebuilt from a store that was behind.
     fn transfer_base_lsn(&self, slot: usize, segment: SegmentId) -> Option<Lsn> {
         let segments = self.nodes[slot].segments.borrow();
-        let status = segments.get(&segment).filter(|core| !core.is_retired())?.status(RequestId::new(0));
+        let status =
+            segments.get(&segment).filter(|core| !core.is_removed_from_group())?.status(RequestId::new(0));
         Some(self.store_applied_lsn(slot, status.from.pg))
             .filter(|stored_to| *stored_to >= status.coalesced_lsn)
     }
@@ -167,25 +175,25 @@ impl<S: Storage> Shard<S> {
         if stored_to > linked {
             // A node that shares the store has advanced it further, and the log may have dropped the records in
             // between.
-            store.abandon(std::mem::take(&mut staged));
+            store.discard_staged_updates(std::mem::take(&mut staged));
         }
         match store.commit_staged(staged, &[(segment, linked.max(store.applied_lsn(segment)))]).await {
             Ok(()) => {}
             Err(StoreError::Full) => return self.abort_transfer(slot, segment, None),
             Err(StoreError::Lost(_)) => {
-                self.mark_store_lost(slot);
+                self.mark_page_store_lost(slot);
                 return self.abort_transfer(slot, segment, None);
             }
             Err(error) => return Err(error.into()),
         }
         // Log the commit first, so that the segment never reports a position that a lost commit would undo (rule 11).
-        self.log_store_commits().await;
+        self.log_page_store_commit_numbers().await;
         if let Some(core) = self.nodes[slot].segments.borrow_mut().get_mut(&segment) {
             core.set_log_only(store.is_log_only(segment));
         }
         self.report_segment_event(slot, segment, |address| CatchUpEvent::PagesCommitted(address, token));
         self.writes.wake();
-        self.background_signal.set();
+        self.background_loop_wakeup.set();
         self.deliver_outgoing();
         Ok(())
     }
@@ -197,7 +205,7 @@ impl<S: Storage> Shard<S> {
         staged: Option<StagedUpdates>,
     ) -> Result<(), ShardError> {
         if let Some(staged) = staged {
-            self.nodes[slot].store.borrow().abandon(staged);
+            self.nodes[slot].store.borrow().discard_staged_updates(staged);
         }
         self.report_segment_event(slot, segment, CatchUpEvent::StagingFailed);
         Ok(())
@@ -224,8 +232,14 @@ impl<S: Storage> Shard<S> {
             let segments = self.nodes[*slot].segments.borrow();
             segments.get(segment).is_some_and(|core| core.is_receiving_pages())
         };
-        let unwanted: Vec<(usize, SegmentId)> =
-            self.transfers.staged_pages.borrow().keys().filter(|place| !is_wanted(place)).copied().collect();
+        let unwanted: Vec<(usize, SegmentId)> = self
+            .transfer_buffers
+            .staged_pages
+            .borrow()
+            .keys()
+            .filter(|place| !is_wanted(place))
+            .copied()
+            .collect();
         unwanted.into_iter().for_each(|(slot, segment)| self.drop_staged_pages(slot, segment));
     }
 }
@@ -260,20 +274,20 @@ async fn verify_received_pages(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pages::transfer::{to_sealed_page, to_stored_page};
-    use redoubt_page::{Op, Page, PageId, PageKind, apply_op, finish_record};
+    use crate::pages::transfer::{to_checksummed_page, to_stored_page};
+    use redoubt_page::{Op, Page, PageId, PageKind, apply_op, set_lsn_after_record};
     use redoubt_protocol::StoredBlob;
 
     fn page(number: u64, lsn: u64) -> StoredPage {
         let mut page = Page::never_written(PageId::new(number));
         apply_op(&mut page, &Op::Initialise { kind: PageKind::new(7), special: &[] }).expect("a new page");
-        finish_record(&mut page, Lsn::new(lsn));
+        set_lsn_after_record(&mut page, Lsn::new(lsn));
         to_stored_page(page)
     }
 
     #[test]
     fn received_pages_must_be_valid_ascending_and_in_range() {
-        let whole = *to_sealed_page(&page(4, 9)).expect("sound").bytes();
+        let whole = *to_checksummed_page(&page(4, 9)).expect("sound").bytes();
         let mut damaged = whole;
         damaged[5000] ^= 1;
         let blob =
@@ -281,7 +295,7 @@ mod tests {
         let with = |image, delta| [StoredPage { image, delta, ..page(4, 9) }];
         let check = |images: &[StoredPage], taken: Option<usize>, why: &str| {
             let found = redoubt_io::block_on(verify_received_pages(
-                PageJobPool::INLINE,
+                PageJobPool::RUN_INLINE,
                 images.to_vec(),
                 3..6,
                 Lsn::new(10),

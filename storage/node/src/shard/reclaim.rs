@@ -18,7 +18,7 @@ use super::{RESERVED_CHUNKS, Shard};
 use crate::error::ShardError;
 use crate::pages::error::StoreError;
 use crate::pages::staging::{PageUpdate, StagedUpdates};
-use crate::pages::store::{PageStore, trimmed_lsn_key};
+use crate::pages::store::{PageStore, key_for_trimmed_lsn};
 use crate::signal::yield_now;
 
 /// The maximum number of pages discarded or removed in one commit.
@@ -29,15 +29,15 @@ const PAGES_PER_YIELD: usize = 256;
 /// any other record.
 const MAX_QUEUED_DISCARDS: usize = 4 << 20;
 /// How long a page store commit that frees space may use the reserved space of a full disk.
-const RESERVE_UNLOCK_TIME: Duration = Duration::from_secs(1);
+const DISK_RESERVE_USE_DURATION: Duration = Duration::from_secs(1);
 /// A page store's garbage collection may use extra disk space, up to the free disk space divided by this. It may not
 /// use all, because other stores may share the disk.
-const SWEEP_SPACE_DIVISOR: u64 = 16;
+const GC_DISK_SPACE_DIVISOR: u64 = 16;
 
 #[derive(Default)]
 pub(super) struct ReclaimState {
     /// The log records that discard a page and may not have been applied to the page stores yet, by protection group.
-    discards: RefCell<BTreeMap<PgId, VecDeque<(PageId, Lsn)>>>,
+    pending_page_discards: RefCell<BTreeMap<PgId, VecDeque<(PageId, Lsn)>>>,
     /// The segments that have left their protection group and whose pages have been removed.
     emptied_segments: RefCell<BTreeSet<SegmentId>>,
     /// The periodic tick at which the write loop last checked for space to reclaim.
@@ -51,45 +51,49 @@ impl<S: Storage> Shard<S> {
     /// Whether the background loop has space to reclaim. Checks at most once per periodic tick.
     pub(super) fn is_reclaim_due(&self) -> bool {
         let ticks = self.handle.periodic_ticks();
-        if self.reclaim.last_check_tick.replace(ticks) == ticks || !self.repairs.are_stores_checked() {
+        if self.reclaim_state.last_check_tick.replace(ticks) == ticks || !self.repairs.are_stores_checked() {
             return false;
         }
-        self.collect_discards();
-        !self.reclaim.discards.borrow().is_empty()
+        self.queue_page_discards();
+        !self.reclaim_state.pending_page_discards.borrow().is_empty()
             || self.has_surplus_log_files()
             || self.disk_space.is_low() && !self.log.full_chunks().is_empty()
             || self.next_retired_segment().is_some()
-            || self.usable_stores().any(|(_, store)| store.has_surplus_extents() || self.needs_sweep(&store))
+            || self
+                .usable_stores()
+                .any(|(_, store)| store.has_surplus_free_extents() || self.needs_garbage_collection(&store))
     }
 
     /// Performs one step of each kind of space reclamation.
     pub(super) async fn reclaim_space(&self) -> Result<(), ShardError> {
         let now = (self.handle.periodic_ticks(), self.handle.counters().chunks_recycled);
-        let before = self.reclaim.last_start_tick_and_chunks.replace(now);
+        let before = self.reclaim_state.last_start_tick_and_chunks.replace(now);
         if now != before {
             self.apply_discards().await?;
-            self.remove_retired_pages().await?;
+            self.remove_retired_segment_pages().await?;
         }
         if now.0 != before.0 {
             while self.has_surplus_log_files() && self.log.remove_free_file().await? {}
         }
         for (slot, store) in self.usable_stores() {
             if now.0 != before.0 {
-                self.tolerate_store_error(slot, store.punch_holes().await)?;
+                self.none_if_store_full_or_unusable(slot, store.punch_holes().await)?;
             }
-            let mut is_due = store.is_sweeping() || now != before && self.needs_sweep(&store);
+            let mut is_due =
+                store.is_gc_pass_running() || now != before && self.needs_garbage_collection(&store);
             while is_due && !self.is_closed.get() {
                 let free_bytes = self.storage.disk_reserve().and_then(|reserve| reserve.free_bytes());
-                let swept = store.sweep_step(free_bytes.unwrap_or(u64::MAX) / SWEEP_SPACE_DIVISOR).await;
-                for page in self.tolerate_store_error(slot, swept)?.unwrap_or_default() {
+                let swept =
+                    store.run_gc_sweep_step(free_bytes.unwrap_or(u64::MAX) / GC_DISK_SPACE_DIVISOR).await;
+                for page in self.none_if_store_full_or_unusable(slot, swept)?.unwrap_or_default() {
                     let note = |pg| self.record_damage(slot, pg, page, MaterialiseError::DamagedImage);
                     self.pg_of_page(page).into_iter().for_each(note);
                 }
-                self.seal_and_preallocate().await?;
-                is_due = store.is_sweep_urgent();
+                self.seal_and_preallocate_chunks().await?;
+                is_due = store.is_gc_urgent();
             }
-            if store.is_sweeping() {
-                self.background_signal.set();
+            if store.is_gc_pass_running() {
+                self.background_loop_wakeup.set();
             }
         }
         Ok(())
@@ -97,10 +101,10 @@ impl<S: Storage> Shard<S> {
 
     /// Queues the newly appended records that discard a page. This must be called before a chunk is indexed on disk,
     /// because the log keeps track of such records only until their chunk's index is written.
-    pub(super) fn collect_discards(&self) {
-        let mut discards = self.reclaim.discards.borrow_mut();
+    pub(super) fn queue_page_discards(&self) {
+        let mut discards = self.reclaim_state.pending_page_discards.borrow_mut();
         let room = MAX_QUEUED_DISCARDS - discards.values().map(VecDeque::len).sum::<usize>();
-        for (pg, page, lsn) in self.log.take_discards().into_iter().take(room) {
+        for (pg, page, lsn) in self.log.take_page_discard_records().into_iter().take(room) {
             discards.entry(pg).or_default().push_back((page, lsn));
         }
     }
@@ -118,48 +122,53 @@ impl<S: Storage> Shard<S> {
     /// Applies to the page stores the queued records that discard a page. Such a record does not depend on the page's
     /// earlier contents, so it is applied as soon as page images may include its LSN.
     async fn apply_discards(&self) -> Result<(), ShardError> {
-        self.collect_discards();
+        self.queue_page_discards();
         // Discards that arrive meanwhile wait until the other background work has run.
-        let mut left: usize = self.reclaim.discards.borrow().values().map(VecDeque::len).sum();
+        let mut left: usize =
+            self.reclaim_state.pending_page_discards.borrow().values().map(VecDeque::len).sum();
         while !self.is_closed.get()
             && left > 0
-            && let Some((pg, pages)) = self.next_discards()
+            && let Some((pg, pages)) = self.next_page_discard_records()
         {
             left = left.saturating_sub(pages.len());
             let mut is_stored = true;
             for (slot, store) in self.usable_stores() {
                 let stored =
                     self.with_disk_reserve(async || self.discard_pages(&store, pg, &pages).await).await;
-                is_stored &= self.tolerate_store_error(slot, stored)?.is_some();
+                is_stored &= self.none_if_store_full_or_unusable(slot, stored)?.is_some();
             }
             if !is_stored {
                 break;
             }
-            self.reclaim.discards.borrow_mut().entry(pg).and_modify(|queue| drop(queue.drain(..pages.len())));
-            self.seal_and_preallocate().await?;
+            self.reclaim_state
+                .pending_page_discards
+                .borrow_mut()
+                .entry(pg)
+                .and_modify(|queue| drop(queue.drain(..pages.len())));
+            self.seal_and_preallocate_chunks().await?;
         }
         Ok(())
     }
 
     /// Returns the next queued log records that discard a page, all from one protection group. Only records whose LSNs
     /// are low enough to be coalesced are returned.
-    fn next_discards(&self) -> Option<(PgId, Vec<(PageId, Lsn)>)> {
-        let mut discards = self.reclaim.discards.borrow_mut();
+    fn next_page_discard_records(&self) -> Option<(PgId, Vec<(PageId, Lsn)>)> {
+        let mut discards = self.reclaim_state.pending_page_discards.borrow_mut();
         discards.retain(|pg, queue| {
             while queue.front().is_some_and(|(_, lsn)| self.is_discard_truncated(*pg, *lsn)) {
                 queue.pop_front();
             }
-            !queue.is_empty() && self.current_image_limit(*pg).is_some()
+            !queue.is_empty() && self.current_max_image_lsn(*pg).is_some()
         });
         discards.iter().find_map(|(pg, queue)| {
-            let limit = self.current_image_limit(*pg)?;
+            let limit = self.current_max_image_lsn(*pg)?;
             #[cfg(feature = "injected-bugs")]
             let limit =
                 if self.injected_bug.get() == InjectedBug::PageDiscardedEarly { Lsn::MAX } else { limit };
             let ready = queue.iter().take(PAGES_PER_COMMIT).take_while(|(_, lsn)| *lsn <= limit);
             let ready: Vec<_> = ready.copied().collect();
             if ready.is_empty() {
-                self.handle.request_positions(queue.back()?.1);
+                self.handle.request_vdl_and_read_floor(queue.back()?.1);
             }
             (!ready.is_empty()).then_some((*pg, ready))
         })
@@ -167,7 +176,7 @@ impl<S: Storage> Shard<S> {
 
     fn is_discard_truncated(&self, pg: PgId, lsn: Lsn) -> bool {
         #[cfg(feature = "injected-bugs")]
-        if self.injected_bug.get() == InjectedBug::TruncatedDiscardStored {
+        if self.injected_bug.get() == InjectedBug::TruncatedPageDiscardApplied {
             return false;
         }
         self.is_truncated_on_any_node(pg, lsn)
@@ -203,12 +212,13 @@ impl<S: Storage> Shard<S> {
     /// returns `None` in a shard with several nodes, because those nodes share page images.
     fn next_retired_segment(&self) -> Option<(SegmentId, Range<u64>)> {
         let [node] = self.nodes.as_slice() else { return None };
-        let (segments, emptied) = (node.segments.borrow(), self.reclaim.emptied_segments.borrow());
-        let (id, core) = segments.iter().find(|(id, core)| core.is_retired() && !emptied.contains(id))?;
-        (!node.needs_rebuild.get()).then(|| (*id, core.control_state().pages()))
+        let (segments, emptied) = (node.segments.borrow(), self.reclaim_state.emptied_segments.borrow());
+        let (id, core) =
+            segments.iter().find(|(id, core)| core.is_removed_from_group() && !emptied.contains(id))?;
+        (!node.needs_rebuild.get()).then(|| (*id, core.control_state().page_range()))
     }
 
-    async fn remove_retired_pages(&self) -> Result<(), ShardError> {
+    async fn remove_retired_segment_pages(&self) -> Result<(), ShardError> {
         let (store, begun) = (Rc::clone(&self.nodes[0].store.borrow()), self.handle.periodic_ticks());
         while self.handle.periodic_ticks() == begun
             && let Some((segment, range)) = self.next_retired_segment()
@@ -216,7 +226,7 @@ impl<S: Storage> Shard<S> {
             let remove = async || {
                 let pages = store.page_ids_in_range(range.clone(), PAGES_PER_COMMIT).await?;
                 if pages.is_empty() {
-                    self.reclaim.emptied_segments.borrow_mut().insert(segment);
+                    self.reclaim_state.emptied_segments.borrow_mut().insert(segment);
                     return Ok(());
                 }
                 let (mut staged, updates) =
@@ -225,12 +235,12 @@ impl<S: Storage> Shard<S> {
                 // Record in the store itself that it lacks pages, in case log corruption loses the record of the
                 // retirement.
                 store
-                    .commit_staged(staged, &[(trimmed_lsn_key(segment), store.applied_lsn(segment))])
+                    .commit_staged(staged, &[(key_for_trimmed_lsn(segment), store.applied_lsn(segment))])
                     .await?;
                 self.update_counters(|counters| counters.pages_removed += pages.len() as u64);
                 Ok(())
             };
-            if self.tolerate_store_error(0, self.with_disk_reserve(remove).await)?.is_none() {
+            if self.none_if_store_full_or_unusable(0, self.with_disk_reserve(remove).await)?.is_none() {
                 break;
             }
         }
@@ -247,15 +257,15 @@ impl<S: Storage> Shard<S> {
             let images = self.usable_stores().map(|(_, store)| store.page_counts().images).max().unwrap_or(0);
             self.options
                 .coalesce_threshold_chunks
-                .min(images as usize * PAGE_BYTES / self.identity.borrow().chunk_bytes)
+                .min(images as usize * PAGE_BYTES / self.identity.borrow().log_chunk_bytes)
         } else {
             2 * self.options.coalesce_threshold_chunks + RESERVED_CHUNKS
         };
         self.log.free_chunk_count() > RESERVED_CHUNKS + 1 + kept.saturating_sub(self.log.full_chunks().len())
     }
 
-    fn needs_sweep(&self, store: &PageStore<S::Pages>) -> bool {
-        store.needs_sweep(self.handle.is_idle() || self.disk_space.is_low())
+    fn needs_garbage_collection(&self, store: &PageStore<S::Pages>) -> bool {
+        store.needs_garbage_collection(self.handle.is_idle() || self.disk_space.is_low())
     }
 
     /// Runs a page store change that frees space. If the disk is full, retries it with the use of the reserved disk
@@ -266,7 +276,7 @@ impl<S: Storage> Shard<S> {
     ) -> Result<(), StoreError> {
         match (change().await, self.storage.disk_reserve()) {
             (Err(StoreError::Full), Some(reserve)) => {
-                reserve.unlock_temporarily(RESERVE_UNLOCK_TIME);
+                reserve.unlock_temporarily(DISK_RESERVE_USE_DURATION);
                 change().await
             }
             (done, _) => done,
@@ -275,7 +285,7 @@ impl<S: Storage> Shard<S> {
 
     /// Converts the result of a page store operation to `None` if the store is full or unusable. An unusable store is
     /// marked for rebuilding.
-    fn tolerate_store_error<T>(
+    fn none_if_store_full_or_unusable<T>(
         &self,
         slot: usize,
         result: Result<T, StoreError>,
@@ -283,7 +293,7 @@ impl<S: Storage> Shard<S> {
         match result {
             Ok(value) => return Ok(Some(value)),
             Err(StoreError::Full) => {}
-            Err(StoreError::Lost(_)) => self.mark_store_lost(slot),
+            Err(StoreError::Lost(_)) => self.mark_page_store_lost(slot),
             Err(error) => return Err(error.into()),
         }
         Ok(None)

@@ -6,8 +6,8 @@ use std::rc::Rc;
 use redoubt_io::Storage;
 use redoubt_page::Lsn;
 use redoubt_protocol::{
-    Address, CatchUpEvent, ControlState, NodeId, RecordBatch, RequestId, RestorePoint, SegmentCore,
-    SegmentId, SharedBytes,
+    Address, CatchUpEvent, ControlState, NodeId, RecordBatch, RequestId, SegmentCore, SegmentId,
+    SegmentStartLsns, SharedBytes,
 };
 
 use super::coalesce::CoalesceReason;
@@ -15,7 +15,7 @@ use super::create::store_file_name;
 use super::{Node, Shard, ShardIdentity, ShardOptions};
 use crate::checkpoint::Checkpoint;
 use crate::error::ShardError;
-use crate::inbox::{Outbound, ShardHandle};
+use crate::inbox::{OutboundTransport, ShardHandle};
 use crate::log::batch_directory::decode_batches;
 use crate::log::block::BlockKind;
 use crate::log::open::ScannedChunk;
@@ -32,7 +32,7 @@ pub(crate) struct RecoveredNode {
     has_corruption: bool,
     /// The generation of the log chunk that the node's state was read from. `None` if no chunk has its complete state:
     /// the node has then lost its control state, and holds no segments.
-    pub(crate) state_generation: Option<LogGeneration>,
+    pub(crate) state_log_generation: Option<LogGeneration>,
 }
 
 impl<S: Storage> Shard<S> {
@@ -45,12 +45,12 @@ impl<S: Storage> Shard<S> {
         storage: Rc<S>,
         options: ShardOptions,
         handle: ShardHandle,
-        outbound: Box<dyn Outbound>,
+        outbound: Box<dyn OutboundTransport>,
     ) -> Result<Self, ShardError> {
         let (shard, oldest_needed) = Self::load(storage, options, handle, outbound).await?;
         shard.check_unreplicated_segments()?;
         shard.free_chunk_for_startup(oldest_needed).await?;
-        shard.begin_generation().await?;
+        shard.start_new_log_chunk().await?;
         shard.handle_lost_stores().await?;
         shard.publish_statuses();
         Ok(shard)
@@ -62,7 +62,7 @@ impl<S: Storage> Shard<S> {
         storage: Rc<S>,
         options: ShardOptions,
         handle: ShardHandle,
-        outbound: Box<dyn Outbound>,
+        outbound: Box<dyn OutboundTransport>,
     ) -> Result<(Self, LogGeneration), ShardError> {
         let identity = ShardIdentity::read(&*storage).await?.ok_or(ShardError::NotFound)?;
         let (log, mut scanned) = Log::open(Rc::clone(&storage), identity.log_config(&options)).await?;
@@ -71,7 +71,8 @@ impl<S: Storage> Shard<S> {
         for (slot, (id, _)) in identity.nodes.iter().enumerate() {
             memories.push(recover_node_state(&log, &mut scanned, &checkpoint, *id, slot).await?);
         }
-        let Some(oldest_needed) = memories.iter().filter_map(|memory| memory.state_generation).min() else {
+        let Some(oldest_needed) = memories.iter().filter_map(|memory| memory.state_log_generation).min()
+        else {
             return Err(ShardError::Unusable("could not read the saved state of any node".into()));
         };
         restore_lost_control_state(&mut memories, &identity);
@@ -102,8 +103,9 @@ impl<S: Storage> Shard<S> {
         let [node] = self.nodes.as_slice() else { return Ok(()) };
         let segments = node.segments.borrow();
         let vdl = segments.values().map(|core| core.persisted_positions().vdl).max().unwrap_or_default();
-        let is_sole =
-            |core: &&SegmentCore| core.control_state().membership.members().len() == 1 && !core.is_retired();
+        let is_sole = |core: &&SegmentCore| {
+            core.control_state().membership.members().len() == 1 && !core.is_removed_from_group()
+        };
         let is_damaged = |core: &SegmentCore| {
             let (pg, history) = (core.control_state().address.pg, &core.control_state().history);
             let unlinked = self.log.chunks_overlapping(pg, core.scl(), vdl);
@@ -132,7 +134,7 @@ impl<S: Storage> Shard<S> {
                 && let Some(contents) = block.contents(&chunk.bytes)
             {
                 self.reappend_block_records(
-                    block.header.holders,
+                    block.header.owning_nodes,
                     decode_batches(&block.header, &contents).unwrap_or_default(),
                     &contents,
                 );
@@ -175,7 +177,7 @@ impl<S: Storage> Shard<S> {
             }
         }
         while self.log.available_chunk_count() == 0 {
-            self.find_free_space().await?;
+            self.compute_store_free_space().await?;
             let oldest = self.log.full_chunks().into_iter().next();
             if !oldest.is_some_and(|chunk| may_go(&chunk))
                 || !self.coalesce_oldest_chunk(CoalesceReason::LogPressure).await?
@@ -215,7 +217,7 @@ pub(crate) async fn recover_node_state<S: Storage>(
             return Ok(RecoveredNode {
                 state: NodeState::default(),
                 has_corruption: true,
-                state_generation: None,
+                state_log_generation: None,
             });
         };
         let at = scanned.partition_point(|other| other.generation < chunk.generation);
@@ -231,13 +233,13 @@ pub(crate) async fn recover_node_state<S: Storage>(
     let mut state = NodeState::default();
     for at in since..scanned.len() {
         let chunk = &scanned[at];
-        let counts = scanned.get(at + 1).and_then(|next| next.scan.previous_block_counts(&next.bytes));
+        let counts = scanned.get(at + 1).and_then(|next| next.scan.previous_chunk_block_counts(&next.bytes));
         has_corruption |= chunk.scan.has_corruption(node, slot, counts.map_or(0, |counts| counts[slot]));
         if at == since {
             for part in chunk.scan.node_state_parts(&chunk.bytes, node).unwrap_or_default() {
                 state.apply_items(part)?;
             }
-            if state.checkpoint_number > checkpoint.number {
+            if state.checkpoint_number > checkpoint.sequence_number {
                 return Err(ShardError::Unusable("its file \"segments\" is missing or out of date".into()));
             }
             for (segment, kept) in checkpoint.nodes.get(slot).iter().flat_map(|node| &node.segments) {
@@ -258,7 +260,7 @@ pub(crate) async fn recover_node_state<S: Storage>(
     let newest: BTreeMap<_, _> =
         state.segments.iter().map(|(segment, kept)| (kept.control.address.pg, *segment)).collect();
     state.segments.retain(|segment, kept| newest[&kept.control.address.pg] == *segment);
-    Ok(RecoveredNode { state, has_corruption, state_generation: Some(scanned[since].generation) })
+    Ok(RecoveredNode { state, has_corruption, state_log_generation: Some(scanned[since].generation) })
 }
 
 /// If a node has lost its control state, restores that state from the other nodes in the shard.
@@ -342,8 +344,11 @@ async fn scan_above_restore_points<S: Storage>(
     let mut wanted = BTreeMap::new();
     for (node, memory) in nodes.iter().zip(recovered) {
         for (segment, state) in &memory.state.segments {
-            let linked = adjust_restore_point(state.restore_point, node.store.borrow().applied_lsn(*segment))
-                .complete_lsn;
+            let linked = advance_restore_point_to_applied(
+                state.restore_point,
+                node.store.borrow().applied_lsn(*segment),
+            )
+            .complete_lsn;
             for chunk in log.chunks_overlapping(state.control.address.pg, linked, Lsn::MAX) {
                 let (_, above) = wanted.entry(chunk.generation).or_insert((chunk, linked));
                 *above = linked.min(*above);
@@ -368,7 +373,7 @@ fn restore_segments<S: Storage>(
     let mut cores = BTreeMap::new();
     for (segment, state) in &recovered.state.segments {
         let applied_lsn = node.store.borrow().applied_lsn(*segment);
-        let point = adjust_restore_point(state.restore_point, applied_lsn);
+        let point = advance_restore_point_to_applied(state.restore_point, applied_lsn);
         let core = SegmentCore::restore(state.control.clone(), point);
         cores.insert(*segment, RestoringSegment { core, applied_lsn, is_valid: !recovered.has_corruption });
     }
@@ -376,7 +381,7 @@ fn restore_segments<S: Storage>(
         restore_records(&mut cores, chunk, node.id, slot);
     }
     for RestoringSegment { mut core, applied_lsn: applied, is_valid } in cores.into_values() {
-        core.on_coalesced(applied.min(core.coalesce_limit()));
+        core.on_coalesced(applied.min(core.max_coalescible_lsn()));
         core.set_undamaged(is_valid);
         core.set_log_only(node.store.borrow().is_log_only(core.control_state().address.segment));
         while core.poll_output().is_some() {}
@@ -395,12 +400,12 @@ struct RestoringSegment {
 
 /// Adjusts a segment's saved LSNs to the page store's applied LSN (up to which its images include all records), which
 /// may have advanced since those LSNs were saved.
-fn adjust_restore_point(point: RestorePoint, applied: Lsn) -> RestorePoint {
+fn advance_restore_point_to_applied(point: SegmentStartLsns, applied: Lsn) -> SegmentStartLsns {
     if applied <= point.complete_lsn {
         // Only a store that was lost can have an applied LSN below the collected one.
-        return RestorePoint { coalesced_lsn: applied, gc_lsn: point.gc_lsn.min(applied), ..point };
+        return SegmentStartLsns { coalesced_lsn: applied, gc_lsn: point.gc_lsn.min(applied), ..point };
     }
-    RestorePoint {
+    SegmentStartLsns {
         complete_lsn: applied,
         persisted_vdl: point.persisted_vdl.max(applied),
         pg_tail: point.pg_tail.max(applied),

@@ -16,7 +16,7 @@ use super::reset::HealthyPeers;
 use super::scrub::ScrubProgress;
 use crate::error::ShardError;
 use crate::log::batch_directory::BlockBatch;
-use crate::log::entry::CopySet;
+use crate::log::entry::CopyHolderSet;
 use crate::log::error::LogError;
 use crate::log::lookup::RecordLocation;
 use crate::log::ring::chunk_name;
@@ -37,7 +37,7 @@ pub(super) struct RepairState {
     pub(super) healthy_peers: RefCell<HealthyPeers>,
     /// Signals that the shard can be reset to empty: its page store is unusable, and every protection group has a write
     /// quorum without this shard.
-    pub(super) reset_signal: Signal,
+    pub(super) shard_reset_signal: Signal,
     damage: RefCell<UnrepairedDamage>,
     are_stores_checked: Cell<bool>,
     are_all_segments_clean: Cell<bool>,
@@ -117,7 +117,7 @@ impl<S: Storage> Shard<S> {
                 tracing::warn!(node = self.nodes[slot].id.get(), file, %page, count, "a copy is damaged or unreadable");
             }
             self.update_counters(|counters| counters.damage_found_count += 1);
-            self.background_signal.set();
+            self.background_loop_wakeup.set();
         }
     }
 
@@ -147,7 +147,7 @@ impl<S: Storage> Shard<S> {
                 Err(LogError::Corrupt | LogError::ReadFailed(_)) => continue,
                 Err(error) => return Err(error.into()),
             };
-            self.reappend_block_records(CopySet::new(1 << slot), copy.batches(), copy.payload());
+            self.reappend_block_records(CopyHolderSet::new(1 << slot), copy.batches(), copy.payload());
             self.update_counters(|counters| counters.damage_repaired += 1);
             return Ok(());
         }
@@ -156,7 +156,12 @@ impl<S: Storage> Shard<S> {
 
     /// Queues a log block's records to be appended again, for those nodes in `holders` whose segments still need the
     /// records.
-    pub(super) fn reappend_block_records(&self, holders: CopySet, batches: Vec<BlockBatch>, payload: &[u8]) {
+    pub(super) fn reappend_block_records(
+        &self,
+        holders: CopyHolderSet,
+        batches: Vec<BlockBatch>,
+        payload: &[u8],
+    ) {
         for BlockBatch { positions, record_range, .. } in batches {
             let Ok(batch) = RecordBatch::parse(SharedBytes::from(payload[record_range].to_vec())) else {
                 continue;
@@ -172,7 +177,7 @@ impl<S: Storage> Shard<S> {
                 };
                 // No state machine is waiting for this write, so the token is a dummy.
                 let token = PersistToken::new(0);
-                self.writes.pending.borrow_mut().push_records(
+                self.writes.pending_writes.borrow_mut().push_records(
                     slot,
                     segment,
                     pg,
@@ -221,14 +226,14 @@ impl<S: Storage> Shard<S> {
         let done = match store.stage_images(&mut staged, images).await {
             Ok(()) => store.commit_staged(staged, &[]).await,
             failed => {
-                store.abandon(staged);
+                store.discard_staged_updates(staged);
                 failed
             }
         };
         match done {
             Ok(()) => self.update_counters(|counters| counters.damage_repaired += images.len() as u64),
             Err(StoreError::Full) => {}
-            Err(StoreError::Lost(_)) => self.mark_store_lost(slot),
+            Err(StoreError::Lost(_)) => self.mark_page_store_lost(slot),
             Err(error) => return Err(error.into()),
         }
         Ok(())
@@ -273,10 +278,10 @@ impl<S: Storage> Shard<S> {
         let mut images: Vec<Page> = Vec::new();
         let pages = peer.page_ids().await;
         if let Err(StoreError::Lost(_)) = pages {
-            self.mark_store_lost(from);
+            self.mark_page_store_lost(from);
         }
         for page in pages? {
-            images.push(self.read_sealed_image(from, page).await?);
+            images.push(self.read_stored_image_from_any_node(from, page).await?);
             if images.len() == PAGES_PER_COPY_BATCH {
                 store.stage_images(&mut staged, &images).await?;
                 images.clear();
@@ -303,7 +308,7 @@ impl<S: Storage> Shard<S> {
 
     /// Returns a page's image in its stored form from the node in slot `from`, or from another node if that copy is
     /// damaged.
-    async fn read_sealed_image(&self, from: usize, page: PageId) -> Result<Page, ShardError> {
+    async fn read_stored_image_from_any_node(&self, from: usize, page: PageId) -> Result<Page, ShardError> {
         let others = (0..self.nodes.len()).filter(|other| *other != from);
         for slot in std::iter::once(from).chain(others) {
             if self.nodes[slot].needs_rebuild.get() {

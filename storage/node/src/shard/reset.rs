@@ -38,13 +38,13 @@ impl<S: Storage> Shard<S> {
         let is_spared = |core: &SegmentCore| {
             core.control_state().membership.write_quorum().is_satisfied(|peer| sound.contains(&peer))
         };
-        if segments.values().filter(|core| !core.is_retired()).all(is_spared) {
-            return self.repairs.reset_signal.set();
+        if segments.values().filter(|core| !core.is_removed_from_group()).all(is_spared) {
+            return self.repairs.shard_reset_signal.set();
         }
         for control in segments.values().map(SegmentCore::control_state) {
             let Address { pg, segment: own } = control.address;
             for peer in control.membership.members().iter().filter(|member| member.segment != own) {
-                let Some(origin) = self.outbound.peer_connection(peer.node, pg) else { continue };
+                let Some(origin) = self.outbound_transport.peer_connection(peer.node, pg) else { continue };
                 let ask =
                     StatusRequest { to: Address { pg, segment: peer.segment }, request: RequestId::new(0) };
                 self.outgoing.borrow_mut().push(origin, Message::StatusRequest(ask));
@@ -54,8 +54,8 @@ impl<S: Storage> Shard<S> {
 
     /// Replaces this shard with an empty one. A crash in the middle leaves either the old shard with its unusable page
     /// store, or no shard.
-    pub(super) async fn reset(self) -> Result<Self, ShardError> {
-        let Self { storage, identity, options, handle, outbound, log, nodes, .. } = self;
+    pub(super) async fn replace_with_empty(self) -> Result<Self, ShardError> {
+        let Self { storage, identity, options, handle, outbound_transport: outbound, log, nodes, .. } = self;
         drop((log, nodes));
         let mut identity = identity.into_inner();
         tracing::warn!(

@@ -18,7 +18,7 @@ use redoubt_protocol::{
 
 use super::{Shard, ShardOptions};
 use crate::error::ShardError;
-use crate::inbox::{Outbound, ShardHandle};
+use crate::inbox::{OutboundTransport, ShardHandle};
 use crate::log::lookup::RecordLocation;
 
 /// Why nothing can be salvaged.
@@ -37,7 +37,7 @@ pub struct SalvagedShard<S: Storage>(Rc<Shard<S>>);
 
 struct NullOutbound;
 
-impl Outbound for NullOutbound {
+impl OutboundTransport for NullOutbound {
     fn deliver(&self, _: SenderId, messages: &mut Vec<Message>) {
         messages.clear();
     }
@@ -78,7 +78,7 @@ struct SalvageGroup<S: Storage>(Vec<SalvageSegment<S>>);
 impl<S: Storage> SalvageGroup<S> {
     /// Returns `base`, a segment with page images, followed by the segments whose logs extend `base`'s log without a
     /// gap. They are needed because a tail (log-only) segment may have newer records than `base`.
-    fn continuing_segments<'a>(
+    fn base_and_log_continuations<'a>(
         &'a self,
         base: &'a SalvageSegment<S>,
     ) -> impl Iterator<Item = &'a SalvageSegment<S>> {
@@ -90,21 +90,24 @@ impl<S: Storage> SalvageGroup<S> {
         }))
     }
 
-    fn reachable_lsn_from_base(&self, base: &SalvageSegment<S>) -> Option<Lsn> {
-        self.continuing_segments(base).last().filter(|_| base.has_pages).map(|last| last.scl)
+    fn reachable_lsn_from_segment(&self, base: &SalvageSegment<S>) -> Option<Lsn> {
+        self.base_and_log_continuations(base).last().filter(|_| base.has_pages).map(|last| last.scl)
     }
 
     /// Returns the highest LSN that the protection group's pages can be brought to, or `None` if none of its segments
     /// has pages.
     fn reachable_lsn(&self) -> Option<Lsn> {
-        self.0.iter().filter_map(|base| self.reachable_lsn_from_base(base)).max()
+        self.0.iter().filter_map(|base| self.reachable_lsn_from_segment(base)).max()
     }
 
     /// Returns the segments whose page images are the best starting point: with the surviving logs applied, those
     /// images reach the highest LSN.
     fn best_base_segments(&self) -> impl Iterator<Item = &SalvageSegment<S>> {
         let reach = self.reachable_lsn();
-        self.0.iter().rev().filter(move |base| reach.is_some() && self.reachable_lsn_from_base(base) == reach)
+        self.0
+            .iter()
+            .rev()
+            .filter(move |base| reach.is_some() && self.reachable_lsn_from_segment(base) == reach)
     }
 
     /// Whether every member segment of the protection group is present and intact, and none has evidence of a record
@@ -134,7 +137,7 @@ impl<S: Storage> SalvageGroup<S> {
 }
 
 /// A read-only view of a volume, reconstructed from the surviving segments of stopped nodes.
-pub struct Salvage<S: Storage> {
+pub struct SalvagedVolume<S: Storage> {
     groups: BTreeMap<PgId, SalvageGroup<S>>,
     history: Arc<TruncationHistory>,
     /// The division of the volume's pages into protection groups.
@@ -147,7 +150,7 @@ pub struct Salvage<S: Storage> {
     complete_lsn: Lsn,
 }
 
-impl<S: Storage> Salvage<S> {
+impl<S: Storage> SalvagedVolume<S> {
     /// Determines what can be salvaged from these shards.
     ///
     /// # Errors
@@ -231,14 +234,14 @@ impl<S: Storage> Salvage<S> {
         base: &SalvageSegment<S>,
         id: PageId,
     ) -> Option<Page> {
-        let mut page = base.shard.stored_image(crate::PageJobPool::INLINE, base.slot, id).await.ok()?;
+        let mut page = base.shard.stored_image(crate::PageJobPool::RUN_INLINE, base.slot, id).await.ok()?;
         let mut above = page.lsn();
-        for SalvageSegment { shard, slot, scl, .. } in group.continuing_segments(base) {
+        for SalvageSegment { shard, slot, scl, .. } in group.base_and_log_continuations(base) {
             let upto = self.target_lsn.min(*scl);
             if above < upto {
                 (page, _) = shard
                     .apply_records(
-                        crate::PageJobPool::INLINE,
+                        crate::PageJobPool::RUN_INLINE,
                         *slot,
                         self.geometry.pg_of(id),
                         page,
@@ -323,7 +326,7 @@ fn collect_groups<S: Storage>(
     for SalvagedShard(shard) in shards {
         // Without its page store, it is unknown where a node's log starts.
         for (slot, node) in shard.nodes.iter().enumerate().filter(|(_, node)| !node.needs_rebuild.get()) {
-            for core in node.segments.borrow().values().filter(|core| !core.is_retired()) {
+            for core in node.segments.borrow().values().filter(|core| !core.is_removed_from_group()) {
                 let (pg, Some(scl)) = (core.control_state().address.pg, core.scl_after_truncation(history))
                 else {
                     continue;

@@ -25,15 +25,15 @@ pub(super) struct ScrubProgress {
     /// The next page for the scrub to read, or `None` before the first step of a pass.
     next_page: Option<u64>,
     /// The periodic tick at which the last step ran.
-    last_tick: u64,
+    last_step_tick: u64,
 }
 
 impl<S: Storage> Shard<S> {
     /// Returns how many pages are due to be scrubbed now.
-    pub(super) fn pages_to_scrub(&self) -> u64 {
+    pub(super) fn pages_due_for_scrub(&self) -> u64 {
         let earned = self
             .stored_page_count()
-            .saturating_mul(self.handle.periodic_ticks() - self.repairs.scrub.get().last_tick);
+            .saturating_mul(self.handle.periodic_ticks() - self.repairs.scrub.get().last_step_tick);
         earned
             .checked_div(self.options.scrub_period_ticks)
             .filter(|pages| *pages > 0)
@@ -41,7 +41,7 @@ impl<S: Storage> Shard<S> {
     }
 
     pub(super) async fn scrub_step(&self) -> Result<(), ShardError> {
-        let count = self.pages_to_scrub() as usize;
+        let count = self.pages_due_for_scrub() as usize;
         if count == 0 {
             return Ok(());
         }
@@ -63,13 +63,14 @@ impl<S: Storage> Shard<S> {
                         next_page.into_iter().chain(pages.get(count - 1).map(|last| last.get() + 1)).min();
                     self.scrub_pages(slot, &pages).await?;
                 }
-                Err(StoreError::Lost(_)) => self.mark_store_lost(slot),
+                Err(StoreError::Lost(_)) => self.mark_page_store_lost(slot),
                 Err(error) => return Err(error.into()),
             }
         }
-        self.repairs
-            .scrub
-            .set(ScrubProgress { next_page: next_page.or(Some(0)), last_tick: self.handle.periodic_ticks() });
+        self.repairs.scrub.set(ScrubProgress {
+            next_page: next_page.or(Some(0)),
+            last_step_tick: self.handle.periodic_ticks(),
+        });
         Ok(())
     }
 
@@ -77,7 +78,7 @@ impl<S: Storage> Shard<S> {
         let geometry =
             self.nodes[slot].segments.borrow().values().next().map(|core| core.control_state().geometry);
         for page in pages {
-            match (self.stored_image(crate::PageJobPool::INLINE, slot, *page).await, geometry) {
+            match (self.stored_image(crate::PageJobPool::RUN_INLINE, slot, *page).await, geometry) {
                 (Err(MaterialiseError::Shard(error)), _) => return Err(error),
                 (Err(damage), Some(geometry)) => {
                     self.record_damage(slot, geometry.pg_of(*page), *page, damage)

@@ -22,21 +22,27 @@ impl<S: Storage> Shard<S> {
         read: ReadPage,
     ) -> Result<Vec<u8>, MaterialiseError> {
         let (pg, page, upto) = (read.to.pg, read.page, read.read_point);
-        if self.outbound.supports_page_parts(to)
-            && let Some(parts) = self.encode_page_parts(slot, pg, page, upto).await
+        if self.outbound_transport.supports_page_parts(to)
+            && let Some(parts) = self.encode_stored_page_and_records(slot, pg, page, upto).await
         {
-            self.update_counters(|counters| counters.pages_served_in_parts += 1);
+            self.update_counters(|counters| counters.pages_served_in_stored_form += 1);
             return Ok(parts);
         }
-        Ok(sealed_bytes(page, self.materialise_page(work, slot, pg, page, upto).await?))
+        Ok(checksummed_page_bytes(page, self.materialise_page(work, slot, pg, page, upto).await?))
     }
 
     /// Returns a page's stored form and later log records, for the reader to assemble. Returns `None` if the page is
     /// better materialised on this node. Also returns `None` on any error. The caller then materialises the page, and
     /// handles the error when it occurs again.
-    async fn encode_page_parts(&self, slot: usize, pg: PgId, page: PageId, upto: Lsn) -> Option<Vec<u8>> {
+    async fn encode_stored_page_and_records(
+        &self,
+        slot: usize,
+        pg: PgId,
+        page: PageId,
+        upto: Lsn,
+    ) -> Option<Vec<u8>> {
         let (contained, store) = (self.applied_lsn(slot, pg), Rc::clone(&self.nodes[slot].store.borrow()));
-        if self.reads.cached_page(page, contained, upto).is_some() {
+        if self.reads.usable_cached_page(page, contained, upto).is_some() {
             return None;
         }
         let _reading = store.read_guard();
@@ -59,7 +65,7 @@ impl<S: Storage> Shard<S> {
         if !is_linked || stored_bytes + later.len() >= PAGE_BYTES {
             return None;
         }
-        let parts = store.read_page_parts(page, entry, &later, lsn).await?;
+        let parts = store.read_image_and_records(page, entry, &later, lsn).await?;
         // Check that no records were recycled during the read (README, rule 21).
         let is_complete = !self.nodes[slot].needs_rebuild.get()
             && !self.is_log_only(pg)
@@ -71,7 +77,7 @@ impl<S: Storage> Shard<S> {
     }
 }
 
-pub(super) fn sealed_bytes(page: PageId, mut image: Page) -> Vec<u8> {
+pub(super) fn checksummed_page_bytes(page: PageId, mut image: Page) -> Vec<u8> {
     image.set_checksum(page);
     (image.into_box() as Box<[u8]>).into_vec()
 }

@@ -15,49 +15,51 @@ use crate::state::{NodeState, SegmentState, encode_state, put_history_item};
 const SEGMENT_STATE_BYTES: usize = 400;
 /// Segment states that changed since the last checkpoint are repeated in each new log chunk. While they take less than
 /// the chunk size divided by this, no new checkpoint is written.
-const MIN_CHECKPOINT_DIVISOR: usize = 256;
+const CHECKPOINT_THRESHOLD_DIVISOR: usize = 256;
 /// Segment states that changed since the last checkpoint are repeated in each new log chunk. Once they take more than
 /// the chunk size divided by this, a new checkpoint is always written.
-const FORCED_CHECKPOINT_DIVISOR: usize = 8;
+const FORCED_CHECKPOINT_CHUNK_DIVISOR: usize = 8;
 
 impl<S: Storage> Shard<S> {
     /// Returns the encoded parts of every node's current state, for the start of a new log chunk. States that changed
     /// since the last checkpoint are repeated in every chunk. If that has cost more than a new checkpoint would, writes
     /// the checkpoint first.
     pub(super) async fn encode_node_states(&self) -> Result<Vec<Vec<Vec<u8>>>, ShardError> {
-        let (states, changed) = self.encode_changed_states();
+        let (states, changed) = self.encode_changes_since_checkpoint();
         let all: usize = self.nodes.iter().map(|node| node.segments.borrow().len()).sum();
         let (room, log_id) =
-            (self.identity.borrow().chunk_bytes / SEGMENT_STATE_BYTES, self.identity.borrow().log_id);
-        self.checkpoint.borrow_mut().rewritten_state_count += changed;
-        let has_paid = self.checkpoint.borrow().rewritten_state_count > 2 * all;
-        if changed <= room / if has_paid { MIN_CHECKPOINT_DIVISOR } else { FORCED_CHECKPOINT_DIVISOR } {
+            (self.identity.borrow().log_chunk_bytes / SEGMENT_STATE_BYTES, self.identity.borrow().log_id);
+        self.checkpoint.borrow_mut().segment_states_rewritten += changed;
+        let has_paid = self.checkpoint.borrow().segment_states_rewritten > 2 * all;
+        if changed
+            <= room / if has_paid { CHECKPOINT_THRESHOLD_DIVISOR } else { FORCED_CHECKPOINT_CHUNK_DIVISOR }
+        {
             return Ok(states);
         }
-        let number = self.checkpoint.borrow().number + 1;
+        let number = self.checkpoint.borrow().sequence_number + 1;
         let next = Checkpoint {
-            number,
+            sequence_number: number,
             nodes: self.nodes.iter().map(full_node_state).collect(),
-            rewritten_state_count: 0,
+            segment_states_rewritten: 0,
         };
         match next.write(&*self.storage, log_id, self.options.cipher).await {
             Ok(()) => *self.checkpoint.borrow_mut() = next,
             Err(error) if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {}
             Err(error) => return Err(error.into()),
         }
-        Ok(self.encode_changed_states().0)
+        Ok(self.encode_changes_since_checkpoint().0)
     }
 
     /// Notes which truncation histories (LSN ranges truncated by recoveries) a new log chunk starts with. If writes of
     /// control state are pending, also adds the previous chunk's histories to `states`, because those writes may refer
     /// to any of them.
-    pub(super) fn carry_over_histories(&self, states: &mut [Vec<Vec<u8>>]) {
+    pub(super) fn carry_over_truncation_histories(&self, states: &mut [Vec<Vec<u8>>]) {
         for (node, parts) in self.nodes.iter().zip(states) {
             let (mut earlier, mut known) = (node.logged_histories.take(), node.logged_histories.borrow_mut());
             for history in node.segments.borrow().values().map(|core| &core.control_state().history) {
                 known.entry(history.epoch()).or_insert_with(|| Arc::clone(history));
             }
-            if self.writes.pending.borrow().has_urgent_writes() {
+            if self.writes.pending_writes.borrow().has_urgent_writes() {
                 earlier.retain(|epoch, _| !known.contains_key(epoch));
                 earlier.values().for_each(|history| put_history_item(&mut parts[0], history));
                 known.append(&mut earlier);
@@ -67,7 +69,7 @@ impl<S: Storage> Shard<S> {
 
     /// Encodes each node's state as its difference from the checkpoint. Also returns the number of segments whose state
     /// differs from the checkpoint.
-    fn encode_changed_states(&self) -> (Vec<Vec<Vec<u8>>>, usize) {
+    fn encode_changes_since_checkpoint(&self) -> (Vec<Vec<Vec<u8>>>, usize) {
         let (checkpoint, mut changed) = (self.checkpoint.borrow(), 0);
         let state = |(slot, node): (usize, &Node<S>)| {
             let (store, segments) = (node.store.borrow(), node.segments.borrow());
@@ -78,7 +80,7 @@ impl<S: Storage> Shard<S> {
                 changed += usize::from(differs);
                 (control, differs.then_some(point))
             });
-            encode_state((store.store_id(), store.commit_sequence()), checkpoint.number, items)
+            encode_state((store.store_id(), store.commit_sequence()), checkpoint.sequence_number, items)
         };
         (self.nodes.iter().enumerate().map(state).collect(), changed)
     }

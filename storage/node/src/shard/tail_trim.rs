@@ -13,7 +13,7 @@ use super::Shard;
 use crate::error::ShardError;
 use crate::pages::error::StoreError;
 use crate::pages::staging::StagedUpdates;
-use crate::pages::store::trimmed_lsn_key;
+use crate::pages::store::key_for_trimmed_lsn;
 
 impl<S: Storage> Shard<S> {
     /// If the shard has only one storage node, runs `act` on that node's segment of a protection group.
@@ -26,7 +26,7 @@ impl<S: Storage> Shard<S> {
         let mut segments = node.segments.borrow_mut();
         let core = segments.get_mut(node.segment_by_group.borrow().get(&pg)?)?;
         let done = act(core);
-        if core.is_tail_stalled() {
+        if core.is_tail_segment_stalled() {
             self.handle_catch_up_event(CatchUpEvent::GroupChanged(pg));
         }
         Some(done)
@@ -51,8 +51,8 @@ impl<S: Storage> Shard<S> {
 
     pub(super) fn schedule_trim_if_useful(&self, core: &SegmentCore) {
         if self.trim_target_lsn(core).is_some() {
-            self.coalescing.request_trim();
-            self.background_signal.set();
+            self.coalesce_state.request_tail_segment_trim();
+            self.background_loop_wakeup.set();
         }
     }
 
@@ -60,7 +60,7 @@ impl<S: Storage> Shard<S> {
     /// those records are then recycled as if they had been coalesced.
     pub(super) async fn trim_tail_segments(&self) -> Result<(), ShardError> {
         let [node] = self.nodes.as_slice() else { return Ok(()) };
-        if !self.coalescing.take_trim_request() {
+        if !self.coalesce_state.take_trim_request() {
             return Ok(());
         }
         let shed: Vec<(SegmentId, Lsn)> = node
@@ -79,22 +79,22 @@ impl<S: Storage> Shard<S> {
         };
         set_bare(&|_| true);
         let entries: Vec<_> =
-            shed.iter().flat_map(|&(id, upto)| [(id, upto), (trimmed_lsn_key(id), upto)]).collect();
+            shed.iter().flat_map(|&(id, upto)| [(id, upto), (key_for_trimmed_lsn(id), upto)]).collect();
         let store = Rc::clone(&node.store.borrow());
         match store.commit_staged(StagedUpdates::default(), &entries).await {
             Ok(()) => {
                 self.disk_space.set_store_full(false);
-                self.log_store_commits().await;
+                self.log_page_store_commit_numbers().await;
                 self.notify_applied_lsns(shed);
                 self.drop_orphaned_staged_pages();
                 self.deliver_outgoing();
             }
             Err(StoreError::Full) => {
                 self.disk_space.set_store_full(true);
-                self.coalescing.request_trim();
+                self.coalesce_state.request_tail_segment_trim();
                 set_bare(&|id| store.is_log_only(id));
             }
-            Err(StoreError::Lost(_)) => self.mark_store_lost(0),
+            Err(StoreError::Lost(_)) => self.mark_page_store_lost(0),
             Err(error) => return Err(error.into()),
         }
         Ok(())
@@ -106,6 +106,6 @@ impl<S: Storage> Shard<S> {
         let (upto, pg) = (core.trimmable_lsn()?, core.control_state().address.pg);
         let contained = self.applied_lsn(0, pg);
         let highest = self.log.full_chunks().iter().filter_map(|chunk| Some(chunk.lsn_range(pg)?.1)).max();
-        (upto > contained && (core.is_tail_stalled() || highest > Some(contained))).then_some(upto)
+        (upto > contained && (core.is_tail_segment_stalled() || highest > Some(contained))).then_some(upto)
     }
 }

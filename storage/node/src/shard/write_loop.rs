@@ -7,17 +7,17 @@ use std::task::Poll;
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, PgId};
 use redoubt_protocol::{
-    Address, Append, CatchUpEvent, CompactOutput, ControlState, CreateSegment, Message, RejectReason,
-    Rejected, RequestId, RestorePoint, SegmentCore, SegmentId, SegmentOutput, SenderId,
+    Address, Append, CatchUpEvent, CompactSegmentOutput, ControlState, CreateSegment, Message, RejectReason,
+    Rejected, RequestId, SegmentCore, SegmentId, SegmentOutput, SegmentStartLsns, SenderId,
 };
 
 use super::pending::{CompletedWrite, PendingWrites};
-use super::pressure::FillReport;
+use super::pressure::LogFillReport;
 use super::read_loop::ReadJob;
 use super::receiver::StagingJob;
 use super::{LOCAL_PEERS_ADDRESS, RESERVED_CHUNKS, Shard};
 use crate::error::ShardError;
-use crate::inbox::WriteMessages;
+use crate::inbox::WriteLoopMessages;
 use crate::log::position::LogGeneration;
 use crate::log::ring::MAX_REUSED_VEC_CAPACITY;
 use crate::signal::Signal;
@@ -27,10 +27,10 @@ use crate::state::{put_history_item, put_segment_item};
 #[derive(Default)]
 pub(super) struct WriteState {
     /// The records and state changes that are queued for the next log write.
-    pub(super) pending: RefCell<PendingWrites>,
-    pub(super) last_fill_report: Cell<FillReport>,
-    pending_creations: RefCell<Vec<PendingCreation>>,
-    signal: Signal,
+    pub(super) pending_writes: RefCell<PendingWrites>,
+    pub(super) last_fill_report: Cell<LogFillReport>,
+    pending_creations: RefCell<Vec<PendingSegmentCreation>>,
+    wake_signal: Signal,
     is_waiting_for_space: Cell<bool>,
     partial_batch_generation: Cell<Option<LogGeneration>>,
     /// Set once the page stores' latest commits have been recorded in the log.
@@ -40,7 +40,7 @@ pub(super) struct WriteState {
 impl WriteState {
     /// Wakes the write loop: a chunk has become free, or a repair has to be written.
     pub(super) fn wake(&self) {
-        self.signal.set();
+        self.wake_signal.set();
     }
 
     /// Whether the write loop is waiting for log space.
@@ -61,7 +61,7 @@ impl WriteState {
 }
 
 /// A segment whose initial state is being written to the log.
-struct PendingCreation {
+struct PendingSegmentCreation {
     create: CreateSegment,
     control: ControlState,
     requesters: Vec<SenderId>,
@@ -70,17 +70,20 @@ struct PendingCreation {
 impl<S: Storage> Shard<S> {
     /// Receives messages and persists their effects, until the handle is closed.
     pub(super) async fn write_loop(&self) -> Result<(), ShardError> {
-        let (mut changes, mut completed) = (WriteMessages::default(), Vec::new());
+        let (mut changes, mut completed) = (WriteLoopMessages::default(), Vec::new());
         self.writes.partial_batch_generation.set(self.log.newest_generation());
         loop {
             // While records wait for space, no more of them are fetched.
-            let max_bytes =
-                if self.writes.is_waiting_for_space() { 0 } else { self.bytes_left_to_fetch(&changes) };
+            let max_bytes = if self.writes.is_waiting_for_space() {
+                0
+            } else {
+                self.remaining_record_fetch_bytes(&changes)
+            };
             // Wake up for messages, and also when space is freed or a repair has to be written. Control writes and
             // responses never wait for those.
             let is_open =
                 poll_fn(|context| match self.handle.poll_write_messages(context, max_bytes, &mut changes) {
-                    Poll::Pending => self.writes.signal.poll_wait(context).map(|()| true),
+                    Poll::Pending => self.writes.wake_signal.poll_wait(context).map(|()| true),
                     ready => ready,
                 });
             // Messages fetched during the last write are still written after the handle is closed.
@@ -100,25 +103,25 @@ impl<S: Storage> Shard<S> {
             self.deliver_outgoing();
             let is_idle = self.handle.is_idle() && self.log.full_chunk_count() > 1
                 || is_tick
-                    && (self.coalescing.hot_pages.borrow().has_materialised_pages()
-                        || self.pages_to_scrub() > 0);
-            if self.coalescing.take_blocked() | self.writes.is_waiting_for_space() | is_idle {
-                self.background_signal.set();
+                    && (self.coalesce_state.hot_pages.borrow().has_materialised_pages()
+                        || self.pages_due_for_scrub() > 0);
+            if self.coalesce_state.take_was_blocked() | self.writes.is_waiting_for_space() | is_idle {
+                self.background_loop_wakeup.set();
             }
             if self.is_reclaim_due() || self.has_bulk_loaded_pages_to_store() {
-                self.background_signal.set();
+                self.background_loop_wakeup.set();
             }
             self.pause_for_coalescing((self.log.appended_bytes() - appended_before) as usize).await;
         }
         self.is_closed.set(true);
-        self.background_signal.set();
+        self.background_loop_wakeup.set();
         self.writes.store_commit_logged_signal.set();
         Ok(())
     }
 
     /// Returns the maximum size of one write: enough to keep a device busy, but small relative to the log.
     pub(super) fn max_write_bytes(&self) -> usize {
-        (self.identity.borrow().chunk_bytes / 4).min(4 << 20)
+        (self.identity.borrow().log_chunk_bytes / 4).min(4 << 20)
     }
 
     /// Stops all segments from acknowledging anything, after the log has failed.
@@ -136,10 +139,10 @@ impl<S: Storage> Shard<S> {
                 self.handle.send(LOCAL_PEERS_ADDRESS, message);
             }
         }
-        outgoing.deliver(&*self.outbound);
+        outgoing.deliver(&*self.outbound_transport);
     }
 
-    fn handle_messages(&self, changes: &mut WriteMessages) {
+    fn handle_messages(&self, changes: &mut WriteLoopMessages) {
         self.count_received_bytes(&changes.messages);
         let mut woken = None;
         for (at, message) in changes.messages.drain(..).enumerate() {
@@ -169,7 +172,7 @@ impl<S: Storage> Shard<S> {
     }
 
     pub(super) fn handle_message(&self, from: SenderId, message: Message) {
-        self.unlock_reserve_if_requested(&message);
+        self.allow_reserved_space_if_requested(&message);
         let Some((slot, mut core)) = self.segment_mut(message.address().segment) else {
             return self.handle_message_without_segment(from, message);
         };
@@ -239,10 +242,11 @@ impl<S: Storage> Shard<S> {
         let held = self.nodes[slot].segment_by_group.borrow().get(&create.to.pg).copied();
         let stays = |core: &SegmentCore| {
             let held = core.control_state();
-            let is_member = !core.is_retired() && create.membership.member(held.address.segment).is_some();
+            let is_member =
+                !core.is_removed_from_group() && create.membership.member(held.address.segment).is_some();
             is_member || held.address.segment > segment || held.volume_epoch > create.volume_epoch
         };
-        let is_overtaken = |other: &PendingCreation| {
+        let is_overtaken = |other: &PendingSegmentCreation| {
             other.create.to.pg == create.to.pg
                 && other.create.to.segment > segment
                 && other.create.membership.member(other.create.to.segment).map(|member| member.node) == node
@@ -252,9 +256,9 @@ impl<S: Storage> Shard<S> {
         {
             return self.reject_unknown_segment(from, create.to);
         }
-        let items = self.encode_control_items(slot, &RestorePoint::default(), &control);
-        self.writes.pending.borrow_mut().push_new_segment(slot, segment, items);
-        creating.push(PendingCreation { create, control, requesters: vec![from] });
+        let items = self.encode_control_items(slot, &SegmentStartLsns::default(), &control);
+        self.writes.pending_writes.borrow_mut().push_new_segment(slot, segment, items);
+        creating.push(PendingSegmentCreation { create, control, requesters: vec![from] });
     }
 
     /// Activates a new segment once its state is durable.
@@ -263,7 +267,7 @@ impl<S: Storage> Shard<S> {
         let at = creating.iter().position(|creation| creation.create.to.segment == segment);
         let creation = creating.swap_remove(at.expect("what was persisted was being created"));
         drop(creating);
-        let mut core = SegmentCore::restore(creation.control, RestorePoint::default());
+        let mut core = SegmentCore::restore(creation.control, SegmentStartLsns::default());
         #[cfg(feature = "injected-bugs")]
         core.inject_bug(self.injected_bug.get());
         for from in creation.requesters {
@@ -278,14 +282,14 @@ impl<S: Storage> Shard<S> {
         let address = core.control_state().address;
         while let Some(output) = core.poll_compact_output() {
             match output {
-                CompactOutput::PersistRecords { token, batch, positions } => {
-                    let mut pending = self.writes.pending.borrow_mut();
+                CompactSegmentOutput::PersistRecords { token, batch, positions } => {
+                    let mut pending = self.writes.pending_writes.borrow_mut();
                     pending.push_records(slot, address.segment, address.pg, token, batch, positions);
                 }
-                CompactOutput::Ack { to, ack } => {
+                CompactSegmentOutput::Ack { to, ack } => {
                     self.outgoing.borrow_mut().push(to, Message::AppendAck(ack))
                 }
-                CompactOutput::Other(output) => self.process_output(slot, core, *output),
+                CompactSegmentOutput::Other(output) => self.process_output(slot, core, *output),
             }
         }
     }
@@ -296,21 +300,26 @@ impl<S: Storage> Shard<S> {
         match output {
             SegmentOutput::PersistRecords { token, batch, positions } => self
                 .writes
-                .pending
+                .pending_writes
                 .borrow_mut()
                 .push_records(node_slot, address.segment, address.pg, token, batch, positions),
             SegmentOutput::PersistControl { token, control } => {
                 let items = self.encode_control_items(node_slot, &core.restore_point(), &control);
-                self.writes.pending.borrow_mut().push_control(node_slot, address.segment, token, items);
+                self.writes.pending_writes.borrow_mut().push_control(
+                    node_slot,
+                    address.segment,
+                    token,
+                    items,
+                );
             }
             SegmentOutput::DiscardRecords { token } => {
-                self.writes.pending.borrow_mut().discard(node_slot, address.segment, token);
+                self.writes.pending_writes.borrow_mut().discard(node_slot, address.segment, token);
             }
-            SegmentOutput::HistoryInstalled { .. } => {
+            SegmentOutput::TruncationHistoryInstalled { .. } => {
                 // Durable images never pass the persisted VDL, below which nothing is ever truncated, but cached pages
                 // may have.
                 self.reads.clear_page_cache();
-                self.background_signal.set();
+                self.background_loop_wakeup.set();
             }
             SegmentOutput::ServePage { reply_to, read } => {
                 self.queue_read(ReadJob::Page { node_slot, to: reply_to, read })
@@ -329,18 +338,18 @@ impl<S: Storage> Shard<S> {
                     reply_to: to,
                     requester_kind: requester,
                     epochs,
-                    after: after_lsn,
-                    upto: upto_lsn,
+                    after_lsn: after_lsn,
+                    upto_lsn: upto_lsn,
                     max_bytes,
                 });
             }
             SegmentOutput::ServeImages { reply_to: to, response } => {
                 self.handle_catch_up_event(CatchUpEvent::PagesRequested { to, response })
             }
-            SegmentOutput::StageImages { is_first: starts_transfer, pages, max_lsn, images } => {
+            SegmentOutput::StageImages { is_first_of_transfer: starts_transfer, pages, max_lsn, images } => {
                 let segment = address.segment;
                 self.queue_staging(StagingJob::Stage {
-                    slot: node_slot,
+                    receiver_slot: node_slot,
                     segment,
                     starts_transfer,
                     pages,
@@ -358,7 +367,7 @@ impl<S: Storage> Shard<S> {
 
     /// Encodes a segment's control state for the log, with its truncation history unless that is already in the current
     /// chunk.
-    fn encode_control_items(&self, slot: usize, point: &RestorePoint, control: &ControlState) -> Vec<u8> {
+    fn encode_control_items(&self, slot: usize, point: &SegmentStartLsns, control: &ControlState) -> Vec<u8> {
         let mut items = Vec::new();
         if self.nodes[slot]
             .logged_histories
@@ -376,25 +385,25 @@ impl<S: Storage> Shard<S> {
     async fn persist_pending_writes(
         &self,
         completed: &mut Vec<CompletedWrite>,
-        next: &mut WriteMessages,
+        next: &mut WriteLoopMessages,
     ) -> Result<(), ShardError> {
         // A chunk that was started from the reserve accepts records as soon as the reserve has been replenished.
         let is_reserve_whole = self.log.free_chunk_count() >= RESERVED_CHUNKS;
         let may_go_on = !self.writes.is_waiting_for_space()
             || is_reserve_whole
-            || self.writes.pending.borrow().has_urgent_writes();
+            || self.writes.pending_writes.borrow().has_urgent_writes();
         if !may_go_on && !self.is_log_reserve_unlocked() && !self.try_start_next_chunk(false).await? {
             return Ok(());
         }
         self.writes.is_waiting_for_space.set(false);
-        while !self.writes.pending.borrow().is_empty() {
-            let mut load = self.writes.pending.borrow_mut().take();
+        while !self.writes.pending_writes.borrow().is_empty() {
+            let mut load = self.writes.pending_writes.borrow_mut().take_batch();
             // A chunk that was started from the reserve is not for records, because the writes that free space must
             // still fit.
             let wanted = match self.log.free_chunk_count() {
                 RESERVED_CHUNKS.. => load.groups.len(),
                 1.. if self.is_log_reserve_unlocked() => {
-                    self.log.groups_fitting_with_reserve(&load.groups).max(load.urgent_group_count())
+                    self.log.count_groups_fitting_with_reserve(&load.groups).max(load.urgent_group_count())
                 }
                 _ => load.urgent_group_count(),
             };
@@ -405,7 +414,7 @@ impl<S: Storage> Shard<S> {
                 false => self.log.append(groups).await?,
             };
             if self.log.should_prepare_next_chunk() && !was_well_begun {
-                self.background_signal.set();
+                self.background_loop_wakeup.set();
             }
             self.update_counters(|counters| counters.log_writes += u64::from(count > 0));
             load.complete_groups(count, completed);
@@ -415,7 +424,7 @@ impl<S: Storage> Shard<S> {
                 self.writes.partial_batch_generation.set(self.log.newest_generation());
             }
             let (is_done, is_urgent) = (load.groups.is_empty(), load.urgent_group_count() > 0);
-            self.writes.pending.borrow_mut().defer(load);
+            self.writes.pending_writes.borrow_mut().requeue_unwritten(load);
             self.complete_writes(completed);
             if !is_done && (count == wanted && count > 0 || !self.try_start_next_chunk(is_urgent).await?) {
                 self.writes.is_waiting_for_space.set(true);
@@ -439,7 +448,7 @@ impl<S: Storage> Shard<S> {
                     self.finish_segment_creation(slot, segment);
                     continue;
                 }
-                CompletedWrite::StoreCommit(slot) => {
+                CompletedWrite::PageStoreCommit(slot) => {
                     // These are written in node order, so the last node's completes them all.
                     if slot + 1 == self.nodes.len() {
                         self.writes.store_commit_logged_signal.set();
@@ -451,10 +460,10 @@ impl<S: Storage> Shard<S> {
             let mut segments = self.nodes[slot].segments.borrow_mut();
             let Some(core) = segments.get_mut(&segment) else { continue };
             match completed[at] {
-                CompletedWrite::Positions(_, _, token) => core.on_positions_persisted(token),
+                CompletedWrite::Positions(_, _, token) => core.on_vdl_and_read_floor_persisted(token),
                 CompletedWrite::Records(_, _, token) => core.on_persisted(token),
                 CompletedWrite::Control(_, _, token) => core.on_control_persisted(token),
-                CompletedWrite::SegmentCreated(..) | CompletedWrite::StoreCommit(_) => {}
+                CompletedWrite::SegmentCreated(..) | CompletedWrite::PageStoreCommit(_) => {}
             }
             self.process_outputs(slot, core);
         }
@@ -465,7 +474,7 @@ impl<S: Storage> Shard<S> {
     /// Starts a new log chunk, and returns whether there is space now. The log keeps a few chunks in reserve. They are
     /// used only if `is_urgent` is set, or a writer has asked to use them.
     async fn try_start_next_chunk(&self, is_urgent: bool) -> Result<bool, ShardError> {
-        self.background_signal.set();
+        self.background_loop_wakeup.set();
         let is_urgent =
             is_urgent || self.is_log_reserve_unlocked() && self.log.free_chunk_count() >= RESERVED_CHUNKS;
         // The reserve consists of existing files, so that a full device cannot take it away.
@@ -473,7 +482,7 @@ impl<S: Storage> Shard<S> {
         if !is_urgent && self.is_reserved_disk_space_in_use() || !self.log.ensure_free_chunks(wanted).await? {
             return Ok(false);
         }
-        self.begin_generation().await?;
+        self.start_new_log_chunk().await?;
         Ok(true)
     }
 }

@@ -8,7 +8,7 @@ use redoubt_crash_sim::CrashSimStorage;
 use redoubt_node::{Shard, ShardHandle, ShardIdentity, ShardOptions};
 use redoubt_page::{Lsn, MembershipEpoch, PgId, VolumeEpoch};
 use redoubt_protocol::{
-    Address, CreateSegment, Member, Membership, Message, NodeId, RequestId, SegmentId, SenderId,
+    Address, CreateSegment, GroupMember, Membership, Message, NodeId, RequestId, SegmentId, SenderId,
     StatusRequest, TruncationHistory, VolumeId, WriteHistory, Zone,
 };
 
@@ -21,7 +21,12 @@ fn run_and_kill(storage: &CrashSimStorage, batches: Vec<Vec<Message>>) -> Vec<Me
     let (handle, said, chunk_bytes) = (ShardHandle::new(), CollectingOutbound::default(), 1 << 20);
     let (files, outbound) = (Rc::new(storage.clone()), Box::new(said.clone()));
     let options = ShardOptions { chunk_bytes, ..ShardOptions::default() };
-    let identity = ShardIdentity { log_id: 5, store_count: 1, chunk_bytes, nodes: vec![(NodeId::new(0), 1)] };
+    let identity = ShardIdentity {
+        log_id: 5,
+        store_count: 1,
+        log_chunk_bytes: chunk_bytes,
+        nodes: vec![(NodeId::new(0), 1)],
+    };
     let shard = match storage.used_bytes() {
         0 => expect_ready(Shard::create(files, identity, options, handle.clone(), outbound)),
         _ => expect_ready(Shard::open(files, options, handle.clone(), outbound)),
@@ -42,7 +47,7 @@ fn address(pg: u32) -> Address {
 fn create_segment_message(pg: u32) -> Message {
     let to = address(pg);
     let member =
-        Member { segment: to.segment, node: NodeId::new(0), zone: Zone::new(0), join_lsn: Lsn::ZERO };
+        GroupMember { segment: to.segment, node: NodeId::new(0), zone: Zone::new(0), join_lsn: Lsn::ZERO };
     Message::CreateSegment(Box::new(CreateSegment {
         to,
         request: RequestId::new(0),
@@ -50,7 +55,9 @@ fn create_segment_message(pg: u32) -> Message {
         segment_pages: 8,
         volume_epoch: VolumeEpoch::new(1),
         history: Arc::new(TruncationHistory::new(VolumeEpoch::ZERO)),
-        membership: Arc::new(Membership::uniform(MembershipEpoch::new(1), vec![member]).expect("one member")),
+        membership: Arc::new(
+            Membership::with_default_quorums(MembershipEpoch::new(1), vec![member]).expect("one member"),
+        ),
     }))
 }
 

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use redoubt_crash_sim::CrashSimStorage;
-use redoubt_node::log::block::{BlockHeader, BlockKind, MAX_NODES, SECTOR_BYTES};
+use redoubt_node::log::block::{BlockHeader, BlockKind, MAX_NODES_PER_LOG, SECTOR_BYTES};
 use redoubt_node::log::compression::BlockCompressor;
-use redoubt_node::log::entry::CopySet;
+use redoubt_node::log::entry::CopyHolderSet;
 use redoubt_node::log::error::LogError;
 use redoubt_node::log::open::ScannedChunk;
 use redoubt_node::log::position::LogId;
@@ -26,7 +26,7 @@ fn log_config() -> LogConfig {
         chunk_bytes: MIN_CHUNK_BYTES,
         max_chunks: 12,
         nodes: (0..NODES as u16).map(NodeId::new).collect(),
-        cached_blocks: 0,
+        max_cached_blocks: 0,
         tail_cache_bytes: 0,
     }
 }
@@ -62,7 +62,7 @@ fn write_group(first: u64, count: u64, item_bytes: usize, copies: u8) -> WriteGr
     };
     WriteGroup {
         kind: BlockKind::Records,
-        copies: CopySet::new(copies),
+        storing_nodes: CopyHolderSet::new(copies),
         segments: std::array::from_fn(|slot| SegmentId::new(100 + slot as u64)),
         pg: PgId::new(0),
         positions: Some(positions),
@@ -271,7 +271,7 @@ fn a_block_is_corrupt_only_when_all_its_copies_are_damaged() {
             storage.damage(&chunk_file(0), hit as u64, &[bytes[hit] ^ (1 << random.next_below(8))]);
             let (log, scanned) = reopen(&storage);
             for slot in 0..NODES {
-                let is_lost = Some(at) == copies.last() && header(*at).holders.contains(slot);
+                let is_lost = Some(at) == copies.last() && header(*at).owning_nodes.contains(slot);
                 assert_eq!(
                     scanned[0].scan.has_corruption(NodeId::new(slot as u16), slot, 0),
                     is_lost,
@@ -407,11 +407,11 @@ fn each_node_sees_only_the_records_written_for_it() {
         let expected = if slot == 5 { 1 } else { 2 };
         assert_eq!(readable_lsns(&log, slot), lsns_upto(expected), "node {slot}");
     }
-    let counts: [u32; MAX_NODES] = {
+    let counts: [u32; MAX_NODES_PER_LOG] = {
         expect_ready(log.begin_generation(&node_states())).expect("begun");
         let (_, scanned) = reopen(&storage);
         let newest = scanned.last().expect("scanned");
-        newest.scan.previous_block_counts(&newest.bytes).expect("a state is whole")
+        newest.scan.previous_chunk_block_counts(&newest.bytes).expect("a state is whole")
     };
     assert_eq!(counts, [4, 4, 4, 4, 4, 3, 0, 0], "two blocks of state, and one per record");
 }

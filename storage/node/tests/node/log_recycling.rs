@@ -23,16 +23,16 @@ fn a_lagging_node_does_not_cause_later_records_to_be_lost() {
     for n in 0..200 {
         nodes.append_record(n % 3, LONG_ITEM_BYTES, five, true);
     }
-    nodes.send_positions(five);
+    nodes.send_vdl_and_read_floor(five);
     assert_eq!(nodes.counters().chunks_recycled, 0);
     five.iter().for_each(|node| nodes.check_page(*node, 7));
     // The sixth node receives the history and catches up from its neighbours, and the log is recycled.
     nodes.write_history(&[5]);
-    nodes.send_positions(&all_nodes());
+    nodes.send_vdl_and_read_floor(&all_nodes());
     for n in 0..200 {
         nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), true);
     }
-    nodes.send_positions(&all_nodes());
+    nodes.send_vdl_and_read_floor(&all_nodes());
     assert!(nodes.counters().chunks_recycled > 0, "{:?}", nodes.counters());
     for node in all_nodes() {
         [0, 1, 2, 7].iter().for_each(|page| nodes.check_page(node, *page));
@@ -70,8 +70,8 @@ fn harness_with_missed_commit() -> ShardHarness {
     }
     // Node 1's commit fails while the others succeed.
     nodes.storage.inject_fault(&store_file(&nodes, 1), Fault::Flush);
-    nodes.send_positions(&all_nodes());
-    nodes.send_positions(&all_nodes());
+    nodes.send_vdl_and_read_floor(&all_nodes());
+    nodes.send_vdl_and_read_floor(&all_nodes());
     assert!(nodes.exit_error.is_some(), "no store was switched");
     nodes
 }
@@ -83,7 +83,7 @@ fn check_after_restart(mut nodes: ShardHarness) -> ShardHarness {
     for n in 0..400 {
         nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), true);
     }
-    nodes.send_positions(&all_nodes());
+    nodes.send_vdl_and_read_floor(&all_nodes());
     assert!(nodes.counters().chunks_recycled > 0, "{:?}", nodes.counters());
     for node in all_nodes() {
         [0, 1, 2, 7].iter().for_each(|page| nodes.check_page(node, *page));
@@ -110,13 +110,13 @@ fn a_full_log_is_recycled_although_one_node_lacks_its_records() {
     assert!(nodes.scl(5) < durable, "the sixth is behind");
     // The records are durable on five nodes, and the writer now reports that to all.
     for _ in 0..40 {
-        nodes.send_positions(&all_nodes());
+        nodes.send_vdl_and_read_floor(&all_nodes());
     }
     assert!(nodes.counters().chunks_recycled > 0, "{:?}", nodes.counters());
     for node in all_nodes() {
         assert_eq!(nodes.scl(node), nodes.last_lsn, "node {node}");
     }
-    nodes.send_positions(&all_nodes());
+    nodes.send_vdl_and_read_floor(&all_nodes());
     for node in all_nodes() {
         [0, 1, 2, 7].iter().for_each(|page| nodes.check_page(node, *page));
     }
@@ -173,7 +173,7 @@ fn a_gap_longer_than_the_log_is_filled() {
     (0..100).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), true));
     for _ in 0..1000 {
         nodes.copy_missing_record(nodes.vdl());
-        nodes.send_positions(&all_nodes());
+        nodes.send_vdl_and_read_floor(&all_nodes());
     }
     assert_eq!(nodes.scl(0), nodes.last_lsn, "{:?}", nodes.counters());
     (0..3).for_each(|page| nodes.check_page(0, page));
@@ -186,7 +186,7 @@ fn the_start_of_a_batch_that_waits_for_space_is_not_recycled() {
     let mut nodes = ShardHarness::new(6);
     nodes.append_record(0, LONG_ITEM_BYTES, &all_nodes(), true);
     nodes.append_batch(400, LONG_ITEM_BYTES);
-    (0..20).for_each(|_| nodes.send_positions(&all_nodes()));
+    (0..20).for_each(|_| nodes.send_vdl_and_read_floor(&all_nodes()));
     let counters = nodes.counters();
     assert_eq!((counters.chunks_in_use >= 4, counters.chunks_recycled, nodes.scl(0).get()), (true, 0, 1));
 }
@@ -203,7 +203,7 @@ fn a_restarted_transfer_releases_its_old_pin() {
     for peer in peers {
         assert_eq!(nodes.counters().chunks_recycled, 0, "peer {peer} needs the old point");
         nodes.begin_transfer(0, peer);
-        nodes.send_positions(&all_nodes());
+        nodes.send_vdl_and_read_floor(&all_nodes());
     }
     assert!(nodes.counters().chunks_recycled > 0, "{:?}", nodes.counters());
     (0..3).for_each(|page| nodes.check_page(0, page));
@@ -220,9 +220,9 @@ fn a_full_log_aborts_a_transfer_only_if_that_frees_space() {
     while nodes.scl(0) == nodes.last_lsn {
         nodes.append_record(nodes.last_lsn.get() % 3, LONG_ITEM_BYTES, &all_nodes(), false);
     }
-    (0..10).for_each(|_| nodes.send_positions(&all_nodes()));
+    (0..10).for_each(|_| nodes.send_vdl_and_read_floor(&all_nodes()));
     assert!((1..=chunks_before).contains(&nodes.counters().chunks_recycled), "{:?}", nodes.counters());
     (0..400).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), true));
-    (0..10).for_each(|_| nodes.send_positions(&all_nodes()));
+    (0..10).for_each(|_| nodes.send_vdl_and_read_floor(&all_nodes()));
     assert_eq!(nodes.scl(0), nodes.last_lsn);
 }

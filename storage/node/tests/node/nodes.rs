@@ -14,15 +14,17 @@ use redoubt_crash_sim::CrashSimStorage;
 use redoubt_node::log::position::LogId;
 use redoubt_node::log::ring::{Log, LogConfig};
 use redoubt_node::pages::blob::decompress;
-use redoubt_node::{Outbound, Shard, ShardCounters, ShardError, ShardHandle, ShardIdentity, ShardOptions};
+use redoubt_node::{
+    OutboundTransport, Shard, ShardCounters, ShardError, ShardHandle, ShardIdentity, ShardOptions,
+};
 use redoubt_page::{
     Lsn, MembershipEpoch, Op, OpsBuf, Page, PageId, PageKind, PgId, RecordFlags, RecordHeader, VolumeEpoch,
-    apply_op, finish_record,
+    apply_op, set_lsn_after_record,
 };
 use redoubt_protocol::{
-    Address, Append, BatchBuilder, CreateSegment, Epochs, FillSource, GapFill, ImageRequest, Images, Member,
-    Membership, Message, NodeId, PageImages, RangeReplyFormat, ReadPage, ReadRange, RecordBatch, RequestId,
-    Seal, SegmentId, SenderId, StatusRequest, TruncationHistory, VolumeId, WriteHistory, Zone,
+    Address, Append, BatchBuilder, CreateSegment, Epochs, GapFill, GapFillSender, GroupMember, ImageRequest,
+    Images, Membership, Message, NodeId, PageImages, RangeReplyFormat, ReadPage, ReadRange, RecordBatch,
+    RequestId, Seal, SegmentId, SenderId, StatusRequest, TruncationHistory, VolumeId, WriteHistory, Zone,
 };
 
 use crate::poll::{expect_ready, poll_once};
@@ -38,7 +40,7 @@ type ShardFuture = Pin<Box<dyn Future<Output = Result<(), ShardError>>>>;
 #[derive(Clone, Default)]
 pub struct CollectingOutbound(pub Rc<RefCell<Vec<Message>>>);
 
-impl Outbound for CollectingOutbound {
+impl OutboundTransport for CollectingOutbound {
     fn deliver(&self, _to: SenderId, messages: &mut Vec<Message>) {
         self.0.borrow_mut().append(messages);
     }
@@ -97,13 +99,13 @@ impl ShardHarness {
             scrub_period_ticks: 0,
             cipher: None,
         };
-        let members = (0..NODES).map(|node| Member {
+        let members = (0..NODES).map(|node| GroupMember {
             segment: address(usize::from(node)).segment,
             node: NodeId::new(node),
             zone: Zone::new((node % 3) as u8),
             join_lsn: Lsn::ZERO,
         });
-        let membership = Membership::uniform(MembershipEpoch::new(1), members.collect());
+        let membership = Membership::with_default_quorums(MembershipEpoch::new(1), members.collect());
         let mut nodes = ShardHarness {
             storage: CrashSimStorage::new(),
             options,
@@ -145,7 +147,7 @@ impl ShardHarness {
         let identity = ShardIdentity {
             log_id: 5,
             store_count: 3,
-            chunk_bytes: options.chunk_bytes,
+            log_chunk_bytes: options.chunk_bytes,
             nodes: (0..NODES).map(|node| (NodeId::new(node), 100 * u64::from(node + 1))).collect(),
         };
         self.shard_future = Box::pin(async move {
@@ -273,7 +275,7 @@ impl ShardHarness {
             ops.push(&op);
         }
         let lsn = self.last_lsn.next();
-        finish_record(image, lsn);
+        set_lsn_after_record(image, lsn);
         let header = RecordHeader {
             lsn,
             page_id: page,
@@ -295,13 +297,13 @@ impl ShardHarness {
             // Records are numbered from one.
             let Some(batch) = self.records.get(self.scl(node).get() as usize).cloned() else { continue };
             let epochs = Epochs { volume: self.epoch, membership: MembershipEpoch::new(1) };
-            let (to, source) = (address(node), FillSource::Recovery);
+            let (to, source) = (address(node), GapFillSender::Recovery);
             self.send(Message::GapFill(GapFill { to, epochs, source, vdl, pg_tail: vdl, batch }));
         }
     }
 
     /// Sends these nodes the current VDL, with a read floor equal to it.
-    pub fn send_positions(&mut self, nodes: &[usize]) {
+    pub fn send_vdl_and_read_floor(&mut self, nodes: &[usize]) {
         self.append(nodes, true, None);
     }
 
@@ -311,10 +313,10 @@ impl ShardHarness {
             to: address(node),
             from: address(peer).segment,
             epochs: Epochs { volume: self.epoch, membership: MembershipEpoch::new(1) },
-            source: FillSource::Peer,
+            source: GapFillSender::Peer,
             read_point: Lsn::ZERO,
             pg_tail: Lsn::ZERO,
-            changed_after: Lsn::ZERO,
+            changed_after_lsn: Lsn::ZERO,
             first_page: PageId::new(0),
         }));
     }
@@ -345,7 +347,8 @@ impl ShardHarness {
 #[test]
 fn a_segment_being_created_is_not_rejected_as_unknown() {
     let mut nodes = ShardHarness::new(6);
-    let next = |member: &Member| Member { segment: SegmentId::new(member.segment.get() + 100), ..*member };
+    let next =
+        |member: &GroupMember| GroupMember { segment: SegmentId::new(member.segment.get() + 100), ..*member };
     let members: Vec<_> = nodes.membership.members().iter().map(next).collect();
     let (to, request) = (Address { pg: PgId::new(1), segment: members[0].segment }, RequestId::new(0));
     let create = CreateSegment {
@@ -356,7 +359,7 @@ fn a_segment_being_created_is_not_rejected_as_unknown() {
         volume_epoch: nodes.epoch,
         history: Arc::new(TruncationHistory::new(VolumeEpoch::ZERO)),
         membership: Arc::new(
-            Membership::uniform(MembershipEpoch::new(1), members).expect("six equal members"),
+            Membership::with_default_quorums(MembershipEpoch::new(1), members).expect("six equal members"),
         ),
     };
     nodes.responses.clear();
@@ -377,7 +380,7 @@ fn a_sealed_newest_chunk_is_not_treated_as_damage() {
         chunk_bytes: nodes.options.chunk_bytes,
         max_chunks: 6,
         nodes: (0..NODES).map(NodeId::new).collect(),
-        cached_blocks: 0,
+        max_cached_blocks: 0,
         tail_cache_bytes: 0,
     };
     let (log, _) = expect_ready(Log::open(Rc::new(nodes.storage.clone()), shape)).expect("opened");
@@ -397,7 +400,7 @@ fn a_sealed_newest_chunk_is_not_treated_as_damage() {
 fn a_new_group_does_not_replace_one_with_records() {
     let mut nodes = ShardHarness::new(6);
     nodes.append_record(1, 100, &all_nodes(), false);
-    let member = Member { segment: SegmentId::new(99), ..nodes.membership.members()[0] };
+    let member = GroupMember { segment: SegmentId::new(99), ..nodes.membership.members()[0] };
     nodes.send(Message::CreateSegment(Box::new(CreateSegment {
         to: Address { pg: PG, segment: member.segment },
         request: RequestId::new(0),
@@ -405,7 +408,9 @@ fn a_new_group_does_not_replace_one_with_records() {
         segment_pages: 8,
         volume_epoch: nodes.epoch.next(),
         history: Arc::new(TruncationHistory::new(VolumeEpoch::ZERO)),
-        membership: Arc::new(Membership::uniform(MembershipEpoch::new(1), vec![member]).expect("one member")),
+        membership: Arc::new(
+            Membership::with_default_quorums(MembershipEpoch::new(1), vec![member]).expect("one member"),
+        ),
     })));
     assert!(matches!(nodes.responses[..], [Message::Rejected(_)]), "{:?}", nodes.responses);
 }
@@ -430,7 +435,7 @@ fn a_reader_of_an_older_release_gets_whole_pages() {
         for read in [
             Message::ReadPage(first_read),
             Message::ReadRange(ReadRange {
-                first_read,
+                first_page_request: first_read,
                 page_mask: 1,
                 filter: None,
                 reply_format: RangeReplyFormat::Pages,
@@ -457,10 +462,10 @@ fn harness_with_stalled_transfer() -> ShardHarness {
         to: address(0),
         from: address(1).segment,
         epochs: Epochs { volume: nodes.epoch, membership: MembershipEpoch::new(1) },
-        source: FillSource::Recovery,
+        source: GapFillSender::Recovery,
         read_point: Lsn::new(9),
-        pg_tail: Lsn::new(9),
-        changed_after: Lsn::ZERO,
+        last_group_record_lsn: Lsn::new(9),
+        changed_after_lsn: Lsn::ZERO,
         first_page: PageId::new(0),
         next_page: Some(PageId::new(4)),
         images: PageImages::StoredForm(Vec::new()),

@@ -7,8 +7,8 @@ use redoubt_io::{Storage, block_on};
 use redoubt_node::pages::error::StoreError;
 use redoubt_node::pages::staging::{PageUpdate, StagedUpdates};
 use redoubt_node::pages::store::{PageStore, StoreOptions};
-use redoubt_node::pages::transfer::to_sealed_page;
-use redoubt_page::{Lsn, Op, Page, PageId, PageKind, apply_op, finish_record};
+use redoubt_node::pages::transfer::to_checksummed_page;
+use redoubt_page::{Lsn, Op, Page, PageId, PageKind, apply_op, set_lsn_after_record};
 use redoubt_protocol::SegmentId;
 
 use crate::poll::poll_once;
@@ -31,7 +31,7 @@ fn image(page: PageId, version: Lsn) -> Page {
     apply_op(&mut image, &Op::Initialise { kind: PageKind::new(1), special: &[] }).expect("initialised");
     let item = Op::InsertItem { slot: 0, bytes: text.as_bytes(), shifts_slots: true };
     apply_op(&mut image, &item).expect("it fits");
-    finish_record(&mut image, version);
+    set_lsn_after_record(&mut image, version);
     image.set_checksum(page);
     image
 }
@@ -49,11 +49,11 @@ fn image_range(store: &PageStore<CrashSimPages>, page: u64) -> std::ops::Range<u
 fn open(storage: &CrashSimStorage) -> PageStore<CrashSimPages> {
     let device = block_on(storage.open_pages(STORE_FILE_NAME)).expect("the file is there");
     let store = block_on(PageStore::open(device, STORE_ID, options(4))).expect("a superblock is whole");
-    block_on(store.find_free_space()).expect("the index is whole");
+    block_on(store.scan_index_for_free_space()).expect("the index is whole");
     store
 }
 
-fn read_model(store: &PageStore<CrashSimPages>, known: &Model) -> Model {
+fn read_store_into_model(store: &PageStore<CrashSimPages>, known: &Model) -> Model {
     let mut found = Model { pages: BTreeMap::new(), applied_lsn: store.applied_lsn(SegmentId::new(9)) };
     for page in block_on(store.page_ids()).expect("the index is whole") {
         let read = block_on(store.read(page)).expect("undamaged").expect("it has an image");
@@ -69,7 +69,7 @@ fn read_model(store: &PageStore<CrashSimPages>, known: &Model) -> Model {
         let many = block_on(store.read_stored_pages(&asked, above)).expect("undamaged");
         let newer = found.pages.iter().rev().filter(|(_, lsn)| **lsn > above);
         assert!(
-            many.iter().map(to_sealed_page).eq(newer.map(|(page, lsn)| Some(image(*page, *lsn)))),
+            many.iter().map(to_checksummed_page).eq(newer.map(|(page, lsn)| Some(image(*page, *lsn)))),
             "above {above}"
         );
     }
@@ -112,11 +112,15 @@ fn run(seed: u64) {
         for part in images.chunks(7) {
             block_on(store.stage_images(&mut staged, part)).expect("staged");
         }
-        assert_eq!(read_model(&store, &next), model, "seed {seed}: what is staged is not seen");
+        assert_eq!(read_store_into_model(&store, &next), model, "seed {seed}: what is staged is not seen");
         if random.next_below(4) > 0 {
             block_on(store.commit_staged(staged, &applied)).expect("switched");
             model = next;
-            assert_eq!(read_model(&store, &model), model, "seed {seed}: what was switched is seen");
+            assert_eq!(
+                read_store_into_model(&store, &model),
+                model,
+                "seed {seed}: what was switched is seen"
+            );
             continue;
         }
         // Crash in the middle of the commit: either all of the change or none of it must be there.
@@ -134,7 +138,7 @@ fn run(seed: u64) {
         storage.kill(seed * 100 + version);
         drop(store);
         store = open(&storage);
-        let found = read_model(&store, &next);
+        let found = read_store_into_model(&store, &next);
         assert!(found == model || found == next, "seed {seed}: a half of version {version} is there");
         model = found;
     }
@@ -290,7 +294,7 @@ fn a_full_device_leaves_the_store_unchanged() {
         }
     };
     assert!(matches!(full, StoreError::Full), "{full}");
-    store.abandon(staged);
+    store.discard_staged_updates(staged);
     storage.set_capacity_bytes(None);
     for page in 0..20 {
         let read = block_on(store.read(PageId::new(page * 3000))).expect("undamaged").expect("present");

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use super::codec::{take_array, take_u16};
 use super::compare::{decode_decimal, decode_signed};
-use super::{LENGTH_PREFIXED_MARKER, RowFilter, Verdict};
+use super::{LENGTH_PREFIXED_MARKER, RowFilter, RowTestResult};
 use crate::{PAGE_BYTES, Page, SLOT_BYTES};
 
 /// The two bytes that mark a filtered page in a response as holding aggregates rather than rows. They take the place of
@@ -30,16 +30,16 @@ pub enum FieldRole {
     GroupKey,
     /// The field is summed as a little-endian signed integer. A value that is not such an integer is treated as a
     /// grouping key.
-    IntegerTotal,
+    SummedInteger,
     /// The field is summed as a decimal number, separately for each scale. A value that is not such a number is treated
     /// as a grouping key.
-    DecimalTotal,
+    SummedDecimal,
 }
 
 impl FieldRole {
     /// All roles, in the order of their encoded values.
     pub(super) const ALL: [Self; 4] =
-        [Self::AnyValue, Self::GroupKey, Self::IntegerTotal, Self::DecimalTotal];
+        [Self::AnyValue, Self::GroupKey, Self::SummedInteger, Self::SummedDecimal];
 }
 
 /// Specifies which pages are aggregated, and how.
@@ -47,7 +47,7 @@ impl FieldRole {
 pub struct PageAggregation {
     /// The flag bits that allow a page to be aggregated. One of them must be set in the first byte of the page's
     /// special area. Such a flag indicates that the page's row headers can be ignored.
-    pub page_flag_mask: u8,
+    pub aggregatable_page_flags: u8,
     /// The role of each field. Fields beyond the end have [`FieldRole::AnyValue`].
     pub roles: Vec<FieldRole>,
 }
@@ -141,13 +141,18 @@ impl RowFilter {
         let numbers = folding
             .roles
             .iter()
-            .filter(|role| matches!(role, FieldRole::IntegerTotal | FieldRole::DecimalTotal));
+            .filter(|role| matches!(role, FieldRole::SummedInteger | FieldRole::SummedDecimal));
         let fits = numbers.count() <= MAX_SUMMED_FIELDS && u16::try_from(folding.roles.len()).is_ok();
         fits.then_some(Self { aggregation: Some(folding), ..self })
     }
 
     /// Aggregates the page's passing rows, and appends the groups in the order of their first rows.
-    pub(super) fn put_groups(&self, roles: &[FieldRole], page: &Page, out: &mut Vec<u8>) -> Option<()> {
+    pub(super) fn aggregate_and_write_groups(
+        &self,
+        roles: &[FieldRole],
+        page: &Page,
+        out: &mut Vec<u8>,
+    ) -> Option<()> {
         let (mut groups, mut places) = (Vec::<Group<Vec<u8>>>::new(), BTreeMap::<Vec<u8>, usize>::new());
         let (mut seen, mut key, mut totals) = (Vec::new(), Vec::new(), Vec::new());
         for (_, item) in page.items() {
@@ -155,7 +160,7 @@ impl RowFilter {
                 continue;
             };
             let verdict = self.evaluate(fields, &mut seen)?;
-            if verdict == Verdict::Fails {
+            if verdict == RowTestResult::Fails {
                 continue;
             }
             self.extract_key_and_totals(roles, fields, verdict, (&mut key, &mut totals))?;
@@ -165,7 +170,7 @@ impl RowFilter {
                 continue;
             }
             let mut row = header.to_vec();
-            self.put_requested_fields(fields, &mut row)?;
+            self.encode_requested_fields(fields, &mut row)?;
             places.insert(key.clone(), groups.len());
             groups.push(Group { row, row_count: 1, totals: totals.clone() });
         }
@@ -179,7 +184,7 @@ impl RowFilter {
         &self,
         roles: &[FieldRole],
         mut fields: &[u8],
-        verdict: Verdict,
+        verdict: RowTestResult,
         (key, totals): (&mut Vec<u8>, &mut Vec<FieldTotal>),
     ) -> Option<()> {
         key.clear();
@@ -191,12 +196,12 @@ impl RowFilter {
             }
             let before = fields;
             let (tag, value) = self.layout.take_field(&mut fields)?;
-            let is_counted = self.layout.value_lengths[usize::from(tag)] == LENGTH_PREFIXED_MARKER;
+            let is_counted = self.layout.value_length_by_tag[usize::from(tag)] == LENGTH_PREFIXED_MARKER;
             let number = match role {
-                FieldRole::IntegerTotal if tag != 0 && !is_counted => {
+                FieldRole::SummedInteger if tag != 0 && !is_counted => {
                     decode_signed(value).map(|units| (units, 0))
                 }
-                FieldRole::DecimalTotal if is_counted => decimal_to_units(value),
+                FieldRole::SummedDecimal if is_counted => decimal_to_units(value),
                 _ => None,
             };
             match number.filter(|(units, _)| (-MAX_SUMMED_VALUE..=MAX_SUMMED_VALUE).contains(units)) {
@@ -205,7 +210,7 @@ impl RowFilter {
                     totals.push(FieldTotal { field_index, scale, min: units, max: units, sum: units });
                 }
                 None if *role == FieldRole::AnyValue
-                    && (verdict == Verdict::Passes || !self.is_field_requested(field_index.into())) =>
+                    && (verdict == RowTestResult::Passes || !self.is_field_requested(field_index.into())) =>
                 {
                     key.push(1)
                 }

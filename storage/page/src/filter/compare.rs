@@ -2,15 +2,15 @@
 
 use core::cmp::Ordering;
 
-use super::{FieldTest, OUTCOME_EQUAL, OUTCOME_GREATER, OUTCOME_LESS, OUTCOME_NULL};
+use super::{FieldTest, OUTCOME_EQUAL_BIT, OUTCOME_GREATER_BIT, OUTCOME_LESS_BIT, OUTCOME_NULL_BIT};
 
 /// How a field and an operand are compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Comparison {
     /// Compares the field's tag with a one-byte operand.
-    Tag,
+    FieldTag,
     /// Compares little-endian two's complement integers of up to eight bytes.
-    Signed,
+    SignedInteger,
     /// Compares byte by byte.
     Bytes,
     /// Compares byte by byte, ignoring trailing spaces.
@@ -24,7 +24,7 @@ pub enum Comparison {
 impl Comparison {
     /// All comparison methods, in the order of their encoded values.
     pub(super) const ALL: [Self; 6] =
-        [Self::Tag, Self::Signed, Self::Bytes, Self::BlankPadded, Self::Float, Self::Decimal];
+        [Self::FieldTag, Self::SignedInteger, Self::Bytes, Self::BlankPadded, Self::Float, Self::Decimal];
 }
 
 impl FieldTest {
@@ -32,10 +32,10 @@ impl FieldTest {
     pub(super) fn compare_field(&self, tag: u8, value: &[u8]) -> Option<u8> {
         let operand = self.operand.as_slice();
         let order = match self.comparison {
-            _ if tag == 0 => return Some(OUTCOME_NULL),
+            _ if tag == 0 => return Some(OUTCOME_NULL_BIT),
             _ if !self.comparable_tags.contains(&tag) => return None,
-            Comparison::Tag => tag.cmp(operand.first()?),
-            Comparison::Signed => decode_signed(value)?.cmp(&decode_signed(operand)?),
+            Comparison::FieldTag => tag.cmp(operand.first()?),
+            Comparison::SignedInteger => decode_signed(value)?.cmp(&decode_signed(operand)?),
             Comparison::Bytes => value.cmp(operand),
             Comparison::BlankPadded => trim_padding(value, b' ').cmp(trim_padding(operand, b' ')),
             Comparison::Float => decode_float(value)?.partial_cmp(&decode_float(operand)?)?,
@@ -45,9 +45,9 @@ impl FieldTest {
             },
         };
         Some(match order {
-            Ordering::Less => OUTCOME_LESS,
-            Ordering::Equal => OUTCOME_EQUAL,
-            Ordering::Greater => OUTCOME_GREATER,
+            Ordering::Less => OUTCOME_LESS_BIT,
+            Ordering::Equal => OUTCOME_EQUAL_BIT,
+            Ordering::Greater => OUTCOME_GREATER_BIT,
         })
     }
 }

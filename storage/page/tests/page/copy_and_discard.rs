@@ -2,7 +2,7 @@
 
 use redoubt_page::{
     ApplyError, Lsn, Op, OpsBuf, Page, PageId, PageKind, PgId, RecordFlags, RecordHeader, apply, apply_op,
-    decode_record, encode_delta, encode_record, finish_record,
+    decode_record, encode_delta, encode_record, set_lsn_after_record,
 };
 
 use crate::seeded::SeededRng;
@@ -80,7 +80,7 @@ fn a_discard_applies_to_any_older_version() {
     assert!(record.is_discard());
     let at = |lsn| {
         let mut page = page_with_item(b"row");
-        finish_record(&mut page, Lsn::new(lsn));
+        set_lsn_after_record(&mut page, Lsn::new(lsn));
         page
     };
     for (mut page, is_older) in [(Page::never_written(PAGE_ID), true), (at(8), true), (at(10), false)] {

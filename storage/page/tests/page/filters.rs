@@ -1,8 +1,8 @@
 //! Tests the output of row filters, and that no program or response causes a panic.
 
 use redoubt_page::filter::{
-    Comparison, DROP_ROW, FieldRole, FieldTest, Group, KEEP_ROW, LENGTH_PREFIXED_MARKER, OUTCOME_LESS,
-    PageAggregation, RowFilter, RowLayout,
+    Comparison, DROP_ROW_JUMP_TARGET, FieldRole, FieldTest, Group, KEEP_ROW_JUMP_TARGET,
+    LENGTH_PREFIXED_MARKER, OUTCOME_LESS_BIT, PageAggregation, RowFilter, RowLayout,
 };
 use redoubt_page::{Op, Page, PageId, PageKind, apply_op};
 
@@ -17,13 +17,17 @@ fn below_five_filter(pass_target: u8) -> Option<RowFilter> {
     let test = FieldTest {
         field_index: 0,
         comparable_tags: 1..=8,
-        comparison: Comparison::Signed,
+        comparison: Comparison::SignedInteger,
         operand: vec![5],
-        passing_outcomes: OUTCOME_LESS,
-        pass_target,
-        fail_target: DROP_ROW,
+        passing_outcome_mask: OUTCOME_LESS_BIT,
+        jump_target_on_pass: pass_target,
+        jump_target_on_fail: DROP_ROW_JUMP_TARGET,
     };
-    RowFilter::new(RowLayout { kind: PAGE_KIND, header_bytes: 2, value_lengths }, vec![test], vec![1])
+    RowFilter::new(
+        RowLayout { kind: PAGE_KIND, header_bytes: 2, value_length_by_tag: value_lengths },
+        vec![test],
+        vec![1],
+    )
 }
 
 fn page(items: &[&[u8]]) -> Page {
@@ -45,31 +49,32 @@ const ITEMS: [&[u8]; 6] =
 
 #[test]
 fn rows_are_dropped_only_if_they_definitely_fail() {
-    let (filter, mut rows) = (below_five_filter(KEEP_ROW).expect("sound"), Vec::new());
-    assert!(!filter.run(&page(&[ITEMS[0], &[8, 8, 4, 1]]), &mut rows), "a field is cut short");
-    assert!(!filter.run(&Page::never_written(PageId::new(1)), &mut rows));
-    assert!(filter.run(&page(&ITEMS), &mut rows));
+    let (filter, mut rows) = (below_five_filter(KEEP_ROW_JUMP_TARGET).expect("sound"), Vec::new());
+    assert!(!filter.filter_page(&page(&[ITEMS[0], &[8, 8, 4, 1]]), &mut rows), "a field is cut short");
+    assert!(!filter.filter_page(&Page::never_written(PageId::new(1)), &mut rows));
+    assert!(filter.filter_page(&page(&ITEMS), &mut rows));
     let left = page(&[&[8, 8, 1, 0xff, 0], &[0], &[0], &[0], ITEMS[4], ITEMS[5]]);
-    assert!(filter.build_page(PageId::new(1), &rows) == Some(left));
+    assert!(filter.page_from_filtered_rows(PageId::new(1), &rows) == Some(left));
     assert_eq!([0, 1].map(below_five_filter), [None, None], "a loop, and a jump beyond the end");
 }
 
 #[test]
 fn damaged_programs_and_responses_never_panic() {
     let (mut seeded, mut program, page) = (SeededRng::new(1), Vec::new(), page(&ITEMS));
-    below_five_filter(KEEP_ROW).expect("sound").encode(&mut program);
-    assert_eq!(RowFilter::decode(&program), below_five_filter(KEEP_ROW));
+    below_five_filter(KEEP_ROW_JUMP_TARGET).expect("sound").encode(&mut program);
+    assert_eq!(RowFilter::decode(&program), below_five_filter(KEEP_ROW_JUMP_TARGET));
     for _ in 0..20_000 {
         let (mut bytes, mut rows) = (program.clone(), Vec::new());
         for at in [seeded.random_below(12), program.len() - 1 - seeded.random_below(13)] {
             bytes[at] = seeded.next() as u8 >> seeded.random_below(8);
         }
-        let Some(filter) = RowFilter::decode(&bytes).filter(|filter| filter.run(&page, &mut rows)) else {
+        let Some(filter) = RowFilter::decode(&bytes).filter(|filter| filter.filter_page(&page, &mut rows))
+        else {
             continue;
         };
-        assert!(filter.build_page(page.page_id(), &rows).is_some());
+        assert!(filter.page_from_filtered_rows(page.page_id(), &rows).is_some());
         rows.insert(seeded.random_below(rows.len()), seeded.next() as u8);
-        filter.build_page(page.page_id(), &rows);
+        filter.page_from_filtered_rows(page.page_id(), &rows);
     }
 }
 
@@ -79,14 +84,16 @@ fn aggregate_rows(role: FieldRole, flags: u8, fields: &[&[u8]]) -> Option<Vec<Ve
     let layout = RowLayout {
         kind: PAGE_KIND,
         header_bytes: 0,
-        value_lengths: std::array::from_fn(|tag| if tag < 9 { tag as u8 } else { LENGTH_PREFIXED_MARKER }),
+        value_length_by_tag: std::array::from_fn(
+            |tag| if tag < 9 { tag as u8 } else { LENGTH_PREFIXED_MARKER },
+        ),
     };
     let filter = RowFilter::new(layout, Vec::new(), vec![1])?
-        .with_aggregation(PageAggregation { page_flag_mask: 2, roles: vec![role] })?;
+        .with_aggregation(PageAggregation { aggregatable_page_flags: 2, roles: vec![role] })?;
     let (mut program, mut rows) = (Vec::new(), Vec::new());
     filter.encode(&mut program);
-    assert!(RowFilter::decode(&program)?.run(&page_with_special(&[flags], fields), &mut rows));
-    let page = filter.build_page(PageId::new(1), &rows).filter(Group::is_aggregated_page)?;
+    assert!(RowFilter::decode(&program)?.filter_page(&page_with_special(&[flags], fields), &mut rows));
+    let page = filter.page_from_filtered_rows(PageId::new(1), &rows).filter(Group::is_aggregated_page)?;
     let stand_ins = |group: Group<&[u8]>| {
         let value = |at| {
             group
@@ -106,11 +113,11 @@ fn groups_keep_count_sum_minimum_and_maximum() {
         assert_eq!(aggregate_rows(role, 1, fields), None, "without the flag");
     };
     check(
-        FieldRole::IntegerTotal,
+        FieldRole::SummedInteger,
         &[&[1, 0xfd], &[0], &[1, 9], &[1, 0xfe], &[0], &[1, 0xff], &[1, 0xfe]],
         &[&[-3, 9, -1, -2, -2], &[0, 0]],
     );
-    check(FieldRole::IntegerTotal, &[&[8, 0, 0, 0, 0, 0, 0, 0, 0x7f], &[1, 2], &[1, 1]], &[&[8], &[1, 2]]);
+    check(FieldRole::SummedInteger, &[&[8, 0, 0, 0, 0, 0, 0, 0, 0x7f], &[1, 2], &[1, 1]], &[&[8], &[1, 2]]);
     check(FieldRole::GroupKey, &[&[1, 7], &[1, 8], &[1, 7]], &[&[1, 1], &[1]]);
     // 12.50, -0.01, 20000.00 and 0.00; then 1.0, and NaN.
     let decimals: [&[u8]; 6] = [
@@ -121,7 +128,7 @@ fn groups_keep_count_sum_minimum_and_maximum() {
         &[9, 4, 0x08, 0, 0, 1],
         &[9, 2, 2, 0],
     ];
-    check(FieldRole::DecimalTotal, &decimals, &[&[-1, 2_000_000, 625, 625], &[9], &[9]]);
+    check(FieldRole::SummedDecimal, &decimals, &[&[-1, 2_000_000, 625, 625], &[9], &[9]]);
 }
 
 #[test]
@@ -134,7 +141,7 @@ fn aggregating_random_fields_never_panics() {
             [if length < 9 { vec![length as u8] } else { vec![9, length as u8] }, bytes].concat()
         };
         let fields = [(); 4].map(|()| field());
-        for role in [FieldRole::IntegerTotal, FieldRole::DecimalTotal] {
+        for role in [FieldRole::SummedInteger, FieldRole::SummedDecimal] {
             let groups = aggregate_rows(role, 2, &fields.each_ref().map(Vec::as_slice)).expect("folded");
             assert_eq!(groups.concat().len(), 4);
         }

@@ -2,7 +2,7 @@
 
 use crate::fuzz_targets::{fuzz_damaged_page, fuzz_decode_and_apply};
 use redoubt_page::{
-    Lsn, OpsBuf, Page, PageId, PgId, RecordFlags, RecordHeader, apply_op, encode_record, finish_record,
+    Lsn, OpsBuf, Page, PageId, PgId, RecordFlags, RecordHeader, apply_op, encode_record, set_lsn_after_record,
 };
 
 use crate::random_ops::OpGenerator;
@@ -20,7 +20,7 @@ fn valid_input(seed: u64, records: u64) -> (Vec<u8>, Page) {
         if apply_op(&mut page, &op).is_err() {
             continue;
         }
-        finish_record(&mut page, lsn);
+        set_lsn_after_record(&mut page, lsn);
         let header = RecordHeader {
             lsn,
             page_id: page.page_id(),
@@ -35,7 +35,7 @@ fn valid_input(seed: u64, records: u64) -> (Vec<u8>, Page) {
     (log, page)
 }
 
-fn mutate(random: &mut SeededRng, bytes: &mut Vec<u8>, within: usize) {
+fn mutate_bytes(random: &mut SeededRng, bytes: &mut Vec<u8>, within: usize) {
     for _ in 0..=random.random_below(4) {
         let at = random.random_below(within.min(bytes.len()));
         match random.random_below(8) {
@@ -73,7 +73,7 @@ fn mutated_logs_never_panic() {
         fuzz_decode_and_apply(&log);
         for _ in 0..40 {
             let mut mutated = log.clone();
-            mutate(&mut random, &mut mutated, usize::MAX);
+            mutate_bytes(&mut random, &mut mutated, usize::MAX);
             fuzz_decode_and_apply(&mutated);
         }
     }

@@ -5,7 +5,7 @@
 use expect_test::{Expect, expect};
 use redoubt_page::{
     Lsn, Op, OpsBuf, Page, PageId, PageKind, PatchTarget, PgId, RecordFlags, RecordHeader, apply_op,
-    decode_record, describe, describe_page, encode_record, encoded_len, finish_record,
+    decode_record, describe, describe_page, encode_record, encoded_len, set_lsn_after_record,
 };
 
 fn hex(bytes: &[u8]) -> String {
@@ -79,7 +79,7 @@ fn page_encoding_is_stable() {
     ] {
         apply_op(&mut page, &op).expect("the operation fits");
     }
-    finish_record(&mut page, Lsn::new(700));
+    set_lsn_after_record(&mut page, Lsn::new(700));
     page.set_checksum(PageId::new(70_000));
     expect![[r#"
         49fc7fdc01070000bc02000000000000701101000000000003003400e61ff81f0c00010000000000ea1f020000000000e61f040000000000

@@ -3,8 +3,8 @@
 use expect_test::expect;
 use redoubt_page::{
     ApplyError, ApplyOutcome, Lsn, Op, OpsBuf, PAGE_BYTES, Page, PageId, PageKind, PatchTarget, PgId,
-    RecordFlags, RecordHeader, apply, apply_op, decode_record, encode_record, finish_record, page_checksum,
-    records,
+    RecordFlags, RecordHeader, apply, apply_op, decode_record, encode_record, page_checksum, records,
+    set_lsn_after_record,
 };
 
 use crate::model::{Model, ModelError};
@@ -145,7 +145,7 @@ fn write_records(seed: u64, count: u64) -> (Page, Vec<u8>) {
             continue;
         }
         lsn = lsn.checked_add(1 + generator.random.random_below(300) as u64).expect("far from the end");
-        finish_record(&mut page, lsn);
+        set_lsn_after_record(&mut page, lsn);
         encode_record(&header(lsn, prev_page_lsn), ops.as_bytes(), &mut log);
     }
     (page, log)

@@ -2,7 +2,7 @@
 
 use redoubt_page::{
     ApplyError, DecodeError, Lsn, MAX_ITEM_BYTES, MAX_RECORD_BYTES, MAX_SPECIAL_BYTES, Op, PAGE_BYTES, Page,
-    PageError, PageId, PageKind, apply_op, decode_record, finish_record, records,
+    PageError, PageId, PageKind, apply_op, decode_record, records, set_lsn_after_record,
 };
 
 use crate::seeded::SeededRng;
@@ -16,7 +16,7 @@ fn checksummed_page() -> Page {
         let item = [slot as u8; 60];
         apply_op(&mut page, &Op::InsertItem { slot, bytes: &item, shifts_slots: false }).expect("it fits");
     }
-    finish_record(&mut page, Lsn::new(5));
+    set_lsn_after_record(&mut page, Lsn::new(5));
     page.set_checksum(PAGE_ID);
     page
 }

@@ -31,14 +31,14 @@ impl TransferId {
 
 /// The outgoing page transfers of a shard.
 #[derive(Debug, Default)]
-pub(super) struct Donor {
+pub(super) struct OutgoingTransfers {
     transfers: BTreeMap<TransferId, OutgoingTransfer>,
 }
 
 #[derive(Debug)]
 enum DonorState {
     /// The donor is waiting for the receiver's next request.
-    Waiting,
+    AwaitingRequest,
     /// The donor is reading the requested pages as of `at`. Further requests are dropped, because the response being
     /// prepared answers them too.
     Reading { at: Lsn, to: SenderId, first_page: PageId },
@@ -52,23 +52,23 @@ struct OutgoingTransfer {
     state: DonorState,
     /// The LSN as of which the newest request needs the pages.
     read_point: Lsn,
-    changed_after: Lsn,
+    changed_after_lsn: Lsn,
     expires_at_ms: u64,
     /// The first page that the receiver requested at the current read point.
     first_page: PageId,
     /// The destination and the first page of the last message sent.
-    last_sent: Option<(SenderId, PageId)>,
+    last_recipient_and_page: Option<(SenderId, PageId)>,
     /// The backoff for resending the last message, which may still be in flight. It advances with each repeated request
     /// from the receiver (README, rule 30).
     resend_backoff: Backoff,
 }
 
-impl Donor {
-    pub(super) fn is_empty(&self) -> bool {
+impl OutgoingTransfers {
+    pub(super) fn has_no_transfers(&self) -> bool {
         self.transfers.is_empty()
     }
 
-    pub(super) fn pinned_lsn(&self, pg: PgId) -> Option<Lsn> {
+    pub(super) fn min_transfer_lsn(&self, pg: PgId) -> Option<Lsn> {
         self.transfers.iter().filter(|(id, _)| id.pg == pg).map(|(_, donation)| donation.pinned_lsn()).min()
     }
 
@@ -88,14 +88,16 @@ impl Donor {
             .entry(TransferId::from_message(&request))
             .or_insert(OutgoingTransfer::new(&request));
         let pin = donation.pinned_lsn();
-        if (donation.read_point, donation.changed_after) != (request.read_point, request.changed_after) {
-            let state = core::mem::replace(&mut donation.state, DonorState::Waiting);
+        if (donation.read_point, donation.changed_after_lsn)
+            != (request.read_point, request.changed_after_lsn)
+        {
+            let state = core::mem::replace(&mut donation.state, DonorState::AwaitingRequest);
             *donation = OutgoingTransfer { state, ..OutgoingTransfer::new(&request) };
         }
         donation.expires_at_ms = now_ms + TRANSFER_TIMEOUT_MS;
         if donation.should_serve(to, request.first_page) {
             match &mut donation.state {
-                DonorState::Waiting => donation.serve(to, request, actions),
+                DonorState::AwaitingRequest => donation.serve(to, request, actions),
                 DonorState::Reading { .. } => {}
                 DonorState::ReadingAhead { queued, .. } => *queued = Some((to, request)),
             }
@@ -117,7 +119,7 @@ impl Donor {
     pub(super) fn on_sent(&mut self, id: TransferId) {
         let Some(donation) = self.transfers.get_mut(&id) else { return };
         if let DonorState::Reading { at, to, first_page } = donation.state {
-            donation.last_sent = Some((to, first_page));
+            donation.last_recipient_and_page = Some((to, first_page));
             donation.state = DonorState::ReadingAhead { at, queued: None };
         }
     }
@@ -125,7 +127,7 @@ impl Donor {
     pub(super) fn on_serving_ended(&mut self, id: TransferId, actions: &mut Vec<CatchUpAction>) {
         let Some(donation) = self.transfers.get_mut(&id) else { return };
         let pin = donation.pinned_lsn();
-        let ended = core::mem::replace(&mut donation.state, DonorState::Waiting);
+        let ended = core::mem::replace(&mut donation.state, DonorState::AwaitingRequest);
         if let DonorState::ReadingAhead { queued: Some((to, request)), .. } = ended {
             donation.serve(to, request, actions);
         }
@@ -135,7 +137,7 @@ impl Donor {
     }
 
     /// Ends the transfers whose deadline has passed at `now_ms`.
-    pub(super) fn expire(&mut self, now_ms: u64, actions: &mut Vec<CatchUpAction>) {
+    pub(super) fn expire_transfers(&mut self, now_ms: u64, actions: &mut Vec<CatchUpAction>) {
         self.transfers.retain(|id, donation| {
             let has_expired = donation.deadline().is_some_and(|at_ms| at_ms <= now_ms);
             if has_expired {
@@ -149,12 +151,12 @@ impl Donor {
 impl OutgoingTransfer {
     fn new(request: &Images) -> Self {
         Self {
-            state: DonorState::Waiting,
+            state: DonorState::AwaitingRequest,
             read_point: request.read_point,
-            changed_after: request.changed_after,
+            changed_after_lsn: request.changed_after_lsn,
             expires_at_ms: 0,
             first_page: request.first_page,
-            last_sent: None,
+            last_recipient_and_page: None,
             resend_backoff: Backoff::default(),
         }
     }
@@ -163,24 +165,26 @@ impl OutgoingTransfer {
     /// pages are still being read for an earlier request.
     fn pinned_lsn(&self) -> Lsn {
         match self.state {
-            DonorState::Waiting => self.read_point,
+            DonorState::AwaitingRequest => self.read_point,
             DonorState::Reading { at, .. } | DonorState::ReadingAhead { at, .. } => at.min(self.read_point),
         }
     }
 
     /// When the transfer expires. It does not expire while its pages are being read.
     fn deadline(&self) -> Option<u64> {
-        matches!(self.state, DonorState::Waiting).then_some(self.expires_at_ms)
+        matches!(self.state, DonorState::AwaitingRequest).then_some(self.expires_at_ms)
     }
 
     /// Whether to respond to a page request. Repeats of a request are served with increasing backoff. A request for the
     /// first pages of a transfer is always served, because the receiver may have ignored those pages when they were
     /// sent earlier.
     fn should_serve(&mut self, to: SenderId, first_page: PageId) -> bool {
-        if self.last_sent.take_if(|sent| *sent != (to, first_page)).is_some() {
+        if self.last_recipient_and_page.take_if(|sent| *sent != (to, first_page)).is_some() {
             self.resend_backoff.on_response();
         }
-        self.last_sent.is_none() || first_page <= self.first_page || self.resend_backoff.on_tick()
+        self.last_recipient_and_page.is_none()
+            || first_page <= self.first_page
+            || self.resend_backoff.on_tick()
     }
 
     fn serve(&mut self, to: SenderId, response: Images, actions: &mut Vec<CatchUpAction>) {

@@ -8,7 +8,9 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use redoubt_page::{Lsn, PgId};
 
-use super::{CATCH_UP_TICK_MS, CatchUpAction, LocalSegments, Route, invite_donors, route_to_peer};
+use super::{
+    CATCH_UP_TICK_MS, CatchUpAction, LocalSegments, MessageRoute, invite_transfer_donors, route_to_peer,
+};
 use crate::backoff::Backoff;
 use crate::ids::{SegmentId, SenderId};
 use crate::message::{Address, Message};
@@ -31,7 +33,7 @@ pub(super) struct Gossip {
     next_probe_ms: u64,
     round_count: u64,
     /// The active groups, each with the time at which it becomes idle.
-    active_until_ms: BTreeMap<PgId, u64>,
+    idle_at_ms_by_group: BTreeMap<PgId, u64>,
     /// The idle group with which the next round of probes starts. A probe checks a segment's peers for records that it
     /// has missed.
     next_probed_group: PgId,
@@ -48,7 +50,7 @@ struct RecordRequest {
     /// The retry timer, which counts in units of `CATCH_UP_TICK_MS`.
     backoff: Backoff,
     /// When the segment last had a reason to request records from its peers.
-    last_needed_ms: u64,
+    records_last_needed_ms: u64,
     /// The round-robin index that selects the peer. It increases with each retry.
     peer_index: u64,
 }
@@ -59,7 +61,7 @@ impl Gossip {
             next_round_ms: CATCH_UP_TICK_MS,
             next_probe_ms: 0,
             round_count: 0,
-            active_until_ms: BTreeMap::new(),
+            idle_at_ms_by_group: BTreeMap::new(),
             next_probed_group: PgId::new(0),
             probed_scls: BTreeMap::new(),
             requests: BTreeMap::new(),
@@ -71,7 +73,7 @@ impl Gossip {
     }
 
     pub(super) fn mark_group_active(&mut self, now_ms: u64, pg: PgId) {
-        self.active_until_ms.insert(pg, now_ms + CATCH_UP_TICK_MS + IDLE_AFTER_MS);
+        self.idle_at_ms_by_group.insert(pg, now_ms + CATCH_UP_TICK_MS + IDLE_AFTER_MS);
     }
 
     pub(super) fn run_round(
@@ -87,27 +89,27 @@ impl Gossip {
         if is_probe_due {
             self.next_probe_ms = now_ms + PROBE_INTERVAL_MS;
             for pg in local.groups_starting_at(self.next_probed_group, GROUPS_PER_PROBE) {
-                self.active_until_ms.entry(pg).or_insert(now_ms);
+                self.idle_at_ms_by_group.entry(pg).or_insert(now_ms);
                 self.next_probed_group = pg;
             }
         }
         self.visit_active_segments(now_ms, local, |gossip, core| {
-            invite_donors(core, local, actions);
-            send_tail_requests(now_ms, core, local, actions);
+            invite_transfer_donors(core, local, actions);
+            send_tail_segment_requests(now_ms, core, local, actions);
             if may_request_records(core) {
                 let is_probe = is_probe_due && gossip.is_scl_unchanged(core);
-                if is_probe || is_behind(core) {
+                if is_probe || is_missing_records(core) {
                     gossip.request_records(now_ms, core, local, actions);
                 }
             }
         });
         // Expire groups only after the visit, so that a clock jump does not make a lagging group idle.
-        self.active_until_ms.retain(|_, until_ms| *until_ms > now_ms);
+        self.idle_at_ms_by_group.retain(|_, until_ms| *until_ms > now_ms);
     }
 
     /// Handles the arrival of records from a peer. Segments that still lag send their next request without waiting for
     /// the next gossip round.
-    pub(super) fn continue_after_response(
+    pub(super) fn continue_catch_up_after_response(
         &mut self,
         local: &dyn LocalSegments,
         actions: &mut Vec<CatchUpAction>,
@@ -115,8 +117,8 @@ impl Gossip {
         // Count these requests as part of the next round, which might otherwise repeat them right away.
         let round_ms = self.next_round_ms;
         self.visit_active_segments(round_ms, local, |gossip, core| {
-            invite_donors(core, local, actions);
-            if may_request_records(core) && is_behind(core) {
+            invite_transfer_donors(core, local, actions);
+            if may_request_records(core) && is_missing_records(core) {
                 gossip.request_records(round_ms, core, local, actions);
             }
         });
@@ -130,18 +132,20 @@ impl Gossip {
         local: &dyn LocalSegments,
         mut visit: impl FnMut(&mut Self, &mut SegmentCore),
     ) {
-        let mut active = core::mem::take(&mut self.active_until_ms);
+        let mut active = core::mem::take(&mut self.idle_at_ms_by_group);
         for (pg, until_ms) in &mut active {
             local.visit_group(*pg, &mut |core| {
-                if !core.is_retired()
-                    && (is_behind(core) || core.is_receiving_pages() || core.must_query_full_segments())
+                if !core.is_removed_from_group()
+                    && (is_missing_records(core)
+                        || core.is_receiving_pages()
+                        || core.must_query_full_segments())
                 {
                     *until_ms = now_ms + IDLE_AFTER_MS;
                 }
                 visit(self, core);
             });
         }
-        self.active_until_ms = active;
+        self.idle_at_ms_by_group = active;
     }
 
     /// Whether a segment's SCL is unchanged since the last call. A segment whose SCL advances is receiving appends, and
@@ -162,7 +166,7 @@ impl Gossip {
         let Some(turn) = request.next_peer_index(now_ms, core.scl()) else { return };
         let peer = select_peer(core, turn, local);
         let for_gap = peer.and_then(|(_, peer)| core.gap_request(peer));
-        if for_gap.is_none() || !is_behind(core) {
+        if for_gap.is_none() || !is_missing_records(core) {
             request.backoff.cap_interval((MAX_PROBE_BACKOFF_MS / CATCH_UP_TICK_MS) as u32);
         }
         let Some((origin, peer)) = peer else { return };
@@ -176,7 +180,7 @@ impl RecordRequest {
     /// If it is time to request the records after `scl`, returns the round-robin index of the peer to use. After a
     /// response, the same peer is used again at once.
     fn next_peer_index(&mut self, now_ms: u64, scl: Lsn) -> Option<u64> {
-        let elapsed_ms = now_ms.saturating_sub(core::mem::replace(&mut self.last_needed_ms, now_ms));
+        let elapsed_ms = now_ms.saturating_sub(core::mem::replace(&mut self.records_last_needed_ms, now_ms));
         let is_answered = core::mem::replace(&mut self.scl, scl) != scl;
         if elapsed_ms > IDLE_AFTER_MS {
             self.backoff = Backoff::default();
@@ -199,7 +203,7 @@ pub fn select_peer(core: &SegmentCore, turn: u64, local: &dyn LocalSegments) -> 
     for member in
         core.control_state().membership.members().iter().filter(|member| member.segment != own.segment)
     {
-        if let Some(Route::Remote(origin)) = local.route(member.node, own.pg) {
+        if let Some(MessageRoute::Remote(origin)) = local.route(member.node, own.pg) {
             connected.push((origin, Address { pg: own.pg, segment: member.segment }));
         }
     }
@@ -209,18 +213,19 @@ pub fn select_peer(core: &SegmentCore, turn: u64, local: &dyn LocalSegments) -> 
 
 /// Sends the periodic requests of a tail segment (one that stores only records). The segment asks the full segments for
 /// their log positions. If it must temporarily replace a full segment, it also requests all pages.
-fn send_tail_requests(
+fn send_tail_segment_requests(
     now_ms: u64,
     core: &mut SegmentCore,
     local: &dyn LocalSegments,
     actions: &mut Vec<CatchUpAction>,
 ) {
-    if core.is_tail_stalled() {
+    if core.is_tail_segment_stalled() {
         actions.push(CatchUpAction::TryTrimmingTail(core.control_state().address.pg));
     }
     for (by_way_of, question) in core.take_tail_requests(now_ms) {
-        let route = by_way_of.map(Route::Remote).or_else(|| route_to_peer(core, question.address(), local));
-        if let Some(Route::Remote(origin)) = route {
+        let route =
+            by_way_of.map(MessageRoute::Remote).or_else(|| route_to_peer(core, question.address(), local));
+        if let Some(MessageRoute::Remote(origin)) = route {
             actions.push(CatchUpAction::Send(origin, question));
         }
     }
@@ -229,11 +234,11 @@ fn send_tail_requests(
 /// Whether a segment may request missing records from its peers. It may not while it is flushing records, because those
 /// may close the gap.
 fn may_request_records(core: &SegmentCore) -> bool {
-    core.unflushed_write_count() == 0 && !core.is_retired()
+    core.unflushed_write_count() == 0 && !core.is_removed_from_group()
 }
 
 /// Whether a segment is known to be missing records.
-fn is_behind(core: &SegmentCore) -> bool {
+fn is_missing_records(core: &SegmentCore) -> bool {
     core.has_gap() || core.scl() < core.persisted_positions().pg_tail
 }
 

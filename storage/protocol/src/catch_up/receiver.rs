@@ -7,10 +7,10 @@ use alloc::vec::Vec;
 use core::ops::Range;
 use redoubt_page::{Lsn, PageId};
 
-use super::sources::{DonorRange, DonorRanges, RetryLimit};
+use super::sources::{DonorRange, DonorRanges, DonorTimeoutLimit};
 use crate::ids::{ControlToken, SegmentId, SenderId};
 use crate::injected_bugs::{BugInjection, InjectedBug};
-use crate::message::{Address, Epochs, FillSource, ImageRequest, Images};
+use crate::message::{Address, Epochs, GapFillSender, ImageRequest, Images};
 
 /// The maximum number of received messages whose pages may be waiting to be written to the staging area. At this limit,
 /// no more pages are requested.
@@ -32,16 +32,16 @@ pub(crate) struct ReceivingSegment {
     pub(crate) address: Address,
     /// The epochs to send with requests.
     pub(crate) epochs: Epochs,
-    pub(crate) pages: Range<u64>,
+    pub(crate) page_range: Range<u64>,
     pub(crate) scl: Lsn,
     pub(crate) coalesced_lsn: Lsn,
-    pub(crate) is_tail: bool,
+    pub(crate) is_tail_segment: bool,
     pub(crate) must_replace_full_segment: bool,
     pub(crate) bugs: BugInjection,
 }
 
 /// The action that a segment takes on a message with pages.
-pub(crate) enum PagesAction {
+pub(crate) enum PageTransferAction {
     Ignore,
     /// Send an acknowledgement to the peer that offered pages. This segment already has every record that those pages
     /// reflect, but the peer may not know that.
@@ -53,7 +53,7 @@ pub(crate) enum PagesAction {
     RequestFirstPages(ImageRequest),
     /// Send the page requests that are due, because the received message may have changed the set of donors (segments
     /// that supply pages).
-    RequestNext,
+    SendDuePageRequests,
     /// Write the pages in this range to the staging area, and commit the transfer if they are its last pages.
     Stage {
         pages: Range<u64>,
@@ -74,7 +74,7 @@ pub(crate) struct TransferTarget {
 #[derive(Debug, Default)]
 pub(crate) struct TransferReceiver {
     transfer: Option<IncomingTransfer>,
-    retry_limit: RetryLimit,
+    retry_limit: DonorTimeoutLimit,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,17 +94,17 @@ struct IncomingTransfer {
     state: ReceiverState,
     target: TransferTarget,
     /// The transfer includes only the pages that have a record above this LSN.
-    changed_after: Lsn,
-    fill_source: FillSource,
+    changed_after_lsn: Lsn,
+    fill_source: GapFillSender,
     donors: DonorRanges,
     has_invited_donors: bool,
     /// The sender of the most recent pages, to which the result is acknowledged.
     sender: SenderId,
     /// The number of messages that have arrived but are not staged yet.
-    unstaged_messages: u32,
+    unstaged_message_count: u32,
     /// The number of page numbers that the accepted messages cover. It is counted separately from the page ranges
     /// assigned to the donor segments, as a cross-check.
-    covered_pages: u64,
+    covered_page_count: u64,
 }
 
 impl TransferReceiver {
@@ -145,38 +145,40 @@ impl TransferReceiver {
         own: &ReceivingSegment,
         from: SenderId,
         message: &Images,
-    ) -> PagesAction {
-        let is_first = message.first_page.get() == own.pages.start;
+    ) -> PageTransferAction {
+        let is_first = message.first_page.get() == own.page_range.start;
         // A first message that starts at SCL is an unsolicited offer, not a response to a page request.
         if !is_first
-            || !own.is_tail && message.changed_after <= own.coalesced_lsn && message.changed_after < own.scl
+            || !own.is_tail_segment
+                && message.changed_after_lsn <= own.coalesced_lsn
+                && message.changed_after_lsn < own.scl
         {
             self.retry_limit.on_response(message.from);
         }
         if is_first && self.handle_additional_offer(from, message) {
-            return PagesAction::RequestNext;
+            return PageTransferAction::SendDuePageRequests;
         }
         if !self.transfer.as_ref().is_some_and(|transfer| transfer.matches_message(message)) {
             if !is_first || !self.should_accept_offer(own, message) {
-                return match own.is_tail {
-                    _ if message.pg_tail <= own.scl => PagesAction::Acknowledge,
-                    true => PagesAction::MarkTailStalled,
-                    false => PagesAction::Ignore,
+                return match own.is_tail_segment {
+                    _ if message.last_group_record_lsn <= own.scl => PageTransferAction::Acknowledge,
+                    true => PageTransferAction::MarkTailStalled,
+                    false => PageTransferAction::Ignore,
                 };
             }
-            let transfer = self.transfer.insert(IncomingTransfer::new(message, from, own.pages.clone()));
+            let transfer = self.transfer.insert(IncomingTransfer::new(message, from, own.page_range.clone()));
             // An offer omits the pages without a record above SCL. But the commit releases the log, which has the only
             // local copy of the records that are not coalesced, so the transfer must include those pages too.
-            if message.changed_after > own.coalesced_lsn
+            if message.changed_after_lsn > own.coalesced_lsn
                 && !own.bugs.has(InjectedBug::TransferOmitsUncoalescedPages)
             {
-                transfer.changed_after = own.coalesced_lsn;
-                let request = transfer.build_request(own, message.from, own.pages.start);
-                return request.map_or(PagesAction::Ignore, PagesAction::RequestFirstPages);
+                transfer.changed_after_lsn = own.coalesced_lsn;
+                let request = transfer.build_request(own, message.from, own.page_range.start);
+                return request.map_or(PageTransferAction::Ignore, PageTransferAction::RequestFirstPages);
             }
         }
         let open = self.transfer.as_mut().filter(|transfer| transfer.expects_more_pages());
-        open.map_or(PagesAction::Ignore, |transfer| transfer.accept(own, from, message))
+        open.map_or(PageTransferAction::Ignore, |transfer| transfer.accept(own, from, message))
     }
 
     /// Handles an offer (the first message of a page transfer) that arrives while a transfer from several donors (peers
@@ -191,15 +193,15 @@ impl TransferReceiver {
                 && t.fill_source == offer.source
                 && !t.donors.are_all_unresponsive(retry_limit)
         };
-        let Some(IncomingTransfer { donors, target, changed_after, .. }) =
+        let Some(IncomingTransfer { donors, target, changed_after_lsn: changed_after, .. }) =
             self.transfer.as_mut().filter(is_shared)
         else {
             return false;
         };
         match donors.contains(offer.from) {
-            false if offer.pg_tail >= target.pg_tail => donors.add(offer.from, from),
+            false if offer.last_group_record_lsn >= target.pg_tail => donors.add(offer.from, from),
             true if donors.donors().len() == 1 => return false,
-            true if offer.read_point != target.read_point && offer.changed_after == *changed_after => {
+            true if offer.read_point != target.read_point && offer.changed_after_lsn == *changed_after => {
                 donors.remove(offer.from)
             }
             _ => {}
@@ -213,18 +215,18 @@ impl TransferReceiver {
     fn should_accept_offer(&self, own: &ReceivingSegment, offer: &Images) -> bool {
         let is_better = self.transfer.as_ref().is_none_or(|transfer| {
             let is_later =
-                offer.read_point > transfer.target.read_point && offer.changed_after <= own.coalesced_lsn;
+                offer.read_point > transfer.target.read_point && offer.changed_after_lsn <= own.coalesced_lsn;
             transfer.expects_more_pages()
                 && (is_later || transfer.donors.are_all_unresponsive(self.retry_limit))
         });
-        if own.is_tail {
+        if own.is_tail_segment {
             // A tail segment needs all pages. It cannot build on its own images, which it may trim at any time.
             return own.must_replace_full_segment
-                && offer.changed_after == Lsn::ZERO
-                && offer.pg_tail > own.coalesced_lsn
+                && offer.changed_after_lsn == Lsn::ZERO
+                && offer.last_group_record_lsn > own.coalesced_lsn
                 && is_better;
         }
-        offer.changed_after <= own.scl && offer.pg_tail > own.scl && is_better
+        offer.changed_after_lsn <= own.scl && offer.last_group_record_lsn > own.scl && is_better
     }
 
     /// Returns the page requests that are due. Each comes with the connection handle on which its donor's last message
@@ -236,7 +238,7 @@ impl TransferReceiver {
         let due = transfer.donors.take_due_donors();
         // Limit retries of the first message: a donor serves every one, which would fill a slow link (README, rule 30).
         let may_ask =
-            |source: &&DonorRange| source.pages.start > own.pages.start || source.timeout_count <= 1;
+            |source: &&DonorRange| source.pages.start > own.page_range.start || source.timeout_count <= 1;
         let request = |source: &DonorRange| {
             Some((source.connection, transfer.build_request(own, source.segment, source.pages.start)?))
         };
@@ -245,14 +247,16 @@ impl TransferReceiver {
 
     /// Returns requests that invite other segments to supply some of the pages that this segment is receiving from a
     /// peer. The requests are returned only once per transfer.
-    pub(crate) fn take_invitations(
+    pub(crate) fn take_extra_donor_requests(
         &mut self,
         own: &ReceivingSegment,
         full_segments: impl Iterator<Item = SegmentId>,
     ) -> Vec<ImageRequest> {
         // The first message starts the staging, so no other message may overtake it.
         let is_due = |t: &&mut IncomingTransfer| {
-            t.state == ReceiverState::Receiving && !t.has_invited_donors && t.fill_source == FillSource::Peer
+            t.state == ReceiverState::Receiving
+                && !t.has_invited_donors
+                && t.fill_source == GapFillSender::Peer
         };
         let Some(transfer) = self.transfer.as_mut().filter(is_due) else { return Vec::new() };
         transfer.has_invited_donors = true;
@@ -283,9 +287,11 @@ impl TransferReceiver {
 
     /// Notes that the pages of the oldest received message have been written to the staging area. Returns whether the
     /// transfer was waiting for that.
-    pub(crate) fn on_staged(&mut self) -> bool {
-        let Some(transfer) = self.transfer.as_mut().filter(|t| t.unstaged_messages > 0) else { return false };
-        transfer.unstaged_messages -= 1;
+    pub(crate) fn on_pages_staged(&mut self) -> bool {
+        let Some(transfer) = self.transfer.as_mut().filter(|t| t.unstaged_message_count > 0) else {
+            return false;
+        };
+        transfer.unstaged_message_count -= 1;
         true
     }
 
@@ -324,7 +330,7 @@ impl TransferReceiver {
     /// the acknowledgement must go.
     pub(crate) fn take_committed_transfer(&mut self) -> Option<(TransferTarget, SenderId)> {
         let done = self.transfer.take_if(|transfer| transfer.state == ReceiverState::Committed)?;
-        self.retry_limit = RetryLimit::default();
+        self.retry_limit = DonorTimeoutLimit::default();
         Some((done.target, done.sender))
     }
 
@@ -334,14 +340,15 @@ impl TransferReceiver {
 
     /// Notes that this tail segment has dropped its records up to `upto`. If the pages being transferred are no newer
     /// than that LSN, the transfer ends.
-    pub(crate) fn on_trimmed(&mut self, upto: Lsn) {
+    pub(crate) fn on_records_trimmed(&mut self, upto: Lsn) {
         self.transfer.take_if(|transfer| transfer.expects_more_pages() && transfer.target.pg_tail <= upto);
     }
 
     /// Handles a decrease of the LSN up to which the segment's page images are valid. A transfer in progress may be
     /// omitting pages that changed after the new LSN. Such a transfer would leave those pages outdated, so it is ended.
     pub(crate) fn on_coalesced_lsn_lowered(&mut self, coalesced: Lsn) {
-        self.transfer.take_if(|transfer| transfer.expects_more_pages() && transfer.changed_after > coalesced);
+        self.transfer
+            .take_if(|transfer| transfer.expects_more_pages() && transfer.changed_after_lsn > coalesced);
     }
 }
 
@@ -349,14 +356,14 @@ impl IncomingTransfer {
     fn new(offer: &Images, from: SenderId, pages: Range<u64>) -> Self {
         Self {
             state: ReceiverState::Requesting,
-            target: TransferTarget { read_point: offer.read_point, pg_tail: offer.pg_tail },
-            changed_after: offer.changed_after,
+            target: TransferTarget { read_point: offer.read_point, pg_tail: offer.last_group_record_lsn },
+            changed_after_lsn: offer.changed_after_lsn,
             fill_source: offer.source,
             donors: DonorRanges::new(offer.from, from, pages),
             has_invited_donors: false,
             sender: from,
-            unstaged_messages: 0,
-            covered_pages: 0,
+            unstaged_message_count: 0,
+            covered_page_count: 0,
         }
     }
 
@@ -366,29 +373,36 @@ impl IncomingTransfer {
     }
 
     fn can_request_more(&self) -> bool {
-        self.expects_more_pages() && self.unstaged_messages < MAX_UNSTAGED_MESSAGES
+        self.expects_more_pages() && self.unstaged_message_count < MAX_UNSTAGED_MESSAGES
     }
 
     fn matches_message(&self, message: &Images) -> bool {
         self.donors.contains(message.from)
-            && (self.fill_source, self.target.read_point, self.target.pg_tail, self.changed_after)
-                == (message.source, message.read_point, message.pg_tail, message.changed_after)
+            && (self.fill_source, self.target.read_point, self.target.pg_tail, self.changed_after_lsn)
+                == (
+                    message.source,
+                    message.read_point,
+                    message.last_group_record_lsn,
+                    message.changed_after_lsn,
+                )
     }
 
-    fn accept(&mut self, own: &ReceivingSegment, from: SenderId, message: &Images) -> PagesAction {
-        let sent = message.first_page.get()..message.next_page.map_or(own.pages.end, PageId::get);
+    fn accept(&mut self, own: &ReceivingSegment, from: SenderId, message: &Images) -> PageTransferAction {
+        let sent = message.first_page.get()..message.next_page.map_or(own.page_range.end, PageId::get);
         // A message that was not expected is a duplicate.
-        let Some(pages) = self.donors.on_pages(message.from, from, sent) else { return PagesAction::Ignore };
-        self.unstaged_messages += 1;
+        let Some(pages) = self.donors.on_pages(message.from, from, sent) else {
+            return PageTransferAction::Ignore;
+        };
+        self.unstaged_message_count += 1;
         self.sender = from;
-        self.covered_pages += pages.end - pages.start;
-        if self.covered_pages > 0 {
+        self.covered_page_count += pages.end - pages.start;
+        if self.covered_page_count > 0 {
             self.state = ReceiverState::Receiving;
         }
         let is_last = self.donors.first_missing_page().is_none()
             || own.bugs.has(InjectedBug::TransferCommittedEarly)
             || own.bugs.has(InjectedBug::TransferCommittedAfterOneRange) && message.next_page.is_none();
-        PagesAction::Stage { pages, is_last }
+        PageTransferAction::Stage { pages, is_last }
     }
 
     fn build_request(
@@ -404,7 +418,7 @@ impl IncomingTransfer {
             source: self.fill_source,
             read_point: self.target.read_point,
             pg_tail: self.target.pg_tail,
-            changed_after: self.changed_after,
+            changed_after_lsn: self.changed_after_lsn,
             first_page: PageId::try_new(first_page)?,
         })
     }
@@ -412,12 +426,15 @@ impl IncomingTransfer {
     /// Asserts that the transfer is complete: the received messages cover every page number, and the segment's existing
     /// images are up to date for every page that was omitted.
     fn assert_complete(&self, own: &ReceivingSegment) {
-        let (address, count) = (own.address, own.pages.end - own.pages.start);
-        assert_eq!(self.covered_pages, count, "the transfer to {address:?} does not cover each page once");
+        let (address, count) = (own.address, own.page_range.end - own.page_range.start);
+        assert_eq!(
+            self.covered_page_count, count,
+            "the transfer to {address:?} does not cover each page once"
+        );
         assert!(
-            self.changed_after <= own.coalesced_lsn,
+            self.changed_after_lsn <= own.coalesced_lsn,
             "the transfer to {address:?} leaves out changes up to {}, but the images end at {}",
-            self.changed_after,
+            self.changed_after_lsn,
             own.coalesced_lsn
         );
     }
@@ -435,10 +452,10 @@ mod tests {
         let own = ReceivingSegment {
             address: Address { pg: PgId::new(0), segment: SegmentId::new(1) },
             epochs: Epochs { volume: VolumeEpoch::new(1), membership: MembershipEpoch::new(1) },
-            pages: 0..100,
+            page_range: 0..100,
             scl: Lsn::new(9),
             coalesced_lsn: Lsn::new(5),
-            is_tail: false,
+            is_tail_segment: false,
             must_replace_full_segment: false,
             bugs: BugInjection::default(),
         };
@@ -446,10 +463,10 @@ mod tests {
             to: own.address,
             from: SegmentId::new(2),
             epochs: own.epochs,
-            source: FillSource::Peer,
+            source: GapFillSender::Peer,
             read_point: Lsn::new(40),
-            pg_tail: Lsn::new(30),
-            changed_after: Lsn::new(above),
+            last_group_record_lsn: Lsn::new(30),
+            changed_after_lsn: Lsn::new(above),
             first_page: PageId::new(0),
             next_page: next_page.map(PageId::new),
             images: PageImages::StoredForm(Vec::new()),
@@ -462,7 +479,7 @@ mod tests {
 
     #[test]
     fn only_a_complete_transfer_is_committed() {
-        // Each case has the `changed_after` LSN, where the only message ends, and whether the transfer is complete.
+        // Each case has the `changed_after_lsn` LSN, where the only message ends, and whether the transfer is complete.
         for (above, next_page, is_complete) in
             [(0, None, true), (5, None, true), (6, None, false), (5, Some(99), false)]
         {

@@ -12,7 +12,7 @@ const MAX_SOLE_DONOR_TIMEOUTS: u32 = 4;
 /// is low because the other donors must not be left idle: a donor retains the needed page versions only while it gets
 /// requests.
 const MAX_MULTI_DONOR_TIMEOUTS: u32 = 1;
-const MAX_LIMIT_DOUBLINGS: u32 = 16;
+const MAX_RETRY_LIMIT_DOUBLINGS: u32 = 16;
 /// The minimum number of pages in each half when a donor's page range is split. For a small segment, the minimum is a
 /// sixteenth of the segment instead.
 const MIN_RANGE_PAGES: u64 = 256;
@@ -20,21 +20,21 @@ const MIN_RANGE_PAGES: u64 = 256;
 /// The number of page requests to a donor segment that may time out before the donor is given up. The limit persists
 /// across transfers. It doubles whenever a donor responds after exceeding it (`storage/protocol/README.md`, rule 30).
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct RetryLimit {
-    doubling_count: u32,
+pub(super) struct DonorTimeoutLimit {
+    timeout_doublings: u32,
     /// The donor segment that last exceeded the limit on timeouts.
     timed_out_donor: Option<SegmentId>,
 }
 
-impl RetryLimit {
+impl DonorTimeoutLimit {
     pub(super) fn on_response(&mut self, from: SegmentId) {
         if self.timed_out_donor.take_if(|overdue| *overdue == from).is_some() {
-            self.doubling_count = MAX_LIMIT_DOUBLINGS.min(self.doubling_count + 1);
+            self.timeout_doublings = MAX_RETRY_LIMIT_DOUBLINGS.min(self.timeout_doublings + 1);
         }
     }
 
     fn max_timeouts(self) -> u32 {
-        MAX_SOLE_DONOR_TIMEOUTS << self.doubling_count
+        MAX_SOLE_DONOR_TIMEOUTS << self.timeout_doublings
     }
 }
 
@@ -127,7 +127,7 @@ impl DonorRanges {
 
     /// Handles a timeout: marks every page request to be resent, and abandons a donor (a segment that supplies pages)
     /// that remains unresponsive.
-    pub(super) fn on_timeout(&mut self, retry_limit: &mut RetryLimit) {
+    pub(super) fn on_timeout(&mut self, retry_limit: &mut DonorTimeoutLimit) {
         for source in &mut self.donors {
             source.timeout_count += u32::from(core::mem::take(&mut source.is_requested));
         }
@@ -141,7 +141,7 @@ impl DonorRanges {
     }
 
     /// Whether all donors are unresponsive, so that another peer may restart the transfer.
-    pub(super) fn are_all_unresponsive(&self, retry_limit: RetryLimit) -> bool {
+    pub(super) fn are_all_unresponsive(&self, retry_limit: DonorTimeoutLimit) -> bool {
         self.donors.iter().all(|source| source.timeout_count >= retry_limit.max_timeouts())
     }
 

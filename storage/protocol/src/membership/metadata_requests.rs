@@ -9,7 +9,7 @@ use super::*;
 use crate::ids::Zone;
 
 /// The number of groups whose membership is compared with the metadata store during each period of `timeout_ms`.
-const STORE_CHECKS_PER_TIMEOUT: u64 = 10;
+const GROUPS_CHECKED_PER_TIMEOUT: u64 = 10;
 
 /// A request to the metadata store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,9 +50,9 @@ pub enum LayoutResponse {
 }
 
 #[derive(Debug)]
-pub(super) enum StoreJob {
-    Single(LayoutRequest),
-    Publish(PgId, Arc<Membership>, PublishStage),
+pub(super) enum MetadataStoreJob {
+    SingleRequest(LayoutRequest),
+    PublishMembership(PgId, Arc<Membership>, PublishStage),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -66,17 +66,19 @@ pub(super) enum PublishStage {
 impl MembershipCore {
     /// The next request to the metadata store. Returns `None` until the previous result was passed to `on_response`.
     pub fn poll_request(&mut self) -> Option<LayoutRequest> {
-        let job = self.store_jobs.front().filter(|_| !self.is_request_outstanding && !self.is_deposed)?;
+        let job = self.store_jobs.front().filter(|_| !self.is_request_outstanding && !self.is_fenced)?;
         self.is_request_outstanding = true;
         Some(match job {
-            StoreJob::Single(request) => request.clone(),
-            StoreJob::Publish(pg, _, PublishStage::ReadRevision) => LayoutRequest::ReadGroup(*pg),
-            StoreJob::Publish(
+            MetadataStoreJob::SingleRequest(request) => request.clone(),
+            MetadataStoreJob::PublishMembership(pg, _, PublishStage::ReadRevision) => {
+                LayoutRequest::ReadGroup(*pg)
+            }
+            MetadataStoreJob::PublishMembership(
                 _,
                 _,
                 PublishStage::CheckEpochBeforeWrite { .. } | PublishStage::CheckEpochAfterWrite,
             ) => LayoutRequest::ReadEpoch,
-            StoreJob::Publish(pg, next, PublishStage::Write { revision }) => {
+            MetadataStoreJob::PublishMembership(pg, next, PublishStage::Write { revision }) => {
                 LayoutRequest::WriteGroup(*pg, *revision, Arc::clone(next))
             }
         })
@@ -86,7 +88,7 @@ impl MembershipCore {
     pub fn on_response(&mut self, answer: LayoutResponse) {
         self.is_request_outstanding = false;
         match (self.store_jobs.pop_front(), answer) {
-            (Some(StoreJob::Publish(pg, next, stage)), answer) => {
+            (Some(MetadataStoreJob::PublishMembership(pg, next, stage)), answer) => {
                 self.continue_publishing(pg, next, stage, answer)
             }
             // A store that was rolled back may meanwhile have given the same IDs to `AddGroupCore`.
@@ -94,19 +96,25 @@ impl MembershipCore {
                 if identities.start >= self.lowest_unreserved_id() =>
             {
                 self.reserve_segment_ids(identities.end);
-                self.segment_ids = identities;
+                self.allocated_segment_ids = identities;
             }
-            (Some(StoreJob::Single(LayoutRequest::ActivateNode(node, zone))), LayoutResponse::Written) => {
+            (
+                Some(MetadataStoreJob::SingleRequest(LayoutRequest::ActivateNode(node, zone))),
+                LayoutResponse::Written,
+            ) => {
                 self.node_pool.iter_mut().for_each(|pool| _ = pool.active_nodes.insert(node, zone));
                 self.activated_spares.insert(node);
             }
-            (Some(StoreJob::Single(LayoutRequest::DeactivateNode(node))), LayoutResponse::Written) => {
+            (
+                Some(MetadataStoreJob::SingleRequest(LayoutRequest::DeactivateNode(node))),
+                LayoutResponse::Written,
+            ) => {
                 self.node_pool.iter_mut().for_each(|pool| _ = pool.active_nodes.remove(&node));
                 self.activated_spares.remove(&node);
             }
             // Retry the activation, or the segment would be moved off the inactive node again. Ticks retry the other
             // requests.
-            (Some(job @ StoreJob::Single(LayoutRequest::ActivateNode(..))), _) => {
+            (Some(job @ MetadataStoreJob::SingleRequest(LayoutRequest::ActivateNode(..))), _) => {
                 self.store_jobs.push_front(job)
             }
             _ => {}
@@ -122,9 +130,9 @@ impl MembershipCore {
     ) {
         let stage = match (stage, answer) {
             (_, LayoutResponse::Epoch(newest))
-                if newest > self.epoch && !self.bugs.has(InjectedBug::DeposedWriterPublishes) =>
+                if newest > self.epoch && !self.bugs.has(InjectedBug::DeposedWriterPublishesMembership) =>
             {
-                self.is_deposed = true;
+                self.is_fenced = true;
                 return;
             }
             (PublishStage::ReadRevision, LayoutResponse::Group(_, stored)) if stored == next => {
@@ -140,16 +148,20 @@ impl MembershipCore {
             (PublishStage::Write { .. }, _) if self.bugs.has(InjectedBug::TimeoutTreatedAsPublished) => {
                 PublishStage::CheckEpochAfterWrite
             }
-            (PublishStage::CheckEpochAfterWrite, LayoutResponse::Epoch(_)) => return self.on_published(pg),
+            (PublishStage::CheckEpochAfterWrite, LayoutResponse::Epoch(_)) => {
+                return self.on_membership_published(pg);
+            }
             _ => PublishStage::ReadRevision,
         };
-        self.store_jobs.push_front(StoreJob::Publish(pg, next, stage));
+        self.store_jobs.push_front(MetadataStoreJob::PublishMembership(pg, next, stage));
     }
 
-    fn on_published(&mut self, pg: PgId) {
+    fn on_membership_published(&mut self, pg: PgId) {
         // A change waits for the group's last job. An earlier job may have been an audit.
-        let is_last =
-            !self.store_jobs.iter().any(|job| matches!(job, StoreJob::Publish(other, ..) if *other == pg));
+        let is_last = !self
+            .store_jobs
+            .iter()
+            .any(|job| matches!(job, MetadataStoreJob::PublishMembership(other, ..) if *other == pg));
         let waiting =
             self.changes.get_mut(&pg).filter(|change| is_last && change.step == ChangeStep::Publishing);
         match waiting.map(|change| &mut change.kind) {
@@ -159,14 +171,18 @@ impl MembershipCore {
         }
     }
 
-    pub(super) fn publish(&mut self, pg: PgId, membership: Arc<Membership>) {
-        self.store_jobs.push_back(StoreJob::Publish(pg, membership, PublishStage::ReadRevision));
+    pub(super) fn queue_membership_store_write(&mut self, pg: PgId, membership: Arc<Membership>) {
+        self.store_jobs.push_back(MetadataStoreJob::PublishMembership(
+            pg,
+            membership,
+            PublishStage::ReadRevision,
+        ));
     }
 
     /// Starts writing a change's next membership to the metadata store, unless that write is in progress. If a new
     /// segment of the change was created on a spare node, this also requests that the node be marked active.
-    pub(super) fn start_publishing(&mut self, pg: PgId, change: &Change, next: Arc<Membership>) {
-        for (_, Member { node, zone, .. }) in
+    pub(super) fn start_publishing(&mut self, pg: PgId, change: &MembershipChange, next: Arc<Membership>) {
+        for (_, GroupMember { node, zone, .. }) in
             change.replacements.iter().filter(|_| change.step == ChangeStep::Creating)
         {
             if self
@@ -178,19 +194,23 @@ impl MembershipCore {
             }
         }
         if change.step != ChangeStep::Publishing {
-            self.publish(pg, next);
+            self.queue_membership_store_write(pg, next);
         }
     }
 
     pub(super) fn queue_request(&mut self, request: LayoutRequest) {
-        if !self.store_jobs.iter().any(|job| matches!(job, StoreJob::Single(queued) if *queued == request)) {
-            self.store_jobs.push_back(StoreJob::Single(request));
+        if !self
+            .store_jobs
+            .iter()
+            .any(|job| matches!(job, MetadataStoreJob::SingleRequest(queued) if *queued == request))
+        {
+            self.store_jobs.push_back(MetadataStoreJob::SingleRequest(request));
         }
     }
 
     /// The IDs that the next tick may assign to new segments.
-    pub fn segment_ids(&self) -> Range<u64> {
-        self.segment_ids.clone()
+    pub fn assignable_segment_ids(&self) -> Range<u64> {
+        self.allocated_segment_ids.clone()
     }
 
     fn lowest_unreserved_id(&self) -> u64 {
@@ -199,12 +219,12 @@ impl MembershipCore {
 
     /// Takes `count` segment IDs and returns the first, or `None` until the metadata store has allocated them.
     pub(super) fn take_segment_ids(&mut self, count: u64) -> Option<u64> {
-        let first = self.segment_ids.start;
-        if first + count > self.segment_ids.end {
+        let first = self.allocated_segment_ids.start;
+        if first + count > self.allocated_segment_ids.end {
             self.segment_ids_needed += count;
             return None;
         }
-        self.segment_ids.start += count;
+        self.allocated_segment_ids.start += count;
         Some(first)
     }
 
@@ -212,12 +232,11 @@ impl MembershipCore {
     /// requests are discarded. IDs must be used in order, because a node treats the higher of two IDs as the later
     /// segment.
     pub(super) fn request_segment_ids(&mut self, groups: &[Arc<Membership>]) {
-        self.segment_ids = 0..0;
+        self.allocated_segment_ids = 0..0;
         let count = core::mem::take(&mut self.segment_ids_needed);
-        let is_ordered = self
-            .store_jobs
-            .iter()
-            .any(|job| matches!(job, StoreJob::Single(LayoutRequest::AllocateSegmentIds { .. })));
+        let is_ordered = self.store_jobs.iter().any(|job| {
+            matches!(job, MetadataStoreJob::SingleRequest(LayoutRequest::AllocateSegmentIds { .. }))
+        });
         if count > 0 && !is_ordered {
             let joining =
                 self.changes.values().flat_map(|change| &change.replacements).map(|(_, member)| member);
@@ -234,15 +253,15 @@ impl MembershipCore {
     /// matters because readers rely on the stored value. That value can only be wrong if a deposed writer's request
     /// took effect late or the store was rolled back.
     pub(super) fn check_stored_memberships(&mut self, writer: &WriterCore) {
-        let (last, at_ms) = self.last_store_check;
-        let is_due = self.now_ms >= at_ms + self.timeout_ms / STORE_CHECKS_PER_TIMEOUT;
+        let (last, at_ms) = self.last_checked_group_and_time;
+        let is_due = self.now_ms >= at_ms + self.timeout_ms / GROUPS_CHECKED_PER_TIMEOUT;
         if is_due && self.node_pool.is_some() && self.store_jobs.is_empty() {
             let next = (last + 1) % writer.group_count().max(1) as u32;
-            self.last_store_check = (next, self.now_ms);
+            self.last_checked_group_and_time = (next, self.now_ms);
             let pg = PgId::new(next);
             if let Some(membership) = writer.newest_membership(pg).filter(|_| !self.changes.contains_key(&pg))
             {
-                self.publish(pg, Arc::clone(membership));
+                self.queue_membership_store_write(pg, Arc::clone(membership));
             }
         }
     }

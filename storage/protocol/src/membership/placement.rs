@@ -16,9 +16,9 @@ pub struct NodePool {
 
 /// The number of tail and full segments on each node, as they will be once the changes in progress are complete.
 #[derive(Debug, Default)]
-pub(super) struct NodeLoads(BTreeMap<NodeId, [i64; 2]>);
+pub(super) struct SegmentCountsByNode(BTreeMap<NodeId, [i64; 2]>);
 
-impl NodeLoads {
+impl SegmentCountsByNode {
     pub(super) fn move_segment(&mut self, from: NodeId, to: NodeId, is_full: bool) {
         self.add(from, is_full, -1);
         self.add(to, is_full, 1);
@@ -38,12 +38,12 @@ impl NodeLoads {
 }
 
 impl MembershipCore {
-    pub(super) fn node_loads(&self, groups: &[Arc<Membership>]) -> NodeLoads {
-        let mut loads = NodeLoads::default();
+    pub(super) fn node_loads(&self, groups: &[Arc<Membership>]) -> SegmentCountsByNode {
+        let mut loads = SegmentCountsByNode::default();
         for (pg, group) in (0_u32..).map(PgId::new).zip(groups) {
             let swaps = self.changes.get(&pg).map_or(&[][..], |change| &change.replacements);
             for member in group.members() {
-                let is_full = group.is_full(member.segment);
+                let is_full = group.is_full_segment(member.segment);
                 loads.add(member.node, is_full, 1);
                 match swaps.iter().find(|(leaving, _)| *leaving == member.segment) {
                     Some((_, new)) if group.member(new.segment).is_none() => {
@@ -57,7 +57,7 @@ impl MembershipCore {
         loads
     }
 
-    pub(super) fn is_drained(&self, node: NodeId) -> bool {
+    pub(super) fn is_node_inactive(&self, node: NodeId) -> bool {
         self.node_pool.as_ref().is_some_and(|pool| !pool.active_nodes.contains_key(&node))
     }
 
@@ -72,10 +72,10 @@ impl MembershipCore {
         self.creation_failed_at_ms.get(&node).is_some_and(|at_ms| self.now_ms < at_ms + 4 * self.timeout_ms)
     }
 
-    pub(super) fn reason_to_leave(&self, pg: PgId, member: &Member) -> Option<ChangeReason> {
-        (self.is_lost(pg, member).then_some(ChangeReason::Lost))
+    pub(super) fn reason_to_replace_member(&self, pg: PgId, member: &GroupMember) -> Option<ChangeReason> {
+        (self.is_lost(pg, member).then_some(ChangeReason::SegmentLost))
             .or(self.is_unreachable_too_long(member.node).then_some(ChangeReason::Unreachable))
-            .or(self.is_drained(member.node).then_some(ChangeReason::Drained))
+            .or(self.is_node_inactive(member.node).then_some(ChangeReason::Drained))
     }
 
     /// Chooses the node for a member's replacement: the same node if it has lost the segment, or else the least loaded
@@ -84,9 +84,9 @@ impl MembershipCore {
         &self,
         pg: PgId,
         group: &Membership,
-        leaving: &Member,
+        leaving: &GroupMember,
         taken: &[NodeId],
-        loads: &NodeLoads,
+        loads: &SegmentCountsByNode,
     ) -> Option<NodeId> {
         let is_free = |node: &NodeId| {
             let holds_one = group.members().iter().any(|m| m.node == *node && !self.is_lost(pg, m));
@@ -98,7 +98,7 @@ impl MembershipCore {
         in_zone.map(|(node, _)| *node).filter(is_free).min_by_key(|node| {
             // Always prefer the newest spare: one is enough to replace one node, and an older one may have been drained
             // because of a fault.
-            let spare = self.is_drained(*node).then_some(core::cmp::Reverse(*node));
+            let spare = self.is_node_inactive(*node).then_some(core::cmp::Reverse(*node));
             (self.has_failed_recently(*node), *node != leaving.node, spare, loads.segment_count(*node))
         })
     }
@@ -106,11 +106,11 @@ impl MembershipCore {
     /// Moves a segment between two active nodes of a zone whose segment counts differ by more than one. It picks the
     /// kind of segment (full or tail) whose counts differ most between the two. Only fully healthy groups take part,
     /// because a membership change makes the write quorum harder to meet.
-    pub(super) fn rebalance(
+    pub(super) fn rebalance_segments(
         &mut self,
         writer: &mut WriterCore,
         groups: &[Arc<Membership>],
-        loads: &mut NodeLoads,
+        loads: &mut SegmentCountsByNode,
     ) {
         let Some(pool) = self.node_pool.as_ref().filter(|_| self.may_begin_change(ChangeReason::Rebalanced))
         else {
@@ -126,17 +126,17 @@ impl MembershipCore {
         let mut moves = Vec::new();
         for (&to, zone) in pool.active_nodes.iter().filter(is_short) {
             for (pg, group) in (0_u32..).map(PgId::new).zip(groups) {
-                let serves = |m: &Member| {
+                let serves = |m: &GroupMember| {
                     m.node != to
                         && self.is_available(pg, m)
-                        && !self.is_drained(m.node)
-                        && writer.has_joined(pg, m)
+                        && !self.is_node_inactive(m.node)
+                        && writer.has_caught_up_since_joining(pg, m)
                 };
                 if self.changes.contains_key(&pg) || !group.members().iter().all(serves) {
                     continue;
                 }
                 for from in group.members().iter().filter(|member| member.zone == *zone) {
-                    let is_full = group.is_full(from.segment);
+                    let is_full = group.is_full_segment(from.segment);
                     let excess = loads.segment_count(from.node) - loads.segment_count(to);
                     let of_kind = loads.segment_count_of_kind(from.node, is_full)
                         - loads.segment_count_of_kind(to, is_full);
@@ -152,7 +152,7 @@ impl MembershipCore {
 
     /// Deactivates each node that is still unreachable and has no segments left. Such a node gets no new groups, and is
     /// a spare if it comes back. Also deactivates a spare that was activated but turned out not to be needed.
-    pub(super) fn deactivate_unneeded_nodes(&mut self, loads: &NodeLoads, per_zone: usize) {
+    pub(super) fn deactivate_unneeded_nodes(&mut self, loads: &SegmentCountsByNode, per_zone: usize) {
         let Some(NodePool { active_nodes, .. }) = &self.node_pool else { return };
         let is_dispensable = |(node, zone): &(&NodeId, &Zone)| {
             (self.is_unreachable_too_long(**node) || self.activated_spares.contains(node))

@@ -7,19 +7,19 @@
 //! abandoned segments return.
 
 use super::*;
-use crate::geometry::QuorumPair;
+use crate::geometry::ReadWriteQuorums;
 use crate::history::TruncationHistory;
-use crate::recovery_decision::{GroupReports, voting_reports};
+use crate::recovery_decision::{GroupSealReports, voting_reports};
 use crate::volume_recovery::RecoveryCore;
 
 /// A recovery waits for slow segments for `timeout_ms` divided by this value. After that grace period, it repairs their
 /// group without them.
-const GRACE_PERIOD_DIVISOR: u64 = 5;
+const SLOW_SEGMENT_TIMEOUT_DIVISOR: u64 = 5;
 
 #[derive(Debug)]
-pub(super) struct Repair {
-    target: Arc<Membership>,
-    pub(super) members_to_create: Vec<Member>,
+pub(super) struct GroupRepair {
+    target_membership: Arc<Membership>,
+    pub(super) members_to_create: Vec<GroupMember>,
     pub(super) is_published: bool,
 }
 
@@ -28,9 +28,9 @@ struct GroupHealth {
     /// The segments that accept records.
     available_segments: Vec<SegmentId>,
     /// The available segments that count in a read quorum.
-    voting_segments: Vec<SegmentId>,
+    read_quorum_segments: Vec<SegmentId>,
     /// The unavailable segments that the repair no longer waits for.
-    abandoned_segments: Vec<SegmentId>,
+    given_up_segments: Vec<SegmentId>,
     join_lsn: Lsn,
 }
 
@@ -43,8 +43,8 @@ enum RepairProgress {
 impl MembershipCore {
     /// Helps a recovery that cannot seal (fence older writers on) a write quorum of segments: adopts any newer
     /// memberships that segments report, and repairs groups.
-    pub fn tick_recovery(&mut self, opening: &mut RecoveryCore) {
-        if self.is_deposed || opening.is_sealed() || opening.has_failed() {
+    pub fn assist_stalled_recovery(&mut self, opening: &mut RecoveryCore) {
+        if self.is_fenced || opening.is_sealed() || opening.has_failed() {
             return;
         }
         while let Some((pg, newer)) = opening.newer_membership() {
@@ -52,8 +52,8 @@ impl MembershipCore {
                 return;
             }
             self.changes.remove(&pg);
-            self.publish(pg, Arc::clone(&newer));
-            self.outputs.push_back(MembershipOutput::SendPending(pg, newer));
+            self.queue_membership_store_write(pg, Arc::clone(&newer));
+            self.outputs.push_back(MembershipOutput::SendPendingMessages(pg, newer));
         }
         let groups: Vec<_> = opening.reports().iter().map(|group| Arc::clone(&group.membership)).collect();
         let mut loads = self.node_loads(&groups);
@@ -68,7 +68,7 @@ impl MembershipCore {
             RepairProgress::Waiting => true,
             RepairProgress::Abandoned => false,
             RepairProgress::Published(target) => {
-                self.outputs.push_back(MembershipOutput::SendPending(*pg, Arc::clone(&target)));
+                self.outputs.push_back(MembershipOutput::SendPendingMessages(*pg, Arc::clone(&target)));
                 opening.change_membership(*pg, Arc::clone(&target));
                 self.finish_change(*pg, target);
                 false
@@ -84,12 +84,12 @@ impl MembershipCore {
     /// Segments that are merely unresponsive do not justify a repair (`storage/protocol/README.md`, rule 21). The
     /// metadata store may have lost the record of an earlier repair. The segments that do respond could then be the
     /// outdated ones that this earlier repair abandoned.
-    fn assess_group_health(&self, pg: PgId, group: &GroupReports) -> Option<GroupHealth> {
+    fn assess_group_health(&self, pg: PgId, group: &GroupSealReports) -> Option<GroupHealth> {
         let available_segments: Vec<_> =
             group.reports.iter().filter(|r| r.is_healthy()).map(|r| r.from.segment).collect();
-        let is_given_up = |m: &Member| {
+        let is_given_up = |m: &GroupMember| {
             self.is_lost(pg, m)
-                || self.is_drained(m.node)
+                || self.is_node_inactive(m.node)
                 || self.bugs.has(InjectedBug::UnresponsiveTreatedAsLost)
         };
         let abandoned_segments = matching_segments(&group.membership, |m| {
@@ -97,15 +97,21 @@ impl MembershipCore {
         });
         let write = group.membership.write_quorum();
         let is_due = !self.changes.contains_key(&pg)
-            && self.now_ms >= self.timeout_ms / GRACE_PERIOD_DIVISOR
+            && self.now_ms >= self.timeout_ms / SLOW_SEGMENT_TIMEOUT_DIVISOR
             && !write.is_satisfied(|segment| available_segments.contains(&segment))
             && write.is_satisfied(|segment| {
                 available_segments.contains(&segment) || abandoned_segments.contains(&segment)
             });
-        // The recovery copies the records above this to a write quorum before any new segment can join (README, rule 8).
-        let join_lsn = voting_reports(group, self.bugs).map(|report| report.chain_base).max()?;
+        // The recovery copies the records above this to a write quorum before any new segment can join (README, rule
+        // 8).
+        let join_lsn = voting_reports(group, self.bugs).map(|report| report.chain_base_lsn).max()?;
         let voting_segments = voting_reports(group, self.bugs).map(|report| report.from.segment).collect();
-        is_due.then_some(GroupHealth { available_segments, voting_segments, abandoned_segments, join_lsn })
+        is_due.then_some(GroupHealth {
+            available_segments,
+            read_quorum_segments: voting_segments,
+            given_up_segments: abandoned_segments,
+            join_lsn,
+        })
     }
 
     /// Starts a repair of a group in an open volume. If a segment replacement in that group has lost its quorum, the
@@ -116,9 +122,9 @@ impl MembershipCore {
         writer: &mut WriterCore,
         pg: PgId,
         newest: &Membership,
-        loads: &mut NodeLoads,
+        loads: &mut SegmentCountsByNode,
     ) {
-        let is_busy = |change: &Change| {
+        let is_busy = |change: &MembershipChange| {
             change.step == ChangeStep::Publishing || matches!(change.kind, ChangeKind::Repair(_))
         };
         if self.changes.get(&pg).is_some_and(is_busy) {
@@ -126,11 +132,11 @@ impl MembershipCore {
         }
         let survey = GroupHealth {
             available_segments: matching_segments(newest, |m| self.is_available(pg, m)),
-            voting_segments: matching_segments(newest, |m| {
-                self.is_available(pg, m) && writer.has_joined(pg, m)
+            read_quorum_segments: matching_segments(newest, |m| {
+                self.is_available(pg, m) && writer.has_caught_up_since_joining(pg, m)
             }),
-            abandoned_segments: matching_segments(newest, |m| {
-                !self.is_available(pg, m) && self.reason_to_leave(pg, m).is_some()
+            given_up_segments: matching_segments(newest, |m| {
+                !self.is_available(pg, m) && self.reason_to_replace_member(pg, m).is_some()
             }),
             join_lsn: writer.pgcl(pg).unwrap_or_default(),
         };
@@ -144,7 +150,7 @@ impl MembershipCore {
         pg: PgId,
         base: &Membership,
         survey: &GroupHealth,
-        loads: &mut NodeLoads,
+        loads: &mut SegmentCountsByNode,
     ) -> Option<Arc<Membership>> {
         let plans = base
             .quorum_alternatives()
@@ -153,20 +159,24 @@ impl MembershipCore {
         let (pair, moves) = plans.max_by_key(|(pair, _)| {
             survey.available_segments.iter().filter(|s| pair.write.contains(**s)).count()
         })?;
-        moves.iter().for_each(|(old, node)| loads.move_segment(old.node, *node, base.is_full(old.segment)));
+        moves
+            .iter()
+            .for_each(|(old, node)| loads.move_segment(old.node, *node, base.is_full_segment(old.segment)));
         let identities = (self.take_segment_ids(moves.len() as u64)?..).map(SegmentId::new);
         let join_lsn = match self.bugs.has(InjectedBug::RepairedSegmentsVoteEarly) {
             true => Lsn::ZERO,
             false => survey.join_lsn.max(Lsn::ZERO.next()),
         };
-        let swap = |((old, node), segment): ((Member, NodeId), _)| {
-            (old.segment, Member { segment, node, join_lsn, ..old })
+        let swap = |((old, node), segment): ((GroupMember, NodeId), _)| {
+            (old.segment, GroupMember { segment, node, join_lsn, ..old })
         };
         let swaps: Vec<_> = moves.into_iter().zip(identities).map(swap).collect();
-        let target = Arc::new(base.with_repair(self.highest_epoch(pg, base).next(), pair, &swaps).ok()?);
-        let members_to_create: Vec<Member> = swaps.iter().map(|(_, new)| *new).collect();
+        let target =
+            Arc::new(base.with_repair(self.highest_membership_epoch(pg, base).next(), pair, &swaps).ok()?);
+        let members_to_create: Vec<GroupMember> = swaps.iter().map(|(_, new)| *new).collect();
         self.outputs.push_back(MembershipOutput::RepairStarted(pg, members_to_create.clone()));
-        let repair = Repair { target: Arc::clone(&target), members_to_create, is_published: false };
+        let repair =
+            GroupRepair { target_membership: Arc::clone(&target), members_to_create, is_published: false };
         self.add_change(pg, ChangeKind::Repair(repair), swaps, ChangeStep::Creating);
         Some(target)
     }
@@ -177,12 +187,12 @@ impl MembershipCore {
         &self,
         pg: PgId,
         base: &Membership,
-        pair: &QuorumPair,
+        pair: &ReadWriteQuorums,
         survey: &GroupHealth,
-        loads: &NodeLoads,
-    ) -> Option<Vec<(Member, NodeId)>> {
-        let mut given_up: Vec<&Member> = survey
-            .abandoned_segments
+        loads: &SegmentCountsByNode,
+    ) -> Option<Vec<(GroupMember, NodeId)>> {
+        let mut given_up: Vec<&GroupMember> = survey
+            .given_up_segments
             .iter()
             .filter(|s| pair.write.contains(**s))
             .filter_map(|s| base.member(*s))
@@ -198,15 +208,15 @@ impl MembershipCore {
         }
         let will_serve =
             |s| survey.available_segments.contains(&s) || moves.iter().any(|(old, _)| old.segment == s);
-        let is_readable = pair.read.is_satisfied(|s| survey.voting_segments.contains(&s))
+        let is_readable = pair.read.is_satisfied(|s| survey.read_quorum_segments.contains(&s))
             || self.bugs.has(InjectedBug::RepairWithoutReadQuorum);
         (is_readable && pair.write.is_satisfied(will_serve)).then_some(moves)
     }
 
     /// Advances a repair: creates the new segments, then publishes the membership (README, rule 13).
-    fn step_repair(&mut self, pg: PgId, change: &mut Change) -> RepairProgress {
+    fn step_repair(&mut self, pg: PgId, change: &mut MembershipChange) -> RepairProgress {
         let ChangeKind::Repair(repair) = &change.kind else { return RepairProgress::Abandoned };
-        let target = Arc::clone(&repair.target);
+        let target = Arc::clone(&repair.target_membership);
         if repair.is_published {
             return RepairProgress::Published(target);
         }
@@ -238,11 +248,11 @@ impl MembershipCore {
     }
 
     /// Advances a repair in an open volume. Returns whether it is still in progress.
-    pub(super) fn step_writer_repair(
+    pub(super) fn step_repair_with_writer(
         &mut self,
         writer: &mut WriterCore,
         pg: PgId,
-        change: &mut Change,
+        change: &mut MembershipChange,
     ) -> bool {
         match self.step_repair(pg, change) {
             RepairProgress::Waiting => {}
@@ -256,7 +266,7 @@ impl MembershipCore {
             }
             RepairProgress::Published(target) => {
                 if core::mem::replace(&mut change.step, ChangeStep::Installing) == ChangeStep::Publishing {
-                    writer.repair_membership(pg, target);
+                    writer.begin_membership_repair(pg, target);
                     self.queue_send_pending(writer, pg);
                 }
             }
@@ -265,6 +275,6 @@ impl MembershipCore {
     }
 }
 
-fn matching_segments(membership: &Membership, is_wanted: impl Fn(&Member) -> bool) -> Vec<SegmentId> {
+fn matching_segments(membership: &Membership, is_wanted: impl Fn(&GroupMember) -> bool) -> Vec<SegmentId> {
     membership.members().iter().filter(|member| is_wanted(member)).map(|member| member.segment).collect()
 }

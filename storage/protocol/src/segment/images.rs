@@ -6,7 +6,7 @@
 use super::*;
 
 use crate::catch_up::PageTransferProgress;
-use crate::catch_up::receiver::{PagesAction, ReceivingSegment, TransferTarget};
+use crate::catch_up::receiver::{PageTransferAction, ReceivingSegment, TransferTarget};
 use crate::history::TruncationHistory;
 use crate::ids::SegmentId;
 use crate::stored_page::{PageImages, StoredPage};
@@ -16,16 +16,16 @@ impl SegmentCore {
     /// Offers a peer all pages that changed after the LSN `above`. This is used when the log no longer has the records
     /// that the peer requested. `epochs` are the epochs under which the peer's request was accepted
     /// (`storage/protocol/README.md`, rule 7).
-    pub fn offer_images(&mut self, to: SenderId, peer: Address, epochs: Epochs, above: Lsn) {
-        self.offer_transfer(to, peer.segment, epochs, FillSource::Peer, above);
+    pub fn offer_page_images(&mut self, to: SenderId, peer: Address, epochs: Epochs, above: Lsn) {
+        self.offer_page_transfer(to, peer.segment, epochs, GapFillSender::Peer, above);
     }
 
-    fn offer_transfer(
+    fn offer_page_transfer(
         &mut self,
         to: SenderId,
         from: SegmentId,
         epochs: Epochs,
-        source: FillSource,
+        source: GapFillSender,
         changed_after: Lsn,
     ) {
         let (read_point, pg_tail) = (self.persisted_positions.vdl, self.persisted_positions.pg_tail);
@@ -38,7 +38,7 @@ impl SegmentCore {
         {
             return;
         }
-        let Some(first_page) = PageId::try_new(self.durable_control.pages().start) else { return };
+        let Some(first_page) = PageId::try_new(self.durable_control.page_range().start) else { return };
         let ask = ImageRequest {
             to: self.durable_control.address,
             from,
@@ -46,7 +46,7 @@ impl SegmentCore {
             source,
             read_point,
             pg_tail,
-            changed_after,
+            changed_after_lsn: changed_after,
             first_page,
         };
         self.serve_images(to, &ask);
@@ -59,8 +59,8 @@ impl SegmentCore {
             epochs: ask.epochs,
             source: ask.source,
             read_point: ask.read_point,
-            pg_tail: ask.pg_tail,
-            changed_after: ask.changed_after,
+            last_group_record_lsn: ask.pg_tail,
+            changed_after_lsn: ask.changed_after_lsn,
             first_page: ask.first_page,
             next_page: None,
             images: PageImages::StoredForm(Vec::new()),
@@ -75,15 +75,15 @@ impl SegmentCore {
             return self.reject(from, RequestId::new(0), reason);
         }
         // In an idle group, the requested LSN may be a later VDL than this segment has received.
-        let needed = if ask.source == FillSource::Peer { ask.pg_tail } else { ask.read_point };
+        let needed = if ask.source == GapFillSender::Peer { ask.pg_tail } else { ask.read_point };
         let is_known = needed <= self.persisted_positions.vdl
             && ask.pg_tail <= ask.read_point.min(self.record_links.scl());
         // The read floor does not matter: a page can be rebuilt as of this LSN as long as no image has passed it.
         let is_served = ask.read_point >= self.coalesced_lsn.max(self.gc_lsn);
         let is_here =
-            ask.read_point > Lsn::ZERO && self.durable_control.pages().contains(&ask.first_page.get());
+            ask.read_point > Lsn::ZERO && self.durable_control.page_range().contains(&ask.first_page.get());
         if !self.is_undamaged || self.is_log_only() || !is_known || !is_served || !is_here {
-            return self.offer_transfer(from, ask.from, ask.epochs, ask.source, ask.changed_after);
+            return self.offer_page_transfer(from, ask.from, ask.epochs, ask.source, ask.changed_after_lsn);
         }
         self.serve_images(from, ask);
     }
@@ -101,38 +101,38 @@ impl SegmentCore {
         if self.is_out_of_space {
             return self.reject(from, RequestId::new(0), RejectReason::OutOfSpace);
         }
-        let own = self.receiving_segment();
+        let own = self.receiving_segment_state();
         match self.transfer_receiver.on_pages(&own, from, &message) {
-            PagesAction::Ignore => {}
-            PagesAction::Acknowledge => self.send_ack(from),
-            PagesAction::MarkTailStalled => self.mark_tail_stalled(from),
-            PagesAction::RequestFirstPages(request) => self.send(from, Message::ImageRequest(request)),
-            PagesAction::RequestNext => self.request_next_images(),
-            PagesAction::Stage { pages, is_last } => {
-                let is_first = pages.start == own.pages.start;
+            PageTransferAction::Ignore => {}
+            PageTransferAction::Acknowledge => self.send_ack(from),
+            PageTransferAction::MarkTailStalled => self.mark_tail_stalled(from),
+            PageTransferAction::RequestFirstPages(request) => self.send(from, Message::ImageRequest(request)),
+            PageTransferAction::SendDuePageRequests => self.request_next_images(),
+            PageTransferAction::Stage { pages, is_last } => {
+                let is_first = pages.start == own.page_range.start;
                 self.queue_output(SegmentOutput::StageImages {
-                    is_first,
+                    is_first_of_transfer: is_first,
                     pages,
-                    max_lsn: message.pg_tail,
+                    max_lsn: message.last_group_record_lsn,
                     images,
                 });
                 if is_last {
-                    self.commit_images(&own);
+                    self.begin_page_transfer_commit(&own);
                 }
                 self.request_next_images();
-                self.check_order();
+                self.assert_lsn_order();
             }
         }
     }
 
-    fn receiving_segment(&self) -> ReceivingSegment {
+    fn receiving_segment_state(&self) -> ReceivingSegment {
         ReceivingSegment {
             address: self.durable_control.address,
             epochs: Epochs { volume: self.newest_control.volume_epoch, ..self.durable_control.epochs() },
-            pages: self.durable_control.pages(),
+            page_range: self.durable_control.page_range(),
             scl: self.record_links.scl(),
             coalesced_lsn: self.coalesced_lsn,
-            is_tail: self.is_tail(),
+            is_tail_segment: self.is_tail_segment(),
             must_replace_full_segment: self.must_replace_full_segment(),
             bugs: self.bugs,
         }
@@ -140,24 +140,25 @@ impl SegmentCore {
 
     /// Returns requests that invite the other full segments to supply some of the pages that this segment is receiving
     /// from a peer. The requests are returned only once per transfer.
-    pub(crate) fn take_donor_invitations(&mut self) -> Vec<ImageRequest> {
+    pub(crate) fn take_requests_for_extra_donors(&mut self) -> Vec<ImageRequest> {
         if !self.is_receiving_pages() {
             return Vec::new();
         }
-        let (own, membership) = (self.receiving_segment(), &self.durable_control.membership);
+        let (own, membership) = (self.receiving_segment_state(), &self.durable_control.membership);
         let members = membership.members().iter().map(|member| member.segment);
-        self.transfer_receiver.take_invitations(&own, members.filter(|peer| membership.is_full(*peer)))
+        self.transfer_receiver
+            .take_extra_donor_requests(&own, members.filter(|peer| membership.is_full_segment(*peer)))
     }
 
     /// Reports that the pages of the oldest `StageImages` request have been written to the staging area.
     pub(crate) fn on_images_staged(&mut self) {
-        if self.transfer_receiver.on_staged() {
+        if self.transfer_receiver.on_pages_staged() {
             self.request_next_images();
         }
     }
 
     fn request_next_images(&mut self) {
-        let own = self.receiving_segment();
+        let own = self.receiving_segment_state();
         for (origin, request) in self.transfer_receiver.take_requests(&own) {
             self.send(origin, Message::ImageRequest(request));
         }
@@ -180,7 +181,7 @@ impl SegmentCore {
 
     /// Whether the message and its page images are valid, meaning that a correct peer could have sent them.
     fn are_images_valid(&self, message: &Images, images: &[StoredPage]) -> bool {
-        let pages = self.durable_control.pages();
+        let pages = self.durable_control.page_range();
         let end = message.next_page.map_or(pages.end, PageId::get);
         let in_range = pages.contains(&message.first_page.get()) && end <= pages.end;
         let are_inside = images.iter().all(|image| image.page.get() < end);
@@ -188,14 +189,15 @@ impl SegmentCore {
         // base.
         let histories = [&self.durable_control.history, &self.newest_control.history];
         let is_dead = |lsn| histories.iter().any(|h| h.is_truncated(lsn));
-        let voided =
-            is_dead(message.read_point) || is_dead(message.pg_tail) || message.read_point == Lsn::MAX;
-        in_range && are_inside && !voided && message.pg_tail <= message.read_point
+        let voided = is_dead(message.read_point)
+            || is_dead(message.last_group_record_lsn)
+            || message.read_point == Lsn::MAX;
+        in_range && are_inside && !voided && message.last_group_record_lsn <= message.read_point
     }
 
     /// Whether the page images being committed include records that this history truncates. A correct peer never sends
     /// such images, because it only sends pages as of a durable LSN.
-    pub(super) fn commits_truncated_records(&self, history: &TruncationHistory) -> bool {
+    pub(super) fn is_committing_truncated_records(&self, history: &TruncationHistory) -> bool {
         let target = self.transfer_receiver.committing_target();
         target.is_some_and(|target| {
             history.is_truncated(target.pg_tail) || history.is_truncated(target.read_point)
@@ -205,8 +207,9 @@ impl SegmentCore {
     /// Whether a batch lies above a gap in the segment's records that a page transfer is closing. Such a batch need not
     /// be stored, because it can be fetched from peers after the transfer.
     #[inline]
-    pub(super) fn is_above_transfer_gap(&self, batch: &RecordBatch) -> bool {
-        let held = || if self.is_tail() { self.record_links.highest_lsn() } else { self.record_links.scl() };
+    pub(super) fn is_above_gap_closed_by_transfer(&self, batch: &RecordBatch) -> bool {
+        let held =
+            || if self.is_tail_segment() { self.record_links.highest_lsn() } else { self.record_links.scl() };
         self.is_transfer_closing_gap() && batch.summary().prev_pg_lsn() > held()
     }
 
@@ -216,17 +219,17 @@ impl SegmentCore {
     pub(super) fn is_transfer_closing_gap(&self) -> bool {
         self.transfer_receiver
             .target()
-            .is_some_and(|target| !self.is_tail() || target.pg_tail > self.record_links.scl())
+            .is_some_and(|target| !self.is_tail_segment() || target.pg_tail > self.record_links.scl())
     }
 
-    fn commit_images(&mut self, own: &ReceivingSegment) {
+    fn begin_page_transfer_commit(&mut self, own: &ReceivingSegment) {
         let token = ControlToken::new(self.next_control_token);
         self.next_control_token += 1;
         let Some(TransferTarget { read_point, pg_tail }) = self.transfer_receiver.begin_commit(own, token)
         else {
             return;
         };
-        let restore_point = RestorePoint {
+        let restore_point = SegmentStartLsns {
             complete_lsn: pg_tail,
             persisted_vdl: self.persisted_positions.vdl.max(read_point),
             pg_tail: if read_point >= self.persisted_positions.vdl {
@@ -247,9 +250,9 @@ impl SegmentCore {
     pub(crate) fn retry_image_requests(&mut self) -> Vec<(Option<SenderId>, ImageRequest)> {
         self.transfer_receiver.on_timeout();
         let routed = |(origin, ask): (SenderId, ImageRequest)| {
-            ((ask.source == FillSource::Recovery).then_some(origin), ask)
+            ((ask.source == GapFillSender::Recovery).then_some(origin), ask)
         };
-        let own = self.receiving_segment();
+        let own = self.receiving_segment_state();
         self.transfer_receiver.take_requests(&own).into_iter().map(routed).collect()
     }
 
@@ -273,7 +276,7 @@ impl SegmentCore {
     /// being flushed, because that history was validated against the old LSNs.
     pub(super) fn apply_committed_images(&mut self) {
         let is_settled =
-            self.newest_control.history == self.durable_control.history && self.health == Health::Running;
+            self.newest_control.history == self.durable_control.history && self.health == LogHealth::Running;
         if !is_settled {
             return;
         }
@@ -284,12 +287,12 @@ impl SegmentCore {
                 positions.pg_tail = done.pg_tail;
             }
         }
-        self.record_links.skip_to_lsn(done.pg_tail, self.persisted_positions.vdl);
+        self.record_links.advance_scl_after_page_transfer(done.pg_tail, self.persisted_positions.vdl);
         self.coalesced_lsn = self.coalesced_lsn.max(done.pg_tail);
         self.gc_lsn = self.gc_lsn.max(done.pg_tail);
         self.send_ack(sender);
         self.writer_connection.into_iter().filter(|w| *w != sender).for_each(|w| self.send_ack(w));
         self.join_if_caught_up();
-        self.check_order();
+        self.assert_lsn_order();
     }
 }

@@ -5,7 +5,7 @@ use super::*;
 impl WriteMembership {
     /// Whether this message is a peer's notice, in response to gossip, that the segment was removed from its group.
     /// That is the only case in which a peer may send a membership. The notice gets no response.
-    pub fn is_retirement_notice(&self) -> bool {
+    pub fn is_segment_removal_notice(&self) -> bool {
         self.request == RequestId::new(0) && self.membership.member(self.to.segment).is_none()
     }
 }
@@ -13,7 +13,7 @@ impl WriteMembership {
 impl SegmentCore {
     /// Whether the segment has been removed from its group. A removed segment never serves requests again, and its node
     /// need not keep its records. It still reports the membership that removed it (README, rule 24).
-    pub fn is_retired(&self) -> bool {
+    pub fn is_removed_from_group(&self) -> bool {
         self.durable_control.join_lsn().is_none()
     }
 
@@ -21,22 +21,30 @@ impl SegmentCore {
     /// request is sent instead of `gap_request` while the segment waits for a recovery to finish.
     pub fn membership_probe(&self, peer: Address) -> Option<GapRequest> {
         let (from, epochs) = (self.durable_control.address.segment, self.durable_control.epochs());
-        let is_waiting = self.durable_control.history.epoch() < epochs.volume && !self.is_retired();
-        is_waiting.then_some(GapRequest { to: peer, from, epochs, scl: self.scl(), gap_end: self.scl() })
+        let is_waiting =
+            self.durable_control.history.epoch() < epochs.volume && !self.is_removed_from_group();
+        is_waiting.then_some(GapRequest {
+            to: peer,
+            requesting_segment: from,
+            epochs,
+            scl: self.scl(),
+            gap_end: self.scl(),
+        })
     }
 
     /// Builds the response that notifies a peer that it has been removed from the group, if the peer is not aware of
     /// that.
-    pub(super) fn retirement_notice(&self, ask: &GapRequest) -> Option<Message> {
+    pub(super) fn removal_notice_for_peer(&self, ask: &GapRequest) -> Option<Message> {
         let membership = &self.durable_control.membership;
-        (ask.epochs.membership < membership.epoch() && membership.member(ask.from).is_none()).then(|| {
-            Message::WriteMembership(WriteMembership {
-                to: Address { segment: ask.from, ..self.durable_control.address },
-                request: RequestId::new(0),
-                volume_epoch: ask.epochs.volume,
-                membership: Arc::clone(membership),
+        (ask.epochs.membership < membership.epoch() && membership.member(ask.requesting_segment).is_none())
+            .then(|| {
+                Message::WriteMembership(WriteMembership {
+                    to: Address { segment: ask.requesting_segment, ..self.durable_control.address },
+                    request: RequestId::new(0),
+                    volume_epoch: ask.epochs.volume,
+                    membership: Arc::clone(membership),
+                })
             })
-        })
     }
 
     /// Marks a replacement segment as joined once it has everything that was durable when it was added
@@ -47,15 +55,16 @@ impl SegmentCore {
     /// the segment's membership.
     #[inline]
     pub(super) fn join_if_caught_up(&mut self) {
-        if !self.newest_control.has_joined {
-            self.try_to_join();
+        if !self.newest_control.has_caught_up_once {
+            self.try_to_join_group();
         }
     }
 
     #[cold]
-    fn try_to_join(&mut self) {
+    fn try_to_join_group(&mut self) {
         let control = &self.newest_control;
-        if self.health == Health::LogFailed || self.durable_control.history.epoch() < control.volume_epoch {
+        if self.health == LogHealth::LogFailed || self.durable_control.history.epoch() < control.volume_epoch
+        {
             return;
         }
         let durable =
@@ -64,8 +73,8 @@ impl SegmentCore {
         if own.is_some_and(|own| {
             own.has_reached_join_lsn(self.record_links.scl(), &self.durable_control.history, durable)
         }) {
-            self.newest_control.has_joined = true;
-            self.persist_control(None);
+            self.newest_control.has_caught_up_once = true;
+            self.persist_control_state(None);
         }
     }
 }

@@ -29,7 +29,7 @@ pub struct LogPositions {
 /// The LSNs from which a segment's state machine starts: those of a new segment, or those found on disk before its log
 /// is scanned.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct RestorePoint {
+pub struct SegmentStartLsns {
     /// The LSN up to which the segment durably has every record, without a gap. It is at or below `persisted_vdl`.
     pub complete_lsn: Lsn,
     /// The highest VDL persisted.
@@ -58,7 +58,7 @@ pub enum RecordRequester {
 pub enum SegmentOutput {
     /// Write the records, the VDL and the read floor to the log, flush, and call `on_persisted`. Requests must be
     /// logged in token order. A request without records may overtake others, and then completes with
-    /// `on_positions_persisted`.
+    /// `on_vdl_and_read_floor_persisted`.
     PersistRecords {
         /// Identifies this persist request.
         token: PersistToken,
@@ -82,7 +82,7 @@ pub enum SegmentOutput {
     },
     /// A new truncation history is in effect. Remove the truncated records from every index. Drop the page images whose
     /// LSN is above the start of a truncated range, and anything else that was built from truncated records.
-    HistoryInstalled {
+    TruncationHistoryInstalled {
         /// The new history.
         history: Arc<TruncationHistory>,
         /// The SCL after applying the new truncation history. It may have decreased.
@@ -126,7 +126,7 @@ pub enum SegmentOutput {
     /// once with `CommitImages`.
     StageImages {
         /// Whether these are the first pages of a transfer. Any previously staged pages are then dropped.
-        is_first: bool,
+        is_first_of_transfer: bool,
         /// The range of page numbers to stage. Pages outside this range are supplied by another segment.
         pages: Range<u64>,
         /// The highest LSN that any of the pages may have.
@@ -140,7 +140,7 @@ pub enum SegmentOutput {
         /// Identifies this commit request.
         token: ControlToken,
         /// The segment's LSNs once the images are committed.
-        restore_point: RestorePoint,
+        restore_point: SegmentStartLsns,
     },
     /// Send a message.
     Send {
@@ -154,7 +154,7 @@ pub enum SegmentOutput {
 /// A [`SegmentOutput`] in less than half the size. It leaves unboxed only the two outputs that occur for every copy of
 /// every batch: persisting the records and acknowledging them.
 #[derive(Debug)]
-pub enum CompactOutput {
+pub enum CompactSegmentOutput {
     /// Write the records to the log and flush, as for [`SegmentOutput::PersistRecords`].
     PersistRecords {
         /// Identifies this persist request.
@@ -175,14 +175,16 @@ pub enum CompactOutput {
     Other(Box<SegmentOutput>),
 }
 
-impl From<CompactOutput> for SegmentOutput {
-    fn from(compact: CompactOutput) -> SegmentOutput {
+impl From<CompactSegmentOutput> for SegmentOutput {
+    fn from(compact: CompactSegmentOutput) -> SegmentOutput {
         match compact {
-            CompactOutput::PersistRecords { token, batch, positions } => {
+            CompactSegmentOutput::PersistRecords { token, batch, positions } => {
                 SegmentOutput::PersistRecords { token, batch, positions }
             }
-            CompactOutput::Ack { to, ack } => SegmentOutput::Send { to, message: Message::AppendAck(ack) },
-            CompactOutput::Other(output) => *output,
+            CompactSegmentOutput::Ack { to, ack } => {
+                SegmentOutput::Send { to, message: Message::AppendAck(ack) }
+            }
+            CompactSegmentOutput::Other(output) => *output,
         }
     }
 }

@@ -17,7 +17,7 @@ impl SegmentCore {
             positions,
             from,
         });
-        self.outputs.push_back(CompactOutput::PersistRecords { token, batch: Some(part), positions });
+        self.outputs.push_back(CompactSegmentOutput::PersistRecords { token, batch: Some(part), positions });
         if self.bugs.has(InjectedBug::AckBeforeFlush) {
             let scl = self.record_links.highest_lsn();
             self.send_ack_with_scl(from, scl);
@@ -31,23 +31,23 @@ impl SegmentCore {
         let token = self.allocate_persist_token();
         let positions = self.received_positions;
         self.unflushed_writes.push_back(UnflushedWrite { token, first_lsn: Lsn::ZERO, positions, from });
-        self.outputs.push_back(CompactOutput::PersistRecords { token, batch: None, positions });
+        self.outputs.push_back(CompactSegmentOutput::PersistRecords { token, batch: None, positions });
     }
 
     /// Persists the VDL and read floor received from the writer, without the records that came with them. Does nothing
     /// if such a write is in progress. This is used when the log has no space for records, because the higher LSNs may
     /// allow log space to be freed.
-    pub fn persist_received_positions(&mut self) {
+    pub fn persist_vdl_and_read_floor(&mut self) {
         let positions =
             LogPositions { volume_epoch: self.newest_control.volume_epoch, ..self.received_positions };
         let alone = self.unflushed_writes.iter().rev().find(|intent| intent.first_lsn == Lsn::ZERO);
         let newest = alone.map_or(self.persisted_positions, |intent| intent.positions);
         let is_news = positions.vdl > newest.vdl || positions.read_floor > newest.read_floor;
         let told_by = self.unflushed_writes.back().map(|intent| intent.from).or(self.writer_connection);
-        let Some(from) = told_by.filter(|_| is_news && self.health == Health::Running) else { return };
+        let Some(from) = told_by.filter(|_| is_news && self.health == LogHealth::Running) else { return };
         let token = self.allocate_persist_token();
         self.unflushed_writes.push_back(UnflushedWrite { token, first_lsn: Lsn::ZERO, positions, from });
-        self.outputs.push_back(CompactOutput::PersistRecords { token, batch: None, positions });
+        self.outputs.push_back(CompactSegmentOutput::PersistRecords { token, batch: None, positions });
     }
 
     pub(super) fn allocate_persist_token(&mut self) -> PersistToken {
@@ -59,7 +59,7 @@ impl SegmentCore {
     /// Reports that every persist request up to and including `upto` is durable. Only now can their records advance
     /// SCL, and only if no newer epoch was promised since they were received (README, rules 1 and 2).
     pub fn on_persisted(&mut self, upto: PersistToken) {
-        if self.health == Health::LogFailed {
+        if self.health == LogHealth::LogFailed {
             return;
         }
         let mut last_origin = None;
@@ -84,14 +84,14 @@ impl SegmentCore {
             last_origin = Some(done.from);
         }
         self.acknowledge_durable_records(last_origin);
-        self.check_order();
+        self.assert_lsn_order();
     }
 
     /// Reports that the requests to persist only the VDL and read floor are durable, up to and including `upto`. Such
     /// requests may overtake those with records, because the records may be waiting for space that only the new VDL and
     /// read floor can free.
-    pub fn on_positions_persisted(&mut self, upto: PersistToken) {
-        if self.health == Health::LogFailed {
+    pub fn on_vdl_and_read_floor_persisted(&mut self, upto: PersistToken) {
+        if self.health == LogHealth::LogFailed {
             return;
         }
         let mut origin = None;
@@ -107,12 +107,12 @@ impl SegmentCore {
             }
         }
         origin.into_iter().for_each(|origin| self.send_ack(origin));
-        self.check_order();
+        self.assert_lsn_order();
     }
 
     #[inline(always)]
     fn acknowledge_durable_records(&mut self, origin: Option<SenderId>) {
-        let moved = self.record_links.advance_scl(self.bugs.has(InjectedBug::SclOverGaps));
+        let moved = self.record_links.advance_scl(self.bugs.has(InjectedBug::SclSkipsGaps));
         if let Some(origin) = origin {
             self.send_ack(origin);
         }
@@ -143,7 +143,7 @@ impl SegmentCore {
     /// Reports that a write or flush of the log failed. The log is then unusable: it has only what its last completed
     /// flush stored, nothing is retried, and the segment is rebuilt from its peers.
     pub fn on_flush_failed(&mut self) {
-        self.health = Health::LogFailed;
+        self.health = LogHealth::LogFailed;
         self.outputs.clear();
         self.unflushed_writes.clear();
         self.unflushed_control.clear();

@@ -24,8 +24,8 @@ impl SegmentCore {
             return self.report_before_seal(from, &seal);
         }
         self.promise_epoch(seal.volume_epoch);
-        self.persist_control(Some((from, seal.request, ControlReply::Seal)));
-        self.check_order();
+        self.persist_control_state(Some((from, seal.request, ControlWriteReplyKind::Seal)));
+        self.assert_lsn_order();
     }
 
     /// Replaces the segment's whole truncation history with another, which takes effect once it is durable.
@@ -46,8 +46,8 @@ impl SegmentCore {
         if self.newest_control == self.durable_control {
             return self.send_history_written(from, write.request);
         }
-        self.persist_control(Some((from, write.request, ControlReply::History)));
-        self.check_order();
+        self.persist_control_state(Some((from, write.request, ControlWriteReplyKind::History)));
+        self.assert_lsn_order();
     }
 
     fn check_history_write(&self, write: &WriteHistory) -> Result<(), RejectReason> {
@@ -57,9 +57,11 @@ impl SegmentCore {
         }
         let newer = self.newest_control.is_superseded_by(&write.history, write.volume_epoch);
         let is_too_deep = self.record_links.check_can_truncate(&write.history).is_err()
-            || self.commits_truncated_records(&write.history);
+            || self.is_committing_truncated_records(&write.history);
         if newer && is_too_deep {
-            return Err(RejectReason::TruncationTooDeep { untracked_lsn: self.record_links.chain_base() });
+            return Err(RejectReason::TruncationTooDeep {
+                untracked_lsn: self.record_links.chain_base_lsn(),
+            });
         }
         Ok(())
     }
@@ -83,9 +85,13 @@ impl SegmentCore {
             }
             self.newest_control.membership = Arc::clone(&write.membership);
         }
-        let then = (!write.is_retirement_notice()).then_some((from, write.request, ControlReply::Membership));
+        let then = (!write.is_segment_removal_notice()).then_some((
+            from,
+            write.request,
+            ControlWriteReplyKind::Membership,
+        ));
         if self.newest_control != self.durable_control {
-            self.persist_control(then);
+            self.persist_control_state(then);
         } else if then.is_some() {
             self.send_membership_written(from, write.request);
         }
@@ -105,16 +111,24 @@ impl SegmentCore {
         if self.unflushed_control.is_empty() {
             return self.send_status(from, create.request);
         }
-        self.persist_control(Some((from, create.request, ControlReply::Status)));
+        self.persist_control_state(Some((from, create.request, ControlWriteReplyKind::Status)));
     }
 
-    pub(super) fn persist_control(&mut self, reply: Option<(SenderId, RequestId, ControlReply)>) {
+    pub(super) fn persist_control_state(
+        &mut self,
+        reply: Option<(SenderId, RequestId, ControlWriteReplyKind)>,
+    ) {
         let token = ControlToken::new(self.next_control_token);
         self.next_control_token += 1;
         let control = self.newest_control.clone();
         let early_report = None;
         self.queue_output(SegmentOutput::PersistControl { token, control: control.clone() });
-        self.unflushed_control.push_back(UnflushedControl { token, control, reply, early_report });
+        self.unflushed_control.push_back(UnflushedControlState {
+            token,
+            control,
+            reply,
+            premature_seal_report: early_report,
+        });
     }
 
     /// Implements the injected bug `ReportBeforeSeal`.
@@ -123,17 +137,17 @@ impl SegmentCore {
         let mut report = self.seal_report(seal.request);
         report.volume_epoch = seal.volume_epoch;
         self.newest_control.volume_epoch = seal.volume_epoch;
-        self.persist_control(Some((from, seal.request, ControlReply::Seal)));
+        self.persist_control_state(Some((from, seal.request, ControlWriteReplyKind::Seal)));
         self.newest_control = before;
         if let Some(last) = self.unflushed_control.back_mut() {
-            last.early_report = Some(report);
+            last.premature_seal_report = Some(report);
         }
     }
 
     /// Reports that every control state (the segment's epochs, history and membership) up to and including `upto` is
     /// durable. Each state takes effect, and the response that was waiting for it is sent.
     pub fn on_control_persisted(&mut self, upto: ControlToken) {
-        if self.health == Health::LogFailed {
+        if self.health == LogHealth::LogFailed {
             return;
         }
         while let Some(front) = self.unflushed_control.front() {
@@ -147,61 +161,63 @@ impl SegmentCore {
                 self.promise_epoch(self.durable_control.volume_epoch.max(self.newest_control.volume_epoch));
             }
             if new_history {
-                self.install_history();
+                self.install_truncation_history();
             }
-            if self.health == Health::LogFailed {
+            if self.health == LogHealth::LogFailed {
                 return;
             }
             if let Some((from, request, then)) = done.reply {
-                self.send_control_reply(from, request, then, done.early_report);
+                self.send_control_reply(from, request, then, done.premature_seal_report);
             }
         }
         self.apply_committed_images();
-        self.check_order();
+        self.assert_lsn_order();
     }
 
-    fn install_history(&mut self) {
+    fn install_truncation_history(&mut self) {
         let history = Arc::clone(&self.durable_control.history);
         if self.record_links.check_can_truncate(&history).is_err() {
             // The history was valid when it arrived. Since then, records that it truncates were linked at or below the
             // persisted VDL, which a correct history never does. The segment is now unusable and must not respond.
             return self.on_flush_failed();
         }
-        self.record_links.apply_history(&history);
+        self.record_links.apply_truncation_history(&history);
         for positions in [&mut self.received_positions, &mut self.persisted_positions] {
             positions.vdl = history.clamp_to_untruncated(positions.vdl);
             positions.pg_tail = history.clamp_to_untruncated(positions.pg_tail);
             positions.read_floor = positions.read_floor.min(positions.vdl);
         }
         // There was no record between the last linked one and the old persisted VDL, so nothing is undone.
-        let limit = self.coalesce_limit();
+        let limit = self.max_coalescible_lsn();
         self.coalesced_lsn = self.coalesced_lsn.min(limit);
         self.transfer_receiver.on_coalesced_lsn_lowered(self.coalesced_lsn);
         self.gc_lsn = self.gc_lsn.min(limit);
         let scl = self.record_links.scl();
-        self.queue_output(SegmentOutput::HistoryInstalled { history, scl });
+        self.queue_output(SegmentOutput::TruncationHistoryInstalled { history, scl });
     }
 
     fn send_control_reply(
         &mut self,
         from: SenderId,
         request: RequestId,
-        then: ControlReply,
+        then: ControlWriteReplyKind,
         early_report: Option<SealReport>,
     ) {
         match then {
             // A newer promise has superseded this one, so the report would be of no use to the requester.
-            ControlReply::Seal if self.newest_control.volume_epoch != self.durable_control.volume_epoch => {
+            ControlWriteReplyKind::Seal
+                if self.newest_control.volume_epoch != self.durable_control.volume_epoch =>
+            {
                 let current = self.newest_control.volume_epoch;
                 self.reject(from, request, RejectReason::Fenced { current });
             }
-            ControlReply::Seal => {
+            ControlWriteReplyKind::Seal => {
                 let report = early_report.unwrap_or_else(|| self.seal_report(request));
                 self.send(from, Message::SealReport(report.into()));
             }
-            ControlReply::History => self.send_history_written(from, request),
-            ControlReply::Membership => self.send_membership_written(from, request),
-            ControlReply::Status => self.send_status(from, request),
+            ControlWriteReplyKind::History => self.send_history_written(from, request),
+            ControlWriteReplyKind::Membership => self.send_membership_written(from, request),
+            ControlWriteReplyKind::Status => self.send_status(from, request),
         }
     }
 
@@ -213,20 +229,20 @@ impl SegmentCore {
 
     /// The segment's current state, as reported to a recovery.
     fn seal_report(&self, request: RequestId) -> SealReport {
-        let (chain, cpls) = self.record_links.linked_runs_and_cpls();
+        let (chain, cpls) = self.record_links.linked_lsn_runs_and_cpls();
         SealReport {
             from: self.durable_control.address,
             request,
             volume_epoch: self.newest_control.volume_epoch,
             membership: Arc::clone(&self.durable_control.membership),
-            has_joined: self.durable_control.has_joined,
+            has_caught_up_once: self.durable_control.has_caught_up_once,
             is_undamaged: self.is_undamaged,
             history: Arc::clone(&self.durable_control.history),
             scl: self.record_links.scl(),
             persisted_vdl: self.persisted_positions.vdl,
             read_floor: self.persisted_positions.read_floor,
-            chain_base: self.record_links.chain_base(),
-            chain,
+            chain_base_lsn: self.record_links.chain_base_lsn(),
+            contiguous_runs: chain,
             cpls,
         }
     }

@@ -24,7 +24,7 @@ impl SegmentCore {
     /// Returns why the requester must try another segment, or must first refresh its epochs.
     pub fn check_page_read(&self, read: &ReadPage) -> Result<(), RejectReason> {
         match self.check_epochs(read.epochs) {
-            Err(RejectReason::NeedHistory { .. }) if self.can_serve_early_read(read) => {}
+            Err(RejectReason::NeedHistory { .. }) if self.can_serve_read_during_recovery(read) => {}
             admitted => admitted?,
         }
         if self.is_log_only() {
@@ -33,7 +33,7 @@ impl SegmentCore {
         if !self.is_undamaged {
             return Err(RejectReason::Damaged);
         }
-        if !self.durable_control.pages().contains(&read.page.get()) {
+        if !self.durable_control.page_range().contains(&read.page.get()) {
             return Err(RejectReason::WrongPage);
         }
         // Images that replaced records contain no older versions of their pages.
@@ -51,15 +51,17 @@ impl SegmentCore {
     /// Whether a page read can be served while a recovery is still running (README, rule 28). The page must not depend
     /// on any record above the one that the recovery found to be the group's last, because the recovery may still
     /// truncate such records.
-    fn can_serve_early_read(&self, read: &ReadPage) -> bool {
-        let ControlState { history, history_writer_epoch, has_joined, .. } = &self.durable_control;
+    fn can_serve_read_during_recovery(&self, read: &ReadPage) -> bool {
+        let ControlState { history, history_writer_epoch, has_caught_up_once: has_joined, .. } =
+            &self.durable_control;
         let has_base = *history_writer_epoch == read.epochs.volume && history.epoch() > VolumeEpoch::ZERO;
-        let linked = self.record_links.linked_runs_and_cpls().0.into_iter().map(|run| (run.first, run.last));
-        let mut held = linked.chain(self.waiting_extents().map(|(first, last, _)| (first, last)));
+        let linked =
+            self.record_links.linked_lsn_runs_and_cpls().0.into_iter().map(|run| (run.first, run.last));
+        let mut held = linked.chain(self.extents_above_scl().map(|(first, last, _)| (first, last)));
         let is_in_doubt = read.pg_tail < read.read_point
             && held.any(|(first, last)| last > read.pg_tail && first <= read.read_point)
             && !self.bugs.has(InjectedBug::EarlyReadSeesTruncatedRecords);
-        has_base && *has_joined && !self.is_retired() && !is_in_doubt
+        has_base && *has_joined && !self.is_removed_from_group() && !is_in_doubt
     }
 
     /// Checks that every page of a range can be served.
@@ -67,17 +69,20 @@ impl SegmentCore {
     /// # Errors
     /// Same as [`SegmentCore::check_page_read`].
     pub fn check_range_read(&self, range: &ReadRange) -> Result<(), RejectReason> {
-        let page =
-            ReadRange::pages(range.first_read.page, range.page_mask).last().ok_or(RejectReason::WrongPage)?;
-        self.check_page_read(&range.first_read)
-            .and(self.check_page_read(&ReadPage { page, ..range.first_read }))
+        let page = ReadRange::pages(range.first_page_request.page, range.page_mask)
+            .last()
+            .ok_or(RejectReason::WrongPage)?;
+        self.check_page_read(&range.first_page_request)
+            .and(self.check_page_read(&ReadPage { page, ..range.first_page_request }))
     }
 
     pub(super) fn on_fetch(&mut self, from: SenderId, fetch: FetchRecords) {
         let scl = self.record_links.scl();
         let admitted = self
             .check_recovery_epoch(fetch.volume_epoch)
-            .and_then(|()| if self.is_retired() { Err(RejectReason::UnknownSegment) } else { Ok(()) })
+            .and_then(
+                |()| if self.is_removed_from_group() { Err(RejectReason::UnknownSegment) } else { Ok(()) },
+            )
             .and_then(|()| if fetch.upto_lsn > scl { Err(RejectReason::Behind { scl }) } else { Ok(()) });
         match admitted {
             Err(reason) => self.reject(from, fetch.request, reason),
@@ -93,7 +98,7 @@ impl SegmentCore {
     }
 
     pub(super) fn on_gap_request(&mut self, from: SenderId, ask: GapRequest) {
-        if let Some(notice) = self.retirement_notice(&ask) {
+        if let Some(notice) = self.removal_notice_for_peer(&ask) {
             return self.send(from, notice);
         }
         if let Err(reason) = self.check_epochs(ask.epochs) {
@@ -108,7 +113,7 @@ impl SegmentCore {
             reply_to: from,
             requester: RecordRequester::Peer(Address {
                 pg: self.durable_control.address.pg,
-                segment: ask.from,
+                segment: ask.requesting_segment,
             }),
             epochs: self.durable_control.epochs(),
             after_lsn: ask.scl,
@@ -128,15 +133,15 @@ impl SegmentCore {
         }
         Some(GapRequest {
             to: peer,
-            from: self.durable_control.address.segment,
+            requesting_segment: self.durable_control.address.segment,
             epochs,
             scl: self.record_links.scl(),
-            gap_end: self.record_links.gap_end().unwrap_or(Lsn::MAX),
+            gap_end: self.record_links.gap_end_lsn().unwrap_or(Lsn::MAX),
         })
     }
 
     /// Whether the segment has records above SCL that wait for a gap to close.
     pub fn has_gap(&self) -> bool {
-        self.record_links.gap_end().is_some()
+        self.record_links.gap_end_lsn().is_some()
     }
 }

@@ -10,12 +10,12 @@ impl SegmentCore {
 
     /// Like `poll_output`, but in the compact form in which outputs are queued.
     #[inline]
-    pub fn poll_compact_output(&mut self) -> Option<CompactOutput> {
+    pub fn poll_compact_output(&mut self) -> Option<CompactSegmentOutput> {
         self.outputs.pop_front()
     }
 
     pub(super) fn queue_output(&mut self, output: SegmentOutput) {
-        self.outputs.push_back(CompactOutput::Other(output.into()));
+        self.outputs.push_back(CompactSegmentOutput::Other(output.into()));
     }
 
     pub(super) fn send(&mut self, to: SenderId, message: Message) {
@@ -37,13 +37,13 @@ impl SegmentCore {
     pub(super) fn send_ack_with_scl(&mut self, to: SenderId, scl: Lsn) {
         let from = self.durable_control.address;
         let volume_epoch = self.newest_control.volume_epoch;
-        self.outputs.push_back(CompactOutput::Ack { to, ack: AppendAck { from, volume_epoch, scl } });
+        self.outputs.push_back(CompactSegmentOutput::Ack { to, ack: AppendAck { from, volume_epoch, scl } });
     }
 
     /// Sends an acknowledgement with a fenced writer's epoch. Only used by an injected bug.
     pub(super) fn send_ack_with_epoch(&mut self, volume_epoch: VolumeEpoch, to: SenderId) {
         let (from, scl) = (self.durable_control.address, self.record_links.scl());
-        self.outputs.push_back(CompactOutput::Ack { to, ack: AppendAck { from, volume_epoch, scl } });
+        self.outputs.push_back(CompactSegmentOutput::Ack { to, ack: AppendAck { from, volume_epoch, scl } });
     }
 
     pub(super) fn send_history_written(&mut self, to: SenderId, request: RequestId) {
@@ -81,7 +81,7 @@ impl SegmentCore {
             persisted_vdl: self.persisted_positions.vdl,
             coalesced_lsn: self.coalesced_lsn,
             read_floor: self.received_positions.read_floor,
-            has_joined: self.durable_control.has_joined,
+            has_caught_up_once: self.durable_control.has_caught_up_once,
             is_undamaged: self.is_undamaged,
         }
     }
@@ -97,7 +97,7 @@ impl SegmentCore {
     }
 
     /// The highest LSN that durable page images may include. No recovery can truncate a record at or below this LSN.
-    pub fn coalesce_limit(&self) -> Lsn {
+    pub fn max_coalescible_lsn(&self) -> Lsn {
         self.record_links.scl().min(self.persisted_positions.vdl)
     }
 
@@ -108,9 +108,9 @@ impl SegmentCore {
 
     /// The LSNs from which the segment would be restored after a restart. Records above the returned `complete_lsn`
     /// must still be in the log, and are passed to `restore_batch` at the restart.
-    pub fn restore_point(&self) -> RestorePoint {
-        RestorePoint {
-            complete_lsn: self.record_links.chain_base(),
+    pub fn restore_point(&self) -> SegmentStartLsns {
+        SegmentStartLsns {
+            complete_lsn: self.record_links.chain_base_lsn(),
             persisted_vdl: self.persisted_positions.vdl,
             pg_tail: self.persisted_positions.pg_tail,
             read_floor: self.persisted_positions.read_floor,
@@ -121,7 +121,7 @@ impl SegmentCore {
 
     /// Whether a failed flush has made this segment permanently unusable.
     pub fn has_log_failed(&self) -> bool {
-        self.health == Health::LogFailed
+        self.health == LogHealth::LogFailed
     }
 
     /// The number of persist requests that have not been reported durable yet.
@@ -130,16 +130,16 @@ impl SegmentCore {
     }
 
     /// The extents of records above SCL, each as its first LSN, last LSN and the epoch under which it was received.
-    pub fn waiting_extents(&self) -> impl Iterator<Item = (Lsn, Lsn, VolumeEpoch)> {
+    pub fn extents_above_scl(&self) -> impl Iterator<Item = (Lsn, Lsn, VolumeEpoch)> {
         self.record_links.waiting_extent_info()
     }
 
     /// Asserts the order of the segment's LSNs: `GC LSN <= coalesced LSN <= min(SCL, persisted VDL)`, `SCL <= highest
     /// received LSN`, and `read floor <= VDL`. Also asserts that the durable epochs are never ahead of the promised
     /// ones.
-    pub(super) fn check_order(&self) {
-        self.record_links.check_order();
-        let limit = self.coalesce_limit();
+    pub(super) fn assert_lsn_order(&self) {
+        self.record_links.assert_lsn_order();
+        let limit = self.max_coalescible_lsn();
         assert!(self.gc_lsn <= self.coalesced_lsn, "collected {} above {}", self.gc_lsn, self.coalesced_lsn);
         assert!(self.coalesced_lsn <= limit, "coalesced {} is above {limit}", self.coalesced_lsn);
         for positions in [&self.received_positions, &self.persisted_positions] {

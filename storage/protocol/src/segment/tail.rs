@@ -12,9 +12,9 @@ use crate::ids::SegmentId;
 
 /// How long a stalled tail segment waits for the full segments to catch up. After that, the tail segment fetches all
 /// pages, to temporarily act as a full segment itself.
-const SUBSTITUTION_DELAY_MS: u64 = 1_800;
+const FULL_SEGMENT_SUBSTITUTION_DELAY_MS: u64 = 1_800;
 /// How long a tail segment that is fetching all pages waits for a response before it tries the next peer.
-const NEXT_PEER_INTERVAL_MS: u64 = 400;
+const PEER_RESPONSE_TIMEOUT_MS: u64 = 400;
 
 #[derive(Debug, Default)]
 pub(super) struct TailState {
@@ -25,10 +25,10 @@ pub(super) struct TailState {
     /// The LSN of a durable record that this tail segment is waiting for all full segments to reach. The LSN stays
     /// fixed until they do. If it followed the newest record, it would always be ahead of the positions that they
     /// report.
-    awaited_lsn: Lsn,
+    lsn_awaited_from_full_segments: Lsn,
     /// The LSN up to which every full segment has all records, so that this tail segment may drop them.
     trimmable_lsn: Lsn,
-    stall: Option<TailStall>,
+    stall: Option<TailSegmentStall>,
     /// The driver's handle for the connection of the newest recovery. While that recovery runs, it relays all pages
     /// that peers send.
     recovery_connection: Option<SenderId>,
@@ -37,7 +37,7 @@ pub(super) struct TailState {
 /// A tail segment's LSNs at the time that it stalled. A tail segment stalls when its log is full, or when it lacks
 /// records that its peers no longer have.
 #[derive(Clone, Copy, Debug)]
-struct TailStall {
+struct TailSegmentStall {
     coalesced_lsn: Lsn,
     /// The segment's SCL if it stalled because of missing records, or `None` if it stalled for lack of log space.
     scl: Option<Lsn>,
@@ -50,9 +50,9 @@ enum SubstitutionState {
     /// The timer has not started. It starts with the next gossip round.
     TimerNotStarted,
     /// The tail segment (one that stores only records) is waiting for the full segments to catch up.
-    Waiting { until_ms: u64 },
+    WaitingForFullSegments { until_ms: u64 },
     /// The tail segment is requesting all pages from its peers, round-robin.
-    Requesting { next_ms: u64, peer_index: usize },
+    RequestingPages { next_ms: u64, peer_index: usize },
 }
 
 impl SubstitutionState {
@@ -60,28 +60,36 @@ impl SubstitutionState {
     fn poll_peer_to_request(&mut self, now_ms: u64) -> Option<usize> {
         let turn = match *self {
             SubstitutionState::TimerNotStarted => {
-                *self = SubstitutionState::Waiting { until_ms: now_ms + SUBSTITUTION_DELAY_MS };
+                *self = SubstitutionState::WaitingForFullSegments {
+                    until_ms: now_ms + FULL_SEGMENT_SUBSTITUTION_DELAY_MS,
+                };
                 return None;
             }
-            SubstitutionState::Waiting { until_ms } if until_ms <= now_ms => 0,
-            SubstitutionState::Requesting { next_ms, peer_index } if next_ms <= now_ms => peer_index + 1,
-            SubstitutionState::Waiting { .. } | SubstitutionState::Requesting { .. } => return None,
+            SubstitutionState::WaitingForFullSegments { until_ms } if until_ms <= now_ms => 0,
+            SubstitutionState::RequestingPages { next_ms, peer_index } if next_ms <= now_ms => peer_index + 1,
+            SubstitutionState::WaitingForFullSegments { .. } | SubstitutionState::RequestingPages { .. } => {
+                return None;
+            }
         };
-        *self = SubstitutionState::Requesting { next_ms: now_ms + NEXT_PEER_INTERVAL_MS, peer_index: turn };
+        *self = SubstitutionState::RequestingPages {
+            next_ms: now_ms + PEER_RESPONSE_TIMEOUT_MS,
+            peer_index: turn,
+        };
         Some(turn)
     }
 }
 
 impl SegmentCore {
     /// Whether this is a tail segment, which need not store page images.
-    pub fn is_tail(&self) -> bool {
-        !self.durable_control.membership.is_full(self.durable_control.address.segment) && !self.is_retired()
+    pub fn is_tail_segment(&self) -> bool {
+        !self.durable_control.membership.is_full_segment(self.durable_control.address.segment)
+            && !self.is_removed_from_group()
     }
 
     /// Whether the segment has only a log and cannot build pages, because it has dropped records or was removed from
     /// its group.
     pub fn is_log_only(&self) -> bool {
-        self.tail_state.is_log_only || self.is_retired()
+        self.tail_state.is_log_only || self.is_removed_from_group()
     }
 
     /// Sets whether the segment has only a log and cannot build pages. Set this before dropping records and after a
@@ -98,9 +106,10 @@ impl SegmentCore {
     }
 
     /// Whether this tail segment cannot continue until it may drop records or receives pages.
-    pub fn is_tail_stalled(&self) -> bool {
-        let stands =
-            |s: TailStall| s.coalesced_lsn == self.coalesced_lsn && s.scl.is_none_or(|scl| scl == self.scl());
+    pub fn is_tail_segment_stalled(&self) -> bool {
+        let stands = |s: TailSegmentStall| {
+            s.coalesced_lsn == self.coalesced_lsn && s.scl.is_none_or(|scl| scl == self.scl())
+        };
         self.tail_state.stall.is_some_and(stands)
     }
 
@@ -109,15 +118,15 @@ impl SegmentCore {
         let substitution = self
             .tail_state
             .stall
-            .filter(|_| self.is_tail_stalled())
+            .filter(|_| self.is_tail_segment_stalled())
             .map_or(SubstitutionState::TimerNotStarted, |stuck| stuck.substitution);
         self.tail_state.stall =
-            Some(TailStall { coalesced_lsn: self.coalesced_lsn, scl: None, substitution });
+            Some(TailSegmentStall { coalesced_lsn: self.coalesced_lsn, scl: None, substitution });
     }
 
     /// Handles a full segment's response to this tail segment's status request.
     pub fn on_peer_status(&mut self, status: &Status) {
-        if !self.is_tail() || !self.full_segments().any(|full| full == status.from.segment) {
+        if !self.is_tail_segment() || !self.full_segments().any(|full| full == status.from.segment) {
             return;
         }
         let held = if status.is_undamaged { status.scl.min(status.persisted_vdl) } else { Lsn::ZERO };
@@ -125,25 +134,27 @@ impl SegmentCore {
         let all = self
             .full_segments()
             .map(|full| self.tail_state.full_segment_lsns.get(&full).copied().unwrap_or_default());
-        let held = if self.bugs.has(InjectedBug::TrimAfterOneFullSegment) { all.max() } else { all.min() }
-            .unwrap_or_default();
+        let held =
+            if self.bugs.has(InjectedBug::TailDropsRecordsOnOneFullSegment) { all.max() } else { all.min() }
+                .unwrap_or_default();
         // A later writer's record must not be acknowledged to an earlier writer.
         let imaged =
             (status.history_epoch <= self.durable_control.history.epoch()).then_some(status.coalesced_lsn);
-        let records =
-            [self.tail_state.awaited_lsn, self.received_positions.pg_tail].into_iter().chain(imaged);
+        let records = [self.tail_state.lsn_awaited_from_full_segments, self.received_positions.pg_tail]
+            .into_iter()
+            .chain(imaged);
         self.tail_state.trimmable_lsn =
             records.filter(|lsn| *lsn <= held).fold(self.tail_state.trimmable_lsn, Lsn::max);
-        if self.tail_state.awaited_lsn <= held {
-            self.tail_state.awaited_lsn = self.received_positions.pg_tail;
+        if self.tail_state.lsn_awaited_from_full_segments <= held {
+            self.tail_state.lsn_awaited_from_full_segments = self.received_positions.pg_tail;
         }
     }
 
     /// Whether this is a tail segment that needs to query the full segments' progress, because it is stalled or has
     /// records that it may not drop yet.
     pub fn must_query_full_segments(&self) -> bool {
-        self.is_tail()
-            && (self.is_tail_stalled()
+        self.is_tail_segment()
+            && (self.is_tail_segment_stalled()
                 || self.tail_state.trimmable_lsn.max(self.coalesced_lsn) < self.received_positions.pg_tail)
     }
 
@@ -151,7 +162,7 @@ impl SegmentCore {
     /// handle must be sent on that connection, to a recovery that relays it. The others go directly to the segment that
     /// they address.
     pub(crate) fn take_tail_requests(&mut self, now_ms: u64) -> Vec<(Option<SenderId>, Message)> {
-        self.tail_state.stall = self.tail_state.stall.filter(|_| self.is_tail_stalled());
+        self.tail_state.stall = self.tail_state.stall.filter(|_| self.is_tail_segment_stalled());
         let turn =
             self.tail_state.stall.as_mut().and_then(|stuck| stuck.substitution.poll_peer_to_request(now_ms));
         if !self.must_query_full_segments() {
@@ -163,15 +174,15 @@ impl SegmentCore {
         };
         self.full_segments()
             .map(|full| (None, Message::StatusRequest(ask(full))))
-            .chain(turn.and_then(|turn| self.request_all_pages(turn)))
+            .chain(turn.and_then(|turn| self.request_full_page_transfer(turn)))
             .collect()
     }
 
     /// Marks this tail segment as stalled. This is called when a peer offers pages instead of records. Such an offer
     /// means that the segment's missing records no longer exist.
     pub(super) fn mark_tail_stalled(&mut self, from: SenderId) {
-        if !self.is_tail_stalled() {
-            self.tail_state.stall = Some(TailStall {
+        if !self.is_tail_segment_stalled() {
+            self.tail_state.stall = Some(TailSegmentStall {
                 coalesced_lsn: self.coalesced_lsn,
                 scl: Some(self.scl()),
                 substitution: SubstitutionState::TimerNotStarted,
@@ -182,18 +193,18 @@ impl SegmentCore {
     }
 
     pub(super) fn must_replace_full_segment(&self) -> bool {
-        self.is_tail_stalled()
+        self.is_tail_segment_stalled()
             && self
                 .tail_state
                 .stall
-                .is_some_and(|stuck| matches!(stuck.substitution, SubstitutionState::Requesting { .. }))
+                .is_some_and(|stuck| matches!(stuck.substitution, SubstitutionState::RequestingPages { .. }))
     }
 
-    pub(super) fn track_recovery_sender(&mut self, from: SenderId, message: &Message) {
+    pub(super) fn record_recovery_connection(&mut self, from: SenderId, message: &Message) {
         let epoch = match message {
             Message::Seal(seal) => seal.volume_epoch,
-            Message::GapFill(GapFill { source: FillSource::Recovery, epochs, .. })
-            | Message::Images(Images { source: FillSource::Recovery, epochs, .. }) => epochs.volume,
+            Message::GapFill(GapFill { source: GapFillSender::Recovery, epochs, .. })
+            | Message::Images(Images { source: GapFillSender::Recovery, epochs, .. }) => epochs.volume,
             _ => return,
         };
         if epoch >= self.newest_control.volume_epoch {
@@ -203,10 +214,10 @@ impl SegmentCore {
 
     fn full_segments(&self) -> impl Iterator<Item = SegmentId> {
         let membership = &self.durable_control.membership;
-        membership.members().iter().map(|m| m.segment).filter(|segment| membership.is_full(*segment))
+        membership.members().iter().map(|m| m.segment).filter(|segment| membership.is_full_segment(*segment))
     }
 
-    fn request_all_pages(&self, turn: usize) -> Option<(Option<SenderId>, Message)> {
+    fn request_full_page_transfer(&self, turn: usize) -> Option<(Option<SenderId>, Message)> {
         if self.is_receiving_pages() {
             return None;
         }
@@ -223,10 +234,10 @@ impl SegmentCore {
             to: Address { segment: peers[turn.checked_rem(peers.len())?], ..own },
             from: own.segment,
             epochs,
-            source: by_way_of.map_or(FillSource::Peer, |_| FillSource::Recovery),
+            source: by_way_of.map_or(GapFillSender::Peer, |_| GapFillSender::Recovery),
             read_point: Lsn::ZERO,
             pg_tail: Lsn::ZERO,
-            changed_after: Lsn::ZERO,
+            changed_after_lsn: Lsn::ZERO,
             first_page: PageId::new(0),
         };
         Some((by_way_of, Message::ImageRequest(ask)))

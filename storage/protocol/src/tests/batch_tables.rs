@@ -29,7 +29,7 @@ fn a_batch_round_trips() {
     assert_eq!(runs, [(6, 7, 8), (10, 11, 12), (19, 20, 20)]);
     for (at, below) in [(6, None), (7, Some(7)), (9, Some(8)), (11, Some(11)), (19, Some(12)), (99, Some(20))]
     {
-        assert_eq!(summary.last_at_or_below(lsn(at)), below.map(lsn), "{at}");
+        assert_eq!(summary.last_lsn_at_or_below(lsn(at)), below.map(lsn), "{at}");
     }
 }
 

@@ -11,11 +11,11 @@ use super::segment_harness::{
     OTHER_SENDER, address, append, complete_flush, create_request, describe_outputs, segment,
 };
 use super::{lsn, six_members};
-use crate::catch_up::{CatchUp, CatchUpAction, CatchUpEvent, LocalSegments, Route, TransferId};
+use crate::catch_up::{CatchUp, CatchUpAction, CatchUpEvent, LocalSegments, MessageRoute, TransferId};
 use crate::control::ControlState;
 use crate::ids::{ControlToken, NodeId, SegmentId, SenderId};
 use crate::message::*;
-use crate::segment::{RestorePoint, SegmentCore};
+use crate::segment::{SegmentCore, SegmentStartLsns};
 use crate::stored_page::PageImages;
 
 const PG: PgId = PgId::new(0);
@@ -36,10 +36,10 @@ impl LocalSegments for Shard {
         vec![PG]
     }
 
-    fn route(&self, node: NodeId, _: PgId) -> Option<Route> {
+    fn route(&self, node: NodeId, _: PgId) -> Option<MessageRoute> {
         match node.get() {
-            _ if self.is_connected => Some(Route::Remote(SenderId::new(node.get().into()))),
-            1..=3 => Some(Route::Local(LOCAL_SENDER)),
+            _ if self.is_connected => Some(MessageRoute::Remote(SenderId::new(node.get().into()))),
+            1..=3 => Some(MessageRoute::Local(LOCAL_SENDER)),
             _ => None,
         }
     }
@@ -54,7 +54,7 @@ fn networked_shard() -> (CatchUp, Shard) {
 fn embedded_shard() -> (CatchUp, Shard) {
     let to = Address { segment: SegmentId::new(3), ..address() };
     let control = ControlState::for_new_segment(&CreateSegment { to, ..create_request(3, six_members(1)) });
-    let mut ahead = SegmentCore::restore(control.expect("a member"), RestorePoint::default());
+    let mut ahead = SegmentCore::restore(control.expect("a member"), SegmentStartLsns::default());
     append(&mut ahead, 0, 1, 30);
     complete_flush(&mut ahead, 1);
     describe_outputs(&mut ahead);
@@ -66,7 +66,7 @@ enum Step {
     /// Segment 1 receives this message, and `CatchUp` gets the events that a real node would report for it.
     Pages(Images),
     /// Segment 1 receives and flushes the records above the first LSN, up to the second.
-    Records(u64, u64),
+    ReceiveRecords(u64, u64),
 }
 
 const TICK: Step = Step::Event(CatchUpEvent::Tick);
@@ -77,10 +77,10 @@ fn pages_message(donor: u64, at: u64, first_page: u64, next_page: Option<u64>) -
         to: address(),
         from: SegmentId::new(donor),
         epochs: segment().control_state().epochs(),
-        source: FillSource::Peer,
+        source: GapFillSender::Peer,
         read_point: lsn(at),
-        pg_tail: lsn(30),
-        changed_after: Lsn::ZERO,
+        last_group_record_lsn: lsn(30),
+        changed_after_lsn: Lsn::ZERO,
         first_page: PageId::new(first_page),
         next_page: next_page.map(PageId::new),
         images: PageImages::StoredForm(Vec::new()),
@@ -116,7 +116,7 @@ fn run_table((machine, shard): &mut (CatchUp, Shard), table: Vec<(u64, Step, &st
                 shard.segments.borrow_mut()[0].on_message(OTHER_SENDER, Message::Images(message));
                 vec![CatchUpEvent::PagesReceived(PG), CatchUpEvent::GroupChanged(PG)]
             }
-            Step::Records(after, last) => {
+            Step::ReceiveRecords(after, last) => {
                 let core = &mut shard.segments.borrow_mut()[0];
                 append(core, after, after + 1, last);
                 complete_flush(core, u64::MAX);
@@ -129,7 +129,7 @@ fn run_table((machine, shard): &mut (CatchUp, Shard), table: Vec<(u64, Step, &st
             let actions = machine.handle(now_ms, event, &*shard);
             words.extend(actions.into_iter().map(|action| describe(action, shard)));
         }
-        words.extend(machine.pinned_lsn(PG).map(|pin| format!("pin {pin}")));
+        words.extend(machine.min_transfer_lsn(PG).map(|pin| format!("pin {pin}")));
         words.retain(|word| !word.is_empty());
         assert_eq!(words.join(", "), expected, "row {row}, at {now_ms} ms");
     }
@@ -138,14 +138,14 @@ fn run_table((machine, shard): &mut (CatchUp, Shard), table: Vec<(u64, Step, &st
 #[test]
 fn a_gap_is_requested_from_peers_round_robin_with_backoff() {
     let table = vec![
-        (0, Step::Records(20, 25), ""),
+        (0, Step::ReceiveRecords(20, 25), ""),
         (200, TICK, "wake, records@4 above 0"),
         (400, TICK, ""),
         (600, TICK, "records@5 above 0"),
-        (800, Step::Records(0, 10), ""),
+        (800, Step::ReceiveRecords(0, 10), ""),
         (800, TICK, "wake, records@5 above 10"),
         // A response between two rounds triggers the next request at once, and the next round does not repeat it.
-        (800, Step::Records(10, 15), ""),
+        (800, Step::ReceiveRecords(10, 15), ""),
         (800, TICK, "wake, records@5 above 15"),
         (1_000, TICK, ""),
         // The process was stopped for a minute.
@@ -176,7 +176,7 @@ fn local_peers_are_queried_until_the_group_is_in_sync() {
         (0, Step::Event(CatchUpEvent::BackgroundPassFinished), "neighbour 3 above 0"),
         (1_000, TICK, ""),
         (2_000, TICK, "neighbour 3 above 0"),
-        (2_000, Step::Records(0, 30), ""),
+        (2_000, Step::ReceiveRecords(0, 30), ""),
         (4_000, TICK, "wake"),
     ];
     run_table(&mut shard, table);
@@ -240,7 +240,7 @@ fn pages_sent_step() -> Step {
 }
 
 fn serving_ended_step() -> Step {
-    Step::Event(CatchUpEvent::ServingEnded(TransferId::from_message(&pages_message(3, 0, 0, None))))
+    Step::Event(CatchUpEvent::ServePagesFinished(TransferId::from_message(&pages_message(3, 0, 0, None))))
 }
 
 #[test]

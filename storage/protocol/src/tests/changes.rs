@@ -6,7 +6,7 @@ use redoubt_page::{Lsn, PageId, PgId};
 
 use super::world::{GROUP_COUNT, Node, Participant, SEGMENT_PAGES, World};
 use crate::control::ControlState;
-use crate::geometry::{Member, Membership};
+use crate::geometry::{GroupMember, Membership};
 use crate::ids::{NodeId, RequestId, SegmentId, VolumeId, Zone};
 use crate::message::{Address, CreateSegment, Images, Message};
 use crate::replacement::{NewSegmentParams, ReplacementCore, ReplacementState};
@@ -34,7 +34,7 @@ impl World {
             let count = if mode >= 6 { most } else { self.rng.random_below(most + 1) };
             for segment in &order[..count] {
                 let pairs: Vec<_> = self.links_both_ways(Participant::Recovery(recovery), *segment).collect();
-                self.blocked_links.extend(pairs);
+                self.blocked_network_links.extend(pairs);
             }
             self.hide_recovery_from_writer(&order[count..]);
         }
@@ -48,7 +48,7 @@ impl World {
         for segment in reached {
             let pairs: Vec<_> = self.links_both_ways(Participant::Writer(writer), *segment).collect();
             // The first of a pair is the direction to the segment.
-            self.blocked_links.extend(pairs.into_iter().take(if mode == 1 { 2 } else { 1 }));
+            self.blocked_network_links.extend(pairs.into_iter().take(if mode == 1 { 2 } else { 1 }));
         }
     }
 
@@ -68,29 +68,29 @@ impl World {
     }
 
     /// Cuts the link between a writer and a node in one direction, restores it in one direction, or restores all links.
-    pub(crate) fn change_partitions(&mut self, writer: usize, node: usize) {
+    pub(crate) fn change_network_partitions(&mut self, writer: usize, node: usize) {
         if self.rng.percent_chance(15) {
-            return self.blocked_links.clear();
+            return self.blocked_network_links.clear();
         }
-        if self.rng.percent_chance(50) && !self.blocked_links.is_empty() {
-            let at = self.rng.random_below(self.blocked_links.len());
-            let mended = self.blocked_links.iter().nth(at).copied();
-            mended.into_iter().for_each(|pair| _ = self.blocked_links.remove(&pair));
+        if self.rng.percent_chance(50) && !self.blocked_network_links.is_empty() {
+            let at = self.rng.random_below(self.blocked_network_links.len());
+            let mended = self.blocked_network_links.iter().nth(at).copied();
+            mended.into_iter().for_each(|pair| _ = self.blocked_network_links.remove(&pair));
             return;
         }
         let (a, b) = (Participant::Writer(writer), Participant::Segment(node));
         let pair = if self.rng.percent_chance(50) { (a, b) } else { (b, a) };
-        if !self.blocked_links.remove(&pair) {
-            self.blocked_links.insert(pair);
+        if !self.blocked_network_links.remove(&pair) {
+            self.blocked_network_links.insert(pair);
         }
     }
 
     /// Makes a node's log flush fail, provided that the group can survive without that node's segment.
-    pub(crate) fn fail_log(&mut self, node: usize) {
+    pub(crate) fn fail_log_flush(&mut self, node: usize) {
         let pg = self.nodes[node].address.pg;
         let members = self.memberships[pg.get() as usize].members();
         let dead =
-            |m: &&Member| self.nodes.iter().any(|n| n.address.segment == m.segment && n.has_log_failed);
+            |m: &&GroupMember| self.nodes.iter().any(|n| n.address.segment == m.segment && n.has_log_failed);
         if members.iter().filter(dead).count() > 0 {
             return;
         }
@@ -138,12 +138,12 @@ impl World {
             machine.abandon();
         }
         let step = machine.next_step(&mut self.writers[writer].core).expect("quorums overlap");
-        let is_over = self.execute_step(writer, &mut machine, step);
+        let is_over = self.execute_replacement_step(writer, &mut machine, step);
         self.replacements[group] = (!is_over).then_some((epoch, machine));
     }
 
     /// Executes one step of a replacement. Returns whether it was the last.
-    pub(crate) fn execute_step(
+    pub(crate) fn execute_replacement_step(
         &mut self,
         writer: usize,
         machine: &mut ReplacementCore,
@@ -151,13 +151,13 @@ impl World {
     ) -> bool {
         let pg = machine.pg();
         match step {
-            ReplacementState::Create(create) => {
+            ReplacementState::CreateNewSegment(create) => {
                 self.create_segment(&create);
                 let made = self.nodes.iter().find(|n| n.address == create.to);
                 let status = made.and_then(|n| n.core.as_ref()).map(|core| core.status(create.request));
                 status.iter().for_each(|status| machine.on_created(status));
             }
-            ReplacementState::Publish(next) => {
+            ReplacementState::PublishMembership(next) => {
                 let group = pg.get() as usize;
                 if next.epoch() != self.memberships[group].epoch().next() {
                     machine.on_superseded();
@@ -167,7 +167,7 @@ impl World {
                 self.membership_change_count += 1;
                 machine.on_published();
             }
-            ReplacementState::Install(next) => self.install_membership(writer, pg, next),
+            ReplacementState::InstallMembership(next) => self.install_membership(writer, pg, next),
             ReplacementState::WaitingForQuorum | ReplacementState::CatchingUp => {}
             ReplacementState::Done(_) | ReplacementState::Superseded => return true,
         }
@@ -188,7 +188,7 @@ impl World {
     ) -> ReplacementCore {
         let segment = SegmentId::new(self.nodes.len() as u64 + 1);
         let (node, zone) = (NodeId::new(segment.get() as u16), Zone::new(0));
-        let joining = Member { segment, node, zone, join_lsn: Lsn::ZERO };
+        let joining = GroupMember { segment, node, zone, join_lsn: Lsn::ZERO };
         let new = NewSegmentParams {
             volume: VolumeId::new([7; 16]),
             segment_pages: SEGMENT_PAGES,
@@ -210,7 +210,7 @@ impl World {
     /// Applies to a node's page images those records in its log that no recovery can need any more.
     pub(crate) fn coalesce_log(&mut self, at: usize) {
         let Some(core) = &self.nodes[at].core else { return };
-        let limit = core.coalesce_limit().min(self.nodes[at].pinned_lsn.unwrap_or(Lsn::MAX));
+        let limit = core.max_coalescible_lsn().min(self.nodes[at].pinned_lsn.unwrap_or(Lsn::MAX));
         let limit = limit.min(core.restore_point().complete_lsn);
         if self.rng.percent_chance(40) {
             self.nodes[at].pinned_lsn = None;
@@ -241,7 +241,7 @@ impl World {
         self.nodes[at].disk.checkpoint = point;
         let disk = &mut self.nodes[at].disk;
         disk.coalesced_lsn = disk.coalesced_lsn.max(point.complete_lsn);
-        self.page_transfers += 1;
+        self.page_transfer_count += 1;
         self.with_node(at, |core| core.on_images_committed(token));
     }
 

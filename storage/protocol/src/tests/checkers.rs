@@ -181,7 +181,7 @@ impl GroundTruth {
         let (_, (_, history)) = history.expect("the first volume was opened");
         let tail = self.group_tail_lsn(history, offer.to.pg, offer.read_point);
         assert_eq!(
-            offer.pg_tail, tail,
+            offer.last_group_record_lsn, tail,
             "{:?} gives images as of {} a wrong end",
             node.address, offer.read_point
         );

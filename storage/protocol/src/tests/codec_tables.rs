@@ -4,7 +4,9 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
-use redoubt_page::filter::{Comparison, DROP_ROW, FieldTest, KEEP_ROW, RowFilter, RowLayout};
+use redoubt_page::filter::{
+    Comparison, DROP_ROW_JUMP_TARGET, FieldTest, KEEP_ROW_JUMP_TARGET, RowFilter, RowLayout,
+};
 use redoubt_page::{Lsn, MembershipEpoch, PAGE_BYTES, PageId, PageKind, PgId, VolumeEpoch};
 
 use super::fuzz_targets::{fuzz_control_state, fuzz_message};
@@ -70,14 +72,14 @@ fn seal_report() -> SealReport {
         request: request_id(),
         volume_epoch: epoch(12),
         membership: six_members(1),
-        has_joined: true,
+        has_caught_up_once: true,
         is_undamaged: false,
         history: history(),
         scl: lsn(70),
         persisted_vdl: lsn(50),
         read_floor: lsn(45),
-        chain_base: lsn(48),
-        chain: vec![
+        chain_base_lsn: lsn(48),
+        contiguous_runs: vec![
             LsnRun { prev_volume_lsn: lsn(50), first: lsn(51), last: lsn(60) },
             LsnRun { prev_volume_lsn: lsn(64), first: lsn(65), last: lsn(70) },
         ],
@@ -123,7 +125,7 @@ fn sample_messages() -> Vec<Message> {
         Message::PageReply(PageReply { from, request, image: SharedBytes::from(vec![3; PAGE_BYTES]) }),
         Message::Seal(Seal { to, request, volume_epoch }),
         Message::SealReport(Box::new(seal_report())),
-        Message::SealReport(Box::new(SealReport { chain: vec![], cpls: vec![], ..seal_report() })),
+        Message::SealReport(Box::new(SealReport { contiguous_runs: vec![], cpls: vec![], ..seal_report() })),
         Message::WriteHistory(WriteHistory { to, request, volume_epoch, history: history() }),
         Message::HistoryWritten(HistoryWritten {
             from,
@@ -151,7 +153,7 @@ fn sample_messages() -> Vec<Message> {
         Message::Records(Records { from, request, batch: None }),
         Message::GapRequest(GapRequest {
             to,
-            from: SegmentId::new(4),
+            requesting_segment: SegmentId::new(4),
             epochs,
             scl: lsn(3),
             gap_end: Lsn::MAX,
@@ -168,7 +170,7 @@ fn sample_messages() -> Vec<Message> {
             persisted_vdl: lsn(4),
             coalesced_lsn: lsn(3),
             read_floor: lsn(2),
-            has_joined: false,
+            has_caught_up_once: false,
             is_undamaged: true,
         }),
     ];
@@ -177,10 +179,10 @@ fn sample_messages() -> Vec<Message> {
         to,
         from: SegmentId::new(4),
         epochs,
-        source: FillSource::Recovery,
+        source: GapFillSender::Recovery,
         read_point,
         pg_tail,
-        changed_after,
+        changed_after_lsn: changed_after,
         first_page: PageId::new(17),
     }));
     for (next_page, count) in [(Some(PageId::MAX), 2), (None, 0)] {
@@ -188,22 +190,22 @@ fn sample_messages() -> Vec<Message> {
             to,
             from: SegmentId::new(4),
             epochs,
-            source: FillSource::Peer,
+            source: GapFillSender::Peer,
             read_point,
-            pg_tail,
-            changed_after,
+            last_group_record_lsn: pg_tail,
+            changed_after_lsn: changed_after,
             first_page: PageId::new(17),
             next_page,
             images: PageImages::FullImages(SharedBytes::from(vec![9; count * PAGE_BYTES])),
         }));
     }
-    for source in [FillSource::Recovery, FillSource::Peer] {
+    for source in [GapFillSender::Recovery, GapFillSender::Peer] {
         let batch = consecutive_batch(9, 10, 12);
         all.push(Message::GapFill(GapFill { to, epochs, source, vdl: lsn(8), pg_tail: lsn(7), batch }));
     }
     let refused = |reason| Message::Rejected(Rejected { from, request, reason });
     all.extend(reject_reasons().into_iter().map(refused));
-    all.extend(all.iter().flat_map(extended_messages).collect::<Vec<_>>());
+    all.extend(all.iter().flat_map(related_message_variants).collect::<Vec<_>>());
     all.extend(survey_messages());
     all
 }
@@ -216,7 +218,7 @@ fn survey_messages() -> [Message; 3] {
         segment_pages: 1024,
         volume_epoch: epoch(9),
         history_epoch: epoch(8),
-        has_joined: true,
+        has_caught_up_once: true,
         has_records: false,
         membership: six_members(1),
     };
@@ -224,16 +226,16 @@ fn survey_messages() -> [Message; 3] {
     [Message::SegmentLookup(lookup), held(None), held(Some(segment))]
 }
 
-fn extended_messages(message: &Message) -> Vec<Message> {
-    let layout = RowLayout { kind: PageKind::new(7), header_bytes: 30, value_lengths: [1; 256] };
+fn related_message_variants(message: &Message) -> Vec<Message> {
+    let layout = RowLayout { kind: PageKind::new(7), header_bytes: 30, value_length_by_tag: [1; 256] };
     let test = FieldTest {
         field_index: 2,
         comparable_tags: 3..=4,
         comparison: Comparison::Decimal,
         operand: vec![6],
-        passing_outcomes: 1,
-        pass_target: KEEP_ROW,
-        fail_target: DROP_ROW,
+        passing_outcome_mask: 1,
+        jump_target_on_pass: KEEP_ROW_JUMP_TARGET,
+        jump_target_on_fail: DROP_ROW_JUMP_TARGET,
     };
     let filter = Arc::new(RowFilter::new(layout, vec![test], vec![5]).expect("sound"));
     let bytes = SharedBytes::from(vec![1, 0, 9]);
@@ -242,7 +244,12 @@ fn extended_messages(message: &Message) -> Vec<Message> {
             use crate::RangeReplyFormat::{Digests, Images, Pages};
             [(None, Pages), (Some(filter), Pages), (None, Digests), (None, Images)]
                 .map(|(filter, reply_format)| {
-                    Message::ReadRange(ReadRange { first_read, page_mask: 5, filter, reply_format })
+                    Message::ReadRange(ReadRange {
+                        first_page_request: first_read,
+                        page_mask: 5,
+                        filter,
+                        reply_format,
+                    })
                 })
                 .into()
         }
@@ -405,7 +412,7 @@ fn control_states_round_trip() {
     assert!(ControlState::for_new_segment(&create).is_err(), "the segment is not of the membership");
     let to = Address { pg: PgId::new(3), segment: SegmentId::new(7) };
     let state = ControlState::for_new_segment(&CreateSegment { to, ..*create.clone() }).expect("a member");
-    assert!(!state.has_joined, "a joiner does not count yet");
+    assert!(!state.has_caught_up_once, "a joiner does not count yet");
     let mut bytes = Vec::new();
     state.encode(&mut bytes);
     assert_eq!(ControlState::decode(&bytes), Ok(state.clone()));
@@ -421,7 +428,7 @@ fn control_states_round_trip() {
     assert_eq!(ControlState::decode(&bytes), Err(DecodeError::Version(9)));
     let founder = Address { pg: PgId::new(3), segment: SegmentId::new(1) };
     let state = ControlState::for_new_segment(&CreateSegment { to: founder, ..*create.clone() });
-    assert!(state.expect("a member").has_joined, "a founder counts from the start");
+    assert!(state.expect("a member").has_caught_up_once, "a founder counts from the start");
     let early = CreateSegment { to: founder, volume_epoch: epoch(8), ..*create };
     assert!(ControlState::for_new_segment(&early).is_err(), "a history from the future");
 }

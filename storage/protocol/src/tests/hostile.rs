@@ -16,7 +16,7 @@ use crate::history::{TruncatedRange, TruncationHistory};
 use crate::ids::{ControlToken, PersistToken, RequestId, SegmentId, SenderId, VolumeId};
 use crate::message::*;
 use crate::rejection::RejectReason;
-use crate::segment::{RestorePoint, SegmentCore, SegmentOutput};
+use crate::segment::{SegmentCore, SegmentOutput, SegmentStartLsns};
 use crate::volume_recovery::{RecoveryCore, RecoveryState};
 use crate::writer::{NewRecord, WriterCore};
 
@@ -97,15 +97,15 @@ fn any_report(rng: &mut Rng, from: Address, volume_epoch: VolumeEpoch) -> SealRe
         request: RequestId::new(1),
         volume_epoch,
         membership: any_membership(rng),
-        has_joined: rng.percent_chance(95),
+        has_caught_up_once: rng.percent_chance(95),
         is_undamaged: rng.percent_chance(95),
         history: any_history(rng),
         scl: chain.last().map_or(base, |r| r.last),
         persisted_vdl: if rng.percent_chance(70) { lsn(0) } else { any_lsn(rng) },
         read_floor: any_lsn(rng),
-        chain_base: if rng.percent_chance(70) { lsn(0) } else { base },
+        chain_base_lsn: if rng.percent_chance(70) { lsn(0) } else { base },
         cpls: chain.iter().map(|r| r.last).collect(),
-        chain,
+        contiguous_runs: chain,
     }
 }
 
@@ -145,7 +145,7 @@ fn any_request(rng: &mut Rng, core: &SegmentCore) -> Message {
                 core.scl().get(),
                 &[(first, first - 1, true), (first + 1, first, false)],
             );
-            let source = if rng.percent_chance(50) { FillSource::Peer } else { FillSource::Recovery };
+            let source = if rng.percent_chance(50) { GapFillSender::Peer } else { GapFillSender::Recovery };
             let (vdl, pg_tail) = (any_lsn(rng), lsn(rng.random_below(9) as u64));
             return Message::GapFill(GapFill { to, epochs, source, vdl, pg_tail, batch });
         }
@@ -166,7 +166,7 @@ fn any_request(rng: &mut Rng, core: &SegmentCore) -> Message {
             Message::WriteMembership(WriteMembership { to, request, volume_epoch, membership })
         }
         6 => {
-            let source = if rng.percent_chance(50) { FillSource::Peer } else { FillSource::Recovery };
+            let source = if rng.percent_chance(50) { GapFillSender::Peer } else { GapFillSender::Recovery };
             let (vdl, pg_tail) = (any_lsn(rng), lsn(rng.random_below(9) as u64));
             Message::GapFill(GapFill { to, epochs, source, vdl, pg_tail, batch: any_batch(rng) })
         }
@@ -191,16 +191,22 @@ fn any_request(rng: &mut Rng, core: &SegmentCore) -> Message {
         }
         9 => {
             let (scl, gap_end) = (any_lsn(rng), any_lsn(rng));
-            Message::GapRequest(GapRequest { to, from: SegmentId::new(2), epochs, scl, gap_end })
+            Message::GapRequest(GapRequest {
+                to,
+                requesting_segment: SegmentId::new(2),
+                epochs,
+                scl,
+                gap_end,
+            })
         }
         10 => Message::ImageRequest(ImageRequest {
             to,
             from: SegmentId::new(2),
             epochs,
-            source: if rng.percent_chance(50) { FillSource::Peer } else { FillSource::Recovery },
+            source: if rng.percent_chance(50) { GapFillSender::Peer } else { GapFillSender::Recovery },
             read_point: any_lsn(rng),
             pg_tail: any_lsn(rng),
-            changed_after: any_lsn(rng),
+            changed_after_lsn: any_lsn(rng),
             first_page: PageId::new(rng.random_below(120) as u64),
         }),
         11 => any_images(rng, to, epochs),
@@ -216,10 +222,10 @@ fn any_images(rng: &mut Rng, to: Address, epochs: Epochs) -> Message {
         to,
         from: SegmentId::new(2 + rng.random_below(2) as u64),
         epochs,
-        source: if rng.percent_chance(50) { FillSource::Peer } else { FillSource::Recovery },
+        source: if rng.percent_chance(50) { GapFillSender::Peer } else { GapFillSender::Recovery },
         read_point,
-        pg_tail: if rng.percent_chance(70) { read_point } else { any_lsn(rng) },
-        changed_after: if rng.percent_chance(70) { Lsn::ZERO } else { any_lsn(rng) },
+        last_group_record_lsn: if rng.percent_chance(70) { read_point } else { any_lsn(rng) },
+        changed_after_lsn: if rng.percent_chance(70) { Lsn::ZERO } else { any_lsn(rng) },
         first_page: PageId::new(first_page),
         next_page,
         images: crate::PageImages::FullImages(SharedBytes::from(
@@ -260,7 +266,7 @@ fn any_response(rng: &mut Rng, epoch: VolumeEpoch) -> Message {
             persisted_vdl: any_lsn(rng),
             coalesced_lsn: any_lsn(rng),
             read_floor: any_lsn(rng),
-            has_joined: true,
+            has_caught_up_once: true,
             is_undamaged: true,
         }),
     }
@@ -281,7 +287,7 @@ fn a_segment_survives_arbitrary_messages() {
             membership: six_members(1),
         };
         let control = ControlState::for_new_segment(&create).expect("a member");
-        let mut core = SegmentCore::restore(control, RestorePoint::default());
+        let mut core = SegmentCore::restore(control, SegmentStartLsns::default());
         let (mut logged, mut stored) = (PersistToken::new(0), ControlToken::new(0));
         let (mut committing, mut is_staged) = (None, false);
         for _ in 0..120 {
@@ -305,14 +311,14 @@ fn a_segment_survives_arbitrary_messages() {
                 core.on_control_persisted(stored);
             }
             if rng.percent_chance(10) {
-                core.on_coalesced(core.coalesce_limit());
+                core.on_coalesced(core.max_coalescible_lsn());
             }
             if let Some(token) = committing.take_if(|_| rng.percent_chance(50)) {
                 core.on_images_committed(token);
                 imaged += 1;
             }
             core.retry_image_requests();
-            core.take_donor_invitations();
+            core.take_requests_for_extra_donors();
         }
         linked += u32::from(core.scl() > Lsn::ZERO);
     }
@@ -348,7 +354,7 @@ fn recovery_and_writer_survive_arbitrary_messages() {
         }
         opened += 1;
         let geometry = VolumeGeometry::new(100).expect("a geometry");
-        let start = core.writer_start(geometry, crate::writer::MIN_UNACKED_BYTES, 0).expect("open");
+        let start = core.writer_start(geometry, crate::writer::MIN_UNACKED_LIMIT_BYTES, 0).expect("open");
         send_random_messages_to_writer(&mut rng, WriterCore::open(start));
     }
     assert!(decided > 300 && opened > 30, "{decided} decided, {opened} opened");
@@ -364,7 +370,7 @@ fn send_random_messages_to_writer(rng: &mut Rng, mut core: WriterCore) {
             1 => _ = core.poll_send(to),
             2 => core.on_tick(),
             3 => {
-                if let Some(budget) = core.reserve(1, ops.as_bytes().len() as u64) {
+                if let Some(budget) = core.reserve_append_budget(1, ops.as_bytes().len() as u64) {
                     let page = PageId::new(rng.random_below(100) as u64);
                     let record = NewRecord { page, prev_page_lsn: Lsn::ZERO, ops: ops.as_bytes() };
                     core.append(budget, [record].into_iter(), |_, _| {});

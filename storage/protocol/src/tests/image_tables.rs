@@ -12,7 +12,7 @@ use crate::geometry::Membership;
 use crate::ids::{ControlToken, PersistToken, SegmentId};
 use crate::injected_bugs::InjectedBug;
 use crate::message::*;
-use crate::segment::{RestorePoint, SegmentCore};
+use crate::segment::{SegmentCore, SegmentStartLsns};
 
 /// A message with the images of a page range as of VDL 40, at which the group's last record is 30.
 fn images_message(first_page: u64, next_page: Option<u64>) -> Message {
@@ -20,10 +20,10 @@ fn images_message(first_page: u64, next_page: Option<u64>) -> Message {
         to: address(),
         from: SegmentId::new(3),
         epochs: Epochs { volume: epoch(3), membership: MembershipEpoch::new(1) },
-        source: FillSource::Peer,
+        source: GapFillSender::Peer,
         read_point: lsn(40),
-        pg_tail: lsn(30),
-        changed_after: Lsn::ZERO,
+        last_group_record_lsn: lsn(30),
+        changed_after_lsn: Lsn::ZERO,
         first_page: PageId::new(first_page),
         next_page: next_page.map(PageId::new),
         images: crate::PageImages::FullImages(SharedBytes::from(vec![0; redoubt_page::PAGE_BYTES])),
@@ -67,11 +67,11 @@ fn images_are_staged_four_messages_at_a_time_and_committed_atomically() {
     assert_eq!((core.scl(), core.page_transfer_progress()), (lsn(30), None));
 }
 
-fn offer_message(from: u64, above: u64, at: u64) -> Message {
+fn transfer_offer_message(from: u64, above: u64, at: u64) -> Message {
     let Message::Images(images) = images_message(0, Some(1)) else { unreachable!() };
     Message::Images(Images {
         from: SegmentId::new(from),
-        changed_after: lsn(above),
+        changed_after_lsn: lsn(above),
         read_point: lsn(at),
         ..images
     })
@@ -89,11 +89,11 @@ fn partly_coalesced_segment() -> SegmentCore {
 #[test]
 fn a_late_first_message_gives_the_next_source_more_time() {
     let mut core = partly_coalesced_segment();
-    core.on_message(OTHER_SENDER, offer_message(3, 9, 40));
+    core.on_message(OTHER_SENDER, transfer_offer_message(3, 9, 40));
     (0..6).for_each(|_| drop(core.retry_image_requests()));
     assert_eq!(core.page_transfer_progress(), None);
-    core.on_message(WRITER, offer_message(4, 9, 50));
-    core.on_message(OTHER_SENDER, offer_message(3, 5, 40));
+    core.on_message(WRITER, transfer_offer_message(4, 9, 50));
+    core.on_message(OTHER_SENDER, transfer_offer_message(3, 5, 40));
     (0..6).for_each(|_| drop(core.retry_image_requests()));
     assert_eq!(core.page_transfer_progress().map(|progress| progress.read_point), Some(lsn(50)));
 }
@@ -101,19 +101,19 @@ fn a_late_first_message_gives_the_next_source_more_time() {
 #[test]
 fn a_transfer_includes_every_page_that_is_not_coalesced() {
     let mut core = partly_coalesced_segment();
-    core.on_message(OTHER_SENDER, offer_message(3, 9, 40));
+    core.on_message(OTHER_SENDER, transfer_offer_message(3, 9, 40));
     assert_outputs(&mut core, "ask@2 5..0 at 40");
-    core.on_message(OTHER_SENDER, offer_message(4, 9, 50));
+    core.on_message(OTHER_SENDER, transfer_offer_message(4, 9, 50));
     assert_outputs(&mut core, "");
-    assert_eq!((core.take_donor_invitations().len(), core.retry_image_requests().len()), (0, 1));
+    assert_eq!((core.take_requests_for_extra_donors().len(), core.retry_image_requests().len()), (0, 1));
     assert_eq!(core.retry_image_requests(), [], "it is repeated only once");
     core.on_coalesced(lsn(7));
-    core.on_message(OTHER_SENDER, offer_message(3, 5, 40));
+    core.on_message(OTHER_SENDER, transfer_offer_message(3, 5, 40));
     assert_outputs(&mut core, "stage anew 8192, ask@2 5..1 at 40");
-    assert_eq!(core.take_donor_invitations().len(), 4);
-    core.on_message(WRITER, offer_message(4, 9, 50));
+    assert_eq!(core.take_requests_for_extra_donors().len(), 4);
+    core.on_message(WRITER, transfer_offer_message(4, 9, 50));
     assert_outputs(&mut core, "ask@1 5..51 at 40");
-    core.on_message(WRITER, offer_message(4, 9, 50));
+    core.on_message(WRITER, transfer_offer_message(4, 9, 50));
     assert_eq!(core.retry_image_requests().len(), 2, "a late offer costs no source");
 }
 
@@ -123,7 +123,7 @@ fn donors_share_the_pages_and_take_over_from_an_unresponsive_one() {
         Message::Images(images) => Message::Images(Images {
             from: SegmentId::new(4),
             read_point: lsn(at),
-            pg_tail: lsn(at).min(images.pg_tail),
+            last_group_record_lsn: lsn(at).min(images.last_group_record_lsn),
             ..images
         }),
         other => other,
@@ -132,7 +132,10 @@ fn donors_share_the_pages_and_take_over_from_an_unresponsive_one() {
     core.on_message(OTHER_SENDER, images_message(0, Some(20)));
     core.on_images_staged();
     describe_outputs(&mut core);
-    assert_eq!((core.take_donor_invitations().len(), core.take_donor_invitations().len()), (4, 0));
+    assert_eq!(
+        (core.take_requests_for_extra_donors().len(), core.take_requests_for_extra_donors().len()),
+        (4, 0)
+    );
     core.on_message(WRITER, of_helper(29, 0, Some(20)));
     assert_outputs(&mut core, "");
     core.on_message(WRITER, of_helper(35, 0, Some(20)));
@@ -200,9 +203,9 @@ fn an_older_lsn_is_served_until_the_page_images_are_newer() {
     append(&mut core, 0, 1, 5);
     complete_flush(&mut core, 1);
     core.on_append(WRITER, append_message(3, 5, None));
-    core.on_positions_persisted(PersistToken::new(2));
+    core.on_vdl_and_read_floor_persisted(PersistToken::new(2));
     describe_outputs(&mut core);
-    core.offer_images(
+    core.offer_page_images(
         OTHER_SENDER,
         Address { segment: SegmentId::new(3), ..address() },
         core.control_state().epochs(),
@@ -213,14 +216,23 @@ fn an_older_lsn_is_served_until_the_page_images_are_newer() {
     complete_flush(&mut core, 3);
     let positions = Append { read_floor: lsn(9), ..append_message(3, 9, None) };
     core.on_append(WRITER, positions);
-    core.on_positions_persisted(PersistToken::new(4));
+    core.on_vdl_and_read_floor_persisted(PersistToken::new(4));
     describe_outputs(&mut core);
     let ask = |core: &mut SegmentCore| {
         let epochs = core.control_state().epochs();
-        let (from, source) = (SegmentId::new(3), FillSource::Peer);
+        let (from, source) = (SegmentId::new(3), GapFillSender::Peer);
         let (read_point, pg_tail, changed_after, first_page) = (lsn(5), lsn(5), Lsn::ZERO, PageId::new(2));
         let to = address();
-        let ask = ImageRequest { to, from, epochs, source, read_point, pg_tail, changed_after, first_page };
+        let ask = ImageRequest {
+            to,
+            from,
+            epochs,
+            source,
+            read_point,
+            pg_tail,
+            changed_after_lsn: changed_after,
+            first_page,
+        };
         core.on_message(OTHER_SENDER, Message::ImageRequest(ask));
     };
     ask(&mut core);
@@ -245,12 +257,12 @@ fn a_donor_that_responds_late_gets_a_longer_timeout() {
 
 fn tail_segment() -> SegmentCore {
     let members =
-        (1..=6).rev().map(|s| crate::Member { zone: crate::Zone::new(s as u8 % 3), ..member(s, 0) });
+        (1..=6).rev().map(|s| crate::GroupMember { zone: crate::Zone::new(s as u8 % 3), ..member(s, 0) });
     let membership =
         Membership::with_tail_segments(MembershipEpoch::new(1), members.collect()).expect("overlaps");
     let control = ControlState::for_new_segment(&create_request(3, Arc::new(membership))).expect("a member");
-    let core = SegmentCore::restore(control, RestorePoint::default());
-    assert!(core.is_tail());
+    let core = SegmentCore::restore(control, SegmentStartLsns::default());
+    assert!(core.is_tail_segment());
     core
 }
 

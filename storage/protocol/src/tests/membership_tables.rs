@@ -57,7 +57,7 @@ impl Cluster {
         let newest = |writer: &WriterCore| Arc::clone(writer.newest_membership(PG).expect("a group"));
         for _ in 0..20 {
             self.core.update_reachability(now_ms, away.iter().copied().map(NodeId::new));
-            self.core.tick_writer(&mut self.writer);
+            self.core.advance_membership_changes(&mut self.writer);
             while let Some(request) = self.core.poll_request() {
                 self.requests.push(request.clone());
                 self.core.on_response(match request {

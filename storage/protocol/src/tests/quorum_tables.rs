@@ -6,9 +6,9 @@ use redoubt_page::{Lsn, MembershipEpoch};
 
 use super::rng::Rng;
 use super::{lsn, member, six_members};
-use crate::geometry::{Membership, QuorumPair, VolumeGeometry};
+use crate::geometry::{Membership, ReadWriteQuorums, VolumeGeometry};
 use crate::ids::SegmentId;
-use crate::quorum::{QuorumError, QuorumSet, overlaps};
+use crate::quorum::{QuorumError, QuorumSet, quorums_always_intersect};
 
 fn segment_ids(numbers: &[u64]) -> Vec<SegmentId> {
     numbers.iter().map(|n| SegmentId::new(*n)).collect()
@@ -89,7 +89,7 @@ fn overlap_agrees_with_brute_force() {
     for first in &expressions {
         for second in &expressions {
             let expected = overlaps_brute_force(first, second, 8);
-            assert_eq!(overlaps(first, second, &[]), Ok(expected), "{first:?} {second:?}");
+            assert_eq!(quorums_always_intersect(first, second, &[]), Ok(expected), "{first:?} {second:?}");
         }
     }
 }
@@ -98,7 +98,8 @@ fn overlap_agrees_with_brute_force() {
 fn overlap_is_checked_when_a_membership_is_made() {
     let members = |n: u64| (1..=n).map(|s| member(s, 0)).collect::<Vec<_>>();
     let make = |n: u64, write: QuorumSet, read: QuorumSet| {
-        Membership::new(MembershipEpoch::new(1), members(n), vec![QuorumPair { write, read }]).map(|_| ())
+        Membership::new(MembershipEpoch::new(1), members(n), vec![ReadWriteQuorums { write, read }])
+            .map(|_| ())
     };
     let all = [1, 2, 3, 4, 5, 6];
     let table = [
@@ -120,7 +121,8 @@ fn overlap_is_checked_when_a_membership_is_made() {
 fn uniform_memberships_are_majorities() {
     for n in 1_u64..=12 {
         let members = (1..=n).map(|s| member(s, 0)).collect();
-        let membership = Membership::uniform(MembershipEpoch::new(1), members).expect("a majority overlaps");
+        let membership =
+            Membership::with_default_quorums(MembershipEpoch::new(1), members).expect("a majority overlaps");
         let QuorumSet::AtLeast { min_count: write, .. } = membership.write_quorum() else {
             panic!("one term")
         };
@@ -132,7 +134,7 @@ fn uniform_memberships_are_majorities() {
 
 #[test]
 fn full_and_tail_segments() {
-    let members = (1..=6).map(|s| crate::Member { zone: crate::Zone::new(s as u8 % 3), ..member(s, 0) });
+    let members = (1..=6).map(|s| crate::GroupMember { zone: crate::Zone::new(s as u8 % 3), ..member(s, 0) });
     let membership =
         Membership::with_tail_segments(MembershipEpoch::new(1), members.collect()).expect("overlaps");
     assert_eq!(membership.write_quorum(), six_members(1).write_quorum(), "a commit has four copies");
@@ -140,7 +142,7 @@ fn full_and_tail_segments() {
     for (failed, is_full) in [(2, true), (5, false)] {
         let next =
             membership.with_replacement(SegmentId::new(failed), member(7, 50)).expect("it is replaced");
-        assert_eq!([failed, 7].map(|s| next.is_full(SegmentId::new(s))), [is_full; 2]);
+        assert_eq!([failed, 7].map(|s| next.is_full_segment(SegmentId::new(s))), [is_full; 2]);
     }
     assert!(membership.has_tail_segments() && !six_members(1).has_tail_segments());
 }
@@ -153,8 +155,12 @@ fn counting_a_joining_segment_would_make_reads_miss_writes() {
     let next = old.with_replacement(SegmentId::new(6), member(7, 100)).expect("one replacement");
     assert_eq!(next.epoch(), MembershipEpoch::new(2));
     let joiner = [SegmentId::new(7)];
-    assert_eq!(overlaps(next.read_quorum(), old.write_quorum(), &[]), Ok(false), "with G, DEG misses ABCF");
-    assert_eq!(overlaps(next.read_quorum(), old.write_quorum(), &joiner), Ok(true));
+    assert_eq!(
+        quorums_always_intersect(next.read_quorum(), old.write_quorum(), &[]),
+        Ok(false),
+        "with G, DEG misses ABCF"
+    );
+    assert_eq!(quorums_always_intersect(next.read_quorum(), old.write_quorum(), &joiner), Ok(true));
     // Writes must reach a quorum of both outcomes, for each of the 128 subsets.
     for subset in 0_u32..128 {
         let (common, f, g) = ((subset & 0b11111).count_ones(), subset >> 5 & 1, subset >> 6 & 1);
@@ -169,7 +175,7 @@ fn replacements_can_nest_and_complete_or_revert() {
     let one = old.with_replacement(SegmentId::new(6), member(7, 100)).expect("F by G");
     let two = one.with_replacement(SegmentId::new(5), member(8, 100)).expect("E by H, nested");
     assert_eq!(two.quorum_alternatives().len(), 4, "a four-way and");
-    assert_eq!(overlaps(two.read_quorum(), two.write_quorum(), &[]), Ok(true));
+    assert_eq!(quorums_always_intersect(two.read_quorum(), two.write_quorum(), &[]), Ok(true));
     assert!(overlaps_brute_force(two.read_quorum(), two.write_quorum(), 8));
     assert!(overlaps_brute_force(two.write_quorum(), two.write_quorum(), 8));
     let three = two.with_replacement(SegmentId::new(4), member(9, 100)).expect("and a third");
@@ -247,10 +253,10 @@ fn pages_map_to_groups() {
     for (number, group) in [(0, 0), (99, 0), (100, 1), (12_345, 123)] {
         let pg = geometry.pg_of(page(number));
         assert_eq!(pg.get(), group);
-        assert!(geometry.pages_of(pg).contains(&number));
+        assert!(geometry.page_range_of_group(pg).contains(&number));
     }
-    assert!(geometry.pages_of(redoubt_page::PgId::new(u32::MAX)).end <= 1 << 48);
+    assert!(geometry.page_range_of_group(redoubt_page::PgId::new(u32::MAX)).end <= 1 << 48);
     let huge = VolumeGeometry::new(u64::MAX).expect("one group for everything");
-    assert_eq!(huge.pages_of(redoubt_page::PgId::new(0)), 0..1 << 48);
-    assert!(huge.pages_of(redoubt_page::PgId::new(7)).is_empty());
+    assert_eq!(huge.page_range_of_group(redoubt_page::PgId::new(0)), 0..1 << 48);
+    assert!(huge.page_range_of_group(redoubt_page::PgId::new(7)).is_empty());
 }

@@ -12,7 +12,7 @@ use crate::geometry::Membership;
 use crate::history::{TruncatedRange, TruncationHistory};
 use crate::ids::{RequestId, SegmentId};
 use crate::message::{Address, SealReport};
-use crate::recovery_decision::{DecisionError, GroupReports, RecoveryDecision, decide_recovery};
+use crate::recovery_decision::{DecisionError, GroupSealReports, RecoveryDecision, decide_recovery};
 
 const EPOCH: VolumeEpoch = VolumeEpoch::new(9);
 const ALLOCATION_LIMIT: u64 = 100;
@@ -28,7 +28,7 @@ fn history(epoch: u64, ranges: &[(u64, u64, u64)]) -> Arc<TruncationHistory> {
 }
 
 /// Runs of records, each as (previous LSN in the volume, first, last).
-type Runs<'a> = &'a [(u64, u64, u64)];
+type LsnRuns<'a> = &'a [(u64, u64, u64)];
 
 /// Builds the report of a segment that has these runs (previous LSN in the volume, first, last) above a persisted VDL.
 fn seal_report(
@@ -47,23 +47,23 @@ fn seal_report(
         request: RequestId::new(1),
         volume_epoch: EPOCH,
         membership: six_members((segment - 1) / 6 * 6 + 1),
-        has_joined: true,
+        has_caught_up_once: true,
         is_undamaged: true,
         history: history(1, &[]),
         scl: chain.last().map_or(lsn(base), |r| r.last),
         persisted_vdl: lsn(persisted_vdl),
         read_floor: lsn(0),
-        chain_base: lsn(base),
-        chain,
+        chain_base_lsn: lsn(base),
+        contiguous_runs: chain,
         cpls: cpls.iter().map(|c| lsn(*c)).collect(),
     }
 }
 
-fn group_reports(pg: u64, reports: Vec<SealReport>) -> GroupReports {
-    GroupReports { membership: six_members(pg * 6 + 1), reports }
+fn group_reports(pg: u64, reports: Vec<SealReport>) -> GroupSealReports {
+    GroupSealReports { membership: six_members(pg * 6 + 1), reports }
 }
 
-fn expect_decision(groups: &[GroupReports]) -> RecoveryDecision {
+fn expect_decision(groups: &[GroupSealReports]) -> RecoveryDecision {
     decide_recovery(EPOCH, ALLOCATION_LIMIT, groups).expect("enough is known")
 }
 
@@ -82,7 +82,7 @@ fn decide_for_one_group(reports: &[(u64, u64, u64)]) -> RecoveryDecision {
 #[test]
 fn the_highest_scl_of_a_group_counts() {
     // Each case has the reports, then the expected VCL and VDL.
-    let table: [(Runs<'_>, u64, u64); 5] = [
+    let table: [(LsnRuns<'_>, u64, u64); 5] = [
         (&[(0, 0, 0), (0, 0, 0), (0, 0, 0), (0, 0, 0)], 0, 0),
         (&[(0, 0, 10), (0, 0, 7), (0, 0, 0), (0, 0, 2)], 10, 9),
         (&[(3, 3, 10), (6, 6, 9), (0, 0, 4), (0, 0, 4)], 10, 9),
@@ -94,7 +94,7 @@ fn the_highest_scl_of_a_group_counts() {
     for (reports, vcl, vdl) in table {
         let decision = decide_for_one_group(reports);
         assert_eq!((decision.vcl, decision.vdl), (lsn(vcl), lsn(vdl)), "{reports:?}");
-        assert_eq!(decision.group_tails, [lsn(vdl)], "{reports:?}");
+        assert_eq!(decision.last_lsn_by_group, [lsn(vdl)], "{reports:?}");
         let expected =
             TruncatedRange { start_lsn: lsn(vdl), end_lsn: lsn(vdl + ALLOCATION_LIMIT), epoch: EPOCH };
         assert_eq!(decision.history.ranges(), [expected], "{reports:?}");
@@ -115,7 +115,7 @@ fn four_identical_reports(first: SealReport) -> Vec<SealReport> {
 fn the_volume_chain_is_walked_across_groups() {
     let one = seal_report(1, 0, 0, &[(0, 1, 2), (4, 5, 6), (8, 9, 9)], &[2, 6]);
     // Each case has the other group's records, then the expected VCL, VDL and tails.
-    type Row<'a> = (Runs<'a>, &'a [u64], u64, u64, [u64; 2]);
+    type Row<'a> = (LsnRuns<'a>, &'a [u64], u64, u64, [u64; 2]);
     let table: [Row<'_>; 4] = [
         (&[(2, 3, 4), (6, 7, 8)], &[8], 9, 8, [6, 8]),
         (&[(2, 3, 4), (6, 7, 7)], &[], 7, 6, [6, 4]),
@@ -129,7 +129,7 @@ fn the_volume_chain_is_walked_across_groups() {
             group_reports(1, four_identical_reports(other)),
         ]);
         assert_eq!((decision.vcl, decision.vdl), (lsn(vcl), lsn(vdl)), "{runs:?}");
-        assert_eq!(decision.group_tails, tails.map(lsn), "{runs:?}");
+        assert_eq!(decision.last_lsn_by_group, tails.map(lsn), "{runs:?}");
     }
 }
 
@@ -195,18 +195,21 @@ fn truncated_records_of_an_absent_segment_do_not_count() {
     let decision = expect_decision(&[group_reports(0, reports)]);
     assert_eq!((decision.vcl, decision.vdl), (lsn(51), lsn(5)));
     // The same applies if the absent segment has the most live records.
-    present.chain.truncate(0);
+    present.contiguous_runs.truncate(0);
     (present.scl, present.cpls) = (lsn(0), vec![]);
     let mut reports = four_identical_reports(present);
     reports.push(absent);
     let decision = expect_decision(&[group_reports(0, reports.clone())]);
-    assert_eq!((decision.vcl, decision.vdl, decision.group_tails), (lsn(5), lsn(5), vec![lsn(5)]));
+    assert_eq!((decision.vcl, decision.vdl, decision.last_lsn_by_group), (lsn(5), lsn(5), vec![lsn(5)]));
     // It also applies if the volume continues in another group, past the truncated consistency points.
     let mut other = seal_report(7, 0, 0, &[(5, 51, 51)], &[]);
     other.history = Arc::clone(&lived);
     let decision =
         expect_decision(&[group_reports(0, reports), group_reports(1, four_identical_reports(other))]);
-    assert_eq!((decision.vcl, decision.vdl, decision.group_tails), (lsn(51), lsn(5), vec![lsn(5), lsn(0)]));
+    assert_eq!(
+        (decision.vcl, decision.vdl, decision.last_lsn_by_group),
+        (lsn(51), lsn(5), vec![lsn(5), lsn(0)])
+    );
 }
 
 /// Each group has a newest truncation history. Of those histories, a recovery starts from the one with the lowest
@@ -219,7 +222,7 @@ fn the_history_of_an_incomplete_recovery_is_ignored() {
         first.iter_mut().for_each(|r| r.history = Arc::clone(&opened));
         first[1].history = Arc::clone(&unopened);
         (first[1].scl, first[1].cpls) = (lsn(12), vec![lsn(12)]);
-        first[1].chain[0].last = lsn(12);
+        first[1].contiguous_runs[0].last = lsn(12);
         let mut second = four_identical_reports(seal_report(7, 0, 0, &[], &[]));
         second.iter_mut().for_each(|r| r.history = Arc::clone(in_second));
         // An empty last group is ignored, because writers may have opened the volume without it.
@@ -252,10 +255,10 @@ fn insufficient_reports_give_no_decision() {
         (|_| {}, 0, Ok(3)),
         (|r| r.is_undamaged = false, 1, Ok(3)),
         (|r| r.is_undamaged = false, 2, few.clone()),
-        (|r| r.has_joined = false, 2, few),
+        (|r| r.has_caught_up_once = false, 2, few),
         (|r| r.volume_epoch = VolumeEpoch::new(8), 1, contradiction.clone()),
         (|r| r.from.pg = PgId::new(1), 1, contradiction.clone()),
-        (|r| r.chain_base = lsn(1), 4, contradiction.clone()),
+        (|r| r.chain_base_lsn = lsn(1), 4, contradiction.clone()),
         (|r| r.scl = lsn(4), 4, contradiction.clone()),
         (|r| r.cpls = vec![lsn(7)], 4, contradiction),
     ];
@@ -306,6 +309,6 @@ fn a_newer_membership_requires_a_restart() {
     assert_eq!(decision, Err(DecisionError::NewerMembership(PgId::new(0))));
     // Once the recovery has the new membership, it needs a read quorum of either outcome, not counting the joining
     // segment.
-    let known = GroupReports { membership: next, reports };
+    let known = GroupSealReports { membership: next, reports };
     assert!(decide_recovery(EPOCH, ALLOCATION_LIMIT, &[known]).is_ok());
 }

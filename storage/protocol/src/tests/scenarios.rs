@@ -45,7 +45,7 @@ fn run_until_idle(world: &mut World, nodes: &[usize]) {
         world.deliver(at, false);
         for node in (0..world.nodes.len()).filter(|n| is_reachable(Participant::Segment(*n), nodes)) {
             world.flush(node, 100);
-            world.flush_control(node);
+            world.flush_control_state(node);
             world.serve_requests(node);
         }
     }
@@ -69,14 +69,14 @@ fn send_and_deliver(world: &mut World, writer: usize, nodes: &[usize]) {
     }
 }
 
-fn flush(world: &mut World, nodes: &[usize]) {
+fn flush_nodes(world: &mut World, nodes: &[usize]) {
     nodes.iter().for_each(|n| world.flush(*n, 100));
 }
 
 /// Starts a recovery that reaches only these nodes of group 1, and lets it decide.
 fn run_partial_recovery(world: &mut World, nodes: &[usize]) {
     world.start_recovery();
-    world.blocked_links.clear();
+    world.blocked_network_links.clear();
     run_until_idle(world, nodes);
     tick_recoveries(world);
 }
@@ -84,7 +84,7 @@ fn run_partial_recovery(world: &mut World, nodes: &[usize]) {
 fn tick_recoveries(world: &mut World) {
     for at in 0..world.recoveries.len() {
         world.recoveries[at].core.on_tick();
-        world.drain_recovery(at);
+        world.send_recovery_output(at);
     }
 }
 
@@ -96,7 +96,7 @@ fn heal_and_converge(world: &mut World) {
         let writer = world.writers.len() - 1;
         world.writers[writer].core.on_tick();
         for node in 0..world.nodes.len() {
-            world.gossip(node);
+            world.request_missing_from_peer(node);
             world.send_from_writer(writer, node);
         }
     }
@@ -112,16 +112,16 @@ fn heal_and_converge(world: &mut World) {
 fn flush_completes_after_seal(bug: InjectedBug) {
     let mut world = world(bug);
     append_and_deliver(&mut world, 0, &[NODE_A, NODE_D, NODE_E, NODE_F]);
-    flush(&mut world, &[NODE_D, NODE_E, NODE_F]);
+    flush_nodes(&mut world, &[NODE_D, NODE_E, NODE_F]);
     world.start_recovery();
-    world.blocked_links.clear();
+    world.blocked_network_links.clear();
     for node in [NODE_A, NODE_B, NODE_C] {
         let seal = |m: &(Participant, Participant, Message)| {
             m.1 == Participant::Segment(node) && m.0 == Participant::Recovery(0)
         };
         let at = world.messages_in_flight.iter().position(seal).expect("a seal is under way");
         world.deliver(at, false);
-        world.flush_control(node);
+        world.flush_control_state(node);
     }
     run_until_idle(&mut world, &[NODE_B, NODE_C]);
     let report = |m: &(Participant, Participant, Message)| {
@@ -130,24 +130,24 @@ fn flush_completes_after_seal(bug: InjectedBug) {
     let at = world.messages_in_flight.iter().position(report).expect("A has reported");
     world.deliver(at, false);
     tick_recoveries(&mut world);
-    flush(&mut world, &[NODE_A]);
+    flush_nodes(&mut world, &[NODE_A]);
     run_until_idle(&mut world, &[NODE_A, NODE_B, NODE_C, NODE_D, NODE_E, NODE_F]);
     heal_and_converge(&mut world);
 }
 
 /// Scenario: segments A, B and C have promised to reject the old writer's epoch. A restarts, and then the old writer
 /// reaches A, D, E and F.
-fn promise_survives_restart(bug: InjectedBug) {
+fn epoch_fence_survives_restart(bug: InjectedBug) {
     let mut world = world(bug);
     append_and_deliver(&mut world, 0, &[NODE_D, NODE_E, NODE_F]);
-    flush(&mut world, &[NODE_D, NODE_E, NODE_F]);
+    flush_nodes(&mut world, &[NODE_D, NODE_E, NODE_F]);
     run_partial_recovery(&mut world, &[NODE_A, NODE_B, NODE_C]);
     world.kill(NODE_A);
     world.restart(NODE_A);
     // The writer reconnects, queries A's positions, and sends the records that A lacks.
     for _ in 0..3 {
         send_and_deliver(&mut world, 0, &[NODE_A]);
-        flush(&mut world, &[NODE_A]);
+        flush_nodes(&mut world, &[NODE_A]);
         let answer = |m: &(Participant, Participant, Message)| {
             m.0 == Participant::Segment(NODE_A) && m.1 == Participant::Writer(0)
         };
@@ -165,16 +165,16 @@ fn promise_survives_restart(bug: InjectedBug) {
 fn report_is_taken_after_promise(bug: InjectedBug) {
     let mut world = world(bug);
     append_and_deliver(&mut world, 0, &[NODE_A, NODE_D, NODE_E, NODE_F]);
-    flush(&mut world, &[NODE_D, NODE_E, NODE_F]);
+    flush_nodes(&mut world, &[NODE_D, NODE_E, NODE_F]);
     world.start_recovery();
-    world.blocked_links.clear();
+    world.blocked_network_links.clear();
     let seal = |m: &(Participant, Participant, Message)| {
         m.1 == Participant::Segment(NODE_A) && m.0 == Participant::Recovery(0)
     };
     let at = world.messages_in_flight.iter().position(seal).expect("a seal is under way");
     world.deliver(at, false);
-    flush(&mut world, &[NODE_A]);
-    world.flush_control(NODE_A);
+    flush_nodes(&mut world, &[NODE_A]);
+    world.flush_control_state(NODE_A);
     run_until_idle(&mut world, &[NODE_A, NODE_B, NODE_C]);
     tick_recoveries(&mut world);
     run_until_idle(&mut world, &[NODE_A, NODE_B, NODE_C, NODE_D, NODE_E, NODE_F]);
@@ -186,7 +186,7 @@ fn report_is_taken_after_promise(bug: InjectedBug) {
 fn late_gossip_restores_no_truncated_record(bug: InjectedBug) {
     let mut world = world(bug);
     append_and_deliver(&mut world, 0, &[NODE_A]);
-    flush(&mut world, &[NODE_A]);
+    flush_nodes(&mut world, &[NODE_A]);
     let question = world.nodes[NODE_B].core.as_ref().and_then(|c| c.gap_request(world.nodes[NODE_A].address));
     let question = question.expect("B may ask");
     world.with_node(NODE_A, |core| {
@@ -204,7 +204,7 @@ fn late_gossip_restores_no_truncated_record(bug: InjectedBug) {
     assert_eq!(*world.recoveries[0].core.state(), RecoveryState::Open);
     world.messages_in_flight.insert(0, late);
     world.deliver(0, false);
-    flush(&mut world, &[NODE_B]);
+    flush_nodes(&mut world, &[NODE_B]);
     world.append_to_pages(1, &[PageId::new(SEGMENT_PAGES)]);
     heal_and_converge(&mut world);
 }
@@ -214,7 +214,7 @@ fn late_gossip_restores_no_truncated_record(bug: InjectedBug) {
 fn joining_segment_counts_after_catch_up(bug: InjectedBug) {
     let mut world = world(bug);
     append_and_deliver(&mut world, 0, &[NODE_A, NODE_B, NODE_C, NODE_F]);
-    flush(&mut world, &[NODE_A, NODE_B, NODE_C, NODE_F]);
+    flush_nodes(&mut world, &[NODE_A, NODE_B, NODE_C, NODE_F]);
     run_until_idle(&mut world, &[NODE_A, NODE_B, NODE_C, NODE_F]);
     let mut machine = world.begin_replacement(0, PgId::new(1), SegmentId::new(1 + NODE_F as u64));
     advance_replacement(&mut world, &mut machine);
@@ -229,11 +229,11 @@ fn joining_segment_counts_after_catch_up(bug: InjectedBug) {
 fn record_written_during_replacement(bug: InjectedBug) {
     let mut world = world(bug);
     append_and_deliver(&mut world, 0, &[NODE_A, NODE_B, NODE_C, NODE_D, NODE_E, NODE_F]);
-    flush(&mut world, &[NODE_A, NODE_B, NODE_C, NODE_D, NODE_E, NODE_F]);
+    flush_nodes(&mut world, &[NODE_A, NODE_B, NODE_C, NODE_D, NODE_E, NODE_F]);
     run_until_idle(&mut world, &[NODE_A, NODE_B, NODE_C, NODE_D, NODE_E, NODE_F]);
     let mut machine = world.begin_replacement(0, PgId::new(1), SegmentId::new(1 + NODE_F as u64));
     append_and_deliver(&mut world, 0, &[NODE_A, NODE_B, NODE_C, NODE_F]);
-    flush(&mut world, &[NODE_A, NODE_B, NODE_C, NODE_F]);
+    flush_nodes(&mut world, &[NODE_A, NODE_B, NODE_C, NODE_F]);
     run_until_idle(&mut world, &[NODE_A, NODE_B, NODE_C, NODE_F]);
     assert_eq!(advance_replacement(&mut world, &mut machine), ReplacementState::WaitingForQuorum);
     let g = world.nodes.len() - 1;
@@ -245,12 +245,12 @@ fn record_written_during_replacement(bug: InjectedBug) {
         world.messages_in_flight.retain(|(_, to, m)| {
             !matches!((to, m), (Participant::Segment(at), Message::Append(_)) if [NODE_D, NODE_E, g].contains(at))
         });
-        world.gossip(g);
+        world.request_missing_from_peer(g);
         world.messages_in_flight.retain(|(_, to, _)| is_reachable(*to, &[NODE_D, NODE_E, g]));
         run_until_idle(&mut world, &[NODE_D, NODE_E, g]);
         world.writers[0].core.on_tick();
     }
-    let joined = world.nodes[g].core.as_ref().is_some_and(|core| core.control_state().has_joined);
+    let joined = world.nodes[g].core.as_ref().is_some_and(|core| core.control_state().has_caught_up_once);
     assert!(joined, "it did not get to its join point");
     world.messages_in_flight.clear();
     run_partial_recovery(&mut world, &[NODE_D, NODE_E, g]);
@@ -261,7 +261,7 @@ fn record_written_during_replacement(bug: InjectedBug) {
 fn advance_replacement(world: &mut World, machine: &mut ReplacementCore) -> ReplacementState {
     loop {
         let step = machine.next_step(&mut world.writers[0].core).expect("quorums overlap");
-        let is_over = world.execute_step(0, machine, step.clone());
+        let is_over = world.execute_replacement_step(0, machine, step.clone());
         if is_over || matches!(step, ReplacementState::WaitingForQuorum | ReplacementState::CatchingUp) {
             return step;
         }
@@ -281,12 +281,12 @@ fn wipe_segment_while_two_lag(is_filled: bool) {
     }
     for _ in 0..3 {
         append_and_deliver(&mut world, 0, &up);
-        flush(&mut world, &up);
+        flush_nodes(&mut world, &up);
         run_until_idle(&mut world, &up);
     }
     // The next batch carries the VDL to the segments, which then have records to coalesce into images.
     append_and_deliver(&mut world, 0, &up);
-    flush(&mut world, &up);
+    flush_nodes(&mut world, &up);
     run_until_idle(&mut world, &up);
     let acknowledged = world.writers[0].core.vdl();
     up.iter().for_each(|n| world.coalesce_log(*n));
@@ -307,11 +307,11 @@ fn wipe_segment_while_two_lag(is_filled: bool) {
                     (Participant::Segment(NODE_E | NODE_F), Message::Append(_) | Message::GapFill(_))
                 )
             });
-            world.gossip(g);
+            world.request_missing_from_peer(g);
             run_until_idle(&mut world, &[NODE_B, NODE_C, NODE_D, NODE_E, NODE_F, g]);
             world.writers[0].core.on_tick();
         }
-        assert!(world.page_transfers > 0, "the peers' logs do not reach back");
+        assert!(world.page_transfer_count > 0, "the peers' logs do not reach back");
         let step = advance_replacement(&mut world, &mut machine);
         assert_eq!(
             step,
@@ -333,7 +333,7 @@ fn wipe_segment_while_two_lag(is_filled: bool) {
 fn three_acks_are_not_a_write_quorum(bug: InjectedBug) {
     let mut world = world(bug);
     append_and_deliver(&mut world, 0, &[NODE_D, NODE_E, NODE_F]);
-    flush(&mut world, &[NODE_D, NODE_E, NODE_F]);
+    flush_nodes(&mut world, &[NODE_D, NODE_E, NODE_F]);
     run_until_idle(&mut world, &[NODE_D, NODE_E, NODE_F]);
     run_partial_recovery(&mut world, &[NODE_A, NODE_B, NODE_C]);
     heal_and_converge(&mut world);
@@ -347,7 +347,10 @@ fn check_scenario_detects_bug(bug: InjectedBug, script: fn(InjectedBug)) {
 
 #[test]
 fn a_read_quorum_of_acknowledgements_is_too_few() {
-    check_scenario_detects_bug(InjectedBug::AckAtReadQuorum, three_acks_are_not_a_write_quorum);
+    check_scenario_detects_bug(
+        InjectedBug::ReadQuorumTreatedAsWriteQuorum,
+        three_acks_are_not_a_write_quorum,
+    );
 }
 
 #[test]
@@ -357,7 +360,7 @@ fn flushes_after_a_seal_do_not_count() {
 
 #[test]
 fn promises_survive_restarts() {
-    check_scenario_detects_bug(InjectedBug::EpochNotPersisted, promise_survives_restart);
+    check_scenario_detects_bug(InjectedBug::EpochNotPersisted, epoch_fence_survives_restart);
 }
 
 #[test]

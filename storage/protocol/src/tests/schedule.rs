@@ -25,9 +25,9 @@ struct StepWeights {
     start_recovery: usize,
     kill_writer: usize,
     read: usize,
-    change_partitions: usize,
+    change_network_partitions: usize,
     checkpoint: usize,
-    fail_log: usize,
+    fail_log_flush: usize,
     change_membership: usize,
     kill_and_restart_node: usize,
     delay_message: usize,
@@ -52,9 +52,9 @@ impl StepWeights {
             start_recovery: between(0, 3),
             kill_writer: between(0, 1),
             read: between(0, 12),
-            change_partitions: between(0, 10),
+            change_network_partitions: between(0, 10),
             checkpoint: between(0, 5),
-            fail_log: between(0, 1),
+            fail_log_flush: between(0, 1),
             change_membership: between(0, 24),
             kill_and_restart_node: between(0, 8),
             delay_message: between(0, 30),
@@ -78,9 +78,9 @@ impl StepWeights {
             self.start_recovery,
             self.kill_writer,
             self.read,
-            self.change_partitions,
+            self.change_network_partitions,
             self.checkpoint,
-            self.fail_log,
+            self.fail_log_flush,
             self.change_membership,
             self.kill_and_restart_node,
             self.delay_message,
@@ -131,22 +131,22 @@ fn step(world: &mut World, weights: &StepWeights) {
             world.flush(node, count);
             world.serve_requests(node);
         }
-        4 => world.flush_control(node),
+        4 => world.flush_control_state(node),
         5 if alive => world.append(writer),
         6 => (0..world.nodes.len()).for_each(|n| world.send_from_writer(writer, n)),
         7 => tick(world),
         8 => {
-            world.gossip(node);
+            world.request_missing_from_peer(node);
             world.serve_requests(node);
         }
         9 => world.kill(node),
         10 => world.restart(node),
         11 => start_recovery(world),
         12 => kill_writer_or_recovery(world, writer),
-        13 if alive => world.read(writer, node),
-        14 => world.change_partitions(writer, node),
+        13 if alive => world.read_page_from_node(writer, node),
+        14 => world.change_network_partitions(writer, node),
         15 => world.checkpoint(node),
-        16 if world.rng.percent_chance(10) => world.fail_log(node),
+        16 if world.rng.percent_chance(10) => world.fail_log_flush(node),
         17 => world.change_membership(),
         18 => {
             world.kill(node);
@@ -172,7 +172,7 @@ fn tick(world: &mut World) {
     for at in 0..world.recoveries.len() {
         if world.recoveries[at].is_alive {
             world.recoveries[at].core.on_tick();
-            world.drain_recovery(at);
+            world.send_recovery_output(at);
         }
     }
     for at in 0..world.nodes.len() {
@@ -184,7 +184,7 @@ fn tick(world: &mut World) {
         if vdl > writer.core.read_floor() {
             writer.core.set_read_floor(vdl);
         }
-        writer.core.announce_positions();
+        writer.core.announce_lsns();
     }
 }
 
@@ -227,7 +227,7 @@ fn kill_writer_or_recovery(world: &mut World, writer: usize) {
 /// Stops all faults. A recovery must then complete, the new writer's records must be acknowledged, and all segments
 /// must converge.
 fn heal_all_faults(world: &mut World) {
-    world.blocked_links.clear();
+    world.blocked_network_links.clear();
     let late = core::mem::take(&mut world.delayed_messages);
     world.messages_in_flight.extend(late);
     for writer in &mut world.writers {
@@ -240,7 +240,7 @@ fn heal_all_faults(world: &mut World) {
         world.restart(at);
     }
     world.start_recovery();
-    world.blocked_links.clear();
+    world.blocked_network_links.clear();
     let last = world.recoveries.len() - 1;
     for round in 0.. {
         assert!(round < 300, "recovery does not finish: {:#?}", world.recoveries[last].core);
@@ -265,7 +265,7 @@ fn fault_free_round(world: &mut World, writer: Option<usize>) {
         for _ in 0..4 {
             writer.into_iter().for_each(|w| world.send_from_writer(w, node));
         }
-        world.gossip(node);
+        world.request_missing_from_peer(node);
     }
     let mut delivered = 0;
     while !world.messages_in_flight.is_empty() {
@@ -274,7 +274,7 @@ fn fault_free_round(world: &mut World, writer: Option<usize>) {
         world.deliver(0, false);
         for node in 0..world.nodes.len() {
             world.flush(node, 100);
-            world.flush_control(node);
+            world.flush_control_state(node);
             world.serve_requests(node);
         }
     }
@@ -284,7 +284,7 @@ fn fault_free_round(world: &mut World, writer: Option<usize>) {
     for at in 0..world.recoveries.len() {
         if world.recoveries[at].is_alive {
             world.recoveries[at].core.on_tick();
-            world.drain_recovery(at);
+            world.send_recovery_output(at);
         }
     }
 }
@@ -319,7 +319,7 @@ fn run(seed: u64, bug: InjectedBug, per_node_checks: bool, steps: usize) -> Outc
         completed_recoveries: world.writers.len(),
         served_reads: world.ground_truth.served_read_count,
         membership_changes: world.membership_change_count,
-        page_transfers: world.page_transfers,
+        page_transfers: world.page_transfer_count,
     }
 }
 
@@ -378,12 +378,12 @@ fn first_detecting_seed(bug: InjectedBug, per_node_checks: bool, limit: u64) -> 
 #[test]
 fn injected_bugs_are_detected() {
     let table = [
-        (InjectedBug::AckAtReadQuorum, false),
-        (InjectedBug::SclOverGaps, false),
+        (InjectedBug::ReadQuorumTreatedAsWriteQuorum, false),
+        (InjectedBug::SclSkipsGaps, false),
         (InjectedBug::AckBeforeFlush, false),
         (InjectedBug::RecoveryUsesLowestScl, false),
-        (InjectedBug::HistoryMerged, false),
-        (InjectedBug::HistoryDropped, false),
+        (InjectedBug::TruncationHistoriesMerged, false),
+        (InjectedBug::EarlierTruncationsDropped, false),
         (InjectedBug::TruncateOnlySeenLsns, false),
         (InjectedBug::LaggingSegmentServesReads, false),
         (InjectedBug::VdlIgnoresCpl, false),

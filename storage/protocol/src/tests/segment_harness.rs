@@ -12,7 +12,7 @@ use crate::geometry::Membership;
 use crate::history::TruncationHistory;
 use crate::ids::{ControlToken, PersistToken, RequestId, SegmentId, SenderId, VolumeId};
 use crate::message::*;
-use crate::segment::{RestorePoint, SegmentCore, SegmentOutput};
+use crate::segment::{SegmentCore, SegmentOutput, SegmentStartLsns};
 
 pub(super) const WRITER: SenderId = SenderId::new(1);
 pub(super) const OTHER_SENDER: SenderId = SenderId::new(2);
@@ -41,7 +41,7 @@ pub(super) fn create_request(volume_epoch: u64, membership: Arc<Membership>) -> 
 /// A new segment under volume epoch 3.
 pub(super) fn segment() -> SegmentCore {
     let control = ControlState::for_new_segment(&create_request(3, six_members(1))).expect("a member");
-    SegmentCore::restore(control, RestorePoint::default())
+    SegmentCore::restore(control, SegmentStartLsns::default())
 }
 
 pub(super) fn append_message(volume: u64, vdl: u64, batch: Option<RecordBatch>) -> Append {
@@ -78,19 +78,27 @@ pub(super) fn describe_outputs(core: &mut SegmentCore) -> String {
             }
             SegmentOutput::PersistControl { token, .. } => write!(words, "{separator}control {token}"),
             SegmentOutput::DiscardRecords { token } => write!(words, "{separator}discard {token}"),
-            SegmentOutput::HistoryInstalled { scl, .. } => write!(words, "{separator}history, SCL {scl}"),
+            SegmentOutput::TruncationHistoryInstalled { scl, .. } => {
+                write!(words, "{separator}history, SCL {scl}")
+            }
             SegmentOutput::ServePage { reply_to, .. } => write!(words, "{separator}page@{reply_to}"),
             SegmentOutput::ServeRecords { reply_to: to, after_lsn, upto_lsn, .. } => {
                 write!(words, "{separator}records@{to} {after_lsn}..{upto_lsn}")
             }
             SegmentOutput::ServeImages { reply_to: to, response } => {
-                let Images { read_point, pg_tail, changed_after, first_page, .. } = response;
+                let Images {
+                    read_point,
+                    last_group_record_lsn: pg_tail,
+                    changed_after_lsn: changed_after,
+                    first_page,
+                    ..
+                } = response;
                 write!(
                     words,
                     "{separator}images@{to} {changed_after}..{pg_tail} at {read_point} from {first_page}"
                 )
             }
-            SegmentOutput::StageImages { is_first, images, .. } => {
+            SegmentOutput::StageImages { is_first_of_transfer: is_first, images, .. } => {
                 let bytes: usize = images.iter().map(crate::StoredPage::len_bytes).sum();
                 write!(words, "{separator}stage {}{bytes}", if is_first { "anew " } else { "" })
             }
@@ -132,7 +140,7 @@ fn message_details(message: &Message) -> String {
         Message::MembershipWritten(m) => alloc::format!("{}", m.membership_epoch),
         Message::Status(m) => alloc::format!("{}", m.scl),
         Message::ImageRequest(m) => {
-            alloc::format!("{}..{} at {}", m.changed_after, m.first_page, m.read_point)
+            alloc::format!("{}..{} at {}", m.changed_after_lsn, m.first_page, m.read_point)
         }
         _ => String::new(),
     }

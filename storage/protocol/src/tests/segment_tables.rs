@@ -13,7 +13,7 @@ use crate::history::TruncationHistory;
 use crate::ids::{PersistToken, SegmentId};
 use crate::message::*;
 use crate::rejection::RejectReason;
-use crate::segment::{RestorePoint, SegmentCore, SegmentOutput};
+use crate::segment::{SegmentCore, SegmentOutput, SegmentStartLsns};
 
 #[test]
 fn an_acknowledgement_follows_the_flush() {
@@ -97,10 +97,10 @@ fn positions_without_records_are_persisted_only_if_new() {
     describe_outputs(&mut core);
     core.on_append(WRITER, append_message(3, 5, None));
     assert_outputs(&mut core, "log 2: VDL 5");
-    assert_eq!(core.coalesce_limit(), Lsn::ZERO);
+    assert_eq!(core.max_coalescible_lsn(), Lsn::ZERO);
     complete_flush(&mut core, 2);
     assert_outputs(&mut core, "ack@1 5");
-    assert_eq!(core.coalesce_limit(), lsn(5));
+    assert_eq!(core.max_coalescible_lsn(), lsn(5));
     core.on_append(WRITER, append_message(3, 5, None));
     assert_outputs(&mut core, "ack@1 5");
 }
@@ -156,8 +156,8 @@ fn reports_list_the_chain_above_the_persisted_vdl() {
         }
     }
     let report = report.expect("a report");
-    assert_eq!((report.scl, report.persisted_vdl, report.chain_base), (lsn(9), lsn(3), lsn(3)));
-    let runs: Vec<_> = report.chain.iter().map(|r| (r.prev_volume_lsn, r.first, r.last)).collect();
+    assert_eq!((report.scl, report.persisted_vdl, report.chain_base_lsn), (lsn(9), lsn(3), lsn(3)));
+    let runs: Vec<_> = report.contiguous_runs.iter().map(|r| (r.prev_volume_lsn, r.first, r.last)).collect();
     assert_eq!(runs, [(lsn(3), lsn(4), lsn(9))]);
     assert_eq!(report.cpls, [lsn(5), lsn(9)]);
 }
@@ -220,14 +220,14 @@ fn the_vdl_is_persisted_even_without_space_for_its_records() {
     complete_flush(&mut core, 1);
     core.on_append(WRITER, append_message(3, 5, Some(consecutive_batch(5, 6, 9))));
     assert_outputs(&mut core, "log 1: 1..5, ack@1 5, log 2: 6..9");
-    assert_eq!(core.coalesce_limit(), lsn(0));
-    core.persist_received_positions();
-    core.persist_received_positions();
+    assert_eq!(core.max_coalescible_lsn(), lsn(0));
+    core.persist_vdl_and_read_floor();
+    core.persist_vdl_and_read_floor();
     assert_outputs(&mut core, "log 3: VDL 5");
-    core.on_positions_persisted(PersistToken::new(3));
+    core.on_vdl_and_read_floor_persisted(PersistToken::new(3));
     assert_outputs(&mut core, "ack@1 5");
-    assert_eq!(core.coalesce_limit(), lsn(5));
-    core.persist_received_positions();
+    assert_eq!(core.max_coalescible_lsn(), lsn(5));
+    core.persist_vdl_and_read_floor();
     assert_outputs(&mut core, "");
     // A recovery sends positions with its copies, under its promised epoch.
     seal(&mut core, 4);
@@ -236,15 +236,15 @@ fn the_vdl_is_persisted_even_without_space_for_its_records() {
     let fill = GapFill {
         to: address(),
         epochs: Epochs { volume: epoch(4), membership: MembershipEpoch::new(1) },
-        source: FillSource::Recovery,
+        source: GapFillSender::Recovery,
         vdl: lsn(8),
         pg_tail: lsn(7),
         batch: consecutive_batch(5, 6, 9),
     };
     core.on_message(OTHER_SENDER, Message::GapFill(fill.clone()));
-    core.persist_received_positions();
+    core.persist_vdl_and_read_floor();
     assert_outputs(&mut core, "log 4: 6..9, log 5: VDL 8");
-    core.on_positions_persisted(PersistToken::new(5));
+    core.on_vdl_and_read_floor_persisted(PersistToken::new(5));
     assert_eq!((core.persisted_positions().vdl, core.persisted_positions().pg_tail), (lsn(8), lsn(7)));
     describe_outputs(&mut core);
     core.on_message(OTHER_SENDER, Message::GapFill(GapFill { pg_tail: lsn(9), ..fill }));
@@ -266,10 +266,10 @@ fn records_copied_by_a_recovery_need_only_the_sealed_epoch() {
         batch: consecutive_batch(0, 1, 3),
     };
     let table = [
-        (3, FillSource::Recovery, "no@2 Fenced { current: VolumeEpoch(4) }"),
-        (5, FillSource::Recovery, "no@2 NeedHistory { installed: VolumeEpoch(3) }"),
-        (4, FillSource::Peer, "no@2 NeedHistory { installed: VolumeEpoch(3) }"),
-        (4, FillSource::Recovery, "log 1: 1..3"),
+        (3, GapFillSender::Recovery, "no@2 Fenced { current: VolumeEpoch(4) }"),
+        (5, GapFillSender::Recovery, "no@2 NeedHistory { installed: VolumeEpoch(3) }"),
+        (4, GapFillSender::Peer, "no@2 NeedHistory { installed: VolumeEpoch(3) }"),
+        (4, GapFillSender::Recovery, "log 1: 1..3"),
     ];
     for (volume, source, expected) in table {
         core.on_message(OTHER_SENDER, Message::GapFill(fill(volume, source)));
@@ -378,7 +378,7 @@ fn a_joining_segment_counts_once_it_has_caught_up() {
     let to = Address { segment: SegmentId::new(7), ..address() };
     let create = CreateSegment { to, ..create_request(3, Arc::new(next)) };
     let control = ControlState::for_new_segment(&create).expect("a member");
-    let mut core = SegmentCore::restore(control, RestorePoint::default());
+    let mut core = SegmentCore::restore(control, SegmentStartLsns::default());
     let send = |core: &mut SegmentCore, prev, first, last| {
         let epochs = Epochs { volume: epoch(3), membership: MembershipEpoch::new(2) };
         core.on_message(
@@ -388,13 +388,13 @@ fn a_joining_segment_counts_once_it_has_caught_up() {
     };
     send(&mut core, 0, 1, 4);
     complete_flush(&mut core, 1);
-    assert!(!core.status(REQUEST).has_joined);
+    assert!(!core.status(REQUEST).has_caught_up_once);
     send(&mut core, 4, 5, 5);
     complete_flush(&mut core, 2);
     assert_outputs(&mut core, "log 1: 1..4, ack@2 4, log 2: 5..5, ack@2 5, control 1");
-    assert!(!core.status(REQUEST).has_joined, "not before it is durable");
+    assert!(!core.status(REQUEST).has_caught_up_once, "not before it is durable");
     complete_control_flush(&mut core, 1);
-    assert!(core.status(REQUEST).has_joined);
+    assert!(core.status(REQUEST).has_caught_up_once);
 }
 
 #[test]
@@ -441,7 +441,7 @@ fn a_restart_recovers_all_durable_records() {
             log.push((batch, positions));
         }
         last.into_iter().for_each(|t| core.on_persisted(t));
-        let point = if rng.percent_chance(50) { core.restore_point() } else { RestorePoint::default() };
+        let point = if rng.percent_chance(50) { core.restore_point() } else { SegmentStartLsns::default() };
         let mut again = SegmentCore::restore(core.control_state().clone(), point);
         for (batch, positions) in &log {
             let batch = batch.as_ref().filter(|b| b.summary().last_lsn() > point.complete_lsn);

@@ -20,14 +20,16 @@ use crate::message::*;
 use crate::recovery_decision::DecisionError;
 use crate::rejection::RejectReason;
 use crate::replacement::ReplacementCore;
-use crate::segment::{LogPositions, RecordRequester, RestorePoint, SegmentCore, SegmentOutput};
+use crate::segment::{LogPositions, RecordRequester, SegmentCore, SegmentOutput, SegmentStartLsns};
 use crate::volume_recovery::{RecoveryCore, RecoveryState};
-use crate::writer::{GroupStart, MIN_UNACKED_BYTES, NewRecord, WriterCore, WriterEvent, WriterStart};
+use crate::writer::{
+    InitialGroupState, MIN_UNACKED_LIMIT_BYTES, NewRecord, WriterCore, WriterEvent, WriterStart,
+};
 
 pub(crate) const GROUP_COUNT: usize = 2;
 pub(crate) const SEGMENT_PAGES: u64 = 16;
 /// The LSN allocation limit. It is small, so that writers reach it.
-pub(crate) const ALLOCATION_LIMIT: u64 = 120;
+pub(crate) const LSN_ALLOCATION_LIMIT: u64 = 120;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Participant {
@@ -61,7 +63,7 @@ pub(crate) struct Disk {
     pub(crate) control: ControlState,
     pub(crate) log: Vec<(Option<RecordBatch>, LogPositions)>,
     /// The index checkpoint: the restore point from which the log must be read again.
-    pub(crate) checkpoint: RestorePoint,
+    pub(crate) checkpoint: SegmentStartLsns,
     /// The LSN up to which records are in page images, so that the log need not have them.
     pub(crate) coalesced_lsn: Lsn,
 }
@@ -75,7 +77,7 @@ pub(crate) struct Node {
     pub(crate) log_writes: VecDeque<(PersistToken, Option<RecordBatch>, LogPositions)>,
     pub(crate) control_writes: VecDeque<(crate::ids::ControlToken, ControlState)>,
     /// The commits of staged images that are not durable yet.
-    pub(crate) image_commits: VecDeque<(crate::ids::ControlToken, RestorePoint)>,
+    pub(crate) image_commits: VecDeque<(crate::ids::ControlToken, SegmentStartLsns)>,
     /// Accepted requests for records that have not been read from the log yet.
     pub(crate) requests_to_serve: VecDeque<SegmentOutput>,
     /// The lowest LSN as of which the node has sent pages. The node's page images must not advance beyond this LSN.
@@ -92,7 +94,7 @@ impl Node {
             disk: Disk {
                 control,
                 log: Vec::new(),
-                checkpoint: RestorePoint::default(),
+                checkpoint: SegmentStartLsns::default(),
                 coalesced_lsn: Lsn::ZERO,
             },
             core: None,
@@ -134,16 +136,16 @@ pub(crate) struct World {
     pub(crate) messages_in_flight: Vec<(Participant, Participant, Message)>,
     /// Messages that will arrive very late.
     pub(crate) delayed_messages: Vec<(Participant, Participant, Message)>,
-    pub(crate) blocked_links: BTreeSet<(Participant, Participant)>,
+    pub(crate) blocked_network_links: BTreeSet<(Participant, Participant)>,
     pub(crate) ground_truth: GroundTruth,
     /// The number of membership change steps started.
     pub(crate) membership_change_count: usize,
     /// For each group, the replacement in progress and its writer's epoch.
     pub(crate) replacements: [Option<(VolumeEpoch, ReplacementCore)>; GROUP_COUNT],
     /// How often a segment received page images instead of records.
-    pub(crate) page_transfers: usize,
+    pub(crate) page_transfer_count: usize,
     /// The percentage of mini-transactions that change only the last group.
-    last_group_percent: u64,
+    last_group_only_mtr_percent: u64,
     next_request: u64,
 }
 
@@ -163,12 +165,12 @@ impl World {
             epoch,
             messages_in_flight: Vec::new(),
             delayed_messages: Vec::new(),
-            blocked_links: BTreeSet::new(),
+            blocked_network_links: BTreeSet::new(),
             ground_truth: GroundTruth::new(per_node_checks),
             membership_change_count: 0,
             replacements: [None, None],
-            page_transfers: 0,
-            last_group_percent: 0,
+            page_transfer_count: 0,
+            last_group_only_mtr_percent: 0,
             next_request: 1,
         };
         for (pg, membership) in (0_u32..).zip(world.memberships.clone()) {
@@ -192,11 +194,11 @@ impl World {
             world.nodes[at].is_slow = world.rng.percent_chance(slow_percent);
             world.restart(at);
         }
-        world.last_group_percent = 20 * world.rng.random_below(5) as u64;
+        world.last_group_only_mtr_percent = 20 * world.rng.random_below(5) as u64;
         let groups = world
             .memberships
             .iter()
-            .map(|membership| GroupStart { membership: Arc::clone(membership), tail_lsn: Lsn::ZERO });
+            .map(|membership| InitialGroupState { membership: Arc::clone(membership), tail_lsn: Lsn::ZERO });
         let start = WriterStart {
             volume_epoch: epoch,
             geometry: VolumeGeometry::new(SEGMENT_PAGES).expect("a geometry"),
@@ -204,8 +206,8 @@ impl World {
             vdl: Lsn::ZERO,
             read_floor: Lsn::ZERO,
             groups: groups.collect(),
-            lsn_allocation_limit: ALLOCATION_LIMIT,
-            max_unacked_bytes: MIN_UNACKED_BYTES,
+            lsn_allocation_limit: LSN_ALLOCATION_LIMIT,
+            max_unacked_bytes: MIN_UNACKED_LIMIT_BYTES,
             max_straggler_bytes: 2_000,
         };
         world.ground_truth.on_volume_opened(&start);
@@ -224,7 +226,7 @@ impl World {
 
     pub(crate) fn start_recovery(&mut self) {
         self.epoch = self.epoch.next();
-        let mut core = RecoveryCore::start(self.epoch, ALLOCATION_LIMIT, self.memberships.clone());
+        let mut core = RecoveryCore::start(self.epoch, LSN_ALLOCATION_LIMIT, self.memberships.clone());
         core.inject_bug(self.injected_bug);
         self.recoveries.push(RecoveringWriter {
             core,
@@ -234,7 +236,7 @@ impl World {
         });
         let at = self.recoveries.len() - 1;
         self.partition_recovery(at);
-        self.drain_recovery(at);
+        self.send_recovery_output(at);
     }
 
     pub(crate) fn node_index(&self, address: Address) -> usize {
@@ -250,7 +252,7 @@ impl World {
     pub(crate) fn deliver(&mut self, at: usize, keep: bool) {
         let (from, to, message) =
             if keep { self.messages_in_flight[at].clone() } else { self.messages_in_flight.remove(at) };
-        if self.blocked_links.contains(&(from, to)) {
+        if self.blocked_network_links.contains(&(from, to)) {
             return;
         }
         let message = if self.rng.percent_chance(20) {
@@ -269,7 +271,7 @@ impl World {
             Participant::Recovery(at) => {
                 if self.recoveries[at].is_alive {
                     self.recoveries[at].core.on_message(&message);
-                    self.drain_recovery(at);
+                    self.send_recovery_output(at);
                 }
             }
         }
@@ -280,7 +282,10 @@ impl World {
             return;
         }
         let event = self.writers[at].core.on_message(message);
-        assert!(!matches!(event, WriterEvent::ImpossibleReport(_)), "a segment contradicts: {message:?}");
+        assert!(
+            !matches!(event, WriterEvent::ImpossibleSegmentReport(_)),
+            "a segment contradicts: {message:?}"
+        );
         if event == WriterEvent::VdlAdvanced {
             let core = &self.writers[at].core;
             self.ground_truth.on_acknowledged(core.volume_epoch(), core.vdl());
@@ -300,7 +305,7 @@ impl World {
                 SegmentOutput::PersistControl { token, control } => {
                     self.nodes[at].control_writes.push_back((token, control));
                 }
-                SegmentOutput::DiscardRecords { .. } | SegmentOutput::HistoryInstalled { .. } => {}
+                SegmentOutput::DiscardRecords { .. } | SegmentOutput::TruncationHistoryInstalled { .. } => {}
                 SegmentOutput::ServePage { reply_to: _, read } => {
                     self.ground_truth.check_served_read(&self.nodes[at], &read)
                 }
@@ -324,7 +329,7 @@ impl World {
         }
     }
 
-    pub(crate) fn drain_recovery(&mut self, at: usize) {
+    pub(crate) fn send_recovery_output(&mut self, at: usize) {
         while let Some((to, message)) = self.recoveries[at].core.poll_output() {
             let node = self.node_index(to);
             self.send(Participant::Recovery(at), Participant::Segment(node), message);
@@ -343,7 +348,7 @@ impl World {
         if opener.is_alive && *opener.core.state() == RecoveryState::Open {
             opener.is_alive = false;
             let geometry = VolumeGeometry::new(SEGMENT_PAGES).expect("a geometry");
-            let start = opener.core.writer_start(geometry, MIN_UNACKED_BYTES, 2_000);
+            let start = opener.core.writer_start(geometry, MIN_UNACKED_LIMIT_BYTES, 2_000);
             let start = start.expect("an open volume has a start");
             self.ground_truth.on_volume_opened(&start);
             self.spawn_writer(start);
@@ -353,7 +358,8 @@ impl World {
     /// Makes a writer append a random mini-transaction, if it has capacity.
     pub(crate) fn append(&mut self, at: usize) {
         let count = 1 + self.rng.random_below(4);
-        let lowest = if self.rng.percent_chance(self.last_group_percent) { GROUP_COUNT - 1 } else { 0 };
+        let lowest =
+            if self.rng.percent_chance(self.last_group_only_mtr_percent) { GROUP_COUNT - 1 } else { 0 };
         let first_page = lowest * SEGMENT_PAGES as usize;
         let page_count = GROUP_COUNT * SEGMENT_PAGES as usize - first_page;
         let pages: Vec<PageId> = (0..count)
@@ -368,7 +374,7 @@ impl World {
         let ops = sample_ops();
         let core = &mut self.writers[at].core;
         let bytes = ops.as_bytes().len() as u64 * count as u64;
-        let Some(budget) = core.reserve(count as u32, bytes) else { return };
+        let Some(budget) = core.reserve_append_budget(count as u32, bytes) else { return };
         let records =
             pages.iter().map(|page| NewRecord { page: *page, prev_page_lsn: Lsn::ZERO, ops: ops.as_bytes() });
         let mut numbers = Vec::new();
@@ -396,7 +402,7 @@ impl World {
         let due = core.due_segments(to.pg, crate::SendPacing::FastestQuorum, |_| true);
         assert_eq!(due.is_empty(), !core.segments(to.pg).any(|view| is_due(view.segment)));
         let message = self.writers[at].core.poll_send(to);
-        let fenced = self.writers[at].core.fenced_by().is_some();
+        let fenced = self.writers[at].core.fencing_epoch().is_some();
         assert!(message.is_none() || pending || fenced, "something was sent that was not pending");
         if let Some(message) = message {
             self.send(Participant::Writer(at), Participant::Segment(node), message);
@@ -404,7 +410,7 @@ impl World {
     }
 
     /// Makes a writer read a page as of its VDL from any segment of the page's group.
-    pub(crate) fn read(&mut self, at: usize, node: usize) {
+    pub(crate) fn read_page_from_node(&mut self, at: usize, node: usize) {
         let core = &self.writers[at].core;
         let to = self.nodes[node].address;
         let (Some(epochs), Some(pg_tail)) = (core.epochs(to), core.pg_tail(to.pg)) else { return };
@@ -429,7 +435,7 @@ impl World {
         }
     }
 
-    pub(crate) fn flush_control(&mut self, at: usize) {
+    pub(crate) fn flush_control_state(&mut self, at: usize) {
         self.commit_images(at);
         let Some((token, control)) = self.nodes[at].control_writes.pop_front() else { return };
         self.nodes[at].disk.control = control;
@@ -462,7 +468,7 @@ impl World {
                 (RecordRequester::Peer(peer), None) => {
                     let is_collected = after < disk.coalesced_lsn;
                     if is_collected {
-                        self.with_node(at, |core| core.offer_images(reply_to, peer, epochs, after));
+                        self.with_node(at, |core| core.offer_page_images(reply_to, peer, epochs, after));
                     }
                     return;
                 }
@@ -476,7 +482,7 @@ impl World {
     }
 
     /// Makes a segment request its missing records from one of its peers.
-    pub(crate) fn gossip(&mut self, at: usize) {
+    pub(crate) fn request_missing_from_peer(&mut self, at: usize) {
         let pg = self.nodes[at].address.pg;
         let peers: Vec<usize> = (0..self.nodes.len()).filter(|n| self.nodes[*n].address.pg == pg).collect();
         let peer = peers[self.rng.random_below(peers.len())];

@@ -13,7 +13,7 @@ use crate::ids::{RequestId, SegmentId};
 use crate::message::*;
 use crate::rejection::RejectReason;
 use crate::writer::{
-    GroupStart, MIN_UNACKED_BYTES, NewRecord, SendPacing, WriterCore, WriterEvent, WriterStart,
+    InitialGroupState, MIN_UNACKED_LIMIT_BYTES, NewRecord, SendPacing, WriterCore, WriterEvent, WriterStart,
 };
 
 const EPOCH: VolumeEpoch = VolumeEpoch::new(3);
@@ -22,7 +22,7 @@ const EPOCH: VolumeEpoch = VolumeEpoch::new(3);
 pub(super) fn writer_start() -> WriterStart {
     let history = TruncationHistory::new(VolumeEpoch::new(1));
     let history = history.with_truncation(EPOCH, lsn(9), lsn(50)).expect("a history");
-    let group = |first, tail| GroupStart { membership: six_members(first), tail_lsn: lsn(tail) };
+    let group = |first, tail| InitialGroupState { membership: six_members(first), tail_lsn: lsn(tail) };
     WriterStart {
         volume_epoch: EPOCH,
         geometry: VolumeGeometry::new(100).expect("a geometry"),
@@ -31,7 +31,7 @@ pub(super) fn writer_start() -> WriterStart {
         read_floor: lsn(4),
         groups: vec![group(1, 9), group(7, 6)],
         lsn_allocation_limit: 100,
-        max_unacked_bytes: MIN_UNACKED_BYTES,
+        max_unacked_bytes: MIN_UNACKED_LIMIT_BYTES,
         max_straggler_bytes: 0,
     }
 }
@@ -59,7 +59,7 @@ pub(super) fn status(segment: u64, scl: u64, history: u64, membership: u64) -> S
         persisted_vdl: lsn(0),
         coalesced_lsn: lsn(0),
         read_floor: lsn(0),
-        has_joined: true,
+        has_caught_up_once: true,
         is_undamaged: true,
     }
 }
@@ -74,7 +74,7 @@ fn writer() -> WriterCore {
 /// Appends one mini-transaction that changes these pages. Returns its first and last LSN.
 fn append(core: &mut WriterCore, pages: &[u64]) -> (u64, u64) {
     let ops = sample_ops();
-    let budget = core.reserve(pages.len() as u32, (ops.as_bytes().len() * pages.len()) as u64);
+    let budget = core.reserve_append_budget(pages.len() as u32, (ops.as_bytes().len() * pages.len()) as u64);
     let records = pages.iter().map(|page| NewRecord {
         page: PageId::new(*page),
         prev_page_lsn: Lsn::ZERO,
@@ -179,7 +179,7 @@ fn invalid_acknowledgements_are_not_counted() {
     let old = AppendAck { from, volume_epoch: VolumeEpoch::new(2), scl: lsn(51) };
     assert_eq!(core.on_ack(&old), WriterEvent::Nothing);
     assert_eq!(core.segments(PgId::new(0)).next().map(|s| s.scl), Some(lsn(9)));
-    assert_eq!(ack(&mut core, 1, 52), WriterEvent::ImpossibleReport(from), "more than was written");
+    assert_eq!(ack(&mut core, 1, 52), WriterEvent::ImpossibleSegmentReport(from), "more than was written");
     let stranger = Address { segment: SegmentId::new(99), ..from };
     let ack = AppendAck { from: stranger, volume_epoch: EPOCH, scl: lsn(51) };
     assert_eq!(core.on_ack(&ack), WriterEvent::Nothing);
@@ -197,11 +197,11 @@ fn allocation_is_limited() {
     assert!(core.can_allocate(100, 0) && !core.can_allocate(101, 0));
     let pages: Vec<u64> = (0..60).collect();
     append(&mut core, &pages);
-    let held = core.reserve(40, 0).expect("the rest");
-    assert_eq!(core.reserve(1, 0), None, "the rest is taken");
-    core.release(held);
-    assert!(core.reserve(40, 0).is_some_and(|b| {
-        core.release(b);
+    let held = core.reserve_append_budget(40, 0).expect("the rest");
+    assert_eq!(core.reserve_append_budget(1, 0), None, "the rest is taken");
+    core.release_unused_budget(held);
+    assert!(core.reserve_append_budget(40, 0).is_some_and(|b| {
+        core.release_unused_budget(b);
         true
     }));
     ack_from_segments(&mut core, 1..=4, 110);
@@ -211,14 +211,15 @@ fn allocation_is_limited() {
 #[test]
 fn unacknowledged_bytes_are_limited() {
     let mut core = writer();
-    let all = core.reserve(1, MIN_UNACKED_BYTES * 2).expect("the first one always passes");
-    assert_eq!(core.reserve(1, 1), None);
-    core.release(all);
+    let all =
+        core.reserve_append_budget(1, MIN_UNACKED_LIMIT_BYTES * 2).expect("the first one always passes");
+    assert_eq!(core.reserve_append_budget(1, 1), None);
+    core.release_unused_budget(all);
     append(&mut core, &[1, 150]);
     let unacked = core.unacked_bytes();
     assert!(unacked > 0);
-    assert!(core.can_allocate(1, MIN_UNACKED_BYTES - unacked));
-    assert!(!core.can_allocate(1, MIN_UNACKED_BYTES - unacked + 1));
+    assert!(core.can_allocate(1, MIN_UNACKED_LIMIT_BYTES - unacked));
+    assert!(!core.can_allocate(1, MIN_UNACKED_LIMIT_BYTES - unacked + 1));
     (1..=12).for_each(|s| _ = sent_appends(&mut core, s));
     ack_from_segments(&mut core, 1..=4, 51);
     assert_eq!(core.unacked_bytes(), unacked, "they count until VDL has passed them");
@@ -351,7 +352,7 @@ fn rejections_are_handled() {
             WriterEvent::SegmentFailed(segment_address(1), RejectReason::UnknownSegment),
             false,
         ),
-        (RejectReason::BadRecords, WriterEvent::ImpossibleReport(segment_address(1)), true),
+        (RejectReason::BadRecords, WriterEvent::ImpossibleSegmentReport(segment_address(1)), true),
         (RejectReason::OutOfSpace, WriterEvent::Nothing, true),
     ];
     for (reason, expected, goes_on) in table {
@@ -369,7 +370,7 @@ fn positions_are_announced_without_records() {
     (1..=6).for_each(|s| _ = sent_appends(&mut core, s));
     ack_from_segments(&mut core, 1..=4, 51);
     core.set_read_floor(lsn(51));
-    core.announce_positions();
+    core.announce_lsns();
     let [only] = &sent_appends(&mut core, 1)[..] else { panic!("one notice") };
     assert_eq!(
         (only.vdl, only.pg_tail, only.read_floor, only.batch.is_none()),

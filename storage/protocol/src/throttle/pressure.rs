@@ -55,11 +55,16 @@ impl Pressure {
     /// The write rate limit caused by a lagging archive, if any. It starts when half of the archiver's buffers are in
     /// use, and is strictest at three quarters.
     pub fn from_archive_lag(lag_bytes: u64, buffer_bytes: u64, min_bytes_per_s: NonZeroU64) -> Option<Self> {
-        Self::new(ThrottleCause::Archive, lag_bytes, buffer_bytes / 2..buffer_bytes / 4 * 3, min_bytes_per_s)
+        Self::new(
+            ThrottleCause::ArchiveLag,
+            lag_bytes,
+            buffer_bytes / 2..buffer_bytes / 4 * 3,
+            min_bytes_per_s,
+        )
     }
 
     /// The limit that allows the lowest write rate.
-    pub fn strongest(all: impl IntoIterator<Item = Self>) -> Option<Self> {
+    pub fn most_restrictive(all: impl IntoIterator<Item = Self>) -> Option<Self> {
         all.into_iter().max_by_key(|pressure| pressure.write_time_us(1 << 20))
     }
 
@@ -83,7 +88,7 @@ impl Pressure {
     /// Whether all sessions are slowed down, and not only those that write in bulk. That only happens when the archive
     /// lags so far that it is about to lose records.
     pub(super) fn slows_all_sessions(self) -> bool {
-        self.cause == ThrottleCause::Archive && self.severity_permille == MAX_PERMILLE
+        self.cause == ThrottleCause::ArchiveLag && self.severity_permille == MAX_PERMILLE
     }
 }
 

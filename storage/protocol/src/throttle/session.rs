@@ -4,11 +4,11 @@
 pub const BYTES_PER_ADMISSION: u32 = 64 << 10;
 /// The mask for times, which are stored as milliseconds in 31 bits. When the time wraps around, a slow session may be
 /// mistaken for a bulk writer once.
-const TIME_MASK: u32 = u32::MAX >> 1;
+const TIME_MS_MASK: u32 = u32::MAX >> 1;
 
 /// A summary of what a session has appended since the write throttle last admitted it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct UnadmittedWrites {
+pub struct WritesSinceAdmission {
     /// The number of bytes appended.
     pub bytes: u32,
     elapsed_ms: u32,
@@ -16,7 +16,7 @@ pub struct UnadmittedWrites {
     pub(super) is_in_large_transaction: bool,
 }
 
-impl UnadmittedWrites {
+impl WritesSinceAdmission {
     pub(super) fn is_bulk_write(self, light_bytes_per_ms: u32) -> bool {
         self.is_in_large_transaction || self.elapsed_ms < self.bytes / light_bytes_per_ms
     }
@@ -29,17 +29,17 @@ pub struct RecentWrites {
     unadmitted_bytes: u32,
     /// The time at which the throttle last admitted the session, shifted left by one. The low bit is set if that was
     /// within the current transaction.
-    last_admission_bits: u32,
+    last_admission_time_and_flag: u32,
 }
 
 impl RecentWrites {
     /// The counters of a session that has written nothing.
-    pub const NONE: Self = Self { unadmitted_bytes: 0, last_admission_bits: 0 };
+    pub const NONE: Self = Self { unadmitted_bytes: 0, last_admission_time_and_flag: 0 };
 
     /// Returns the counters after appending a mini-transaction of `bytes` bytes.
     #[inline]
     #[must_use]
-    pub fn after_append(self, bytes: u32) -> Self {
+    pub fn with_appended_bytes(self, bytes: u32) -> Self {
         Self { unadmitted_bytes: self.unadmitted_bytes.saturating_add(bytes), ..self }
     }
 
@@ -51,7 +51,7 @@ impl RecentWrites {
 
     /// Whether the session must request admission from the write throttle now, even in the middle of a transaction.
     #[inline]
-    pub fn needs_admission(self) -> bool {
+    pub fn needs_throttle_admission(self) -> bool {
         self.unadmitted_bytes >= BYTES_PER_ADMISSION
     }
 
@@ -64,18 +64,19 @@ impl RecentWrites {
     }
 
     /// Summarizes the writes for which the session requests admission from the throttle.
-    pub fn unadmitted_writes(self, now_us: u64) -> UnadmittedWrites {
-        let elapsed_ms = ((now_us / 1000) as u32).wrapping_sub(self.last_admission_bits >> 1) & TIME_MASK;
-        UnadmittedWrites {
+    pub fn unadmitted_writes(self, now_us: u64) -> WritesSinceAdmission {
+        let elapsed_ms =
+            ((now_us / 1000) as u32).wrapping_sub(self.last_admission_time_and_flag >> 1) & TIME_MS_MASK;
+        WritesSinceAdmission {
             bytes: self.unadmitted_bytes,
             elapsed_ms,
-            is_in_large_transaction: self.last_admission_bits & 1 == 1,
+            is_in_large_transaction: self.last_admission_time_and_flag & 1 == 1,
         }
     }
 
     /// Returns a session's counters right after the throttle has admitted it.
     pub fn after_admission(now_us: u64) -> Self {
-        Self { unadmitted_bytes: 0, last_admission_bits: ((now_us / 1000) as u32) << 1 | 1 }
+        Self { unadmitted_bytes: 0, last_admission_time_and_flag: ((now_us / 1000) as u32) << 1 | 1 }
     }
 
     /// Returns the counters after a transaction ends. If the session has appended enough bytes to need admission by the
@@ -86,19 +87,19 @@ impl RecentWrites {
     pub fn after_transaction(self) -> Self {
         let unadmitted_bytes =
             if self.needs_admission_between_transactions() { 0 } else { self.unadmitted_bytes };
-        Self { unadmitted_bytes, last_admission_bits: self.last_admission_bits & !1 }
+        Self { unadmitted_bytes, last_admission_time_and_flag: self.last_admission_time_and_flag & !1 }
     }
 
     /// Packs the counters for [`RecentWrites::from_bits`].
     #[inline]
     pub fn to_bits(self) -> u64 {
-        u64::from(self.last_admission_bits) << 32 | u64::from(self.unadmitted_bytes)
+        u64::from(self.last_admission_time_and_flag) << 32 | u64::from(self.unadmitted_bytes)
     }
 
     /// Unpacks the counters. Zero gives [`RecentWrites::NONE`].
     #[inline]
     pub fn from_bits(bits: u64) -> Self {
-        Self { unadmitted_bytes: bits as u32, last_admission_bits: (bits >> 32) as u32 }
+        Self { unadmitted_bytes: bits as u32, last_admission_time_and_flag: (bits >> 32) as u32 }
     }
 }
 
@@ -108,7 +109,7 @@ mod tests {
 
     #[test]
     fn fast_writes_and_large_transactions_count_as_bulk_writes() {
-        let wrap_us = (u64::from(TIME_MASK) + 1) * 1000;
+        let wrap_us = (u64::from(TIME_MS_MASK) + 1) * 1000;
         for (admitted_us, has_committed, after_ms, is_heavy) in [
             (5_000_000, true, 10, true),
             (5_000_000, true, 63, true),
@@ -119,7 +120,7 @@ mod tests {
         ] {
             let writes = RecentWrites::after_admission(admitted_us);
             let writes = if has_committed { writes.after_transaction() } else { writes };
-            let writes = RecentWrites::from_bits(writes.after_append(BYTES_PER_ADMISSION).to_bits());
+            let writes = RecentWrites::from_bits(writes.with_appended_bytes(BYTES_PER_ADMISSION).to_bits());
             let portion = writes.unadmitted_writes(admitted_us + after_ms * 1000);
             assert_eq!(portion.is_bulk_write(1 << 10), is_heavy, "{admitted_us} + {after_ms}");
         }

@@ -24,7 +24,7 @@ const MAX_ADDED_DELAY_US: u64 = 100_000;
 /// more efficiently.
 const UNCONTENDED_TARGET_DELAY: (u64, u64) = (60_000, 24);
 /// How long `CONTENDED_TARGET_DELAY` applies after another session has committed during a bulk write.
-const CONTENTION_DURATION_US: u64 = 1_000_000;
+const CONTENDED_MODE_DURATION_US: u64 = 1_000_000;
 /// The interval between measurements of the base delay, which is the write latency without bulk records ahead. The
 /// lower of the last two measurements is used.
 const BASE_DELAY_PERIOD_US: u64 = 2_000_000;
@@ -39,7 +39,7 @@ const RATE_SMOOTHING_DIVISOR: u64 = 4;
 const US_PER_S: u64 = 1_000_000;
 
 #[derive(Clone, Copy, Debug)]
-struct DelayProbe {
+struct WriteLatencyProbe {
     started_us: u64,
     backlog: Backlog,
     /// Whether this probe measures the unloaded write latency, because no earlier bulk records were ahead of it.
@@ -48,9 +48,9 @@ struct DelayProbe {
 
 /// The phase of the periodic measurement of the unloaded write latency.
 #[derive(Clone, Copy, Debug)]
-enum Phase {
+enum LatencyProbePhase {
     /// No measurement is in progress, and bulk writers may proceed.
-    Open { until_us: u64 },
+    AdmittingWrites { until_us: u64 },
     /// Bulk writers are paused until the records up to `upto` are durable.
     Draining { upto: Lsn },
     /// Bulk writers are paused while the commits of other sessions are timed.
@@ -60,11 +60,11 @@ enum Phase {
 #[derive(Debug)]
 pub(super) struct BulkWriteWindow {
     max_bytes: u64,
-    probes: VecDeque<DelayProbe>,
+    probes: VecDeque<WriteLatencyProbe>,
     bytes_per_s: u64,
     /// The lowest unloaded write latency measured in the previous period and in the current one.
     base_delays_us: [Option<u64>; 2],
-    phase: Phase,
+    phase: LatencyProbePhase,
     contended_until_us: u64,
 }
 
@@ -75,7 +75,7 @@ impl BulkWriteWindow {
             probes: VecDeque::new(),
             bytes_per_s: INITIAL_BYTES_PER_S,
             base_delays_us: [None; 2],
-            phase: Phase::Open { until_us: 0 },
+            phase: LatencyProbePhase::AdmittingWrites { until_us: 0 },
             contended_until_us: 0,
         }
     }
@@ -85,7 +85,7 @@ impl BulkWriteWindow {
     pub(super) fn size_bytes(&self, now_us: u64, bugs: BugInjection) -> u64 {
         match self.phase {
             _ if bugs.has(InjectedBug::FixedThrottleWindow) => self.max_bytes,
-            Phase::Draining { .. } => 0,
+            LatencyProbePhase::Draining { .. } => 0,
             _ => {
                 (self.bytes_per_s.saturating_mul(self.target_delay_us(now_us)) / US_PER_S).min(self.max_bytes)
             }
@@ -94,9 +94,11 @@ impl BulkWriteWindow {
 
     /// If bulk writers are paused so that other sessions' commits can be timed, returns the time at which the pause
     /// ends.
-    pub(super) fn sampling_until_us(&self, now_us: u64) -> Option<u64> {
+    pub(super) fn sampling_pause_end_us(&self, now_us: u64) -> Option<u64> {
         match self.phase {
-            Phase::Sampling { until_us, samples } if now_us < until_us && samples < BASE_DELAY_SAMPLES => {
+            LatencyProbePhase::Sampling { until_us, samples }
+                if now_us < until_us && samples < BASE_DELAY_SAMPLES =>
+            {
                 Some(until_us)
             }
             _ => None,
@@ -115,38 +117,42 @@ impl BulkWriteWindow {
 
     /// Records that a session has waited for a commit while another session was writing in bulk.
     pub(super) fn on_concurrent_commit(&mut self, now_us: u64) {
-        self.contended_until_us = now_us + CONTENTION_DURATION_US;
+        self.contended_until_us = now_us + CONTENDED_MODE_DURATION_US;
     }
 
     /// Records that a session that writes in bulk has requested admission for its latest writes.
     pub(super) fn on_bulk_write(&mut self, now_us: u64, backlog: Backlog, bugs: BugInjection) {
         let mut measures_base_delay = self.probes.is_empty();
         match self.phase {
-            Phase::Open { until_us }
+            LatencyProbePhase::AdmittingWrites { until_us }
                 if now_us >= until_us && !bugs.has(InjectedBug::BaseDelayNeverRemeasured) =>
             {
-                self.phase = Phase::Draining { upto: backlog.last_lsn };
+                self.phase = LatencyProbePhase::Draining { upto: backlog.last_lsn };
                 if backlog.bytes == 0 {
-                    self.begin_sampling(now_us);
+                    self.begin_commit_delay_sampling(now_us);
                 }
             }
-            Phase::Sampling { .. } if self.sampling_until_us(now_us).is_none() => {
-                self.phase = Phase::Open { until_us: now_us + BASE_DELAY_PERIOD_US };
+            LatencyProbePhase::Sampling { .. } if self.sampling_pause_end_us(now_us).is_none() => {
+                self.phase = LatencyProbePhase::AdmittingWrites { until_us: now_us + BASE_DELAY_PERIOD_US };
                 measures_base_delay = true;
             }
             _ => {}
         }
-        self.start_probe(DelayProbe { started_us: now_us, backlog, measures_base_delay });
+        self.start_delay_probe(WriteLatencyProbe { started_us: now_us, backlog, measures_base_delay });
     }
 
     /// Notes that the driver is sending the records that are not durable yet.
     pub(super) fn on_send(&mut self, now_us: u64, backlog: Backlog) {
-        if self.probes.is_empty() && self.sampling_until_us(now_us).is_some() {
-            self.start_probe(DelayProbe { started_us: now_us, backlog, measures_base_delay: true });
+        if self.probes.is_empty() && self.sampling_pause_end_us(now_us).is_some() {
+            self.start_delay_probe(WriteLatencyProbe {
+                started_us: now_us,
+                backlog,
+                measures_base_delay: true,
+            });
         }
     }
 
-    fn start_probe(&mut self, probe: DelayProbe) {
+    fn start_delay_probe(&mut self, probe: WriteLatencyProbe) {
         let is_new = self.probes.back().is_none_or(|last| last.backlog.last_lsn < probe.backlog.last_lsn);
         if is_new && probe.backlog.bytes > 0 {
             self.probes.push_back(probe);
@@ -163,7 +169,7 @@ impl BulkWriteWindow {
     }
 
     pub(super) fn on_durable(&mut self, now_us: u64, vdl: Lsn) {
-        let delay_us = |probe: &DelayProbe| now_us.saturating_sub(probe.started_us).max(1);
+        let delay_us = |probe: &WriteLatencyProbe| now_us.saturating_sub(probe.started_us).max(1);
         let mut newest = None;
         while let Some(probe) = self.probes.pop_front_if(|probe| probe.backlog.last_lsn <= vdl) {
             if probe.measures_base_delay {
@@ -176,16 +182,18 @@ impl BulkWriteWindow {
         // theirs.
         let Some(probe) = newest else { return };
         match &mut self.phase {
-            Phase::Open { .. } => self.update_rate(now_us, probe.backlog.bytes, delay_us(&probe)),
-            Phase::Draining { upto } if vdl >= *upto => self.begin_sampling(now_us),
-            Phase::Draining { .. } => {}
-            Phase::Sampling { samples, .. } => *samples += u32::from(probe.measures_base_delay),
+            LatencyProbePhase::AdmittingWrites { .. } => {
+                self.update_rate(now_us, probe.backlog.bytes, delay_us(&probe))
+            }
+            LatencyProbePhase::Draining { upto } if vdl >= *upto => self.begin_commit_delay_sampling(now_us),
+            LatencyProbePhase::Draining { .. } => {}
+            LatencyProbePhase::Sampling { samples, .. } => *samples += u32::from(probe.measures_base_delay),
         }
     }
 
-    fn begin_sampling(&mut self, now_us: u64) {
+    fn begin_commit_delay_sampling(&mut self, now_us: u64) {
         let sampling_us = if now_us < self.contended_until_us { MAX_SAMPLING_US } else { 0 };
-        self.phase = Phase::Sampling { until_us: now_us + sampling_us, samples: 0 };
+        self.phase = LatencyProbePhase::Sampling { until_us: now_us + sampling_us, samples: 0 };
         self.base_delays_us = [self.base_delays_us[1].or(self.base_delays_us[0]), None];
     }
 

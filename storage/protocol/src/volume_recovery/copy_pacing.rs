@@ -18,12 +18,12 @@ pub(super) struct CopyPacer {
     /// Whether a response is outstanding.
     pub(super) is_awaiting_response: bool,
     /// The outstanding request for records. Retries use the same ID, so the first response to any of them is accepted.
-    pub(super) request: Option<RequestId>,
+    pub(super) outstanding_request: Option<RequestId>,
     pub(super) max_bytes: u32,
     /// The number of retries of the request for records. Each retry goes to a different source segment.
-    pub(super) retries: usize,
+    pub(super) retry_count: usize,
     /// For how many more ticks page images are expected.
-    image_wait_ticks: u32,
+    ticks_left_awaiting_images: u32,
     backoff: Backoff,
 }
 
@@ -32,19 +32,19 @@ impl CopyPacer {
         let backoff = Backoff::default();
         Self {
             is_awaiting_response: false,
-            request: None,
+            outstanding_request: None,
             max_bytes: INITIAL_COPY_BYTES,
-            retries: 0,
-            image_wait_ticks: 0,
+            retry_count: 0,
+            ticks_left_awaiting_images: 0,
             backoff,
         }
     }
 
     pub(super) fn on_tick(&mut self) {
-        self.image_wait_ticks = self.image_wait_ticks.saturating_sub(1);
-        if self.is_awaiting_response && self.image_wait_ticks == 0 && self.backoff.on_tick() {
+        self.ticks_left_awaiting_images = self.ticks_left_awaiting_images.saturating_sub(1);
+        if self.is_awaiting_response && self.ticks_left_awaiting_images == 0 && self.backoff.on_tick() {
             self.is_awaiting_response = false;
-            self.retries += 1;
+            self.retry_count += 1;
         }
     }
 
@@ -54,15 +54,16 @@ impl CopyPacer {
         let is_quick = self.backoff.on_response() <= SLOW_COPY_THRESHOLD_TICKS;
         let bytes = if is_quick { self.max_bytes * 2 } else { self.max_bytes / 2 };
         self.max_bytes = bytes.clamp(MIN_COPY_BYTES, MAX_COPY_BYTES);
-        (self.is_awaiting_response, self.request, self.image_wait_ticks) = (false, None, 0);
+        (self.is_awaiting_response, self.outstanding_request, self.ticks_left_awaiting_images) =
+            (false, None, 0);
     }
 
-    pub(super) fn expect_images(&mut self) {
-        (self.is_awaiting_response, self.image_wait_ticks) = (true, IMAGE_WAIT_TICKS);
+    pub(super) fn start_waiting_for_page_images(&mut self) {
+        (self.is_awaiting_response, self.ticks_left_awaiting_images) = (true, IMAGE_WAIT_TICKS);
     }
 
     pub(super) fn on_images(&mut self) {
         self.backoff.on_response();
-        self.expect_images();
+        self.start_waiting_for_page_images();
     }
 }

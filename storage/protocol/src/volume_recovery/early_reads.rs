@@ -16,9 +16,9 @@ impl RecoveryCore {
     }
 
     /// Whether pages can be read as of the recovered VDL.
-    pub fn is_readable(&self) -> bool {
+    pub fn can_read_at_recovered_vdl(&self) -> bool {
         let Some(decision) = &self.decision else { return false };
-        let serves = |(group, tail): (&GroupProgress, &Lsn)| {
+        let serves = |(group, tail): (&GroupRecoveryProgress, &Lsn)| {
             group.has_read_quorum(self.bugs, |c| {
                 c.can_serve_reads
                     && (c.scl >= Some(*tail) || self.bugs.has(InjectedBug::ReadBeforeRecordsCopied))
@@ -27,7 +27,7 @@ impl RecoveryCore {
         match self.state {
             RecoveryState::Open => true,
             RecoveryState::Copying | RecoveryState::Truncating => {
-                self.is_serving_early_reads && self.groups.iter().zip(&decision.group_tails).all(serves)
+                self.is_serving_early_reads && self.groups.iter().zip(&decision.last_lsn_by_group).all(serves)
             }
             _ => false,
         }
@@ -36,8 +36,8 @@ impl RecoveryCore {
     /// Sets whether writing the new truncation history is deferred, which also delays the first commit. The delay is
     /// needed because a previous writer may still hold a read lease (permission to serve reads) from segments that this
     /// recovery cannot reach, and must stop serving before that commit.
-    pub fn set_history_deferred(&mut self, is_held: bool) {
-        self.is_history_deferred = is_held;
+    pub fn set_truncation_write_deferred(&mut self, is_held: bool) {
+        self.is_truncation_write_deferred = is_held;
     }
 
     /// Passes the final memberships to a writer that was created before the recovery finished and has sent nothing yet.
@@ -47,11 +47,12 @@ impl RecoveryCore {
         }
     }
 
-    pub(super) fn try_early_reads(&mut self) {
+    pub(super) fn try_start_early_reads(&mut self) {
         let is_due = self.early_reads_requested && !self.is_serving_early_reads && self.has_all_groups();
         if !is_due || !matches!(self.state, RecoveryState::Sealing | RecoveryState::Copying) {
             return;
         }
-        self.is_serving_early_reads = self.is_sealed || self.decide(RequiredSealQuorum::ReadQuorum);
+        self.is_serving_early_reads =
+            self.is_sealed || self.try_decide_recovered_state(RequiredSealQuorum::ReadQuorum);
     }
 }

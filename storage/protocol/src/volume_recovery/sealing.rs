@@ -14,7 +14,7 @@ impl RecoveryCore {
 
     /// The groups for which too few segments have reported: no write quorum, or no read quorum of undamaged, caught-up
     /// segments.
-    pub fn groups_without_quorum(&self) -> impl Iterator<Item = (PgId, &GroupReports)> {
+    pub fn groups_without_quorum(&self) -> impl Iterator<Item = (PgId, &GroupSealReports)> {
         let short =
             (0_u32..).map(PgId::new).zip(&self.groups).filter(|(_, group)| !group.is_sealed(self.bugs));
         short.map(|(pg, group)| (pg, &group.reports))
@@ -22,12 +22,15 @@ impl RecoveryCore {
 
     /// A membership that some segment has reported and that is newer than this recovery's.
     pub(crate) fn newer_membership(&self) -> Option<(PgId, Arc<Membership>)> {
-        (0_u32..).map(PgId::new).zip(&self.groups).find_map(|(pg, GroupProgress { reports: group, .. })| {
-            let newest = group.reports.iter().map(|report| &report.membership).max_by_key(|m| m.epoch())?;
-            let is_newer = newest.epoch() > group.membership.epoch()
-                && !self.bugs.has(InjectedBug::StaleMembershipTrusted);
-            is_newer.then(|| (pg, Arc::clone(newest)))
-        })
+        (0_u32..).map(PgId::new).zip(&self.groups).find_map(
+            |(pg, GroupRecoveryProgress { reports: group, .. })| {
+                let newest =
+                    group.reports.iter().map(|report| &report.membership).max_by_key(|m| m.epoch())?;
+                let is_newer = newest.epoch() > group.membership.epoch()
+                    && !self.bugs.has(InjectedBug::StaleMembershipTrusted);
+                is_newer.then(|| (pg, Arc::clone(newest)))
+            },
+        )
     }
 
     /// Continues the recovery under a newer membership that segments have reported. Returns false if that is no longer
@@ -85,8 +88,8 @@ impl RecoveryCore {
                 // Decide again from write quorums, which include any record that an earlier recovery has served to
                 // reads (README, rule 28).
                 None => {
-                    self.is_sealed =
-                        self.is_serving_early_reads || self.decide(RequiredSealQuorum::WriteQuorum)
+                    self.is_sealed = self.is_serving_early_reads
+                        || self.try_decide_recovered_state(RequiredSealQuorum::WriteQuorum)
                 }
             }
         }
@@ -95,7 +98,7 @@ impl RecoveryCore {
 
     /// Sends the membership to the segments that have reported an older one.
     pub(super) fn send_memberships(&mut self) {
-        let lacks = |g: &GroupProgress, c: &SegmentProgress| {
+        let lacks = |g: &GroupRecoveryProgress, c: &SegmentProgress| {
             g.has_reported(c.segment) && c.membership_epoch < g.reports.membership.epoch()
         };
         for to in self.matching_addresses(lacks) {
@@ -114,11 +117,11 @@ impl RecoveryCore {
     }
 }
 
-impl GroupProgress {
+impl GroupRecoveryProgress {
     /// Whether the group is sealed: a write quorum has promised to reject older epochs, and a read quorum of undamaged,
     /// caught-up segments has stored the membership.
     fn is_sealed(&self, bugs: BugInjection) -> bool {
-        let GroupReports { membership, reports } = &self.reports;
+        let GroupSealReports { membership, reports } = &self.reports;
         let is_sound = |segment| self.segments.iter().any(|c| c.segment == segment && c.is_undamaged);
         // A store that was rolled back may have published two memberships with the same epoch.
         let is_rival =

@@ -1,5 +1,5 @@
-//! Verifies two things that a recovery does not trust the metadata store for: that its epoch is unique (README, rule 25), and
-//! that it has every group (README, rule 27).
+//! Verifies two things that a recovery does not trust the metadata store for: that its epoch is unique (README, rule
+//! 25), and that it has every group (README, rule 27).
 
 use super::*;
 use crate::ids::{NodeId, Zone};
@@ -11,13 +11,13 @@ use crate::survey::{LayoutSurveyCore, StoredLayout};
 const STRAGGLER_WAIT_TICKS: usize = 2;
 
 #[derive(Debug)]
-pub(super) struct Verification {
+pub(super) struct LayoutVerification {
     /// The request ID used for all of this recovery's seal requests.
     pub(super) seal_request: RequestId,
     nodes: Vec<(NodeId, Zone)>,
     stored_layout: StoredLayout,
     /// The layout survey in progress, and the tick at which it began.
-    survey: Option<(LayoutSurveyCore, usize)>,
+    survey_and_start_tick: Option<(LayoutSurveyCore, usize)>,
     survey_count: u64,
     has_passed: bool,
 }
@@ -37,11 +37,11 @@ impl RecoveryCore {
     ) -> Self {
         let groups = stored_layout.groups.iter().map_while(Clone::clone).collect();
         let mut core = Self::new(stored_layout.counters.volume_epoch, allocation_limit, groups);
-        core.verification = Some(Verification {
+        core.verification = Some(LayoutVerification {
             seal_request,
             nodes: nodes.into(),
             stored_layout,
-            survey: None,
+            survey_and_start_tick: None,
             survey_count: 0,
             has_passed: false,
         });
@@ -50,8 +50,8 @@ impl RecoveryCore {
     }
 
     /// The segment lookups to send to nodes, in addition to the messages from [`RecoveryCore::poll_output`].
-    pub fn poll_lookups(&mut self) -> Vec<SegmentLookup> {
-        self.layout_survey().map(LayoutSurveyCore::poll_lookups).unwrap_or_default()
+    pub fn poll_segment_lookups(&mut self) -> Vec<SegmentLookup> {
+        self.layout_survey().map(LayoutSurveyCore::take_unsent_lookups).unwrap_or_default()
     }
 
     /// Whether the recovery has verified that the volume has no groups other than those that it started with.
@@ -64,20 +64,20 @@ impl RecoveryCore {
     pub(super) fn shows_epoch_conflict(&self, report: &SealReport) -> bool {
         let is_foreign = self.verification.as_ref().is_some_and(|check| check.seal_request != report.request);
         is_foreign
-            && report.has_joined
+            && report.has_caught_up_once
             && !self.is_sealed
             && !self.bugs.has(InjectedBug::RecoveriesShareEpoch)
     }
 
     pub(super) fn layout_survey(&mut self) -> Option<&mut LayoutSurveyCore> {
-        self.verification.as_mut()?.survey.as_mut().map(|(survey, _)| survey)
+        self.verification.as_mut()?.survey_and_start_tick.as_mut().map(|(survey, _)| survey)
     }
 
     /// Discards the layout survey (the query of which groups the nodes store) after a membership change. The survey
     /// must be repeated, because an earlier writer may be using segments other than those sealed so far.
     pub(super) fn reset_survey(&mut self) {
         if let Some(check) = &mut self.verification {
-            (check.survey, check.has_passed) = (None, false);
+            (check.survey_and_start_tick, check.has_passed) = (None, false);
         }
     }
 
@@ -97,17 +97,17 @@ impl RecoveryCore {
         }
         let Some(check) = &mut self.verification else { return };
         let own = || self.groups.iter().map(|group| Arc::clone(&group.reports.membership));
-        let (survey, begun) = check.survey.get_or_insert_with(|| {
+        let (survey, begun) = check.survey_and_start_tick.get_or_insert_with(|| {
             check.survey_count += 1;
             let request = RequestId::new(check.seal_request.get().wrapping_add(check.survey_count));
             let stored = StoredLayout { groups: own().map(Some).collect(), ..check.stored_layout.clone() };
             (LayoutSurveyCore::from_last_group(request, &check.nodes, stored, self.bugs), self.tick_count)
         });
-        match survey.is_stored_last_group_confirmed(self.tick_count >= *begun + STRAGGLER_WAIT_TICKS) {
+        match survey.is_stored_group_count_correct(self.tick_count >= *begun + STRAGGLER_WAIT_TICKS) {
             None => {}
             Some(false) => self.state = RecoveryState::Undecidable(DecisionError::LayoutChanged),
             Some(true) => {
-                (check.survey, check.has_passed) = (None, true);
+                (check.survey_and_start_tick, check.has_passed) = (None, true);
                 if self.state == RecoveryState::Copying {
                     self.continue_copying();
                 }

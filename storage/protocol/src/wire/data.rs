@@ -23,7 +23,7 @@ pub(super) fn write_page_request(w: &mut Encoder<'_>, m: &ReadPage) {
 }
 
 pub(super) fn write_range_request(w: &mut Encoder<'_>, m: &ReadRange) -> Option<SharedBytes> {
-    write_page_request(w, &m.first_read);
+    write_page_request(w, &m.first_page_request);
     w.u64(m.page_mask);
     if m.reply_format != RangeReplyFormat::Pages {
         w.bool(m.reply_format == RangeReplyFormat::Images);
@@ -83,13 +83,18 @@ pub(super) fn read_range_request(
     if kind == 27 {
         let reply_format =
             if r.bool("with images")? { RangeReplyFormat::Images } else { RangeReplyFormat::Digests };
-        return Ok(Message::ReadRange(ReadRange { first_read, page_mask, filter: None, reply_format }));
+        return Ok(Message::ReadRange(ReadRange {
+            first_page_request: first_read,
+            page_mask,
+            filter: None,
+            reply_format,
+        }));
     }
     let program = read_rest(r, body)?;
     let unsound = DecodeError::OutOfRange { field: "row filter", value: program.len() as u64 };
     let filter = (!program.is_empty()).then(|| RowFilter::decode(&program).map(Arc::new).ok_or(unsound));
     Ok(Message::ReadRange(ReadRange {
-        first_read,
+        first_page_request: first_read,
         page_mask,
         filter: filter.transpose()?,
         reply_format: RangeReplyFormat::Pages,

@@ -1,7 +1,7 @@
 //! The two encodings of the pages in an `Images` message.
 
 use super::*;
-use crate::stored_page::{MAX_STORED_PAGES, StoredBlob, StoredPage};
+use crate::stored_page::{MAX_STORED_PAGES_PER_MESSAGE, StoredBlob, StoredPage};
 
 /// The flag that marks a stored page image or delta as compressed. It is a bit of the length field.
 const COMPRESSED_FLAG: u16 = 1 << 15;
@@ -38,7 +38,7 @@ pub(super) fn read_full_images(r: &mut Decoder<'_>, body: &SharedBytes) -> Resul
 
 pub(super) fn read_stored_pages(r: &mut Decoder<'_>, body: &SharedBytes) -> Result<PageImages, DecodeError> {
     let count = r.list_len("stored pages", MIN_STORED_PAGE_BYTES)?;
-    if count > MAX_STORED_PAGES {
+    if count > MAX_STORED_PAGES_PER_MESSAGE {
         return Err(DecodeError::OutOfRange { field: "stored pages", value: count as u64 });
     }
     let page = |_| {

@@ -10,7 +10,7 @@ use crate::quorum::QuorumSet;
 use redoubt_page::MembershipEpoch;
 
 #[derive(Debug)]
-pub(super) struct Group {
+pub(super) struct ProtectionGroupState {
     pg: PgId,
     membership: Arc<Membership>,
     /// A membership that is being installed. Until it takes effect, writes must meet its quorum too.
@@ -41,11 +41,11 @@ pub(super) struct Group {
     pub(super) is_active: bool,
 }
 
-impl Group {
-    pub(super) fn open(pg: PgId, start: GroupStart) -> Group {
+impl ProtectionGroupState {
+    pub(super) fn open(pg: PgId, start: InitialGroupState) -> ProtectionGroupState {
         let epoch = start.membership.epoch();
         let links = start.membership.members().iter().map(|m| SegmentLink::new(m, epoch));
-        Group {
+        ProtectionGroupState {
             pg,
             segment_links: links.collect(),
             membership: start.membership,
@@ -94,7 +94,7 @@ impl Group {
         self.segment_links.iter().map(|l| SegmentView {
             segment: l.segment,
             scl: l.scl,
-            is_ready: l.is_ready(),
+            is_connected_and_current: l.is_ready(),
         })
     }
 
@@ -149,7 +149,7 @@ impl Group {
         let mut due = 0;
         for (at, link) in self.segment_links.iter().enumerate() {
             if self.link_has_pending_message(link)
-                && self.is_link_send_due(link, pace, bugs)
+                && self.is_send_to_segment_due(link, pace, bugs)
                 && accepts_node(link.node)
             {
                 due |= 1 << at;
@@ -158,7 +158,7 @@ impl Group {
         due
     }
 
-    pub(super) fn link_bit(&self, segment: SegmentId) -> u64 {
+    pub(super) fn segment_mask_bit(&self, segment: SegmentId) -> u64 {
         self.segment_links.iter().position(|link| link.segment == segment).map_or(0, |at| 1 << at)
     }
 
@@ -166,34 +166,36 @@ impl Group {
     fn link_has_pending_message(&self, link: &SegmentLink) -> bool {
         let records = link.next_batch_seq < self.end_batch_seq()
             || !self.open_batch.is_empty()
-            || link.must_send_positions
-            || link.must_query_positions;
+            || link.must_send_vdl_and_read_floor
+            || link.must_query_vdl_and_floor;
         if link.is_ready() { records } else { link.has_handshake_request() }
     }
 
     pub(super) fn is_send_due(&self, segment: SegmentId, pace: SendPacing, bugs: BugInjection) -> bool {
         self.segment_links
             .iter()
-            .any(|link| link.segment == segment && self.is_link_send_due(link, pace, bugs))
+            .any(|link| link.segment == segment && self.is_send_to_segment_due(link, pace, bugs))
     }
 
     #[inline]
-    fn is_link_send_due(&self, link: &SegmentLink, pace: SendPacing, bugs: BugInjection) -> bool {
+    fn is_send_to_segment_due(&self, link: &SegmentLink, pace: SendPacing, bugs: BugInjection) -> bool {
         let is_behind = link.next_batch_seq.max(self.first_batch_seq) < self.end_batch_seq();
         match pace {
             _ if bugs.has(InjectedBug::SlowerSegmentsSkipped)
                 && link.is_ready()
                 && !link.is_in_fastest_quorum
-                && self.do_fastest_form_quorum() =>
+                && self.fastest_segments_form_quorum() =>
             {
                 false
             }
-            _ if !link.is_ready() || link.must_send_positions || link.must_query_positions => true,
+            _ if !link.is_ready() || link.must_send_vdl_and_read_floor || link.must_query_vdl_and_floor => {
+                true
+            }
             SendPacing::All => true,
             SendPacing::RemainingSegments => is_behind,
             SendPacing::FastestQuorum => {
                 (is_behind || self.may_send_open_batch(1))
-                    && (link.is_in_fastest_quorum || !self.do_fastest_form_quorum())
+                    && (link.is_in_fastest_quorum || !self.fastest_segments_form_quorum())
             }
             SendPacing::Pipelined(batches) => is_behind || self.may_send_open_batch(batches),
         }
@@ -206,7 +208,7 @@ impl Group {
     }
 
     /// Whether the segments that were fastest with the last batch still form a write quorum by themselves.
-    fn do_fastest_form_quorum(&self) -> bool {
+    fn fastest_segments_form_quorum(&self) -> bool {
         let leads = |s: SegmentId| {
             self.segment_links.iter().any(|l| l.segment == s && l.is_in_fastest_quorum && l.is_ready())
         };
@@ -217,7 +219,7 @@ impl Group {
 
     /// Passes the next message for the segment at index `at` to `send`, if there is one.
     #[inline]
-    pub(super) fn send_next(
+    pub(super) fn send_next_message(
         &mut self,
         at: usize,
         context: &SendContext<'_>,
@@ -234,14 +236,14 @@ impl Group {
         }
         let batch = self.next_batch(at);
         let link = &mut self.segment_links[at];
-        if batch.is_none() && !link.must_send_positions {
-            if core::mem::take(&mut link.must_query_positions) {
+        if batch.is_none() && !link.must_send_vdl_and_read_floor {
+            if core::mem::take(&mut link.must_query_vdl_and_floor) {
                 send(node, Message::StatusRequest(StatusRequest { to, request: context.request }));
             }
             return;
         }
-        link.sent_positions = Some((context.vdl, context.read_floor));
-        link.must_send_positions = false;
+        link.sent_vdl_and_read_floor = Some((context.vdl, context.read_floor));
+        link.must_send_vdl_and_read_floor = false;
         send(
             node,
             Message::Append(Append {
@@ -301,14 +303,19 @@ impl Group {
                 }
                 // The writer may no longer have the missing records. Announce positions, so that the segment knows
                 // where to acknowledge once a peer has filled the gap.
-                link.must_send_positions |= link.scl < last;
+                link.must_send_vdl_and_read_floor |= link.scl < last;
             }
         }
     }
 
     /// Updates the LSN range in which the group has no record, before the record `next` is appended. The range starts
     /// at `truncated_upto` or later, because the segments' logs may contain truncated records up to there.
-    pub(super) fn update_empty_lsn_range(&mut self, read_floor: Lsn, truncated_upto: Lsn, next: Lsn) {
+    pub(super) fn update_lsn_range_without_records(
+        &mut self,
+        read_floor: Lsn,
+        truncated_upto: Lsn,
+        next: Lsn,
+    ) {
         if self.last_lsn <= read_floor {
             self.empty_lsn_range = (self.last_lsn.max(truncated_upto), next);
         }
@@ -316,7 +323,12 @@ impl Group {
 
     /// Schedules sending the VDL and read floor to the segments that need them. Returns whether the group stays active,
     /// rather than becoming idle.
-    pub(super) fn announce_positions(&mut self, vdl: Lsn, floor: Lsn, bugs: BugInjection) -> bool {
+    pub(super) fn schedule_vdl_and_read_floor_send(
+        &mut self,
+        vdl: Lsn,
+        floor: Lsn,
+        bugs: BugInjection,
+    ) -> bool {
         let last = if bugs.has(InjectedBug::IdleGroupsNotified) { Lsn::MAX } else { self.last_lsn };
         let useful_floor =
             floor.min(if floor < self.empty_lsn_range.1 { self.empty_lsn_range.0 } else { last });
@@ -325,12 +337,13 @@ impl Group {
         };
         let mut is_awake = floor < last || self.pending_membership.is_some();
         for link in self.segment_links.iter_mut().filter(|link| link.state != LinkState::Down) {
-            let is_told = suffices(link.sent_positions);
-            let is_confirmed = suffices(link.confirmed_positions)
+            let is_told = suffices(link.sent_vdl_and_read_floor);
+            let is_confirmed = suffices(link.confirmed_vdl_and_read_floor)
                 || is_told && bugs.has(InjectedBug::QuiescentBeforeConfirmation);
-            link.must_send_positions |= !is_told && link.is_ready();
-            link.must_query_positions = is_told && !is_confirmed;
-            is_awake |= !link.is_ready() || link.must_send_positions || !is_confirmed || link.scl < last;
+            link.must_send_vdl_and_read_floor |= !is_told && link.is_ready();
+            link.must_query_vdl_and_floor = is_told && !is_confirmed;
+            is_awake |=
+                !link.is_ready() || link.must_send_vdl_and_read_floor || !is_confirmed || link.scl < last;
         }
         if !is_awake && self.open_batch.is_empty() {
             // Free the builder, which keeps capacity for a batch as large as the last.
@@ -341,19 +354,19 @@ impl Group {
         is_awake
     }
 
-    pub(super) fn refresh_positions(&mut self, vdl: Lsn) {
+    pub(super) fn mark_positions_for_resend(&mut self, vdl: Lsn) {
         self.segment_links.iter_mut().for_each(|link| {
-            link.must_send_positions |= link.sent_positions.is_some_and(|told| told.0 < vdl)
+            link.must_send_vdl_and_read_floor |= link.sent_vdl_and_read_floor.is_some_and(|told| told.0 < vdl)
         });
     }
 
     /// Notes the VDL and read floor that a segment has reported. They may be lower than before if the segment has
     /// restarted.
-    pub(super) fn update_positions(&mut self, status: &Status) {
+    pub(super) fn record_vdl_and_read_floor(&mut self, status: &Status) {
         if let Some(link) = self.link(status.from.segment) {
-            link.confirmed_positions = (status.has_joined && status.is_undamaged)
+            link.confirmed_vdl_and_read_floor = (status.has_caught_up_once && status.is_undamaged)
                 .then_some((status.persisted_vdl, status.read_floor));
-            link.sent_positions = link.confirmed_positions;
+            link.sent_vdl_and_read_floor = link.confirmed_vdl_and_read_floor;
         }
     }
 
@@ -369,7 +382,8 @@ impl Group {
     pub(super) fn try_advance_pgcl(&mut self, bugs: BugInjection) -> bool {
         // Of a batch's acknowledgements, only the one that completes a quorum can advance PGCL.
         let ahead = self.segment_links.iter().filter(|link| link.scl > self.pgcl).count();
-        (ahead >= self.membership.write_quorum().min_segments() || bugs.has(InjectedBug::AckAtReadQuorum))
+        (ahead >= self.membership.write_quorum().min_segments()
+            || bugs.has(InjectedBug::ReadQuorumTreatedAsWriteQuorum))
             && self.recompute_pgcl(bugs)
     }
 
@@ -381,7 +395,7 @@ impl Group {
         for next in self.pending_membership.iter().chain(expected) {
             reached = reached.min(next.write_quorum().quorum_lsn(scl));
         }
-        if bugs.has(InjectedBug::AckAtReadQuorum) {
+        if bugs.has(InjectedBug::ReadQuorumTreatedAsWriteQuorum) {
             reached = self.membership.read_quorum().quorum_lsn(scl);
         }
         if reached <= self.pgcl {
@@ -471,7 +485,7 @@ impl Group {
             link.state = LinkState::Ready;
             link.next_batch_seq = first_seq;
             // In an idle group, nothing else informs the new segment of the positions that it must reach.
-            link.must_send_positions |= is_newcomer;
+            link.must_send_vdl_and_read_floor |= is_newcomer;
             self.activate_pending_membership();
         }
         WriterEvent::ReadyToSend(from)
@@ -494,7 +508,7 @@ impl Group {
                 link.state = LinkState::Down;
                 WriterEvent::SegmentFailed(from, refused.reason)
             }
-            RejectReason::BadRecords | RejectReason::WrongPage => WriterEvent::ImpossibleReport(from),
+            RejectReason::BadRecords | RejectReason::WrongPage => WriterEvent::ImpossibleSegmentReport(from),
             // A later tick resends. The segment has no space right now, or the rejection was for another request.
             _ => WriterEvent::Nothing,
         }
@@ -520,7 +534,7 @@ impl Group {
         self.begin_membership_install(membership);
     }
 
-    pub(super) fn repair_membership(&mut self, membership: Arc<Membership>) {
+    pub(super) fn begin_membership_repair(&mut self, membership: Arc<Membership>) {
         self.repair_quorum = Some(self.newest_membership().read_quorum().clone());
         self.expected_membership = None;
         self.begin_membership_install(membership);

@@ -2,7 +2,7 @@
 
 use super::*;
 
-use crate::geometry::Member;
+use crate::geometry::GroupMember;
 use crate::ids::{RequestId, SegmentId};
 use redoubt_page::MembershipEpoch;
 
@@ -43,14 +43,14 @@ pub(super) struct SegmentLink {
     /// The sequence number of the next batch to send, counted from the group's first batch.
     pub(super) next_batch_seq: u64,
     /// Whether the VDL and read floor must be sent to the segment even without records.
-    pub(super) must_send_positions: bool,
+    pub(super) must_send_vdl_and_read_floor: bool,
     /// The VDL and read floor that were last sent to the segment. It has them unless a message was lost.
-    pub(super) sent_positions: Option<(Lsn, Lsn)>,
+    pub(super) sent_vdl_and_read_floor: Option<(Lsn, Lsn)>,
     /// The VDL and read floor that the segment last reported. The value is `None` while the segment is joining its
     /// group and cannot count in quorums without receiving those two LSNs.
-    pub(super) confirmed_positions: Option<(Lsn, Lsn)>,
+    pub(super) confirmed_vdl_and_read_floor: Option<(Lsn, Lsn)>,
     /// Whether the segment must be queried for its VDL and read floor.
-    pub(super) must_query_positions: bool,
+    pub(super) must_query_vdl_and_floor: bool,
     /// Whether the segment was in the write quorum that last advanced PGCL.
     pub(super) is_in_fastest_quorum: bool,
     /// The segment's SCL at the last tick, used to detect a lack of progress. `None` after a resend or a disconnect.
@@ -58,7 +58,7 @@ pub(super) struct SegmentLink {
 }
 
 impl SegmentLink {
-    pub(super) fn new(member: &Member, membership_epoch: MembershipEpoch) -> SegmentLink {
+    pub(super) fn new(member: &GroupMember, membership_epoch: MembershipEpoch) -> SegmentLink {
         SegmentLink {
             segment: member.segment,
             node: member.node,
@@ -66,10 +66,10 @@ impl SegmentLink {
             scl: Lsn::ZERO,
             membership_epoch,
             next_batch_seq: 0,
-            must_send_positions: false,
-            sent_positions: None,
-            confirmed_positions: None,
-            must_query_positions: false,
+            must_send_vdl_and_read_floor: false,
+            sent_vdl_and_read_floor: None,
+            confirmed_vdl_and_read_floor: None,
+            must_query_vdl_and_floor: false,
             is_in_fastest_quorum: true,
             scl_at_last_tick: None,
         }

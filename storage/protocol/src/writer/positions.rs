@@ -2,7 +2,7 @@
 
 use super::*;
 
-use crate::geometry::Member;
+use crate::geometry::GroupMember;
 use crate::ids::SegmentId;
 use crate::throttle::Backlog;
 
@@ -14,7 +14,7 @@ pub struct SegmentView {
     /// The segment's SCL, as last reported under the writer's epoch.
     pub scl: Lsn,
     /// Whether the segment is connected and has the current truncation history and membership.
-    pub is_ready: bool,
+    pub is_connected_and_current: bool,
 }
 
 impl WriterCore {
@@ -29,8 +29,8 @@ impl WriterCore {
     }
 
     /// The newer epoch that has fenced this writer, if any.
-    pub fn fenced_by(&self) -> Option<VolumeEpoch> {
-        self.fenced_by
+    pub fn fencing_epoch(&self) -> Option<VolumeEpoch> {
+        self.fencing_epoch
     }
 
     /// The highest consistency point at or below VCL. It is durable, and is the position that readers see.
@@ -82,43 +82,43 @@ impl WriterCore {
 
     /// The highest LSN of the group that a write quorum has reached.
     pub fn pgcl(&self, pg: PgId) -> Option<Lsn> {
-        self.groups.get(pg.get() as usize).map(Group::pgcl)
+        self.groups.get(pg.get() as usize).map(ProtectionGroupState::pgcl)
     }
 
     /// The LSN of the group's last record at or below the current VDL. The result is valid for any read point up to
     /// that VDL, so obtain it *after* the read point, never before (README, rule 14).
     pub fn pg_tail(&self, pg: PgId) -> Option<Lsn> {
-        self.groups.get(pg.get() as usize).map(Group::tail_lsn)
+        self.groups.get(pg.get() as usize).map(ProtectionGroupState::tail_lsn)
     }
 
     /// The group's membership that is currently in effect.
     pub fn membership(&self, pg: PgId) -> Option<&Arc<Membership>> {
-        self.groups.get(pg.get() as usize).map(Group::membership)
+        self.groups.get(pg.get() as usize).map(ProtectionGroupState::membership)
     }
 
     /// The newest membership that this writer has been given, whether in effect or still being installed.
     pub fn newest_membership(&self, pg: PgId) -> Option<&Arc<Membership>> {
-        self.groups.get(pg.get() as usize).map(Group::newest_membership)
+        self.groups.get(pg.get() as usize).map(ProtectionGroupState::newest_membership)
     }
 
     /// The group's segments, including those that are joining or leaving.
     pub fn segments(&self, pg: PgId) -> impl Iterator<Item = SegmentView> {
-        self.groups.get(pg.get() as usize).into_iter().flat_map(Group::segments)
+        self.groups.get(pg.get() as usize).into_iter().flat_map(ProtectionGroupState::segments)
     }
 
     /// The segments that are known to have all records up to `read_point`, which must be at or below VDL. Other
     /// segments may still be tried, and reject the read if they are behind.
     pub fn up_to_date_segments(&self, pg: PgId, read_point: Lsn) -> impl Iterator<Item = SegmentId> {
         let needed = self.pg_tail(pg).map_or(Lsn::MAX, |tail| tail.min(read_point));
-        self.segments(pg).filter(move |s| s.is_ready && s.scl >= needed).map(|s| s.segment)
+        self.segments(pg).filter(move |s| s.is_connected_and_current && s.scl >= needed).map(|s| s.segment)
     }
 
     /// Whether a member segment accepts records, and has all records that were durable when it joined (README, rule 8).
-    pub(crate) fn has_joined(&self, pg: PgId, member: &Member) -> bool {
+    pub(crate) fn has_caught_up_since_joining(&self, pg: PgId, member: &GroupMember) -> bool {
         let durable = self.pg_tail(pg).map(|tail| (self.vdl, tail));
         self.segments(pg).any(|s| {
             s.segment == member.segment
-                && s.is_ready
+                && s.is_connected_and_current
                 && member.has_reached_join_lsn(s.scl, &self.history, durable)
         })
     }
@@ -130,7 +130,7 @@ impl WriterCore {
     }
 
     /// Asserts the order of the positions: `read floor <= VDL <= VCL < next LSN <= base + limit + 1`.
-    pub(super) fn check_order(&self) {
+    pub(super) fn assert_lsn_order(&self) {
         let (floor, vdl, vcl, next) = (self.read_floor, self.vdl, self.vcl, self.next_lsn);
         assert!(floor <= vdl, "the read floor {floor} is above VDL {vdl}");
         assert!(vdl <= vcl, "VDL {vdl} is above VCL {vcl}");

@@ -21,10 +21,10 @@ impl WriterCore {
     /// Sends the VDL, the group's last LSN and the read floor to the segments that need them, even if no record
     /// follows. Segments that were already sent these LSNs are asked to confirm them. A driver that can lose messages
     /// must call this periodically.
-    pub fn announce_positions(&mut self) {
+    pub fn announce_lsns(&mut self) {
         self.active_groups.retain(|pg| {
             let group = &mut self.groups[pg.get() as usize];
-            group.is_active = group.announce_positions(self.vdl, self.read_floor, self.bugs);
+            group.is_active = group.schedule_vdl_and_read_floor_send(self.vdl, self.read_floor, self.bugs);
             group.is_active
         });
     }
@@ -33,11 +33,11 @@ impl WriterCore {
     /// salvage` needs that VDL as its only evidence that the surviving segments lack no records.
     pub fn resend_vdl(&mut self, pg: PgId) {
         let vdl = self.vdl;
-        self.activate_group(pg).into_iter().for_each(|group| group.refresh_positions(vdl));
+        self.activate_group(pg).into_iter().for_each(|group| group.mark_positions_for_resend(vdl));
     }
 
     #[inline]
-    pub(super) fn activate_group(&mut self, pg: PgId) -> Option<&mut Group> {
+    pub(super) fn activate_group(&mut self, pg: PgId) -> Option<&mut ProtectionGroupState> {
         let group = self.groups.get_mut(pg.get() as usize)?;
         if !core::mem::replace(&mut group.is_active, true) {
             self.active_groups.push(pg);

@@ -7,12 +7,12 @@ use crate::ids::RequestId;
 /// The segments of one group that have a message due to be sent, as a set of indexes. It is only valid until the writer
 /// handles its next event.
 #[derive(Clone, Copy, Debug)]
-pub struct DueSegments {
+pub struct SegmentsWithDueMessages {
     pg: PgId,
     segment_mask: u64,
 }
 
-impl DueSegments {
+impl SegmentsWithDueMessages {
     /// Whether the set is empty.
     pub fn is_empty(self) -> bool {
         self.segment_mask == 0
@@ -22,18 +22,22 @@ impl DueSegments {
 impl WriterCore {
     /// The next message for a segment, if any. Call this while its connection has capacity, until it returns `None`.
     pub fn poll_send(&mut self, to: Address) -> Option<Message> {
-        let (segment_mask, mut next) = (self.groups.get(to.pg.get() as usize)?.link_bit(to.segment), None);
-        self.send_next(DueSegments { pg: to.pg, segment_mask }, |_, message| next = Some(message));
+        let (segment_mask, mut next) =
+            (self.groups.get(to.pg.get() as usize)?.segment_mask_bit(to.segment), None);
+        self.send_next_messages(SegmentsWithDueMessages { pg: to.pg, segment_mask }, |_, message| {
+            next = Some(message)
+        });
         next
     }
 
     /// Passes the next message for each of these segments to `send`, if it has one.
-    pub fn send_next(
+    pub fn send_next_messages(
         &mut self,
-        DueSegments { pg, mut segment_mask }: DueSegments,
+        SegmentsWithDueMessages { pg, mut segment_mask }: SegmentsWithDueMessages,
         mut send: impl FnMut(NodeId, Message),
     ) {
-        let Some(group) = self.groups.get_mut(pg.get() as usize).filter(|_| self.fenced_by.is_none()) else {
+        let Some(group) = self.groups.get_mut(pg.get() as usize).filter(|_| self.fencing_epoch.is_none())
+        else {
             return;
         };
         while segment_mask != 0 {
@@ -44,7 +48,7 @@ impl WriterCore {
                 vdl: self.vdl,
                 read_floor: self.read_floor,
             };
-            group.send_next(segment_mask.trailing_zeros() as usize, &context, &mut send);
+            group.send_next_message(segment_mask.trailing_zeros() as usize, &context, &mut send);
             self.next_request_id += 1;
             segment_mask &= segment_mask - 1;
         }
@@ -58,17 +62,21 @@ impl WriterCore {
         pg: PgId,
         pace: SendPacing,
         accepts_node: impl Fn(NodeId) -> bool,
-    ) -> DueSegments {
-        let group = self.groups.get(pg.get() as usize).filter(|_| self.fenced_by.is_none());
-        DueSegments {
+    ) -> SegmentsWithDueMessages {
+        let group = self.groups.get(pg.get() as usize).filter(|_| self.fencing_epoch.is_none());
+        SegmentsWithDueMessages {
             pg,
             segment_mask: group.map_or(0, |group| group.due_link_mask(pace, self.bugs, accepts_node)),
         }
     }
 
     /// The segments in `due` that still have a message which `pace` allows to be sent now.
-    pub fn still_due_segments(&self, due: DueSegments, pace: SendPacing) -> DueSegments {
-        DueSegments {
+    pub fn still_due_segments(
+        &self,
+        due: SegmentsWithDueMessages,
+        pace: SendPacing,
+    ) -> SegmentsWithDueMessages {
+        SegmentsWithDueMessages {
             segment_mask: due.segment_mask & self.due_segments(due.pg, pace, |_| true).segment_mask,
             ..due
         }
@@ -84,12 +92,12 @@ impl WriterCore {
     /// Whether there is a message waiting to be sent to the segment.
     pub fn has_pending_message(&self, to: Address) -> bool {
         let group = self.groups.get(to.pg.get() as usize);
-        self.fenced_by.is_none() && group.is_some_and(|g| g.has_pending_message(to.segment))
+        self.fencing_epoch.is_none() && group.is_some_and(|g| g.has_pending_message(to.segment))
     }
 
     /// Whether there is a message waiting to be sent to any segment of a group.
     pub fn has_any_pending_message(&self, pg: PgId) -> bool {
-        self.fenced_by.is_none()
-            && self.groups.get(pg.get() as usize).is_some_and(Group::has_any_pending_message)
+        self.fencing_epoch.is_none()
+            && self.groups.get(pg.get() as usize).is_some_and(ProtectionGroupState::has_any_pending_message)
     }
 }

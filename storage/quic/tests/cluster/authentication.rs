@@ -3,24 +3,24 @@
 use std::net::UdpSocket;
 use std::sync::Arc;
 
-use redoubt_client::MessageReceiver;
+use redoubt_client::NodeMessageReceiver;
 use redoubt_page::PageId;
 use redoubt_protocol::NodeId;
 use redoubt_quic::{AddressDirectory, Identity, MemberAllowlist, MemberName, QuicTransport, tls};
 
 use crate::model::Model;
-use crate::nodes::{Nodes, all_node_ids, eventually};
+use crate::nodes::{TestNodes, all_node_ids, eventually};
 
 /// A transport with another cluster's certificates cannot connect to any node, and the nodes keep serving.
 #[test]
 fn foreign_certificates_and_malformed_data_are_rejected() {
-    let nodes = Nodes::start();
+    let nodes = TestNodes::start();
     let mut model = Model::default();
     let volume = nodes.create_volume();
     let foreign = tempfile::tempdir().expect("a temporary directory");
     tls::issue_certificates(foreign.path(), &[MemberName::Writer]).expect("certificates");
     let identity = Identity::load(foreign.path(), MemberName::Writer).expect("issued");
-    let receiver = MessageReceiver::new();
+    let receiver = NodeMessageReceiver::new();
     let addresses = Arc::new(nodes.addresses.clone());
     let stranger = QuicTransport::start(&identity, &all_node_ids(), addresses, &receiver).expect("sockets");
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a socket");
@@ -41,7 +41,7 @@ fn foreign_certificates_and_malformed_data_are_rejected() {
 
 #[test]
 fn member_removed_from_the_allowlist_is_disconnected() {
-    let (nodes, mut model) = (Nodes::start(), Model::default());
+    let (nodes, mut model) = (TestNodes::start(), Model::default());
     let admit = |members: &[MemberName]| {
         let listed = members.iter().map(|member| nodes.identity(*member).fingerprint());
         nodes.allowlist.set(listed.collect(), std::thread::current());
@@ -51,7 +51,7 @@ fn member_removed_from_the_allowlist_is_disconnected() {
     admit(&members);
     let volume = nodes.create_volume();
     admit(&members[1..]);
-    eventually("no node answers it", || volume.time_since_confirmation().as_secs() >= 2);
+    eventually("no node answers it", || volume.time_since_lease_confirmation().as_secs() >= 2);
     admit(&members);
     volume.wait_durable_blocking(model.append_text(&volume, &[PageId::new(1)], b"back")).expect("durable");
 }
@@ -60,10 +60,10 @@ fn member_removed_from_the_allowlist_is_disconnected() {
 /// has signed its certificate.
 #[test]
 fn node_missing_from_the_allowlist_is_not_used() {
-    let (nodes, admitted, last) = (Nodes::start(), MemberAllowlist::default(), NodeId::new(6));
+    let (nodes, admitted, last) = (TestNodes::start(), MemberAllowlist::default(), NodeId::new(6));
     let identity = nodes.identity(MemberName::Writer).with_allowlist(admitted.clone());
     let addresses = Arc::new(nodes.addresses.clone());
-    let transport = QuicTransport::start(&identity, &all_node_ids(), addresses, &MessageReceiver::new())
+    let transport = QuicTransport::start(&identity, &all_node_ids(), addresses, &NodeMessageReceiver::new())
         .expect("sockets");
     for count in [6, 5, 6] {
         let listed = all_node_ids()
@@ -78,10 +78,10 @@ fn node_missing_from_the_allowlist_is_not_used() {
 /// A node's certificate does not allow acting as a writer: no segment accepts its attempt to open the volume.
 #[test]
 fn a_node_cannot_write() {
-    let nodes = Nodes::start();
+    let nodes = TestNodes::start();
     let volume = nodes.create_volume();
     let identity = nodes.identity(MemberName::Node(NodeId::new(2)));
-    let receiver = MessageReceiver::new();
+    let receiver = NodeMessageReceiver::new();
     let addresses = Arc::new(nodes.addresses.clone());
     let transport = QuicTransport::start(&identity, &all_node_ids(), addresses, &receiver).expect("sockets");
     let (metadata, failing) = (Arc::clone(&nodes.metadata), receiver.clone());

@@ -8,13 +8,13 @@ use redoubt_page::{PAGE_BYTES, PageId};
 use redoubt_protocol::NodeId;
 
 use crate::model::Model;
-use crate::nodes::{Nodes, all_node_ids, eventually};
+use crate::nodes::{TestNodes, all_node_ids, eventually};
 use crate::wiped::{is_caught_up, segment_ids_on_node, write_rounds};
 
 const DAMAGED_NODE: NodeId = NodeId::new(3);
 
 /// Writes until the damaged node has coalesced `chunks` more log chunks into page images and has received all records.
-fn write_until_recycled(model: &mut Model, volume: &Volume, nodes: &Nodes, chunks: u64) {
+fn write_until_recycled(model: &mut Model, volume: &Volume, nodes: &TestNodes, chunks: u64) {
     let recycled = || nodes.shard(DAMAGED_NODE).counters().chunks_recycled;
     let (wanted, mut round) = (recycled() + chunks, 0_u64);
     eventually("its log goes round", || {
@@ -35,14 +35,14 @@ fn write_until_recycled(model: &mut Model, volume: &Volume, nodes: &Nodes, chunk
 }
 
 /// Starts nodes with small logs and almost no caching.
-fn start() -> Nodes {
+fn start() -> TestNodes {
     let small = ShardOptions {
         log_bytes: 24 << 20,
         chunk_bytes: 1 << 20,
         coalesce_threshold_chunks: 2,
         ..ShardOptions::default()
     };
-    Nodes::start_with_options(ShardOptions {
+    TestNodes::start_with_options(ShardOptions {
         cached_pages: 1,
         cached_blocks: 1,
         tail_cache_bytes: 1024,
@@ -51,7 +51,7 @@ fn start() -> Nodes {
 }
 
 /// Makes every eighth page's image unreadable on the node that the test damages. Returns the number of images affected.
-fn damage_images(nodes: &Nodes) -> usize {
+fn damage_images(nodes: &TestNodes) -> usize {
     let storage = &nodes.storages[&DAMAGED_NODE];
     // The node's page store stops changing once the log is within its window.
     eventually("it has made its images", || nodes.shard(DAMAGED_NODE).counters().chunks_in_use <= 3);

@@ -5,7 +5,7 @@ use redoubt_page::{Lsn, PageId};
 use redoubt_protocol::NodeId;
 
 use crate::model::Model;
-use crate::nodes::{Nodes, eventually};
+use crate::nodes::{TestNodes, eventually};
 
 fn pages_for_round(round: u64) -> [PageId; 2] {
     [PageId::new(round % 7), PageId::new(20 + round % 3)]
@@ -20,7 +20,7 @@ fn write_rounds(model: &mut Model, volume: &redoubt_client::Volume, rounds: std:
 
 #[test]
 fn what_was_written_is_read_back_and_survives_another_writer() {
-    let nodes = Nodes::start();
+    let nodes = TestNodes::start();
     let mut model = Model::default();
     let volume = nodes.create_volume();
     let last = write_rounds(&mut model, &volume, 0..200);
@@ -42,7 +42,7 @@ fn what_was_written_is_read_back_and_survives_another_writer() {
 
 #[test]
 fn losing_a_zone_is_tolerated_and_a_third_node_stops_only_writes() {
-    let mut nodes = Nodes::start();
+    let mut nodes = TestNodes::start();
     let mut model = Model::default();
     let volume = nodes.create_volume();
     let last = write_rounds(&mut model, &volume, 0..50);
@@ -79,7 +79,7 @@ fn losing_a_zone_is_tolerated_and_a_third_node_stops_only_writes() {
 
 #[test]
 fn a_volume_opens_while_a_zone_is_gone() {
-    let mut nodes = Nodes::start();
+    let mut nodes = TestNodes::start();
     let mut model = Model::default();
     let volume = nodes.create_volume();
     let last = write_rounds(&mut model, &volume, 0..20);

@@ -4,11 +4,11 @@ use redoubt_page::PageId;
 use redoubt_protocol::NodeId;
 
 use crate::model::Model;
-use crate::nodes::{Nodes, eventually};
+use crate::nodes::{TestNodes, eventually};
 
 #[test]
 fn missed_records_come_from_peers() {
-    let mut nodes = Nodes::start();
+    let mut nodes = TestNodes::start();
     let mut model = Model::default();
     let volume = nodes.create_volume();
     let page = PageId::new(3);
@@ -18,7 +18,10 @@ fn missed_records_come_from_peers() {
     nodes.kill(absent);
     eventually("the writer knows", || {
         let status = volume.status();
-        status.groups[0].segments.iter().any(|segment| segment.node == absent && !segment.view.is_ready)
+        status.groups[0]
+            .segments
+            .iter()
+            .any(|segment| segment.node == absent && !segment.view.is_connected_and_current)
     });
     let mut last = first;
     for round in 0..300 {
@@ -40,21 +43,24 @@ fn missed_records_come_from_peers() {
     // The writer is notified without having sent a request.
     eventually("the writer knows that it is complete", || {
         let status = volume.status();
-        status.groups[0].segments.iter().all(|segment| segment.view.is_ready && segment.view.scl >= last)
+        status.groups[0]
+            .segments
+            .iter()
+            .all(|segment| segment.view.is_connected_and_current && segment.view.scl >= last)
     });
 }
 
 #[test]
 fn a_long_gap_costs_its_peer_one_pass_over_the_index() {
     const RECORDS: u64 = 8000;
-    let (mut nodes, mut model, absent) = (Nodes::start(), Model::default(), NodeId::new(6));
+    let (mut nodes, mut model, absent) = (TestNodes::start(), Model::default(), NodeId::new(6));
     let volume = nodes.create_volume();
     let pages = Vec::from_iter((1..=8).map(PageId::new));
     volume.wait_durable_blocking(model.append_text(&volume, &pages, b"seen by all")).expect("durable");
     nodes.kill(absent);
     let segments = || volume.status().groups.remove(0).segments;
     eventually("the writer knows", || {
-        segments().iter().any(|segment| segment.node == absent && !segment.view.is_ready)
+        segments().iter().any(|segment| segment.node == absent && !segment.view.is_connected_and_current)
     });
     // This makes fifty messages, which fit in a chunk or two when packed.
     let last =
@@ -63,7 +69,7 @@ fn a_long_gap_costs_its_peer_one_pass_over_the_index() {
     eventually("five have everything", || {
         segments().iter().filter(|segment| segment.view.scl >= last).count() == 5
     });
-    let listed = |nodes: &Nodes| {
+    let listed = |nodes: &TestNodes| {
         (1..6).map(|node| nodes.shard(NodeId::new(node)).counters().index_entries_read).sum::<u64>()
     };
     let before = listed(&nodes);

@@ -3,13 +3,13 @@
 
 use std::time::{Duration, Instant};
 
-use redoubt_client::{Placement, Volume, WriterOptions};
+use redoubt_client::{SegmentPlacement, Volume, WriterOptions};
 use redoubt_node::ShardOptions;
 use redoubt_page::PageId;
 use redoubt_protocol::NodeId;
 
 use crate::model::Model;
-use crate::nodes::{Nodes, SEGMENT_PAGES, all_node_ids};
+use crate::nodes::{SEGMENT_PAGES, TestNodes, all_node_ids};
 use crate::wiped::{is_caught_up, segment_ids_on_node};
 
 /// Runs one step of the test and prints the resources that it used, summed over all seven members.
@@ -44,7 +44,7 @@ fn commit_to_groups(model: &mut Model, volume: &Volume, groups: impl Iterator<It
     volume.set_read_floor(volume.vdl());
 }
 
-fn fail_over(nodes: &Nodes, model: &mut Model) -> Volume {
+fn fail_over(nodes: &TestNodes, model: &mut Model) -> Volume {
     let (receiver, transport) = nodes.connect();
     Volume::verify_layout(&[], &*nodes.metadata, &*transport, &receiver).expect("surveyed");
     let volume =
@@ -57,24 +57,24 @@ fn fail_over(nodes: &Nodes, model: &mut Model) -> Volume {
 fn a_volume_of_many_groups_fails_over_and_is_repaired() {
     let groups: u64 = std::env::var("REDOUBT_GROUPS").map_or(300, |text| text.parse().expect("a number"));
     let chunk_bytes = if groups > 1000 { 16 << 20 } else { 1 << 20 };
-    let mut nodes = Nodes::start_with_options(ShardOptions { chunk_bytes, ..ShardOptions::default() });
+    let mut nodes = TestNodes::start_with_options(ShardOptions { chunk_bytes, ..ShardOptions::default() });
     nodes.has_tail_segments = true;
     let (first, mut model) = (nodes.create_volume(), Model::default());
     run_measured_step("2,000 commits, one group", || {
         (0..2000).for_each(|_| commit_to_groups(&mut model, &first, 0..1))
     });
     run_measured_step("growth", || {
-        first.reserve_pages(PageId::new(groups * SEGMENT_PAGES - 1)).expect("grown")
+        first.ensure_groups_for_pages(PageId::new(groups * SEGMENT_PAGES - 1)).expect("grown")
     });
-    let full = Placement::read(&*nodes.metadata).expect("read").full_segment_counts;
+    let full = SegmentPlacement::read(&*nodes.metadata).expect("read").full_segment_counts;
     assert!(all_node_ids().iter().all(|node| full[node].abs_diff(groups as usize / 2) <= 1), "{full:?}");
     for group in first.status().groups {
-        let full = group.segments.iter().filter(|segment| segment.is_full);
+        let full = group.segments.iter().filter(|segment| segment.is_full_segment);
         let odd = full.filter(|segment| segment.node.get() % 2 == 1).count();
         assert!(odd.is_multiple_of(3), "only two sets of three nodes have all full segments of a group");
     }
     let even = first.status().groups.into_iter().step_by(2).flat_map(|group| group.segments);
-    let share = even.filter(|segment| segment.is_full && segment.node.get() == 1).count() as u64;
+    let share = even.filter(|segment| segment.is_full_segment && segment.node.get() == 1).count() as u64;
     assert!((groups / 6..=groups / 3).contains(&share), "one of two shards would have {share} full segments");
     run_measured_step("a change in every group, until all are idle", || {
         commit_to_groups(&mut model, &first, 0..groups);
@@ -90,7 +90,7 @@ fn a_volume_of_many_groups_fails_over_and_is_repaired() {
     nodes.kill(lost);
     let third = run_measured_step("failover without a node", || fail_over(&nodes, &mut model));
     run_measured_step("repair of that node", || {
-        nodes.start_empty(lost);
+        nodes.start_with_empty_disk(lost);
         let is_replaced =
             || segment_ids_on_node(&third, lost).iter().zip(&names).all(|(new, old)| new != old);
         wait_until("it is whole", || is_replaced() && is_caught_up(&third, lost, third.vdl()));
@@ -101,7 +101,9 @@ fn a_volume_of_many_groups_fails_over_and_is_repaired() {
     });
     let fourth = run_measured_step("opening", || fail_over(&nodes, &mut model));
     [3, 4].into_iter().for_each(|node| nodes.kill(NodeId::new(node)));
-    let is_down = |segment: &redoubt_client::SegmentStatus| segment.node.get() <= 2 || !segment.view.is_ready;
+    let is_down = |segment: &redoubt_client::SegmentStatus| {
+        segment.node.get() <= 2 || !segment.view.is_connected_and_current
+    };
     wait_until("only the repaired zone is left", || fourth.status().groups[0].segments.iter().all(is_down));
     run_measured_step("reading every group", || model.check_all(&fourth, fourth.vdl()));
 }

@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use redoubt_client::{
-    MemoryMetadata, MessageReceiver, MetadataStore, Transport, Volume, VolumeParameters, WriterOptions,
+    MemoryMetadata, MetadataStore, NodeMessageReceiver, Transport, Volume, VolumeParameters, WriterOptions,
 };
 use redoubt_crash_sim::CrashSimStorage;
-use redoubt_embedded::{Shards, ShardsConfig};
+use redoubt_embedded::{RunningShards, ShardsConfig};
 use redoubt_node::{ShardHandle, ShardOptions};
 use redoubt_protocol::{NodeId, VolumeId, Zone};
 use redoubt_quic::{
@@ -33,11 +33,11 @@ impl AddressDirectory for NodeAddresses {
 }
 
 /// The test cluster's nodes, whether running or stopped.
-pub struct Nodes {
+pub struct TestNodes {
     tls_directory: tempfile::TempDir,
     pub addresses: NodeAddresses,
     pub storages: HashMap<NodeId, CrashSimStorage>,
-    running_shards: HashMap<NodeId, Shards>,
+    running_shards: HashMap<NodeId, RunningShards>,
     pub metadata: Arc<dyn MetadataStore>,
     options: ShardOptions,
     pub allowlist: MemberAllowlist,
@@ -67,7 +67,7 @@ fn default_shard_options() -> ShardOptions {
     ShardOptions { log_bytes: 64 << 20, chunk_bytes: 1 << 20, ..ShardOptions::default() }
 }
 
-impl Nodes {
+impl TestNodes {
     /// Starts six new nodes.
     pub fn start() -> Self {
         Self::start_with_options(default_shard_options())
@@ -91,7 +91,7 @@ impl Nodes {
             has_tail_segments: false,
             segment_pages: SEGMENT_PAGES,
         };
-        all_node_ids().into_iter().for_each(|node| nodes.start_empty(node));
+        all_node_ids().into_iter().for_each(|node| nodes.start_with_empty_disk(node));
         nodes
     }
 
@@ -102,7 +102,7 @@ impl Nodes {
     }
 
     /// Starts a node on an empty disk.
-    pub fn start_empty(&mut self, node: NodeId) {
+    pub fn start_with_empty_disk(&mut self, node: NodeId) {
         self.storages.insert(node, CrashSimStorage::new());
         self.restart(node);
     }
@@ -120,7 +120,8 @@ impl Nodes {
             options: self.options,
         };
         let connect = |shard| Ok(server.add_shard(shard).expect("a socket"));
-        let shards = Shards::start(&self.storages[&node], &plan, connect, |_| {}).expect("the node starts");
+        let shards =
+            RunningShards::start(&self.storages[&node], &plan, connect, |_| {}).expect("the node starts");
         self.addresses.set(node, server.into_address(shards.placement()));
         self.running_shards.insert(node, shards);
     }
@@ -141,8 +142,8 @@ impl Nodes {
         self.running_shards[&node].handles()
     }
 
-    pub fn connect(&self) -> (MessageReceiver, Arc<dyn Transport>) {
-        let receiver = MessageReceiver::new();
+    pub fn connect(&self) -> (NodeMessageReceiver, Arc<dyn Transport>) {
+        let receiver = NodeMessageReceiver::new();
         let identity = self.identity(MemberName::Writer);
         let addresses = Arc::new(self.addresses.clone());
         let transport =

@@ -7,7 +7,7 @@ use redoubt_protocol::NodeId;
 use redoubt_quic::{AddressDirectory, NodeAddress};
 
 use crate::model::Model;
-use crate::nodes::{Nodes, SEGMENT_PAGES, all_node_ids, eventually};
+use crate::nodes::{SEGMENT_PAGES, TestNodes, all_node_ids, eventually};
 
 /// Repeatedly changes one page in each of `groups` groups.
 fn write_to_groups(model: &mut Model, volume: &Volume, groups: u64) -> Lsn {
@@ -20,15 +20,15 @@ fn write_to_groups(model: &mut Model, volume: &Volume, groups: u64) -> Lsn {
 fn wait_until_segments_are_complete(volume: &Volume) {
     eventually("all segments are complete", || {
         let groups = volume.status().groups;
-        groups
-            .iter()
-            .all(|group| group.segments.iter().all(|s| s.view.is_ready && s.view.scl >= group.tail_lsn))
+        groups.iter().all(|group| {
+            group.segments.iter().all(|s| s.view.is_connected_and_current && s.view.scl >= group.tail_lsn)
+        })
     });
 }
 
 #[test]
 fn segments_stay_in_their_shards_whatever_the_count() {
-    let (mut nodes, mut model) = (Nodes::start(), Model::default());
+    let (mut nodes, mut model) = (TestNodes::start(), Model::default());
     let volume = nodes.create_volume();
     let mut check = |shards: usize, groups_before: u64, expect: &[&[u32]]| {
         // Restart one node at a time. Each then gets its missed records from peers with a different number of shards.
@@ -57,7 +57,7 @@ fn segments_stay_in_their_shards_whatever_the_count() {
 
 #[test]
 fn node_rejects_connections_meant_for_an_earlier_incarnation() {
-    let (nodes, mut model) = (Nodes::start(), Model::default());
+    let (nodes, mut model) = (TestNodes::start(), Model::default());
     let node = NodeId::new(1);
     let real = nodes.addresses.address(node).expect("it listens");
     drop(nodes.create_volume());
@@ -71,7 +71,7 @@ fn node_rejects_connections_meant_for_an_earlier_incarnation() {
 
 #[test]
 fn records_and_reads_may_exceed_windows_and_queues() {
-    let (nodes, mut model) = (Nodes::start(), Model::default());
+    let (nodes, mut model) = (TestNodes::start(), Model::default());
     let volume = nodes.create_volume();
     let pages: Vec<PageId> = (0..8000).map(|round| PageId::new(round % 3)).collect();
     let last =

@@ -6,10 +6,10 @@ use redoubt_client::{MemoryMetadata, MetadataStore};
 use redoubt_page::PageId;
 
 use crate::model::Model;
-use crate::nodes::{Nodes, SEGMENT_PAGES};
+use crate::nodes::{SEGMENT_PAGES, TestNodes};
 
 /// Copies the metadata of a volume with one group.
-fn copy_metadata(nodes: &Nodes) -> Arc<dyn MetadataStore> {
+fn copy_metadata(nodes: &TestNodes) -> Arc<dyn MetadataStore> {
     let copy = MemoryMetadata::default();
     for key in ["volume", "group-00000000"] {
         let stored = nodes.metadata.read(key).expect("read").expect(key);
@@ -20,7 +20,7 @@ fn copy_metadata(nodes: &Nodes) -> Arc<dyn MetadataStore> {
 
 #[test]
 fn recovery_finds_a_group_missing_from_the_metadata_store() {
-    let (mut nodes, mut model) = (Nodes::start(), Model::default());
+    let (mut nodes, mut model) = (TestNodes::start(), Model::default());
     let first = nodes.create_volume();
     nodes.metadata = copy_metadata(&nodes);
     let last = model.append_text(&first, &[PageId::new(SEGMENT_PAGES)], b"in the second group");
@@ -32,7 +32,7 @@ fn recovery_finds_a_group_missing_from_the_metadata_store() {
 
 #[test]
 fn epoch_reissued_by_a_stale_store_is_not_used() {
-    let mut nodes = Nodes::start();
+    let mut nodes = TestNodes::start();
     drop(nodes.create_volume());
     let before = copy_metadata(&nodes);
     let first = nodes.open_volume();

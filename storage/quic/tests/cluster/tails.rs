@@ -5,13 +5,13 @@ use redoubt_node::ShardOptions;
 use redoubt_protocol::NodeId;
 
 use crate::model::Model;
-use crate::nodes::{Nodes, eventually};
+use crate::nodes::{TestNodes, eventually};
 use crate::wiped::{is_caught_up, small_log_options, write_rounds, write_until_logs_wrap};
 
 #[test]
 fn tail_segments_neither_build_nor_receive_page_images() {
     let mut nodes =
-        Nodes::start_with_options(ShardOptions { coalesce_threshold_chunks: 4, ..small_log_options() });
+        TestNodes::start_with_options(ShardOptions { coalesce_threshold_chunks: 4, ..small_log_options() });
     (nodes.has_tail_segments, nodes.segment_pages) = (true, 64);
     let (volume, mut model) = (nodes.create_volume(), Model::default());
     let [full, tail] = [1, 6].map(NodeId::new);
@@ -27,7 +27,7 @@ fn tail_segments_neither_build_nor_receive_page_images() {
     write_until_logs_wrap(&mut model, &volume, &nodes, tail);
     assert!(images(full) > before[0] && images(tail) == before[1]);
     nodes.kill(tail);
-    nodes.start_empty(tail);
+    nodes.start_with_empty_disk(tail);
     let last = write_rounds(&mut model, &volume, 10..20);
     volume.wait_durable_blocking(last).expect("durable");
     eventually("it is replaced", || is_caught_up(&volume, tail, last));

@@ -4,11 +4,11 @@ use redoubt_node::ShardCounters;
 use redoubt_page::PageId;
 
 use crate::model::Model;
-use crate::nodes::{Nodes, SEGMENT_PAGES, all_node_ids};
+use crate::nodes::{SEGMENT_PAGES, TestNodes, all_node_ids};
 
 #[test]
 fn batches_are_compressed_and_pages_come_in_ranges() {
-    let mut nodes = Nodes::start();
+    let mut nodes = TestNodes::start();
     let (volume, mut model) = (nodes.create_volume(), Model::default());
     let pages: Vec<PageId> = (0..2 * SEGMENT_PAGES).map(PageId::new).collect();
     let last = pages.chunks(8).map(|some| model.append_text(&volume, some, &[7; 2500])).max().expect("some");

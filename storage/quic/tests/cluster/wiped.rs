@@ -7,7 +7,7 @@ use redoubt_page::{Lsn, PageId};
 use redoubt_protocol::{NodeId, SegmentId};
 
 use crate::model::Model;
-use crate::nodes::{Nodes, SEGMENT_PAGES, eventually};
+use crate::nodes::{SEGMENT_PAGES, TestNodes, eventually};
 
 /// Options with logs small enough to wrap around within a test.
 pub fn small_log_options() -> ShardOptions {
@@ -31,7 +31,7 @@ pub fn write_rounds(model: &mut Model, volume: &Volume, rounds: std::ops::Range<
 
 /// Writes long items until the `watched` node has wrapped around its log once more, that is, until it has recycled as
 /// many further chunks as the log holds.
-pub fn write_until_logs_wrap(model: &mut Model, volume: &Volume, nodes: &Nodes, watched: NodeId) {
+pub fn write_until_logs_wrap(model: &mut Model, volume: &Volume, nodes: &TestNodes, watched: NodeId) {
     let recycled = || nodes.shard(watched).counters().chunks_recycled;
     let before = recycled();
     let text = vec![b'x'; 2500];
@@ -60,14 +60,16 @@ pub fn segment_ids_on_node(volume: &Volume, node: NodeId) -> Vec<SegmentId> {
 pub fn is_caught_up(volume: &Volume, node: NodeId, upto: Lsn) -> bool {
     let has_all = |group: &GroupStatus| {
         let view = segment_on_node(group, node).view;
-        group.change.is_none() && view.is_ready && view.scl >= upto.min(group.tail_lsn)
+        group.membership_change.is_none()
+            && view.is_connected_and_current
+            && view.scl >= upto.min(group.tail_lsn)
     };
     volume.status().groups.iter().all(has_all)
 }
 
 /// Two nodes lag, and one of the up-to-date nodes loses its disk, so it is a quorum member without any data.
 fn wipe_one_node_while_two_lag(options: ShardOptions, wraps_logs: bool) {
-    let mut nodes = Nodes::start_with_options(options);
+    let mut nodes = TestNodes::start_with_options(options);
     let [first, second, fourth, fifth, sixth] = [1, 2, 4, 5, 6].map(NodeId::new);
     let mut model = Model::default();
     let volume = nodes.create_volume();
@@ -82,7 +84,7 @@ fn wipe_one_node_while_two_lag(options: ShardOptions, wraps_logs: bool) {
     let last = write_rounds(&mut model, &volume, 40..140);
     volume.wait_durable_blocking(last).expect("four of six are enough");
     nodes.kill(sixth);
-    nodes.start_empty(sixth);
+    nodes.start_with_empty_disk(sixth);
     // Three nodes have the acknowledged records. The new segments become the fourth copy once they have caught up.
     let waiting = write_rounds(&mut model, &volume, 140..150);
     volume.wait_durable_blocking(waiting).expect("the groups are repaired");
@@ -98,7 +100,7 @@ fn wipe_one_node_while_two_lag(options: ShardOptions, wraps_logs: bool) {
     assert!(before.iter().zip(&after).all(|(before, after)| before < after), "{before:?} {after:?}");
     eventually("the new segments vote", || {
         let statuses = nodes.shard(sixth).statuses();
-        after.iter().all(|name| statuses.iter().any(|s| s.from.segment == *name && s.has_joined))
+        after.iter().all(|name| statuses.iter().any(|s| s.from.segment == *name && s.has_caught_up_once))
     });
     let images = nodes.shard(sixth).counters().peer_images_received;
     assert_eq!(images > 0, wraps_logs, "{images} pages came in the place of records");
@@ -126,7 +128,7 @@ fn wiped_node_gets_page_images_after_log_wraparound() {
 
 #[test]
 fn node_down_for_longer_than_the_logs_cover_gets_page_images() {
-    let mut nodes = Nodes::start_with_options(small_log_options());
+    let mut nodes = TestNodes::start_with_options(small_log_options());
     let [first, second, sixth] = [1, 2, 6].map(NodeId::new);
     let mut model = Model::default();
     let volume = nodes.create_volume();
@@ -157,7 +159,7 @@ fn node_down_for_longer_than_the_logs_cover_gets_page_images() {
 /// do not send pages that have not changed since the node went down.
 #[test]
 fn node_receiving_page_images_keeps_changes_held_only_in_its_log() {
-    let mut nodes = Nodes::start_with_options(small_log_options());
+    let mut nodes = TestNodes::start_with_options(small_log_options());
     nodes.segment_pages = 64;
     let [first, sixth] = [1, 6].map(NodeId::new);
     let (volume, mut model) = (nodes.create_volume(), Model::default());

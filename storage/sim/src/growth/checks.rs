@@ -9,12 +9,12 @@ use super::*;
 /// The state that a writer found when it opened the volume.
 pub(super) struct RecoveredState {
     history: Arc<TruncationHistory>,
-    tail_lsns: Vec<Lsn>,
+    last_lsn_by_group: Vec<Lsn>,
 }
 
 impl RecoveredState {
     fn contains(&self, lsn: Lsn, pg: PgId) -> bool {
-        !self.history.is_truncated(lsn) && self.tail_lsns.get(pg.get() as usize) >= Some(&lsn)
+        !self.history.is_truncated(lsn) && self.last_lsn_by_group.get(pg.get() as usize) >= Some(&lsn)
     }
 }
 
@@ -44,24 +44,26 @@ impl World {
         let (epoch, tail_lsns) =
             (writer.volume_epoch(), (0..).map_while(|pg| writer.pg_tail(PgId::new(pg))).collect());
         self.trace(format_args!("epoch {epoch} has opened with {tail_lsns:?}"));
-        let opened = RecoveredState { history: Arc::clone(writer.history()), tail_lsns };
+        let opened = RecoveredState { history: Arc::clone(writer.history()), last_lsn_by_group: tail_lsns };
         let mut earlier = self.acknowledged_records.iter().filter(|(_, (by, _))| *by < epoch);
         ensure(earlier.all(|(lsn, (_, pg))| opened.contains(*lsn, *pg)), "an opening loses a commit")?;
         let is_void = |lsn| opened.history.is_truncated(lsn);
-        for (_, before) in self.recovered_by_epoch.range(..epoch) {
+        for (_, before) in self.recovered_state_by_epoch.range(..epoch) {
             ensure(
                 before.history.ranges().iter().all(|r| is_void(r.start_lsn.next()) && is_void(r.end_lsn)),
                 "an opening revives records",
             )?;
         }
         ensure(
-            self.group_count_by_epoch.range(..epoch).all(|(_, count)| *count <= opened.tail_lsns.len()),
+            self.group_count_by_epoch
+                .range(..epoch)
+                .all(|(_, count)| *count <= opened.last_lsn_by_group.len()),
             "an opening loses a group",
         )?;
-        self.group_count_by_epoch.insert(epoch, opened.tail_lsns.len());
+        self.group_count_by_epoch.insert(epoch, opened.last_lsn_by_group.len());
         self.record_used_segments(writer);
         self.last_open_tick = self.now_tick;
-        ensure(self.recovered_by_epoch.insert(epoch, opened).is_none(), "two writers have one epoch")
+        ensure(self.recovered_state_by_epoch.insert(epoch, opened).is_none(), "two writers have one epoch")
     }
 
     pub(super) fn check_acknowledged(
@@ -73,7 +75,7 @@ impl World {
         self.last_commit_tick = self.now_tick;
         ensure(self.acknowledged_records.insert(lsn, (epoch, pg)).is_none(), "two commits have one LSN")?;
         ensure(
-            self.recovered_by_epoch.range(epoch.next()..).all(|(_, later)| later.contains(lsn, pg)),
+            self.recovered_state_by_epoch.range(epoch.next()..).all(|(_, later)| later.contains(lsn, pg)),
             "a deposed writer commits",
         )
     }
@@ -85,7 +87,9 @@ impl World {
         self.last_growth_tick = self.now_tick;
         self.group_count_by_epoch.insert(epoch, count);
         ensure(
-            self.recovered_by_epoch.range(epoch.next()..).all(|(_, later)| later.tail_lsns.len() >= count),
+            self.recovered_state_by_epoch
+                .range(epoch.next()..)
+                .all(|(_, later)| later.last_lsn_by_group.len() >= count),
             "a deposed writer adds a group",
         )
     }

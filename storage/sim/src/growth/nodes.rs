@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use redoubt_page::{Lsn, PgId};
 use redoubt_protocol::{
     Address, ControlState, CreateSegment, GapFill, Message, NodeId, ReadPage, RecordBatch, RecordRequester,
-    Records, RejectReason, Rejected, RequestId, RestorePoint, SegmentCore, SegmentLayoutInfo,
-    SegmentLookupReply, SegmentOutput, SenderId,
+    Records, RejectReason, Rejected, RequestId, SegmentCore, SegmentLayoutInfo, SegmentLookupReply,
+    SegmentOutput, SegmentStartLsns, SenderId,
 };
 
 use crate::rng::Rng;
-use crate::run::SimBugs;
+use crate::run::InjectedBugs;
 
 pub(super) struct Segment {
     pub(super) core: SegmentCore,
@@ -31,7 +31,7 @@ impl Node {
         &mut self,
         from: SenderId,
         message: Message,
-        bugs: SimBugs,
+        bugs: InjectedBugs,
     ) -> Vec<(SenderId, Message)> {
         let to = message.address();
         match &message {
@@ -71,10 +71,11 @@ impl Node {
         self.segments.iter().filter_map(ask).collect()
     }
 
-    fn create_segment(&mut self, create: &CreateSegment, bugs: SimBugs) {
+    fn create_segment(&mut self, create: &CreateSegment, bugs: InjectedBugs) {
         let stays = |segment: &Segment| {
             let held = SegmentLayoutInfo::from_segment(&segment.core);
-            let is_member = !segment.core.is_retired() && create.membership.member(held.id).is_some();
+            let is_member =
+                !segment.core.is_removed_from_group() && create.membership.member(held.id).is_some();
             held.blocks_creation(create)
                 || is_member
                 || held.id >= create.to.segment
@@ -82,7 +83,7 @@ impl Node {
         };
         if !self.segments.get(&create.to.pg).is_some_and(stays) {
             let control = ControlState::for_new_segment(create).expect("a sound request");
-            let core = with_injected_bug!(SegmentCore::restore(control, RestorePoint::default()), bugs);
+            let core = with_injected_bug!(SegmentCore::restore(control, SegmentStartLsns::default()), bugs);
             self.segments.insert(create.to.pg, Segment { core, records: BTreeMap::new() });
         }
     }
@@ -101,7 +102,7 @@ impl Segment {
         while let Some(output) = self.core.poll_output() {
             match output {
                 SegmentOutput::PersistRecords { token, batch: None, .. } => {
-                    self.core.on_positions_persisted(token)
+                    self.core.on_vdl_and_read_floor_persisted(token)
                 }
                 SegmentOutput::PersistRecords { token, batch: Some(batch), .. } => {
                     for lsn in batch.summary().runs().iter().flat_map(|run| run.first.get()..=run.last.get())
@@ -113,7 +114,7 @@ impl Segment {
                     self.core.on_persisted(token);
                 }
                 SegmentOutput::PersistControl { token, .. } => self.core.on_control_persisted(token),
-                SegmentOutput::HistoryInstalled { history, .. } => {
+                SegmentOutput::TruncationHistoryInstalled { history, .. } => {
                     self.records.retain(|lsn, _| !history.is_truncated(*lsn))
                 }
                 SegmentOutput::ServeRecords { reply_to, requester, epochs, after_lsn, upto_lsn, .. } => {

@@ -3,7 +3,7 @@
 
 use redoubt_page::{Op, OpsBuf, PageKind};
 use redoubt_protocol::{
-    AddGroupCore, AddGroupError, DecisionError, LayoutResponse, LayoutSurveyCore, MIN_UNACKED_BYTES,
+    AddGroupCore, AddGroupError, DecisionError, LayoutResponse, LayoutSurveyCore, MIN_UNACKED_LIMIT_BYTES,
     MembershipCore, MembershipOutput, NewRecord, NewSegmentParams, NodePool, RecoveryCore, RecoveryState,
     VolumeGeometry, VolumeLayout, WriterCore,
 };
@@ -11,7 +11,7 @@ use redoubt_protocol::{
 use super::store::{VOLUME_KEY, stored_counters, stored_membership};
 use super::*;
 
-const ALLOCATION_LIMIT: u64 = 100;
+const LSN_ALLOCATION_LIMIT: u64 = 100;
 const MEMBERSHIP_TIMEOUT_TICKS: u64 = 100;
 const EARLY_READS_AFTER_TICKS: u64 = 40;
 const RECOVERY_TIMEOUT_TICKS: u64 = 500;
@@ -36,7 +36,7 @@ pub(super) struct Process {
     pub(super) writer: Option<WriterCore>,
     pub(super) add_group_core: Option<AddGroupCore>,
     is_awaiting_store: bool,
-    volume_revision: Option<u64>,
+    volume_record_revision: Option<u64>,
     group_revision: Option<u64>,
     unacknowledged_records: BTreeMap<Lsn, PgId>,
     pub(super) has_ended: bool,
@@ -81,7 +81,7 @@ impl Process {
         self.is_awaiting_store = false;
         match answer {
             (AddGroupStep::ReadVolume, StoreResponse::Read(found)) => {
-                self.volume_revision = found.as_ref().map(|(revision, _)| *revision);
+                self.volume_record_revision = found.as_ref().map(|(revision, _)| *revision);
                 growth.on_volume_read(stored_counters(found.as_ref().map(|(_, value)| value)));
             }
             (AddGroupStep::ReadGroup, StoreResponse::Read(found)) => {
@@ -103,7 +103,7 @@ impl World {
             self.bugs
         );
         self.last_process_id += 1;
-        self.processes.push(Process {
+        self.simulated_processes.push(Process {
             id: self.last_process_id,
             previous_epoch_and_group_count: self
                 .group_count_by_epoch
@@ -144,7 +144,7 @@ impl World {
             survey.on_tick();
         }
         survey
-            .poll_lookups()
+            .take_unsent_lookups()
             .into_iter()
             .for_each(|ask| self.send_to_node(process.id, ask.node, Message::SegmentLookup(ask)));
         // Accept tentative results immediately, because safety must not depend on waiting.
@@ -174,12 +174,12 @@ impl World {
             });
         if let Some((until, _)) = process.frozen_until_and_store {
             self.fast_growth_until_tick = until;
-            self.backups.push(self.store.backup());
+            self.metadata_store_backups.push(self.store.backup());
             self.store.restore(before);
         }
         let claim = RequestId::new(self.rng.next() | 1);
         let opening = with_injected_bug!(
-            RecoveryCore::start_with_verification(claim, ALLOCATION_LIMIT, &self.joined_nodes, stored),
+            RecoveryCore::start_with_verification(claim, LSN_ALLOCATION_LIMIT, &self.joined_nodes, stored),
             self.bugs
         );
         (process.layout_survey, process.recovery, process.membership_core, process.recovery_start_tick) =
@@ -196,7 +196,7 @@ impl World {
             opening.on_tick();
         }
         opening
-            .poll_lookups()
+            .poll_segment_lookups()
             .into_iter()
             .for_each(|ask| self.send_to_node(process.id, ask.node, Message::SegmentLookup(ask)));
         while let Some((to, message)) = opening.poll_output() {
@@ -205,7 +205,8 @@ impl World {
             }
         }
         if process.writer.is_none() {
-            let start = opening.writer_start(VolumeGeometry::new(1).expect("a page"), MIN_UNACKED_BYTES, 0);
+            let start =
+                opening.writer_start(VolumeGeometry::new(1).expect("a page"), MIN_UNACKED_LIMIT_BYTES, 0);
             process.writer = start.map(WriterCore::open);
             process.writer.iter().try_for_each(|writer| self.check_read_quorums(writer))?;
         }
@@ -239,15 +240,15 @@ impl World {
             nodes.filter(|node| !self.is_up(*node)),
         );
         match (&mut process.recovery, &mut process.writer) {
-            (Some(opening), _) => members.tick_recovery(opening),
-            (_, writer) => writer.iter_mut().for_each(|writer| members.tick_writer(writer)),
+            (Some(opening), _) => members.assist_stalled_recovery(opening),
+            (_, writer) => writer.iter_mut().for_each(|writer| members.advance_membership_changes(writer)),
         }
         while let Some(output) = members.poll_output() {
             match output {
                 MembershipOutput::CreateSegment(node, create) => {
                     self.send_to_node(process.id, node, Message::CreateSegment(create))
                 }
-                MembershipOutput::SendPending(..) | MembershipOutput::ChangeFinished(..) => {}
+                MembershipOutput::SendPendingMessages(..) | MembershipOutput::ChangeFinished(..) => {}
                 begun => self.trace(format_args!("process {}: {begun:?}", process.id)),
             }
         }
@@ -262,7 +263,9 @@ impl World {
                     process.is_awaiting_store || growth.known_counters().next_segment_id > reserved;
                 ensure(
                     is_reserving
-                        || members.segment_ids().all(|kept| kept >= growth.known_counters().next_segment_id),
+                        || members
+                            .assignable_segment_ids()
+                            .all(|kept| kept >= growth.known_counters().next_segment_id),
                     "a repair takes the numbers of a new group",
                 )?;
             }
@@ -280,9 +283,11 @@ impl World {
         for (lsn, pg) in process.unacknowledged_records.extract_if(..=writer.vdl(), |_, _| true) {
             self.check_acknowledged(writer.volume_epoch(), lsn, pg)?;
         }
-        process.has_ended = writer.fenced_by().is_some();
+        process.has_ended = writer.fencing_epoch().is_some();
         let count = writer.group_count();
-        if let Some(budget) = self.rng.chance_permille(25).then(|| writer.reserve(1, 64)).flatten() {
+        if let Some(budget) =
+            self.rng.chance_permille(25).then(|| writer.reserve_append_budget(1, 64)).flatten()
+        {
             let (pg, mut ops) = (
                 if self.rng.chance_permille(700) { count - 1 } else { self.rng.next_below(count) },
                 OpsBuf::new(),
@@ -320,7 +325,7 @@ impl World {
     fn correct_store_if_behind(&mut self, known: VolumeCounters, groups: &[Arc<Membership>]) -> bool {
         let stored = self.stored_volume_counters();
         if stored.volume_epoch <= known.volume_epoch && stored.is_behind(known) {
-            self.correct_stored_layout(Some(stored.advanced_past(known)), groups);
+            self.correct_stored_layout(Some(stored.corrected_to_at_least(known)), groups);
         }
         stored.volume_epoch <= known.volume_epoch
     }
@@ -376,7 +381,7 @@ impl World {
                     "growth builds on a record that has gone back",
                 )?;
                 let value = StoredValue::Volume(counters);
-                store.compare_and_set(now, tag, VOLUME_KEY, process.volume_revision, value);
+                store.compare_and_set(now, tag, VOLUME_KEY, process.volume_record_revision, value);
             }
             AddGroupStep::WriteGroup(group) => {
                 store.compare_and_set(now, tag, &key, process.group_revision, StoredValue::Group(group))

@@ -20,7 +20,7 @@ pub(super) enum StoredValue {
 }
 
 pub(super) fn stored_counters(value: Option<&StoredValue>) -> VolumeCounters {
-    if let Some(StoredValue::Volume(counters)) = value { *counters } else { VolumeCounters::NONE }
+    if let Some(StoredValue::Volume(counters)) = value { *counters } else { VolumeCounters::NO_VOLUME }
 }
 
 pub(super) fn stored_membership(value: Option<&StoredValue>) -> Option<Arc<Membership>> {
@@ -76,7 +76,7 @@ impl World {
     pub(super) fn execute_layout_request(&mut self, request: LayoutRequest) -> LayoutResponse {
         let counters = self.stored_volume_counters();
         match request {
-            _ if counters == VolumeCounters::NONE => return LayoutResponse::Failed,
+            _ if counters == VolumeCounters::NO_VOLUME => return LayoutResponse::Failed,
             LayoutRequest::AllocateSegmentIds { count, min_id } => {
                 let first = counters.next_segment_id.max(min_id);
                 self.set_counters(VolumeCounters { next_segment_id: first + count, ..counters });

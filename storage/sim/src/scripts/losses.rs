@@ -17,7 +17,7 @@ impl World {
     /// Randomly splits the six hosts into two sets of three. The first set is both hosts of one zone, plus one host of
     /// another zone. The second set is the rest. It begins with the two hosts of the third zone, and the first of those
     /// stores the full segments.
-    fn pick_zone_plus_one(&mut self) -> ([usize; 3], [usize; 3]) {
+    fn pick_one_zone_and_extra_host(&mut self) -> ([usize; 3], [usize; 3]) {
         let (zone, step) = (self.fault_rng.next_below(3), 1 + self.fault_rng.next_below(2));
         let (more, intact) = ((zone + step) % 3 + 3 * self.fault_rng.next_below(2), (zone + 2 * step) % 3);
         ([zone, zone + 3, more], [intact, intact + 3, (more + 3) % INITIAL_HOSTS])
@@ -38,13 +38,15 @@ impl World {
 
     fn partition_hosts(&mut self, id: u64, hosts: &[usize], others: impl IntoIterator<Item = Endpoint>) {
         for other in others {
-            hosts.iter().for_each(|host| self.network.block(id, Endpoint::Host(*host), other, None));
+            hosts
+                .iter()
+                .for_each(|host| self.network.block_messages_between(id, Endpoint::Host(*host), other, None));
         }
     }
 
     /// Cuts hosts off from all other hosts. Returns the ID of the block rules.
     fn isolate_hosts(&mut self, hosts: &[usize]) -> u64 {
-        let id = self.network.new_block_id();
+        let id = self.network.new_block_rule_id();
         self.partition_hosts(
             id,
             hosts,
@@ -79,7 +81,7 @@ impl World {
     }
 
     pub(super) fn lose_zone_plus_one_node(&mut self) {
-        let (lost, mut left) = self.pick_zone_plus_one();
+        let (lost, mut left) = self.pick_one_zone_and_extra_host();
         left.rotate_left(self.fault_rng.next_below(3));
         self.metadata.store.faults = StoreFaults::UNRELIABLE;
         // A replacement may be in progress at any step, either of a host that is about to be lost or of one that
@@ -130,7 +132,7 @@ impl World {
 
     /// Randomly injects a fault at one of the most critical steps of a repair, or does nothing.
     fn interrupt_repair(&mut self, [ahead, lagging @ ..]: [usize; 3]) {
-        let (id, writer) = (self.network.new_block_id(), self.metadata.epoch);
+        let (id, writer) = (self.network.new_block_rule_id(), self.metadata.epoch);
         match self.fault_rng.next_below(5) {
             // The repair is published, and the next recovery reaches only segments that lack acknowledged records.
             0 => {
@@ -138,10 +140,9 @@ impl World {
                     for other in
                         (0..self.host_states.len()).map(Endpoint::Host).chain([Endpoint::Compute(writer)])
                     {
-                        lagging
-                            .into_iter()
-                            .chain([ahead])
-                            .for_each(|host| self.network.block_bulk(id, Endpoint::Host(host), other, pg));
+                        lagging.into_iter().chain([ahead]).for_each(|host| {
+                            self.network.block_records_and_pages(id, Endpoint::Host(host), other, pg)
+                        });
                     }
                 }
                 self.run_for_duration(400_000);
@@ -170,7 +171,7 @@ impl World {
     }
 
     pub(super) fn three_abandoned_nodes_return(&mut self) {
-        let (away, left) = self.pick_zone_plus_one();
+        let (away, left) = self.pick_one_zone_and_extra_host();
         let (backup, pool) = (self.metadata.store.backup(), self.metadata.node_pool.clone());
         let apart = self.isolate_hosts(&away);
         let others: Vec<usize> = (0..self.host_states.len()).filter(|host| !away.contains(host)).collect();
@@ -198,7 +199,8 @@ impl World {
                 .collect();
         }
         // The next recovery reaches the abandoned hosts first, and later one survivor as well.
-        let (next, hidden) = (Endpoint::Compute(self.metadata.epoch.next()), self.network.new_block_id());
+        let (next, hidden) =
+            (Endpoint::Compute(self.metadata.epoch.next()), self.network.new_block_rule_id());
         self.partition_hosts(apart, &left[1..], [next]);
         self.partition_hosts(hidden, &left[..1], [next]);
         self.start_compute();
@@ -214,7 +216,8 @@ impl World {
         self.wipe_disk(0);
         self.run_until_change_step(ChangeStep::Creating);
         self.run_for_random_duration(20_000);
-        let (hidden, next) = (self.network.new_block_id(), Endpoint::Compute(self.metadata.epoch.next()));
+        let (hidden, next) =
+            (self.network.new_block_rule_id(), Endpoint::Compute(self.metadata.epoch.next()));
         self.partition_hosts(hidden, &Vec::from_iter(0..INITIAL_HOSTS), [next]);
         self.start_compute();
         self.run_for_duration(100_000);
@@ -222,8 +225,8 @@ impl World {
         self.expect_commit(EVENT_TIMEOUT_US);
     }
 
-    pub(super) fn four_abandoned_nodes_return(&mut self) {
-        let (away, [fourth, left @ ..]) = self.pick_zone_plus_one();
+    pub(super) fn run_four_abandoned_nodes_return_script(&mut self) {
+        let (away, [fourth, left @ ..]) = self.pick_one_zone_and_extra_host();
         let lag = self.make_hosts_lag(&left);
         self.kill_writer();
         for host in away.into_iter().chain([fourth]) {
@@ -235,8 +238,8 @@ impl World {
         self.expect_commit(EVENT_TIMEOUT_US);
     }
 
-    pub(super) fn spares_take_over(&mut self) {
-        let (away, _) = self.pick_zone_plus_one();
+    pub(super) fn run_spares_take_over_script(&mut self) {
+        let (away, _) = self.pick_one_zone_and_extra_host();
         let away = &away[self.fault_rng.next_below(3)..];
         self.metadata.store.faults = StoreFaults::UNRELIABLE;
         self.metadata.node_pool.spares = (INITIAL_HOSTS..2 * INITIAL_HOSTS).map(node_of_host).collect();
@@ -254,12 +257,12 @@ impl World {
         self.metadata.store.faults = StoreFaults::default();
         away.iter().for_each(|host| self.start_host(*host));
         self.metadata.node_pool.active_nodes.extend(away.iter().copied().map(node_of_host));
-        self.expect_eventually("the balance", World::is_balanced);
+        self.expect_eventually("the balance", World::are_segments_balanced);
         self.run_for_duration(300_000);
     }
 
     /// Whether the segments are balanced: within each zone, the active nodes' segment counts differ by at most one.
-    pub(crate) fn is_balanced(&self) -> bool {
+    pub(crate) fn are_segments_balanced(&self) -> bool {
         let members = || self.metadata.memberships.iter().flat_map(|membership| membership.members());
         let load = |node| members().filter(|member| member.node == node).count();
         let active = &self.metadata.node_pool.active_nodes;

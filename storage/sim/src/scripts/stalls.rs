@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use redoubt_page::{Lsn, PageId};
-use redoubt_protocol::{Address, Epochs, FillSource, ImageRequest, Message};
+use redoubt_protocol::{Address, Epochs, GapFillSender, ImageRequest, Message};
 
 use super::TARGET_GROUP;
 use crate::party::Endpoint;
@@ -17,15 +17,15 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(15);
 impl World {
     /// Stalls a page transfer and checks that the lagging segment still catches up. The simulation relays the first
     /// pages from a neighbouring segment to the lagging one, and then drops the requests for more.
-    pub(super) fn stall_transfer(&mut self, source: FillSource) {
+    pub(super) fn stall_transfer(&mut self, source: GapFillSender) {
         // Stop the writer's workload.
         self.config.mtr_interval_us = 1_000_000_000;
         self.run_for_duration(100_000);
         let group = Vec::from_iter(self.segments_on_host(0).into_iter().filter(|to| to.pg == TARGET_GROUP));
         let (donor, lagging) = (group[0], group[1 + self.fault_rng.next_below(group.len() - 1)]);
-        self.network.segment_denied_records = Some(lagging.segment);
+        self.network.segment_cut_off_from_writer = Some(lagging.segment);
         // Retry, because the neighbours may fill the gap before the pages arrive.
-        let last = (0..20).find_map(|_| self.begin_transfer(donor, lagging, source));
+        let last = (0..20).find_map(|_| self.begin_page_transfer(donor, lagging, source));
         let last = last.expect("no transfer begins");
         let deadline = self.host_states[0].host.clock() + CATCH_UP_TIMEOUT;
         while self.statuses[&lagging.segment].scl < last {
@@ -35,17 +35,25 @@ impl World {
             );
             self.run_for_duration(10_000);
         }
-        self.network.segment_denied_records = None;
+        self.network.segment_cut_off_from_writer = None;
     }
 
     /// Commits records that the `lagging` segment does not receive, and has `donor` offer that segment page images
     /// instead. Returns the LSN of the last record if the offer was accepted.
-    fn begin_transfer(&mut self, donor: Address, lagging: Address, source: FillSource) -> Option<Lsn> {
+    fn begin_page_transfer(
+        &mut self,
+        donor: Address,
+        lagging: Address,
+        source: GapFillSender,
+    ) -> Option<Lsn> {
         let (at, epoch) = (self.computes.len() - 1, self.writer_epoch().expect("the volume is open"));
         // Change more pages than fit in one message.
-        let first = self.geometry.pages_of(TARGET_GROUP).start;
+        let first = self.geometry.page_range_of_group(TARGET_GROUP).start;
         let pages = [0, 1, 2].map(|page| PageId::new(first + page));
-        assert!(self.computes[at].append(&pages, 10, &mut self.ground_truth), "an idle writer has no room");
+        assert!(
+            self.computes[at].append_mtr(&pages, 10, &mut self.ground_truth),
+            "an idle writer has no room"
+        );
         let last = Lsn::new(self.computes[at].writer.as_ref()?.next_lsn().get() - 1);
         self.send_writer_messages(epoch);
         let end_us = self.now_us + 1_000_000;
@@ -61,7 +69,7 @@ impl World {
             source,
             read_point: Lsn::ZERO,
             pg_tail: Lsn::ZERO,
-            changed_after: Lsn::ZERO,
+            changed_after_lsn: Lsn::ZERO,
             first_page: pages[0],
         };
         let received = self.host_states[0].host.counters().peer_images_received;

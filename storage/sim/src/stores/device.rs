@@ -16,13 +16,13 @@ pub struct Machine {
     pub kill_countdown_and_seed: Cell<Option<(usize, u64)>>,
     pub is_killed: Cell<bool>,
     /// While this is set, reads block.
-    pub blocks_reads: Cell<bool>,
+    pub are_reads_blocked: Cell<bool>,
 }
 
 pub struct Device(pub Rc<Machine>, pub CrashSimPages);
 
 impl Device {
-    fn before_modification(&self) -> &CrashSimPages {
+    fn count_down_to_kill(&self) -> &CrashSimPages {
         match self.0.kill_countdown_and_seed.take() {
             Some((0, seed)) => {
                 self.0.storage.kill(seed);
@@ -36,28 +36,28 @@ impl Device {
 
 impl PageDevice for Device {
     async fn write_at(&self, offset: u64, bytes: IoBuf) -> io::Result<()> {
-        self.before_modification().write_at(offset, bytes).await
+        self.count_down_to_kill().write_at(offset, bytes).await
     }
 
     async fn flush(&self) -> io::Result<()> {
-        self.before_modification().flush().await
+        self.count_down_to_kill().flush().await
     }
 
     async fn read_at(&self, offset: u64, len: usize) -> io::Result<IoBuf> {
-        poll_fn(|_| if self.0.blocks_reads.get() { Poll::Pending } else { Poll::Ready(()) }).await;
+        poll_fn(|_| if self.0.are_reads_blocked.get() { Poll::Pending } else { Poll::Ready(()) }).await;
         self.1.read_at(offset, len).await
     }
 
     async fn grow(&self, len_bytes: u64) -> io::Result<()> {
-        self.before_modification().grow(len_bytes).await
+        self.count_down_to_kill().grow(len_bytes).await
     }
 
     async fn punch_hole(&self, offset: u64, len: u64) -> io::Result<bool> {
-        self.before_modification().punch_hole(offset, len).await
+        self.count_down_to_kill().punch_hole(offset, len).await
     }
 
     async fn fill_hole(&self, offset: u64, len: u64) -> io::Result<()> {
-        self.before_modification().fill_hole(offset, len).await
+        self.count_down_to_kill().fill_hole(offset, len).await
     }
 
     fn len_bytes(&self) -> u64 {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use redoubt_crypto::{Cipher, TRAILER_BYTES};
 use redoubt_page::PAGE_BYTES;
 
-use super::{Model, SEGMENT, STORE_ID, sealed_copy};
+use super::{Model, SEGMENT, STORE_ID, copy_with_checksum};
 use crate::rng::Rng;
 
 const INDEX_FANOUT: u64 = 1016;
@@ -20,8 +20,11 @@ pub fn build_file(model: &Model, cipher: Option<Cipher>, rng: &mut Rng) -> Vec<u
         slots.push(contents);
         reference
     };
-    let mut children: Vec<_> =
-        model.pages.iter().map(|(id, page)| (id.get(), put(sealed_copy(page).bytes().to_vec()))).collect();
+    let mut children: Vec<_> = model
+        .pages
+        .iter()
+        .map(|(id, page)| (id.get(), put(copy_with_checksum(page).bytes().to_vec())))
+        .collect();
     for level in 1..=INDEX_HEIGHT {
         let mut nodes = BTreeMap::new();
         for (key, reference) in children {

@@ -24,7 +24,7 @@ pub struct WorldConfig {
     /// The number of pages in each segment.
     pub segment_pages: u64,
     /// The LSN allocation limit: how far a writer's LSNs may run ahead of the durable ones.
-    pub allocation_limit: u64,
+    pub lsn_allocation_limit: u64,
     /// The number of chunks in each log.
     pub log_chunk_count: u64,
     /// The maximum number of padding bytes added to a page item.
@@ -46,10 +46,10 @@ impl WorldConfig {
         let is_apart = plan.is_scripted || plan.has_tail_segments || plan.strength(Fault::Wipe) > 0;
         let layout = if is_apart { 0 } else { rng.next_below(10) };
         // Nodes that share a log have no spares, as in the real server.
-        let copies = plan.copies.count() as u16;
+        let copies = plan.copy_count.count() as u16;
         let nodes_by_host = match layout {
-            _ if plan.shares_log => vec![(0..copies).map(node).collect()],
-            _ if plan.has_spares => (0..2 * NODE_COUNT).map(|n| vec![node(n)]).collect(),
+            _ if plan.nodes_share_one_log => vec![(0..copies).map(node).collect()],
+            _ if plan.has_spare_hosts => (0..2 * NODE_COUNT).map(|n| vec![node(n)]).collect(),
             0..=6 => (0..NODE_COUNT).map(|n| vec![node(n)]).collect(),
             7..=8 if copies == NODE_COUNT => {
                 (0..ZONE_COUNT).map(|z| vec![node(z), node(z + ZONE_COUNT)]).collect()
@@ -62,7 +62,7 @@ impl WorldConfig {
             nodes_by_host,
             group_count: rng.next_between(1 + u64::from(plan.is_scripted), 4) as u32,
             segment_pages: if plan.has_cold_pages { 64 } else { [3, 8, 16][rng.next_below(3)] },
-            allocation_limit: if plan.shares_log {
+            lsn_allocation_limit: if plan.nodes_share_one_log {
                 SHARED_LOG_ALLOCATION_LIMIT
             } else {
                 [150, 600, 5000][rng.next_below(3)]
@@ -70,7 +70,7 @@ impl WorldConfig {
             log_chunk_count: match is_tight {
                 // Every start of a host begins a new chunk, and a recovery has to copy records before any chunk is
                 // freed.
-                true if plan.shares_log => [8, 10, 12][rng.next_below(3)],
+                true if plan.nodes_share_one_log => [8, 10, 12][rng.next_below(3)],
                 // A real log never has fewer than eight chunks. In runs where no host is killed, fewer must suffice.
                 true if plan.is_scripted || plan.has_tail_segments => [8, 10, 12][rng.next_below(3)],
                 true => [5, 8, 12][rng.next_below(3)],

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use redoubt_protocol::CopyCount;
-use redoubt_sim::{Coverage, Options, REQUIRED_EVENTS, Script, Trace, run};
+use redoubt_sim::{EventCoverage, Options, REQUIRED_EVENTS, Script, Trace, run};
 
 /// Runs a few seeds of each kind of simulation. `make test` runs this instead of the long seed ranges.
 #[test]
@@ -12,14 +12,14 @@ fn a_few_seeds_of_each_kind_pass() {
         for options in [
             Options::default(),
             Options { has_tail_segments: true, ..Options::default() },
-            Options { has_discards: true, has_cold_pages: seed == 0, ..Options::default() },
-            Options { is_pipelined: true, ..Options::default() },
+            Options { has_page_discards: true, has_cold_pages: seed == 0, ..Options::default() },
+            Options { pipelines_write_batches: true, ..Options::default() },
             Options { copies: CopyCount::One, ..Options::default() },
             Options { copies: CopyCount::Three, ..Options::default() },
             Options {
-                shares_log: true,
+                nodes_share_one_log: true,
                 offloads_page_work: seed == 0,
-                has_discards: true,
+                has_page_discards: true,
                 ..Options::default()
             },
         ] {
@@ -43,7 +43,7 @@ fn the_next_250_seeds_pass() {
 fn pipelined_batches_lose_no_data() {
     for seed in 0..40 {
         assert_eq!(
-            run(seed, &Options { is_pipelined: true, ..Options::default() }, Trace::Off).failure,
+            run(seed, &Options { pipelines_write_batches: true, ..Options::default() }, Trace::Off).failure,
             None,
             "seed {seed}"
         );
@@ -65,13 +65,14 @@ fn small_commits_stay_fast_during_bulk_writes() {
 }
 
 fn check_seeds(seeds: Range<u64>) {
-    let mut total = Coverage::default();
+    let mut total = EventCoverage::default();
     for seed in seeds {
         let outcome = run(seed, &Options::default(), Trace::Off);
         assert!(outcome.failure.is_none(), "make sim SEED={seed}: {}", outcome.failure.unwrap_or_default());
         total.merge(&outcome.coverage);
     }
-    let absent: Vec<&str> = REQUIRED_EVENTS.iter().copied().filter(|what| total.count(what) == 0).collect();
+    let absent: Vec<&str> =
+        REQUIRED_EVENTS.iter().copied().filter(|what| total.event_count(what) == 0).collect();
     assert!(absent.is_empty(), "never happened: {absent:?}");
 }
 
@@ -86,8 +87,8 @@ fn a_seed_replays_deterministically() {
 
 #[test]
 fn tail_segments_lose_nothing() {
-    let mut total = Coverage::default();
-    let wiped = (0..4).map(|seed| (seed, Some(Script::WipedWhileTwoLag)));
+    let mut total = EventCoverage::default();
+    let wiped = (0..4).map(|seed| (seed, Some(Script::NodeWipedWhileTwoLag)));
     for (seed, script) in (0..20).map(|seed| (seed, None)).chain(wiped) {
         let outcome =
             run(seed, &Options { has_tail_segments: true, script, ..Options::default() }, Trace::Off);
@@ -95,21 +96,24 @@ fn tail_segments_lose_nothing() {
         total.merge(&outcome.coverage);
     }
     for event in ["read refused: a bare tail", "segment replaced"] {
-        assert!(total.count(event) > 0, "{event}");
+        assert!(total.event_count(event) > 0, "{event}");
     }
 }
 
 #[test]
 fn discards_lose_no_other_data() {
-    let mut total = Coverage::default();
+    let mut total = EventCoverage::default();
     for (seed, has_tail_segments) in (0..60).map(|seed| (seed, seed >= 50)) {
-        let outcome =
-            run(seed, &Options { has_discards: true, has_tail_segments, ..Options::default() }, Trace::Off);
+        let outcome = run(
+            seed,
+            &Options { has_page_discards: true, has_tail_segments, ..Options::default() },
+            Trace::Off,
+        );
         assert_eq!(outcome.failure, None, "redoubt-sim --discards --seed {seed}, tails: {has_tail_segments}");
         total.merge(&outcome.coverage);
     }
     for event in ["disk full", "damage repaired", "log recycled", "flush failed"] {
-        assert!(total.count(event) > 0, "{event}");
+        assert!(total.event_count(event) > 0, "{event}");
     }
 }
 
@@ -125,14 +129,14 @@ fn volumes_with_one_or_three_copies_lose_no_data() {
 
 #[test]
 fn a_shared_log_merges_and_discards_under_all_faults_of_its_disk() {
-    let mut total = Coverage::default();
+    let mut total = EventCoverage::default();
     for copies in [CopyCount::One, CopyCount::Three, CopyCount::Six] {
         for seed in 0..8 {
             let options = Options {
                 copies,
-                shares_log: true,
+                nodes_share_one_log: true,
                 offloads_page_work: seed % 2 == 0,
-                has_discards: true,
+                has_page_discards: true,
                 ..Options::default()
             };
             let outcome = run(seed, &options, Trace::Off);
@@ -141,7 +145,7 @@ fn a_shared_log_merges_and_discards_under_all_faults_of_its_disk() {
         }
     }
     for event in ["host killed with writes in flight", "sector rotted", "disk full", "log recycled"] {
-        assert!(total.count(event) > 0, "{event}");
+        assert!(total.event_count(event) > 0, "{event}");
     }
 }
 
@@ -156,7 +160,7 @@ fn growth_and_surveys_survive_a_failing_store() {
 /// Runs the page store simulation. Set `STORE_SEEDS` to run more seeds.
 #[test]
 fn page_stores_lose_nothing() {
-    let (mut total, mut failed) = (Coverage::default(), Vec::new());
+    let (mut total, mut failed) = (EventCoverage::default(), Vec::new());
     for seed in 0..std::env::var("STORE_SEEDS").map_or(40, |seeds| seeds.parse().expect("a number")) {
         match redoubt_sim::run_store(seed, None) {
             Ok(coverage) => total.merge(&coverage),
@@ -181,6 +185,6 @@ fn page_stores_lose_nothing() {
     .iter()
     .chain(&kills)
     {
-        assert!(total.count(event) > 0, "{event}");
+        assert!(total.event_count(event) > 0, "{event}");
     }
 }

@@ -1,19 +1,19 @@
 //! Simulations of readers, the writer's lease, archive ownership and the archive's timestamps.
 
-use redoubt_sim::{ClockBug, SimBugs, run_clocks, run_leases, run_readers};
+use redoubt_sim::{ClockBug, InjectedBugs, run_clocks, run_leases, run_readers};
 
 #[test]
 fn reader_and_lease_seeds_pass() {
     for seed in 0..200 {
-        assert_eq!(run_readers(seed, SimBugs::default()), Ok(()), "seed {seed}");
-        assert_eq!(run_leases(seed, SimBugs::default()), Ok(()), "seed {seed}");
+        assert_eq!(run_readers(seed, InjectedBugs::default()), Ok(()), "seed {seed}");
+        assert_eq!(run_leases(seed, InjectedBugs::default()), Ok(()), "seed {seed}");
     }
 }
 
 #[test]
 fn an_archive_has_one_owner() {
     for seed in 0..400 {
-        assert_eq!(redoubt_sim::run_archives(seed, SimBugs::default()), Ok(()), "seed {seed}");
+        assert_eq!(redoubt_sim::run_archives(seed, InjectedBugs::default()), Ok(()), "seed {seed}");
     }
 }
 

@@ -26,24 +26,24 @@ fn one_seed_of_each_script_passes() {
 
 #[test]
 fn survives_one_wiped_node_while_two_lag() {
-    assert_eq!(first_failure(Script::WipedWhileTwoLag, (0..20).chain(REGRESSION_SEEDS)), None);
+    assert_eq!(first_failure(Script::NodeWipedWhileTwoLag, (0..20).chain(REGRESSION_SEEDS)), None);
 }
 
 /// Page images for a peer that is catching up must be read through the disk's bulk read path, so that commits do not
 /// wait behind those reads.
 #[test]
 fn images_for_peers_use_the_bulk_read_path() {
-    let options = Options { script: Some(Script::WipedWhileTwoLag), ..Options::default() };
+    let options = Options { script: Some(Script::NodeWipedWhileTwoLag), ..Options::default() };
     let runs: Vec<_> = (0..8).map(|seed| run(seed, &options, Trace::Off).coverage).collect();
     // How far a segment lags depends on the seed.
     for event in ["pages given in the place of records", "image read for a peer"] {
-        assert!(runs.iter().any(|coverage| coverage.count(event) > 0), "{event}: {runs:?}");
+        assert!(runs.iter().any(|coverage| coverage.event_count(event) > 0), "{event}: {runs:?}");
     }
 }
 
 #[test]
 fn survives_a_three_three_partition() {
-    assert_eq!(first_failure(Script::ThreeThreePartition, 0..20), None);
+    assert_eq!(first_failure(Script::ThreeVsThreeNetworkSplit, 0..20), None);
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn survives_sealing_a_node_with_a_slow_disk() {
 
 #[test]
 fn survives_a_replacement_while_a_node_is_paused() {
-    assert_eq!(first_failure(Script::ReplacedWhileOnePauses, 0..20), None);
+    assert_eq!(first_failure(Script::SegmentReplacedWhileNodePaused, 0..20), None);
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn survives_two_full_segments_being_down() {
 
 #[test]
 fn nodes_catch_up_after_the_log_wraps_around() {
-    assert_eq!(first_failure(Script::DownWhileLogsWrap, 0..20), None);
+    assert_eq!(first_failure(Script::NodesDownWhileLogsWrap, 0..20), None);
 }
 
 #[test]
@@ -105,14 +105,14 @@ fn survives_slow_links_and_disks() {
 
 #[test]
 fn spares_replace_nodes_that_stay_down() {
-    assert_eq!(first_failure(Script::SparesTakeOver, 0..6), None);
+    assert_eq!(first_failure(Script::SpareNodesReplaceFailed, 0..6), None);
 }
 
 /// Checks that a run depends only on its seed. It uses a script that keeps the logs full, because that case once was
 /// nondeterministic.
 #[test]
 fn a_script_replays_deterministically() {
-    let options = Options { script: Some(Script::WipedWhileTwoLag), ..Options::default() };
+    let options = Options { script: Some(Script::NodeWipedWhileTwoLag), ..Options::default() };
     for seed in [0, 1] {
         let [first, again] = [(); 2].map(|()| run(seed, &options, Trace::in_memory(200_000)));
         assert_eq!(first.event_count, again.event_count, "seed {seed}");

@@ -15,7 +15,8 @@ fn connected_pair(suite: SupportedCipherSuite, sequence: u64) -> [MovableRecordL
         serde_json::from_value(keys).expect("keys")
     };
     [1, 2].map(|end| {
-        MovableRecordLayer::resume(MovedTls::new(suite, keys(end), keys(3 - end))).expect("they fit")
+        MovableRecordLayer::resume(SerializedTlsState::new(suite, keys(end), keys(3 - end)))
+            .expect("they fit")
     })
 }
 
@@ -37,7 +38,7 @@ fn a_connection_can_be_handed_over_at_any_byte_of_data_or_a_key_update() {
     let [mut client, mut server] = connected_pair(TLS13, 0);
     client.write(b"before ").expect("sealed");
     for fragment in [&[KEY_UPDATE, 0][..], &[0, 1, 1]] {
-        client.seal(Handshake, fragment).expect("sealed");
+        client.encrypt_record(Handshake, fragment).expect("sealed");
     }
     client.encrypter = client.state.sending.update(TLS13.tls13().expect("TLS 1.3"));
     client.write(b"it").expect("sealed");
@@ -81,7 +82,7 @@ fn a_changed_or_repeated_record_gives_no_data() {
 fn invalid_records_and_fatal_alerts_end_a_connection() {
     let check = |suite, typ, payload: &[u8], expect: Option<AlertDescription>| {
         let [mut client, mut server] = connected_pair(suite, 0);
-        client.seal(typ, payload).and_then(|()| client.write(b"data")).expect("sealed");
+        client.encrypt_record(typ, payload).and_then(|()| client.write(b"data")).expect("sealed");
         assert_eq!(receive(&mut server, &client.unsent_ciphertext, 99).is_empty(), expect.is_some());
         assert_eq!(server.final_alert, expect);
     };
@@ -130,7 +131,7 @@ fn a_header_alone_can_end_a_connection() {
 fn padding_is_removed() {
     let [mut client, mut server] = connected_pair(TLS13, 0);
     // The type that is appended here is the last byte of the padding.
-    client.seal(ContentType::Unknown(0), b"da\0ta\x17\0\0").expect("sealed");
+    client.encrypt_record(ContentType::Unknown(0), b"da\0ta\x17\0\0").expect("sealed");
     assert_eq!(receive(&mut server, &client.unsent_ciphertext, 99), b"da\0ta");
 }
 
@@ -142,8 +143,8 @@ fn any_number_of_records_may_carry_no_data() {
         assert_eq!(receive(&mut server, &client.unsent_ciphertext, 99), b"data");
         assert!(server.can_suspend());
     };
-    check(TLS13, |client| client.seal(ApplicationData, &[]));
-    check(TLS12, |client| client.seal(Alert, &[ALERT_LEVEL_WARNING, 100]));
+    check(TLS13, |client| client.encrypt_record(ApplicationData, &[]));
+    check(TLS12, |client| client.encrypt_record(Alert, &[ALERT_LEVEL_WARNING, 100]));
     check(TLS13, MovableRecordLayer::update_sending_key);
 }
 
@@ -152,7 +153,7 @@ fn each_renegotiation_gets_one_warning_and_the_connection_goes_on() {
     let [mut client, mut server] = connected_pair(TLS12, 0);
     let hello = [&[CLIENT_HELLO, 0, 1, 2][..], &[9; 258]].concat();
     for piece in hello.repeat(2).chunks(3) {
-        client.seal(Handshake, piece).and_then(|()| client.write(b"x")).expect("sealed");
+        client.encrypt_record(Handshake, piece).and_then(|()| client.write(b"x")).expect("sealed");
     }
     assert_eq!(receive(&mut server, &std::mem::take(&mut client.unsent_ciphertext), 999), [b'x'; 175]);
     let mut warnings = std::mem::take(&mut server.unsent_ciphertext);
@@ -167,7 +168,9 @@ fn each_renegotiation_gets_one_warning_and_the_connection_goes_on() {
     assert!(server.can_suspend());
 
     // Warnings do not accumulate for a client that does not read.
-    (0..3).try_for_each(|_| client.seal(Handshake, &[CLIENT_HELLO, 0, 0, 0].repeat(4000))).expect("sealed");
+    (0..3)
+        .try_for_each(|_| client.encrypt_record(Handshake, &[CLIENT_HELLO, 0, 0, 0].repeat(4000)))
+        .expect("sealed");
     receive(&mut server, &client.unsent_ciphertext, 99);
     assert!(server.final_alert.is_none() && server.unsent_ciphertext.len() < MAX_UNSENT_BYTES + 31);
 }
@@ -175,10 +178,13 @@ fn each_renegotiation_gets_one_warning_and_the_connection_goes_on() {
 #[test]
 fn close_notify_may_span_records_in_tls_1_2_and_is_answered() {
     let [mut client, mut server] = connected_pair(TLS12, 0);
-    client.seal(Alert, &[ALERT_LEVEL_WARNING]).expect("sealed");
+    client.encrypt_record(Alert, &[ALERT_LEVEL_WARNING]).expect("sealed");
     receive(&mut server, &std::mem::take(&mut client.unsent_ciphertext), 99);
     assert!(!server.can_suspend());
-    client.seal(Alert, &[CloseNotify.into()]).and_then(|()| client.write(b"ignored")).expect("sealed");
+    client
+        .encrypt_record(Alert, &[CloseNotify.into()])
+        .and_then(|()| client.write(b"ignored"))
+        .expect("sealed");
     assert_eq!(receive(&mut server, &client.unsent_ciphertext, 99), b"");
     server.close_with_alert(CloseNotify);
     receive(&mut client, &server.unsent_ciphertext, 99);

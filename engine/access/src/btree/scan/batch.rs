@@ -18,11 +18,11 @@ pub(super) struct Batch {
     /// it to find the leaf again.
     pub(super) omits_keys: bool,
     /// The number of times the batch has been refilled.
-    pub(super) generation: u64,
+    pub(super) refill_count: u64,
     /// The TIDs for which the caller found no visible row, and which have not yet been checked for being dead.
     pub(super) invisible_tids: Vec<Tid>,
     /// The number of TIDs in this batch that have been checked for being dead.
-    pub(super) dead_check_count: usize,
+    pub(super) dead_checked_tid_count: usize,
     pub(super) vacuum_cycle: VacuumCycle,
 }
 
@@ -33,7 +33,7 @@ pub(super) struct EntrySpan {
 }
 
 /// An inclusive lower bound and an optional exclusive upper bound.
-type Bounds<'a> = (&'a [u8], Option<&'a [u8]>);
+type KeyBounds<'a> = (&'a [u8], Option<&'a [u8]>);
 
 impl Batch {
     #[inline]
@@ -41,9 +41,9 @@ impl Batch {
         self.tids.clear();
         self.bytes.clear();
         self.spans.clear();
-        self.generation += 1;
+        self.refill_count += 1;
         self.invisible_tids.clear();
-        self.dead_check_count = 0;
+        self.dead_checked_tid_count = 0;
     }
 
     pub(super) fn allocated_bytes(&self) -> usize {
@@ -60,7 +60,7 @@ impl Batch {
         &mut self,
         node: Node<'_>,
         mut slots: impl ExactSizeIterator<Item = u16> + Clone,
-        bounds: Bounds<'_>,
+        bounds: KeyBounds<'_>,
         direction: Direction,
         max_entries: usize,
     ) -> Option<u16> {
@@ -73,11 +73,11 @@ impl Batch {
             match single_tid(item) {
                 Some(tid) if self.omits_keys && !self.tids.is_empty() => {
                     self.tids.push(tid);
-                    slots = push_single_tids(&mut self.tids, node, slots, max_entries);
+                    slots = push_single_entry_tids(&mut self.tids, node, slots, max_entries);
                 }
                 Some(tid) => self.push_single_entry(item, tid),
                 None if node.leaf_key(slot).len() > MAX_ENTRY_BYTES => return Some(slot),
-                None => self.push_list(item, bounds, direction),
+                None => self.push_posting_list(item, bounds, direction),
             }
         }
         None
@@ -94,7 +94,7 @@ impl Batch {
     }
 
     #[inline(never)]
-    fn push_list(&mut self, item: &[u8], (low, high): Bounds<'_>, direction: Direction) {
+    fn push_posting_list(&mut self, item: &[u8], (low, high): KeyBounds<'_>, direction: Direction) {
         let Some(item) = LeafItem::parse(item) else { return };
         let before = self.tids.len();
         let below_high = item.tids().take(high.map_or(usize::MAX, |high| item.count_entries_below(high)));
@@ -103,11 +103,11 @@ impl Batch {
             self.tids[before..].reverse();
         }
         let spans = if self.omits_keys { self.tids.len().min(1) } else { self.tids.len() };
-        self.extend_spans(spans, item.key, item.payload);
+        self.assign_key_to_new_entries(spans, item.key, item.payload);
     }
 
     /// Assigns `key` and `payload` to those of the batch's first `entries` entries that have no key yet.
-    pub(super) fn extend_spans(&mut self, entries: usize, key: &[u8], payload: &[u8]) {
+    pub(super) fn assign_key_to_new_entries(&mut self, entries: usize, key: &[u8], payload: &[u8]) {
         if entries > self.spans.len() {
             let (start, key_end) = (self.bytes.len(), self.bytes.len() + key.len());
             self.bytes.extend_from_slice(key);
@@ -131,7 +131,12 @@ impl Batch {
 /// Appends the TIDs of consecutive items that each hold a single entry, up to `max_entries`, and returns the slots that
 /// were not consumed.
 #[inline(never)]
-fn push_single_tids<Slots>(tids: &mut Vec<Tid>, node: Node<'_>, mut slots: Slots, max_entries: usize) -> Slots
+fn push_single_entry_tids<Slots>(
+    tids: &mut Vec<Tid>,
+    node: Node<'_>,
+    mut slots: Slots,
+    max_entries: usize,
+) -> Slots
 where
     Slots: Iterator<Item = u16> + Clone,
 {

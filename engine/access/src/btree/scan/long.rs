@@ -4,8 +4,8 @@
 use redoubt_error::PgResult;
 use redoubt_functions::memory;
 
-use super::{BTreeScan, Continuation, KeyRange, prefix_successor};
-use crate::btree::long_keys::{AUXILIARY_KEY_PREFIX, KEY_HEAD_BYTES, key_head};
+use super::{BTreeScan, KeyRange, ScanContinuation, prefix_successor};
+use crate::btree::long_keys::{AUXILIARY_KEY_PREFIX, LONG_KEY_PREFIX_BYTES, truncated_key_prefix};
 use crate::btree::tid_bytes;
 use crate::heap::Direction;
 use crate::tuple::Tid;
@@ -16,16 +16,16 @@ impl KeyRange {
     #[cold]
     pub(super) fn widen_long_bounds(self) -> Self {
         let high = match &self.high {
-            Some(high) if high.len() > KEY_HEAD_BYTES => prefix_successor(key_head(high)),
+            Some(high) if high.len() > LONG_KEY_PREFIX_BYTES => prefix_successor(truncated_key_prefix(high)),
             short => short.clone(),
         };
-        let low = self.low.as_deref().map(|low| key_head(low).to_vec());
-        Self { low, high, is_empty: self.is_empty, original_range: Some(Box::new(self)) }
+        let low = self.low.as_deref().map(|low| truncated_key_prefix(low).to_vec());
+        Self { low, high, is_empty: self.is_empty, range_before_widening: Some(Box::new(self)) }
     }
 
     #[inline]
-    pub(super) fn original_range(&self) -> &Self {
-        self.original_range.as_deref().unwrap_or(self)
+    pub(super) fn requested_range(&self) -> &Self {
+        self.range_before_widening.as_deref().unwrap_or(self)
     }
 
     /// Returns the range's exclusive upper bound. If it has none, returns the key prefix of the auxiliary entries,
@@ -45,10 +45,10 @@ impl BTreeScan {
         head: &[u8],
         direction: Direction,
         position: Option<&[u8]>,
-    ) -> PgResult<Continuation> {
+    ) -> PgResult<ScanContinuation> {
         self.batch.clear();
-        self.batch.vacuum_cycle = self.tree.vacuum_cycle();
-        let (range, is_forward) = (self.range.original_range(), direction == Direction::Forward);
+        self.batch.vacuum_cycle = self.tree.current_vacuum_cycle();
+        let (range, is_forward) = (self.range.requested_range(), direction == Direction::Forward);
         if is_forward {
             // The scan can encounter a new entry with an earlier head, if its leaf has taken over the range of a
             // deleted leaf.
@@ -63,21 +63,21 @@ impl BTreeScan {
                 && full < range.upper_bound()
                 && position.is_none_or(|position| if is_forward { full > position } else { full < position })
         };
-        for (key, tids) in self.tree.long_keys_with_head(head, wanted)? {
-            memory::check()?;
+        for (key, tids) in self.tree.long_keys_with_prefix(head, wanted)? {
+            memory::check_memory_limit()?;
             self.batch.tids.extend(tids);
-            self.batch.extend_spans(self.batch.tids.len(), &key, &[]);
+            self.batch.assign_key_to_new_entries(self.batch.tids.len(), &key, &[]);
         }
         if is_forward {
             return Ok(self.continuation_after_long_keys());
         }
         self.batch.tids.reverse();
         self.batch.spans.reverse();
-        Ok(Continuation::Backward(Some(head.to_vec())))
+        Ok(ScanContinuation::Backward(Some(head.to_vec())))
     }
 
-    fn continuation_after_long_keys(&self) -> Continuation {
-        Continuation::ForwardFrom(
+    fn continuation_after_long_keys(&self) -> ScanContinuation {
+        ScanContinuation::ForwardFrom(
             prefix_successor(&self.last_long_key_head).unwrap_or_else(|| AUXILIARY_KEY_PREFIX.to_vec()),
         )
     }

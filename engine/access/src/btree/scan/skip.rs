@@ -5,7 +5,7 @@
 //! small part of the batch, and otherwise searches from the root. So an earlier column with many distinct values costs
 //! about as many pages as a plain scan, and one with few costs up to two searches per value.
 
-use super::{BTreeScan, Continuation, KeyRange, ScanState, prefix_successor};
+use super::{BTreeScan, KeyRange, ScanContinuation, ScanState, prefix_successor};
 use crate::btree::node::NO_SIBLING;
 use crate::heap::Direction;
 use redoubt_functions::key::KeyLayout;
@@ -17,13 +17,13 @@ pub struct ColumnFilter {
     /// The allowed ranges for the part of the key that starts at this column. They are sorted and disjoint.
     pub ranges: Vec<KeyRange>,
     /// How to find where this column ends in a key, and thus where the next column starts.
-    pub column_end: ColumnEnd,
+    pub column_end_rule: ColumnLengthSource,
 }
 
 /// How to find where a column ends.
-pub enum ColumnEnd {
+pub enum ColumnLengthSource {
     /// Each range of allowed values for this column contains a single value, so the column is as long as that value.
-    FromValue,
+    SameLengthAsValue,
     /// The column's length follows from the key layout of its type (first field) and whether the column is descending
     /// (second field). If the type has no layout, later columns are not checked.
     FromType(Option<KeyLayout>, bool),
@@ -48,17 +48,18 @@ pub(super) fn find_failing_column<'f>(
     is_forward: bool,
 ) -> Option<(usize, Option<&'f KeyRange>)> {
     let mut start = 0;
-    for ColumnFilter { ranges, column_end } in filter {
+    for ColumnFilter { ranges, column_end_rule: column_end } in filter {
         let rest = key.get(start..)?;
-        let at = ranges
-            .partition_point(|range| range.original_range().high.as_deref().is_some_and(|high| high <= rest));
-        let low = ranges.get(at).map(|range| range.original_range().low.as_deref().unwrap_or_default());
+        let at = ranges.partition_point(|range| {
+            range.requested_range().high.as_deref().is_some_and(|high| high <= rest)
+        });
+        let low = ranges.get(at).map(|range| range.requested_range().low.as_deref().unwrap_or_default());
         let Some(low) = low.filter(|low| *low <= rest) else {
             return Some((start, if is_forward { ranges.get(at) } else { ranges[..at].last() }));
         };
         start += match *column_end {
-            ColumnEnd::FromValue => low.len(),
-            ColumnEnd::FromType(layout, descending) => layout?.first_column_len(descending, rest)?,
+            ColumnLengthSource::SameLengthAsValue => low.len(),
+            ColumnLengthSource::FromType(layout, descending) => layout?.first_column_len(descending, rest)?,
         };
     }
     None
@@ -75,7 +76,7 @@ impl BTreeScan {
         let prefix = &key[..start];
         let within = |bound: &Option<Vec<u8>>| [prefix, bound.as_deref().unwrap_or_default()].concat();
         // The scan resumes at this key, or below it if scanning backward.
-        let bound = match next.map(KeyRange::original_range) {
+        let bound = match next.map(KeyRange::requested_range) {
             Some(range) => within(if is_forward { &range.low } else { &range.high }),
             None if is_forward => {
                 prefix_successor(prefix).unwrap_or_else(|| self.range.upper_bound().to_vec())
@@ -88,12 +89,12 @@ impl BTreeScan {
         self.next_in_batch += passed;
         let is_last = matches!(
             self.state,
-            ScanState::InBatch(Continuation::Forward(NO_SIBLING) | Continuation::Backward(None))
+            ScanState::InBatch(ScanContinuation::Forward(NO_SIBLING) | ScanContinuation::Backward(None))
         );
         if self.next_in_batch < entries.len() || is_last || 2 * (passed + 1) < entries.len() {
             return SkipAction::WithinBatch;
         }
-        let KeyRange { low, high, .. } = self.range.original_range();
+        let KeyRange { low, high, .. } = self.range.requested_range();
         let (low, high) =
             if is_forward { (Some(&*bound), high.as_deref()) } else { (low.as_deref(), Some(&*bound)) };
         let rest = KeyRange::new(

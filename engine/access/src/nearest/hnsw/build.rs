@@ -14,13 +14,13 @@ use crate::nearest::{DUMMY_TID, VectorIndex, vector_chunks};
 use crate::tuple::Tid;
 use crate::workers::WorkerCount;
 use redoubt_error::PgResult;
-use redoubt_functions::extension::VectorClass;
+use redoubt_functions::extension::VectorOperatorClass;
 use redoubt_functions::interrupts;
 use std::collections::BTreeMap;
 
 /// The minimum ratio of the graph's size to the size of a batch of new nodes. Batches must be small because the nodes
 /// in one batch cannot find each other as neighbours.
-const BATCH_SIZE_DIVISOR: usize = 50;
+const MIN_GRAPH_TO_BATCH_RATIO: usize = 50;
 /// The maximum number of nodes in a batch.
 const MAX_BATCH_NODES: usize = 1024;
 /// The minimum number of nodes in a batch for which it is worth starting threads.
@@ -46,7 +46,7 @@ struct Node {
 /// node number, which determines a node's level, so the first has the highest level.
 #[derive(Clone, Copy)]
 struct InMemoryGraph<'a> {
-    class: &'static VectorClass,
+    class: &'static VectorOperatorClass,
     vectors: &'a [&'a [u8]],
     /// The neighbour lists, indexed by node and then level.
     links: &'a [Vec<Vec<u64>>],
@@ -56,7 +56,7 @@ impl<'a> Graph for InMemoryGraph<'a> {
     type Vector = &'a [u8];
     type Links = &'a [u64];
 
-    fn class(&self) -> &'static VectorClass {
+    fn class(&self) -> &'static VectorOperatorClass {
         self.class
     }
 
@@ -138,12 +138,13 @@ impl<'a> GraphBuilder<'a> {
             let batch = links.len()
                 ..numbers
                     .len()
-                    .min(links.len() + (links.len() / BATCH_SIZE_DIVISOR).clamp(1, MAX_BATCH_NODES));
+                    .min(links.len() + (links.len() / MIN_GRAPH_TO_BATCH_RATIO).clamp(1, MAX_BATCH_NODES));
             let workers = if batch.len() < MIN_PARALLEL_BATCH_NODES { WorkerCount(0) } else { workers };
             let graph = InMemoryGraph { class, vectors: &vectors, links: &links };
             let own: Vec<Vec<Vec<u64>>> = workers.parallel_map(batch.clone(), |node| {
                 let mut graph = graph;
-                let levels = graph.search_all_levels(vectors[node], node_level(numbers[node], m), width)?;
+                let levels =
+                    graph.nearest_nodes_per_level(vectors[node], node_level(numbers[node], m), width)?;
                 (0..)
                     .zip(levels)
                     .map(|(level, candidates)| graph.select_neighbours(candidates, level, m))
@@ -175,7 +176,7 @@ mod tests {
     use super::*;
     use redoubt_functions::extension::VectorFormat;
 
-    static ONE_DIMENSIONAL_CLASS: VectorClass = VectorClass {
+    static ONE_DIMENSIONAL_CLASS: VectorOperatorClass = VectorOperatorClass {
         format: &VectorFormat {
             encode: |_| Ok(Vec::new()),
             max_dimensions: 1,

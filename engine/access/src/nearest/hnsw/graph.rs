@@ -1,9 +1,9 @@
 //! Graph search and neighbour selection, shared by stored graphs and graphs being built in memory.
 
-use crate::nearest::Distance;
+use crate::nearest::SortableDistance;
 use redoubt_buffer::ColdReadCount;
 use redoubt_error::PgResult;
-use redoubt_functions::extension::VectorClass;
+use redoubt_functions::extension::VectorOperatorClass;
 use redoubt_functions::interrupts;
 use rustc_hash::{FxBuildHasher, FxHashSet};
 use std::cmp::Reverse;
@@ -13,13 +13,13 @@ use std::ops::Deref;
 /// The number of upcoming candidates whose links are prefetched when a search reads uncached pages.
 const LINK_PREFETCH_COUNT: usize = 7;
 
-pub(super) type Candidate = (Distance, u64);
+pub(super) type Candidate = (SortableDistance, u64);
 
 pub(super) trait Graph {
     type Vector: Deref<Target = [u8]>;
     type Links: Deref<Target = [u64]>;
 
-    fn class(&self) -> &'static VectorClass;
+    fn class(&self) -> &'static VectorOperatorClass;
 
     /// Returns a node's vector, or `None` if vacuum has removed the node.
     fn vector(&mut self, node: u64) -> PgResult<Option<Self::Vector>>;
@@ -41,13 +41,18 @@ pub(super) trait Graph {
 
     fn make_candidate(&mut self, node: u64, query: &[u8]) -> PgResult<Option<Candidate>> {
         self.vector(node)?
-            .map(|vector| Ok((Distance::between(self.class(), &vector, query)?, node)))
+            .map(|vector| Ok((SortableDistance::between(self.class(), &vector, query)?, node)))
             .transpose()
     }
 
     /// Returns, for each level from 0 to `top`, the `width` nodes nearest to `query`. Stops at the graph's highest
     /// level if that is below `top`.
-    fn search_all_levels(&mut self, query: &[u8], top: u8, width: usize) -> PgResult<Vec<Vec<Candidate>>> {
+    fn nearest_nodes_per_level(
+        &mut self,
+        query: &[u8],
+        top: u8,
+        width: usize,
+    ) -> PgResult<Vec<Vec<Candidate>>> {
         let Some((entrance, highest)) = self.entry_point()? else { return Ok(Vec::new()) };
         let (mut nearest, mut levels) = (Vec::from_iter(self.make_candidate(entrance, query)?), Vec::new());
         for level in (0..=highest).rev() {
@@ -69,13 +74,13 @@ pub(super) trait Graph {
         seen.extend(starts.iter().map(|start| start.1));
         let mut open: BinaryHeap<_> = starts.iter().copied().map(Reverse).collect();
         let mut best = BinaryHeap::from(starts);
-        let mut cold_reads = ColdReadCount::now();
+        let mut cold_reads = ColdReadCount::current();
         while let Some(Reverse(next)) =
             open.pop().filter(|next| best.len() < width || Some(&next.0) <= best.peek())
         {
             interrupts::check()?;
             let links = self.links(next.1, level)?;
-            if std::mem::replace(&mut cold_reads, ColdReadCount::now()).has_increased() {
+            if std::mem::replace(&mut cold_reads, ColdReadCount::current()).has_increased() {
                 // The first elements of a binary heap are among its best.
                 let likely_next = open.iter().take(LINK_PREFETCH_COUNT).map(|candidate| candidate.0.1);
                 self.read_ahead(
@@ -117,7 +122,7 @@ pub(super) trait Graph {
         'candidates: for (distance, node) in candidates {
             let Some(vector) = self.vector(node)? else { continue };
             for (_, other) in &chosen {
-                if Distance::between(self.class(), &vector, other)? < distance {
+                if SortableDistance::between(self.class(), &vector, other)? < distance {
                     others.push(node);
                     continue 'candidates;
                 }

@@ -3,8 +3,8 @@
 
 use super::graph::Graph;
 use super::{
-    FULLY_LINKED_KEY_TAG, LINKS_KEY_TAG, ROW_KEY_TAG, RemovalSet, VECTOR_KEY_TAG, entry_point_key, node_key,
-    node_level,
+    FULLY_LINKED_KEY_TAG, LINKS_KEY_TAG, NodesToRemove, ROW_KEY_TAG, VECTOR_KEY_TAG, entry_point_key,
+    node_key, node_level,
 };
 use crate::heap::Direction;
 use crate::nearest::{DUMMY_TID, VectorIndex, corrupt_entry_error};
@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 /// Unused HNSW nodes are removed only if at least one node in this many is unused, because removal has to read all
 /// links of the graph.
-const MIN_UNUSED_NODES_DIVISOR: usize = 20;
+const UNUSED_NODE_THRESHOLD_DIVISOR: usize = 20;
 /// The memory that vacuum needs for each graph node that it removes, including that node's neighbours.
 const BYTES_PER_REMOVED_NODE: usize = 128;
 
@@ -37,7 +37,7 @@ impl VectorIndex {
             }
             let is_all = unused.len() < most;
             let done = self.remove_nodes(unused, m, ef_construction);
-            *self.tree.graph_locks.lock_exclusive() = Arc::default();
+            *self.tree.hnsw_graph_locks.lock_exclusive() = Arc::default();
             removed += done?;
             if is_all {
                 break;
@@ -51,9 +51,9 @@ impl VectorIndex {
 
     /// Returns up to `max_nodes` graph nodes that no longer have any rows. Returns none if there are too few to be
     /// worth removing.
-    fn find_unused_nodes(&self, max_nodes: usize) -> PgResult<RemovalSet> {
+    fn find_unused_nodes(&self, max_nodes: usize) -> PgResult<NodesToRemove> {
         let (mut scan, mut unused, mut last) =
-            (self.scan_prefix(&[VECTOR_KEY_TAG]), RemovalSet::default(), None);
+            (self.scan_prefix(&[VECTOR_KEY_TAG]), NodesToRemove::default(), None);
         let mut nodes = 0;
         while let Some(entry) = scan.next(Direction::Forward)?.filter(|_| unused.len() < max_nodes) {
             interrupts::check()?;
@@ -63,12 +63,16 @@ impl VectorIndex {
                 unused.extend((!self.has_entry(ROW_KEY_TAG, node)?).then_some(node));
             }
         }
-        Ok(if unused.len() * MIN_UNUSED_NODES_DIVISOR < nodes { RemovalSet::default() } else { unused })
+        Ok(if unused.len() * UNUSED_NODE_THRESHOLD_DIVISOR < nodes {
+            NodesToRemove::default()
+        } else {
+            unused
+        })
     }
 
-    fn remove_nodes(&mut self, unused: RemovalSet, m: usize, width: usize) -> PgResult<usize> {
+    fn remove_nodes(&mut self, unused: NodesToRemove, m: usize, width: usize) -> PgResult<usize> {
         // Once marked, these nodes get no new rows, but some may have gained one since they were checked.
-        let mut confirmed = RemovalSet::default();
+        let mut confirmed = NodesToRemove::default();
         for &node in self.mark_for_removal(unused)?.iter() {
             interrupts::check()?;
             if !self.has_entry(ROW_KEY_TAG, node)? {
@@ -94,7 +98,7 @@ impl VectorIndex {
         for node in neighbours {
             // This node may have been reachable only through the removed nodes.
             let Some(vector) = self.vector(node)? else { continue };
-            if !self.search_all_levels(&vector, 0, m)?.iter().flatten().any(|found| found.1 == node) {
+            if !self.nearest_nodes_per_level(&vector, 0, m)?.iter().flatten().any(|found| found.1 == node) {
                 self.link_node(node, &vector, m, width)?;
             }
         }
@@ -113,8 +117,8 @@ impl VectorIndex {
 
     /// Marks `nodes` for removal: waits for in-progress insertions, and makes later insertions avoid these nodes. The
     /// graph's entry point is never marked.
-    fn mark_for_removal(&mut self, mut nodes: RemovalSet) -> PgResult<Arc<RemovalSet>> {
-        let mut doomed = self.tree.graph_locks.lock_exclusive();
+    fn mark_for_removal(&mut self, mut nodes: NodesToRemove) -> PgResult<Arc<NodesToRemove>> {
+        let mut doomed = self.tree.hnsw_graph_locks.lock_exclusive();
         if let Some((entrance, _)) = self.entry_point()? {
             nodes.remove(&entrance);
         }

@@ -21,7 +21,7 @@ pub const HOT_UPDATE: UpdateOptions = UpdateOptions {
     insert_options: InsertOptions { toast: None, fillfactor: 100, append_only: false },
 };
 /// Options for an update that changes a key.
-pub const KEY_UPDATE: UpdateOptions =
+pub const KEY_UPDATE_OPTIONS: UpdateOptions =
     UpdateOptions { key_changed: true, indexed_column_changed: true, ..HOT_UPDATE };
 
 pub fn tuple_desc() -> TupleDesc {

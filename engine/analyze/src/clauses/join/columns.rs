@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 /// The definition of a FROM item's column.
 #[derive(Clone)]
-pub(crate) enum JoinValue {
+pub(crate) enum FromItemColumn {
     /// A column of a range-table entry that is not a join.
     Column { rt: usize, attno: i16, ty: ColumnType },
     /// A column that USING or NATURAL has merged.
@@ -21,17 +21,17 @@ pub(crate) enum JoinValue {
 /// The two columns that a join merges, and their common type.
 pub(crate) struct MergedColumn {
     kind: JoinKind,
-    left: JoinValue,
-    right: JoinValue,
+    left: FromItemColumn,
+    right: FromItemColumn,
     ty: ColumnType,
 }
 
 /// The names and values of a FROM item's columns, in order.
-pub(crate) type JoinColumns = Vec<(Arc<str>, JoinValue)>;
+pub(crate) type JoinColumns = Vec<(Arc<str>, FromItemColumn)>;
 
 /// How strictly an expression must match the definition of a column merged by JOIN ... USING.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum MatchStrictness {
+pub(crate) enum MergedColumnMatchMode {
     /// The expression must be exactly what the analyzer produces when a query names the merged column.
     Exact,
     /// The expression may omit the cast to the common type, and for an inner join it may read the column of either
@@ -62,11 +62,11 @@ pub(crate) fn implicit_cast_operand(expr: &Expr) -> Option<&Expr> {
     }
 }
 
-impl JoinValue {
-    pub(crate) fn ty(&self) -> ColumnType {
+impl FromItemColumn {
+    pub(crate) fn column_type(&self) -> ColumnType {
         match self {
-            JoinValue::Column { ty, .. } => *ty,
-            JoinValue::Merged(merged) => merged.ty,
+            FromItemColumn::Column { ty, .. } => *ty,
+            FromItemColumn::Merged(merged) => merged.ty,
         }
     }
 
@@ -74,16 +74,16 @@ impl JoinValue {
     /// this is the column of its primary side.
     pub(crate) fn source_column(&self) -> (usize, i16) {
         match self {
-            JoinValue::Column { rt, attno, .. } => (*rt, *attno),
-            JoinValue::Merged(merged) => merged.primary_side().source_column(),
+            FromItemColumn::Column { rt, attno, .. } => (*rt, *attno),
+            FromItemColumn::Merged(merged) => merged.value_supplying_side().source_column(),
         }
     }
 
     /// Whether this value is the given column, or a USING column that is merged from it.
     pub(crate) fn includes_column(&self, column: (usize, i16)) -> bool {
         match self {
-            JoinValue::Column { rt, attno, .. } => (*rt, *attno) == column,
-            JoinValue::Merged(merged) => {
+            FromItemColumn::Column { rt, attno, .. } => (*rt, *attno) == column,
+            FromItemColumn::Merged(merged) => {
                 merged.left.includes_column(column) || merged.right.includes_column(column)
             }
         }
@@ -91,12 +91,12 @@ impl JoinValue {
 
     /// Whether `expr` computes this join column. `levels` is the number of subquery levels between the join's query and
     /// `expr`.
-    pub(crate) fn matches(&self, expr: &Expr, levels: usize, agreement: MatchStrictness) -> bool {
+    pub(crate) fn matches(&self, expr: &Expr, levels: usize, agreement: MergedColumnMatchMode) -> bool {
         let merged = match self {
-            JoinValue::Column { rt, attno, .. } => {
+            FromItemColumn::Column { rt, attno, .. } => {
                 return matches!(expr, Expr::Var(var) if (var.rt, var.attno, var.levels_up) == (*rt, *attno, levels));
             }
-            JoinValue::Merged(merged) => merged,
+            FromItemColumn::Merged(merged) => merged,
         };
         let is_side = |side, expr| merged.matches_side(side, expr, levels, agreement);
         match (merged.kind, expr) {
@@ -104,10 +104,10 @@ impl JoinValue {
                 matches!(args.as_slice(), [left, right] if is_side(&merged.left, left) && is_side(&merged.right, right))
             }
             (JoinKind::Full, _) => false,
-            (JoinKind::Inner, _) if agreement == MatchStrictness::Loose => {
+            (JoinKind::Inner, _) if agreement == MergedColumnMatchMode::Loose => {
                 is_side(&merged.left, expr) || is_side(&merged.right, expr)
             }
-            _ => is_side(merged.primary_side(), expr),
+            _ => is_side(merged.value_supplying_side(), expr),
         }
     }
 }
@@ -115,9 +115,15 @@ impl JoinValue {
 impl MergedColumn {
     /// The join side that supplies the merged column's value. In a full join, the other side supplies it where this one
     /// is NULL.
-    fn primary_side(&self) -> &JoinValue {
+    fn value_supplying_side(&self) -> &FromItemColumn {
         match self.kind {
-            JoinKind::Inner if inner_join_uses_right_column(self.left.ty(), self.right.ty(), self.ty) => {
+            JoinKind::Inner
+                if inner_join_uses_right_column(
+                    self.left.column_type(),
+                    self.right.column_type(),
+                    self.ty,
+                ) =>
+            {
                 &self.right
             }
             JoinKind::Right => &self.right,
@@ -127,16 +133,22 @@ impl MergedColumn {
 
     /// Whether `expr` is the value of `side`, one of the two merged columns, with a cast to the common type if one is
     /// necessary.
-    fn matches_side(&self, side: &JoinValue, expr: &Expr, levels: usize, agreement: MatchStrictness) -> bool {
-        if needs_no_cast(side.ty(), self.ty) {
+    fn matches_side(
+        &self,
+        side: &FromItemColumn,
+        expr: &Expr,
+        levels: usize,
+        agreement: MergedColumnMatchMode,
+    ) -> bool {
+        if needs_no_cast(side.column_type(), self.ty) {
             return side.matches(expr, levels, agreement);
         }
         let Some(mut operand) = implicit_cast_operand(expr).filter(|_| needs_no_cast(expr.ty(), self.ty))
         else {
-            return agreement == MatchStrictness::Loose && side.matches(expr, levels, agreement);
+            return agreement == MergedColumnMatchMode::Loose && side.matches(expr, levels, agreement);
         };
         // A cast from a domain can take two steps.
-        while operand.ty().type_oid != side.ty().type_oid
+        while operand.ty().type_oid != side.column_type().type_oid
             && let Some(inner) = implicit_cast_operand(operand)
         {
             operand = inner;
@@ -152,7 +164,7 @@ pub(crate) fn join_columns(item: &FromItem, query: &Query) -> JoinColumns {
         FromItem::Rte(rt) => {
             let column = |(index, name, ty): (usize, &Arc<str>, ColumnType)| {
                 let attno = i16::try_from(index + 1).unwrap_or(i16::MAX);
-                (name.clone(), JoinValue::Column { rt: *rt, attno, ty })
+                (name.clone(), FromItemColumn::Column { rt: *rt, attno, ty })
             };
             crate::names::scope::live_columns(&query.rtable[*rt]).map(column).collect()
         }
@@ -166,7 +178,7 @@ pub(crate) fn join_columns(item: &FromItem, query: &Query) -> JoinColumns {
                     continue;
                 };
                 let merged = MergedColumn { kind: *kind, left, right, ty: *ty };
-                columns.push((name.clone(), JoinValue::Merged(Rc::new(merged))));
+                columns.push((name.clone(), FromItemColumn::Merged(Rc::new(merged))));
             }
             columns.append(&mut left);
             columns.append(&mut right);
@@ -186,7 +198,7 @@ pub(crate) fn aliased_columns(item: &FromItem, query: &Query) -> JoinColumns {
     columns
 }
 
-fn remove_column(columns: &mut JoinColumns, name: &Arc<str>) -> Option<JoinValue> {
+fn remove_column(columns: &mut JoinColumns, name: &Arc<str>) -> Option<FromItemColumn> {
     let index = columns.iter().position(|(column, _)| column == name)?;
     Some(columns.remove(index).1)
 }

@@ -16,7 +16,7 @@ use redoubt_version::Leniency;
 /// The rules that the analyzer applies to columns merged by JOIN ... USING: PostgreSQL's, or those of Redoubt's
 /// releases up to 0.5.0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum UsingRules {
+pub(crate) enum JoinUsingRules {
     /// No statement is being analyzed.
     #[default]
     NoStatement,
@@ -38,36 +38,36 @@ impl Analyzer<'_> {
         &mut self,
         analyze: impl Fn(&mut Self) -> PgResult<T>,
     ) -> PgResult<T> {
-        if self.using_rules != UsingRules::NoStatement {
+        if self.join_using_rules != JoinUsingRules::NoStatement {
             return analyze(self);
         }
         let unsettled = self.params.can_infer_types().then(|| self.params.clone());
-        self.using_rules = UsingRules::Postgres;
+        self.join_using_rules = JoinUsingRules::Postgres;
         let mut result = analyze(self);
-        if self.using_rules == UsingRules::PostgresDiffersFromLegacy
+        if self.join_using_rules == JoinUsingRules::PostgresDiffersFromLegacy
             && result.as_ref().is_err_and(is_syntax_or_access_error)
-            && !self.env.rejects_leniency(Leniency::SideForMergedColumn)
+            && !self.env.strict_mode_rejects(Leniency::SideForMergedColumn)
         {
             if let Some(params) = unsettled {
                 self.params = params;
             }
-            self.using_rules = UsingRules::Legacy;
+            self.join_using_rules = JoinUsingRules::Legacy;
             let second = analyze(self);
             if !second.as_ref().is_err_and(is_syntax_or_access_error) {
                 result = second;
             }
         }
-        self.using_rules = UsingRules::NoStatement;
+        self.join_using_rules = JoinUsingRules::NoStatement;
         result
     }
 
     /// Returns `current` if PostgreSQL's JOIN ... USING rules are in effect, and `legacy` if those of earlier releases
     /// are. Also records whether the two values differ.
-    pub(crate) fn choose_by_using_rules<T: PartialEq>(&mut self, current: T, legacy: T) -> T {
-        match self.using_rules {
-            UsingRules::Legacy => return legacy,
-            UsingRules::Postgres if current != legacy => {
-                self.using_rules = UsingRules::PostgresDiffersFromLegacy
+    pub(crate) fn choose_by_join_using_rules<T: PartialEq>(&mut self, current: T, legacy: T) -> T {
+        match self.join_using_rules {
+            JoinUsingRules::Legacy => return legacy,
+            JoinUsingRules::Postgres if current != legacy => {
+                self.join_using_rules = JoinUsingRules::PostgresDiffersFromLegacy
             }
             _ => {}
         }

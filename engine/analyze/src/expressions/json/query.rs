@@ -53,7 +53,7 @@ impl Analyzer<'_> {
     pub(super) fn transform_json_query(&mut self, raw: &ast::JsonQuery) -> PgResult<Expr> {
         let document = self.transform_json_value(&raw.document, JsonValueRole::Document(JSONB))?;
         let clause = self.transform_json_clause(&raw.path_query, 0)?;
-        let ty = clause.result_type_null.ty();
+        let ty = clause.null_of_result_type.ty();
         self.make_json_path_query_call(sql_json::QUERY_FN_NAME, raw, document, vec![clause], ty)
     }
 
@@ -91,10 +91,11 @@ impl Analyzer<'_> {
             variables.push((name.as_str(), value.ty().type_oid));
             passing_variables.push([text_const(name.as_str()), value]);
         }
-        let is_immutable = redoubt_functions::interrupts::all(&clauses, |clause| match &clause.path {
-            Expr::Const { value: Datum::JsonPath(path), .. } => path.is_immutable(&variables),
-            path => Ok(matches!(path, Expr::Const { .. })),
-        })?;
+        let is_immutable =
+            redoubt_functions::interrupts::all_interruptibly(&clauses, |clause| match &clause.path {
+                Expr::Const { value: Datum::JsonPath(path), .. } => path.is_immutable(&variables),
+                path => Ok(matches!(path, Expr::Const { .. })),
+            })?;
         let count = make_const(Datum::Int4(clauses.len() as i32), INT4);
         make_json_call(
             name,
@@ -131,7 +132,7 @@ impl Analyzer<'_> {
                 return Err(PgError::unsupported("a volatile DEFAULT in JSON_TABLE").at(Some(column.pos)));
             }
             table.column_names.extend(column.name.iter().map(|name| name.name.clone()));
-            table.column_types.push(clause.result_type_null.ty());
+            table.column_types.push(clause.null_of_result_type.ty());
             table.path_clauses.push(clause);
         }
         columns.iter().try_for_each(|nested| self.transform_json_row_path(nested, depth + 1, table))
@@ -143,7 +144,7 @@ impl Analyzer<'_> {
             JsonPathQueryKind::Query => (kind::JSON_QUERY, JSONB, "NULL"),
             JsonPathQueryKind::Value => (kind::JSON_VALUE, TEXT, "NULL"),
             JsonPathQueryKind::Ordinality => (kind::FOR_ORDINALITY, INT4, "NULL"),
-            JsonPathQueryKind::Rows(_) => (kind::ROW_PATH, JSONB, "EMPTY ARRAY"),
+            JsonPathQueryKind::Rows(_) => (kind::ROW_PATH_KIND, JSONB, "EMPTY ARRAY"),
         };
         let ty = self.transform_json_returning(raw.returning.as_ref(), default_type)?;
         let base = self.type_info(self.catalog.base_type(ty.type_oid, -1)?.0)?;
@@ -169,7 +170,7 @@ impl Analyzer<'_> {
                     format.pos,
                 );
             }
-            _ if raw.omits_quotes && raw.wrapper.is_some() => {
+            _ if raw.omits_quotes && raw.is_wrapper_unconditional.is_some() => {
                 return error_at(
                     code::SYNTAX_ERROR,
                     "SQL/JSON QUOTES behavior must not be specified when WITH WRAPPER is used",
@@ -188,9 +189,12 @@ impl Analyzer<'_> {
             name: make_const(raw.name.as_ref().map_or(Datum::Null, |name| Datum::text(name.as_str())), TEXT),
             nesting_depth: make_const(Datum::Int4(depth), INT4),
             path: self.transform_json_path(raw)?,
-            result_type_null: Expr::Const { value: Datum::Null, ty },
+            null_of_result_type: Expr::Const { value: Datum::Null, ty },
             typmod: make_const(Datum::Int4(ty.typmod), INT4),
-            is_wrapper_unconditional: make_const(raw.wrapper.map_or(Datum::Null, Datum::Bool), BOOL),
+            is_wrapper_unconditional: make_const(
+                raw.is_wrapper_unconditional.map_or(Datum::Null, Datum::Bool),
+                BOOL,
+            ),
             omits_quotes: bool_const(raw.omits_quotes || kind == kind::JSON_VALUE),
             on_empty: self.transform_json_behavior(raw.on_empty.as_ref(), default, ty)?,
             on_error: self.transform_json_behavior(raw.on_error.as_ref(), default, ty)?,
@@ -314,7 +318,7 @@ fn check_json_behavior(
     let last = last.replace("DEFAULT", "DEFAULT expression");
     let only = format!("Only {}, or {last} is allowed in {event} for", allowed.join(", "));
     let (for_column, detail) = match column {
-        _ if kind == kind::ROW_PATH => (
+        _ if kind == kind::ROW_PATH_KIND => (
             String::new(),
             "Only EMPTY [ ARRAY ] or ERROR is allowed in the top-level ON ERROR clause.".into(),
         ),

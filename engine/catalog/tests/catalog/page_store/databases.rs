@@ -74,7 +74,7 @@ fn aborted_or_dropped_database_frees_its_pages() {
     drop(store);
     drop(snapshot);
     postgres.abort();
-    server.engine.sweep_storage().unwrap();
+    server.engine.free_dead_storage().unwrap();
     assert_eq!(relations(), before);
 
     let oid = create_database(&mut postgres, "d", TEMPLATE1);
@@ -88,7 +88,7 @@ fn aborted_or_dropped_database_frees_its_pages() {
     drop(store);
     drop(snapshot);
     postgres.commit();
-    server.engine.sweep_storage().unwrap();
+    server.engine.free_dead_storage().unwrap();
     assert_eq!(relations(), before);
 }
 
@@ -111,7 +111,7 @@ fn oids_wrap_around_and_skip_those_in_use() {
     server
         .engine
         .space()
-        .raise_reserved_limit(redoubt_buffer::ReservedLimit::Oid, u64::from(Oid::MAX) - 8192)
+        .raise_reserved_limit(redoubt_buffer::ReservedIdKind::Oid, u64::from(Oid::MAX) - 8192)
         .unwrap();
 
     let server = server.crash_and_restart();
@@ -124,7 +124,7 @@ fn oids_wrap_around_and_skip_those_in_use() {
     let in_use = [table, table + 1, table + 2, role, database, database + 511, elsewhere, dropped];
     assert!(in_use.iter().all(|oid| !given.contains(oid)), "{:?}", &given[8180..]);
 
-    server.engine.space().raise_reserved_limit(redoubt_buffer::ReservedLimit::Oid, (2 << 32) - 5).unwrap();
+    server.engine.space().raise_reserved_limit(redoubt_buffer::ReservedIdKind::Oid, (2 << 32) - 5).unwrap();
     let server = server.crash_and_restart();
     let copy = create_database(&mut server.connect(POSTGRES), "new", database);
     assert!((elsewhere + 1..elsewhere + 5).contains(&copy));

@@ -31,7 +31,7 @@ fn an_aborted_table_leaves_no_trace() {
     let node = a.find_table("t").unwrap().node;
     a.abort();
     assert!(a.find_table("t").is_none() && b.find_table("t").is_none());
-    assert_eq!(server.engine.sweep_storage().unwrap(), 1);
+    assert_eq!(server.engine.free_dead_storage().unwrap(), 1);
     let key = redoubt_buffer::RelKey::main(node);
     assert!(server.engine.space().relation(key).unwrap().is_none());
     let again = a.run_and_commit(|ddl| create_table(ddl, "t"));
@@ -171,7 +171,7 @@ fn catalogs_are_consistent_after_a_crash_at_any_point() {
     let cpls = server.volume.consistency_points();
     for at in (before..cpls.len()).step_by((cpls.len() - before) / 25) {
         let after = Server::open(server.volume.simulate_crash(cpls[at]));
-        after.engine.sweep_storage().unwrap();
+        after.engine.free_dead_storage().unwrap();
         let mut b = after.connect(POSTGRES);
         b.begin(Isolation::ReadCommitted);
         b.run_read(|store| {

@@ -17,9 +17,9 @@ use std::sync::Arc;
 
 /// The spilled values of each `count(DISTINCT x)` call in a hash aggregation's table of groups.
 #[derive(Default)]
-pub(super) struct DistinctSpills(Vec<Option<SpilledPairs>>);
+pub(super) struct DistinctSpills(Vec<Option<SpilledDistinctPairs>>);
 
-struct SpilledPairs {
+struct SpilledDistinctPairs {
     aggregator: SpillingAggregator,
     buckets: BucketWriter,
 }
@@ -32,16 +32,16 @@ impl DistinctSpills {
     /// Spills the DISTINCT values seen so far, unless they take little memory.
     pub(super) fn spill(&mut self, operator: &SpillingNodeContext, table: &mut GroupTable) -> Result<()> {
         if distinct_accumulators(table).map(|counts| counts.seen_pairs_bytes()).sum::<usize>()
-            <= operator.small_hash_table_limit()
+            <= operator.always_in_memory_table_bytes()
         {
             return Ok(());
         }
         self.0.resize_with(distinct_accumulators(table).count(), || None);
         for (counts, pairs) in distinct_accumulators(table).zip(&mut self.0) {
-            for batch in counts.take_seen_pairs() {
+            for batch in counts.take_group_value_pairs() {
                 let pairs = match &mut *pairs {
                     Some(pairs) => pairs,
-                    none => none.insert(SpilledPairs::new(operator, batch.schema())?),
+                    none => none.insert(SpilledDistinctPairs::new(operator, batch.schema())?),
                 };
                 pairs.buckets.write(&batch)?;
             }
@@ -53,8 +53,8 @@ impl DistinctSpills {
     pub(super) async fn finish(&mut self, table: &mut GroupTable) -> Result<()> {
         let calls: Vec<_> = distinct_accumulators(table).zip(std::mem::take(&mut self.0)).collect();
         for (counts, pairs) in calls {
-            let Some(SpilledPairs { aggregator, buckets }) = pairs else { continue };
-            counts.take_seen_pairs().try_for_each(|batch| buckets.write(&batch))?;
+            let Some(SpilledDistinctPairs { aggregator, buckets }) = pairs else { continue };
+            counts.take_group_value_pairs().try_for_each(|batch| buckets.write(&batch))?;
             let mut distinct = aggregator
                 .into_result_stream(buckets.finish()?.into_iter().map(|bucket| (bucket.read(), 1)).collect());
             while let Some(batch) = distinct.try_next().await? {
@@ -65,15 +65,15 @@ impl DistinctSpills {
     }
 }
 
-impl SpilledPairs {
-    fn new(operator: &SpillingNodeContext, schema: SchemaRef) -> Result<SpilledPairs> {
+impl SpilledDistinctPairs {
+    fn new(operator: &SpillingNodeContext, schema: SchemaRef) -> Result<SpilledDistinctPairs> {
         let key = |at: usize| (Arc::new(Column::new(schema.field(at).name(), at)) as _, format!("g{at}"));
         let (by, input) = (PhysicalGroupBy::new_single(vec![key(0), key(1)]), EmptyExec::new(schema.clone()));
         let node =
             AggregateExec::try_new(AggregateMode::Single, by, vec![], vec![], Arc::new(input), schema)?;
         let aggregator =
             SpillingAggregator::new(SpillingNodeContext { node: Arc::new(node), ..operator.clone() })?;
-        Ok(SpilledPairs {
+        Ok(SpilledDistinctPairs {
             buckets: BucketWriter::new(aggregator.state_bucket_spec.clone(), 0, SPILL_BUCKET_COUNT),
             aggregator,
         })

@@ -4,7 +4,7 @@
 
 use super::distinct::DistinctSpills;
 use super::{GroupTable, SPILL_BUCKET_COUNT, as_aggregate, split_batch};
-use crate::spilling::buckets::{BatchStream, Bucket, BucketSpec, BucketWriter, evaluate};
+use crate::spilling::buckets::{BatchStream, BucketSpec, BucketWriter, SpilledBucket, evaluate};
 use crate::spilling::{SpillingNodeContext, with_reservation};
 use arrow::array::{BooleanArray, RecordBatch};
 use arrow::compute::{filter_record_batch, not};
@@ -19,12 +19,15 @@ use std::sync::Arc;
 const HASH_SEED: u64 = 0x6b6e_6f77_6e00_0000;
 
 pub(super) fn aggregate_stream(input: BatchStream, operator: SpillingNodeContext) -> BatchStream {
-    stream::once(aggregate_all(input, operator)).try_flatten().boxed()
+    stream::once(aggregate_input_and_spilled_buckets(input, operator)).try_flatten().boxed()
 }
 
 /// Aggregates the input and all buckets. If anything was spilled, all results are buffered in a file first, because a
 /// later bucket may run out of memory, and falling back to the row executor is possible only before the first row.
-async fn aggregate_all(input: BatchStream, operator: SpillingNodeContext) -> Result<BatchStream> {
+async fn aggregate_input_and_spilled_buckets(
+    input: BatchStream,
+    operator: SpillingNodeContext,
+) -> Result<BatchStream> {
     let time = operator.compute_time();
     let (groups, mut waiting) = AggregationPass::new(&operator, &time, 0)?.aggregate_input(input).await?;
     if waiting.is_empty() {
@@ -88,10 +91,13 @@ impl AggregationPass {
 
     /// Aggregates an input. Returns the results of the groups that fit in memory, and spill buckets with the other
     /// groups' rows. Each bucket comes with the number of times that its rows have been partitioned.
-    async fn aggregate_input(mut self, mut input: BatchStream) -> Result<(BatchStream, Vec<(Bucket, u64)>)> {
+    async fn aggregate_input(
+        mut self,
+        mut input: BatchStream,
+    ) -> Result<(BatchStream, Vec<(SpilledBucket, u64)>)> {
         let mut others = Vec::new();
         while let Some(batch) = input.try_next().await? {
-            if !self.add_with_new_groups(&batch)? {
+            if !self.add_batch_creating_groups(&batch)? {
                 others = self.spill_new_groups(input).await?;
                 break;
             }
@@ -107,7 +113,7 @@ impl AggregationPass {
     }
 
     /// Adds a batch, creating groups as needed. Returns whether there is memory for more groups.
-    fn add_with_new_groups(&mut self, batch: &RecordBatch) -> Result<bool> {
+    fn add_batch_creating_groups(&mut self, batch: &RecordBatch) -> Result<bool> {
         let timer = self.row_spec.compute_time.timer();
         self.table.add_rows(as_aggregate(&self.operator.node), batch)?;
         if self.group_hashes.len() < self.table.group_keys.len() {
@@ -122,29 +128,29 @@ impl AggregationPass {
 
     /// Tries to reserve memory for the table, spilling DISTINCT values if necessary.
     fn try_reserve_table_memory(&mut self) -> Result<bool> {
-        if self.bytes() <= self.operator.small_hash_table_limit() {
-            self.memory.resize(self.bytes());
+        if self.memory_bytes() <= self.operator.always_in_memory_table_bytes() {
+            self.memory.resize(self.memory_bytes());
             return Ok(true);
         }
-        if self.operator.try_reserve_hash_table(&self.memory, self.bytes()) {
+        if self.operator.try_reserve_hash_table(&self.memory, self.memory_bytes()) {
             return Ok(true);
         }
         self.distinct_spills.spill(&self.operator, &mut self.table)?;
-        Ok(self.operator.try_reserve_hash_table(&self.memory, self.bytes()))
+        Ok(self.operator.try_reserve_hash_table(&self.memory, self.memory_bytes()))
     }
 
     /// Returns the hash table's size in bytes, plus that of the set of group hashes that spilling would have to build.
-    fn bytes(&self) -> usize {
+    fn memory_bytes(&self) -> usize {
         self.table.bytes() + 3 * size_of_val(&*self.group_hashes)
     }
 
     /// Processes the rest of the input without creating new groups: rows that belong to no existing group are spilled.
     /// Returns the buckets that hold them.
-    async fn spill_new_groups(&mut self, rest: BatchStream) -> Result<Vec<Bucket>> {
+    async fn spill_new_groups(&mut self, rest: BatchStream) -> Result<Vec<SpilledBucket>> {
         let known: HashSet<u64> = self.group_hashes.iter().copied().collect();
         // This much is granted even if memory is exhausted.
-        let granted_bytes = 2 * self.bytes() + self.operator.small_hash_table_limit();
-        self.memory.resize(self.bytes());
+        let granted_bytes = 2 * self.memory_bytes() + self.operator.always_in_memory_table_bytes();
+        self.memory.resize(self.memory_bytes());
         let (buckets, buffer_bytes) = (
             BucketWriter::new(self.row_spec.clone(), self.partition_depth, SPILL_BUCKET_COUNT),
             self.operator.buffer_bytes(),
@@ -167,11 +173,11 @@ impl AggregationPass {
         self.table.add_rows(as_aggregate(&self.operator.node), &filter_record_batch(batch, &are_known)?)?;
         let others = filter_record_batch(batch, &not(&are_known)?)?;
         timer.done();
-        if !self.try_reserve_table_memory()? && self.memory.try_resize(self.bytes()).is_err() {
-            if self.bytes() > granted_bytes {
+        if !self.try_reserve_table_memory()? && self.memory.try_resize(self.memory_bytes()).is_err() {
+            if self.memory_bytes() > granted_bytes {
                 return resources_err!("The values that an aggregate collects do not fit in memory.");
             }
-            self.memory.resize(self.bytes());
+            self.memory.resize(self.memory_bytes());
         }
         Ok(others)
     }

@@ -84,12 +84,12 @@ impl KeyedRows {
 struct SemiAntiJoin {
     join: ExecPlanRef,
     build_side: KeyedRows,
-    chains: HashChains,
+    hash_chains: HashChains,
     /// If the join returns build-side rows, whether each of them has a match.
-    matched: Option<Vec<AtomicBool>>,
+    build_row_matched: Option<Vec<AtomicBool>>,
     /// The number of probe inputs that have not ended.
     active_probes: AtomicUsize,
-    time: Time,
+    compute_time: Time,
 }
 
 /// Starts a semi or anti join, and returns the output stream for each probe input. If the join returns build-side rows,
@@ -109,11 +109,11 @@ pub(super) fn semi_anti_join(
     let is_left = matches!(kind, JoinType::LeftSemi | JoinType::LeftAnti);
     let shared = Arc::new(SemiAntiJoin {
         join: join.clone(),
-        chains: HashChains::build(build_side.row_hashes()?, count),
+        hash_chains: HashChains::build(build_side.row_hashes()?, count),
         build_side,
-        matched: is_left.then(|| (0..count).map(|_| AtomicBool::new(false)).collect()),
+        build_row_matched: is_left.then(|| (0..count).map(|_| AtomicBool::new(false)).collect()),
         active_probes: AtomicUsize::new(probes.len()),
-        time: time.clone(),
+        compute_time: time.clone(),
     });
     let result = |probe: BatchStream| {
         let (probing, ending) = (shared.clone(), shared.clone());
@@ -127,9 +127,10 @@ pub(super) fn semi_anti_join(
 impl SemiAntiJoin {
     fn finish_probe(self: Arc<Self>) -> impl Iterator<Item = Result<RecordBatch>> {
         let is_last = self.active_probes.fetch_sub(1, AcqRel) == 1;
-        let count = self.matched.as_ref().filter(|_| is_last).map_or(0, Vec::len);
+        let count = self.build_row_matched.as_ref().filter(|_| is_last).map_or(0, Vec::len);
         (0..count).step_by(BATCH_ROWS).map(move |start| {
-            let (found, rows) = (self.matched.as_deref().unwrap_or_default(), BATCH_ROWS.min(count - start));
+            let (found, rows) =
+                (self.build_row_matched.as_deref().unwrap_or_default(), BATCH_ROWS.min(count - start));
             let matched = BooleanBuffer::collect_bool(rows, |row| found[start + row].load(Relaxed));
             self.output_batch(&self.build_side.rows.slice(start, rows), matched)
         })
@@ -145,20 +146,20 @@ impl SemiAntiJoin {
     }
 
     async fn probe(self: Arc<Self>, rows: RecordBatch) -> Result<Option<RecordBatch>> {
-        let (join, timer) = (as_join(&self.join), self.time.timer());
+        let (join, timer) = (as_join(&self.join), self.compute_time.timer());
         let probe = KeyedRows { keys: evaluate(&join_side_keys(join, 1), &rows)?, rows };
         let hits = probe
             .row_hashes()?
-            .filter_map(|(row, tag)| Some((row, *self.chains.first_row_by_hash.get(&tag)?)))
+            .filter_map(|(row, tag)| Some((row, *self.hash_chains.first_row_by_hash.get(&tag)?)))
             .collect();
         timer.done();
         let is_decided = probe.has_single_integer_key() && join.filter().is_none();
-        let Some(found) = &self.matched else {
+        let Some(found) = &self.build_row_matched else {
             let mut matched = vec![false; probe.rows.num_rows()];
             let searched = if is_decided {
                 hits
             } else {
-                self.find_matching_rows(&probe, 1, hits, &self.chains).await?
+                self.find_matching_rows(&probe, 1, hits, &self.hash_chains).await?
             };
             searched.into_iter().for_each(|(row, _)| matched[row as usize] = true);
             return self.output_batch(&probe.rows, matched.into()).map(Some);
@@ -166,13 +167,15 @@ impl SemiAntiJoin {
         let heads = hits.iter().map(|&(row, head)| (row, u64::from(head)));
         if is_decided {
             for (_, head) in heads {
-                self.for_each_unmatched(found, head as u32, |row| found[row as usize].store(true, Relaxed));
+                self.for_each_unmatched_row(found, head as u32, |row| {
+                    found[row as usize].store(true, Relaxed)
+                });
             }
             return Ok(None);
         }
         let (candidates, mut askers) = (HashChains::build(heads, probe.rows.num_rows()), Vec::new());
         for (&head, &first) in &candidates.first_row_by_hash {
-            self.for_each_unmatched(found, head as u32, |row| askers.push((row, first)));
+            self.for_each_unmatched_row(found, head as u32, |row| askers.push((row, first)));
         }
         for askers in askers.chunks(BATCH_ROWS) {
             for (row, _) in self.find_matching_rows(&probe, 0, askers.to_vec(), &candidates).await? {
@@ -184,15 +187,15 @@ impl SemiAntiJoin {
 
     /// Visits the unmatched rows of a hash chain, and unlinks the matched ones. Threads may do this concurrently,
     /// because any link that they store skips only matched rows.
-    fn for_each_unmatched(&self, found: &[AtomicBool], head: u32, mut visit: impl FnMut(u32)) {
+    fn for_each_unmatched_row(&self, found: &[AtomicBool], head: u32, mut visit: impl FnMut(u32)) {
         let (mut kept, mut row) = (head, head);
         while row != CHAIN_END {
-            let next = self.chains.next_row(row);
+            let next = self.hash_chains.next_row(row);
             if !found[row as usize].load(Relaxed) {
                 visit(row);
                 kept = row;
             } else if row != head {
-                self.chains.next_in_chain[kept as usize].store(next, Relaxed);
+                self.hash_chains.next_in_chain[kept as usize].store(next, Relaxed);
             }
             row = next;
         }
@@ -209,7 +212,7 @@ impl SemiAntiJoin {
     ) -> Result<Vec<(u32, u32)>> {
         let (mut matched, mut step, mut rounds) = (Vec::new(), 1, 0);
         while !pending.is_empty() {
-            let timer = self.time.timer();
+            let timer = self.compute_time.timer();
             let (mut places, mut pairs) = (Vec::new(), [Vec::new(), Vec::new()]);
             for (place, (row, candidate)) in pending.iter_mut().enumerate() {
                 let end = places.len() + step;

@@ -4,7 +4,7 @@
 
 use super::as_join;
 use super::table::{BuildBuffer, BuildSideSize};
-use crate::spilling::buckets::{BatchStream, Bucket};
+use crate::spilling::buckets::{BatchStream, SpilledBucket};
 use crate::spilling::{ExecPlanRef, SpillingNodeContext};
 use arrow::array::{RecordBatch, RecordBatchOptions, new_null_array};
 use datafusion_common::{JoinType, Result};
@@ -21,14 +21,14 @@ const MAX_BUCKETS: usize = 32;
 
 /// The spill buckets of a join's two sides for the same hash range, build side first.
 struct BucketPair {
-    sides: [Bucket; 2],
+    sides: [SpilledBucket; 2],
     partition_depth: u64,
     /// Whether repartitioning is worth trying, which it is if the last partitioning made the pair much smaller.
     can_repartition: bool,
 }
 
 /// Returns the index of the smaller side, and its size as a hash table.
-fn smaller_side(sides: &[Bucket; 2]) -> (usize, usize) {
+fn smaller_side(sides: &[SpilledBucket; 2]) -> (usize, usize) {
     let [table, probe] = [0, 1].map(|side| BuildSideSize::from_buckets(&sides[side..=side]).table_bytes());
     if probe < table { (1, probe) } else { (0, table) }
 }
@@ -45,10 +45,10 @@ struct BucketJoinWorker {
 impl SpillingNodeContext {
     pub(super) fn join_bucket_pairs(
         self: &Arc<Self>,
-        tables: Vec<Bucket>,
-        probes: Vec<Bucket>,
+        tables: Vec<SpilledBucket>,
+        probes: Vec<SpilledBucket>,
     ) -> Vec<BatchStream> {
-        let pair = |sides: (Bucket, Bucket)| BucketPair {
+        let pair = |sides: (SpilledBucket, SpilledBucket)| BucketPair {
             sides: sides.into(),
             partition_depth: 1,
             can_repartition: true,
@@ -83,7 +83,7 @@ impl SpillingNodeContext {
         &self,
         join: &ExecPlanRef,
         table: BatchStream,
-        probe: Bucket,
+        probe: SpilledBucket,
     ) -> Result<BatchStream> {
         Ok(self.join_with_table(join, table, vec![probe.read()]).await?.swap_remove(0))
     }
@@ -115,7 +115,7 @@ impl BucketJoinWorker {
             buckets.add(bucket.read(), self.operator.buffer_bytes()).await?;
         }
         let pairs = tables.finish()?.into_iter().zip(probes.finish()?).map(|sides| {
-            let sides: [Bucket; 2] = sides.into();
+            let sides: [SpilledBucket; 2] = sides.into();
             BucketPair {
                 can_repartition: sides[side].rows * 4 < size.rows * 3,
                 sides,
@@ -129,7 +129,7 @@ impl BucketJoinWorker {
     /// Joins a pair of buckets that cannot be repartitioned. One side is read in chunks, and the other is scanned once
     /// per chunk. An outer, semi or anti join reads the side whose rows it preserves in chunks. Each of those rows then
     /// meets the whole other side in a single scan.
-    fn join_skewed_pair(&self, sides: [Bucket; 2], smaller: usize) -> Result<BatchStream> {
+    fn join_skewed_pair(&self, sides: [SpilledBucket; 2], smaller: usize) -> Result<BatchStream> {
         let join = &self.operator.node;
         let side = match as_join(join).join_type() {
             JoinType::Inner => smaller,
@@ -141,7 +141,7 @@ impl BucketJoinWorker {
     }
 
     /// Computes a full join as a left join, followed by the unmatched rows of the other side.
-    fn full_join_in_chunks(&self, sides: [Bucket; 2]) -> Result<BatchStream> {
+    fn full_join_in_chunks(&self, sides: [SpilledBucket; 2]) -> Result<BatchStream> {
         let (join, schema) = (as_join(&self.operator.node), self.operator.node.schema());
         let left = join.builder().with_type(JoinType::Left).build_exec()?;
         let anti = join.builder().with_type(JoinType::RightAnti).with_projection(None).build_exec()?;
@@ -163,7 +163,12 @@ impl BucketJoinWorker {
             .boxed())
     }
 
-    fn join_in_chunks(&self, join: &ExecPlanRef, sides: [Bucket; 2], side: usize) -> Result<BatchStream> {
+    fn join_in_chunks(
+        &self,
+        join: &ExecPlanRef,
+        sides: [SpilledBucket; 2],
+        side: usize,
+    ) -> Result<BatchStream> {
         let (join, [table, probe]) = with_build_side(join, sides, side)?;
         let (run, room_bytes) = (self.operator.clone(), self.reservation.size());
         let next = move |mut rest: stream::Fuse<BatchStream>| {
@@ -188,9 +193,9 @@ impl BucketJoinWorker {
 /// Returns the equivalent join that has `side` as its build side, with the buckets in matching order.
 fn with_build_side(
     join: &ExecPlanRef,
-    [first, second]: [Bucket; 2],
+    [first, second]: [SpilledBucket; 2],
     side: usize,
-) -> Result<(ExecPlanRef, [Bucket; 2])> {
+) -> Result<(ExecPlanRef, [SpilledBucket; 2])> {
     Ok(match side {
         0 => (join.clone(), [first, second]),
         _ => (as_join(join).swap_inputs(PartitionMode::CollectLeft)?, [second, first]),

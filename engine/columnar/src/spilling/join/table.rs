@@ -3,7 +3,7 @@
 use super::as_join;
 use super::existence::{is_semi_or_anti, semi_anti_join};
 use crate::repr::widen_to_int64;
-use crate::spilling::buckets::{BatchStream, Bucket};
+use crate::spilling::buckets::{BatchStream, SpilledBucket};
 use crate::spilling::{ExecPlanRef, SpillingNodeContext, stream_source};
 use crate::views::compact_if_wasteful;
 use arrow::array::RecordBatch;
@@ -33,9 +33,9 @@ pub(super) struct BuildSideSize {
 }
 
 impl BuildSideSize {
-    pub(super) fn from_buckets(buckets: &[Bucket]) -> BuildSideSize {
+    pub(super) fn from_buckets(buckets: &[SpilledBucket]) -> BuildSideSize {
         let rows = buckets.iter().map(|bucket| bucket.rows).sum();
-        BuildSideSize { rows, column_bytes: buckets.iter().map(Bucket::bytes).sum(), key_bounds: None }
+        BuildSideSize { rows, column_bytes: buckets.iter().map(SpilledBucket::bytes).sum(), key_bounds: None }
     }
 
     /// Estimates the hash table's size, including the index and each row's link to the next row with the same key.

@@ -11,7 +11,7 @@ use crate::ddl::constraints::key_constraint::add_key;
 use crate::ddl::constraints::not_null::{clear_attnotnull, store_local_not_null};
 use crate::ddl::objects::drop::to_catalog_behavior;
 use crate::ddl::tables::alter_table::load_relation;
-use crate::ddl::tables::rewrite::{RewriteVersions, evaluate_constant, rebuild_indexes, rewrite_table};
+use crate::ddl::tables::rewrite::{VersionsToCopy, evaluate_constant, rebuild_indexes, rewrite_table};
 use crate::ddl::tables::row_check::check_no_nulls;
 use crate::ddl::tables::row_type::check_not_self_containing;
 use crate::ddl::tables::toast;
@@ -52,7 +52,7 @@ pub(crate) fn add_table_column(
     // A virtual column is not stored in rows.
     let has_rows = has_rows && new.generated != 'v';
     let mut computed =
-        new.generated != '\0' || !constraints.serials.is_empty() || !constraints.identities.is_empty();
+        new.generated != '\0' || !constraints.serial_columns.is_empty() || !constraints.identities.is_empty();
     if (has_rows || toast::has_unneeded_toast_table(&relation))
         && !computed
         && let Some(expr) =
@@ -71,10 +71,10 @@ pub(crate) fn add_table_column(
         Ddl::new(scope.store(), &scope.search_path).add_column(table, &new)
     })?;
     drop(scope);
-    add_serials(tx, table, &constraints.serials, &[])?;
+    add_serials(tx, table, &constraints.serial_columns, &[])?;
     add_identities(tx, table, &constraints.identities)?;
     add_defaults(tx, table, &constraints.defaults).map_err(redoubt_analyze::without_position)?;
-    crate::ddl::tables::row_type::check_default_with_stored_row_type(tx, table, attnum)?;
+    crate::ddl::tables::row_type::check_default_allowed_by_row_type_uses(tx, table, attnum)?;
     if has_rows && computed {
         fill_new_column(tx, table, attnum)?;
     } else if new.not_null && new.missing_value.is_none() {
@@ -115,7 +115,7 @@ pub(crate) fn fill_new_column(tx: Transaction<'_>, table: Oid, attnum: i16) -> P
         &relation,
         crate::ddl::event_trigger::RewriteReason::NewColumn,
     )?;
-    rewrite_table(tx, table, &[(attnum, value)], [&relation.desc; 2], RewriteVersions::Latest)?;
+    rewrite_table(tx, table, &[(attnum, value)], [&relation.desc; 2], VersionsToCopy::LatestOnly)?;
     rebuild_indexes(tx, table)
 }
 
@@ -195,7 +195,10 @@ pub(crate) fn set_column_default(
     if let Some((what, word)) = instead {
         let message = format!("column \"{}\" of relation \"{}\" is {what}", name.name, relation.name);
         let error = PgError::new(code::SYNTAX_ERROR, message);
-        if expr.is_some() && attribute.generated != 0 && redoubt_version::Behavior::VirtualColumns.is_on() {
+        if expr.is_some()
+            && attribute.generated != 0
+            && redoubt_version::Behavior::VirtualColumns.is_enabled()
+        {
             return Err(error.hint("Use ALTER TABLE ... ALTER COLUMN ... SET EXPRESSION instead."));
         }
         if expr.is_some() || attribute.is_virtual() {

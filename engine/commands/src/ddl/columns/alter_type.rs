@@ -5,9 +5,9 @@ use super::identity::identity_sequence;
 use super::new_column::column_collation;
 use super::recreate::ObjectsToRecreate;
 use super::type_compatibility::{RequiredConversion, have_same_index_keys, required_conversion};
-use crate::ddl::sequences::sequence::redefine_sequence;
+use crate::ddl::sequences::sequence::alter_sequence_with_rewrite;
 use crate::ddl::tables::alter_table::load_relation;
-use crate::ddl::tables::rewrite::{RewriteVersions, evaluate_constant, rebuild_indexes, rewrite_table};
+use crate::ddl::tables::rewrite::{VersionsToCopy, evaluate_constant, rebuild_indexes, rewrite_table};
 use crate::ddl::tables::row_type::{check_not_self_containing, check_row_type_not_stored};
 use redoubt_analyze::query::Expr as Analyzed;
 use redoubt_analyze::{
@@ -23,7 +23,7 @@ use redoubt_sql::tree::AlterTableCommand;
 use redoubt_sql::tree::{Expr, Ident, ObjectName, SequenceOption, SequenceOptionKind, TypeName};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{
-    expression_to_stored, table_shape, virtual_columns, with_analyze_context,
+    expression_table_info, expression_to_stored, virtual_columns, with_analyze_context,
 };
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
@@ -144,7 +144,7 @@ fn apply_type_changes(
             && let Some(missing) = &desc.attrs[attnum as usize - 1].missing_value
         {
             new_column.missing_value =
-                Some(evaluate_constant(&scope, &substitute_value(value.clone(), missing))?);
+                Some(evaluate_constant(&scope, &replace_column_with_constant(value.clone(), missing))?);
         }
         // If one column needs a rewrite, compute all changed columns, so that new rows contain no value of an old type.
         values.extend(is_stored.then_some((attnum, value)));
@@ -153,10 +153,10 @@ fn apply_type_changes(
     }
     let rewrites = needed != RequiredConversion::None;
     if rewrites {
-        let versions = if needed == RequiredConversion::ComputeOrCheck {
-            RewriteVersions::Latest
+        let versions = if needed == RequiredConversion::ComputeOrCheckValues {
+            VersionsToCopy::LatestOnly
         } else {
-            RewriteVersions::All
+            VersionsToCopy::All
         };
         crate::ddl::event_trigger::fire_table_rewrite_triggers(
             tx,
@@ -199,7 +199,7 @@ fn prepare_type_change(
     let target = (new_column.type_oid, new_column.typmod);
     let shown = scope.catalog().format_type(target.0, Some(target.1), &scope.search_path)?;
     check_not_self_containing(&scope, &relation, new_column.type_oid)?;
-    let shape = table_shape(&relation);
+    let shape = expression_table_info(&relation);
     if relation.kind == 'f' && using.is_some() {
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{}\" is not a table", relation.name)));
     }
@@ -257,7 +257,7 @@ fn cast_default(
     let raw = redoubt_sql::parse_expression(&default.expression)?;
     let column = &with_column_type(&relation.desc, attnum, new).attrs[attnum as usize - 1];
     if column.generated != 0 {
-        let shape = table_shape(relation);
+        let shape = expression_table_info(relation);
         return with_analyze_context(scope, |context| analyze_generated(&raw, column, &shape, context))
             .map(Some);
     }
@@ -367,7 +367,7 @@ fn store_new_type(
     if let Some(sequence) = identity_sequence(&scope, relation, attnum)? {
         let name = scope.catalog().format_type(new.type_oid, None, &[redoubt_catalog::ddl::PG_CATALOG])?;
         let kind = SequenceOptionKind::As(redoubt_sql::parse_type_name(&name)?);
-        redefine_sequence(&scope, sequence, &[SequenceOption { kind, pos: 0 }], true)?;
+        alter_sequence_with_rewrite(&scope, sequence, &[SequenceOption { kind, pos: 0 }], true)?;
     }
     Ok(())
 }
@@ -387,7 +387,7 @@ fn cannot_cast_error(name: &Ident, using: bool, shown: &str) -> PgError {
 }
 
 /// Returns a conversion expression with its column reference replaced by a constant.
-fn substitute_value(mut transform: Analyzed, value: &redoubt_functions::Datum) -> Analyzed {
+fn replace_column_with_constant(mut transform: Analyzed, value: &redoubt_functions::Datum) -> Analyzed {
     redoubt_analyze::visit::rewrite(&mut transform, 0, &mut |node, _| {
         if matches!(node, Analyzed::Var(_)) {
             *node = Analyzed::Const { value: value.clone(), ty: node.ty() };

@@ -13,7 +13,7 @@ use redoubt_version::{Behavior, Leniency};
 pub(crate) fn storage_code(scope: &StatementScope<'_>, type_oid: Oid, mode: &Ident) -> PgResult<char> {
     let letter = match &*mode.name.to_ascii_lowercase() {
         "plain" => return Ok('p'),
-        "default" if Behavior::ColumnStorageClause.is_on() => {
+        "default" if Behavior::ColumnStorageClause.is_enabled() => {
             return Ok(scope.catalog().require_type(type_oid)?.typstorage);
         }
         "external" => 'e',
@@ -100,7 +100,7 @@ fn check_toastable(scope: &StatementScope<'_>, type_oid: Oid, otherwise: &str) -
     let input = scope.catalog().proc_by_oid(base.row.typinput)?;
     let is_of_extension =
         input.is_some_and(|input| redoubt_functions::extension::lookup_symbol(&input.prosrc).is_some());
-    if is_of_extension && !scope.tx.rejects_leniency(Leniency::StorageOfPlainTypes) {
+    if is_of_extension && !scope.tx.strict_mode_rejects(Leniency::StorageOfPlainTypes) {
         return Ok(());
     }
     let shown = scope.catalog().format_type(type_oid, None, &scope.search_path)?;

@@ -42,7 +42,7 @@ pub(crate) fn set_expression(
         if column.is_virtual() {
             check_may_redefine(&scope, &relation, name)?;
         }
-        keys.extend(lock_foreign_keys(&scope, ObjectAddress::column(oid, attnum))?);
+        keys.extend(lock_foreign_key_tables(&scope, ObjectAddress::column(oid, attnum))?);
         let ddl = Ddl::new(scope.store(), &scope.search_path);
         remove_expression(&ddl, &relation, attnum)?;
         ddl.remove_statistics(ObjectAddress::column(oid, attnum))?;
@@ -65,7 +65,7 @@ pub(crate) fn set_expression(
 }
 
 /// Locks both tables of each validated foreign key that involves the column, and returns the foreign keys' OIDs.
-fn lock_foreign_keys(scope: &StatementScope<'_>, column: ObjectAddress) -> PgResult<Vec<Oid>> {
+fn lock_foreign_key_tables(scope: &StatementScope<'_>, column: ObjectAddress) -> PgResult<Vec<Oid>> {
     let mut keys = Vec::new();
     let dependents = Ddl::new(scope.store(), &scope.search_path).find_dependents(column)?;
     for row in dependents.iter().filter(|row| row.classid == class::CONSTRAINT) {
@@ -111,7 +111,7 @@ pub(crate) fn check_may_drop_expression(
     name: &Ident,
     only: bool,
 ) -> PgResult<()> {
-    if !tx.rejects_leniency(Leniency::PartialDropExpression) {
+    if !tx.strict_mode_rejects(Leniency::PartialDropExpression) {
         return Ok(());
     }
     if only && !lock_children(tx, table)?.is_empty() {
@@ -136,7 +136,7 @@ pub(crate) fn remove_expression(ddl: &Ddl<'_>, table: &Relation, attnum: i16) ->
 }
 
 pub(crate) fn not_generated_error(table: &Relation, column: &Ident) -> PgError {
-    let kind = Behavior::VirtualColumns.choose("generated", "stored generated");
+    let kind = Behavior::VirtualColumns.select_if_enabled("generated", "stored generated");
     let message = format!("column \"{}\" of relation \"{}\" is not a {kind} column", column.name, table.name);
     PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
 }
@@ -192,7 +192,11 @@ pub(crate) fn check_child_column_generation(
     let wrong = |message: String| PgError::new(code::INVALID_COLUMN_DEFINITION, message);
     let specifies =
         |what| Err(wrong(format!("column \"{name}\" inherits from generated column but specifies {what}")));
-    let hint = match (inherited.generated != '\0', own.generated != '\0', Behavior::VirtualColumns.is_on()) {
+    let hint = match (
+        inherited.generated != '\0',
+        own.generated != '\0',
+        Behavior::VirtualColumns.is_enabled(),
+    ) {
         (true, false, _) if has_default => return specifies("default"),
         (true, false, _) if own.identity != '\0' => return specifies("identity"),
         (_, false, _) | (false, true, false) => return Ok(()),
@@ -216,7 +220,7 @@ pub(crate) fn check_child_column_generation(
 pub(crate) fn check_existing_column_generation(parent: &PgAttribute, own: &PgAttribute) -> PgResult<()> {
     let must = match (parent.attgenerated != '\0', own.attgenerated != '\0') {
         (true, false) => "must",
-        (false, true) if Behavior::VirtualColumns.is_on() => "must not",
+        (false, true) if Behavior::VirtualColumns.is_enabled() => "must not",
         (false, _) => return Ok(()),
         (true, true) => {
             return check_same_generation_kind(

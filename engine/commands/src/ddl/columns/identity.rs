@@ -2,7 +2,7 @@
 
 use super::alter_column::column_number;
 use super::serial::{OwnedSequence, make_owned_sequence};
-use crate::ddl::sequences::sequence::redefine_sequence;
+use crate::ddl::sequences::sequence::alter_sequence_with_rewrite;
 use crate::ddl::tables::alter_table::load_relation;
 use crate::ddl::tables::inheritance::lock_inheritance_tree;
 use redoubt_catalog::Relation;
@@ -61,7 +61,7 @@ pub(crate) fn add_identities(tx: Transaction<'_>, table: Oid, specs: &[IdentityS
 
 /// Whether a table's identity columns are shared with its partitions.
 pub(crate) fn shares_identities_with_partitions(table: &Relation) -> bool {
-    table.kind == 'p' && redoubt_version::Behavior::ExtendedPartitioning.is_on()
+    table.kind == 'p' && redoubt_version::Behavior::ExtendedPartitioning.is_enabled()
 }
 
 /// Runs a change to an identity column and propagates it to the table's partitions. `action` is used in error messages.
@@ -78,7 +78,7 @@ pub(crate) fn change_identity_in_tree(
     if only && shares_identities_with_partitions(&relation) {
         return Err(refusal("only the partitioned table").hint("Do not specify the ONLY keyword."));
     }
-    if relation.class.relispartition && redoubt_version::Behavior::ExtendedPartitioning.is_on() {
+    if relation.class.relispartition && redoubt_version::Behavior::ExtendedPartitioning.is_enabled() {
         // An upgraded cluster may have partitions with their own sequences, and it must remain possible to drop those.
         let (scope, mut has_own) = (StatementScope::current(tx)?, false);
         for column in &relation.attributes {
@@ -94,7 +94,7 @@ pub(crate) fn change_identity_in_tree(
 
 /// Updates the identity columns of a table and its partitions to match their parents'.
 pub(crate) fn sync_identities_with_parents(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
-    if !redoubt_version::Behavior::ExtendedPartitioning.is_on() {
+    if !redoubt_version::Behavior::ExtendedPartitioning.is_enabled() {
         return Ok(());
     }
     let tree = lock_inheritance_tree(tx, table, load_relation(tx, table)?.kind != 'p')?;
@@ -191,7 +191,7 @@ pub(crate) fn set_identity(
         return Ok(());
     }
     let scope = StatementScope::current(tx)?;
-    redefine_sequence(&scope, sequence, options, true)
+    alter_sequence_with_rewrite(&scope, sequence, options, true)
 }
 
 /// Implements `ALTER COLUMN ... DROP IDENTITY`.

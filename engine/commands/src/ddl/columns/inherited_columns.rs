@@ -61,7 +61,7 @@ pub(crate) fn add_column_to_tree(
         inherit_column(tx, child.oid, row, &definition)?;
     }
     if row.attidentity != '\0' {
-        fill_identity_in_partitions(tx, table, &column.name)?;
+        populate_identity_in_partitions(tx, table, &column.name)?;
     }
     if let Some(spec) = relation
         .not_null_constraint(&row.attname)
@@ -83,7 +83,7 @@ pub(crate) fn add_column_to_tree(
 }
 
 /// Fills a new identity column in the existing rows of all partitions.
-fn fill_identity_in_partitions(tx: Transaction<'_>, table: Oid, column: &Ident) -> PgResult<()> {
+fn populate_identity_in_partitions(tx: Transaction<'_>, table: Oid, column: &Ident) -> PgResult<()> {
     sync_identities_with_parents(tx, table)?;
     for (oid, _) in lock_inheritance_tree(tx, table, false)? {
         let partition = load_relation(tx, oid)?;
@@ -153,7 +153,7 @@ pub(crate) fn definition_of_column(
     };
     let mut kinds = Vec::new();
     // A named NOT NULL constraint is propagated separately.
-    if row.attnotnull && !Behavior::NamedNotNull.is_on() {
+    if row.attnotnull && !Behavior::NamedNotNull.is_enabled() {
         kinds.push(ColumnConstraintKind::NotNull);
     }
     if let Some(default) = table.column_default(row.attnum) {

@@ -16,7 +16,7 @@ use redoubt_sql::tree::{
     ColumnConstraint, ColumnConstraintKind, ColumnDef, Expr, ObjectName, TableConstraint, TableConstraintKind,
 };
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{expression_to_stored, table_shape, with_analyze_context};
+use redoubt_statement::stored_text::{expression_table_info, expression_to_stored, with_analyze_context};
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::Behavior;
 
@@ -26,7 +26,7 @@ pub(crate) struct CollectedConstraints {
     /// Default and generation expressions, each with its column's position.
     pub defaults: Vec<(usize, Expr)>,
     /// The position and integer type of each serial column.
-    pub serials: Vec<(usize, Oid)>,
+    pub serial_columns: Vec<(usize, Oid)>,
     /// The identity columns with their sequence options.
     pub identities: Vec<IdentitySpec>,
     /// CHECK constraints.
@@ -71,10 +71,10 @@ pub(crate) fn new_column(
     }
     said.check_single_value_source(&new, column, table)?;
     if let Some(integer) = serial {
-        constraints.serials.push((at, integer));
+        constraints.serial_columns.push((at, integer));
     }
     new.not_null = said.not_null == Some(true) || serial.is_some() || new.identity != '\0';
-    if Behavior::NamedNotNull.is_on()
+    if Behavior::NamedNotNull.is_enabled()
         && let Some(spec) = not_null::not_null_from_column_def(column, serial.is_some())?
     {
         if said.not_null == Some(false) {
@@ -92,7 +92,7 @@ pub(crate) fn add_defaults(tx: Transaction<'_>, table: Oid, defaults: &[(usize, 
         let scope = StatementScope::current(tx)?;
         let relation = scope.relation(table)?;
         let attribute = &relation.desc.attrs[*at];
-        let shape = table_shape(&relation);
+        let shape = expression_table_info(&relation);
         let expr = with_analyze_context(&scope, |context| match attribute.generated {
             0 => analyze_default(raw, attribute, context),
             _ => analyze_generated(raw, attribute, &shape, context),
@@ -266,7 +266,7 @@ impl CollectedConstraints {
     /// Appends the constraints of `other`.
     pub(crate) fn add(&mut self, other: CollectedConstraints) {
         self.defaults.extend(other.defaults);
-        self.serials.extend(other.serials);
+        self.serial_columns.extend(other.serial_columns);
         self.identities.extend(other.identities);
         self.checks.extend(other.checks);
         self.not_nulls.extend(other.not_nulls);

@@ -4,7 +4,7 @@
 use crate::ddl::constraints::add_constraint::add_constraint;
 use crate::ddl::indexes::create_index::create_index_in_transaction;
 use crate::ddl::tables::replica_identity::set_replica_identity;
-use redoubt_analyze::{TableShape, domain_value_table, expr_references};
+use redoubt_analyze::{ExpressionTableInfo, domain_value_pseudo_table, expr_references};
 use redoubt_catalog::ddl::{Ddl, DeletionBehavior, ObjectAddress, class};
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::{PgConstraint, PgDescription};
@@ -33,7 +33,7 @@ pub(crate) struct ObjectsToRecreate {
     old_indexes: Vec<(Arc<Index>, Option<Arc<str>>)>,
     /// The domain CHECK constraints that depend on the column. Instead of being dropped and recreated, they have their
     /// SQL reanalyzed for the new type.
-    domain_checks: Vec<(Oid, TableShape, Arc<str>)>,
+    domain_checks: Vec<(Oid, ExpressionTableInfo, Arc<str>)>,
     addresses: Vec<ObjectAddress>,
 }
 
@@ -45,14 +45,16 @@ impl ObjectsToRecreate {
             return Ok(());
         }
         // The definition is saved as text, so lock both tables to keep them from being renamed.
-        scope.lock_listed_relations(redoubt_txn::LockMode::AccessExclusive, || {
+        scope.lock_relations_until_list_stable(redoubt_txn::LockMode::AccessExclusive, || {
             let key = scope.catalog().constraint_by_oid(oid)?.filter(|row| row.contype == 'f');
             Ok(key.map_or_else(Vec::new, |row| vec![row.conrelid, row.confrelid]))
         })?;
         let Some(row) = scope.catalog().constraint_by_oid(oid)? else { return Ok(()) };
         if row.conrelid == 0 {
-            let shape =
-                domain_value_table(&scope.catalog().require_type(row.contypid)?.row, &scope.catalog())?;
+            let shape = domain_value_pseudo_table(
+                &scope.catalog().require_type(row.contypid)?.row,
+                &scope.catalog(),
+            )?;
             let expr =
                 read_standalone_expression(scope, row.conbin.as_deref().unwrap_or_default(), Some(&shape))?;
             let sql = canonical_sql(scope, &expr, Some(&shape))?;
@@ -118,10 +120,10 @@ impl ObjectsToRecreate {
         });
         // Create the indexes first, because a foreign key may depend on a unique index.
         self.indexes.iter().try_for_each(|create| {
-            tx.run_recreating_definition(|| create_index_in_transaction(tx, create)).map(drop)
+            tx.run_without_usage_and_create_checks(|| create_index_in_transaction(tx, create)).map(drop)
         })?;
         for (row, constraint, comment) in &self.constraints {
-            tx.run_recreating_definition(|| add_constraint(tx, row.conrelid, constraint, false))?;
+            tx.run_without_usage_and_create_checks(|| add_constraint(tx, row.conrelid, constraint, false))?;
             if row.contype == 'c' && row.conislocal && row.coninhcount > 0 {
                 crate::ddl::constraints::check_constraint::report_constraint_merge(tx, &row.conname);
             }
@@ -169,7 +171,7 @@ impl ObjectsToRecreate {
             let (ddl, text) =
                 (Ddl::new(scope.store(), &scope.search_path), expression_to_stored(&scope, &expr)?);
             ddl.change_constraint(*oid, |row| row.conbin = Some(text))?;
-            crate::ddl::upgrades::bind_texts::add_dependencies(
+            crate::ddl::upgrades::bind_texts::record_missing_dependencies(
                 &ddl,
                 ObjectAddress::new(class::CONSTRAINT, *oid),
                 expr_references(&expr).objects,

@@ -2,9 +2,9 @@
 //! fields that the type had when the value was written, so it must be converted.
 
 use crate::ddl::tables::alter_table::load_relation;
-use crate::ddl::tables::rewrite::{RewriteVersions, rebuild_index, rebuild_indexes, rewrite_rows};
+use crate::ddl::tables::rewrite::{VersionsToCopy, rebuild_index, rebuild_indexes, rewrite_rows};
 use crate::ddl::tables::row_type::{
-    columns_storing_row_type, constraint_indexes_on_text_form, indexes_on_row_type, lock_row_types,
+    columns_storing_row_type, indexes_on_row_type, lock_row_types, unique_indexes_using_text_form,
 };
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
@@ -43,7 +43,7 @@ pub(crate) fn convert_row_values_after_drop(tx: Transaction<'_>, dropped: &[Obje
 fn convert_stored_row_values(tx: Transaction<'_>, before: &Relation) -> PgResult<()> {
     lock_row_types(tx, before)?;
     let (scope, mut tables) = (StatementScope::current(tx)?, BTreeSet::new());
-    scope.lock_listed_relations(LockMode::AccessExclusive, || {
+    scope.lock_relations_until_list_stable(LockMode::AccessExclusive, || {
         Ok(columns_storing_row_type(&scope, before)?.iter().map(|(table, _)| table.oid).collect())
     })?;
     for (table, attnum) in columns_storing_row_type(&scope, before)? {
@@ -54,7 +54,7 @@ fn convert_stored_row_values(tx: Transaction<'_>, before: &Relation) -> PgResult
     }
     for table in tables {
         let (desc, shape) = (load_relation(tx, table)?.desc.clone(), &*load_relation(tx, before.oid)?);
-        rewrite_rows(tx, table, [&desc, &desc], RewriteVersions::All, |row| {
+        rewrite_rows(tx, table, [&desc, &desc], VersionsToCopy::All, |row| {
             row.iter_mut().for_each(|value| convert_to_row_type(value, shape));
             Ok(())
         })?;
@@ -67,7 +67,7 @@ fn convert_stored_row_values(tx: Transaction<'_>, before: &Relation) -> PgResult
 pub(crate) fn rebuild_row_type_indexes(tx: Transaction<'_>, relation: Oid) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let indexes = || indexes_on_row_type(&scope, &*scope.relation(relation)?);
-    scope.lock_listed_relations(LockMode::AccessExclusive, || {
+    scope.lock_relations_until_list_stable(LockMode::AccessExclusive, || {
         Ok(indexes()?.iter().map(|index| index.table).collect())
     })?;
     for index in indexes()? {
@@ -84,8 +84,8 @@ pub(crate) fn rebuild_row_type_indexes(tx: Transaction<'_>, relation: Oid) -> Pg
 /// enum's values.
 pub(crate) fn rebuild_enum_label_indexes(tx: Transaction<'_>, enum_type: Oid) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let indexes = || constraint_indexes_on_text_form(&scope, enum_type);
-    scope.lock_listed_relations(LockMode::AccessExclusive, || {
+    let indexes = || unique_indexes_using_text_form(&scope, enum_type);
+    scope.lock_relations_until_list_stable(LockMode::AccessExclusive, || {
         Ok(indexes()?.iter().map(|index| index.table).collect())
     })?;
     for index in indexes()? {

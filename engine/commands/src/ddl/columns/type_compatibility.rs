@@ -27,7 +27,7 @@ pub(crate) enum RequiredConversion {
     /// this case.
     ChangeRepresentation,
     /// The values must be computed or checked.
-    ComputeOrCheck,
+    ComputeOrCheckValues,
 }
 
 /// Returns the kind of conversion needed to give a column the values that `transform` computes.
@@ -59,7 +59,7 @@ pub(crate) fn required_conversion(
         Expr::Call(call) if is_from_citext(call)? => {
             (RequiredConversion::ChangeRepresentation, &call.args[0])
         }
-        _ => return Ok(RequiredConversion::ComputeOrCheck),
+        _ => return Ok(RequiredConversion::ComputeOrCheckValues),
     };
     Ok(own.max(required_conversion(scope, argument, attnum)?))
 }

@@ -25,7 +25,7 @@ pub(crate) fn alter_constraint(
     only: bool,
 ) -> PgResult<()> {
     let table = load_relation(tx, table)?;
-    if only && table.kind == 'p' && Behavior::AlterConstraintRefusesOnly.is_on() {
+    if only && table.kind == 'p' && Behavior::AlterConstraintRefusesOnly.is_enabled() {
         return Err(PgError::new(
             code::INVALID_TABLE_DEFINITION,
             "constraint must be altered in child tables too",
@@ -37,7 +37,7 @@ pub(crate) fn alter_constraint(
         return Err(PgError::new(code::UNDEFINED_OBJECT, format!("{named} does not exist")));
     };
     let sets_timing = attributes.deferrable.or(attributes.initially_deferred).is_some()
-        || !Behavior::UnenforcedConstraints.is_on();
+        || !Behavior::UnenforcedConstraints.is_enabled();
     if row.contype != 'f' && sets_timing {
         return Err(PgError::new(
             code::WRONG_OBJECT_TYPE,
@@ -47,7 +47,7 @@ pub(crate) fn alter_constraint(
     if row.contype != 'f' && attributes.enforced.is_some() {
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("cannot alter enforceability of {named}")));
     }
-    if (inherit || attributes.no_inherit) && Behavior::NamedNotNull.is_on() {
+    if (inherit || attributes.no_inherit) && Behavior::NamedNotNull.is_enabled() {
         return set_inheritance(tx, &table, row, !inherit);
     }
     if attributes.not_valid || attributes.no_inherit {
@@ -57,7 +57,7 @@ pub(crate) fn alter_constraint(
             format!("FOREIGN KEY constraints cannot be marked {word}"),
         ));
     }
-    check_not_derived(&StatementScope::current(tx)?, &table, row)?;
+    check_not_child_constraint(&StatementScope::current(tx)?, &table, row)?;
     lock_with_partitions(tx, table.oid, LockMode::AccessExclusive)?;
     if sets_timing {
         let scope = StatementScope::current(tx)?;
@@ -114,7 +114,7 @@ fn set_enforcement(tx: Transaction<'_>, key: &PgConstraint, enforced: bool) -> P
         if part.confrelid == key.confrelid {
             ddl.create_check_triggers(part.oid)?;
         }
-        ddl.set_parent_triggers(part.oid, part.conparentid)?;
+        ddl.link_triggers_to_parent(part.oid, part.conparentid)?;
     }
     if enforced { validate_foreign_key(tx, key) } else { Ok(()) }
 }
@@ -133,7 +133,11 @@ fn constraint_with_descendants(scope: &StatementScope<'_>, constraint: Oid) -> P
     Ok(whole.into_iter().chain(scope.catalog().descendant_constraints(constraint)?).collect())
 }
 
-fn check_not_derived(scope: &StatementScope<'_>, table: &Relation, row: &PgConstraint) -> PgResult<()> {
+fn check_not_child_constraint(
+    scope: &StatementScope<'_>,
+    table: &Relation,
+    row: &PgConstraint,
+) -> PgResult<()> {
     let Some(mut top) = scope.catalog().constraint_by_oid(row.conparentid)? else { return Ok(()) };
     while let Some(parent) = scope.catalog().constraint_by_oid(top.conparentid)? {
         top = parent;
@@ -145,7 +149,7 @@ fn check_not_derived(scope: &StatementScope<'_>, table: &Relation, row: &PgConst
         top.conname,
         scope.relation(top.conrelid)?.name
     );
-    let comma = Behavior::DerivedConstraintHintWithoutComma.choose("", ",");
+    let comma = Behavior::DerivedConstraintHintWithoutComma.select_if_enabled("", ",");
     Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
         .detail(detail)
         .hint(format!("You may alter the constraint it derives from{comma} instead.")))

@@ -9,7 +9,7 @@ use redoubt_functions::Oid;
 use redoubt_sql::tree::{ConstraintAttributes, Expr};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{
-    comparable_sql, expression_to_stored, table_shape, with_analyze_context,
+    expression_table_info, expression_to_stored, normalized_sql_for_comparison, with_analyze_context,
 };
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
@@ -71,7 +71,7 @@ fn add_check_constraint(
         let message = format!("cannot add NO INHERIT constraint to partitioned table \"{}\"", relation.name);
         return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
     }
-    let shape = table_shape(&relation);
+    let shape = expression_table_info(&relation);
     let expr = with_analyze_context(&scope, |context| analyze_check(&spec.expr, &shape, context))?;
     scope.check_expression_type_usage(&spec.expr, &expr)?;
     let references = expr_references(&expr);
@@ -130,8 +130,8 @@ fn merge_check_constraint(
     let Some(old) = ddl.find_constraint(table.oid, 0, name)? else { return Ok(false) };
     let from_parent = spec.inherited_count > 0;
     let same = old.contype == 'c'
-        && comparable_sql(scope, old.conbin.as_deref().unwrap_or_default(), table)?
-            == comparable_sql(scope, text, table)?;
+        && normalized_sql_for_comparison(scope, old.conbin.as_deref().unwrap_or_default(), table)?
+            == normalized_sql_for_comparison(scope, text, table)?;
     if !same || old.conislocal && !from_parent {
         let message = format!("constraint \"{name}\" for relation \"{}\" already exists", table.name);
         return Err(PgError::new(code::DUPLICATE_OBJECT, message));

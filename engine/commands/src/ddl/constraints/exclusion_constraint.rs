@@ -36,7 +36,7 @@ pub(crate) fn add_exclusion_constraint(
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
     check_indexable(&relation)?;
-    if relation.kind == 'p' && !Behavior::ExtendedPartitioning.is_on() {
+    if relation.kind == 'p' && !Behavior::ExtendedPartitioning.is_enabled() {
         let message = "exclusion constraints are not supported on partitioned tables";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(constraint.pos)));
     }
@@ -63,8 +63,8 @@ pub(crate) fn add_exclusion_constraint(
         }
     };
     let new = NewIndex {
-        exclusion: true,
-        immediate: !deferrable,
+        is_exclusion: true,
+        is_checked_immediately: !deferrable,
         method: method.oid,
         options: index_options(method.oid, None, &create.options)?,
         ..btree_index_definition(name.clone(), table, columns)

@@ -58,7 +58,7 @@ pub(crate) fn add_foreign_key(
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
     check_may_reference_table(&relation, &referenced)?;
-    if relation.kind == 'p' && spec.attributes.not_valid && !Behavior::ExtendedPartitioning.is_on() {
+    if relation.kind == 'p' && spec.attributes.not_valid && !Behavior::ExtendedPartitioning.is_enabled() {
         return Err(partitioned_foreign_key_error(&relation, "add NOT VALID foreign key", &referenced.name)
             .detail("This feature is not yet supported on partitioned tables."));
     }
@@ -312,7 +312,7 @@ fn referenced_key(
         let has_period = index.row.indisexclusion
             && columns.last() == Some(&index.columns[index.key_column_count - 1].attnum);
         let fits = index.row.indisunique
-            && (has_period || !references.to_period)
+            && (has_period || !references.references_period)
             && index.row.indisvalid
             && index.predicate.is_none()
             && index.key_column_count == columns.len()
@@ -353,14 +353,14 @@ fn find_equality_operators(
         (&table.desc.attrs[own as usize - 1], &referenced.desc.attrs[other as usize - 1]);
     let refuse = |code, reason: String| {
         let (from, to) = Behavior::ForeignKeyMismatchNamesSides
-            .choose((" of the referencing table", " of the referenced table"), ("", ""));
+            .select_if_enabled((" of the referencing table", " of the referenced table"), ("", ""));
         let detail =
             format!("Key columns \"{}\"{from} and \"{}\"{to} {reason}.", own_attr.name, other_attr.name);
         Err(PgError::new(code, format!("foreign key constraint \"{constraint}\" cannot be implemented"))
             .detail(detail))
     };
     if own_attr.collation != other_attr.collation
-        && Behavior::ExtendedCollations.is_on()
+        && Behavior::ExtendedCollations.is_enabled()
         && let Some(from) = catalog.collation_by_oid(own_attr.collation)?
         && let Some(to) = catalog.collation_by_oid(other_attr.collation)?
         && !(from.collisdeterministic && to.collisdeterministic)

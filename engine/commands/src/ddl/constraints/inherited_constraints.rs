@@ -129,7 +129,7 @@ pub(crate) fn drop_constraint_in_tree(
 /// Checks that a CHECK or NOT NULL constraint may be dropped from this table with ONLY.
 pub(crate) fn check_may_drop_with_only(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     if table.kind != 'p'
-        || !tx.rejects_leniency(Leniency::DropFromOnlyPartitioned)
+        || !tx.strict_mode_rejects(Leniency::DropFromOnlyPartitioned)
         || StatementScope::current(tx)?.catalog().direct_children(table.oid)?.is_empty()
     {
         return Ok(());
@@ -155,7 +155,7 @@ fn collect_constraints_to_drop(
     for child in lock_children(tx, constraint.conrelid)? {
         // Reload the child, which may have been changed through a sibling in the meantime.
         let child = load_relation(tx, child.oid)?;
-        let own = child.matching_constraint(&table, constraint).ok_or_else(|| {
+        let own = child.constraint_matching_ancestor(&table, constraint).ok_or_else(|| {
             let message = format!(
                 "constraint \"{}\" of relation \"{}\" does not exist",
                 constraint.conname, child.name
@@ -170,7 +170,7 @@ fn collect_constraints_to_drop(
         let scope = StatementScope::current(tx)?;
         Ddl::new(scope.store(), &scope.search_path).change_constraint(own.oid, |row| {
             row.coninhcount -= 1;
-            row.conislocal |= only && (row.coninhcount == 0 || !Behavior::NamedNotNull.is_on());
+            row.conislocal |= only && (row.coninhcount == 0 || !Behavior::NamedNotNull.is_enabled());
         })?;
     }
     Ok(())
@@ -194,7 +194,7 @@ pub(crate) fn validate_constraint_in_tree(
     }
     tree.iter().try_for_each(|(oid, _)| {
         let table = load_relation(tx, *oid)?;
-        let name = table.matching_constraint(&relation, row).unwrap_or(row).conname.clone();
+        let name = table.constraint_matching_ancestor(&relation, row).unwrap_or(row).conname.clone();
         validate_constraint(tx, *oid, &Ident { name, pos: 0 })
     })
 }

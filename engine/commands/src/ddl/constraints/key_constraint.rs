@@ -142,7 +142,7 @@ fn set_key_columns_not_null(
             continue;
         }
         changed.push(column.name.clone());
-        if Behavior::NamedNotNull.is_on() {
+        if Behavior::NamedNotNull.is_enabled() {
             let stored = store_local_not_null(scope.tx, table.oid, &NotNullSpec::unnamed(&column.name))?;
             propagate_not_null(scope.tx, table.oid, &stored)?;
         } else {
@@ -156,7 +156,7 @@ fn set_key_columns_not_null(
 fn add_key_using_index(scope: &StatementScope<'_>, table: &Relation, spec: &KeySpec) -> PgResult<()> {
     let wanted = spec.index.existing_index.as_ref().expect("the caller has looked");
     let index = find_usable_index(scope, table, wanted, spec)?;
-    if table.kind == 'p' && scope.tx.rejects_leniency(Leniency::PartitionedUsingIndex) {
+    if table.kind == 'p' && scope.tx.strict_mode_rejects(Leniency::PartitionedUsingIndex) {
         let message = "ALTER TABLE / ADD CONSTRAINT USING INDEX is not supported on partitioned tables";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
@@ -166,7 +166,7 @@ fn add_key_using_index(scope: &StatementScope<'_>, table: &Relation, spec: &KeyS
         .map(|column| Ident { name: table.desc.attrs[column.attnum as usize - 1].name.clone(), pos: 0 })
         .collect();
     if spec.is_primary {
-        if index.row.indnullsnotdistinct && Behavior::PrimaryKeysNeedDistinctNulls.is_on() {
+        if index.row.indnullsnotdistinct && Behavior::PrimaryKeysNeedDistinctNulls.is_enabled() {
             return Err(PgError::new(
                 code::INVALID_TABLE_DEFINITION,
                 "primary keys cannot use NULLS NOT DISTINCT indexes",
@@ -253,12 +253,12 @@ fn key_index_definition(
         }
     };
     let new = NewIndex {
-        unique: true,
-        primary: spec.is_primary,
+        is_unique: true,
+        is_primary: spec.is_primary,
         nulls_not_distinct: spec.index.nulls_not_distinct,
-        immediate: spec.attributes.deferrable != Some(true),
+        is_checked_immediately: spec.attributes.deferrable != Some(true),
         method,
-        exclusion: spec.index.without_overlaps,
+        is_exclusion: spec.index.without_overlaps,
         options: index_options(method, None, &spec.index.options)?,
         ..btree_index_definition(name.clone(), table.oid, columns)
     };

@@ -68,7 +68,8 @@ pub(crate) fn temporal_key_operators(scope: &StatementScope<'_>, index: &NewInde
 /// already known.
 pub(crate) fn check_periods(references: &References, index: Option<&Index>) -> PgResult<()> {
     let is_temporal = index.map(|index| index.row.indisexclusion);
-    let to_period = if references.columns.is_empty() { is_temporal } else { Some(references.to_period) };
+    let to_period =
+        if references.columns.is_empty() { is_temporal } else { Some(references.references_period) };
     let message = match (references.from_period, to_period) {
         (false, Some(true)) => {
             "foreign key uses PERIOD on the referenced table but not the referencing table"

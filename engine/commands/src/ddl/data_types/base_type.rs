@@ -64,7 +64,7 @@ pub(crate) fn create_base_type(
     }
     let said = BaseTypeOptions(DefinitionAttributes::read(scope.tx, options, "type", ATTRIBUTE_NAMES)?);
     let mut row = shell.row.clone();
-    said.apply_layout(scope, &mut row)?;
+    said.apply_type_attributes(scope, &mut row)?;
     said.apply_functions(scope, &mut row)?;
     check_layout(&row)?;
     ddl.define_base_type(&row)
@@ -146,7 +146,7 @@ impl BaseTypeOptions<'_> {
     }
 
     /// Sets all of the new type's attributes in `row`, except its support functions.
-    fn apply_layout(&self, scope: &StatementScope<'_>, row: &mut PgType) -> PgResult<()> {
+    fn apply_type_attributes(&self, scope: &StatementScope<'_>, row: &mut PgType) -> PgResult<()> {
         (row.typlen, row.typbyval, row.typalign, row.typstorage) = (-1, false, 'i', 'p');
         if let Some(like) = self.0.resolve_type("like", scope)? {
             let like = scope.catalog().require_type(like)?;

@@ -61,7 +61,7 @@ pub fn create_cast(tx: Transaction<'_>, create: &CreateCast) -> PgResult<()> {
         return Err(PgError::new(code::DUPLICATE_OBJECT, message));
     }
     let mut needs = vec![ObjectAddress::type_(source), ObjectAddress::type_(target)];
-    for function in function.iter().filter(|_| redoubt_version::Behavior::CastsDependOnCasts.is_on()) {
+    for function in function.iter().filter(|_| redoubt_version::Behavior::CastsDependOnCasts.is_enabled()) {
         for (from, to) in [(source, function.proargtypes[0]), (function.prorettype, target)] {
             if from != to && catalog.cast(from, to)?.is_some() {
                 needs.push(find_cast(&scope, from, to)?);

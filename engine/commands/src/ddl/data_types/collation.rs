@@ -45,7 +45,7 @@ pub(crate) fn create_collation(
         if !if_not_exists {
             return Err(PgError::new(code::DUPLICATE_OBJECT, message));
         }
-        crate::ddl::extension::check_may_skip_existing(
+        crate::ddl::extension::check_if_not_exists_may_skip(
             scope,
             redoubt_catalog::ddl::class::COLLATION,
             found.oid,
@@ -72,7 +72,7 @@ pub(crate) fn configured_collation_version(scope: &StatementScope<'_>) -> Option
 
 /// Returns the version for a new `libc` collation: the configured one, or else that of this database's built-in
 /// collations.
-fn version_for_new_collation(scope: &StatementScope<'_>) -> PgResult<CollatorVersion> {
+fn collator_version_for_new_collation(scope: &StatementScope<'_>) -> PgResult<CollatorVersion> {
     let built_in = scope.catalog().collation_by_oid(collation::EN_US_OIDS[0])?;
     let built_in = built_in.and_then(|row| CollatorVersion::from_libc_name(row.collversion.as_deref()?));
     Ok(configured_collation_version(scope).or(built_in).unwrap_or(CollatorVersion::Glibc228))
@@ -105,7 +105,7 @@ pub(crate) fn provider_code(name: &str, of: &str) -> PgResult<char> {
     match name.to_ascii_lowercase().as_str() {
         "libc" => Ok('c'),
         "icu" => Ok('i'),
-        "builtin" if Behavior::ExtendedCollations.is_on() => Ok('b'),
+        "builtin" if Behavior::ExtendedCollations.is_enabled() => Ok('b'),
         _ => {
             Err(PgError::new(code::INVALID_OBJECT_DEFINITION, format!("unrecognized {of} provider: {name}")))
         }
@@ -117,7 +117,8 @@ pub(crate) fn canonical_locale(scope: &StatementScope<'_>, provider: char, name:
     if provider == 'b' {
         return collation::builtin_locale(name).map(Arc::from);
     }
-    let Some(tag) = collation::language_tag(name).filter(|_| Behavior::ExtendedCollations.is_on()) else {
+    let Some(tag) = collation::language_tag(name).filter(|_| Behavior::ExtendedCollations.is_enabled())
+    else {
         return Ok(name.into());
     };
     if tag != name {
@@ -167,7 +168,7 @@ pub(crate) fn check_opclass_supports_collation(
 ) -> PgResult<()> {
     let follows =
         matches!(class.opcmethod, redoubt_catalog::BTREE | redoubt_catalog::HASH | redoubt_catalog::BRIN)
-            && !collation::is_pattern_family(class.opcfamily);
+            && !collation::is_pattern_ops_family(class.opcfamily);
     if follows || collation::equality_collator(&scope.env(), collation)?.is_none() {
         return Ok(());
     }
@@ -194,7 +195,7 @@ fn parse_options<'a>(tx: Transaction<'_>, options: &'a [DefElem]) -> PgResult<De
     let conflict = || PgError::new(code::SYNTAX_ERROR, "conflicting or redundant options");
     for (at, option) in options.iter().enumerate() {
         if !OPTION_NAMES.contains(&option.name.as_str())
-            || option.name.as_str() == "rules" && !Behavior::ExtendedCollations.is_on()
+            || option.name.as_str() == "rules" && !Behavior::ExtendedCollations.is_enabled()
         {
             let message = format!("collation attribute \"{}\" not recognized", option.name.name);
             return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(option.pos)));
@@ -250,7 +251,7 @@ fn collation_from_options(
         colllocale: own_locale,
         collicurules: None,
         collversion: if provider == 'c' {
-            Some(version_for_new_collation(scope)?.name().into())
+            Some(collator_version_for_new_collation(scope)?.name().into())
         } else {
             None
         },

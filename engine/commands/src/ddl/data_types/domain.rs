@@ -7,7 +7,8 @@ use crate::ddl::objects::find_object::find_type_object;
 use crate::ddl::roles::owner::check_object_owner;
 use redoubt_analyze::query::{ColumnType, Expr};
 use redoubt_analyze::{
-    analyze_check, analyze_default, domain_value_table, expr_references, resolve_collation, resolve_type_name,
+    analyze_check, analyze_default, domain_value_pseudo_table, expr_references, resolve_collation,
+    resolve_type_name,
 };
 use redoubt_catalog::ddl::{Ddl, DeletionBehavior, NewConstraint, NewDomain, ObjectAddress, class};
 use redoubt_catalog::rows::PgConstraint;
@@ -91,7 +92,7 @@ pub fn create_domain(tx: Transaction<'_>, create: &CreateDomain) -> PgResult<()>
         dimensions: create.type_name.array_bounds.len() as i32,
         collation,
         not_null: said.nullable == Some(false),
-        default,
+        default_expr_and_sql: default,
     };
     let domain = ddl.create_domain(&new, &objects)?;
     if new.not_null {
@@ -104,7 +105,7 @@ pub fn create_domain(tx: Transaction<'_>, create: &CreateDomain) -> PgResult<()>
 }
 
 fn add_named_not_null(scope: &StatementScope<'_>, domain: Oid, name: Option<&Ident>) -> PgResult<()> {
-    if !redoubt_version::Behavior::NamedNotNull.is_on() {
+    if !redoubt_version::Behavior::NamedNotNull.is_enabled() {
         return Ok(());
     }
     let (domain, name) = (scope.catalog().require_type(domain)?, name.map(|name| name.name.clone()));
@@ -167,10 +168,10 @@ fn add_domain_check(
     let scope = StatementScope::current(tx)?;
     let catalog = scope.catalog();
     let row = catalog.require_type(domain)?;
-    let shape = domain_value_table(&row.row, &catalog)?;
+    let shape = domain_value_pseudo_table(&row.row, &catalog)?;
     let analyzed = |type_oid| {
         let value = redoubt_functions::Attribute { type_oid, ..shape.desc.attrs[0].clone() };
-        let shape = redoubt_analyze::TableShape {
+        let shape = redoubt_analyze::ExpressionTableInfo {
             desc: redoubt_functions::TupleDesc::new(vec![value]),
             ..shape.clone()
         };
@@ -181,7 +182,7 @@ fn add_domain_check(
     let expr = match analyzed(row.row.typbasetype) {
         Err(error)
             if error.code() == code::UNDEFINED_FUNCTION
-                && !scope.tx.rejects_leniency(Leniency::NestedEnumDomainOperators) =>
+                && !scope.tx.strict_mode_rejects(Leniency::NestedEnumDomainOperators) =>
         {
             analyzed(shape.desc.attrs[0].type_oid)
         }
@@ -347,7 +348,7 @@ impl<'a> DomainClauses<'a> {
             }
             ColumnConstraintKind::NotNull => {
                 let refuse = |message| Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
-                if self.nullable == Some(false) && redoubt_version::Behavior::NamedNotNull.is_on() {
+                if self.nullable == Some(false) && redoubt_version::Behavior::NamedNotNull.is_enabled() {
                     return refuse("redundant NOT NULL constraint definition");
                 }
                 if constraint.attributes.no_inherit {

@@ -35,7 +35,7 @@ pub(crate) fn check_rows_of_domain(
     let mut columns = Vec::new();
     let scope = StatementScope::current(tx)?;
     let shown = scope.catalog().format_type(domain, None, &scope.search_path)?;
-    scope.lock_listed_relations(LockMode::Share, || {
+    scope.lock_relations_until_list_stable(LockMode::Share, || {
         columns.clear();
         collect_columns_of_type(&scope, domain, false, &shown, &mut columns)?;
         Ok(columns.iter().map(|column| column.table).collect())

@@ -118,7 +118,7 @@ pub(crate) fn create_range(
     };
     let (subtype, _) =
         with_analyze_context(scope, |context| resolve_type_name(subtype, context)).map_err(strip_position)?;
-    if Behavior::ReferencedTypesNeedUsage.is_on() {
+    if Behavior::ReferencedTypesNeedUsage.is_enabled() {
         scope.check_type_usage([subtype])?;
     }
     let info = catalog.require_type_info(subtype)?;

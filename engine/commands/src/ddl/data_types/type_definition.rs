@@ -30,7 +30,7 @@ pub fn create_type(tx: Transaction<'_>, create: &CreateType) -> PgResult<()> {
             let place = creation_target(&scope, name, Persistence::Permanent)?;
             let ddl = Ddl::new(scope.store(), &scope.search_path);
             let oid = ddl.create_enum(place.namespace, &place.name, tx.session_info.user_oid(), labels)?;
-            if tx.subtransaction_depth() == 0 && Behavior::NewEnumsUseAddedValues.is_on() {
+            if tx.subtransaction_depth() == 0 && Behavior::NewEnumsUseAddedValues.is_enabled() {
                 tx.catalog.record_new_enum(oid);
             }
             Ok(())
@@ -101,7 +101,7 @@ pub fn alter_enum(tx: Transaction<'_>, alter: &AlterEnum) -> PgResult<()> {
             ddl.rename_enum_label(address.object, old, new)?;
             crate::ddl::columns::reshape::rebuild_enum_label_indexes(tx, address.object)
         }
-        AlterEnum::AddValue { if_not_exists, label, neighbour, .. } => {
+        AlterEnum::AddValue { if_not_exists, label, neighbor_label_and_is_after: neighbour, .. } => {
             if *if_not_exists && scope.catalog().enum_by_label(address.object, label)?.is_some() {
                 let message = format!("enum label \"{label}\" already exists, skipping");
                 tx.send_notice(code::DUPLICATE_OBJECT, message);
@@ -126,7 +126,11 @@ pub fn alter_enum(tx: Transaction<'_>, alter: &AlterEnum) -> PgResult<()> {
 
 /// Finds the type named in ALTER TYPE or ALTER DOMAIN and checks that the current role owns it. Rejects a table's row
 /// type, which must be altered through the table.
-fn find_owned_type(scope: &StatementScope<'_>, object: ObjectType, name: &ObjectName) -> PgResult<Oid> {
+fn find_type_and_check_owner(
+    scope: &StatementScope<'_>,
+    object: ObjectType,
+    name: &ObjectName,
+) -> PgResult<Oid> {
     let address = find_type_object(scope, object, name)?;
     check_object_owner(scope, address, false)?;
     let catalog = scope.catalog();
@@ -149,7 +153,7 @@ fn find_owned_type(scope: &StatementScope<'_>, object: ObjectType, name: &Object
             return refuse(message, "Use ALTER TABLE instead.".into());
         }
         if scope.tx.lock_relation(scope, relation.oid, LockMode::AccessExclusive)? {
-            return find_owned_type(scope, object, name);
+            return find_type_and_check_owner(scope, object, name);
         }
     }
     Ok(address.object)
@@ -177,7 +181,7 @@ pub fn rename_in_type(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
 fn rename_type(tx: Transaction<'_>, object: ObjectType, name: &ObjectName, new: &Ident) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
-    let oid = find_owned_type(&scope, object, name)?;
+    let oid = find_type_and_check_owner(&scope, object, name)?;
     Ddl::new(scope.store(), &scope.search_path).rename_type(oid, new.as_str())
 }
 
@@ -191,7 +195,7 @@ pub fn alter_type_owner(
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
     let owner = role_oid(&scope, owner)?;
-    let oid = find_owned_type(&scope, object, name)?;
+    let oid = find_type_and_check_owner(&scope, object, name)?;
     let found = scope.catalog().require_type(oid)?;
     if let Some(range) = scope.catalog().owning_range_type(oid)? {
         let [own, range] = [oid, range].map(|oid| scope.catalog().format_type(oid, None, &scope.search_path));
@@ -204,7 +208,7 @@ pub fn alter_type_owner(
     crate::ddl::objects::move_object::check_can_set_role(&scope, owner)?;
     check_owner_may_create(&scope, owner, found.row.typnamespace)?;
     let ddl = Ddl::new(scope.store(), &scope.search_path);
-    if Behavior::MultirangesFollowRanges.is_on()
+    if Behavior::MultirangesFollowRanges.is_enabled()
         && let Some(range) = scope.catalog().range_type(oid)?
     {
         ddl.change_type_owner(range.multirange_oid, owner)?;
@@ -232,7 +236,7 @@ pub(crate) fn check_owner_may_create(scope: &StatementScope<'_>, owner: Oid, sch
 pub fn move_type(tx: Transaction<'_>, object: ObjectType, name: &ObjectName, schema: &Ident) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
-    let oid = find_owned_type(&scope, object, name)?;
+    let oid = find_type_and_check_owner(&scope, object, name)?;
     let schema = scope.require_schema_by_name(schema.as_str())?;
     scope.check_may_create_in(schema)?;
     let found = scope.catalog().require_type(oid)?;
@@ -253,7 +257,7 @@ fn rename_attribute(
 ) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
-    let oid = find_owned_type(&scope, ObjectType::Type, name)?;
+    let oid = find_type_and_check_owner(&scope, ObjectType::Type, name)?;
     let found = scope.catalog().require_type(oid)?;
     let relation = scope.relation(found.row.typrelid)?;
     let Some(at) = relation.desc.position(old.as_str()) else {

@@ -80,9 +80,9 @@ pub fn create_database(
         name: name.as_str().into(),
         owner,
         template: template.oid,
-        connection_limit: options.common.connection_limit.unwrap_or(-1),
-        is_template: options.common.is_template.unwrap_or(false),
-        allow_connections: options.common.allow_connections.unwrap_or(true),
+        connection_limit: options.common_options.connection_limit.unwrap_or(-1),
+        is_template: options.common_options.is_template.unwrap_or(false),
+        allow_connections: options.common_options.allow_connections.unwrap_or(true),
     })?;
     ddl.change_database(oid, |row| {
         (row.datcollate, row.datctype) = (locale.datcollate, locale.datctype);
@@ -94,7 +94,7 @@ pub fn create_database(
         tablespace::resolve_database_tablespace(&scope, &name, &template)
     })?;
     ddl.set_database_tablespace(oid, place)?;
-    redoubt_buffer::blocking(|| copy_database(scope.store(), template.oid, oid))?;
+    redoubt_buffer::run_blocking(|| copy_database(scope.store(), template.oid, oid))?;
     version.map_or(Ok(()), |version| set_collation_version(scope.store(), oid, version.name()))
 }
 
@@ -141,7 +141,7 @@ pub(crate) fn ensure_no_other_sessions(
     database: Oid,
     message: impl FnOnce() -> String,
 ) -> PgResult<()> {
-    let left = redoubt_buffer::blocking(|| others.wait_for_disconnect(database, DISCONNECT_TIMEOUT))?;
+    let left = redoubt_buffer::run_blocking(|| others.wait_for_disconnect(database, DISCONNECT_TIMEOUT))?;
     let prepared = tx.session_info.shared.engine.txns().prepared_transactions();
     let detail = match (left, prepared.iter().filter(|info| info.database == database).count()) {
         (0, 0) => return Ok(()),
@@ -204,7 +204,7 @@ pub fn drop_database(
     }
     Ddl::new(scope.store(), &scope.search_path).drop_database(row.oid)?;
     tx.session_info.shared.catalog.release_database_cache(row.oid);
-    redoubt_buffer::blocking(|| drop_database_storage(scope.store(), row.oid))
+    redoubt_buffer::run_blocking(|| drop_database_storage(scope.store(), row.oid))
 }
 
 /// Implements ALTER DATABASE with a list of options.

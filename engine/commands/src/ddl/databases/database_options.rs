@@ -24,7 +24,7 @@ pub(crate) struct DatabaseOptions {
 /// The options of CREATE DATABASE.
 #[derive(Debug, Default)]
 pub(crate) struct NewDatabaseOptions {
-    pub common: DatabaseOptions,
+    pub common_options: DatabaseOptions,
     pub owner: Option<String>,
     pub template: Option<String>,
     pub tablespace: Option<String>,
@@ -105,7 +105,7 @@ impl NewDatabaseOptions {
         check_no_duplicates(options)?;
         let mut read = NewDatabaseOptions::default();
         for option in options {
-            if read.common.apply_option(option)? {
+            if read.common_options.apply_option(option)? {
                 continue;
             }
             let text = option.value_text();
@@ -114,7 +114,7 @@ impl NewDatabaseOptions {
                 "template" => read.template = text,
                 "encoding" => check_encoding(text.as_deref()).map_err(|error| error.at(Some(option.pos)))?,
                 "locale" => {
-                    read.locale = text.clone().filter(|_| Behavior::ExtendedCollations.is_on());
+                    read.locale = text.clone().filter(|_| Behavior::ExtendedCollations.is_enabled());
                     read.lc_collate = read.lc_collate.or(text.clone());
                     read.lc_ctype = read.lc_ctype.or(text);
                 }
@@ -126,8 +126,8 @@ impl NewDatabaseOptions {
                 "tablespace" => read.tablespace = text,
                 "strategy" => check_strategy(text.as_deref())?,
                 "icu_locale" => read.icu_locale = text,
-                "icu_rules" if Behavior::ExtendedCollations.is_on() => read.icu_rules = text,
-                "builtin_locale" if Behavior::ExtendedCollations.is_on() => read.builtin_locale = text,
+                "icu_rules" if Behavior::ExtendedCollations.is_enabled() => read.icu_rules = text,
+                "builtin_locale" if Behavior::ExtendedCollations.is_enabled() => read.builtin_locale = text,
                 "collation_version" => read.collation_version = text,
                 "oid" => return Err(PgError::unsupported("CREATE DATABASE with an OID")),
                 _ => return Err(unrecognized_option_error(option)),
@@ -188,7 +188,7 @@ impl NewDatabaseOptions {
         {
             let version = match configured_collation_version(scope) {
                 Some(CollatorVersion::Icu) => CollatorVersion::Icu,
-                _ if row.datlocprovider == 'i' => CollatorVersion::IcuAllTypes,
+                _ if row.datlocprovider == 'i' => CollatorVersion::IcuWithCitextAndJsonb,
                 chosen => chosen.unwrap_or(CollatorVersion::Glibc228),
             };
             row.datcollversion = Some(version.name().into());
@@ -227,7 +227,7 @@ impl NewDatabaseOptions {
             _ if provider == 'c' => Ok(None),
             Some(name) => canonical_locale(scope, provider, name).map(Some),
             None if provider == template.datlocprovider => Ok(template.datlocale.clone()),
-            None if Behavior::ExtendedCollations.is_on() => {
+            None if Behavior::ExtendedCollations.is_enabled() => {
                 let option = if provider == 'i' { "ICU_LOCALE" } else { "BUILTIN_LOCALE" };
                 Err(PgError::new(
                     code::INVALID_PARAMETER_VALUE,

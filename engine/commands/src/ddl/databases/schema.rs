@@ -35,7 +35,7 @@ pub fn create_schema(
         && let Some(found) = scope.catalog().namespace_by_name(&name)?
     {
         Ddl::new(scope.store(), &scope.search_path)
-            .check_if_not_exists_member(ObjectAddress::new(class::NAMESPACE, found.oid))?;
+            .check_existing_is_extension_member(ObjectAddress::new(class::NAMESPACE, found.oid))?;
         tx.send_notice(code::DUPLICATE_SCHEMA, format!("schema \"{name}\" already exists, skipping"));
         return Ok(());
     }
@@ -62,7 +62,7 @@ fn create_elements(
             return Err(PgError::internal("an element of a schema is a utility statement"));
         };
         check_element_schema(utility, name)?;
-        if is_temporary(utility) && tx.rejects_leniency(Leniency::TemporarySchemaElements) {
+        if is_temporary(utility) && tx.strict_mode_rejects(Leniency::TemporarySchemaElements) {
             let message = "cannot create temporary relation in non-temporary schema";
             return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
         }

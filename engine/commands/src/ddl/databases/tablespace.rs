@@ -2,8 +2,8 @@
 //! volume.
 
 use crate::ddl::objects::named_object::{
-    check_administrator, check_may_use, check_name_available, find_row_by_name, skip_with_notice,
-    unqualified_ref,
+    check_administrator, check_name_available, check_usage_or_create_privilege, find_row_by_name,
+    skip_with_notice, unqualified_ref,
 };
 use crate::ddl::roles::role::role_oid;
 use crate::ddl::tables::storage_options::{remove_options, tablespace_options};
@@ -133,7 +133,7 @@ pub(crate) fn assign_tablespace(
         return Ok(());
     }
     if stored != 0 && !tx.state.is_recreating_definition.get() {
-        check_may_use(&scope, tx.session_info.user_oid(), class::TABLESPACE, stored)?;
+        check_usage_or_create_privilege(&scope, tx.session_info.user_oid(), class::TABLESPACE, stored)?;
     }
     Ddl::new(scope.store(), &scope.search_path).set_tablespace(relation.oid, stored)
 }
@@ -145,7 +145,7 @@ pub(crate) fn assign_table_tablespace(
     table: Oid,
     specified: Option<&Ident>,
 ) -> PgResult<()> {
-    if let Some(name) = specified.filter(|_| tx.rejects_leniency(Leniency::PartitionedDefaultTablespace)) {
+    if let Some(name) = specified.filter(|_| tx.strict_mode_rejects(Leniency::PartitionedDefaultTablespace)) {
         let scope = StatementScope::current(tx)?;
         if scope.relation(table)?.kind == 'p'
             && find_row_by_name::<PgTablespace>(&scope, name)?.oid == database_tablespace(&scope)?
@@ -216,7 +216,9 @@ pub(crate) fn check_may_use_tablespace(tx: Transaction<'_>, name: &Ident) -> PgR
     let scope = StatementScope::current(tx)?;
     match to_reltablespace(&scope, find_row_by_name::<PgTablespace>(&scope, name)?.oid)? {
         0 => Ok(()),
-        other => check_may_use(&scope, tx.session_info.user_oid(), class::TABLESPACE, other),
+        other => {
+            check_usage_or_create_privilege(&scope, tx.session_info.user_oid(), class::TABLESPACE, other)
+        }
     }
 }
 
@@ -231,7 +233,7 @@ pub(crate) fn resolve_database_tablespace(
     if oid == source.dattablespace {
         return Ok(oid);
     }
-    check_may_use(scope, scope.session_info().user_oid(), class::TABLESPACE, oid)?;
+    check_usage_or_create_privilege(scope, scope.session_info().user_oid(), class::TABLESPACE, oid)?;
     if oid == GLOBAL_TABLESPACE_OID {
         return Err(PgError::new(
             code::INVALID_PARAMETER_VALUE,

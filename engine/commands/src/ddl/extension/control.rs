@@ -84,7 +84,9 @@ impl ControlParameters {
                 "superuser" => self.requires_superuser = boolean()?,
                 "trusted" => self.trusted = boolean()?,
                 "requires" => self.requires = names()?,
-                "no_relocate" if Behavior::RequiredExtensionSchemas.is_on() => self.no_relocate = names()?,
+                "no_relocate" if Behavior::RequiredExtensionSchemas.is_enabled() => {
+                    self.no_relocate = names()?
+                }
                 "encoding" => {
                     let unknown = || {
                         PgError::new(

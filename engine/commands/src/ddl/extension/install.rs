@@ -2,7 +2,7 @@
 
 use super::control::{ControlParameters, check_version};
 use super::package::{ExtensionPackage, ExtensionSource};
-use super::script::{RunUtility, Script};
+use super::script::{RunUtilityFn, Script};
 use super::{
     create_and_bind_definitions, extension_address, find_installed_extension, find_owned_extension,
     install_declared_objects, require_permanent_schema,
@@ -22,7 +22,7 @@ use redoubt_statement::transaction::Transaction;
 #[derive(Clone, Copy)]
 pub(super) struct Installation<'a> {
     pub tx: Transaction<'a>,
-    pub run_utility: RunUtility<'a>,
+    pub run_utility: RunUtilityFn<'a>,
     /// The schema specified in the statement.
     pub schema: Option<&'a str>,
     pub cascade: bool,
@@ -56,7 +56,7 @@ impl Installation<'_> {
             install_declared_objects(
                 &scope,
                 extension,
-                package.implementing_version(version),
+                package.resolve_version_alias(version),
                 InstallTarget { schema, owner, objects_owner },
             )?;
             let installed = find_owned_extension(&scope, &package.name)?;
@@ -97,7 +97,7 @@ impl Installation<'_> {
         let (package, from) = (&ExtensionPackage::find(self.tx, &extension.extname)?, &*extension.extversion);
         let to = target_version(package, version)?;
         let before =
-            PgExtension { extversion: package.implementing_version(from).into(), ..extension.clone() };
+            PgExtension { extversion: package.resolve_version_alias(from).into(), ..extension.clone() };
         if to == from {
             let scope = StatementScope::current(self.tx)?;
             if let ExtensionSource::Declared(built) = package.source
@@ -111,14 +111,14 @@ impl Installation<'_> {
         }
         let path = package
             .versions
-            .paths_from(from)
+            .update_paths_from(from)
             .remove(to)
             .ok_or_else(|| package.no_path_error(Some(from), to))?;
         if let ExtensionSource::Declared(built) = package.source {
             let owner = self.resolve_script_role(package, &package.control, "update")?;
             return create_and_bind_definitions(&StatementScope::current(self.tx)?, |ddl| {
-                if *before.extversion != *package.implementing_version(to) {
-                    built.update_to_version(ddl, &before, package.implementing_version(to), owner)?;
+                if *before.extversion != *package.resolve_version_alias(to) {
+                    built.update_to_version(ddl, &before, package.resolve_version_alias(to), owner)?;
                 }
                 set_version(ddl, extension, to)
             });
@@ -139,7 +139,7 @@ impl Installation<'_> {
         })?;
         let extension = ddl.catalog_view().row_by_oid::<PgExtension>(oid)?;
         record_required_extensions(ddl, &extension, &required)?;
-        if from.is_some_and(|from| package.implementing_version(from) == package.implementing_version(to)) {
+        if from.is_some_and(|from| package.resolve_version_alias(from) == package.resolve_version_alias(to)) {
             return Ok(());
         }
         let file = package.script_name(from, to);

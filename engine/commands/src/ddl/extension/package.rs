@@ -1,7 +1,7 @@
 //! Finds extensions, first among the built-in ones and then in `redoubt.extension_path`.
 
 use super::control::{ControlFileKind, ControlParameters, check_name};
-use super::versions::Versions;
+use super::versions::VersionGraph;
 use crate::ddl::routines::library::is_available_to_extensions;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_extensions::{Extension, SCRIPTED_EXTENSIONS, ScriptedExtension, later_versions};
@@ -18,10 +18,10 @@ pub struct ExtensionPackage {
     /// The parameters from the primary control file.
     pub control: ControlParameters,
     /// The available versions and update scripts.
-    pub versions: Versions,
+    pub versions: VersionGraph,
     pub(super) source: ExtensionSource,
     /// Maps each accepted version name to the version that implements it. See
-    /// [`ExtensionPackage::implementing_version`].
+    /// [`ExtensionPackage::resolve_version_alias`].
     version_aliases: Vec<(String, String)>,
 }
 
@@ -42,7 +42,7 @@ impl ExtensionPackage {
     pub fn find(tx: Transaction<'_>, name: &str) -> PgResult<ExtensionPackage> {
         check_name(name)?;
         if let Some((mut control, source)) = find_built_in(name)? {
-            let mut versions = Versions::default();
+            let mut versions = VersionGraph::default();
             let mut built = Vec::from_iter(control.default_version.as_deref());
             built.append(&mut later_versions(name).collect::<Vec<&'static str>>());
             let version_aliases = super::version_aliases::all_versions(name, &built);
@@ -61,7 +61,7 @@ impl ExtensionPackage {
             };
             let directory =
                 control.directory.as_ref().map_or(home.clone(), |other| home.join("..").join(other));
-            let (mut versions, prefix) = (Versions::default(), format!("{name}--"));
+            let (mut versions, prefix) = (VersionGraph::default(), format!("{name}--"));
             file_stems(&directory, ".sql")?
                 .iter()
                 .filter_map(|stem| stem.strip_prefix(&prefix))
@@ -121,12 +121,12 @@ impl ExtensionPackage {
 
     /// Returns the version that supplies the objects of `version`. This differs from `version` only for older versions
     /// of a built-in extension.
-    pub(super) fn implementing_version<'a>(&'a self, version: &'a str) -> &'a str {
+    pub(super) fn resolve_version_alias<'a>(&'a self, version: &'a str) -> &'a str {
         self.version_aliases.iter().find(|(named, _)| named == version).map_or(version, |(_, built)| built)
     }
 
     pub(super) fn script_name(&self, from: Option<&str>, to: &str) -> String {
-        let (from, to) = (from.map(|from| self.implementing_version(from)), self.implementing_version(to));
+        let (from, to) = (from.map(|from| self.resolve_version_alias(from)), self.resolve_version_alias(to));
         format!("{}--{}{to}.sql", self.name, from.map_or(String::new(), |from| format!("{from}--")))
     }
 

@@ -7,7 +7,7 @@ use redoubt_catalog::rows::{PgExtension, PgNamespace};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{Statement, StatementKind, UtilityStatement};
-use redoubt_statement::in_use::StatementOwner;
+use redoubt_statement::in_use::StatementCallerKind;
 use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
@@ -15,7 +15,7 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_version::Behavior;
 
 /// A callback that runs a utility statement. It also receives the text that the statement was parsed from.
-pub type RunUtility<'a> = &'a dyn Fn(&UtilityStatement, &str) -> PgResult<()>;
+pub type RunUtilityFn<'a> = &'a dyn Fn(&UtilityStatement, &str) -> PgResult<()>;
 
 /// Characters not allowed in substituted names, because no quoting of them is correct both inside and outside string
 /// literals.
@@ -47,7 +47,7 @@ impl Script {
                 &format!("\"{}\" schema", extension.extname),
             )?;
         }
-        for other in required.iter().filter(|_| Behavior::RequiredExtensionSchemas.is_on()) {
+        for other in required.iter().filter(|_| Behavior::RequiredExtensionSchemas.is_enabled()) {
             let (name, schema) = (&other.extname, schema_of(other)?.nspname);
             text = substitute_placeholder(
                 &text,
@@ -64,7 +64,7 @@ impl Script {
         Ok(Script { file_name, text, extension: extension.oid, search_path: path.join(", ") + ", pg_temp" })
     }
 
-    pub(super) fn run(&self, tx: Transaction<'_>, run_utility: RunUtility<'_>) -> PgResult<()> {
+    pub(super) fn run(&self, tx: Transaction<'_>, run_utility: RunUtilityFn<'_>) -> PgResult<()> {
         let quietest =
             if &*tx.settings.text(Parameter::ClientMinMessages) == "error" { "error" } else { "warning" };
         let settings = [
@@ -80,7 +80,7 @@ impl Script {
             *tx.catalog.extension_script().lock() = None;
             result.map_err(|error| self.add_script_context(error, statement.text_range.start))
         };
-        tx.settings.with_values(&settings, || {
+        tx.settings.with_temporary_values(&settings, || {
             redoubt_routines::routine::with_stack_check(tx, || statements.iter().try_for_each(run_one))
         })
     }
@@ -89,7 +89,7 @@ impl Script {
         &self,
         tx: Transaction<'_>,
         statement: &Statement,
-        run_utility: RunUtility<'_>,
+        run_utility: RunUtilityFn<'_>,
     ) -> PgResult<()> {
         tx.session_info.backend.check_for_interrupts()?;
         if let StatementKind::Utility(utility) = &statement.kind {
@@ -111,14 +111,14 @@ impl Script {
             StatementScope::current(tx)?.run_plan_with_callback(
                 &plan,
                 &[],
-                StatementOwner::Client,
+                StatementCallerKind::Client,
                 ALL_ROWS,
                 &mut |_| Ok(()),
             )?;
         }
         tx.txn().advance_command()?;
         let scope = StatementScope::current(tx)?;
-        Ddl::new(scope.store(), &scope.search_path).record_new_members()
+        Ddl::new(scope.store(), &scope.search_path).record_new_extension_members()
     }
 
     /// Replaces an error's position with a script line number, because the client does not have the script's text.

@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The version graph of an extension, derived from the names of its scripts.
 #[derive(Default)]
-pub struct Versions {
+pub struct VersionGraph {
     /// The versions that have an installation script.
     installable: BTreeSet<String>,
     /// Maps every version to the versions that a single script updates it to.
     updates: BTreeMap<String, Vec<String>>,
 }
 
-impl Versions {
+impl VersionGraph {
     /// Records a script by the version part of its name: `1.0` or `1.0--1.1`.
     pub(super) fn add(&mut self, script: &str) {
         let reached = match Vec::from_iter(script.split("--"))[..] {
@@ -36,7 +36,7 @@ impl Versions {
 
     /// Returns the shortest update path, including both ends, to each version reachable from `from`. As in PostgreSQL,
     /// a tie goes to the path whose last step starts from the name that sorts first.
-    pub fn paths_from<'a>(&'a self, from: &'a str) -> BTreeMap<&'a str, Vec<&'a str>> {
+    pub fn update_paths_from<'a>(&'a self, from: &'a str) -> BTreeMap<&'a str, Vec<&'a str>> {
         let (mut paths, mut frontier) = (BTreeMap::from([(from, vec![from])]), BTreeSet::from([from]));
         while !frontier.is_empty() {
             for version in std::mem::take(&mut frontier) {
@@ -54,7 +54,7 @@ impl Versions {
 
     /// Returns the shortest path to `to` from a version that has an installation script.
     pub fn install_path(&self, to: &str) -> Option<Vec<&str>> {
-        let paths = self.installable.iter().filter_map(|from| self.paths_from(from).remove(to));
+        let paths = self.installable.iter().filter_map(|from| self.update_paths_from(from).remove(to));
         paths.min_by_key(|path| (path.len(), Reverse(path[0])))
     }
 }

@@ -17,7 +17,7 @@ pub(crate) struct BuildEntry {
     pub tid: Tid,
     pub is_live: bool,
     /// Whether any key column is NULL.
-    pub has_null: bool,
+    pub has_null_key: bool,
 }
 
 /// The size of an entry's header in a temporary file: the TID, two flags and the key's length.
@@ -45,7 +45,7 @@ impl BuildEntry {
             )?;
         }
         sort.push(
-            BuildEntry::new(&long.digest_key(), &[], self.tid, (self.is_live, self.has_null)),
+            BuildEntry::new(&long.digest_key(), &[], self.tid, (self.is_live, self.has_null_key)),
             &mut BuildEntry::try_compare,
         )
     }
@@ -62,7 +62,7 @@ impl BuildEntry {
 
     /// Returns the TID and payload of each index entry that this sort entry stands for. `is_list` says whether it is a
     /// posting list, created by [`BuildEntry::posting_list`].
-    pub(crate) fn entries(&self, is_list: bool) -> impl Iterator<Item = (Tid, &[u8])> {
+    pub(crate) fn tids_and_payloads(&self, is_list: bool) -> impl Iterator<Item = (Tid, &[u8])> {
         let (places, payload) = self.payload().split_at(if is_list { self.payload().len() } else { 0 });
         let tid = |&[a, b, c, d, e, f]: &[u8; 6]| {
             Tid::new(u32::from_le_bytes([a, b, c, d]), u16::from_le_bytes([e, f]))
@@ -86,7 +86,7 @@ impl BuildEntry {
             key_len: key_bytes as u32,
             tid,
             is_live,
-            has_null,
+            has_null_key: has_null,
         }
     }
 
@@ -117,7 +117,7 @@ impl BuildEntry {
     }
 }
 
-impl super::index_build::SortedKeys {
+impl super::index_build::SortedIndexEntries {
     /// Returns the first row whose key duplicates an earlier row's.
     pub(crate) fn first_duplicate(&mut self, nulls_not_distinct: bool) -> PgResult<Option<Tid>> {
         let mut seen = super::index_build::DuplicateDetector::new(nulls_not_distinct);
@@ -148,7 +148,7 @@ impl Sortable for BuildEntry {
     fn write(&self, (): &mut (), out: &mut Vec<u8>) -> PgResult<()> {
         out.extend(self.tid.block.to_le_bytes());
         out.extend(self.tid.slot.to_le_bytes());
-        out.extend([u8::from(self.is_live), u8::from(self.has_null)]);
+        out.extend([u8::from(self.is_live), u8::from(self.has_null_key)]);
         out.extend(self.key_len.to_le_bytes());
         out.extend_from_slice(&self.key_and_payload);
         Ok(())

@@ -36,14 +36,14 @@ const PAGE_BYTES: usize = 8192;
 const ROWS_PER_INTERRUPT_CHECK: u64 = 1024;
 
 /// The entries for an index, sorted in index order.
-pub(crate) struct SortedKeys {
+pub(crate) struct SortedIndexEntries {
     pub(crate) index_info: Arc<IndexInfo>,
     key_builder: IndexKeyBuilder,
     pub(crate) entries: ExternalSort<BuildEntry>,
     scan_stats: BuildScanStats,
 }
 
-impl SortedKeys {
+impl SortedIndexEntries {
     /// Returns the root TID of the next entry's row.
     pub(crate) fn next_tid(&mut self) -> PgResult<Option<Tid>> {
         Ok(self.entries.next(&mut BuildEntry::compare_keys)?.map(|pair| pair.tid))
@@ -55,15 +55,17 @@ impl SortedKeys {
 /// # Errors
 /// `23505` if a unique index would have duplicates, or an error from evaluating the index's expressions.
 pub(crate) fn build_index(tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
-    fill_index(tx, table, index, FillMode::AllEntries)
+    fill_index(tx, table, index, IndexFillMode::AllEntries)
 }
 
 /// Adds entries to an index that may already have some. `fill` selects which entries to add. See [`build_index`].
-pub(crate) fn fill_index(tx: Transaction<'_>, table: Oid, index: Oid, fill: FillMode) -> PgResult<()> {
-    tx.run_as_table_owner(table, || redoubt_buffer::blocking(|| add_index_entries(tx, table, index, fill)))
+pub(crate) fn fill_index(tx: Transaction<'_>, table: Oid, index: Oid, fill: IndexFillMode) -> PgResult<()> {
+    tx.run_as_table_owner(table, || {
+        redoubt_buffer::run_blocking(|| add_index_entries(tx, table, index, fill))
+    })
 }
 
-fn add_index_entries(tx: Transaction<'_>, table: Oid, index: Oid, fill: FillMode) -> PgResult<()> {
+fn add_index_entries(tx: Transaction<'_>, table: Oid, index: Oid, fill: IndexFillMode) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
     let heap = scope.open(table)?.heap;
@@ -71,11 +73,11 @@ fn add_index_entries(tx: Transaction<'_>, table: Oid, index: Oid, fill: FillMode
     tx.session_info.backend.progress.set(ProgressParam::INDEX_PHASE, PHASE_BUILDING);
     tx.session_info.backend.progress.set(ProgressParam::INDEX_BLOCKS_TOTAL, heap.nblocks());
     let rows = match fill {
-        FillMode::AllEntries => RowVersionScan::new(heap.clone(), tx.txn()),
-        FillMode::MissingForNewSnapshot => {
+        IndexFillMode::AllEntries => RowVersionScan::new(heap.clone(), tx.txn()),
+        IndexFillMode::MissingEntriesForNewSnapshot => {
             RowVersionScan::visible_to_snapshot(heap.clone(), tx.txn(), tx.txn().latest_snapshot()?)
         }
-        FillMode::MissingForAllSnapshots => {
+        IndexFillMode::MissingEntriesForAllSnapshots => {
             RowVersionScan::created_before_snapshot(heap.clone(), tx.txn(), tx.txn().latest_snapshot()?)
         }
     };
@@ -112,8 +114,9 @@ fn add_index_entries(tx: Transaction<'_>, table: Oid, index: Oid, fill: FillMode
                 let tree = scope.engine().btree(catalog_index.node)?;
                 tree.set_deduplication(keys.index_info.deduplicates);
                 let entries = match fill {
-                    FillMode::AllEntries => fill_btree(tx, &tree, fillfactor, keys),
-                    FillMode::MissingForNewSnapshot | FillMode::MissingForAllSnapshots => {
+                    IndexFillMode::AllEntries => fill_btree(tx, &tree, fillfactor, keys),
+                    IndexFillMode::MissingEntriesForNewSnapshot
+                    | IndexFillMode::MissingEntriesForAllSnapshots => {
                         insert_missing_entries(tx, &heap, &tree, keys)
                     }
                 };
@@ -140,8 +143,8 @@ pub(crate) fn with_sorted_keys<R>(
     relation: &Relation,
     index: Oid,
     rows: RowVersionScan<'_>,
-    fill: Option<FillMode>,
-    with: impl FnOnce(&ExecContext<'_>, &mut SortedKeys) -> PgResult<R>,
+    fill: Option<IndexFillMode>,
+    with: impl FnOnce(&ExecContext<'_>, &mut SortedIndexEntries) -> PgResult<R>,
 ) -> PgResult<R> {
     let env = scope.env();
     let facts =
@@ -157,7 +160,7 @@ pub(crate) fn with_sorted_keys<R>(
     let settings = PlannerSettings::default();
     let planner =
         PlannerContext { catalog: &facts, env: &env, settings: &settings, params: None, tuple_fraction: 0.0 };
-    let storage = scope.storage();
+    let storage = scope.storage_context();
     scope.check_may_evaluate(&index_facts.predicate)?;
     let mut key_builder = IndexKeyBuilder::new(index_facts.clone(), relation, &planner)?;
     let ctx = ExecContext { env: &env, storage: &storage };
@@ -170,13 +173,13 @@ pub(crate) fn with_sorted_keys<R>(
         entries
             .set_run_sorter(Box::new(move |run: &mut [BuildEntry]| workers.sort(run, BuildEntry::compare)));
     }
-    let scan_stats = collect_keys(scope, &ctx, rows, fill, &mut key_builder, &mut entries)?;
+    let scan_stats = collect_index_keys(scope, &ctx, rows, fill, &mut key_builder, &mut entries)?;
     if fill.is_some() {
         entries.finish(&mut BuildEntry::try_compare)?;
     } else {
         entries.finish(&mut BuildEntry::compare_keys)?;
     }
-    with(&ctx, &mut SortedKeys { index_info: index_facts, key_builder, entries, scan_stats })
+    with(&ctx, &mut SortedIndexEntries { index_info: index_facts, key_builder, entries, scan_stats })
 }
 
 /// Fills a GiST index and returns the number of entries.
@@ -184,8 +187,8 @@ fn fill_gist(
     tx: Transaction<'_>,
     (tree, columns): (&Arc<Gist>, &Arc<GistColumns>),
     fillfactor: Option<u8>,
-    fill: FillMode,
-    keys: &mut SortedKeys,
+    fill: IndexFillMode,
+    keys: &mut SortedIndexEntries,
 ) -> PgResult<u64> {
     // In a concurrent build, the writers visible to the snapshot have inserted their entries by now. Collect those, so
     // that they are skipped.
@@ -196,7 +199,7 @@ fn fill_gist(
     let mut entries = 0_u64;
     let has_curve = columns[0].space_filling_curve().is_some();
     let mut builder =
-        (has_curve && fill == FillMode::AllEntries).then(|| GistBuilder::new(tree, columns, spare));
+        (has_curve && fill == IndexFillMode::AllEntries).then(|| GistBuilder::new(tree, columns, spare));
     while let Some(pair) = keys.entries.next(&mut BuildEntry::try_compare)? {
         match &mut builder {
             Some(builder) => builder.add(pair.payload(), pair.tid)?,
@@ -215,7 +218,7 @@ fn fill_btree(
     tx: Transaction<'_>,
     tree: &Arc<BTree>,
     fillfactor: Option<u8>,
-    keys: &mut SortedKeys,
+    keys: &mut SortedIndexEntries,
 ) -> PgResult<Result<u64, Tid>> {
     let mut builder = BulkBuilder::new(tree.clone(), fillfactor)?;
     let mut unique =
@@ -225,9 +228,9 @@ fn fill_btree(
         if unique.as_mut().is_some_and(|unique| unique.is_duplicate(pair)) {
             return Ok(Err(pair.tid));
         }
-        for (tid, payload) in pair.entries(matches!(keys.index_info.form, IndexForm::Gin(_))) {
+        for (tid, payload) in pair.tids_and_payloads(matches!(keys.index_info.form, IndexForm::Gin(_))) {
             builder.add(pair.key(), tid, payload)?;
-            if !LongKey::is_auxiliary(pair.key()) {
+            if !LongKey::is_digest_or_chunk_entry(pair.key()) {
                 report_entry_added(tx, &mut entries)?;
             }
         }
@@ -252,7 +255,7 @@ fn duplicate_key_error(
     ctx: &ExecContext<'_>,
     scope: &StatementScope<'_>,
     relation: &Relation,
-    keys: &mut SortedKeys,
+    keys: &mut SortedIndexEntries,
     tid: Tid,
 ) -> PgError {
     let mut tell = || {
@@ -290,11 +293,11 @@ fn update_build_statistics(
     })
 }
 
-fn collect_keys(
+fn collect_index_keys(
     scope: &StatementScope<'_>,
     ctx: &ExecContext<'_>,
     mut rows: RowVersionScan<'_>,
-    fill: Option<FillMode>,
+    fill: Option<IndexFillMode>,
     maker: &mut IndexKeyBuilder,
     keys: &mut ExternalSort<BuildEntry>,
 ) -> PgResult<BuildScanStats> {
@@ -329,7 +332,7 @@ fn collect_keys(
             if let Some(values) = maker.values(ctx, as_tuple(last)?)? {
                 progress.add(
                     ProgressParam::INDEX_TUPLES_TOTAL,
-                    postings.add(row.root, values, last.len(), keys)?,
+                    postings.add(row.hot_chain_root, values, last.len(), keys)?,
                 );
             }
             continue;
@@ -337,7 +340,7 @@ fn collect_keys(
         let Some(has_null) = made else { continue };
         match &maker.index.form {
             IndexForm::Brin(layout) => {
-                add_to_brin_range(layout, &mut range, row.root, &mut newest, keys)?;
+                add_to_brin_range(layout, &mut range, row.hot_chain_root, &mut newest, keys)?;
             }
             _ => {
                 progress.add(ProgressParam::INDEX_TUPLES_TOTAL, 1);
@@ -348,8 +351,8 @@ fn collect_keys(
                     payload.splice(..0, newest.drain(..));
                     newest.extend(position.to_be_bytes());
                 }
-                let pair = BuildEntry::new(&newest, &payload, row.root, (row.is_live, has_null));
-                pair.add_to_sort(keys, fill == Some(FillMode::AllEntries) && maker.index.is_ordered())?;
+                let pair = BuildEntry::new(&newest, &payload, row.hot_chain_root, (row.is_live, has_null));
+                pair.add_to_sort(keys, fill == Some(IndexFillMode::AllEntries) && maker.index.is_ordered())?;
             }
         }
     }
@@ -393,14 +396,14 @@ fn add_to_brin_range(
 
 /// Which entries an index build has to add.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum FillMode {
+pub(crate) enum IndexFillMode {
     /// The build adds all entries. The index is empty and there are no concurrent writers.
     AllEntries,
     /// The build adds the missing entries for rows that are visible to a new snapshot. Writers have been inserting
     /// entries since the index became ready.
-    MissingForNewSnapshot,
+    MissingEntriesForNewSnapshot,
     /// The build adds the missing entries for rows that are visible to any snapshot, including older ones.
-    MissingForAllSnapshots,
+    MissingEntriesForAllSnapshots,
 }
 
 struct BuildScanStats {
@@ -429,10 +432,13 @@ fn check_exclusion(
             continue;
         }
         let Some(values) = maker.values(ctx, newest)? else { continue };
-        let rival = find_conflicting_row(ctx, &index, &table.heap, &values, row.root, &mut |tuple| {
-            let found = maker.values(ctx, tuple)?;
-            found.ok_or_else(|| PgError::internal("a partial index has a row that its condition leaves out"))
-        })?;
+        let rival =
+            find_conflicting_row(ctx, &index, &table.heap, &values, row.hot_chain_root, &mut |tuple| {
+                let found = maker.values(ctx, tuple)?;
+                found.ok_or_else(|| {
+                    PgError::internal("a partial index has a row that its condition leaves out")
+                })
+            })?;
         let Some(rival) = rival else { continue };
         let mut buf = FetchBuf::default();
         table.heap.fetch_ignoring_visibility(rival.tid, &mut buf)?;
@@ -467,7 +473,7 @@ impl DuplicateDetector {
 
     /// Whether an earlier live row has the same key. Keys with NULLs count as duplicates only under NULLS NOT DISTINCT.
     pub(crate) fn is_duplicate(&mut self, pair: &BuildEntry) -> bool {
-        if !pair.is_live || pair.has_null && !self.nulls_not_distinct {
+        if !pair.is_live || pair.has_null_key && !self.nulls_not_distinct {
             return false;
         }
         let before = self.previous_key.get_or_insert_with(Vec::new);

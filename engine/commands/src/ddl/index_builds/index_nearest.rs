@@ -1,7 +1,7 @@
 //! Builds and vacuums HNSW and IVFFlat indexes.
 
 use super::build_entry::BuildEntry;
-use super::index_build::{FillMode, SortedKeys, report_entry_added};
+use super::index_build::{IndexFillMode, SortedIndexEntries, report_entry_added};
 use crate::maintenance::maintenance_workers;
 use redoubt_access::{GraphBuilder, VectorIndex};
 use redoubt_analyze::query::ColumnType;
@@ -50,8 +50,8 @@ pub(crate) fn fill_vector_index(
     tx: Transaction<'_>,
     mut index: VectorIndex,
     method: VectorIndexMethod,
-    fill: FillMode,
-    keys: &mut SortedKeys,
+    fill: IndexFillMode,
+    keys: &mut SortedIndexEntries,
 ) -> PgResult<u64> {
     let mut entries = 0_u64;
     match method {
@@ -61,7 +61,7 @@ pub(crate) fn fill_vector_index(
                 "ef_construction must be greater than or equal to 2 * m",
             ));
         }
-        VectorIndexMethod::Hnsw { m, ef_construction } if fill == FillMode::AllEntries => {
+        VectorIndexMethod::Hnsw { m, ef_construction } if fill == IndexFillMode::AllEntries => {
             let mut graph = GraphBuilder::new(&index, m, ef_construction);
             while !graph.is_full()
                 && let Some(pair) = keys.entries.next(&mut BuildEntry::try_compare)?
@@ -103,7 +103,7 @@ pub(crate) fn vacuum_hnsw_graphs(tx: Transaction<'_>, table: Oid, memory_bytes: 
     for facts in indexes {
         if let IndexForm::Vector { method, class, .. } = facts.form {
             let tree = tx.session_info.shared.engine.btree(RelNode(facts.file_number))?;
-            redoubt_buffer::blocking(|| {
+            redoubt_buffer::run_blocking(|| {
                 VectorIndex::new(tree, method, class, memory_bytes).remove_unused_nodes()
             })?;
         }

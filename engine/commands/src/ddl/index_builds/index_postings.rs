@@ -57,7 +57,7 @@ impl PostingListBuilder {
             .into_iter()
             .flatten()
         {
-            entries += pair.entries(true).count();
+            entries += pair.tids_and_payloads(true).count();
             sort.push(pair, &mut BuildEntry::try_compare)?;
         }
         self.rows.clear();

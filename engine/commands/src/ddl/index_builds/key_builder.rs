@@ -58,7 +58,7 @@ impl IndexKeyBuilder {
     /// the first row. If the result is true, the predicate is not evaluated again.
     pub(super) fn evaluate_constant_predicate(&mut self, scope: &StatementScope<'_>) -> PgResult<()> {
         if let Some(predicate) = &self.index.predicate
-            && scope.tx.rejects_leniency(Leniency::FailingConstantPredicate)
+            && scope.tx.strict_mode_rejects(Leniency::FailingConstantPredicate)
             && properties::is_immutable(predicate)
             && !visit::any_node(predicate, &mut |node, _| matches!(node, Expr::Var(_)))
             && matches!(crate::ddl::tables::rewrite::evaluate_constant(scope, predicate)?, Datum::Bool(true))
@@ -96,7 +96,7 @@ impl IndexKeyBuilder {
         deform(tuple, &self.desc, self.deformed_column_count, &mut self.row)?;
         if let Some(predicate) = &mut self.predicate {
             predicate.evaluate(ctx, &self.row)?;
-            if !matches!(predicate.output(0), Datum::Bool(true)) {
+            if !matches!(predicate.output_value(0), Datum::Bool(true)) {
                 return Ok(false);
             }
         }
@@ -146,7 +146,7 @@ fn column_values<'v>(
         None => &row[column.attno as usize - 1],
         Some(_) => {
             let at = expressions.next().expect("the range has no end");
-            evaluator.expect("an index over expressions computes them").output(at)
+            evaluator.expect("an index over expressions computes them").output_value(at)
         }
     })
 }

@@ -33,9 +33,9 @@ pub(crate) fn start_build_progress(
 
 /// Updates the progress counters for one row scanned by an index build or CLUSTER.
 pub(crate) fn report_row_scanned(progress: &Progress, row: &RowWithVersions<'_>) {
-    progress.set(ProgressParam::INDEX_BLOCKS_DONE, row.root.block + 1);
+    progress.set(ProgressParam::INDEX_BLOCKS_DONE, row.hot_chain_root.block + 1);
     if progress.get(ProgressParam::CLUSTER_PHASE) == i64::from(PHASE_SCANNING_HEAP) {
-        progress.set(ProgressParam::CLUSTER_HEAP_BLKS_SCANNED, row.root.block + 1);
+        progress.set(ProgressParam::CLUSTER_HEAP_BLKS_SCANNED, row.hot_chain_root.block + 1);
         progress.add(ProgressParam::CLUSTER_HEAP_TUPLES_SCANNED, row.versions.len());
     }
 }

@@ -1,7 +1,7 @@
 //! Recomputes the range summaries of a BRIN index without blocking writers.
 
 use super::build_entry::BuildEntry;
-use super::index_build::{FillMode, with_sorted_keys};
+use super::index_build::{IndexFillMode, with_sorted_keys};
 use redoubt_access::{Brin, RowVersionScan};
 use redoubt_buffer::RelNode;
 use redoubt_catalog::Index;
@@ -20,7 +20,7 @@ use redoubt_txn::{LockMode, LockTag, LockWait};
 /// Fails if locking, reading or evaluating the index's expressions fails.
 pub fn summarize_ranges(tx: Transaction<'_>, index: &Index, block: Option<u32>) -> PgResult<usize> {
     let Some(brin) = lock_and_open_brin(tx, index)? else { return Ok(0) };
-    let mut ranges = brin.provisional_ranges()?;
+    let mut ranges = brin.ranges_needing_summarization()?;
     ranges.retain(|blocks| block.is_none_or(|block| blocks.contains(&block)));
     tx.run_as_table_owner(index.table, || {
         let scope = StatementScope::current(tx)?;
@@ -34,7 +34,7 @@ pub fn summarize_ranges(tx: Transaction<'_>, index: &Index, block: Option<u32>) 
                 &table,
                 index.oid,
                 rows,
-                Some(FillMode::MissingForNewSnapshot),
+                Some(IndexFillMode::MissingEntriesForNewSnapshot),
                 |_, keys| {
                     let mut all = brin.layout.empty_summary();
                     while let Some(pair) = keys.entries.next(&mut BuildEntry::try_compare)? {

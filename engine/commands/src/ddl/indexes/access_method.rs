@@ -4,7 +4,7 @@ use crate::ddl::event_trigger::{RewriteReason, fire_table_rewrite_triggers};
 use crate::ddl::objects::named_object::{check_name_available, check_superuser, find_row_by_name};
 use crate::ddl::routines::handler::{self, find_function};
 use crate::ddl::tables::alter_table::load_relation;
-use crate::ddl::tables::rewrite::{RewriteVersions, rebuild_indexes, rewrite_rows};
+use crate::ddl::tables::rewrite::{VersionsToCopy, rebuild_indexes, rewrite_rows};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
 use redoubt_catalog::rows::PgAm;
@@ -66,7 +66,7 @@ pub(crate) fn set_access_method(tx: Transaction<'_>, table: Oid, name: Option<&I
     drop(scope);
     if relation.has_storage() && relation.class.relam != method {
         fire_table_rewrite_triggers(tx, &relation, RewriteReason::AccessMethod)?;
-        rewrite_rows(tx, table, [&load_relation(tx, table)?.desc; 2], RewriteVersions::All, |_| Ok(()))?;
+        rewrite_rows(tx, table, [&load_relation(tx, table)?.desc; 2], VersionsToCopy::All, |_| Ok(()))?;
         rebuild_indexes(tx, table)?;
     }
     let scope = StatementScope::current(tx)?;
@@ -85,16 +85,19 @@ pub fn check_default_table_method(tx: Transaction<'_>, name: &str) -> PgResult<(
         return Ok(());
     }
     tx.ensure_transaction()?;
-    resolve_table_method(&StatementScope::latest(tx)?, Some(&Ident { name: name.into(), pos: 0 }))
-        .map(drop)
-        .map_err(|error| {
-            if error.code() != code::UNDEFINED_OBJECT {
-                return error;
-            }
-            let message = format!("invalid value for parameter \"default_table_access_method\": \"{name}\"");
-            PgError::new(code::INVALID_PARAMETER_VALUE, message)
-                .detail(format!("Table access method \"{name}\" does not exist."))
-        })
+    resolve_table_method(
+        &StatementScope::with_latest_snapshot(tx)?,
+        Some(&Ident { name: name.into(), pos: 0 }),
+    )
+    .map(drop)
+    .map_err(|error| {
+        if error.code() != code::UNDEFINED_OBJECT {
+            return error;
+        }
+        let message = format!("invalid value for parameter \"default_table_access_method\": \"{name}\"");
+        PgError::new(code::INVALID_PARAMETER_VALUE, message)
+            .detail(format!("Table access method \"{name}\" does not exist."))
+    })
 }
 
 /// Returns the access method for a new or altered relation of the given kind, or 0 if it has none.
@@ -108,11 +111,11 @@ pub(crate) fn method_for_relkind(
     match specified.map(Ident::as_str) {
         None if inherited != 0 && kind != 'f' => Ok(inherited),
         _ if matches!(kind, 'r' | 'm') => resolve_table_method(scope, specified),
-        Some(_) if kind == 'p' && Behavior::ExtendedPartitioning.is_on() => {
+        Some(_) if kind == 'p' && Behavior::ExtendedPartitioning.is_enabled() => {
             resolve_table_method(scope, specified)
         }
         None => Ok(0),
-        Some("heap") if !scope.tx.rejects_leniency(Leniency::PartitionedAccessMethod) => Ok(0),
+        Some("heap") if !scope.tx.strict_mode_rejects(Leniency::PartitionedAccessMethod) => Ok(0),
         Some(_) => Err(PgError::new(
             code::FEATURE_NOT_SUPPORTED,
             "specifying a table access method is not supported on a partitioned table",

@@ -43,7 +43,7 @@ pub fn create_index_concurrently(steps: &mut dyn TransactionSteps, create: &Crea
     let Some(index) = create_index_in_transaction(steps.tx(), create)? else { return Ok(()) };
     let _shown = start_build_progress(steps.tx(), IndexBuildCommand::CreateConcurrently, table.oid, index);
     let held = SessionTableLock::acquire(steps.tx(), &table)?;
-    held.run(steps, index, ConcurrentOperation::Create)
+    held.run_concurrent_operation(steps, index, ConcurrentOperation::Create)
 }
 
 /// Implements DROP INDEX CONCURRENTLY.
@@ -59,7 +59,8 @@ pub fn drop_index_concurrently(steps: &mut dyn TransactionSteps, statement: &Dro
     }
     steps.tx().ensure_transaction()?;
     let scope = StatementScope::current(steps.tx())?;
-    let found = match redoubt_error::propagate_transient(find_object(&scope, statement.object, target))? {
+    let found = match redoubt_error::propagate_transient_error(find_object(&scope, statement.object, target))?
+    {
         Ok(address) => scope.catalog().index_by_oid(address.object)?,
         Err(_) => None,
     };
@@ -84,7 +85,7 @@ pub fn drop_index_concurrently(steps: &mut dyn TransactionSteps, statement: &Dro
         return drop_objects(steps.tx(), &DropStatement { concurrently: false, ..statement.clone() });
     }
     check_no_dependents(steps.tx(), address)?;
-    held.run(steps, index.oid, ConcurrentOperation::Drop)
+    held.run_concurrent_operation(steps, index.oid, ConcurrentOperation::Drop)
 }
 
 /// Implements the CONCURRENTLY forms of REINDEX.
@@ -237,7 +238,7 @@ fn replace_index(steps: &mut dyn TransactionSteps, index: Oid) -> PgResult<()> {
     let _shown = start_build_progress(steps.tx(), IndexBuildCommand::ReindexConcurrently, table.oid, new);
     // A deferrable uniqueness check must be deferrable in both indexes.
     update_index_row(steps.tx(), new, |row| row.indimmediate = old.row.indimmediate)?;
-    held.run(steps, new, ConcurrentOperation::Replace(&old))
+    held.run_concurrent_operation(steps, new, ConcurrentOperation::Replace(&old))
 }
 
 /// Fails if another object depends on the index. Called before the index is changed.

@@ -78,12 +78,12 @@ fn define_index(
         return Ok(None);
     }
     let new = NewIndex {
-        unique: create.unique,
+        is_unique: create.unique,
         nulls_not_distinct: create.nulls_not_distinct,
         method: method.oid,
         options: index_options(method.oid, None, &create.options)?,
-        valid: !create.concurrently,
-        ready: !create.concurrently,
+        is_valid: !create.concurrently,
+        is_ready: !create.concurrently,
         ..btree_index_definition(name, table.oid, columns)
     };
     if create.unique {

@@ -16,7 +16,7 @@ use redoubt_functions::collation;
 use redoubt_functions::{Oid, types};
 use redoubt_sql::tree::{self as ast, CreateIndex, IndexElement, ObjectName, SortDirection};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{expression_to_stored, table_shape, with_analyze_context};
+use redoubt_statement::stored_text::{expression_table_info, expression_to_stored, with_analyze_context};
 use redoubt_version::Leniency;
 use std::sync::Arc;
 
@@ -38,7 +38,7 @@ pub(crate) struct IndexColumns {
 
 /// The source of a key column: either a table column, or an expression, which has attribute number 0 and is stored as
 /// canonical text.
-struct KeySource {
+struct KeyColumnSource {
     name: Arc<str>,
     attnum: i16,
     expression: Option<Arc<str>>,
@@ -55,7 +55,7 @@ impl IndexColumns {
     ) -> PgResult<IndexColumns> {
         let mut index = IndexColumns { key_column_count: create.columns.len(), ..IndexColumns::default() };
         if let Some(condition) = &create.where_clause {
-            let shape = table_shape(table);
+            let shape = expression_table_info(table);
             let expr =
                 with_analyze_context(scope, |context| analyze_index_predicate(condition, &shape, context))?;
             scope.check_expression_type_usage(condition, &expr)?;
@@ -110,7 +110,7 @@ impl IndexColumns {
         method: &IndexMethod,
         element: &IndexElement,
     ) -> PgResult<()> {
-        let KeySource { name, attnum, expression, ty } = self.key_source(scope, table, element)?;
+        let KeyColumnSource { name, attnum, expression, ty } = self.key_source(scope, table, element)?;
         let collation = key_collation(scope, element, ty)?;
         let class = match resolve_opclass(scope, method.oid, element.opclass.as_ref(), ty.type_oid) {
             Ok(class) => class,
@@ -158,13 +158,13 @@ impl IndexColumns {
         scope: &StatementScope<'_>,
         table: &Relation,
         element: &IndexElement,
-    ) -> PgResult<KeySource> {
+    ) -> PgResult<KeyColumnSource> {
         if let Some(name) = plain_column_name(&element.expr) {
             let attnum = column_number(table, name)?;
             let ty = redoubt_plan::metadata::column_type(&table.desc, attnum);
-            return Ok(KeySource { name: name.into(), attnum, expression: None, ty });
+            return Ok(KeyColumnSource { name: name.into(), attnum, expression: None, ty });
         }
-        let shape = table_shape(table);
+        let shape = expression_table_info(table);
         let expr =
             with_analyze_context(scope, |context| analyze_index_expression(&element.expr, &shape, context))?;
         let (ty, mut expr) = (expr.ty(), expr);
@@ -176,13 +176,13 @@ impl IndexColumns {
             && var.attno > 0
         {
             let name = table.desc.attrs[var.attno as usize - 1].name.clone();
-            return Ok(KeySource { name, attnum: var.attno, expression: None, ty });
+            return Ok(KeyColumnSource { name, attnum: var.attno, expression: None, ty });
         }
         scope.check_expression_type_usage(&element.expr, &expr)?;
         warn_if_cast_can_vary(scope, &element.expr, &expr)?;
         self.references.merge_from(expr_references(&expr));
         let name = index_column_name(&element.expr, &expr).unwrap_or_else(|| "expr".into());
-        if scope.tx.rejects_leniency(Leniency::PseudoTypeIndexKeys)
+        if scope.tx.strict_mode_rejects(Leniency::PseudoTypeIndexKeys)
             && !matches!(element.expr, ast::Expr::Stored(_))
             && scope.catalog().require_type_info(ty.type_oid)?.typtype == 'p'
         {
@@ -191,7 +191,7 @@ impl IndexColumns {
             return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
         }
         let expression = Some(expression_to_stored(scope, &expr)?);
-        Ok(KeySource { name, attnum: 0, expression, ty })
+        Ok(KeyColumnSource { name, attnum: 0, expression, ty })
     }
 
     fn add_included_column(&mut self, table: &Relation, element: &IndexElement) -> PgResult<()> {
@@ -335,7 +335,7 @@ pub(crate) fn key_collation(
         }
         return with_analyze_context(scope, |context| resolve_collation(name, context));
     }
-    if collatable && matches!(ty.collation, 0 | collation::INDETERMINATE_OID) {
+    if collatable && matches!(ty.collation, 0 | collation::INDETERMINATE_COLLATION_OID) {
         let message = "could not determine which collation to use for index expression";
         return Err(PgError::new(code::INDETERMINATE_COLLATION, message)
             .hint("Use the COLLATE clause to set the collation explicitly."));

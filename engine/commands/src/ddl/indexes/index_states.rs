@@ -4,7 +4,7 @@
 //! time, so each state change is committed and followed by a wait for the transactions that may still use the previous
 //! state. The crate's README compares these steps with PostgreSQL's.
 
-use crate::ddl::index_builds::index_build::{FillMode, fill_index};
+use crate::ddl::index_builds::index_build::{IndexFillMode, fill_index};
 use crate::ddl::index_builds::progress::{
     PHASE_WAITING_FOR_WRITERS, PHASE_WAITING_TO_DROP, PHASE_WAITING_TO_MARK_DEAD,
 };
@@ -47,15 +47,15 @@ enum IndexState {
 
 #[derive(Clone, Copy)]
 enum ConcurrentStep<'a> {
-    RaiseState(IndexState),
+    AdvanceIndexState(IndexState),
     /// Moves the index back to this state, unless a failed command has already left it in an earlier one.
-    LowerState(IndexState),
+    RevertToState(IndexState),
     /// Commits, then waits for the transactions that are writing to the table.
     WaitForWriters,
     /// Commits, then waits for all transactions that use the table, including those on reader instances. The value is
     /// the phase shown in `pg_stat_progress_create_index`.
     WaitForAllTransactions(u32),
-    FillIndex(FillMode),
+    FillIndex(IndexFillMode),
     SwapStorage(&'a Index),
     RemoveIndex,
 }
@@ -65,29 +65,29 @@ impl<'a> ConcurrentOperation<'a> {
         let build = |fill| {
             [
                 ConcurrentStep::WaitForWriters,
-                ConcurrentStep::RaiseState(IndexState::Ready),
+                ConcurrentStep::AdvanceIndexState(IndexState::Ready),
                 ConcurrentStep::WaitForWriters,
                 ConcurrentStep::FillIndex(fill),
-                ConcurrentStep::RaiseState(IndexState::Valid),
+                ConcurrentStep::AdvanceIndexState(IndexState::Valid),
             ]
         };
         let retire = [
-            ConcurrentStep::LowerState(IndexState::Ready),
+            ConcurrentStep::RevertToState(IndexState::Ready),
             ConcurrentStep::WaitForAllTransactions(PHASE_WAITING_TO_MARK_DEAD),
-            ConcurrentStep::LowerState(IndexState::Dead),
+            ConcurrentStep::RevertToState(IndexState::Dead),
             ConcurrentStep::WaitForAllTransactions(PHASE_WAITING_TO_DROP),
             ConcurrentStep::RemoveIndex,
         ];
         match self {
-            ConcurrentOperation::Create => build(FillMode::MissingForNewSnapshot).into(),
+            ConcurrentOperation::Create => build(IndexFillMode::MissingEntriesForNewSnapshot).into(),
             ConcurrentOperation::Replace(old) => {
                 // Older snapshots that used the old storage must be able to use the new one, so index their rows too,
                 // unless the expressions might fail on dead rows that the old index never had.
                 let computes = old.predicate.is_some() || old.columns.iter().any(|column| column.attnum == 0);
                 let fill = if old.row.indisvalid && !(computes && old.row.indcheckxmin) {
-                    FillMode::MissingForAllSnapshots
+                    IndexFillMode::MissingEntriesForAllSnapshots
                 } else {
-                    FillMode::MissingForNewSnapshot
+                    IndexFillMode::MissingEntriesForNewSnapshot
                 };
                 [&build(fill)[..], &[ConcurrentStep::SwapStorage(old)], &retire].concat()
             }
@@ -136,7 +136,7 @@ impl SessionTableLock {
 
     /// Runs all steps of a CONCURRENTLY operation on one of the table's indexes, and leaves the last transaction open.
     /// As in PostgreSQL, a failure leaves an invalid index behind.
-    pub(crate) fn run(
+    pub(crate) fn run_concurrent_operation(
         &self,
         steps: &mut dyn TransactionSteps,
         index: Oid,
@@ -152,10 +152,10 @@ impl SessionTableLock {
         step: ConcurrentStep<'_>,
     ) -> PgResult<()> {
         match step {
-            ConcurrentStep::RaiseState(state) => {
+            ConcurrentStep::AdvanceIndexState(state) => {
                 update_index_row(steps.tx(), index, |row| state.write_flags(row))
             }
-            ConcurrentStep::LowerState(state) => update_index_row(steps.tx(), index, |row| {
+            ConcurrentStep::RevertToState(state) => update_index_row(steps.tx(), index, |row| {
                 state.min(IndexState::from_row(row)).write_flags(row)
             }),
             ConcurrentStep::WaitForWriters => {
@@ -177,16 +177,16 @@ impl SessionTableLock {
         wait_for_lockers(steps.tx(), self.table_oid, mode)
     }
 
-    fn add_entries(&self, steps: &mut dyn TransactionSteps, index: Oid, fill: FillMode) -> PgResult<()> {
+    fn add_entries(&self, steps: &mut dyn TransactionSteps, index: Oid, fill: IndexFillMode) -> PgResult<()> {
         let Err(error) = fill_index(steps.tx(), self.table_oid, index, fill) else {
             return update_index_row(steps.tx(), index, |row| {
-                row.indcheckxmin |= fill == FillMode::MissingForNewSnapshot
+                row.indcheckxmin |= fill == IndexFillMode::MissingEntriesForNewSnapshot
             });
         };
         // The build failed. Lower the state so that writers no longer maintain the index or fail because of it.
         steps.abort();
         steps.tx().ensure_transaction()?;
-        self.run_step(steps, index, ConcurrentStep::LowerState(IndexState::Live))?;
+        self.run_step(steps, index, ConcurrentStep::RevertToState(IndexState::Live))?;
         steps.commit()?;
         Err(error)
     }

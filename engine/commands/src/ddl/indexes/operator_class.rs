@@ -70,7 +70,7 @@ pub(crate) fn check_usable_for_keys(
     if is_built_in(class.oid) || class.opcmethod != BTREE || is_natively_implemented(scope, class)? {
         return Ok(());
     }
-    let order = scope.catalog().derived_order(class.opcfamily, class.opcintype)?;
+    let order = scope.catalog().derive_sort_order(class.opcfamily, class.opcintype)?;
     if order.is_some_and(|order| may_be_reversed || !order.is_reversed) {
         return Ok(());
     }

@@ -1,6 +1,6 @@
 //! REINDEX: rebuilds indexes from their tables. The new storage replaces the old when the transaction commits.
 
-use crate::ddl::index_builds::index_build::{FillMode, fill_index};
+use crate::ddl::index_builds::index_build::{IndexFillMode, fill_index};
 use crate::ddl::index_builds::progress::{IndexBuildCommand, start_build_progress};
 use crate::ddl::objects::lookup::{check_may_maintain, lock_existing_relation};
 use crate::ddl::roles::owner::check_object_owner;
@@ -242,7 +242,7 @@ impl ReindexOptions {
         } else {
             // A system index's storage is located by a fixed number before any catalog can be read, so it cannot be
             // replaced. Only add the missing entries.
-            fill_index(tx, table, index, FillMode::MissingForNewSnapshot)?;
+            fill_index(tx, table, index, IndexFillMode::MissingEntriesForNewSnapshot)?;
         }
         let scope = StatementScope::current(tx)?;
         Ddl::new(scope.store(), &scope.search_path).change_index(index, |row| {

@@ -214,7 +214,7 @@ pub(crate) fn resolve_object_by_name(
     name: &ObjectName,
 ) -> PgResult<ObjectAddress> {
     let schema = scope.resolve_schema_qualifier(name)?;
-    let path = match scope.tx.rejects_leniency(Leniency::UnqualifiedTemporaryObjects) {
+    let path = match scope.tx.strict_mode_rejects(Leniency::UnqualifiedTemporaryObjects) {
         true => scope.catalog().path_without_temp_schema(&scope.search_path),
         false => scope.search_path.clone(),
     };
@@ -236,7 +236,7 @@ pub(crate) fn check_may_comment(scope: &StatementScope<'_>, object: ObjectAddres
         return Ok(());
     }
     match object.class {
-        class::ROLE if Behavior::MembershipsByGrantor.is_on() => {
+        class::ROLE if Behavior::MembershipsByGrantor.is_enabled() => {
             let role = scope.tx.role_row(scope, object.object)?;
             let needed = if role.rolsuper {
                 "SUPERUSER attribute".into()

@@ -126,7 +126,7 @@ fn find_function_object(
     let arguments = target.args.as_ref().map(|_| argument_types(scope, target)).transpose()?;
     // A procedure's argument list may also include the types of its output parameters.
     let is_unmarked = target.args.iter().flatten().all(|arg| arg.mode == ParameterMode::Default);
-    let rows = catalog.procs_for_path(target.name.last_part().as_str(), &schemas)?;
+    let rows = catalog.procs_by_name_with_overrides(target.name.last_part().as_str(), &schemas)?;
     let mut found = Vec::new();
     for schema in schemas {
         let fits = |row: &&Arc<redoubt_catalog::rows::PgProc>| {

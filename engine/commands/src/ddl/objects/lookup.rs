@@ -64,7 +64,7 @@ pub(crate) fn check_owner(scope: &StatementScope<'_>, relation: &Relation) -> Pg
 /// Checks that the current role owns a child table that ALTER TABLE reaches through its parent. The check is skipped if
 /// `Leniency::AlterOthersChildren` permits altering children that other roles own.
 pub(crate) fn check_child_owner(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
-    if !tx.rejects_leniency(Leniency::AlterOthersChildren) {
+    if !tx.strict_mode_rejects(Leniency::AlterOthersChildren) {
         return Ok(());
     }
     check_object_owner(&StatementScope::current(tx)?, ObjectAddress::relation(table), false)
@@ -85,7 +85,7 @@ pub(crate) fn check_may_maintain(scope: &StatementScope<'_>, relation: &Relation
     if scope.catalog().may_maintain(scope.session_info().user_oid(), &scope.relation(table)?.class)? {
         return Ok(());
     }
-    if Behavior::MaintainPrivilege.is_on() {
+    if Behavior::MaintainPrivilege.is_enabled() {
         let kind = redoubt_statement::object_names::relkind_name(relation.kind);
         return Err(crate::ddl::roles::role::permission_denied_error(format!(
             "permission denied for {kind} {}",

@@ -1,6 +1,6 @@
 //! ALTER ... SET SCHEMA and ALTER ... OWNER TO (PostgreSQL's `AlterTableNamespace` and `ATExecChangeOwner`).
 
-use super::rename::relation_to_alter;
+use super::rename::lock_relation_for_alter;
 use crate::ddl::databases::schema::check_may_create_in_database;
 use crate::ddl::roles::owner::check_object_owner;
 use crate::ddl::roles::role::role_oid;
@@ -44,7 +44,7 @@ pub fn set_schema(
     {
         return Err(PgError::unsupported(format!("ALTER {} SET SCHEMA", object.tag_name())));
     }
-    let found = relation_to_alter(tx, &target.name, object, LockMode::AccessExclusive, if_exists)?;
+    let found = lock_relation_for_alter(tx, &target.name, object, LockMode::AccessExclusive, if_exists)?;
     let Some(relation) = found else { return Ok(()) };
     let scope = StatementScope::current(tx)?;
     if matches!(relation.kind, 'i' | 'I') {
@@ -166,7 +166,7 @@ pub(crate) fn set_relation_owner(
     owner: Oid,
 ) -> PgResult<()> {
     let ddl = Ddl::new(scope.store(), &scope.search_path);
-    scope.lock_listed_relations(LockMode::AccessExclusive, || Ok(relation.indexes.to_vec()))?;
+    scope.lock_relations_until_list_stable(LockMode::AccessExclusive, || Ok(relation.indexes.to_vec()))?;
     ddl.change_relation_owner(relation.oid, owner)?;
     for sequence in lock_owned_sequences(scope, &ddl, relation)? {
         ddl.change_relation_owner(sequence, owner)?;
@@ -181,7 +181,7 @@ pub(crate) fn check_can_set_role(scope: &StatementScope<'_>, role: Oid) -> PgRes
     let name = scope.tx.role_name(scope, role)?;
     let message = format!(
         "must be {} \"{name}\"",
-        Behavior::MembershipsByGrantor.choose("able to SET ROLE", "member of role")
+        Behavior::MembershipsByGrantor.select_if_enabled("able to SET ROLE", "member of role")
     );
     Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
 }
@@ -211,7 +211,7 @@ pub(crate) fn lock_owned_sequences(
     ddl: &Ddl<'_>,
     table: &Relation,
 ) -> PgResult<Vec<Oid>> {
-    scope.lock_listed_relations(LockMode::AccessExclusive, || owned_sequences(scope, ddl, table))
+    scope.lock_relations_until_list_stable(LockMode::AccessExclusive, || owned_sequences(scope, ddl, table))
 }
 
 fn owned_sequences(scope: &StatementScope<'_>, ddl: &Ddl<'_>, table: &Relation) -> PgResult<Vec<Oid>> {

@@ -55,7 +55,7 @@ pub fn execute_object_statement(tx: Transaction<'_>, statement: &ObjectStatement
         S::CreateAccessMethod { name, for_tables, handler } => {
             crate::ddl::indexes::access_method::create_access_method(tx, name, *for_tables, handler)
         }
-        S::CreateConversion { name, default, encodings, function } => {
+        S::CreateConversion { name, default, source_and_target_encodings: encodings, function } => {
             crate::ddl::routines::handler::create_conversion(tx, name, *default, encodings, function)
         }
         S::CreateLanguage { name, or_replace, trusted, functions } => {
@@ -149,7 +149,7 @@ pub(crate) fn check_name_available(
         return Ok(true);
     };
     if may_skip {
-        crate::ddl::extension::check_may_skip_existing(scope, class, found)?;
+        crate::ddl::extension::check_if_not_exists_may_skip(scope, class, found)?;
     }
     let error = PgError::new(code::DUPLICATE_OBJECT, format!("{word} \"{}\" already exists", name.name));
     skip_with_notice(scope.tx, may_skip, Err(error)).map(|()| false)
@@ -225,7 +225,12 @@ pub(crate) fn object_owner_info(
 }
 
 /// Checks that a role has USAGE on a foreign data wrapper or server, or CREATE on a tablespace.
-pub(crate) fn check_may_use(scope: &StatementScope<'_>, role: Oid, class: Oid, oid: Oid) -> PgResult<()> {
+pub(crate) fn check_usage_or_create_privilege(
+    scope: &StatementScope<'_>,
+    role: Oid,
+    class: Oid,
+    oid: Oid,
+) -> PgResult<()> {
     let (catalog, address) = (scope.catalog(), ObjectAddress::new(class, oid));
     let (Some((owner, _, words)), Some(kind)) = (object_owner_info(scope, address)?, acl_kind(class)) else {
         return Err(PgError::internal(format!("cache lookup failed for object {oid}")));
@@ -277,7 +282,7 @@ pub(crate) fn transfer_ownership(
 ) -> PgResult<()> {
     let catalog = scope.catalog();
     let reserved = match address.class {
-        class::SUBSCRIPTION if redoubt_version::Behavior::UnprivilegedSubscriptions.is_on() => {
+        class::SUBSCRIPTION if redoubt_version::Behavior::UnprivilegedSubscriptions.is_enabled() => {
             crate::ddl::subscription::check_may_redefine(scope, address.object).map(|()| None)?
         }
         class::SUBSCRIPTION => Some("a subscription"),
@@ -286,7 +291,8 @@ pub(crate) fn transfer_ownership(
         _ if scope.session_info().is_superuser() => None,
         class::FOREIGN_SERVER => {
             let wrapper = catalog.row_by_oid::<PgForeignServer>(address.object)?.srvfdw;
-            check_may_use(scope, owner, class::FOREIGN_DATA_WRAPPER, wrapper).map(|()| None)?
+            check_usage_or_create_privilege(scope, owner, class::FOREIGN_DATA_WRAPPER, wrapper)
+                .map(|()| None)?
         }
         class::PUBLICATION => {
             let database =
@@ -316,8 +322,11 @@ pub(crate) fn transfer_ownership(
         && (address.class == class::FOREIGN_DATA_WRAPPER || !catalog.is_rds_administrator(owner)?)
     {
         let identity = catalog.identify_object(address)?.unwrap_or_default();
-        let message =
-            format!("permission denied to change owner of {} \"{}\"", identity.kind, identity.names.concat());
+        let message = format!(
+            "permission denied to change owner of {} \"{}\"",
+            identity.kind,
+            identity.object_names.concat()
+        );
         return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message)
             .hint(format!("The owner of {what} must be a superuser.")));
     }

@@ -21,7 +21,7 @@ use redoubt_version::Behavior;
 /// of these names are the same as in the command tags.
 fn parse_object_type(kind: &str) -> PgResult<ObjectType> {
     use ObjectType::*;
-    const TYPES_NAMED_BY_TAG: &[ObjectType] = &[
+    const TYPES_NAMED_AS_IN_COMMAND_TAGS: &[ObjectType] = &[
         AccessMethod,
         Aggregate,
         Cast,
@@ -69,7 +69,8 @@ fn parse_object_type(kind: &str) -> PgResult<ObjectType> {
             return Err(invalid_parameter_error(format!("unsupported object type \"{kind}\"")));
         }
         _ => {
-            let found = TYPES_NAMED_BY_TAG.iter().find(|object| object.tag_name().to_lowercase() == kind);
+            let found =
+                TYPES_NAMED_AS_IN_COMMAND_TAGS.iter().find(|object| object.tag_name().to_lowercase() == kind);
             *found.ok_or_else(|| invalid_parameter_error(format!("unrecognized object type \"{kind}\"")))?
         }
     })
@@ -127,7 +128,7 @@ fn resolve_default_acl(scope: &StatementScope<'_>, names: &[&str], args: &[&str]
     let catalog = scope.catalog();
     let ([objects], user) = (expect_length(args, "argument")?, expect_min_length(names, 1)?[0]);
     let letter = objects.chars().next().unwrap_or(' ');
-    if !Behavior::LargeObjectDefaultPrivileges.choose("rSfTnL", "rSfTn").contains(letter) {
+    if !Behavior::LargeObjectDefaultPrivileges.select_if_enabled("rSfTnL", "rSfTn").contains(letter) {
         return Err(invalid_parameter_error(format!("unrecognized default ACL object type \"{letter}\"")));
     }
     let key = (

@@ -67,7 +67,7 @@ fn rename_relation(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
     let is_index =
         rename.object == ObjectType::Index && seen.is_none_or(|seen| matches!(seen.kind, 'i' | 'I'));
     let mode = if is_index { LockMode::ShareUpdateExclusive } else { LockMode::AccessExclusive };
-    let Some(relation) = relation_to_alter(tx, name, rename.object, mode, rename.if_exists)? else {
+    let Some(relation) = lock_relation_for_alter(tx, name, rename.object, mode, rename.if_exists)? else {
         return Ok(());
     };
     let scope = StatementScope::current(tx)?;
@@ -91,7 +91,8 @@ fn rename_toast(tx: Transaction<'_>, name: &ObjectName, new_name: &str) -> PgRes
 fn rename_column(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
     let old = rename.subname.as_ref().expect("a column has a name");
     let mode = LockMode::AccessExclusive;
-    let found = relation_to_alter(tx, &rename.target.name, rename.relation_kind, mode, rename.if_exists)?;
+    let found =
+        lock_relation_for_alter(tx, &rename.target.name, rename.relation_kind, mode, rename.if_exists)?;
     let Some(relation) = found else { return Ok(()) };
     if !matches!(relation.kind, 'r' | 'v' | 'm' | 'c' | 'i' | 'I' | 'f' | 'p') {
         let message = format!("cannot rename columns of relation \"{}\"", relation.name);
@@ -116,7 +117,8 @@ fn rename_column(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
 fn rename_constraint(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
     let old = rename.subname.as_ref().expect("a constraint has a name");
     let name = &rename.target.name;
-    let found = relation_to_alter(tx, name, ObjectType::Table, LockMode::AccessExclusive, rename.if_exists)?;
+    let found =
+        lock_relation_for_alter(tx, name, ObjectType::Table, LockMode::AccessExclusive, rename.if_exists)?;
     let Some(relation) = found else { return Ok(()) };
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.search_path);
@@ -149,7 +151,7 @@ fn rename_schema(tx: Transaction<'_>, name: &str, new_name: &str) -> PgResult<()
 ///
 /// # Errors
 /// `42P01` if it does not exist, `42809` for the wrong kind, `42501` if the role does not own it.
-pub(crate) fn relation_to_alter(
+pub(crate) fn lock_relation_for_alter(
     tx: Transaction<'_>,
     name: &ObjectName,
     object: ObjectType,

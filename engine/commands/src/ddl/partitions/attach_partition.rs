@@ -39,7 +39,7 @@ pub(crate) fn attach_partition(
     lock_inheritance_tree(tx, table.oid, false)?;
     // Queries on the parent are not blocked. Lock its default partition to wait for those that rely on that partition's
     // current bound.
-    if let Some(row) = parent.partitioned.as_ref().filter(|row| row.partdefid != 0) {
+    if let Some(row) = parent.partition_key_row.as_ref().filter(|row| row.partdefid != 0) {
         tx.lock_relation(&scope, row.partdefid, LockMode::AccessExclusive)?;
     }
     let scope = StatementScope::current(tx)?;
@@ -148,7 +148,7 @@ fn mark_as_inherited(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
 /// Implements DETACH PARTITION, which makes a partition a standalone table.
 pub(crate) fn detach_partition(tx: Transaction<'_>, parent: &Relation, name: &ObjectName) -> PgResult<()> {
     // Lock the default partition, because its bound widens.
-    if let Some(row) = parent.partitioned.as_ref().filter(|row| row.partdefid != 0) {
+    if let Some(row) = parent.partition_key_row.as_ref().filter(|row| row.partdefid != 0) {
         tx.lock_relation(&StatementScope::current(tx)?, row.partdefid, LockMode::AccessExclusive)?;
     }
     let table = lock_existing_relation(tx, name, LockMode::AccessExclusive)?;
@@ -177,7 +177,7 @@ pub(crate) fn detach_locked_partition(
     detach_referencing_keys(tx, table)?;
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.search_path);
-    let is_default = parent.partitioned.as_ref().is_some_and(|row| row.partdefid == table.oid);
+    let is_default = parent.partition_key_row.as_ref().is_some_and(|row| row.partdefid == table.oid);
     if is_default {
         set_default_partition(&ddl, parent.oid, 0)?;
     }

@@ -9,7 +9,7 @@ use crate::ddl::constraints::check_constraint::{CheckSpec, add_check_constraints
 use crate::ddl::constraints::inherited_constraints::propagate_check_constraint;
 use crate::ddl::indexes::index_states::wait_for_lockers;
 use crate::ddl::objects::lookup::lock_existing_relation;
-use crate::ddl::objects::rename::relation_to_alter;
+use crate::ddl::objects::rename::lock_relation_for_alter;
 use crate::ddl::tables::row_check::{constraints_imply, schema_name};
 use crate::steps::TransactionSteps;
 use redoubt_analyze::query::Expr;
@@ -21,7 +21,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_plan::CatalogReader;
 use redoubt_sql::tree::{AlterTable, AlterTableCommand, ObjectName};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{canonical_env, table_shape};
+use redoubt_statement::stored_text::{canonical_output_env, expression_table_info};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, LockTag};
 
@@ -39,7 +39,8 @@ pub fn detach_concurrently(steps: &mut dyn TransactionSteps, alter: &AlterTable)
     let (tx, mode) = (steps.tx(), LockMode::ShareUpdateExclusive);
     tx.check_outside_block(STATEMENT_NAME)?;
     tx.ensure_transaction()?;
-    let Some(parent) = relation_to_alter(tx, &alter.relation.name, alter.object, mode, alter.if_exists)?
+    let Some(parent) =
+        lock_relation_for_alter(tx, &alter.relation.name, alter.object, mode, alter.if_exists)?
     else {
         return Ok(true);
     };
@@ -141,7 +142,7 @@ fn mark_detach_pending(tx: Transaction<'_>, parent: &Relation, table: &Relation)
 /// partition. None is added for a hash bound, since its condition would refer to the parent table.
 fn keep_bound_as_check(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let env = canonical_env(&scope);
+    let env = canonical_output_env(&scope);
     let facts =
         CatalogReader { view: scope.catalog(), env: &env, search_path: &scope.search_path, host: &scope };
     let mut parts = Vec::new();
@@ -161,8 +162,11 @@ fn keep_bound_as_check(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
         search_path: &scope.search_path,
         pretty: false,
     };
-    let expr =
-        redoubt_sql::parse_expression(&deparse_expr(&Expr::And(parts), Some(&table_shape(table)), context)?)?;
+    let expr = redoubt_sql::parse_expression(&deparse_expr(
+        &Expr::And(parts),
+        Some(&expression_table_info(table)),
+        context,
+    )?)?;
     let spec = CheckSpec {
         name: None,
         expr,

@@ -104,11 +104,11 @@ pub(crate) fn columns_of_partition(
             let message = "identity columns are not supported on partitions";
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }
-        if new.generated != '\0' && scope.tx.rejects_leniency(Leniency::ChildGenerationExpression) {
+        if new.generated != '\0' && scope.tx.strict_mode_rejects(Leniency::ChildGenerationExpression) {
             let message = "generated columns are not supported on partitions";
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }
-        if redoubt_version::Behavior::VirtualColumns.is_on() {
+        if redoubt_version::Behavior::VirtualColumns.is_enabled() {
             crate::ddl::columns::generated::check_child_column_generation(
                 &columns[at],
                 &new,

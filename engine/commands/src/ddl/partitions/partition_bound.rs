@@ -57,7 +57,7 @@ pub(crate) fn resolve_bound(
                     (Datum::Null, Datum::Null) => true,
                     (Datum::Null, _) | (_, Datum::Null) => false,
                     // A user-defined comparison function may distinguish values that the built-in equality does not.
-                    _ if key.columns[0].user_order.is_some() => false,
+                    _ if key.columns[0].user_defined_order.is_some() => false,
                     _ => redoubt_functions::compare::eq(key.columns[0].type_oid, other, &value),
                 };
                 if !list.iter().any(known) {

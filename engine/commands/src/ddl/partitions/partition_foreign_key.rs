@@ -39,7 +39,7 @@ pub(crate) fn inherit_foreign_keys(
         );
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
-    if tx.rejects_leniency(Leniency::AttachReferencedPartitions) {
+    if tx.strict_mode_rejects(Leniency::AttachReferencedPartitions) {
         let tree = StatementScope::current(tx)?.catalog().all_inheritors(partition)?;
         if let Some(key) = parent.foreign_keys().find(|key| tree.iter().any(|(oid, _)| *oid == key.confrelid))
         {
@@ -100,7 +100,7 @@ fn inherit_foreign_key(
         );
         return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
     }
-    if let Some(own) = similar().find(|own| is_attachable(own, key)) {
+    if let Some(own) = similar().find(|own| is_foreign_key_attachable(own, key)) {
         ddl.drop_foreign_key_triggers(own.oid, PgTrigger::is_foreign_key_action)?;
         for part in table.constraints.iter().filter(|part| part.conparentid == own.oid) {
             drop_child_constraint(&ddl, part.oid)?;
@@ -138,7 +138,7 @@ pub(crate) fn detach_foreign_keys(tx: Transaction<'_>, table: &Relation) -> PgRe
         ddl.change_constraint(key.oid, |row| {
             (row.conparentid, row.conislocal, row.coninhcount) = (0, true, 0);
         })?;
-        ddl.set_parent_triggers(key.oid, 0)?;
+        ddl.link_triggers_to_parent(key.oid, 0)?;
         ddl.create_action_triggers(key.oid)?;
         add_referenced_partitions(tx, key.oid)?;
     }
@@ -171,7 +171,7 @@ pub(crate) fn clone_foreign_key(
 ) -> PgResult<NewConstraint> {
     let is_taken = ddl.find_constraint(table.oid, 0, name)?.is_some();
     let mut name = name.to_string();
-    if is_taken && Behavior::ExtendedPartitioning.is_on() {
+    if is_taken && Behavior::ExtendedPartitioning.is_enabled() {
         name = ddl.catalog_view().choose_constraint_name(&name, None, "", table.namespace, &[])?;
     } else if is_taken {
         let names: Vec<&str> =
@@ -221,9 +221,9 @@ fn has_same_columns(own: &PgConstraint, key: &PgConstraint, columns: &[i16]) -> 
 
 /// Whether a partition's foreign key `own` can become a child of the parent table's foreign key `key`. The two must
 /// already be known to have the same columns.
-fn is_attachable(own: &PgConstraint, key: &PgConstraint) -> bool {
+fn is_foreign_key_attachable(own: &PgConstraint, key: &PgConstraint) -> bool {
     own.conparentid == 0
-        && (own.convalidated || Behavior::ExtendedPartitioning.is_on())
+        && (own.convalidated || Behavior::ExtendedPartitioning.is_enabled())
         && (own.confupdtype, own.confdeltype, own.confmatchtype)
             == (key.confupdtype, key.confdeltype, key.confmatchtype)
         && (own.condeferrable, own.condeferred) == (key.condeferrable, key.condeferred)
@@ -241,5 +241,5 @@ fn set_parent_constraint(ddl: &Ddl<'_>, table: Oid, own: Oid, parent: Oid) -> Pg
         DependencyKind::PartitionPrimary,
     )?;
     ddl.record_dependency(address, ObjectAddress::relation(table), DependencyKind::PartitionSecondary)?;
-    ddl.set_parent_triggers(own, parent)
+    ddl.link_triggers_to_parent(own, parent)
 }

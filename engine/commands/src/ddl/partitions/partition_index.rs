@@ -17,7 +17,7 @@ use redoubt_functions::Oid;
 use redoubt_plan::CatalogReader;
 use redoubt_sql::tree::ObjectName;
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::comparable_sql;
+use redoubt_statement::stored_text::normalized_sql_for_comparison;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_version::Leniency;
@@ -273,7 +273,7 @@ pub(crate) fn check_key_covers_partition_key(
         let found = index.columns[..index.key_column_count].iter().position(|own| {
             own.attnum == column.attno
                 && (own.collation == column.collation
-                    || !scope.tx.rejects_leniency(Leniency::UniqueKeyCollation))
+                    || !scope.tx.strict_mode_rejects(Leniency::UniqueKeyCollation))
         });
         let found = match found {
             Some(at)
@@ -292,7 +292,8 @@ pub(crate) fn check_key_covers_partition_key(
             )));
         };
         let Some(operator) = exclusion_operators.map(|operators| operators[at]) else { continue };
-        let equal = if table.partitioned.as_ref().is_some_and(|row| row.partstrat == 'h') { 1 } else { 3 };
+        let equal =
+            if table.partition_key_row.as_ref().is_some_and(|row| row.partstrat == 'h') { 1 } else { 3 };
         if operator
             != scope.catalog().family_operator(
                 column.family,
@@ -331,7 +332,7 @@ fn indexes_match(scope: &StatementScope<'_>, parent: &Index, own: &Index) -> PgR
         });
     let expressions = |index: &Index, table: &Relation| -> PgResult<Vec<_>> {
         let texts = index.columns.iter().flat_map(|column| &column.expression).chain(&index.predicate);
-        texts.map(|text| comparable_sql(scope, text, table)).collect()
+        texts.map(|text| normalized_sql_for_comparison(scope, text, table)).collect()
     };
     Ok(columns
         && parent.method == own.method
@@ -351,7 +352,7 @@ fn equality_matches_partition_key(
 ) -> PgResult<bool> {
     const BT_EQUAL_STRATEGY: i16 = 3;
     let catalog = scope.catalog();
-    let Some(class) = catalog.opclass_by_oid(class)?.filter(|_| column.user_order.is_some()) else {
+    let Some(class) = catalog.opclass_by_oid(class)?.filter(|_| column.user_defined_order.is_some()) else {
         return Ok(true);
     };
     let equality = |family, input| catalog.family_operator(family, input, input, BT_EQUAL_STRATEGY);

@@ -13,7 +13,7 @@ use redoubt_plan::metadata::column_type;
 use redoubt_plan::partition::PartitionStrategy;
 use redoubt_sql::tree::{self as ast, IndexElement, PartitionSpec};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{expression_to_stored, table_shape, with_analyze_context};
+use redoubt_statement::stored_text::{expression_table_info, expression_to_stored, with_analyze_context};
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
@@ -46,7 +46,7 @@ pub(crate) fn set_partition_key(tx: Transaction<'_>, table: Oid, spec: &Partitio
     let method = if strategy == PartitionStrategy::Hash { HASH } else { BTREE };
     let mut row = PgPartitionedTable {
         partrelid: table,
-        partstrat: strategy.partstrat(),
+        partstrat: strategy.to_partstrat(),
         partnatts: spec.keys.len() as i16,
         partdefid: 0,
         partattrs: Vec::new(),
@@ -106,7 +106,7 @@ pub(crate) fn check_not_in_partition_key(
     attnum: i16,
     verb: &str,
 ) -> PgResult<()> {
-    let Some(row) = &table.partitioned else { return Ok(()) };
+    let Some(row) = &table.partition_key_row else { return Ok(()) };
     let mut used = row.partattrs.contains(&attnum);
     for text in row.partexprs.as_deref().map(split_expressions).unwrap_or_default() {
         let expr = redoubt_statement::stored_text::read_expression(scope, &text, table)?;
@@ -190,7 +190,7 @@ fn resolve_key_element(
             referenced_columns: vec![attnum],
         });
     }
-    let shape = table_shape(table);
+    let shape = expression_table_info(table);
     let expr = with_analyze_context(scope, |context| {
         analyze_expression(&element.expr, ParseExprKind::PartitionKey, Some(&shape), context)
     })

@@ -75,7 +75,7 @@ fn add_child_constraint(tx: Transaction<'_>, key: &PgConstraint, partition: Oid,
     let [address, whole] = [part, key.oid].map(|oid| ObjectAddress::new(class::CONSTRAINT, oid));
     ddl.record_dependency(address, whole, DependencyKind::Internal)?;
     ddl.create_action_triggers(part)?;
-    ddl.set_parent_triggers(part, key.oid)?;
+    ddl.link_triggers_to_parent(part, key.oid)?;
     add_child_constraints(tx, part, Some(name))
 }
 

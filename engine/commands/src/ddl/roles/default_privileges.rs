@@ -57,7 +57,7 @@ pub fn alter_default_privileges(tx: Transaction<'_>, alter: &AlterDefaultPrivile
     let mut roles = Vec::new();
     for role in &alter.roles {
         let role = role_oid(&scope, role)?;
-        if !Behavior::MembershipsByGrantor.is_on() {
+        if !Behavior::MembershipsByGrantor.is_enabled() {
             check_can_set_role(&scope, role)?;
         } else if !scope.catalog().has_privileges_of(tx.session_info.user_oid(), role)? {
             return Err(super::role::permission_denied_error(

@@ -5,7 +5,7 @@ use super::privilege_names::{RequestedPrivileges, object_type_name, parse_privil
 use super::role::{permission_denied_error, role_oid};
 use crate::ddl::objects::find_object::find_object;
 use redoubt_catalog::Relation;
-use redoubt_catalog::acl::{Acl, AclItem, AclObjectKind, PARAMETER_OWNER, Privileges};
+use redoubt_catalog::acl::{Acl, AclItem, AclObjectKind, PARAMETER_OWNER_OID, Privileges};
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_catalog::rows::{PgClass, PgParameterAcl, PgProc};
 use redoubt_error::{PgError, PgResult, Severity, SqlState, code};
@@ -146,7 +146,7 @@ fn all_objects_in_schemas(
                             _ => false,
                         }
                 };
-                let rows = candidate_relations(scope, schema)?;
+                let rows = candidate_relations_in_schema(scope, schema)?;
                 found.extend(rows.iter().filter(|row| fits(row)).map(|row| ObjectAddress::relation(row.oid)));
             }
             _ => {
@@ -172,7 +172,7 @@ fn all_objects_in_schemas(
 /// Returns `pg_class` rows that include all tables, views and sequences of a schema. `pg_class` has no index by schema,
 /// so the relations are found through their dependencies on the schema. A built-in schema may have relations without
 /// that dependency, so for such a schema all of `pg_class` is returned.
-fn candidate_relations(scope: &StatementScope<'_>, schema: Oid) -> PgResult<Vec<PgClass>> {
+fn candidate_relations_in_schema(scope: &StatementScope<'_>, schema: Oid) -> PgResult<Vec<PgClass>> {
     if redoubt_version::is_built_in(schema) {
         return scope.catalog().scan();
     }
@@ -297,7 +297,7 @@ fn grant_on_object(
         class => {
             let kind = crate::ddl::objects::named_object::acl_kind(class)
                 .ok_or_else(|| PgError::unsupported("privileges on objects of this kind"))?;
-            let name = catalog.identify_object(address)?.ok_or_else(gone)?.names.concat();
+            let name = catalog.identify_object(address)?.ok_or_else(gone)?.object_names.concat();
             (kind, name, catalog.object_owner(address)?.ok_or_else(gone)?, catalog.object_acl(address)?)
         }
     };
@@ -336,7 +336,8 @@ fn grant_on_parameter(
             row
         }
     };
-    let target = AclTarget { name, kind: AclObjectKind::Parameter, owner: PARAMETER_OWNER, acl: row.paracl };
+    let target =
+        AclTarget { name, kind: AclObjectKind::Parameter, owner: PARAMETER_OWNER_OID, acl: row.paracl };
     let privileges = if wanted.is_all_privileges { target.kind.all_privileges() } else { wanted.privileges };
     let new = updated_acl(&scope, &target, None, privileges, wanted.is_all_privileges, change)?;
     ddl.set_object_acl(ObjectAddress::new(class::PARAMETER_ACL, row.oid), Some(new))?;

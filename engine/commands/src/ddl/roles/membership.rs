@@ -27,7 +27,7 @@ pub fn grant_role(tx: Transaction<'_>, grant: &GrantRole) -> PgResult<()> {
     }
     for role in &grant.roles {
         let role = role_oid_by_name(&scope, role.as_str())?;
-        if Behavior::MembershipsByGrantor.is_on() {
+        if Behavior::MembershipsByGrantor.is_enabled() {
             let terms = RoleGrantOptions {
                 grantor: grant.granted_by.as_ref().map(|_| grantor),
                 admin: grant.admin_option,
@@ -85,7 +85,7 @@ pub fn alter_group(tx: Transaction<'_>, group: &RoleSpec, add: bool, members: &[
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
     let group = role_oid(&scope, group)?;
-    if Behavior::MembershipsByGrantor.is_on() {
+    if Behavior::MembershipsByGrantor.is_enabled() {
         if !scope.catalog().is_admin_of_role(tx.session_info.user_oid(), group)? {
             let who_may = format!(
                 "the ADMIN option on role \"{}\" may add or drop members",
@@ -101,7 +101,7 @@ pub fn alter_group(tx: Transaction<'_>, group: &RoleSpec, add: bool, members: &[
         let member = role_oid(&scope, member)?;
         if add {
             add_member(&scope, group, member, tx.session_info.user_oid(), false)?;
-        } else if Behavior::MembershipsByGrantor.is_on() {
+        } else if Behavior::MembershipsByGrantor.is_enabled() {
             role_grants::revoke_membership(
                 tx,
                 group,
@@ -125,7 +125,7 @@ pub(crate) fn add_member(
     grantor: Oid,
     admin: bool,
 ) -> PgResult<()> {
-    if Behavior::MembershipsByGrantor.is_on() {
+    if Behavior::MembershipsByGrantor.is_enabled() {
         return role_grants::grant_membership(
             scope.tx,
             role,

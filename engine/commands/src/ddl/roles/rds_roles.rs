@@ -172,7 +172,7 @@ fn referenced_role_names(statement: &UtilityStatement) -> Vec<&str> {
             AlterTableCommand::OwnerTo(role) => Some(role),
             _ => None,
         })),
-        U::AlterGroup { group: role, add: true, .. } | U::AlterOwner { new_owner: role, .. } => {
+        U::AlterGroup { group: role, is_add: true, .. } | U::AlterOwner { new_owner: role, .. } => {
             role_names([role])
         }
         U::CreateSchema(schema) => role_names(&schema.authorization),

@@ -42,7 +42,7 @@ pub fn create_role(
     apply_role_options(&scope, &mut new.row, options)?;
     check_may_create(&scope, &new.row, options)?;
     let oid = Ddl::new(scope.store(), &scope.search_path).create_role(&new)?;
-    if Behavior::MembershipsByGrantor.is_on() && !tx.session_info.is_superuser() {
+    if Behavior::MembershipsByGrantor.is_enabled() && !tx.session_info.is_superuser() {
         role_grants::grant_to_creator(tx, oid)?;
     }
     let grantor = tx.session_info.user_oid();
@@ -100,7 +100,7 @@ pub fn alter_role(tx: Transaction<'_>, role: &RoleSpec, options: &[RoleOption]) 
 }
 
 fn check_may_create(scope: &StatementScope<'_>, row: &PgAuthid, options: &[RoleOption]) -> PgResult<()> {
-    if Behavior::MembershipsByGrantor.is_on() {
+    if Behavior::MembershipsByGrantor.is_enabled() {
         return role_authority::check_may_create(scope, options);
     }
     let administrator = scope.tx.is_rds_administrator()?;
@@ -121,7 +121,7 @@ fn check_may_create(scope: &StatementScope<'_>, row: &PgAuthid, options: &[RoleO
 }
 
 fn check_may_alter(scope: &StatementScope<'_>, old: &PgAuthid, options: &[RoleOption]) -> PgResult<()> {
-    if Behavior::MembershipsByGrantor.is_on() {
+    if Behavior::MembershipsByGrantor.is_enabled() {
         return role_authority::check_may_alter(scope, old, options);
     }
     let says = |test: fn(&Kind) -> bool| options.iter().any(|option| test(&option.kind));
@@ -205,7 +205,7 @@ fn password_to_store(tx: Transaction<'_>, role: &str, text: Option<&str>) -> PgR
                 by_md5.then_some(role),
                 tx.settings.int(Parameter::ScramIterations) as u32,
             )?;
-            if stored.len() > MAX_STORED_PASSWORD_BYTES && Behavior::PasswordLengthLimit.is_on() {
+            if stored.len() > MAX_STORED_PASSWORD_BYTES && Behavior::PasswordLengthLimit.is_enabled() {
                 return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "encrypted password is too long")
                     .detail(format!(
                         "Encrypted passwords must be no longer than {MAX_STORED_PASSWORD_BYTES} bytes."
@@ -266,7 +266,7 @@ pub fn drop_roles(tx: Transaction<'_>, roles: &[RoleSpec], if_exists: bool) -> P
         rds_roles::check_may_remove_rds_role(&scope, row.oid)?;
         role_grants::lock_role(tx, row.oid, redoubt_txn::LockMode::AccessExclusive)?;
         let scope = StatementScope::current(tx)?;
-        if !Behavior::MembershipsByGrantor.is_on() {
+        if !Behavior::MembershipsByGrantor.is_enabled() {
             Ddl::new(scope.store(), &scope.search_path).drop_role(row.oid)?;
         } else if !last.contains(&row.oid) {
             Ddl::new(scope.store(), &scope.search_path).remove_memberships(row.oid)?;

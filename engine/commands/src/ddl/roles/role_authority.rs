@@ -13,7 +13,7 @@ pub(crate) fn check_may_create(scope: &StatementScope<'_>, options: &[RoleOption
     if !may_create_roles(scope)? {
         return Err(action_denied_error("create role", "the CREATEROLE attribute may create roles"));
     }
-    match missing_attributes(scope, options)?.iter().find(|(_, is_on)| *is_on) {
+    match attributes_current_role_lacks(scope, options)?.iter().find(|(_, is_on)| *is_on) {
         Some((name, _)) => Err(action_denied_error(
             "create role",
             &format!("the {name} attribute may create roles with the {name} attribute"),
@@ -27,8 +27,8 @@ pub(crate) fn check_may_alter(
     role: &PgAuthid,
     options: &[RoleOption],
 ) -> PgResult<()> {
-    check_superuser_target(scope, role, "alter", "alter role")?;
-    let lacked = missing_attributes(scope, options)?.first().map(|(name, _)| *name);
+    check_may_manage_superuser(scope, role, "alter", "alter role")?;
+    let lacked = attributes_current_role_lacks(scope, options)?.first().map(|(name, _)| *name);
     if options.iter().all(|option| matches!(option.kind, Kind::Password(_))) {
         if role.oid == scope.session_info().user_oid() {
             return Ok(());
@@ -52,11 +52,11 @@ pub(crate) fn check_may_alter(
 /// both. The RDS restrictions apply in all versions.
 pub(crate) fn check_may_manage(scope: &StatementScope<'_>, role: &PgAuthid, verb: &str) -> PgResult<()> {
     super::rds_roles::check_may_change_role(scope, role, verb)?;
-    if !Behavior::MembershipsByGrantor.is_on() {
+    if !Behavior::MembershipsByGrantor.is_enabled() {
         return Ok(());
     }
     let (action, name) = (format!("{verb} role"), &role.rolname);
-    check_superuser_target(scope, role, verb, &action)?;
+    check_may_manage_superuser(scope, role, verb, &action)?;
     if may_create_roles(scope)?
         && scope.catalog().is_admin_of_role(scope.session_info().user_oid(), role.oid)?
     {
@@ -69,7 +69,7 @@ pub(crate) fn check_may_manage(scope: &StatementScope<'_>, role: &PgAuthid, verb
 }
 
 /// Checks that, if `role` is a superuser, the current user is one too.
-pub(crate) fn check_superuser_target(
+pub(crate) fn check_may_manage_superuser(
     scope: &StatementScope<'_>,
     role: &PgAuthid,
     verb: &str,
@@ -86,7 +86,7 @@ pub(crate) fn check_superuser_target(
 
 /// Returns the role attributes that the options set but the current role lacks, each with its new value. The most
 /// powerful come first.
-fn missing_attributes(
+fn attributes_current_role_lacks(
     scope: &StatementScope<'_>,
     options: &[RoleOption],
 ) -> PgResult<Vec<(&'static str, bool)>> {

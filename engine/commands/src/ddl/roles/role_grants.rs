@@ -3,7 +3,7 @@
 
 use super::membership::PG_DATABASE_OWNER_OID;
 use super::role::BOOTSTRAP_SUPERUSER;
-use super::role_authority::check_superuser_target;
+use super::role_authority::check_may_manage_superuser;
 use redoubt_catalog::ddl::{Ddl, class};
 use redoubt_catalog::index_oids::AUTH_MEMBERS_ROLE;
 use redoubt_catalog::rows::PgAuthMembers;
@@ -53,7 +53,7 @@ pub(crate) fn grant_membership(
             "role \"pg_database_owner\" cannot be a member of any role",
         ));
     }
-    let (grantor, mut others) = lock_grants(tx, role, terms, true)?;
+    let (grantor, mut others) = lock_role_and_read_grants(tx, role, terms, true)?;
     if terms.admin == Some(true) && grantor != BOOTSTRAP_SUPERUSER {
         others.retain(|row| !members.contains(&row.member));
         remove_dependent_grants(&mut others, members);
@@ -75,7 +75,7 @@ pub(crate) fn revoke_membership(
     terms: RoleGrantOptions,
     behavior: DropBehavior,
 ) -> PgResult<()> {
-    let (grantor, before) = lock_grants(tx, role, terms, false)?;
+    let (grantor, before) = lock_role_and_read_grants(tx, role, terms, false)?;
     let (scope, mut after) = (StatementScope::current(tx)?, before.clone());
     for &member in members {
         match after.iter().position(|row| (row.member, row.grantor) == (member, grantor)) {
@@ -135,7 +135,7 @@ pub(crate) fn lock_role(tx: Transaction<'_>, role: Oid, mode: LockMode) -> PgRes
 }
 
 /// Locks a role against concurrent changes to its grants, and returns the grantor to use and all existing grants.
-fn lock_grants(
+fn lock_role_and_read_grants(
     tx: Transaction<'_>,
     role: Oid,
     terms: RoleGrantOptions,
@@ -160,7 +160,7 @@ fn choose_grantor(
     let (verb, as_or_by) = if is_grant { ("grant", "as") } else { ("revoke", "granted by") };
     let (action, option) =
         (format!("{verb} role \"{}\"", row.rolname), format!("the ADMIN option on role \"{}\"", row.rolname));
-    check_superuser_target(scope, &row, verb, &action)?;
+    check_may_manage_superuser(scope, &row, verb, &action)?;
     super::rds_roles::check_no_privilege_escalation(scope, role, "administer")?;
     let own = match scope.session_info().is_superuser() {
         true => Some(BOOTSTRAP_SUPERUSER),

@@ -49,7 +49,7 @@ struct AggregateArguments {
     all_types: Vec<Oid>,
     /// The number of direct arguments of an ordered-set aggregate.
     direct_count: usize,
-    kind: char,
+    aggkind_code: char,
 }
 
 impl AggregateArguments {
@@ -84,13 +84,13 @@ pub fn create_aggregate(tx: Transaction<'_>, create: &CreateAggregate) -> PgResu
     let mut arguments = AggregateArguments {
         all_types: Vec::new(),
         direct_count: create.direct_arg_count.unwrap_or(0),
-        kind: if create.direct_arg_count.is_some() { 'o' } else { 'n' },
+        aggkind_code: if create.direct_arg_count.is_some() { 'o' } else { 'n' },
     };
     if definition.boolean("hypothetical")? {
-        if arguments.kind == 'n' {
+        if arguments.aggkind_code == 'n' {
             return Err(invalid_function_definition("only ordered-set aggregates can be hypothetical"));
         }
-        arguments.kind = 'h';
+        arguments.aggkind_code = 'h';
     }
     check_required_attributes(&definition)?;
     let parameters = self::aggregate_parameters(&scope, create, &definition)?;
@@ -108,7 +108,7 @@ pub fn create_aggregate(tx: Transaction<'_>, create: &CreateAggregate) -> PgResu
              anyenum, anyrange, or anymultirange."
         )));
     }
-    if arguments.kind != 'n'
+    if arguments.aggkind_code != 'n'
         && parameters.variadic_element_type != 0
         && parameters.variadic_element_type != types::ANY
     {
@@ -127,10 +127,10 @@ pub fn create_aggregate(tx: Transaction<'_>, create: &CreateAggregate) -> PgResu
             shown(plain.result_type)?
         )));
     }
-    let modify = |name| final_modify_code(&definition, name, arguments.kind);
+    let modify = |name| final_modify_code(&definition, name, arguments.aggkind_code);
     let aggregate = PgAggregate {
         aggfnoid: 0,
-        aggkind: arguments.kind,
+        aggkind: arguments.aggkind_code,
         aggnumdirectargs: arguments.direct_count as i16,
         aggtransfn: plain.transition,
         aggfinalfn: plain.final_function,

@@ -126,7 +126,7 @@ fn check_body(tx: Transaction<'_>, row: &PgProc, is_plpgsql: bool, offset: Optio
         }
     });
     checked.map_err(|error| match offset {
-        Some(offset) => error.offset_position(offset),
+        Some(offset) => error.shift_error_position(offset),
         None if error.fields().position.is_some() => error.in_internal_query(&*row.prosrc),
         None => error,
     })
@@ -177,7 +177,7 @@ fn report_shell_types(
             )));
         }
         let pos = Some(*pos).filter(|_| {
-            *used == TypeUsage::Argument && redoubt_version::Behavior::DefinitionErrorPositions.is_on()
+            *used == TypeUsage::Argument && redoubt_version::Behavior::DefinitionErrorPositions.is_enabled()
         });
         let used = if *used == TypeUsage::Argument { "argument" } else { "return" };
         let message = format!("{used} type {shown} is only a shell");
@@ -297,7 +297,7 @@ fn check_builtin_returns_value(scope: &StatementScope<'_>, symbol: &str) -> PgRe
             && &*row.prosrc == symbol
             && row.prorettype == types::VOID
     };
-    if redoubt_version::Behavior::VoidBuiltInsStayVoid.is_on()
+    if redoubt_version::Behavior::VoidBuiltInsStayVoid.is_enabled()
         && scope.catalog().scan::<PgProc>()?.iter().any(is_void)
     {
         return Err(PgError::unsupported(format!(
@@ -412,7 +412,7 @@ fn check_polymorphic_result(scope: &StatementScope<'_>, parameters: &RoutineSign
     let outputs = parameters.all_types.iter().flatten().zip(parameters.modes.iter().flatten());
     let outputs = outputs.filter(|(_, mode)| matches!(mode, 'o' | 't')).map(|(oid, _)| *oid);
     for result in std::iter::once(parameters.result_type).chain(outputs) {
-        let Some((sources, named)) = determining_argument_types(result) else { continue };
+        let Some((sources, named)) = arg_types_determining_result(result) else { continue };
         if parameters.input_types.iter().any(|oid| sources.contains(oid)) {
             continue;
         }
@@ -426,7 +426,7 @@ fn check_polymorphic_result(scope: &StatementScope<'_>, parameters: &RoutineSign
 /// Returns the argument types that can determine a polymorphic result type, and their list for error messages; `None`
 /// if the result is not polymorphic. Several range types can share a subtype, so only a range or multirange argument
 /// can determine a range result.
-fn determining_argument_types(result: Oid) -> Option<(&'static [Oid], &'static str)> {
+fn arg_types_determining_result(result: Oid) -> Option<(&'static [Oid], &'static str)> {
     use types::*;
     const ANYELEMENT_FAMILY: &[Oid] = &[ANYRANGE, ANYMULTIRANGE, ANYELEMENT, ANYARRAY, ANYNONARRAY, ANYENUM];
     const ANYCOMPATIBLE_FAMILY: &[Oid] = &[

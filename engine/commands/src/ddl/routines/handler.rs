@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 /// The requirements for one of an object's support functions: a name for the function's role, its argument types, and
 /// the suffix that its C symbol must have.
-type HandlerSpec = (&'static str, &'static [Oid], &'static str);
+type SupportFunctionRequirements = (&'static str, &'static [Oid], &'static str);
 
 pub(crate) fn create_conversion(
     tx: Transaction<'_>,
@@ -76,12 +76,12 @@ pub(crate) fn create_language(
     lanpltrusted: bool,
     functions: &[Option<ObjectName>; 3],
 ) -> PgResult<()> {
-    const TEMPLATE_HANDLERS: [HandlerSpec; 3] = [
+    const TEMPLATE_HANDLERS: [SupportFunctionRequirements; 3] = [
         ("handler", &[], "plpgsql_call_handler"),
         ("inline", &[INTERNAL], "plpgsql_inline_handler"),
         ("validator", &[OID], "plpgsql_validator"),
     ];
-    let scope = require_superuser_scope(tx, "custom procedural language")?;
+    let scope = scope_after_superuser_check(tx, "custom procedural language")?;
     let mut found = [0; 3];
     for ((oid, name), part) in found.iter_mut().zip(functions).zip(&TEMPLATE_HANDLERS) {
         *oid = name.as_ref().map_or(Ok(0), |name| resolve_handler(&scope, name, part))?;
@@ -118,14 +118,14 @@ pub(crate) fn create_language(
 }
 
 pub(crate) fn create_parser(tx: Transaction<'_>, name: &ObjectName, options: &[DefElem]) -> PgResult<()> {
-    const TEMPLATE_HANDLERS: [HandlerSpec; 5] = [
+    const TEMPLATE_HANDLERS: [SupportFunctionRequirements; 5] = [
         ("headline", &[INTERNAL, INTERNAL, TSQUERY], "prsd_headline"),
         ("start", &[INTERNAL, INT4], "prsd_start"),
         ("gettoken", &[INTERNAL; 3], "prsd_nexttoken"),
         ("end", &[INTERNAL], "prsd_end"),
         ("lextypes", &[INTERNAL], "prsd_lextype"),
     ];
-    let scope = require_superuser_scope(tx, "text search parsers")?;
+    let scope = scope_after_superuser_check(tx, "text search parsers")?;
     let (prsname, prsnamespace) =
         (name.last_part().name.clone(), creation_target(&scope, name, Persistence::Permanent)?.namespace);
     let found @ [prsheadline, prsstart, prstoken, prsend, prslextype] =
@@ -143,9 +143,9 @@ pub(crate) fn create_parser(tx: Transaction<'_>, name: &ObjectName, options: &[D
 }
 
 pub(crate) fn create_template(tx: Transaction<'_>, name: &ObjectName, options: &[DefElem]) -> PgResult<()> {
-    const TEMPLATE_HANDLERS: [HandlerSpec; 2] =
+    const TEMPLATE_HANDLERS: [SupportFunctionRequirements; 2] =
         [("init", &[INTERNAL], "_init"), ("lexize", &[INTERNAL; 4], "_lexize")];
-    let scope = require_superuser_scope(tx, "text search templates")?;
+    let scope = scope_after_superuser_check(tx, "text search templates")?;
     let (tmplname, tmplnamespace) =
         (name.last_part().name.clone(), creation_target(&scope, name, Persistence::Permanent)?.namespace);
     let found @ [tmplinit, tmpllexize] = resolve_handlers(&scope, "template", options, &TEMPLATE_HANDLERS)?;
@@ -196,7 +196,7 @@ fn resolve_handlers<const N: usize>(
     scope: &StatementScope<'_>,
     what: &str,
     options: &[DefElem],
-    parts: &[HandlerSpec; N],
+    parts: &[SupportFunctionRequirements; N],
 ) -> PgResult<[Oid; N]> {
     let mut found = [0; N];
     for option in options {
@@ -221,7 +221,7 @@ fn resolve_handlers<const N: usize>(
 fn resolve_handler(
     scope: &StatementScope<'_>,
     name: &ObjectName,
-    (part, arguments, symbol): &HandlerSpec,
+    (part, arguments, symbol): &SupportFunctionRequirements,
 ) -> PgResult<Oid> {
     let found = find_function(scope, name, arguments)?;
     if found.prosrc.ends_with(symbol) {
@@ -231,7 +231,7 @@ fn resolve_handler(
     }
 }
 
-fn require_superuser_scope<'s>(tx: Transaction<'s>, what: &str) -> PgResult<StatementScope<'s>> {
+fn scope_after_superuser_check<'s>(tx: Transaction<'s>, what: &str) -> PgResult<StatementScope<'s>> {
     let scope = StatementScope::current(tx)?;
     crate::ddl::indexes::operator_class::check_superuser(&scope, &format!("create {what}")).map(|()| scope)
 }

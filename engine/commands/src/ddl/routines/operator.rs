@@ -88,7 +88,7 @@ pub fn create_operator(tx: Transaction<'_>, create: &CreateOperator) -> PgResult
     };
     let (commutator, negator) =
         (attributes.operator_name("commutator")?, attributes.operator_name("negator")?);
-    check_properties(&row, commutator.is_some(), negator.is_some())?;
+    check_optimization_properties(&row, commutator.is_some(), negator.is_some())?;
     let key = |name: OpName, left, right| -> PgResult<OperatorKey> {
         operator_key(&scope, &name, left, right, place.namespace)
     };
@@ -127,7 +127,7 @@ pub fn alter_operator(tx: Transaction<'_>, target: &ObjectRef, options: &[DefEle
             "join" => {
                 join = name()?.map(|name| find_estimator(&scope, &name, true)).transpose()?.unwrap_or(0)
             }
-            "commutator" | "negator" | "hashes" | "merges" if Behavior::AlterOperatorLinks.is_on() => {}
+            "commutator" | "negator" | "hashes" | "merges" if Behavior::AlterOperatorLinks.is_enabled() => {}
             "leftarg" | "rightarg" | "function" | "procedure" | "commutator" | "negator" | "hashes"
             | "merges" => {
                 let message = format!("operator attribute \"{}\" cannot be changed", option.name.name);
@@ -140,13 +140,17 @@ pub fn alter_operator(tx: Transaction<'_>, target: &ObjectRef, options: &[DefEle
         }
     }
     let mut row = PgOperator { oprrest: restrict, oprjoin: join, ..(*found).clone() };
-    add_properties(&scope, &DefinitionAttributes::read(tx, options, "operator", ATTRIBUTE_NAMES)?, &mut row)?;
-    check_properties(&row, row.oprcom != found.oprcom, row.oprnegate != found.oprnegate)?;
+    set_optimization_properties(
+        &scope,
+        &DefinitionAttributes::read(tx, options, "operator", ATTRIBUTE_NAMES)?,
+        &mut row,
+    )?;
+    check_optimization_properties(&row, row.oprcom != found.oprcom, row.oprnegate != found.oprnegate)?;
     Ddl::new(scope.store(), &scope.search_path).alter_operator(&row)
 }
 
 /// Sets an operator's commutator, negator, HASHES and MERGES. Plans may rely on these, so each can be set only once.
-fn add_properties(
+fn set_optimization_properties(
     scope: &StatementScope<'_>,
     attributes: &DefinitionAttributes<'_>,
     row: &mut PgOperator,
@@ -188,7 +192,7 @@ fn add_properties(
 
 /// Checks that an operator can have its declared properties. Properties such as a commutator or HASHES require that the
 /// operator is binary or returns boolean.
-fn check_properties(row: &PgOperator, commutator: bool, negator: bool) -> PgResult<()> {
+fn check_optimization_properties(row: &PgOperator, commutator: bool, negator: bool) -> PgResult<()> {
     let refuse =
         |who: &str, what: &str| Err(invalid_function_definition(format!("only {who} operators can {what}")));
     if row.oprleft == 0 {

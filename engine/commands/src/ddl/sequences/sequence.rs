@@ -40,7 +40,7 @@ pub fn create_sequence(tx: Transaction<'_>, create: &CreateSequence) -> PgResult
     let scope = StatementScope::current(tx)?;
     let place = relation_creation_target(&scope, &create.name, create.persistence)?;
     if create.if_not_exists && scope.catalog().relation_oid(place.namespace, &place.name)?.is_some() {
-        crate::ddl::extension::check_may_skip_relation(&scope, &place)?;
+        crate::ddl::extension::check_may_skip_existing_relation(&scope, &place)?;
         tx.send_notice(
             code::DUPLICATE_TABLE,
             format!("relation \"{}\" already exists, skipping", place.name),
@@ -115,12 +115,12 @@ pub fn alter_sequence(tx: Transaction<'_>, alter: &AlterSequence) -> PgResult<()
         // Start over, because the name may refer to a different relation now that the lock is held.
         return alter_sequence(tx, alter);
     }
-    redefine_sequence(&scope, sequence.oid, &alter.options, false)
+    alter_sequence_with_rewrite(&scope, sequence.oid, &alter.options, false)
 }
 
 /// Applies options to a sequence. The changes are transactional, including those to its data row, which is written to
 /// new storage.
-pub(crate) fn redefine_sequence(
+pub(crate) fn alter_sequence_with_rewrite(
     scope: &StatementScope<'_>,
     oid: Oid,
     options: &[SequenceOption],

@@ -53,7 +53,7 @@ pub(crate) fn apply_sequence_options(
         None => (default_parameters(), SequenceRow::starting_at(1)),
     };
     let (reset_min, reset_max) = match raw.type_oid {
-        Some(type_oid) => set_type(&mut of, type_oid, is_new, for_identity)?,
+        Some(type_oid) => set_sequence_type(&mut of, type_oid, is_new, for_identity)?,
         None => (false, false),
     };
     let (type_min, type_max) = type_bounds(of.seqtypid).expect("a sequence's type is an integer's");
@@ -112,7 +112,12 @@ pub(crate) fn apply_sequence_options(
 
 /// Sets a sequence's data type. Returns two flags: whether its minimum must be reset, and whether its maximum must be.
 /// In an existing sequence, a limit that equals the old type's limit is reset to the new type's limit.
-fn set_type(of: &mut PgSequence, type_oid: Oid, is_new: bool, for_identity: bool) -> PgResult<(bool, bool)> {
+fn set_sequence_type(
+    of: &mut PgSequence,
+    type_oid: Oid,
+    is_new: bool,
+    for_identity: bool,
+) -> PgResult<(bool, bool)> {
     let Some(bounds) = type_bounds(type_oid) else {
         return Err(invalid_parameter_error(if for_identity {
             "identity column type must be smallint, integer, or bigint".into()

@@ -86,7 +86,11 @@ impl<'a> SubscriptionOptions<'a> {
             }
         }
         if let Some(level) = self.text("synchronous_commit")? {
-            tx.settings.end_call(tx.settings.set_for_call("synchronous_commit", &level, true)?);
+            tx.settings.restore_after_function_call(tx.settings.set_for_function_call(
+                "synchronous_commit",
+                &level,
+                true,
+            )?);
             row.subsynccommit = level.into();
         }
         Ok(())
@@ -100,7 +104,7 @@ impl<'a> SubscriptionOptions<'a> {
 fn parse_streaming_option(option: &DefElem) -> PgResult<char> {
     match option_boolean(option) {
         Ok(is_on) => Ok(if is_on { 't' } else { 'f' }),
-        Err(error) if !Behavior::ParallelStreaming.is_on() => Err(error),
+        Err(error) if !Behavior::ParallelStreaming.is_enabled() => Err(error),
         Err(_) if option.value_text().is_some_and(|text| text.eq_ignore_ascii_case("parallel")) => Ok('p'),
         Err(_) => Err(syntax_error("streaming requires a Boolean value or \"parallel\"".into())),
     }

@@ -13,7 +13,7 @@ use redoubt_version::Behavior;
 const PG_CREATE_SUBSCRIPTION: Oid = 6304;
 
 pub(super) fn check_may_create(scope: &StatementScope<'_>) -> PgResult<()> {
-    if scope.tx.is_rds_administrator()? || !Behavior::UnprivilegedSubscriptions.is_on() {
+    if scope.tx.is_rds_administrator()? || !Behavior::UnprivilegedSubscriptions.is_enabled() {
         return super::check_administrator(scope.tx, "create subscriptions");
     }
     if !scope.catalog().has_privileges_of(scope.session_info().user_oid(), PG_CREATE_SUBSCRIPTION)? {
@@ -36,7 +36,7 @@ pub(super) fn check_may_change(tx: Transaction<'_>, row: &PgSubscription) -> PgR
 
 /// Checks the privileges needed for RENAME TO and OWNER TO.
 pub(in crate::ddl) fn check_may_redefine(scope: &StatementScope<'_>, oid: Oid) -> PgResult<()> {
-    if !Behavior::UnprivilegedSubscriptions.is_on() {
+    if !Behavior::UnprivilegedSubscriptions.is_enabled() {
         return Ok(());
     }
     check_may_change(scope.tx, &scope.catalog().row_by_oid(oid)?)?;

@@ -22,7 +22,7 @@ pub fn connect(
     row: &PgSubscription,
     owner_is_superuser: bool,
 ) -> PgResult<RemoteConnection> {
-    if !Behavior::UnprivilegedSubscriptions.is_on() {
+    if !Behavior::UnprivilegedSubscriptions.is_enabled() {
         // The owner may no longer be an administrator.
         super::check_administrator(tx, "connect to a publisher")?;
     }
@@ -34,7 +34,7 @@ pub fn connect(
         && info.get("sslcert").or(info.get("sslkey")).is_some()
         && tx
             .ensure_transaction()
-            .and_then(|()| StatementScope::latest(tx))?
+            .and_then(|()| StatementScope::with_latest_snapshot(tx))?
             .catalog()
             .has_rds_superuser_role()?
     {
@@ -46,7 +46,7 @@ pub fn connect(
             return error;
         }
         let who = Behavior::ConnectErrorNamesSubscription
-            .choose(format!("subscription \"{}\" ", row.subname), String::new());
+            .select_if_enabled(format!("subscription \"{}\" ", row.subname), String::new());
         PgError::new(error.code(), format!("{who}could not connect to the publisher: {}", error.message()))
     })?;
     if needs_password(row, owner_is_superuser) && !remote.used_password {
@@ -57,7 +57,7 @@ pub fn connect(
 }
 
 /// Opens a replication connection to the publisher from within a statement. See [`connect`].
-pub(super) fn connect_in_statement(
+pub(super) fn connect_to_publisher_in_statement(
     scope: &StatementScope<'_>,
     row: &PgSubscription,
 ) -> PgResult<RemoteConnection> {
@@ -112,7 +112,7 @@ pub(super) fn refresh_tables(
         super::remove_table(&ddl, gone)?;
     }
     if redoubt_sql::replication::requests_local_changes_only(&row.suborigin)? {
-        check_origins(scope.tx, remote, row, copies && !new.is_empty())?;
+        check_origin_option(scope.tx, remote, row, copies && !new.is_empty())?;
     }
     let srsubstate = if copies { 'i' } else { 'r' };
     new.into_iter().try_for_each(|srrelid| {
@@ -148,7 +148,7 @@ pub(super) fn check_collation_version(
 
 /// Checks that the publisher supports `origin = none`, and warns if the initial copy, which cannot filter by origin,
 /// may include replicated rows.
-fn check_origins(
+fn check_origin_option(
     tx: Transaction<'_>,
     remote: &mut RemoteConnection,
     row: &PgSubscription,

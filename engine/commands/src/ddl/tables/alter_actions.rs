@@ -56,7 +56,7 @@ pub(crate) fn required_lock_mode(command: &C) -> LockMode {
         C::AddConstraint(constraint) if matches!(constraint.kind, TableConstraintKind::ForeignKey { .. }) => {
             LockMode::ShareRowExclusive
         }
-        C::Trigger { .. } => LockMode::ShareRowExclusive,
+        C::SetTriggerState { .. } => LockMode::ShareRowExclusive,
         C::SetOptions(options) | C::ResetOptions(options)
             if options.iter().any(|option| {
                 matches!(option.name.as_str(), "security_barrier" | "security_invoker" | "check_option")
@@ -92,7 +92,7 @@ pub(crate) fn check_relkind(command: &C, relation: &Relation) -> PgResult<()> {
     }
     match (command, relation.kind) {
         (C::AttachPartition { .. } | C::DetachPartition { .. }, 'r')
-            if !Behavior::PartitionActionsCheckKind.is_on() =>
+            if !Behavior::PartitionActionsCheckKind.is_enabled() =>
         {
             return Err(PgError::new(
                 code::INVALID_OBJECT_DEFINITION,
@@ -144,10 +144,14 @@ pub(crate) fn name_and_relkinds(command: &C) -> (&'static str, &'static str) {
         C::OwnerTo(_) => ("OWNER TO", ""),
         C::ClusterOn { .. } => ("CLUSTER ON", "rpm"),
         C::SetWithoutCluster => ("SET WITHOUT CLUSTER", "rpm"),
-        C::SetLogged => ("SET LOGGED", Behavior::NoUnloggedPartitionedTables.choose("rS", "rpS")),
-        C::SetUnlogged => ("SET UNLOGGED", Behavior::NoUnloggedPartitionedTables.choose("rS", "rpS")),
+        C::SetLogged => ("SET LOGGED", Behavior::NoUnloggedPartitionedTables.select_if_enabled("rS", "rpS")),
+        C::SetUnlogged => {
+            ("SET UNLOGGED", Behavior::NoUnloggedPartitionedTables.select_if_enabled("rS", "rpS"))
+        }
         C::SetWithoutOids => ("SET WITHOUT OIDS", "rpf"),
-        C::SetAccessMethod(_) => ("SET ACCESS METHOD", Behavior::ExtendedPartitioning.choose("rpm", "rm")),
+        C::SetAccessMethod(_) => {
+            ("SET ACCESS METHOD", Behavior::ExtendedPartitioning.select_if_enabled("rpm", "rm"))
+        }
         C::SetTablespace(_) => ("SET TABLESPACE", "rpmiI"),
         C::SetOptions(_) => ("SET", "rpvmiI"),
         C::ResetOptions(_) => ("RESET", "rpvmiI"),
@@ -158,7 +162,7 @@ pub(crate) fn name_and_relkinds(command: &C) -> (&'static str, &'static str) {
         C::ForeignOptions { .. } => ("ALTER COLUMN ... OPTIONS", "f"),
         C::NotOf => ("NOT OF", "rp"),
         C::ReplicaIdentity(_) => ("REPLICA IDENTITY", "rpm"),
-        C::Trigger { state, .. } => (
+        C::SetTriggerState { state, .. } => (
             match state {
                 TriggerState::Enabled => "ENABLE TRIGGER",
                 TriggerState::Disabled => "DISABLE TRIGGER",
@@ -167,7 +171,7 @@ pub(crate) fn name_and_relkinds(command: &C) -> (&'static str, &'static str) {
             },
             "rpf",
         ),
-        C::Rule { state, .. } => (
+        C::SetRuleState { state, .. } => (
             match state {
                 TriggerState::Enabled => "ENABLE RULE",
                 TriggerState::Disabled => "DISABLE RULE",

@@ -30,7 +30,7 @@ pub(crate) fn validate_constraint(tx: Transaction<'_>, table: Oid, name: &Ident)
         return Err(PgError::new(code::UNDEFINED_OBJECT, message));
     };
     if !matches!(constraint.contype, 'c' | 'f' | 'n') {
-        if redoubt_version::Behavior::CannotValidateMessage.is_on() {
+        if redoubt_version::Behavior::CannotValidateMessage.is_enabled() {
             let message =
                 format!("cannot validate constraint \"{}\" of relation \"{}\"", name.name, relation.name);
             return Err(PgError::new(code::WRONG_OBJECT_TYPE, message)

@@ -22,7 +22,7 @@ use crate::ddl::constraints::alter_constraint::alter_constraint;
 use crate::ddl::constraints::inherited_constraints::{add_constraint_to_tree, validate_constraint_in_tree};
 use crate::ddl::constraints::not_null;
 use crate::ddl::objects::move_object::alter_relation_owner;
-use crate::ddl::objects::rename::relation_to_alter;
+use crate::ddl::objects::rename::lock_relation_for_alter;
 use crate::ddl::partitions::attach_partition::{attach_partition, detach_partition};
 use crate::ddl::partitions::concurrent_detach::{self, check_no_pending_detach, finalize_detach};
 use crate::ddl::partitions::partition_index::attach_named_index;
@@ -42,7 +42,7 @@ use redoubt_version::Behavior;
 pub fn alter_table(tx: Transaction<'_>, alter: &AlterTable) -> PgResult<()> {
     tx.ensure_transaction()?;
     let mode = alter.commands.iter().map(required_lock_mode).max().unwrap_or(LockMode::AccessExclusive);
-    let found = relation_to_alter(tx, &alter.relation.name, alter.object, mode, alter.if_exists)?;
+    let found = lock_relation_for_alter(tx, &alter.relation.name, alter.object, mode, alter.if_exists)?;
     let Some(relation) = found else { return Ok(()) };
     if alter.object == ObjectType::Index && !matches!(relation.kind, 'i' | 'I') {
         let message = format!("\"{}\" is not an index", relation.name);
@@ -194,9 +194,11 @@ fn alter_property(tx: Transaction<'_>, oid: Oid, command: &AlterTableCommand, on
         C::AlterConstraint { name, inherit, attributes } => {
             alter_constraint(tx, oid, name, *inherit, *attributes, only)
         }
-        C::DropNotNull { name } => for_each_in_tree(tx, oid, only || Behavior::NamedNotNull.is_on(), |oid| {
-            drop_not_null(tx, oid, name, only)
-        }),
+        C::DropNotNull { name } => {
+            for_each_in_tree(tx, oid, only || Behavior::NamedNotNull.is_enabled(), |oid| {
+                drop_not_null(tx, oid, name, only)
+            })
+        }
         C::AddIdentity { name, always, options } => {
             change_identity_in_tree(tx, oid, only, "add identity to a", || {
                 add_identity(tx, oid, name, *always, options)
@@ -213,13 +215,15 @@ fn alter_property(tx: Transaction<'_>, oid: Oid, command: &AlterTableCommand, on
             })
         }
         C::NotOf => typed_table::set_of_type(tx, oid, None),
-        C::Rule { name, state } => {
+        C::SetRuleState { name, state } => {
             crate::ddl::views::rule::set_rule_enabled(tx, &*load_relation(tx, oid)?, name.as_str(), *state)
         }
         C::SetAccessMethod(name) => {
             crate::ddl::indexes::access_method::set_access_method(tx, oid, name.as_ref())
         }
-        C::Trigger { name, state } => enable_triggers(tx, &*load_relation(tx, oid)?, name, *state, only),
+        C::SetTriggerState { name, state } => {
+            enable_triggers(tx, &*load_relation(tx, oid)?, name, *state, only)
+        }
         C::ReplicaIdentity(identity) => set_replica_identity(tx, oid, identity),
         C::ClusterOn { index } => set_cluster_index(tx, oid, Some(index)),
         C::SetWithoutCluster => set_cluster_index(tx, oid, None),
@@ -246,7 +250,7 @@ fn for_each_in_tree(
 
 /// Implements SET NOT NULL. With ONLY, the column must already be NOT NULL in the table's partitions.
 fn set_not_null_in_tree(tx: Transaction<'_>, table: Oid, name: &Ident, only: bool) -> PgResult<()> {
-    if Behavior::NamedNotNull.is_on() {
+    if Behavior::NamedNotNull.is_enabled() {
         return not_null::set_not_null(tx, table, name, only);
     }
     for_each_in_tree(tx, table, only, |oid| set_column_not_null(tx, oid, name))?;
@@ -274,7 +278,7 @@ fn add_constraint_with_not_null(
     constraint: &TableConstraint,
     only: bool,
 ) -> PgResult<()> {
-    if Behavior::NamedNotNull.is_on() {
+    if Behavior::NamedNotNull.is_enabled() {
         if only && let TableConstraintKind::PrimaryKey { columns, .. } = &constraint.kind {
             not_null::check_children_support_primary_key(tx, table, columns)?;
         }

@@ -42,7 +42,7 @@ pub(crate) fn create_table_of_kind(
     let scope = StatementScope::current(tx)?;
     let place = table_creation_target(&scope, create)?;
     if create.if_not_exists && scope.catalog().relation_oid(place.namespace, &place.name)?.is_some() {
-        crate::ddl::extension::check_may_skip_relation(&scope, &place)?;
+        crate::ddl::extension::check_may_skip_existing_relation(&scope, &place)?;
         let message = format!("relation \"{}\" already exists, skipping", place.name);
         tx.send_notice(code::DUPLICATE_TABLE, message);
         return Ok(());
@@ -84,7 +84,8 @@ pub(crate) fn create_table_of_kind(
     scope.check_type_usage(relation.columns.iter().map(|column| column.type_oid))?;
     let ddl = Ddl::new(scope.store(), &scope.search_path);
     // Allocate the sequences' OIDs first, so that object lists, which are ordered by OID, show them before their table.
-    let sequences = constraints.serials.iter().map(|_| ddl.allocate_oid()).collect::<PgResult<Vec<_>>>()?;
+    let sequences =
+        constraints.serial_columns.iter().map(|_| ddl.allocate_oid()).collect::<PgResult<Vec<_>>>()?;
     let table = ddl.create_relation(&relation)?;
     register(table)?;
     for (at, parent) in parents.iter().enumerate() {
@@ -98,7 +99,7 @@ pub(crate) fn create_table_of_kind(
         attach_new_partition(tx, table, &place.name, partition)?;
     }
     apply_storage_settings(tx, table, create, kind)?;
-    add_serials(tx, table, &constraints.serials, &sequences)?;
+    add_serials(tx, table, &constraints.serial_columns, &sequences)?;
     add_defaults_and_constraints(tx, table, &place.name, constraints, &after)?;
     add_pending_like_objects(tx, table, after)
 }
@@ -134,7 +135,7 @@ fn collect_elements<'c>(
 
 fn check_definition(create: &CreateTable, persistence: char) -> PgResult<()> {
     if create.partition_by.is_some() {
-        if persistence == 'u' && Behavior::NoUnloggedPartitionedTables.is_on() {
+        if persistence == 'u' && Behavior::NoUnloggedPartitionedTables.is_enabled() {
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "partitioned tables cannot be unlogged"));
         }
         super::storage_options::check_partitioned_table_options(&create.options)?;
@@ -157,7 +158,7 @@ fn add_defaults_and_constraints(
     add_identities(tx, table, &constraints.identities)?;
     add_defaults(tx, table, &constraints.defaults)?;
     add_check_constraints(tx, table, &constraints.checks, false)?;
-    if Behavior::NamedNotNull.is_on() {
+    if Behavior::NamedNotNull.is_enabled() {
         crate::ddl::constraints::not_null::define_not_nulls(tx, table, &constraints)?;
     }
     for key in deduplicate_keys(constraints.keys, name)? {

@@ -19,7 +19,7 @@ use redoubt_plan::explain::Measurements;
 use redoubt_sql::tree::{
     CreateTableAs, CreateTableAsSource, DmlStatement, Execute, Ident, IntoClause, OnCommit,
 };
-use redoubt_statement::in_use::StatementOwner;
+use redoubt_statement::in_use::StatementCallerKind;
 use redoubt_statement::run::{BoundParams, PlannedStatement};
 use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::StatementScope;
@@ -105,7 +105,7 @@ pub fn skip_if_exists(tx: Transaction<'_>, create: &CreateTableAs) -> PgResult<b
             format!("relation \"{}\" already exists", place.name),
         ));
     }
-    crate::ddl::extension::check_may_skip_relation(&scope, &place)?;
+    crate::ddl::extension::check_may_skip_existing_relation(&scope, &place)?;
     tx.send_notice(code::DUPLICATE_TABLE, format!("relation \"{}\" already exists, skipping", place.name));
     Ok(true)
 }
@@ -156,10 +156,10 @@ pub(crate) fn fill_from_plan(
         Some(explained) => tx.start_for_explain_analyze(
             &planned.plan,
             params,
-            StatementOwner::Nested,
+            StatementCallerKind::Nested,
             explained.measures_timing,
         ),
-        None => tx.start_with_new_execution(&planned.plan, params, StatementOwner::Nested),
+        None => tx.start_with_new_execution(&planned.plan, params, StatementCallerKind::Nested),
     };
     statement.set_target_table(table);
     if let Some(snapshot) = snapshot {
@@ -169,10 +169,10 @@ pub(crate) fn fill_from_plan(
         statement.begin_auto_explain(tx);
     }
     let mut row = Vec::new();
-    redoubt_buffer::blocking(|| {
+    redoubt_buffer::run_blocking(|| {
         statement.fetch(&scope, ALL_ROWS, &mut |values| {
             values.clone_into(&mut row);
-            row.iter_mut().try_for_each(|value| value.upgrade_composites(&env))?;
+            row.iter_mut().try_for_each(|value| value.convert_to_current_row_types(&env))?;
             store(&row)
         })?;
         if let Some(explained) = explained {

@@ -23,7 +23,7 @@ pub(crate) fn create_foreign_table(
     create.elements.iter().try_for_each(|element| match element {
         TableElement::Column(column) => check_column(column),
         TableElement::Constraint(constraint) => check_constraint(constraint),
-        TableElement::Like(_) if Behavior::ForeignTableLike.is_on() => Ok(()),
+        TableElement::Like(_) if Behavior::ForeignTableLike.is_enabled() => Ok(()),
         TableElement::Like(_) => Err(PgError::new(
             code::FEATURE_NOT_SUPPORTED,
             "LIKE is not supported for creating foreign tables",

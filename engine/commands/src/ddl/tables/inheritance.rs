@@ -10,7 +10,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::ObjectName;
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::comparable_sql;
+use redoubt_statement::stored_text::normalized_sql_for_comparison;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_version::{Behavior, Leniency};
@@ -48,18 +48,20 @@ pub(crate) fn lock_inheritance_tree_in_mode(
 /// Locks all descendants of an already locked table. Returns the tree as it is once the locks are held, because tables
 /// may be attached or detached further down during a wait.
 pub(crate) fn lock_descendants(tx: Transaction<'_>, table: Oid, mode: LockMode) -> PgResult<Vec<(Oid, i32)>> {
-    lock_listed_tables(tx, mode, |scope| scope.catalog().all_inheritors(table))
+    lock_and_list_descendants(tx, mode, |scope| scope.catalog().all_inheritors(table))
 }
 
 /// Locks the descendants in the inheritance tree that `list` returns, and returns the list recomputed once the locks
 /// are held. `list` must return the root first.
-pub(crate) fn lock_listed_tables(
+pub(crate) fn lock_and_list_descendants(
     tx: Transaction<'_>,
     mode: LockMode,
     list: impl Fn(&StatementScope<'_>) -> PgResult<Vec<(Oid, i32)>>,
 ) -> PgResult<Vec<(Oid, i32)>> {
     let scope = StatementScope::current(tx)?;
-    scope.lock_listed_relations(mode, || Ok(list(&scope)?[1..].iter().map(|(oid, _)| *oid).collect()))?;
+    scope.lock_relations_until_list_stable(mode, || {
+        Ok(list(&scope)?[1..].iter().map(|(oid, _)| *oid).collect())
+    })?;
     list(&scope)
 }
 
@@ -80,7 +82,7 @@ pub(crate) fn lock_children_in_mode(
     }
     let mut children = Vec::new();
     let list = || Ok(scope.catalog().direct_children(table)?.iter().map(|row| row.inhrelid).collect());
-    for oid in scope.lock_listed_relations(mode, list)? {
+    for oid in scope.lock_relations_until_list_stable(mode, list)? {
         let child = scope.relation(oid)?;
         check_not_in_use(tx, &child, "ALTER TABLE")?;
         children.push(child);
@@ -137,17 +139,17 @@ pub(crate) fn merge_columns_into_existing(
             return Err(PgError::new(code::COLLATION_MISMATCH, message));
         }
         if parent.has_inheritable_not_null(row.attnum) && !own.attnotnull {
-            let table =
-                Behavior::NotNullMismatchNamesChild.choose(format!(" \"{}\"", child.name), String::new());
+            let table = Behavior::NotNullMismatchNamesChild
+                .select_if_enabled(format!(" \"{}\"", child.name), String::new());
             return mismatch(format!("column \"{name}\" in child table{table} must be marked NOT NULL"));
         }
         crate::ddl::columns::generated::check_existing_column_generation(row, own)?;
         if row.attgenerated != '\0'
-            && scope.tx.rejects_leniency(Leniency::ChildGenerationExpression)
+            && scope.tx.strict_mode_rejects(Leniency::ChildGenerationExpression)
             && let (Some(ours), Some(theirs)) =
                 (child.column_default(own.attnum), parent.column_default(row.attnum))
-            && comparable_sql(scope, &ours.expression, child)?
-                != comparable_sql(scope, &theirs.expression, parent)?
+            && normalized_sql_for_comparison(scope, &ours.expression, child)?
+                != normalized_sql_for_comparison(scope, &theirs.expression, parent)?
         {
             return mismatch(format!(
                 "column \"{name}\" in child table has a conflicting generation expression"
@@ -167,14 +169,14 @@ pub(crate) fn merge_constraints_into_existing(
     let ddl = Ddl::new(scope.store(), &scope.search_path);
     for row in parent.inheritable_constraints() {
         let name = &row.conname;
-        let Some(own) = child.matching_constraint(parent, row) else {
+        let Some(own) = child.constraint_matching_ancestor(parent, row) else {
             let message = format!("child table is missing constraint \"{name}\"");
             return Err(PgError::new(code::DATATYPE_MISMATCH, message));
         };
         let (name, mut conflict) = (&own.conname, None);
         if row.contype == 'c'
-            && comparable_sql(scope, own.conbin.as_deref().unwrap_or_default(), child)?
-                != comparable_sql(scope, row.conbin.as_deref().unwrap_or_default(), parent)?
+            && normalized_sql_for_comparison(scope, own.conbin.as_deref().unwrap_or_default(), child)?
+                != normalized_sql_for_comparison(scope, row.conbin.as_deref().unwrap_or_default(), parent)?
         {
             let message = format!(
                 "child table \"{}\" has different definition for check constraint \"{name}\"",
@@ -222,7 +224,9 @@ pub(crate) fn remove_parent(tx: Transaction<'_>, child: &Relation, name: &Object
         }
     }
     for other in parent.inheritable_constraints() {
-        if let Some(row) = child.matching_constraint(&parent, other).filter(|row| row.coninhcount > 0) {
+        if let Some(row) =
+            child.constraint_matching_ancestor(&parent, other).filter(|row| row.coninhcount > 0)
+        {
             ddl.change_constraint(row.oid, |row| {
                 row.coninhcount -= 1;
                 row.conislocal |= row.coninhcount == 0;
@@ -252,7 +256,7 @@ pub(crate) fn check_no_transition_row_triggers(
 ) -> PgResult<()> {
     let mut of_rows = child.triggers.iter().filter(|trigger| trigger.is_row_level());
     let found = of_rows.find(|trigger| trigger.tgoldtable.is_some() || trigger.tgnewtable.is_some());
-    let Some(trigger) = found.filter(|_| tx.rejects_leniency(Leniency::ChildTransitionTables)) else {
+    let Some(trigger) = found.filter(|_| tx.strict_mode_rejects(Leniency::ChildTransitionTables)) else {
         return Ok(());
     };
     let message =

@@ -70,7 +70,7 @@ pub(crate) fn expand_like_clause(
         }
         let wanted = if row.attgenerated == '\0' { LikeOption::Defaults } else { LikeOption::Generated };
         if let Some(default) = source.column_default(row.attnum).filter(|_| including.contains(&wanted)) {
-            if redoubt_version::Behavior::ReferencedTypesNeedUsage.is_on() {
+            if redoubt_version::Behavior::ReferencedTypesNeedUsage.is_enabled() {
                 let expr = read_expression(&scope, &default.expression, &source)?;
                 scope.check_referenced_types(&expr_references(&expr).objects)?;
             }

@@ -11,7 +11,7 @@ use redoubt_catalog::rows::PgAttribute;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree::{ConstraintAttributes, ObjectName};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{comparable_sql, parse_expression_for_copy};
+use redoubt_statement::stored_text::{normalized_sql_for_comparison, parse_expression_for_copy};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
@@ -102,7 +102,7 @@ pub(crate) fn merge_parents(
             let stored = match parent.column_default(row.attnum).map(|default| &default.expression) {
                 Some(text) => InheritedDefault::Expression(
                     parse_expression_for_copy(text, parent.oid)?.into(),
-                    comparable_sql(&scope, text, parent)?,
+                    normalized_sql_for_comparison(&scope, text, parent)?,
                 ),
                 None => InheritedDefault::None,
             };
@@ -117,14 +117,14 @@ pub(crate) fn merge_parents(
         match known {
             Some(known) => {
                 let has_default = constraints.defaults.iter().any(|(of, _)| *of == at)
-                    || constraints.serials.iter().any(|(of, _)| *of == at);
+                    || constraints.serial_columns.iter().any(|(of, _)| *of == at);
                 merge_local_column(&scope, &mut merged[known], column, (at, known), has_default)?;
             }
             None => merged.push(MergedColumn { column, default: InheritedDefault::None }),
         }
     }
     constraints.defaults.iter_mut().for_each(|(at, _)| *at = places[*at]);
-    constraints.serials.iter_mut().for_each(|(at, _)| *at = places[*at]);
+    constraints.serial_columns.iter_mut().for_each(|(at, _)| *at = places[*at]);
     constraints
         .identities
         .iter_mut()
@@ -228,7 +228,7 @@ fn inherited_checks(scope: &StatementScope<'_>, parents: &[Arc<Relation>]) -> Pg
     let mut found: Vec<(Arc<str>, CheckSpec)> = Vec::new();
     for row in parents.iter().flat_map(|parent| parent.check_constraints()).filter(|row| !row.connoinherit) {
         let stored = row.conbin.as_deref().unwrap_or_default();
-        let text = comparable_sql(scope, stored, &*scope.relation(row.conrelid)?)?;
+        let text = normalized_sql_for_comparison(scope, stored, &*scope.relation(row.conrelid)?)?;
         let known = found.iter_mut().find(|(_, spec)| spec.name.as_ref() == Some(&row.conname));
         if let Some((known, spec)) = known {
             if *known != text {
@@ -306,7 +306,7 @@ fn conflicting_defaults_error(column: &NewColumn) -> PgError {
     let message = format!("column \"{}\" inherits conflicting {what}", column.name);
     let error = PgError::new(code::INVALID_COLUMN_DEFINITION, message);
     // In version 15 a child cannot have its own generation expression, so the hint would be wrong.
-    if column.generated == '\0' || redoubt_version::Behavior::VirtualColumns.is_on() {
+    if column.generated == '\0' || redoubt_version::Behavior::VirtualColumns.is_enabled() {
         error.hint(hint)
     } else {
         error

@@ -12,7 +12,7 @@ use redoubt_functions::Oid;
 use redoubt_sql::tree::{CreatePolicy, ObjectName, ObjectRef, Policy, RoleSpec};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{
-    expression_to_stored, read_expression, table_shape, with_analyze_context,
+    expression_table_info, expression_to_stored, read_expression, with_analyze_context,
 };
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
@@ -24,7 +24,7 @@ const PUBLIC_ROLE_OID: Oid = 0;
 /// Implements CREATE POLICY.
 pub fn create_policy(tx: Transaction<'_>, create: &CreatePolicy) -> PgResult<()> {
     let policy = &create.policy;
-    check_clauses(policy, create.command, "WITH CHECK cannot be applied to SELECT or DELETE")?;
+    check_policy_clauses(policy, create.command, "WITH CHECK cannot be applied to SELECT or DELETE")?;
     let (scope, table) = lock_table(tx, &policy.target)?;
     let name = &policy.target.name.last_part().name;
     check_name_is_free(&table, name)?;
@@ -48,7 +48,7 @@ pub fn create_policy(tx: Transaction<'_>, create: &CreatePolicy) -> PgResult<()>
 pub fn alter_policy(tx: Transaction<'_>, policy: &Policy) -> PgResult<()> {
     let (scope, table) = lock_table(tx, &policy.target)?;
     let mut row = find_policy_by_name(&table, &policy.target)?.clone();
-    check_clauses(policy, row.polcmd, "only USING expression allowed for SELECT, DELETE")?;
+    check_policy_clauses(policy, row.polcmd, "only USING expression allowed for SELECT, DELETE")?;
     apply_clauses(&scope, &table, policy, &mut row)?;
     record_dependencies(&scope, &table, &row)?;
     Ddl::new(scope.store(), &scope.search_path).update_by_oid(POLICY_OID, row.oid, |old| *old = row)
@@ -128,7 +128,7 @@ fn check_name_is_free(table: &Relation, name: &str) -> PgResult<()> {
 }
 
 /// Rejects WITH CHECK for SELECT and DELETE, which have no new rows, and USING for INSERT, which has no old rows.
-fn check_clauses(policy: &Policy, command: char, no_new_rows: &str) -> PgResult<()> {
+fn check_policy_clauses(policy: &Policy, command: char, no_new_rows: &str) -> PgResult<()> {
     let message = match command {
         'r' | 'd' if policy.with_check.is_some() => no_new_rows,
         'a' if policy.using.is_some() => "only WITH CHECK expression allowed for INSERT",
@@ -154,7 +154,7 @@ fn apply_clauses(
     } else if !policy.roles.is_empty() {
         row.polroles = policy.roles.iter().map(|role| role_oid(scope, role)).collect::<PgResult<_>>()?;
     }
-    let shape = table_shape(table);
+    let shape = expression_table_info(table);
     for (raw, text) in [(&policy.using, &mut row.polqual), (&policy.with_check, &mut row.polwithcheck)] {
         let Some(raw) = raw else { continue };
         *text = loop {

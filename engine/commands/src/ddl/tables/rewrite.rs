@@ -4,7 +4,7 @@
 use super::alter_table::load_relation;
 use super::row_check::schema_name;
 use super::row_type::check_row_type_not_stored;
-use super::truncate::check_not_scanned;
+use super::truncate::check_not_used_by_active_query;
 use crate::ddl::index_builds::index_build::{as_tuple, build_index};
 use redoubt_access::{
     Direction, HeapRewrite, HeapScan, InsertBuffer, RowVersionScan, TupleRef, deform, form_tuple,
@@ -24,10 +24,10 @@ use redoubt_txn::progress::ProgressParam;
 
 /// Which row versions a table rewrite copies.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RewriteVersions {
+pub(crate) enum VersionsToCopy {
     /// The rewrite copies only the latest row versions, as new rows. As in PostgreSQL, the table then looks empty to
     /// older snapshots. Deleted rows are skipped because converting them could fail or have side effects.
-    Latest,
+    LatestOnly,
     /// The rewrite copies all row versions that any snapshot may see, with their visibility information. Used for
     /// commands that PostgreSQL executes without a rewrite, so that older snapshots still see their rows.
     All,
@@ -38,7 +38,7 @@ pub(crate) fn evaluate_constant(scope: &StatementScope<'_>, expr: &Expr) -> PgRe
     let columns = TupleDesc::new(Vec::new());
     let mut evaluator = self::build_row_evaluator(scope, std::slice::from_ref(expr), &columns)?;
     scope.with_executor(|context| evaluator.evaluate(context, &[]))?;
-    Ok(evaluator.output(0).clone())
+    Ok(evaluator.output_value(0).clone())
 }
 
 pub(crate) fn build_row_evaluator(
@@ -66,7 +66,7 @@ pub(crate) fn rewrite_table(
     table: Oid,
     values: &[(i16, Expr)],
     descs: [&TupleDesc; 2],
-    versions: RewriteVersions,
+    versions: VersionsToCopy,
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     check_row_type_not_stored(&scope, &*scope.relation(table)?)?;
@@ -77,7 +77,7 @@ pub(crate) fn rewrite_table(
         rewrite_rows(tx, table, descs, versions, |row| {
             evaluator.evaluate(context, row)?;
             for (at, (attnum, _)) in values.iter().enumerate() {
-                row[*attnum as usize - 1] = evaluator.output(at).clone();
+                row[*attnum as usize - 1] = evaluator.output_value(at).clone();
             }
             Ok(())
         })
@@ -102,22 +102,22 @@ pub(crate) fn rewrite_rows(
     tx: Transaction<'_>,
     table: Oid,
     descs: [&TupleDesc; 2],
-    versions: RewriteVersions,
+    versions: VersionsToCopy,
     change: impl FnMut(&mut [Datum]) -> PgResult<()>,
 ) -> PgResult<()> {
     // Partitioned tables and composite types store no rows themselves.
     if !load_relation(tx, table)?.has_storage() {
         return Ok(());
     }
-    check_not_scanned(tx, &*load_relation(tx, table)?, "ALTER TABLE")?;
-    redoubt_buffer::blocking(|| copy_rows_to_new_storage(tx, table, descs, versions, change))
+    check_not_used_by_active_query(tx, &*load_relation(tx, table)?, "ALTER TABLE")?;
+    redoubt_buffer::run_blocking(|| copy_rows_to_new_storage(tx, table, descs, versions, change))
 }
 
 fn copy_rows_to_new_storage(
     tx: Transaction<'_>,
     table: Oid,
     [before, desc]: [&TupleDesc; 2],
-    versions: RewriteVersions,
+    versions: VersionsToCopy,
     mut change: impl FnMut(&mut [Datum]) -> PgResult<()>,
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
@@ -138,7 +138,7 @@ fn copy_rows_to_new_storage(
         form_tuple(desc, &row, tuple)
     };
     match versions {
-        RewriteVersions::Latest => {
+        VersionsToCopy::LatestOnly => {
             let mut scan = HeapScan::new(old.heap.clone(), tx.txn().latest_snapshot()?);
             let mut buffer = InsertBuffer::new(&heap, tx.txn(), options);
             while let Some((_, found)) = scan.next(Direction::Forward)? {
@@ -147,7 +147,7 @@ fn copy_rows_to_new_storage(
             }
             buffer.flush()?;
         }
-        RewriteVersions::All => {
+        VersionsToCopy::All => {
             let mut rows = RowVersionScan::new(old.heap.clone(), tx.txn());
             let mut rewrite = HeapRewrite::new(&heap, tx.txn(), options);
             while let Some(chain) = rows.next_row()? {
@@ -224,7 +224,7 @@ pub(crate) fn rebuild_index(tx: Transaction<'_>, table: Oid, index: Oid) -> PgRe
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.search_path);
     tx.lock_relation(&scope, index, LockMode::AccessExclusive)?;
-    check_not_scanned(tx, &*scope.relation(index)?, "REINDEX INDEX")?;
+    check_not_used_by_active_query(tx, &*scope.relation(index)?, "REINDEX INDEX")?;
     ddl.replace_storage(index)?;
     ddl.change_index(index, |row| row.indcheckxmin = false)?;
     drop(scope);

@@ -9,7 +9,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::{DmlStatement, Expr, QueryBody};
 use redoubt_statement::executor_choice::StatementOrigin;
-use redoubt_statement::in_use::StatementOwner;
+use redoubt_statement::in_use::StatementCallerKind;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 
@@ -61,27 +61,33 @@ fn run_with_latest_snapshot(
 ) -> PgResult<Vec<Vec<Datum>>> {
     const PG_CATALOG: Oid = 11;
     let (scope, planned) = loop {
-        let mut scope = StatementScope::latest(tx)?;
+        let mut scope = StatementScope::with_latest_snapshot(tx)?;
         scope.search_path = vec![PG_CATALOG];
         scope.is_validating_constraints = true;
         let planned = tx.plan_in_scope(
             &scope,
             &statement(&scope)?,
             &Params::with_fixed_types(Vec::new()),
-            StatementOrigin::Server,
+            StatementOrigin::ServerGenerated,
         )?;
         // Partitions of a referenced table may not be locked yet.
-        if !scope.lock_unlocked_tables(&planned.plan)? {
+        if !scope.lock_remaining_plan_tables(&planned.plan)? {
             break (scope, planned);
         }
     };
-    scope.check_may_call(&planned.restricted_functions)?;
+    scope.check_may_call(&planned.functions_needing_acl_check)?;
     let mut rows = Vec::new();
-    redoubt_buffer::blocking(|| {
-        scope.run_plan_with_callback(&planned.plan, &[], StatementOwner::Nested, limit as u64, &mut |row| {
-            rows.push(row.to_vec());
-            Ok(())
-        })
+    redoubt_buffer::run_blocking(|| {
+        scope.run_plan_with_callback(
+            &planned.plan,
+            &[],
+            StatementCallerKind::Nested,
+            limit as u64,
+            &mut |row| {
+                rows.push(row.to_vec());
+                Ok(())
+            },
+        )
     })?;
     Ok(rows)
 }
@@ -126,7 +132,7 @@ fn validated_check_conjuncts(scope: &StatementScope<'_>, table: &Relation) -> Pg
         let rules = scope.tx.with_planner(scope, &scope.tx.planner_settings(), |context| {
             context.catalog.table_write_info(table.oid)
         })?;
-        for (_, check) in rules.checks.iter().filter(|(name, _)| **name == *row.conname) {
+        for (_, check) in rules.check_constraints.iter().filter(|(name, _)| **name == *row.conname) {
             add_conjuncts(check.clone(), &mut known);
         }
     }

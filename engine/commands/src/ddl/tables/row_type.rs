@@ -8,7 +8,7 @@ use redoubt_catalog::{Index, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Env, Oid};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{read_standalone_expression, table_shape};
+use redoubt_statement::stored_text::{expression_table_info, read_standalone_expression};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_version::Leniency;
@@ -27,7 +27,7 @@ pub(crate) fn check_row_type_not_stored(scope: &StatementScope<'_>, table: &Rela
 
 /// Rejects changing a column's type if an index of another table stores the table's row type.
 pub(crate) fn check_row_type_not_indexed(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
-    if !scope.tx.rejects_leniency(Leniency::RetypeIndexedRowType) {
+    if !scope.tx.strict_mode_rejects(Leniency::RetypeIndexedRowType) {
         return Ok(());
     }
     let types = row_type_dependents(scope, table)?.types;
@@ -41,12 +41,12 @@ pub(crate) fn check_row_type_not_indexed(scope: &StatementScope<'_>, table: &Rel
 
 /// Rejects a default for a new column if other tables store values of this table's row type. Those stored values would
 /// not get the default.
-pub(crate) fn check_default_with_stored_row_type(
+pub(crate) fn check_default_allowed_by_row_type_uses(
     tx: Transaction<'_>,
     table: Oid,
     attnum: i16,
 ) -> PgResult<()> {
-    if !tx.rejects_leniency(Leniency::DefaultInStoredRowType) {
+    if !tx.strict_mode_rejects(Leniency::DefaultInStoredRowType) {
         return Ok(());
     }
     let scope = StatementScope::current(tx)?;
@@ -133,7 +133,7 @@ pub(crate) fn indexes_on_row_type(
 }
 
 /// Returns the unique and exclusion indexes that depend on the text form of a type, or of types that contain it.
-pub(crate) fn constraint_indexes_on_text_form(
+pub(crate) fn unique_indexes_using_text_form(
     scope: &StatementScope<'_>,
     type_oid: Oid,
 ) -> PgResult<Vec<std::sync::Arc<Index>>> {
@@ -147,8 +147,11 @@ pub(crate) fn constraint_indexes_on_text_form(
         };
         let mut prints = false;
         for text in index.columns.iter().flat_map(|column| &column.expression).chain(&index.predicate) {
-            let expr =
-                read_standalone_expression(scope, text, Some(&table_shape(&*scope.relation(index.table)?)))?;
+            let expr = read_standalone_expression(
+                scope,
+                text,
+                Some(&expression_table_info(&*scope.relation(index.table)?)),
+            )?;
             prints |= types_cast_to_text(&expr).any(|printed| types.contains(&printed));
         }
         found.extend(prints.then_some(index));

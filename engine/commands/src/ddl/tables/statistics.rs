@@ -17,8 +17,8 @@ use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::{self as ast, CreateStatistics, Ident, ObjectName, ObjectRef, ObjectType};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{
-    expression_to_stored, parse_expression_for_copy, read_expression, stored_expression_to_sql, table_shape,
-    with_analyze_context,
+    expression_table_info, expression_to_stored, parse_expression_for_copy, read_expression,
+    stored_expression_to_sql, with_analyze_context,
 };
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
@@ -171,7 +171,7 @@ pub(crate) fn retype_expressions(tx: Transaction<'_>, table: Oid, columns: &[i16
                     .map_err(without_position)?;
                 *text = expression_to_stored(&scope, &expr)?;
                 let address = ObjectAddress::new(class::STATISTIC_EXT, row.oid);
-                crate::ddl::upgrades::bind_texts::add_dependencies(
+                crate::ddl::upgrades::bind_texts::record_missing_dependencies(
                     &ddl,
                     address,
                     expr_references(&expr).objects,
@@ -205,7 +205,7 @@ fn analyze_key(
         crate::ddl::indexes::index_columns::column_number(table, name.as_str())?;
     }
     let key = with_analyze_context(scope, |context| {
-        analyze_expression(raw, ParseExprKind::IndexExpression, Some(&table_shape(table)), context)
+        analyze_expression(raw, ParseExprKind::IndexExpression, Some(&expression_table_info(table)), context)
     })?;
     if visit::any_node(&key, &mut |node, _| matches!(node, Expr::Var(var) if var.attno <= 0)) {
         return Err(PgError::new(

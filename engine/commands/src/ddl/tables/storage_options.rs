@@ -75,7 +75,7 @@ const FILLFACTOR_ONLY_OPTIONS: &[(&str, ValueKind)] = &[("fillfactor", ValueKind
 /// Whether a table parameter also applies to TOAST tables.
 fn is_toast_option(name: &str) -> bool {
     name.starts_with("autovacuum_") && !name.contains("analyze")
-        || Behavior::VacuumCapParameters.is_on()
+        || Behavior::VacuumCapParameters.is_enabled()
             && VERSION_DEPENDENT_TABLE_OPTIONS.iter().any(|(known, _)| *known == name)
         || matches!(name, "vacuum_index_cleanup" | "vacuum_truncate" | "log_autovacuum_min_duration")
 }
@@ -91,13 +91,17 @@ pub(crate) fn table_options(
     merge_options(
         before,
         options,
-        &[TABLE_OPTIONS, Behavior::VacuumCapParameters.choose(VERSION_DEPENDENT_TABLE_OPTIONS, &[])].concat(),
+        &[
+            TABLE_OPTIONS,
+            Behavior::VacuumCapParameters.select_if_enabled(VERSION_DEPENDENT_TABLE_OPTIONS, &[]),
+        ]
+        .concat(),
     )
 }
 
 /// Rejects storage parameters on a partitioned table, which has no storage.
 pub(crate) fn check_partitioned_table_options(options: &[DefElem]) -> PgResult<()> {
-    if !Behavior::NoPartitionedStorageParameters.is_on() || table_options(None, options)?.is_none() {
+    if !Behavior::NoPartitionedStorageParameters.is_enabled() || table_options(None, options)?.is_none() {
         return Ok(());
     }
     Err(PgError::new(code::WRONG_OBJECT_TYPE, "cannot specify storage parameters for a partitioned table")

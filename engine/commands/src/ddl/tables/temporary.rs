@@ -21,7 +21,7 @@ pub fn run_on_commit_actions(tx: Transaction<'_>) -> PgResult<()> {
     if actions.is_empty() || tx.txn.get().is_none() {
         return Ok(());
     }
-    check_truncated_together(tx, &actions)?;
+    check_on_commit_truncation_fks(tx, &actions)?;
     let mut left = Vec::with_capacity(actions.len());
     let mut dropped = Vec::new();
     for (table, action) in actions {
@@ -47,7 +47,7 @@ pub fn run_on_commit_actions(tx: Transaction<'_>) -> PgResult<()> {
 }
 
 /// Checks that a table truncated at commit is referenced only by tables that are truncated with it.
-fn check_truncated_together(tx: Transaction<'_>, actions: &[(Oid, OnCommit)]) -> PgResult<()> {
+fn check_on_commit_truncation_fks(tx: Transaction<'_>, actions: &[(Oid, OnCommit)]) -> PgResult<()> {
     let is_emptied = |oid| actions.contains(&(oid, OnCommit::DeleteRows));
     for (oid, _) in actions.iter().filter(|(_, action)| *action == OnCommit::DeleteRows) {
         let scope = StatementScope::current(tx)?;

@@ -58,7 +58,7 @@ pub(crate) fn has_unneeded_toast_table(table: &Relation) -> bool {
 pub(crate) fn drop_unneeded_toast_table(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let table = scope.relation(table)?;
-    if has_unneeded_toast_table(&table) && scope.overflow_block_count(&table)? == 0 {
+    if has_unneeded_toast_table(&table) && scope.toast_block_count(&table)? == 0 {
         // Hide the drop from event triggers, because the user did not request it.
         let journal = tx.catalog.journal().lock().take();
         let dropped = Ddl::new(scope.store(), &scope.search_path).drop_toast_table(&table);
@@ -75,7 +75,7 @@ pub(crate) fn lock_owning_table(
     mode: LockMode,
 ) -> PgResult<Option<Oid>> {
     let scope = StatementScope::current(tx)?;
-    let owners = scope.lock_listed_relations(mode, || {
+    let owners = scope.lock_relations_until_list_stable(mode, || {
         let named = scope.require_relation_by_name(name)?;
         let Some(owner) = scope.catalog().owner_of_toast(&named)? else { return Ok(Vec::new()) };
         check_may_maintain(&scope, &named)?;
@@ -107,7 +107,7 @@ pub(crate) fn reindex_toast(
         return refuse(format!("cannot move system relation \"{}\"", index.name));
     }
     let heap = StatementScope::current(tx)?.open(owner)?.heap;
-    redoubt_buffer::blocking(|| heap.verify_toast_chunks(tx.txn(), true))?;
+    redoubt_buffer::run_blocking(|| heap.verify_toast_chunks(tx.txn(), true))?;
     options.finish_reindex(tx, index.oid).map(|()| true)
 }
 

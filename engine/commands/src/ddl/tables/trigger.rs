@@ -15,7 +15,7 @@ use redoubt_sql::tree::{
     CreateTrigger, ObjectName, ObjectRef, TriggerEvent, TriggerState, TriggerTarget, TriggerTiming,
 };
 use redoubt_statement::scope::{PG_CATALOG, StatementScope};
-use redoubt_statement::stored_text::{canonical_env, expression_to_stored};
+use redoubt_statement::stored_text::{canonical_output_env, expression_to_stored};
 use redoubt_statement::transaction::Transaction;
 use redoubt_statement::triggers::{ROW_PARAMETER_NAMES, analyze_when_condition};
 use redoubt_txn::LockMode;
@@ -241,7 +241,7 @@ pub(crate) fn enable_triggers(
         let is_tolerated = matches!(target, TriggerTarget::All)
             && trigger.is_unique_key_recheck()
             && !tx.session_info.is_superuser()
-            && !tx.rejects_leniency(Leniency::OwnerSwitchesAllTriggers);
+            && !tx.strict_mode_rejects(Leniency::OwnerSwitchesAllTriggers);
         let wanted = match target {
             TriggerTarget::Named(name) => *trigger.tgname == *name.name,
             TriggerTarget::All => !is_tolerated || letter == 'O' && trigger.tgenabled != 'A',
@@ -305,7 +305,7 @@ fn check_table_allows_trigger(create: &CreateTrigger, table: &Relation) -> PgRes
     let name = &table.name;
     let truncates = create.events.iter().any(|event| matches!(event, TriggerEvent::Truncate));
     let collects_rows =
-        create.for_each_row && create.transition_tables.iter().any(|transition| transition.is_table);
+        create.for_each_row && create.transition_tables.iter().any(|transition| transition.has_table_keyword);
     match table.kind {
         'r' | 'p' if create.timing == TriggerTiming::InsteadOf => {
             wrong(format!("\"{name}\" is a table"), "Tables cannot have INSTEAD OF triggers.")
@@ -381,7 +381,7 @@ fn transition_table_names(
     let refuse = |message: &str| Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     for transition in &create.transition_tables {
         let word = if transition.is_new { "NEW" } else { "OLD" };
-        if !transition.is_table {
+        if !transition.has_table_keyword {
             return Err(PgError::new(
                 code::FEATURE_NOT_SUPPORTED,
                 "ROW variable naming in the REFERENCING clause is not supported",
@@ -461,14 +461,15 @@ fn analyze_trigger_condition(
         is_final = error.as_ref().is_some_and(|error| {
             error.code() == code::FEATURE_NOT_SUPPORTED
                 || rejects_null_row(&expr, *number)
-                || scope.tx.rejects_leniency(Leniency::MissingRowInTriggerCondition)
+                || scope.tx.strict_mode_rejects(Leniency::MissingRowInTriggerCondition)
         });
         true
     });
     if let Some(error) = error {
         return Err(error);
     }
-    if create.timing == TriggerTiming::Before && scope.tx.rejects_leniency(Leniency::EarlyGeneratedColumns) {
+    if create.timing == TriggerTiming::Before && scope.tx.strict_mode_rejects(Leniency::EarlyGeneratedColumns)
+    {
         let written = create.old_new_references.iter().find(|(is_new, _)| *is_new).map(|(_, at)| *at);
         crate::ddl::columns::generated::check_before_trigger_condition(&expr, table)
             .map_err(|error| error.at(written))?;
@@ -501,7 +502,7 @@ fn rejects_null_row(condition: &Expr, row: usize) -> bool {
 
 /// Deparses a trigger condition to canonical SQL.
 pub(crate) fn condition_text(scope: &StatementScope<'_>, expr: &Expr) -> PgResult<Arc<str>> {
-    let printing = canonical_env(scope);
+    let printing = canonical_output_env(scope);
     let context = DeparseContext {
         catalog: scope.catalog(),
         env: &printing,

@@ -15,7 +15,7 @@ use redoubt_functions::Oid;
 use redoubt_sql::tree::{DropBehavior, RelationName};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
-use redoubt_txn::{LockMode, WriteTarget};
+use redoubt_txn::{LockMode, PredicateCheckTarget};
 use redoubt_version::Leniency;
 use std::sync::Arc;
 
@@ -55,7 +55,7 @@ pub fn truncate(
     crate::postgres_fdw::truncate(&StatementScope::current(tx)?, &tables, cascades, restart_identity)?;
     for table in tables.iter().filter(|table| table.kind != 'f') {
         truncate_storage(tx, table.oid)?;
-        tx.txn().record_serializable_write(table.table_id(), WriteTarget::Table)?;
+        tx.txn().record_serializable_write(table.table_id(), PredicateCheckTarget::Table)?;
         if restart_identity {
             restart_owned_sequences(tx, table)?;
         }
@@ -138,7 +138,7 @@ fn add_descendants(
     if only || !table.class.relhassubclass {
         return Ok(());
     }
-    let tree = super::inheritance::lock_listed_tables(tx, LockMode::AccessExclusive, |scope| {
+    let tree = super::inheritance::lock_and_list_descendants(tx, LockMode::AccessExclusive, |scope| {
         let mut reached = Vec::new();
         for member in scope.catalog().all_inheritors(table.oid)? {
             let child = scope.relation(member.0)?;
@@ -246,8 +246,8 @@ pub(crate) fn check_not_in_use(tx: Transaction<'_>, table: &Relation, statement:
     if tx.is_table_in_use(table.oid) {
         return Err(in_use_error(statement, &table.name));
     }
-    if tx.rejects_leniency(Leniency::DdlUnderInnerQuery) {
-        check_not_scanned(tx, table, statement)?;
+    if tx.strict_mode_rejects(Leniency::DdlUnderInnerQuery) {
+        check_not_used_by_active_query(tx, table, statement)?;
     }
     tx.check_no_pending_events(table, statement)
 }
@@ -259,12 +259,16 @@ pub(crate) fn check_storage_not_in_use(
     relation: &Relation,
     statement: &str,
 ) -> PgResult<()> {
-    check_not_scanned(tx, relation, statement)?;
+    check_not_used_by_active_query(tx, relation, statement)?;
     check_not_in_use(tx, relation, statement)
 }
 
 /// Checks that no unfinished query of this session is using a table's or index's storage.
-pub(crate) fn check_not_scanned(tx: Transaction<'_>, relation: &Relation, statement: &str) -> PgResult<()> {
+pub(crate) fn check_not_used_by_active_query(
+    tx: Transaction<'_>,
+    relation: &Relation,
+    statement: &str,
+) -> PgResult<()> {
     if tx.relations_in_use().contains(&relation.oid) {
         Err(in_use_error(statement, &relation.name))
     } else {

@@ -23,7 +23,7 @@ pub(crate) fn lock_composite_type(tx: Transaction<'_>, name: &TypeName) -> PgRes
         catalog.relation_by_oid(catalog.require_type(oid)?.typrelid)?.filter(|found| found.kind == 'c')
     else {
         let shown = catalog.format_type(oid, None, &scope.search_path)?;
-        if catalog.require_type(oid)?.typrelid != 0 && Behavior::TypedTableRowTypeMessage.is_on() {
+        if catalog.require_type(oid)?.typrelid != 0 && Behavior::TypedTableRowTypeMessage.is_enabled() {
             return Err(PgError::new(
                 code::WRONG_OBJECT_TYPE,
                 format!("type {shown} is the row type of another table"),

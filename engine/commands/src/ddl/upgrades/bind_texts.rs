@@ -3,9 +3,9 @@
 
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{
-    AnalyzeContext, ParseExprKind, RoutineBody, Rule, TableShape, analyze_default, analyze_expression,
-    analyze_generated, analyze_parameter_defaults, analyze_to_resolve_names, domain_value_table,
-    query_references, stored,
+    AnalyzeContext, ExpressionTableInfo, ParseExprKind, RoutineBody, Rule, analyze_default,
+    analyze_expression, analyze_generated, analyze_parameter_defaults, analyze_to_resolve_names,
+    domain_value_pseudo_table, query_references, stored,
 };
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, PG_CATALOG, class};
 use redoubt_catalog::rows::{
@@ -17,7 +17,9 @@ use redoubt_error::{ErrorClass, PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::{is_stored_tree, parse_expression, parse_stored_query};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{expression_to_stored, table_shape, with_analyze_context_in_path};
+use redoubt_statement::stored_text::{
+    expression_table_info, expression_to_stored, with_analyze_context_in_path,
+};
 use redoubt_statement::transaction::Transaction;
 use redoubt_statement::triggers::analyze_when_condition;
 use redoubt_version::is_built_in;
@@ -25,8 +27,8 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 /// Converts the definitions that are stored as SQL text to analyzed trees, for this database's objects whose OID is at
-/// least `first_oid`. A definition whose SQL no longer resolves is logged and left unchanged. Returns whether all were
-/// converted.
+/// least `min_object_oid`. A definition whose SQL no longer resolves is logged and left unchanged. Returns whether all
+/// were converted.
 ///
 /// # Errors
 /// Fails if the catalogs cannot be read or written.
@@ -35,20 +37,20 @@ pub fn bind_sql_definitions(tx: Transaction<'_>, first_oid: Oid) -> PgResult<boo
     let binder = DefinitionBinder {
         scope: &scope,
         ddl: Ddl::new(scope.store(), &scope.search_path),
-        first_oid,
-        has_bound_all: Cell::new(true),
+        min_object_oid: first_oid,
+        has_bound_all_definitions: Cell::new(true),
     };
     binder.bind_routines()?;
     binder.bind_defaults_and_checks()?;
-    binder.bind_conditions()?;
+    binder.bind_condition_expressions()?;
     binder.bind_indexes_and_partitions()?;
     binder.bind_rules()?;
-    Ok(binder.has_bound_all.get())
+    Ok(binder.has_bound_all_definitions.get())
 }
 
 /// Records a definition's missing dependencies on functions, operators, types and collations, so that those objects
 /// cannot be dropped while its stored tree refers to them.
-pub(crate) fn add_dependencies(
+pub(crate) fn record_missing_dependencies(
     ddl: &Ddl<'_>,
     holder: ObjectAddress,
     mut needs: Vec<ObjectAddress>,
@@ -65,8 +67,8 @@ pub(crate) fn add_dependencies(
 struct DefinitionBinder<'a> {
     scope: &'a StatementScope<'a>,
     ddl: Ddl<'a>,
-    first_oid: Oid,
-    has_bound_all: Cell<bool>,
+    min_object_oid: Oid,
+    has_bound_all_definitions: Cell<bool>,
 }
 
 /// One definition stored as SQL text.
@@ -76,7 +78,7 @@ struct SqlDefinition<'a> {
     sql: &'a str,
     search_path: &'a [Oid],
     /// Whether to reject functions and operators that `pg_depend` does not list for this definition.
-    allows_only_recorded_objects: bool,
+    allows_only_known_dependencies: bool,
 }
 
 /// The search path that storage formats 2 and 3 used to resolve a definition's names at run time.
@@ -97,7 +99,7 @@ fn is_definition_error(error: &PgError) -> bool {
 impl DefinitionBinder<'_> {
     /// Calls `bind` if the definition exists and is still SQL text rather than an analyzed tree. `table` is the table
     /// that the definition belongs to, or 0.
-    fn bind_if_sql(
+    fn bind_if_stored_as_sql_text(
         &self,
         holder: (Oid, Oid),
         table: Oid,
@@ -127,7 +129,7 @@ impl DefinitionBinder<'_> {
         sql: Option<&str>,
         mut bind: impl FnMut(&SqlDefinition<'_>) -> PgResult<()>,
     ) -> PgResult<()> {
-        let Some(sql) = sql.filter(|sql| oid >= self.first_oid && !is_stored_tree(sql)) else {
+        let Some(sql) = sql.filter(|sql| oid >= self.min_object_oid && !is_stored_tree(sql)) else {
             return Ok(());
         };
         let owning_object = ObjectAddress::new(class, oid);
@@ -145,7 +147,7 @@ impl DefinitionBinder<'_> {
                 owning_object,
                 sql,
                 search_path,
-                allows_only_recorded_objects,
+                allows_only_known_dependencies: allows_only_recorded_objects,
             })
         };
         let mut result = attempt(&wider, wider != used);
@@ -164,7 +166,7 @@ impl DefinitionBinder<'_> {
                     error = error.message(),
                     "could not analyze a definition; keeping it as SQL text"
                 );
-                self.has_bound_all.set(false);
+                self.has_bound_all_definitions.set(false);
                 Ok(())
             }
             result => result,
@@ -173,11 +175,16 @@ impl DefinitionBinder<'_> {
 
     fn bind_routines(&self) -> PgResult<()> {
         for row in self.scope.catalog().scan::<PgProc>()? {
-            self.bind_if_sql((class::PROC, row.oid), 0, row.proargdefaults.as_deref(), |text| {
-                let defaults = text.analyze_with(|context| analyze_parameter_defaults(&row, context))?;
-                text.write_catalog_column("proargdefaults", text.store_expressions(&defaults)?)
-            })?;
-            self.bind_if_sql((class::PROC, row.oid), 0, row.prosqlbody.as_deref(), |text| {
+            self.bind_if_stored_as_sql_text(
+                (class::PROC, row.oid),
+                0,
+                row.proargdefaults.as_deref(),
+                |text| {
+                    let defaults = text.analyze_with(|context| analyze_parameter_defaults(&row, context))?;
+                    text.write_catalog_column("proargdefaults", text.store_expressions(&defaults)?)
+                },
+            )?;
+            self.bind_if_stored_as_sql_text((class::PROC, row.oid), 0, row.prosqlbody.as_deref(), |text| {
                 let Some(body) = text.analyze_with(|context| RoutineBody::read(&row, context))? else {
                     return Ok(());
                 };
@@ -193,14 +200,17 @@ impl DefinitionBinder<'_> {
     fn bind_defaults_and_checks(&self) -> PgResult<()> {
         let catalog = self.scope.catalog();
         for row in catalog.scan::<PgType>()? {
-            self.bind_if_sql((class::TYPE, row.oid), 0, row.typdefaultbin.as_deref(), |text| {
-                text.write_catalog_column("typdefaultbin", text.bind_expressions(None)?)
-            })?;
+            self.bind_if_stored_as_sql_text(
+                (class::TYPE, row.oid),
+                0,
+                row.typdefaultbin.as_deref(),
+                |text| text.write_catalog_column("typdefaultbin", text.bind_expressions(None)?),
+            )?;
         }
         for row in catalog
             .scan::<PgAttrdef>()?
             .iter()
-            .filter(|row| row.oid >= self.first_oid && !is_stored_tree(&row.adbin))
+            .filter(|row| row.oid >= self.min_object_oid && !is_stored_tree(&row.adbin))
         {
             let table = self.scope.relation(row.adrelid)?;
             let column = &table.desc.attrs[row.adnum as usize - 1];
@@ -218,31 +228,36 @@ impl DefinitionBinder<'_> {
                     let raw = parse_expression(text.sql)?;
                     let expr = text.analyze_with(|context| match column.generated {
                         0 => analyze_default(&raw, column, context),
-                        _ => analyze_generated(&raw, column, &table_shape(&table), context),
+                        _ => analyze_generated(&raw, column, &expression_table_info(&table), context),
                     })?;
                     text.write_catalog_column("adbin", text.store_expressions(&[expr])?)
                 },
             )?;
         }
         for row in catalog.scan::<PgConstraint>()? {
-            self.bind_if_sql((class::CONSTRAINT, row.oid), row.conrelid, row.conbin.as_deref(), |text| {
-                let stored = match row.conrelid {
-                    0 => text.bind_expressions(Some(&domain_value_table(
-                        &catalog.require_type(row.contypid)?.row,
-                        &catalog,
-                    )?))?,
-                    table => text.bind_for_table(table)?,
-                };
-                text.write_catalog_column("conbin", stored)
-            })?;
+            self.bind_if_stored_as_sql_text(
+                (class::CONSTRAINT, row.oid),
+                row.conrelid,
+                row.conbin.as_deref(),
+                |text| {
+                    let stored = match row.conrelid {
+                        0 => text.bind_expressions(Some(&domain_value_pseudo_table(
+                            &catalog.require_type(row.contypid)?.row,
+                            &catalog,
+                        )?))?,
+                        table => text.bind_for_table(table)?,
+                    };
+                    text.write_catalog_column("conbin", stored)
+                },
+            )?;
         }
         Ok(())
     }
 
-    fn bind_conditions(&self) -> PgResult<()> {
+    fn bind_condition_expressions(&self) -> PgResult<()> {
         let catalog = self.scope.catalog();
         let bind = |holder, table, column: &str, sql: Option<Arc<str>>| {
-            self.bind_if_sql(holder, table, sql.as_deref(), |text| {
+            self.bind_if_stored_as_sql_text(holder, table, sql.as_deref(), |text| {
                 text.write_catalog_column(column, text.bind_for_table(table)?)
             })
         };
@@ -257,7 +272,7 @@ impl DefinitionBinder<'_> {
             bind((class::PUBLICATION_REL, row.oid), row.prrelid, "prqual", row.prqual)?;
         }
         for row in catalog.scan::<PgTrigger>()? {
-            self.bind_if_sql((class::TRIGGER, row.oid), 0, row.tgqual.as_deref(), |text| {
+            self.bind_if_stored_as_sql_text((class::TRIGGER, row.oid), 0, row.tgqual.as_deref(), |text| {
                 let (table, raw) = (self.scope.relation(row.tgrelid)?, parse_expression(text.sql)?);
                 text.write_catalog_column(
                     "tgqual",
@@ -276,34 +291,49 @@ impl DefinitionBinder<'_> {
     fn bind_indexes_and_partitions(&self) -> PgResult<()> {
         for row in self.scope.catalog().scan::<PgIndex>()? {
             let (index, table) = (row.indexrelid, row.indrelid);
-            self.bind_if_sql((class::RELATION, index), table, row.indexprs.as_deref(), |text| {
-                let stored = text.bind_for_table(table)?;
-                self.ddl.change_index(index, |row| row.indexprs = Some(stored))
-            })?;
-            self.bind_if_sql((class::RELATION, index), table, row.indpred.as_deref(), |text| {
-                let stored = text.bind_for_table(table)?;
-                self.ddl.change_index(index, |row| row.indpred = Some(stored))
-            })?;
+            self.bind_if_stored_as_sql_text(
+                (class::RELATION, index),
+                table,
+                row.indexprs.as_deref(),
+                |text| {
+                    let stored = text.bind_for_table(table)?;
+                    self.ddl.change_index(index, |row| row.indexprs = Some(stored))
+                },
+            )?;
+            self.bind_if_stored_as_sql_text(
+                (class::RELATION, index),
+                table,
+                row.indpred.as_deref(),
+                |text| {
+                    let stored = text.bind_for_table(table)?;
+                    self.ddl.change_index(index, |row| row.indpred = Some(stored))
+                },
+            )?;
         }
         for row in self.scope.catalog().scan::<PgPartitionedTable>()? {
             let (table, mut known) = (row.partrelid, None);
-            self.bind_if_sql((class::RELATION, table), table, row.partexprs.as_deref(), |text| {
-                let stored = Some(text.bind_for_table(table)?);
-                self.ddl.update_by_oid::<PgPartitionedTable>(
-                    index_oids::PARTITIONED_PARTRELID,
-                    table,
-                    |row| row.partexprs = stored,
-                )
-            })?;
+            self.bind_if_stored_as_sql_text(
+                (class::RELATION, table),
+                table,
+                row.partexprs.as_deref(),
+                |text| {
+                    let stored = Some(text.bind_for_table(table)?);
+                    self.ddl.update_by_oid::<PgPartitionedTable>(
+                        index_oids::PARTITIONED_PARTRELID,
+                        table,
+                        |row| row.partexprs = stored,
+                    )
+                },
+            )?;
             for child in self
                 .scope
                 .catalog()
                 .direct_children(table)?
                 .iter()
-                .filter(|child| child.inhrelid >= self.first_oid)
+                .filter(|child| child.inhrelid >= self.min_object_oid)
             {
                 let child = self.scope.relation(child.inhrelid)?;
-                self.bind_if_sql(
+                self.bind_if_stored_as_sql_text(
                     (class::RELATION, child.oid),
                     0,
                     child.class.relpartbound.as_deref(),
@@ -377,12 +407,12 @@ impl SqlDefinition<'_> {
     }
 
     fn bind_for_table(&self, table: Oid) -> PgResult<Arc<str>> {
-        self.bind_expressions(Some(&table_shape(&*self.binder.scope.relation(table)?)))
+        self.bind_expressions(Some(&expression_table_info(&*self.binder.scope.relation(table)?)))
     }
 
     /// Analyzes the definition's expressions, resolving columns in the table described by `shape`, and returns their
     /// stored form.
-    fn bind_expressions(&self, shape: Option<&TableShape>) -> PgResult<Arc<str>> {
+    fn bind_expressions(&self, shape: Option<&ExpressionTableInfo>) -> PgResult<Arc<str>> {
         let read = |sql: &Arc<str>| {
             self.analyze_with(|context| {
                 analyze_expression(&parse_expression(sql)?, ParseExprKind::Other, shape, context)
@@ -400,7 +430,7 @@ impl SqlDefinition<'_> {
     }
 
     fn record_dependencies(&self, objects: Vec<ObjectAddress>) -> PgResult<()> {
-        if self.allows_only_recorded_objects {
+        if self.allows_only_known_dependencies {
             let known = self.binder.ddl.find_dependencies(self.owning_object)?;
             let is_new = |need: &ObjectAddress| {
                 [class::PROC, class::OPERATOR].contains(&need.class)
@@ -414,7 +444,7 @@ impl SqlDefinition<'_> {
                 ));
             }
         }
-        add_dependencies(&self.binder.ddl, self.owning_object, objects)
+        record_missing_dependencies(&self.binder.ddl, self.owning_object, objects)
     }
 
     fn write_catalog_column(&self, column: &str, stored: Arc<str>) -> PgResult<()> {

@@ -8,7 +8,7 @@ mod results;
 
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{
-    DeparseContext, RoutineBody, Rule, deparse_query, deparse_with_row_params, domain_value_table,
+    DeparseContext, RoutineBody, Rule, deparse_query, deparse_with_row_params, domain_value_pseudo_table,
     policy_references, query_references, stored,
 };
 use redoubt_catalog::ddl::{ObjectAddress, PG_CATALOG, class};
@@ -23,7 +23,7 @@ use redoubt_sql::{is_stored_tree, parse_expression};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::{Flag, Parameter};
 use redoubt_statement::stored_text::{
-    canonical_env, canonical_sql, read_standalone_expression, read_view_query, table_shape,
+    canonical_output_env, canonical_sql, expression_table_info, read_standalone_expression, read_view_query,
     with_analyze_context_in_path,
 };
 use redoubt_statement::transaction::Transaction;
@@ -180,7 +180,7 @@ impl DefinitionRow {
 
     fn summarize(&self, scope: &StatementScope<'_>, upgrade: &MajorUpgrade) -> PgResult<DefinitionSummary> {
         let (env, mut meaning) = (
-            canonical_env(scope),
+            canonical_output_env(scope),
             DefinitionSummary { deparsed_row: self.row.clone(), ..DefinitionSummary::default() },
         );
         let printer = || DeparseContext {
@@ -280,10 +280,10 @@ impl DefinitionRow {
         let shape = match (self.table_oid, self.object.class) {
             (0, class::CONSTRAINT) => {
                 let domain = catalog.require_type(PgConstraint::from_datums(&self.row)?.contypid)?;
-                Some(domain_value_table(&domain.row, &catalog)?)
+                Some(domain_value_pseudo_table(&domain.row, &catalog)?)
             }
             (0, _) => None,
-            (table, _) => Some(table_shape(&*scope.relation(table)?)),
+            (table, _) => Some(expression_table_info(&*scope.relation(table)?)),
         };
         let mut printed = Vec::new();
         for text in split_expressions(text) {

@@ -26,9 +26,9 @@ const FORMAT_4_SCHEMA: &str = "redoubt_format_4";
 /// Fails if the catalogs cannot be read or written.
 pub fn migrate_catalogs(tx: Transaction<'_>, migration: Migration) -> PgResult<bool> {
     match migration {
-        Migration::BoundDefinitions => crate::ddl::bind_sql_definitions(tx, FIRST_NORMAL_OID),
+        Migration::AnalyzeStoredDefinitions => crate::ddl::bind_sql_definitions(tx, FIRST_NORMAL_OID),
         Migration::JsonbPartitions => preserve_jsonb_partition_hashes(tx).map(|()| true),
-        Migration::ViewOrigins => record_view_column_origins(tx).map(|()| true),
+        Migration::ViewColumnOrigins => record_view_column_origins(tx).map(|()| true),
         Migration::ToastIndexes => {
             let scope = StatementScope::current(tx)?;
             Ddl::new(scope.store(), &scope.search_path).upgrade_old_toast_tables().map(|()| true)

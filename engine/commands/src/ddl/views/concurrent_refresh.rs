@@ -16,7 +16,7 @@ use redoubt_exec::{
     WorkLimits,
 };
 use redoubt_functions::{Datum, RecordValue, TupleDesc, interrupts, io, types};
-use redoubt_statement::in_use::StatementOwner;
+use redoubt_statement::in_use::StatementCallerKind;
 use redoubt_statement::run::PlannedStatement;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
@@ -26,37 +26,37 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 /// The result rows of a view's query.
-pub(super) struct NewRows {
+pub(super) struct RefreshedViewRows {
     rows: TupleStore,
-    entries_by_digest: DigestSort,
+    entries_by_digest: RowDigestSort,
 }
 
 /// The rows to insert into and delete from a view.
 pub(super) struct RefreshDiff {
     new_rows: TupleStore,
     /// The view's rows to delete, sorted by TID.
-    entries_to_delete: DigestSort,
+    entries_to_delete: RowDigestSort,
     /// The digests of the rows in `new_rows` that must be inserted, sorted by row number.
-    entries_to_insert: DigestSort,
+    entries_to_insert: RowDigestSort,
 }
 
-impl NewRows {
+impl RefreshedViewRows {
     /// Runs the view's query and collects its rows.
     pub(super) fn from_query(
         tx: Transaction<'_>,
         view: &Relation,
         planned: &PlannedStatement,
-    ) -> PgResult<NewRows> {
-        let work = StatementScope::current(tx)?.storage().work_limits;
+    ) -> PgResult<RefreshedViewRows> {
+        let work = StatementScope::current(tx)?.storage_context().work_limits;
         let (mut rows, mut entries_by_digest) =
-            (TupleStore::new(&work, view.desc.len()), DigestSort::by_digest(&work));
+            (TupleStore::new(&work, view.desc.len()), RowDigestSort::by_digest(&work));
         let (mut place, mut tuple) = (0, Vec::new());
         fill_from_plan(tx, view.oid, planned, &[], None, None, &mut |row| {
             entries_by_digest.push(RowDigest::from_row(&view.desc, row, place, &mut tuple)?)?;
             place += 1;
-            rows.push_result(&work, row.iter().cloned())
+            rows.push_result_row(&work, row.iter().cloned())
         })?;
-        Ok(NewRows { rows, entries_by_digest })
+        Ok(RefreshedViewRows { rows, entries_by_digest })
     }
 
     /// Compares the new rows with the view's current rows.
@@ -65,13 +65,13 @@ impl NewRows {
     /// `21000` if two new rows are identical and have no NULLs, `40001` if the transaction sees outdated rows of the
     /// view.
     pub(super) fn diff_against_view(self, tx: Transaction<'_>, view: &Relation) -> PgResult<RefreshDiff> {
-        let NewRows { rows: mut new_rows, entries_by_digest: mut new } = self;
+        let RefreshedViewRows { rows: mut new_rows, entries_by_digest: mut new } = self;
         let scope = StatementScope::current(tx)?;
-        let (heap, work) = (scope.open(view.oid)?.heap, scope.storage().work_limits);
+        let (heap, work) = (scope.open(view.oid)?.heap, scope.storage_context().work_limits);
         let (mut entries_to_delete, mut entries_to_insert) =
-            (DigestSort::by_position(&work), DigestSort::by_position(&work));
-        let duplicate = redoubt_buffer::blocking(|| {
-            let mut old = DigestSort::by_digest(&work);
+            (RowDigestSort::by_position(&work), RowDigestSort::by_position(&work));
+        let duplicate = redoubt_buffer::run_blocking(|| {
+            let mut old = RowDigestSort::by_digest(&work);
             // Replace the rows that this transaction cannot see, or its own later queries would miss them.
             let may_stay =
                 tx.txn().isolation() == Isolation::ReadCommitted || sees_latest_rows(&heap, tx.txn())?;
@@ -81,7 +81,7 @@ impl NewRows {
                 &view.desc,
                 if may_stay { &mut old } else { &mut entries_to_delete },
             )?;
-            match_rows(&mut old, &mut new, &mut entries_to_delete, &mut entries_to_insert)
+            diff_old_and_new_rows(&mut old, &mut new, &mut entries_to_delete, &mut entries_to_insert)
         })?;
         match duplicate {
             Some(place) => Err(duplicate_row_error(&scope, view, new_rows.row(place as usize)?)?),
@@ -134,17 +134,17 @@ impl RefreshDiff {
         tx.check_relation_privileges(&scope, &plan)?;
         // The view's own lock has blocked all DDL, so the plan remains valid.
         tx.lock_tables(&scope, &plan)?;
-        let storage = scope.storage();
+        let storage = scope.storage_context();
         let context = ExecContext { env: &env, storage: &storage };
         let feed = BulkInsert::new(plan.clone(), (0..view.desc.len()).collect())?;
-        let mut statement = tx.start_with_new_execution(&plan, &[], StatementOwner::Nested);
+        let mut statement = tx.start_with_new_execution(&plan, &[], StatementCallerKind::Nested);
         statement.with_execution(|execution| feed.run(execution, &context, self))?;
         statement.finish(&scope).map(drop)
     }
 }
 
 impl RowSource for RefreshDiff {
-    fn reads_earlier_rows(&self) -> bool {
+    fn may_read_inserted_rows(&self) -> bool {
         false
     }
 
@@ -162,7 +162,7 @@ impl RowSource for RefreshDiff {
 
 /// Adds the view's current rows to a sort. The view's lock blocks writers, so the latest snapshot sees all its live
 /// rows.
-fn add_old_rows(heap: &Arc<Heap>, txn: &Txn, desc: &TupleDesc, sort: &mut DigestSort) -> PgResult<()> {
+fn add_old_rows(heap: &Arc<Heap>, txn: &Txn, desc: &TupleDesc, sort: &mut RowDigestSort) -> PgResult<()> {
     let mut scan = HeapScan::new(heap.clone(), txn.latest_snapshot()?);
     let (mut row, mut tuple) = (Vec::new(), Vec::new());
     while let Some((tid, found)) = scan.next(Direction::Forward)? {
@@ -175,11 +175,11 @@ fn add_old_rows(heap: &Arc<Heap>, txn: &Txn, desc: &TupleDesc, sort: &mut Digest
 
 /// Pairs a materialized view's old rows with equal new rows. Adds unmatched old rows to `gone` and unmatched new rows
 /// to `added`. If a new row has no NULLs and occurs twice, returns the row number of the first such row.
-fn match_rows(
-    old: &mut DigestSort,
-    new: &mut DigestSort,
-    gone: &mut DigestSort,
-    added: &mut DigestSort,
+fn diff_old_and_new_rows(
+    old: &mut RowDigestSort,
+    new: &mut RowDigestSort,
+    gone: &mut RowDigestSort,
+    added: &mut RowDigestSort,
 ) -> PgResult<Option<u64>> {
     old.finish()?;
     new.finish()?;
@@ -295,28 +295,28 @@ impl Sortable for RowDigest {
 }
 
 /// An external sort of row digests, with its comparison function.
-struct DigestSort {
+struct RowDigestSort {
     entries: ExternalSort<RowDigest>,
     order: fn(&RowDigest, &RowDigest) -> PgResult<Ordering>,
     is_empty: bool,
 }
 
-impl DigestSort {
-    fn by_digest(work: &WorkLimits) -> DigestSort {
-        DigestSort::new(work, |a, b| Ok((&a.digest, a.position).cmp(&(&b.digest, b.position))))
+impl RowDigestSort {
+    fn by_digest(work: &WorkLimits) -> RowDigestSort {
+        RowDigestSort::new(work, |a, b| Ok((&a.digest, a.position).cmp(&(&b.digest, b.position))))
     }
 
-    fn by_position(work: &WorkLimits) -> DigestSort {
-        DigestSort::new(work, |a, b| Ok(a.position.cmp(&b.position)))
+    fn by_position(work: &WorkLimits) -> RowDigestSort {
+        RowDigestSort::new(work, |a, b| Ok(a.position.cmp(&b.position)))
     }
 
-    fn new(work: &WorkLimits, order: fn(&RowDigest, &RowDigest) -> PgResult<Ordering>) -> DigestSort {
+    fn new(work: &WorkLimits, order: fn(&RowDigest, &RowDigest) -> PgResult<Ordering>) -> RowDigestSort {
         // The query did not request these sorts, so apply the temporary file limit for stored results.
         let work = &WorkLimits {
-            temp_file_limit_bytes: work.result_file_bytes.or(work.temp_file_limit_bytes),
+            temp_file_limit_bytes: work.result_file_limit_bytes.or(work.temp_file_limit_bytes),
             ..work.clone()
         };
-        DigestSort { entries: ExternalSort::new(work, work.sort_bytes), order, is_empty: true }
+        RowDigestSort { entries: ExternalSort::new(work, work.sort_bytes), order, is_empty: true }
     }
 
     fn push(&mut self, entry: RowDigest) -> PgResult<()> {

@@ -1,7 +1,7 @@
 //! Materialized views: a stored query, and a table with its result as of the last refresh (PostgreSQL's
 //! src/backend/commands/matview.c).
 
-use super::concurrent_refresh::NewRows;
+use super::concurrent_refresh::RefreshedViewRows;
 use super::view::{lock_referenced_relations, references_temporary_relation};
 use crate::ddl::objects::lookup::{check_may_maintain, lock_existing_relation};
 use crate::ddl::relation_creation_target;
@@ -24,7 +24,7 @@ use redoubt_statement::run::PlannedStatement;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{read_expression, view_query_to_stored, with_analyze_context};
 use redoubt_statement::transaction::Transaction;
-use redoubt_txn::{LockMode, WriteTarget};
+use redoubt_txn::{LockMode, PredicateCheckTarget};
 use redoubt_version::Behavior;
 use std::sync::Arc;
 
@@ -80,8 +80,9 @@ pub(crate) fn create_materialized_view(
         set_populated(tx, view, false)?;
         return Ok(COMMAND_TAG.into());
     }
-    // To apply the safe search path, PostgreSQL fills a new view by a refresh, whose rows logical decoding does not see.
-    let logs_rows = !Behavior::MaintainPrivilege.is_on();
+    // To apply the safe search path, PostgreSQL fills a new view by a refresh, whose rows logical decoding does not
+    // see.
+    let logs_rows = !Behavior::MaintainPrivilege.is_enabled();
     Ok(format!("SELECT {}", replace_view_rows(tx, view, logs_rows, explained)?))
 }
 
@@ -140,7 +141,7 @@ fn replace_view_rows(
         })?;
         buffer.flush()?;
         tx.count_changes(view, ChangeCounts::for_inserts(rows));
-        tx.txn().record_serializable_write(relation.table_id(), WriteTarget::Table)?;
+        tx.txn().record_serializable_write(relation.table_id(), PredicateCheckTarget::Table)?;
         let scope = StatementScope::current(tx)?;
         Ddl::new(scope.store(), &scope.search_path).switch_to_storage(view, heap.rel_node())?;
         rebuild_indexes(tx, view)?;
@@ -172,18 +173,19 @@ fn check_concurrent_refresh(tx: Transaction<'_>, view: &Relation, with_data: boo
 /// blocked.
 fn refresh_concurrently(tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
     // The query's functions may read the view, so leave it unchanged until the query has finished.
-    let new_rows = NewRows::from_query(tx, view, &plan_view_query(tx, view)?)?;
+    let new_rows = RefreshedViewRows::from_query(tx, view, &plan_view_query(tx, view)?)?;
     // Reload the view, because the query may have dropped its unique index.
     let view = load_relation(tx, view.oid)?;
     let difference = new_rows.diff_against_view(tx, &view)?;
     if !has_usable_unique_index(tx, &view)? {
-        let name = Behavior::LostRefreshKeyNamesView.choose(format!(" \"{}\"", view.name), String::new());
+        let name =
+            Behavior::LostRefreshKeyNamesView.select_if_enabled(format!(" \"{}\"", view.name), String::new());
         return Err(PgError::new(
             code::FEATURE_NOT_SUPPORTED,
             format!("could not find suitable unique index on materialized view{name}"),
         ));
     }
-    redoubt_buffer::blocking(|| difference.apply(tx, &view))
+    redoubt_buffer::run_blocking(|| difference.apply(tx, &view))
 }
 
 fn has_usable_unique_index(tx: Transaction<'_>, view: &Relation) -> PgResult<bool> {

@@ -14,7 +14,7 @@ use redoubt_functions::Oid;
 use redoubt_sql::tree::{CreateRule, ObjectRef, TriggerState};
 use redoubt_statement::object_names::unsupported_relkind_detail;
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{canonical_env, view_query_to_stored, with_analyze_context};
+use redoubt_statement::stored_text::{canonical_output_env, view_query_to_stored, with_analyze_context};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
@@ -72,7 +72,7 @@ pub(crate) fn qual_and_action_texts(
     rule: &Rule,
     table: &Relation,
 ) -> PgResult<(Arc<str>, Arc<str>)> {
-    let env = canonical_env(scope);
+    let env = canonical_output_env(scope);
     DeparseContext { catalog: scope.catalog(), env: &env, search_path: env.search_path, pretty: false }
         .serialize_rule(rule, table)
 }
@@ -209,7 +209,7 @@ fn define_view(
     table: &Relation,
     rule: &Rule,
 ) -> PgResult<()> {
-    if table.kind != 'v' && redoubt_version::Behavior::SelectRulesOnlyOnViews.is_on() {
+    if table.kind != 'v' && redoubt_version::Behavior::SelectRulesOnlyOnViews.is_enabled() {
         let message = format!("relation \"{}\" cannot have ON SELECT rules", table.name);
         return Err(
             PgError::new(code::WRONG_OBJECT_TYPE, message).detail(unsupported_relkind_detail(table.kind))

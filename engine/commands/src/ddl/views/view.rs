@@ -65,7 +65,7 @@ pub fn create_view(tx: Transaction<'_>, create: &CreateView) -> PgResult<()> {
         true => {
             let find = || Ok(Vec::from_iter(scope.catalog().relation_oid(place.namespace, &place.name)?));
             scope
-                .lock_listed_relations(LockMode::AccessExclusive, find)?
+                .lock_relations_until_list_stable(LockMode::AccessExclusive, find)?
                 .pop()
                 .map(|oid| scope.relation(oid))
                 .transpose()?
@@ -225,7 +225,7 @@ fn view_columns(scope: &StatementScope<'_>, create: &CreateView, query: &Query) 
         let ty = entry.expr.ty();
         let type_oid: Oid = if ty.type_oid == types::UNKNOWN { types::TEXT } else { ty.type_oid };
         let collatable = scope.catalog().require_type_info(type_oid)?.collation != 0;
-        if collatable && matches!(ty.collation, 0 | collation::INDETERMINATE_OID) {
+        if collatable && matches!(ty.collation, 0 | collation::INDETERMINATE_COLLATION_OID) {
             let message = format!("could not determine which collation to use for view column \"{name}\"");
             return Err(PgError::new(code::INDETERMINATE_COLLATION, message)
                 .hint("Use the COLLATE clause to set the collation explicitly."));

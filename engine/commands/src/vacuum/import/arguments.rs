@@ -81,7 +81,7 @@ impl<'a> Arguments<'a> {
 
     /// Whether the call passes every argument named by `one` and `other`, which must be specified together. Warns if it
     /// passes only one of the two.
-    pub(super) fn has_related_arguments(&self, one: Option<&str>, other: Option<&str>) -> bool {
+    pub(super) fn has_both_paired_arguments(&self, one: Option<&str>, other: Option<&str>) -> bool {
         let (there, missing): (Vec<&str>, _) =
             one.into_iter().chain(other).partition(|name| self.get(name).is_some());
         if let ([there], [missing]) = (&there[..], &missing[..]) {
@@ -144,7 +144,7 @@ impl<'a> Arguments<'a> {
         None
     }
 
-    pub(super) fn all_accepted_datum(&self) -> Datum {
+    pub(super) fn none_ignored_as_datum(&self) -> Datum {
         Datum::Bool(!self.has_ignored_argument.get())
     }
 }

@@ -29,7 +29,7 @@ pub(super) struct HashedGroups {
     id: NodeId,
     tables: Option<Vec<GroupHashTable>>,
     /// The index of the hash table, and of the group within it, to return next.
-    output_position: (usize, usize),
+    next_table_and_group_index: (usize, usize),
     reservation: Option<Reservation>,
     /// The spilled rows of groups that did not fit in memory.
     spill: Option<Box<AggregateSpill>>,
@@ -60,7 +60,7 @@ impl HashAggregateState {
     /// Aggregates the whole input.
     fn build(&mut self, x: &mut Exec<'_>) -> PgResult<()> {
         let node = aggregation_plan(x, self.groups.id);
-        let sets = self.groups.start(x);
+        let sets = self.groups.create_hash_tables(x);
         while self.child.next(x)? {
             for set in 0..sets {
                 self.groups.add_row(x, node, set, 0)?;
@@ -75,7 +75,7 @@ impl HashedGroups {
         HashedGroups {
             id,
             tables: None,
-            output_position: (0, 0),
+            next_table_and_group_index: (0, 0),
             reservation: None,
             spill: None,
             peak_bytes: 0,
@@ -84,9 +84,9 @@ impl HashedGroups {
     }
 
     /// Creates the empty hash tables, one per hashed grouping set, and returns their number.
-    pub(super) fn start(&mut self, x: &Exec<'_>) -> usize {
+    pub(super) fn create_hash_tables(&mut self, x: &Exec<'_>) -> usize {
         let node = aggregation_plan(x, self.id);
-        let sets = node.sets.as_ref().map_or(1, |sets| sets.hashed_sets.len());
+        let sets = node.grouping_sets.as_ref().map_or(1, |sets| sets.hashed_sets.len());
         self.tables = Some((0..sets).map(|set| GroupHashTable::new(node, set)).collect());
         self.reservation = Some(x.ctx.storage.work_limits.new_reservation());
         sets
@@ -107,18 +107,18 @@ impl HashedGroups {
         let node = aggregation_plan(x, self.id);
         loop {
             let tables = self.tables.as_mut().expect("built");
-            let Some(table) = tables.get_mut(self.output_position.0) else {
+            let Some(table) = tables.get_mut(self.next_table_and_group_index.0) else {
                 if self.next_batch(x)? {
                     continue;
                 }
                 return Ok(false);
             };
-            let (set, group) = self.output_position;
+            let (set, group) = self.next_table_and_group_index;
             if group >= table.group_count {
-                self.output_position = (set + 1, 0);
+                self.next_table_and_group_index = (set + 1, 0);
                 continue;
             }
-            self.output_position.1 += 1;
+            self.next_table_and_group_index.1 += 1;
             emit_group(x, node, set, table, group)?;
             return Ok(true);
         }
@@ -136,8 +136,10 @@ impl HashedGroups {
         let held = self.reservation.as_mut().expect("set before rows come");
         let table = &mut self.tables.as_mut().expect("set before rows come")[set];
         let work = &x.ctx.storage.work_limits;
-        let hash =
-            hash_collated(x, table.keys.iter().map(|(slot, equality)| (equality.order(), x.get(*slot))))?;
+        let hash = hash_collated(
+            x,
+            table.keys.iter().map(|(slot, equality)| (equality.built_in_order(), x.get(*slot))),
+        )?;
         // States can shrink, but a group that already has spilled rows must not also be created in memory.
         let is_full = || {
             held.bytes() > work.hash_limit_bytes || self.spill.as_ref().is_some_and(|rows| rows.has_spilled())
@@ -171,7 +173,7 @@ impl HashedGroups {
         let tables = self.tables.as_mut().expect("built");
         tables.iter_mut().enumerate().for_each(|(set, table)| *table = GroupHashTable::new(node, set));
         self.reservation.as_mut().expect("built").clear();
-        self.output_position = (part.set_index, 0);
+        self.next_table_and_group_index = (part.set_index, 0);
         self.batch_count += 1;
         let SpilledBatch { set_index, partition_depth, .. } = part;
         while self.spill.as_mut().expect("parts are there").load_next_row(x, &mut part)? {
@@ -276,7 +278,7 @@ impl Node for HashAggregateState {
 
 /// Returns which keys belong to a hashed grouping set, or `None` if there are no grouping sets.
 fn grouping_set_keys(node: &Aggregation, set: usize) -> Option<&[bool]> {
-    node.sets.as_ref().map(|sets| &*sets.sets[sets.hashed_sets[set].0])
+    node.grouping_sets.as_ref().map(|sets| &*sets.key_flags_by_set[sets.hashed_sets[set].0])
 }
 
 /// Writes a group's keys and results to their slots.
@@ -292,12 +294,12 @@ fn emit_group<'a>(
     for (at, slot) in node.key_output_slots.iter().enumerate() {
         let in_set = members.is_none_or(|members| members[at]);
         let value = if in_set { values.next() } else { None };
-        x.frame[slot.index()].set_copy(value.unwrap_or(&Datum::Null));
+        x.frame[slot.index()].set_to_clone(value.unwrap_or(&Datum::Null));
     }
     for ((_, slot), value) in node.dependent_columns.iter().zip(values) {
-        x.frame[slot.index()].set_copy(value);
+        x.frame[slot.index()].set_to_clone(value);
     }
-    if let (Some(sets), Some(members)) = (&node.sets, members) {
+    if let (Some(sets), Some(members)) = (&node.grouping_sets, members) {
         write_grouping_results(x, sets, members);
     }
     for (call, state) in node.calls.iter().zip(&mut table.states[group * node.calls.len()..]) {

@@ -29,9 +29,9 @@ struct RollupProgress {
     phase: usize,
     /// The sorted input of the current phase (one pass over the input in one sort order). `None` in the first phase,
     /// which reads the child directly.
-    current_input: Option<PhaseInput>,
+    current_input: Option<SortedPhaseInput>,
     /// The sort that collects the input of the next phase, which is the pass over the input in the next sort order.
-    next_phase_input: Option<PhaseInput>,
+    next_phase_input: Option<SortedPhaseInput>,
     hashed_groups: HashedGroups,
     /// The groups that are currently being aggregated, at most one for each grouping set of the current sorted pass,
     /// starting with the set that has the fewest keys.
@@ -43,7 +43,7 @@ struct RollupProgress {
     is_phase_done: bool,
 }
 
-struct PhaseInput {
+struct SortedPhaseInput {
     stored_slots: Vec<Slot>,
     sort: ExternalSort<SortedRow>,
 }
@@ -76,7 +76,7 @@ impl Node for RollupState {
                 run.read_until_group_end(x, node, &mut self.child)?;
             }
             match run.open_groups.pop() {
-                Some(group) => return group.emit(x, node, &round.keys).map(|()| true),
+                Some(group) => return group.emit(x, node, &round.key_indexes).map(|()| true),
                 None => run.next_phase(x, node)?,
             }
         }
@@ -92,8 +92,8 @@ impl Node for RollupState {
 impl RollupProgress {
     fn new(x: &Exec<'_>, id: NodeId) -> RollupProgress {
         let (next_phase_input, mut hashed_groups) =
-            (PhaseInput::for_phase(x, aggregation_plan(x, id), 1), HashedGroups::new(id));
-        hashed_groups.start(x);
+            (SortedPhaseInput::for_phase(x, aggregation_plan(x, id), 1), HashedGroups::new(id));
+        hashed_groups.create_hash_tables(x);
         RollupProgress {
             phase: 0,
             current_input: None,
@@ -110,25 +110,27 @@ impl RollupProgress {
             self.hashed_groups.finish_input(x)?;
         }
         (self.phase, self.is_phase_done) = (self.phase + 1, false);
-        self.current_input =
-            std::mem::replace(&mut self.next_phase_input, PhaseInput::for_phase(x, node, self.phase + 1));
+        self.current_input = std::mem::replace(
+            &mut self.next_phase_input,
+            SortedPhaseInput::for_phase(x, node, self.phase + 1),
+        );
         let Some(rows) = &mut self.current_input else { return Ok(()) };
-        let keys = &grouping_sets(node).sorted_passes[self.phase].sort;
+        let keys = &grouping_sets(node).sorted_passes[self.phase].sort_keys;
         rows.sort.finish(&mut |a, b| compare_rows(x, keys, a, b))
     }
 
     /// Loads the next input row of the current phase (one sorted pass over the input) into the input's slots, and adds
     /// it to the sort for the next phase. Returns false at the end.
-    fn fetch<'a>(
+    fn fetch_input_row<'a>(
         &mut self,
         x: &mut Exec<'a>,
         node: &'a Aggregation,
         child: &mut PlanState,
     ) -> PgResult<bool> {
         let sets = grouping_sets(node);
-        if let Some(PhaseInput { stored_slots, sort }) = &mut self.current_input {
+        if let Some(SortedPhaseInput { stored_slots, sort }) = &mut self.current_input {
             x.ctx.check_for_interrupts()?;
-            let keys = &sets.sorted_passes[self.phase].sort;
+            let keys = &sets.sorted_passes[self.phase].sort_keys;
             let Some(row) = sort.next(&mut |a, b| compare_rows(x, keys, a, b))? else { return Ok(false) };
             row.load(x, stored_slots);
         } else if child.next(x)? {
@@ -138,8 +140,8 @@ impl RollupProgress {
         } else {
             return Ok(false);
         }
-        if let Some(PhaseInput { stored_slots: slots, sort }) = &mut self.next_phase_input {
-            let keys = &sets.sorted_passes[self.phase + 1].sort;
+        if let Some(SortedPhaseInput { stored_slots: slots, sort }) = &mut self.next_phase_input {
+            let keys = &sets.sorted_passes[self.phase + 1].sort_keys;
             let row = SortedRow::from_slots(x, sort_prefix(x, keys), slots);
             sort.push(row, &mut |a, b| compare_rows(x, keys, a, b))?;
         }
@@ -154,13 +156,13 @@ impl RollupProgress {
         child: &mut PlanState,
     ) -> PgResult<()> {
         let round = &grouping_sets(node).sorted_passes[self.phase];
-        let keys = round.keys.iter().map(|key| &node.keys[*key]);
+        let keys = round.key_indexes.iter().map(|key| &node.keys[*key]);
         match self.pending_row.take() {
             Some((row, _)) => x.restore_live_slots(child.id(), row),
-            None => self.is_phase_done = !self.fetch(x, node, child)?,
+            None => self.is_phase_done = !self.fetch_input_row(x, node, child)?,
         }
         // The empty grouping set has a group even if there are no rows.
-        let closed = round.sets.iter().rev().skip(self.open_groups.len());
+        let closed = round.grouping_sets_and_key_counts.iter().rev().skip(self.open_groups.len());
         for &(set_index, width) in closed.filter(|(_, width)| !self.is_phase_done || *width == 0) {
             self.open_groups.push(OpenGroup {
                 set_index,
@@ -180,7 +182,7 @@ impl RollupProgress {
                     x.accumulate(call, state, &mut group.reservation)?;
                 }
             }
-            self.is_phase_done = !self.fetch(x, node, child)?;
+            self.is_phase_done = !self.fetch_input_row(x, node, child)?;
             let Some(last) = self.open_groups.last().filter(|_| !self.is_phase_done) else { break };
             for (shared, (key, value)) in keys.clone().zip(&last.keys).enumerate() {
                 if !is_same_group_key(x, &key.equality, x.get(key.slot), value)? {
@@ -193,12 +195,13 @@ impl RollupProgress {
     }
 }
 
-impl PhaseInput {
+impl SortedPhaseInput {
     /// Creates the sort that collects the input of a phase (one sorted pass over the input). Returns `None` if `phase`
     /// is past the last one.
-    fn for_phase(x: &Exec<'_>, node: &Aggregation, phase: usize) -> Option<PhaseInput> {
-        let (keys, work) = (&grouping_sets(node).sorted_passes.get(phase)?.sort, &x.ctx.storage.work_limits);
-        Some(PhaseInput {
+    fn for_phase(x: &Exec<'_>, node: &Aggregation, phase: usize) -> Option<SortedPhaseInput> {
+        let (keys, work) =
+            (&grouping_sets(node).sorted_passes.get(phase)?.sort_keys, &x.ctx.storage.work_limits);
+        Some(SortedPhaseInput {
             stored_slots: stored_slots(x, keys, node.child),
             sort: ExternalSort::new(work, work.sort_bytes),
         })
@@ -216,7 +219,7 @@ impl OpenGroup {
             .iter()
             .zip(self.carried_columns)
             .for_each(|((_, slot), value)| x.set(*slot, value));
-        write_grouping_results(x, sets, &sets.sets[self.set_index]);
+        write_grouping_results(x, sets, &sets.key_flags_by_set[self.set_index]);
         for (call, state) in node.calls.iter().zip(self.states.iter_mut()) {
             x.finish_call(call, state)?;
         }
@@ -225,5 +228,5 @@ impl OpenGroup {
 }
 
 fn grouping_sets(node: &Aggregation) -> &GroupingSets {
-    node.sets.as_ref().expect("the node has grouping sets")
+    node.grouping_sets.as_ref().expect("the node has grouping sets")
 }

@@ -17,7 +17,7 @@ pub(crate) struct SortedAggregateState {
     /// expressions on it, overwrite the input's slots.
     next_group_row: Option<Vec<Datum>>,
     /// A reusable buffer for a group's keys and the other input columns that the output needs.
-    values: Vec<Datum>,
+    group_values_buffer: Vec<Datum>,
     states: Vec<AggCallState>,
     is_done: bool,
 }
@@ -28,7 +28,7 @@ impl SortedAggregateState {
             id,
             child,
             next_group_row: None,
-            values: Vec::new(),
+            group_values_buffer: Vec::new(),
             states: Vec::new(),
             is_done: false,
         }
@@ -53,7 +53,8 @@ impl Node for SortedAggregateState {
                 return Ok(false);
             }
         }
-        let (mut values, mut states) = (std::mem::take(&mut self.values), std::mem::take(&mut self.states));
+        let (mut values, mut states) =
+            (std::mem::take(&mut self.group_values_buffer), std::mem::take(&mut self.states));
         values.extend(node.keys.iter().map(|key| x.get(key.slot).clone()));
         values.extend(node.dependent_columns.iter().map(|(from, _)| x.get(*from).clone()));
         states.extend(node.calls.iter().map(|call| AggCallState::new(call, x)));
@@ -70,13 +71,13 @@ impl Node for SortedAggregateState {
             }
         }
         let outs = node.key_output_slots.iter().chain(node.dependent_columns.iter().map(|(_, to)| to));
-        outs.zip(values.iter()).for_each(|(slot, value)| x.frame[slot.index()].set_copy(value));
+        outs.zip(values.iter()).for_each(|(slot, value)| x.frame[slot.index()].set_to_clone(value));
         for (call, state) in node.calls.iter().zip(states.iter_mut()) {
             x.finish_call(call, state)?;
         }
         values.clear();
         states.clear();
-        (self.values, self.states) = (values, states);
+        (self.group_values_buffer, self.states) = (values, states);
         Ok(true)
     }
 

@@ -22,7 +22,7 @@ pub(super) struct JoinBatches {
     cursor: StreamCursor,
     /// Whether the number of batches may still be doubled. Cleared when doubling fails to split the table, as when all
     /// rows have the same hash.
-    pub can_grow: bool,
+    pub can_increase_batches: bool,
     /// The memory reserved for write buffers.
     reservation: Reservation,
     scratch: Vec<u8>,
@@ -44,7 +44,7 @@ impl JoinBatches {
             outer: vec![RecordStream::default()],
             current_batch: 0,
             cursor: StreamCursor::default(),
-            can_grow: true,
+            can_increase_batches: true,
             reservation: work.new_reservation(),
             scratch: Vec::new(),
         })
@@ -61,7 +61,7 @@ impl JoinBatches {
     }
 
     /// Returns the hash table size in bytes from which doubling the number of batches is worth the extra write buffers.
-    pub(super) fn min_table_bytes_to_double(&self) -> usize {
+    pub(super) fn batch_doubling_threshold_bytes(&self) -> usize {
         self.batch_count() * 4 * BLOCK_BYTES
     }
 
@@ -126,7 +126,7 @@ impl JoinBatches {
     }
 
     /// Reads a batch's next inner row, of `width` keys and values, into `row`. Returns its hash.
-    pub(super) fn next_inner(
+    pub(super) fn read_next_inner_row(
         &mut self,
         (stream, cursor): &mut (RecordStream, StreamCursor),
         width: usize,

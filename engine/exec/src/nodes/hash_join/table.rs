@@ -19,7 +19,7 @@ pub(super) struct JoinHashTable {
     hashes: Vec<u64>,
     pub rows: RowStore,
     pub keys: RowStore,
-    pub matched: Vec<bool>,
+    pub is_row_matched: Vec<bool>,
     reservation: Reservation,
 }
 
@@ -31,7 +31,7 @@ impl JoinHashTable {
             hashes: Vec::new(),
             rows: RowStore::new(width),
             keys: RowStore::new(keys),
-            matched: Vec::new(),
+            is_row_matched: Vec::new(),
             reservation: work.new_reservation(),
         }
     }
@@ -60,7 +60,7 @@ impl JoinHashTable {
         self.keys.push_row(values.by_ref().take(width));
         self.rows.push_row(values);
         self.hashes.push(hash);
-        self.matched.push(false);
+        self.is_row_matched.push(false);
         self.chain_links.push(NO_ROW);
         let keys = self.keys.row(row);
         if !keys.iter().any(Datum::is_null) {
@@ -75,13 +75,13 @@ impl JoinHashTable {
     }
 
     /// Returns the most recently inserted row with this hash, or `NO_ROW`.
-    pub(super) fn find(&self, hash: u64) -> u32 {
+    pub(super) fn find_row_by_hash(&self, hash: u64) -> u32 {
         self.chain_heads.find(hash, |(known, _)| *known == hash).map_or(NO_ROW, |(_, row)| *row)
     }
 
     /// Whether the most recently inserted row with this hash has identical keys.
     pub(super) fn is_duplicate_key(&self, hash: u64, keys: &[Datum]) -> bool {
-        let row = self.find(hash);
+        let row = self.find_row_by_hash(hash);
         row != NO_ROW && are_identical(self.keys.row(row as usize), keys)
     }
 

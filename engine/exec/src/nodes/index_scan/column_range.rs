@@ -4,7 +4,7 @@ use crate::exec::Exec;
 use crate::index_key::{encode_column, key_type};
 use redoubt_access::KeyRange;
 use redoubt_error::PgResult;
-use redoubt_functions::{Datum, Env, Oid, cross_type_bounds, types};
+use redoubt_functions::{Datum, Env, Oid, cross_type_search_bounds, types};
 use redoubt_plan::metadata::{IndexColumn, IndexInfo};
 use redoubt_plan::scan::{IndexCondition, IndexTest};
 use std::ops::{Bound, Range};
@@ -19,9 +19,9 @@ const GREATER_STRATEGY: u8 = 5;
 #[derive(Default)]
 pub(super) struct ColumnRange {
     /// The buffer of encoded keys that the other fields index into.
-    bytes: Vec<u8>,
+    key_buffer: Vec<u8>,
     /// The values that equality conditions allow for the column (NULL for IS NULL), in ascending order, as ranges of
-    /// `bytes`. Empty if there is no such condition.
+    /// `key_buffer`. Empty if there is no such condition.
     equal_values: Vec<Range<usize>>,
     /// The bound at which the range starts, in index order. In a descending column that is the greater value.
     start_bound: Option<ColumnBound>,
@@ -39,7 +39,7 @@ struct ColumnBound {
     value_end: usize,
     /// The offset at which the bound's encoded bytes end. For a row comparison, they include the keys of the following
     /// columns.
-    end: usize,
+    end_offset: usize,
     inclusive: bool,
 }
 
@@ -52,7 +52,7 @@ impl ColumnRange {
         at: usize,
         conditions: &'a [IndexCondition],
     ) -> PgResult<usize> {
-        self.bytes.clear();
+        self.key_buffer.clear();
         self.equal_values.clear();
         (self.start_bound, self.end_bound, self.excludes_null, self.is_lossy, self.is_empty) =
             Default::default();
@@ -65,7 +65,7 @@ impl ColumnRange {
     }
 
     pub(super) fn equal_values(&self) -> impl ExactSizeIterator<Item = &[u8]> {
-        self.equal_values.iter().map(|point| &self.bytes[point.clone()])
+        self.equal_values.iter().map(|point| &self.key_buffer[point.clone()])
     }
 
     /// Whether the column's range enforces all of its conditions. Only the list of values that equality conditions
@@ -75,7 +75,7 @@ impl ColumnRange {
     }
 
     pub(super) fn allocated_bytes(&self) -> usize {
-        self.bytes.capacity() + self.equal_values.capacity() * size_of::<Range<usize>>()
+        self.key_buffer.capacity() + self.equal_values.capacity() * size_of::<Range<usize>>()
     }
 
     /// Sets `range` to the keys that start with `prefix` and lie between the bounds.
@@ -85,11 +85,11 @@ impl ColumnRange {
         column: &IndexColumn,
         range: &mut KeyRange,
     ) -> PgResult<()> {
-        let kept = self.bytes.len();
+        let kept = self.key_buffer.len();
         let low = self.append_bound(prefix, self.start_bound, column, column.nulls_first)?;
         let high = self.append_bound(prefix, self.end_bound, column, !column.nulls_first)?;
-        range.set(low.map(|key| &self.bytes[key]), high.map(|key| &self.bytes[key]));
-        self.bytes.truncate(kept);
+        range.set(low.map(|key| &self.key_buffer[key]), high.map(|key| &self.key_buffer[key]));
+        self.key_buffer.truncate(kept);
         Ok(())
     }
 
@@ -101,14 +101,14 @@ impl ColumnRange {
         column: &IndexColumn,
         has_nulls: bool,
     ) -> PgResult<Bound<Range<usize>>> {
-        let (start, excludes_nulls) = (self.bytes.len(), has_nulls && self.excludes_null);
-        self.bytes.extend_from_slice(prefix);
+        let (start, excludes_nulls) = (self.key_buffer.len(), has_nulls && self.excludes_null);
+        self.key_buffer.extend_from_slice(prefix);
         match end {
-            Some(end) => self.bytes.extend_from_within(end.start..end.end),
-            None if excludes_nulls => encode_column(column, &Datum::Null, &mut self.bytes)?,
+            Some(end) => self.key_buffer.extend_from_within(end.start..end.end_offset),
+            None if excludes_nulls => encode_column(column, &Datum::Null, &mut self.key_buffer)?,
             None => {}
         }
-        let key = start..self.bytes.len();
+        let key = start..self.key_buffer.len();
         Ok(if end.map_or(!excludes_nulls, |end| end.inclusive) {
             Bound::Included(key)
         } else {
@@ -172,9 +172,9 @@ impl ColumnRange {
     }
 
     fn add_equal_value(&mut self, column: &IndexColumn, value: &Datum) -> PgResult<()> {
-        let start = self.bytes.len();
-        encode_column(column, value, &mut self.bytes)?;
-        self.equal_values.push(start..self.bytes.len());
+        let start = self.key_buffer.len();
+        encode_column(column, value, &mut self.key_buffer)?;
+        self.equal_values.push(start..self.key_buffer.len());
         Ok(())
     }
 
@@ -182,7 +182,7 @@ impl ColumnRange {
     /// already allowed some values (the first `earlier_count` in the list), keeps only the values that both allow.
     #[inline(never)]
     fn intersect_equal_values(&mut self, earlier_count: usize) {
-        let key = |point: &Range<usize>| &self.bytes[point.clone()];
+        let key = |point: &Range<usize>| &self.key_buffer[point.clone()];
         let earlier = Vec::from_iter(self.equal_values.drain(..earlier_count));
         self.equal_values.sort_unstable_by_key(key);
         self.equal_values.dedup_by(|a, b| key(a) == key(b));
@@ -226,17 +226,17 @@ impl ColumnRange {
         key_suffix: &[u8],
     ) -> PgResult<()> {
         let (start, inclusive) =
-            (self.bytes.len(), matches!(strategy, LESS_EQUAL_STRATEGY | GREATER_EQUAL_STRATEGY));
-        encode_column(column, value, &mut self.bytes)?;
-        let (value_end, is_first) = (self.bytes.len(), (strategy > EQUAL_STRATEGY) != column.descending);
+            (self.key_buffer.len(), matches!(strategy, LESS_EQUAL_STRATEGY | GREATER_EQUAL_STRATEGY));
+        encode_column(column, value, &mut self.key_buffer)?;
+        let (value_end, is_first) = (self.key_buffer.len(), (strategy > EQUAL_STRATEGY) != column.descending);
         let end = if is_first { &mut self.start_bound } else { &mut self.end_bound };
         let is_tighter = end.is_none_or(|old| {
-            let order = self.bytes[start..].cmp(&self.bytes[old.start..old.value_end]);
+            let order = self.key_buffer[start..].cmp(&self.key_buffer[old.start..old.value_end]);
             if order.is_eq() { !inclusive } else { order.is_gt() == is_first }
         });
         if is_tighter {
-            self.bytes.extend_from_slice(key_suffix);
-            *end = Some(ColumnBound { start, value_end, end: self.bytes.len(), inclusive });
+            self.key_buffer.extend_from_slice(key_suffix);
+            *end = Some(ColumnBound { start, value_end, end_offset: self.key_buffer.len(), inclusive });
         }
         Ok(())
     }
@@ -267,7 +267,7 @@ fn coerce_to_column(column: &IndexColumn, value: &Datum, strategy: u8, env: &dyn
         (Datum::Int4(value), _) => i64::from(*value),
         (Datum::Int8(value), _) => *value,
         _ => {
-            return cross_type_bounds(value, key_type(column), env)
+            return cross_type_search_bounds(value, key_type(column), env)
                 .map_or(CoercedValue::Unchanged, CoercedValue::NearestValues);
         }
     };

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 /// The array condition that is being searched one element at a time, and the current element. `None` if there is no
 /// such condition.
-pub(in crate::nodes) type CurrentElement<'e> = Option<(&'e IndexCondition, &'e Datum)>;
+pub(in crate::nodes) type CurrentArrayElement<'e> = Option<(&'e IndexCondition, &'e Datum)>;
 
 /// Returns the strategy number and the comparison value of an index condition. Only one array condition is searched
 /// element by element, and `element` identifies it. For any other array condition this returns `None`, and the recheck
@@ -22,7 +22,7 @@ pub(in crate::nodes) type CurrentElement<'e> = Option<(&'e IndexCondition, &'e D
 pub(in crate::nodes) fn comparison_operand<'a>(
     x: &mut Exec<'a>,
     condition: &'a IndexCondition,
-    element: CurrentElement<'_>,
+    element: CurrentArrayElement<'_>,
 ) -> PgResult<Option<(u8, Datum)>> {
     Ok(match (&condition.test, element) {
         (IndexTest::Compare { strategy, value, .. }, _) => Some((*strategy, x.eval_value(value)?.clone())),
@@ -38,7 +38,7 @@ pub(in crate::nodes) fn search_conditions<'a>(
     x: &mut Exec<'a>,
     columns: &GistColumns,
     conditions: &'a [IndexCondition],
-    element: CurrentElement<'_>,
+    element: CurrentArrayElement<'_>,
 ) -> PgResult<Option<Vec<GistCondition>>> {
     let env = x.ctx.env;
     let mut found = Vec::with_capacity(conditions.len());
@@ -64,9 +64,9 @@ pub(in crate::nodes) fn search_conditions<'a>(
 
 /// A sort key for a distance: its [`redoubt_access::gist_distance_rank`], and the distance itself if it is an integer,
 /// since different large integers can have the same rank.
-type ExactDistance = (u64, i128);
+type DistanceSortKey = (u64, i128);
 
-fn exact_distance(distance: &Datum) -> ExactDistance {
+fn exact_distance(distance: &Datum) -> DistanceSortKey {
     let whole = match distance {
         Datum::Float8(distance) => return (gist_distance_rank(Some(*distance)), 0),
         Datum::Float4(distance) => return (gist_distance_rank(Some(f64::from(*distance))), 0),
@@ -84,7 +84,7 @@ fn exact_distance(distance: &Datum) -> ExactDistance {
 pub(super) struct GistScanState {
     search: GistSearch,
     /// In a distance-ordered scan, rows queued by their exact distance until no nearer row can be found.
-    reorder_queue: BinaryHeap<Reverse<(ExactDistance, GistEntry)>>,
+    reorder_queue: BinaryHeap<Reverse<(DistanceSortKey, GistEntry)>>,
     /// A lower bound on the distance of all rows not yet found, as a [`redoubt_access::gist_distance_rank`].
     min_remaining_rank: u64,
     is_ordered: bool,
@@ -126,7 +126,7 @@ impl IndexScanState {
             }
             let (Some(distance), Some(state)) = (distance, &mut self.gist_scan) else { return Ok(true) };
             let exact = exact_distance(x.eval_value(&distance.exact_distance)?);
-            redoubt_functions::memory::check()?;
+            redoubt_functions::memory::check_memory_limit()?;
             state.reorder_queue.push(Reverse((exact, GistEntry { distance_rank: exact.0, ..entry })));
         }
         self.record_heap_fetches(x);
@@ -187,7 +187,8 @@ impl IndexScanState {
             table.last_row.set(Some((node.scan.relid, entry.tid)));
         } else {
             self.index_only.iter_mut().for_each(|only| only.heap_fetches += 1);
-            let Some(tid) = heap.fetch_partial_from_index(entry.tid, snapshot, &mut self.buf)? else {
+            let Some(tid) = heap.fetch_from_index_without_detoasting(entry.tid, snapshot, &mut self.buf)?
+            else {
                 return Ok(false);
             };
             self.counters.tuples_fetched += 1;

@@ -20,10 +20,10 @@ pub(super) struct IndexOnlyState {
     /// needed.
     slots: Vec<Option<Slot>>,
     /// The number of leading index columns that can be decoded from the key; see [`decodable_key_column_count`].
-    decodable_key_columns: usize,
+    decodable_leading_column_count: usize,
     /// The B-tree scan's generation number, which identifies the leaf page that entries currently come from.
     leaf_generation: u64,
-    map_generation: u64,
+    last_visibility_map_generation: u64,
     /// The last heap block checked and whether it is all-visible. Applies only while the scan is on the current index
     /// leaf page.
     last_block_visibility: Option<(u32, bool)>,
@@ -41,9 +41,9 @@ impl IndexOnlyState {
         }
         Some(IndexOnlyState {
             slots: index_column_slots(node, &node.scan.columns)?,
-            decodable_key_columns: decodable_key_column_count(&node.index),
+            decodable_leading_column_count: decodable_key_column_count(&node.index),
             leaf_generation: u64::MAX,
-            map_generation: 0,
+            last_visibility_map_generation: 0,
             last_block_visibility: None,
             visibility_map_pin: VisibilityMapPin::default(),
             heap_fetches: 0,
@@ -73,11 +73,11 @@ impl IndexOnlyState {
         (self.leaf_generation, self.last_block_visibility) = (u64::MAX, None);
     }
 
-    /// Records that an entry was read from the leaf that `leaf_generation` identifies. `map_generation` is the table's
+    /// Records that an entry was read from the leaf that `leaf_generation` identifies. `last_visibility_map_generation` is the table's
     /// [`redoubt_access::Heap::visibility_map_generation`] from before the read.
     pub(super) fn record_entry_read(&mut self, leaf_generation: u64, map_generation: u64) {
         if self.leaf_generation != leaf_generation {
-            (self.leaf_generation, self.map_generation, self.last_block_visibility) =
+            (self.leaf_generation, self.last_visibility_map_generation, self.last_block_visibility) =
                 (leaf_generation, map_generation, None);
         }
     }
@@ -103,18 +103,18 @@ impl IndexOnlyState {
                     // all-visible bit.
                     visible = heap.is_all_visible_cached(block, &mut self.visibility_map_pin)?;
                 }
-                visible &= heap.visibility_map_generation() == self.map_generation;
+                visible &= heap.visibility_map_generation() == self.last_visibility_map_generation;
                 self.last_block_visibility = Some((block, visible));
                 visible
             }
         };
-        Ok(visible && decode_entry(index, self.decodable_key_columns, entry, &self.slots, frame)?)
+        Ok(visible && decode_entry(index, self.decodable_leading_column_count, entry, &self.slots, frame)?)
     }
 }
 
 fn index_column_slots(node: &IndexScan, columns: &[(i16, Slot)]) -> Option<Vec<Option<Slot>>> {
     let (index, mut slots) = (&node.index, Vec::new());
-    for &(attno, slot) in columns.iter().filter(|(attno, _)| !node.unneeded_columns.contains(attno)) {
+    for &(attno, slot) in columns.iter().filter(|(attno, _)| !node.predicate_only_columns.contains(attno)) {
         let at =
             (0..index.columns.len()).find(|at| index.columns[*at].attno == attno && index.can_return(*at))?;
         slots.resize(slots.len().max(at + 1), None);

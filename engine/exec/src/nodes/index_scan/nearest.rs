@@ -47,9 +47,11 @@ impl IndexScanState {
         while let Some(root) = search.next_tid()? {
             self.counters.tuples_returned += 1;
             x.ctx.check_for_interrupts()?;
-            if let Some(tid) =
-                table.table.heap.fetch_partial_from_index(root, &x.ctx.storage.snapshot, &mut self.buf)?
-            {
+            if let Some(tid) = table.table.heap.fetch_from_index_without_detoasting(
+                root,
+                &x.ctx.storage.snapshot,
+                &mut self.buf,
+            )? {
                 self.counters.tuples_fetched += 1;
                 table.load_row(&node.scan, tid, self.buf.tuple(), x)?;
                 return Ok(true);

@@ -18,8 +18,8 @@ use std::ops::Range;
 pub(crate) struct KeyRanges {
     ranges: Vec<KeyRange>,
     /// The indices of the ranges that have not been read yet.
-    remaining: Range<usize>,
-    are_exact: bool,
+    unread_range_indexes: Range<usize>,
+    need_no_recheck: bool,
     column_range: ColumnRange,
     /// All combinations of values of the leading equality columns, concatenated.
     prefixes: Vec<u8>,
@@ -38,11 +38,12 @@ impl KeyRanges {
         self.clear();
         self.prefixes.clear();
         self.prefix_ends.clear();
-        self.are_exact = index.is_ordered();
+        self.need_no_recheck = index.is_ordered();
         if let IndexForm::Hash(functions) = &index.form {
             for code in hash_codes(x, functions, &index.columns[0], conditions)? {
                 let key = &code.to_be_bytes()[..];
-                push_range(&mut self.ranges, &mut self.remaining).set(Included(key), Included(key));
+                push_range(&mut self.ranges, &mut self.unread_range_indexes)
+                    .set(Included(key), Included(key));
             }
             return Ok(());
         }
@@ -55,10 +56,10 @@ impl KeyRanges {
             if self.column_range.is_empty {
                 return Ok(());
             }
-            self.are_exact &= self.column_range.is_exact();
+            self.need_no_recheck &= self.column_range.is_exact();
             // A wider range would also be a wider predicate lock.
             if self.column_range.equal_values().len() > 1
-                && redoubt_plan::skips_through_array(
+                && redoubt_plan::prefers_skip_scan_for_array(
                     self.prefix_ends.len() + 1,
                     self.column_range.equal_values().len(),
                 )
@@ -73,17 +74,17 @@ impl KeyRanges {
             }
             self.extend_prefixes();
         }
-        self.are_exact &= unused == 0;
+        self.need_no_recheck &= unused == 0;
         for at in 0..self.prefix_ends.len() + 1 {
             let (prefix, range) = (
                 prefix_at(&self.prefixes, &self.prefix_ends, at),
-                push_range(&mut self.ranges, &mut self.remaining),
+                push_range(&mut self.ranges, &mut self.unread_range_indexes),
             );
             match bounded {
                 Some(column) => self.column_range.fill_key_range(prefix, column, range)?,
                 None => range.set(Included(prefix), Included(prefix)),
             }
-            self.are_exact &= !range.is_widened();
+            self.need_no_recheck &= !range.has_widened_bounds();
         }
         Ok(())
     }
@@ -110,25 +111,25 @@ impl KeyRanges {
 
     /// Whether every key in the ranges satisfies all conditions.
     pub(crate) fn are_exact(&self) -> bool {
-        self.are_exact
+        self.need_no_recheck
     }
 
     /// Returns the ranges that have not been read yet.
-    pub(crate) fn remaining(&self) -> &[KeyRange] {
-        &self.ranges[self.remaining.clone()]
+    pub(crate) fn unread_ranges(&self) -> &[KeyRange] {
+        &self.ranges[self.unread_range_indexes.clone()]
     }
 
     /// Returns the next range to read. The caller may take it by swapping it with another [`KeyRange`].
     pub(crate) fn take_next(&mut self) -> Option<&mut KeyRange> {
-        self.remaining.next().map(|at| &mut self.ranges[at])
+        self.unread_range_indexes.next().map(|at| &mut self.ranges[at])
     }
 
     pub(crate) fn reverse(&mut self) {
-        self.ranges[self.remaining.clone()].reverse();
+        self.ranges[self.unread_range_indexes.clone()].reverse();
     }
 
     pub(crate) fn clear(&mut self) {
-        self.remaining = 0..0;
+        self.unread_range_indexes = 0..0;
     }
 
     /// Frees the buffers if they are large.
@@ -169,7 +170,7 @@ fn hash_codes<'a>(
     for condition in conditions {
         let (type_oid, values) = match &condition.test {
             IndexTest::Compare { value, type_oid, .. } => (*type_oid, vec![x.eval_value(value)?.clone()]),
-            IndexTest::AnyOf { array, type_oid, .. } => match x.eval_value(array)? {
+            IndexTest::AnyOf { array, element_type_oid: type_oid, .. } => match x.eval_value(array)? {
                 Datum::Array(array) => (*type_oid, array.elems.to_vec()),
                 _ => (*type_oid, Vec::new()),
             },

@@ -4,7 +4,7 @@ use crate::exec::Exec;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
 use redoubt_plan::node::Filter;
-use redoubt_plan::scan::{ExactSearch, ScanColumns};
+use redoubt_plan::scan::{ScanColumns, SearchWithoutRecheck};
 use redoubt_plan::{NodeId, Slot};
 
 /// Whether the current search rechecks the index conditions.
@@ -17,7 +17,7 @@ pub(in crate::nodes) enum RecheckMode {
 }
 
 impl RecheckMode {
-    pub(in crate::nodes) fn for_search(exact: &Option<ExactSearch>, are_ranges_exact: bool) -> Self {
+    pub(in crate::nodes) fn for_search(exact: &Option<SearchWithoutRecheck>, are_ranges_exact: bool) -> Self {
         match exact.as_ref().filter(|_| are_ranges_exact) {
             None => RecheckMode::Needed,
             Some(exact) if exact.verifies_with_recheck => RecheckMode::Verified,
@@ -30,7 +30,7 @@ impl RecheckMode {
     pub(in crate::nodes) fn columns<'p>(
         self,
         scan: &'p ScanColumns,
-        exact: &'p Option<ExactSearch>,
+        exact: &'p Option<SearchWithoutRecheck>,
     ) -> &'p [(i16, Slot)] {
         match (self, exact) {
             (RecheckMode::Skipped, Some(exact)) => &exact.columns,
@@ -45,14 +45,14 @@ impl RecheckMode {
         x: &mut Exec<'a>,
         id: NodeId,
         conditions: &'a Filter,
-        (scan, exact): (&ScanColumns, &Option<ExactSearch>),
+        (scan, exact): (&ScanColumns, &Option<SearchWithoutRecheck>),
     ) -> PgResult<bool> {
         if self == RecheckMode::Skipped {
             return Ok(true);
         }
         let holds = x.run(&conditions.program)?;
         if self == RecheckMode::Verified {
-            verify_exact_search(x, holds, scan, RecheckMode::Skipped.columns(scan, exact))?;
+            verify_skipped_recheck(x, holds, scan, RecheckMode::Skipped.columns(scan, exact))?;
         }
         x.update_stats(id, |stats| stats.removed_by_recheck += u64::from(!holds));
         Ok(holds)
@@ -63,7 +63,7 @@ impl RecheckMode {
 /// columns that would not have been decoded without this verification, so that any use of them gives a visibly wrong
 /// result.
 #[cold]
-fn verify_exact_search(
+fn verify_skipped_recheck(
     x: &mut Exec<'_>,
     passes_conditions: bool,
     scan: &ScanColumns,

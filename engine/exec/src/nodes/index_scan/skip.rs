@@ -3,7 +3,7 @@
 use super::KeyRanges;
 use super::column_range::ColumnRange;
 use crate::exec::Exec;
-use redoubt_access::{ColumnEnd, ColumnFilter, KeyRange};
+use redoubt_access::{ColumnFilter, ColumnLengthSource, KeyRange};
 use redoubt_error::PgResult;
 use redoubt_plan::metadata::IndexInfo;
 use redoubt_plan::scan::{IndexCondition, IndexTest};
@@ -56,12 +56,12 @@ fn column_filters<'a>(
         filter.push(if range.equal_values().len() == 0 {
             ColumnFilter {
                 ranges: vec![between],
-                column_end: ColumnEnd::FromType(column.key_layout(), column.descending),
+                column_end_rule: ColumnLengthSource::FromType(column.key_layout(), column.descending),
             }
         } else {
             ColumnFilter {
                 ranges: range.equal_values().map(KeyRange::prefix).collect(),
-                column_end: ColumnEnd::FromValue,
+                column_end_rule: ColumnLengthSource::SameLengthAsValue,
             }
         });
     }

@@ -23,7 +23,7 @@ use redoubt_plan::metadata::{TriggerEvent, TriggerTiming};
 use redoubt_plan::modify::{IndexMaintenance, ModifyTable};
 use redoubt_plan::{NodeKind, Plan, Slot, SlotSet};
 use redoubt_txn::progress::ProgressParam;
-use redoubt_txn::{WriteTarget, Xid};
+use redoubt_txn::{PredicateCheckTarget, Xid};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -35,7 +35,7 @@ const MAX_BATCH_BYTES: usize = 65_535;
 /// The source of the rows to insert.
 pub trait RowSource {
     /// Whether producing a row may read previously inserted rows.
-    fn reads_earlier_rows(&self) -> bool;
+    fn may_read_inserted_rows(&self) -> bool;
 
     /// Appends the next row's parameters to the empty `params`, and returns its line number, or `None` at the end.
     ///
@@ -91,7 +91,7 @@ impl BulkInsert {
     pub fn accepts_heap_tuples(&self) -> bool {
         let NodeKind::ModifyTable(node) = &self.plan.nodes[self.plan.root.index()].kind else { return false };
         node.write_info.relation.kind == 'r'
-            && node.copy_condition.is_none()
+            && node.copy_where_condition.is_none()
             && node.write_info.generated_columns.is_empty()
             && node.write_info.triggers.iter().all(|trigger| {
                 trigger.timing() != TriggerTiming::Before || !trigger.fires_on(TriggerEvent::Insert)
@@ -139,7 +139,7 @@ impl BulkInsert {
             if let Some(tuple) = source.row_as_heap_tuple() {
                 formed.complete_tuple(x, &mut child, &target, tuple, batch.next_tuple_buffer())?;
             } else {
-                if !compute_row(x, node, &mut child, &mut params)?
+                if !compute_insert_row(x, node, &mut child, &mut params)?
                     || !x.fire_before_row(node, TriggerEvent::Insert, Tid::INVALID)?
                 {
                     continue;
@@ -153,7 +153,7 @@ impl BulkInsert {
             // Rows that a trigger or a default expression might read must be stored first.
             if batch.is_full()
                 || node.may_read_copied_rows
-                || source.reads_earlier_rows()
+                || source.may_read_inserted_rows()
                 || x.has_before_row_trigger(node, TriggerEvent::Insert)
             {
                 batch.flush(x, node, &mut target, source)?;
@@ -161,7 +161,7 @@ impl BulkInsert {
         }
         batch.flush(x, node, &mut target, source)?;
         source.on_all_rows_stored();
-        x.run_events()?;
+        x.process_after_events()?;
         Ok(x.rows_processed)
     }
 }
@@ -176,7 +176,7 @@ fn is_new_in_transaction(x: &Exec<'_>, heap: &Heap) -> bool {
 #[derive(Default)]
 struct InsertBatch {
     row_count: usize,
-    bytes: usize,
+    total_bytes: usize,
     /// The tuple buffers, of which the first `row_count` are in use.
     tuples: Vec<Vec<u8>>,
     line_numbers: Vec<u64>,
@@ -199,7 +199,7 @@ struct BatchedKey {
 
 impl InsertBatch {
     fn is_full(&self) -> bool {
-        self.row_count == MAX_BATCH_ROWS || self.bytes >= MAX_BATCH_BYTES
+        self.row_count == MAX_BATCH_ROWS || self.total_bytes >= MAX_BATCH_BYTES
     }
 
     fn next_tuple_buffer(&mut self) -> &mut Vec<u8> {
@@ -217,10 +217,10 @@ impl InsertBatch {
         target: &mut TargetTable,
         line: u64,
     ) -> PgResult<()> {
-        self.bytes += self.tuples[self.row_count].len();
+        self.total_bytes += self.tuples[self.row_count].len();
         let TargetTable { key_buf, payload_buf, .. } = target;
         for index in &node.indexes {
-            let Some(has_null) = index_entries::make_key(x, index, key_buf)? else {
+            let Some(has_null) = index_entries::build_index_key(x, index, key_buf)? else {
                 self.keys.push(None);
                 continue;
             };
@@ -263,7 +263,7 @@ impl InsertBatch {
         for (key, ..) in entries.take(count) {
             x.ctx.storage.txn.record_serializable_write(
                 target.table.table.heap.table_id(),
-                WriteTarget::Key(RelNode(facts.file_number), key),
+                PredicateCheckTarget::Key(RelNode(facts.file_number), key),
             )?;
         }
         Ok(count)
@@ -288,7 +288,7 @@ impl InsertBatch {
             added += 1;
         }
         self.read_ahead.shorten_window(added);
-        lookups.start();
+        lookups.start_prefetch();
     }
 
     /// Inserts the batch's rows into the heap and the indexes.
@@ -333,7 +333,7 @@ impl InsertBatch {
                     Ok(None) if index.index.exclusion_operators.is_empty() => {}
                     Ok(None) => {
                         load_tuple_into_slots(x, node, target, &self.tuples[row])?;
-                        x.run(&index.program)?;
+                        x.run(&index.expression_program)?;
                         let checked = exclusion::check_exclusion_constraint(
                             x,
                             node,
@@ -346,8 +346,8 @@ impl InsertBatch {
                     }
                     Ok(Some(_)) => {
                         load_tuple_into_slots(x, node, target, &self.tuples[row])?;
-                        x.run(&index.program)?;
-                        let met = index_entries::handle_duplicate(x, node, index, self.tids[row]);
+                        x.run(&index.expression_program)?;
+                        let met = index_entries::handle_duplicate_key(x, node, index, self.tids[row]);
                         met.inspect_err(|_| source.set_error_line(self.line_numbers[row]))?;
                     }
                     Err(error) => {
@@ -365,7 +365,7 @@ impl InsertBatch {
         if node.sets_command_tag {
             x.rows_processed += self.row_count as u64;
         }
-        (self.row_count, self.bytes) = (0, 0);
+        (self.row_count, self.total_bytes) = (0, 0);
         self.line_numbers.clear();
         self.key_bytes.clear();
         self.keys.clear();
@@ -396,7 +396,7 @@ pub(super) fn new_row_slots(node: &ModifyTable, is_wanted: impl Fn(usize) -> boo
 }
 
 /// Computes the new row from parameters and defaults. Returns false if the WHERE clause rejects it.
-pub(super) fn compute_row<'a>(
+pub(super) fn compute_insert_row<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
     child: &mut PlanState,
@@ -411,7 +411,7 @@ pub(super) fn compute_row<'a>(
     if !child.next(x)? {
         return Err(PgError::internal("a row of parameters is always one row"));
     }
-    let Some(condition) = &node.copy_condition else { return Ok(true) };
+    let Some(condition) = &node.copy_where_condition else { return Ok(true) };
     let passes = is_true(x.eval_value(condition)?);
     x.ctx.storage.txn.backend().progress.add(ProgressParam::COPY_TUPLES_EXCLUDED, usize::from(!passes));
     Ok(passes)
@@ -433,7 +433,7 @@ fn insert_row_by_row<'a>(
         if source.next_row(&mut params)?.is_none() {
             break;
         }
-        if !compute_row(x, node, child, &mut params)? {
+        if !compute_insert_row(x, node, child, &mut params)? {
             continue;
         }
         let counts = match &node.routing {
@@ -449,7 +449,7 @@ fn insert_row_by_row<'a>(
         }
     }
     source.on_all_rows_stored();
-    x.run_events()?;
+    x.process_after_events()?;
     Ok(x.rows_processed)
 }
 

@@ -83,7 +83,7 @@ fn find_conflict<'a>(
                 "ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters",
             ));
         }
-        let Some(has_null) = index_entries::make_key(x, index, &mut target.key_buf)? else { continue };
+        let Some(has_null) = index_entries::build_index_key(x, index, &mut target.key_buf)? else { continue };
         if has_null && !index.index.nulls_not_distinct {
             continue;
         }
@@ -92,7 +92,7 @@ fn find_conflict<'a>(
                 match conflicting.in_progress_xid {
                     Some(xid) => {
                         let (txn, heap) = (x.ctx.storage.txn, &target.table.table.heap);
-                        txn.with_row_wait(
+                        txn.with_awaited_row(
                             heap.row_wait_info(conflicting.tid, RowAction::CheckExclusion),
                             || txn.wait_for_insertion(xid),
                         )?;
@@ -132,7 +132,7 @@ fn find_unique_conflict<'a>(
             None => return Ok(Some(tid)),
             Some(xid) => {
                 let row = heap.row_wait_info(tid, RowAction::Insert { index_file_number: None });
-                txn.with_row_wait(row, || txn.wait_for_insertion(xid))?;
+                txn.with_awaited_row(row, || txn.wait_for_insertion(xid))?;
             }
         }
     }
@@ -180,10 +180,10 @@ fn update_conflicting_row<'a>(
     }
     check_conflict_is_visible(x, target, tid)?;
     let count = target.table.desc.len();
-    copy_row(x, node.new_row, update.excluded, count);
+    copy_row(x, node.new_row, update.excluded_row_slots, count);
     let old = node.old_row.ok_or_else(|| PgError::internal("ON CONFLICT DO UPDATE keeps the old row"))?;
     deform_into(target.locked_tuple_buf.tuple(), &target.table.desc, &target.old_columns, &mut x.frame)?;
-    super::returning::set_old_columns(x, node, Some((tid, target.locked_tuple_buf.tuple().into())));
+    super::returning::set_returning_old_columns(x, node, Some((tid, target.locked_tuple_buf.tuple().into())));
     for &(attno, slot) in &update.system_columns {
         let value = system_column(attno, node.relid, tid, target.locked_tuple_buf.tuple().into());
         x.set(slot, value);

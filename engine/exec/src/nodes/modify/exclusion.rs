@@ -38,11 +38,11 @@ pub(super) fn index_values_for_tuple<'a>(
 ) -> PgResult<Vec<Datum>> {
     let row: Vec<(i16, Slot)> =
         (0..desc.len()).map(|at| (at as i16 + 1, node.new_row.column_slot(at))).collect();
-    let slots = || row.iter().map(|(_, slot)| *slot).chain(index.columns.iter().copied());
+    let slots = || row.iter().map(|(_, slot)| *slot).chain(index.column_slots.iter().copied());
     let new: Vec<Datum> = slots().map(|slot| x.get(slot).clone()).collect();
     deform_into(tuple, desc, &row, &mut x.frame)?;
-    x.run(&index.program)?;
-    let found = index.columns.iter().map(|slot| x.get(*slot).clone()).collect();
+    x.run(&index.expression_program)?;
+    let found = index.column_slots.iter().map(|slot| x.get(*slot).clone()).collect();
     for (slot, value) in slots().zip(new) {
         x.set(slot, value);
     }
@@ -70,7 +70,7 @@ pub(super) fn check_exclusion_constraint<'a>(
             }
             Some(xid) => {
                 let (txn, heap) = (x.ctx.storage.txn, &target.table.table.heap);
-                txn.with_row_wait(
+                txn.with_awaited_row(
                     heap.row_wait_info(conflicting.tid, redoubt_txn::RowAction::CheckExclusion),
                     || txn.wait_for_xid(xid),
                 )?;

@@ -25,10 +25,10 @@ pub(super) fn change_foreign_row<'a>(
     {
         return Err(PgError::unsupported("MERGE or ON CONFLICT DO UPDATE in a foreign table"));
     }
-    if matches!(&x.plan.nodes[node.child.index()].kind, NodeKind::ForeignScan(scan) if scan.direct_command().is_some())
+    if matches!(&x.plan.nodes[node.child.index()].kind, NodeKind::ForeignScan(scan) if scan.direct_modify_command().is_some())
     {
         // The remote server has already changed the row.
-        returning::set_unstored_system_columns(x, node);
+        returning::set_view_or_foreign_system_columns(x, node);
         return Ok(true);
     }
     let (event, change, checked) = match operation {
@@ -60,7 +60,7 @@ pub(super) fn change_foreign_row<'a>(
         node.assigned_columns.iter().for_each(|(attno, _)| written_columns[*attno as usize - 1] = true);
     }
     let needs_returning = node.reads_modified_rows() || node.has_triggers();
-    let stored = x.ctx.storage.relations.modify_foreign_row(&ForeignChange {
+    let stored = x.ctx.storage.session_interface.modify_foreign_row(&ForeignChange {
         relid: node.relid,
         user: permission_for_range(x.plan, node.rt_index).map_or(0, |permission| permission.check_as_user),
         operation,
@@ -68,14 +68,14 @@ pub(super) fn change_foreign_row<'a>(
         row: &x.detoasted_row(node, node.new_row)?,
         written_columns,
         on_conflict_do_nothing: node.on_conflict.is_some(),
-        is_moved_row: x.is_moving_row,
+        is_moved_row: x.is_cross_partition_update,
         needs_returning,
     })?;
     let Some(stored) = stored else { return Ok(false) };
     if needs_returning {
         x.set_row(node.new_row, &stored);
     }
-    returning::set_unstored_system_columns(x, node);
+    returning::set_view_or_foreign_system_columns(x, node);
     record_row_change(x, node, change).map(|()| true)
 }
 
@@ -94,6 +94,6 @@ fn unpack_scanned_row(x: &mut Exec<'_>, node: &ModifyTable) -> PgResult<[Datum; 
         let value = x.get(slot).clone();
         x.set(node.new_row.column_slot(attno as usize - 1), value);
     }
-    returning::set_old_columns(x, node, None);
+    returning::set_returning_old_columns(x, node, None);
     Ok([values.read()?, values.read()?])
 }

@@ -2,7 +2,7 @@
 //! decoded.
 
 use super::TargetTable;
-use super::bulk_insert::{as_tuple_ref, compute_row, new_row_slots};
+use super::bulk_insert::{as_tuple_ref, compute_insert_row, new_row_slots};
 use crate::exec::Exec;
 use crate::node::PlanState;
 use crate::table::deform_into;
@@ -48,7 +48,7 @@ impl<'a> CopyTupleCompleter<'a> {
             tuple.clone_into(out);
         } else {
             // The parameters still belong to an earlier row, but no default depends on them.
-            compute_row(x, node, child, &mut Vec::new())?;
+            compute_insert_row(x, node, child, &mut Vec::new())?;
             begin_tuple(desc.len(), out)?;
             let (mut values, mut omitted) = (row.values(), self.omitted_columns.iter().peekable());
             for attno in 1..=desc.len() as i16 {
@@ -61,7 +61,7 @@ impl<'a> CopyTupleCompleter<'a> {
         }
         let is_missing =
             |(attno, slot): &(i16, Slot)| desc.attrs[*attno as usize - 1].not_null && x.get(*slot).is_null();
-        if node.checks.is_empty()
+        if node.check_constraints.is_empty()
             && node.partition_check.is_none()
             && !self.omitted_columns.iter().any(is_missing)
         {

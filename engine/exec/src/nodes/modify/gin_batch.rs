@@ -9,7 +9,7 @@ use redoubt_buffer::RelNode;
 use redoubt_error::PgResult;
 use redoubt_plan::metadata::TriggerTiming;
 use redoubt_plan::modify::ModifyTable;
-use redoubt_txn::WriteTarget;
+use redoubt_txn::PredicateCheckTarget;
 use std::ops::Range;
 
 /// The size at which a batch of GIN entries is flushed. It is small enough that the batch needs no memory accounting.
@@ -76,10 +76,10 @@ impl TargetTable {
             }
             let storage = RelNode(node.indexes[own[0].index_position].index.file_number);
             for equal in own.chunk_by(|a, b| key(a) == key(b)) {
-                x.ctx
-                    .storage
-                    .txn
-                    .record_serializable_write(heap.table_id(), WriteTarget::Key(storage, key(&equal[0])))?;
+                x.ctx.storage.txn.record_serializable_write(
+                    heap.table_id(),
+                    PredicateCheckTarget::Key(storage, key(&equal[0])),
+                )?;
             }
         }
         keys.clear();

@@ -12,7 +12,7 @@ use redoubt_buffer::RelNode;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_plan::modify::{IndexMaintenance, ModifyTable};
-use redoubt_txn::WriteTarget;
+use redoubt_txn::PredicateCheckTarget;
 
 /// Indicates that inserting an index entry found a conflicting row, which the caller must handle, for example with ON
 /// CONFLICT.
@@ -32,7 +32,7 @@ pub(super) fn insert_index_entries<'a>(
         |at: usize| arbiters.is_some_and(|arbiters| arbiters.is_empty() || arbiters.contains(&at));
     let (tid, mut refused) = (tids.new, None);
     for (at, index) in node.indexes.iter().enumerate() {
-        let Some(has_null) = make_key(x, index, &mut target.key_buf)? else { continue };
+        let Some(has_null) = build_index_key(x, index, &mut target.key_buf)? else { continue };
         let (key, mut payload) =
             (std::mem::take(&mut target.key_buf), std::mem::take(&mut target.payload_buf));
         make_payload(x, index, &key, &mut payload)?;
@@ -42,7 +42,7 @@ pub(super) fn insert_index_entries<'a>(
         (target.key_buf, target.payload_buf) = (key, payload);
         match entered? {
             Some(IndexConflict) if arbitrates(at) => refused = Some(IndexConflict),
-            Some(IndexConflict) => handle_duplicate(x, node, index, tid)?,
+            Some(IndexConflict) => handle_duplicate_key(x, node, index, tid)?,
             None => {}
         }
         if !index.index.exclusion_operators.is_empty()
@@ -70,13 +70,16 @@ pub(super) fn insert_entry(
     let (facts, NewEntry { key, tid, payload, .. }) = (&index.index, entry);
     let (txn, heap) = (x.ctx.storage.txn, &target.table.table.heap);
     let note = |key| {
-        txn.record_serializable_write(heap.table_id(), WriteTarget::Key(RelNode(facts.file_number), key))
+        txn.record_serializable_write(
+            heap.table_id(),
+            PredicateCheckTarget::Key(RelNode(facts.file_number), key),
+        )
     };
     let mut inserted = IndexInsertResult::Done;
     match &mut target.indexes[at] {
         OpenIndex::Vector(index) => index.insert(key, tid)?,
         OpenIndex::Gist(tree, columns) => tree.insert(columns, &[key, payload].concat(), tid, 0)?,
-        OpenIndex::Brin(brin) => brin.add(tid, key)?,
+        OpenIndex::Brin(brin) => brin.add_row_to_summary(tid, key)?,
         OpenIndex::Gin(_) if let Some(batch) = &mut target.gin_batch => {
             batch.add(at, key, tid);
             return Ok(None);
@@ -111,7 +114,7 @@ pub(super) fn insert_entry(
 }
 
 /// Handles a duplicate in a unique index. It is an error unless the constraint is deferrable.
-pub(super) fn handle_duplicate(
+pub(super) fn handle_duplicate_key(
     x: &mut Exec<'_>,
     node: &ModifyTable,
     index: &IndexMaintenance,
@@ -132,7 +135,8 @@ pub(super) fn queue_deferred_check(
 ) -> PgResult<()> {
     // Replicated changes arrive row by row, and the publisher has checked their final result. A constraint from an
     // earlier release has no trigger.
-    let (relations, mut triggers) = (&x.ctx.storage.relations, node.write_info.relation.triggers.iter());
+    let (relations, mut triggers) =
+        (&x.ctx.storage.session_interface, node.write_info.relation.triggers.iter());
     let trigger =
         triggers.find(|trigger| trigger.is_unique_key_recheck() && trigger.tgconstrindid == index.index.oid);
     if trigger.map_or_else(
@@ -141,9 +145,9 @@ pub(super) fn queue_deferred_check(
     ) {
         return Ok(());
     }
-    let (source, new_values) = (EventSource::Index(index.index.oid), Some(index_values(x, index)));
+    let (source, new_values) = (EventSource::DeferrableIndex(index.index.oid), Some(index_values(x, index)));
     let tids = RowTids { old: Tid::INVALID, new: tid };
-    let user = x.ctx.storage.relations.current_user();
+    let user = x.ctx.storage.session_interface.current_user();
     x.queue_event(RowEvent {
         write_info: node.write_info.clone(),
         source,
@@ -156,7 +160,7 @@ pub(super) fn queue_deferred_check(
 
 /// Builds the new row's key for an index, and returns whether any key column is NULL. Returns `None` if the index has
 /// no entry for the row, because it is partial or does not store NULLs.
-pub(super) fn make_key<'a>(
+pub(super) fn build_index_key<'a>(
     x: &mut Exec<'a>,
     index: &'a IndexMaintenance,
     key: &mut Vec<u8>,
@@ -166,23 +170,23 @@ pub(super) fn make_key<'a>(
     {
         return Ok(None);
     }
-    x.run(&index.program)?;
-    let values = index.columns.iter().map(|slot| &x.frame[slot.index()]);
+    x.run(&index.expression_program)?;
+    let values = index.column_slots.iter().map(|slot| &x.frame[slot.index()]);
     encode_key(&index.index, x.ctx.env, values, key)
 }
 
-/// Builds the new row's index payload. [`make_key`] must have computed the columns.
+/// Builds the new row's index payload. [`build_index_key`] must have computed the columns.
 pub(super) fn make_payload(
     x: &Exec<'_>,
     index: &IndexMaintenance,
     key: &[u8],
     payload: &mut Vec<u8>,
 ) -> PgResult<()> {
-    let values = index.columns.iter().map(|slot| &x.frame[slot.index()]);
+    let values = index.column_slots.iter().map(|slot| &x.frame[slot.index()]);
     encode_payload(&index.index, values, key, payload)
 }
 
-/// Returns the new row's values for an index's columns. [`make_key`] must have computed them.
+/// Returns the new row's values for an index's columns. [`build_index_key`] must have computed them.
 pub(super) fn index_values(x: &Exec<'_>, index: &IndexMaintenance) -> Vec<Datum> {
-    index.columns.iter().map(|slot| x.get(*slot).clone()).collect()
+    index.column_slots.iter().map(|slot| x.get(*slot).clone()).collect()
 }

@@ -22,7 +22,10 @@ pub(super) fn insert<'a>(
     }
     super::returning::clear_old_columns(x, node);
     x.run(&node.generated_columns_program)?;
-    x.check_policies(node, if x.is_moving_row { CheckedRow::Updated } else { CheckedRow::Inserted })?;
+    x.check_policies(
+        node,
+        if x.is_cross_partition_update { CheckedRow::Updated } else { CheckedRow::Inserted },
+    )?;
     x.check_row(node, &target.table.table)?;
     if let Some(conflict) = &node.on_conflict {
         return conflict::insert_on_conflict(x, node, conflict, target);

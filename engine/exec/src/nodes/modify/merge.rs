@@ -1,6 +1,6 @@
 //! MERGE: for each row of the join of source and target, executes the first WHEN clause that applies.
 
-use super::{ModifyTableState, TargetTable, finish_action, modify_table_plan};
+use super::{ModifyTableState, TargetTable, finish_row_for_action, modify_table_plan};
 use crate::exec::Exec;
 use crate::interpret::is_true;
 use crate::recheck::RecheckRow;
@@ -34,7 +34,7 @@ impl ModifyTableState {
             let action = self.merge_row(x, node)?;
             x.update_stats(self.id, |stats| count_action(stats, action));
             if let Some(action) = action
-                && finish_action(x, node, action)?
+                && finish_row_for_action(x, node, action)?
             {
                 return Ok(true);
             }
@@ -67,7 +67,7 @@ impl ModifyTableState {
             x.restore_live_slots(node.child, joined);
             (self.match_kind, self.has_unmatched_source) = (MatchKind::NotMatchedBySource, true);
         }
-        x.replace_version(node.child, &node.recheck, table.rt_index, (tid, newest)).map(|()| true)
+        x.replace_row_version(node.child, &node.recheck, table.rt_index, (tid, newest)).map(|()| true)
     }
 
     /// Performs a clause's action on the table that the row is in, or is routed to.

@@ -2,7 +2,7 @@
 //! guess costs only one page read.
 
 use super::bulk_insert::new_row_slots;
-use super::index_entries::make_key;
+use super::index_entries::build_index_key;
 use super::routing::find_leaf_partition;
 use super::tree::{copy_slots, table_index_for_row};
 use super::{modify_table_plan, target_tid};
@@ -24,7 +24,7 @@ pub(super) fn add_lookups_for_row(
 ) -> PgResult<()> {
     let root = modify_table_plan(x, id);
     let node = match (root.operation, &root.target_tree, &root.routing) {
-        (CommandType::Update, Some(tree), _) => &tree.tables[table_index_for_row(x, tree)?].node,
+        (CommandType::Update, Some(tree), _) => &tree.tables[table_index_for_row(x, tree)?].modify_node,
         (CommandType::Insert, _, Some(routing)) => {
             let leaf = &routing.leaves[find_leaf_partition(x, &routing.router)?];
             copy_slots(x, &leaf.input_slots);
@@ -36,13 +36,13 @@ pub(super) fn add_lookups_for_row(
     if node.indexes.is_empty() {
         return Ok(());
     }
-    let (heap, mut key) = (x.ctx.storage.relations.open(node.relid)?.heap, Vec::new());
+    let (heap, mut key) = (x.ctx.storage.session_interface.open(node.relid)?.heap, Vec::new());
     if root.operation == CommandType::Update {
         assign_indexed_columns(x, node, &heap)?;
     }
     for index in &node.indexes {
         let is_tree = matches!(index.index.form, IndexForm::Btree | IndexForm::Hash(_) | IndexForm::Gin(_));
-        if is_tree && make_key(x, index, &mut key)?.is_some() {
+        if is_tree && build_index_key(x, index, &mut key)?.is_some() {
             let conflict_heap = (index.index.unique && node.on_conflict.is_some()).then_some(&heap);
             add_lookup_for_key(&x.ctx.storage.open_for_insert(&index.index)?, &key, conflict_heap, lookups);
         }

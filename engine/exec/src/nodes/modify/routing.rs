@@ -7,7 +7,7 @@ use crate::interpret::is_true;
 use redoubt_analyze::query::CommandType;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, io};
-use redoubt_plan::modify::{ModifyTable, Router, RouterTarget, Routing};
+use redoubt_plan::modify::{ModifyTable, PartitionRouter, RouterTarget, Routing};
 use redoubt_plan::partition::{HASH_SEED, combine_hashes};
 use redoubt_version::Leniency;
 
@@ -21,12 +21,12 @@ impl ModifyTableState {
     ) -> PgResult<bool> {
         loop {
             // The memory limit is checked for every row, since triggers may keep a copy of each.
-            redoubt_functions::memory::check()?;
+            redoubt_functions::memory::check_memory_limit()?;
             if !self.child.next(x)? {
                 self.is_done = true;
                 return Ok(false);
             }
-            if let Some(condition) = &node.copy_condition
+            if let Some(condition) = &node.copy_where_condition
                 && !is_true(x.eval_value(condition)?)
             {
                 continue;
@@ -64,7 +64,7 @@ pub(super) fn route_and_insert<'a>(
     if leaf.node.write_info.relation.kind == 'f' {
         copy_slots(x, &leaf.input_slots);
         return super::foreign::change_foreign_row(x, &leaf.node, CommandType::Insert)
-            .inspect(|_| copy_slots(x, &leaf.returning_copies));
+            .inspect(|_| copy_slots(x, &leaf.returning_slot_copies));
     }
     let mut target = match leaves[at].take() {
         Some(target) => target,
@@ -76,7 +76,7 @@ pub(super) fn route_and_insert<'a>(
     copy_slots(x, &leaf.input_slots);
     let inserted = insert::insert(x, &leaf.node, &mut target)?;
     leaves[at] = Some(target);
-    copy_slots(x, &leaf.returning_copies);
+    copy_slots(x, &leaf.returning_slot_copies);
     Ok(inserted)
 }
 
@@ -95,7 +95,7 @@ pub(super) fn check_returning_system_columns<'a>(
     /// The attribute numbers of the system columns in the tuple header, `cmax` to `xmin`.
     const HEADER_COLUMN_ATTNOS: std::ops::RangeInclusive<i16> = -5..=-2;
     if !node.returning_system_columns.iter().any(|(attno, _)| HEADER_COLUMN_ATTNOS.contains(attno))
-        || !x.ctx.env.rejects_leniency(Leniency::RoutedSystemColumns)
+        || !x.ctx.env.strict_mode_rejects(Leniency::RoutedSystemColumns)
     {
         return Ok(());
     }
@@ -112,11 +112,11 @@ pub(super) fn check_returning_system_columns<'a>(
 }
 
 /// Finds the leaf partition for the new row, descending through all levels.
-pub(super) fn find_leaf_partition<'a>(x: &mut Exec<'a>, mut router: &'a Router) -> PgResult<usize> {
+pub(super) fn find_leaf_partition<'a>(x: &mut Exec<'a>, mut router: &'a PartitionRouter) -> PgResult<usize> {
     loop {
-        x.run(&router.program)?;
+        x.run(&router.partition_key_program)?;
         let mut key: Vec<Datum> = router.keys.iter().map(|key| x.get(key.slot).clone()).collect();
-        key.iter_mut().try_for_each(|value| value.upgrade_composites(x.ctx.env))?;
+        key.iter_mut().try_for_each(|value| value.convert_to_current_row_types(x.ctx.env))?;
         let hash = partition_hash(x, router, &key)?;
         match router.lookup.route_key(x.ctx.env, &key, hash)?.map(|place| &router.targets[place]) {
             Some(RouterTarget::Leaf(at)) => return Ok(*at),
@@ -127,7 +127,7 @@ pub(super) fn find_leaf_partition<'a>(x: &mut Exec<'a>, mut router: &'a Router) 
 }
 
 /// Computes the partition hash of a key, ignoring NULLs (`compute_partition_hash_value`).
-fn partition_hash(x: &Exec<'_>, router: &Router, key: &[Datum]) -> PgResult<u64> {
+fn partition_hash(x: &Exec<'_>, router: &PartitionRouter, key: &[Datum]) -> PgResult<u64> {
     let mut all = 0;
     for (column, value) in router.keys.iter().zip(key).filter(|(_, value)| !value.is_null()) {
         let Some((function, site)) = &column.hash_function else { return Ok(0) };
@@ -138,9 +138,9 @@ fn partition_hash(x: &Exec<'_>, router: &Router, key: &[Datum]) -> PgResult<u64>
 }
 
 /// Returns the `23514` error for a row that fits no partition.
-fn no_partition_error(x: &Exec<'_>, router: &Router, key: &[Datum]) -> PgError {
+fn no_partition_error(x: &Exec<'_>, router: &PartitionRouter, key: &[Datum]) -> PgError {
     let names: Vec<&str> = router.keys.iter().map(|key| &*key.display_text).collect();
-    let text = |(column, value): (&redoubt_plan::modify::RouterKey, &Datum)| match value {
+    let text = |(column, value): (&redoubt_plan::modify::PartitionKeyColumn, &Datum)| match value {
         Datum::Null => "null".to_owned(),
         value => io::output_string(value, column.type_oid, x.ctx.env).unwrap_or_else(|_| "?".to_owned()),
     };
@@ -148,7 +148,7 @@ fn no_partition_error(x: &Exec<'_>, router: &Router, key: &[Datum]) -> PgError {
     let message = format!("no partition of relation \"{}\" found for row", router.name);
     let error = PgError::new(code::CHECK_VIOLATION, message);
     let columns: Vec<i16> = router.keys.iter().map(|key| key.attno).collect();
-    match x.ctx.storage.relations.may_read(router.relid, &columns) {
+    match x.ctx.storage.session_interface.may_read(router.relid, &columns) {
         Ok(true) => error.detail(format!(
             "Partition key of the failing row contains ({}) = ({}).",
             names.join(", "),

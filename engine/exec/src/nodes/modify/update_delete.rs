@@ -11,7 +11,7 @@ use crate::exec::Exec;
 use crate::recheck::RecheckRow;
 use crate::referential::{RowChangeKind, record_row_change};
 use crate::table::TableReader;
-use redoubt_access::{FetchBuf, Heap, PartialTuple, RowQueueEntry, Tid, TmResult, UpdateOptions};
+use redoubt_access::{FetchBuf, Heap, MaybeToastedTuple, RowLockQueueEntry, Tid, TmResult, UpdateOptions};
 use redoubt_analyze::query::{CheckedRow, CommandType};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
@@ -22,7 +22,7 @@ use redoubt_plan::slot::RowSlots;
 use redoubt_txn::{CommandId, Isolation, LockWait, RowLockMode};
 
 /// What to do with a row that could not be changed.
-enum FailureAction {
+enum UpdateFailureAction {
     /// Leave the row unchanged.
     Skip,
     /// Retry the change with this version of the row, whose values are now in the slots.
@@ -41,8 +41,8 @@ impl ModifyTableState {
         loop {
             match self.lock_for_triggers(x, node, target, tid, TriggerEvent::Update)? {
                 None => {}
-                Some(FailureAction::Skip) => return Ok(false),
-                Some(FailureAction::Retry(newer)) => {
+                Some(UpdateFailureAction::Skip) => return Ok(false),
+                Some(UpdateFailureAction::Retry(newer)) => {
                     tid = newer;
                     continue;
                 }
@@ -52,10 +52,10 @@ impl ModifyTableState {
                 return Ok(false);
             }
             if node.root_write_info.is_some() && !x.belongs_to_partition(node)? {
-                match self.delete_moving_row(x, node, target, tid)? {
+                match self.delete_for_cross_partition_update(x, node, target, tid)? {
                     None => return Ok(true),
-                    Some(FailureAction::Skip) => return Ok(false),
-                    Some(FailureAction::Retry(newer)) => tid = newer,
+                    Some(UpdateFailureAction::Skip) => return Ok(false),
+                    Some(UpdateFailureAction::Retry(newer)) => tid = newer,
                 }
                 continue;
             }
@@ -68,7 +68,7 @@ impl ModifyTableState {
             )?;
             let heap = &target.table.table.heap;
             let mut queue =
-                RowQueueEntry::following_updates(heap, x.ctx.storage.txn, tid, options.lock_mode());
+                RowLockQueueEntry::with_follow_updates(heap, x.ctx.storage.txn, tid, options.lock_mode());
             let updated =
                 heap.update_with_queue_entry(&mut queue, &mut target.tuple_buf, options, LockWait::Block)?;
             if updated.result == TmResult::Ok {
@@ -96,39 +96,40 @@ impl ModifyTableState {
                 set_returning_system_columns(x, node, updated.tid, &target.tuple_buf)?;
                 return Ok(true);
             }
-            match self.handle_failure(x, node, heap, queue, updated.result)? {
-                FailureAction::Skip => return Ok(false),
-                FailureAction::Retry(newer) => tid = newer,
+            match self.handle_concurrent_modification(x, node, heap, queue, updated.result)? {
+                UpdateFailureAction::Skip => return Ok(false),
+                UpdateFailureAction::Retry(newer) => tid = newer,
             }
         }
     }
 
     /// Deletes a row that an update moves to another partition. Returns `None` if the row was deleted. Otherwise
     /// returns how to proceed, such as retrying with a newer version.
-    fn delete_moving_row<'a>(
+    fn delete_for_cross_partition_update<'a>(
         &mut self,
         x: &mut Exec<'a>,
         node: &'a ModifyTable,
         target: &mut TargetTable,
         tid: Tid,
-    ) -> PgResult<Option<FailureAction>> {
+    ) -> PgResult<Option<UpdateFailureAction>> {
         if let Some(action) = self.lock_for_triggers(x, node, target, tid, TriggerEvent::Delete)? {
             return Ok(Some(action));
         }
         if !x.fire_before_row(node, TriggerEvent::Delete, tid)? {
-            return Ok(Some(FailureAction::Skip));
+            return Ok(Some(UpdateFailureAction::Skip));
         }
         let heap = &target.table.table.heap;
-        let mut queue = RowQueueEntry::following_updates(heap, x.ctx.storage.txn, tid, RowLockMode::Update);
+        let mut queue =
+            RowLockQueueEntry::with_follow_updates(heap, x.ctx.storage.txn, tid, RowLockMode::Update);
         let result = heap.delete_for_partition_move(&mut queue, LockWait::Block)?;
         if result == TmResult::Ok {
             check_crosscheck_snapshot(x, heap, tid)?;
             x.count_changes(heap, ChangeCounts::for_deletes(1));
-            x.is_moving_row = true;
-            record_row_change(x, node, RowChangeKind::MovedAway(tid))?;
+            x.is_cross_partition_update = true;
+            record_row_change(x, node, RowChangeKind::MovedToOtherPartition(tid))?;
             return Ok(None);
         }
-        self.handle_failure(x, node, heap, queue, result).map(Some)
+        self.handle_concurrent_modification(x, node, heap, queue, result).map(Some)
     }
 
     /// Deletes the child's current row.
@@ -142,8 +143,8 @@ impl ModifyTableState {
         loop {
             match self.lock_for_triggers(x, node, target, tid, TriggerEvent::Delete)? {
                 None => {}
-                Some(FailureAction::Skip) => return Ok(false),
-                Some(FailureAction::Retry(newer)) => {
+                Some(UpdateFailureAction::Skip) => return Ok(false),
+                Some(UpdateFailureAction::Retry(newer)) => {
                     tid = newer;
                     continue;
                 }
@@ -156,7 +157,7 @@ impl ModifyTableState {
             }
             let heap = &target.table.table.heap;
             let mut queue =
-                RowQueueEntry::following_updates(heap, x.ctx.storage.txn, tid, RowLockMode::Update);
+                RowLockQueueEntry::with_follow_updates(heap, x.ctx.storage.txn, tid, RowLockMode::Update);
             let result = heap.delete_with_queue_entry(&mut queue, LockWait::Block)?;
             if result == TmResult::Ok {
                 drop(queue);
@@ -180,9 +181,9 @@ impl ModifyTableState {
                 }
                 return Ok(true);
             }
-            match self.handle_failure(x, node, heap, queue, result)? {
-                FailureAction::Skip => return Ok(false),
-                FailureAction::Retry(newer) => tid = newer,
+            match self.handle_concurrent_modification(x, node, heap, queue, result)? {
+                UpdateFailureAction::Skip => return Ok(false),
+                UpdateFailureAction::Retry(newer) => tid = newer,
             }
         }
     }
@@ -196,7 +197,7 @@ impl ModifyTableState {
         target: &mut TargetTable,
         tid: Tid,
         event: TriggerEvent,
-    ) -> PgResult<Option<FailureAction>> {
+    ) -> PgResult<Option<UpdateFailureAction>> {
         if !x.has_before_row_trigger(node, event) {
             return Ok(None);
         }
@@ -206,7 +207,7 @@ impl ModifyTableState {
             update_lock_mode(node, &node.assigned_columns)
         };
         let heap = &target.table.table.heap;
-        let mut queue = RowQueueEntry::following_updates(heap, x.ctx.storage.txn, tid, mode);
+        let mut queue = RowLockQueueEntry::with_follow_updates(heap, x.ctx.storage.txn, tid, mode);
         match heap.lock_with_queue_entry(&mut queue, LockWait::Block, &mut target.locked_tuple_buf)? {
             TmResult::Ok => Ok(None),
             // PostgreSQL's message says "updated" for both events here.
@@ -215,7 +216,7 @@ impl ModifyTableState {
             {
                 Err(already_modified_error("updated"))
             }
-            other => self.handle_failure(x, node, heap, queue, other).map(Some),
+            other => self.handle_concurrent_modification(x, node, heap, queue, other).map(Some),
         }
     }
 
@@ -238,7 +239,7 @@ impl ModifyTableState {
         }
         node.old_row.ok_or_else(|| PgError::internal("UPDATE and DELETE keep the old row"))?;
         x.deform_partial((heap, desc), target.old_tuple_buf.tuple(), &target.old_columns, &|_| true)?;
-        super::returning::set_old_columns(x, node, Some((tid, target.old_tuple_buf.tuple())));
+        super::returning::set_returning_old_columns(x, node, Some((tid, target.old_tuple_buf.tuple())));
         Ok(())
     }
 
@@ -265,24 +266,24 @@ impl ModifyTableState {
 
     /// Decides what to do with a row that was modified concurrently. For MERGE, records the reason and skips the row,
     /// so that the WHEN clauses are evaluated again.
-    fn handle_failure<'a>(
+    fn handle_concurrent_modification<'a>(
         &mut self,
         x: &mut Exec<'a>,
         node: &'a ModifyTable,
         heap: &Heap,
-        queue: RowQueueEntry<'_>,
+        queue: RowLockQueueEntry<'_>,
         result: TmResult,
-    ) -> PgResult<FailureAction> {
+    ) -> PgResult<UpdateFailureAction> {
         let next = self.resolve_failure(x, node, heap, queue, result)?;
         if node.operation != CommandType::Merge {
             return Ok(next);
         }
-        self.merge_failure = Some(if matches!(next, FailureAction::Retry(_)) {
+        self.merge_failure = Some(if matches!(next, UpdateFailureAction::Retry(_)) {
             MergeFailure::ConcurrentlyUpdated
         } else {
             MergeFailure::DeletedOrUnmatched
         });
-        Ok(FailureAction::Skip)
+        Ok(UpdateFailureAction::Skip)
     }
 
     fn resolve_failure<'a>(
@@ -290,9 +291,9 @@ impl ModifyTableState {
         x: &mut Exec<'a>,
         node: &'a ModifyTable,
         heap: &Heap,
-        queue: RowQueueEntry<'_>,
+        queue: RowLockQueueEntry<'_>,
         result: TmResult,
-    ) -> PgResult<FailureAction> {
+    ) -> PgResult<UpdateFailureAction> {
         let txn = x.ctx.storage.txn;
         match result {
             TmResult::Ok | TmResult::WouldBlock => unreachable!("the change waits until it is done"),
@@ -303,10 +304,10 @@ impl ModifyTableState {
                 Err(super::merge::affected_twice_error())
             }
             TmResult::SelfModified { cmax } => {
-                check_self_modified(node, cmax, txn.command()).map(|()| FailureAction::Skip)
+                check_self_modified(node, cmax, txn.command()).map(|()| UpdateFailureAction::Skip)
             }
             TmResult::Deleted { .. } if txn.isolation() == Isolation::ReadCommitted => {
-                Ok(FailureAction::Skip)
+                Ok(UpdateFailureAction::Skip)
             }
             TmResult::Deleted { .. } => Err(serialization_failure("delete")),
             TmResult::Updated { .. } if txn.isolation() != Isolation::ReadCommitted => {
@@ -323,9 +324,9 @@ impl ModifyTableState {
                         Err(super::merge::affected_twice_error())
                     }
                     TmResult::SelfModified { cmax } => {
-                        check_self_modified(node, cmax, txn.command()).map(|()| FailureAction::Skip)
+                        check_self_modified(node, cmax, txn.command()).map(|()| UpdateFailureAction::Skip)
                     }
-                    TmResult::Deleted { .. } => Ok(FailureAction::Skip),
+                    TmResult::Deleted { .. } => Ok(UpdateFailureAction::Skip),
                     other => {
                         Err(PgError::internal(format!("unexpected outcome of locking a row: {other:?}")))
                     }
@@ -341,7 +342,7 @@ impl ModifyTableState {
         node: &'a ModifyTable,
         tid: Tid,
         newest: &FetchBuf,
-    ) -> PgResult<FailureAction> {
+    ) -> PgResult<UpdateFailureAction> {
         let root = modify_table_plan(x, self.id);
         let holds = if root.operation == CommandType::Merge {
             self.recheck_match(x, node, tid, newest)?
@@ -349,7 +350,7 @@ impl ModifyTableState {
             let newer = vec![RecheckRow::from_version(root.rt_index, node.relid, tid, newest)];
             x.recheck(root.child, &root.recheck, newer, &mut self.original_row)?
         };
-        Ok(if holds { FailureAction::Retry(tid) } else { FailureAction::Skip })
+        Ok(if holds { UpdateFailureAction::Retry(tid) } else { UpdateFailureAction::Skip })
     }
 }
 
@@ -358,7 +359,7 @@ pub(super) fn form_updated_tuple<'a, 't>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
     table: &'t TableReader,
-    old: PartialTuple<'_>,
+    old: MaybeToastedTuple<'_>,
     out: &mut Vec<u8>,
 ) -> PgResult<UpdateOptions<'t>> {
     x.check_policies(node, CheckedRow::Updated)?;
@@ -373,14 +374,14 @@ pub(super) fn form_updated_tuple<'a, 't>(
     let indexed_column_changed = differs(&node.is_column_indexed)?;
     Ok(UpdateOptions {
         // Every column that a foreign key can reference is indexed.
-        key_changed: indexed_column_changed && differs(&node.is_column_referenceable)?,
+        key_changed: indexed_column_changed && differs(&node.may_be_fk_target_by_column)?,
         indexed_column_changed,
         insert_options: table.table.insert_options(),
     })
 }
 
 /// Whether the values of a changed row cannot affect anything else: no result, no trigger and no index conflict.
-pub(super) fn is_blind_write(node: &ModifyTable) -> bool {
+pub(super) fn are_new_values_unobserved(node: &ModifyTable) -> bool {
     let is_indexed =
         |&(attno, _): &(i16, Slot)| node.is_column_indexed.get(attno as usize - 1) == Some(&true);
     node.operation != CommandType::Merge
@@ -425,7 +426,7 @@ fn recompute_generated<'a>(x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<
 
 /// Returns the lock mode to use before a row's new values are known, assuming that every assigned column changes.
 pub(super) fn update_lock_mode(node: &ModifyTable, assigned: &[(i16, Slot)]) -> RowLockMode {
-    let assigns_key = assigned.iter().any(|(attno, _)| node.is_column_referenceable[*attno as usize - 1]);
+    let assigns_key = assigned.iter().any(|(attno, _)| node.may_be_fk_target_by_column[*attno as usize - 1]);
     if assigns_key { RowLockMode::Update } else { RowLockMode::NoKeyUpdate }
 }
 

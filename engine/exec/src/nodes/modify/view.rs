@@ -41,7 +41,7 @@ pub(super) fn fire_instead_of_triggers(
     for &(attno, slot) in node.assigned_columns.iter().filter(|_| action == CommandType::Update) {
         row[attno as usize - 1] = x.get(slot).clone();
     }
-    let (relations, has_new) = (x.ctx.storage.relations, event != TriggerEvent::Delete);
+    let (relations, has_new) = (x.ctx.storage.session_interface, event != TriggerEvent::Delete);
     for trigger in &node.write_info.triggers {
         if trigger.timing() != TriggerTiming::InsteadOf
             || !trigger.fires_on(event)
@@ -59,11 +59,11 @@ pub(super) fn fire_instead_of_triggers(
     match old.map(<[_]>::to_vec).zip(node.old_row) {
         Some((old, first)) => {
             x.set_row(first, &old);
-            returning::set_old_columns(x, node, None);
+            returning::set_returning_old_columns(x, node, None);
         }
         None => returning::clear_old_columns(x, node),
     }
-    returning::set_unstored_system_columns(x, node);
+    returning::set_view_or_foreign_system_columns(x, node);
     x.set_row(node.new_row, &row);
     Ok(true)
 }

@@ -80,9 +80,9 @@ impl<'a> WindowContext<'a, '_> {
         let column = self.slots.iter().position(|slot| *slot == key.slot).expect("keys are kept");
         let in_range = self.node.frame.in_range.as_ref().expect("planned for RANGE with an offset");
         let (function, offset) = if is_start {
-            (in_range.start.expect("the start has an offset"), &self.frame_offsets.0)
+            (in_range.frame_start_fn.expect("the start has an offset"), &self.frame_offsets.0)
         } else {
-            (in_range.end.expect("the end has an offset"), &self.frame_offsets.1)
+            (in_range.frame_end_fn.expect("the end has an offset"), &self.frame_offsets.1)
         };
         let subtract = preceding != key.descending;
         let less = is_start == key.descending;

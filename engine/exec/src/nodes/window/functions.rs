@@ -80,7 +80,7 @@ impl<'a> WindowContext<'a, '_> {
         if let Some(running) = &mut partition.aggregates[call]
             && aggregate.inverse.is_some()
         {
-            while running.start_row < start_row && start_row < running.end_row {
+            while running.start_row < start_row && start_row < running.aggregated_up_to_row {
                 x.ctx.check_for_interrupts()?;
                 partition.rows.load(x, self.slots, running.start_row)?;
                 if !x.retract_row(aggregate, &mut running.state)? {
@@ -90,17 +90,25 @@ impl<'a> WindowContext<'a, '_> {
             }
         }
         let mut running = match partition.aggregates[call].take() {
-            Some(running) if !excludes && running.start_row == start_row && running.end_row <= to => running,
+            Some(running)
+                if !excludes && running.start_row == start_row && running.aggregated_up_to_row <= to =>
+            {
+                running
+            }
             used => {
                 if let Some(used) = used {
                     used.state.release(&mut partition.reservation)?;
                 }
-                RunningAggregate { state: AggCallState::new(aggregate, x), start_row, end_row: start_row }
+                RunningAggregate {
+                    state: AggCallState::new(aggregate, x),
+                    start_row,
+                    aggregated_up_to_row: start_row,
+                }
             }
         };
-        while running.end_row < to {
-            let at = running.end_row;
-            running.end_row += 1;
+        while running.aggregated_up_to_row < to {
+            let at = running.aggregated_up_to_row;
+            running.aggregated_up_to_row += 1;
             if self.is_excluded(partition, row, at) {
                 continue;
             }
@@ -108,7 +116,7 @@ impl<'a> WindowContext<'a, '_> {
             partition.rows.load(x, self.slots, at)?;
             x.accumulate(aggregate, &mut running.state, &mut partition.reservation)?;
         }
-        let value = x.current_result(aggregate, &mut running.state)?;
+        let value = x.current_aggregate_result(aggregate, &mut running.state)?;
         partition.aggregates[call] = Some(running);
         Ok(value)
     }

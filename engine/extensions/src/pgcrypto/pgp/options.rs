@@ -38,7 +38,7 @@ fn unknown_cipher_error() -> PgError {
 }
 
 /// The options that can be checked with `expect-NAME` when decrypting, as (option name, name used in notices).
-const EXPECT_OPTIONS: [(&str, &str); 8] = [
+const CHECKABLE_DECRYPT_OPTIONS: [(&str, &str); 8] = [
     ("cipher-algo", "cipher_algo"),
     ("s2k-mode", "s2k_mode"),
     ("s2k-count", "s2k_count"),
@@ -64,8 +64,8 @@ pub(super) struct Options {
     pub s2k_count: usize,
     /// Whether the data has no SHA-1 integrity check (`disable-mdc`).
     pub disables_mdc: bool,
-    /// The values that the `expect-NAME` options require, in the order of [`EXPECT_OPTIONS`].
-    expected_values: [Option<usize>; EXPECT_OPTIONS.len()],
+    /// The values that the `expect-NAME` options require, in the order of [`CHECKABLE_DECRYPT_OPTIONS`].
+    expected_values: [Option<usize>; CHECKABLE_DECRYPT_OPTIONS.len()],
 }
 
 impl Options {
@@ -82,7 +82,7 @@ impl Options {
             s2k_digest: DIGESTS[0].0,
             s2k_count: 1 << 17,
             disables_mdc: false,
-            expected_values: [None; EXPECT_OPTIONS.len()],
+            expected_values: [None; CHECKABLE_DECRYPT_OPTIONS.len()],
         };
         for option in text.to_ascii_lowercase().split_terminator(',') {
             let (name, value) = option.split_once('=').ok_or_else(illegal_argument_error)?;
@@ -94,15 +94,17 @@ impl Options {
     /// Returns a notice text for each `expect-` option that differs from `found`, the options that the message was
     /// encrypted with.
     pub(super) fn mismatch_notices(&self, found: &Options) -> impl Iterator<Item = String> {
-        EXPECT_OPTIONS.iter().zip(self.expected_values).zip(found.values_for_expect_options()).filter_map(
-            |(((_, name), expected), got)| {
+        CHECKABLE_DECRYPT_OPTIONS
+            .iter()
+            .zip(self.expected_values)
+            .zip(found.values_for_expect_options())
+            .filter_map(|(((_, name), expected), got)| {
                 let expected = expected.filter(|expected| *expected != got)?;
                 Some(format!("pgp_decrypt: unexpected {name}: expected {expected} got {got}"))
-            },
-        )
+            })
     }
 
-    fn values_for_expect_options(&self) -> [usize; EXPECT_OPTIONS.len()] {
+    fn values_for_expect_options(&self) -> [usize; CHECKABLE_DECRYPT_OPTIONS.len()] {
         [
             self.cipher.id.into(),
             self.s2k_mode.into(),
@@ -117,9 +119,9 @@ impl Options {
 
     fn set(&mut self, name: &str, value: &str) -> PgResult<()> {
         if let Some(at) =
-            EXPECT_OPTIONS.iter().position(|known| name.strip_prefix("expect-") == Some(known.0))
+            CHECKABLE_DECRYPT_OPTIONS.iter().position(|known| name.strip_prefix("expect-") == Some(known.0))
         {
-            let other = Options::parse(&format!("{}={value}", EXPECT_OPTIONS[at].0))?;
+            let other = Options::parse(&format!("{}={value}", CHECKABLE_DECRYPT_OPTIONS[at].0))?;
             self.expected_values[at] = Some(other.values_for_expect_options()[at]);
             return Ok(());
         }

@@ -78,7 +78,7 @@ impl<'a> Parser<'a> {
     }
 
     fn misplaced_element_error(&self) -> PgError {
-        self.syntax_error(match (Behavior::StrictArrayInput.is_on(), self.state) {
+        self.syntax_error(match (Behavior::StrictArrayInput.is_enabled(), self.state) {
             (true, ParserState::InElement | ParserState::AfterQuotes) => "Incorrectly quoted array element.",
             (true, ParserState::AfterLevelDelimiter) => SUBARRAY_MISMATCH_DETAIL,
             _ => "Unexpected array element.",
@@ -135,7 +135,7 @@ impl<'a> Parser<'a> {
         if !self.may_start_element() && !matches!(self.state, ParserState::InElement | ParserState::InQuotes)
         {
             return Err(Behavior::StrictArrayInput
-                .choose(self.misplaced_element_error(), self.unexpected_char_error('\\')));
+                .select_if_enabled(self.misplaced_element_error(), self.unexpected_char_error('\\')));
         }
         if self.state != ParserState::InQuotes {
             self.state = ParserState::InElement;
@@ -172,7 +172,7 @@ impl<'a> Parser<'a> {
 
     fn handle_open_brace(&mut self) -> PgResult<()> {
         let is_too_deep = self.may_start_element() && self.leaf_depth == Some(self.item_counts.len());
-        if is_too_deep && Behavior::StrictArrayInput.is_on() {
+        if is_too_deep && Behavior::StrictArrayInput.is_enabled() {
             return Err(self.syntax_error(SUBARRAY_MISMATCH_DETAIL));
         }
         if !matches!(
@@ -198,7 +198,7 @@ impl<'a> Parser<'a> {
             return Ok(());
         }
         let depth = self.item_counts.len();
-        if depth != self.expected_lengths.len() && Behavior::StrictArrayInput.is_on() {
+        if depth != self.expected_lengths.len() && Behavior::StrictArrayInput.is_enabled() {
             return Err(self.syntax_error(SUBARRAY_MISMATCH_DETAIL));
         }
         if *self.leaf_depth.get_or_insert(depth) != depth {
@@ -225,7 +225,7 @@ impl<'a> Parser<'a> {
 
     /// Handles a closing brace. Returns true if it closed the outermost level.
     fn handle_close_brace(&mut self) -> PgResult<bool> {
-        let empty_array = (self.item_counts.len() == 1 || Behavior::StrictArrayInput.is_on())
+        let empty_array = (self.item_counts.len() == 1 || Behavior::StrictArrayInput.is_enabled())
             && self.state == ParserState::LevelStarted;
         if !empty_array
             && !matches!(

@@ -17,7 +17,7 @@ pub(crate) struct Language {
     pub(super) alphabet: &'static str,
     /// Whether the accents of a Latin word are compared from the last to the first.
     pub(super) has_backward_accents: bool,
-    pub(super) has_upper_case_first: bool,
+    pub(super) sorts_uppercase_first: bool,
 }
 
 impl Language {
@@ -42,17 +42,17 @@ impl Language {
         let has_backward_accents = locale == "fr_CA" || is_old && !matches!(language, "de" | "lb" | "tr");
         let has_upper_case_first = matches!(locale, "en_CA" | "fr_CA" | "iu_CA")
             || matches!(alphabet, "da" | "et" | "no" | "tr" | "uk");
-        Language { release, alphabet, has_backward_accents, has_upper_case_first }
+        Language { release, alphabet, has_backward_accents, sorts_uppercase_first: has_upper_case_first }
     }
 
-    pub(super) fn is_before_2_28(self) -> bool {
+    pub(super) fn is_before_glibc_2_28(self) -> bool {
         self.release == GlibcRelease::V2_26
     }
 
     /// Returns the characters that the locale defines, as a regular expression class. All other characters are ignored
     /// in comparisons.
     pub(super) fn defined_chars_class(self) -> &'static str {
-        if self.is_before_2_28() && self.alphabet != "th" {
+        if self.is_before_glibc_2_28() && self.alphabet != "th" {
             r"[[\p{L}\p{N}\p{M}&&\p{Age=5.1}&&[
                 0-z\xAA-\xFF\u0100-\u017F\u01C4-\u021F\u0224-\u0233\u1E00-\u1E9B\u1EA0-\u1EF9
                 ƁƆƇƈƊƎƏƐƓƕƘƙƟƠơƢƣƯưƳƴƵƶƷƿɓɔɖɗəɛɠɵʒ

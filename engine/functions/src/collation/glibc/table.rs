@@ -21,8 +21,8 @@ const CONTROL_CHAR_WEIGHT: u8 = 0x03;
 const FIRST_PUNCTUATION_WEIGHT: u8 = 0x04;
 const SYMBOL_WEIGHT: u8 = 0x5C;
 const COMBINING_MARK_WEIGHT: u8 = 0x5D;
-const UNKNOWN_WEIGHT_2_26: u8 = 0x5E;
-const CONTROL_WEIGHT_2_26: u8 = 0x5F;
+const GLIBC_2_26_UNKNOWN_CHAR_WEIGHT: u8 = 0x5E;
+const GLIBC_2_26_CONTROL_CHAR_WEIGHT: u8 = 0x5F;
 /// The lowest byte value in a letter's weight.
 const MIN_WEIGHT_BYTE: u8 = 2;
 /// A placeholder for the case weight of letters that have a weight only on the first level of a sort key.
@@ -37,7 +37,7 @@ pub(super) enum FourthLevelWeight {
     /// uniquely.
     Common,
     /// The fourth-level weight that distinguishes a letter from others with the same letter, accent and case weights.
-    Variant,
+    LetterVariant,
     /// A fourth-level weight that sorts below the default weight of letters, such as the weight of a punctuation
     /// character.
     BelowCommon(SmallVec<[u8; 8]>),
@@ -54,7 +54,7 @@ pub(super) struct CollationElement {
     /// Whether the collation element's accents are compared starting from the end of the string.
     pub has_backward_accents: bool,
     /// Whether the collation element's text can be reconstructed from its sort key weights.
-    pub is_decodable: bool,
+    pub is_recoverable_from_sort_key: bool,
     /// Whether the element can be followed by more characters of a contraction (several characters that sort as a
     /// unit).
     may_continue_contraction: bool,
@@ -80,9 +80,9 @@ pub(crate) struct WeightTable {
 impl WeightTable {
     pub(crate) fn new(language: Language) -> WeightTable {
         let punctuation =
-            if language.is_before_2_28() { PUNCTUATION_BEFORE_2_28 } else { PUNCTUATION_SINCE_2_28 };
-        let unknown = FourthLevelWeight::BelowCommon(smallvec![if language.is_before_2_28() {
-            UNKNOWN_WEIGHT_2_26
+            if language.is_before_glibc_2_28() { PUNCTUATION_BEFORE_2_28 } else { PUNCTUATION_SINCE_2_28 };
+        let unknown = FourthLevelWeight::BelowCommon(smallvec![if language.is_before_glibc_2_28() {
+            GLIBC_2_26_UNKNOWN_CHAR_WEIGHT
         } else {
             UNKNOWN_CHAR_WEIGHT
         }]);
@@ -174,7 +174,7 @@ impl WeightTable {
         let is_single = text.len() == first.len_utf8();
         if letter_count == 0 {
             let listed = self.punctuation.iter().position(|listed| *listed == first);
-            element.is_decodable = listed.is_some();
+            element.is_recoverable_from_sort_key = listed.is_some();
             element.fourth_level = FourthLevelWeight::BelowCommon(match listed {
                 Some(at) => smallvec![FIRST_PUNCTUATION_WEIGHT + at as u8],
                 None => self.symbol_or_mark_weight(first, element.accent_ranks.first().copied()),
@@ -183,14 +183,16 @@ impl WeightTable {
             let is_plain = letter_count == 1 && matches!(element.accent_ranks[..], [] | [0]);
             if is_single && is_plain && second_accent.is_none() {
                 let case = element.case_weights.first().copied().unwrap_or(NO_CASE_WEIGHT);
-                element.is_decodable = *self
+                element.is_recoverable_from_sort_key = *self
                     .decodable_letters
                     .entry((bytes_to_u32(&element.letter_weights), case))
                     .or_insert(first)
                     == first;
             }
             element.fourth_level = match second_accent {
-                Some(rank) => FourthLevelWeight::BelowCommon(ranked_weight(CONTROL_CHAR_WEIGHT, rank)),
+                Some(rank) => {
+                    FourthLevelWeight::BelowCommon(weight_bytes_for_rank(CONTROL_CHAR_WEIGHT, rank))
+                }
                 // A space that sorts as a letter has weights only on the first and fourth levels.
                 None if first == ' ' && element.case_weights.is_empty() => {
                     FourthLevelWeight::BelowCommon(smallvec![BLANK_WEIGHT])
@@ -201,8 +203,10 @@ impl WeightTable {
                 {
                     FourthLevelWeight::None
                 }
-                None if element.is_decodable || is_plain && !is_single => FourthLevelWeight::Common,
-                None => FourthLevelWeight::Variant,
+                None if element.is_recoverable_from_sort_key || is_plain && !is_single => {
+                    FourthLevelWeight::Common
+                }
+                None => FourthLevelWeight::LetterVariant,
             };
         }
         self.elements.push(element);
@@ -220,8 +224,8 @@ impl WeightTable {
 
     fn symbol_or_mark_weight(&self, c: char, accent: Option<u16>) -> SmallVec<[u8; 8]> {
         let class = match (self.release, accent) {
-            (GlibcRelease::V2_26, _) if c.is_control() => CONTROL_WEIGHT_2_26,
-            (GlibcRelease::V2_28, Some(rank)) => return ranked_weight(COMBINING_MARK_WEIGHT, rank),
+            (GlibcRelease::V2_26, _) if c.is_control() => GLIBC_2_26_CONTROL_CHAR_WEIGHT,
+            (GlibcRelease::V2_28, Some(rank)) => return weight_bytes_for_rank(COMBINING_MARK_WEIGHT, rank),
             (GlibcRelease::V2_28, None) if WeightCalculator::is_completely_ignorable(c) => {
                 CONTROL_CHAR_WEIGHT
             }
@@ -297,7 +301,7 @@ fn bytes_to_u32(bytes: &[u8]) -> u32 {
     bytes.iter().fold(0, |number, byte| number << 8 | u32::from(*byte))
 }
 
-fn ranked_weight(class: u8, rank: u16) -> SmallVec<[u8; 8]> {
+fn weight_bytes_for_rank(class: u8, rank: u16) -> SmallVec<[u8; 8]> {
     smallvec![class, 1 + (rank / 255) as u8, 1 + (rank % 255) as u8]
 }
 
@@ -307,12 +311,12 @@ fn compute_element_weights(language: Language) -> Vec<(String, Weights)> {
         WeightCalculator::new(language),
         BTreeSet::from_iter(chars_in_class(language.defined_chars_class())),
     );
-    if language.is_before_2_28() {
+    if language.is_before_glibc_2_28() {
         known.extend(chars_in_class(r"[\p{Cc}\u05B0-\u05C3\u060C\u061B\u061F\u0640\u064B-\u0652--\x00\x01]"));
         known.extend(PUNCTUATION_BEFORE_2_28.chars());
     }
     let weigh = |c: char| match c {
-        _ if language.is_before_2_28()
+        _ if language.is_before_glibc_2_28()
             && (c != ' ' || language.alphabet != "pl")
             && PUNCTUATION_BEFORE_2_28.contains(c) =>
         {
@@ -322,7 +326,7 @@ fn compute_element_weights(language: Language) -> Vec<(String, Weights)> {
     };
     let mut all: Vec<_> = known.iter().map(|c| (c.to_string(), weigh(*c))).collect();
     let mut contractions = Vec::new();
-    if !language.is_before_2_28() {
+    if !language.is_before_glibc_2_28() {
         // A character that the language treats as a separate letter may also be written as a base letter and a
         // combining mark.
         for (text, weights) in all.iter().filter(|(text, _)| !text.starts_with(|c| HAN_CHARS.contains(&c))) {

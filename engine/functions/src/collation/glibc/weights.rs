@@ -53,7 +53,7 @@ pub(super) struct WeightCalculator {
     language_collator: CollatorBorrowed<'static>,
     root_collator: CollatorBorrowed<'static>,
     /// The first-level (letter) weights that ICU's sort keys give to the ASCII digits and letters.
-    ascii_keys: Vec<Vec<u8>>,
+    ascii_primary_weights: Vec<Vec<u8>>,
     /// The first-level sort weights of the first letter of the Latin, Greek, Cyrillic and Georgian scripts, under ICU's
     /// language-neutral (root) collation.
     script_start_keys: [Vec<u8>; 4],
@@ -72,12 +72,12 @@ impl WeightCalculator {
             } else {
                 language.alphabet
             }),
-            ascii_keys: Vec::new(),
+            ascii_primary_weights: Vec::new(),
             script_start_keys: ["a", "α", "а", "ა"].map(|first| first_level_key(&root_collator, first)),
             upper_case_weight: sort_key_levels(&root_collator, "A")[2][0],
             root_collator,
         };
-        weigher.ascii_keys =
+        weigher.ascii_primary_weights =
             ('0'..='9').chain('a'..='z').map(|c| weigher.first_level_key(&c.to_string())).collect();
         weigher
     }
@@ -106,18 +106,20 @@ impl WeightCalculator {
         let mut weights = match first {
             // In these languages a space sorts before all letters and digits.
             ' ' if self.language.alphabet == "pl"
-                || self.language.alphabet == "es" && !self.language.is_before_2_28() =>
+                || self.language.alphabet == "es" && !self.language.is_before_glibc_2_28() =>
             {
                 return Weights { letters: vec![(0, Vec::new())], ..Weights::default() };
             }
-            _ if self.language.is_before_2_28() => self.weights_before_2_28(text, first),
+            _ if self.language.is_before_glibc_2_28() => self.weights_before_2_28(text, first),
             _ => self.decomposed_weights(text),
         };
         let script = weights.letters.first().map_or(0, |letter| letter.0);
         weights.has_backward_accents = match script {
             _ if weights.letters.is_empty() => true,
-            0 | 1 if self.language.is_before_2_28() => script == 1 || self.language.has_backward_accents,
-            _ if self.language.is_before_2_28() => script == 4,
+            0 | 1 if self.language.is_before_glibc_2_28() => {
+                script == 1 || self.language.has_backward_accents
+            }
+            _ if self.language.is_before_glibc_2_28() => script == 4,
             0 => true,
             2 => self.language.has_backward_accents,
             _ => false,
@@ -125,7 +127,7 @@ impl WeightCalculator {
         let is_moved = |text| self.first_level_key(text) != first_level_key(&self.root_collator, text);
         weights.is_tailored =
             script == 2 && self.language.alphabet != "und" && !is_moved("a") && is_moved(text);
-        if self.language.has_upper_case_first || self.language.is_before_2_28() && script == 4 {
+        if self.language.sorts_uppercase_first || self.language.is_before_glibc_2_28() && script == 4 {
             // Upper case comes first.
             match weights.cases.first_mut() {
                 Some(case) if first.is_uppercase() => *case = COMMON_WEIGHT,
@@ -142,9 +144,9 @@ impl WeightCalculator {
     /// Applies language-specific reordering: Czech sorts digits after the Latin letters, and Ukrainian sorts Cyrillic
     /// before them.
     fn apply_script_reordering(&self, (script, bytes): &mut LetterWeight) {
-        let is_old = self.language.is_before_2_28();
+        let is_old = self.language.is_before_glibc_2_28();
         match self.language.alphabet {
-            "cs" if self.ascii_keys[..10].contains(bytes) => {
+            "cs" if self.ascii_primary_weights[..10].contains(bytes) => {
                 *script = if is_old { 0 } else { 2 };
                 bytes.insert(0, u8::MAX);
             }
@@ -156,7 +158,7 @@ impl WeightCalculator {
     fn han_weight(&self, c: char) -> LetterWeight {
         match self.language.alphabet {
             "zh" => (
-                if self.language.is_before_2_28() { LAST_SCRIPT_RANK } else { 1 },
+                if self.language.is_before_glibc_2_28() { LAST_SCRIPT_RANK } else { 1 },
                 self.first_level_key(&c.to_string()),
             ),
             _ => (LAST_SCRIPT_RANK, c.to_string().into_bytes()),
@@ -176,7 +178,7 @@ impl WeightCalculator {
     fn script_rank_from_key(&self, text: &str, root_key: &[u8]) -> u8 {
         match self.script_start_keys.iter().filter(|start| start[..] <= *root_key).count() as u8 {
             0 => 0,
-            _ if self.language.is_before_2_28() => {
+            _ if self.language.is_before_glibc_2_28() => {
                 text.chars().next().map_or(0, Language::script_rank_before_2_28)
             }
             started => started + 1,
@@ -255,7 +257,7 @@ impl WeightCalculator {
     fn split_into_ascii_keys<'k>(&self, key: &'k [u8]) -> Vec<&'k [u8]> {
         let (mut letters, mut rest) = (Vec::new(), key);
         while !rest.is_empty() {
-            let Some(known) = self.ascii_keys.iter().find(|known| rest.starts_with(known)) else {
+            let Some(known) = self.ascii_primary_weights.iter().find(|known| rest.starts_with(known)) else {
                 return vec![key];
             };
             letters.push(&rest[..known.len()]);

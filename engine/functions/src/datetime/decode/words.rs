@@ -8,7 +8,11 @@ use redoubt_version::Behavior;
 
 impl Decoder<'_> {
     /// Decodes a word. Zone abbreviations take precedence over other words. Returns `None` for filler words.
-    pub(super) fn decode_word_field(&mut self, at: usize, text: &str) -> Result<Option<u32>, DateTimeError> {
+    pub(super) fn decode_word_or_zone_field(
+        &mut self,
+        at: usize,
+        text: &str,
+    ) -> Result<Option<u32>, DateTimeError> {
         if let Some(zone) = NamedZone::from_abbreviation(text, &self.env.settings().timezone) {
             return Ok(Some(self.apply_zone_abbreviation(zone)));
         }
@@ -39,16 +43,17 @@ impl Decoder<'_> {
                 return Err(DateTimeError::BadFormat);
             }
             DateWord::Unit(unit) => {
-                self.pending_label = Some(unit);
+                self.pending_unit_label = Some(unit);
                 0
             }
             DateWord::IsoTime => {
-                let dated = self.time_only || self.seen_fields & seen::DATE == seen::DATE;
+                let dated =
+                    self.time_only || self.seen_fields & seen::DATE_FIELDS_MASK == seen::DATE_FIELDS_MASK;
                 let next = self.fields.get(at + 1).map(|field| field.kind);
                 if !dated || !matches!(next, Some(FieldKind::Number | FieldKind::Time | FieldKind::Date)) {
                     return Err(DateTimeError::BadFormat);
                 }
-                self.pending_label = Some(Unit::Time);
+                self.pending_unit_label = Some(Unit::Time);
                 0
             }
         }))
@@ -86,24 +91,24 @@ impl Decoder<'_> {
             special,
             SpecialValue::Now | SpecialValue::Today | SpecialValue::Tomorrow | SpecialValue::Yesterday
         ) {
-            crate::datetime::relative::record_relative_time();
+            crate::datetime::relative::count_relative_time_parse();
         }
         match special {
             SpecialValue::Now => {
                 if self.time_only {
                     self.civil.set_time(now.time_us());
-                    return Ok(seen::TIME);
+                    return Ok(seen::TIME_FIELDS_MASK);
                 }
                 self.kind = DecodedKind::Ordinary;
                 self.civil = now;
                 self.offset_west_s = west_s;
-                return Ok(seen::DATE | seen::TIME | seen::ZONE);
+                return Ok(seen::DATE_FIELDS_MASK | seen::TIME_FIELDS_MASK | seen::ZONE);
             }
             SpecialValue::MidnightUtc => {
                 self.kind = DecodedKind::Ordinary;
                 self.civil.set_time(0);
                 self.offset_west_s = 0;
-                return Ok(seen::TIME | seen::ZONE);
+                return Ok(seen::TIME_FIELDS_MASK | seen::ZONE);
             }
             _ if self.time_only => return Err(DateTimeError::BadFormat),
             SpecialValue::Today => self.civil.set_date(now.julian_day()),
@@ -114,10 +119,12 @@ impl Decoder<'_> {
             SpecialValue::PosInfinity => self.kind = DecodedKind::PosInfinity,
         }
         if matches!(special, SpecialValue::Epoch | SpecialValue::NegInfinity | SpecialValue::PosInfinity) {
-            return Ok(Behavior::SpecialDatesStandAlone
-                .choose(seen::DATE | seen::TIME | seen::ZONE, seen::SPECIAL_VALUE));
+            return Ok(Behavior::SpecialDatesStandAlone.select_if_enabled(
+                seen::DATE_FIELDS_MASK | seen::TIME_FIELDS_MASK | seen::ZONE,
+                seen::SPECIAL_VALUE,
+            ));
         }
         self.kind = DecodedKind::Ordinary;
-        Ok(seen::DATE)
+        Ok(seen::DATE_FIELDS_MASK)
     }
 }

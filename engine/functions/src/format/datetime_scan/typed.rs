@@ -2,7 +2,7 @@
 //! picture's fields determine the result type (PostgreSQL's `parse_datetime`).
 
 use super::{ParsedDateTime, bad_format_error, parse_with_picture};
-use crate::format::picture::{Field, Piece, parse_datetime_picture_cached};
+use crate::format::picture::{Field, PictureElement, parse_datetime_picture_cached};
 use crate::{CallContext, Datum, Env, TimeTz, datetime::date, datetime::timestamp};
 use redoubt_error::{PgError, PgResult, code};
 
@@ -15,10 +15,10 @@ struct PictureComponents {
 }
 
 impl PictureComponents {
-    fn from_pieces(pieces: &[Piece]) -> PictureComponents {
+    fn from_pieces(pieces: &[PictureElement]) -> PictureComponents {
         let mut parts = PictureComponents::default();
         for piece in pieces {
-            let Piece::Field(piece) = piece else { continue };
+            let PictureElement::Field(piece) = piece else { continue };
             match piece.field {
                 Field::Fx => {}
                 Field::Tz | Field::Tzh | Field::Tzm | Field::Of => parts.has_zone = true,
@@ -64,11 +64,12 @@ pub(crate) fn parse_datetime(text: &str, picture: &str, env: &dyn Env) -> PgResu
     match (parts.has_date, parts.has_time, parts.has_zone) {
         (true, true, true) => {
             let east_s = zone("timestamptz")?;
-            let value = timestamp::from_local(&civil, -east_s).ok_or_else(|| out_of_range("timestamptz"))?;
+            let value =
+                timestamp::civil_to_utc(&civil, -east_s).ok_or_else(|| out_of_range("timestamptz"))?;
             Ok((Datum::TimestampTz(timestamp::apply_precision(value, precision)?), east_s))
         }
         (true, true, false) => {
-            let value = timestamp::from_civil(&civil).ok_or_else(|| out_of_range("timestamp"))?;
+            let value = timestamp::timestamp_from_civil(&civil).ok_or_else(|| out_of_range("timestamp"))?;
             Ok((Datum::Timestamp(timestamp::apply_precision(value, precision)?), 0))
         }
         (true, false, false) => {
@@ -95,7 +96,10 @@ pub(crate) fn has_zone(picture: &str) -> PgResult<bool> {
 /// Checks that a format string uses only the separators that the SQL standard allows, except inside quotes.
 fn check_separators(picture: &str) -> PgResult<()> {
     for piece in parse_datetime_picture_cached(&strip_quoted_text(picture))?.iter() {
-        let (Piece::Space(c) | Piece::Separator(c) | Piece::Literal(c)) = piece else { continue };
+        let (PictureElement::Space(c) | PictureElement::Separator(c) | PictureElement::Literal(c)) = piece
+        else {
+            continue;
+        };
         if !"-./,':; ".contains(*c) {
             return Err(bad_format_error(format!("invalid datetime format separator: \"{c}\"")));
         }

@@ -18,7 +18,7 @@ impl ParsedFields {
         extra: i32,
     ) -> PgResult<()> {
         let name = piece.name;
-        if !Behavior::ZonePatternInput.is_on() {
+        if !Behavior::ZonePatternInput.is_enabled() {
             let message = format!("formatting field \"{name}\" is only supported in to_char");
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }

@@ -26,9 +26,9 @@ impl<'a> Evaluation<'a, '_> {
         };
         let (left, right) = (single(&left, "left")?, single(&right, "right")?);
         let result = match operator {
-            BinaryOp::Add => left.plus(&right),
-            BinaryOp::Sub => left.minus(&right),
-            BinaryOp::Mul => left.times(&right),
+            BinaryOp::Add => left.add(&right),
+            BinaryOp::Sub => left.subtract(&right),
+            BinaryOp::Mul => left.multiply(&right),
             BinaryOp::Div => left.divide(&right),
             _ => left.remainder(&right),
         };
@@ -57,7 +57,7 @@ impl<'a> Evaluation<'a, '_> {
                 }
             };
             let number = if operator == UnaryOp::Minus { number.negated() } else { number };
-            if self.execute_next(
+            if self.execute_next_step(
                 steps,
                 Item::from_computed_value(Jsonb::Number(number)),
                 found.as_deref_mut(),

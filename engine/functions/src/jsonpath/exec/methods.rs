@@ -45,7 +45,7 @@ impl<'a> Evaluation<'a, '_> {
                 )
             }
         };
-        self.execute_next(steps, Item::from_computed_value(made), found)
+        self.execute_next_step(steps, Item::from_computed_value(made), found)
     }
 
     fn execute_keyvalue(
@@ -70,7 +70,8 @@ impl<'a> Evaluation<'a, '_> {
             ])?;
             let base = self.next_object_id;
             self.next_object_id += 1;
-            any = self.execute_next(steps, Item::from_new_base_object(pair, base), found.as_deref_mut())?;
+            any =
+                self.execute_next_step(steps, Item::from_new_base_object(pair, base), found.as_deref_mut())?;
             if any && found.is_none() {
                 break;
             }

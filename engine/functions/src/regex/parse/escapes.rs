@@ -10,7 +10,7 @@ impl Parser {
     pub(crate) fn parse_escape(&mut self) -> PgResult<Escape> {
         let Some(c) = self.peek() else { return Err(invalid_regex_error(BAD_ESCAPE_MSG)) };
         self.position += 1;
-        if !self.is_advanced() || !c.is_ascii_alphanumeric() {
+        if !self.is_advanced_flavor() || !c.is_ascii_alphanumeric() {
             return Ok(Escape::Char(c));
         }
         if let Some(class) = class_escape(c, self.flags.ctype_rules) {

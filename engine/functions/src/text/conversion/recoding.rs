@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 
 /// The row numbers of JIS X 0213's second plane, in the order in which Shift JIS encodes them. They follow the rows of
 /// the first plane.
-const SECOND_PLANE_ROWS: [u8; 26] =
+const JIS_X_0213_PLANE_2_ROWS: [u8; 26] =
     [1, 8, 3, 4, 5, 12, 13, 14, 15, 78, 79, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94];
 /// The number of rows in a plane of the JIS X 0213 character set, and also of cells in a row.
 const ROWS_PER_PLANE: u8 = 94;
@@ -69,9 +69,10 @@ pub(super) fn euc_to_shift_jis(code: u32) -> Option<u32> {
     let (row, cell) = match code.to_be_bytes() {
         [_, 0, 0x8E, kana] => return Some(kana.into()),
         [_, 0, row, cell] => (row - 0xA1, cell - 0xA1),
-        [_, _, row, cell] => {
-            (ROWS_PER_PLANE + SECOND_PLANE_ROWS.iter().position(|own| *own == row - 0xA0)? as u8, cell - 0xA1)
-        }
+        [_, _, row, cell] => (
+            ROWS_PER_PLANE + JIS_X_0213_PLANE_2_ROWS.iter().position(|own| *own == row - 0xA0)? as u8,
+            cell - 0xA1,
+        ),
     };
     let (first, second) = (0x81 + row / 2, 0x40 + row % 2 * ROWS_PER_PLANE + cell);
     // The first byte skips the half-width kana range, and the second byte skips DEL.
@@ -96,7 +97,7 @@ pub(super) fn shift_jis_to_euc(code: u32) -> Option<u32> {
     );
     Some(u32::from_be_bytes(match row.checked_sub(ROWS_PER_PLANE) {
         None => [0, 0, 0xA1 + row, cell],
-        Some(at) => [0, 0x8F, 0xA0 + *SECOND_PLANE_ROWS.get(usize::from(at))?, cell],
+        Some(at) => [0, 0x8F, 0xA0 + *JIS_X_0213_PLANE_2_ROWS.get(usize::from(at))?, cell],
     }))
 }
 

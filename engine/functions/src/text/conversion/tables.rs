@@ -298,7 +298,7 @@ pub(super) static ENCODINGS: [EncodingInfo; 42] = [
 ];
 
 impl CodeTableSource {
-    pub(super) fn ascii_aliases(&self) -> Vec<(char, char)> {
+    pub(super) fn ascii_replacements(&self) -> Vec<(char, char)> {
         let (CodeTableSource::Whatwg(_, differences) | CodeTableSource::Jis2004(differences)) = self else {
             return Vec::new();
         };
@@ -411,7 +411,7 @@ impl CodeTable {
         match self.char_by_code.get(&code) {
             Some(c) => text.push(*c),
             None if bytes.len() == 4 => {
-                let [a, b, c, d] = code.checked_sub(gb18030_code(0))?.to_be_bytes().map(u32::from);
+                let [a, b, c, d] = code.checked_sub(gb18030_four_byte_code(0))?.to_be_bytes().map(u32::from);
                 let number = ((a * 10 + b) * 126 + c) * 10 + d;
                 text.push(char::from_u32(number.checked_sub(GB18030_FIRST_SUPPLEMENTARY)? + 0x10000)?);
             }
@@ -429,7 +429,7 @@ impl CodeTable {
         let c = text.chars().next()?;
         let code = match u32::from(c).checked_sub(0x10000) {
             Some(offset) if self.byte_structure == ByteStructure::Gb18030 => {
-                gb18030_code(GB18030_FIRST_SUPPLEMENTARY + offset)
+                gb18030_four_byte_code(GB18030_FIRST_SUPPLEMENTARY + offset)
             }
             _ => *self.code_by_char.get(&c)?,
         };
@@ -438,7 +438,7 @@ impl CodeTable {
 }
 
 /// Returns the four-byte GB18030 code with the given index.
-fn gb18030_code(number: u32) -> u32 {
+fn gb18030_four_byte_code(number: u32) -> u32 {
     let digits = [number / 12_600, number / 1260 % 10, number / 10 % 126, number % 10];
     0x8130_8130 + u32::from_be_bytes(digits.map(|digit| digit as u8))
 }
@@ -458,7 +458,7 @@ fn whatwg_characters(
         let c = web.decode_without_bom_handling_and_without_replacement(bytes)?.parse::<char>().ok()?;
         (is_gb18030 || !matches!(c, '\u{80}'..='\u{9F}' | '\u{E000}'..='\u{F8FF}')).then_some((code, c))
     };
-    let long = (0..GB18030_BMP_CODE_COUNT).take_while(|_| is_gb18030).map(gb18030_code);
+    let long = (0..GB18030_BMP_CODE_COUNT).take_while(|_| is_gb18030).map(gb18030_four_byte_code);
     (0x80..=0xFF).chain(0x8100..=0xFEFE).chain(0x8FA1A1..=0x8FFEFE).chain(long).filter_map(read).collect()
 }
 

@@ -8,7 +8,7 @@ use crate::Env;
 use regex_syntax::hir::{Class, ClassUnicode, HirKind};
 use std::sync::OnceLock;
 
-static CHARS_IN_VERSION: CharSet = CharSet::new(r"\p{Any}");
+static CHARS_IN_UNICODE_VERSION: CharSet = CharSet::new(r"\p{Any}");
 static ASSIGNED_CODE_POINTS: CharSet = CharSet::new(r"\p{Assigned}");
 static ALPHABETIC_CHARS: CharSet = CharSet::new(r"\p{Alphabetic}");
 static ALPHANUMERIC_CHARS: CharSet = CharSet::new(r"\p{Alphabetic}\p{Nd}");
@@ -71,7 +71,7 @@ impl CtypeRules {
                 && !c
                     .to_lowercase()
                     .chain(c.to_uppercase())
-                    .all(|c| contains(CHARS_IN_VERSION.class_for(self), c))
+                    .all(|c| contains(CHARS_IN_UNICODE_VERSION.class_for(self), c))
         };
         let runs = text.split_inclusive(is_newer).map(|run| {
             let known = run.trim_end_matches(is_newer);
@@ -165,6 +165,6 @@ fn contains(class: &ClassUnicode, c: char) -> bool {
 }
 
 fn case_mapping_if_supported(letters: CtypeRules, c: char, other: Option<char>) -> char {
-    let known = CHARS_IN_VERSION.class_for(letters);
+    let known = CHARS_IN_UNICODE_VERSION.class_for(letters);
     other.filter(|other| *other != c && contains(known, c) && contains(known, *other)).unwrap_or(c)
 }

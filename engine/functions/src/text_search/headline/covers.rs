@@ -15,7 +15,7 @@ pub(super) fn minimal_covers(
 ) -> PgResult<Vec<Range<usize>>> {
     let terms = required_positions(matched, query)?.unwrap_or_default();
     let (mut covers, mut from) = (Vec::new(), 0);
-    while let Some((first, last)) = next_span(&terms, from) {
+    while let Some((first, last)) = next_span_with_all_terms(&terms, from) {
         crate::interrupts::check()?;
         let [start, end] =
             [first, last + 1].map(|at| matched.partition_point(|piece| i32::from(piece.position) < at));
@@ -29,7 +29,7 @@ pub(super) fn minimal_covers(
 
 /// Finds the next range of text positions, starting at `from`, in which every term of the query occurs. Returns its
 /// first and last position.
-fn next_span(terms: &[MatchPositions], from: i32) -> Option<(i32, i32)> {
+fn next_span_with_all_terms(terms: &[MatchPositions], from: i32) -> Option<(i32, i32)> {
     let before = |term: &MatchPositions, limit: i32| term.positions.partition_point(|at| *at < limit);
     let last =
         terms.iter().try_fold(0, |last, term| Some(*term.positions.get(before(term, from))?.max(&last)))?;
@@ -57,7 +57,7 @@ fn required_positions(text: &[HeadlineToken<'_>], node: &Node) -> PgResult<Optio
         }
         _ => match match_in_phrase(&text, node) {
             PhraseMatch::Yes(places) => Some(Vec::from_iter((!places.negated).then_some(places))),
-            PhraseMatch::No | PhraseMatch::Maybe => None,
+            PhraseMatch::No | PhraseMatch::UnknownWithoutPositions => None,
         },
     })
 }

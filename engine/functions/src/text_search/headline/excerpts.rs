@@ -10,9 +10,9 @@ pub(super) struct ExcerptSelector<'a> {
     tokens: &'a [HeadlineToken<'a>],
     limits: ExcerptLimits,
     /// Prefix sums: for each token, and for the end of the text, the number of words before it. The next field,
-    /// `hits_before`, counts query matches in the same way.
-    words_before: Vec<usize>,
-    hits_before: Vec<usize>,
+    /// `hit_count_before_token`, counts query matches in the same way.
+    word_count_before_token: Vec<usize>,
+    hit_count_before_token: Vec<usize>,
 }
 
 impl<'a> ExcerptSelector<'a> {
@@ -25,8 +25,8 @@ impl<'a> ExcerptSelector<'a> {
         ExcerptSelector {
             tokens,
             limits,
-            words_before: sums(HeadlineToken::is_word),
-            hits_before: sums(HeadlineToken::is_query_match),
+            word_count_before_token: sums(HeadlineToken::is_word),
+            hit_count_before_token: sums(HeadlineToken::is_query_match),
         }
     }
 
@@ -37,14 +37,15 @@ impl<'a> ExcerptSelector<'a> {
             self.mark_fragments_shown(covers, &mut shown);
             return shown;
         }
-        let best =
-            covers.iter().map(|cover| (self.fit_cover(cover), cover)).min_by_key(|(excerpt, cover)| {
+        let best = covers.iter().map(|cover| (self.fit_cover_to_word_limits(cover), cover)).min_by_key(
+            |(excerpt, cover)| {
                 Reverse((
                     excerpt.end >= cover.end,
                     self.hit_count(excerpt),
                     self.is_good_endpoint(excerpt.end - 1),
                 ))
-            });
+            },
+        );
         shown[best.map_or(0..self.skip_words_forward(0, self.limits.min_words), |(excerpt, _)| excerpt)]
             .fill(true);
         shown
@@ -52,7 +53,7 @@ impl<'a> ExcerptSelector<'a> {
 
     /// Fits `cover`, a range of tokens that satisfies the query, to the length limits of a headline that has a single
     /// excerpt. A short range is extended at its end, and also at its start if the text ends too soon.
-    fn fit_cover(&self, cover: &Range<usize>) -> Range<usize> {
+    fn fit_cover_to_word_limits(&self, cover: &Range<usize>) -> Range<usize> {
         let ExcerptLimits { min_words, max_words, .. } = self.limits;
         let (least, most) = (
             self.skip_words_forward(cover.start, min_words),
@@ -143,24 +144,26 @@ impl<'a> ExcerptSelector<'a> {
     }
 
     fn word_count(&self, range: &Range<usize>) -> usize {
-        self.words_before[range.end] - self.words_before[range.start]
+        self.word_count_before_token[range.end] - self.word_count_before_token[range.start]
     }
 
     fn hit_count(&self, range: &Range<usize>) -> usize {
-        self.hits_before[range.end] - self.hits_before[range.start]
+        self.hit_count_before_token[range.end] - self.hit_count_before_token[range.start]
     }
 
     /// Returns the index just past `words` words from `start`, or the end of the text.
     fn skip_words_forward(&self, start: usize, words: usize) -> usize {
-        let wanted = self.words_before[start] + words;
-        self.words_before.partition_point(|before| *before < wanted).clamp(start, self.tokens.len())
+        let wanted = self.word_count_before_token[start] + words;
+        self.word_count_before_token
+            .partition_point(|before| *before < wanted)
+            .clamp(start, self.tokens.len())
     }
 
     /// Returns the token index that lies `words` words before the token `end`, or 0 if the text has too few words
     /// before it.
     fn skip_words_backward(&self, end: usize, words: usize) -> usize {
-        self.words_before[..=end]
-            .partition_point(|before| before + words <= self.words_before[end])
+        self.word_count_before_token[..=end]
+            .partition_point(|before| before + words <= self.word_count_before_token[end])
             .saturating_sub(1)
     }
 }

@@ -27,7 +27,7 @@ pub(super) struct Affix {
     pub stripped_text: String,
     /// Whether the affix can be combined with one at the other end of the word (the cross product flag).
     pub is_cross_product: bool,
-    pub positions: CompoundPositions,
+    pub compound_positions: CompoundPositions,
     condition: String,
     condition_regex: OnceLock<Option<Regex>>,
 }
@@ -177,7 +177,7 @@ impl Affixes {
             flag,
             stripped_text,
             is_cross_product,
-            positions,
+            compound_positions: positions,
             condition,
             condition_regex: OnceLock::new(),
         });

@@ -1,27 +1,27 @@
 //! Scanning of host names, URLs, e-mail addresses and file names for the text search parser. All of these tokens are
 //! ASCII.
 
-use super::{Kind, TokenMatch, Tokenizer};
+use super::{Kind, TokenKindAndEnd, Tokenizer};
 
 /// A scanned host name: runs of letters and digits separated by a single `.`, `-` or `_`.
 struct HostLabels {
-    end: usize,
+    end_offset: usize,
     /// The end offset of the longest valid host name scanned so far, including any port. A host name must end in a dot
     /// followed by two or more letters.
-    host_end: Option<usize>,
+    longest_host_end_offset: Option<usize>,
 }
 
 impl Tokenizer<'_> {
-    pub(super) fn scan_address(&mut self) -> Option<TokenMatch> {
-        if self.offset < self.min_host_offset {
+    pub(super) fn scan_address(&mut self) -> Option<TokenKindAndEnd> {
+        if self.offset < self.min_host_token_offset {
             return None;
         }
         let labels = self.scan_host_labels(self.offset)?;
-        if let Some(email) = self.scan_email_host(labels.end) {
+        if let Some(email) = self.scan_email_host(labels.end_offset) {
             return Some(email);
         }
-        self.min_host_offset = labels.end;
-        let host_end = labels.host_end?;
+        self.min_host_token_offset = labels.end_offset;
+        let host_end = labels.longest_host_end_offset?;
         let in_url = |c: char| c.is_ascii_graphic() && !"\"<>\\^`{|}".contains(c);
         let Some(end) = self.skip_literal(host_end, "/").and_then(|at| self.skip_at_least_one(at, in_url))
         else {
@@ -32,8 +32,8 @@ impl Tokenizer<'_> {
     }
 
     /// Scans an `@` followed by a host.
-    pub(super) fn scan_email_host(&self, at: usize) -> Option<TokenMatch> {
-        Some((Kind::Email, self.scan_host_labels(self.skip_literal(at, "@")?)?.host_end?))
+    pub(super) fn scan_email_host(&self, at: usize) -> Option<TokenKindAndEnd> {
+        Some((Kind::Email, self.scan_host_labels(self.skip_literal(at, "@")?)?.longest_host_end_offset?))
     }
 
     fn scan_host_labels(&self, start: usize) -> Option<HostLabels> {
@@ -51,12 +51,12 @@ impl Tokenizer<'_> {
                 host_end = self.skip_literal(end, ":").and_then(|at| self.skip_digits(at)).or(Some(end));
             }
         }
-        Some(HostLabels { end, host_end })
+        Some(HostLabels { end_offset: end, longest_host_end_offset: host_end })
     }
 
     /// Scans a file path. `start` is the offset of its first `/`, `.` or `~`, which either begins the token or directly
     /// follows a word.
-    pub(super) fn scan_file_path(&mut self, start: usize) -> Option<TokenMatch> {
+    pub(super) fn scan_file_path(&mut self, start: usize) -> Option<TokenKindAndEnd> {
         let (mut at, mut is_whole) = match self.byte_at(start) {
             b'/' => (start, false),
             b'.' if start > self.offset => (self.scan_file_name(start + 1)?, true),
@@ -65,13 +65,13 @@ impl Tokenizer<'_> {
         };
         let mut end = is_whole.then_some(at);
         while self.byte_at(at) == b'/'
-            && at >= self.min_file_offset
+            && at >= self.min_file_token_offset
             && let Some(step) = self.scan_path_component(at + 1)
         {
             (at, is_whole) = step;
             end = is_whole.then_some(at).or(end);
         }
-        self.min_file_offset = self.min_file_offset.max(at);
+        self.min_file_token_offset = self.min_file_token_offset.max(at);
         Some((Kind::File, end?))
     }
 

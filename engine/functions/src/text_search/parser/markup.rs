@@ -25,7 +25,7 @@ impl Tokenizer<'_> {
         }
         let name = &self.text[name_start..name_end];
         if name.eq_ignore_ascii_case("script") || name.eq_ignore_ascii_case("style") {
-            self.in_script = name_start == self.offset + 1;
+            self.is_in_script_or_style = name_start == self.offset + 1;
         }
         self.scan_attributes(name_end)
     }
@@ -36,8 +36,8 @@ impl Tokenizer<'_> {
     }
 
     fn scan_comment(&mut self, at: usize) -> Option<usize> {
-        let length = if self.no_comment_end_remains { None } else { self.text[at..].find("-->") };
-        self.no_comment_end_remains = length.is_none();
+        let length = if self.has_no_comment_end_ahead { None } else { self.text[at..].find("-->") };
+        self.has_no_comment_end_ahead = length.is_none();
         Some(at + length? + 3)
     }
 

@@ -6,7 +6,7 @@ use redoubt_error::{PgError, PgResult};
 use std::collections::HashMap;
 
 impl Evaluator<'_> {
-    pub(in crate::xml) fn string(&self, value: &Value) -> String {
+    pub(in crate::xml) fn to_xpath_string(&self, value: &Value) -> String {
         match value {
             Value::Nodes(items) => {
                 items.first().map(|item| self.document.string_value(*item)).unwrap_or_default()
@@ -21,14 +21,14 @@ impl Evaluator<'_> {
         match value {
             Value::Bool(value) => (*value).into(),
             Value::Number(number) => *number,
-            _ => string_to_number(&self.string(value)),
+            _ => string_to_number(&self.to_xpath_string(value)),
         }
     }
 
     pub(super) fn call_function(&self, name: &str, args: &[Value], focus: EvalContext) -> PgResult<Value> {
         let here = Value::Nodes(vec![focus.item]);
         let arg = |at: usize| args.get(at).unwrap_or(&here);
-        let (text, number) = (|at| self.string(arg(at)), |at| self.to_number(arg(at)));
+        let (text, number) = (|at| self.to_xpath_string(arg(at)), |at| self.to_number(arg(at)));
         let node =
             || arg(0).nodes().map(|items| self.document.node(items.first().copied().unwrap_or(0.into())));
         Ok(match (name, args.len()) {

@@ -12,7 +12,7 @@ const OPERATORS: [&[&str]; 7] =
 
 pub(in crate::xml) enum Expr {
     Root,
-    Context,
+    ContextNode,
     Number(f64),
     Text(String),
     Call(String, Vec<Expr>),
@@ -45,7 +45,7 @@ pub(in crate::xml) enum Axis {
     Parent,
     Preceding,
     PrecedingSibling,
-    Itself,
+    SelfAxis,
 }
 
 const AXES: [(&str, Axis); 13] = [
@@ -61,7 +61,7 @@ const AXES: [(&str, Axis); 13] = [
     ("parent", Axis::Parent),
     ("preceding", Axis::Preceding),
     ("preceding-sibling", Axis::PrecedingSibling),
-    ("self", Axis::Itself),
+    ("self", Axis::SelfAxis),
 ];
 
 const NODE_TYPES: [(&str, Option<Kind>); 4] = [
@@ -142,7 +142,7 @@ impl<'t> Parser<'t> {
 
     fn parse_path(&mut self) -> Option<Expr> {
         let (start, mut steps) = (self.parse_path_start()?, Vec::new());
-        if matches!(start, Expr::Context) {
+        if matches!(start, Expr::ContextNode) {
             steps.push(self.parse_step()?);
         }
         let predicates = self.parse_predicates()?;
@@ -184,7 +184,7 @@ impl<'t> Parser<'t> {
         let Some(name) =
             ahead.parse_name_followed_by("(").filter(|name| NODE_TYPES.iter().all(|known| known.0 != *name))
         else {
-            return Some(if self.rest.starts_with('/') { Expr::Root } else { Expr::Context });
+            return Some(if self.rest.starts_with('/') { Expr::Root } else { Expr::ContextNode });
         };
         *self = ahead;
         let mut args = Vec::new();
@@ -199,7 +199,7 @@ impl<'t> Parser<'t> {
         if self.eat("..") {
             return Some(any_node_step(Axis::Parent));
         } else if self.eat(".") {
-            return Some(any_node_step(Axis::Itself));
+            return Some(any_node_step(Axis::SelfAxis));
         }
         let mut step = any_node_step(match self.parse_name_followed_by("::") {
             Some(name) => AXES.iter().find(|known| known.0 == name)?.1,

@@ -9,7 +9,7 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::aggregate::{final_function, transition_function};
 use redoubt_functions::random::Prng;
 use redoubt_functions::{
-    AggState, CallContext, Datum, PlainEnv, builtin, builtin_srf, builtin_type, io, types,
+    AggState, CallContext, Datum, PlainEnv, builtin_srf, builtin_type, find_builtin_by_prosrc, io, types,
 };
 
 /// The `pg_aggregate` columns that the test needs to run an ordinary aggregate.
@@ -85,7 +85,7 @@ fn run(
         match transition_function(&aggregate.transition_symbol) {
             Some(step) => step(&ctx, &mut state, row)?,
             None => {
-                let step = builtin(&aggregate.transition_symbol)
+                let step = find_builtin_by_prosrc(&aggregate.transition_symbol)
                     .ok_or_else(|| PgError::unsupported(&aggregate.transition_symbol))?;
                 let mut args = vec![state.to_datum().expect("an SQL value")];
                 args.extend_from_slice(row);
@@ -104,7 +104,7 @@ fn run(
     match final_function(&aggregate.final_symbol) {
         Some(finish) => finish(&ctx, &state, &[]),
         None => {
-            let finish = builtin(&aggregate.final_symbol)
+            let finish = find_builtin_by_prosrc(&aggregate.final_symbol)
                 .ok_or_else(|| PgError::unsupported(&aggregate.final_symbol))?;
             finish(&ctx, &[state.to_datum().expect("an SQL value")])
         }
@@ -118,7 +118,7 @@ fn aggregate_calls() {
     let mut report = Report::default();
     for aggregate in load_aggregates(&mut client) {
         let known = transition_function(&aggregate.transition_symbol).is_some()
-            || builtin(&aggregate.transition_symbol).is_some();
+            || find_builtin_by_prosrc(&aggregate.transition_symbol).is_some();
         for (element, array) in [(types::INT4, types::INT4_ARRAY), (types::TEXT, types::TEXT_ARRAY)] {
             let polymorphic =
                 aggregate.args.iter().any(|&oid| builtin_type(oid).is_some_and(|info| info.typtype == 'p'));

@@ -537,6 +537,6 @@ pub fn zones() -> &'static [&'static str] {
 }
 
 /// Returns the sample LIKE patterns.
-pub fn patterns() -> &'static [&'static str] {
+pub fn like_patterns() -> &'static [&'static str] {
     PATTERNS
 }

@@ -5,10 +5,10 @@
 //! just replaced by their expressions. A subquery's projection gets its own line, unless the subquery's row is exactly
 //! the requested one.
 
-use super::columns::{all_columns, display_column, is_column, substitute};
+use super::columns::{all_columns, display_column, is_column, replace_columns_with_values};
 use super::inputs::node_keys;
-use super::{ColumnSource, Layout, Line, LineRole, is_append};
-use crate::explain::node_range;
+use super::{ColumnSource, ExplainLayout, NodeLine, PlanLineKind, is_append};
+use crate::explain::node_rt_index;
 use crate::node::{NodeId, NodeKind, children};
 use crate::planner::prep::copies::{self, ColumnReferenceCounts};
 use crate::projection::{Projection, ProjectionKind};
@@ -19,7 +19,7 @@ use redoubt_error::PgResult;
 
 /// The output row that a node shown by EXPLAIN requests from one of its inputs.
 #[derive(Clone)]
-pub(super) struct OutputRequest {
+pub(super) struct ChildOutputRequest {
     pub row: Vec<Expr>,
     pub requirement: RowRequirement,
     /// For an input of a join, those of its columns that the query level returns. They come first in the input's output
@@ -30,7 +30,7 @@ pub(super) struct OutputRequest {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum RowRequirement {
     /// The row must have exactly the requested columns, because it is stored or sent.
-    Exact,
+    ExactColumns,
     /// The row must have exactly the requested columns, and comes from one child table of a Merge Append. EXPLAIN shows
     /// such a child as computing its values below any sort.
     MergeAppendMember,
@@ -40,9 +40,9 @@ pub(super) enum RowRequirement {
     SubqueryScan(usize),
 }
 
-impl OutputRequest {
+impl ChildOutputRequest {
     pub(super) fn new(row: Vec<Expr>, requirement: RowRequirement) -> Self {
-        OutputRequest { row, requirement, leading_columns: None }
+        ChildOutputRequest { row, requirement, leading_columns: None }
     }
 }
 
@@ -53,14 +53,14 @@ struct ProjectedNode<'a> {
     projections: &'a [Projection],
 }
 
-impl<'a> Layout<'a> {
+impl<'a> ExplainLayout<'a> {
     /// Adds the lines of a statement, a subplan or a WITH query.
     pub(super) fn add_root(&mut self, node: NodeId, is_assignment: bool) -> PgResult<usize> {
         let mut row = self.last_projection(node).map(Projection::targets).unwrap_or_default();
         if is_assignment && let [Expr::Row { fields, .. }] = &row[..] {
             row = fields.clone();
         }
-        self.add_query_level(self.with_all_projections(node), row)
+        self.add_query_level(self.node_with_all_projections(node), row)
     }
 
     /// Returns the node's last projection. For a Material or Offload node that was added after planning, returns that
@@ -75,13 +75,14 @@ impl<'a> Layout<'a> {
         }
     }
 
-    fn with_all_projections(&self, node: NodeId) -> ProjectedNode<'a> {
+    fn node_with_all_projections(&self, node: NodeId) -> ProjectedNode<'a> {
         ProjectedNode { node, projections: &self.plan.nodes[node.index()].projections }
     }
 
     fn add_query_level(&mut self, stage: ProjectedNode<'a>, mut row: Vec<Expr>) -> PgResult<usize> {
         self.extend_row(&mut row, self.visible_junk_columns(stage));
-        let top = self.add_projected_node(stage, OutputRequest::new(row, RowRequirement::Exact))?;
+        let top =
+            self.add_projected_node(stage, ChildOutputRequest::new(row, RowRequirement::ExactColumns))?;
         self.lines[top].starts_query_level = true;
         Ok(top)
     }
@@ -96,10 +97,14 @@ impl<'a> Layout<'a> {
         }
     }
 
-    fn add_projected_node(&mut self, stage: ProjectedNode<'a>, request: OutputRequest) -> PgResult<usize> {
+    fn add_projected_node(
+        &mut self,
+        stage: ProjectedNode<'a>,
+        request: ChildOutputRequest,
+    ) -> PgResult<usize> {
         redoubt_functions::interrupts::check()?;
         let Some((last, projections)) = stage.projections.split_last() else {
-            return self.add_node_with_result(stage.node, request);
+            return self.add_node_with_optional_result(stage.node, request);
         };
         let (below, targets) = (ProjectedNode { projections, ..stage }, last.targets());
         match last.kind {
@@ -109,7 +114,7 @@ impl<'a> Layout<'a> {
             }
             ProjectionKind::Subquery { range, is_plain: true }
                 if request.requirement != RowRequirement::SubqueryScan(range)
-                    && !would_grow_too_large(&request.row, range, &targets) =>
+                    && !is_too_large_to_inline(&request.row, range, &targets) =>
             {
                 self.add_with_inlined_projection(below, request, range, targets)
             }
@@ -117,7 +122,11 @@ impl<'a> Layout<'a> {
                 if self.needs_no_projection(&request, range, &targets, below) =>
             {
                 let top = self.add_query_level(below, targets.clone())?;
-                self.record_column_source(range, self.computing_line(top), ColumnSource::Values(targets));
+                self.record_column_source(
+                    range,
+                    self.line_computing_output(top),
+                    ColumnSource::Values(targets),
+                );
                 Ok(top)
             }
             ProjectionKind::Subquery { range, .. } => {
@@ -140,7 +149,7 @@ impl<'a> Layout<'a> {
     /// Whether a subquery's row can serve unchanged as the output row that the parent EXPLAIN line requests.
     fn needs_no_projection(
         &self,
-        request: &OutputRequest,
+        request: &ChildOutputRequest,
         range: usize,
         targets: &[Expr],
         stage: ProjectedNode<'a>,
@@ -158,13 +167,13 @@ impl<'a> Layout<'a> {
     fn add_with_inlined_projection(
         &mut self,
         stage: ProjectedNode<'a>,
-        mut request: OutputRequest,
+        mut request: ChildOutputRequest,
         range: usize,
         values: Vec<Expr>,
     ) -> PgResult<usize> {
-        request.row.iter_mut().for_each(|expr| substitute(expr, range, &values));
-        let top = self.add_projected_node(stage, OutputRequest { leading_columns: None, ..request })?;
-        self.record_column_source(range, self.computing_line(top), ColumnSource::Values(values));
+        request.row.iter_mut().for_each(|expr| replace_columns_with_values(expr, range, &values));
+        let top = self.add_projected_node(stage, ChildOutputRequest { leading_columns: None, ..request })?;
+        self.record_column_source(range, self.line_computing_output(top), ColumnSource::Values(values));
         Ok(top)
     }
 
@@ -175,7 +184,7 @@ impl<'a> Layout<'a> {
         range: usize,
         targets: Vec<Expr>,
     ) -> PgResult<usize> {
-        let at = self.begin_line(stage.node, LineRole::SubqueryScan(range), row);
+        let at = self.begin_line(stage.node, PlanLineKind::SubqueryScan(range), row);
         self.record_column_source(range, at, ColumnSource::Scan(range));
         let input = self.add_query_level(stage, targets)?;
         Ok(self.finish_line(at, vec![input]))
@@ -183,9 +192,13 @@ impl<'a> Layout<'a> {
 
     /// Adds the EXPLAIN line of a node. If the node computes values that the corresponding PostgreSQL node cannot
     /// compute, a Result line is added above it.
-    fn add_node_with_result(&mut self, node: NodeId, request: OutputRequest) -> PgResult<usize> {
+    fn add_node_with_optional_result(
+        &mut self,
+        node: NodeId,
+        request: ChildOutputRequest,
+    ) -> PgResult<usize> {
         let plan = self.plan;
-        let (kind, own) = (&plan.nodes[node.index()].kind, self.computed_range(node));
+        let (kind, own) = (&plan.nodes[node.index()].kind, self.computed_rt_index(node));
         let is_own = |expr: &Expr| matches!(expr, Expr::Var(var) if Some(var.rt) == own);
         let mut computed = request.row.iter().filter(|expr| !is_column(plan, expr));
         let needs_result = match kind {
@@ -206,8 +219,8 @@ impl<'a> Layout<'a> {
         let mut columns =
             self.columns_supplied_with_projections(node, &[], self.referenced_columns(&request.row));
         columns.sort_by_key(|column| !is_own(column));
-        let at = self.begin_line(node, LineRole::Result, request.row);
-        let input = self.add_node(node, OutputRequest::new(columns, RowRequirement::Exact))?;
+        let at = self.begin_line(node, PlanLineKind::Result, request.row);
+        let input = self.add_node(node, ChildOutputRequest::new(columns, RowRequirement::ExactColumns))?;
         Ok(self.finish_line(at, vec![input]))
     }
 
@@ -215,45 +228,45 @@ impl<'a> Layout<'a> {
     /// partition's scan.
     fn appends_partitions(&self, node: NodeId) -> bool {
         let kind = &self.plan.nodes[node.index()].kind;
-        match node_range(kind) {
+        match node_rt_index(kind) {
             Some(item) => matches!(self.plan.ranges[item].kind, RangeKind::Relation { relkind: 'p', .. }),
-            None => !self.parents_scanned_below(node, true).is_empty(),
+            None => !self.inheritance_parents_in_subtree(node, true).is_empty(),
         }
     }
 
     /// Returns the inheritance parents whose child tables a subtree scans, within one query level.
-    fn parents_scanned_below(&self, node: NodeId, enters_groups: bool) -> Vec<usize> {
+    fn inheritance_parents_in_subtree(&self, node: NodeId, enters_groups: bool) -> Vec<usize> {
         let mut items = Vec::new();
         for child in children(&self.plan.nodes[node.index()].kind) {
             let below = &self.plan.nodes[child.index()];
             let ends_level = below.projections.iter().any(Projection::ends_subquery);
             if !ends_level && (enters_groups || !matches!(below.kind, NodeKind::Aggregate(_))) {
-                items.extend(below.kind.scanned_range().and_then(|range| self.plan.ranges[range].parent));
-                items.extend(self.parents_scanned_below(child, enters_groups));
+                items.extend(below.kind.scanned_rt_index().and_then(|range| self.plan.ranges[range].parent));
+                items.extend(self.inheritance_parents_in_subtree(child, enters_groups));
             }
         }
         items
     }
 
-    fn add_node(&mut self, node: NodeId, mut request: OutputRequest) -> PgResult<usize> {
+    fn add_node(&mut self, node: NodeId, mut request: ChildOutputRequest) -> PgResult<usize> {
         let plan = self.plan;
         let kind = &plan.nodes[node.index()].kind;
         let passes_on = self.is_pass_through(kind, &request.row);
         if passes_on || is_append(kind) {
             self.extend_row(&mut request.row, node_keys(kind));
         }
-        let row = self.scanned_row(kind, &request).unwrap_or_else(|| request.row.clone());
-        let at = self.begin_line(node, LineRole::Node, row);
-        self.lines[at].is_pass_through = passes_on;
+        let row = self.all_scanned_columns(kind, &request).unwrap_or_else(|| request.row.clone());
+        let at = self.begin_line(node, PlanLineKind::Node, row);
+        self.lines[at].passes_input_row_through = passes_on;
         self.record_node_columns(node, at);
-        let requests = self.input_requests(node, request, passes_on);
+        let requests = self.rows_requested_from_inputs(node, request, passes_on);
         let removed = self.pruned_nodes;
         let inputs = children(kind)
             .into_iter()
             .zip(requests)
             .filter(|(child, _)| removed.get(child.index()) != Some(&true));
         let inputs = inputs
-            .map(|(child, request)| self.add_projected_node(self.with_all_projections(child), request))
+            .map(|(child, request)| self.add_projected_node(self.node_with_all_projections(child), request))
             .collect::<PgResult<_>>()?;
         Ok(self.finish_line(at, inputs))
     }
@@ -263,7 +276,7 @@ impl<'a> Layout<'a> {
         let plan = self.plan;
         let kind = &plan.nodes[node.index()].kind;
         let is_table = |range: &usize| matches!(plan.ranges[*range].kind, RangeKind::Relation { .. });
-        match node_range(kind).filter(|range| !is_append(kind) || is_table(range)) {
+        match node_rt_index(kind).filter(|range| !is_append(kind) || is_table(range)) {
             Some(range) => {
                 for shown in [range].into_iter().chain(plan.ranges[range].parent) {
                     self.record_column_source(shown, at, ColumnSource::Scan(range));
@@ -271,12 +284,12 @@ impl<'a> Layout<'a> {
             }
             None if let NodeKind::ForeignScan(scan) = kind => {
                 scan.source
-                    .table_ranges()
+                    .table_rt_indexes()
                     .into_iter()
                     .for_each(|range| self.record_column_source(range, at, ColumnSource::Scan(range)));
             }
             None if is_append(kind) => {
-                for item in self.parents_scanned_below(node, false) {
+                for item in self.inheritance_parents_in_subtree(node, false) {
                     self.record_column_source(item, at, ColumnSource::Scan(item));
                 }
             }
@@ -289,8 +302,8 @@ impl<'a> Layout<'a> {
 
     /// Returns all columns of a scanned relation as the scan's output row, if `request` allows more columns than it
     /// asks for.
-    fn scanned_row(&self, kind: &NodeKind, request: &OutputRequest) -> Option<Vec<Expr>> {
-        let range = kind.scanned_range().filter(|range| accepts_extra_columns(request, *range))?;
+    fn all_scanned_columns(&self, kind: &NodeKind, request: &ChildOutputRequest) -> Option<Vec<Expr>> {
+        let range = kind.scanned_rt_index().filter(|range| accepts_extra_columns(request, *range))?;
         let entry = &self.plan.ranges[range];
         let has_gaps = match &entry.kind {
             RangeKind::Relation { desc, .. } => desc.attrs.iter().any(|column| column.dropped),
@@ -311,33 +324,33 @@ impl<'a> Layout<'a> {
         self.column_sources.entry(range).or_default().entry(at).or_insert(source);
     }
 
-    fn begin_line(&mut self, node: NodeId, role: LineRole, output_row: Vec<Expr>) -> usize {
+    fn begin_line(&mut self, node: NodeId, role: PlanLineKind, output_row: Vec<Expr>) -> usize {
         let at = self.lines.len();
-        self.lines.push(Line {
+        self.lines.push(NodeLine {
             node,
             role,
             output_row,
-            is_pass_through: false,
-            inputs: Vec::new(),
-            parent: None,
+            passes_input_row_through: false,
+            input_line_indexes: Vec::new(),
+            parent_line_index: None,
             subtree_end: at + 1,
             starts_query_level: false,
-            attachments: Vec::new(),
+            attached_subplans: Vec::new(),
         });
         at
     }
 
     fn finish_line(&mut self, at: usize, inputs: Vec<usize>) -> usize {
-        inputs.iter().for_each(|input| self.lines[*input].parent = Some(at));
+        inputs.iter().for_each(|input| self.lines[*input].parent_line_index = Some(at));
         self.lines[at].subtree_end = self.lines.len();
-        self.lines[at].inputs = inputs;
+        self.lines[at].input_line_indexes = inputs;
         at
     }
 }
 
 /// Whether `row` would become too large if its references to a subquery's columns were replaced by `values`. If so,
 /// EXPLAIN shows the subquery as a node of its own.
-fn would_grow_too_large(row: &[Expr], range: usize, values: &[Expr]) -> bool {
+fn is_too_large_to_inline(row: &[Expr], range: usize, values: &[Expr]) -> bool {
     let mut uses = ColumnReferenceCounts::new(range);
     row.iter().for_each(|expr| visit::visit(expr, 0, &mut |node, _| uses.count_reference(node)));
     uses.exceeds_limit(values, copies::MAX_ADDED_EXPR_NODES)
@@ -345,7 +358,7 @@ fn would_grow_too_large(row: &[Expr], range: usize, values: &[Expr]) -> bool {
 
 /// Whether an EXPLAIN line's request for an output row is satisfied by any row that contains the ordinary columns of
 /// the range-table entry `range`.
-fn accepts_extra_columns(request: &OutputRequest, range: usize) -> bool {
+fn accepts_extra_columns(request: &ChildOutputRequest, range: usize) -> bool {
     matches!(request.requirement, RowRequirement::ExtraColumnsAllowed | RowRequirement::SubqueryScan(_))
         && request.row.iter().all(|expr| matches!(expr, Expr::Var(var) if var.rt == range && var.attno > 0))
 }

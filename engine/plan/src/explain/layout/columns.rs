@@ -1,8 +1,8 @@
 //! The columns that expressions read and that nodes supply.
 
-use super::{Layout, referenced_subplan};
+use super::{ExplainLayout, referenced_subplan};
 use crate::builder::column_var;
-use crate::explain::node_range;
+use crate::explain::node_rt_index;
 use crate::node::{NodeId, NodeKind, Plan, children};
 use crate::planner::inspect::replace_vars;
 use crate::planner::prep::copies;
@@ -15,9 +15,9 @@ use std::collections::HashSet;
 
 /// The maximum number of expression nodes that may be added when EXPLAIN replaces a computed column by its expression.
 /// A column that would add more is not replaced, and is compared with other expressions as a column.
-const MAX_COLUMN_GROWTH_NODES: usize = 1000;
+const MAX_COLUMN_EXPANSION_NODES: usize = 1000;
 
-impl Layout<'_> {
+impl ExplainLayout<'_> {
     /// The columns that some expressions read, each once, in the order of their first use.
     pub(super) fn referenced_columns<'e>(&self, exprs: impl IntoIterator<Item = &'e Expr>) -> Vec<Expr> {
         let (mut columns, mut seen) = (Vec::new(), HashSet::new());
@@ -71,14 +71,17 @@ impl Layout<'_> {
         let (mut ranges, mut open) = (HashSet::new(), vec![(node, projections)]);
         while let Some((id, projections)) = open.pop() {
             let last_level = projections.iter().rposition(Projection::ends_subquery);
-            ranges.extend(projections[last_level.unwrap_or(0)..].iter().filter_map(Projection::range));
+            ranges.extend(
+                projections[last_level.unwrap_or(0)..].iter().filter_map(Projection::range_table_index),
+            );
             if last_level.is_none() {
                 let kind = &self.plan.nodes[id.index()].kind;
-                ranges.extend(node_range(kind).map(|range| self.plan.ranges[range].parent.unwrap_or(range)));
+                ranges
+                    .extend(node_rt_index(kind).map(|range| self.plan.ranges[range].parent.unwrap_or(range)));
                 if let NodeKind::ForeignScan(scan) = kind {
-                    ranges.extend(scan.source.table_ranges());
+                    ranges.extend(scan.source.table_rt_indexes());
                 }
-                ranges.extend(self.computed_range(id));
+                ranges.extend(self.computed_rt_index(id));
                 open.extend(
                     children(kind)
                         .into_iter()
@@ -91,7 +94,7 @@ impl Layout<'_> {
     }
 
     /// Returns the range-table entry for the aggregates, window functions or set-returning calls that a node computes.
-    pub(super) fn computed_range(&self, node: NodeId) -> Option<usize> {
+    pub(super) fn computed_rt_index(&self, node: NodeId) -> Option<usize> {
         let slot = match &self.plan.nodes[node.index()].kind {
             NodeKind::Aggregate(node) => {
                 let moved =
@@ -109,7 +112,7 @@ impl Layout<'_> {
     /// Returns the synthetic range-table entry for the values that a node computes, and its columns as expressions over
     /// the node's input.
     pub(super) fn computed_values(&self, node: NodeId) -> Option<(usize, Vec<Expr>)> {
-        let range = self.computed_range(node)?;
+        let range = self.computed_rt_index(node)?;
         let RangeKind::Computed(mut values) = self.plan.ranges[range].kind.clone() else { return None };
         if let NodeKind::Aggregate(node) = &self.plan.nodes[node.index()].kind {
             for (key, out) in node.keys.iter().zip(&node.key_output_slots) {
@@ -134,8 +137,8 @@ impl Layout<'_> {
 
     /// Returns the first entry of a row that is equivalent to `value`.
     pub(in crate::explain) fn find_in_row<'r>(&self, row: &'r [Expr], value: &Expr) -> Option<&'r Expr> {
-        let wanted = self.normalize(value);
-        row.iter().find(|entry| match (&self.normalize(entry), &wanted) {
+        let wanted = self.normalize_for_comparison(value);
+        row.iter().find(|entry| match (&self.normalize_for_comparison(entry), &wanted) {
             (Expr::Var(own), Expr::Var(other)) => (own.rt, own.attno) == (other.rt, other.attno),
             (own, other) => own == other,
         })
@@ -143,7 +146,7 @@ impl Layout<'_> {
 
     /// Normalizes an expression for comparison: expresses it in terms of FROM items, and strips relabelings and COLLATE
     /// from its top.
-    fn normalize(&self, expr: &Expr) -> Expr {
+    fn normalize_for_comparison(&self, expr: &Expr) -> Expr {
         let mut expr = expr.clone();
         replace_vars(&mut expr, &mut |var| match (&self.plan.ranges.get(var.rt)?.kind, var.kind()) {
             (RangeKind::Computed(values), AttributeKind::Column(at)) => {
@@ -163,9 +166,11 @@ impl Layout<'_> {
         if let Some(known) = self.normalized_columns.borrow().get(&column) {
             return known.clone();
         }
-        let essence =
-            (!matches!(value, Expr::Const { .. })).then(|| self.normalize(value)).filter(|essence| {
-                copies::expr_node_count(essence) <= copies::expr_node_count(value) + MAX_COLUMN_GROWTH_NODES
+        let essence = (!matches!(value, Expr::Const { .. }))
+            .then(|| self.normalize_for_comparison(value))
+            .filter(|essence| {
+                copies::expr_node_count(essence)
+                    <= copies::expr_node_count(value) + MAX_COLUMN_EXPANSION_NODES
             });
         self.normalized_columns.borrow_mut().insert(column, essence.clone());
         essence
@@ -187,15 +192,15 @@ pub(super) fn all_columns(plan: &Plan, range: usize) -> Vec<Expr> {
 }
 
 /// Replaces the columns of a range-table entry by their values.
-pub(super) fn substitute(expr: &mut Expr, range: usize, values: &[Expr]) {
+pub(super) fn replace_columns_with_values(expr: &mut Expr, range: usize, values: &[Expr]) {
     replace_vars(expr, &mut |var| match var.kind() {
         AttributeKind::Column(at) if var.rt == range => values.get(at).cloned(),
-        AttributeKind::WholeRow if var.rt == range => Some(row_of(values)),
+        AttributeKind::WholeRow if var.rt == range => Some(make_row_expr(values)),
         _ => None,
     });
 }
 
-pub(in crate::explain) fn row_of(values: &[Expr]) -> Expr {
+pub(in crate::explain) fn make_row_expr(values: &[Expr]) -> Expr {
     let ty = ColumnType { type_oid: types::RECORD, typmod: -1, collation: 0 };
     Expr::Row { fields: values.to_vec(), ty, names: Vec::new() }
 }

@@ -1,8 +1,8 @@
 //! The columns that each kind of node requests from its inputs.
 
-use super::build::{OutputRequest, RowRequirement};
-use super::columns::{all_columns, display_column, is_column, substitute, subtree_nodes};
-use super::{Layout, is_append, referenced_subplan};
+use super::build::{ChildOutputRequest, RowRequirement};
+use super::columns::{all_columns, display_column, is_column, replace_columns_with_values, subtree_nodes};
+use super::{ExplainLayout, is_append, referenced_subplan};
 use crate::modify::{FromItemRowMark, MarkedRowIdentity, ModifyTable};
 use crate::node::{GroupKey, MergeAppend, NodeId, NodeKind, PlanNode, children};
 use redoubt_analyze::query::{CommandType, Expr};
@@ -12,7 +12,7 @@ use redoubt_version::Behavior;
 const CTID: i16 = -1;
 const TABLEOID: i16 = -6;
 
-impl Layout<'_> {
+impl ExplainLayout<'_> {
     /// Whether EXPLAIN shows a node as returning its input's row unchanged. OFFSET and row locking may skip rows, and
     /// expressions are not evaluated for skipped rows. Such a node is therefore shown as computing any expressions in
     /// `row` itself.
@@ -29,12 +29,12 @@ impl Layout<'_> {
     }
 
     /// Returns, for each input of a node, the output row that the node requests from it.
-    pub(super) fn input_requests(
+    pub(super) fn rows_requested_from_inputs(
         &self,
         id: NodeId,
-        mut request: OutputRequest,
+        mut request: ChildOutputRequest,
         passes_on: bool,
-    ) -> Vec<OutputRequest> {
+    ) -> Vec<ChildOutputRequest> {
         let kind = &self.plan.nodes[id.index()].kind;
         let inputs = children(kind);
         match kind {
@@ -44,12 +44,15 @@ impl Layout<'_> {
                 let requirement = if matches!(kind, NodeKind::MergeAppend(_)) {
                     RowRequirement::MergeAppendMember
                 } else {
-                    RowRequirement::Exact
+                    RowRequirement::ExactColumns
                 };
-                vec![OutputRequest { requirement, ..request }; inputs.len()]
+                vec![ChildOutputRequest { requirement, ..request }; inputs.len()]
             }
-            NodeKind::SubqueryScan { range, .. } => {
-                vec![OutputRequest::new(all_columns(self.plan, *range), RowRequirement::SubqueryScan(*range))]
+            NodeKind::SubqueryScan { range_table_index: range, .. } => {
+                vec![ChildOutputRequest::new(
+                    all_columns(self.plan, *range),
+                    RowRequirement::SubqueryScan(*range),
+                )]
             }
             NodeKind::NestedLoop(_) | NodeKind::HashJoin(_) | NodeKind::MergeJoin(_) => {
                 self.join_requests(id, &inputs, request)
@@ -62,18 +65,19 @@ impl Layout<'_> {
                 let identity =
                     [TABLEOID, CTID].map(|attno| display_column(self.plan, modify.rt_index, attno));
                 row.extend(identity.into_iter().filter(|_| modify.target_tree.is_some()));
-                vec![OutputRequest { row, requirement: RowRequirement::Exact, leading_columns }]
+                vec![ChildOutputRequest { row, requirement: RowRequirement::ExactColumns, leading_columns }]
             }
             NodeKind::BitmapHeapScan(_) | NodeKind::BitmapAnd(_) | NodeKind::BitmapOr(_) => {
-                vec![OutputRequest::new(Vec::new(), RowRequirement::Exact); inputs.len()]
+                vec![ChildOutputRequest::new(Vec::new(), RowRequirement::ExactColumns); inputs.len()]
             }
             _ => {
                 let is_kept =
                     matches!(kind, NodeKind::Window(_) | NodeKind::Limit(_) | NodeKind::LockRows(_));
-                let fit = if is_kept { RowRequirement::Exact } else { RowRequirement::ExtraColumnsAllowed };
+                let fit =
+                    if is_kept { RowRequirement::ExactColumns } else { RowRequirement::ExtraColumnsAllowed };
                 inputs
                     .iter()
-                    .map(|input| OutputRequest::new(self.input_row(id, *input, &request.row), fit))
+                    .map(|input| ChildOutputRequest::new(self.input_row(id, *input, &request.row), fit))
                     .collect()
             }
         }
@@ -84,7 +88,7 @@ impl Layout<'_> {
         let node = &self.plan.nodes[id.index()];
         let mut read = Vec::from_iter(row.iter().chain(node_conditions(node)).cloned());
         if let Some((range, values)) = self.computed_values(id) {
-            read.iter_mut().for_each(|expr| substitute(expr, range, &values));
+            read.iter_mut().for_each(|expr| replace_columns_with_values(expr, range, &values));
             read.extend(values);
         }
         let (keys, mut row) = (node_keys(&node.kind), Vec::new());
@@ -96,7 +100,12 @@ impl Layout<'_> {
 
     /// Returns the output rows that a join requests from its inputs. Columns are grouped by FROM item: first those that
     /// the query level returns, then those used in conditions.
-    fn join_requests(&self, id: NodeId, inputs: &[NodeId], request: OutputRequest) -> Vec<OutputRequest> {
+    fn join_requests(
+        &self,
+        id: NodeId,
+        inputs: &[NodeId],
+        request: ChildOutputRequest,
+    ) -> Vec<ChildOutputRequest> {
         let node = &self.plan.nodes[id.index()];
         let leading = request.leading_columns.unwrap_or_else(|| self.referenced_columns(&request.row));
         let mut read = Vec::from_iter(node_conditions(node));
@@ -110,7 +119,7 @@ impl Layout<'_> {
         });
         let each = |input: &NodeId| {
             let row = self.columns_supplied_by_node(*input, columns.clone());
-            OutputRequest {
+            ChildOutputRequest {
                 row,
                 requirement: RowRequirement::ExtraColumnsAllowed,
                 leading_columns: Some(leading.clone()),
@@ -151,9 +160,9 @@ impl Layout<'_> {
                     marks.into_iter().flat_map(|mark| self.row_mark_columns(mark)).collect(),
                 )
             }
-            NodeKind::SetOp(node) if !Behavior::RevisedExplain.is_on() => Vec::from_iter(
+            NodeKind::SetOp(node) if !Behavior::RevisedExplain.is_enabled() => Vec::from_iter(
                 self.computed_columns_by_slot
-                    .get(&node.side_flag)
+                    .get(&node.input_side_slot)
                     .map(|&(range, attno)| display_column(self.plan, range, attno)),
             ),
             _ => Vec::new(),
@@ -161,7 +170,7 @@ impl Layout<'_> {
     }
 
     fn row_mark_columns(&self, mark: &FromItemRowMark) -> Vec<Expr> {
-        let row = if matches!(mark.row, MarkedRowIdentity::Ctid(_)) { CTID } else { 0 };
+        let row = if matches!(mark.row_identity, MarkedRowIdentity::Ctid(_)) { CTID } else { 0 };
         let is_tree = self.plan.ranges.iter().any(|range| range.parent == Some(mark.rt_index));
         [row]
             .into_iter()
@@ -183,7 +192,7 @@ impl Layout<'_> {
         if modify.operation == CommandType::Insert {
             return row;
         }
-        row.extend(self.assigned_subplans(&row));
+        row.extend(self.multi_assignment_subplans(&row));
         let is_table = modify.target_tree.is_none() && modify.write_info.relation.kind != 'v';
         let others = modify.recheck.marks.iter().filter(|mark| mark.rt_index != modify.rt_index);
         let mut read = Vec::from_iter(projection.hidden_targets.iter().map(|(_, expr)| expr.clone()));
@@ -200,7 +209,7 @@ impl Layout<'_> {
     }
 
     /// The subqueries of `SET (a, b) = (SELECT ...)`, each once.
-    fn assigned_subplans(&self, values: &[Expr]) -> Vec<Expr> {
+    fn multi_assignment_subplans(&self, values: &[Expr]) -> Vec<Expr> {
         let mut found = std::collections::BTreeMap::new();
         for value in values {
             visit::visit(value, 0, &mut |node, _| {

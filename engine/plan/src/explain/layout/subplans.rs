@@ -4,7 +4,7 @@
 //! query level in the order written. A nested subplan comes before the one that contains it. A value that is passed
 //! between two of them uses up a parameter number, even if EXPLAIN shows the value by name.
 
-use super::{AttachedPlan, Layout, LineRole, SubPlanLabel, referenced_subplan};
+use super::{AttachedPlan, ExplainLayout, PlanLineKind, SubPlanLabel, referenced_subplan};
 use crate::node::NodeKind;
 use crate::subplan::SubPlanId;
 use redoubt_analyze::query::Expr;
@@ -19,7 +19,7 @@ struct SubPlanNumbering {
     next_param_number: usize,
 }
 
-impl Layout<'_> {
+impl ExplainLayout<'_> {
     /// Adds all subplans and WITH queries to the EXPLAIN layout, after the lines of the main statement.
     pub(super) fn add_ctes_and_subplans(&mut self) -> PgResult<()> {
         let (plan, mut progress) = (self.plan, SubPlanNumbering::default());
@@ -27,7 +27,7 @@ impl Layout<'_> {
             let Some(cte) = cte else { continue };
             let kind = &plan.nodes[cte.root.index()].kind;
             let top = self.add_root(cte.root, false)?;
-            self.attach(0, AttachedPlan::Cte(at), top);
+            self.attach_subplan(0, AttachedPlan::Cte(at), top);
             // The working table, the row recheck and the stored result each take a parameter number.
             progress.next_param_number += usize::from(matches!(kind, NodeKind::RecursiveUnion(_)));
             self.add_subplans(top, &[], &mut progress)?;
@@ -49,7 +49,7 @@ impl Layout<'_> {
         let mut levels: HashMap<SubPlanId, usize> = HashMap::new();
         for &(id, at) in &calls {
             let level = levels.entry(id).or_insert(at);
-            *level = self.common_level_top_line(*level, at);
+            *level = self.top_line_of_common_query_level(*level, at);
         }
         calls.retain(|(id, _)| progress.shown_subplans.insert(*id));
         calls.sort_by_key(|(id, _)| (levels[id], plan.subplans[id.index()].evaluation_id));
@@ -59,8 +59,8 @@ impl Layout<'_> {
             let is_init_plan = subplan.is_init_plan || subplan.caches_result && from_caller == 0;
             let top = self.add_root(subplan.root, subplan.assigned_column_count > 0)?;
             match is_init_plan {
-                true => self.attach(levels[&id], AttachedPlan::InitPlan(id), top),
-                false => self.attach(at, AttachedPlan::SubPlan(id), top),
+                true => self.attach_subplan(levels[&id], AttachedPlan::InitPlan(id), top),
+                false => self.attach_subplan(at, AttachedPlan::SubPlan(id), top),
             }
             progress.next_param_number += from_caller;
             self.add_subplans(top, &subplan.outer_columns, progress)?;
@@ -82,7 +82,7 @@ impl Layout<'_> {
     /// value.
     fn subplan_calls(&self, root: usize) -> Vec<(SubPlanId, usize)> {
         let (lines, mut calls) = (root..self.lines[root].subtree_end, Vec::new());
-        for at in lines.clone().filter(|at| self.computes_output(*at)) {
+        for at in lines.clone().filter(|at| self.line_computes_own_output(*at)) {
             for expr in &self.lines[at].output_row {
                 visit::visit(expr, 0, &mut |node, _| {
                     calls.extend(referenced_subplan(self.plan, node).map(|id| (id, at)));
@@ -90,14 +90,14 @@ impl Layout<'_> {
                 });
             }
         }
-        for at in lines.filter(|at| self.lines[*at].role == LineRole::Node) {
+        for at in lines.filter(|at| self.lines[*at].role == PlanLineKind::Node) {
             calls.extend(self.plan.nodes[self.lines[at].node.index()].subplans.iter().map(|id| (*id, at)));
         }
         calls
     }
 
-    fn attach(&mut self, line: usize, attached: AttachedPlan, root: usize) {
-        self.lines[root].parent = Some(line);
-        self.lines[line].attachments.push((attached, root));
+    fn attach_subplan(&mut self, line: usize, attached: AttachedPlan, root: usize) {
+        self.lines[root].parent_line_index = Some(line);
+        self.lines[line].attached_subplans.push((attached, root));
     }
 }

@@ -26,15 +26,15 @@ impl Explainer<'_> {
         let mut list = Properties::new();
         match &node.kind {
             NodeKind::IndexScan(scan) => {
-                let prefix = self.scan_prefix(scan.scan.rt_index);
+                let prefix = self.scan_column_prefix(scan.scan.rt_index);
                 self.add_index_condition(&mut list, "Index Cond", &scan.recheck.exprs, scan.scan.rt_index)?;
                 self.add_index_condition(&mut list, "Order By", &scan.order_by, scan.scan.rt_index)?;
                 self.add_filter(&mut list, node, prefix, stats)?;
             }
             NodeKind::BitmapHeapScan(scan) => {
-                let prefix = self.scan_prefix(scan.scan.rt_index);
+                let prefix = self.scan_column_prefix(scan.scan.rt_index);
                 self.add_condition(&mut list, "Recheck Cond", &scan.recheck.exprs, prefix)?;
-                add_rows_removed(&mut list, "Rows Removed by Index Recheck", stats, |stats| {
+                add_rows_removed_property(&mut list, "Rows Removed by Index Recheck", stats, |stats| {
                     stats.removed_by_recheck
                 });
                 self.add_filter(&mut list, node, prefix, stats)?;
@@ -43,7 +43,7 @@ impl Explainer<'_> {
                 self.add_index_condition(&mut list, "Index Cond", &scan.exprs, scan.rt_index)?;
             }
             NodeKind::TidScan(scan) => {
-                let prefix = self.scan_prefix(scan.scan.rt_index);
+                let prefix = self.scan_column_prefix(scan.scan.rt_index);
                 self.add_condition(&mut list, "TID Cond", &scan.exprs, prefix)?;
                 self.add_filter(&mut list, node, prefix, stats)?;
             }
@@ -59,25 +59,24 @@ impl Explainer<'_> {
                     }
                     list.push(("Sampling", Property::Text(text)));
                 }
-                self.add_filter(&mut list, node, self.scan_prefix(scan.scan.rt_index), stats)?;
+                self.add_filter(&mut list, node, self.scan_column_prefix(scan.scan.rt_index), stats)?;
             }
             NodeKind::ForeignScan(scan) => {
-                let prefix = scan
-                    .table_columns
-                    .as_ref()
-                    .map_or(ColumnPrefix::IfMultipleRelations, |table| self.scan_prefix(table.rt_index));
+                let prefix = scan.table_columns.as_ref().map_or(ColumnPrefix::IfMultipleRelations, |table| {
+                    self.scan_column_prefix(table.rt_index)
+                });
                 self.add_filter(&mut list, node, prefix, stats)?;
                 list.extend(self.foreign_details(scan)?);
             }
             NodeKind::FunctionScan(scan) => {
                 list.extend(self.function_call_property(scan)?);
-                self.add_filter(&mut list, node, self.scan_prefix(scan.rt_index), stats)?
+                self.add_filter(&mut list, node, self.scan_column_prefix(scan.rt_index), stats)?
             }
             NodeKind::ValuesScan(ValuesScan { rt_index, .. })
             | NodeKind::TuplestoreScan(TuplestoreScan { rt_index, .. })
-            | NodeKind::CteScan(CteScan { range: rt_index, .. })
-            | NodeKind::WorkTableScan(CteScan { range: rt_index, .. }) => {
-                self.add_filter(&mut list, node, self.scan_prefix(*rt_index), stats)?
+            | NodeKind::CteScan(CteScan { range_table_index: rt_index, .. })
+            | NodeKind::WorkTableScan(CteScan { range_table_index: rt_index, .. }) => {
+                self.add_filter(&mut list, node, self.scan_column_prefix(*rt_index), stats)?
             }
             // PostgreSQL names the subquery here.
             NodeKind::SubqueryScan { .. } => self.add_filter(&mut list, node, ColumnPrefix::Always, stats)?,
@@ -126,7 +125,7 @@ impl Explainer<'_> {
                 self.add_filter(&mut list, node, ColumnPrefix::IfMultipleRelations, stats)?;
             }
             NodeKind::Sort { keys, .. }
-            | NodeKind::MergeAppend(MergeAppend { keys, is_disjoint: false, .. }) => {
+            | NodeKind::MergeAppend(MergeAppend { keys, are_inputs_in_sequence: false, .. }) => {
                 self.add_sort_properties(&mut list, keys)?
             }
             NodeKind::Window(window) => self.add_window_properties(&mut list, node, window, stats)?,
@@ -181,7 +180,7 @@ impl Explainer<'_> {
                 call.args.reverse();
             }
         }
-        self.add_condition(list, name, &exprs, self.scan_prefix(range))
+        self.add_condition(list, name, &exprs, self.scan_column_prefix(range))
     }
 
     fn add_condition(
@@ -206,7 +205,7 @@ impl Explainer<'_> {
     ) -> PgResult<()> {
         let Some(filter) = &node.filter else { return Ok(()) };
         self.add_condition(list, "Filter", &filter.exprs, prefix)?;
-        add_rows_removed(list, "Rows Removed by Filter", stats, |stats| stats.removed_by_filter);
+        add_rows_removed_property(list, "Rows Removed by Filter", stats, |stats| stats.removed_by_filter);
         Ok(())
     }
 
@@ -218,12 +217,14 @@ impl Explainer<'_> {
     ) -> PgResult<()> {
         let Some(filter) = condition else { return Ok(()) };
         self.add_condition(list, "Join Filter", &filter.exprs, ColumnPrefix::IfMultipleRelations)?;
-        add_rows_removed(list, "Rows Removed by Join Filter", stats, |stats| stats.removed_by_join_filter);
+        add_rows_removed_property(list, "Rows Removed by Join Filter", stats, |stats| {
+            stats.removed_by_join_filter
+        });
         Ok(())
     }
 
     fn add_group_properties(&self, list: &mut Properties, node: &Aggregation) -> PgResult<()> {
-        let Some(sets) = &node.sets else {
+        let Some(sets) = &node.grouping_sets else {
             if !node.keys.is_empty() {
                 list.push(("Group Key", self.group_key_list(&node.keys)?));
             }
@@ -237,7 +238,10 @@ impl Explainer<'_> {
 
     /// Prints grouping keys as they appear in the input's output row.
     pub(super) fn group_key_list(&self, keys: &[GroupKey]) -> PgResult<Property> {
-        let printer = Printer { line_index: self.layout.lines[self.line_index].inputs[0], ..self.printer() };
+        let printer = Printer {
+            line_index: self.layout.lines[self.line_index].input_line_indexes[0],
+            ..self.printer()
+        };
         Ok(Property::List(keys.iter().map(|key| printer.print_key(&key.expr)).collect::<PgResult<_>>()?))
     }
 
@@ -272,8 +276,8 @@ impl Explainer<'_> {
 
     fn add_modify_properties(&self, list: &mut Properties, node: &ModifyTable) -> PgResult<()> {
         for table in node.target_tree.iter().flat_map(|tree| &tree.tables) {
-            let (operation, on, _) = self.modify_table_title(&table.node)?;
-            list.push(("", Property::Line(format!("{operation}{on}"))));
+            let (operation, on, _) = self.modify_table_title(&table.modify_node)?;
+            list.push(("", Property::TextFormatLine(format!("{operation}{on}"))));
         }
         let Some(conflict) = &node.on_conflict else { return Ok(()) };
         let resolution = if conflict.update.is_some() { "UPDATE" } else { "NOTHING" };
@@ -311,54 +315,57 @@ fn add_node_detail(list: &mut Properties, detail: NodeDetail) {
     match detail {
         NodeDetail::Sort { method, space_kib, spilled_to_disk } => {
             let place = if spilled_to_disk { "Disk" } else { "Memory" };
-            list.push(("", Property::Line(format!("Sort Method: {method}  {place}: {space_kib}kB"))));
-            list.push(("Sort Method", Property::StructuredWord(method)));
-            list.push(("Sort Space Used", Property::StructuredCount(space_kib)));
-            list.push(("Sort Space Type", Property::StructuredWord(place)));
+            list.push((
+                "",
+                Property::TextFormatLine(format!("Sort Method: {method}  {place}: {space_kib}kB")),
+            ));
+            list.push(("Sort Method", Property::NonTextFormatWord(method)));
+            list.push(("Sort Space Used", Property::NonTextFormatCount(space_kib)));
+            list.push(("Sort Space Type", Property::NonTextFormatWord(place)));
         }
         NodeDetail::Pushdown { filtered_pages, aggregated_pages, transferred_kib } => {
             let folded =
                 if aggregated_pages > 0 { format!(" aggregated={aggregated_pages}") } else { String::new() };
             list.push((
                 "",
-                Property::Line(format!(
+                Property::TextFormatLine(format!(
                     "Storage Pushdown: pages={filtered_pages} sent={transferred_kib}kB{folded}"
                 )),
             ));
-            list.push(("Pushdown Aggregated Pages", Property::StructuredCount(aggregated_pages)));
+            list.push(("Pushdown Aggregated Pages", Property::NonTextFormatCount(aggregated_pages)));
             list.extend([
-                ("Pushdown Pages", Property::StructuredCount(filtered_pages)),
-                ("Pushdown Sent", Property::StructuredCount(transferred_kib)),
+                ("Pushdown Pages", Property::NonTextFormatCount(filtered_pages)),
+                ("Pushdown Sent", Property::NonTextFormatCount(transferred_kib)),
             ]);
         }
         NodeDetail::Hash { buckets, batches, memory_kib } => {
             let line = format!("Buckets: {buckets}  Batches: {batches}  Memory Usage: {memory_kib}kB");
-            list.push(("", Property::Line(line)));
-            list.push(("Hash Buckets", Property::StructuredCount(buckets)));
-            list.push(("Original Hash Buckets", Property::StructuredCount(buckets)));
-            list.push(("Hash Batches", Property::StructuredCount(batches)));
-            list.push(("Original Hash Batches", Property::StructuredCount(batches)));
-            list.push(("Peak Memory Usage", Property::StructuredCount(memory_kib)));
+            list.push(("", Property::TextFormatLine(line)));
+            list.push(("Hash Buckets", Property::NonTextFormatCount(buckets)));
+            list.push(("Original Hash Buckets", Property::NonTextFormatCount(buckets)));
+            list.push(("Hash Batches", Property::NonTextFormatCount(batches)));
+            list.push(("Original Hash Batches", Property::NonTextFormatCount(batches)));
+            list.push(("Peak Memory Usage", Property::NonTextFormatCount(memory_kib)));
         }
         NodeDetail::HashAggregate { batches, memory_kib: kib, disk_kib } => {
             let mut line = format!("Batches: {batches}  Memory Usage: {kib}kB");
             if batches > 1 {
                 line.push_str(&format!("  Disk Usage: {disk_kib}kB"));
             }
-            list.push(("", Property::Line(line)));
-            list.push(("HashAgg Batches", Property::StructuredCount(batches)));
-            list.push(("Peak Memory Usage", Property::StructuredCount(kib)));
-            list.push(("Disk Usage", Property::StructuredCount(disk_kib)));
+            list.push(("", Property::TextFormatLine(line)));
+            list.push(("HashAgg Batches", Property::NonTextFormatCount(batches)));
+            list.push(("Peak Memory Usage", Property::NonTextFormatCount(kib)));
+            list.push(("Disk Usage", Property::NonTextFormatCount(disk_kib)));
         }
         NodeDetail::Memoize(CacheCounts { hits, misses, evictions, overflows, peak_kib }) => {
             let line =
                 format!("Hits: {hits}  Misses: {misses}  Evictions: {evictions}  Overflows: {overflows}");
-            list.push(("", Property::Line(format!("{line}  Memory Usage: {peak_kib}kB"))));
-            list.push(("Cache Hits", Property::StructuredCount(hits)));
-            list.push(("Cache Misses", Property::StructuredCount(misses)));
-            list.push(("Cache Evictions", Property::StructuredCount(evictions)));
-            list.push(("Cache Overflows", Property::StructuredCount(overflows)));
-            list.push(("Peak Memory Usage", Property::StructuredCount(peak_kib)));
+            list.push(("", Property::TextFormatLine(format!("{line}  Memory Usage: {peak_kib}kB"))));
+            list.push(("Cache Hits", Property::NonTextFormatCount(hits)));
+            list.push(("Cache Misses", Property::NonTextFormatCount(misses)));
+            list.push(("Cache Evictions", Property::NonTextFormatCount(evictions)));
+            list.push(("Cache Overflows", Property::NonTextFormatCount(overflows)));
+            list.push(("Peak Memory Usage", Property::NonTextFormatCount(peak_kib)));
         }
         NodeDetail::ParallelReaders(count) => list.push(("Readers", Property::Count(count))),
         NodeDetail::HeapFetches(count) => list.push(("Heap Fetches", Property::Count(count))),
@@ -370,10 +377,10 @@ fn add_node_detail(list: &mut Properties, detail: NodeDetail) {
                 }
             }
             if exact_pages + lossy_pages > 0 {
-                list.push(("", Property::Line(line)));
+                list.push(("", Property::TextFormatLine(line)));
             }
-            list.push(("Exact Heap Blocks", Property::StructuredCount(exact_pages)));
-            list.push(("Lossy Heap Blocks", Property::StructuredCount(lossy_pages)));
+            list.push(("Exact Heap Blocks", Property::NonTextFormatCount(exact_pages)));
+            list.push(("Lossy Heap Blocks", Property::NonTextFormatCount(lossy_pages)));
         }
         NodeDetail::MergeCounts(counts) => add_merge_counts(list, counts),
         NodeDetail::Conflicts { inserted_rows, conflicting_rows } => {
@@ -387,13 +394,13 @@ fn add_merge_counts(list: &mut Properties, counts: [u64; 4]) {
     let done =
         ["inserted", "updated", "deleted", "skipped"].into_iter().zip(counts).filter(|(_, count)| *count > 0);
     let words = Vec::from_iter(done.map(|(word, count)| format!("{word}={count}")));
-    list.push(("", Property::Line(format!("Tuples: {}", words.join(" ")))));
+    list.push(("", Property::TextFormatLine(format!("Tuples: {}", words.join(" ")))));
     let names = ["Tuples Inserted", "Tuples Updated", "Tuples Deleted", "Tuples Skipped"];
-    list.extend(names.into_iter().zip(counts.map(Property::StructuredCount)));
+    list.extend(names.into_iter().zip(counts.map(Property::NonTextFormatCount)));
 }
 
 /// Adds the number of rows per loop that a condition removed, unless it is zero.
-fn add_rows_removed(
+fn add_rows_removed_property(
     list: &mut Properties,
     name: &'static str,
     stats: Option<NodeStats>,

@@ -12,7 +12,7 @@ type Properties = Vec<(&'static str, Property)>;
 
 impl Explainer<'_> {
     pub(super) fn foreign_title(&self, scan: &ForeignScan) -> PgResult<(&'static str, String, Properties)> {
-        let (name, operation) = match scan.direct_command() {
+        let (name, operation) = match scan.direct_modify_command() {
             Some(CommandType::Update) => ("Foreign Update", "Update"),
             Some(_) => ("Foreign Delete", "Delete"),
             None => ("Foreign Scan", "Select"),

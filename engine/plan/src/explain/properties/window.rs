@@ -8,7 +8,7 @@ use redoubt_functions::quote_identifier;
 
 impl Explainer<'_> {
     pub(super) fn window_definition(&self, window: &WindowAgg) -> PgResult<Option<(&'static str, Property)>> {
-        if !redoubt_version::Behavior::RevisedExplain.is_on() {
+        if !redoubt_version::Behavior::RevisedExplain.is_enabled() {
             return Ok(None);
         }
         let mut parts = Vec::new();

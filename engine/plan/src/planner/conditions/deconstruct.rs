@@ -341,7 +341,7 @@ impl LevelPlanner<'_, '_> {
             {
                 return Ok(None);
             }
-            if !self.builder.have_same_equality(expr.ty().collation, call.input_collation) {
+            if !self.builder.collations_have_same_equality(expr.ty().collation, call.input_collation) {
                 return Ok(None);
             }
             keys.push((operator, expr.clone()));
@@ -437,7 +437,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Attaches a clause to its relation, or to all relations that it joins.
     pub(crate) fn attach_clause(&mut self, clause: Rc<Clause>) {
-        match clause.required_relids.singleton() {
+        match clause.required_relids.only_member() {
             Some(rel) => {
                 if let Some(base) = self.base_rels.get_mut(&rel)
                     && (Rc::strong_count(&clause) == 1
@@ -498,7 +498,7 @@ impl LevelPlanner<'_, '_> {
     pub(crate) fn local_relids(&self, expr: &Expr) -> RelSet {
         let mut set = RelSet::new();
         inspect::for_each_var(expr, &mut |var| {
-            if self.local_ranges.contains(var.rt) {
+            if self.local_rt_indexes.contains(var.rt) {
                 set.insert(var.rt);
             }
         });

@@ -104,7 +104,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Returns the class of a sort expression under an operator family and type, creating it if necessary.
-    pub(crate) fn class_for_sort(
+    pub(crate) fn equivalence_class_for_sort(
         &mut self,
         expr: &Expr,
         (family, type_oid): (Oid, Oid),
@@ -211,7 +211,7 @@ impl LevelPlanner<'_, '_> {
     /// Whether a member can be non-NULL after an outer join has set its columns to NULL, as `coalesce(x, 0)` can. Rows
     /// sorted by such a member are not necessarily sorted by the other members of its class.
     fn may_survive_null_extension(&self, member: &EquivalenceMember) -> bool {
-        let is_local = |leaf: &Expr| matches!(leaf, Expr::Var(var) if self.local_ranges.contains(var.rt));
+        let is_local = |leaf: &Expr| matches!(leaf, Expr::Var(var) if self.local_rt_indexes.contains(var.rt));
         !member.is_constant && !crate::planner::inspect::is_null_on_null_input(&member.expr, &is_local)
     }
 
@@ -298,7 +298,7 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<()> {
         let mut previous: Vec<(usize, usize)> = Vec::new();
         for index in 0..self.equivalence_classes[class].members.len() {
-            let Some(rel) = self.equivalence_classes[class].members[index].relids.singleton() else {
+            let Some(rel) = self.equivalence_classes[class].members[index].relids.only_member() else {
                 continue;
             };
             let before = previous.iter().find(|(other, _)| *other == rel).map(|(_, at)| *at);
@@ -390,7 +390,7 @@ impl LevelPlanner<'_, '_> {
         outers: &[usize],
         inners: &[usize],
     ) -> PgResult<Option<(usize, usize)>> {
-        const BEST_PAIR_SCORE: usize = 3;
+        const BEST_MEMBER_PAIR_SCORE: usize = 3;
         let members = &self.equivalence_classes[class].members;
         let mut best: Option<(usize, (usize, usize))> = None;
         for &left in outers {
@@ -399,7 +399,7 @@ impl LevelPlanner<'_, '_> {
                 let plain = |at: usize| usize::from(matches!(strip_relabel(&members[at].expr), Expr::Var(_)));
                 let hashable = self.builder.ctx.catalog.operator(operator)?.is_some_and(|op| op.can_hash);
                 let score = plain(left) + plain(right) + usize::from(hashable);
-                if score == BEST_PAIR_SCORE {
+                if score == BEST_MEMBER_PAIR_SCORE {
                     return Ok(Some((left, right)));
                 }
                 if best.is_none_or(|(other, _)| score > other) {

@@ -10,14 +10,14 @@ use crate::equal::exprs_equal;
 use crate::metadata::{ConstraintExclusion, Rewrite};
 use crate::partition::SATISFIES_HASH_PARTITION_OID;
 use crate::planner::inspect;
-use crate::planner::level::{BaseKind, LevelPlanner};
+use crate::planner::level::{BaseRelKind, LevelPlanner};
 use crate::planner::path::index_paths::rebind_index_expr;
 use crate::range::RangeKind;
 use redoubt_analyze::TruthTable;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
-use redoubt_error::{PgResult, propagate_transient};
+use redoubt_error::{PgResult, propagate_transient_error};
 use redoubt_functions::collation::nests_bpchar_or_oidvector_domain;
 use redoubt_functions::{Datum, interrupts};
 use std::borrow::Cow;
@@ -47,7 +47,7 @@ struct KnownCondition {
 impl LevelPlanner<'_, '_> {
     /// Whether constraint exclusion applies to a table outside any inheritance tree. A branch of UNION ALL counts as a
     /// partition.
-    pub(crate) fn excludes_standalone_tables(&self) -> bool {
+    pub(crate) fn applies_exclusion_to_standalone_tables(&self) -> bool {
         match self.builder.ctx.settings.constraint_exclusion {
             ConstraintExclusion::On => true,
             ConstraintExclusion::Partition => {
@@ -56,7 +56,7 @@ impl LevelPlanner<'_, '_> {
                     !matches!(self.builder.ranges[range].kind, RangeKind::Relation { relkind: 'f', .. })
                 };
                 self.requested_output.is_union_branch
-                    && self.from_rels.singleton().is_some_and(is_local)
+                    && self.from_rels.only_member().is_some_and(is_local)
                     && self.builder.is_enabled(Rewrite::EmptyRelations)
             }
             ConstraintExclusion::Off => false,
@@ -75,10 +75,12 @@ impl LevelPlanner<'_, '_> {
         let looked_at = match setting {
             ConstraintExclusion::On => true,
             _ if is_partition => self.builder.ctx.settings.enable_partition_pruning,
-            ConstraintExclusion::Partition => parent.is_some() || self.excludes_standalone_tables(),
+            ConstraintExclusion::Partition => {
+                parent.is_some() || self.applies_exclusion_to_standalone_tables()
+            }
             ConstraintExclusion::Off => false,
         };
-        let BaseKind::Table { relid, .. } = self.base_rels[&range].kind else { return Ok(false) };
+        let BaseRelKind::Table { relid, .. } = self.base_rels[&range].kind else { return Ok(false) };
         if !looked_at || clauses.is_empty() {
             return Ok(false);
         }
@@ -89,7 +91,7 @@ impl LevelPlanner<'_, '_> {
         let mut wanted = Vec::with_capacity(clauses.len());
         for clause in clauses.iter().filter(|clause| !properties::is_volatile(&clause.expr)) {
             if is_cheap(&clause.expr)
-                || constraints.iter().any(|own| restricts_tested_column(&own.expr, &clause.expr))
+                || constraints.iter().any(|own| restricts_column_in_condition(&own.expr, &clause.expr))
             {
                 split_conjuncts(expand_array_ops(self.builder, &clause.expr)?, &mut wanted);
             }
@@ -124,7 +126,7 @@ impl LevelPlanner<'_, '_> {
             return Ok(false);
         };
         // A user's CHECK constraint may call this function with any table's OID.
-        let Ok(facts) = propagate_transient(catalog.partition_info(parent))? else { return Ok(false) };
+        let Ok(facts) = propagate_transient_error(catalog.partition_info(parent))? else { return Ok(false) };
         let mut call = call.clone();
         // The key arguments come after the table, the modulus and the remainder.
         for (arg, column) in call.args.iter_mut().skip(3).zip(&facts.key.columns) {
@@ -287,7 +289,7 @@ fn are_negations(builder: &Builder<'_>, a: &Expr, b: &Expr) -> PgResult<bool> {
     let (Some((one, first)), Some((other, second))) = (as_binary_operator(a), as_binary_operator(b)) else {
         return Ok(false);
     };
-    if !builder.have_same_equality(one.input_collation, other.input_collation)
+    if !builder.collations_have_same_equality(one.input_collation, other.input_collation)
         || !one.args.iter().zip(&other.args).all(|(a, b)| exprs_equal(a, b))
     {
         return Ok(false);
@@ -349,7 +351,7 @@ fn expand_array_elements(builder: &Builder<'_>, call: &Call, any: bool) -> PgRes
 }
 
 /// Whether a constraint other than NOT NULL restricts a column that the condition reads.
-fn restricts_tested_column(constraint: &Expr, condition: &Expr) -> bool {
+fn restricts_column_in_condition(constraint: &Expr, condition: &Expr) -> bool {
     let is_read = |attno: i16| {
         visit::any_node(condition, &mut |node, _| matches!(node, Expr::Var(var) if var.attno == attno))
     };

@@ -8,11 +8,11 @@ use super::clause::as_binary_operator;
 use super::equivalence::strip_relabel;
 use crate::builder::Builder;
 use crate::equal::exprs_equal;
-use crate::partition::UserOrder;
+use crate::partition::UserDefinedOrder;
 use crate::planner::inspect;
 use redoubt_analyze::TruthTable;
 use redoubt_analyze::query::*;
-use redoubt_error::{PgResult, propagate_transient};
+use redoubt_error::{PgResult, propagate_transient_error};
 use redoubt_functions::Datum;
 use redoubt_functions::collation::{self, ValueOrder};
 use std::cmp::Ordering;
@@ -87,7 +87,7 @@ fn comparison_implies(builder: &Builder<'_>, condition: &Expr, predicate: &Expr)
         return Ok(false);
     }
     let order = compare_constants(builder.ctx.env, &known, &wanted)?;
-    Ok(order.is_some_and(|order| strategy_implies(known.strategy, wanted.strategy, order)))
+    Ok(order.is_some_and(|order| btree_comparison_implies(known.strategy, wanted.strategy, order)))
 }
 
 /// Decomposes an expression of the form `column op constant`.
@@ -107,9 +107,13 @@ pub(crate) fn as_comparison(builder: &Builder<'_>, expr: &Expr) -> PgResult<Opti
         return Ok(None);
     }
     let Some(member) = catalog.btree_members(operator)?.first().copied() else { return Ok(None) };
-    let user_order = catalog
-        .user_comparison_function(member.family, member.right_type)?
-        .map(|function| UserOrder { function, type_oid: member.right_type, collation: call.input_collation });
+    let user_order = catalog.user_comparison_function(member.family, member.right_type)?.map(|function| {
+        UserDefinedOrder {
+            compare_function: function,
+            type_oid: member.right_type,
+            collation: call.input_collation,
+        }
+    });
     // A user-defined operator may order values in any way. Only its family's comparison function defines that
     // order, and only for a single non-polymorphic type.
     let is_known = match user_order {
@@ -122,7 +126,7 @@ pub(crate) fn as_comparison(builder: &Builder<'_>, expr: &Expr) -> PgResult<Opti
         return Ok(None);
     }
     let ctx = &builder.ctx;
-    let collation = if ctx.catalog.is_pattern_family(member.family)? { 0 } else { call.input_collation };
+    let collation = if ctx.catalog.is_pattern_ops_family(member.family)? { 0 } else { call.input_collation };
     let Ok(collator) = collation::collator_for_type(ctx.env, column.ty().type_oid, collation) else {
         return Ok(None);
     };
@@ -130,7 +134,7 @@ pub(crate) fn as_comparison(builder: &Builder<'_>, expr: &Expr) -> PgResult<Opti
         family: member.family,
         strategy: member.strategy,
         order: ValueOrder { type_oid: member.right_type, collator },
-        user_order,
+        user_defined_order: user_order,
         column: column.clone(),
         value: value.clone(),
     }))
@@ -142,7 +146,7 @@ pub(crate) struct ConstComparison {
     pub strategy: u8,
     pub order: ValueOrder,
     /// A user-defined comparison of the constants that replaces `order`.
-    pub user_order: Option<UserOrder>,
+    pub user_defined_order: Option<UserDefinedOrder>,
     pub column: Expr,
     pub value: Datum,
 }
@@ -155,14 +159,19 @@ pub(crate) fn compare_constants(
 ) -> PgResult<Option<Ordering>> {
     Ok(match (&a.value, &b.value) {
         _ if a.order.collator != b.order.collator => None,
-        _ if a.user_order.is_some() || b.user_order.is_some() => match a.user_order.zip(b.user_order) {
-            Some((own, other)) if (own.function.1, own.collation) == (other.function.1, other.collation) => {
-                propagate_transient(own.compare(env, &a.value, &b.value))?.ok()
+        _ if a.user_defined_order.is_some() || b.user_defined_order.is_some() => {
+            match a.user_defined_order.zip(b.user_defined_order) {
+                Some((own, other))
+                    if (own.compare_function.1, own.collation)
+                        == (other.compare_function.1, other.collation) =>
+                {
+                    propagate_transient_error(own.compare(env, &a.value, &b.value))?.ok()
+                }
+                _ => None,
             }
-            _ => None,
-        },
+        }
         (Datum::Record(_), Datum::Record(_)) | (Datum::Array(_), Datum::Array(_)) => {
-            propagate_transient(b.order.compare_with_env(env, &a.value, &b.value))?.ok()
+            propagate_transient_error(b.order.compare_with_env(env, &a.value, &b.value))?.ok()
         }
         _ => compare_datums(b.order, &a.value, &b.value),
     })
@@ -186,7 +195,7 @@ pub(crate) fn compare_datums(order: ValueOrder, a: &Datum, b: &Datum) -> Option<
 /// Whether a comparison of a value with the constant `a` implies a comparison of it with the constant `b`. `known` and
 /// `wanted` are their B-tree strategies (1 `<`, 2 `<=`, 3 `=`, 4 `>=`, 5 `>`), and `order` is how `a` compares with
 /// `b`.
-fn strategy_implies(known: u8, wanted: u8, order: Ordering) -> bool {
+fn btree_comparison_implies(known: u8, wanted: u8, order: Ordering) -> bool {
     match (known, wanted) {
         (1..=3, 2) | (1, 1) => order.is_le(),
         (2 | 3, 1) => order.is_lt(),
@@ -221,7 +230,7 @@ mod tests {
             for wanted in 1..=5 {
                 for a in -3..=3 {
                     for b in -3..=3 {
-                        if strategy_implies(known, wanted, a.cmp(&b)) {
+                        if btree_comparison_implies(known, wanted, a.cmp(&b)) {
                             let sound = (-10..=10).all(|x| !holds(known, x, a) || holds(wanted, x, b));
                             assert!(sound, "{known} {a} must not imply {wanted} {b}");
                         }

@@ -5,7 +5,7 @@
 
 use super::clause::Clause;
 use crate::metadata::Rewrite;
-use crate::planner::level::{BaseKind, BaseRel, LevelPlanner};
+use crate::planner::level::{BaseRel, BaseRelKind, LevelPlanner};
 use crate::planner::prep::pushdown::{ConditionSource, PushdownResult, is_plain_union_all, push_down};
 use crate::planner::relset::RelSet;
 use redoubt_analyze::properties;
@@ -36,7 +36,7 @@ impl LevelPlanner<'_, '_> {
                 && push_down(self.builder, query, base.rt_index, &implied, ConditionSource::Join)?
                     != PushdownResult::NotPushed
             {
-                base.pushed_or_clauses.push(or.serial_number);
+                base.pushed_down_or_clause_ids.push(or.serial_number);
             }
         }
         Ok(())
@@ -44,10 +44,12 @@ impl LevelPlanner<'_, '_> {
 
     /// Adds the restrictions that ORs imply to a table's conditions.
     pub(crate) fn add_or_restrictions(&mut self, range: usize) -> PgResult<()> {
-        let is_table =
-            matches!(self.base_rels[&range].kind, BaseKind::Table { .. } | BaseKind::InheritanceTree { .. });
+        let is_table = matches!(
+            self.base_rels[&range].kind,
+            BaseRelKind::Table { .. } | BaseRelKind::InheritanceTree { .. }
+        );
         for (or, implied) in self.restrictions_implied_by_ors(&self.base_rels[&range]) {
-            if !is_table && !self.base_rels[&range].pushed_or_clauses.contains(&or.serial_number) {
+            if !is_table && !self.base_rels[&range].pushed_down_or_clause_ids.contains(&or.serial_number) {
                 continue;
             }
             let clause = self.make_clause(implied, true, false, None, RelSet::new())?;
@@ -79,7 +81,7 @@ impl LevelPlanner<'_, '_> {
                 if own.len() > 1 { Some(Expr::And(own)) } else { own.pop() }
             }
             _ => {
-                let mut is_own = self.local_relids(expr).singleton() == Some(range);
+                let mut is_own = self.local_relids(expr).only_member() == Some(range);
                 crate::planner::inspect::for_each_var(expr, &mut |var| is_own &= var.rt == range);
                 (is_own && self.builder.is_leakproof(expr) && !properties::is_volatile(expr))
                     .then(|| expr.clone())

@@ -14,7 +14,7 @@ use crate::planner::level::Level;
 use crate::planner::path::Path;
 use crate::planner::path::index_paths::rebind_index_expr;
 use crate::planner::plan::sublink::outer_columns;
-use crate::prune::{BoundSearch, Comparison, EQUAL_STRATEGY, KeyTest, PruneNode, Pruning};
+use crate::prune::{BoundSearch, Comparison, EQUAL_STRATEGY, PartitionKeyCondition, PruneNode, Pruning};
 use crate::range::RangeKind;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::{Call, CallForm, Expr, SubLinkKind};
@@ -37,7 +37,7 @@ impl Builder<'_> {
         clauses: &[Rc<Clause>],
     ) -> PgResult<Vec<MemberTable>> {
         let facts = self.ctx.catalog.partition_info(relid)?;
-        let mut finder = KeyTestFinder::new(self, range, clauses, &is_immutable_with_constant);
+        let mut finder = PruningTestFinder::new(self, range, clauses, &is_immutable_with_constant);
         let key = finder.key_column_expr(&facts, 0)?;
         let awaits_value = |clause: &Rc<Clause>| {
             has_parameter(&clause.expr)
@@ -55,8 +55,9 @@ impl Builder<'_> {
         let tests = finder.find_key_tests(&facts)?;
         let values: Vec<Datum> = finder.operands.into_iter().filter_map(constant_value).cloned().collect();
         let mut leaves = Vec::new();
-        for place in (BoundSearch { info: &facts, values: &values, is_unknown: &[], env: self.ctx.env })
-            .matching_partitions(&tests)?
+        for place in
+            (BoundSearch { info: &facts, values: &values, is_operand_unknown: &[], env: self.ctx.env })
+                .matching_partitions(&tests)?
         {
             match &facts.partitions[facts.lookup.ordered_partitions()[place]] {
                 table if table.relkind == 'p' => {
@@ -86,9 +87,9 @@ impl Builder<'_> {
                 && !properties::is_volatile(operand)
                 && !visit::any_node(operand, &mut |node, _| matches!(node, Expr::SubLink(_)))
         };
-        let tests = KeyTestFinder::new(self, item, joins, &is_outer).find_key_tests(&facts)?;
+        let tests = PruningTestFinder::new(self, item, joins, &is_outer).find_key_tests(&facts)?;
         let is_given = |column: usize| {
-            tests.iter().any(|test| matches!(test, KeyTest::Compare(test) if test.column == column && test.strategy == EQUAL_STRATEGY))
+            tests.iter().any(|test| matches!(test, PartitionKeyCondition::Compare(test) if test.column == column && test.strategy == EQUAL_STRATEGY))
         };
         Ok(if (0..facts.key.columns.len()).all(is_given) {
             scans.div_ceil(facts.partitions.len())
@@ -113,14 +114,14 @@ impl Builder<'_> {
             .filter(|(range, _)| *range == item)
             .flat_map(|(_, own)| own);
         let clauses: Vec<Rc<Clause>> = own.chain(joins).cloned().collect();
-        let table = |(place, scan): (usize, &Rc<Path>)| match self.ranges[scan.relids.singleton()?].kind {
+        let table = |(place, scan): (usize, &Rc<Path>)| match self.ranges[scan.relids.only_member()?].kind {
             RangeKind::Relation { relid, relkind: 'r' | 'f', .. } => Some((relid, place)),
             _ => None,
         };
         let Some(children) = scans.iter().enumerate().map(table).collect() else { return Ok(None) };
         let varies = |node: &Expr| match node {
             Expr::Var(var) => {
-                level.local_ranges.contains(var.rt) && !scans[0].required_outer.contains(var.rt)
+                level.local_rt_indexes.contains(var.rt) && !scans[0].required_outer.contains(var.rt)
             }
             Expr::SubLink(link) => {
                 !matches!(link.kind, SubLinkKind::Expr | SubLinkKind::Array)
@@ -133,39 +134,51 @@ impl Builder<'_> {
                 && !properties::is_volatile(operand)
                 && !visit::any_node(operand, &mut |node, _| varies(node))
         };
-        let mut finder = KeyTestFinder::new(self, item, &clauses, &is_known);
+        let mut finder = PruningTestFinder::new(self, item, &clauses, &is_known);
         let root = finder.pruning_tree(relid, &children)?;
-        let KeyTestFinder { operands, has_runtime_test: true, .. } = finder else { return Ok(None) };
+        let PruningTestFinder { operands, has_runtime_test: true, .. } = finder else { return Ok(None) };
         let operand_needs_outer_row =
             operands.iter().map(|operand| has_column_or_subquery(operand)).collect();
         let may_ignore_error = operands.iter().map(|operand| can_evaluate_early(operand)).collect();
         let mark = self.compiled_subplan_count();
         let operands = operands.into_iter().map(|operand| self.compile(operand)).collect::<PgResult<_>>()?;
         self.replace_sublinks_with_subplans(&mut [], mark);
-        Ok(Some(Box::new(Pruning { operands, operand_needs_outer_row, may_ignore_error, root })))
+        Ok(Some(Box::new(Pruning {
+            operands,
+            operand_needs_outer_row,
+            ignores_error_by_operand: may_ignore_error,
+            root,
+        })))
     }
 }
 
 /// Finds the partition key tests among the conditions on one FROM item.
-struct KeyTestFinder<'f, 'c> {
+struct PruningTestFinder<'f, 'c> {
     builder: &'f Builder<'f>,
     rt_index: usize,
     clauses: &'c [Rc<Clause>],
     /// Decides whether an operator call with this operand can be used for pruning.
-    is_usable: &'f dyn Fn(&Call, &Expr) -> bool,
+    is_usable_for_pruning: &'f dyn Fn(&Call, &Expr) -> bool,
     operands: Vec<&'c Expr>,
     /// Whether some test cannot be evaluated at planning time.
     has_runtime_test: bool,
 }
 
-impl<'f, 'c> KeyTestFinder<'f, 'c> {
+impl<'f, 'c> PruningTestFinder<'f, 'c> {
     fn new(
         builder: &'f Builder<'f>,
         rt_index: usize,
         clauses: &'c [Rc<Clause>],
         is_usable: &'f dyn Fn(&Call, &Expr) -> bool,
     ) -> Self {
-        KeyTestFinder { builder, rt_index, clauses, is_usable, operands: Vec::new(), has_runtime_test: false }
+        PruningTestFinder {
+            builder,
+            rt_index,
+            clauses,
+            is_usable_for_pruning: is_usable,
+            operands: Vec::new(),
+            has_runtime_test: false,
+        }
     }
 
     /// Builds the pruning tree of a partitioned table. `children` maps each leaf partition to the index of its scan.
@@ -197,7 +210,7 @@ impl<'f, 'c> KeyTestFinder<'f, 'c> {
             .then(|| strip_relabel(&rebind_index_expr(&key, self.rt_index)).clone()))
     }
 
-    fn find_key_tests(&mut self, facts: &PartitionInfo) -> PgResult<Vec<KeyTest>> {
+    fn find_key_tests(&mut self, facts: &PartitionInfo) -> PgResult<Vec<PartitionKeyCondition>> {
         let (mut keys, mut tests) = (Vec::new(), Vec::new());
         for (at, column) in facts.key.columns.iter().enumerate() {
             if column.can_infer_partition(self.builder.ctx.env)? {
@@ -211,7 +224,7 @@ impl<'f, 'c> KeyTestFinder<'f, 'c> {
         // Drop the operands of a search that cannot exclude any partition, so that they are not computed.
         let needed = if facts.key.strategy == PartitionStrategy::Hash { facts.key.columns.len() } else { 1 };
         if !(0..needed).all(|column| tests.iter().any(|test| test.restricts_column(column))) {
-            tests.retain(|test| matches!(test, KeyTest::IsNullOrBoolean { .. }));
+            tests.retain(|test| matches!(test, PartitionKeyCondition::IsNullOrBoolean { .. }));
             self.operands.truncate(operands);
             self.has_runtime_test = had_unknown;
         }
@@ -223,7 +236,7 @@ impl<'f, 'c> KeyTestFinder<'f, 'c> {
         facts: &PartitionInfo,
         keys: &[(usize, Expr)],
         condition: &'c Expr,
-        tests: &mut Vec<KeyTest>,
+        tests: &mut Vec<PartitionKeyCondition>,
     ) -> PgResult<()> {
         match condition {
             Expr::And(parts) => {
@@ -241,7 +254,7 @@ impl<'f, 'c> KeyTestFinder<'f, 'c> {
                     }
                     arms.push(arm);
                 }
-                tests.push(KeyTest::Or(arms));
+                tests.push(PartitionKeyCondition::Or(arms));
             }
             _ => {
                 for (column, key) in keys {
@@ -258,26 +271,31 @@ impl<'f, 'c> KeyTestFinder<'f, 'c> {
         column: usize,
         key: &Expr,
         condition: &'c Expr,
-    ) -> PgResult<Option<KeyTest>> {
+    ) -> PgResult<Option<PartitionKeyCondition>> {
         if facts.key.columns[column].family == BOOL_BTREE_FAMILY {
             let (all, table) = ([Some(false), Some(true), None], TruthTable::from_condition(condition));
             let is = |value: Option<bool>| {
-                vec![KeyTest::IsNullOrBoolean { column, value: value.map_or(Datum::Null, Datum::Bool) }]
+                vec![PartitionKeyCondition::IsNullOrBoolean {
+                    column,
+                    value: value.map_or(Datum::Null, Datum::Bool),
+                }]
             };
             let arms =
                 Vec::from_iter(all.into_iter().filter(|value| table.can_be_true_when(key, *value)).map(is));
             if arms.len() < all.len() {
-                return Ok(Some(KeyTest::Or(arms)));
+                return Ok(Some(PartitionKeyCondition::Or(arms)));
             }
         }
         Ok(match condition {
             Expr::IsNull { arg, negated: false, row: false } if strip_relabel(arg) == key => {
-                Some(KeyTest::IsNullOrBoolean { column, value: Datum::Null })
+                Some(PartitionKeyCondition::IsNullOrBoolean { column, value: Datum::Null })
             }
             Expr::ScalarArrayOp { call, any: true } if strip_relabel(&call.args[0]) == key => {
-                self.as_key_comparison(facts, column, key, call)?.map(KeyTest::CompareAny)
+                self.as_key_comparison(facts, column, key, call)?.map(PartitionKeyCondition::CompareAny)
             }
-            Expr::Call(call) => self.as_key_comparison(facts, column, key, call)?.map(KeyTest::Compare),
+            Expr::Call(call) => {
+                self.as_key_comparison(facts, column, key, call)?.map(PartitionKeyCondition::Compare)
+            }
             _ => None,
         })
     }
@@ -296,7 +314,7 @@ impl<'f, 'c> KeyTestFinder<'f, 'c> {
             return Ok(None);
         };
         let side = call.args.iter().position(|arg| strip_relabel(arg) == key);
-        let Some(side) = side.filter(|side| (self.is_usable)(call, &call.args[1 - side])) else {
+        let Some(side) = side.filter(|side| (self.is_usable_for_pruning)(call, &call.args[1 - side])) else {
             return Ok(None);
         };
         let (ctx, column) = (self.builder.ctx, &facts.key.columns[at]);
@@ -310,7 +328,8 @@ impl<'f, 'c> KeyTestFinder<'f, 'c> {
         let Some(member) = members.first() else { return Ok(None) };
         let arg_types = [member.left_type, member.right_type];
         let (strategy, function, arg_types) = if facts.key.strategy == PartitionStrategy::Hash {
-            // Within a family, equal values of all types have the same hash code. Only a built-in function can be called here.
+            // Within a family, equal values of all types have the same hash code. Only a built-in function can be
+            // called here.
             let is_member = call.input_collation == column.collation
                 && ctx.catalog.operator_strategy(oid, column.family)?.is_some();
             let own_type = if arg_types[0] == arg_types[1] { column.type_oid } else { arg_types[1 - side] };
@@ -328,7 +347,7 @@ impl<'f, 'c> KeyTestFinder<'f, 'c> {
             }
         } else {
             let collation =
-                if ctx.catalog.is_pattern_family(member.family)? { 0 } else { call.input_collation };
+                if ctx.catalog.is_pattern_ops_family(member.family)? { 0 } else { call.input_collation };
             if member.family != column.family
                 || collator_for_type(ctx.env, column.type_oid, collation).ok() != Some(column.collator)
             {
@@ -343,8 +362,11 @@ impl<'f, 'c> KeyTestFinder<'f, 'c> {
         let value = &call.args[1 - side];
         self.has_runtime_test |= !is_immutable_with_constant(call, value);
         // The tables of one partitioning level request the same operands in turn, so share them.
-        let shared =
-            self.operands.iter().take(MAX_OPERAND_REUSE_SEARCH).position(|known| std::ptr::eq(*known, value));
+        let shared = self
+            .operands
+            .iter()
+            .take(MAX_OPERANDS_SEARCHED_FOR_REUSE)
+            .position(|known| std::ptr::eq(*known, value));
         let operand_index = shared.unwrap_or(self.operands.len());
         self.operands.extend(shared.is_none().then_some(value));
         Ok(Some(Comparison {
@@ -360,7 +382,7 @@ impl<'f, 'c> KeyTestFinder<'f, 'c> {
 
 /// The maximum number of earlier operands that are searched for an equal one to reuse, so that a long OR does not take
 /// quadratic time.
-const MAX_OPERAND_REUSE_SEARCH: usize = 32;
+const MAX_OPERANDS_SEARCHED_FOR_REUSE: usize = 32;
 /// `pg_opfamily.oid` of `bool_ops`.
 const BOOL_BTREE_FAMILY: Oid = 424;
 
@@ -376,7 +398,7 @@ fn can_evaluate_early(operand: &Expr) -> bool {
         call.is_safe_to_evaluate_early() || is_pure && call.arg_types.iter().copied().all(is_built_in)
     };
     !visit::any_node(operand, &mut |node, depth| match node {
-        _ if !properties::can_fail(node) => false,
+        _ if !properties::node_can_fail(node) => false,
         // A subquery that has failed cannot run again.
         _ if depth > 0 => true,
         Expr::SubLink(link) => {

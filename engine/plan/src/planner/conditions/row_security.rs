@@ -79,7 +79,7 @@ impl Builder<'_> {
                 self.add_policy_check(root, target, check)?;
             }
             for table in root.target_tree.iter_mut().flat_map(|tree| &mut tree.tables) {
-                self.add_policy_check(&mut table.node, target, check)?;
+                self.add_policy_check(&mut table.modify_node, target, check)?;
             }
             for leaf in root.routing.iter_mut().flat_map(|routing| &mut routing.leaves) {
                 self.add_policy_check(&mut leaf.node, target, check)?;
@@ -126,7 +126,7 @@ impl Builder<'_> {
         target: &ModifyTarget,
         first: RowSlots,
     ) -> PgResult<()> {
-        let range = self.add_range_over_slots(target.range, target.new_row, target.desc.len());
+        let range = self.add_rte_backed_by_slots(target.range, target.new_row_slot, target.desc.len());
         for (attno, column) in (1..).zip(target.desc.attrs.iter()).filter(|(_, column)| !column.dropped) {
             let at = node
                 .write_info

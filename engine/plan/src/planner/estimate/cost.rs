@@ -238,7 +238,7 @@ impl Builder<'_> {
     pub(crate) fn value_width(&self, value: &Expr) -> PgResult<i32> {
         /// The upper limit for a value's estimated width. It prevents overflow when widths are added up, since imported
         /// statistics may contain any number.
-        const MAX_WIDTH_BYTES: i32 = 1 << 16;
+        const MAX_VALUE_WIDTH_BYTES: i32 = 1 << 16;
         if let Expr::Var(var) = crate::planner::conditions::equivalence::strip_relabel(value)
             && var.attno > 0
             && builtin_type(var.type_oid).is_none_or(|info| info.len < 0)
@@ -246,7 +246,7 @@ impl Builder<'_> {
             && let Some(stats) =
                 self.ctx.catalog.column_stats(relid, var.attno)?.filter(|stats| stats.width > 0)
         {
-            return Ok(stats.width.min(MAX_WIDTH_BYTES));
+            return Ok(stats.width.min(MAX_VALUE_WIDTH_BYTES));
         }
         Ok(type_width(value.ty()))
     }

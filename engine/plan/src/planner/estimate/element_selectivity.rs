@@ -13,7 +13,7 @@ impl LevelPlanner<'_, '_> {
     /// Estimates an operator's selectivity from the most common elements. Returns `None` unless it compares a constant
     /// with a column that has such statistics.
     pub(crate) fn element_selectivity(&self, call: &Call) -> PgResult<Option<f64>> {
-        let (side, Some(ref value)) = self.column_side_and_value(call)? else { return Ok(None) };
+        let (side, Some(ref value)) = self.column_arg_index_and_other_value(call)? else { return Ok(None) };
         let (column, contains) = (strip_relabel(&call.args[side]), ["arraycontains", "arraycontained"][side]);
         let facts = self.column_stat_data(column)?.filter(|facts| facts.type_oid == column.ty().type_oid);
         let Some(stats) =
@@ -30,11 +30,15 @@ impl LevelPlanner<'_, '_> {
                 let fitting = listed.iter().filter(|(lexeme, _)| lexeme.as_str().is_ok_and(fits));
                 probability_of_any(fitting.map(|(_, share)| *share)).max(unlisted)
             }),
-            Datum::Array(array) if [contains, "arrayoverlap"].contains(&proc.native_name()) => {
+            Datum::Array(array) if [contains, "arrayoverlap"].contains(&proc.native_function_name()) => {
                 let shares = array.elems.iter().map(|wanted| {
                     common_element_frequency(listed, array.elem_type, wanted).unwrap_or(unlisted)
                 });
-                if proc.native_name() == contains { shares.product() } else { probability_of_any(shares) }
+                if proc.native_function_name() == contains {
+                    shares.product()
+                } else {
+                    probability_of_any(shares)
+                }
             }
             _ => return Ok(None),
         };
@@ -48,7 +52,7 @@ impl LevelPlanner<'_, '_> {
         if self.local_relids(column).is_empty() {
             return Ok(None);
         }
-        let (1, Some(ref value)) = self.column_side_and_value(call)? else { return Ok(None) };
+        let (1, Some(ref value)) = self.column_arg_index_and_other_value(call)? else { return Ok(None) };
         let Some(facts) = self.column_stat_data(column)? else { return Ok(None) };
         let Some(stats) = facts.stats.filter(|stats| !stats.most_common_elements.is_empty()) else {
             return Ok(None);

@@ -1,14 +1,14 @@
 //! Estimates for expressions and for correlated columns, from extended statistics objects.
 
 use super::selectivity::ColumnStatData;
-use super::values::hides_rows;
+use super::values::is_under_security_barrier;
 use crate::builder::Builder;
 use crate::equal::exprs_equal;
 use crate::extended_stats::ExtendedStats;
 use crate::planner::conditions::clause::Clause;
 use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::inspect;
-use crate::planner::level::{BaseKind, LevelPlanner};
+use crate::planner::level::{BaseRelKind, LevelPlanner};
 use crate::range::RangeKind;
 use redoubt_analyze::query::{CallForm, Expr, Var};
 use redoubt_analyze::visit;
@@ -33,7 +33,9 @@ impl LevelPlanner<'_, '_> {
         let Some(range) = first.relids.iter().next().filter(|_| is_one_table) else { return Ok(None) };
         let objects = self.extended_stats(range)?;
         let may_leak = |clause: &Rc<Clause>| !self.builder.is_leakproof(&clause.expr);
-        if objects.is_empty() || hides_rows(self.builder, range) && clauses.iter().any(may_leak) {
+        if objects.is_empty()
+            || is_under_security_barrier(self.builder, range) && clauses.iter().any(may_leak)
+        {
             return Ok(None);
         }
         self.combined_selectivity(&objects, clauses.iter().map(|clause| &clause.expr).collect(), true)
@@ -87,7 +89,7 @@ impl LevelPlanner<'_, '_> {
     /// Returns the numbers of distinct values of some grouping keys of one table. Keys that one statistics object
     /// covers together yield a single number. The largest covered key sets are used first. Among sets of equal size,
     /// those with more expressions come first.
-    pub(crate) fn distinct_counts(&self, range: usize, mut keys: Vec<&Expr>) -> PgResult<Vec<f64>> {
+    pub(crate) fn estimate_distinct_counts(&self, range: usize, mut keys: Vec<&Expr>) -> PgResult<Vec<f64>> {
         let mut counts = Vec::new();
         while keys.len() > 1 {
             let objects = self.extended_stats(range)?;
@@ -125,7 +127,7 @@ impl LevelPlanner<'_, '_> {
         let mut shares = Vec::new();
         while let Some(object) = best_mcv_object(objects, &open) {
             let covered: Vec<&Expr> =
-                open.extract_if(.., |expr| tested_keys(object, expr).is_some()).collect();
+                open.extract_if(.., |expr| stats_keys_in_condition(object, expr).is_some()).collect();
             shares.push(if all {
                 self.mcv_and_selectivity(object, &covered)?
             } else {
@@ -133,7 +135,7 @@ impl LevelPlanner<'_, '_> {
             });
         }
         if all {
-            shares.push(self.dependency_selectivity(objects, &mut open)?);
+            shares.push(self.functional_dependency_selectivity(objects, &mut open)?);
         }
         let rest = open.into_iter().map(|expr| match expr {
             Expr::And(parts) | Expr::Or(parts) => (
@@ -163,7 +165,8 @@ impl LevelPlanner<'_, '_> {
             let (alone, matches) =
                 (self.selectivity(condition)?, mcv_matches(self.builder, object, &[condition])?);
             // An estimate for a single key does not assume independence, so it needs no correction.
-            let is_of_one_key = tested_keys(object, condition).is_some_and(StatsKeyMask::is_power_of_two);
+            let is_of_one_key =
+                stats_keys_in_condition(object, condition).is_some_and(StatsKeyMask::is_power_of_two);
             let own = if is_of_one_key { alone } else { adjust_with_mcv(object, alone, &matches) };
             let twice = Vec::from_iter(matches.iter().zip(&counted).map(|(now, before)| *now && *before));
             share = (share + own - adjust_with_mcv(object, independent * alone, &twice)).clamp(0.0, 1.0);
@@ -175,7 +178,11 @@ impl LevelPlanner<'_, '_> {
 
     /// Estimates the selectivity of equality conditions from functional dependencies. `open` lists the conditions not
     /// yet estimated, and the equalities are removed from it.
-    fn dependency_selectivity(&self, objects: &[ExtendedStats], open: &mut Vec<&Expr>) -> PgResult<f64> {
+    fn functional_dependency_selectivity(
+        &self,
+        objects: &[ExtendedStats],
+        open: &mut Vec<&Expr>,
+    ) -> PgResult<f64> {
         let mut fixed: Vec<(&Expr, f64)> = Vec::new();
         for expr in std::mem::take(open) {
             let Some(key) = equated_expr(expr) else {
@@ -223,13 +230,13 @@ impl LevelPlanner<'_, '_> {
         let mut objects =
             match self.base_rels.get(&range).map(|base| (&base.kind, &self.builder.ranges[range].kind)) {
                 Some((
-                    kind @ (BaseKind::Table { .. } | BaseKind::InheritanceTree { .. }),
+                    kind @ (BaseRelKind::Table { .. } | BaseRelKind::InheritanceTree { .. }),
                     RangeKind::Relation { relid, .. },
                 )) if !redoubt_catalog::is_system_relation(*relid) => self
                     .builder
                     .ctx
                     .catalog
-                    .extended_stats(*relid, matches!(kind, BaseKind::InheritanceTree { .. }))?,
+                    .extended_stats(*relid, matches!(kind, BaseRelKind::InheritanceTree { .. }))?,
                 _ => return Ok(Rc::default()),
             };
         for key in objects.iter_mut().flat_map(|object| &mut object.keys) {
@@ -245,15 +252,15 @@ fn mcv_matches(builder: &Builder<'_>, object: &ExtendedStats, conditions: &[&Exp
     let mut matches = Vec::with_capacity(object.most_common_items.len());
     for item in &object.most_common_items {
         builder.ctx.env.check_interrupts()?;
-        let holds = |expr: &&Expr| holds_for_values(builder, object, &item.values, expr);
-        matches.push(redoubt_functions::interrupts::all(conditions, holds)?);
+        let holds = |expr: &&Expr| condition_holds_for_mcv_item(builder, object, &item.values, expr);
+        matches.push(redoubt_functions::interrupts::all_interruptibly(conditions, holds)?);
     }
     Ok(matches)
 }
 
 /// Whether a condition is true for one combination of values from an MCV list. Only built-in code runs, and its
 /// errors are suppressed, because the user may not be allowed to see the values.
-fn holds_for_values(
+fn condition_holds_for_mcv_item(
     builder: &Builder<'_>,
     object: &ExtendedStats,
     values: &[Datum],
@@ -265,7 +272,7 @@ fn holds_for_values(
         *node = Expr::Const { value: values[at].clone(), ty: node.ty() };
         false
     });
-    let folded = redoubt_error::propagate_transient(builder.fold(&mut condition))?;
+    let folded = redoubt_error::propagate_transient_error(builder.fold(&mut condition))?;
     Ok(folded.is_ok() && inspect::constant_bool(&condition) == Some(Some(true)))
 }
 
@@ -295,7 +302,7 @@ fn best_mcv_object<'o>(objects: &'o [ExtendedStats], conditions: &[&Expr]) -> Op
     let tested = |object: &ExtendedStats| {
         conditions
             .iter()
-            .filter_map(|expr| tested_keys(object, expr))
+            .filter_map(|expr| stats_keys_in_condition(object, expr))
             .fold(0, |all: StatsKeyMask, keys| all | keys)
             .count_ones()
     };
@@ -307,7 +314,7 @@ fn best_mcv_object<'o>(objects: &'o [ExtendedStats], conditions: &[&Expr]) -> Op
 
 /// Returns the keys of a statistics object that a condition tests. Returns `None` if the condition contains anything
 /// but those keys, constants and built-in comparisons.
-fn tested_keys(object: &ExtendedStats, expr: &Expr) -> Option<StatsKeyMask> {
+fn stats_keys_in_condition(object: &ExtendedStats, expr: &Expr) -> Option<StatsKeyMask> {
     if let Some(at) = key_index(object, expr) {
         return Some(1 << at);
     }
@@ -329,7 +336,7 @@ fn tested_keys(object: &ExtendedStats, expr: &Expr) -> Option<StatsKeyMask> {
         }
         _ => return None,
     };
-    parts.iter().try_fold(0, |keys, part| Some(keys | tested_keys(object, part)?))
+    parts.iter().try_fold(0, |keys, part| Some(keys | stats_keys_in_condition(object, part)?))
 }
 
 /// Returns the expression that a condition restricts to specific values.

@@ -18,8 +18,8 @@ const PAGE_CPU_MULTIPLIER: f64 = 50.0;
 
 /// The part of an index scan's cost that is spent in the index, with the index's selectivity and correlation.
 pub(crate) struct IndexCost {
-    pub startup: f64,
-    pub total: f64,
+    pub startup_cost: f64,
+    pub total_cost: f64,
     /// The fraction of the table's rows that satisfy the index conditions.
     pub selectivity: f64,
     pub correlation: f64,
@@ -108,7 +108,14 @@ impl LevelPlanner<'_, '_> {
         total += startup + tuples * scans * (settings.cpu_index_tuple_cost + operators);
         let correlation = match index.form {
             // As in PostgreSQL, a hash code leads directly to its page, without a descent cost.
-            IndexForm::Hash(_) => return Ok(IndexCost { startup, total, selectivity, correlation: 0.0 }),
+            IndexForm::Hash(_) => {
+                return Ok(IndexCost {
+                    startup_cost: startup,
+                    total_cost: total,
+                    selectivity,
+                    correlation: 0.0,
+                });
+            }
             IndexForm::Btree => index_correlation(self.builder, base, index)?,
             IndexForm::Gist(_) | IndexForm::Brin(_) | IndexForm::Vector { .. } | IndexForm::Bloom(_) => 0.0,
             IndexForm::Gin(ref classes) => {
@@ -116,7 +123,12 @@ impl LevelPlanner<'_, '_> {
                 let lookups = gin_lookup_count(self.builder, classes, conditions)?;
                 let total = startup + (total - startup) * lookups.unwrap_or(0).max(1) as f64;
                 let selectivity = if lookups.is_some() { selectivity } else { 1.0 };
-                return Ok(IndexCost { startup, total, selectivity, correlation: 0.0 });
+                return Ok(IndexCost {
+                    startup_cost: startup,
+                    total_cost: total,
+                    selectivity,
+                    correlation: 0.0,
+                });
             }
         };
         if index_tuples > 1.0 {
@@ -127,7 +139,7 @@ impl LevelPlanner<'_, '_> {
         let descent = f64::from(index.height + 1) * PAGE_CPU_MULTIPLIER * settings.cpu_operator_cost;
         startup += descent;
         total += scans * descent;
-        Ok(IndexCost { startup, total, selectivity, correlation })
+        Ok(IndexCost { startup_cost: startup, total_cost: total, selectivity, correlation })
     }
 
     /// The I/O cost of an index scan that makes `scans` searches, each of which reads `pages` index pages. If the scan
@@ -185,8 +197,8 @@ impl LevelPlanner<'_, '_> {
         };
         let blend = cost.correlation * cost.correlation;
         let quals = exprs_cost(self.builder, filter.iter().map(|clause| &clause.expr))?;
-        let startup = cost.startup + quals.startup;
-        let run = (cost.total - cost.startup)
+        let startup = cost.startup_cost + quals.startup;
+        let run = (cost.total_cost - cost.startup_cost)
             + worst
             + blend * (best - worst)
             + (settings.cpu_tuple_cost + quals.total) * tuples;
@@ -230,7 +242,7 @@ fn brin_cost(
     let ranges = (base.pages / f64::from(pages_per_range)).ceil().max(1.0);
     let matching = ((ranges * selectivity).ceil() / correlation).min(ranges);
     let total = f64::from(index.pages) * settings.random_page_cost + ranges * settings.cpu_index_tuple_cost;
-    Ok(IndexCost { startup: total, total, selectivity: matching / ranges, correlation })
+    Ok(IndexCost { startup_cost: total, total_cost: total, selectivity: matching / ranges, correlation })
 }
 
 /// Returns the number of keys looked up in a GIN index, or `None` if the keys of the conditions do not narrow the

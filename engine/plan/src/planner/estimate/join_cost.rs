@@ -1,7 +1,7 @@
 //! The costs of joins (`cost_nestloop`, `cost_hashjoin` and `cost_mergejoin` in PostgreSQL's costsize.c).
 
 use super::cost::{Cost, clamp_rows, rescan_cost, sort_cost, spill_pages};
-use super::join_size::MatchFactors;
+use super::join_size::SemiJoinMatchFactors;
 use crate::metadata::PlannerSettings;
 use crate::planner::path::Path;
 
@@ -14,7 +14,7 @@ pub(crate) struct JoinCostInputs<'c> {
     /// The cost of the conditions that are not join keys.
     pub qual_cost: Cost,
     /// The estimates of how outer rows match the inner side. Set only if the inner scan stops at the first match.
-    pub match_factors: Option<MatchFactors>,
+    pub match_factors: Option<SemiJoinMatchFactors>,
     /// Whether the inner path finds its rows through an index on the join's columns.
     pub inner_uses_index: bool,
 }
@@ -40,7 +40,7 @@ pub(crate) fn nested_loop_cost(costing: &JoinCostInputs<'_>, outer: &Path, inner
             outer_rows * inner_rows
         }
         Some(factors) => {
-            let mut matched = (outer_rows * factors.matched_fraction).round_ties_even();
+            let mut matched = (outer_rows * factors.matched_outer_fraction).round_ties_even();
             let mut unmatched = outer_rows - matched;
             let fraction = 2.0 / (factors.average_matches + 1.0);
             let mut tuples = matched * inner_rows * fraction;
@@ -74,7 +74,7 @@ pub(crate) fn nested_loop_cost(costing: &JoinCostInputs<'_>, outer: &Path, inner
 }
 
 /// The numbers of buckets and batches of a hash table (`ExecChooseHashTableSize`).
-fn hash_table_size(settings: &PlannerSettings, rows: f64, width: i32) -> (f64, f64) {
+fn hash_bucket_and_batch_counts(settings: &PlannerSettings, rows: f64, width: i32) -> (f64, f64) {
     let row_bytes = HASH_OVERHEAD_BYTES + f64::from((width + 7) & !7);
     let memory = settings.work_mem_kb as f64 * 1024.0 * settings.hash_mem_multiplier;
     let inner_bytes = rows * row_bytes;
@@ -114,7 +114,7 @@ pub(crate) fn hash_join_cost(
     let mut run = outer.total_cost - outer.startup_cost;
     startup += (settings.cpu_operator_cost * hash.key_count + settings.cpu_tuple_cost) * inner_rows;
     run += settings.cpu_operator_cost * hash.key_count * outer_rows;
-    let (buckets, batches) = hash_table_size(settings, inner_rows, inner.width);
+    let (buckets, batches) = hash_bucket_and_batch_counts(settings, inner_rows, inner.width);
     if batches > 1.0 {
         let (outer_pages, inner_pages) =
             (spill_pages(outer_rows, outer.width), spill_pages(inner_rows, inner.width));
@@ -132,7 +132,7 @@ pub(crate) fn hash_join_cost(
             hash.matching_pairs
         }
         Some(factors) => {
-            let matched = (outer_rows * factors.matched_fraction).round_ties_even();
+            let matched = (outer_rows * factors.matched_outer_fraction).round_ties_even();
             let fraction = 2.0 / (factors.average_matches + 1.0);
             run += hash.key_cost * matched * clamp_rows(inner_rows * bucket_share * fraction) * 0.5;
             run += hash.key_cost * (outer_rows - matched) * clamp_rows(inner_rows / virtual_buckets) * 0.05;

@@ -14,9 +14,9 @@ use std::rc::Rc;
 /// Estimates of how many outer rows have a match, and how many matches each has. Used for joins that stop at the first
 /// match, such as semi and anti joins.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct MatchFactors {
+pub(crate) struct SemiJoinMatchFactors {
     /// The fraction of outer rows that have a match.
-    pub matched_fraction: f64,
+    pub matched_outer_fraction: f64,
     /// The average number of matches of an outer row that has at least one.
     pub average_matches: f64,
 }
@@ -80,8 +80,9 @@ impl LevelPlanner<'_, '_> {
                 let joins_to = |partner: usize| {
                     let clause_of = |attno: i16| {
                         clauses.iter().position(|clause| {
-                            self.equates_column(clause, |var| var.rt == base.rt_index && var.attno == attno)
-                                && self.equates_column(clause, |var| var.rt == partner)
+                            self.is_equality_on_column(clause, |var| {
+                                var.rt == base.rt_index && var.attno == attno
+                            }) && self.is_equality_on_column(clause, |var| var.rt == partner)
                         })
                     };
                     key.iter().map(|column| clause_of(column.attno)).collect::<Option<BTreeSet<_>>>()
@@ -95,7 +96,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Whether a clause is an equality in which one side is a column for which `is_such` returns true.
-    fn equates_column(&self, clause: &Clause, is_such: impl Fn(&Var) -> bool) -> bool {
+    fn is_equality_on_column(&self, clause: &Clause, is_such: impl Fn(&Var) -> bool) -> bool {
         let is_column = |expr: &Expr| matches!(strip_relabel(expr), Expr::Var(var) if is_such(var));
         match (clause.equivalence_class, clause.equality.as_ref().and(clause.operands())) {
             (Some(class), _) => self.equivalence_classes[self.canonical_class(class)]
@@ -159,7 +160,7 @@ impl LevelPlanner<'_, '_> {
         (outer, inner): (&RelSet, &RelSet),
         inner_rows: f64,
         clauses: &[Rc<Clause>],
-    ) -> PgResult<MatchFactors> {
+    ) -> PgResult<SemiJoinMatchFactors> {
         let outer_join = !matches!(join, JoinType::Inner | JoinType::Semi);
         let own: Vec<Rc<Clause>> =
             clauses.iter().filter(|clause| !outer_join || !clause.is_pushed_down).cloned().collect();
@@ -167,6 +168,6 @@ impl LevelPlanner<'_, '_> {
         let all = self.clauses_selectivity(&own)?;
         let average_matches =
             if matched_fraction > 0.0 { (all * inner_rows / matched_fraction).max(1.0) } else { 1.0 };
-        Ok(MatchFactors { matched_fraction, average_matches })
+        Ok(SemiJoinMatchFactors { matched_outer_fraction: matched_fraction, average_matches })
     }
 }

@@ -4,7 +4,7 @@
 use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::level::LevelPlanner;
 use redoubt_analyze::query::Call;
-use redoubt_error::{PgResult, propagate_transient};
+use redoubt_error::{PgResult, propagate_transient_error};
 use redoubt_functions::{CallContext, Datum};
 
 /// The minimum number of bounds for a histogram to be trusted as a sample on its own, without mixing in the default
@@ -17,7 +17,7 @@ impl LevelPlanner<'_, '_> {
     /// Estimates the selectivity of a pattern operator. `default` is the selectivity to assume where statistics are
     /// missing.
     pub(crate) fn pattern_selectivity(&self, call: &Call, negated: bool, default: f64) -> PgResult<f64> {
-        let (side, pattern) = self.column_side_and_value(call)?;
+        let (side, pattern) = self.column_arg_index_and_other_value(call)?;
         let column = strip_relabel(&call.args[side]);
         let facts = self.column_stat_data(column)?.filter(|facts| facts.type_oid == column.ty().type_oid);
         let (Some(stats), Some(function), Some(pattern)) = (
@@ -33,7 +33,7 @@ impl LevelPlanner<'_, '_> {
         let mut args = [pattern.clone(), pattern];
         let mut matches = |value: &Datum| {
             args[side] = value.clone();
-            let answer = propagate_transient(function(&context, &args))?.ok();
+            let answer = propagate_transient_error(function(&context, &args))?.ok();
             PgResult::Ok(f64::from(matches!(answer, Some(Datum::Bool(answer)) if answer != negated)))
         };
         let (mut matching, mut rest) = (0.0, 1.0 - stats.null_fraction);

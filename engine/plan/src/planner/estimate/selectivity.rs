@@ -7,7 +7,7 @@ use crate::builder::Builder;
 use crate::metadata::ColumnStats;
 use crate::planner::conditions::clause::{Clause, as_binary_operator};
 use crate::planner::conditions::equivalence::strip_relabel;
-use crate::planner::level::{BaseKind, LevelPlanner};
+use crate::planner::level::{BaseRelKind, LevelPlanner};
 use crate::planner::path::{self, Path, PathKind};
 use crate::range::RangeKind;
 use redoubt_analyze::query::*;
@@ -243,12 +243,11 @@ impl LevelPlanner<'_, '_> {
             "arraycontsel" => self.element_selectivity(call)?.unwrap_or(0.001),
             "tsmatchjoinsel" | "likejoinsel" | "regexeqjoinsel" => DEFAULT_MATCH_SEL,
             "contsel" | "contjoinsel" | "arraycontjoinsel" => 0.001,
-            "rangesel" | "multirangesel" => self
-                .builder
-                .ctx
-                .catalog
-                .proc(call.proc_oid)?
-                .map_or(DEFAULT_INEQ_SEL, |proc| default_range_op_selectivity(proc.native_name())),
+            "rangesel" | "multirangesel" => {
+                self.builder.ctx.catalog.proc(call.proc_oid)?.map_or(DEFAULT_INEQ_SEL, |proc| {
+                    default_range_op_selectivity(proc.native_function_name())
+                })
+            }
             "areasel" | "areajoinsel" => 0.005,
             "positionsel" | "positionjoinsel" => 0.1,
             "networksel" | "matchingjoinsel" => 0.010,
@@ -265,13 +264,15 @@ impl LevelPlanner<'_, '_> {
     }
 
     fn equality_selectivity(&self, call: &Call) -> PgResult<f64> {
-        let (side, value) = self.column_side_and_value(call)?;
+        let (side, value) = self.column_arg_index_and_other_value(call)?;
         let facts = self.column_stat_data(&call.args[side])?;
         Ok(facts.map_or(DEFAULT_EQ_SEL, |facts| equal_selectivity(&facts, value.as_ref())))
     }
 
     fn inequality_selectivity(&self, call: &Call, greater: bool, or_equal: bool) -> PgResult<f64> {
-        let (side, Some(ref value)) = self.column_side_and_value(call)? else { return Ok(DEFAULT_INEQ_SEL) };
+        let (side, Some(ref value)) = self.column_arg_index_and_other_value(call)? else {
+            return Ok(DEFAULT_INEQ_SEL);
+        };
         let (column, greater) = (&call.args[side], greater == (side == 0));
         let Some(facts) = self.column_stat_data(column)? else { return Ok(DEFAULT_INEQ_SEL) };
         if let (Expr::Var(var @ Var { attno: -1, .. }), Datum::Tid(place)) = (column, value) {
@@ -295,7 +296,7 @@ impl LevelPlanner<'_, '_> {
             return Ok(share);
         }
         let mut call = call.clone();
-        if let Some(value) = self.builder.estimate_value(&call.args[1])? {
+        if let Some(value) = self.builder.evaluate_for_estimate(&call.args[1])? {
             call.args[1] = Expr::Const { value, ty: call.args[1].ty() };
         }
         let (call, elements) = (&call, super::cost::estimate_array_length(&call.args[1]));
@@ -349,10 +350,10 @@ impl LevelPlanner<'_, '_> {
             is_bool,
         };
         match &base.kind {
-            BaseKind::InheritanceTree { .. } => {
+            BaseRelKind::InheritanceTree { .. } => {
                 facts.stats = column_statistics(self.builder, var.rt, var.attno, true)?
             }
-            BaseKind::Subquery(planned) => {
+            BaseRelKind::Subquery(planned) => {
                 facts.is_unique = base.unique_column == Some(var.attno);
                 let target = usize::try_from(var.attno - 1).ok().and_then(|at| planned.level.targets.get(at));
                 if let Some(Expr::Var(inner)) = target.map(|target| strip_relabel(&target.expr)) {
@@ -364,7 +365,7 @@ impl LevelPlanner<'_, '_> {
             }
             _ => {}
         }
-        if let BaseKind::Table { .. } = base.kind {
+        if let BaseRelKind::Table { .. } = base.kind {
             if var.attno > 0 {
                 facts.stats = column_statistics(self.builder, var.rt, var.attno, false)?;
                 facts.is_unique = base.indexes.iter().any(|index| {

@@ -2,16 +2,16 @@
 
 use crate::builder::Builder;
 use crate::planner::conditions::equivalence::strip_relabel;
-use crate::planner::level::{BaseKind, LevelPlanner};
+use crate::planner::level::{BaseRelKind, LevelPlanner};
 use redoubt_analyze::query::{Call, Expr, SqlValueFunction, Var};
 use redoubt_analyze::visit;
-use redoubt_error::{PgResult, propagate_transient};
+use redoubt_error::{PgResult, propagate_transient_error};
 use redoubt_functions::{CallContext, Datum, ScalarFn};
 
 impl Builder<'_> {
     /// Returns the current value of an expression of constants and built-in stable functions. It may be used only for
     /// estimates.
-    pub(crate) fn estimate_value(&self, expr: &Expr) -> PgResult<Option<Datum>> {
+    pub(crate) fn evaluate_for_estimate(&self, expr: &Expr) -> PgResult<Option<Datum>> {
         if let Expr::Const { value, .. } = strip_relabel(expr) {
             return Ok(Some(value.clone()));
         }
@@ -24,7 +24,7 @@ impl Builder<'_> {
         self.folds_stable_functions.set(true);
         let folded = self.fold(&mut expr);
         self.folds_stable_functions.set(false);
-        Ok(match (propagate_transient(folded)?.ok(), strip_relabel(&expr)) {
+        Ok(match (propagate_transient_error(folded)?.ok(), strip_relabel(&expr)) {
             (Some(()), Expr::Const { value, .. }) => Some(value.clone()),
             _ => None,
         })
@@ -62,7 +62,7 @@ impl LevelPlanner<'_, '_> {
     /// Returns the index of an operator's column operand, and the value of the other operand if it is known. If a row
     /// security policy hides rows, the value is returned only for a leakproof operator. Otherwise the estimate could
     /// reveal the hidden rows.
-    pub(crate) fn column_side_and_value(&self, call: &Call) -> PgResult<(usize, Option<Datum>)> {
+    pub(crate) fn column_arg_index_and_other_value(&self, call: &Call) -> PgResult<(usize, Option<Datum>)> {
         let side = usize::from(self.local_relids(&call.args[0]).is_empty());
         let is_hidden = visit::any_node(
             &call.args[side],
@@ -71,20 +71,20 @@ impl LevelPlanner<'_, '_> {
         if is_hidden && !call.properties.is_leakproof {
             return Ok((side, None));
         }
-        Ok((side, self.builder.estimate_value(&call.args[1 - side])?))
+        Ok((side, self.builder.evaluate_for_estimate(&call.args[1 - side])?))
     }
 
     /// Whether a column's statistics cover rows that a policy or a view with `security_barrier` hides.
     pub(crate) fn stats_cover_hidden_rows(&self, var: &Var) -> bool {
         let inner = self.base_rels.get(&var.rt).and_then(|base| match &base.kind {
-            BaseKind::Subquery(planned) => Some(&planned.level.from_rels),
+            BaseRelKind::Subquery(planned) => Some(&planned.level.from_rels),
             _ => None,
         });
-        hides_rows(self.builder, var.rt)
-            || inner.is_some_and(|from| from.overlaps(&self.builder.security_barriers))
+        is_under_security_barrier(self.builder, var.rt)
+            || inner.is_some_and(|from| from.overlaps(&self.builder.security_barrier_rels))
     }
 }
 
-pub(crate) fn hides_rows(builder: &Builder<'_>, range: usize) -> bool {
-    builder.security_barriers.contains(builder.ranges[range].parent.unwrap_or(range))
+pub(crate) fn is_under_security_barrier(builder: &Builder<'_>, range: usize) -> bool {
+    builder.security_barrier_rels.contains(builder.ranges[range].parent.unwrap_or(range))
 }

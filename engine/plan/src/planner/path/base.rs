@@ -3,11 +3,11 @@
 use super::order::DISABLE_COST;
 use super::parameterized_subquery::{condition_source, save_for_parameterization, save_subquery};
 use crate::builder::Builder;
-use crate::hints::MethodSet;
+use crate::hints::HintMethodSet;
 use crate::planner::conditions::clause::Clause;
 use crate::planner::estimate::cost::{self, Cost, clamp_rows, exprs_cost};
 use crate::planner::inspect::may_have_side_effects;
-use crate::planner::level::{BaseKind, BaseRel, LevelPlanner, PlannedLevel};
+use crate::planner::level::{BaseRel, BaseRelKind, LevelPlanner, PlannedLevel};
 use crate::planner::path::{self, Path, PathKey, PathKind};
 use crate::planner::prep::pushdown::{PushdownResult, is_plain_union_all, push_down};
 use crate::planner::relset::RelSet;
@@ -27,7 +27,7 @@ impl LevelPlanner<'_, '_> {
             sample.args.iter_mut().try_for_each(|arg| self.builder.fold(arg))?;
             self.builder.ranges[range].sample = Some(sample);
         }
-        let mut base = BaseRel::new(range, BaseKind::Undetermined);
+        let mut base = BaseRel::new(range, BaseRelKind::Undetermined);
         base.width = range_width(self.builder, range)?;
         base.lateral_relids = lateral;
         self.base_rels.insert(range, base);
@@ -36,17 +36,17 @@ impl LevelPlanner<'_, '_> {
 
     /// Determines the kind and size of a base relation. If it is a subquery, its conditions are pushed into it. If it
     /// is partitioned, they are used to prune partitions.
-    pub(crate) fn examine_base_rel(&mut self, range: usize) -> PgResult<()> {
+    pub(crate) fn classify_and_size_base_rel(&mut self, range: usize) -> PgResult<()> {
         redoubt_functions::interrupts::check_periodically()?;
         let local = self.builder.local_range_indexes[range];
         let mut base = self.base_rels.remove(&range).expect("registered");
-        base.kind = self.determine_base_kind(&mut base, local)?;
+        base.kind = self.determine_base_rel_kind(&mut base, local)?;
         self.estimate_base_rel_size(&mut base, local)?;
         self.base_rels.insert(range, base);
         Ok(())
     }
 
-    fn determine_base_kind(&mut self, base: &mut BaseRel, local: usize) -> PgResult<BaseKind> {
+    fn determine_base_rel_kind(&mut self, base: &mut BaseRel, local: usize) -> PgResult<BaseRelKind> {
         let range = base.rt_index;
         let entry = &mut self.query.rtable[local];
         Ok(match &mut entry.kind {
@@ -65,17 +65,17 @@ impl LevelPlanner<'_, '_> {
             RteKind::Subquery(query) => {
                 let (query, is_barrier) =
                     (std::mem::replace(&mut **query, empty_query()), entry.security_barrier);
-                BaseKind::Subquery(Rc::new(self.push_down_and_plan_subquery(base, query, is_barrier)?))
+                BaseRelKind::Subquery(Rc::new(self.push_down_and_plan_subquery(base, query, is_barrier)?))
             }
-            RteKind::Function { .. } => BaseKind::Function,
-            RteKind::Values(rows) => BaseKind::Values { row_count: rows.len() },
-            RteKind::Cte { index, self_reference, outer, .. } => {
+            RteKind::Function { .. } => BaseRelKind::Function,
+            RteKind::Values(rows) => BaseRelKind::Values { row_count: rows.len() },
+            RteKind::Cte { index, self_reference, outer_references: outer, .. } => {
                 let (mut cte_index, is_work_table) = (*index, *self_reference);
                 if !is_work_table {
                     cte_index = self.builder.cte_plan_for_inputs(cte_index, outer.clone())?;
                     self.builder.ranges[range].kind = crate::range::RangeKind::Cte(cte_index);
                 }
-                BaseKind::Cte { cte_index, is_work_table }
+                BaseRelKind::Cte { cte_index, is_work_table }
             }
             RteKind::Join | RteKind::Excluded | RteKind::Returned(_) => {
                 return Err(PgError::internal("a join or EXCLUDED is no base relation"));
@@ -110,9 +110,9 @@ impl LevelPlanner<'_, '_> {
             }
         }
         base.unique_column = unique_column(&query);
-        if self.is_repeatable(base, &mut query) {
+        if self.is_subquery_safe_to_rerun(base, &mut query) {
             if is_plain_union_all(&query) && query.sort.is_empty() {
-                self.builder.repeatable_unions.insert(range);
+                self.builder.repeatable_union_all_rels.insert(range);
             }
             if base.lateral_relids.is_empty() || is_plain_union_all(&query) {
                 base.saved_subquery = save_for_parameterization(self.builder, &query).filter(|_| !is_barrier);
@@ -128,7 +128,7 @@ impl LevelPlanner<'_, '_> {
             base.saved_subquery = save_subquery(self.builder, &query);
         }
         let demand = if base.lateral_relids.is_empty() {
-            self.request_for_subquery(base, &query)?
+            self.output_requested_from_subquery(base, &query)?
         } else {
             Default::default()
         };
@@ -140,7 +140,7 @@ impl LevelPlanner<'_, '_> {
         let mut set = RelSet::new();
         let mut note = |expr: &Expr, _: usize| {
             if let Expr::Var(var) = expr
-                && self.local_ranges.contains(var.rt)
+                && self.local_rt_indexes.contains(var.rt)
             {
                 set.insert(var.rt);
             }
@@ -165,7 +165,7 @@ impl LevelPlanner<'_, '_> {
 
     pub(crate) fn estimate_base_rel_size(&self, base: &mut BaseRel, local: usize) -> PgResult<()> {
         match &base.kind {
-            BaseKind::Table { relid, size } => {
+            BaseRelKind::Table { relid, size } => {
                 let columns = &self.builder.ranges[base.rt_index].column_types;
                 let row_width =
                     columns.iter().filter(|ty| ty.type_oid != 0).map(|ty| cost::type_width(*ty)).sum();
@@ -183,20 +183,20 @@ impl LevelPlanner<'_, '_> {
                     }
                     return Ok(());
                 }
-                base.indexes = self.builder.folded_indexes(*relid)?;
+                base.indexes = self.builder.indexes_with_folded_exprs(*relid)?;
                 // Among indexes of equal cost, prefer the newest.
                 base.indexes.reverse();
             }
-            BaseKind::InheritanceTree { members } => {
+            BaseRelKind::InheritanceTree { members } => {
                 base.tuples = members.iter().map(|member| self.base_rels[member].tuples).sum();
             }
-            BaseKind::Subquery(planned) => {
+            BaseRelKind::Subquery(planned) => {
                 let best = path::cheapest_total(&planned.paths)
                     .ok_or_else(|| PgError::internal("failed to find a path for a subquery"))?;
                 base.tuples = best.rows;
                 base.width = best.width;
             }
-            BaseKind::Function => {
+            BaseRelKind::Function => {
                 let RteKind::Function { functions, .. } = &self.query.rtable[local].kind else {
                     unreachable!()
                 };
@@ -204,9 +204,9 @@ impl LevelPlanner<'_, '_> {
                     base.tuples = base.tuples.max(function_rows(self.builder, &function.call)?);
                 }
             }
-            BaseKind::Undetermined => {}
-            BaseKind::Values { row_count } => base.tuples = *row_count as f64,
-            BaseKind::Cte { cte_index, is_work_table } => {
+            BaseRelKind::Undetermined => {}
+            BaseRelKind::Values { row_count } => base.tuples = *row_count as f64,
+            BaseRelKind::Cte { cte_index, is_work_table } => {
                 let state = &self.builder.ctes[*cte_index];
                 base.tuples = clamp_rows(if *is_work_table { state.rows * 10.0 } else { state.rows });
             }
@@ -218,13 +218,13 @@ impl LevelPlanner<'_, '_> {
     /// Estimates a base relation's rows under its restrictions and makes its scan paths.
     pub(crate) fn plan_base_rel(&mut self, range: usize) -> PgResult<()> {
         self.add_or_restrictions(range)?;
-        if let BaseKind::InheritanceTree { members } = &self.base_rels[&range].kind {
+        if let BaseRelKind::InheritanceTree { members } = &self.base_rels[&range].kind {
             let members = members.clone();
             return self.plan_inheritance_tree(range, &members);
         }
         let clauses = self.base_rels[&range].restrictions.clone();
         let by_itself = self.builder.ranges[range].parent.is_none();
-        if by_itself && self.excludes_standalone_tables() && self.is_excluded(range, &clauses)? {
+        if by_itself && self.applies_exclusion_to_standalone_tables() && self.is_excluded(range, &clauses)? {
             let nothing = self.empty_path(range);
             self.base_rels.get_mut(&range).expect("registered").paths = vec![nothing];
             return Ok(());
@@ -236,7 +236,7 @@ impl LevelPlanner<'_, '_> {
             Some(_) => self.hinted_scan_paths(range, &clauses)?,
             None => self.scan_paths(range, &clauses)?,
         };
-        self.record_generic_safe_scans(range, &paths)?;
+        self.record_scans_safe_for_generic_plan(range, &paths)?;
         self.base_rels.get_mut(&range).expect("registered").paths = paths;
         Ok(())
     }
@@ -248,7 +248,7 @@ impl LevelPlanner<'_, '_> {
         let mut paths = Vec::new();
         let base = &self.base_rels[&rt_index];
         match &base.kind {
-            BaseKind::Table { .. } => {
+            BaseRelKind::Table { .. } => {
                 self.add_path(&mut paths, self.seq_scan_path(rt_index, clauses)?);
                 // TABLESAMPLE samples the table's blocks, so it cannot use an index.
                 if self.builder.ranges[rt_index].sample.is_some() {
@@ -258,13 +258,13 @@ impl LevelPlanner<'_, '_> {
                 self.add_bitmap_paths(rt_index, clauses, &mut paths)?;
                 self.add_tid_paths(rt_index, clauses, &mut paths)?;
             }
-            BaseKind::Undetermined => {
+            BaseRelKind::Undetermined => {
                 return Err(PgError::internal("a relation is opened before it is scanned"));
             }
-            BaseKind::InheritanceTree { .. } => {
+            BaseRelKind::InheritanceTree { .. } => {
                 return Err(PgError::internal("a tree is scanned table by table"));
             }
-            BaseKind::Subquery(planned) => {
+            BaseRelKind::Subquery(planned) => {
                 let planned = planned.clone();
                 for sub in &planned.paths {
                     let order = self.convert_subquery_order(rt_index, &planned.level, &sub.order)?;
@@ -273,7 +273,7 @@ impl LevelPlanner<'_, '_> {
                 }
                 self.add_parameterized_subquery(rt_index, clauses, &mut paths)?;
             }
-            BaseKind::Function => {
+            BaseRelKind::Function => {
                 let kind = PathKind::Function { rt_index, clauses: clauses.to_vec() };
                 let local = self.builder.local_range_indexes[rt_index];
                 let RteKind::Function { functions, .. } = &self.query.rtable[local].kind else {
@@ -284,12 +284,12 @@ impl LevelPlanner<'_, '_> {
                 let startup = call_cost.startup + call_cost.total;
                 paths.push(self.simple_scan_path(rt_index, kind, clauses, startup, 0.0)?);
             }
-            BaseKind::Values { .. } => {
+            BaseRelKind::Values { .. } => {
                 let kind = PathKind::Values { rt_index, clauses: clauses.to_vec() };
                 let operator = self.builder.ctx.settings.cpu_operator_cost;
                 paths.push(self.simple_scan_path(rt_index, kind, clauses, 0.0, operator)?);
             }
-            BaseKind::Cte { .. } => {
+            BaseRelKind::Cte { .. } => {
                 let kind = PathKind::Cte { rt_index, clauses: clauses.to_vec() };
                 let tuple = self.builder.ctx.settings.cpu_tuple_cost;
                 paths.push(self.simple_scan_path(rt_index, kind, clauses, 0.0, tuple)?);
@@ -309,7 +309,7 @@ impl LevelPlanner<'_, '_> {
         let base = &self.base_rels[&rt_index];
         let quals = exprs_cost(self.builder, clauses.iter().map(|clause| &clause.expr))?;
         let mut startup_cost = quals.startup;
-        if !base.allows_method(MethodSet::SEQ_SCAN, settings.enable_seqscan) {
+        if !base.allows_method(HintMethodSet::SEQ_SCAN, settings.enable_seqscan) {
             startup_cost += DISABLE_COST;
         }
         let run = base.pages * settings.seq_page_cost + (settings.cpu_tuple_cost + quals.total) * base.tuples;
@@ -395,8 +395,8 @@ impl LevelPlanner<'_, '_> {
         let used = self.builder.used_columns(range);
         let mut result = Vec::new();
         for key in order {
-            if let Some(wanted) = self.matching_query_key(range, level, key) {
-                self.push_key(&mut result, wanted);
+            if let Some(wanted) = self.matching_outer_path_key(range, level, key) {
+                self.push_key_unless_redundant(&mut result, wanted);
                 continue;
             }
             let class = &level.equivalence_classes[key.equivalence_class];
@@ -415,9 +415,10 @@ impl LevelPlanner<'_, '_> {
             };
             let ty = self.builder.ranges[range].column_types[column];
             let var = crate::builder::column_var(range, column as i16 + 1, ty);
-            let class = self.class_for_sort(&var, (key.family, member.type_oid), class.collation)?;
+            let class =
+                self.equivalence_class_for_sort(&var, (key.family, member.type_oid), class.collation)?;
             let equivalence_class = self.canonical_class(class);
-            self.push_key(&mut result, PathKey { equivalence_class, ..*key });
+            self.push_key_unless_redundant(&mut result, PathKey { equivalence_class, ..*key });
         }
         Ok(result)
     }
@@ -446,7 +447,7 @@ pub(crate) fn function_rows(builder: &Builder<'_>, call: &Expr) -> PgResult<f64>
         return Ok(1.0);
     }
     let Some(facts) = builder.ctx.catalog.proc(call.proc_oid)? else { return Ok(1000.0) };
-    if facts.native_name().starts_with("generate_series")
+    if facts.native_function_name().starts_with("generate_series")
         && let Some(rows) = generate_series_rows(&call.args)
     {
         return Ok(clamp_rows(rows));
@@ -457,7 +458,7 @@ pub(crate) fn function_rows(builder: &Builder<'_>, call: &Expr) -> PgResult<f64>
     {
         return Ok(clamp_rows(*rows as f64));
     }
-    if facts.native_name().ends_with("_unnest") && call.args.len() == 1 {
+    if facts.native_function_name().ends_with("_unnest") && call.args.len() == 1 {
         return Ok(clamp_rows(cost::estimate_array_length(&call.args[0])));
     }
     Ok(clamp_rows(facts.rows))
@@ -513,9 +514,9 @@ pub(crate) fn empty_query() -> Query {
         set_operation: None,
         constraint_deps: Vec::new(),
         overriding_system: None,
-        rewritten: None,
+        rule_queries: None,
         hints: None,
-        view_checks: Vec::new(),
+        view_check_options: Vec::new(),
         policy_checks: Vec::new(),
     }
 }

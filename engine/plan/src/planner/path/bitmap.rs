@@ -7,7 +7,7 @@ use super::parameterized_subquery::enclosing_loop_count;
 use super::partial_index::unimplied_predicate_parts;
 use crate::builder::Builder;
 use crate::equal::exprs_equal;
-use crate::hints::MethodSet;
+use crate::hints::HintMethodSet;
 use crate::metadata::{IndexForm, IndexInfo};
 use crate::planner::conditions::clause::{Clause, split_conjuncts};
 use crate::planner::conditions::implication::implies;
@@ -42,7 +42,7 @@ impl LevelPlanner<'_, '_> {
         if self.builder.ranges[range].parent.is_some() || !self.has_bitmap_only_join_clause(range)? {
             return Ok(());
         }
-        for outer in self.joined_rel_sets(range) {
+        for outer in self.joinable_rel_sets(range) {
             let joins = self.parameterized_clauses(range, &outer)?;
             if let Some(path) = self.parameterized_bitmap_path(range, &joins, &outer)? {
                 self.add_path(paths, path);
@@ -106,7 +106,7 @@ impl LevelPlanner<'_, '_> {
         let mut candidates = self.index_bitmaps(range, clauses, all, loops)?;
         for clause in clauses {
             if let Expr::Or(arms) = &clause.expr {
-                candidates.extend(self.or_bitmap(range, arms, all, loops)?);
+                candidates.extend(self.bitmap_or_path(range, arms, all, loops)?);
             }
         }
         self.best_intersection(range, candidates, clauses, loops)
@@ -167,7 +167,7 @@ impl LevelPlanner<'_, '_> {
             exprs.extend(unimplied_predicate_parts(self.builder, range, index, &conditions)?);
         }
         Ok(BitmapPath {
-            total_cost: cost.total,
+            total_cost: cost.total_cost,
             selectivity: cost.selectivity,
             rows: clamp_rows(cost.selectivity * base.tuples),
             exprs,
@@ -176,7 +176,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Returns the union of one bitmap per arm of an OR, or `None` if an arm cannot use an index.
-    fn or_bitmap(
+    fn bitmap_or_path(
         &mut self,
         range: usize,
         arms: &[Expr],
@@ -281,7 +281,7 @@ impl LevelPlanner<'_, '_> {
             if pages >= 2.0 { random - (random - sequential) * (pages / table).sqrt() } else { random };
         let quals = exprs_cost(self.builder, clauses.iter().map(|clause| &clause.expr))?;
         let mut startup = bitmap_cost(self.builder, bitmap) + quals.startup;
-        if !base.allows_method(MethodSet::BITMAP_SCAN, settings.enable_bitmapscan) {
+        if !base.allows_method(HintMethodSet::BITMAP_SCAN, settings.enable_bitmapscan) {
             startup += DISABLE_COST;
         }
         let run = pages * per_page + (settings.cpu_tuple_cost + quals.total) * tuples;
@@ -301,14 +301,18 @@ impl LevelPlanner<'_, '_> {
         let mut guaranteed = Vec::new();
         bitmap.collect_clauses(&mut guaranteed);
         for clause in clauses.iter().filter(|clause| matches!(clause.expr, Expr::Or(_))) {
-            let certain = Vec::from_iter(bitmap.exprs.iter().filter(|expr| !bitmap.is_derived(expr)));
+            let certain =
+                Vec::from_iter(bitmap.exprs.iter().filter(|expr| !bitmap.is_derived_condition(expr)));
             if implies(self.builder, &certain, &clause.expr)? {
                 guaranteed.push(clause.clone());
             }
         }
         let tested = |clause: &&Rc<Clause>| {
             guaranteed.iter().any(|known| Rc::ptr_eq(known, clause))
-                || bitmap.exprs.iter().any(|expr| exprs_equal(expr, &clause.expr) && !bitmap.is_derived(expr))
+                || bitmap
+                    .exprs
+                    .iter()
+                    .any(|expr| exprs_equal(expr, &clause.expr) && !bitmap.is_derived_condition(expr))
         };
         Ok(Path {
             kind: PathKind::BitmapHeap {

@@ -1,6 +1,6 @@
 //! Plans materialized WITH queries, and subqueries in FROM.
 
-use super::demand::RequestedOutput;
+use super::demand::RequestedRowsAndOrder;
 use crate::builder::{Builder, CorrelatedCte, CteState};
 use crate::planner::inspect;
 use crate::planner::level::{LevelPlanner, PlannedLevel};
@@ -21,7 +21,7 @@ impl Builder<'_> {
         &mut self,
         mut query: Query,
         used: &[i16],
-        demand: &RequestedOutput,
+        demand: &RequestedRowsAndOrder,
     ) -> PgResult<PlannedLevel> {
         drop_unused_targets(&mut query, used);
         self.plan_level_with_request(query, demand)
@@ -36,16 +36,20 @@ impl Builder<'_> {
             return self.plan_cte(number).map(|()| number);
         }
         if let Some(definition) = self.ctes[number].definition.take() {
-            let original_positions = self.range_positions(&definition.query);
-            self.ctes[number].correlated =
-                Some(Box::new(CorrelatedCte { definition, original_positions, variants: Vec::new() }));
+            let original_positions = self.ranges_with_local_indexes(&definition.query);
+            self.ctes[number].correlated_replan_info = Some(Box::new(CorrelatedCte {
+                definition,
+                original_rt_indexes: original_positions,
+                plans_by_outer_exprs: Vec::new(),
+            }));
         }
         let unused = self.ctes.len();
-        let known = self.ctes[number].correlated.as_mut().expect("its first reference has made it");
-        if let Some((_, store)) = known.variants.iter().find(|(over, _)| *over == inputs) {
+        let known =
+            self.ctes[number].correlated_replan_info.as_mut().expect("its first reference has made it");
+        if let Some((_, store)) = known.plans_by_outer_exprs.iter().find(|(over, _)| *over == inputs) {
             return Ok(*store);
         }
-        let (mut cte, places) = (known.definition.clone(), known.original_positions.clone());
+        let (mut cte, places) = (known.definition.clone(), known.original_rt_indexes.clone());
         let written = outer_columns(&cte.query);
         visit::rewrite_query(&mut cte.query, 0, &mut |node, _| {
             let Expr::Var(var) = *node else { return true };
@@ -55,8 +59,8 @@ impl Builder<'_> {
             }
             false
         });
-        let store = if known.variants.is_empty() { number } else { unused };
-        known.variants.push((inputs, store));
+        let store = if known.plans_by_outer_exprs.is_empty() { number } else { unused };
+        known.plans_by_outer_exprs.push((inputs, store));
         self.ctes.extend((store == unused).then(CteState::default));
         self.restore_range_positions(&places);
         self.plan_cte_variant(number, store, cte).map(|()| store)
@@ -113,7 +117,7 @@ impl Builder<'_> {
         let mut outputs = Vec::new();
         for entry in planned.level.targets.iter().filter(|entry| !entry.junk) {
             match &entry.expr {
-                Expr::Var(var) if planned.level.local_ranges.contains(var.rt) => {
+                Expr::Var(var) if planned.level.local_rt_indexes.contains(var.rt) => {
                     slots.push(self.column_slot(var.rt, var.attno));
                     // The value is already in its slot, so this entry only serves EXPLAIN.
                     outputs.extend(
@@ -128,7 +132,7 @@ impl Builder<'_> {
             }
         }
         self.add_output_projection(root, outputs)?;
-        self.describe_last_projection(root, ProjectionKind::Row, junk_targets(&planned.level.targets));
+        self.set_last_projection_metadata(root, ProjectionKind::Row, junk_targets(&planned.level.targets));
         Ok(slots)
     }
 }

@@ -19,24 +19,24 @@ use redoubt_error::PgResult;
 
 /// The row count and sort order that an enclosing query requests from a query level. Neither is binding.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct RequestedOutput {
+pub(crate) struct RequestedRowsAndOrder {
     /// How many rows will be fetched: 0 for all, a fraction if below 1, or a count if 1 or more.
     pub tuple_fraction: f64,
     /// The range-table entry under which the enclosing query sees this query level.
     pub rt_index: usize,
     /// A sort order that the enclosing query can use, in terms of the columns of `range`.
-    pub order: Vec<SortItem>,
+    pub sort_order: Vec<SortItem>,
     /// Whether the level is a branch of UNION ALL.
     pub is_union_branch: bool,
 }
 
-impl RequestedOutput {
+impl RequestedRowsAndOrder {
     /// Returns the part of this request that a query can follow. The requested order is dropped if it would change
     /// which rows the query's LIMIT selects, or would change their side effects.
-    pub(crate) fn restricted_for_query(&self, query: &mut Query) -> RequestedOutput {
+    pub(crate) fn restricted_for_query(&self, query: &mut Query) -> RequestedRowsAndOrder {
         let is_cut = query.limit_count.is_some() || query.limit_offset.is_some();
-        if self.order.is_empty() || is_cut || inspect::may_have_side_effects(query) {
-            return RequestedOutput { order: Vec::new(), ..*self };
+        if self.sort_order.is_empty() || is_cut || inspect::may_have_side_effects(query) {
+            return RequestedRowsAndOrder { sort_order: Vec::new(), ..*self };
         }
         self.clone()
     }
@@ -45,30 +45,39 @@ impl RequestedOutput {
 impl LevelPlanner<'_, '_> {
     /// Returns the row count and order that this level requests from the subquery of a base relation. The relation's
     /// conditions must already be pushed down.
-    pub(crate) fn request_for_subquery(&self, base: &BaseRel, subquery: &Query) -> PgResult<RequestedOutput> {
+    pub(crate) fn output_requested_from_subquery(
+        &self,
+        base: &BaseRel,
+        subquery: &Query,
+    ) -> PgResult<RequestedRowsAndOrder> {
         let (tuple_fraction, order) = match &self.min_max_aggs[..] {
             [only] => (1.0, std::slice::from_ref(&only.key)),
             _ => (self.tuple_fraction, &self.query_order[..]),
         };
         let (reads_all, is_union) = (self.query.has_aggs && order.is_empty(), is_plain_union_all(subquery));
         if tuple_fraction == 0.0 && !is_union || reads_all {
-            return Ok(RequestedOutput::default());
+            return Ok(RequestedRowsAndOrder::default());
         }
         let takes_expressions = is_union && self.builder.is_enabled(Rewrite::OrderedAppend);
         let takes_all_rows = base.restrictions.is_empty() && self.outputs_every_scanned_row();
-        let order = self.computable_keys(order, base.rt_index)?.into_iter().take_while(|key| {
-            is_column(&key.expr) || takes_expressions && (takes_all_rows || !key_can_fail(&key.expr))
-        });
-        Ok(RequestedOutput {
+        let order =
+            self.sort_keys_computable_by_subquery(order, base.rt_index)?.into_iter().take_while(|key| {
+                is_column(&key.expr) || takes_expressions && (takes_all_rows || !key_can_fail(&key.expr))
+            });
+        Ok(RequestedRowsAndOrder {
             tuple_fraction,
             rt_index: base.rt_index,
-            order: order.collect(),
+            sort_order: order.collect(),
             is_union_branch: false,
         })
     }
 
     /// Returns the leading keys of a sort order that the subquery at range-table index `range` can compute.
-    pub(crate) fn computable_keys(&self, order: &[PathKey], range: usize) -> PgResult<Vec<SortItem>> {
+    pub(crate) fn sort_keys_computable_by_subquery(
+        &self,
+        order: &[PathKey],
+        range: usize,
+    ) -> PgResult<Vec<SortItem>> {
         let own = RelSet::single(range);
         let known = order
             .iter()
@@ -77,13 +86,13 @@ impl LevelPlanner<'_, '_> {
             })
             .count();
         let keys = self.sort_items(&order[..known], &own)?;
-        Ok(keys.into_iter().take_while(|key| is_level_independent(&key.expr)).collect())
+        Ok(keys.into_iter().take_while(|key| is_movable_across_query_levels(&key.expr)).collect())
     }
 
     /// Returns the order that the enclosing query requests, as far as this level's FROM can supply it.
     pub(crate) fn requested_order(&mut self) -> PgResult<Vec<PathKey>> {
         let mut order = Vec::new();
-        for SortItem { expr, descending, nulls_first, operator } in self.requested_output.order.clone() {
+        for SortItem { expr, descending, nulls_first, operator } in self.requested_output.sort_order.clone() {
             let Some(own) =
                 substitute_targets(&expr, self.requested_output.rt_index, &self.query.target_list)
             else {
@@ -95,14 +104,14 @@ impl LevelPlanner<'_, '_> {
             let key =
                 SortGroup { target: 0, descending, nulls_first, sort_operator: operator, eq_operator: 0 };
             let Some(key) = self.path_key(&own.with_collation(expr.ty().collation), &key)? else { break };
-            self.push_key(&mut order, key);
+            self.push_key_unless_redundant(&mut order, key);
         }
         Ok(order)
     }
 
     /// Returns the key of this query's wanted sort order whose expression equals the sort key `key` of the subquery at
     /// range-table index `range`.
-    pub(super) fn matching_query_key(
+    pub(super) fn matching_outer_path_key(
         &self,
         range: usize,
         subquery: &Level,
@@ -110,10 +119,10 @@ impl LevelPlanner<'_, '_> {
     ) -> Option<PathKey> {
         let inner = &subquery.equivalence_classes[key.equivalence_class];
         let is_inner_key = |member: &EquivalenceMember| {
-            member.relids.singleton() == Some(range)
+            member.relids.only_member() == Some(range)
                 && !is_column(&member.expr)
                 && substitute_targets(&member.expr, range, &subquery.targets).is_some_and(|value| {
-                    is_level_independent(&value)
+                    is_movable_across_query_levels(&value)
                         && inner
                             .find_member(&value)
                             .is_some_and(|own| !own.is_constant && own.type_oid == member.type_oid)
@@ -138,7 +147,7 @@ impl LevelPlanner<'_, '_> {
 /// expressions. Returns `None` if the key reads the whole row or a column whose type differs from its target's, or if
 /// the key would grow too large.
 fn substitute_targets(key: &Expr, range: usize, targets: &[TargetEntry]) -> Option<Expr> {
-    if copies::would_grow_too_large(key, range, targets) {
+    if copies::substitution_would_be_too_large(key, range, targets) {
         return None;
     }
     let (mut own, mut fits) = (key.clone(), true);
@@ -159,12 +168,12 @@ fn is_column(key: &Expr) -> bool {
 }
 
 fn key_can_fail(key: &Expr) -> bool {
-    visit::any_node(strip_relabel(key), &mut |node, _| properties::can_fail(node))
+    visit::any_node(strip_relabel(key), &mut |node, _| properties::node_can_fail(node))
 }
 
 /// Whether a sort key keeps its meaning if moved to another query level: it has no volatile call, subquery, aggregate
 /// or GROUPING.
-fn is_level_independent(key: &Expr) -> bool {
+fn is_movable_across_query_levels(key: &Expr) -> bool {
     !visit::any_node(key, &mut |node, _| {
         properties::calls_volatile(node)
             || matches!(node, Expr::SubLink(_) | Expr::Aggregate(_) | Expr::Grouping { .. })

@@ -42,7 +42,7 @@ impl LevelPlanner<'_, '_> {
             !visit::any_node(gate, &mut |node, _| {
                 matches!(node, Expr::Aggregate(_) | Expr::Grouping { .. } | Expr::SubLink(_))
                     || properties::calls_volatile(node)
-                    || properties::can_fail(node)
+                    || properties::node_can_fail(node)
             })
         });
         if !gates.is_empty() {

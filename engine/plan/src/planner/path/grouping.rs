@@ -7,7 +7,7 @@ use crate::planner::inspect;
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::{self, AggregateSpec, Path, PathKey, PathKind, SortItem};
 use crate::planner::prep::copies;
-use crate::planner::prep::grouping_keys::referenced_key;
+use crate::planner::prep::grouping_keys::referenced_group_key_index;
 use crate::planner::relset::RelSet;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
@@ -50,7 +50,7 @@ impl LevelPlanner<'_, '_> {
             // Always prefer the remote grouping, because there are never more groups to fetch than rows.
             return Ok(vec![remote]);
         }
-        let mut result = match spec.sets {
+        let mut result = match spec.grouping_set_keys {
             Some(_) => self.grouping_sets_paths(&paths, &spec, &targets)?,
             None => self.group_paths(paths, &spec, order.as_deref())?,
         };
@@ -93,9 +93,9 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<AggregateSpec> {
         let (mut calls, mut grouping_calls) = (Vec::new(), Vec::new());
         for_each_expr_above_grouping(&self.query, &mut |expr| {
-            collect_calls(expr, &mut calls, &mut grouping_calls)
+            collect_aggregates_and_groupings(expr, &mut calls, &mut grouping_calls)
         });
-        let dependent_columns = self.dependent_columns(keys, &calls);
+        let dependent_columns = self.functionally_dependent_columns(keys, &calls);
         let mut outputs: Vec<Expr> = keys.to_vec();
         outputs.extend(dependent_columns.iter().cloned());
         outputs.extend(calls.iter().map(|call| Expr::Aggregate(Box::new(call.clone()))));
@@ -103,7 +103,7 @@ impl LevelPlanner<'_, '_> {
         let output_rt_index = match self.query.grouping_sets {
             // A key is NULL in the sets that lack it, so its equivalences no longer hold.
             Some(_) => self.new_range_without_equivalences(outputs.clone()),
-            None => self.new_computed_range(outputs.clone())?,
+            None => self.new_computed_rte(outputs.clone())?,
         };
         self.replace_exprs_above_grouping(group_by, &outputs, output_rt_index);
         for call in &mut calls {
@@ -130,7 +130,7 @@ impl LevelPlanner<'_, '_> {
             keys: items,
             dependent_columns,
             calls,
-            sets: self.query.grouping_sets.clone(),
+            grouping_set_keys: self.query.grouping_sets.clone(),
             passes: Default::default(),
             grouping_calls,
             having,
@@ -165,7 +165,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Returns the non-key columns that are used above the grouping. They are functionally dependent on a grouped
     /// primary key.
-    fn dependent_columns(&self, keys: &[Expr], calls: &[Aggregate]) -> Vec<Expr> {
+    fn functionally_dependent_columns(&self, keys: &[Expr], calls: &[Aggregate]) -> Vec<Expr> {
         let mut carried: Vec<Expr> = Vec::new();
         let mut gather = |expr: &Expr| {
             visit::visit(expr, 0, &mut |node, depth| {
@@ -177,7 +177,7 @@ impl LevelPlanner<'_, '_> {
                 }
                 if let Expr::Var(var) = node {
                     let known = carried.iter().any(|known| crate::equal::exprs_equal(known, node));
-                    if self.local_ranges.contains(var.rt) && !known {
+                    if self.local_rt_indexes.contains(var.rt) && !known {
                         carried.push(node.clone());
                     }
                 }
@@ -333,7 +333,7 @@ impl LevelPlanner<'_, '_> {
         let relations: RelSet = columns.iter().map(|(range, _)| *range).collect();
         for relation in relations.iter() {
             let keys = columns.iter().filter(|(range, _)| *range == relation).map(|(_, key)| key);
-            let estimates = self.distinct_counts(relation, keys.collect())?;
+            let estimates = self.estimate_distinct_counts(relation, keys.collect())?;
             let mut distinct = estimates.iter().product();
             if let Some(base) = self.base_rels.get(&relation) {
                 distinct = distinct_after_restrictions(distinct, &estimates, base.tuples, base.rows);
@@ -395,7 +395,9 @@ fn replace_with_grouping_outputs(builder: &Builder<'_>, expr: &mut Expr, outputs
                 outputs.iter().position(|output| crate::equal::exprs_equal(output, &own))
             }
             Expr::Aggregate(_) | Expr::Grouping { .. } | Expr::Const { .. } => None,
-            Expr::Call(call) if depth == 0 && referenced_key(call).is_some() => referenced_key(call),
+            Expr::Call(call) if depth == 0 && referenced_group_key_index(call).is_some() => {
+                referenced_group_key_index(call)
+            }
             other => outputs.iter().position(|output| matches_group_key(output, other, depth)),
         };
         match found {
@@ -500,7 +502,11 @@ fn distinct_after_restrictions(mut distinct: f64, estimates: &[f64], tuples: f64
 }
 
 /// Gathers the aggregate calls and GROUPING()s of this level, each once.
-pub(crate) fn collect_calls(expr: &Expr, calls: &mut Vec<Aggregate>, groupings: &mut Vec<Vec<usize>>) {
+pub(crate) fn collect_aggregates_and_groupings(
+    expr: &Expr,
+    calls: &mut Vec<Aggregate>,
+    groupings: &mut Vec<Vec<usize>>,
+) {
     visit::visit(expr, 0, &mut |node, depth| match node {
         Expr::Aggregate(aggregate) if aggregate.levels_up == depth => {
             let mut own = (**aggregate).clone();

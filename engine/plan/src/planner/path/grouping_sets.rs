@@ -31,7 +31,7 @@ pub(crate) struct GroupingPasses {
 
 impl GroupingPasses {
     /// Returns the passes that compute every grouping set with sortable keys by sorting, instead of hashing.
-    fn all_sorted(query: &Query) -> PgResult<GroupingPasses> {
+    fn for_sorted_grouping(query: &Query) -> PgResult<GroupingPasses> {
         let sets = query.grouping_sets.as_deref().unwrap_or_default();
         let sort_operators = Vec::from_iter(query.group_by.iter().map(|key| key.sort_operator));
         let (sortable, others): (Vec<usize>, Vec<usize>) =
@@ -45,15 +45,15 @@ impl GroupingPasses {
 
     /// Returns a copy in which the chosen chains of grouping sets are hashed instead of sorted. (In a chain, each set
     /// contains the next.) Empty sets need neither a hash table nor an order.
-    fn with_hashed_chains(&self, chosen: impl Iterator<Item = usize>) -> GroupingPasses {
+    fn with_grouping_set_chains_hashed(&self, chosen: impl Iterator<Item = usize>) -> GroupingPasses {
         let mut passes = self.clone();
         for at in chosen {
             let chain = &mut passes.sorted_chains[at];
             let keys = std::mem::take(&mut chain.keys);
-            let sets = chain.sets.extract_if(.., |(_, width)| *width > 0);
+            let sets = chain.set_numbers_and_key_counts.extract_if(.., |(_, width)| *width > 0);
             passes.hashed_sets.extend(sets.map(|(set, width)| (set, keys[..width].to_vec())));
         }
-        passes.sorted_chains.retain(|chain| !chain.sets.is_empty());
+        passes.sorted_chains.retain(|chain| !chain.set_numbers_and_key_counts.is_empty());
         passes
     }
 
@@ -75,7 +75,7 @@ impl GroupingPasses {
 /// Returns the input order that lets a query with grouping sets skip its first sort.
 pub(super) fn grouping_input_order(query: &Query) -> PgResult<Vec<SortGroup>> {
     Ok(match query.grouping_sets {
-        Some(_) => group_keys_at(query, GroupingPasses::all_sorted(query)?.input_sort_keys()),
+        Some(_) => group_keys_at(query, GroupingPasses::for_sorted_grouping(query)?.input_sort_keys()),
         None => query.group_by.clone(),
     })
 }
@@ -94,20 +94,21 @@ impl LevelPlanner<'_, '_> {
         targets: &[TargetEntry],
     ) -> PgResult<Vec<Rc<Path>>> {
         let Some(cheapest) = path::cheapest_total(paths) else { return Ok(paths.to_vec()) };
-        let all_sorted = GroupingPasses::all_sorted(&self.query)?;
+        let all_sorted = GroupingPasses::for_sorted_grouping(&self.query)?;
         let first_keys = group_keys_at(&self.query, all_sorted.input_sort_keys());
         let order = self.path_keys(&first_keys, targets)?.unwrap_or_default();
         let mut groups = Vec::new();
-        for set in spec.sets.iter().flatten() {
+        for set in spec.grouping_set_keys.iter().flatten() {
             let keys = Vec::from_iter(set.iter().map(|key| spec.keys[*key].expr.clone()));
             groups.push(self.estimate_groups(&keys, cheapest.rows)?);
         }
         let room = max_hashed_groups(self.builder, spec, cheapest)
             - all_sorted.hashed_sets.iter().map(|(set, _)| groups[*set]).sum::<f64>();
-        let hashable = self.hashable_chains(&all_sorted, spec, targets, &groups)?;
+        let hashable = self.hashable_rollup_chains(&all_sorted, spec, targets, &groups)?;
 
         let further = Vec::from_iter(hashable.iter().copied().filter(|(at, _)| *at > 0));
-        let mut mixed = all_sorted.with_hashed_chains(choose_chains_to_hash(further, room).into_iter());
+        let mut mixed =
+            all_sorted.with_grouping_set_chains_hashed(choose_chains_to_hash(further, room).into_iter());
         mixed.hashed_sets.reverse();
         let mut ways = Vec::new();
         for input in self.ordered_paths(paths, &order, 0.0)? {
@@ -120,13 +121,15 @@ impl LevelPlanner<'_, '_> {
         if !path::order_satisfies(&cheapest.order, &order)
             && choose_chains_to_hash(hashable, room).len() == count
         {
-            ways.push((cheapest.clone(), all_sorted.with_hashed_chains(0..count)));
+            ways.push((cheapest.clone(), all_sorted.with_grouping_set_chains_hashed(0..count)));
         }
         let mut result = Vec::new();
         for (input, passes) in ways {
             let spec = Rc::new(AggregateSpec { passes, ..spec.clone() });
-            let (cost, order) =
-                (passes_cost(self.builder, &input, &spec, &groups)?, self.grouping_output_order(&spec)?);
+            let (cost, order) = (
+                grouping_passes_cost(self.builder, &input, &spec, &groups)?,
+                self.grouping_output_order(&spec)?,
+            );
             let kind = PathKind::Aggregate {
                 input: input.clone(),
                 spec: spec.clone(),
@@ -138,7 +141,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Returns the chains of nested grouping sets that may be hashed, each with its number of groups.
-    fn hashable_chains(
+    fn hashable_rollup_chains(
         &self,
         passes: &GroupingPasses,
         spec: &AggregateSpec,
@@ -151,7 +154,10 @@ impl LevelPlanner<'_, '_> {
         for (at, chain) in passes.sorted_chains.iter().enumerate() {
             if !sorts && are_groups_hashable(self.builder, &group_keys_at(&self.query, &chain.keys), targets)?
             {
-                found.push((at, chain.sets.iter().map(|(set, _)| groups[*set]).sum::<f64>()));
+                found.push((
+                    at,
+                    chain.set_numbers_and_key_counts.iter().map(|(set, _)| groups[*set]).sum::<f64>(),
+                ));
             }
         }
         Ok(found)
@@ -165,7 +171,7 @@ impl LevelPlanner<'_, '_> {
         let ([chain], []) = (&spec.passes.sorted_chains[..], &spec.passes.hashed_sets[..]) else {
             return Ok(order);
         };
-        let in_all_sets = chain.sets.last().map_or(0, |(_, width)| *width);
+        let in_all_sets = chain.set_numbers_and_key_counts.last().map_or(0, |(_, width)| *width);
         for (at, &number) in chain.keys.iter().enumerate() {
             let (key, column) =
                 (self.query.group_by[number], self.builder.computed_var(spec.output_rt_index, number));
@@ -189,7 +195,12 @@ fn max_hashed_groups(builder: &Builder<'_>, spec: &AggregateSpec, input: &Path) 
     if settings.enable_sort { memory_bytes / group_bytes } else { f64::INFINITY }
 }
 
-fn passes_cost(builder: &Builder<'_>, input: &Path, spec: &AggregateSpec, groups: &[f64]) -> PgResult<Cost> {
+fn grouping_passes_cost(
+    builder: &Builder<'_>,
+    input: &Path,
+    spec: &AggregateSpec,
+    groups: &[f64],
+) -> PgResult<Cost> {
     let (settings, costs, passes) = (builder.ctx.settings, aggregate_costs(builder, spec)?, &spec.passes);
     let added = |strategy: AggStrategy, keys: &[usize], groups: f64| {
         let rows = (input, f64::from(input.width));
@@ -199,8 +210,11 @@ fn passes_cost(builder: &Builder<'_>, input: &Path, spec: &AggregateSpec, groups
     let mut total =
         input.total_cost + sorts as f64 * cost::sort_cost(settings, input.rows, input.width, 0.0).total;
     for chain in &passes.sorted_chains {
-        total +=
-            added(AggStrategy::Sorted, &chain.keys, chain.sets.iter().map(|(set, _)| groups[*set]).sum());
+        total += added(
+            AggStrategy::Sorted,
+            &chain.keys,
+            chain.set_numbers_and_key_counts.iter().map(|(set, _)| groups[*set]).sum(),
+        );
     }
     for (set, keys) in &passes.hashed_sets {
         total += added(AggStrategy::Hashed, keys, groups[*set]);

@@ -6,7 +6,7 @@ use super::parameterization::with_pairwise_unions;
 use super::parameterized_subquery::enclosing_loop_count;
 use crate::builder::Builder;
 use crate::equal::exprs_equal;
-use crate::hints::MethodSet;
+use crate::hints::HintMethodSet;
 use crate::metadata::{IndexColumn, IndexForm, IndexInfo, OperatorInfo, Rewrite};
 use crate::planner::conditions::clause::{Clause, as_binary_operator};
 use crate::planner::conditions::equivalence::key::are_directly_comparable;
@@ -49,7 +49,7 @@ impl LevelPlanner<'_, '_> {
                 self.add_path(paths, path);
             }
             let own = self.match_clauses(range, index, clauses)?;
-            let unsettled = self.remaining_restrictions(range, index, clauses)?;
+            let unsettled = self.restrictions_not_implied_by_index(range, index, clauses)?;
             let clauses = unsettled.as_deref().unwrap_or(clauses);
             self.add_index_scans(range, index, &own, clauses, RelSet::new(), paths)?;
             // The members of an inheritance tree are parameterized together, through their parent.
@@ -80,14 +80,14 @@ impl LevelPlanner<'_, '_> {
                 {
                     found.push(bound);
                 } else {
-                    let mut implied = self.implied_clauses(range, &index.columns[column], clause)?;
+                    let mut implied = self.implied_index_clauses(range, &index.columns[column], clause)?;
                     if clause.relids.len() == 1 {
                         implied.extend(implied_bounds(self.builder, range, index, column, clause)?);
                     }
                     for clause in implied {
                         let test = self.match_clause(range, index, column, &clause)?;
                         found.extend(test.map(|test| IndexClause {
-                            is_derived: true,
+                            is_implied_by_condition: true,
                             ..IndexClause::new(column, clause, test)
                         }));
                     }
@@ -118,7 +118,7 @@ impl LevelPlanner<'_, '_> {
             else {
                 return Ok(None);
             };
-            return Ok(scan_strategy(index, strategy)
+            return Ok(scan_strategy_number(index, strategy)
                 .map(|strategy| IndexClauseTest::Compare { strategy, value: bool_const(value) }));
         }
         let is_column = |expr: &Expr| matches_column(range, column, expr);
@@ -192,12 +192,12 @@ impl LevelPlanner<'_, '_> {
             return Ok(None);
         }
         let strategy = self.builder.ctx.catalog.operator_strategy(operator, column.family)?;
-        Ok(strategy.and_then(|strategy| scan_strategy(index, strategy)))
+        Ok(strategy.and_then(|strategy| scan_strategy_number(index, strategy)))
     }
 
     /// Whether a value that an index column is compared with stays the same during one scan of the index.
     pub(crate) fn is_fixed_during_scan(&self, range: usize, expr: &Expr) -> bool {
-        !self.local_relids(expr).contains(range) && !inspect::varies_by_row(expr)
+        !self.local_relids(expr).contains(range) && !inspect::has_per_row_volatile_call(expr)
     }
 
     /// Returns the join conditions that a parameterized scan of the table may test.
@@ -260,7 +260,7 @@ impl LevelPlanner<'_, '_> {
             let own = info
                 .members
                 .iter()
-                .position(|member| member.relids.singleton() == Some(range) && is_column(&member.expr));
+                .position(|member| member.relids.only_member() == Some(range) && is_column(&member.expr));
             let Some(own) = own else { continue };
             for (other, member) in info.members.iter().enumerate() {
                 let usable = !member.relids.contains(range)
@@ -340,12 +340,12 @@ impl LevelPlanner<'_, '_> {
             return Ok(());
         }
         let ordered = index.is_ordered()
-            && (redoubt_version::Behavior::SkipScans.is_on()
+            && (redoubt_version::Behavior::SkipScans.is_enabled()
                 || !conditions.iter().any(|condition| condition.column > 0 && listed(condition)));
         for backward in [false, true] {
             let order =
                 if ordered { self.index_order(range, index, conditions, backward)? } else { Vec::new() };
-            let useful = self.useful_order(&order);
+            let useful = self.useful_order_prefix(&order);
             let pays = !conditions.is_empty() || index.predicate.is_some() || index_only;
             if useful.is_empty() && (backward || !pays) {
                 continue;
@@ -395,7 +395,7 @@ impl LevelPlanner<'_, '_> {
             filter.extend(movable.cloned());
             let joins: Vec<Rc<Clause>> = conditions
                 .iter()
-                .filter(|condition| !condition.is_derived)
+                .filter(|condition| !condition.is_implied_by_condition)
                 .map(|condition| &condition.clause)
                 .chain(&filter)
                 .filter(|clause| clause.relids.len() > 1)
@@ -406,7 +406,8 @@ impl LevelPlanner<'_, '_> {
         }
         let index_cost = self.index_cost(base, index, conditions, loops)?;
         let mut cost = self.index_scan_cost(base, index, &index_cost, &filter, (index_only, loops))?;
-        let unneeded_columns = self.unneeded_columns(rt_index, index, restrictions, conditions);
+        let unneeded_columns =
+            self.columns_only_in_implied_clauses(rt_index, index, restrictions, conditions);
         let (index, conditions) = (index.clone(), conditions.to_vec());
         let kind = PathKind::IndexScan {
             fetched_rows: clamp_rows(index_cost.selectivity * base.tuples),
@@ -419,7 +420,7 @@ impl LevelPlanner<'_, '_> {
             distance_order: None,
             unneeded_columns,
         };
-        if !base.allows_method(MethodSet::INDEX_SCAN, settings.enable_indexscan) {
+        if !base.allows_method(HintMethodSet::INDEX_SCAN, settings.enable_indexscan) {
             cost.startup += DISABLE_COST;
             cost.total += DISABLE_COST;
         }
@@ -450,12 +451,12 @@ impl LevelPlanner<'_, '_> {
         conditions: &[IndexClause],
     ) -> bool {
         if !self.base_rels[&range]
-            .allows_method(MethodSet::INDEX_ONLY_SCAN, self.builder.ctx.settings.enable_indexonlyscan)
+            .allows_method(HintMethodSet::INDEX_ONLY_SCAN, self.builder.ctx.settings.enable_indexonlyscan)
             || !(0..index.columns.len()).any(|at| index.can_return(at))
         {
             return false;
         }
-        let unread = self.unneeded_columns(range, index, restrictions, conditions);
+        let unread = self.columns_only_in_implied_clauses(range, index, restrictions, conditions);
         let is_held = |attno| {
             (0..index.columns.len()).any(|at| index.columns[at].attno == attno && index.can_return(at))
         };
@@ -506,13 +507,13 @@ impl LevelPlanner<'_, '_> {
                 descending: column.descending != backward,
                 nulls_first: column.nulls_first != backward,
             };
-            self.push_key(&mut order, key);
+            self.push_key_unless_redundant(&mut order, key);
         }
         Ok(order)
     }
 
     /// Returns the prefix of a sort order that is useful for the query's requested order or for a merge join.
-    fn useful_order(&self, order: &[PathKey]) -> Vec<PathKey> {
+    fn useful_order_prefix(&self, order: &[PathKey]) -> Vec<PathKey> {
         let wanted = order.iter().zip(&self.query_order).take_while(|(have, want)| have == want).count();
         let helps = wanted == self.query_order.len() || self.builder.ctx.settings.enable_incremental_sort;
         let merging = order
@@ -552,7 +553,7 @@ fn indexed_expr(builder: &Builder<'_>, range: usize, column: &IndexColumn) -> Ex
 }
 
 /// Converts an operator family's strategy number to the numbering that scans of this index use.
-fn scan_strategy(index: &IndexInfo, strategy: i16) -> Option<u8> {
+fn scan_strategy_number(index: &IndexInfo, strategy: i16) -> Option<u8> {
     match &index.form {
         IndexForm::Btree | IndexForm::Brin(_) => u8::try_from(strategy).ok(),
         IndexForm::Vector { .. } => None,

@@ -12,7 +12,7 @@ use crate::planner::conditions::clause::Clause;
 use crate::planner::conditions::equivalence::EquivalenceMember;
 use crate::planner::estimate::cost::clamp_rows;
 use crate::planner::inspect;
-use crate::planner::level::{BaseKind, BaseRel, LevelPlanner};
+use crate::planner::level::{BaseRel, BaseRelKind, LevelPlanner};
 use crate::planner::path::{self, Path, PathKey, PathKind, order_satisfies};
 use crate::planner::relset::RelSet;
 use crate::range::{PlanRange, RangeKind};
@@ -29,7 +29,7 @@ impl LevelPlanner<'_, '_> {
         range: usize,
         local: usize,
         clauses: &[Rc<Clause>],
-    ) -> PgResult<BaseKind> {
+    ) -> PgResult<BaseRelKind> {
         let entry = &self.query.rtable[local];
         let RteKind::Relation { relid, relkind, .. } = entry.kind else {
             return Err(PgError::internal("only a table has tables that inherit from it"));
@@ -45,11 +45,11 @@ impl LevelPlanner<'_, '_> {
         match tables {
             Some(tables) => {
                 let members = tables.into_iter().map(|table| self.add_member_table(range, local, table));
-                Ok(BaseKind::InheritanceTree { members: members.collect::<PgResult<_>>()? })
+                Ok(BaseRelKind::InheritanceTree { members: members.collect::<PgResult<_>>()? })
             }
             // With ONLY, a partitioned table has no rows.
-            None if relkind == 'p' => Ok(BaseKind::InheritanceTree { members: Vec::new() }),
-            None => Ok(BaseKind::Table { relid, size: self.builder.ctx.catalog.relation_size(relid)? }),
+            None if relkind == 'p' => Ok(BaseRelKind::InheritanceTree { members: Vec::new() }),
+            None => Ok(BaseRelKind::Table { relid, size: self.builder.ctx.catalog.relation_size(relid)? }),
         }
     }
 
@@ -96,9 +96,9 @@ impl LevelPlanner<'_, '_> {
         self.builder.local_range_indexes.push(local);
         self.builder.referenced_columns.insert(range, used);
         self.builder.child_columns.insert(range, columns);
-        self.local_ranges.insert(range);
+        self.local_rt_indexes.insert(range);
         let size = self.builder.ctx.catalog.relation_size(table.relid)?;
-        let mut base = BaseRel::new(range, BaseKind::Table { relid: table.relid, size });
+        let mut base = BaseRel::new(range, BaseRelKind::Table { relid: table.relid, size });
         base.width = range_width(self.builder, range)?;
         self.estimate_base_rel_size(&mut base, local)?;
         self.base_rels.insert(range, base);
@@ -136,7 +136,7 @@ impl LevelPlanner<'_, '_> {
             self.inheritance_tree_paths(range, &live)?
         };
         self.base_rels.get_mut(&range).expect("registered").paths = paths;
-        self.divide_table_into_parts(range, &live)
+        self.split_for_partitionwise_planning(range, &live)
     }
 
     /// Returns the paths that read the given partitions or inheritance children of a FROM item.
@@ -180,7 +180,7 @@ impl LevelPlanner<'_, '_> {
             let own: Vec<EquivalenceMember> = self.equivalence_classes[class]
                 .members
                 .iter()
-                .filter(|member| member.relids.singleton() == Some(range))
+                .filter(|member| member.relids.only_member() == Some(range))
                 .cloned()
                 .collect();
             for &member in members {
@@ -321,7 +321,7 @@ impl LevelPlanner<'_, '_> {
             .iter()
             .filter(|at| Some(**at) != facts.lookup.default_partition());
         let is_next = |member: &usize| {
-            bounded.any(|at| matches!(self.base_rels[member].kind, BaseKind::Table { relid, .. } if relid == facts.partitions[*at].relid))
+            bounded.any(|at| matches!(self.base_rels[member].kind, BaseRelKind::Table { relid, .. } if relid == facts.partitions[*at].relid))
         };
         Ok((key.family, class.collation) == (column.family, column.collation)
             && class.members.iter().any(is_key)
@@ -358,7 +358,7 @@ impl LevelPlanner<'_, '_> {
         live: &[usize],
         paths: &mut Vec<Rc<Path>>,
     ) -> PgResult<()> {
-        for outer in super::parameterization::with_pairwise_unions(&self.joined_rel_sets(range)) {
+        for outer in super::parameterization::with_pairwise_unions(&self.joinable_rel_sets(range)) {
             let tested = self.parameterized_clauses(range, &outer)?;
             let mut children = Vec::with_capacity(live.len());
             let mut indexed = false;
@@ -387,7 +387,7 @@ impl LevelPlanner<'_, '_> {
     /// Whether a partition or inheritance child has a parameterized index scan that carries no cost penalty for being
     /// disabled.
     pub(crate) fn has_enabled_parameterized_scan(&mut self, range: usize, member: usize) -> PgResult<bool> {
-        for outer in super::parameterization::with_pairwise_unions(&self.joined_rel_sets(range)) {
+        for outer in super::parameterization::with_pairwise_unions(&self.joinable_rel_sets(range)) {
             let tested = self.parameterized_clauses(range, &outer)?;
             let joins = self.translate_clauses_to_member(&tested, range, member)?;
             let (scan, by_index) = self.parameterized_scan(member, &joins, &outer)?;
@@ -425,7 +425,7 @@ impl LevelPlanner<'_, '_> {
             let conditions = self.match_clauses(member, index, &clauses)?;
             let driven = conditions.iter().any(|condition| {
                 joins.iter().any(|join| Rc::ptr_eq(join, &condition.clause))
-                    || condition.is_derived && condition.clause.relids.len() > 1
+                    || condition.is_implied_by_condition && condition.clause.relids.len() > 1
             });
             if driven {
                 self.add_index_scans(member, index, &conditions, &clauses, outer.clone(), &mut paths)?;

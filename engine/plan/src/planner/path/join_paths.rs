@@ -15,8 +15,8 @@ use crate::join::JoinType;
 use crate::planner::conditions::clause::Clause;
 use crate::planner::estimate::cost::{self, Cost, clamp_rows, clauses_cost};
 use crate::planner::estimate::join_cost::{self, HashJoinCostInputs, JoinCostInputs, MergeJoinCostInputs};
-use crate::planner::estimate::join_size::MatchFactors;
-use crate::planner::level::{BaseKind, JoinRel, LevelPlanner, SpecialJoin};
+use crate::planner::estimate::join_size::SemiJoinMatchFactors;
+use crate::planner::level::{BaseRelKind, JoinRel, LevelPlanner, SpecialJoin};
 use crate::planner::path::{self, JoinPath, Path, PathKey, PathKind, PathSummary, SortItem};
 use crate::planner::relset::RelSet;
 use redoubt_analyze::query::Expr;
@@ -44,7 +44,7 @@ struct JoinPair<'s> {
     width: i32,
     stops_at_first_match: bool,
     methods: JoinMethods,
-    match_factors: Option<MatchFactors>,
+    match_factors: Option<SemiJoinMatchFactors>,
 }
 
 impl LevelPlanner<'_, '_> {
@@ -114,7 +114,7 @@ impl LevelPlanner<'_, '_> {
         clauses: &[Rc<Clause>],
     ) -> PgResult<()> {
         /// The factor by which a number of distinct values that was estimated from a sample may be wrong.
-        const DISTINCT_ERROR_FACTOR: f64 = 10.0;
+        const N_DISTINCT_ERROR_FACTOR: f64 = 10.0;
         let is_direct = special.min_left.is_subset_of(left) && special.min_right.is_subset_of(right);
         if is_direct {
             self.add_paths_for_pair(left, right, JoinType::Semi, clauses)?;
@@ -124,8 +124,10 @@ impl LevelPlanner<'_, '_> {
         }
         let Some(unique) = self.unique_path(right, special)? else { return Ok(()) };
         // Hashing the smaller left side avoids deduplicating the right side.
-        let max_rows = self.join_rels[right].rows.min(unique.rows * DISTINCT_ERROR_FACTOR);
-        if is_direct && self.builder.ctx.settings.hashes_smaller_side && self.join_rels[left].rows < max_rows
+        let max_rows = self.join_rels[right].rows.min(unique.rows * N_DISTINCT_ERROR_FACTOR);
+        if is_direct
+            && self.builder.ctx.settings.semi_joins_hash_smaller_side
+            && self.join_rels[left].rows < max_rows
         {
             return Ok(());
         }
@@ -268,9 +270,9 @@ impl LevelPlanner<'_, '_> {
     /// Whether at most one row of `inner` can match: it is a table with a unique index all of whose
     /// columns are compared (`innerrel_is_unique`).
     fn is_inner_unique(&self, inner: &RelSet, outer: &RelSet, clauses: &[Rc<Clause>]) -> PgResult<bool> {
-        let Some(range) = inner.singleton() else { return Ok(false) };
+        let Some(range) = inner.only_member() else { return Ok(false) };
         let base = &self.base_rels[&range];
-        if !matches!(base.kind, BaseKind::Table { .. }) {
+        if !matches!(base.kind, BaseRelKind::Table { .. }) {
             return Ok(false);
         }
         let compared = |attno: i16, family, collation| {
@@ -281,7 +283,7 @@ impl LevelPlanner<'_, '_> {
                     matches!(crate::planner::conditions::equivalence::strip_relabel(expr), Expr::Var(var) if var.rt == range && var.attno == attno)
                 };
                 equality.families.contains(&family)
-                    && self.builder.have_same_equality(collation, clause.collation())
+                    && self.builder.collations_have_same_equality(collation, clause.collation())
                     && ((is_column(left) && clause.right_relids.is_subset_of(outer))
                         || (is_column(right) && clause.left_relids.is_subset_of(outer)))
             })
@@ -315,9 +317,9 @@ impl LevelPlanner<'_, '_> {
     }
 
     fn is_table_scan(&self, path: &Path) -> bool {
-        let base = path.relids.singleton().and_then(|range| self.base_rels.get(&range));
+        let base = path.relids.only_member().and_then(|range| self.base_rels.get(&range));
         base.is_some_and(|base| {
-            matches!(base.kind, BaseKind::Table { .. } | BaseKind::InheritanceTree { .. })
+            matches!(base.kind, BaseRelKind::Table { .. } | BaseRelKind::InheritanceTree { .. })
         })
     }
 
@@ -370,7 +372,7 @@ impl LevelPlanner<'_, '_> {
         let hash = HashJoinCostInputs {
             key_count: charged.len() as f64,
             key_cost,
-            inner_distinct_keys: self.inner_distinct_keys(pair, keys)?,
+            inner_distinct_keys: self.max_inner_key_distinct_count(pair, keys)?,
             matching_pairs: self.matching_pair_count(outer, inner, keys)?,
             is_anti_join: pair.join_type == JoinType::Anti,
         };
@@ -380,19 +382,20 @@ impl LevelPlanner<'_, '_> {
             match_factors: pair.match_factors,
             inner_uses_index: false,
         };
-        let mut cost =
-            if settings.hashes_smaller_side && pair.join_type.hashes_outer_side(outer.rows, inner.rows) {
-                let hash = HashJoinCostInputs { key_cost: 0.0, matching_pairs: outer.rows, ..hash };
-                let turned = join_cost::hash_join_cost(
-                    &JoinCostInputs { match_factors: None, ..costing },
-                    &hash,
-                    inner,
-                    outer,
-                );
-                Cost { startup: turned.total, ..turned }
-            } else {
-                join_cost::hash_join_cost(&costing, &hash, outer, inner)
-            };
+        let mut cost = if settings.semi_joins_hash_smaller_side
+            && pair.join_type.hashes_outer_side(outer.rows, inner.rows)
+        {
+            let hash = HashJoinCostInputs { key_cost: 0.0, matching_pairs: outer.rows, ..hash };
+            let turned = join_cost::hash_join_cost(
+                &JoinCostInputs { match_factors: None, ..costing },
+                &hash,
+                inner,
+                outer,
+            );
+            Cost { startup: turned.total, ..turned }
+        } else {
+            join_cost::hash_join_cost(&costing, &hash, outer, inner)
+        };
         if !pair.methods.allows_hash_join {
             cost.startup += DISABLE_COST;
             cost.total += DISABLE_COST;
@@ -406,7 +409,11 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Returns the largest number of distinct values that any of the inner side's join keys is known to have.
-    fn inner_distinct_keys(&self, pair: &JoinPair<'_>, keys: &[Rc<Clause>]) -> PgResult<Option<f64>> {
+    fn max_inner_key_distinct_count(
+        &self,
+        pair: &JoinPair<'_>,
+        keys: &[Rc<Clause>],
+    ) -> PgResult<Option<f64>> {
         let mut best: Option<f64> = None;
         for clause in keys {
             let Some((left, right)) = clause.operands() else { continue };
@@ -441,7 +448,7 @@ fn non_key_clauses(clauses: &[Rc<Clause>], keys: &[Rc<Clause>]) -> Vec<Rc<Clause
 }
 
 /// Returns the join clauses that a parameterized path tests itself.
-fn enforced_clauses(path: &Path) -> Vec<Rc<Clause>> {
+fn enforced_join_clauses(path: &Path) -> Vec<Rc<Clause>> {
     match &path.kind {
         PathKind::IndexScan { conditions, filter, .. } => conditions
             .iter()
@@ -462,7 +469,7 @@ fn enforced_clauses(path: &Path) -> Vec<Rc<Clause>> {
         PathKind::Append { enforced_clauses: tested, .. } | PathKind::TidScan { conditions: tested, .. } => {
             tested.clone()
         }
-        PathKind::Material(input) | PathKind::Memoize { input, .. } => enforced_clauses(input),
+        PathKind::Material(input) | PathKind::Memoize { input, .. } => enforced_join_clauses(input),
         _ => Vec::new(),
     }
 }

@@ -61,7 +61,7 @@ impl LevelPlanner<'_, '_> {
         if self.join_hints.is_some() {
             self.make_leading_joins(&mut sets)?;
         }
-        self.search_rels = sets.iter().fold(RelSet::new(), |all, set| all.union(set));
+        self.join_search_rels = sets.iter().fold(RelSet::new(), |all, set| all.union(set));
         match sets.len() {
             1 => Ok(sets.remove(0)),
             count if count >= MIN_RELS_FOR_GREEDY_SEARCH => self.greedy_search(sets),
@@ -234,13 +234,13 @@ impl LevelPlanner<'_, '_> {
             completes(left, right) || completes(right, left) || grows_right || grows_left
         };
         self.special_joins.iter().any(joins)
-            && !self.can_join_using_clause(left)
-            && !self.can_join_using_clause(right)
+            && !self.has_usable_join_clause(left)
+            && !self.has_usable_join_clause(right)
     }
 
     /// Whether some join clause allows a legal join of this set of relations with another relation. If so, the search
     /// need not force a join that has no join clause.
-    fn can_join_using_clause(&self, set: &RelSet) -> bool {
+    fn has_usable_join_clause(&self, set: &RelSet) -> bool {
         self.from_rels.iter().filter(|&range| !set.contains(range)).any(|range| {
             let other = RelSet::single(range);
             self.external_join_clauses(set).any(|clause| clause.required_relids.overlaps(&other))

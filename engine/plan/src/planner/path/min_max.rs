@@ -7,10 +7,10 @@
 use super::grouping::for_each_expr_above_grouping;
 use super::index_paths::matches_column;
 use super::select::gating_path;
-use super::upper::{first_row_cost, first_row_path};
+use super::upper::{first_row_cost, limit_one_path};
 use crate::metadata::Rewrite;
 use crate::planner::estimate::cost::{Cost, exprs_cost};
-use crate::planner::level::{BaseKind, LevelPlanner};
+use crate::planner::level::{BaseRelKind, LevelPlanner};
 use crate::planner::path::{AggregateSpec, Path, PathKey, PathKind, order_satisfies};
 use crate::planner::prep::pushdown::{ConditionSource, PushdownResult, push_down};
 use crate::planner::relset::RelSet;
@@ -44,7 +44,7 @@ impl LevelPlanner<'_, '_> {
         }
         let mut calls = Vec::new();
         for_each_expr_above_grouping(&self.query, &mut |expr| {
-            super::grouping::collect_calls(expr, &mut calls, &mut Vec::new())
+            super::grouping::collect_aggregates_and_groupings(expr, &mut calls, &mut Vec::new())
         });
         let all = calls.iter().map(|call| self.as_min_max_agg(call)).collect::<PgResult<Option<_>>>()?;
         Ok(all.unwrap_or_default())
@@ -78,7 +78,7 @@ impl LevelPlanner<'_, '_> {
             return Ok(None);
         }
         assert_eq!(scans.len(), spec.calls.len(), "each call has its scan");
-        let first_row_paths = Vec::from_iter(scans.iter().map(|scan| first_row_path(scan, Vec::new())));
+        let first_row_paths = Vec::from_iter(scans.iter().map(|scan| limit_one_path(scan, Vec::new())));
         let startup: f64 = first_row_paths.iter().map(|first| first.total_cost).sum();
         let cost = Cost { startup, total: startup + self.builder.ctx.settings.cpu_tuple_cost };
         self.grouped_path(PathKind::MinMax { first_row_paths, spec: spec.clone() }, &scans[0], spec, cost)
@@ -88,18 +88,18 @@ impl LevelPlanner<'_, '_> {
     /// Returns an ordered scan for each `min` or `max`, if none of them needs a sort.
     pub(crate) fn plan_min_max_scans(&mut self) -> PgResult<Vec<Rc<Path>>> {
         let extremes = std::mem::take(&mut self.min_max_aggs);
-        let Some(range) = self.from_rels.singleton().filter(|_| !extremes.is_empty()) else {
+        let Some(range) = self.from_rels.only_member().filter(|_| !extremes.is_empty()) else {
             return Ok(Vec::new());
         };
         let base = &self.base_rels[&range];
         let may_be_ordered = match base.kind {
-            BaseKind::Table { .. } => extremes.iter().all(|extreme| {
+            BaseRelKind::Table { .. } => extremes.iter().all(|extreme| {
                 let mut columns = base.indexes.iter().flat_map(|index| &index.columns);
                 columns.any(|column| matches_column(range, column, &extreme.value))
             }),
-            BaseKind::InheritanceTree { .. } => self.builder.ranges[range].sample.is_none(),
+            BaseRelKind::InheritanceTree { .. } => self.builder.ranges[range].sample.is_none(),
             // A subquery other than UNION ALL has been planned for one order only.
-            BaseKind::Subquery(_) => extremes.len() == 1 || base.saved_subquery.is_some(),
+            BaseRelKind::Subquery(_) => extremes.len() == 1 || base.saved_subquery.is_some(),
             _ => false,
         };
         let is_volatile = base.restrictions.iter().any(|clause| properties::is_volatile(&clause.expr));
@@ -130,9 +130,9 @@ impl LevelPlanner<'_, '_> {
             self.query_order = Vec::from_iter(
                 (!self.class_is_constant(key.equivalence_class)).then_some(PathKey { nulls_first, ..*key }),
             );
-            match self.replan_union(range, &not_null)? {
+            match self.replan_union_for_min_max(range, &not_null)? {
                 Some(PushdownResult::FullyPushed) => self.plan_base_rel(range)?,
-                Some(_) => self.plan_base_with_not_null(range, &not_null)?,
+                Some(_) => self.plan_base_rel_with_not_null(range, &not_null)?,
                 None => break,
             }
             let ordered = self.base_rels[&range]
@@ -149,10 +149,11 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Builds a relation's paths with an additional IS NOT NULL condition.
-    fn plan_base_with_not_null(&mut self, range: usize, not_null: &Expr) -> PgResult<()> {
+    fn plan_base_rel_with_not_null(&mut self, range: usize, not_null: &Expr) -> PgResult<()> {
         let clause = Rc::new(self.make_clause(not_null.clone(), true, false, None, RelSet::new())?);
         // If the value can fail, test it last, because the other conditions may be guarding it.
-        let can_fail = redoubt_analyze::visit::any_node(not_null, &mut |node, _| properties::can_fail(node));
+        let can_fail =
+            redoubt_analyze::visit::any_node(not_null, &mut |node, _| properties::node_can_fail(node));
         let place = if can_fail { self.base_rels[&range].restrictions.len() } else { 0 };
         self.base_rels.get_mut(&range).expect("registered").restrictions.insert(place, clause);
         self.plan_base_rel(range)?;
@@ -162,31 +163,35 @@ impl LevelPlanner<'_, '_> {
 
     /// If the relation is a UNION ALL, plans it again in the sort order that a `min` or `max` call needs. Returns how
     /// far the condition `not_null` was pushed down, or `None` if there is no plan for this aggregate.
-    fn replan_union(&mut self, range: usize, not_null: &Expr) -> PgResult<Option<PushdownResult>> {
+    fn replan_union_for_min_max(
+        &mut self,
+        range: usize,
+        not_null: &Expr,
+    ) -> PgResult<Option<PushdownResult>> {
         let Some(unplanned) = self.base_rels.get_mut(&range).expect("registered").saved_subquery.take()
         else {
             return Ok(Some(PushdownResult::NotPushed));
         };
         let mut query = unplanned.query.clone();
         // Like a join condition, this condition must not fail on rows that a branch would remove.
-        let pushed = if has_non_table_branch_input(&query) {
+        let pushed = if has_branch_reading_non_table(&query) {
             PushdownResult::NotPushed
         } else {
             push_down(self.builder, &mut query, range, not_null, ConditionSource::Join)?
         };
-        let demand = self.request_for_subquery(&self.base_rels[&range], &query)?;
+        let demand = self.output_requested_from_subquery(&self.base_rels[&range], &query)?;
         let planned = self.replan_subquery(range, &unplanned, query, &RelSet::new(), &demand)?;
         let base = self.base_rels.get_mut(&range).expect("registered");
         base.saved_subquery = Some(unplanned);
         let Some(planned) = planned else { return Ok(None) };
-        base.kind = BaseKind::Subquery(Rc::new(planned));
+        base.kind = BaseRelKind::Subquery(Rc::new(planned));
         Ok(Some(pushed))
     }
 }
 
 /// Whether a branch of a UNION ALL reads anything other than tables. Pulling up such a FROM item may replace a column
 /// by an expression that can fail.
-fn has_non_table_branch_input(union: &Query) -> bool {
+fn has_branch_reading_non_table(union: &Query) -> bool {
     let is_table = |entry: &RangeTblEntry| matches!(entry.kind, RteKind::Relation { .. } | RteKind::Join);
     let mut entries = union.rtable.iter();
     entries

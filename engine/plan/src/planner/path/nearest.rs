@@ -2,7 +2,7 @@
 
 use super::index_paths::matches_column;
 use super::order::DISABLE_COST;
-use crate::hints::MethodSet;
+use crate::hints::HintMethodSet;
 use crate::metadata::{IndexForm, IndexInfo};
 use crate::planner::conditions::clause::{Clause, as_binary_operator};
 use crate::planner::estimate::index_cost::IndexCost;
@@ -55,13 +55,13 @@ impl LevelPlanner<'_, '_> {
         };
         let per_vector = settings.cpu_index_tuple_cost + settings.cpu_operator_cost;
         let startup = compared * per_vector
-            + if base.allows_method(MethodSet::INDEX_SCAN, settings.enable_indexscan) {
+            + if base.allows_method(HintMethodSet::INDEX_SCAN, settings.enable_indexscan) {
                 0.0
             } else {
                 DISABLE_COST
             };
         let total = startup + base.tuples * per_vector + f64::from(index.pages) * settings.random_page_cost;
-        let cost = IndexCost { startup, total, selectivity: 1.0, correlation: 0.0 };
+        let cost = IndexCost { startup_cost: startup, total_cost: total, selectivity: 1.0, correlation: 0.0 };
         let cost = self.index_scan_cost(base, index, &cost, filter, (false, 1.0))?;
         Ok(Some(Path {
             kind: PathKind::IndexScan {
@@ -126,7 +126,7 @@ impl LevelPlanner<'_, '_> {
         {
             let Some((call, _)) = as_binary_operator(&member.expr) else { continue };
             let Some(proc) = self.builder.ctx.catalog.proc(call.proc_oid)? else { continue };
-            let function = proc.native_name();
+            let function = proc.native_function_name();
             let own = || classes.iter().find_map(|class| Some((0..2, class.distance_strategy(function)?)));
             let Some((sides, strategy)) = gist_distance_operands(function).or_else(own) else { continue };
             for side in sides {

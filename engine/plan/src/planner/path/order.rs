@@ -23,7 +23,7 @@ impl LevelPlanner<'_, '_> {
         for key in keys {
             let expr = targets[key.target].expr.clone();
             match self.path_key(&expr, key)? {
-                Some(path_key) => self.push_key(&mut order, path_key),
+                Some(path_key) => self.push_key_unless_redundant(&mut order, path_key),
                 None => return Ok(None),
             }
         }
@@ -31,7 +31,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Adds a key unless it is redundant, because its class is constant or already in the order.
-    pub(crate) fn push_key(&self, order: &mut Vec<PathKey>, key: PathKey) {
+    pub(crate) fn push_key_unless_redundant(&self, order: &mut Vec<PathKey>, key: PathKey) {
         let redundant = self.class_is_constant(key.equivalence_class)
             || order.iter().any(|known| known.equivalence_class == key.equivalence_class);
         if !redundant {
@@ -51,7 +51,8 @@ impl LevelPlanner<'_, '_> {
                 key.sort_operator
             )));
         };
-        let class = self.class_for_sort(expr, (member.family, member.left_type), expr.ty().collation)?;
+        let class =
+            self.equivalence_class_for_sort(expr, (member.family, member.left_type), expr.ty().collation)?;
         let equivalence_class = self.canonical_class(class);
         Ok(Some(PathKey {
             equivalence_class,
@@ -182,7 +183,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Adds a range-table entry for values that a lower node computes. Each new column joins the equivalence classes of
     /// its expression.
-    pub(crate) fn new_computed_range(&mut self, values: Vec<Expr>) -> PgResult<usize> {
+    pub(crate) fn new_computed_rte(&mut self, values: Vec<Expr>) -> PgResult<usize> {
         let range = self.new_range_without_equivalences(values.clone());
         for (index, value) in values.iter().enumerate() {
             let var = self.builder.computed_var(range, index);
@@ -195,7 +196,7 @@ impl LevelPlanner<'_, '_> {
     /// class.
     pub(crate) fn new_range_without_equivalences(&mut self, values: Vec<Expr>) -> usize {
         let range = self.builder.add_computed_range(values);
-        self.local_ranges.insert(range);
+        self.local_rt_indexes.insert(range);
         range
     }
 

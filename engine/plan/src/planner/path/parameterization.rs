@@ -10,11 +10,11 @@ use std::rc::Rc;
 
 /// The maximum number of sets of outer relations by which one relation's scans are parameterized. A query with many
 /// joins would otherwise have many nearly identical combinations.
-const MAX_OUTER_SETS: usize = 10;
+const MAX_PARAMETERIZATIONS: usize = 10;
 
 impl LevelPlanner<'_, '_> {
     /// Returns the sets of other relations that a single join condition or equivalence class joins to this relation.
-    pub(crate) fn joined_rel_sets(&self, range: usize) -> Vec<RelSet> {
+    pub(crate) fn joinable_rel_sets(&self, range: usize) -> Vec<RelSet> {
         let own = RelSet::single(range);
         let clauses = self.base_rels[&range].join_clauses.iter();
         let usable =
@@ -56,8 +56,8 @@ impl LevelPlanner<'_, '_> {
 }
 
 /// Returns each set of outer relations in `singles`, followed by its unions with the later sets. The result has at most
-/// `MAX_OUTER_SETS` entries. If many relations share a join key, this limit drops most of `singles`. That is intended,
-/// because a path for each would make the join search several times slower.
+/// `MAX_PARAMETERIZATIONS` entries. If many relations share a join key, this limit drops most of `singles`. That is
+/// intended, because a path for each would make the join search several times slower.
 pub(crate) fn with_pairwise_unions(singles: &[RelSet]) -> Vec<RelSet> {
     let with_later = |at: usize| singles[at..].iter().map(move |second| singles[at].union(second));
     first_distinct_sets((0..singles.len()).flat_map(with_later))
@@ -66,7 +66,7 @@ pub(crate) fn with_pairwise_unions(singles: &[RelSet]) -> Vec<RelSet> {
 fn first_distinct_sets(all: impl Iterator<Item = RelSet>) -> Vec<RelSet> {
     let mut sets = Vec::new();
     for set in all {
-        if sets.len() < MAX_OUTER_SETS && !sets.contains(&set) {
+        if sets.len() < MAX_PARAMETERIZATIONS && !sets.contains(&set) {
             sets.push(set);
         }
     }

@@ -4,7 +4,7 @@
 //!
 //! The subquery must not be volatile. `prep/join_pushdown.rs` lists the requirements for the conditions.
 
-use super::demand::RequestedOutput;
+use super::demand::RequestedRowsAndOrder;
 use crate::builder::Builder;
 use crate::flatten::any_query_level;
 use crate::metadata::Rewrite;
@@ -32,7 +32,7 @@ const MAX_OUTER_CANDIDATES: usize = 4;
 const MIN_PLAN_ATTEMPTS: usize = 2;
 /// The cost that a subquery must have, per range-table entry, for each additional parameterized plan that is tried.
 /// This keeps the planning effort small compared with the cost of running the subquery.
-const COST_PER_EXTRA_ATTEMPT: f64 = 25.0;
+const MIN_COST_PER_EXTRA_PLAN: f64 = 25.0;
 /// How deeply subqueries that are planned again with pushed-down join conditions may nest. It is limited because the
 /// number of copies grows exponentially.
 const MAX_REPLAN_NESTING: usize = 2;
@@ -42,26 +42,26 @@ const MIN_COST_REDUCTION_FACTOR: f64 = 3.0;
 
 /// A copy of a subquery from before pull-up moved its range-table entries.
 #[derive(Debug)]
-pub(crate) struct SavedSubquery {
+pub(crate) struct SubqueryBeforePullUp {
     pub query: Query,
-    positions: Vec<(usize, usize)>,
+    range_table_positions: Vec<(usize, usize)>,
 }
 
 /// The state of a subquery while it is planned again with join conditions pushed into it.
-pub(crate) struct ReplanState {
+pub(crate) struct SubqueryReplanState {
     /// The outer relations that supply its parameters.
     outer_rels: RelSet,
     /// The estimated number of outer rows.
     outer_rows: f64,
     /// Whether a pushed join condition can raise an error inside the subquery. If so, the new plan must not be used.
-    can_fail: bool,
+    can_pushed_condition_fail: bool,
 }
 
 impl LevelPlanner<'_, '_> {
     /// Whether a joined subquery may be run any number of times, instead of exactly once, without changing the result.
-    pub(crate) fn is_repeatable(&self, base: &BaseRel, query: &mut Query) -> bool {
+    pub(crate) fn is_subquery_safe_to_rerun(&self, base: &BaseRel, query: &mut Query) -> bool {
         // Other materialized WITH queries run only once, however often they are read.
-        let is_changing_store = |entry: &RangeTblEntry| matches!(&entry.kind, RteKind::Cte { self_reference, outer, .. } if *self_reference || !outer.is_empty());
+        let is_changing_store = |entry: &RangeTblEntry| matches!(&entry.kind, RteKind::Cte { self_reference, outer_references: outer, .. } if *self_reference || !outer.is_empty());
         self.from_rels.len() > 1
             && !base.restrictions.iter().any(|clause| properties::is_volatile(&clause.expr))
             && !properties::is_volatile_query(query)
@@ -86,10 +86,10 @@ impl LevelPlanner<'_, '_> {
         if whole < MIN_REPLAN_COST {
             return Ok(());
         }
-        let places = self.builder.range_positions(&unplanned.query);
-        let affordable = (whole / (COST_PER_EXTRA_ATTEMPT * places.len().max(1) as f64)) as usize;
+        let places = self.builder.ranges_with_local_indexes(&unplanned.query);
+        let affordable = (whole / (MIN_COST_PER_EXTRA_PLAN * places.len().max(1) as f64)) as usize;
         let mut plans_left = affordable.saturating_add(MIN_PLAN_ATTEMPTS);
-        for required_outer in self.subquery_outer_sets(range) {
+        for required_outer in self.candidate_outer_rel_sets(range) {
             let is_served = |path: &Rc<Path>| {
                 path.required_outer.is_subset_of(&required_outer)
                     && path.total_cost < MIN_REPLAN_COST
@@ -109,8 +109,13 @@ impl LevelPlanner<'_, '_> {
                 continue;
             };
             plans_left -= 1;
-            let mut planned =
-                self.replan_subquery(range, &unplanned, query, &required_outer, &RequestedOutput::default())?;
+            let mut planned = self.replan_subquery(
+                range,
+                &unplanned,
+                query,
+                &required_outer,
+                &RequestedRowsAndOrder::default(),
+            )?;
             // If a non-equality condition made the plan unusable, retry with the equalities alone.
             let keys = Vec::from_iter(joins.iter().filter(|join| join.equality.is_some()).cloned());
             if planned.is_none()
@@ -127,7 +132,7 @@ impl LevelPlanner<'_, '_> {
                     &unplanned,
                     query,
                     &required_outer,
-                    &RequestedOutput::default(),
+                    &RequestedRowsAndOrder::default(),
                 )?;
             }
             if let Some(planned) = planned
@@ -145,12 +150,12 @@ impl LevelPlanner<'_, '_> {
 
     /// Returns the sets of outer relations that could parameterize a subquery, most promising first. For a LATERAL
     /// subquery this is just the set that it refers to, because it already runs once per row of those relations.
-    fn subquery_outer_sets(&self, range: usize) -> Vec<RelSet> {
+    fn candidate_outer_rel_sets(&self, range: usize) -> Vec<RelSet> {
         let lateral = &self.base_rels[&range].lateral_relids;
         if !lateral.is_empty() {
             return vec![lateral.clone()];
         }
-        let mut singles = self.joined_rel_sets(range);
+        let mut singles = self.joinable_rel_sets(range);
         singles.sort_by(|a, b| self.loop_count(a).total_cmp(&self.loop_count(b)));
         singles.truncate(MAX_OUTER_CANDIDATES);
         let mut drivers = super::parameterization::with_pairwise_unions(&singles);
@@ -163,23 +168,25 @@ impl LevelPlanner<'_, '_> {
     pub(super) fn replan_subquery(
         &mut self,
         range: usize,
-        unplanned: &SavedSubquery,
+        unplanned: &SubqueryBeforePullUp,
         query: Query,
         outer: &RelSet,
-        demand: &RequestedOutput,
+        demand: &RequestedRowsAndOrder,
     ) -> PgResult<Option<PlannedLevel>> {
-        let (places, outer_rows) = (self.builder.range_positions(&unplanned.query), self.loop_count(outer));
-        self.builder.restore_range_positions(&unplanned.positions);
-        self.builder.replanned_subqueries.push(ReplanState {
+        let (places, outer_rows) =
+            (self.builder.ranges_with_local_indexes(&unplanned.query), self.loop_count(outer));
+        self.builder.restore_range_positions(&unplanned.range_table_positions);
+        self.builder.replanned_subqueries.push(SubqueryReplanState {
             outer_rels: outer.clone(),
             outer_rows,
-            can_fail: false,
+            can_pushed_condition_fail: false,
         });
         let planned = self.builder.plan_subquery(query, &self.builder.used_columns(range), demand)?;
-        let can_fail = self.builder.replanned_subqueries.pop().expect("just pushed").can_fail;
+        let can_fail =
+            self.builder.replanned_subqueries.pop().expect("just pushed").can_pushed_condition_fail;
         // All alternative plans must leave the range-table entries at the same positions, since any of them may be
         // chosen.
-        let is_alike = self.builder.range_positions(&unplanned.query) == places;
+        let is_alike = self.builder.ranges_with_local_indexes(&unplanned.query) == places;
         self.builder.restore_range_positions(&places);
         Ok((is_alike && !can_fail).then_some(planned))
     }
@@ -196,7 +203,7 @@ impl LevelPlanner<'_, '_> {
                     &self.builder.replanned_subqueries[at].outer_rels,
                 ) && self.builder.can_fail_on_rows(&clause.expr, &clause.relids)?
                 {
-                    self.builder.replanned_subqueries[at].can_fail = true;
+                    self.builder.replanned_subqueries[at].can_pushed_condition_fail = true;
                 }
             }
         }
@@ -204,23 +211,30 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-pub(crate) fn save_for_parameterization(builder: &Builder<'_>, query: &Query) -> Option<Box<SavedSubquery>> {
+pub(crate) fn save_for_parameterization(
+    builder: &Builder<'_>,
+    query: &Query,
+) -> Option<Box<SubqueryBeforePullUp>> {
     let may_be_driven = builder.is_enabled(Rewrite::ParameterizedSubqueries)
         && !query.has_aggs
         && builder.ctx.settings.enable_nestloop;
     if may_be_driven { save_subquery(builder, query) } else { None }
 }
 
-pub(crate) fn save_subquery(builder: &Builder<'_>, query: &Query) -> Option<Box<SavedSubquery>> {
+pub(crate) fn save_subquery(builder: &Builder<'_>, query: &Query) -> Option<Box<SubqueryBeforePullUp>> {
     let is_kept = builder.replanned_subqueries.len() < MAX_REPLAN_NESTING;
-    is_kept
-        .then(|| Box::new(SavedSubquery { query: query.clone(), positions: builder.range_positions(query) }))
+    is_kept.then(|| {
+        Box::new(SubqueryBeforePullUp {
+            query: query.clone(),
+            range_table_positions: builder.ranges_with_local_indexes(query),
+        })
+    })
 }
 
 /// Classifies a restriction as an ordinary one, or as a join condition that was pushed into a parameterized subquery.
 pub(super) fn condition_source(builder: &Builder<'_>, restriction: &Clause) -> ConditionSource {
     let is_driving =
-        |around: &ReplanState| inspect::references_any_range(&restriction.expr, &around.outer_rels);
+        |around: &SubqueryReplanState| inspect::references_any_range(&restriction.expr, &around.outer_rels);
     if builder.replanned_subqueries.iter().any(is_driving) {
         ConditionSource::Join
     } else {

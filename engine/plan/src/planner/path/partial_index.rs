@@ -16,7 +16,7 @@ impl LevelPlanner<'_, '_> {
     /// Returns the restrictions that a partial index's predicate does not imply, or `None` if all restrictions must be
     /// tested. All must be tested if the statement locks or modifies rows, because a recheck may see a row version that
     /// is not in the index.
-    pub(crate) fn remaining_restrictions(
+    pub(crate) fn restrictions_not_implied_by_index(
         &self,
         range: usize,
         index: &IndexInfo,
@@ -38,7 +38,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Returns the columns that are read only by restrictions that the index's predicate implies.
-    pub(crate) fn unneeded_columns(
+    pub(crate) fn columns_only_in_implied_clauses(
         &self,
         range: usize,
         index: &IndexInfo,
@@ -49,7 +49,7 @@ impl LevelPlanner<'_, '_> {
         let has_equals =
             self.equivalence_classes.iter().any(|class| !class.has_constant && class.members.len() > 1);
         if index.predicate.is_none()
-            || self.from_rels.singleton() != Some(range)
+            || self.from_rels.only_member() != Some(range)
             || has_equals
             || self.query.command != CommandType::Select
         {

@@ -13,7 +13,7 @@ use crate::metadata::{MemberTable, PartitionInfo};
 use crate::partition::PartitionStrategy;
 use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::inspect;
-use crate::planner::level::{BaseKind, JoinRel, LevelPlanner};
+use crate::planner::level::{BaseRelKind, JoinRel, LevelPlanner};
 use crate::planner::path::{self, Path};
 use crate::planner::relset::RelSet;
 use crate::range::RangeKind;
@@ -27,26 +27,26 @@ use std::sync::Arc;
 
 /// A relation divided into two or more parts for a partitionwise join or grouping. Each part covers some partitions,
 /// and each row is in exactly one part.
-pub(crate) struct PartitionedRel {
+pub(crate) struct PartitionwiseRel {
     /// The partition keys, ordered by FROM item.
-    keys: Vec<ItemPartitionKey>,
-    parts: Vec<RelPart>,
+    keys: Vec<FromItemPartitionKey>,
+    parts: Vec<PartitionRel>,
 }
 
 /// The partition key of one FROM item, within a relation that is split into parts for a partitionwise join or grouping.
 /// The key determines which part a row is in, unless an outer join has null-extended the item in that row.
 #[derive(Clone)]
-struct ItemPartitionKey {
+struct FromItemPartitionKey {
     rt_index: usize,
     info: Arc<PartitionInfo>,
     /// The partition key's columns, as expressions over the FROM item.
-    exprs: Vec<Expr>,
+    key_exprs: Vec<Expr>,
     /// For each partition, in the order of the bounds, the index of the part of the partitionwise relation that
     /// contains it. `None` for a partition that contributes no rows.
-    part_by_partition: Vec<Option<usize>>,
+    rel_part_index_by_partition: Vec<Option<usize>>,
 }
 
-struct RelPart {
+struct PartitionRel {
     rel: JoinRel,
     /// The partitions that this part of a partitionwise relation scans. Empty if the part is a join of partitions.
     member_tables: Vec<usize>,
@@ -55,7 +55,7 @@ struct RelPart {
 impl LevelPlanner<'_, '_> {
     /// Divides a partitioned FROM item into parts for partitionwise planning. There is one part for each partition that
     /// contains some of the tables in `live`.
-    pub(crate) fn divide_table_into_parts(&mut self, item: usize, live: &[usize]) -> PgResult<()> {
+    pub(crate) fn split_for_partitionwise_planning(&mut self, item: usize, live: &[usize]) -> PgResult<()> {
         let settings = self.builder.ctx.settings;
         let is_wanted = match self.from_rels.len() {
             1 => settings.enable_partitionwise_aggregate && !self.query.group_by.is_empty(),
@@ -67,7 +67,7 @@ impl LevelPlanner<'_, '_> {
         let Some(mut key) = self.partition_key(item)? else { return Ok(()) };
         let by_table =
             FxHashMap::from_iter(live.iter().filter_map(|member| match self.base_rels[member].kind {
-                BaseKind::Table { relid, .. } => Some((relid, *member)),
+                BaseRelKind::Table { relid, .. } => Some((relid, *member)),
                 _ => None,
             }));
         let mut parts = Vec::new();
@@ -76,21 +76,24 @@ impl LevelPlanner<'_, '_> {
             for_each_leaf_partition(self.builder, &key.info.partitions[*at], &mut |relid| {
                 member_tables.extend(by_table.get(&relid))
             })?;
-            key.part_by_partition.push((!member_tables.is_empty()).then_some(parts.len()));
+            key.rel_part_index_by_partition.push((!member_tables.is_empty()).then_some(parts.len()));
             if !member_tables.is_empty() {
-                parts.push(RelPart { rel: self.rel_for_member_tables(item, &member_tables)?, member_tables });
+                parts.push(PartitionRel {
+                    rel: self.rel_for_member_tables(item, &member_tables)?,
+                    member_tables,
+                });
             }
         }
         if parts.len() > 1 {
             self.partitioned_rels
-                .insert(RelSet::single(item), Rc::new(PartitionedRel { keys: vec![key], parts }));
+                .insert(RelSet::single(item), Rc::new(PartitionwiseRel { keys: vec![key], parts }));
         }
         Ok(())
     }
 
     /// Returns a FROM item's partition key, but only if equal keys are certain to be in the same partition. Equality is
     /// that of the key's operator families.
-    fn partition_key(&self, rt_index: usize) -> PgResult<Option<ItemPartitionKey>> {
+    fn partition_key(&self, rt_index: usize) -> PgResult<Option<FromItemPartitionKey>> {
         let RangeKind::Relation { relid, relkind: 'p', desc } = &self.builder.ranges[rt_index].kind else {
             return Ok(None);
         };
@@ -113,7 +116,12 @@ impl LevelPlanner<'_, '_> {
             }
             exprs.push(strip_relabel(&expr).clone());
         }
-        Ok(Some(ItemPartitionKey { rt_index, info, exprs, part_by_partition: Vec::new() }))
+        Ok(Some(FromItemPartitionKey {
+            rt_index,
+            info,
+            key_exprs: exprs,
+            rel_part_index_by_partition: Vec::new(),
+        }))
     }
 
     fn rel_for_member_tables(&mut self, item: usize, members: &[usize]) -> PgResult<JoinRel> {
@@ -169,12 +177,12 @@ fn for_each_leaf_partition(
 /// Whether an operator and collation test the same equality as a column of the partition key.
 fn matches_key_equality(
     builder: &Builder<'_>,
-    key: &ItemPartitionKey,
+    key: &FromItemPartitionKey,
     column: usize,
     operator: Oid,
     collation: Oid,
 ) -> PgResult<bool> {
     let column = &key.info.key.columns[column];
-    Ok(builder.have_same_equality(column.collation, collation)
+    Ok(builder.collations_have_same_equality(column.collation, collation)
         && builder.ctx.catalog.operator_strategy(operator, column.family)?.is_some())
 }

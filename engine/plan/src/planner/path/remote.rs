@@ -20,38 +20,38 @@ use crate::planner::path::remote::estimate::remote_estimate;
 use crate::planner::path::{Path, PathKind};
 use crate::planner::relset::RelSet;
 use crate::range::RangeKind;
-use deparse::{Deparser, if_shippable};
+use deparse::{Deparser, none_if_not_shippable};
 use estimate::RemoteEstimate;
-use redoubt_analyze::properties::can_fail;
+use redoubt_analyze::properties::node_can_fail;
 use redoubt_analyze::query::{CommandType, Expr, Perms};
 use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 use redoubt_functions::Oid;
-use sql::Sql;
+use sql::ParameterizedSql;
 use std::rc::Rc;
 
 /// A query for a remote server, and the conditions that remain to be tested on its rows.
 #[derive(Clone, Debug)]
 pub(crate) struct RemotePath {
     pub source: ForeignSource,
-    pub tables: RelSet,
+    pub table_relids: RelSet,
     /// The first table, whose options apply to the whole query.
     pub first_table: Rc<RemoteTable>,
     /// The role whose user mapping is used; 0 is the current user.
-    pub user: Oid,
+    pub user_mapping_role: Oid,
     /// Whether the query may be sent again for each outer row. False if the statement modifies a foreign table, because
     /// the repeated query would see the changes.
     pub may_rerun_per_outer_row: bool,
     /// The select list of a grouping. Other queries get their select list once the whole plan is known.
-    pub targets: Vec<Sql>,
-    pub from: Sql,
-    pub conditions: Vec<Sql>,
+    pub targets: Vec<ParameterizedSql>,
+    pub from_clause: ParameterizedSql,
+    pub conditions: Vec<ParameterizedSql>,
     /// The number of leading `targets` that are grouping keys.
     pub group_key_count: usize,
-    pub having: Vec<Sql>,
-    pub order: Vec<Sql>,
+    pub having: Vec<ParameterizedSql>,
+    pub order: Vec<ParameterizedSql>,
     /// The LIMIT and OFFSET clauses, including their keywords.
-    pub limit_clauses: Vec<Sql>,
+    pub limit_clauses: Vec<ParameterizedSql>,
     /// The clauses of a table's scan that the remote server tests.
     pub pushed_clauses: Vec<Rc<Clause>>,
     pub filter: Vec<Rc<Clause>>,
@@ -61,12 +61,14 @@ pub(crate) struct RemotePath {
 
 impl RemotePath {
     /// Returns the SQL of the remote query without the leading SELECT keyword.
-    pub(crate) fn sql(&self) -> Sql {
-        let keys = Vec::from_iter((1..=self.group_key_count).map(|position| Sql::new(position.to_string())));
-        Sql::new("")
+    pub(crate) fn sql(&self) -> ParameterizedSql {
+        let keys = Vec::from_iter(
+            (1..=self.group_key_count).map(|position| ParameterizedSql::new(position.to_string())),
+        );
+        ParameterizedSql::new("")
             .append_list("", &self.targets, ", ")
             .append_text(" FROM ")
-            .append(&self.from)
+            .append(&self.from_clause)
             .append_list(" WHERE ", &self.conditions, " AND ")
             .append_list(" GROUP BY ", &keys, ", ")
             .append_list(" HAVING ", &self.having, " AND ")
@@ -77,7 +79,7 @@ impl RemotePath {
     /// Whether a join, grouping, sort or limit may be added to the remote query. That requires the query to have no
     /// locally tested conditions and no row security conditions. The remote server has no security barrier, and might
     /// reorder conditions.
-    pub(crate) fn can_push_more_down(&self) -> bool {
+    pub(crate) fn allows_further_pushdown(&self) -> bool {
         self.filter.is_empty()
             && self.local_having.is_empty()
             && self.pushed_clauses.iter().all(|clause| clause.security_level.is_none())
@@ -87,9 +89,9 @@ impl RemotePath {
         let sends_outer_columns = self.may_rerun_per_outer_row;
         Deparser {
             builder,
-            tables: &self.tables,
+            tables: &self.table_relids,
             local_ranges,
-            sends_outer_columns,
+            may_send_outer_columns_as_values: sends_outer_columns,
             is_conditionally_evaluated: false,
             may_return_text_form: matches!(self.source, ForeignSource::Aggregate(..)),
             depth: 0,
@@ -115,7 +117,7 @@ impl LevelPlanner<'_, '_> {
         (base.rows, base.tuples) = (whole.rows, base.tuples.max(whole.rows));
         let mut paths = Vec::new();
         self.add_remote_path(&mut paths, whole)?;
-        for outer in if is_parameterized { self.joined_rel_sets(range) } else { Vec::new() } {
+        for outer in if is_parameterized { self.joinable_rel_sets(range) } else { Vec::new() } {
             let all = [clauses, &self.parameterized_clauses(range, &outer)?[..]].concat();
             self.add_path(&mut paths, self.remote_scan_path(range, &all, &outer)?);
         }
@@ -133,8 +135,8 @@ impl LevelPlanner<'_, '_> {
         let mut remote = self.builder.unfiltered_remote_scan(range)?;
         // Only a remote estimate can show that the remote server has an index that makes a query per outer row cheap.
         let locals = match remote.first_table.uses_remote_estimate {
-            true => self.local_ranges.difference(outer),
-            false => self.local_ranges.clone(),
+            true => self.local_rt_indexes.difference(outer),
+            false => self.local_rt_indexes.clone(),
         };
         let may_go_first = self.may_precede_security_quals(range);
         let with_cost =
@@ -145,9 +147,9 @@ impl LevelPlanner<'_, '_> {
             // A filter tests cheap conditions first, and a query may rely on one of them to keep another from failing.
             let is_guarded = !remote.filter.is_empty()
                 && visit::any_node(&clause.expr, &mut |node, _| {
-                    can_fail(node) && references_any_range(node, &remote.tables)
+                    node_can_fail(node) && references_any_range(node, &remote.table_relids)
                 });
-            match if_shippable(remote.deparser(self.builder, &locals).deparse_expr(&clause.expr))? {
+            match none_if_not_shippable(remote.deparser(self.builder, &locals).deparse_expr(&clause.expr))? {
                 Some(sql) if may_go_first(clause) && !is_guarded => {
                     remote.conditions.push(sql);
                     remote.pushed_clauses.push(clause.clone());
@@ -183,7 +185,7 @@ impl LevelPlanner<'_, '_> {
     fn remote_query_for_rel(&self, relids: &RelSet) -> Option<(&Rc<Path>, &RemotePath)> {
         let path = self.remote_rels.get(relids)?;
         let PathKind::Remote(remote) = &path.kind else { return None };
-        (remote.can_push_more_down() && path.required_outer.is_empty()).then_some((path, &**remote))
+        (remote.allows_further_pushdown() && path.required_outer.is_empty()).then_some((path, &**remote))
     }
 }
 
@@ -196,7 +198,10 @@ impl Builder<'_> {
     /// Returns the command that modifies the rows of a scanned table, if any.
     pub(crate) fn modifying_command(&self, range: usize) -> Option<CommandType> {
         let item = self.ranges[range].parent.unwrap_or(range);
-        self.scanned_targets.iter().find(|(target, _)| *target == item).map(|(_, command)| *command)
+        self.target_rt_indexes_and_commands
+            .iter()
+            .find(|(target, _)| *target == item)
+            .map(|(_, command)| *command)
     }
 
     fn unfiltered_remote_scan(&self, range: usize) -> PgResult<RemotePath> {
@@ -205,10 +210,10 @@ impl Builder<'_> {
         let permission = self.permissions.iter().find(|permission| permission.rt_index == item);
         Ok(RemotePath {
             source: ForeignSource::Table(range),
-            tables: RelSet::single(range),
-            from: Sql::new(format!("{} r{}", first_table.name, range + 1)),
+            table_relids: RelSet::single(range),
+            from_clause: ParameterizedSql::new(format!("{} r{}", first_table.name, range + 1)),
             first_table,
-            user: permission.map_or(0, |permission| permission.check_as_user),
+            user_mapping_role: permission.map_or(0, |permission| permission.check_as_user),
             may_rerun_per_outer_row: !self.may_change_foreign_table()?,
             targets: Vec::new(),
             conditions: Vec::new(),

@@ -63,6 +63,12 @@ impl LevelPlanner<'_, '_> {
             }
         };
         let test = IndexClauseTest::Compare { strategy: [written, commuted][side], value: values.remove(0) };
-        Ok(Some(IndexClause { column: first, clause, test, later_column_values: values, is_derived }))
+        Ok(Some(IndexClause {
+            column: first,
+            clause,
+            test,
+            later_column_values: values,
+            is_implied_by_condition: is_derived,
+        }))
     }
 }

@@ -15,7 +15,7 @@ const RANK_OID: Oid = 3101;
 const DENSE_RANK: Oid = 3102;
 const RANK_FUNCTIONS: [Oid; 3] = [ROW_NUMBER_OID, RANK_OID, DENSE_RANK];
 /// The OIDs of `percent_rank`, `cume_dist` and `ntile`, which need the size of the partition.
-const DISTRIBUTION_FUNCTIONS: [Oid; 3] = [3103, 3104, 3105];
+const DISTRIBUTION_FUNCTION_OIDS: [Oid; 3] = [3103, 3104, 3105];
 /// The OIDs of `count(*)` and `count("any")`.
 const COUNT_FUNCTIONS: [Oid; 2] = [2803, 2147];
 const INTEGER_OPS: Oid = 1976;
@@ -99,7 +99,7 @@ impl RankLimit {
 pub(crate) fn rank_limit(query: &Query) -> Option<RankLimit> {
     let [window] = &query.windows[..] else { return None };
     let reads_all = |call: &WindowFunc| {
-        DISTRIBUTION_FUNCTIONS.contains(&call.proc_oid)
+        DISTRIBUTION_FUNCTION_OIDS.contains(&call.proc_oid)
             || !RANK_FUNCTIONS.contains(&call.proc_oid)
                 && (window.order_by.is_empty() || window.frame.end == FrameBound::UnboundedFollowing)
     };

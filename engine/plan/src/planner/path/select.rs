@@ -28,7 +28,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             query,
             tuple_fraction,
             base_rels: FxHashMap::default(),
-            local_ranges: RelSet::new(),
+            local_rt_indexes: RelSet::new(),
             from_rels: RelSet::new(),
             nullable_rels: RelSet::new(),
             special_joins: Vec::new(),
@@ -37,7 +37,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             lateral_qual_relids: Vec::new(),
             query_order: Vec::new(),
             clause_count: 0,
-            search_rels: RelSet::new(),
+            join_search_rels: RelSet::new(),
             join_hints: None,
             min_max_aggs: Vec::new(),
             min_max_scans: Vec::new(),
@@ -57,13 +57,17 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         self.copy_having_to_where();
         self.apply_limit_to_tuple_fraction();
         let (tree, placeholder_rels) = self.prepare_join_tree()?;
-        let paths = self.plan_from(tree, &placeholder_rels)?;
+        let paths = self.plan_from_clause(tree, &placeholder_rels)?;
         let paths = self.plan_above_joins(paths)?;
-        Ok(self.finish_level(paths, placeholder_rels))
+        Ok(self.finish_query_level(paths, placeholder_rels))
     }
 
     /// Plans the scans and joins of FROM and WHERE.
-    pub(crate) fn plan_from(&mut self, tree: JoinTree, placeholder_rels: &RelSet) -> PgResult<Vec<Rc<Path>>> {
+    pub(crate) fn plan_from_clause(
+        &mut self,
+        tree: JoinTree,
+        placeholder_rels: &RelSet,
+    ) -> PgResult<Vec<Rc<Path>>> {
         self.from_rels = tree.relids();
         for range in self.from_rels.iter().collect::<Vec<_>>() {
             self.add_base_rel(range)?;
@@ -72,7 +76,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         for range in placeholder_rels.iter() {
             // The relation may have been pulled up or removed since its placeholders were made.
             if let Some(base) = self.base_rels.get_mut(&range) {
-                base.has_presence_column = true;
+                base.has_null_extension_marker = true;
             }
         }
         let items = self.deconstruct_join_tree(tree)?;
@@ -81,7 +85,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         self.add_outer_join_merge_classes()?;
         self.min_max_aggs = self.find_min_max_aggs()?;
         for range in self.from_rels.clone().iter() {
-            self.examine_base_rel(range)?;
+            self.classify_and_size_base_rel(range)?;
         }
         let paths = if items.is_empty() { vec![self.path_without_from()?] } else { self.plan_joins(items)? };
         if self.is_join_empty() {
@@ -140,7 +144,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             Some(_) => None,
         };
         if let Some(limit) = rank_limit(&self.query) {
-            self.tuple_fraction = combine_fractions(
+            self.tuple_fraction = stricter_tuple_fraction(
                 self.tuple_fraction,
                 limit.max_rank.unwrap_or(RankLimit::DEFAULT_ROW_FRACTION),
             );
@@ -159,7 +163,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             (Some(None), _) => None,
         };
         if let Some(wanted) = wanted {
-            self.tuple_fraction = combine_fractions(self.tuple_fraction, wanted);
+            self.tuple_fraction = stricter_tuple_fraction(self.tuple_fraction, wanted);
         }
     }
 
@@ -192,12 +196,16 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
     }
 
     /// Collects what later planning steps need to know about this query level, together with its paths.
-    pub(crate) fn finish_level(&mut self, paths: Vec<Rc<Path>>, placeholder_rels: RelSet) -> PlannedLevel {
+    pub(crate) fn finish_query_level(
+        &mut self,
+        paths: Vec<Rc<Path>>,
+        placeholder_rels: RelSet,
+    ) -> PlannedLevel {
         let query = std::mem::replace(&mut self.query, empty_query());
         let trees = self
             .base_rels
             .values()
-            .filter(|base| matches!(base.kind, crate::planner::level::BaseKind::InheritanceTree { .. }));
+            .filter(|base| matches!(base.kind, crate::planner::level::BaseRelKind::InheritanceTree { .. }));
         let level = Level {
             inheritance_restrictions: trees.map(|base| (base.rt_index, base.restrictions.clone())).collect(),
             rtable: query.rtable,
@@ -207,7 +215,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             equivalence_classes: std::mem::take(&mut self.equivalence_classes),
             row_marks: query.row_marks,
             from_rels: self.from_rels.clone(),
-            local_ranges: self.local_ranges.clone(),
+            local_rt_indexes: self.local_rt_indexes.clone(),
             placeholder_rels,
         };
         PlannedLevel { level: Rc::new(level), paths }
@@ -226,7 +234,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             join_grouped_subqueries(self.builder, &mut self.query, &mut tree)?;
         }
         remove_useless_joins(self.builder, &self.query, &mut tree)?;
-        self.local_ranges = tree.relids();
+        self.local_rt_indexes = tree.relids();
         self.prune_referenced_columns(&mut tree);
         Ok((tree, placeholder_rels))
     }
@@ -242,7 +250,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             return;
         }
         let mut narrowed = RelSet::new();
-        for range in self.local_ranges.iter() {
+        for range in self.local_rt_indexes.iter() {
             let is_union = matches!(&self.query.rtable[local_range_indexes[range]].kind, RteKind::Subquery(query) if is_plain_union_all(query));
             if !is_union && !matches!(ranges[range].kind, RangeKind::Relation { .. }) {
                 continue;
@@ -299,7 +307,7 @@ pub(super) fn gating_path(input: Rc<Path>, conditions: Vec<Expr>, cost: f64) -> 
 }
 
 /// Returns the stricter of two row limits. Each is a fraction or a count, and the two kinds cannot be compared exactly.
-fn combine_fractions(outer: f64, limit: f64) -> f64 {
+fn stricter_tuple_fraction(outer: f64, limit: f64) -> f64 {
     if outer >= 1.0 {
         if limit >= 1.0 { outer.min(limit) } else { outer }
     } else if outer > 0.0 {

@@ -3,7 +3,7 @@
 //! All inputs of an operation write the same result columns: those of the leftmost leaf, which the target list and
 //! ORDER BY refer to. This follows PostgreSQL's src/backend/optimizer/prep/prepunion.c.
 
-use super::demand::RequestedOutput;
+use super::demand::RequestedRowsAndOrder;
 use super::empty::drop_empty_branches;
 use super::order::DISABLE_COST;
 use crate::aggregate::AggStrategy;
@@ -27,7 +27,7 @@ impl LevelPlanner<'_, '_> {
         self.builder.fold_query(&mut self.query)?;
         let tree = self.query.set_operation.take().expect("checked by the caller");
         let result = leftmost_leaf(&tree);
-        self.local_ranges.insert(result);
+        self.local_rt_indexes.insert(result);
         self.from_rels.insert(result);
         self.apply_limit_to_tuple_fraction();
         let mut paths = if super::cte::is_union_all(&tree) {
@@ -44,13 +44,13 @@ impl LevelPlanner<'_, '_> {
             paths = self.plan_sort(paths)?;
         }
         let paths = self.plan_locks_and_limit(paths)?;
-        Ok(self.finish_level(paths, RelSet::new()))
+        Ok(self.finish_query_level(paths, RelSet::new()))
     }
 
     fn set_operation_path(&mut self, tree: &SetOperation, result: usize) -> PgResult<Rc<Path>> {
         match tree {
             SetOperation::Leaf(range) => {
-                cheapest_path(&self.leaf_paths(*range, result, &RequestedOutput::default())?, 0.0)
+                cheapest_path(&self.leaf_paths(*range, result, &RequestedRowsAndOrder::default())?, 0.0)
             }
             SetOperation::Node { op: SetOp::Union, all, keys, .. } => {
                 let mut leaves = Vec::new();
@@ -78,11 +78,11 @@ impl LevelPlanner<'_, '_> {
             self.path_keys(&self.query.sort.clone(), &self.query.target_list.clone())?.unwrap_or_default()
         };
         self.query_order.clone_from(&order);
-        let keys = self.computable_keys(&order, result)?;
-        let demand = RequestedOutput {
+        let keys = self.sort_keys_computable_by_subquery(&order, result)?;
+        let demand = RequestedRowsAndOrder {
             tuple_fraction: self.tuple_fraction,
             rt_index: result,
-            order: keys,
+            sort_order: keys,
             is_union_branch: true,
         };
         let (mut leaves, mut branches, mut paths) = (Vec::new(), Vec::new(), Vec::new());
@@ -100,7 +100,7 @@ impl LevelPlanner<'_, '_> {
                 branches.iter().map(|paths| cheapest_path(paths, fraction)).collect::<PgResult<_>>()?;
             path::add_path(&mut paths, setop_append_path(self.builder, children, result), true);
         }
-        let order = &order[..demand.order.len()];
+        let order = &order[..demand.sort_order.len()];
         let has_order = |path: &Rc<Path>| !order.is_empty() && path.order.first() == order.first();
         if self.builder.ctx.settings.enable_indexscan
             && self.builder.is_enabled(Rewrite::OrderedAppend)
@@ -121,7 +121,7 @@ impl LevelPlanner<'_, '_> {
         &mut self,
         rt_index: usize,
         result_range: usize,
-        demand: &RequestedOutput,
+        demand: &RequestedRowsAndOrder,
     ) -> PgResult<Vec<Rc<Path>>> {
         let local = self.builder.local_range_indexes[rt_index];
         let RteKind::Subquery(query) = &mut self.query.rtable[local].kind else {
@@ -131,7 +131,7 @@ impl LevelPlanner<'_, '_> {
         let PlannedLevel { level, paths } = self.builder.plan_level_with_request(query, demand)?;
         let mut leaves = Vec::with_capacity(paths.len());
         for input in paths {
-            let order = if demand.order.is_empty() {
+            let order = if demand.sort_order.is_empty() {
                 Vec::new()
             } else {
                 self.convert_subquery_order(result_range, &level, &input.order)?
@@ -144,7 +144,12 @@ impl LevelPlanner<'_, '_> {
                 total_cost: input.total_cost,
                 width: input.width,
                 order,
-                kind: PathKind::SetOpLeaf { level: level.clone(), input, rt_index, result_range },
+                kind: PathKind::SetOpLeaf {
+                    level: level.clone(),
+                    input,
+                    rt_index,
+                    result_rt_index: result_range,
+                },
             }));
         }
         Ok(leaves)
@@ -166,7 +171,7 @@ impl LevelPlanner<'_, '_> {
         let mut order = Vec::with_capacity(keys.len());
         for (key, expr) in keys {
             match self.path_key(expr, key)? {
-                Some(path_key) => self.push_key(&mut order, path_key),
+                Some(path_key) => self.push_key_unless_redundant(&mut order, path_key),
                 None => return Ok(None),
             }
         }
@@ -235,11 +240,11 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<Rc<Path>> {
         let flag_type = ColumnType { type_oid: redoubt_functions::types::INT4, typmod: -1, collation: 0 };
         let flag_expr = Expr::Const { value: Datum::Int4(0), ty: flag_type };
-        let flag_range = self.new_computed_range(vec![flag_expr])?;
+        let flag_range = self.new_computed_rte(vec![flag_expr])?;
         let (left_rows, right_rows) = (left.rows, right.rows);
         let mark = |sub: Rc<Path>, flag_value: i32| {
             super::upper::wrap_path(&sub, sub.startup_cost, sub.total_cost, sub.rows, Vec::new(), |input| {
-                PathKind::SetOpFlag { input, rt_index: flag_range, flag_value }
+                PathKind::SetOpFlag { input, rt_index: flag_range, input_side_flag: flag_value }
             })
         };
         // For INTERSECT the smaller input goes first, so that only its groups are stored.
@@ -259,7 +264,7 @@ impl LevelPlanner<'_, '_> {
                 let startup = if hashed { sub.total_cost + per_row } else { sub.startup_cost };
                 let total = sub.total_cost + per_row;
                 super::upper::wrap_path(&sub, startup, total, clamp_rows(groups), order, |sub| {
-                    PathKind::SetOp { input: sub, op, all, hashed, keys, flag_range }
+                    PathKind::SetOp { input: sub, op, all, hashed, keys, flag_rt_index: flag_range }
                 })
             };
         let mut candidates = Vec::new();
@@ -284,7 +289,7 @@ impl LevelPlanner<'_, '_> {
             return Err(PgError::internal("a recursive query is a UNION"));
         };
         let tree_result = leftmost_leaf(&left);
-        self.local_ranges.insert(tree_result);
+        self.local_rt_indexes.insert(tree_result);
         let non_recursive_term = self.set_operation_path(&left, tree_result)?;
         self.builder.ctes[cte_index].rows = non_recursive_term.rows;
         self.builder.ctes[cte_index].width = non_recursive_term.width;
@@ -320,7 +325,7 @@ impl LevelPlanner<'_, '_> {
                 distinct_keys,
             },
         });
-        Ok(self.finish_level(vec![path], RelSet::new()))
+        Ok(self.finish_query_level(vec![path], RelSet::new()))
     }
 }
 
@@ -354,32 +359,32 @@ fn are_setop_keys_hashable(builder: &Builder<'_>, keys: &[(SortGroup, Expr)]) ->
 impl Builder<'_> {
     pub(crate) fn create_set_operation(&mut self, level: &Level, path: &Path) -> PgResult<NodeId> {
         match &path.kind {
-            PathKind::SetOpLeaf { level, input, rt_index, result_range } => {
+            PathKind::SetOpLeaf { level, input, rt_index, result_rt_index: result_range } => {
                 let child = self.create_plan(level, input)?;
-                self.project_leaf_columns(child, level, *result_range)?;
+                self.project_setop_branch_columns(child, level, *result_range)?;
                 let kind = ProjectionKind::SetOpBranch { range: *rt_index, result: *result_range };
-                self.describe_last_projection(child, kind, junk_targets(&level.targets));
+                self.set_last_projection_metadata(child, kind, junk_targets(&level.targets));
                 Ok(child)
             }
-            PathKind::SetOpFlag { input: sub, rt_index: range, flag_value } => {
+            PathKind::SetOpFlag { input: sub, rt_index: range, input_side_flag: flag_value } => {
                 let child = self.create_plan(level, sub)?;
                 let slot = self.column_slot(*range, 1);
                 let ty = self.ranges[*range].column_types[0];
                 let flag = Expr::Const { value: Datum::Int4(*flag_value), ty };
                 self.add_output_projection(child, vec![(flag, slot)])?;
-                self.describe_last_projection(child, ProjectionKind::Computed(*range), Vec::new());
+                self.set_last_projection_metadata(child, ProjectionKind::Computed(*range), Vec::new());
                 Ok(child)
             }
-            PathKind::SetOp { input: sub, op, all, hashed, keys, flag_range } => {
+            PathKind::SetOp { input: sub, op, all, hashed, keys, flag_rt_index: flag_range } => {
                 let child = self.create_plan(level, sub)?;
                 let keys = self.group_keys(child, keys)?;
                 let side_flag = self.column_slot(*flag_range, 1);
                 Ok(self.add_node(NodeKind::SetOp(SetOperationNode {
                     child,
                     op: *op,
-                    all: *all,
+                    is_all: *all,
                     hashed: *hashed,
-                    side_flag,
+                    input_side_slot: side_flag,
                     keys,
                 })))
             }
@@ -415,7 +420,7 @@ impl Builder<'_> {
 
     /// Adds a projection that puts the non-junk output columns of one branch of a set operation into the operation's
     /// result columns.
-    fn project_leaf_columns(&mut self, child: NodeId, level: &Level, result: usize) -> PgResult<()> {
+    fn project_setop_branch_columns(&mut self, child: NodeId, level: &Level, result: usize) -> PgResult<()> {
         let outputs: Vec<_> = level
             .targets
             .iter()

@@ -13,7 +13,7 @@ use redoubt_version::Behavior;
 
 /// The minimum selectivity that a skip scan's range condition on a skipped column must have. The number of values in a
 /// narrower range cannot be estimated.
-const MIN_SKIPPED_SELECTIVITY: f64 = 0.005;
+const MIN_SKIPPED_COLUMN_SELECTIVITY: f64 = 0.005;
 
 /// The estimated number of index searches per leaf page in a skip scan. It is below 1 because the scan steps to the
 /// next leaf instead of searching when the next value is close.
@@ -22,7 +22,7 @@ const SEARCHES_PER_LEAF_PAGE: f64 = 1.0 / 3.0;
 /// Whether a B-tree scan skips through the values of an array condition instead of searching for each. It skips if
 /// there are too many combinations of these values with those of the preceding index columns. `prefixes` is the number
 /// of combinations for the preceding columns.
-pub fn skips_through_array(prefixes: usize, values: usize) -> bool {
+pub fn prefers_skip_scan_for_array(prefixes: usize, values: usize) -> bool {
     const COMBINATIONS_PER_VALUE: usize = 16;
     prefixes.saturating_mul(values) / COMBINATIONS_PER_VALUE > prefixes.saturating_add(values)
 }
@@ -54,7 +54,7 @@ impl LevelPlanner<'_, '_> {
                     IndexClauseTest::Compare { strategy, .. } => *strategy == 3,
                     IndexClauseTest::AnyOf { array, .. } => {
                         let values = estimate_array_length(array).max(1.0);
-                        searches = match skips_through_array(searches as usize, values as usize) {
+                        searches = match prefers_skip_scan_for_array(searches as usize, values as usize) {
                             true => (searches * values)
                                 .min(searches + f64::from(index.pages) * SEARCHES_PER_LEAF_PAGE),
                             false => searches * values,
@@ -88,7 +88,7 @@ impl LevelPlanner<'_, '_> {
         column: &IndexColumn,
         conditions: &[&IndexClause],
     ) -> PgResult<Option<f64>> {
-        if !Behavior::SkipScans.is_on() || column.key_layout().is_none() {
+        if !Behavior::SkipScans.is_enabled() || column.key_layout().is_none() {
             return Ok(None);
         }
         let (distinct, statistics) = self.distinct_values(&match &column.expr {
@@ -103,7 +103,7 @@ impl LevelPlanner<'_, '_> {
             conditions.iter().map(|condition| condition.clause.clone()),
         ))?;
         let is_known = (statistics.is_some() || column.opclass_input_type == types::BOOL)
-            && share >= MIN_SKIPPED_SELECTIVITY;
+            && share >= MIN_SKIPPED_COLUMN_SELECTIVITY;
         // Without a bound, one more search finds the first value.
         Ok(is_known.then(|| (distinct * share).round().max(1.0) + f64::from(conditions.is_empty())))
     }

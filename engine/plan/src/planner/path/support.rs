@@ -8,7 +8,7 @@ use crate::planner::conditions::clause::{Clause, as_binary_operator};
 use crate::planner::level::LevelPlanner;
 use redoubt_analyze::query::{Call, CallForm, Expr};
 use redoubt_analyze::visit;
-use redoubt_error::{PgResult, propagate_transient};
+use redoubt_error::{PgResult, propagate_transient_error};
 use redoubt_functions::Datum;
 use redoubt_functions::extension::{self, ExtensionSymbol, Operand, SelectivityFn};
 use redoubt_version::is_built_in;
@@ -17,7 +17,7 @@ use std::rc::Rc;
 impl LevelPlanner<'_, '_> {
     /// Returns conditions on an index column that are true whenever the clause is. They share the clause's serial
     /// number and selectivity.
-    pub(crate) fn implied_clauses(
+    pub(crate) fn implied_index_clauses(
         &self,
         range: usize,
         column: &IndexColumn,
@@ -49,20 +49,24 @@ impl LevelPlanner<'_, '_> {
         for arg in &call.args[..2] {
             let stats = self.column_stat_data(arg)?.and_then(|facts| facts.stats).filter(|_| !is_hidden);
             not_null *= stats.as_ref().map_or(1.0, |stats| 1.0 - stats.null_fraction);
-            known.push((self.builder.estimate_value(arg)?, stats));
+            known.push((self.builder.evaluate_for_estimate(arg)?, stats));
         }
         let operands = [0, 1].map(|side| match &known[side] {
             (Some(value), _) if !value.is_null() => Operand::Value(value),
-            (_, Some(stats)) => Operand::Summary(&stats.type_specific_stats),
+            (_, Some(stats)) => Operand::ColumnStatistics(&stats.type_specific_stats),
             _ => Operand::Unknown,
         });
-        let share =
-            match call.args.get(2).map(|distance| self.builder.estimate_value(distance)).transpose()? {
-                None => estimator(operands, 0.0),
-                Some(Some(Datum::Float8(distance))) => estimator(operands, distance),
-                Some(_) => estimator([Operand::Unknown; 2], 0.0),
-            };
-        Ok(propagate_transient(share)?
+        let share = match call
+            .args
+            .get(2)
+            .map(|distance| self.builder.evaluate_for_estimate(distance))
+            .transpose()?
+        {
+            None => estimator(operands, 0.0),
+            Some(Some(Datum::Float8(distance))) => estimator(operands, distance),
+            Some(_) => estimator([Operand::Unknown; 2], 0.0),
+        };
+        Ok(propagate_transient_error(share)?
             .ok()
             .filter(|share| !share.is_nan())
             .map(|share| share.clamp(0.0, 1.0) * not_null))

@@ -1,7 +1,7 @@
 //! TID scan paths, which read rows at given ctids or in a range of ctids.
 
 use super::order::DISABLE_COST;
-use crate::hints::MethodSet;
+use crate::hints::HintMethodSet;
 use crate::planner::conditions::clause::{Clause, as_binary_operator};
 use crate::planner::estimate::cost;
 use crate::planner::estimate::cost::exprs_cost;
@@ -104,7 +104,7 @@ impl LevelPlanner<'_, '_> {
         let startup_cost = quals.startup
             + tested.startup
             + tested.total
-            + if base.allows_method(MethodSet::TID_SCAN, settings.enable_tidscan) {
+            + if base.allows_method(HintMethodSet::TID_SCAN, settings.enable_tidscan) {
                 0.0
             } else {
                 DISABLE_COST

@@ -134,7 +134,7 @@ impl LevelPlanner<'_, '_> {
         paths: Vec<Rc<Path>>,
         values: Vec<Expr>,
     ) -> PgResult<(Vec<Rc<Path>>, usize)> {
-        let range = self.new_computed_range(values)?;
+        let range = self.new_computed_rte(values)?;
         Ok((self.add_projection(paths, range)?, range))
     }
 
@@ -219,13 +219,13 @@ impl LevelPlanner<'_, '_> {
                 "an expression equals itself"
             );
             let cost = exprs_cost(self.builder, &calls)?;
-            let rt_index = self.new_computed_range(calls.clone())?;
+            let rt_index = self.new_computed_rte(calls.clone())?;
             for (at, index) in own {
                 self.query.target_list[at].expr = self.builder.computed_var(rt_index, index);
             }
             for at in 0..self.query.target_list.len() {
                 let mut expr = self.query.target_list[at].expr.clone();
-                replace_computed_values(self.builder, &mut expr, &calls, rt_index);
+                replace_exprs_with_columns(self.builder, &mut expr, &calls, rt_index);
                 self.query.target_list[at].expr = expr;
             }
             let tuple = self.builder.ctx.settings.cpu_tuple_cost;
@@ -267,8 +267,8 @@ impl LevelPlanner<'_, '_> {
             // later sort.
             let sort = self.query.sort.clone();
             let full = match self.path_keys(&sort, &targets)? {
-                Some(wanted) if on || wanted.len() > order.len() => extend_order(&wanted, &order),
-                Some(wanted) => extend_order(&wanted, &order),
+                Some(wanted) if on || wanted.len() > order.len() => append_missing_path_keys(&wanted, &order),
+                Some(wanted) => append_missing_path_keys(&wanted, &order),
                 None => order.clone(),
             };
             let grouped = paths.iter().filter(|path| !on && path::order_satisfies(&path.order, &order));
@@ -278,7 +278,7 @@ impl LevelPlanner<'_, '_> {
                     && !properties::is_volatile_query(&self.query)
                 {
                     // All rows have the same keys.
-                    true => first_row_path(&sorted, sorted.order.clone()),
+                    true => limit_one_path(&sorted, sorted.order.clone()),
                     false => Rc::new(self.sorted_unique_path(&sorted, &order, groups)?),
                 };
                 path::add_path(&mut result, unique, self.tuple_fraction > 0.0);
@@ -405,7 +405,12 @@ fn assign_separate_srf_calls(query: &Query, targets: &[usize], calls: &mut Vec<E
 
 /// Replaces each occurrence of one of `values` in `expr` by the corresponding column of `range`. Subqueries are
 /// skipped, because their calls belong to them.
-pub(crate) fn replace_computed_values(builder: &Builder<'_>, expr: &mut Expr, values: &[Expr], range: usize) {
+pub(crate) fn replace_exprs_with_columns(
+    builder: &Builder<'_>,
+    expr: &mut Expr,
+    values: &[Expr],
+    range: usize,
+) {
     visit::rewrite(expr, 0, &mut |node, depth| {
         let Some(index) = values.iter().position(|value| depth == 0 && value == node) else {
             return depth == 0;
@@ -442,7 +447,7 @@ pub(crate) fn first_row_cost(path: &Path) -> f64 {
 }
 
 /// Puts `LIMIT 1` on top of a path.
-pub(crate) fn first_row_path(path: &Rc<Path>, order: Vec<PathKey>) -> Rc<Path> {
+pub(crate) fn limit_one_path(path: &Rc<Path>, order: Vec<PathKey>) -> Rc<Path> {
     let ty = ColumnType { type_oid: redoubt_functions::types::INT8, typmod: -1, collation: 0 };
     let count = Some(Expr::Const { value: Datum::Int8(1), ty });
     let limit =
@@ -451,7 +456,7 @@ pub(crate) fn first_row_path(path: &Rc<Path>, order: Vec<PathKey>) -> Rc<Path> {
 }
 
 /// Returns the keys of `wanted`, followed by the keys of `order` that are not among them.
-fn extend_order(wanted: &[PathKey], order: &[PathKey]) -> Vec<PathKey> {
+fn append_missing_path_keys(wanted: &[PathKey], order: &[PathKey]) -> Vec<PathKey> {
     let mut result = wanted.to_vec();
     for key in order {
         if !result.iter().any(|known| known.equivalence_class == key.equivalence_class) {

@@ -1,7 +1,7 @@
 //! Window functions: one node per window definition, over input sorted for it.
 
 use super::run_condition::rank_limit;
-use super::upper::replace_computed_values;
+use super::upper::replace_exprs_with_columns;
 use crate::builder::Builder;
 use crate::planner::estimate::cost;
 use crate::planner::estimate::cost::exprs_cost;
@@ -73,11 +73,11 @@ impl LevelPlanner<'_, '_> {
         );
         let by: Vec<Expr> = partition.iter().map(|key| key.expr.clone()).collect();
         let estimated_partitions = self.estimate_groups(&by, paths.first().map_or(1.0, |path| path.rows))?;
-        let share = self.input_fraction_read(&paths, &ordering)?;
-        let output_rt_index = self.new_computed_range(outputs.clone())?;
+        let share = self.window_input_fraction_read(&paths, &ordering)?;
+        let output_rt_index = self.new_computed_rte(outputs.clone())?;
         for at in 0..self.query.target_list.len() {
             let mut expr = self.query.target_list[at].expr.clone();
-            replace_computed_values(self.builder, &mut expr, &outputs, output_rt_index);
+            replace_exprs_with_columns(self.builder, &mut expr, &outputs, output_rt_index);
             self.query.target_list[at].expr = expr;
         }
         let is_top = active.last() == Some(&window);
@@ -87,8 +87,8 @@ impl LevelPlanner<'_, '_> {
         let spec = Rc::new(WindowSpec {
             name: self.window_name(window, active),
             output_rt_index,
-            is_top,
-            lower_run_conditions,
+            is_topmost: is_top,
+            lower_window_run_conditions: lower_run_conditions,
             run_conditions,
             partition,
             estimated_partitions,
@@ -114,7 +114,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Returns the fraction of its input that a window with this order reads before a bound such as `row_number() <=
     /// 10` stops it.
-    fn input_fraction_read(&self, paths: &[Rc<Path>], order: &[SortItem]) -> PgResult<f64> {
+    fn window_input_fraction_read(&self, paths: &[Rc<Path>], order: &[SortItem]) -> PgResult<f64> {
         let (Some(limit), Some(input)) = (rank_limit(&self.query), paths.first()) else { return Ok(1.0) };
         let keys = Vec::from_iter(order.iter().map(|key| key.expr.clone()));
         Ok(limit.fraction_of_rows_read(input.rows.max(1.0), self.estimate_groups(&keys, input.rows)?))

@@ -24,17 +24,17 @@ use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Oid;
-use redoubt_functions::collation::is_pattern_family;
+use redoubt_functions::collation::is_pattern_ops_family;
 use std::rc::Rc;
 
 impl Builder<'_> {
     /// Creates the plan subtree for a path of a query level.
     pub(crate) fn create_plan(&mut self, level: &Level, path: &Path) -> PgResult<NodeId> {
         redoubt_functions::interrupts::check_periodically()?;
-        let rows_above = std::mem::replace(&mut self.expression_eval_rows, path.rows);
+        let rows_above = std::mem::replace(&mut self.expression_eval_row_count, path.rows);
         let id = self.create_node(level, path)?;
-        self.set_presence_column(level, path, id);
-        self.expression_eval_rows = rows_above.max(path.rows);
+        self.set_row_presence_column(level, path, id);
+        self.expression_eval_row_count = rows_above.max(path.rows);
         // A projection is part of the node that it is computed on.
         if !matches!(path.kind, PathKind::Compute { .. }) {
             self.nodes[id.index()].estimate = Estimate {
@@ -88,7 +88,7 @@ impl Builder<'_> {
                 let keys = self.group_keys(child, &keys.iter().map(item).collect::<Vec<_>>())?;
                 Ok(self.add_node(NodeKind::Memoize { child, keys, first_row_only: *first_row_only }))
             }
-            PathKind::Compute { input: sub, rt_index } => self.create_compute(level, sub, *rt_index),
+            PathKind::Compute { input: sub, rt_index } => self.create_projection_node(level, sub, *rt_index),
             PathKind::ProjectSet { input: sub, rt_index: range } => {
                 self.create_project_set(level, sub, *range)
             }
@@ -106,7 +106,9 @@ impl Builder<'_> {
             PathKind::Distinct { .. } | PathKind::Aggregate { .. } | PathKind::Group { .. } => {
                 self.create_aggregate(level, path)
             }
-            PathKind::MinMax { first_row_paths, spec } => self.create_min_max(level, first_row_paths, spec),
+            PathKind::MinMax { first_row_paths, spec } => {
+                self.create_min_max_aggregate(level, first_row_paths, spec)
+            }
             PathKind::Window { input: sub, spec } => self.create_window(level, sub, spec),
             PathKind::Limit { input: sub, offset, count, tie_keys, with_ties } => {
                 self.create_limit(level, sub, (offset, count), with_ties.then_some(tie_keys))
@@ -161,7 +163,7 @@ impl Builder<'_> {
         Ok(())
     }
 
-    fn create_compute(&mut self, level: &Level, sub: &Path, range: usize) -> PgResult<NodeId> {
+    fn create_projection_node(&mut self, level: &Level, sub: &Path, range: usize) -> PgResult<NodeId> {
         let child = self.create_plan(level, sub)?;
         let crate::range::RangeKind::Computed(exprs) = self.ranges[range].kind.clone() else {
             return Err(PgError::internal("a projection computes a computed range"));
@@ -172,7 +174,7 @@ impl Builder<'_> {
             .map(|(index, expr)| (expr, self.column_slot(range, index as i16 + 1)))
             .collect();
         self.add_output_projection(child, outputs)?;
-        self.describe_last_projection(child, ProjectionKind::Computed(range), Vec::new());
+        self.set_last_projection_metadata(child, ProjectionKind::Computed(range), Vec::new());
         Ok(child)
     }
 
@@ -263,7 +265,7 @@ impl Builder<'_> {
         let family = catalog.default_btree_family(type_oid)?;
         let members = catalog.btree_members(item.operator)?;
         let Some(member) = members.first() else { return Ok(None) };
-        if members.iter().any(|member| member.family == family) || is_pattern_family(member.family) {
+        if members.iter().any(|member| member.family == family) || is_pattern_ops_family(member.family) {
             return Ok(None);
         }
         let operator = catalog.btree_operator(member.family, 1, member.left_type, member.left_type)?;
@@ -299,7 +301,7 @@ impl Builder<'_> {
             .iter()
             .map(|item| {
                 let slot = self.input_slot(child, &item.expr)?;
-                let equality = self.value_equality(&item.expr)?;
+                let equality = self.equality_for_expr(&item.expr)?;
                 Ok(GroupKey { slot, equality, expr: item.expr.clone() })
             })
             .collect()

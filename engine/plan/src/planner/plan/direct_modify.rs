@@ -8,8 +8,10 @@ use crate::node::{Estimate, NodeId, NodeKind};
 use crate::planner::inspect;
 use crate::planner::level::Level;
 use crate::planner::path::remote::RemotePath;
-use crate::planner::path::remote::deparse::{NotShippable, ShippingResult, if_shippable, shippable_if};
-use crate::planner::path::remote::sql::Sql;
+use crate::planner::path::remote::deparse::{
+    NotShippable, ShippingResult, none_if_not_shippable, shippable_if,
+};
+use crate::planner::path::remote::sql::ParameterizedSql;
 use crate::planner::path::{Path, PathKind};
 use crate::planner::relset::RelSet;
 use redoubt_analyze::query::{CommandType, ReturningRelation};
@@ -33,18 +35,19 @@ impl Builder<'_> {
         if returned.iter().any(|(range, _)| is_read(*range)) {
             return Ok(None);
         }
-        let Some(sql) = if_shippable(self.deparse_direct_modify(level, remote, target))? else {
+        let Some(sql) = none_if_not_shippable(self.deparse_direct_modify(level, remote, target))? else {
             return Ok(None);
         };
         let rt_index = target.range;
         let indexes = if level.returning.is_empty() { Vec::new() } else { self.undropped_columns(rt_index) };
-        let names =
-            Vec::from_iter(indexes.iter().map(|index| Sql::new(self.remote_column_name(rt_index, *index))));
+        let names = Vec::from_iter(
+            indexes.iter().map(|index| ParameterizedSql::new(self.remote_column_name(rt_index, *index))),
+        );
         let mut query = self.compile_remote_query(sql.append_list(" RETURNING ", &names, ", "))?;
         let column = |column_index| RemoteColumn {
             rt_index,
             column_index,
-            slot: Some(target.new_row.plus(column_index)),
+            slot: Some(target.new_row_slot.plus(column_index)),
         };
         query.columns = indexes.into_iter().map(column).collect();
         let mut scan = self.new_foreign_scan(remote.source.clone())?;
@@ -65,7 +68,9 @@ impl Builder<'_> {
         remote: &RemotePath,
         target: &ModifyTarget,
     ) -> ShippingResult {
-        shippable_if(remote.can_push_more_down() && remote.tables.singleton() == Some(target.range))?;
+        shippable_if(
+            remote.allows_further_pushdown() && remote.table_relids.only_member() == Some(target.range),
+        )?;
         let rules = &target.write_info;
         let (words, event) = match self.modifying_command(target.range) {
             Some(CommandType::Delete) => ("DELETE FROM ", TriggerEvent::Delete),
@@ -74,27 +79,28 @@ impl Builder<'_> {
             {
                 ("UPDATE ", TriggerEvent::Update)
             }
-            _ => return Err(NotShippable::Local),
+            _ => return Err(NotShippable::MustEvaluateLocally),
         };
         shippable_if(
             !rules.triggers.iter().any(|trigger| trigger.is_row_level() && trigger.fires_on(event)),
         )?;
-        let deparser = remote.deparser(self, &level.local_ranges);
+        let deparser = remote.deparser(self, &level.local_rt_indexes);
         let mut assignments = Vec::new();
         for entry in level.targets.iter().filter(|entry| entry.target_attno > 0) {
             // An untyped literal takes the type of the remote column.
             let value = match deparser.is_computable_before_scan(&entry.expr) {
-                true => Sql::from_value(&entry.expr),
+                true => ParameterizedSql::from_value(&entry.expr),
                 // The remote column may be of an enum, to which computed text cannot be assigned.
                 false if matches!(entry.expr.ty().type_oid, TEXT | VARCHAR) => {
-                    return Err(NotShippable::Local);
+                    return Err(NotShippable::MustEvaluateLocally);
                 }
                 false => deparser.deparse_expr(&entry.expr)?,
             };
             let column = &remote.first_table.columns[entry.target_attno as usize - 1];
-            assignments.push(Sql::new(format!("{column} = ")).append(&value));
+            assignments.push(ParameterizedSql::new(format!("{column} = ")).append(&value));
         }
-        let sql = Sql::new(words).append(&remote.from).append_list(" SET ", &assignments, ", ");
+        let sql =
+            ParameterizedSql::new(words).append(&remote.from_clause).append_list(" SET ", &assignments, ", ");
         Ok(sql.append_list(" WHERE ", &remote.conditions, " AND "))
     }
 }

@@ -6,26 +6,30 @@ use crate::metadata::IndexInfo;
 use crate::planner::conditions::clause::Clause;
 use crate::planner::conditions::pruning::has_parameter;
 use crate::planner::estimate::selectivity::column_statistics;
-use crate::planner::level::{BaseKind, LevelPlanner};
+use crate::planner::level::{BaseRelKind, LevelPlanner};
 use crate::planner::path::run_condition::rank_limit;
 use crate::planner::path::{self, BitmapKind, IndexClause, IndexClauseTest, Path, PathKind, order_satisfies};
 use redoubt_error::PgResult;
 use std::rc::Rc;
 
 /// The number of rows that take about as long to read as a statement takes to plan.
-const ROWS_EQUAL_TO_PLANNING: f64 = 500.0;
+const PLANNING_COST_IN_ROWS: f64 = 500.0;
 /// The cost of a scan that takes about as long as planning a statement.
-const COST_EQUAL_TO_PLANNING: f64 = 50.0;
+const PLANNING_EQUIVALENT_COST: f64 = 50.0;
 
 impl LevelPlanner<'_, '_> {
     /// If a table's conditions have parameters, records which of its scans perform well for any parameter values.
-    pub(crate) fn record_generic_safe_scans(&mut self, range: usize, paths: &[Rc<Path>]) -> PgResult<()> {
+    pub(crate) fn record_scans_safe_for_generic_plan(
+        &mut self,
+        range: usize,
+        paths: &[Rc<Path>],
+    ) -> PgResult<()> {
         let (base, settings) = (&self.base_rels[&range], self.builder.ctx.settings);
         let is_open = |clause: &Rc<Clause>| has_parameter(&clause.expr);
         let whole_cost = base.pages * settings.seq_page_cost + base.tuples * settings.cpu_tuple_cost;
         let has_choice =
-            self.from_rels.len() > 1 || whole_cost > COST_EQUAL_TO_PLANNING && !base.indexes.is_empty();
-        if !matches!(base.kind, BaseKind::Table { .. })
+            self.from_rels.len() > 1 || whole_cost > PLANNING_EQUIVALENT_COST && !base.indexes.is_empty();
+        if !matches!(base.kind, BaseRelKind::Table { .. })
             || !has_choice
             || !base.restrictions.iter().chain(&base.join_clauses).any(is_open)
         {
@@ -51,7 +55,7 @@ impl LevelPlanner<'_, '_> {
             PathKind::TidScan { .. } => return Ok(true),
             _ => {
                 return Ok(self.total_table_pages() * self.builder.ctx.settings.seq_page_cost
-                    <= COST_EQUAL_TO_PLANNING);
+                    <= PLANNING_EQUIVALENT_COST);
             }
         };
         if !path.required_outer.is_empty() {
@@ -63,7 +67,7 @@ impl LevelPlanner<'_, '_> {
             && order_satisfies(&path.order, &self.query_order);
         let is_exact =
             self.from_rels.len() == 1 && filter.is_empty() && (self.tuple_fraction == 0.0 || streams);
-        Ok(is_exact || self.worst_case_rows(range, index, conditions)? <= ROWS_EQUAL_TO_PLANNING)
+        Ok(is_exact || self.worst_case_rows(range, index, conditions)? <= PLANNING_COST_IN_ROWS)
     }
 
     /// Estimates the worst case for equality conditions on an index's leading columns: the number of rows that they
@@ -95,14 +99,15 @@ impl LevelPlanner<'_, '_> {
         let is_open = self.query.limit_count.iter().chain(&self.query.limit_offset).any(has_parameter)
             || rank_limit(&self.query).is_some_and(|limit| limit.max_rank.is_none());
         self.builder.is_parameter_sensitive |=
-            is_open && path::cheapest_total(paths).is_some_and(|path| path.rows > ROWS_EQUAL_TO_PLANNING);
+            is_open && path::cheapest_total(paths).is_some_and(|path| path.rows > PLANNING_COST_IN_ROWS);
     }
 }
 
 impl Builder<'_> {
     /// Marks the plan as parameter-sensitive if a chosen scan does not perform well for all parameter values.
     pub(crate) fn note_if_parameter_sensitive(&mut self, scan: &Path) {
-        let suitable = scan.relids.singleton().and_then(|range| self.parameter_insensitive_scans.get(&range));
+        let suitable =
+            scan.relids.only_member().and_then(|range| self.parameter_insensitive_scans.get(&range));
         self.is_parameter_sensitive |=
             suitable.is_some_and(|paths| !paths.iter().any(|path| std::ptr::eq(&**path, scan)));
     }

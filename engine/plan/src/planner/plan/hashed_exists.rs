@@ -17,10 +17,10 @@ use std::rc::Rc;
 const ENTRY_OVERHEAD_BYTES: f64 = 32.0;
 /// The maximum number of times that a correlated EXISTS is assumed to run, since a LIMIT may stop the outer query
 /// early.
-const MAX_ASSUMED_CALLS: f64 = 100.0;
+const MAX_ASSUMED_EXECUTIONS: f64 = 100.0;
 /// The cost above which an EXISTS subquery is hashed even if the hash table exceeds its memory limit. It applies to the
 /// total cost of running the subquery for each outer row, measured in full scans of the subquery.
-const ALWAYS_HASH_ABOVE_SCANS: f64 = 1000.0;
+const FORCE_HASH_COST_IN_FULL_SCANS: f64 = 1000.0;
 /// The highest cost of one run of an EXISTS subquery that still counts as a cheap index lookup.
 const MAX_INDEX_LOOKUP_COST: f64 = 25.0;
 
@@ -32,7 +32,7 @@ impl Builder<'_> {
         }
         let mut written = link.query.clone();
         simplify_exists(&mut written);
-        let Some((query, tests)) = decorrelate(self, written.clone(), self.expression_eval_rows)? else {
+        let Some((query, tests)) = decorrelate(self, written.clone(), self.expression_eval_row_count)? else {
             return Ok(None);
         };
         let (correlated, uncorrelated) =
@@ -48,11 +48,12 @@ impl Builder<'_> {
         let memory_bytes = settings.work_mem_kb as f64 * 1024.0 * settings.hash_mem_multiplier;
         // Without an index, a call that finds no match reads all rows.
         let first_row = each.startup_cost + (each.total_cost - each.startup_cost) / each.rows.max(1.0);
-        let calls = (self.expression_eval_rows * self.node_loop_count).clamp(1.0, MAX_ASSUMED_CALLS);
+        let calls =
+            (self.expression_eval_row_count * self.node_loop_count).clamp(1.0, MAX_ASSUMED_EXECUTIONS);
         let pays = whole.total_cost >= all.total_cost
             || whole.total_cost > MAX_INDEX_LOOKUP_COST && first_row * calls >= all.total_cost;
-        let is_quadratic = first_row * self.expression_eval_rows * self.node_loop_count
-            > ALWAYS_HASH_ABOVE_SCANS * all.total_cost
+        let is_quadratic = first_row * self.expression_eval_row_count * self.node_loop_count
+            > FORCE_HASH_COST_IN_FULL_SCANS * all.total_cost
             && whole.total_cost >= all.total_cost;
         if !pays || !is_quadratic && all.rows * self.hashed_row_bytes(&query.target_list)? > memory_bytes {
             return Ok(None);
@@ -74,10 +75,10 @@ impl Builder<'_> {
 
     /// Plans a query only for its costs, and restores the builder's state afterwards.
     pub(crate) fn plan_for_costing(&mut self, query: Query, fraction: f64) -> PgResult<Vec<Rc<Path>>> {
-        let (places, rows) = (self.range_positions(&query), self.expression_eval_rows);
+        let (places, rows) = (self.ranges_with_local_indexes(&query), self.expression_eval_row_count);
         let planned = self.plan_level(query, fraction)?;
         self.restore_range_positions(&places);
-        self.expression_eval_rows = rows;
+        self.expression_eval_row_count = rows;
         Ok(planned.paths)
     }
 

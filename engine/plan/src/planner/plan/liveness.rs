@@ -40,7 +40,7 @@ pub(crate) fn annotate_liveness(plan: &mut Plan, read_only_slots: &SlotSet, veri
         subtree_effects: vec![None; plan.nodes.len()],
         subplan_reads: vec![None; plan.subplans.len()],
         null_tested_slots: SlotSet::new(),
-        skips_null_tests: false,
+        ignores_is_null_tests: false,
         plan,
     };
     pass.run();
@@ -59,7 +59,7 @@ struct LivenessPass<'p> {
     /// The slots that are tested with IS NULL.
     null_tested_slots: SlotSet,
     /// Whether the analysis currently ignores IS NULL tests when it collects the slots that are read.
-    skips_null_tests: bool,
+    ignores_is_null_tests: bool,
 }
 
 impl LivenessPass<'_> {
@@ -83,7 +83,7 @@ impl LivenessPass<'_> {
         self.propagate_live_slots(root, &visible);
         for (at, root) in ctes {
             let columns = self.plan.ctes[at].as_ref().expect("listed").columns.iter().copied().collect();
-            let external = self.external_slots(root);
+            let external = self.slots_read_from_outside(root);
             self.plan.ctes[at].as_mut().expect("listed").external_slots = external;
             self.propagate_live_slots(root, &columns);
         }
@@ -137,7 +137,7 @@ impl LivenessPass<'_> {
         inside.reads
     }
 
-    fn external_slots(&self, node: NodeId) -> SlotSet {
+    fn slots_read_from_outside(&self, node: NodeId) -> SlotSet {
         let effect = self.subtree_effects[node.index()].as_ref().expect("computed");
         let mut reads = effect.reads.clone();
         reads.subtract(&effect.writes);
@@ -160,8 +160,8 @@ impl LivenessPass<'_> {
         }
         self.node_effects[node.index()] = Some(own);
         self.subtree_effects[node.index()] = Some(all);
-        let external = self.external_slots(node);
-        self.plan.nodes[node.index()].external_slots = external;
+        let external = self.slots_read_from_outside(node);
+        self.plan.nodes[node.index()].slots_read_from_outside = external;
     }
 
     /// Records, for each node of a subtree, the slots that are needed above it.
@@ -176,7 +176,7 @@ impl LivenessPass<'_> {
         let children = children(&self.plan.nodes[node.index()].kind);
         let params = match &self.plan.nodes[node.index()].kind {
             NodeKind::NestedLoop(join) => {
-                let inner = self.external_slots(join.inner);
+                let inner = self.slots_read_from_outside(join.inner);
                 let mut params =
                     self.subtree_effects[join.outer.index()].as_ref().expect("computed").writes.clone();
                 params.intersect_with(&inner);
@@ -205,7 +205,7 @@ impl LivenessPass<'_> {
         for step in &program.steps {
             if let Step::IsNull { arg, .. } = step {
                 self.null_tested_slots.insert(*arg);
-                if self.skips_null_tests {
+                if self.ignores_is_null_tests {
                     continue;
                 }
             }
@@ -276,7 +276,7 @@ impl LivenessPass<'_> {
                 Some(*out)
             }
             Step::MakeRow(row) => {
-                (0..row.field_count).for_each(|at| read(row.first_field.plus(at as usize)));
+                (0..row.field_count).for_each(|at| read(row.first_field_slot.plus(at as usize)));
                 Some(row.out)
             }
             Step::Subscript(op) => {
@@ -323,7 +323,7 @@ impl LivenessPass<'_> {
         if let NodeKind::ForeignScan(scan) = &mut kind
             && let Some(query) = &mut scan.remote_query
         {
-            query.values.iter().for_each(|value| self.add_value_effects(value, &mut effect));
+            query.parameter_values.iter().for_each(|value| self.add_value_effects(value, &mut effect));
             query.value_input_slots = effect.reads.clone();
         }
         if let NodeKind::ModifyTable(node) = &mut kind {
@@ -372,7 +372,7 @@ impl LivenessPass<'_> {
             NodeKind::ForeignScan(node) => self.add_foreign_scan_effects(node, effect),
             NodeKind::FunctionScan(node) => self.add_function_scan_effects(node, effect),
             NodeKind::TuplestoreScan(node) => {
-                self.add_value_effects(&node.rows_param, effect);
+                self.add_value_effects(&node.transition_table_param, effect);
                 effect.writes.extend(node.columns.iter().map(|(_, slot)| *slot));
             }
             NodeKind::ValuesScan(node) => self.add_values_scan_effects(node, effect),
@@ -383,7 +383,7 @@ impl LivenessPass<'_> {
                 if let Some(Some(cte)) = self.plan.ctes.get(node.cte_index) {
                     let root = cte.root;
                     self.collect_effects(root);
-                    let external = self.external_slots(root);
+                    let external = self.slots_read_from_outside(root);
                     effect.reads.union_with(&external);
                 }
             }
@@ -412,7 +412,7 @@ impl LivenessPass<'_> {
             NodeKind::MergeAppend(node) => self.add_merge_append_effects(node, effect),
             NodeKind::SetOp(node) => {
                 effect.reads.extend(node.keys.iter().map(|key| key.slot));
-                effect.reads.insert(node.side_flag);
+                effect.reads.insert(node.input_side_slot);
             }
             NodeKind::RecursiveUnion(node) => {
                 effect.reads.extend(node.columns.iter().copied());
@@ -424,8 +424,8 @@ impl LivenessPass<'_> {
                 effect.reads.extend(node.locks.iter().map(|lock| lock.ctid));
                 effect
                     .reads
-                    .extend(node.locks.iter().filter_map(|lock| Some(lock.tree_members.as_ref()?.tableoid)));
-                effect.reads.extend(node.recheck.slots());
+                    .extend(node.locks.iter().filter_map(|lock| Some(lock.child_tables.as_ref()?.tableoid)));
+                effect.reads.extend(node.recheck.row_mark_slots());
             }
             NodeKind::ModifyTable(node) => self.add_modify_effects(node, effect),
             NodeKind::SubqueryScan { .. }
@@ -440,7 +440,7 @@ impl LivenessPass<'_> {
     fn add_foreign_scan_effects(&mut self, node: &ForeignScan, effect: &mut SlotEffects) {
         node.table_columns.iter().for_each(|table| add_scan_writes(table, effect));
         let Some(query) = &node.remote_query else { return };
-        query.values.iter().for_each(|value| self.add_value_effects(value, effect));
+        query.parameter_values.iter().for_each(|value| self.add_value_effects(value, effect));
         self.add_filter_effects(&query.recheck, effect);
         effect.writes.extend(query.columns.iter().filter_map(|column| column.slot));
     }
@@ -525,7 +525,7 @@ impl LivenessPass<'_> {
         let moved = keys.chain(node.dependent_columns.iter().copied()).filter(|(from, to)| from != to);
         effect.writes.extend(moved.map(|(_, to)| to));
         node.calls.iter().for_each(|call| self.add_agg_call_effects(call, effect));
-        if let Some(sets) = &node.sets {
+        if let Some(sets) = &node.grouping_sets {
             effect.writes.extend(sets.grouping_calls.iter().map(|(_, slot)| *slot));
         }
     }

@@ -27,7 +27,7 @@ pub(crate) struct ModifyTarget {
     pub write_info: Arc<TableWriteInfo>,
     /// The range-table entry whose columns are the new row.
     pub new_row_rt_index: usize,
-    pub new_row: Slot,
+    pub new_row_slot: Slot,
 }
 
 impl Builder<'_> {
@@ -37,13 +37,14 @@ impl Builder<'_> {
         self.may_recheck_rows |= query.command != CommandType::Insert;
         let operation = query.command;
         let target = self.modify_target(&query)?;
-        self.scanned_targets.extend((operation != CommandType::Insert).then_some((target.range, operation)));
-        self.fill_targets(&mut query, &target)?;
+        self.target_rt_indexes_and_commands
+            .extend((operation != CommandType::Insert).then_some((target.range, operation)));
+        self.fill_target_list_defaults(&mut query, &target)?;
         self.fold_query(&mut query)?;
         let conflict = query.on_conflict.take();
-        let view_checks = std::mem::take(&mut query.view_checks);
+        let view_checks = std::mem::take(&mut query.view_check_options);
         let policy_checks = std::mem::take(&mut query.policy_checks);
-        let returned = self.returning_ranges(&query, &target);
+        let returned = self.returning_rt_indexes(&query, &target);
         query.command = CommandType::Select;
         query.result_relation = None;
         let outer_ctes = std::mem::take(&mut query.ctes);
@@ -62,7 +63,7 @@ impl Builder<'_> {
         let mut node =
             ModifyTable { has_returning, sets_command_tag, ..ModifyTable::new(&target, child, operation) };
         if direct.is_some() {
-            return self.create_node_with_returning(
+            return self.create_modify_table_with_returning(
                 node,
                 planned.level.returning.clone(),
                 &returned,
@@ -73,9 +74,10 @@ impl Builder<'_> {
         self.project_source_into_slots(&mut node, &target, &planned.level)?;
         for ViewCheck { view, mut condition } in view_checks {
             self.redirect_range_references(&mut condition, target.range, target.new_row_rt_index);
-            node.view_checks.push((view, self.compile(&condition)?));
+            node.view_check_options.push((view, self.compile(&condition)?));
         }
-        let is_tree = self.is_partitioned(target.range) || self.tree_members(target.range).is_some();
+        let is_tree =
+            self.is_partitioned(target.range) || self.child_tables_of_from_item(target.range).is_some();
         if operation == CommandType::Merge {
             self.compile_merge_clauses(&mut node, &target, &planned.level)?;
         }
@@ -86,7 +88,7 @@ impl Builder<'_> {
                 self.compile_row_checks(&mut node, &target)?;
             }
         } else if self.is_partitioned(target.range) {
-            node.copy_condition = self.compile_copy_condition(target.new_row_rt_index)?;
+            node.copy_where_condition = self.compile_copy_condition(target.new_row_rt_index)?;
         } else if operation != CommandType::Delete {
             self.compile_row_checks(&mut node, &target)?;
         }
@@ -108,7 +110,13 @@ impl Builder<'_> {
             }
         }
         self.add_policy_checks(&mut node, &target, &policy_checks)?;
-        self.create_node_with_returning(node, planned.level.returning.clone(), &returned, &target, estimate)
+        self.create_modify_table_with_returning(
+            node,
+            planned.level.returning.clone(),
+            &returned,
+            &target,
+            estimate,
+        )
     }
 
     /// Compiles the WHEN clauses of MERGE over the join's output. All UPDATE actions assign the same set of columns,
@@ -191,12 +199,12 @@ impl Builder<'_> {
         }
         let write_info = self.ctx.catalog.table_write_info(relid)?;
         let new_row = self.new_slots(desc.len());
-        let new_row_rt_index = self.add_range_over_slots(range, new_row, desc.len());
-        Ok(ModifyTarget { range, relid, desc, write_info, new_row_rt_index, new_row })
+        let new_row_rt_index = self.add_rte_backed_by_slots(range, new_row, desc.len());
+        Ok(ModifyTarget { range, relid, desc, write_info, new_row_rt_index, new_row_slot: new_row })
     }
 
     /// Adds a range-table entry whose columns are in the given slots, such as the new row or EXCLUDED.
-    pub(crate) fn add_range_over_slots(&mut self, like: usize, first: Slot, count: usize) -> usize {
+    pub(crate) fn add_rte_backed_by_slots(&mut self, like: usize, first: Slot, count: usize) -> usize {
         let range = self.ranges.len();
         let template = &self.ranges[like];
         self.ranges.push(PlanRange {
@@ -227,7 +235,7 @@ impl Builder<'_> {
                 .targets
                 .iter()
                 .filter(|entry| entry.target_attno > 0)
-                .map(|entry| (entry.expr.clone(), target.new_row.plus(entry.target_attno as usize - 1)))
+                .map(|entry| (entry.expr.clone(), target.new_row_slot.plus(entry.target_attno as usize - 1)))
                 .collect();
             // A literal that the plan cache has made a parameter must still fail before a sequence is advanced.
             outputs.sort_by_key(|(expr, _)| properties::is_volatile(expr) || !properties::is_immutable(expr));
@@ -239,7 +247,7 @@ impl Builder<'_> {
             Some(if view_row.is_some() { self.new_slot() } else { self.column_slot(target.range, -1) });
         // DELETE returns the row as it was.
         node.old_row = Some(RowSlots(if node.operation == CommandType::Delete {
-            target.new_row
+            target.new_row_slot
         } else {
             self.new_slots(target.desc.len())
         }));
@@ -255,7 +263,11 @@ impl Builder<'_> {
             return self.add_output_projection(child, outputs);
         }
         self.add_output_projection(child, outputs)?;
-        self.describe_last_projection(child, ProjectionKind::Row, merge_source_columns(level, target.range));
+        self.set_last_projection_metadata(
+            child,
+            ProjectionKind::Row,
+            merge_source_columns(level, target.range),
+        );
         node.recheck = self.add_row_marks(level, child);
         Ok(())
     }
@@ -267,7 +279,7 @@ impl Builder<'_> {
         target: &ModifyTarget,
     ) -> PgResult<()> {
         let rules = target.write_info.clone();
-        node.copy_condition = self.compile_copy_condition(target.new_row_rt_index)?;
+        node.copy_where_condition = self.compile_copy_condition(target.new_row_rt_index)?;
         node.partition_check = self.compile_partition_check(target)?;
         for (attno, expr) in &rules.generated_columns {
             let column = &target.desc.attrs[*attno as usize - 1];
@@ -280,28 +292,28 @@ impl Builder<'_> {
                 true => Expr::Const { value: Datum::Null, ty: expr.ty() },
                 false => self.map_to_new_row(expr, target)?,
             };
-            let slot = target.new_row.plus(*attno as usize - 1);
+            let slot = target.new_row_slot.plus(*attno as usize - 1);
             let program = self.compile_into(&expr, slot)?;
             node.generated_columns_program.append(program);
         }
-        if let Some(types) = rules.changed_field_types {
+        if let Some(types) = rules.old_and_new_field_type {
             let [old, new] = types.map(|oid| self.ctx.env.type_name(oid, -1));
             let message = format!("ROW() column has type {} instead of type {}", old?, new?);
             return Err(PgError::new(code::DATATYPE_MISMATCH, message));
         }
-        for (name, expr) in &rules.checks {
+        for (name, expr) in &rules.check_constraints {
             let expr = self.map_to_new_row(expr, target)?;
-            node.checks.push((name.clone(), self.compile(&expr)?));
+            node.check_constraints.push((name.clone(), self.compile(&expr)?));
         }
-        for index in rules.indexes.iter().filter(|index| index.live) {
-            mark_index_columns(index, &mut node.is_column_indexed, &mut node.is_column_referenceable);
+        for index in rules.indexes.iter().filter(|index| index.is_live) {
+            mark_index_columns(index, &mut node.is_column_indexed, &mut node.may_be_fk_target_by_column);
         }
         for index in rules.indexes.iter().filter(|index| index.ready) {
             let mut program = Program::default();
             let mut columns = Vec::with_capacity(index.columns.len());
             for column in &index.columns {
                 columns.push(match &column.expr {
-                    None => target.new_row.plus(column.attno as usize - 1),
+                    None => target.new_row_slot.plus(column.attno as usize - 1),
                     Some(expr) => {
                         let expr = self.rebind_to_row(expr, target.new_row_rt_index)?;
                         let value = self.compile(&expr)?;
@@ -317,7 +329,12 @@ impl Builder<'_> {
                     Some(self.compile(&expr)?)
                 }
             };
-            node.indexes.push(IndexMaintenance { index: index.clone(), program, columns, predicate });
+            node.indexes.push(IndexMaintenance {
+                index: index.clone(),
+                expression_program: program,
+                column_slots: columns,
+                predicate,
+            });
         }
         Ok(())
     }
@@ -338,7 +355,7 @@ impl Builder<'_> {
 
     /// Compiles the WHERE condition of COPY FROM over the new row.
     fn compile_copy_condition(&mut self, new_range: usize) -> PgResult<Option<CompiledValue>> {
-        let Some(condition) = self.copy_condition.take() else { return Ok(None) };
+        let Some(condition) = self.copy_where_condition.take() else { return Ok(None) };
         let condition = self.rebind_to_row(&condition, new_range)?;
         self.compile(&condition).map(Some)
     }
@@ -410,9 +427,9 @@ impl Builder<'_> {
         let excluded = self.new_slots(count);
         let old_row = self.new_slots(count);
         node.old_row = Some(RowSlots(old_row));
-        let excluded_range = self.add_range_over_slots(target.range, excluded, count);
+        let excluded_range = self.add_rte_backed_by_slots(target.range, excluded, count);
         self.ranges[excluded_range].alias = "excluded".into();
-        let old_range = self.add_range_over_slots(target.range, old_row, count);
+        let old_range = self.add_rte_backed_by_slots(target.range, old_row, count);
         let rewrite = |builder: &mut Self, mut expr: Expr| -> PgResult<Expr> {
             if let Some(range) = conflict.excluded_rt {
                 builder.redirect_range_references(&mut expr, range, excluded_range);
@@ -442,7 +459,7 @@ impl Builder<'_> {
         Ok(OnConflictPlan {
             arbiters,
             update: Some(ConflictUpdate {
-                excluded: RowSlots(excluded),
+                excluded_row_slots: RowSlots(excluded),
                 system_columns,
                 condition,
                 assignment_program,
@@ -466,7 +483,7 @@ impl Builder<'_> {
     }
 
     /// Compiles RETURNING and creates the ModifyTable node.
-    fn create_node_with_returning(
+    fn create_modify_table_with_returning(
         &mut self,
         mut node: ModifyTable,
         returning: Vec<TargetEntry>,
@@ -493,14 +510,14 @@ impl Builder<'_> {
         node.returning_slots = self.returning_slots(returned, target);
         node.returning_system_columns = self.system_columns(target.new_row_rt_index);
         for table in node.target_tree.iter_mut().flat_map(|tree| &mut tree.tables) {
-            table.node.returning_system_columns = node.returning_system_columns.clone();
-            table.node.returning_slots =
-                node.returning_slots.for_table(&target.desc, &table.node.write_info.desc);
+            table.modify_node.returning_system_columns = node.returning_system_columns.clone();
+            table.modify_node.returning_slots =
+                node.returning_slots.for_child_table(&target.desc, &table.modify_node.write_info.desc);
         }
         for leaf in node.routing.iter_mut().flat_map(|routing| &mut routing.leaves) {
             leaf.node.returning_system_columns = node.returning_system_columns.clone();
             leaf.node.returning_slots =
-                node.returning_slots.for_table(&target.desc, &leaf.node.write_info.desc);
+                node.returning_slots.for_child_table(&target.desc, &leaf.node.write_info.desc);
         }
         let id = self.add_node(NodeKind::ModifyTable(Box::new(node)));
         let slot = self.node_mut(id);
@@ -532,7 +549,7 @@ impl Builder<'_> {
                 ctid: self.column_slot(mark.rt, -1),
                 strength: mark.strength,
                 wait: mark.wait,
-                tree_members: self.tree_members(mark.rt),
+                child_tables: self.child_tables_of_from_item(mark.rt),
             });
         }
         let recheck = self.add_row_marks(level, child);
@@ -569,8 +586,9 @@ fn mark_index_columns(index: &IndexInfo, indexed: &mut [bool], referable: &mut [
     for (at, column) in index.columns.iter().enumerate().filter(|(_, column)| column.attno > 0) {
         let attribute = column.attno as usize - 1;
         indexed[attribute] = true;
-        referable[attribute] |=
-            (index.unique || index.period_names.is_some()) && plain && at < index.key_column_count;
+        referable[attribute] |= (index.unique || index.period_column_and_table_names.is_some())
+            && plain
+            && at < index.key_column_count;
     }
 }
 
@@ -578,13 +596,13 @@ fn mark_index_columns(index: &IndexInfo, indexed: &mut [bool], referable: &mut [
 /// temporarily keeps such a duplicate, and a concurrent insert may reach it first.
 fn with_equivalent_indexes(arbiters: &[usize], indexes: &[IndexMaintenance]) -> Vec<usize> {
     let is_twin = |at: usize, of: usize| {
-        !indexes[at].index.valid && enforce_same_constraint(&indexes[at].index, &indexes[of].index)
+        !indexes[at].index.valid && have_equivalent_uniqueness(&indexes[at].index, &indexes[of].index)
     };
     (0..indexes.len()).filter(|&at| arbiters.iter().any(|&of| at == of || is_twin(at, of))).collect()
 }
 
 /// Whether both are unique indexes that reject the same rows at the same time.
-fn enforce_same_constraint(one: &IndexInfo, other: &IndexInfo) -> bool {
+fn have_equivalent_uniqueness(one: &IndexInfo, other: &IndexInfo) -> bool {
     let kind =
         |index: &IndexInfo| (index.unique, index.immediate, index.nulls_not_distinct, index.key_column_count);
     let key =

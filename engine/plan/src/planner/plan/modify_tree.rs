@@ -4,7 +4,7 @@ use super::modify::ModifyTarget;
 use super::routing::{columns_in_target_order, common_column_slots};
 use crate::builder::Builder;
 use crate::metadata::TriggerEvent;
-use crate::modify::{ChildTables, ModifyTable, TargetTree, TreeTarget};
+use crate::modify::{ChildTables, InheritanceTarget, InheritanceTargets, ModifyTable};
 use crate::range::RangeKind;
 use crate::slot::RowSlots;
 use redoubt_analyze::query::{CommandType, MergeCommand};
@@ -16,7 +16,7 @@ pub(crate) const TABLEOID: i16 = -6;
 
 impl Builder<'_> {
     /// Returns the tables that a FROM item expands to, if it is an inheritance parent or a partitioned table.
-    pub(crate) fn tree_members(&mut self, item: usize) -> Option<ChildTables> {
+    pub(crate) fn child_tables_of_from_item(&mut self, item: usize) -> Option<ChildTables> {
         let member = |(range, entry): (usize, &crate::range::PlanRange)| match entry.kind {
             RangeKind::Relation { relid, .. }
                 if entry.parent == Some(item) && self.child_columns.contains_key(&range) =>
@@ -34,17 +34,18 @@ impl Builder<'_> {
         &mut self,
         root: &ModifyTable,
         target: &ModifyTarget,
-    ) -> PgResult<TargetTree> {
+    ) -> PgResult<InheritanceTargets> {
         let tableoid = self.column_slot(target.range, TABLEOID);
-        let tables = self.tree_members(target.range).map(|members| members.tables).unwrap_or_default();
+        let tables =
+            self.child_tables_of_from_item(target.range).map(|members| members.tables).unwrap_or_default();
         let moves = self.is_partitioned(target.range) && self.needs_routing(root, target)?;
         let mut targets = Vec::with_capacity(tables.len());
         for (range, _) in tables {
-            if self.nodes.iter().any(|node| crate::explain::node_range(&node.kind) == Some(range)) {
+            if self.nodes.iter().any(|node| crate::explain::node_rt_index(&node.kind) == Some(range)) {
                 targets.push(self.build_member_target(root, target, range, moves)?);
             }
         }
-        Ok(TargetTree { tableoid, tables: targets })
+        Ok(InheritanceTargets { tableoid, tables: targets })
     }
 
     /// Whether a range-table entry is a partitioned table.
@@ -74,7 +75,8 @@ impl Builder<'_> {
 
     /// Whether a partition or inheritance child has BEFORE UPDATE row triggers, which may change the new rows.
     fn has_before_update_triggers(&mut self, item: usize) -> PgResult<bool> {
-        for (_, table) in self.tree_members(item).into_iter().flat_map(|members| members.tables) {
+        for (_, table) in self.child_tables_of_from_item(item).into_iter().flat_map(|members| members.tables)
+        {
             let rules = self.ctx.catalog.table_write_info(table)?;
             if rules.triggers.iter().any(|trigger| trigger.is_before_row(TriggerEvent::Update)) {
                 return Ok(true);
@@ -107,7 +109,7 @@ impl Builder<'_> {
         target: &ModifyTarget,
         range: usize,
         moves: bool,
-    ) -> PgResult<TreeTarget> {
+    ) -> PgResult<InheritanceTarget> {
         let own = self.modify_target_for_range(range)?;
         let mut node = ModifyTable::for_child_table(&own, root);
         node.error_message_columns = columns_in_target_order(&target.desc, &own);
@@ -118,7 +120,7 @@ impl Builder<'_> {
                 .push((attno.ok_or_else(|| PgError::internal("a table lacks a column"))?, *slot));
         }
         let returning_copies = match root.reads_modified_rows() || moves {
-            true => common_column_slots(&own.desc, own.new_row, &target.desc, target.new_row),
+            true => common_column_slots(&own.desc, own.new_row_slot, &target.desc, target.new_row_slot),
             false => Vec::new(),
         };
         if root.operation != CommandType::Delete {
@@ -128,6 +130,6 @@ impl Builder<'_> {
                 node.partition_check = None;
             }
         }
-        Ok(TreeTarget { node, returning_copies })
+        Ok(InheritanceTarget { modify_node: node, returning_slot_copies: returning_copies })
     }
 }

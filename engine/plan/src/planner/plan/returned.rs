@@ -9,7 +9,7 @@ use redoubt_analyze::query::{Expr, Query, ReturningRelation, RteKind};
 use redoubt_functions::TupleDesc;
 
 impl Builder<'_> {
-    pub(crate) fn returning_ranges(
+    pub(crate) fn returning_rt_indexes(
         &self,
         query: &Query,
         target: &ModifyTarget,
@@ -47,9 +47,9 @@ impl Builder<'_> {
             let own = self.column_slots.iter().filter(|((of, _), _)| *of == range);
             for (attno, slot) in Vec::from_iter(own.map(|((_, attno), slot)| (*attno, *slot))) {
                 match row {
-                    ReturningRelation::Old => slots.old.push((attno, slot)),
+                    ReturningRelation::Old => slots.old_slots_by_attno.push((attno, slot)),
                     ReturningRelation::New => {
-                        slots.new.push((self.column_slot(target.new_row_rt_index, attno), slot))
+                        slots.new_slot_copies.push((self.column_slot(target.new_row_rt_index, attno), slot))
                     }
                     ReturningRelation::MergeAction => slots.merge_action = Some(slot),
                 }
@@ -62,19 +62,20 @@ impl Builder<'_> {
 impl ReturningSlots {
     /// Returns the slots that RETURNING reads, with attribute numbers translated for one partition or inheritance
     /// child.
-    pub(crate) fn for_table(&self, target: &TupleDesc, own: &TupleDesc) -> ReturningSlots {
-        let old = self.old.iter().filter_map(|&(attno, slot)| match usize::try_from(attno - 1) {
-            Ok(at) => Some((own.position(&target.attrs[at].name)? as i16 + 1, slot)),
-            Err(_) => Some((attno, slot)),
-        });
-        ReturningSlots { old: old.collect(), ..ReturningSlots::default() }
+    pub(crate) fn for_child_table(&self, target: &TupleDesc, own: &TupleDesc) -> ReturningSlots {
+        let old =
+            self.old_slots_by_attno.iter().filter_map(|&(attno, slot)| match usize::try_from(attno - 1) {
+                Ok(at) => Some((own.position(&target.attrs[at].name)? as i16 + 1, slot)),
+                Err(_) => Some((attno, slot)),
+            });
+        ReturningSlots { old_slots_by_attno: old.collect(), ..ReturningSlots::default() }
     }
 
     pub(crate) fn written_slots(&self) -> impl Iterator<Item = crate::slot::Slot> {
-        self.old
+        self.old_slots_by_attno
             .iter()
             .map(|(_, slot)| *slot)
-            .chain(self.new.iter().map(|(_, slot)| *slot))
+            .chain(self.new_slot_copies.iter().map(|(_, slot)| *slot))
             .chain(self.merge_action)
     }
 }

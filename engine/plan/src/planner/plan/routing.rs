@@ -5,7 +5,9 @@ use super::modify::ModifyTarget;
 use crate::builder::Builder;
 use crate::metadata::PartitionInfo;
 use crate::metadata::TriggerEvent;
-use crate::modify::{ModifyTable, RoutedTable, Router, RouterKey, RouterTarget, Routing};
+use crate::modify::{
+    ModifyTable, PartitionKeyColumn, PartitionRouter, RouterTarget, Routing, RoutingTargetPartition,
+};
 use crate::program::{CallSite, Program};
 use crate::range::{PlanRange, RangeKind};
 use crate::slot::{RowSlots, Slot};
@@ -34,8 +36,8 @@ impl Builder<'_> {
         target: &ModifyTarget,
         relid: Oid,
         row: &[TargetEntry],
-        leaves: &mut Vec<RoutedTable>,
-    ) -> PgResult<Router> {
+        leaves: &mut Vec<RoutingTargetPartition>,
+    ) -> PgResult<PartitionRouter> {
         let facts = self.ctx.catalog.partition_info(relid)?;
         let PartitionInfo { name, desc, key, .. } = &*facts;
         let (partitions, lookup) = match self.constant_target_partition(&facts, target, row) {
@@ -57,7 +59,7 @@ impl Builder<'_> {
                 _ => None,
             };
             let attno = if let Expr::Var(var) = &column.expr { var.attno } else { 0 };
-            keys.push(RouterKey {
+            keys.push(PartitionKeyColumn {
                 attno,
                 slot: value.slot,
                 type_oid: column.type_oid,
@@ -82,7 +84,14 @@ impl Builder<'_> {
                 }
             });
         }
-        Ok(Router { relid, name: name.clone(), program, keys, lookup, targets })
+        Ok(PartitionRouter {
+            relid,
+            name: name.clone(),
+            partition_key_program: program,
+            keys,
+            lookup,
+            targets,
+        })
     }
 
     /// Returns the partition that all rows go to, if their key is constant. The other partitions then need not be
@@ -94,7 +103,7 @@ impl Builder<'_> {
         row: &[TargetEntry],
     ) -> Option<usize> {
         if facts.key.strategy == crate::partition::PartitionStrategy::Hash
-            || facts.key.columns.iter().any(|column| column.user_order.is_some())
+            || facts.key.columns.iter().any(|column| column.user_defined_order.is_some())
         {
             return None;
         }
@@ -107,7 +116,7 @@ impl Builder<'_> {
             match value {
                 Expr::Const { value, .. } => {
                     key.push(value.clone());
-                    key.last_mut()?.upgrade_composites(self.ctx.env).ok()?;
+                    key.last_mut()?.convert_to_current_row_types(self.ctx.env).ok()?;
                 }
                 _ if crate::planner::conditions::pruning::has_parameter(value)
                     && properties::is_immutable(value)
@@ -147,12 +156,12 @@ impl Builder<'_> {
                 range: node.rt_index,
                 relid: node.relid,
                 desc: write_info.desc.clone(),
-                new_row_rt_index: self.add_range_over_slots(
+                new_row_rt_index: self.add_rte_backed_by_slots(
                     node.rt_index,
                     node.new_row.0,
                     write_info.desc.len(),
                 ),
-                new_row: node.new_row.0,
+                new_row_slot: node.new_row.0,
                 write_info,
             };
             if conflict.do_update {
@@ -190,7 +199,7 @@ impl Builder<'_> {
         root: &ModifyTable,
         target: &ModifyTarget,
         partition: crate::metadata::MemberTable,
-    ) -> PgResult<RoutedTable> {
+    ) -> PgResult<RoutingTargetPartition> {
         let range = self.ranges.len();
         let entry = PlanRange {
             alias: partition_alias(self, target.range),
@@ -217,12 +226,12 @@ impl Builder<'_> {
         if !own.write_info.triggers.iter().any(|trigger| trigger.is_before_row(TriggerEvent::Insert)) {
             node.partition_check = None;
         }
-        let input_slots = common_column_slots(&target.desc, target.new_row, &own.desc, own.new_row);
+        let input_slots = common_column_slots(&target.desc, target.new_row_slot, &own.desc, own.new_row_slot);
         let returning_copies = match root.reads_modified_rows() {
             true => input_slots.iter().map(|(from, to)| (*to, *from)).collect(),
             false => Vec::new(),
         };
-        Ok(RoutedTable { node, input_slots, returning_copies })
+        Ok(RoutingTargetPartition { node, input_slots, returning_slot_copies: returning_copies })
     }
 }
 
@@ -234,7 +243,7 @@ fn partition_alias(builder: &Builder<'_>, item: usize) -> std::sync::Arc<str> {
 pub(crate) fn columns_in_target_order(target: &TupleDesc, own: &ModifyTarget) -> Vec<(Slot, Oid)> {
     let columns = target.attrs.iter().filter(|column| !column.dropped);
     let place = |column: &redoubt_functions::Attribute| {
-        Some((own.new_row.plus(own.desc.position(&column.name)?), column.type_oid))
+        Some((own.new_row_slot.plus(own.desc.position(&column.name)?), column.type_oid))
     };
     columns.filter_map(place).collect()
 }
@@ -312,7 +321,7 @@ impl ModifyTable {
     pub(crate) fn for_child_table(own: &ModifyTarget, root: &ModifyTable) -> ModifyTable {
         ModifyTable {
             ctid: root.ctid,
-            old_row: Some(RowSlots(own.new_row)),
+            old_row: Some(RowSlots(own.new_row_slot)),
             root_write_info: Some(root.write_info.clone()),
             has_returning: root.has_returning,
             sets_command_tag: root.sets_command_tag,
@@ -328,23 +337,23 @@ impl ModifyTable {
             relid: own.relid,
             rt_index: own.range,
             ctid: None,
-            new_row: RowSlots(own.new_row),
+            new_row: RowSlots(own.new_row_slot),
             old_row: None,
             assigned_columns: Vec::new(),
             write_info: own.write_info.clone(),
             root_write_info: None,
             generated_columns_program: Program::default(),
             not_null_virtual_columns: Vec::new(),
-            copy_condition: None,
+            copy_where_condition: None,
             may_read_copied_rows: false,
             partition_check: None,
-            checks: Vec::new(),
-            view_checks: Vec::new(),
+            check_constraints: Vec::new(),
+            view_check_options: Vec::new(),
             policy_checks: Vec::new(),
             indexes: Vec::new(),
             is_column_indexed: vec![false; own.desc.len()],
             is_column_unread: Vec::new(),
-            is_column_referenceable: vec![false; own.desc.len()],
+            may_be_fk_target_by_column: vec![false; own.desc.len()],
             on_conflict: None,
             merge_clauses: Vec::new(),
             source_row_test: None,

@@ -3,7 +3,7 @@
 use super::modify_tree::TABLEOID;
 use crate::builder::Builder;
 use crate::join::JoinType;
-use crate::modify::{FromItemRowMark, MarkedRowIdentity, Recheck};
+use crate::modify::{FromItemRowMark, MarkedRowIdentity, RowRecheckPlan};
 use crate::node::{NodeId, NodeKind};
 use crate::planner::children;
 use crate::planner::level::Level;
@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 const CTID: i16 = -1;
 
 /// A scan node and its range-table entry.
-type ScanAndRange = (NodeId, usize);
+type ScanAndRtIndex = (NodeId, usize);
 
 /// The position of a node relative to the outer and anti joins above it.
 #[derive(Clone, Copy, PartialEq)]
@@ -53,8 +53,8 @@ impl JoinSide {
 
 impl Builder<'_> {
     /// Creates a row mark for every FROM item that `input` scans.
-    pub(crate) fn add_row_marks(&mut self, level: &Level, input: NodeId) -> Recheck {
-        let mut items: BTreeMap<usize, Vec<ScanAndRange>> = BTreeMap::new();
+    pub(crate) fn add_row_marks(&mut self, level: &Level, input: NodeId) -> RowRecheckPlan {
+        let mut items: BTreeMap<usize, Vec<ScanAndRtIndex>> = BTreeMap::new();
         let mut searchable = RelSet::new();
         // MERGE acts once for each row of its source, so the marked rows must not be replaced.
         let mut open = vec![(
@@ -67,13 +67,14 @@ impl Builder<'_> {
         )];
         while let Some((id, side)) = open.pop() {
             let kind = &self.nodes[id.index()].kind;
-            let Some(range) = kind.scanned_range().filter(|_| !self.is_rerun_by_recheck(level, kind)) else {
+            let Some(range) = kind.scanned_rt_index().filter(|_| !self.is_rerun_by_recheck(level, kind))
+            else {
                 let inputs = children(kind).into_iter().enumerate();
                 open.extend(inputs.map(|(place, input)| (input, side.for_input(kind, place))));
                 continue;
             };
             items.entry(self.ranges[range].parent.unwrap_or(range)).or_default().push((id, range));
-            if side != JoinSide::PreservedWithinNullable && self.repeatable_unions.contains(range) {
+            if side != JoinSide::PreservedWithinNullable && self.repeatable_union_all_rels.contains(range) {
                 searchable.insert(range);
             }
         }
@@ -81,7 +82,7 @@ impl Builder<'_> {
             .iter()
             .map(|(&item, scans)| self.create_row_mark(item, scans, searchable.contains(item)))
             .collect();
-        Recheck {
+        RowRecheckPlan {
             marks,
             written_slots: Default::default(),
             rechecks_all_rows: self.ctx.settings.rechecks_all_rows,
@@ -93,7 +94,7 @@ impl Builder<'_> {
     /// subqueries up even below an outer join. The row marks go on the subquery's FROM items instead of on the
     /// subquery.
     fn is_rerun_by_recheck(&self, level: &Level, kind: &NodeKind) -> bool {
-        let &NodeKind::SubqueryScan { child, range } = kind else { return false };
+        let &NodeKind::SubqueryScan { child, range_table_index: range } = kind else { return false };
         let top = &self.nodes[child.index()];
         let may_be_volatile = |expr: &Expr| match expr {
             Expr::Var(var) => matches!(self.ranges[var.rt].kind, RangeKind::Computed(_)),
@@ -129,17 +130,17 @@ impl Builder<'_> {
             {
                 false
             }
-            _ => kind.scanned_range().is_some(),
+            _ => kind.scanned_rt_index().is_some(),
         }
     }
 
     fn create_row_mark(
         &mut self,
         item: usize,
-        scans: &[ScanAndRange],
+        scans: &[ScanAndRtIndex],
         may_search_other_rows: bool,
     ) -> FromItemRowMark {
-        let has_heap = |(_, range): &ScanAndRange| matches!(self.ranges[*range].kind, RangeKind::Relation { relkind, .. } if relkind != 'f');
+        let has_heap = |(_, range): &ScanAndRtIndex| matches!(self.ranges[*range].kind, RangeKind::Relation { relkind, .. } if relkind != 'f');
         if scans.iter().all(has_heap) {
             let tableoid_slot = match scans {
                 [(_, only)] => self.constant_slot(Datum::Oid(self.scanned_table(*only))),
@@ -148,8 +149,8 @@ impl Builder<'_> {
             return FromItemRowMark {
                 rt_index: item,
                 tableoid_slot,
-                row: MarkedRowIdentity::Ctid(self.column_slot(item, CTID)),
-                may_search_other_rows,
+                row_identity: MarkedRowIdentity::Ctid(self.column_slot(item, CTID)),
+                recheck_may_search_other_rows: may_search_other_rows,
             };
         }
         // The columns alone cannot distinguish a row of NULLs from a missing row.
@@ -166,8 +167,8 @@ impl Builder<'_> {
         FromItemRowMark {
             rt_index: item,
             tableoid_slot: table,
-            row: MarkedRowIdentity::Values(slots),
-            may_search_other_rows,
+            row_identity: MarkedRowIdentity::Values(slots),
+            recheck_may_search_other_rows: may_search_other_rows,
         }
     }
 

@@ -63,18 +63,18 @@ impl Builder<'_> {
     fn plan_sublink_uncached(&mut self, link: &SubLink) -> PgResult<SubPlanId> {
         // Pull-up moves the range-table entries of this copy of the query. Restore them afterwards, because another
         // copy starts from the original positions.
-        let places = self.range_positions(&link.query);
+        let places = self.ranges_with_local_indexes(&link.query);
         self.compiled_subplans.push(Vec::new());
-        let rows = std::mem::take(&mut self.expression_eval_rows);
+        let rows = std::mem::take(&mut self.expression_eval_row_count);
         let planned = self.plan_sublink_level(link);
-        self.expression_eval_rows = rows;
+        self.expression_eval_row_count = rows;
         self.compiled_subplans.pop();
         self.restore_range_positions(&places);
         planned
     }
 
     /// Returns each range-table entry of a query and its nested queries, with its index in its own level's range table.
-    pub(crate) fn range_positions(&self, query: &Query) -> Vec<(usize, usize)> {
+    pub(crate) fn ranges_with_local_indexes(&self, query: &Query) -> Vec<(usize, usize)> {
         let mut inside = RelSet::new();
         collect_query_ranges(query, &mut inside);
         inside.iter().map(|range| (range, self.local_range_indexes[range])).collect()
@@ -109,7 +109,7 @@ impl Builder<'_> {
             self.limit_remote_scan_to_one_row(root);
         }
         let columns = self.output_slots(root, &planned)?;
-        let kind = self.sublink_kind(link, root, &columns, hashed)?;
+        let kind = self.build_subplan_kind(link, root, &columns, hashed)?;
         let is_read_again = matches!(kind, SubPlanKind::Quantified { .. } | SubPlanKind::RowCompare { .. });
         let is_volatile = properties::is_volatile_query(&link.query);
         if is_volatile && correlated {
@@ -132,8 +132,8 @@ impl Builder<'_> {
             external_slots: SlotSet::new(),
             is_init_plan: simple && !correlated,
             caches_result: false,
-            dependent_caches: Default::default(),
-            is_repeatable,
+            caches_to_reset: Default::default(),
+            is_result_cacheable: is_repeatable,
             assigned_column_count,
             outer_columns,
             columns,
@@ -145,7 +145,7 @@ impl Builder<'_> {
     /// Makes a subplan depend on the outer columns among its sort keys. The Sort node omits such keys, because they are
     /// constant within one run. A subquery with `ORDER BY random(), outer.id` must still run again for each outer row.
     fn depend_on_outer_sort_keys(&mut self, root: NodeId, query: &Query) -> PgResult<()> {
-        let (outside, mut read) = (outer_ranges(query), Vec::new());
+        let (outside, mut read) = (outer_rt_indexes(query), Vec::new());
         visit::for_each_query(&mut query.clone(), 0, &mut |query, _| {
             for key in query.sort.iter().chain(&query.group_by) {
                 crate::planner::inspect::for_each_var(&query.target_list[key.target].expr, &mut |var| {
@@ -178,7 +178,7 @@ impl Builder<'_> {
         material
     }
 
-    fn sublink_kind(
+    fn build_subplan_kind(
         &mut self,
         link: &SubLink,
         root: NodeId,
@@ -372,7 +372,7 @@ fn is_nonzero_limit(limit: &Expr) -> bool {
 }
 
 /// Range-table entries outside of the query that it refers to.
-pub(crate) fn outer_ranges(query: &Query) -> RelSet {
+pub(crate) fn outer_rt_indexes(query: &Query) -> RelSet {
     let mut inside = RelSet::new();
     collect_query_ranges(query, &mut inside);
     let mut outside = RelSet::new();
@@ -389,7 +389,7 @@ pub(crate) fn outer_ranges(query: &Query) -> RelSet {
 
 /// The columns from outside that the query refers to, each once.
 pub(crate) fn outer_columns(query: &Query) -> Vec<Expr> {
-    let outside = outer_ranges(query);
+    let outside = outer_rt_indexes(query);
     let mut known: Vec<(usize, i16)> = Vec::new();
     let mut columns = Vec::new();
     visit::visit_query(query, 0, &mut |expr, _| {
@@ -417,19 +417,19 @@ fn collect_query_ranges(query: &Query, into: &mut RelSet) {
             }
         }
     }
-    fn collect_set_operation(tree: &SetOperation, into: &mut RelSet) {
+    fn collect_set_operation_leaves(tree: &SetOperation, into: &mut RelSet) {
         match tree {
             SetOperation::Leaf(range) => into.insert(*range),
             SetOperation::Node { left, right, .. } => {
-                collect_set_operation(left, into);
-                collect_set_operation(right, into);
+                collect_set_operation_leaves(left, into);
+                collect_set_operation_leaves(right, into);
             }
         }
     }
     query.jointree.items.iter().for_each(|item| collect_from_item(item, into));
     query.result_relation.iter().for_each(|range| into.insert(*range));
     if let Some(tree) = &query.set_operation {
-        collect_set_operation(tree, into);
+        collect_set_operation_leaves(tree, into);
     }
     for entry in &query.rtable {
         if let RteKind::Subquery(inner) = &entry.kind {

@@ -22,7 +22,7 @@ fn canonicalize(expr: Expr) -> Expr {
 
 /// Builds the OR of these arms, with their common conjuncts factored out in front.
 fn factor_out_common_conjuncts(args: Vec<Expr>) -> Expr {
-    let mut arms: Vec<Vec<Expr>> = args.into_iter().map(arm_conjuncts).collect();
+    let mut arms: Vec<Vec<Expr>> = args.into_iter().map(or_arm_conjuncts).collect();
     // The shortest arm has the fewest candidates.
     let Some(shortest) = (0..arms.len()).min_by_key(|index| arms[*index].len()) else {
         return Expr::Or(Vec::new());
@@ -44,9 +44,9 @@ fn factor_out_common_conjuncts(args: Vec<Expr>) -> Expr {
 
 /// Returns the conjuncts of one arm of an OR. Unlike [`split_conjuncts`], it keeps constants, because an arm that is
 /// always true must remain.
-fn arm_conjuncts(expr: Expr) -> Vec<Expr> {
+fn or_arm_conjuncts(expr: Expr) -> Vec<Expr> {
     match expr {
-        Expr::And(args) => args.into_iter().flat_map(arm_conjuncts).collect(),
+        Expr::And(args) => args.into_iter().flat_map(or_arm_conjuncts).collect(),
         other => vec![other],
     }
 }

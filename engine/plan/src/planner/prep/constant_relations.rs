@@ -13,7 +13,7 @@ use crate::planner::path::base::empty_query;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::{CommandType, Expr, Query, RangeTblEntry, RteKind, TargetEntry};
 use redoubt_analyze::visit;
-use redoubt_error::{PgResult, propagate_transient};
+use redoubt_error::{PgResult, propagate_transient_error};
 use redoubt_functions::types;
 
 impl Builder<'_> {
@@ -21,7 +21,7 @@ impl Builder<'_> {
     pub(super) fn convert_constant_relations(&self, query: &mut Query) {
         let takes_values = query.command == CommandType::Select && self.is_enabled(Rewrite::ValuesPullup);
         for entry in &mut query.rtable {
-            let Some(row) = single_known_row(entry, takes_values) else { continue };
+            let Some(row) = single_constant_row(entry, takes_values) else { continue };
             let target_list =
                 Vec::from_iter(row.iter().zip(&entry.column_names).map(|(value, name)| TargetEntry {
                     expr: value.clone(),
@@ -46,7 +46,7 @@ impl Builder<'_> {
                 })
             {
                 let mut folded = entry.expr.clone();
-                if propagate_transient(self.fold(&mut folded))?.is_ok() {
+                if propagate_transient_error(self.fold(&mut folded))?.is_ok() {
                     entry.expr = folded;
                 }
             }
@@ -56,13 +56,13 @@ impl Builder<'_> {
 }
 
 /// Whether any query level reads a VALUES list that has a single row.
-pub(crate) fn has_single_row_values(query: &mut Query) -> bool {
+pub(crate) fn has_single_row_values_list(query: &mut Query) -> bool {
     let is_lone = |entry: &RangeTblEntry| matches!(&entry.kind, RteKind::Values(rows) if rows.len() == 1);
     any_query_level(query, |level| level.command == CommandType::Select && level.rtable.iter().any(is_lone))
 }
 
 /// Returns the only row of a VALUES list, or of a function that was folded to a constant.
-fn single_known_row(entry: &RangeTblEntry, takes_values: bool) -> Option<&[Expr]> {
+fn single_constant_row(entry: &RangeTblEntry, takes_values: bool) -> Option<&[Expr]> {
     let row = match (&entry.kind, scalar_function_call(entry)) {
         (RteKind::Values(rows), _) if takes_values && rows.len() == 1 => &rows[0][..],
         (_, Some(value @ Expr::Const { ty, .. })) if ty.type_oid != types::RECORD => {
@@ -80,5 +80,7 @@ fn single_known_row(entry: &RangeTblEntry, takes_values: bool) -> Option<&[Expr]
 /// Whether a value calls a user-defined function, which may be expensive. VALUES calls it once, but after pull-up it
 /// would be called for each row and each use.
 fn calls_user_function(value: &Expr) -> bool {
-    visit::any_node(value, &mut |node, _| visit::direct_calls(node).any(|call| !call.properties.is_native))
+    visit::any_node(value, &mut |node, _| {
+        visit::calls_made_by_node(node).any(|call| !call.properties.is_native)
+    })
 }

@@ -75,7 +75,7 @@ pub(crate) fn column_exprs(targets: &[TargetEntry]) -> impl Iterator<Item = &Exp
 }
 
 /// Whether an expression over `range` would grow too large if its columns were replaced by these targets.
-pub(crate) fn would_grow_too_large(expr: &Expr, range: usize, targets: &[TargetEntry]) -> bool {
+pub(crate) fn substitution_would_be_too_large(expr: &Expr, range: usize, targets: &[TargetEntry]) -> bool {
     let mut uses = ColumnReferenceCounts::new(range);
     visit::visit(expr, 0, &mut |node, _| uses.count_reference(node));
     uses.exceeds_limit(column_exprs(targets), MAX_ADDED_EXPR_NODES)

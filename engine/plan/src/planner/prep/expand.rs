@@ -17,7 +17,7 @@ use redoubt_functions::Datum;
 
 /// The maximum nesting depth of inlined calls. Inlining can copy a call's arguments, and deeper nesting would multiply
 /// the copies, so the outer calls are not inlined.
-const MAX_NESTED_CALLS: usize = 6;
+const MAX_INLINING_DEPTH: usize = 6;
 
 /// Inlines the calls of built-in SQL-language functions in a statement. This runs before all other rewrites.
 pub(crate) fn expand_sql_calls(query: &mut Query, ctx: &PlannerContext<'_>) -> PgResult<()> {
@@ -54,7 +54,7 @@ fn inline_call(call: &Call, ctx: &PlannerContext<'_>) -> PgResult<Option<Expr>> 
     if (needs_guard || !simple) && call.args.iter().any(inspect::returns_set) {
         return Ok(None);
     }
-    if call.args.iter().any(|arg| inlined_calls_nest_at_least(arg, MAX_NESTED_CALLS))
+    if call.args.iter().any(|arg| inlined_calls_nest_at_least(arg, MAX_INLINING_DEPTH))
         && (needs_guard || parameter_use_counts(call, &body).into_iter().any(|uses| uses > 1))
     {
         return Ok(None);
@@ -169,5 +169,5 @@ fn inlined_body_fails_to_fold(call: &Call, value: &mut Expr, ctx: &PlannerContex
     if !call.args.iter().all(is_constant) {
         return Ok(false);
     }
-    Ok(redoubt_error::propagate_transient(Builder::new(ctx).fold(value))?.is_err())
+    Ok(redoubt_error::propagate_transient_error(Builder::new(ctx).fold(value))?.is_err())
 }

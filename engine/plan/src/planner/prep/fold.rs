@@ -14,7 +14,7 @@ use crate::planner::inspect::replace_case_test;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
-use redoubt_error::{PgResult, propagate_transient};
+use redoubt_error::{PgResult, propagate_transient_error};
 use redoubt_functions::{ArrayValue, CallContext, Datum, builtin_type, io, types};
 use std::sync::Arc;
 
@@ -37,7 +37,7 @@ impl Builder<'_> {
             self.fold_optional_expr(&mut step.condition)?;
             step.assigned.iter_mut().try_for_each(|entry| self.fold(&mut entry.expr))?;
         }
-        query.view_checks.iter_mut().try_for_each(|check| self.fold(&mut check.condition))?;
+        query.view_check_options.iter_mut().try_for_each(|check| self.fold(&mut check.condition))?;
         for item in &mut query.jointree.items {
             self.fold_from_item(item)?;
         }
@@ -93,7 +93,7 @@ impl Builder<'_> {
     /// unchanged if folding fails or reduces it to a column or constant.
     pub(crate) fn fold_key_expr(&self, key: &mut Expr) -> PgResult<()> {
         let mut folded = key.clone();
-        if propagate_transient(self.fold(&mut folded))?.is_ok()
+        if propagate_transient_error(self.fold(&mut folded))?.is_ok()
             && !matches!(folded, Expr::Var(_) | Expr::Const { .. })
         {
             *key = folded;
@@ -102,7 +102,10 @@ impl Builder<'_> {
     }
 
     /// Returns a table's indexes, with their key expressions folded by `fold_key_expr`.
-    pub(crate) fn folded_indexes(&self, relid: redoubt_functions::Oid) -> PgResult<Vec<Arc<IndexInfo>>> {
+    pub(crate) fn indexes_with_folded_exprs(
+        &self,
+        relid: redoubt_functions::Oid,
+    ) -> PgResult<Vec<Arc<IndexInfo>>> {
         let mut indexes = self.ctx.catalog.indexes(relid)?;
         for index in
             indexes.iter_mut().filter(|index| index.columns.iter().any(|column| column.expr.is_some()))
@@ -383,7 +386,7 @@ impl Builder<'_> {
         let mut text = Vec::new();
         io::output(value, from.type_oid, self.ctx.env, &mut text)?;
         let text = String::from_utf8_lossy(&text);
-        match propagate_transient(io::input(ty.type_oid, ty.typmod, &text, self.ctx.env))? {
+        match propagate_transient_error(io::input(ty.type_oid, ty.typmod, &text, self.ctx.env))? {
             Err(_)
                 if !(reports_cast_error_at_planning(from.type_oid)
                     && reports_cast_error_at_planning(ty.type_oid)) =>

@@ -19,7 +19,7 @@ use crate::planner::conditions::clause::{as_binary_operator, split_conjuncts};
 use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::inspect;
 use crate::planner::level::JoinTree;
-use crate::planner::plan::sublink::{outer_ranges, simplify_exists};
+use crate::planner::plan::sublink::{outer_rt_indexes, simplify_exists};
 use crate::planner::relset::RelSet;
 use crate::range::RangeKind;
 use redoubt_analyze::properties;
@@ -91,7 +91,7 @@ fn join_subqueries_in_conditions(
     builder: &mut Builder<'_>,
     parent: &mut Query,
     tree: &mut JoinTree,
-    known: &mut Vec<JoinedSubquery>,
+    known: &mut Vec<SubLinkAndReplacement>,
 ) -> PgResult<()> {
     let mut quals = match tree {
         JoinTree::Rel(_) => return Ok(()),
@@ -120,7 +120,7 @@ fn join_subqueries_in_expr(
     parent: &mut Query,
     expr: &mut Expr,
     tree: &mut JoinTree,
-    known: &mut Vec<JoinedSubquery>,
+    known: &mut Vec<SubLinkAndReplacement>,
 ) -> PgResult<()> {
     let mut done = Ok(());
     visit::rewrite(expr, 0, &mut |node, _| {
@@ -178,7 +178,7 @@ fn join_grouped_subquery(
 }
 
 /// A subquery that was converted to a join, and the expression that replaces it.
-type JoinedSubquery = (SubLink, Expr);
+type SubLinkAndReplacement = (SubLink, Expr);
 
 /// Returns the GROUP BY targets whose subqueries may be converted to joins. The list is empty if another expression
 /// could contain a copy of one of those subqueries. Such a copy must stay equal to the grouping key.
@@ -205,7 +205,7 @@ impl Builder<'_> {
         link: &SubLink,
         available: &RelSet,
     ) -> PgResult<Option<GroupedSubquery>> {
-        let (outer, mut query) = (outer_ranges(&link.query), link.query.clone());
+        let (outer, mut query) = (outer_rt_indexes(&link.query), link.query.clone());
         match link.kind {
             SubLinkKind::Exists => simplify_exists(&mut query),
             SubLinkKind::Expr => {}
@@ -224,8 +224,8 @@ impl Builder<'_> {
         let correlation_equalities = self.group_by_correlation_keys(&mut query, &outer)?;
         let Some(result) = self.add_result_columns(target, &mut query)? else { return Ok(None) };
         if correlation_equalities.is_empty()
-            || !outer_ranges(&query).is_empty()
-            || visit::any_node_in_query(&query, &mut |node, _| properties::can_fail(node) || properties::calls_volatile(node))
+            || !outer_rt_indexes(&query).is_empty()
+            || visit::any_node_in_query(&query, &mut |node, _| properties::node_can_fail(node) || properties::calls_volatile(node))
             // Two copies of one subquery would share the slots of its tables.
             || self.grouped_subqueries.contains(&link.query.jointree.items)
         {
@@ -263,7 +263,7 @@ impl Builder<'_> {
     ) -> PgResult<Option<SubqueryResult>> {
         let Some(target) = target else { return Ok((!query.has_aggs).then_some(SubqueryResult::Exists)) };
         if !query.has_aggs {
-            let is_unique = self.has_unique_keys(query)?;
+            let is_unique = self.are_targets_unique(query)?;
             query.group_by.clear();
             query.target_list.push(new_target_entry(target));
             return Ok(is_unique.then_some(SubqueryResult::UniqueRow));
@@ -279,7 +279,7 @@ impl Builder<'_> {
 
     /// Whether a query reads a single table, and no two of the table's rows have equal values for all of the query's
     /// targets.
-    fn has_unique_keys(&self, query: &Query) -> PgResult<bool> {
+    fn are_targets_unique(&self, query: &Query) -> PgResult<bool> {
         let &[FromItem::Rte(range)] = &query.jointree.items[..] else { return Ok(false) };
         let RangeKind::Relation { relid, relkind: 'r' | 'm', .. } = self.ranges[range].kind else {
             return Ok(false);
@@ -298,7 +298,7 @@ impl Builder<'_> {
             keys.iter().any(|&(attno, family, collation)| {
                 (attno, family) == (column.attno, column.family)
                     && attno != 0
-                    && self.have_same_equality(collation, column.collation)
+                    && self.collations_have_same_equality(collation, column.collation)
             })
         };
         let is_covered = catalog.indexes(relid)?.iter().any(|index| {

@@ -18,7 +18,7 @@ const KEY_REFERENCE_FUNCTION_NAME: &str = "grouping key";
 /// Replaces each grouping key in the target list and in HAVING by a reference to its GROUP BY entry. Keys inside
 /// subqueries are left as they are.
 pub(crate) fn replace_keys_with_references(query: &mut Query) {
-    if query.grouping_sets.is_none() || !Behavior::OpaqueGroupingKeys.is_on() {
+    if query.grouping_sets.is_none() || !Behavior::OpaqueGroupingKeys.is_enabled() {
         return;
     }
     let targets = Vec::from_iter(query.group_by.iter().map(|key| key.target));
@@ -43,7 +43,7 @@ fn replace_keys(expr: &mut Expr, keys: &[Expr]) {
 }
 
 /// Returns the index in GROUP BY that a call refers to, if the call is a key reference.
-pub(crate) fn referenced_key(call: &Call) -> Option<usize> {
+pub(crate) fn referenced_group_key_index(call: &Call) -> Option<usize> {
     match call.args[..] {
         [Expr::Const { value: Datum::Int4(key), .. }]
             if call.proc_oid == 0 && &*call.name == KEY_REFERENCE_FUNCTION_NAME =>

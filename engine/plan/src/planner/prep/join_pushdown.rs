@@ -4,7 +4,7 @@
 //! filtered out or superseded. It must therefore be unable to raise an error. It must also give the same result for all
 //! values that the subquery groups as equal.
 
-use super::pullup::{from_list_ranges, is_plain_select};
+use super::pullup::{from_list_rt_indexes, is_plain_select};
 use super::pushdown::{ConditionSource, PushdownResult, is_plain_union_all, push_down, substitute_targets};
 use crate::builder::Builder;
 use crate::metadata::IndexColumn;
@@ -42,7 +42,7 @@ pub(crate) fn with_join_conditions<'a>(
         || is_plain_select(written) && written.distinct.is_none() && written.sort.is_empty();
     let (mut query, mut has_moved) = (written.clone(), false);
     for JoinCondition { expr, is_equality } in joins {
-        if is_simple && tests_plain_columns(expr, &RelSet::single(range))
+        if is_simple && tests_columns_directly(expr, &RelSet::single(range))
             || is_equality
             || builder.is_leakproof(expr)
         {
@@ -55,7 +55,7 @@ pub(crate) fn with_join_conditions<'a>(
 
 impl Builder<'_> {
     /// Whether a join condition over `range` may be tested inside `query`, which is the subquery at `range`.
-    pub(super) fn may_test_inside_subquery(
+    pub(super) fn may_push_condition_into_subquery(
         &self,
         query: &Query,
         range: usize,
@@ -76,7 +76,7 @@ impl Builder<'_> {
             }
             for entry in &query.rtable {
                 if let RteKind::Subquery(leaf) = &entry.kind
-                    && !self.may_test_inside_subquery(leaf, range, condition)?
+                    && !self.may_push_condition_into_subquery(leaf, range, condition)?
                 {
                     return Ok(false);
                 }
@@ -84,13 +84,13 @@ impl Builder<'_> {
             return Ok(true);
         }
         // A call on a constant column is evaluated immediately, whether or not the query has rows.
-        let from = from_list_ranges(query);
+        let from = from_list_rt_indexes(query);
         let is_constant = |node: &Expr| {
             matches!(node, Expr::Var(var) if var.rt == range)
                 && !inspect::references_any_range(&substitute_targets(node, range, query), &from)
         };
         if visit::any_node(condition, &mut |node, _| is_constant(node))
-            && visit::any_node(condition, &mut |node, _| properties::can_fail(node))
+            && visit::any_node(condition, &mut |node, _| properties::node_can_fail(node))
         {
             return Ok(false);
         }
@@ -98,7 +98,7 @@ impl Builder<'_> {
         let distinct = query.distinct.iter().flat_map(|(Distinct::All(keys) | Distinct::On(keys))| keys);
         let partitions = query.windows.iter().flat_map(|window| &window.partition_by);
         for key in distinct.chain(partitions).chain(&query.group_by) {
-            let families = self.ctx.catalog.btree_families(key.eq_operator)?;
+            let families = self.ctx.catalog.btree_families_of_operator(key.eq_operator)?;
             if !self.is_constant_within_groups(&condition, &query.target_list[key.target].expr, &families) {
                 return Ok(false);
             }
@@ -111,15 +111,16 @@ impl Builder<'_> {
         let compares_alike = |call: &Call| {
             self.operator_btree_families(call)
                 .is_ok_and(|own| own.iter().any(|family| families.contains(family)))
-                && self.have_same_equality(call.input_collation, key.ty().collation)
+                && self.collations_have_same_equality(call.input_collation, key.ty().collation)
         };
-        families.iter().copied().any(is_built_in) && properties::equal_means_identical(key.ty(), self.ctx.env)
+        families.iter().copied().any(is_built_in)
+            && properties::equal_values_are_identical(key.ty(), self.ctx.env)
             || properties::is_same_for_equal_keys(condition, key, &compares_alike)
     }
 
     fn operator_btree_families(&self, call: &Call) -> PgResult<Vec<Oid>> {
         match call.form {
-            CallForm::Operator { oid, .. } => self.ctx.catalog.btree_families(oid),
+            CallForm::Operator { oid, .. } => self.ctx.catalog.btree_families_of_operator(oid),
             _ => Ok(Vec::new()),
         }
     }
@@ -129,12 +130,13 @@ impl Builder<'_> {
     pub(crate) fn can_fail_on_rows(&self, expr: &Expr, relations: &RelSet) -> PgResult<bool> {
         let mut found = Ok(false);
         visit::visit(expr, 0, &mut |node, _| {
-            let is_suspect =
-                |part: &Expr| properties::can_fail(part) && inspect::references_any_range(part, relations);
+            let is_suspect = |part: &Expr| {
+                properties::node_can_fail(part) && inspect::references_any_range(part, relations)
+            };
             if !matches!(found, Ok(false)) || !visit::any_node(node, &mut |part, _| is_suspect(part)) {
                 return false;
             }
-            found = match self.is_indexed(node, &|_| Ok(true)) {
+            found = match self.is_index_key_column(node, &|_| Ok(true)) {
                 Ok(true) => return false,
                 Ok(false) if is_suspect(node) => {
                     self.is_comparison_or_index_test(node).map(|is_search| !is_search)
@@ -162,24 +164,28 @@ impl Builder<'_> {
                 let commutator = catalog.operator(oid)?.map_or(0, |facts| facts.commutator);
                 Ok(catalog.operator_strategy([oid, commutator][side], column.family)?.is_some())
             };
-            is_search = is_search || self.is_indexed(operand, &answers)?;
+            is_search = is_search || self.is_index_key_column(operand, &answers)?;
         }
         Ok(is_search)
     }
 
     /// Whether an expression over one table is a key column of a non-partial index for which `fits` returns true. For a
     /// partitioned table, each partition must have such an index.
-    fn is_indexed(&self, expr: &Expr, fits: &dyn Fn(&IndexColumn) -> PgResult<bool>) -> PgResult<bool> {
+    fn is_index_key_column(
+        &self,
+        expr: &Expr,
+        fits: &dyn Fn(&IndexColumn) -> PgResult<bool>,
+    ) -> PgResult<bool> {
         let mut ranges = RelSet::new();
         inspect::for_each_var(expr, &mut |var| {
             ranges.insert(var.rt);
         });
-        let Some(range) = ranges.singleton() else { return Ok(false) };
+        let Some(range) = ranges.only_member() else { return Ok(false) };
         let RangeKind::Relation { relid, desc, .. } = &self.ranges[range].kind else { return Ok(false) };
         let mut expr = expr.clone();
         self.fold_key_expr(&mut expr)?;
         let has_index = |relid: Oid, expr: &Expr| {
-            let indexes = self.folded_indexes(relid)?;
+            let indexes = self.indexes_with_folded_exprs(relid)?;
             let complete = indexes.iter().filter(|index| index.valid && index.predicate.is_none());
             for column in complete.flat_map(|index| &index.columns[..index.key_column_count]) {
                 if matches_column(range, column, expr) && fits(column)? {
@@ -204,11 +210,11 @@ impl Builder<'_> {
 }
 
 /// Whether a condition tests the columns of the relations in `of` directly, without computing anything from them first.
-fn tests_plain_columns(condition: &Expr, of: &RelSet) -> bool {
+fn tests_columns_directly(condition: &Expr, of: &RelSet) -> bool {
     let is_bare =
         |arg: &Expr| matches!(strip_relabel(arg), Expr::Var(_)) || !inspect::references_any_range(arg, of);
     match condition {
-        Expr::And(parts) | Expr::Or(parts) => parts.iter().all(|part| tests_plain_columns(part, of)),
+        Expr::And(parts) | Expr::Or(parts) => parts.iter().all(|part| tests_columns_directly(part, of)),
         Expr::Call(call) => call.args.iter().all(is_bare),
         Expr::ScalarArrayOp { call, .. } => call.args.iter().all(is_bare),
         Expr::IsNull { arg, .. } => is_bare(arg),

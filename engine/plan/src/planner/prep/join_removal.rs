@@ -124,7 +124,7 @@ fn is_unique_key_fixed(
     conditions: &[Expr],
 ) -> PgResult<bool> {
     if let RteKind::Subquery(subquery) = &query.rtable[builder.local_range_indexes[range]].kind {
-        return is_group_key_fixed(builder, range, subquery, open, conditions);
+        return are_group_keys_single_valued(builder, range, subquery, open, conditions);
     }
     let RangeKind::Relation { relid, relkind: 'r' | 'm', .. } = builder.ranges[range].kind else {
         return Ok(false);
@@ -137,7 +137,7 @@ fn is_unique_key_fixed(
         let mut given = index.unique && index.immediate && index.valid && index.predicate.is_none();
         for column in &index.columns[..index.key_column_count] {
             given = given
-                && is_column_fixed(
+                && is_column_equated_to_fixed_value(
                     builder,
                     (range, column.attno),
                     (column.family, column.collation),
@@ -154,7 +154,7 @@ fn is_unique_key_fixed(
 
 /// Whether the conditions restrict every DISTINCT or GROUP BY key of a subquery to one value. The subquery must
 /// have one row per key and no side effects.
-fn is_group_key_fixed(
+fn are_group_keys_single_valued(
     builder: &Builder<'_>,
     range: usize,
     query: &Query,
@@ -169,18 +169,25 @@ fn is_group_key_fixed(
         None => return Ok(false),
     };
     if query.has_target_srfs
-        || crate::planner::plan::sublink::outer_ranges(query).overlaps(open)
+        || crate::planner::plan::sublink::outer_rt_indexes(query).overlaps(open)
         || inspect::may_have_side_effects(&mut query.clone())
     {
         return Ok(false);
     }
     for key in keys {
-        let (target, families) =
-            (&query.target_list[key.target], builder.ctx.catalog.btree_families(key.sort_operator)?);
+        let (target, families) = (
+            &query.target_list[key.target],
+            builder.ctx.catalog.btree_families_of_operator(key.sort_operator)?,
+        );
         let attno = query.target_list[..=key.target].iter().filter(|entry| !entry.junk).count() as i16;
         let Some(&family) = families.first().filter(|_| !target.junk) else { return Ok(false) };
-        if !is_column_fixed(builder, (range, attno), (family, target.expr.ty().collation), open, conditions)?
-        {
+        if !is_column_equated_to_fixed_value(
+            builder,
+            (range, attno),
+            (family, target.expr.ty().collation),
+            open,
+            conditions,
+        )? {
             return Ok(false);
         }
     }
@@ -188,7 +195,7 @@ fn is_group_key_fixed(
 }
 
 /// Whether a condition equates a key column with an expression that reads none of the relations in `open`.
-fn is_column_fixed(
+fn is_column_equated_to_fixed_value(
     builder: &Builder<'_>,
     (range, attno): (usize, i16),
     (family, collation): (Oid, Oid),
@@ -202,7 +209,7 @@ fn is_column_fixed(
     for (call, operator) in conditions.iter().filter_map(as_binary_operator) {
         if (gives(&call.args[0], &call.args[1]) || gives(&call.args[1], &call.args[0]))
             && builder.ctx.catalog.operator_strategy(operator, family)? == Some(EQUAL_STRATEGY.into())
-            && builder.have_same_equality(collation, call.input_collation)
+            && builder.collations_have_same_equality(collation, call.input_collation)
         {
             return Ok(true);
         }

@@ -1,10 +1,10 @@
-//! `x = ANY (ARRAY(SELECT ...))` in WHERE keeps all rows of the subquery in memory. If they are very many, it is planned as
-//! `x IN (SELECT ...)`, which becomes a join that can use temporary files.
+//! `x = ANY (ARRAY(SELECT ...))` in WHERE keeps all rows of the subquery in memory. If they are very many, it is
+//! planned as `x IN (SELECT ...)`, which becomes a join that can use temporary files.
 
 use crate::builder::Builder;
 use crate::metadata::Rewrite;
 use crate::planner::path;
-use crate::planner::plan::sublink::outer_ranges;
+use crate::planner::plan::sublink::outer_rt_indexes;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
@@ -12,7 +12,7 @@ use redoubt_error::PgResult;
 
 /// The minimum estimated row count for which `= ANY (ARRAY(SELECT ...))` is converted to a join. Users write the array
 /// form to get an index scan, so a smaller array is kept.
-const MIN_ARRAY_ROWS: f64 = 500_000.0;
+const MIN_ARRAY_ROWS_FOR_JOIN: f64 = 500_000.0;
 
 impl Builder<'_> {
     /// Rewrites each `x = ANY (ARRAY(SELECT ...))` among a condition's conjuncts as `x IN (SELECT ...)`, if the
@@ -26,7 +26,7 @@ impl Builder<'_> {
                 let Some(link) = as_any_subquery(call) else { return Ok(()) };
                 if self.are_tests_hashable(&link.tests)?
                     && path::cheapest_total(&self.plan_for_costing(link.query.clone(), 0.0)?)
-                        .is_some_and(|path| path.rows >= MIN_ARRAY_ROWS)
+                        .is_some_and(|path| path.rows >= MIN_ARRAY_ROWS_FOR_JOIN)
                 {
                     *condition = Expr::SubLink(Box::new(link));
                 }
@@ -50,7 +50,7 @@ fn as_any_subquery(call: &Call) -> Option<SubLink> {
         && query.ctes.is_empty()
         && query.row_marks.is_empty()
         && query.rtable.iter().all(|entry| is_table(entry) || matches!(entry.kind, RteKind::Join))
-        && outer_ranges(query).is_empty()
+        && outer_rt_indexes(query).is_empty()
         && !properties::is_volatile_query(query)
         && !visit::any_node_in_query(query, &mut |node, _| matches!(node, Expr::SubLink(_)));
     is_simple.then(|| {

@@ -10,7 +10,11 @@ use redoubt_functions::Datum;
 
 impl Builder<'_> {
     /// Completes the target list: defaults for DEFAULT and for columns left out of an INSERT.
-    pub(crate) fn fill_targets(&mut self, query: &mut Query, target: &ModifyTarget) -> PgResult<()> {
+    pub(crate) fn fill_target_list_defaults(
+        &mut self,
+        query: &mut Query,
+        target: &ModifyTarget,
+    ) -> PgResult<()> {
         self.fill_values_defaults(query, target)?;
         for entry in &mut query.target_list {
             if let Expr::SetToDefault(ty) = entry.expr {

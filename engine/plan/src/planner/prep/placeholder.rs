@@ -28,22 +28,22 @@ use std::collections::BTreeMap;
 /// The maximum cost, in operator calls, that a subquery's computed column may have for the subquery to be pulled up
 /// below an outer join. After pull-up, the column is computed at each use for each joined row. A nested subquery or a
 /// user-defined function exceeds this limit.
-const MAX_COST_IN_OPERATORS: f64 = 50.0;
+const MAX_PULLUP_COST_IN_OPERATORS: f64 = 50.0;
 /// The maximum number of references that a subquery's computed column may have for the subquery to be pulled up below
 /// an outer join. Each reference gets a copy of the expression. Nested views that each read a column twice would double
 /// the copies at every level.
-const MAX_COLUMN_REFERENCES: usize = 16;
+const MAX_PULL_UP_COLUMN_REFERENCES: usize = 16;
 
 /// Returns a reference to the hidden presence column of the relation `witness`. The column is true in the relation's
 /// rows, and NULL where an outer join has null-extended the relation.
-pub(crate) fn presence_column(witness: usize) -> Expr {
+pub(crate) fn row_presence_var(witness: usize) -> Expr {
     Expr::Var(Var::row_presence(witness))
 }
 
 /// Builds a placeholder: an expression that yields `value`, or NULL where an outer join has null-extended the relation
 /// `witness`.
 pub(crate) fn new_placeholder(witness: usize, value: Expr) -> Expr {
-    Expr::Placeholder { presence: Box::new(presence_column(witness)), value: Box::new(value) }
+    Expr::Placeholder { presence: Box::new(row_presence_var(witness)), value: Box::new(value) }
 }
 
 /// Simplifies a placeholder, which yields `value` unless an outer join has null-extended its relation. Returns `value`
@@ -55,25 +55,25 @@ pub(super) fn fold_placeholder(presence: &Expr, value: &Expr) -> Option<Expr> {
 /// Returns a relation that contributes to every row of a query. Its hidden presence column (true in its rows, NULL
 /// where null-extended) then shows whether an outer join null-extended the query's row. A full join has no such
 /// relation.
-pub(crate) fn presence_relation(query: &Query) -> Option<usize> {
-    fn find_in_item(item: &FromItem) -> Option<usize> {
+pub(crate) fn relation_present_in_every_row(query: &Query) -> Option<usize> {
+    fn find_non_nullable_range(item: &FromItem) -> Option<usize> {
         match item {
             FromItem::Rte(range) => Some(*range),
             FromItem::Join { kind, left, right, .. } => match kind {
-                JoinKind::Inner => find_in_item(left).or_else(|| find_in_item(right)),
-                JoinKind::Left => find_in_item(left),
-                JoinKind::Right => find_in_item(right),
+                JoinKind::Inner => find_non_nullable_range(left).or_else(|| find_non_nullable_range(right)),
+                JoinKind::Left => find_non_nullable_range(left),
+                JoinKind::Right => find_non_nullable_range(right),
                 JoinKind::Full => None,
             },
         }
     }
-    query.jointree.items.iter().find_map(find_in_item)
+    query.jointree.items.iter().find_map(find_non_nullable_range)
 }
 
 /// Whether a subquery's computed column allows the subquery to be pulled up below an outer join. The value must be
 /// cheap enough to compute at each use, and have no aggregate of an outer query level.
 pub(crate) fn can_become_placeholder(builder: &Builder<'_>, value: &Expr) -> bool {
-    let max_cost = MAX_COST_IN_OPERATORS * builder.ctx.settings.cpu_operator_cost;
+    let max_cost = MAX_PULLUP_COST_IN_OPERATORS * builder.ctx.settings.cpu_operator_cost;
     !super::pullup::has_outer_aggregate(value)
         && builder.expr_cost(value).is_ok_and(|cost| cost.total < max_cost)
 }
@@ -95,7 +95,7 @@ pub(crate) fn heavily_referenced_columns(
     };
     visit::visit_query(query, 0, &mut count);
     super::pullup::for_each_qual(tree, &mut |qual| visit::visit(qual, 0, &mut count));
-    copies.retain(|_, count| *count > MAX_COLUMN_REFERENCES);
+    copies.retain(|_, count| *count > MAX_PULL_UP_COLUMN_REFERENCES);
     copies.into_keys()
 }
 
@@ -111,7 +111,7 @@ pub(crate) fn unwrap_placeholders(query: &mut Query, tree: &mut JoinTree, placeh
     }
     let mut present = placeholder_rels.clone();
     unwrap_placeholders_in_tree(tree, &mut present);
-    visit::rewrite_query(query, 0, &mut |node, _| unwrap_placeholder(node, &present));
+    visit::rewrite_query(query, 0, &mut |node, _| replace_placeholder_with_value(node, &present));
     *placeholder_rels = placeholder_rels.difference(&present);
 }
 
@@ -136,15 +136,15 @@ fn unwrap_placeholders_in_tree(tree: &mut JoinTree, present: &mut RelSet) {
             }
         }
     };
-    quals
-        .iter_mut()
-        .for_each(|qual| visit::rewrite(qual, 0, &mut |node, _| unwrap_placeholder(node, present)));
+    quals.iter_mut().for_each(|qual| {
+        visit::rewrite(qual, 0, &mut |node, _| replace_placeholder_with_value(node, present))
+    });
     *present = present.difference(&nulled);
 }
 
 /// A visitor that replaces a placeholder by its plain value, if the relation that it tests for null extension is in
 /// `present`.
-fn unwrap_placeholder(node: &mut Expr, present: &RelSet) -> bool {
+fn replace_placeholder_with_value(node: &mut Expr, present: &RelSet) -> bool {
     while let Expr::Placeholder { presence, value } = node
         && matches!(**presence, Expr::Var(witness) if present.contains(witness.rt))
     {
@@ -155,11 +155,11 @@ fn unwrap_placeholder(node: &mut Expr, present: &RelSet) -> bool {
 
 impl Builder<'_> {
     /// Makes a scan node set its relation's hidden presence column, which placeholders read to detect null extension.
-    pub(crate) fn set_presence_column(&mut self, level: &Level, path: &Path, node: NodeId) {
+    pub(crate) fn set_row_presence_column(&mut self, level: &Level, path: &Path, node: NodeId) {
         let passes_on =
             matches!(path.kind, PathKind::Material(_) | PathKind::Memoize { .. } | PathKind::Distinct { .. });
         if let Some(witness) =
-            path.relids.singleton().filter(|range| level.placeholder_rels.contains(*range) && !passes_on)
+            path.relids.only_member().filter(|range| level.placeholder_rels.contains(*range) && !passes_on)
         {
             let step = Step::Copy {
                 from: self.constant_slot(Datum::Bool(true)),

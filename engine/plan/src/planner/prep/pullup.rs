@@ -16,7 +16,7 @@ use super::common_conjuncts::split_canonical_conjuncts;
 use super::copies::{self, ColumnReferenceCounts};
 use super::placeholder;
 use super::prepare::build_join_tree;
-use super::range_table::move_ranges_to_level;
+use super::range_table::move_range_entries_to_parent;
 use super::reduce_outer_joins::reduce_outer_joins;
 use super::sublink_joins::pull_up_sublinks;
 use crate::builder::Builder;
@@ -25,7 +25,7 @@ use crate::metadata::Rewrite;
 use crate::planner::inspect;
 use crate::planner::level::JoinTree;
 use crate::planner::path::base::empty_query;
-use crate::planner::plan::sublink::outer_ranges;
+use crate::planner::plan::sublink::outer_rt_indexes;
 use crate::planner::relset::RelSet;
 use crate::range::{PlanRange, RangeKind};
 use redoubt_analyze::properties;
@@ -42,7 +42,7 @@ pub(crate) fn pull_up(
 ) -> PgResult<(JoinTree, RelSet)> {
     let mut tree = pull_up_sublinks(builder, query, tree, &RelSet::new());
     builder.convert_constant_relations(query);
-    let mut state = PullUp {
+    let mut state = SubqueryPullUp {
         builder,
         query,
         heavily_referenced_columns: Vec::new(),
@@ -57,7 +57,7 @@ pub(crate) fn pull_up(
 }
 
 /// The state of pulling up the subqueries of one query level.
-struct PullUp<'p, 'a> {
+struct SubqueryPullUp<'p, 'a> {
     builder: &'p mut Builder<'a>,
     query: &'p mut Query,
     /// The columns, as (range-table index, attribute number), that are referenced too often to be replaced by
@@ -70,7 +70,7 @@ struct PullUp<'p, 'a> {
     placeholder_rels: RelSet,
 }
 
-impl PullUp<'_, '_> {
+impl SubqueryPullUp<'_, '_> {
     fn pull_up_subqueries(&mut self, tree: &mut JoinTree) -> PgResult<()> {
         // Repeat, because reducing an outer join allows pull-ups on its nullable side, and those may allow further
         // reductions.
@@ -83,7 +83,7 @@ impl PullUp<'_, '_> {
                 return Ok(());
             }
             while let Some(range) = self.find_simple_subquery(tree, false, false, None) {
-                if self.would_copy_too_much(range, Some(&mut *tree)) {
+                if self.is_too_large_to_pull_up(range, Some(&mut *tree)) {
                     self.oversized_subqueries.insert(range);
                 } else {
                     self.pull_up_subquery(tree, range)?;
@@ -98,7 +98,7 @@ impl PullUp<'_, '_> {
 
     /// Whether pulling a subquery up would make the enclosing query, including the conditions in its join tree, too
     /// large.
-    fn would_copy_too_much(&self, range: usize, tree: Option<&mut JoinTree>) -> bool {
+    fn is_too_large_to_pull_up(&self, range: usize, tree: Option<&mut JoinTree>) -> bool {
         let entry = &self.query.rtable[self.builder.local_range_indexes[range]];
         let RteKind::Subquery(query) = &entry.kind else { return false };
         let mut uses = ColumnReferenceCounts::new(range);
@@ -147,7 +147,7 @@ impl PullUp<'_, '_> {
         let local = self.builder.local_range_indexes[range];
         let mut entry = self.query.rtable.get(local).filter(|entry| entry.lateral)?.clone();
         let RteKind::Subquery(query) = &mut entry.kind else { return None };
-        if properties::is_volatile_query(query) || outer_ranges(query).overlaps(&level.difference(left)) {
+        if properties::is_volatile_query(query) || outer_rt_indexes(query).overlaps(&level.difference(left)) {
             return None;
         }
         let mut own = Vec::new();
@@ -159,13 +159,13 @@ impl PullUp<'_, '_> {
         query.jointree.quals = Some(Expr::And(own));
         // Columns that read the left side become placeholders.
         let targets = std::mem::take(&mut query.target_list);
-        if outer_ranges(query).overlaps(level) || lateral.iter().any(has_outer_aggregate) {
+        if outer_rt_indexes(query).overlaps(level) || lateral.iter().any(has_outer_aggregate) {
             return None;
         }
         query.target_list = targets;
         entry.lateral = false;
         let written = std::mem::replace(&mut self.query.rtable[local], entry);
-        if !self.is_simple_subquery(range, true) || self.would_copy_too_much(range, None) {
+        if !self.is_simple_subquery(range, true) || self.is_too_large_to_pull_up(range, None) {
             self.query.rtable[local] = written;
             return None;
         }
@@ -226,7 +226,7 @@ impl PullUp<'_, '_> {
     /// to them too.
     fn refers_outside_join(&self, range: usize, join: &JoinTree) -> bool {
         let entry = &self.query.rtable[self.builder.local_range_indexes[range]];
-        matches!(&entry.kind, RteKind::Subquery(query) if entry.lateral && !outer_ranges(query).is_subset_of(&join.relids()))
+        matches!(&entry.kind, RteKind::Subquery(query) if entry.lateral && !outer_rt_indexes(query).is_subset_of(&join.relids()))
     }
 
     fn has_empty_from_list(&self, range: usize) -> bool {
@@ -264,21 +264,21 @@ impl PullUp<'_, '_> {
         }
         self.are_columns_replaceable(range, query, nullable)
             && !self.builder.ctes.iter().any(|cte| {
-                cte.definition.as_ref().is_some_and(|cte| outer_ranges(&cte.query).contains(range))
+                cte.definition.as_ref().is_some_and(|cte| outer_rt_indexes(&cte.query).contains(range))
             })
     }
 
     /// Whether the columns of a subquery can be replaced by their expressions.
     fn are_columns_replaceable(&self, range: usize, query: &Query, nullable: bool) -> bool {
-        let (used, from) = (self.builder.used_columns(range), from_list_ranges(query));
+        let (used, from) = (self.builder.used_columns(range), from_list_rt_indexes(query));
         let has_sets = self.query.grouping_sets.is_some();
         // With grouping sets the value must remain a column, because it becomes NULL in the sets that do not group by
         // it.
         let may_compute = !has_sets
             && !self.heavily_referenced_columns.contains(&(range, 0))
             && (!nullable
-                || self.builder.is_enabled(Rewrite::Placeholders)
-                    && placeholder::presence_relation(query).is_some());
+                || self.builder.is_enabled(Rewrite::PlaceholderVars)
+                    && placeholder::relation_present_in_every_row(query).is_some());
         if !may_compute && (used.contains(&0) || self.placeholder_rels.contains(range)) {
             return false;
         }
@@ -293,7 +293,7 @@ impl PullUp<'_, '_> {
             // Two aliases of one column are separate keys of grouping sets. PostgreSQL 15 treats them as one.
             if has_sets
                 && seen.contains(&&target.expr)
-                && redoubt_version::Behavior::OpaqueGroupingKeys.is_on()
+                && redoubt_version::Behavior::OpaqueGroupingKeys.is_enabled()
             {
                 return false;
             }
@@ -325,14 +325,14 @@ impl PullUp<'_, '_> {
         let values: Vec<Expr> =
             query.target_list.iter().filter(|entry| !entry.junk).map(|entry| entry.expr.clone()).collect();
         let (from, witness) = (
-            from_list_ranges(&query),
-            placeholder::presence_relation(&query).filter(|_| is_nullable(tree, range)),
+            from_list_rt_indexes(&query),
+            placeholder::relation_present_in_every_row(&query).filter(|_| is_nullable(tree, range)),
         );
         let is_column = Vec::from_iter(
             witness.iter().flat_map(|_| &values).map(|value| self.is_column_of_rels(value, &from)),
         );
         let inner = build_join_tree(std::mem::take(&mut query.jointree));
-        move_ranges_to_level(self.builder, self.query, &inner, &mut query);
+        move_range_entries_to_parent(self.builder, self.query, &inner, &mut query);
         if lateral {
             // The subquery's lateral references now belong to its FROM items.
             for adopted in inner.relids().iter() {
@@ -362,7 +362,7 @@ impl PullUp<'_, '_> {
             };
             witnesses.insert(witness);
             Some(if var.kind() == AttributeKind::RowPresence {
-                placeholder::presence_column(witness)
+                placeholder::row_presence_var(witness)
             } else {
                 placeholder::new_placeholder(witness, value)
             })
@@ -419,12 +419,17 @@ fn fold_tree(builder: &Builder<'_>, tree: &mut JoinTree) -> PgResult<()> {
 /// Whether an outer join in the query, or something below it, refers to the enclosing query. After pull-up, that
 /// reference would affect which rows the join keeps (`jointree_contains_lateral_outer_refs`).
 fn has_outer_refs_in_outer_join(query: &Query) -> bool {
-    let own = from_list_ranges(query);
+    let own = from_list_rt_indexes(query);
     let has_lateral = query.rtable.iter().any(|entry| entry.lateral);
-    query.jointree.items.iter().any(|item| has_outer_refs(item, &own, has_lateral, false))
+    query.jointree.items.iter().any(|item| has_lateral_refs_below_outer_join(item, &own, has_lateral, false))
 }
 
-fn has_outer_refs(item: &FromItem, own: &RelSet, has_lateral: bool, below_outer: bool) -> bool {
+fn has_lateral_refs_below_outer_join(
+    item: &FromItem,
+    own: &RelSet,
+    has_lateral: bool,
+    below_outer: bool,
+) -> bool {
     let FromItem::Join { kind, left, right, quals, .. } = item else { return below_outer && has_lateral };
     let below_outer = below_outer || *kind != JoinKind::Inner;
     let mut found = false;
@@ -432,8 +437,8 @@ fn has_outer_refs(item: &FromItem, own: &RelSet, has_lateral: bool, below_outer:
         inspect::for_each_var(quals, &mut |var| found |= !own.contains(var.rt));
     }
     found
-        || has_outer_refs(left, own, has_lateral, below_outer)
-        || has_outer_refs(right, own, has_lateral, below_outer)
+        || has_lateral_refs_below_outer_join(left, own, has_lateral, below_outer)
+        || has_lateral_refs_below_outer_join(right, own, has_lateral, below_outer)
 }
 
 /// Whether a query has only FROM, WHERE and a target list. The caller checks LIMIT, DISTINCT and ORDER BY itself.
@@ -463,9 +468,9 @@ pub(crate) fn reads_work_table_or_correlated_cte(query: &Query) -> bool {
 fn reads_correlated_cte(query: &Query) -> bool {
     fn reads_outer_dependent_cte(inner: &Query, query: &Query) -> bool {
         inner.rtable.iter().any(|entry| match &entry.kind {
-            RteKind::Cte { outer, .. } => outer
+            RteKind::Cte { outer_references: outer, .. } => outer
                 .iter()
-                .any(|input| matches!(input, Expr::Var(var) if outer_ranges(query).contains(var.rt))),
+                .any(|input| matches!(input, Expr::Var(var) if outer_rt_indexes(query).contains(var.rt))),
             RteKind::Subquery(inner) => reads_outer_dependent_cte(inner, query),
             _ => false,
         })
@@ -499,7 +504,7 @@ fn is_nullable(tree: &JoinTree, range: usize) -> bool {
     }
 }
 
-pub(super) fn from_list_ranges(query: &Query) -> RelSet {
+pub(super) fn from_list_rt_indexes(query: &Query) -> RelSet {
     let mut ranges = RelSet::new();
     query.jointree.items.iter().for_each(|item| collect_item_ranges(item, &mut ranges));
     ranges

@@ -47,7 +47,7 @@ pub(crate) fn push_down(
     // pushdown.
     let has_subquery = || visit::any_node(condition, &mut |node, _| matches!(node, Expr::SubLink(_)));
     let moves = builder.is_enabled(Rewrite::SubqueryPushdown)
-        && is_repeatable(condition)
+        && is_safe_to_evaluate_twice(condition)
         && !(builder.ctx.settings.decorrelates_aggregates && has_subquery())
         && !super::pullup::has_outer_aggregate(condition);
     if moves {
@@ -70,9 +70,9 @@ fn push_into_query(
         && accepts_pushdown(query, columns)
         && !(merges_equal_rows(query) && may_distinguish_equal_keys(builder, condition)?)
         && (source == ConditionSource::Restriction
-            || builder.may_test_inside_subquery(query, range, condition)?)
+            || builder.may_push_condition_into_subquery(query, range, condition)?)
     {
-        insert_condition(query, range, condition);
+        push_condition_into_query(query, range, condition);
         return Ok(PushdownResult::FullyPushed);
     }
     let mut pushed = PushdownResult::NotPushed;
@@ -94,7 +94,7 @@ fn push_into_query(
 /// Whether the condition would become too large in the query, or in a leaf of its set operation.
 fn would_grow_too_large(query: &Query, range: usize, condition: &Expr) -> bool {
     if query.set_operation.is_none() {
-        return super::copies::would_grow_too_large(condition, range, &query.target_list);
+        return super::copies::substitution_would_be_too_large(condition, range, &query.target_list);
     }
     query.rtable.iter().any(
         |entry| matches!(&entry.kind, RteKind::Subquery(leaf) if would_grow_too_large(leaf, range, condition)),
@@ -144,8 +144,9 @@ pub(crate) fn move_having_to_where(builder: &Builder<'_>, query: &mut Query) -> 
             Expr::Aggregate(call) => depth == 0 || call.levels_up >= depth,
             other => matches!(other, Expr::Grouping { .. }),
         });
-        let stays =
-            of_groups || !is_repeatable(&condition) || may_distinguish_equal_keys(builder, &condition)?;
+        let stays = of_groups
+            || !is_safe_to_evaluate_twice(&condition)
+            || may_distinguish_equal_keys(builder, &condition)?;
         add_conjunct(if stays { &mut query.having } else { &mut query.jointree.quals }, condition);
     }
     Ok(())
@@ -156,7 +157,7 @@ fn may_distinguish_equal_keys(builder: &Builder<'_>, condition: &Expr) -> PgResu
     let mut failure = None;
     let found = visit::any_node(condition, &mut |node, _| {
         collation::may_be_nondeterministic(node.ty().collation)
-            || visit::direct_calls(node).any(|call| {
+            || visit::calls_made_by_node(node).any(|call| {
                 uses_non_default_equality(builder, node, call).unwrap_or_else(|error| {
                     failure = Some(error);
                     true
@@ -170,17 +171,17 @@ fn may_distinguish_equal_keys(builder: &Builder<'_>, condition: &Expr) -> PgResu
 fn uses_non_default_equality(builder: &Builder<'_>, node: &Expr, call: &Call) -> PgResult<bool> {
     let CallForm::Operator { oid, .. } = call.form else { return Ok(false) };
     let catalog = builder.ctx.catalog;
-    let mut families = catalog.btree_families(oid)?;
+    let mut families = catalog.btree_families_of_operator(oid)?;
     if families.is_empty()
         && let Some(facts) = catalog.operator(oid)?.filter(|facts| facts.negator != 0)
     {
-        families = catalog.btree_families(facts.negator)?;
+        families = catalog.btree_families_of_operator(facts.negator)?;
     }
     if families.is_empty() {
         return Ok(false);
     }
     // Pattern operator families have the same equality as the built-in string types.
-    let is_pattern = families.iter().copied().all(collation::is_pattern_family);
+    let is_pattern = families.iter().copied().all(collation::is_pattern_ops_family);
     for (at, operand) in call.args.iter().enumerate() {
         if !visit::any_node(operand, &mut |part, _| matches!(part, Expr::Var(_))) {
             continue;
@@ -205,7 +206,7 @@ fn uses_non_default_equality(builder: &Builder<'_>, node: &Expr, call: &Call) ->
 fn type_before_relabel(builder: &Builder<'_>, operand: &Expr) -> PgResult<Oid> {
     match operand {
         Expr::Relabel { arg, .. } | Expr::Collate { arg, .. } => return type_before_relabel(builder, arg),
-        Expr::Call(call) if Behavior::CastKeysKeepGroups.is_on() => {
+        Expr::Call(call) if Behavior::CastKeysKeepGroups.is_enabled() => {
             if let (CallForm::ExplicitCast | CallForm::ImplicitCast, [arg]) = (&call.form, &call.args[..]) {
                 let source = type_before_relabel(builder, arg)?;
                 if builtin_type(source).is_none() {
@@ -219,7 +220,7 @@ fn type_before_relabel(builder: &Builder<'_>, operand: &Expr) -> PgResult<Oid> {
 }
 
 /// Whether an expression can be evaluated twice: the second evaluation gives the same value and costs little.
-fn is_repeatable(expr: &Expr) -> bool {
+fn is_safe_to_evaluate_twice(expr: &Expr) -> bool {
     !properties::is_volatile(expr)
         && !inspect::returns_set(expr)
         && !visit::any_node(expr, &mut |node, depth| {
@@ -257,7 +258,7 @@ fn accepts_pushdown(query: &Query, columns: &[i16]) -> bool {
 /// whole partitions may be removed.
 fn accepts_condition_on_target(query: &Query, target: usize) -> bool {
     let is_in = |keys: &[SortGroup]| keys.iter().any(|key| key.target == target);
-    is_repeatable(&query.target_list[target].expr)
+    is_safe_to_evaluate_twice(&query.target_list[target].expr)
         && query.windows.iter().all(|window| is_in(&window.partition_by))
         && !matches!(&query.distinct, Some(Distinct::On(keys)) if !is_in(keys))
 }
@@ -273,11 +274,11 @@ fn has_except(operation: &SetOperation) -> bool {
     }
 }
 
-fn insert_condition(query: &mut Query, range: usize, condition: &Expr) {
+fn push_condition_into_query(query: &mut Query, range: usize, condition: &Expr) {
     if query.set_operation.is_some() {
         for entry in &mut query.rtable {
             if let RteKind::Subquery(leaf) = &mut entry.kind {
-                insert_condition(leaf, range, condition);
+                push_condition_into_query(leaf, range, condition);
             }
         }
         return;

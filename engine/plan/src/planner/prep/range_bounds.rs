@@ -9,7 +9,7 @@ use crate::planner::inspect;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::{Call, ColumnType, Expr, SqlValueFunction};
 use redoubt_error::PgResult;
-use redoubt_functions::collation::is_pattern_family;
+use redoubt_functions::collation::is_pattern_ops_family;
 use redoubt_functions::{Bound, Datum, Oid, builtin_type};
 
 const RANGE_CONTAINS_ELEM_OID: Oid = 3858;
@@ -19,7 +19,7 @@ const LOWER_BOUND_STRATEGIES: [u8; 2] = [4, 5];
 const UPPER_BOUND_STRATEGIES: [u8; 2] = [2, 1];
 /// The maximum cost, in operator calls, of a value that may be computed twice in order to compare it with both bounds
 /// of a range.
-const MAX_COST_IN_OPERATORS: f64 = 10.0;
+const MAX_DUPLICATED_COST_IN_OPERATORS: f64 = 10.0;
 
 impl Builder<'_> {
     /// Returns the comparisons that are equivalent to a call, if it tests whether a constant range contains a value.
@@ -32,7 +32,7 @@ impl Builder<'_> {
         };
         let (catalog, type_oid) = (self.ctx.catalog, range.subtype);
         let Some((family, collation)) = catalog.range_bound_order(range.type_oid)? else { return Ok(None) };
-        let compares_alike = is_pattern_family(family)
+        let compares_alike = is_pattern_ops_family(family)
             || family == catalog.default_btree_family(type_oid)?
                 && (collation == 0 || self.orders_by_code_point(collation));
         if !self.is_enabled(Rewrite::RangeBounds)
@@ -57,8 +57,8 @@ impl Builder<'_> {
             };
             tests.push(test);
         }
-        let is_cheap =
-            self.expr_cost(value)?.total < MAX_COST_IN_OPERATORS * self.ctx.settings.cpu_operator_cost;
+        let is_cheap = self.expr_cost(value)?.total
+            < MAX_DUPLICATED_COST_IN_OPERATORS * self.ctx.settings.cpu_operator_cost;
         Ok(match tests.len() {
             0 => is_never_null(value).then(|| bool_const(!range.spans.is_empty())),
             1 => tests.pop(),

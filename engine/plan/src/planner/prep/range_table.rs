@@ -31,7 +31,7 @@ pub(crate) fn add_subquery(
 }
 
 /// Moves the range-table entries of a pulled-up subquery's join tree from the subquery `from` to the query `parent`.
-pub(crate) fn move_ranges_to_level(
+pub(crate) fn move_range_entries_to_parent(
     builder: &mut Builder<'_>,
     parent: &mut Query,
     tree: &JoinTree,
@@ -68,7 +68,7 @@ pub(crate) fn synthetic_entry(
         also_updated: Vec::new(),
         perms_relid: 0,
         check_as_user: 0,
-        for_invoker: false,
+        is_in_security_invoker_view: false,
         repeats_name: false,
         repeats_columns: false,
         sample: None,

@@ -1,5 +1,5 @@
-//! A long `(a, b) IN ((1, 2), ...)` in WHERE is an OR with an arm for each row. It is planned as `(a, b) IN (VALUES ...)`,
-//! which becomes a join: by hashing, or by an index.
+//! A long `(a, b) IN ((1, 2), ...)` in WHERE is an OR with an arm for each row. It is planned as `(a, b) IN (VALUES
+//! ...)`, which becomes a join: by hashing, or by an index.
 //!
 //! The equalities and the casts of the values must be immutable.
 
@@ -15,23 +15,23 @@ use std::sync::Arc;
 
 /// The minimum number of arms for which an OR of row equalities is converted to `IN (VALUES ...)`. A shorter OR is
 /// cheap to evaluate, and gets better row estimates unconverted.
-const MIN_OR_ARMS: usize = 64;
+const MIN_OR_ARMS_TO_CONVERT: usize = 64;
 
 /// Converts each long `(a, b) IN ((1, 2), ...)` of a statement to a subquery over VALUES. This runs before the
 /// range-table entries get their statement-wide numbers.
 pub(crate) fn convert_row_lists_to_subqueries(statement: &mut Query) {
     visit::for_each_query(statement, 0, &mut |query, _| {
         if let Some(condition) = &mut query.jointree.quals {
-            convert_in_condition(condition, &query.rtable);
+            convert_row_lists_in_condition(condition, &query.rtable);
         }
     });
 }
 
-fn convert_in_condition(condition: &mut Expr, rtable: &[RangeTblEntry]) {
+fn convert_row_lists_in_condition(condition: &mut Expr, rtable: &[RangeTblEntry]) {
     match condition {
-        Expr::And(parts) => parts.iter_mut().for_each(|part| convert_in_condition(part, rtable)),
-        Expr::Or(arms) if arms.len() >= MIN_OR_ARMS => {
-            if let Some(link) = as_values_subquery(arms, rtable) {
+        Expr::And(parts) => parts.iter_mut().for_each(|part| convert_row_lists_in_condition(part, rtable)),
+        Expr::Or(arms) if arms.len() >= MIN_OR_ARMS_TO_CONVERT => {
+            if let Some(link) = or_arms_to_values_sublink(arms, rtable) {
                 *condition = Expr::SubLink(Box::new(link));
             }
         }
@@ -39,7 +39,7 @@ fn convert_in_condition(condition: &mut Expr, rtable: &[RangeTblEntry]) {
     }
 }
 
-fn as_values_subquery(arms: &[Expr], rtable: &[RangeTblEntry]) -> Option<SubLink> {
+fn or_arms_to_values_sublink(arms: &[Expr], rtable: &[RangeTblEntry]) -> Option<SubLink> {
     let Expr::And(first) = &arms[0] else { return None };
     // Only plain tables qualify. Constants can prune partitions and be sent to foreign servers, but a join cannot.
     let is_of_table = |expr: &Expr| {

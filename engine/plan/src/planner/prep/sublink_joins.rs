@@ -12,13 +12,13 @@ use super::common_conjuncts::split_canonical_conjuncts;
 use super::prepare::build_join_tree;
 use super::pullup::{has_outer_aggregate, is_plain_select, reads_work_table_or_correlated_cte};
 use super::range_table::add_subquery;
-use super::range_table::move_ranges_to_level;
+use super::range_table::move_range_entries_to_parent;
 use crate::builder::{Builder, column_var};
 use crate::join::JoinType;
 use crate::metadata::Rewrite;
 use crate::planner::inspect;
 use crate::planner::level::JoinTree;
-use crate::planner::plan::sublink::{operator_symbol, outer_ranges, simplify_exists};
+use crate::planner::plan::sublink::{operator_symbol, outer_rt_indexes, simplify_exists};
 use crate::planner::relset::RelSet;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
@@ -133,7 +133,7 @@ fn convert_sublink_to_join(
     let converted = match link.kind {
         _ if !builder.is_enabled(Rewrite::SublinkJoins) => None,
         // The join would be inside the tree, where the rows of these outside relations are not available.
-        _ if outer_ranges(&link.query).overlaps(lateral_rels) => None,
+        _ if outer_rt_indexes(&link.query).overlaps(lateral_rels) => None,
         SubLinkKind::Exists => convert_exists_to_join(builder, parent, link, available),
         SubLinkKind::Any if !negated => convert_any_to_join(builder, parent, link, available),
         _ => None,
@@ -154,7 +154,7 @@ fn convert_any_to_join(
     // A join's conditions are combined with AND, which matches a row comparison only for `=`.
     let is_conjunction =
         link.tests.len() == 1 || link.tests.iter().all(|test| operator_symbol(&test.call) == "=");
-    if !is_conjunction || outer_ranges(&link.query).overlaps(available) {
+    if !is_conjunction || outer_rt_indexes(&link.query).overlaps(available) {
         return None;
     }
     let mut mentioned = RelSet::new();
@@ -197,7 +197,7 @@ fn convert_exists_to_join(
     }
     let condition = query.jointree.quals.take()?;
     // The FROM list must not refer to this level.
-    if query.jointree.items.is_empty() || outer_ranges(&query).overlaps(available) {
+    if query.jointree.items.is_empty() || outer_rt_indexes(&query).overlaps(available) {
         return None;
     }
     if properties::is_volatile(&condition) || has_outer_aggregate(&condition) {
@@ -212,7 +212,7 @@ fn convert_exists_to_join(
     if !mentioned.overlaps(&tree.relids()) {
         return None;
     }
-    move_ranges_to_level(builder, parent, &tree, &mut query);
+    move_range_entries_to_parent(builder, parent, &tree, &mut query);
     let mut quals = Vec::new();
     split_canonical_conjuncts(condition, &mut quals);
     Some((tree, quals))

@@ -9,7 +9,7 @@ use crate::builder::Builder;
 use crate::metadata::operator_call;
 use crate::planner::conditions::clause::{as_binary_operator, split_conjuncts};
 use crate::planner::inspect;
-use crate::planner::plan::sublink::outer_ranges;
+use crate::planner::plan::sublink::outer_rt_indexes;
 use crate::planner::relset::RelSet;
 use redoubt_analyze::properties::{self, FailureMode};
 use redoubt_analyze::query::*;
@@ -27,7 +27,7 @@ pub(crate) fn decorrelate(
     mut query: Query,
     outer_rows: f64,
 ) -> PgResult<Option<(Query, Vec<SubLinkTest>)>> {
-    let outer = outer_ranges(&query);
+    let outer = outer_rt_indexes(&query);
     let is_simple = is_plain_select(&query)
         && query.target_list.is_empty()
         && query.limit_count.is_none()
@@ -62,7 +62,8 @@ pub(crate) fn decorrelate(
         && visit::any_node_in_query(&query, &mut |node, depth| {
             may_fail_on_unmatched_rows(node, depth) || !is_columnar && casts_jsonb_column(node)
         });
-    let is_hashable = !may_fail && outer_ranges(&query).is_empty() && builder.are_tests_hashable(&tests)?;
+    let is_hashable =
+        !may_fail && outer_rt_indexes(&query).is_empty() && builder.are_tests_hashable(&tests)?;
     Ok(is_hashable.then_some((query, tests)))
 }
 
@@ -108,13 +109,15 @@ fn as_correlation_test(
 /// hashing the subquery would evaluate it for all rows.
 fn may_fail_on_unmatched_rows(node: &Expr, _depth: usize) -> bool {
     match node {
-        Expr::CoerceViaIo { arg, ty, .. } => ty.type_oid != redoubt_functions::types::TEXT && has_column(arg),
-        Expr::Call(call) if call.returns_set => has_column(node),
+        Expr::CoerceViaIo { arg, ty, .. } => {
+            ty.type_oid != redoubt_functions::types::TEXT && references_column(arg)
+        }
+        Expr::Call(call) if call.returns_set => references_column(node),
         Expr::Call(call) => {
             // A user-defined operator may also be a division.
             let may_divide = call.properties.failure_mode == FailureMode::DivisionByZero
                 || !call.properties.is_native && matches!(call.form, CallForm::Operator { .. });
-            may_divide && call.args.last().is_some_and(has_column)
+            may_divide && call.args.last().is_some_and(references_column)
         }
         _ => false,
     }
@@ -123,10 +126,10 @@ fn may_fail_on_unmatched_rows(node: &Expr, _depth: usize) -> bool {
 /// Whether an expression node casts a `jsonb` column. Such a cast may fail for rows that do not match the outer row.
 fn casts_jsonb_column(node: &Expr) -> bool {
     matches!(node, Expr::Call(call) if call.form == CallForm::ExplicitCast && call.arg_types == [redoubt_functions::types::JSONB])
-        && has_column(node)
+        && references_column(node)
 }
 
-fn has_column(expr: &Expr) -> bool {
+fn references_column(expr: &Expr) -> bool {
     visit::any_node(expr, &mut |node, _| matches!(node, Expr::Var(_)))
 }
 

@@ -12,7 +12,7 @@ use redoubt_version::Behavior;
 
 pub(crate) fn expand_virtual_columns(query: &mut Query, ctx: &PlannerContext<'_>) -> PgResult<()> {
     let mut result = Ok(());
-    if Behavior::VirtualColumns.is_on() {
+    if Behavior::VirtualColumns.is_enabled() {
         visit::for_each_query(query, 0, &mut |query, _| {
             if result.is_ok() {
                 result = expand_virtual_columns_in_level(query, ctx);

@@ -3,9 +3,9 @@
 use crate::calls::{interruptible, postgis_error};
 use crate::formats::is_closed;
 use crate::formats::xml::{Element, parse_coordinate_tuples, parse_position};
-use crate::model::{Coord, Dims, Geometry, Kind, Shape, member_depth};
+use crate::model::{Coord, Dims, Geometry, Kind, Shape, checked_member_depth};
 use crate::spatial;
-use crate::types::valid_srid;
+use crate::types::clamp_srid;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Env, interrupts, memory};
 use std::collections::HashMap;
@@ -18,7 +18,7 @@ pub(super) fn read(text: &str, srid: i32, env: &dyn Env) -> PgResult<Geometry> {
     let root = Element::read(text, "http://www.opengis.net/gml").ok_or_else(invalid_gml_error)?;
     let mut reader = Reader {
         env,
-        srid: valid_srid(srid, env),
+        srid: clamp_srid(srid, env),
         dims: Dims::XYZ,
         link_targets: HashMap::new(),
         expansion_budget: MAX_LINK_EXPANSION_FACTOR * text.len(),
@@ -65,7 +65,7 @@ impl<'a> Reader<'a> {
         mut scope: InheritedState,
     ) -> PgResult<(&'a Element, InheritedState)> {
         interrupts::check()?;
-        scope.depth = member_depth(scope.depth).map_err(|_| invalid_gml_error())?;
+        scope.depth = checked_member_depth(scope.depth).map_err(|_| invalid_gml_error())?;
         self.expansion_budget = self
             .expansion_budget
             .checked_sub(1 + element.children.iter().map(|child| 1 + child.text.len()).sum::<usize>())

@@ -2,7 +2,8 @@
 
 use super::{check_all_same_srid, require};
 use crate::calls::{
-    Geometries, argument, declare_aggregate, gather_rows, guard, postgis_error, result_array,
+    Geometries, argument, catch_unwind_as_error, collect_rows_transition, declare_aggregate, postgis_error,
+    result_array,
 };
 use crate::model::{Coord, Geometry, Kind, Shape};
 use crate::planar::MAX_COORDINATE;
@@ -35,19 +36,19 @@ pub fn define_objects(x: &mut ExtensionDefinition) {
         declare_aggregate(
             x,
             &signature,
-            ("pgis_cluster_transfn", gather_rows),
+            ("pgis_cluster_transfn", collect_rows_transition),
             ("pgis_cluster_finalfn", of_rows),
         );
     }
-    let by_density = ExtensionSymbol::Window(|rows| guard(|| cluster_dbscan(rows)));
+    let by_density = ExtensionSymbol::Window(|rows| catch_unwind_as_error(|| cluster_dbscan(rows)));
     x.declare_function("st_clusterdbscan(geometry, eps float8, minpoints int4) int4", Some(by_density))
-        .called_on_null();
-    let by_means = ExtensionSymbol::Window(|rows| guard(|| cluster_kmeans(rows)));
+        .mark_called_on_null_input();
+    let by_means = ExtensionSymbol::Window(|rows| catch_unwind_as_error(|| cluster_kmeans(rows)));
     x.declare_function(
         "st_clusterkmeans(geom geometry, k int4, max_radius float8 = NULL) int4",
         Some(by_means),
     )
-    .called_on_null();
+    .mark_called_on_null_input();
 }
 
 struct NeighbourIndex {
@@ -76,7 +77,7 @@ impl NeighbourIndex {
         found.into_iter().flatten().map(|found| found.data)
     }
 
-    fn are_near(&self, a: usize, b: usize) -> PgResult<bool> {
+    fn are_within_max_distance(&self, a: usize, b: usize) -> PgResult<bool> {
         let (a, b) = (&self.members[a], &self.members[b]);
         if self.max_distance == 0.0 {
             a.intersects(b)
@@ -91,7 +92,7 @@ impl NeighbourIndex {
         while found < wanted
             && let Some(other) = others.next()
         {
-            found += usize::from(self.are_near(member, other)?);
+            found += usize::from(self.are_within_max_distance(member, other)?);
         }
         Ok(found >= wanted)
     }
@@ -106,7 +107,10 @@ impl NeighbourIndex {
             interrupts::check()?;
             for other in self.neighbour_candidates(core) {
                 let may_join = if is_core[other] { other > core } else { !is_placed[other] };
-                if may_join && sets.find(core) != sets.find(other) && self.are_near(core, other)? {
+                if may_join
+                    && sets.find(core) != sets.find(other)
+                    && self.are_within_max_distance(core, other)?
+                {
                     is_placed[other] = sets.join(core, other);
                 }
             }

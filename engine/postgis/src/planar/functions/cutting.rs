@@ -14,7 +14,7 @@ use crate::planar::hulls::interior_point;
 use crate::planar::overlay::{OverlayOperation, dissolve, overlay};
 use crate::planar::parts::{IndexedShape, PlanarParts};
 use crate::planar::segments::{
-    BBox, bbox_from_corners, closest_point_fraction, compare_positions, expand_bbox, max_abs_coordinate,
+    BBox, bbox_from_corners, closest_point_fraction, compare_x_then_y, expand_bbox, max_abs_coordinate,
     segment_tree,
 };
 use crate::{scalar, set};
@@ -95,7 +95,7 @@ fn clip_by_box(g: Geometry, BoxValue { bounds, .. }: BoxValue) -> PgResult<Geome
 /// Rotates a ring so that it starts at its smallest vertex. The result is not closed.
 fn rotate_to_smallest_vertex(LineString(ring): &mut LineString) {
     ring.pop();
-    let least = (0..ring.len()).min_by(|a, b| compare_positions(&ring[*a], &ring[*b]));
+    let least = (0..ring.len()).min_by(|a, b| compare_x_then_y(&ring[*a], &ring[*b]));
     ring.rotate_left(least.unwrap_or(0));
 }
 

@@ -7,7 +7,7 @@ use crate::model::{Coord, Dims, Geometry, Shape};
 use crate::planar::convert::{distance_2d, linearize_if_curved, point_shape, result_2d};
 use crate::planar::distance::{self as plane, PointPair, pair_distance, sample_points};
 use crate::planar::parts::PlanarParts;
-use crate::planar::prepared::{Operand, of_operands};
+use crate::planar::prepared::{GeometryArg, of_operands};
 use crate::planar::segments::{bbox_distance, bbox_from_corners};
 use crate::planar::{
     arcs, check_vertex_count, distance_3d as space, is_coordinate_in_range, reserve_vertex_memory,
@@ -132,7 +132,7 @@ fn define_3d_functions(x: &mut ExtensionDefinition) {
 }
 
 /// Implements `ST_Distance`. Returns `None` if either operand is empty or is a point with non-finite coordinates.
-fn distance(a: Operand, b: Operand) -> PgResult<Option<f64>> {
+fn distance(a: GeometryArg, b: GeometryArg) -> PgResult<Option<f64>> {
     Ok(nearest_points(a, b)?.map(pair_distance).filter(|distance| distance.is_finite()))
 }
 
@@ -141,13 +141,13 @@ fn distance_3d(env: &dyn Env, a: &Geometry, b: &Geometry) -> PgResult<Option<f64
     Ok(find_pair_3d(env, a, b, space::nearest_pair)?.map(space::pair_distance_3d))
 }
 
-fn nearest_points(a: Operand, b: Operand) -> PgResult<Option<PointPair>> {
+fn nearest_points(a: GeometryArg, b: GeometryArg) -> PgResult<Option<PointPair>> {
     a.stored.check_same_srid(&b.stored, "ST_Distance")?;
     Ok(match [a, b].map(|operand| operand.stored.point().map(geo::Coord::from)) {
         [Some(a), Some(b)] => Some([a, b]),
         [Some(at), _] | [_, Some(at)] if !is_coordinate_in_range(at) => None,
         _ if a.has_arc()? || b.has_arc()? => {
-            match a.get_or_prepare()?.indexed.enclosed_vertex(&b.get_or_prepare()?.indexed)? {
+            match a.get_or_prepare()?.indexed.find_vertex_inside_either(&b.get_or_prepare()?.indexed)? {
                 Some(shared) => Some([shared; 2]),
                 None => arcs::nearest_pair(&a.stored.decode()?.shape, &b.stored.decode()?.shape)?,
             }
@@ -158,12 +158,12 @@ fn nearest_points(a: Operand, b: Operand) -> PgResult<Option<PointPair>> {
     })
 }
 
-fn farthest_points(a: Operand, b: Operand) -> PgResult<Option<PointPair>> {
+fn farthest_points(a: GeometryArg, b: GeometryArg) -> PgResult<Option<PointPair>> {
     a.stored.check_same_srid(&b.stored, "ST_MaxDistance")?;
     plane::farthest_pair(&a.get_or_prepare()?.indexed.parts, &b.get_or_prepare()?.indexed.parts)
 }
 
-fn is_within_distance(a: Operand, b: Operand, limit: f64) -> PgResult<bool> {
+fn is_within_distance(a: GeometryArg, b: GeometryArg, limit: f64) -> PgResult<bool> {
     a.stored.check_same_srid(&b.stored, "ST_DWithin")?;
     if let (Some(a), Some(b)) = (a.stored.point(), b.stored.point()) {
         return is_within_limit(Some(distance_2d(a, b)), limit);
@@ -185,20 +185,25 @@ fn line_geometry(srid: i32, ends: impl IntoIterator<Item = geo::Coord>) -> Geome
 
 /// Returns the number of parts that each segment is divided into for the densification `fraction`, or `None` if either
 /// geometry is empty.
-fn densification_steps(a: Operand, b: Operand, fraction: f64, function: &str) -> PgResult<Option<usize>> {
+fn densification_steps(
+    a: GeometryArg,
+    b: GeometryArg,
+    fraction: f64,
+    function: &str,
+) -> PgResult<Option<usize>> {
     a.stored.check_same_srid(&b.stored, function)?;
     require(fraction > 0.0 && fraction <= 1.0, "the fraction must be above 0 and at most 1")?;
     Ok((!a.stored.is_empty() && !b.stored.is_empty()).then_some(fraction.recip().round() as usize))
 }
 
-fn hausdorff_distance(a: Operand, b: Operand, fraction: f64) -> PgResult<Option<f64>> {
+fn hausdorff_distance(a: GeometryArg, b: GeometryArg, fraction: f64) -> PgResult<Option<f64>> {
     let Some(steps) = densification_steps(a, b, fraction, "ST_HausdorffDistance")? else { return Ok(None) };
     plane::hausdorff_distance(&a.get_or_prepare()?.indexed, &b.get_or_prepare()?.indexed, steps).map(Some)
 }
 
-fn frechet_distance(a: Operand, b: Operand, fraction: f64) -> PgResult<Option<f64>> {
+fn frechet_distance(a: GeometryArg, b: GeometryArg, fraction: f64) -> PgResult<Option<f64>> {
     let Some(steps) = densification_steps(a, b, fraction, "ST_FrechetDistance")? else { return Ok(None) };
-    let sampled = |of: Operand| -> PgResult<Vec<geo::Coord>> {
+    let sampled = |of: GeometryArg| -> PgResult<Vec<geo::Coord>> {
         let indexed = &of.get_or_prepare()?.indexed;
         check_vertex_count(indexed.vertex_count.saturating_mul(steps))?;
         reserve_vertex_memory(indexed.vertex_count * steps)?;
@@ -207,7 +212,7 @@ fn frechet_distance(a: Operand, b: Operand, fraction: f64) -> PgResult<Option<f6
     Ok(Some(plane::frechet_distance(&sampled(a)?, &sampled(b)?)))
 }
 
-type PairSearch = fn(&Shape, &Shape) -> PgResult<Option<space::PointPair>>;
+type PointPairSearchFn = fn(&Shape, &Shape) -> PgResult<Option<space::PointPair>>;
 
 /// Runs `search` to find a pair of points in 3D, one on each geometry. A geometry without Z is assumed to be at the Z
 /// of the point found on the other geometry.
@@ -215,7 +220,7 @@ fn find_pair_3d(
     env: &dyn Env,
     a: &Geometry,
     b: &Geometry,
-    search: PairSearch,
+    search: PointPairSearchFn,
 ) -> PgResult<Option<space::PointPair>> {
     a.check_same_srid(b, "ST_3DDistance")?;
     let (mut first, mut second) = (linearize_if_curved(&a.shape)?, linearize_if_curved(&b.shape)?);

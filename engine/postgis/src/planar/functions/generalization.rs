@@ -9,8 +9,8 @@ use crate::planar::convert::{
 use crate::planar::hulls::distinct_vertices;
 use crate::planar::parts::PlanarParts;
 use crate::planar::segments::{
-    IndexedPoint, Interruptible, bbox_of_coords, closest_point_fraction, coord_key, expand_bbox, point_tree,
-    segment_tree,
+    IndexedPoint, InterruptibleRTreeItem, bbox_of_coords, closest_point_fraction, coord_key, expand_bbox,
+    point_tree, segment_tree,
 };
 use crate::planar::simplify::{PathRole, map_paths, simplify, simplify_preserving_topology};
 use crate::planar::visvalingam::{effective_areas, polygon_hulls};
@@ -82,7 +82,7 @@ fn simplify_by_area(g: &Geometry, threshold: f64, sets_m: bool) -> PgResult<Geom
             return Ok(path.to_vec());
         }
         dims.has_m |= sets_m;
-        let areas = effective_areas(path, if role == PathRole::Shell { 4 } else { 2 })?;
+        let areas = effective_areas(path, if role == PathRole::OuterRing { 4 } else { 2 })?;
         let kept = path.iter().zip(areas).filter(|(_, area)| *area >= threshold.max(0.0));
         let kept = Vec::from_iter(
             kept.map(|(at, area)| Coord { m: if sets_m { area.min(f32::MAX.into()) } else { at.m }, ..*at }),
@@ -174,7 +174,7 @@ fn snap(g: &Geometry, to: &Geometry, tolerance: f64) -> PgResult<Geometry> {
 }
 
 fn snap_vertex(at: Coord, targets: &RTree<IndexedPoint>, tolerance: f64) -> Option<Coord> {
-    let &Interruptible([x, y]) = targets.nearest_neighbor([at.x, at.y])?;
+    let &InterruptibleRTreeItem([x, y]) = targets.nearest_neighbor([at.x, at.y])?;
     Some(Coord { x, y, ..at }).filter(|target| distance_2d(at, *target) < tolerance)
 }
 
@@ -200,7 +200,7 @@ fn snap_path(original: &[Coord], targets: &RTree<IndexedPoint>, tolerance: f64) 
     let tree = segment_tree([&line]);
     let mut places: Vec<(usize, f64, Coord)> =
         path.iter().enumerate().map(|(index, at)| (index, 0.0, *at)).collect();
-    for &Interruptible([x, y]) in targets
+    for &InterruptibleRTreeItem([x, y]) in targets
         .locate_in_envelope(expand_bbox(window, tolerance))
         .filter(|at| !taken.contains(&coord_key(at.0.into())))
     {

@@ -3,7 +3,7 @@
 use super::buffers::offset_curve;
 use super::measures::length_3d;
 use super::{TWO_GEOMETRY_ARGUMENTS, require};
-use crate::calls::{count_steps, notice, postgis_error};
+use crate::calls::{count_steps_and_check_interrupts, notice, postgis_error};
 use crate::model::{Coord, Dims, Geometry, Kind, Shape};
 use crate::planar::convert::{
     distance_2d, expect_line, expect_point, interpolate, length_2d, point_shape, simplest_shape,
@@ -97,7 +97,7 @@ pub enum Ordinate {
 
 impl Ordinate {
     fn value_in_coord(self, at: Coord) -> f64 {
-        count_steps(1);
+        count_steps_and_check_interrupts(1);
         [at.x, at.y, at.z, at.m][self as usize]
     }
 
@@ -215,7 +215,8 @@ fn substring(g: &Geometry, from: f64, to: f64) -> PgResult<Option<Geometry>> {
         before = ruler.last_measure();
     }
     let is_single = g.kind() == Kind::LineString || pieces.is_empty();
-    Ok(if is_single { pieces.pop() } else { Some(Shape::collect(pieces)) }.map(|shape| g.with_shape(shape)))
+    Ok(if is_single { pieces.pop() } else { Some(Shape::collection_from_members(pieces)) }
+        .map(|shape| g.with_shape(shape)))
 }
 
 /// Returns the first point on the line that is closest to `at`, and the fraction of the line's length that precedes it.
@@ -336,7 +337,7 @@ fn closest_approach(a: &Geometry, b: &Geometry) -> PgResult<Option<(f64, f64)>> 
     let mut times: Vec<f64> =
         a.measures.iter().chain(&b.measures).copied().filter(|time| shared.contains(time)).collect();
     times.sort_by(|a, b| {
-        count_steps(1);
+        count_steps_and_check_interrupts(1);
         a.total_cmp(b)
     });
     let nearest = times.windows(2).map(|ends| {

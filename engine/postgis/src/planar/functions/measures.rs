@@ -91,7 +91,7 @@ pub fn define_objects(x: &mut ExtensionDefinition) {
             g.map(|g| geometric_median(&g, tolerance, rounds.unwrap_or(-1), must_converge == Some(true)))
         }),
     )
-    .called_on_null();
+    .mark_called_on_null_input();
 }
 
 pub fn length_3d(path: &[Coord]) -> f64 {

@@ -1,7 +1,7 @@
 //! SQL functions for overlays (intersection, union and differences), and for geometries built from noded lines.
 
 use super::{TWO_GEOMETRY_ARGUMENTS, check_all_same_srid, require};
-use crate::calls::{Geometries, argument, declare_aggregate, gather_rows};
+use crate::calls::{Geometries, argument, collect_rows_transition, declare_aggregate};
 use crate::formats::wkt;
 use crate::model::{Geometry, Kind, Shape};
 use crate::planar::convert::{KIND_BY_DIMENSION, dimension, result_with_input_z, simplest_shape};
@@ -13,7 +13,7 @@ use crate::planar::parts::PlanarParts;
 use crate::planar::repair::build_area;
 use crate::planar::segments::{coord_key, midpoint, segment_tree};
 use crate::planar::validity::are_simple;
-use crate::types::valid_srid;
+use crate::types::clamp_srid;
 use crate::{gathered, scalar};
 use geo::{Line, LineString, Vector2DOps};
 use redoubt_error::PgResult;
@@ -25,13 +25,20 @@ pub fn define_objects(x: &mut ExtensionDefinition) {
     use OverlayOperation::{Difference, Intersection, SymmetricDifference, Union};
     x.function(
         &format!("st_intersection({TWO_GEOMETRY_ARGUMENTS}, gridsize float8 = -1) geometry"),
-        scalar!(|a: Geometry, b: Geometry, grid: Option<f64>| binary_overlay(&a, &b, Intersection, grid)),
+        scalar!(|a: Geometry, b: Geometry, grid: Option<f64>| overlay_two_geometries(
+            &a,
+            &b,
+            Intersection,
+            grid
+        )),
     );
     x.function(
         &format!("st_difference({TWO_GEOMETRY_ARGUMENTS}, gridsize float8 = -1.0) geometry"),
-        scalar!(|a: Geometry, b: Geometry, grid: Option<f64>| binary_overlay(&a, &b, Difference, grid)),
+        scalar!(|a: Geometry, b: Geometry, grid: Option<f64>| overlay_two_geometries(
+            &a, &b, Difference, grid
+        )),
     );
-    let either: ScalarFn = scalar!(|a: Geometry, b: Geometry, grid: Option<f64>| binary_overlay(
+    let either: ScalarFn = scalar!(|a: Geometry, b: Geometry, grid: Option<f64>| overlay_two_geometries(
         &a,
         &b,
         SymmetricDifference,
@@ -48,15 +55,22 @@ pub fn define_objects(x: &mut ExtensionDefinition) {
     for grid in ["", ", gridsize float8"] {
         x.function(
             &format!("st_union({TWO_GEOMETRY_ARGUMENTS}{grid}) geometry"),
-            scalar!(|a: Geometry, b: Geometry, grid: Option<f64>| binary_overlay(&a, &b, Union, grid)),
+            scalar!(|a: Geometry, b: Geometry, grid: Option<f64>| overlay_two_geometries(
+                &a, &b, Union, grid
+            )),
         );
         let signature = format!("st_union(geometry{grid}) geometry");
-        declare_aggregate(x, &signature, ("pgis_union_transfn", gather_rows), ("pgis_union_finalfn", united));
+        declare_aggregate(
+            x,
+            &signature,
+            ("pgis_union_transfn", collect_rows_transition),
+            ("pgis_union_finalfn", united),
+        );
     }
     declare_aggregate(
         x,
         "st_memunion(geometry) geometry",
-        ("pgis_memunion_transfn", gather_rows),
+        ("pgis_memunion_transfn", collect_rows_transition),
         ("pgis_union_finalfn", united),
     );
     x.function(
@@ -119,7 +133,7 @@ fn define_line_functions(x: &mut ExtensionDefinition) {
     declare_aggregate(
         x,
         "st_polygonize(geometry) geometry",
-        ("pgis_polygonize_transfn", gather_rows),
+        ("pgis_polygonize_transfn", collect_rows_transition),
         ("pgis_polygonize_finalfn", gathered!(_, |rows| polygonize(&Geometries::from_rows(rows)?.0))),
     );
     x.function(
@@ -140,7 +154,7 @@ fn define_line_functions(x: &mut ExtensionDefinition) {
         "st_bdpolyfromtext(text, int4) geometry",
         scalar!(ctx, |text: &str, srid: i32| polygon_from_boundary_text(
             text,
-            valid_srid(srid, ctx.env),
+            clamp_srid(srid, ctx.env),
             Kind::Polygon
         )),
     );
@@ -148,7 +162,7 @@ fn define_line_functions(x: &mut ExtensionDefinition) {
         "st_bdmpolyfromtext(text, int4) geometry",
         scalar!(ctx, |text: &str, srid: i32| polygon_from_boundary_text(
             text,
-            valid_srid(srid, ctx.env),
+            clamp_srid(srid, ctx.env),
             Kind::MultiPolygon
         )),
     );
@@ -167,7 +181,7 @@ pub fn overlay_with_optional_grid(
     }
 }
 
-fn binary_overlay(
+fn overlay_two_geometries(
     a: &Geometry,
     b: &Geometry,
     operation: OverlayOperation,

@@ -7,7 +7,7 @@ use crate::model::Geometry;
 use crate::planar::convert::{expect_line, to_line_string};
 use crate::planar::matrix::BoundaryRule;
 use crate::planar::parts::{IndexedShape, PlanarParts};
-use crate::planar::prepared::{Operand, PreparedGeometry, of_operands};
+use crate::planar::prepared::{GeometryArg, PreparedGeometry, of_operands};
 use crate::planar::relate;
 use crate::planar::segments::{bbox_from_corners, orientation};
 use crate::scalar;
@@ -46,7 +46,7 @@ pub fn define_objects(x: &mut ExtensionDefinition) {
         x.function(
             &format!("st_relate({TWO_GEOMETRY_ARGUMENTS}{rule}) text"),
             of_operands!(|a, b, rule: Option<i32>| match rule {
-                None | Some(1) => matrix_text(a, b),
+                None | Some(1) => intersection_matrix_text(a, b),
                 Some(2) => matrix_text_with_rule(a, b, |_| true),
                 Some(3) => matrix_text_with_rule(a, b, |ends| ends > 1),
                 Some(4) => matrix_text_with_rule(a, b, |ends| ends == 1),
@@ -58,7 +58,7 @@ pub fn define_objects(x: &mut ExtensionDefinition) {
     x.function(
         &format!("st_relate({TWO_GEOMETRY_ARGUMENTS}, text) bool"),
         of_operands!(|a, b, pattern: &str| matrix_matches_pattern(
-            &matrix_text(a, b)?,
+            &intersection_matrix_text(a, b)?,
             &pattern.to_uppercase()
         )),
     );
@@ -86,7 +86,7 @@ enum ContainmentTest {
     ContainsProperly,
 }
 
-fn intersects(a: Operand, b: Operand, function: &str) -> PgResult<bool> {
+fn intersects(a: GeometryArg, b: GeometryArg, function: &str) -> PgResult<bool> {
     a.stored.check_same_srid(&b.stored, function)?;
     if !a.stored.bounds().zip(b.stored.bounds()).is_some_and(|(a, b)| a.intersects(&b)) {
         return Ok(false);
@@ -99,7 +99,12 @@ fn intersects(a: Operand, b: Operand, function: &str) -> PgResult<bool> {
     }
 }
 
-fn test_containment(a: Operand, b: Operand, inclusion: ContainmentTest, function: &str) -> PgResult<bool> {
+fn test_containment(
+    a: GeometryArg,
+    b: GeometryArg,
+    inclusion: ContainmentTest,
+    function: &str,
+) -> PgResult<bool> {
     a.stored.check_same_srid(&b.stored, function)?;
     if !a.stored.bounds().zip(b.stored.bounds()).is_some_and(|(a, b)| a.intersects(&b) && a.union(b) == a) {
         return Ok(false);
@@ -119,7 +124,7 @@ fn test_containment(a: Operand, b: Operand, inclusion: ContainmentTest, function
 /// `outer` is an area and no DE-9IM intersection matrix is needed.
 fn test_area_containment(
     outer: &PreparedGeometry,
-    inner: Operand,
+    inner: GeometryArg,
     inclusion: ContainmentTest,
 ) -> PgResult<Option<bool>> {
     let area = &outer.indexed;
@@ -144,23 +149,23 @@ fn test_area_containment(
     Ok(Some(inner.first_point_with_coverage(area.parts.first_vertices(), true)?.is_none()))
 }
 
-fn equals(a: Operand, b: Operand) -> PgResult<bool> {
+fn equals(a: GeometryArg, b: GeometryArg) -> PgResult<bool> {
     a.stored.check_same_srid(&b.stored, "ST_Equals")?;
     let is_same = a.stored.is_empty() || a.stored.bytes == b.stored.bytes;
     Ok(a.stored.bounds() == b.stored.bounds() && (is_same || relate(a, b)?.is_equal_topo()))
 }
 
-fn relate(a: Operand, b: Operand) -> PgResult<IntersectionMatrix> {
+fn relate(a: GeometryArg, b: GeometryArg) -> PgResult<IntersectionMatrix> {
     let letters = relate::intersection_matrix(&*a.get_or_prepare()?, &*b.get_or_prepare()?)?;
     letters.parse().map_err(|_| PgError::internal("an intersection matrix is malformed"))
 }
 
-fn matrix_text(a: Operand, b: Operand) -> PgResult<String> {
+fn intersection_matrix_text(a: GeometryArg, b: GeometryArg) -> PgResult<String> {
     a.stored.check_same_srid(&b.stored, "ST_Relate")?;
     relate::intersection_matrix(&*a.get_or_prepare()?, &*b.get_or_prepare()?)
 }
 
-fn matrix_text_with_rule(a: Operand, b: Operand, rule: BoundaryRule) -> PgResult<String> {
+fn matrix_text_with_rule(a: GeometryArg, b: GeometryArg, rule: BoundaryRule) -> PgResult<String> {
     a.stored.check_same_srid(&b.stored, "ST_Relate")?;
     relate::matrix_with_boundary_rule(&*a.get_or_prepare()?, &*b.get_or_prepare()?, rule)
 }

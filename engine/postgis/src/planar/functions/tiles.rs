@@ -3,12 +3,14 @@
 use super::cutting::clip;
 use super::require;
 use crate::boxes::BoxValue;
-use crate::calls::{argument, count_steps, declare_aggregate, guard, postgis_error};
+use crate::calls::{
+    argument, catch_unwind_as_error, count_steps_and_check_interrupts, declare_aggregate, postgis_error,
+};
 use crate::model::{Geometry, Kind, Shape};
 use crate::planar::convert::{point_shape, result_2d};
 use crate::planar::overlay::{OverlayOperation, overlay_on_grid};
 use crate::planar::parts::PlanarParts;
-use crate::planar::segments::{BBox, compare_positions};
+use crate::planar::segments::{BBox, compare_x_then_y};
 use crate::planar::simplify::simplify;
 use crate::planar::validity::find_violation;
 use crate::scalar;
@@ -33,13 +35,13 @@ const MOVE_TO_POINT_COMMAND: u32 = 9;
 
 /// The Protobuf tags of a tile's layers and of their fields.
 mod tag {
-    pub const TILE_LAYER: u8 = 3 << 3 | 2;
-    pub const LAYER_NAME: u8 = 1 << 3 | 2;
-    pub const LAYER_FEATURE: u8 = 2 << 3 | 2;
-    pub const LAYER_KEY: u8 = 3 << 3 | 2;
-    pub const LAYER_VALUE: u8 = 4 << 3 | 2;
-    pub const LAYER_EXTENT: u8 = 5 << 3;
-    pub const LAYER_VERSION: u8 = 15 << 3;
+    pub const TILE_LAYER_TAG: u8 = 3 << 3 | 2;
+    pub const LAYER_NAME_TAG: u8 = 1 << 3 | 2;
+    pub const LAYER_FEATURE_TAG: u8 = 2 << 3 | 2;
+    pub const LAYER_KEY_TAG: u8 = 3 << 3 | 2;
+    pub const LAYER_VALUE_TAG: u8 = 4 << 3 | 2;
+    pub const LAYER_EXTENT_TAG: u8 = 5 << 3;
+    pub const LAYER_VERSION_TAG: u8 = 15 << 3;
 }
 
 pub fn define_objects(x: &mut ExtensionDefinition) {
@@ -50,7 +52,7 @@ pub fn define_objects(x: &mut ExtensionDefinition) {
             g.map(|g| to_tile_geometry(g, bounds, extent.unwrap_or(DEFAULT_EXTENT).into(), margin.map(f64::from)))
         }),
     )
-    .called_on_null();
+    .mark_called_on_null_input();
     let arguments = ["anyelement", "text", "int4", "text", "text"];
     for count in 1..=arguments.len() {
         declare_aggregate(
@@ -105,7 +107,7 @@ fn to_tile_geometry(
         None if parts.polygons.is_empty() || find_violation(&parts, false)?.is_none() => parts,
         None => overlay_on_grid(&parts, &PlanarParts::default(), OverlayOperation::Union, 1.0)?,
     };
-    parts.points.sort_by(compare_positions);
+    parts.points.sort_by(compare_x_then_y);
     parts.points.dedup();
     parts.lines.iter_mut().for_each(|line| line.0.dedup());
     parts.lines.retain(|line| line.0.len() > 1);
@@ -123,7 +125,7 @@ fn add_row(ctx: &CallContext<'_>, state: &mut AggState, row: &[Datum]) -> PgResu
     let record = argument::<Option<&RecordValue>>(row, 0)
         .map_err(|_| postgis_error("ST_AsMVT aggregates only rows"))?;
     let Some(record) = record else { return Ok(()) };
-    guard(|| {
+    catch_unwind_as_error(|| {
         state.get_or_init(|_| Layer::new(ctx.env, &record.desc.attrs, row))?.add_feature(ctx.env, record)
     })
 }
@@ -151,7 +153,8 @@ impl Layer {
         require(extent > 0, "the extent of a tile must be 1 or more")?;
         let (geometry_name, id_name) = (text(3)?, text(4)?);
         let (mut geometry_column, mut id_column, mut property_columns) = (None, None, Vec::new());
-        let mut keys = InternTable::new(|out, key: &String| put_bytes(out, tag::LAYER_KEY, key.as_bytes()));
+        let mut keys =
+            InternTable::new(|out, key: &String| put_bytes_field(out, tag::LAYER_KEY_TAG, key.as_bytes()));
         for (index, column) in columns.iter().enumerate().filter(|(_, column)| !column.dropped) {
             let is_geometry = env.type_name(column.type_oid, -1)?.rsplit('.').next() == Some("geometry");
             let is_integer = [types::INT2, types::INT4, types::INT8].contains(&column.type_oid);
@@ -184,7 +187,7 @@ impl Layer {
             property_columns,
             keys,
             values: InternTable::new(|out, value: &TileValue| {
-                put_message(out, tag::LAYER_VALUE, &tile::Value::from(value.clone()))
+                put_message(out, tag::LAYER_VALUE_TAG, &tile::Value::from(value.clone()))
             }),
         })
     }
@@ -220,7 +223,7 @@ impl Layer {
                 }
             }
         }
-        put_message(&mut self.encoded_features, tag::LAYER_FEATURE, feature);
+        put_message(&mut self.encoded_features, tag::LAYER_FEATURE_TAG, feature);
         Ok(())
     }
 
@@ -228,11 +231,17 @@ impl Layer {
         memory::check_allocation(2 * self.heap_bytes())?;
         let (mut head, mut tail, mut tile) = (Vec::new(), Vec::new(), Vec::new());
         if !self.encoded_features.is_empty() {
-            put_bytes(&mut head, tag::LAYER_NAME, self.name.as_bytes());
-            put_number(&mut tail, tag::LAYER_EXTENT, self.extent);
-            put_number(&mut tail, tag::LAYER_VERSION, 2);
-            let fields = [&head[..], &self.encoded_features, &self.keys.encoded, &self.values.encoded, &tail];
-            put_bytes(&mut tile, tag::TILE_LAYER, &fields.concat());
+            put_bytes_field(&mut head, tag::LAYER_NAME_TAG, self.name.as_bytes());
+            put_varint_field(&mut tail, tag::LAYER_EXTENT_TAG, self.extent);
+            put_varint_field(&mut tail, tag::LAYER_VERSION_TAG, 2);
+            let fields = [
+                &head[..],
+                &self.encoded_features,
+                &self.keys.encoded_bytes,
+                &self.values.encoded_bytes,
+                &tail,
+            ];
+            put_bytes_field(&mut tile, tag::TILE_LAYER_TAG, &fields.concat());
         }
         Ok(tile)
     }
@@ -272,30 +281,30 @@ fn start_feature(feature: &mut tile::Feature, shape: &Shape) -> PgResult<()> {
 #[derive(Clone)]
 struct InternTable<T> {
     indexes: FxHashMap<T, u32>,
-    encoded: Vec<u8>,
+    encoded_bytes: Vec<u8>,
     encode: fn(&mut Vec<u8>, &T),
 }
 
 impl<T: Eq + Hash> InternTable<T> {
     fn new(encode: fn(&mut Vec<u8>, &T)) -> Self {
-        InternTable { indexes: FxHashMap::default(), encoded: Vec::new(), encode }
+        InternTable { indexes: FxHashMap::default(), encoded_bytes: Vec::new(), encode }
     }
 
     fn intern(&mut self, item: T) -> u32 {
-        count_steps(1);
+        count_steps_and_check_interrupts(1);
         let next = self.indexes.len() as u32;
         *self.indexes.entry(item).or_insert_with_key(|item| {
-            (self.encode)(&mut self.encoded, item);
+            (self.encode)(&mut self.encoded_bytes, item);
             next
         })
     }
 
     fn estimated_bytes(&self) -> usize {
-        2 * self.encoded.len() + self.indexes.capacity() * size_of::<(T, u32)>()
+        2 * self.encoded_bytes.len() + self.indexes.capacity() * size_of::<(T, u32)>()
     }
 }
 
-fn put_number(out: &mut Vec<u8>, tag: u8, mut number: usize) {
+fn put_varint_field(out: &mut Vec<u8>, tag: u8, mut number: usize) {
     out.push(tag);
     while number >= 0x80 {
         out.push(number as u8 | 0x80);
@@ -304,8 +313,8 @@ fn put_number(out: &mut Vec<u8>, tag: u8, mut number: usize) {
     out.push(number as u8);
 }
 
-fn put_bytes(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
-    put_number(out, tag, bytes.len());
+fn put_bytes_field(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
+    put_varint_field(out, tag, bytes.len());
     out.extend_from_slice(bytes);
 }
 

@@ -9,8 +9,8 @@ use crate::planar::hulls::{convex_hull, distinct_vertices};
 use crate::planar::noding::node_paths;
 use crate::planar::parts::{IndexedShape, PlanarParts};
 use crate::planar::segments::{
-    BBox, Interruptible, compare_positions, coord_key, edge_key, expand_bbox, orientation, point_tree,
-    segments,
+    BBox, InterruptibleRTreeItem, compare_x_then_y, coord_key, edge_key, expand_bbox, orientation,
+    point_tree, segments,
 };
 use crate::planar::{check_limit, check_vertex_count, reserve_vertex_memory};
 use crate::scalar;
@@ -47,14 +47,14 @@ pub fn define_objects(x: &mut ExtensionDefinition) {
             g.map(|g| voronoi(&g, tolerance, extent, Kind::GeometryCollection))
         }),
     )
-    .called_on_null();
+    .mark_called_on_null_input();
     x.function(
         &format!("st_voronoilines({arguments}) geometry"),
         scalar!(|g: Option<Geometry>, tolerance: Option<f64>, extent: Option<Geometry>| {
             g.map(|g| voronoi(&g, tolerance, extent, Kind::MultiLineString))
         }),
     )
-    .called_on_null();
+    .mark_called_on_null_input();
     x.function(
         "st_generatepoints(area geometry, npoints int4) geometry",
         scalar!(|g: Geometry, count: i32| random_points(&g, count, RandomState::new().hash_one(0))),
@@ -75,7 +75,7 @@ fn distinct_edges(triangles: &[Triangle]) -> Vec<Line> {
     let sides = triangles.iter().flat_map(Triangle::to_lines).filter(|side| seen.insert(edge_key(*side)));
     sides
         .map(|side| {
-            if compare_positions(&side.start, &side.end).is_lt() {
+            if compare_x_then_y(&side.start, &side.end).is_lt() {
                 side
             } else {
                 Line::new(side.end, side.start)
@@ -103,7 +103,7 @@ pub fn build_triangulation(mut sites: Vec<geo::Coord>) -> PgResult<DelaunayTrian
     let mut mesh =
         DelaunayTriangulation::bulk_load_stable(sites[..count].to_vec()).map_err(triangulation_error)?;
     while count < sites.len() {
-        for Interruptible(site) in point_tree(sites[count..].iter().take(count).copied()) {
+        for InterruptibleRTreeItem(site) in point_tree(sites[count..].iter().take(count).copied()) {
             interrupts::check()?;
             mesh.insert(geo::Coord::from(site)).map_err(triangulation_error)?;
         }
@@ -118,7 +118,7 @@ fn triangulation_error(reason: InsertionError) -> PgError {
 
 fn mesh_triangles(mesh: &impl Triangulation<Vertex = geo::Coord>) -> Vec<Triangle> {
     let from_least = |mut corners: [geo::Coord; 3]| {
-        let least = (0..3).min_by(|a, b| compare_positions(&corners[*a], &corners[*b]));
+        let least = (0..3).min_by(|a, b| compare_x_then_y(&corners[*a], &corners[*b]));
         corners.rotate_left(least.unwrap_or(0));
         Triangle::from(corners)
     };
@@ -131,7 +131,7 @@ fn triangles_to_polygons(triangles: &[Triangle]) -> Shape {
 }
 
 /// Returns the vertices, omitting those that are closer than `tolerance` to an earlier one.
-fn sites_with_min_spacing(parts: &PlanarParts, tolerance: f64) -> PgResult<Vec<geo::Coord>> {
+fn vertices_with_min_spacing(parts: &PlanarParts, tolerance: f64) -> PgResult<Vec<geo::Coord>> {
     if tolerance <= 0.0 {
         return Ok(distinct_vertices(parts));
     }
@@ -147,7 +147,7 @@ fn sites_with_min_spacing(parts: &PlanarParts, tolerance: f64) -> PgResult<Vec<g
 }
 
 fn delaunay(g: &Geometry, tolerance: f64, form: i32) -> PgResult<Shape> {
-    let sites = sites_with_min_spacing(&PlanarParts::from_shape(&g.shape)?, tolerance)?;
+    let sites = vertices_with_min_spacing(&PlanarParts::from_shape(&g.shape)?, tolerance)?;
     let triangles = mesh_triangles(&build_triangulation(sites.clone())?);
     match form {
         0 => Ok(triangles_to_polygons(&triangles)),
@@ -196,7 +196,7 @@ fn voronoi(g: &Geometry, tolerance: Option<f64>, extent: Option<Geometry>, kind:
         .filter(|given| *given >= 0.0)
         .ok_or_else(|| postgis_error("Tolerance must be a positive number."))?;
     let parts = PlanarParts::from_shape(&g.shape)?;
-    let mut sites = sites_with_min_spacing(&parts, tolerance)?;
+    let mut sites = vertices_with_min_spacing(&parts, tolerance)?;
     let Some(own) = parts.bbox().filter(|_| sites.len() > 1) else {
         return Ok(result_2d(g.srid, Shape::empty(Kind::GeometryCollection)));
     };

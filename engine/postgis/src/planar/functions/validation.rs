@@ -9,7 +9,7 @@ use crate::planar::convert::{
 use crate::planar::hulls::distinct_vertices;
 use crate::planar::is_coordinate_in_range;
 use crate::planar::parts::PlanarParts;
-use crate::planar::repair::{collapsed_position, repair_by_linework, repair_by_structure};
+use crate::planar::repair::{position_if_single_point, repair_by_linework, repair_by_structure};
 use crate::planar::segments::without_repeated_points;
 use crate::planar::simplify::map_paths;
 use crate::planar::validity::{Violation, are_simple, find_violation};
@@ -178,7 +178,7 @@ fn repair(shape: &Shape, method: RepairOptions) -> PgResult<Shape> {
                 points: parts
                     .lines
                     .iter()
-                    .filter_map(collapsed_position)
+                    .filter_map(position_if_single_point)
                     .filter(|_| method.keep_collapsed)
                     .collect(),
                 lines: parts
@@ -199,5 +199,5 @@ fn repair(shape: &Shape, method: RepairOptions) -> PgResult<Shape> {
     });
     let valid = simplest_shape(groups.into_iter().filter(|group| !group.is_empty()).collect(), shape.kind());
     let stays_multi = matches!(shape, Shape::Collection(..)) && KIND_BY_DIMENSION.contains(&valid.kind());
-    Ok(if stays_multi { Shape::collect(vec![valid]) } else { valid })
+    Ok(if stays_multi { Shape::collection_from_members(vec![valid]) } else { valid })
 }

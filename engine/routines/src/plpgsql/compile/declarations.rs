@@ -219,7 +219,7 @@ impl Compiler<'_> {
     fn missing_type_error(&self, name: &ObjectName, error: PgError) -> PgError {
         let missing =
             [code::UNDEFINED_OBJECT, code::UNDEFINED_COLUMN, code::UNDEFINED_TABLE, code::UNDEFINED_SCHEMA];
-        if Behavior::MissingTypeSourceMessages.is_on() || !missing.contains(&error.code()) {
+        if Behavior::MissingTypeSourceMessages.is_enabled() || !missing.contains(&error.code()) {
             return error;
         }
         let rest = self.source.text.get(name.pos()..).unwrap_or_default();

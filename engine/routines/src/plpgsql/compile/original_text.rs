@@ -60,7 +60,7 @@ impl<'a> OriginalBody<'a> {
 
     /// Returns the backslash escape warnings for the string constants in an SQL fragment. The warnings quote the
     /// fragment, and their positions refer to it.
-    pub fn fragment_warnings(&self, piece: &Fragment) -> Vec<PgError> {
+    pub fn fragment_escape_warnings(&self, piece: &Fragment) -> Vec<PgError> {
         let quoting = |warning: PgError| {
             let from = self.original_position(piece.pos);
             let text = self.text.get(from..self.original_position(piece.pos + piece.text.len()))?;

@@ -55,14 +55,14 @@ impl Compiler<'_> {
     pub(super) fn resolve_target_with_path(
         &self,
         reference: &VariableRef,
-        rest: Vec<TargetStep>,
+        rest: Vec<AssignmentPathStep>,
     ) -> PgResult<Target> {
         let Some((slot, taken)) = self.find_variable(reference) else {
             let message = format!("\"{}\" is not a known variable", reference.to_dotted_string());
             return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(reference.pos())));
         };
         self.variables[slot].check_assignable().map_err(|error| error.at(Some(reference.pos())))?;
-        let fields = reference.parts[taken..].iter().map(|part| TargetStep::Field(part.name.clone()));
+        let fields = reference.parts[taken..].iter().map(|part| AssignmentPathStep::Field(part.name.clone()));
         Ok(Target { slot, path: fields.chain(rest).collect() })
     }
 
@@ -91,16 +91,16 @@ impl Compiler<'_> {
         if self.is_row(&target) {
             let message = format!("\"{}\" is not a scalar variable", reference.to_dotted_string());
             let refusal = PgError::new(code::SYNTAX_ERROR, message).at(Some(reference.pos()));
-            self.require_leniency(Leniency::DiagnosticsIntoRow, refusal)?;
+            self.accept_unless_strict_mode(Leniency::DiagnosticsIntoRow, refusal)?;
         }
         Ok(target)
     }
 
     /// Accepts a construct (`leniency`) that PostgreSQL rejects, or returns `error` if `redoubt.strict` is on. An
     /// accepted construct is recorded in the compiled function, so that the function is not reused in strict mode.
-    pub(super) fn require_leniency(&self, leniency: Leniency, error: PgError) -> PgResult<()> {
+    pub(super) fn accept_unless_strict_mode(&self, leniency: Leniency, error: PgError) -> PgResult<()> {
         self.required_leniency.set(Some(leniency));
-        if self.scope.tx.rejects_leniency(leniency) { Err(error) } else { Ok(()) }
+        if self.scope.tx.strict_mode_rejects(leniency) { Err(error) } else { Ok(()) }
     }
 
     pub(super) fn is_row(&self, target: &Target) -> bool {

@@ -123,15 +123,15 @@ impl Compiler<'_> {
         Ok(Statement { line: statement.line, name: kind.name(), kind })
     }
 
-    fn compile_target_step(&self, step: &ast::TargetStep) -> PgResult<TargetStep> {
+    fn compile_target_step(&self, step: &ast::TargetStep) -> PgResult<AssignmentPathStep> {
         let bound = |bound: &Option<Fragment>| {
             let bound = bound.as_ref().map(|bound| self.compile_value(bound)).transpose();
             bound.map(|bound| bound.map(Box::new))
         };
         Ok(match step {
-            ast::TargetStep::Field(name) => TargetStep::Field(name.name.clone()),
+            ast::TargetStep::Field(name) => AssignmentPathStep::Field(name.name.clone()),
             ast::TargetStep::Subscript { slice, lower, upper } => {
-                TargetStep::Subscript { slice: *slice, lower: bound(lower)?, upper: bound(upper)? }
+                AssignmentPathStep::Subscript { slice: *slice, lower: bound(lower)?, upper: bound(upper)? }
             }
         })
     }
@@ -161,7 +161,7 @@ impl Compiler<'_> {
         let Some(subject) = subject else {
             let otherwise = otherwise.map(|statements| self.compile_statements(statements)).transpose()?;
             return Ok(StatementOp::Case {
-                subject: None,
+                test_slot_and_expr: None,
                 branches: self.compile_branches(branches)?,
                 otherwise,
             });
@@ -179,7 +179,7 @@ impl Compiler<'_> {
             compared.push((condition, self.compile_statements(&branch.body)?));
         }
         let otherwise = otherwise.map(|statements| self.compile_statements(statements)).transpose()?;
-        Ok(StatementOp::Case { subject: Some((slot, value)), branches: compared, otherwise })
+        Ok(StatementOp::Case { test_slot_and_expr: Some((slot, value)), branches: compared, otherwise })
     }
 
     /// Compiles a loop's body, in a scope that contains the loop's own variables.
@@ -356,7 +356,7 @@ impl Compiler<'_> {
         let bound = self.variables[cursor].cursor_index.is_some();
         let fail = |message: String| Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(reference.pos())));
         match what {
-            ast::OpenSource::Declared { arguments } if bound => Ok(StatementOp::OpenBound {
+            ast::OpenSource::Declared { arguments } if bound => Ok(StatementOp::OpenBoundCursor {
                 cursor,
                 arguments: self.compile_cursor_arguments(cursor, arguments.as_deref(), reference)?,
             }),
@@ -366,11 +366,11 @@ impl Compiler<'_> {
             }
             ast::OpenSource::Query { scroll, query } => {
                 let rows = QuerySource::Query(self.compile_expression(query, FragmentKind::Statement)?);
-                Ok(StatementOp::OpenUnbound { cursor, scroll: *scroll, rows })
+                Ok(StatementOp::OpenUnboundCursor { cursor, scroll: *scroll, query_source: rows })
             }
-            ast::OpenSource::Execute { scroll, query, using } => {
+            ast::OpenSource::DynamicQuery { scroll, query, using } => {
                 let rows = QuerySource::Execute(self.compile_value(query)?, self.compile_values(using)?);
-                Ok(StatementOp::OpenUnbound { cursor, scroll: *scroll, rows })
+                Ok(StatementOp::OpenUnboundCursor { cursor, scroll: *scroll, query_source: rows })
             }
         }
     }

@@ -32,7 +32,7 @@ impl SqlFragment {
     pub fn context_line(&self) -> String {
         let what = match self.kind {
             FragmentKind::Value | FragmentKind::Argument(_) => {
-                Behavior::PlpgsqlExpressionContext.choose("PL/pgSQL expression", "SQL expression")
+                Behavior::PlpgsqlExpressionContext.select_if_enabled("PL/pgSQL expression", "SQL expression")
             }
             FragmentKind::Assignment(_) => "PL/pgSQL assignment",
             FragmentKind::Perform => return format!("SQL statement \"SELECT {}\"", self.text),
@@ -49,9 +49,9 @@ impl SqlFragment {
         }
         match self.kind {
             FragmentKind::Perform => {
-                error.offset_position("SELECT ".len()).in_internal_query(format!("SELECT {}", self.text))
+                error.shift_error_position("SELECT ".len()).in_internal_query(format!("SELECT {}", self.text))
             }
-            FragmentKind::Argument(at) => error.offset_position(at).in_internal_query(&*self.text),
+            FragmentKind::Argument(at) => error.shift_error_position(at).in_internal_query(&*self.text),
             _ => error.in_internal_query(&*self.text),
         }
     }

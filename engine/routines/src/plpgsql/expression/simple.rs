@@ -1,18 +1,18 @@
 //! Simple expressions, which only read variables and are evaluated without the executor.
 
 use super::{Expression, InputVariable, PlanKind, PreparedPlan, TypedValue};
-use crate::plpgsql::activation::is_self_contained;
+use crate::plpgsql::activation::needs_no_snapshot;
 use crate::plpgsql::machine::Machine;
 use crate::plpgsql::program::Slot;
 use parking_lot::Mutex;
 use redoubt_analyze::query::{ColumnType, CommandType, Expr, Query};
 use redoubt_analyze::{AnalyzeContext, analyze_statement, properties, visit};
-use redoubt_catalog::Dependencies;
+use redoubt_catalog::CatalogDependencies;
 use redoubt_error::PgResult;
 use redoubt_functions::{Attribute, Oid, TupleDesc, types};
 use redoubt_plan::{RowProgram, compile_row_program};
 use redoubt_statement::plan_cache::PlanConditions;
-use redoubt_statement::privileges::{check_execute, restricted_functions};
+use redoubt_statement::privileges::{check_execute, functions_with_custom_acl};
 use redoubt_statement::row_types::RowTypeRelations;
 use redoubt_statement::scope::StatementScope;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ pub(super) struct SimpleExpression {
     /// The conditions under which the analyzed expression remains valid. `None` if other sessions were changing the
     /// catalogs during the analysis. The result is then used only once.
     validity_conditions: Option<PlanConditions>,
-    row_types: RowTypeRelations,
+    row_type_source_relations: RowTypeRelations,
     expr: Expr,
     /// The input variables, described as the columns of the row that the expression is evaluated on.
     input_desc: TupleDesc,
@@ -30,10 +30,10 @@ pub(super) struct SimpleExpression {
     /// Whether the result depends on nothing but the expression's variables.
     is_immutable: bool,
     /// The called functions that need an EXECUTE privilege check, because not every role may call them.
-    restricted_functions: Vec<Oid>,
+    functions_needing_acl_check: Vec<Oid>,
     /// Whether the expression needs no snapshot, privilege check or lock, and can be cached.
-    is_self_contained: bool,
-    program: Mutex<Option<(Arc<RowProgram>, Dependencies)>>,
+    needs_no_snapshot: bool,
+    program: Mutex<Option<(Arc<RowProgram>, CatalogDependencies)>>,
     /// If the expression is `array_append(variable, element)`, the variable's slot and the element as a separate
     /// expression.
     array_append: Option<(Slot, Box<SimpleExpression>)>,
@@ -89,8 +89,8 @@ impl Expression {
             _ => None,
         };
         if let Some(simple) = &known {
-            let scope = match (simple.is_self_contained, simple.is_immutable) {
-                (true, _) => machine.fresh_scope()?,
+            let scope = match (simple.needs_no_snapshot, simple.is_immutable) {
+                (true, _) => machine.up_to_date_scope()?,
                 (false, true) => machine.cached_scope()?,
                 (false, false) => machine.new_scope()?,
             };
@@ -104,8 +104,8 @@ impl Expression {
             known = self.analyze_simple(machine, &scope).map_err(|error| self.annotate_error(error))?;
         }
         let Some(simple) = known else { return Ok(None) };
-        if !simple.row_types.is_empty()
-            && machine.cached_scope()?.wait_for_row_type_changes(&simple.row_types)?
+        if !simple.row_type_source_relations.is_empty()
+            && machine.cached_scope()?.wait_for_row_type_changes(&simple.row_type_source_relations)?
         {
             machine.invalidate_scope();
             return self.simple_form(machine);
@@ -124,7 +124,7 @@ impl Expression {
         machine: &mut Machine<'_>,
     ) -> PgResult<TypedValue> {
         let scope = machine.cached_scope()?;
-        for function in &simple.restricted_functions {
+        for function in &simple.functions_needing_acl_check {
             check_execute(&scope.catalog(), machine.caller.tx.session_info.user_oid(), *function)?;
         }
         let program = simple.get_or_compile_program(&scope).map_err(|error| self.annotate_error(error))?;
@@ -132,12 +132,12 @@ impl Expression {
         machine.link_program(number, &program, simple.ty, variables.clone());
         if program.column_count > self.inputs.len() {
             let values = self.parameter_values(machine);
-            machine.extra_input_slots(number).clone_from_slice(&values[self.inputs.len()..]);
-        } else if simple.is_self_contained && !program.plan.checks_domains {
+            machine.non_variable_input_slots(number).clone_from_slice(&values[self.inputs.len()..]);
+        } else if simple.needs_no_snapshot && !program.plan.may_check_domain_constraints {
             machine.mark_program_verified(number, &scope, variables);
         }
         let computed = machine.run_linked_program(number, &scope);
-        if !simple.is_immutable && !simple.is_self_contained {
+        if !simple.is_immutable && !simple.needs_no_snapshot {
             machine.invalidate_scope();
         }
         computed.map_err(|error| self.annotate_program_error(error))
@@ -159,11 +159,11 @@ impl Expression {
         }
         let row_types = scope.query_row_types(&mut query)?;
         let made_under = PlanConditions::from_recording(scope, recording);
-        let guarded = restricted_functions(&scope.catalog(), &query)?;
+        let guarded = functions_with_custom_acl(&scope.catalog(), &query)?;
         let mut expr = query.target_list.swap_remove(0).expr;
         let is_immutable = properties::is_immutable(&expr);
         let is_self_contained =
-            made_under.is_some() && guarded.is_empty() && row_types.is_empty() && is_self_contained(&expr);
+            made_under.is_some() && guarded.is_empty() && row_types.is_empty() && needs_no_snapshot(&expr);
         visit::params_to_columns(&mut expr);
         let attribute = |input: &InputVariable| {
             let ty = machine.variable_type(input.slot);
@@ -173,19 +173,20 @@ impl Expression {
         let tables = self
             .mentioned_transition_tables(machine)
             .map(|(name, ty, _)| Attribute::new(name.clone(), ty.type_oid));
-        let system_rows = self.system_column_rows(machine).iter().map(|_| Attribute::new("", types::RECORD));
+        let system_rows =
+            self.old_new_system_columns(machine).iter().map(|_| Attribute::new("", types::RECORD));
         let row = TupleDesc::new(
             self.inputs.iter().map(attribute).chain(tables).chain(system_rows).collect::<Vec<_>>(),
         );
         let simple_of = |expr: &Expr, array_append| SimpleExpression {
             validity_conditions: made_under.clone(),
-            row_types: row_types.clone(),
+            row_type_source_relations: row_types.clone(),
             expr: expr.clone(),
             input_desc: row.clone(),
             ty: expr.ty(),
             is_immutable,
-            restricted_functions: guarded.clone(),
-            is_self_contained,
+            functions_needing_acl_check: guarded.clone(),
+            needs_no_snapshot: is_self_contained,
             program: Mutex::default(),
             array_append,
         };
@@ -207,7 +208,7 @@ impl SimpleExpression {
 
     fn get_or_compile_program(&self, scope: &StatementScope<'_>) -> PgResult<Arc<RowProgram>> {
         if let Some((program, made_from)) = &*self.program.lock()
-            && scope.catalog().satisfies_dependencies(made_from)
+            && scope.catalog().are_dependencies_unchanged(made_from)
         {
             return Ok(program.clone());
         }

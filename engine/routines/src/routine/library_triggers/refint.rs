@@ -6,7 +6,7 @@ use redoubt_analyze::equal::datums_identical;
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, RecordValue};
-use redoubt_statement::in_use::StatementOwner;
+use redoubt_statement::in_use::StatementCallerKind;
 use redoubt_statement::run::BoundParams;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
@@ -86,9 +86,9 @@ pub(super) fn check_foreign_key(fired: &TriggerCall<'_, '_>, row: RecordValue) -
 /// expects that.
 fn should_cascade_delete(fired: &TriggerCall<'_, '_>) -> bool {
     let (trigger, is_delete) = (&fired.trigger_data.trigger, fired.trigger_data.new.is_null());
-    let mut began_with_delete = fired.caller.routines.refint_began_with_delete.borrow_mut();
+    let mut began_with_delete = fired.caller.routines.refint_first_fired_for_delete.borrow_mut();
     let began = *began_with_delete.entry((trigger.tgrelid, trigger.tgname.to_string())).or_insert(is_delete);
-    is_delete || began && !Behavior::RefintCascadesByEvent.is_on()
+    is_delete || began && !Behavior::RefintCascadesByEvent.is_enabled()
 }
 
 /// The types and values of the key columns of a trigger's row.
@@ -169,7 +169,7 @@ impl RowKey {
         let count = look()?.run_plan_with_callback(
             &planned.plan,
             &self.values,
-            StatementOwner::Nested,
+            StatementCallerKind::Nested,
             1,
             &mut |_| Ok(()),
         )?;

@@ -9,7 +9,7 @@ use crate::routine::result::ResultShape;
 use crate::routine::search_path::fixed_search_path;
 use redoubt_analyze::query::{Call, ColumnType, CommandType, Query};
 use redoubt_analyze::{AnalyzeContext, analyze_statement};
-use redoubt_error::{PgResult, propagate_transient};
+use redoubt_error::{PgResult, propagate_transient_error};
 use redoubt_functions::{Attribute, TupleDesc};
 use redoubt_sql::tree::DmlStatement;
 use redoubt_statement::env::StatementEnv;
@@ -55,7 +55,7 @@ pub fn body_to_inline(
             params: function.params.clone(),
         };
         let (mut query, _) = analyze_statement(dml, context())?;
-        if query.command != CommandType::Select || query.rewritten.is_some() {
+        if query.command != CommandType::Select || query.rule_queries.is_some() {
             return Ok(None);
         }
         if call.returns_set && matches!(function.result_shape, ResultShape::CallerDefinedRow) {
@@ -64,7 +64,7 @@ pub fn body_to_inline(
             // If the columns do not match, do not inline. The error is raised when the function is called.
             let converted =
                 function.convert_result(&mut query, &function.result_shape, Some(&desc), context());
-            return Ok(propagate_transient(converted)?.ok().map(|_| query));
+            return Ok(propagate_transient_error(converted)?.ok().map(|_| query));
         }
         if call.returns_set || query.is_single_expression() {
             check_result(&mut query, &function.result_shape, &function.result_type_name, context())?;

@@ -1,16 +1,16 @@
 //! Generates the XML Schema of a mapped object.
 
-use super::{MappedContent, MappedObject, XmlMapper};
+use super::{MappedContent, XmlMappedObject, XmlMapper};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Env, Oid, types};
 
 const DATE_PATTERN: &str = r"\p{Nd}{4}-\p{Nd}{2}-\p{Nd}{2}";
 const TIME_PATTERN: &str = r"\p{Nd}{2}:\p{Nd}{2}:\p{Nd}{2}(.\p{Nd}+)?";
 const TIME_ZONE_PATTERN: &str = r"(\+|-)\p{Nd}{2}:\p{Nd}{2}";
-const REPEATED_ATTRIBUTES: &str = " minOccurs=\"0\" maxOccurs=\"unbounded\"";
+const UNBOUNDED_OCCURS_ATTRIBUTES: &str = " minOccurs=\"0\" maxOccurs=\"unbounded\"";
 
 impl XmlMapper<'_> {
-    pub(super) fn xml_schema(&self, object: &MappedObject) -> PgResult<String> {
+    pub(super) fn xml_schema(&self, object: &XmlMappedObject) -> PgResult<String> {
         let mut out = String::from("<xsd:schema\n    xmlns:xsd=\"http://www.w3.org/2001/XMLSchema\"");
         if !self.namespace.is_empty() {
             out += &format!(
@@ -23,7 +23,7 @@ impl XmlMapper<'_> {
         let own = self.object_type_name(object);
         if let MappedContent::Members(members) = &object.content {
             let (group, occurs) = if self.is_table_forest && object.qualified_name.len() > 1 {
-                ("sequence", REPEATED_ATTRIBUTES)
+                ("sequence", UNBOUNDED_OCCURS_ATTRIBUTES)
             } else {
                 ("all", "")
             };
@@ -46,14 +46,14 @@ impl XmlMapper<'_> {
                 out += &complex_type(
                     &format!("name=\"{own}\""),
                     "sequence",
-                    [element_tag_start("row", &row_type, REPEATED_ATTRIBUTES) + "/>"],
+                    [element_tag_start("row", &row_type, UNBOUNDED_OCCURS_ATTRIBUTES) + "/>"],
                 );
             }
         }
         Ok(out + &element_tag_start(&self.element_name(object), &own, "") + "/>\n\n</xsd:schema>")
     }
 
-    fn object_type_name(&self, object: &MappedObject) -> String {
+    fn object_type_name(&self, object: &XmlMappedObject) -> String {
         let kind = match object.qualified_name.len() {
             1 => "CatalogType",
             2 => "SchemaType",
@@ -65,7 +65,7 @@ impl XmlMapper<'_> {
 
     /// Returns the XML Schema definitions of the object's column types, each once. For any of those types that are
     /// domains, the definitions of their base types follow.
-    fn column_type_definitions(&self, object: &MappedObject) -> PgResult<String> {
+    fn column_type_definitions(&self, object: &XmlMappedObject) -> PgResult<String> {
         let (mut pending, mut used) = (vec![object], Vec::new());
         while let Some(object) = pending.pop() {
             used.extend(object.columns.iter().map(|(_, oid)| *oid));
@@ -95,8 +95,9 @@ impl XmlMapper<'_> {
         let pattern = |base, parts: &[&str]| restriction(base, &(facet("pattern", parts.concat()) + "\n  "));
         let body = match oid {
             types::XML => {
-                let any =
-                    format!("<xsd:any name=\"element\"{REPEATED_ATTRIBUTES} processContents=\"skip\"/>");
+                let any = format!(
+                    "<xsd:any name=\"element\"{UNBOUNDED_OCCURS_ATTRIBUTES} processContents=\"skip\"/>"
+                );
                 return Ok(complex_type("mixed=\"true\"", "sequence", [any]));
             }
             types::TEXT | types::VARCHAR | types::BPCHAR => restriction("string", "\n  "),

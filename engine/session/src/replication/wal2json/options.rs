@@ -61,7 +61,7 @@ impl JsonOptions {
             ..JsonOptions::default()
         };
         for (name, value) in list {
-            match options.boolean_option(name) {
+            match options.boolean_option_mut(name) {
                 Some(switch) => *switch = parse_boolean_option(name, value)?,
                 None => options.set(name, value.as_deref())?,
             }
@@ -77,12 +77,12 @@ impl JsonOptions {
         self.added_tables.iter().any(matches) && !self.excluded_tables.iter().any(matches)
     }
 
-    pub(super) fn includes_prefix(&self, prefix: &str) -> bool {
+    pub(super) fn includes_message_prefix(&self, prefix: &str) -> bool {
         let is_in = |list: &[String]| list.iter().any(|listed| listed == prefix);
         (self.added_prefixes.is_empty() || is_in(&self.added_prefixes)) && !is_in(&self.excluded_prefixes)
     }
 
-    fn boolean_option(&mut self, name: &str) -> Option<&mut bool> {
+    fn boolean_option_mut(&mut self, name: &str) -> Option<&mut bool> {
         Some(match name {
             "include-column-positions" => &mut self.include.column_positions,
             "include-default" => &mut self.include.default,
@@ -156,21 +156,21 @@ fn parse_list<T>(name: &str, text: &str, read: impl Fn(&str) -> Option<T>) -> Pg
     }
     let item = |padded: &str| {
         let mut words =
-            padded.split(unless_escaped(|c| c.is_ascii_whitespace())).filter(|word| !word.is_empty());
+            padded.split(ignoring_escaped_chars(|c| c.is_ascii_whitespace())).filter(|word| !word.is_empty());
         words.next().filter(|_| words.next().is_none()).and_then(&read)
     };
-    let items: Option<_> = text.split(unless_escaped(|c| c == ',')).map(item).collect();
+    let items: Option<_> = text.split(ignoring_escaped_chars(|c| c == ',')).map(item).collect();
     items.ok_or_else(|| parse_error(code::INVALID_NAME, name, text))
 }
 
 fn table_pattern(item: &str) -> Option<TablePattern> {
-    let (schema, table) = item.split_once(unless_escaped(|c| c == '.'))?;
+    let (schema, table) = item.split_once(ignoring_escaped_chars(|c| c == '.'))?;
     Some([schema, table].map(|part| (part != "*").then(|| unescaped(part))))
 }
 
 /// Wraps the predicate `matches` so that it never matches a character escaped by a backslash. The result must be
 /// applied to the characters from left to right.
-fn unless_escaped(matches: fn(char) -> bool) -> impl FnMut(char) -> bool {
+fn ignoring_escaped_chars(matches: fn(char) -> bool) -> impl FnMut(char) -> bool {
     let mut is_escaped = false;
     move |c| {
         let was_escaped = is_escaped;
@@ -180,5 +180,5 @@ fn unless_escaped(matches: fn(char) -> bool) -> impl FnMut(char) -> bool {
 }
 
 fn unescaped(text: &str) -> String {
-    text.replace(unless_escaped(|c| c == '\\'), "")
+    text.replace(ignoring_escaped_chars(|c| c == '\\'), "")
 }

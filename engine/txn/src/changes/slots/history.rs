@@ -76,13 +76,16 @@ impl AcquiredSlot {
                 .hint("Recreate the slot and its client's copy of the data. To continue anyway, call pg_replication_slot_advance() with the slot's confirmed_flush_lsn."));
         }
         if !self.is_position_in_history(start, history)? {
-            self.set_history(BranchHistory { foreign_lsn: Some(start.get()), ..history })?;
+            self.set_branch_history(BranchHistory { foreign_lsn: Some(start.get()), ..history })?;
             let (high, low) = (start.get() >> 32, start.get() as u32);
             return Err(self
                 .other_branch_error(format!("The client's position {high:X}/{low:X} is not in this cluster's history."))
                 .hint("Drop the subscription, or the slot and the client's stored position, and copy the tables again."));
         }
-        self.set_history(BranchHistory { foreign_lsn: history.foreign_lsn, ..BranchHistory::default() })
+        self.set_branch_history(BranchHistory {
+            foreign_lsn: history.foreign_lsn,
+            ..BranchHistory::default()
+        })
     }
 
     /// Allows a replication client that supplies no start position to continue reading, whichever branch of the volume
@@ -92,7 +95,7 @@ impl AcquiredSlot {
     /// Returns any error from the volume.
     pub fn allow_client_without_position(&self) -> PgResult<()> {
         let history = self.lock_slot().history;
-        self.set_history(BranchHistory { is_accepted: history.branch_lsn.is_some(), ..history })
+        self.set_branch_history(BranchHistory { is_accepted: history.branch_lsn.is_some(), ..history })
     }
 
     fn is_position_in_history(&self, start: Lsn, history: BranchHistory) -> PgResult<bool> {
@@ -107,7 +110,7 @@ impl AcquiredSlot {
         };
         // A commit's reported LSN is below its record, so a commit that was truncated may appear to end before the
         // branch point. Only the shared commits are reliable: all later ones end after them.
-        let mut reader = self.reader()?;
+        let mut reader = self.open_change_reader()?;
         while let Some(commit) = reader.next_commit(&end, Lsn::new(branch_lsn))? {
             if start <= commit.end_lsn() {
                 return Ok(true);
@@ -116,7 +119,7 @@ impl AcquiredSlot {
         Ok(false)
     }
 
-    fn set_history(&self, history: BranchHistory) -> PgResult<()> {
+    fn set_branch_history(&self, history: BranchHistory) -> PgResult<()> {
         let before = std::mem::replace(&mut self.lock_slot().history, history);
         if before == history { Ok(()) } else { self.save() }
     }

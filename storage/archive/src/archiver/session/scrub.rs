@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use super::{ArchiveSession, maintenance_interval};
 use crate::base_backup::{page_ids_of_part, read_page_images};
-use crate::catalog::Catalog;
+use crate::catalog::ArchiveCatalog;
 use crate::error::{ArchiveError, Result};
-use crate::name::{ObjectKind, ObjectName};
+use crate::name::{ArchiveObjectName, ObjectKind};
 use crate::origin::head;
 use crate::retention::ArchiveLimits;
 use crate::snapshot;
@@ -19,10 +19,10 @@ use crate::store::Store;
 
 /// The minimum number of bytes that one request counts for against the scrub's rate limit, so that the limit also
 /// bounds the number of requests.
-const MIN_CHARGED_REQUEST_BYTES: u64 = 64 << 10;
+const MIN_BYTES_CHARGED_PER_REQUEST: u64 = 64 << 10;
 /// After a pass over the whole archive, the scrub pauses for the pass's duration times this factor, but for at most a
 /// day.
-const PAUSE_TO_PASS_RATIO: u32 = 20;
+const PAUSE_TO_PASS_DURATION_RATIO: u32 = 20;
 const MAX_PAUSE_BETWEEN_PASSES: Duration = Duration::from_secs(86_400);
 
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,7 +31,7 @@ enum ScrubFolder {
     Archive,
     Snapshot(String),
     /// The folder that holds this base backup's head: a copy of the log since the backup, sorted by page.
-    Head(ObjectName),
+    PageSortedLog(ArchiveObjectName),
 }
 
 /// The progress of the background check that reads archived objects back. It is preserved across archive sessions.
@@ -40,12 +40,12 @@ pub(crate) struct ScrubState {
     /// The folders that the current pass of the scrub has not listed yet.
     remaining_folders: Vec<ScrubFolder>,
     current_folder: ScrubFolder,
-    remaining_objects: Vec<(ObjectName, u64)>,
+    remaining_objects: Vec<(ArchiveObjectName, u64)>,
     /// Two facts about the last read of the scrub (the background check of archived objects): when it ended, measured
     /// from the archiver's start, and how many bytes it counts for in the rate limit.
-    last_step_end_and_bytes: (Duration, u64),
-    pass_bytes: u64,
-    unrepaired_objects: BTreeMap<ScrubFolder, BTreeSet<ObjectName>>,
+    last_read_end_time_and_bytes: (Duration, u64),
+    bytes_in_current_pass: u64,
+    unrepaired_objects: BTreeMap<ScrubFolder, BTreeSet<ArchiveObjectName>>,
     /// The error that prevented an object or folder from being read in this pass of the scrub (the background check of
     /// archived objects).
     error: Option<ArchiveError>,
@@ -60,11 +60,11 @@ impl ScrubState {
         let time_for = |bytes: u64| Duration::from_secs_f64(bytes as f64 / limits.scrub_bytes_per_s as f64);
         let rest = match self.remaining_objects.is_empty() && self.remaining_folders.is_empty() {
             true if self.error.is_some() => maintenance_interval(limits),
-            true => (time_for(self.pass_bytes) * PAUSE_TO_PASS_RATIO)
+            true => (time_for(self.bytes_in_current_pass) * PAUSE_TO_PASS_DURATION_RATIO)
                 .clamp(maintenance_interval(limits), MAX_PAUSE_BETWEEN_PASSES),
             false => Duration::ZERO,
         };
-        self.last_step_end_and_bytes.0 + time_for(self.last_step_end_and_bytes.1) + rest
+        self.last_read_end_time_and_bytes.0 + time_for(self.last_read_end_time_and_bytes.1) + rest
     }
 }
 
@@ -86,9 +86,9 @@ impl ArchiveSession<'_> {
             };
             let bytes = object.map_or(0, |(_, bytes)| bytes);
             // Leave half of a slow link's time for archiving the log.
-            scrub.last_step_end_and_bytes =
-                (worker.started_at.elapsed() + begun.elapsed(), bytes.max(MIN_CHARGED_REQUEST_BYTES));
-            scrub.pass_bytes += scrub.last_step_end_and_bytes.1;
+            scrub.last_read_end_time_and_bytes =
+                (worker.started_at.elapsed() + begun.elapsed(), bytes.max(MIN_BYTES_CHARGED_PER_REQUEST));
+            scrub.bytes_in_current_pass += scrub.last_read_end_time_and_bytes.1;
             match step {
                 Ok(()) => worker.status.lock().scrubbed_bytes += bytes,
                 Err(conflict @ ArchiveError::Conflict(_)) => return Err(conflict),
@@ -107,10 +107,14 @@ impl ArchiveSession<'_> {
 
     fn list_next_folder(&self, scrub: &mut ScrubState) -> Result<()> {
         let Some(folder) = scrub.remaining_folders.pop() else {
-            (scrub.pass_bytes, scrub.error) = (0, None);
+            (scrub.bytes_in_current_pass, scrub.error) = (0, None);
             let snapshots = self.folder.store.list_subfolders(snapshot::SNAPSHOTS_FOLDER)?;
-            let heads =
-                self.folder.catalog.names_of_kind(ObjectKind::BaseBackup).copied().map(ScrubFolder::Head);
+            let heads = self
+                .folder
+                .catalog
+                .names_of_kind(ObjectKind::BaseBackup)
+                .copied()
+                .map(ScrubFolder::PageSortedLog);
             scrub.remaining_folders =
                 rotate_randomly(snapshots.into_iter().map(ScrubFolder::Snapshot).chain(heads).collect());
             scrub.remaining_folders.push(ScrubFolder::Archive);
@@ -120,7 +124,7 @@ impl ArchiveSession<'_> {
         let Some(store) = self.open_folder_store(&folder)? else { return Ok(()) };
         let catalog = match folder {
             ScrubFolder::Archive => self.folder.catalog.clone(),
-            ScrubFolder::Head(_) => store.list_kinds(&head::HEAD_OBJECT_KINDS)?,
+            ScrubFolder::PageSortedLog(_) => store.list_kinds(&head::HEAD_OBJECT_KINDS)?,
             ScrubFolder::Snapshot(_) => self.list_snapshot(&store)?,
         };
         scrub.unrepaired_objects.entry(folder.clone()).or_default().retain(|name| catalog.contains(name));
@@ -132,7 +136,7 @@ impl ArchiveSession<'_> {
 
     /// Returns the objects that a snapshot should contain. No manifest lists a snapshot's log objects, so missing ones
     /// are inferred: for each hole in its log, the result includes the archive's objects that would fill the hole.
-    fn list_snapshot(&self, store: &Store) -> Result<Catalog> {
+    fn list_snapshot(&self, store: &Store) -> Result<ArchiveCatalog> {
         let mut catalog = store.catalog_from_manifests()?;
         catalog.merge_from(store.list_kinds(&[ObjectKind::Log])?);
         let Some(base) = catalog.names_of_kind(ObjectKind::BaseBackup).next().copied() else {
@@ -143,28 +147,39 @@ impl ArchiveSession<'_> {
                 .folder
                 .catalog
                 .contiguous_log_objects(after)
-                .filter(|log| log.upto > after && log.after < upto);
-            let cut = |log: &ObjectName| match log.merge_level() {
+                .filter(|log| log.upto_lsn > after && log.after_lsn < upto);
+            let cut = |log: &ArchiveObjectName| match log.merge_level() {
                 0 => *log,
-                _ => ObjectName {
-                    after: after.max(log.after),
-                    upto: upto.min(log.upto),
+                _ => ArchiveObjectName {
+                    after_lsn: after.max(log.after_lsn),
+                    upto_lsn: upto.min(log.upto_lsn),
                     part: 0,
                     time: base.time,
                     ..*log
                 },
             };
-            catalog.extend(log.map(cut).filter(|log| log.upto <= upto).map(|log| (log, 0)));
+            catalog.extend(log.map(cut).filter(|log| log.upto_lsn <= upto).map(|log| (log, 0)));
         }
-        let lost = |(after, upto)| (ObjectName { kind: ObjectKind::Log, after, upto, part: 0, ..base }, 0);
+        let lost = |(after, upto)| {
+            (
+                ArchiveObjectName {
+                    kind: ObjectKind::Log,
+                    after_lsn: after,
+                    upto_lsn: upto,
+                    part: 0,
+                    ..base
+                },
+                0,
+            )
+        };
         catalog.extend(catalog.missing_lsn_ranges().into_iter().map(lost));
         Ok(catalog)
     }
 
-    fn scrub_object(&mut self, scrub: &mut ScrubState, name: ObjectName) -> Result<()> {
+    fn scrub_object(&mut self, scrub: &mut ScrubState, name: ArchiveObjectName) -> Result<()> {
         let Some(store) = self.open_folder_store(&scrub.current_folder)? else { return Ok(()) };
         let is_snapshot = match scrub.current_folder {
-            ScrubFolder::Head(base) => return self.scrub_head_object(&store, base, &name),
+            ScrubFolder::PageSortedLog(base) => return self.scrub_head_object(&store, base, &name),
             ScrubFolder::Archive if !self.folder.catalog.contains(&name) => return Ok(()),
             ScrubFolder::Archive => false,
             ScrubFolder::Snapshot(_) => true,
@@ -190,7 +205,7 @@ impl ArchiveSession<'_> {
         };
         match (sound, is_snapshot) {
             (Some(content), true) => drop(store.put(&name, &content)?),
-            (Some(content), false) => self.folder.rewrite_damaged(name, &content)?,
+            (Some(content), false) => self.folder.rewrite_damaged_object(name, &content)?,
             (None, false) if self.is_needed_for_latest_restore(&name) => {
                 tracing::warn!(%name, "the damaged object cannot be rebuilt from the volume; making a full base backup");
                 self.backup = None;
@@ -207,7 +222,12 @@ impl ArchiveSession<'_> {
 
     /// Checks one object of a head (a copy of the log since a base backup, sorted by page). A damaged head is removed,
     /// unless a clone has a retention hold on it. If the removed head was the newest, it is rebuilt from the log.
-    fn scrub_head_object(&mut self, head: &Store, base: ObjectName, name: &ObjectName) -> Result<()> {
+    fn scrub_head_object(
+        &mut self,
+        head: &Store,
+        base: ArchiveObjectName,
+        name: &ArchiveObjectName,
+    ) -> Result<()> {
         match head.get(name) {
             Err(error @ ArchiveError::Damaged { .. }) if head.has_object(name)? => {
                 self.folder.confirm_ownership()?;
@@ -228,29 +248,29 @@ impl ArchiveSession<'_> {
 
     /// Rebuilds the content of a damaged archive object from the volume. Returns `None` unless the new content is valid
     /// for every restore that would have used the damaged object.
-    fn rebuild_from_volume(&self, name: &ObjectName) -> Result<Option<Vec<u8>>> {
+    fn rebuild_from_volume(&self, name: &ArchiveObjectName) -> Result<Option<Vec<u8>>> {
         let (follower, catalog) = (&self.worker.follower, &self.folder.catalog);
         Ok(match name.kind {
             // Only objects in this folder are known to belong to this volume's history.
             _ if !catalog.contains(name) => None,
-            ObjectKind::Gap => Some(Vec::new()),
-            ObjectKind::Log if follower.is_durable(name.upto) => {
-                let (mut records, mut last) = (Vec::new(), name.after);
-                while last < name.upto {
-                    let Some(stretch) = follower.read_records(last, name.upto)? else { return Ok(None) };
+            ObjectKind::LogGapMarker => Some(Vec::new()),
+            ObjectKind::Log if follower.is_durable(name.upto_lsn) => {
+                let (mut records, mut last) = (Vec::new(), name.after_lsn);
+                while last < name.upto_lsn {
+                    let Some(stretch) = follower.read_records(last, name.upto_lsn)? else { return Ok(None) };
                     records.extend(stretch.records);
                     last = stretch.last_lsn;
                 }
                 Some(records)
             }
-            ObjectKind::Images => {
+            ObjectKind::PageImages => {
                 // A base backup may contain page versions from any LSN up to its end.
                 let base = catalog
                     .names_of_kind(ObjectKind::BaseBackup)
                     .find(|base| base.image_object_name(name.part) == *name);
                 let (content, highest) =
                     read_page_images(follower, &page_ids_of_part(name.part, self.pages_in_use()?))?;
-                (highest <= base.unwrap_or(name).upto).then_some(content)
+                (highest <= base.unwrap_or(name).upto_lsn).then_some(content)
             }
             ObjectKind::ConfigFiles
                 if catalog.names_of_kind(ObjectKind::ConfigFiles).next_back() == Some(name) =>
@@ -264,14 +284,14 @@ impl ArchiveSession<'_> {
     }
 
     /// Whether an object is needed to restore the latest state. A running base backup is treated as if it had finished.
-    fn is_needed_for_latest_restore(&self, name: &ObjectName) -> bool {
+    fn is_needed_for_latest_restore(&self, name: &ArchiveObjectName) -> bool {
         let newest = self.folder.catalog.names_of_kind(ObjectKind::BaseBackup).next_back();
         self.backup.as_ref().map(|copying| &copying.name).or(newest).is_some_and(|base| match name.kind {
-            ObjectKind::Images => {
-                [base.image_object_name(name.part), base.full_backup().image_object_name(name.part)]
+            ObjectKind::PageImages => {
+                [base.image_object_name(name.part), base.full_base_backup().image_object_name(name.part)]
                     .contains(name)
             }
-            ObjectKind::Log => name.upto > base.after,
+            ObjectKind::Log => name.upto_lsn > base.after_lsn,
             _ => name == base,
         })
     }
@@ -283,7 +303,9 @@ impl ArchiveSession<'_> {
             ScrubFolder::Snapshot(name) => {
                 Store::open_if_exists(archive.location.join(snapshot::SNAPSHOTS_FOLDER).join(name))
             }
-            ScrubFolder::Head(base) => Store::open_if_exists(head::location(&archive.location, base)),
+            ScrubFolder::PageSortedLog(base) => {
+                Store::open_if_exists(head::head_location(&archive.location, base))
+            }
         }
     }
 }

@@ -72,7 +72,7 @@ impl OperatorFamily<'_, '_> {
                 None => {
                     return Err(PgError::new(
                         code::UNDEFINED_OBJECT,
-                        self.member_message(slot, "does not exist")?,
+                        self.format_member_message(slot, "does not exist")?,
                     ));
                 }
             }
@@ -84,7 +84,7 @@ impl OperatorFamily<'_, '_> {
 
     fn validated_member_number(&self, member: &FamilyMember) -> PgResult<i16> {
         let most = match (IndexMethod::implementation_oid(self.method.oid), member.is_operator) {
-            (BTREE, false) if redoubt_version::Behavior::SkipSupportFunctions.is_on() => 6,
+            (BTREE, false) if redoubt_version::Behavior::SkipSupportFunctions.is_enabled() => 6,
             (BTREE, _) => 5,
             (HASH | BLOOM, true) => 1,
             (_, true) => i16::MAX,
@@ -139,7 +139,8 @@ impl OperatorFamily<'_, '_> {
             )));
         }
         // Indexes of a built-in family would evaluate the operator without calling its function.
-        if is_built_in(self.oid) && redoubt_functions::builtin(&self.find_proc(row.oprcode)?.prosrc).is_none()
+        if is_built_in(self.oid)
+            && redoubt_functions::find_builtin_by_prosrc(&self.find_proc(row.oprcode)?.prosrc).is_none()
         {
             return Err(PgError::unsupported("an operator with a custom function in a built-in family"));
         }
@@ -171,12 +172,12 @@ impl OperatorFamily<'_, '_> {
     fn store_member(&self, slot: FamilyMemberKey, object: Oid, member: &FamilyMember) -> PgResult<()> {
         let ddl = Ddl::new(self.scope.store(), &self.scope.search_path);
         if let Some(occupant) = self.existing_member(slot)? {
-            if !self.is_new_class_the_only_one()?
-                || self.scope.tx.rejects_leniency(Leniency::LeftoverFamilyMembers)
+            if !self.is_new_class_only_one_for_type()?
+                || self.scope.tx.strict_mode_rejects(Leniency::LeftoverFamilyMembers)
             {
                 return Err(PgError::new(
                     code::DUPLICATE_OBJECT,
-                    self.member_message(slot, "already exists")?,
+                    self.format_member_message(slot, "already exists")?,
                 ));
             }
             // The member was left behind by a dropped class. Replace it, so that unlike in PostgreSQL the class can be
@@ -244,7 +245,7 @@ impl OperatorFamily<'_, '_> {
     }
 
     /// Whether an operator class is being created and is the family's only class for its input type.
-    fn is_new_class_the_only_one(&self) -> PgResult<bool> {
+    fn is_new_class_only_one_for_type(&self) -> PgResult<bool> {
         let Some(new) = self.new_class.filter(|_| !is_built_in(self.oid)) else { return Ok(false) };
         let classes = self.scope.catalog().opclasses_of_method(self.method.oid)?;
         Ok(classes
@@ -280,7 +281,7 @@ impl OperatorFamily<'_, '_> {
         Ok(format!("({},{})", left?, right?))
     }
 
-    fn member_message(&self, slot: FamilyMemberKey, fact: &str) -> PgResult<String> {
+    fn format_member_message(&self, slot: FamilyMemberKey, fact: &str) -> PgResult<String> {
         let (word, operands) =
             (member_kind_name(slot.is_operator), self.format_operands(slot.operand_types)?);
         Ok(format!(
@@ -292,7 +293,7 @@ impl OperatorFamily<'_, '_> {
 }
 
 fn check_signature(method: Oid, number: i32, row: &PgProc, is_cross_type: bool) -> PgResult<()> {
-    let btree = redoubt_version::Behavior::SkipSupportFunctions.choose("ordering ", "btree ");
+    let btree = redoubt_version::Behavior::SkipSupportFunctions.select_if_enabled("ordering ", "btree ");
     let kind = if method == BTREE && number < 6 { btree } else { "" };
     let (what, (count, takes), (result, gives)) = match (method, number) {
         (BTREE, 1) => ("comparison functions", (2, "two arguments"), (types::INT4, "integer")),

@@ -9,7 +9,7 @@ use redoubt_catalog::{MajorUpgrade, split_expressions};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{read_standalone_expression, table_shape};
+use redoubt_statement::stored_text::{expression_table_info, read_standalone_expression};
 use redoubt_version::Behavior;
 
 /// The OIDs of `date_part` and `extract` for intervals. Only their result for `quarter` differs between versions.
@@ -44,7 +44,7 @@ pub(super) fn blockers_from_changed_functions(
     let mut blockers = Vec::new();
     for holder in scan_definition_rows(scope, is_suspect)? {
         let table = scope.relation(holder.table_oid)?;
-        let (shape, mut function) = (table_shape(&table), None);
+        let (shape, mut function) = (expression_table_info(&table), None);
         for text in holder.definition_texts().flat_map(|(_, text)| split_expressions(text)) {
             visit::visit(&read_standalone_expression(scope, &text, Some(&shape))?, 0, &mut |node, _| {
                 if let Expr::Call(call) = node

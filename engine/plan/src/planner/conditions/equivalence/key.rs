@@ -32,7 +32,7 @@ impl Builder<'_> {
             );
         }
         if !self.is_deterministic(call.input_collation) {
-            families.retain(|family| !collation::is_pattern_family(*family));
+            families.retain(|family| !collation::is_pattern_ops_family(*family));
         }
         let (left_type, right_type) = (facts.left_type, facts.right_type);
         Ok(Some(Equality { operator, left_type, right_type, families, hashable: facts.can_hash }))
@@ -67,7 +67,7 @@ impl Builder<'_> {
         right: Oid,
         collation: Oid,
     ) -> PgResult<KeyEquality> {
-        if collation == collation::INDETERMINATE_OID {
+        if collation == collation::INDETERMINATE_COLLATION_OID {
             return Err(collation::indeterminate_collation_error("string hashing"));
         }
         let lost = || PgError::internal(format!("cache lookup failed for operator {operator}"));

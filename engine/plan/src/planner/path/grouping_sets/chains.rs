@@ -1,6 +1,8 @@
-//! Grouping sets divided into as few chains as possible. Each set of a chain contains the next, so one sort serves them all.
+//! Grouping sets divided into as few chains as possible. Each set of a chain contains the next, so one sort serves them
+//! all.
 //!
-//! The fewest chains follow from a maximum matching of sets with their subsets (Dilworth's theorem, by Fulkerson's proof).
+//! The fewest chains follow from a maximum matching of sets with their subsets (Dilworth's theorem, by Fulkerson's
+//! proof).
 
 use crate::planner::relset::RelSet;
 use redoubt_error::PgResult;
@@ -12,7 +14,7 @@ use std::collections::{BTreeMap, VecDeque};
 pub(crate) struct GroupingSetChain {
     pub keys: Vec<usize>,
     /// The sets, as (set number, number of leading keys), longest first.
-    pub sets: Vec<(usize, usize)>,
+    pub set_numbers_and_key_counts: Vec<(usize, usize)>,
 }
 
 /// Divides the grouping sets listed in `chosen` into chains of nested sets. Each chain needs one sort. The first chain
@@ -25,7 +27,7 @@ pub(super) fn divide_into_chains(
     chosen.sort_by_key(|set| sets[*set].len());
     let (empty, chosen) = chosen.split_at(chosen.partition_point(|set| sets[*set].is_empty()));
     let members = Vec::from_iter(chosen.iter().map(|set| RelSet::from_iter(sets[*set].iter().copied())));
-    let matching = Matching::compute(&members)?;
+    let matching = SubsetMatching::maximum_matching(&members)?;
     let mut lists: Vec<Vec<usize>> = (0..chosen.len())
         .filter(|at| matching.matched_subset[*at].is_none())
         .map(|least| {
@@ -52,36 +54,36 @@ fn build_chain(sets: &[Vec<usize>], list: &[usize], wanted: &[usize]) -> Groupin
         let leading = &rest[..rest.iter().take_while(|key| added.contains(key)).count()];
         added.sort_by_key(|key| leading.iter().position(|own| own == key).unwrap_or(usize::MAX));
         chain.keys.extend(added);
-        chain.sets.push((set, chain.keys.len()));
+        chain.set_numbers_and_key_counts.push((set, chain.keys.len()));
     }
-    chain.sets.reverse();
+    chain.set_numbers_and_key_counts.reverse();
     chain
 }
 
 /// A bipartite matching of grouping sets with their subsets. It links each set to its neighbours in a chain of nested
 /// sets.
-struct Matching {
+struct SubsetMatching {
     matched_subset: Vec<Option<usize>>,
     matched_superset: Vec<Option<usize>>,
     /// The sets that are already matched with a superset.
     sets_with_superset: RelSet,
     /// The grouping sets that were visited by a failed search for an augmenting path. No later search can succeed
     /// through them.
-    dead_ends: RelSet,
+    exhausted_grouping_sets: RelSet,
     /// For each set, its predecessor in the last search for an augmenting path.
-    reached_from: Vec<usize>,
+    predecessor_by_set: Vec<usize>,
 }
 
-impl Matching {
+impl SubsetMatching {
     /// Computes a maximum matching of grouping sets with their subsets. The sets must be sorted by ascending size.
     /// There are at most thousands of them, so bitmaps of set numbers are used instead of comparing every pair.
-    fn compute(sets: &[RelSet]) -> PgResult<Matching> {
-        let mut matching = Matching {
+    fn maximum_matching(sets: &[RelSet]) -> PgResult<SubsetMatching> {
+        let mut matching = SubsetMatching {
             matched_subset: vec![None; sets.len()],
             matched_superset: vec![None; sets.len()],
             sets_with_superset: RelSet::new(),
-            dead_ends: RelSet::new(),
-            reached_from: vec![0; sets.len()],
+            exhausted_grouping_sets: RelSet::new(),
+            predecessor_by_set: vec![0; sets.len()],
         };
         let (mut earlier, mut last_copies) = (RelSet::new(), BTreeMap::new());
         let mut with_key: BTreeMap<usize, RelSet> = BTreeMap::new();
@@ -104,22 +106,22 @@ impl Matching {
     /// Extends the bipartite matching of grouping sets to their subsets, so that the set `start` is matched too. Uses a
     /// breadth-first search for an augmenting path, which may rematch other sets.
     fn augment(&mut self, start: usize, subsets: &[RelSet]) {
-        let mut reached = self.dead_ends.clone();
+        let mut reached = self.exhausted_grouping_sets.clone();
         let mut queue = VecDeque::from([start]);
         while let Some(set) = queue.pop_front() {
             let free = subsets[set].difference(&self.sets_with_superset).iter().next();
             if let Some(free) = free {
-                self.reached_from[free] = set;
+                self.predecessor_by_set[free] = set;
                 self.apply_augmenting_path(free);
                 return;
             }
             for subset in subsets[set].difference(&reached).iter() {
-                self.reached_from[subset] = set;
+                self.predecessor_by_set[subset] = set;
                 queue.extend(self.matched_superset[subset]);
             }
             reached.union_with(&subsets[set]);
         }
-        self.dead_ends = reached;
+        self.exhausted_grouping_sets = reached;
     }
 
     /// Applies the augmenting path that ends at the unmatched subset `free`. That subset is matched with the set from
@@ -128,7 +130,7 @@ impl Matching {
         self.sets_with_superset.insert(free);
         let mut next = Some(free);
         while let Some(subset) = next {
-            let set = self.reached_from[subset];
+            let set = self.predecessor_by_set[subset];
             self.matched_superset[subset] = Some(set);
             next = self.matched_subset[set].replace(subset);
         }

@@ -1,13 +1,13 @@
 //! Hints for the joins of one query level: methods, order and row counts.
 
-use crate::hints::{Hint, HintKind, MethodSet, RowCorrection};
+use crate::hints::{Hint, HintKind, HintMethodSet, RowEstimateCorrection};
 use crate::metadata::PlannerSettings;
 use crate::planner::conditions::deconstruct::JoinItem;
 use crate::planner::estimate::cost::clamp_rows;
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::{self, JoinPath, Path, PathKind};
 use crate::planner::relset::RelSet;
-use redoubt_error::{PgResult, propagate_transient};
+use redoubt_error::{PgResult, propagate_transient_error};
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
@@ -17,23 +17,23 @@ pub(crate) struct JoinHints {
     /// The join method hints, keyed by the tables of the join.
     method_hints: FxHashMap<RelSet, Arc<Hint>>,
     memoize_hints: FxHashMap<RelSet, Arc<Hint>>,
-    order: Option<JoinOrder>,
+    order: Option<HintedJoinOrder>,
     row_corrections: Vec<ResolvedRowsHint>,
 }
 
 /// The join order that a `Leading` hint requests.
-struct JoinOrder {
+struct HintedJoinOrder {
     hint: Arc<Hint>,
     joins: Vec<[RelSet; 2]>,
     fixes_outer_side: bool,
     /// The hinted joins that are only possible with their sides swapped, each given as its set of tables.
-    reversed_joins: Vec<RelSet>,
+    joins_with_swapped_sides: Vec<RelSet>,
 }
 
 struct ResolvedRowsHint {
     hint: Arc<Hint>,
     tables: RelSet,
-    correction: RowCorrection,
+    correction: RowEstimateCorrection,
     /// The factor by which the `Rows` hint changed the row estimate of the join that consists of exactly the hint's
     /// tables.
     applied_row_factor: Option<f64>,
@@ -61,12 +61,12 @@ impl JoinMethods {
     }
 }
 
-impl JoinOrder {
+impl HintedJoinOrder {
     /// Whether the `Leading` hint forbids this choice of outer and inner side, because it requests the opposite one.
     fn forbids(&self, outer: &RelSet, inner: &RelSet) -> bool {
         self.fixes_outer_side
             && self.joins.iter().any(|[first, second]| first == inner && second == outer)
-            && !self.reversed_joins.contains(&outer.union(inner))
+            && !self.joins_with_swapped_sides.contains(&outer.union(inner))
     }
 }
 
@@ -78,11 +78,11 @@ impl JoinHints {
             self.method_hints.get(&joined).map(|hint| &hint.kind)
         {
             allowed.allows_nested_loop =
-                methods.allows(forces_methods, MethodSet::NESTED_LOOP, allowed.allows_nested_loop);
+                methods.allows_method(forces_methods, HintMethodSet::NESTED_LOOP, allowed.allows_nested_loop);
             allowed.allows_hash_join =
-                methods.allows(forces_methods, MethodSet::HASH_JOIN, allowed.allows_hash_join);
+                methods.allows_method(forces_methods, HintMethodSet::HASH_JOIN, allowed.allows_hash_join);
             allowed.allows_merge_join =
-                methods.allows(forces_methods, MethodSet::MERGE_JOIN, allowed.allows_merge_join);
+                methods.allows_method(forces_methods, HintMethodSet::MERGE_JOIN, allowed.allows_merge_join);
         }
         if let Some(&HintKind::Memoize { is_allowed, .. }) =
             self.memoize_hints.get(&joined).map(|hint| &hint.kind)
@@ -136,7 +136,7 @@ impl JoinHints {
             if let Some(order) = &mut self.order
                 && order.forbids(&join.outer.relids, &join.inner.relids)
             {
-                order.reversed_joins.push(joined);
+                order.joins_with_swapped_sides.push(joined);
                 has_dropped = true;
             }
         }
@@ -171,13 +171,13 @@ impl JoinHints {
 }
 
 /// Returns the joins in a path, each with its method. Joins of other query levels are left out.
-fn joins_in_path(top: &Path) -> Vec<(MethodSet, &JoinPath)> {
+fn joins_in_path(top: &Path) -> Vec<(HintMethodSet, &JoinPath)> {
     let (mut open, mut joins) = (vec![top], Vec::new());
     while let Some(path) = open.pop() {
         let (method, join) = match &path.kind {
-            PathKind::NestLoop(join) => (MethodSet::NESTED_LOOP, join),
-            PathKind::Hash { join, .. } => (MethodSet::HASH_JOIN, join),
-            PathKind::Merge { join, .. } => (MethodSet::MERGE_JOIN, join),
+            PathKind::NestLoop(join) => (HintMethodSet::NESTED_LOOP, join),
+            PathKind::Hash { join, .. } => (HintMethodSet::HASH_JOIN, join),
+            PathKind::Merge { join, .. } => (HintMethodSet::MERGE_JOIN, join),
             PathKind::Material(input)
             | PathKind::Memoize { input, .. }
             | PathKind::Distinct { input, .. } => {
@@ -208,7 +208,7 @@ impl LevelPlanner<'_, '_> {
     /// collapse limits.
     pub(crate) fn has_hinted_order(&self) -> bool {
         self.builder.ctx.settings.hints.iter().flat_map(|hints| hints.active_hints()).any(|hint| {
-            matches!(&hint.kind, HintKind::Leading { tables, .. } if self.named_ranges(hint, tables).is_some())
+            matches!(&hint.kind, HintKind::Leading { tables, .. } if self.resolve_hint_relation_names(hint, tables).is_some())
         })
     }
 
@@ -237,7 +237,7 @@ impl LevelPlanner<'_, '_> {
     /// remaining relations. The search then restarts without the hint.
     fn join_with_leading_hint(&mut self, items: &[JoinItem]) -> PgResult<RelSet> {
         let before = (self.join_rels.clone(), self.remote_rels.clone(), self.partitioned_rels.clone());
-        if let Ok(set) = propagate_transient(self.plan_join_list(items))?
+        if let Ok(set) = propagate_transient_error(self.plan_join_list(items))?
             && path::cheapest_total(&self.join_rels[&set].paths).is_some()
         {
             return Ok(set);
@@ -258,7 +258,7 @@ impl LevelPlanner<'_, '_> {
                 continue;
             }
             // No other relation can be joined first, so paths parameterized by other relations are worth keeping.
-            self.search_rels = left.union(&right);
+            self.join_search_rels = left.union(&right);
             let mut made = Vec::new();
             self.try_join(&left, &right, &mut made)?;
             if let Some(joined) = made.pop() {
@@ -279,7 +279,7 @@ impl LevelPlanner<'_, '_> {
             else {
                 continue;
             };
-            let Some(ranges) = self.named_ranges(hint, tables) else { continue };
+            let Some(ranges) = self.resolve_hint_relation_names(hint, tables) else { continue };
             let set_of =
                 |places: &std::ops::Range<usize>| RelSet::from_iter(ranges[places.clone()].iter().copied());
             let tables = set_of(&(0..ranges.len()));
@@ -287,16 +287,19 @@ impl LevelPlanner<'_, '_> {
                 HintKind::Leading { joins, fixes_outer_side, .. } => {
                     let joins = joins.iter().map(|[left, right]| [set_of(left), set_of(right)]).collect();
                     let (hint, is_directed) = (hint.clone(), *fixes_outer_side);
-                    found.order = Some(JoinOrder {
+                    found.order = Some(HintedJoinOrder {
                         hint,
                         joins,
                         fixes_outer_side: is_directed,
-                        reversed_joins: Vec::new(),
+                        joins_with_swapped_sides: Vec::new(),
                     });
                 }
                 HintKind::Rows { correction, .. } => {
-                    let applied_row_factor =
-                        if let RowCorrection::Multiply(factor) = correction { Some(*factor) } else { None };
+                    let applied_row_factor = if let RowEstimateCorrection::Multiply(factor) = correction {
+                        Some(*factor)
+                    } else {
+                        None
+                    };
                     found.row_corrections.push(ResolvedRowsHint {
                         hint: hint.clone(),
                         tables,
@@ -317,7 +320,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Resolves each name in a hint to a relation of this query level. Returns `None` if a name is missing, ambiguous
     /// or repeated.
-    fn named_ranges(&self, hint: &Hint, names: &[String]) -> Option<Vec<usize>> {
+    fn resolve_hint_relation_names(&self, hint: &Hint, names: &[String]) -> Option<Vec<usize>> {
         let mut ranges = Vec::new();
         for name in names {
             let mut named =

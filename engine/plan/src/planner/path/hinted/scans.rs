@@ -2,14 +2,14 @@
 //! children.
 
 use crate::builder::Builder;
-use crate::hints::{Hint, HintKind, IndexNames, MethodSet};
+use crate::hints::{Hint, HintKind, HintMethodSet, IndexNames};
 use crate::metadata::IndexInfo;
 use crate::planner::conditions::clause::Clause;
-use crate::planner::level::{BaseKind, BaseRel, LevelPlanner};
+use crate::planner::level::{BaseRel, BaseRelKind, LevelPlanner};
 use crate::planner::path::Path;
 use crate::planner::path::order::DISABLE_COST;
 use crate::range::RangeKind;
-use redoubt_error::{PgResult, propagate_transient};
+use redoubt_error::{PgResult, propagate_transient_error};
 use redoubt_functions::Oid;
 use redoubt_functions::extension::regex_is_match;
 use std::rc::Rc;
@@ -19,7 +19,7 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub(crate) struct ResolvedScanHint {
     hint: Arc<Hint>,
-    methods: MethodSet,
+    methods: HintMethodSet,
     forces_methods: bool,
     indexes: Vec<Oid>,
 }
@@ -28,29 +28,30 @@ impl BaseRel {
     /// Whether the hint allows a scan method for this relation, so that it gets no cost penalty. `is_enabled` is the
     /// session's setting for that method.
     #[inline]
-    pub(crate) fn allows_method(&self, method: MethodSet, is_enabled: bool) -> bool {
-        self.scan_rule
+    pub(crate) fn allows_method(&self, method: HintMethodSet, is_enabled: bool) -> bool {
+        self.scan_hint
             .as_ref()
-            .map_or(is_enabled, |rule| rule.methods.allows(rule.forces_methods, method, is_enabled))
+            .map_or(is_enabled, |rule| rule.methods.allows_method(rule.forces_methods, method, is_enabled))
     }
 
     /// Whether hints allow scanning an index. A forbidden index is still used for estimates and to prove uniqueness.
     #[inline]
     pub(crate) fn may_scan_index(&self, index: &IndexInfo) -> bool {
         !self.disabled_indexes.contains(&index.oid)
-            && self.scan_rule.as_ref().is_none_or(|rule| rule.indexes.contains(&index.oid))
+            && self.scan_hint.as_ref().is_none_or(|rule| rule.indexes.contains(&index.oid))
     }
 
     /// Whether a hint allows the relation's indexes to be used only through bitmap scans.
     pub(crate) fn allows_only_bitmap_scans(&self) -> bool {
-        self.scan_rule.as_ref().is_some_and(|rule| {
-            rule.methods.contains(MethodSet::BITMAP_SCAN) && !rule.methods.contains(MethodSet::INDEX_SCAN)
+        self.scan_hint.as_ref().is_some_and(|rule| {
+            rule.methods.contains(HintMethodSet::BITMAP_SCAN)
+                && !rule.methods.contains(HintMethodSet::INDEX_SCAN)
         })
     }
 
     /// Returns whether one of these scans follows the relation's hint, and if so marks the hint as used.
     pub(crate) fn mark_hint_if_followed(&self, paths: &[Rc<Path>]) -> bool {
-        let Some(rule) = &self.scan_rule else { return false };
+        let Some(rule) = &self.scan_hint else { return false };
         let is_followed = paths.iter().any(|path| path.startup_cost < DISABLE_COST);
         if is_followed {
             rule.hint.mark_used();
@@ -70,7 +71,7 @@ impl LevelPlanner<'_, '_> {
         self.resolve_scan_hints(range)?;
         let paths = self.scan_paths(range, clauses)?;
         let base = &self.base_rels[&range];
-        if base.scan_rule.is_none() || base.mark_hint_if_followed(&paths) {
+        if base.scan_hint.is_none() || base.mark_hint_if_followed(&paths) {
             return Ok(paths);
         }
         // The parameterized scans of an inheritance child are not among these paths.
@@ -80,14 +81,14 @@ impl LevelPlanner<'_, '_> {
             return Ok(paths);
         }
         // All paths have the penalty, which masks their cost differences. Plan again without the hint.
-        self.base_rels.get_mut(&range).expect("registered").scan_rule = None;
+        self.base_rels.get_mut(&range).expect("registered").scan_hint = None;
         self.scan_paths(range, clauses)
     }
 
     fn resolve_scan_hints(&mut self, range: usize) -> PgResult<()> {
         let (entry, base) = (&self.builder.ranges[range], &self.base_rels[&range]);
         let is_local = !matches!(entry.kind, RangeKind::Relation { relkind: 'f', .. });
-        if !is_local || !matches!(base.kind, BaseKind::Table { .. }) {
+        if !is_local || !matches!(base.kind, BaseRelKind::Table { .. }) {
             return Ok(());
         }
         let (mut rule, mut disabled) = (None, Vec::new());
@@ -113,7 +114,7 @@ impl LevelPlanner<'_, '_> {
             }
         }
         let base = self.base_rels.get_mut(&range).expect("registered");
-        (base.scan_rule, base.disabled_indexes) = (rule, disabled);
+        (base.scan_hint, base.disabled_indexes) = (rule, disabled);
         Ok(())
     }
 
@@ -127,7 +128,7 @@ impl LevelPlanner<'_, '_> {
                     .iter()
                     .any(|own| names.iter().any(|name| **name == **own)),
                 IndexNames::Patterns(patterns) => {
-                    match propagate_transient(any_pattern_matches(
+                    match propagate_transient_error(any_pattern_matches(
                         patterns,
                         &index_names(self.builder, range, index)?,
                     ))? {

@@ -16,7 +16,7 @@ const ENTRY_OVERHEAD_BYTES: f64 = 64.0;
 
 /// The keys by which a Memoize node would cache the rows of one inner path.
 #[derive(Default)]
-pub(super) struct CacheKeys {
+pub(super) struct MemoizeCacheKeys {
     /// The expressions that form the Memoize cache key. Empty if the path's results cannot be cached.
     exprs: Vec<Expr>,
     /// The number of distinct keys, not limited by the number of outer rows.
@@ -34,7 +34,7 @@ impl LevelPlanner<'_, '_> {
         pair: &JoinPair<'_>,
         outer: &Path,
         inner: &Rc<Path>,
-        keys: &mut Option<CacheKeys>,
+        keys: &mut Option<MemoizeCacheKeys>,
     ) -> PgResult<Option<Rc<Path>>> {
         let settings = self.builder.ctx.settings;
         let may_recheck = self.builder.may_recheck_rows || !self.query.row_marks.is_empty();
@@ -63,11 +63,12 @@ impl LevelPlanner<'_, '_> {
         Ok(Some(upper::wrap_path(inner, startup, total, inner.rows, Vec::new(), kind)))
     }
 
-    fn cache_keys(&self, pair: &JoinPair<'_>, inner: &Path) -> PgResult<CacheKeys> {
+    fn cache_keys(&self, pair: &JoinPair<'_>, inner: &Path) -> PgResult<MemoizeCacheKeys> {
         let mut keys = match inner.kind {
-            PathKind::Subquery { rt_index, .. } => {
-                CacheKeys { exprs: self.base_rels[&rt_index].memoize_keys.clone(), ..CacheKeys::default() }
-            }
+            PathKind::Subquery { rt_index, .. } => MemoizeCacheKeys {
+                exprs: self.base_rels[&rt_index].memoize_keys.clone(),
+                ..MemoizeCacheKeys::default()
+            },
             _ => self.scan_cache_keys(pair, inner)?,
         };
         if !keys.exprs.is_empty() {
@@ -78,11 +79,11 @@ impl LevelPlanner<'_, '_> {
 
     /// Returns the Memoize keys for an inner table scan: the outer columns that it reads, provided that they have
     /// statistics.
-    fn scan_cache_keys(&self, pair: &JoinPair<'_>, inner: &Path) -> PgResult<CacheKeys> {
-        let (true, Some(range)) = (self.is_table_scan(inner), inner.relids.singleton()) else {
-            return Ok(CacheKeys::default());
+    fn scan_cache_keys(&self, pair: &JoinPair<'_>, inner: &Path) -> PgResult<MemoizeCacheKeys> {
+        let (true, Some(range)) = (self.is_table_scan(inner), inner.relids.only_member()) else {
+            return Ok(MemoizeCacheKeys::default());
         };
-        let (base, tested) = (&self.base_rels[&range], enforced_clauses(inner));
+        let (base, tested) = (&self.base_rels[&range], enforced_join_clauses(inner));
         // Only complete results are cached, and these joins stop the inner scan early.
         let stops_early = matches!(pair.join_type, JoinType::Semi | JoinType::Anti)
             || pair.stops_at_first_match && !non_key_clauses(&pair.clauses, &tested).is_empty();
@@ -91,7 +92,7 @@ impl LevelPlanner<'_, '_> {
             || !base.lateral_relids.is_empty()
             || tested.iter().chain(&base.restrictions).any(|clause| properties::is_volatile(&clause.expr))
         {
-            return Ok(CacheKeys::default());
+            return Ok(MemoizeCacheKeys::default());
         }
         let mut keys = Vec::new();
         for clause in &tested {
@@ -106,14 +107,14 @@ impl LevelPlanner<'_, '_> {
                 .column_stat_data(key)?
                 .is_none_or(|facts| facts.stats.is_none_or(|stats| stats.n_distinct == 0.0))
             {
-                return Ok(CacheKeys::default());
+                return Ok(MemoizeCacheKeys::default());
             }
         }
         let row_bytes = ENTRY_OVERHEAD_BYTES
             + f64::from(inner.width)
             + (self.builder.used_columns(range).len() * size_of::<redoubt_functions::Datum>()) as f64;
         let result_bytes = 2.0 * ENTRY_OVERHEAD_BYTES + inner.rows * row_bytes;
-        Ok(CacheKeys {
+        Ok(MemoizeCacheKeys {
             exprs: keys,
             distinct_count: 0.0,
             result_bytes,

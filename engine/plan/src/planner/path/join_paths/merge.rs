@@ -29,7 +29,8 @@ impl LevelPlanner<'_, '_> {
             };
             for (side, type_oid) in [left, right].into_iter().zip(equality.outer_and_inner_types(true)) {
                 if let (Expr::Var(_), Some(&family)) = (strip_relabel(side), equality.families.first()) {
-                    let class = self.class_for_sort(side, (family, type_oid), clause.collation())?;
+                    let class =
+                        self.equivalence_class_for_sort(side, (family, type_oid), clause.collation())?;
                     self.equivalence_classes[class].is_outer_join_key = true;
                 }
             }
@@ -125,7 +126,7 @@ impl LevelPlanner<'_, '_> {
         }
         let class = match clause.equivalence_class {
             Some(class) => class,
-            None => self.class_for_sort(outer, (family, types[0]), collation)?,
+            None => self.equivalence_class_for_sort(outer, (family, types[0]), collation)?,
         };
         let equivalence_class = self.canonical_class(class);
         let wanted = self.query_order.iter().find(|key| key.equivalence_class == equivalence_class);

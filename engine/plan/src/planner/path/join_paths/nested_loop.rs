@@ -1,6 +1,6 @@
 //! Nested loop paths, which combine each outer path with each inner path.
 
-use super::memoize::CacheKeys;
+use super::memoize::MemoizeCacheKeys;
 use super::*;
 use crate::planner::estimate::cost::clauses_cost;
 use crate::planner::prep::pullup::scalar_function_call;
@@ -13,7 +13,7 @@ struct InnerSide<'p> {
     path: &'p Rc<Path>,
     /// The join clauses that the inner path does not test itself.
     remaining_clauses: Option<Vec<Rc<Clause>>>,
-    cache_keys: Option<CacheKeys>,
+    cache_keys: Option<MemoizeCacheKeys>,
 }
 
 impl LevelPlanner<'_, '_> {
@@ -60,7 +60,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Whether to keep a join path that needs parameters from relations outside the join. Those relations can usually
     /// be joined first instead, and keeping every such path makes planning many times slower.
-    fn keeps_parameterized_join(&self, pair: &JoinPair<'_>, inner: &Path, needed: &RelSet) -> bool {
+    fn should_keep_parameterized_join(&self, pair: &JoinPair<'_>, inner: &Path, needed: &RelSet) -> bool {
         if needed.is_empty() {
             return true;
         }
@@ -74,7 +74,7 @@ impl LevelPlanner<'_, '_> {
                 && !joined.overlaps(&join.min_left)
                 && !needed.overlaps(&join.min_right)
         };
-        !needed.overlaps(&self.search_rels) || self.special_joins.iter().any(comes_later)
+        !needed.overlaps(&self.join_search_rels) || self.special_joins.iter().any(comes_later)
     }
 
     /// Whether a path has a low row estimate that is unreliable, such as that of a join or subquery.
@@ -96,7 +96,7 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<()> {
         let plain = side.path;
         let needed = outer.required_outer.union(&plain.required_outer.difference(pair.outer));
-        if !self.keeps_parameterized_join(pair, plain, &needed) {
+        if !self.should_keep_parameterized_join(pair, plain, &needed) {
             return Ok(());
         }
         let rows =
@@ -118,7 +118,7 @@ impl LevelPlanner<'_, '_> {
         let inner = memoized.as_ref().unwrap_or(plain);
         let clauses = &*side
             .remaining_clauses
-            .get_or_insert_with(|| non_key_clauses(&pair.clauses, &enforced_clauses(plain)));
+            .get_or_insert_with(|| non_key_clauses(&pair.clauses, &enforced_join_clauses(plain)));
         let qual_cost = clauses_cost(self.builder, clauses.iter().chain(&pair.filter))?;
         let inner_uses_index = clauses.is_empty()
             && !inner.required_outer.is_empty()
@@ -141,7 +141,7 @@ impl LevelPlanner<'_, '_> {
     /// Estimates the rows of a join whose inputs are parameterized.
     fn parameterized_join_rows(&self, pair: &JoinPair<'_>, outer: &Path, inner: &Path) -> PgResult<f64> {
         let rows = (outer.rows, inner.rows);
-        let tested = enforced_clauses(inner);
+        let tested = enforced_join_clauses(inner);
         let clauses: Vec<Rc<Clause>> = pair
             .clauses
             .iter()

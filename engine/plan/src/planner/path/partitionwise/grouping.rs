@@ -31,9 +31,9 @@ impl LevelPlanner<'_, '_> {
         }
         // An outer join puts NULL keys into every part.
         for key in joined.keys.iter().filter(|key| !self.nullable_rels.contains(key.rt_index)) {
-            let mut grouped = vec![false; key.exprs.len()];
+            let mut grouped = vec![false; key.key_exprs.len()];
             for (group, expr) in group_by.iter().zip(exprs) {
-                for (column, own) in key.exprs.iter().enumerate() {
+                for (column, own) in key.key_exprs.iter().enumerate() {
                     grouped[column] |= own == strip_relabel(expr)
                         && matches_key_equality(
                             self.builder,

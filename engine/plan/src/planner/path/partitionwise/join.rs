@@ -12,7 +12,7 @@ use crate::planner::path::partitionwise::matches_key_equality;
 
 /// The indexes of the left and right parts (groups of partitions) that are joined with each other in a partitionwise
 /// join.
-type JoinedPartNumbers = [Vec<usize>; 2];
+type JoinedPartitionGroupIndexes = [Vec<usize>; 2];
 
 impl LevelPlanner<'_, '_> {
     /// Adds the partitionwise join paths of two sets of relations, which join matching partitions separately.
@@ -26,7 +26,7 @@ impl LevelPlanner<'_, '_> {
             return Ok(());
         };
         let (sides, join, joined) = ([&*left, &*right], legal.join_type(), sets[0].union(sets[1]));
-        let groups = group_parts(
+        let groups = group_matching_partitions(
             sides.map(|side| side.parts.len()),
             &overlapping_parts(self.builder, sides, join, clauses)?,
             join,
@@ -36,15 +36,15 @@ impl LevelPlanner<'_, '_> {
         }
         let keys = join_partition_keys(sides, &groups, join);
         // Another pair of sets may have made the same parts.
-        let is_alike = |known: &&Rc<PartitionedRel>| {
+        let is_alike = |known: &&Rc<PartitionwiseRel>| {
             known
                 .keys
                 .iter()
-                .map(|key| (key.rt_index, &key.part_by_partition))
-                .eq(keys.iter().map(|key| (key.rt_index, &key.part_by_partition)))
+                .map(|key| (key.rt_index, &key.rel_part_index_by_partition))
+                .eq(keys.iter().map(|key| (key.rt_index, &key.rel_part_index_by_partition)))
         };
         let known = self.partitioned_rels.get(&joined).filter(is_alike).cloned();
-        let input_rows = |group: &JoinedPartNumbers| -> f64 {
+        let input_rows = |group: &JoinedPartitionGroupIndexes| -> f64 {
             sides
                 .iter()
                 .zip(group)
@@ -70,7 +70,7 @@ impl LevelPlanner<'_, '_> {
             self.add_paths_in_both_directions(sets[0], sets[1], legal, clauses)?;
             self.swap_parts_with_rels([sets[0], sets[1], &joined], &mut rels);
             let [.., rel] = rels;
-            parts.push(RelPart { rel, member_tables: Vec::new() });
+            parts.push(PartitionRel { rel, member_tables: Vec::new() });
         }
         let paths = Vec::from_iter(parts.iter().map(|part| &part.rel.paths[..]));
         for path in self.append_paths_over_parts(&paths, rows) {
@@ -78,7 +78,7 @@ impl LevelPlanner<'_, '_> {
             path::add_path(&mut rel.paths, Rc::new(path), self.tuple_fraction > 0.0);
         }
         if known.is_some() || !self.partitioned_rels.contains_key(&joined) {
-            self.partitioned_rels.insert(joined, Rc::new(PartitionedRel { keys, parts }));
+            self.partitioned_rels.insert(joined, Rc::new(PartitionwiseRel { keys, parts }));
         }
         Ok(())
     }
@@ -92,7 +92,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Combines the parts (groups of partitions) of `of` that have the given `numbers` into one relation.
-    fn combine_parts(&mut self, of: &PartitionedRel, numbers: &[usize]) -> PgResult<JoinRel> {
+    fn combine_parts(&mut self, of: &PartitionwiseRel, numbers: &[usize]) -> PgResult<JoinRel> {
         let parts = Vec::from_iter(numbers.iter().map(|at| &of.parts[*at]));
         if let [only] = parts[..] {
             return Ok(only.rel.clone());
@@ -112,15 +112,15 @@ impl LevelPlanner<'_, '_> {
 /// empty unless the join equates two partition keys.
 fn overlapping_parts(
     builder: &Builder<'_>,
-    sides: [&PartitionedRel; 2],
+    sides: [&PartitionwiseRel; 2],
     join: JoinType,
     clauses: &[Rc<Clause>],
 ) -> PgResult<Vec<(usize, usize)>> {
     let decides_match =
         |clause: &&Rc<Clause>| matches!(join, JoinType::Inner | JoinType::Semi) || !clause.is_pushed_down;
     let clauses = Vec::from_iter(clauses.iter().filter(decides_match).cloned());
-    let part = |key: &ItemPartitionKey, partition| {
-        key.part_by_partition[key.info.lookup.partition_position(partition)]
+    let part = |key: &FromItemPartitionKey, partition| {
+        key.rel_part_index_by_partition[key.info.lookup.partition_position(partition)]
     };
     for left in &sides[0].keys {
         for right in &sides[1].keys {
@@ -140,8 +140,8 @@ fn overlapping_parts(
 /// Whether two partition keys are compatible, and these clauses equate all their columns.
 fn are_keys_equated(
     builder: &Builder<'_>,
-    left: &ItemPartitionKey,
-    right: &ItemPartitionKey,
+    left: &FromItemPartitionKey,
+    right: &FromItemPartitionKey,
     clauses: &[Rc<Clause>],
 ) -> PgResult<bool> {
     let kind = |column: &PartitionColumn| (column.family, column.order().type_oid, column.collation);
@@ -149,11 +149,11 @@ fn are_keys_equated(
     if one.strategy != other.strategy || !one.columns.iter().map(kind).eq(other.columns.iter().map(kind)) {
         return Ok(false);
     }
-    let mut equated = vec![false; left.exprs.len()];
+    let mut equated = vec![false; left.key_exprs.len()];
     for clause in clauses {
         let (Some(equality), Some((a, b))) = (&clause.equality, clause.operands()) else { continue };
         let (a, b) = (strip_relabel(a), strip_relabel(b));
-        for (column, pair) in left.exprs.iter().zip(&right.exprs).enumerate() {
+        for (column, pair) in left.key_exprs.iter().zip(&right.key_exprs).enumerate() {
             equated[column] |= (pair == (a, b) || pair == (b, a))
                 && matches_key_equality(builder, left, column, equality.operator, clause.collation())?;
         }
@@ -164,7 +164,11 @@ fn are_keys_equated(
 /// Groups the left and right parts of a partitionwise join, so that any two parts that may match are in the same group.
 /// A part without a match is left out, unless the join preserves its rows. Such a preserved part is added to a
 /// neighbouring group. It cannot be joined alone, because the join only null-extends columns that its other side scans.
-fn group_parts(counts: [usize; 2], pairs: &[(usize, usize)], join: JoinType) -> Vec<JoinedPartNumbers> {
+fn group_matching_partitions(
+    counts: [usize; 2],
+    pairs: &[(usize, usize)],
+    join: JoinType,
+) -> Vec<JoinedPartitionGroupIndexes> {
     let mut partners = counts.map(|count| vec![Vec::new(); count]);
     for &(left, right) in pairs {
         partners[0][left].push(right);
@@ -180,7 +184,7 @@ fn group_parts(counts: [usize; 2], pairs: &[(usize, usize)], join: JoinType) -> 
             group_of[side][part] = Some(groups.len());
             open.extend(partners[side][part].drain(..).map(|partner| (1 - side, partner)));
         }
-        groups.push(JoinedPartNumbers::default());
+        groups.push(JoinedPartitionGroupIndexes::default());
     }
     let preserved = [!matches!(join, JoinType::Inner | JoinType::Semi), join == JoinType::Full];
     for (side, group_of) in group_of.into_iter().enumerate() {
@@ -200,10 +204,10 @@ fn group_parts(counts: [usize; 2], pairs: &[(usize, usize)], join: JoinType) -> 
 /// Returns the partition keys of a partitionwise join's result. They are the keys of the sides whose columns the join
 /// outputs, with each partition mapped to the part of the join result that contains it.
 fn join_partition_keys(
-    sides: [&PartitionedRel; 2],
-    groups: &[JoinedPartNumbers],
+    sides: [&PartitionwiseRel; 2],
+    groups: &[JoinedPartitionGroupIndexes],
     join: JoinType,
-) -> Vec<ItemPartitionKey> {
+) -> Vec<FromItemPartitionKey> {
     let delivered = if matches!(join, JoinType::Semi | JoinType::Anti) { 1 } else { 2 };
     let mut keys = Vec::new();
     for (side, input) in sides[..delivered].iter().enumerate() {
@@ -212,7 +216,9 @@ fn join_partition_keys(
             group[side].iter().for_each(|part| group_of[*part] = Some(at));
         }
         for mut key in input.keys.iter().cloned() {
-            key.part_by_partition.iter_mut().for_each(|part| *part = part.and_then(|part| group_of[part]));
+            key.rel_part_index_by_partition
+                .iter_mut()
+                .for_each(|part| *part = part.and_then(|part| group_of[part]));
             keys.push(key);
         }
     }

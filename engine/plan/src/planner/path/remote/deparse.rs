@@ -1,7 +1,7 @@
 //! Deparses an expression as SQL for a remote server, if it has the same meaning there (see
 //! docs/decisions/0093-remote-queries.md).
 
-use super::sql::Sql;
+use super::sql::ParameterizedSql;
 use crate::builder::Builder;
 use crate::foreign::quote_remote_name;
 use crate::planner::conditions::equivalence::strip_relabel;
@@ -22,7 +22,7 @@ const MAX_EXPR_DEPTH: usize = 100;
 /// The reason why an expression was not deparsed.
 pub(crate) enum NotShippable {
     /// The expression must be evaluated locally.
-    Local,
+    MustEvaluateLocally,
     Failed(PgError),
 }
 
@@ -32,20 +32,20 @@ impl From<PgError> for NotShippable {
     }
 }
 
-pub(crate) type ShippingResult<T = Sql> = Result<T, NotShippable>;
+pub(crate) type ShippingResult<T = ParameterizedSql> = Result<T, NotShippable>;
 
-/// Converts [`NotShippable::Local`] (the expression cannot be sent to the remote server) to `None`, and propagates real
-/// errors.
-pub(crate) fn if_shippable<T>(result: ShippingResult<T>) -> PgResult<Option<T>> {
+/// Converts [`NotShippable::MustEvaluateLocally`] (the expression cannot be sent to the remote server) to `None`, and
+/// propagates real errors.
+pub(crate) fn none_if_not_shippable<T>(result: ShippingResult<T>) -> PgResult<Option<T>> {
     match result {
         Ok(sent) => Ok(Some(sent)),
-        Err(NotShippable::Local) => Ok(None),
+        Err(NotShippable::MustEvaluateLocally) => Ok(None),
         Err(NotShippable::Failed(error)) => Err(error),
     }
 }
 
 pub(crate) fn shippable_if(condition: bool) -> ShippingResult<()> {
-    if condition { Ok(()) } else { Err(NotShippable::Local) }
+    if condition { Ok(()) } else { Err(NotShippable::MustEvaluateLocally) }
 }
 
 /// Deparses the expressions for one clause of a remote query.
@@ -58,7 +58,7 @@ pub(crate) struct Deparser<'d> {
     /// cannot be sent as values.
     pub local_ranges: &'d RelSet,
     /// Whether columns of relations outside the remote query may be sent as values.
-    pub sends_outer_columns: bool,
+    pub may_send_outer_columns_as_values: bool,
     /// Whether the query may skip the expression, so that computing it in advance could raise a needless error.
     pub is_conditionally_evaluated: bool,
     /// Whether a value's text form may appear in the remote query's result. That text must then equal the text that a
@@ -75,10 +75,10 @@ impl Deparser<'_> {
         shippable_if(self.depth <= MAX_EXPR_DEPTH)?;
         let cast = cast_suffix(expr.ty().type_oid)?;
         if self.is_computable_before_scan(expr) {
-            return Ok(Sql::from_value(expr).append_text(&cast));
+            return Ok(ParameterizedSql::from_value(expr).append_text(&cast));
         }
         let not = |negated: bool| if negated { "NOT " } else { "" };
-        let open = Sql::new("(");
+        let open = ParameterizedSql::new("(");
         let sql = match expr {
             Expr::Var(var) => return self.deparse_column(var),
             Expr::Relabel { arg, ty, .. } if ty.type_oid != arg.ty().type_oid => {
@@ -108,7 +108,7 @@ impl Deparser<'_> {
                 &format!(" IS {}DISTINCT FROM ", not(*negated)),
             ),
             Expr::NullIf { equality, .. } => {
-                Sql::new("NULLIF(").append_list("", &self.deparse_arguments(equality)?, ", ")
+                ParameterizedSql::new("NULLIF(").append_list("", &self.deparse_arguments(equality)?, ", ")
             }
             Expr::And(args) => {
                 open.append_list("", &self.in_conditional_context().deparse_all(args)?, " AND ")
@@ -122,9 +122,11 @@ impl Deparser<'_> {
                 let word = value.map_or("UNKNOWN", |value| if value { "TRUE" } else { "FALSE" });
                 open.append(&self.deparse_expr(arg)?).append_text(&format!(" IS {}{word}", not(*negated)))
             }
-            Expr::Coalesce { args, .. } => {
-                Sql::new("COALESCE(").append_list("", &self.in_conditional_context().deparse_all(args)?, ", ")
-            }
+            Expr::Coalesce { args, .. } => ParameterizedSql::new("COALESCE(").append_list(
+                "",
+                &self.in_conditional_context().deparse_all(args)?,
+                ", ",
+            ),
             Expr::Case { arg, whens, otherwise, .. } => {
                 open.append(&self.in_conditional_context().deparse_case(arg.as_deref(), whens, otherwise)?)
             }
@@ -134,14 +136,16 @@ impl Deparser<'_> {
                 .append_text("]")
                 .append_text(&cast),
             Expr::Subscript { arg, indexes, slice: false, .. } => {
-                let [(None, Some(index))] = &indexes[..] else { return Err(NotShippable::Local) };
+                let [(None, Some(index))] = &indexes[..] else {
+                    return Err(NotShippable::MustEvaluateLocally);
+                };
                 open.append_text("(")
                     .append(&self.deparse_expr(arg)?)
                     .append_text(")[")
                     .append(&self.deparse_expr(index)?)
                     .append_text("]")
             }
-            _ => return Err(NotShippable::Local),
+            _ => return Err(NotShippable::MustEvaluateLocally),
         };
         Ok(sql.append_text(")"))
     }
@@ -149,7 +153,7 @@ impl Deparser<'_> {
     pub(crate) fn deparse_all<'e>(
         self,
         exprs: impl IntoIterator<Item = &'e Expr>,
-    ) -> ShippingResult<Vec<Sql>> {
+    ) -> ShippingResult<Vec<ParameterizedSql>> {
         exprs.into_iter().map(|expr| self.deparse_expr(expr)).collect()
     }
 
@@ -159,7 +163,9 @@ impl Deparser<'_> {
         visit::visit(expr, 0, &mut |node, _| {
             is_value &= match node {
                 Expr::Const { .. } | Expr::Param { .. } | Expr::SqlValue { .. } => true,
-                Expr::Var(var) => self.sends_outer_columns && !self.local_ranges.contains(var.rt),
+                Expr::Var(var) => {
+                    self.may_send_outer_columns_as_values && !self.local_ranges.contains(var.rt)
+                }
                 _ if self.is_conditionally_evaluated => false,
                 Expr::SubLink(link) => inspect::is_uncorrelated_scalar_or_array(link),
                 Expr::Call(call) => {
@@ -207,11 +213,11 @@ impl Deparser<'_> {
             return self.deparse_expr(expr);
         }
         shippable_if(self.builder.orders_by_code_point(collation))?;
-        Ok(Sql::new("(").append(&self.deparse_expr(expr)?).append_text(" COLLATE \"C\")"))
+        Ok(ParameterizedSql::new("(").append(&self.deparse_expr(expr)?).append_text(" COLLATE \"C\")"))
     }
 
     fn deparse_column(self, var: &Var) -> ShippingResult {
-        let AttributeKind::Column(index) = var.kind() else { return Err(NotShippable::Local) };
+        let AttributeKind::Column(index) = var.kind() else { return Err(NotShippable::MustEvaluateLocally) };
         if let RangeKind::Computed(values) = &self.builder.ranges[var.rt].kind
             && self.local_ranges.contains(var.rt)
         {
@@ -220,17 +226,18 @@ impl Deparser<'_> {
         shippable_if(self.tables.contains(var.rt) && self.builder.is_deterministic(var.collation))?;
         // The remote column may have another type than the declared one. If it has the same, the cast costs nothing.
         let (name, cast) = (self.builder.remote_column_name(var.rt, index), cast_suffix(var.type_oid)?);
-        // A scan parses the text of such a value. A direct cast from another type would round differently, or not exist.
+        // A scan parses the text of such a value. A direct cast from another type would round differently, or not
+        // exist.
         let is_parsed =
             self.may_return_text_form && matches!(var.type_oid, types::FLOAT8 | types::NUMERIC | types::BOOL);
         let name = if is_parsed { name + "::text" } else { name };
-        Ok(Sql::new(match var.type_oid {
+        Ok(ParameterizedSql::new(match var.type_oid {
             types::TEXT | types::VARCHAR if self.may_return_text_form => {
                 format!("(CASE WHEN {name}::text IS NOT NULL THEN concat({name}) END){cast}")
             }
             types::NUMERIC | types::TIMESTAMP | types::TIMESTAMPTZ if var.typmod >= 0 => {
                 let rounded = redoubt_functions::builtin_type_name(var.type_oid, Some(var.typmod))?;
-                format!("{name}::{}", rounded.ok_or(NotShippable::Local)?)
+                format!("{name}::{}", rounded.ok_or(NotShippable::MustEvaluateLocally)?)
             }
             _ => name + &cast,
         }))
@@ -238,12 +245,12 @@ impl Deparser<'_> {
 
     /// Deparses the operands of a comparison between a numeric or time column and a constant or parameter. The column
     /// gets no cast, so that a remote index on `integer` serves a column that is locally declared as `bigint`.
-    fn deparse_search_arguments(self, args: &[Expr]) -> ShippingResult<Vec<Sql>> {
+    fn deparse_uncast_comparison_operands(self, args: &[Expr]) -> ShippingResult<Vec<ParameterizedSql>> {
         use types::{DATE, FLOAT4, FLOAT8, INT2, INT4, INT8, NUMERIC, TIMESTAMP, TIMESTAMPTZ};
         let ([Expr::Var(var), value] | [value, Expr::Var(var)]) = args else {
-            return Err(NotShippable::Local);
+            return Err(NotShippable::MustEvaluateLocally);
         };
-        let AttributeKind::Column(index) = var.kind() else { return Err(NotShippable::Local) };
+        let AttributeKind::Column(index) = var.kind() else { return Err(NotShippable::MustEvaluateLocally) };
         shippable_if(matches!(
             var.type_oid,
             INT2 | INT4 | INT8 | NUMERIC | FLOAT4 | FLOAT8 | DATE | TIMESTAMP | TIMESTAMPTZ
@@ -253,7 +260,7 @@ impl Deparser<'_> {
             matches!(node, Expr::Var(_) | Expr::SubLink(_))
         }))?;
         let argument = |arg: &Expr| match arg {
-            Expr::Var(_) => Ok(Sql::new(self.builder.remote_column_name(var.rt, index))),
+            Expr::Var(_) => Ok(ParameterizedSql::new(self.builder.remote_column_name(var.rt, index))),
             _ => self.deparse_expr(arg),
         };
         args.iter().map(argument).collect()
@@ -261,8 +268,11 @@ impl Deparser<'_> {
 
     /// Returns an operator's name with a space on each side.
     fn operator_name(self, call: &Call) -> ShippingResult<String> {
-        let CallForm::Operator { oid, .. } = call.form else { return Err(NotShippable::Local) };
-        Ok(format!(" {} ", self.builder.ctx.catalog.operator(oid)?.ok_or(NotShippable::Local)?.name))
+        let CallForm::Operator { oid, .. } = call.form else { return Err(NotShippable::MustEvaluateLocally) };
+        Ok(format!(
+            " {} ",
+            self.builder.ctx.catalog.operator(oid)?.ok_or(NotShippable::MustEvaluateLocally)?.name
+        ))
     }
 
     /// Deparses a function call. Casts are also written as function calls. Cast syntax would make an assignment cast
@@ -270,19 +280,19 @@ impl Deparser<'_> {
     fn deparse_function(self, call: &Call) -> ShippingResult {
         let mut args = self.deparse_arguments(call)?;
         if let Some(last) = args.last_mut().filter(|_| call.variadic) {
-            *last = Sql::new("VARIADIC ").append(last);
+            *last = ParameterizedSql::new("VARIADIC ").append(last);
         }
         Ok(self.function_name(call.proc_oid)?.append_text("(").append_list("", &args, ", ").append_text(")"))
     }
 
     fn function_name(self, oid: Oid) -> ShippingResult {
-        let function = self.builder.ctx.catalog.proc(oid)?.ok_or(NotShippable::Local)?;
+        let function = self.builder.ctx.catalog.proc(oid)?.ok_or(NotShippable::MustEvaluateLocally)?;
         shippable_if(BUILTIN_OIDS.contains(&oid) && function.properties.is_immutable())?;
-        Ok(Sql::new(quote_remote_name(&function.name)))
+        Ok(ParameterizedSql::new(quote_remote_name(&function.name)))
     }
 
     /// Writes the arguments of a call, if the remote server has its function and would use an equivalent collation.
-    fn deparse_arguments(self, call: &Call) -> ShippingResult<Vec<Sql>> {
+    fn deparse_arguments(self, call: &Call) -> ShippingResult<Vec<ParameterizedSql>> {
         let collation = call.input_collation;
         shippable_if(
             BUILTIN_OIDS.contains(&call.proc_oid) && call.properties.is_immutable() && !call.returns_set,
@@ -291,7 +301,8 @@ impl Deparser<'_> {
         if let CallForm::Operator { oid, symbol } = &call.form {
             shippable_if(BUILTIN_OIDS.contains(oid))?;
             if matches!(&**symbol, "=" | "<>" | "<" | "<=" | ">" | ">=")
-                && let Some(args) = if_shippable(self.deparse_search_arguments(&call.args))?
+                && let Some(args) =
+                    none_if_not_shippable(self.deparse_uncast_comparison_operands(&call.args))?
             {
                 return Ok(args);
             }
@@ -326,7 +337,7 @@ impl Deparser<'_> {
     fn deparse_case(self, tested: Option<&Expr>, whens: &[(Expr, Expr)], otherwise: &Expr) -> ShippingResult {
         // The tested value is repeated in each arm, so it must be small.
         shippable_if(tested.is_none_or(|tested| matches!(tested, Expr::Var(_))))?;
-        let mut sql = Sql::new("CASE");
+        let mut sql = ParameterizedSql::new("CASE");
         for (condition, result) in whens {
             let mut condition = condition.clone();
             if let Some(tested) = tested {
@@ -368,8 +379,9 @@ impl Deparser<'_> {
 
 /// Returns `::type` for a type that every server has, and whose text form does not depend on the server.
 pub(super) fn cast_suffix(type_oid: Oid) -> ShippingResult<String> {
-    let info =
-        builtin_type(type_oid).filter(|_| BUILTIN_OIDS.contains(&type_oid)).ok_or(NotShippable::Local)?;
+    let info = builtin_type(type_oid)
+        .filter(|_| BUILTIN_OIDS.contains(&type_oid))
+        .ok_or(NotShippable::MustEvaluateLocally)?;
     let element = info.name.trim_start_matches('_');
     let is_local = element.starts_with("reg") || element.starts_with("pg_");
     shippable_if(matches!(info.typtype, 'b' | 'r' | 'm'))?;

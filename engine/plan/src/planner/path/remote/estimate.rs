@@ -1,7 +1,7 @@
 //! Cost estimates for remote queries.
 
 use super::RemotePath;
-use super::deparse::{cast_suffix, if_shippable};
+use super::deparse::{cast_suffix, none_if_not_shippable};
 use crate::builder::Builder;
 use crate::foreign::RemoteStatement;
 use crate::planner::estimate::cost::{clamp_rows, exprs_cost};
@@ -26,7 +26,7 @@ impl LevelPlanner<'_, '_> {
         let once = remote.first_table.startup_cost + filter.startup;
         let per_row = remote.first_table.tuple_cost + self.builder.ctx.settings.cpu_tuple_cost + filter.total;
         Ok(Path {
-            relids: remote.tables.clone(),
+            relids: remote.table_relids.clone(),
             required_outer: RelSet::new(),
             rows: clamp_rows(remote.remote_estimate.rows * self.clauses_selectivity(&remote.filter)?),
             startup_cost: once + remote.remote_estimate.startup_cost,
@@ -56,15 +56,23 @@ pub(super) fn remote_estimate(
             // The remote planner treats the result of a subquery as an unknown value.
             text += &format!(
                 "(SELECT NULL{})",
-                if_shippable(cast_suffix(expr.ty().type_oid))?.unwrap_or_default()
+                none_if_not_shippable(cast_suffix(expr.ty().type_oid))?.unwrap_or_default()
             );
         }
         text += following;
     }
     texts.push(text);
-    let statement =
-        RemoteStatement { sql_fragments: &texts, values, uses_cursor: false, is_plain_scan: false };
-    let line = builder.ctx.catalog.query_remote_value(remote.first_table.relid, remote.user, statement)?;
+    let statement = RemoteStatement {
+        sql_fragments: &texts,
+        values,
+        uses_cursor: false,
+        is_unordered_single_table_scan: false,
+    };
+    let line = builder.ctx.catalog.query_remote_value(
+        remote.first_table.relid,
+        remote.user_mapping_role,
+        statement,
+    )?;
     let invalid = || PgError::new(code::PROTOCOL_VIOLATION, "the remote server's plan has no estimate");
     parse_estimate(&line).map(Some).ok_or_else(invalid)
 }

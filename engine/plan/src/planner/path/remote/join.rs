@@ -1,8 +1,8 @@
 //! Joins of tables on one remote server.
 
-use super::deparse::{NotShippable, ShippingResult, if_shippable, shippable_if};
+use super::deparse::{NotShippable, ShippingResult, none_if_not_shippable, shippable_if};
 use super::estimate::remote_estimate;
-use super::sql::Sql;
+use super::sql::ParameterizedSql;
 use super::{RemoteEstimate, RemotePath};
 use crate::foreign::ForeignSource;
 use crate::join::JoinType;
@@ -10,7 +10,7 @@ use crate::planner::conditions::clause::Clause;
 use crate::planner::estimate::cost::clamp_rows;
 use crate::planner::level::LevelPlanner;
 use crate::planner::relset::RelSet;
-use redoubt_analyze::properties::can_fail;
+use redoubt_analyze::properties::node_can_fail;
 use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 use std::rc::Rc;
@@ -19,7 +19,8 @@ use std::rc::Rc;
 pub(super) const MAX_REMOTE_COLUMNS: usize = 1600;
 
 impl LevelPlanner<'_, '_> {
-    /// Adds the path that joins two relations remotely. One such path is enough, since the remote server chooses the join order.
+    /// Adds the path that joins two relations remotely. One such path is enough, since the remote server chooses the
+    /// join order.
     pub(crate) fn add_remote_join(
         &mut self,
         sides: [&RelSet; 2],
@@ -33,7 +34,9 @@ impl LevelPlanner<'_, '_> {
         if self.remote_rels.contains_key(&joined) || !self.needs_only_ordinary_columns(&joined) {
             return Ok(());
         }
-        let Some(remote) = if_shippable(self.remote_join(sides, join, clauses))? else { return Ok(()) };
+        let Some(remote) = none_if_not_shippable(self.remote_join(sides, join, clauses))? else {
+            return Ok(());
+        };
         let path = Rc::new(self.remote_path(remote, self.join_rels[&joined].width)?);
         let mut paths = self.join_rels[&joined].paths.clone();
         self.add_remote_path(&mut paths, path)?;
@@ -47,7 +50,7 @@ impl LevelPlanner<'_, '_> {
         let columns = Vec::from_iter(tables.iter().flat_map(|range| self.builder.used_columns(range)));
         self.query.row_marks.is_empty()
             && self.from_rels.iter().all(|range| self.builder.modifying_command(range).is_none())
-            && !tables.iter().any(|range| self.base_rels[&range].has_presence_column)
+            && !tables.iter().any(|range| self.base_rels[&range].has_null_extension_marker)
             && columns.len() <= MAX_REMOTE_COLUMNS
             && columns.iter().all(|attno| *attno > 0)
     }
@@ -59,20 +62,23 @@ impl LevelPlanner<'_, '_> {
         clauses: &[Rc<Clause>],
     ) -> ShippingResult<RemotePath> {
         let [Some((_, left)), Some((_, right))] = sides.map(|side| self.remote_query_for_rel(side)) else {
-            return Err(NotShippable::Local);
+            return Err(NotShippable::MustEvaluateLocally);
         };
-        shippable_if((left.first_table.server, left.user) == (right.first_table.server, right.user))?;
+        shippable_if(
+            (left.first_table.server, left.user_mapping_role)
+                == (right.first_table.server, right.user_mapping_role),
+        )?;
         // A side's own conditions may go into ON unless the join preserves that side's rows.
         let both = [&left.conditions[..], &right.conditions[..]].concat();
         let (words, mut on, conditions) = match join {
             JoinType::Inner => (" INNER JOIN ", both, Vec::new()),
             JoinType::Left => (" LEFT JOIN ", right.conditions.clone(), left.conditions.clone()),
             JoinType::Full if both.is_empty() => (" FULL JOIN ", Vec::new(), Vec::new()),
-            _ => return Err(NotShippable::Local),
+            _ => return Err(NotShippable::MustEvaluateLocally),
         };
         let mut remote = RemotePath {
             source: ForeignSource::Join(join, Box::new([left.source.clone(), right.source.clone()])),
-            tables: left.tables.union(&right.tables),
+            table_relids: left.table_relids.union(&right.table_relids),
             first_table: if right.first_table.uses_remote_estimate {
                 &right.first_table
             } else {
@@ -86,9 +92,10 @@ impl LevelPlanner<'_, '_> {
         let (mut has_key, mut may_fail) = (false, false);
         for clause in clauses {
             let is_inner = join == JoinType::Inner;
-            let sent =
-                if_shippable(remote.deparser(self.builder, &self.local_ranges).deparse_expr(&clause.expr))?;
-            may_fail |= sent.is_some() && visit::any_node(&clause.expr, &mut |node, _| can_fail(node));
+            let sent = none_if_not_shippable(
+                remote.deparser(self.builder, &self.local_rt_indexes).deparse_expr(&clause.expr),
+            )?;
+            may_fail |= sent.is_some() && visit::any_node(&clause.expr, &mut |node, _| node_can_fail(node));
             match sent {
                 Some(sql) if is_inner || !clause.is_pushed_down => {
                     has_key |=
@@ -97,19 +104,19 @@ impl LevelPlanner<'_, '_> {
                 }
                 Some(sql) => remote.conditions.push(sql),
                 None if is_inner || clause.is_pushed_down => remote.filter.push(clause.clone()),
-                None => return Err(NotShippable::Local),
+                None => return Err(NotShippable::MustEvaluateLocally),
             }
         }
         // A local condition may be needed to prevent a remote one from failing.
         shippable_if(!may_fail || remote.filter.is_empty())?;
         shippable_if(has_key || join != JoinType::Full)?;
         if on.is_empty() {
-            on.push(Sql::new("true"));
+            on.push(ParameterizedSql::new("true"));
         }
-        remote.from = Sql::new("(")
-            .append(&left.from)
+        remote.from_clause = ParameterizedSql::new("(")
+            .append(&left.from_clause)
             .append_text(words)
-            .append(&right.from)
+            .append(&right.from_clause)
             .append_list(" ON ", &on, " AND ")
             .append_text(")");
         // Foreign tables have no statistics, so an equality is assumed to follow a foreign key.

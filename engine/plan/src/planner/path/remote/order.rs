@@ -1,8 +1,8 @@
 //! ORDER BY, LIMIT and OFFSET on a remote server.
 
 use super::RemotePath;
-use super::deparse::{NotShippable, ShippingResult, if_shippable, shippable_if};
-use super::sql::Sql;
+use super::deparse::{NotShippable, ShippingResult, none_if_not_shippable, shippable_if};
+use super::sql::ParameterizedSql;
 use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::upper::wrap_path;
@@ -17,7 +17,7 @@ impl LevelPlanner<'_, '_> {
     /// Returns a copy of the path with ORDER BY added to its remote query, if it has a remote query and all sort keys
     /// can be sent to the server.
     pub(crate) fn remote_sort_path(&self, path: &Rc<Path>, order: &[PathKey]) -> PgResult<Option<Rc<Path>>> {
-        if_shippable(self.extend_remote_query(path, &|scan, remote| {
+        none_if_not_shippable(self.extend_remote_query(path, &|scan, remote| {
             let mut classes = order
                 .iter()
                 .map(|key| &self.equivalence_classes[self.canonical_class(key.equivalence_class)]);
@@ -25,12 +25,12 @@ impl LevelPlanner<'_, '_> {
             shippable_if(classes.all(|class| {
                 !class.is_volatile && class.member_computable_from_rels(&path.relids).is_some()
             }))?;
-            let deparser = remote.deparser(self.builder, &self.local_ranges).in_conditional_context();
+            let deparser = remote.deparser(self.builder, &self.local_rt_indexes).in_conditional_context();
             let mut sorted = remote.clone();
             for key in self.sort_items(order, &path.relids)? {
                 // An expression could fail for a row that a local condition or join is going to remove.
                 let has_final_rows =
-                    remote.can_push_more_down() && self.from_rels.len() == remote.tables.len();
+                    remote.allows_further_pushdown() && self.from_rels.len() == remote.table_relids.len();
                 let is_column =
                     matches!(strip_relabel(&key.expr), Expr::Var(var) if scan.relids.contains(var.rt));
                 shippable_if(has_final_rows || is_column)?;
@@ -55,19 +55,19 @@ impl LevelPlanner<'_, '_> {
             return Ok(limit);
         };
         let moved = self.extend_remote_query(input, &|scan, remote| {
-            shippable_if(remote.can_push_more_down())?;
+            shippable_if(remote.allows_further_pushdown())?;
             let mut limited = remote.clone();
             for (word, expr) in [("LIMIT ", count), ("OFFSET ", offset)] {
                 let Some(expr) = expr else { continue };
                 limited.limit_clauses.push(
-                    Sql::new(word)
-                        .append(&remote.deparser(self.builder, &self.local_ranges).deparse_expr(expr)?),
+                    ParameterizedSql::new(word)
+                        .append(&remote.deparser(self.builder, &self.local_rt_indexes).deparse_expr(expr)?),
                 );
             }
             let kind = |_| PathKind::Remote(Box::new(limited));
             Ok(wrap_path(scan, limit.startup_cost, limit.total_cost, limit.rows, scan.order.clone(), kind))
         });
-        Ok(if_shippable(moved)?.unwrap_or(limit))
+        Ok(none_if_not_shippable(moved)?.unwrap_or(limit))
     }
 
     /// Applies `extend` to the remote query of a path. The remote query may be below locally executed path nodes,
@@ -92,7 +92,7 @@ impl LevelPlanner<'_, '_> {
                     PathKind::LockRows { input: sub }
                 }))
             }
-            _ => Err(NotShippable::Local),
+            _ => Err(NotShippable::MustEvaluateLocally),
         }
     }
 }

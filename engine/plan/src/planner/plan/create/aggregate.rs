@@ -29,7 +29,7 @@ impl Builder<'_> {
                     // Filled in by `Aggregation::preserve_needed_slots`.
                     dependent_columns: Vec::new(),
                     calls: Vec::new(),
-                    sets: None,
+                    grouping_sets: None,
                     estimated_groups: path.rows,
                 })))
             }
@@ -67,14 +67,14 @@ impl Builder<'_> {
         for call in &spec.calls {
             let out = next(self);
             let mut call = self.compile_aggregate(call, out)?;
-            if spec.sets.is_some() && evaluation_count_matters(&call.expr) {
+            if spec.grouping_set_keys.is_some() && is_evaluation_count_observable(&call.expr) {
                 // Compute the inputs once, in the child. Each grouping set consumes the row separately, possibly later
                 // and from a spill file.
                 self.node_mut(child).projection_program.append(take_input_program(&mut call));
             }
             calls.push(call);
         }
-        let sets = match &spec.sets {
+        let sets = match &spec.grouping_set_keys {
             None => None,
             Some(sets) => {
                 let groupings = spec
@@ -85,11 +85,11 @@ impl Builder<'_> {
                 Some(self.compile_grouping_sets(child, spec, sets, groupings)?)
             }
         };
-        if spec.sets.is_none() {
+        if spec.grouping_set_keys.is_none() {
             // Without grouping sets every key is grouped by, so GROUPING() is always 0.
             for _ in &spec.grouping_calls {
                 let slot = next(self);
-                self.frame[slot.index()] = Datum::Int4(0);
+                self.initial_frame[slot.index()] = Datum::Int4(0);
             }
         }
         let having = self.compile_filter(&spec.having)?;
@@ -100,7 +100,7 @@ impl Builder<'_> {
             key_output_slots,
             dependent_columns,
             calls,
-            sets,
+            grouping_sets: sets,
             estimated_groups: spec.estimated_groups,
         };
         let id = self.add_node(NodeKind::Aggregate(aggregation));
@@ -122,10 +122,14 @@ impl Builder<'_> {
         let mut sorted_passes = Vec::new();
         for chain in &spec.passes.sorted_chains {
             let sort = self.sort_keys(child, &Vec::from_iter(chain.keys.iter().map(item)))?;
-            sorted_passes.push(SortedPass { sort, keys: chain.keys.clone(), sets: chain.sets.clone() });
+            sorted_passes.push(SortedPass {
+                sort_keys: sort,
+                key_indexes: chain.keys.clone(),
+                grouping_sets_and_key_counts: chain.set_numbers_and_key_counts.clone(),
+            });
         }
         Ok(GroupingSets {
-            sets: members,
+            key_flags_by_set: members,
             sorted_passes,
             hashed_sets: spec.passes.hashed_sets.clone(),
             grouping_calls,
@@ -190,7 +194,7 @@ impl Builder<'_> {
         let arg_types = &call.arg_types[call.direct_args.min(call.arg_types.len())..];
         let mut compiled = self.build_call_with_transition(facts, call, arg_types, args, program, out)?;
         compiled.filter = filter;
-        compiled.distinct = distinct;
+        compiled.distinct_equalities = distinct;
         compiled.order = order;
         compiled.input_slots = inputs.into();
         compiled.finalizer = self.compile_finalizer(facts, call, &compiled)?;
@@ -228,7 +232,7 @@ impl Builder<'_> {
                 });
             }
         }
-        args.iter().map(|arg| self.value_equality(arg)).collect()
+        args.iter().map(|arg| self.equality_for_expr(arg)).collect()
     }
 
     fn build_call_with_transition(
@@ -264,7 +268,7 @@ impl Builder<'_> {
             transition_site,
             finalizer: None,
             inverse: None,
-            distinct: None,
+            distinct_equalities: None,
             order: Vec::new(),
             uses_collation: !self.orders_by_code_point(call.input_collation),
             is_hypothetical: facts.kind == 'h',
@@ -295,10 +299,10 @@ impl Builder<'_> {
         state_type: Oid,
         arg_types: &[Oid],
         collation: Oid,
-    ) -> PgResult<(Transition, CallSiteId)> {
+    ) -> PgResult<(TransitionFunction, CallSiteId)> {
         let mut site_types = arg_types.to_vec();
         let transition = match library::transition_function(source) {
-            Some(function) => Transition::State(function),
+            Some(function) => TransitionFunction::State(function),
             None => {
                 let function = self
                     .ctx
@@ -306,7 +310,7 @@ impl Builder<'_> {
                     .internal_function(source)
                     .ok_or_else(|| PgError::unsupported(format!("aggregate function {name}")))?;
                 site_types.insert(0, state_type);
-                Transition::Scalar(function)
+                TransitionFunction::Scalar(function)
             }
         };
         let site = self.add_call_site(CallSite {
@@ -335,7 +339,7 @@ impl Builder<'_> {
             direct.iter().enumerate().map(|(index, arg)| (arg, state_slot.plus(index + 1))).collect();
         let direct_program = self.compile_all_into(pairs)?;
         let function = match library::final_function(source) {
-            Some(function) => FinalFunction::State(function),
+            Some(function) => FinalFunction::FromInternalState(function),
             None => FinalFunction::Scalar(
                 self.ctx
                     .catalog
@@ -413,10 +417,10 @@ impl Builder<'_> {
 
 /// Whether it makes a visible difference how often an aggregate call's inputs are evaluated. If so, the call is never
 /// run by DataFusion, because DataFusion reads the rows again for each grouping set.
-fn evaluation_count_matters(call: &Expr) -> bool {
+fn is_evaluation_count_observable(call: &Expr) -> bool {
     properties::is_volatile(call)
         || visit::any_node(call, &mut |node, _| {
-            visit::direct_calls(node).any(|call| !call.properties.is_native)
+            visit::calls_made_by_node(node).any(|call| !call.properties.is_native)
         })
 }
 

@@ -66,7 +66,7 @@ impl Builder<'_> {
         let (inputs, pruning) = self.create_member_scans(level, children, item, &[])?;
         let (mut key_slots, mut order) = (Vec::new(), Vec::new());
         for (path, &child) in children.iter().zip(&inputs) {
-            let member = path.relids.singleton().filter(|member| self.child_columns.contains_key(member));
+            let member = path.relids.only_member().filter(|member| self.child_columns.contains_key(member));
             let own = keys.iter().map(|key| {
                 let expr = match member {
                     Some(member) => self.map_to_child_table(&key.expr, item, member),
@@ -85,7 +85,7 @@ impl Builder<'_> {
             key.expr = item.expr.clone();
         }
         Ok(self.add_node(NodeKind::MergeAppend(MergeAppend {
-            is_disjoint,
+            are_inputs_in_sequence: is_disjoint,
             children: inputs,
             parent_rt_index: item,
             keys: order,

@@ -6,7 +6,7 @@ use crate::foreign::{ForeignScan, ForeignSource, RemoteColumn, RemoteQuery};
 use crate::node::{NodeId, NodeKind};
 use crate::planner::level::Level;
 use crate::planner::path::remote::RemotePath;
-use crate::planner::path::remote::sql::Sql;
+use crate::planner::path::remote::sql::ParameterizedSql;
 use crate::range::RangeKind;
 use redoubt_analyze::query::{Expr, LockStrength, LockWait};
 use redoubt_analyze::visit;
@@ -21,7 +21,7 @@ impl Builder<'_> {
             }
             _ => (None, None),
         };
-        let relids = source.table_ranges().into_iter().map(|range| self.scanned_table(range)).collect();
+        let relids = source.table_rt_indexes().into_iter().map(|range| self.scanned_table(range)).collect();
         Ok(Box::new(ForeignScan { source, relids, table_columns, modifying_command, remote_query: None }))
     }
 
@@ -68,15 +68,15 @@ impl Builder<'_> {
     }
 
     /// Compiles the values of a remote statement.
-    pub(crate) fn compile_remote_query(&mut self, sql: Sql) -> PgResult<RemoteQuery> {
-        let Sql { fragments, values: mut value_exprs } = sql;
+    pub(crate) fn compile_remote_query(&mut self, sql: ParameterizedSql) -> PgResult<RemoteQuery> {
+        let ParameterizedSql { fragments, values: mut value_exprs } = sql;
         let mark = self.compiled_subplan_count();
         let values = value_exprs.iter().map(|expr| self.compile(expr)).collect::<PgResult<_>>()?;
         self.replace_sublinks_with_subplans(&mut value_exprs, mark);
         let (columns, value_input_slots) = Default::default();
         Ok(RemoteQuery {
             sql_fragments: fragments,
-            values,
+            parameter_values: values,
             value_exprs,
             columns,
             recheck: None,
@@ -97,7 +97,7 @@ impl Builder<'_> {
         let mut nodes = std::mem::take(&mut self.nodes);
         for node in &mut nodes {
             let NodeKind::ForeignScan(scan) = &mut node.kind else { continue };
-            if scan.direct_command().is_some() {
+            if scan.direct_modify_command().is_some() {
                 continue;
             }
             let columns = self.fetched_columns(scan, by_range);
@@ -130,7 +130,7 @@ impl Builder<'_> {
                 slot: None,
             }));
         } else if let ForeignSource::Join(..) = scan.source {
-            for rt_index in scan.source.table_ranges() {
+            for rt_index in scan.source.table_rt_indexes() {
                 for &(attno, slot) in
                     by_range.get(&rt_index).into_iter().flatten().filter(|(attno, _)| *attno > 0)
                 {

@@ -7,7 +7,8 @@ use crate::node::{Estimate, Filter, NodeId, NodeKind};
 use crate::planner::conditions::clause::Clause;
 use crate::planner::path::{BitmapKind, BitmapPath, IndexClause, IndexClauseTest, Path, PathKind};
 use crate::scan::{
-    BitmapHeapScan, BitmapIndexScan, DistanceOrdering, ExactSearch, IndexCondition, IndexScan, IndexTest,
+    BitmapHeapScan, BitmapIndexScan, DistanceOrdering, IndexCondition, IndexScan, IndexTest,
+    SearchWithoutRecheck,
 };
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::visit;
@@ -52,7 +53,7 @@ impl Builder<'_> {
             }
         }
         let mut recheck = self.compile_recheck(conditions)?;
-        if !index.is_ordered() && conditions.iter().all(|condition| condition.is_derived) {
+        if !index.is_ordered() && conditions.iter().all(|condition| condition.is_implied_by_condition) {
             // No recheck is needed, because the filter tests the conditions that these were derived from.
             recheck.program = Filter::default().program;
         }
@@ -62,14 +63,14 @@ impl Builder<'_> {
             index: index.clone(),
             conditions: tests,
             recheck,
-            exact_search: self.exact_search(index, conditions),
-            expected_entries: None,
+            search_without_recheck: self.search_without_recheck(index, conditions),
+            expected_entries_before_limit: None,
             backward: *backward,
             estimated_index_rows: *fetched_rows,
             index_only: *index_only,
             order_by,
             distance,
-            unneeded_columns: unneeded_columns.clone(),
+            predicate_only_columns: unneeded_columns.clone(),
         }));
         self.node_mut(id).filter = filter;
         Ok(id)
@@ -83,7 +84,8 @@ impl Builder<'_> {
         filter: &[Rc<Clause>],
     ) -> PgResult<NodeId> {
         let child = self.create_bitmap(range, bitmap)?;
-        let exact = Vec::from_iter(bitmap.exprs.iter().filter(|expr| !bitmap.is_derived(expr)).cloned());
+        let exact =
+            Vec::from_iter(bitmap.exprs.iter().filter(|expr| !bitmap.is_derived_condition(expr)).cloned());
         let recheck = self.compile_filter(&exact)?.unwrap_or_default();
         let filter = self.compile_clause_filter(filter)?;
         let scan = self.new_scan_columns(range)?;
@@ -93,7 +95,7 @@ impl Builder<'_> {
                     .iter()
                     .all(|expr| conditions.iter().any(|own| exprs_equal(&own.clause.expr, expr))) =>
             {
-                self.exact_search(index, conditions)
+                self.search_without_recheck(index, conditions)
             }
             _ => None,
         };
@@ -101,7 +103,7 @@ impl Builder<'_> {
             scan,
             bitmap: child,
             recheck,
-            exact_search,
+            search_without_recheck: exact_search,
         }));
         self.node_mut(id).filter = filter;
         Ok(id)
@@ -151,7 +153,7 @@ impl Builder<'_> {
                         IndexTest::AnyOf {
                             strategy: *strategy,
                             array: self.compile(array)?,
-                            type_oid: element,
+                            element_type_oid: element,
                         }
                     }
                     IndexClauseTest::IsNull => IndexTest::IsNull,
@@ -167,9 +169,13 @@ impl Builder<'_> {
             .collect()
     }
 
-    /// Returns an `ExactSearch` if comparing the index keys is enough to evaluate the conditions. The scan can then
-    /// skip its recheck. The `columns` field of the result is filled in later, by the liveness analysis.
-    fn exact_search(&self, index: &IndexInfo, conditions: &[IndexClause]) -> Option<ExactSearch> {
+    /// Returns an `SearchWithoutRecheck` if comparing the index keys is enough to evaluate the conditions. The scan can
+    /// then skip its recheck. The `columns` field of the result is filled in later, by the liveness analysis.
+    fn search_without_recheck(
+        &self,
+        index: &IndexInfo,
+        conditions: &[IndexClause],
+    ) -> Option<SearchWithoutRecheck> {
         // Built-in indexes are excluded, because catalog rows may be updated in place.
         let is_exact = index.is_ordered()
             && !is_built_in(index.oid)
@@ -177,13 +183,13 @@ impl Builder<'_> {
         let is_repeatable = |expr: &Expr| {
             !visit::any_node(expr, &mut |node, _| {
                 matches!(node, Expr::SubLink(_))
-                    || visit::direct_calls(node)
+                    || visit::calls_made_by_node(node)
                         .any(|call| !call.properties.is_native || !call.properties.is_immutable())
             })
         };
         let verifies_with_recheck =
             self.ctx.settings.verifies_plans && conditions.iter().all(|own| is_repeatable(&own.clause.expr));
-        is_exact.then(|| ExactSearch { columns: Box::default(), verifies_with_recheck })
+        is_exact.then(|| SearchWithoutRecheck { columns: Box::default(), verifies_with_recheck })
     }
 
     /// Compiles the index conditions as a filter on the row. The filter rechecks rows that were found through a lossy

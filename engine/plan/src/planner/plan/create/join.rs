@@ -118,7 +118,7 @@ impl Builder<'_> {
         let mut outer_keys = Vec::with_capacity(keys.len());
         for (clause, key) in keys.iter().zip(order) {
             let (outer_expr, inner_expr) = outer_and_inner_operands(clause, join)?;
-            let collation = if self.ctx.catalog.is_pattern_family(key.family)? {
+            let collation = if self.ctx.catalog.is_pattern_ops_family(key.family)? {
                 collation::C_OID
             } else {
                 clause.collation()

@@ -13,7 +13,7 @@ use redoubt_error::PgResult;
 use std::rc::Rc;
 
 impl Builder<'_> {
-    pub(super) fn create_min_max(
+    pub(super) fn create_min_max_aggregate(
         &mut self,
         level: &Level,
         firsts: &[Rc<Path>],
@@ -58,8 +58,8 @@ impl Builder<'_> {
             external_slots: SlotSet::new(),
             is_init_plan: true,
             caches_result: false,
-            dependent_caches: Default::default(),
-            is_repeatable: false,
+            caches_to_reset: Default::default(),
+            is_result_cacheable: false,
             assigned_column_count: 0,
             outer_columns: Vec::new(),
             columns: vec![slot],

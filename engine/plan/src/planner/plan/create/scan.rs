@@ -52,7 +52,7 @@ impl Builder<'_> {
                 let mut exprs: Vec<Expr> = conditions.iter().map(|clause| clause.expr.clone()).collect();
                 // An equality from an equivalence class has no fixed operand order.
                 if let Expr::Call(equality) = &mut exprs[0]
-                    && !redoubt_version::Behavior::RevisedExplain.is_on()
+                    && !redoubt_version::Behavior::RevisedExplain.is_enabled()
                     && conditions[0].is_pushed_down
                     && conditions[0].relids.len() > 1
                     && conditions[0].right_relids.contains(*range)
@@ -89,7 +89,7 @@ impl Builder<'_> {
                     return Ok(child);
                 }
                 let filter = self.compile_clause_filter(clauses)?;
-                let id = self.add_node(NodeKind::SubqueryScan { child, range: *range });
+                let id = self.add_node(NodeKind::SubqueryScan { child, range_table_index: *range });
                 self.node_mut(id).filter = filter;
                 Ok(id)
             }
@@ -132,7 +132,7 @@ impl Builder<'_> {
             self.node_mut(id).filter = filter;
             return Ok(id);
         }
-        let above = self.add_node(NodeKind::SubqueryScan { child: id, range });
+        let above = self.add_node(NodeKind::SubqueryScan { child: id, range_table_index: range });
         self.node_mut(above).filter = filter;
         Ok(above)
     }
@@ -167,7 +167,7 @@ impl Builder<'_> {
         only_joins: bool,
     ) -> PgResult<()> {
         let is_plain = only_joins
-            && !self.security_barriers.contains(range)
+            && !self.security_barrier_rels.contains(range)
             && !level.targets.iter().any(|entry| entry.junk || is_volatile(&entry.expr));
         let (mut outputs, mut hidden) = (Vec::new(), Vec::new());
         let visible: Vec<&TargetEntry> = level.targets.iter().filter(|entry| !entry.junk).collect();
@@ -180,7 +180,7 @@ impl Builder<'_> {
                 continue;
             }
             match &entry.expr {
-                Expr::Var(var) if level.local_ranges.contains(var.rt) => {
+                Expr::Var(var) if level.local_rt_indexes.contains(var.rt) => {
                     match (
                         self.column_slots.get(&(range, attno)),
                         self.column_slots.get(&(var.rt, var.attno)),
@@ -204,7 +204,7 @@ impl Builder<'_> {
         }
         self.add_output_projection(child, outputs)?;
         hidden.extend(junk_targets(&level.targets));
-        self.describe_last_projection(child, ProjectionKind::Subquery { range, is_plain }, hidden);
+        self.set_last_projection_metadata(child, ProjectionKind::Subquery { range, is_plain }, hidden);
         Ok(())
     }
 
@@ -265,7 +265,7 @@ impl Builder<'_> {
         let columns = self.referenced_column_slots(range).into();
         let name = self.ranges[range].alias.clone();
         let work_table_slot = work_table.then(|| self.work_table_slot(cte_index));
-        let scan = CteScan { range, cte_index, columns, name, work_table_slot };
+        let scan = CteScan { range_table_index: range, cte_index, columns, name, work_table_slot };
         Ok(self.add_node(if work_table { NodeKind::WorkTableScan(scan) } else { NodeKind::CteScan(scan) }))
     }
 
@@ -279,7 +279,7 @@ impl Builder<'_> {
             let (rows_param, columns) = (self.compile(rows)?, self.referenced_column_slots(rt_index).into());
             return Ok(self.add_node(NodeKind::TuplestoreScan(TuplestoreScan {
                 rt_index,
-                rows_param,
+                transition_table_param: rows_param,
                 columns,
             })));
         }

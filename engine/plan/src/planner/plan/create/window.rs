@@ -33,12 +33,12 @@ impl Builder<'_> {
             let out = self.column_slot(spec.output_rt_index, index as i16 + 1);
             calls.push(self.compile_window_call(call, out, moves)?);
         }
-        let (run_condition, is_top) = (self.compile_filter(&spec.run_conditions)?, spec.is_top);
+        let (run_condition, is_top) = (self.compile_filter(&spec.run_conditions)?, spec.is_topmost);
         let id = self.add_node(NodeKind::Window(WindowAgg {
             name: spec.name.clone(),
             bounds: Box::new([spec.frame.start.clone(), spec.frame.end.clone()]),
             run_condition,
-            is_top,
+            is_topmost: is_top,
             child,
             partition_keys,
             estimated_partitions: spec.estimated_partitions,
@@ -47,7 +47,7 @@ impl Builder<'_> {
             frame,
             calls,
         }));
-        self.node_mut(id).filter = self.compile_filter(&spec.lower_run_conditions)?;
+        self.node_mut(id).filter = self.compile_filter(&spec.lower_window_run_conditions)?;
         Ok(id)
     }
 
@@ -81,7 +81,7 @@ impl Builder<'_> {
         let first_arg = self.new_slots(5);
         let start = start.map(|offset| self.in_range_function(key, offset)).transpose()?;
         let end = end.map(|offset| self.in_range_function(key, offset)).transpose()?;
-        Ok(Some(InRangeFunctions { start, end, first_arg }))
+        Ok(Some(InRangeFunctions { frame_start_fn: start, frame_end_fn: end, first_arg_slot: first_arg }))
     }
 
     fn in_range_function(

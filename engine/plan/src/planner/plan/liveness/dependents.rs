@@ -35,13 +35,13 @@ pub(super) fn annotate_dependents(plan: &mut Plan, effects: &[Option<SlotEffects
     }
     for (at, arguments) in arguments.into_iter().enumerate() {
         // The left side of IN is not passed to the subquery.
-        let mut passed = plan.nodes[plan.subplans[at].root.index()].external_slots.clone();
+        let mut passed = plan.nodes[plan.subplans[at].root.index()].slots_read_from_outside.clone();
         arguments.iter().for_each(|arguments| passed.intersect_with(arguments));
-        plan.subplans[at].dependent_caches = find_dependents(plan, &passed);
+        plan.subplans[at].caches_to_reset = find_dependent_caches(plan, &passed);
     }
     for at in 0..plan.nodes.len() {
-        plan.nodes[at].dependent_caches =
-            find_dependents(plan, &slots_supplied_by_node(&plan.nodes[at].kind));
+        plan.nodes[at].caches_to_reset =
+            find_dependent_caches(plan, &slots_supplied_by_node(&plan.nodes[at].kind));
     }
 }
 
@@ -53,7 +53,7 @@ fn caller_supplied_slots(plan: &Plan) -> Vec<Option<SlotSet>> {
     // The nodes to visit, each with its nearest supplier (or its root if there is none) and the slots supplied to it.
     let mut pending = vec![(plan.root, plan.root, SlotSet::new())];
     let roots = plan.subplans.iter().map(|subplan| subplan.root);
-    pending.extend(roots.map(|root| (root, root, plan.nodes[root.index()].external_slots.clone())));
+    pending.extend(roots.map(|root| (root, root, plan.nodes[root.index()].slots_read_from_outside.clone())));
     for cte in plan.ctes.iter().flatten() {
         // A data-modifying WITH query is at the top level, where no slots are supplied.
         let is_nested = cte.command == CommandType::Select;
@@ -65,7 +65,7 @@ fn caller_supplied_slots(plan: &Plan) -> Vec<Option<SlotSet>> {
     }
     while let Some((id, mut supplier, mut supplied)) = pending.pop() {
         let node = &plan.nodes[id.index()];
-        supplied.intersect_with(&node.external_slots);
+        supplied.intersect_with(&node.slots_read_from_outside);
         for call in &node.subplans {
             let mut own = plan.subplans[call.index()].external_slots.clone();
             // Callers under different suppliers may be at different outer rows.
@@ -107,14 +107,14 @@ fn slots_supplied_by_node(kind: &NodeKind) -> SlotSet {
     }
 }
 
-fn find_dependents(plan: &Plan, slots: &SlotSet) -> DependentCaches {
+fn find_dependent_caches(plan: &Plan, slots: &SlotSet) -> DependentCaches {
     let mut found = DependentCaches::default();
     if slots.is_empty() {
         return found;
     }
     for (at, subplan) in (0..).zip(&plan.subplans) {
         let keeps = subplan.caches_result || matches!(subplan.kind, SubPlanKind::HashedAny { .. });
-        if keeps && plan.nodes[subplan.root.index()].external_slots.intersects(slots) {
+        if keeps && plan.nodes[subplan.root.index()].slots_read_from_outside.intersects(slots) {
             found.subplans.push(SubPlanId(at));
         }
     }

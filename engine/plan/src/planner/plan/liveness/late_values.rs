@@ -8,8 +8,8 @@ use crate::slot::{Slot, SlotSet};
 use redoubt_functions::builtin_type;
 
 impl LivenessPass<'_> {
-    /// Decides which TOASTed values each scan leaves unread (`deferred_slots`), and which node fetches them
-    /// (`deferred_fetches`).
+    /// Decides which TOASTed values each scan leaves unread (`deferred_toast_slots`), and which node fetches them
+    /// (`deferred_toast_slots`).
     pub(super) fn defer_toasted_values(&mut self) {
         // A row that is rechecked after a concurrent update does not come from its scan.
         if !self.plan.read_only || !self.plan.settings.rewrites.contains(Rewrite::DeferredDetoast) {
@@ -22,16 +22,16 @@ impl LivenessPass<'_> {
                 && let (Some(below), None) =
                     (&self.subtree_effects[child.index()], &self.plan.nodes[at].filter)
             {
-                self.plan.nodes[at].deferred_fetches =
-                    defer_unread_columns(self.plan, child, &below.reads, false);
+                self.plan.nodes[at].deferred_toast_slots =
+                    defer_detoast_of_unread_columns(self.plan, child, &below.reads, false);
             }
         }
         for (at, effect) in self.node_effects.iter().enumerate() {
             if let Some(tested) = effect.as_ref().and_then(|effect| effect.reads_before_projection.as_ref())
                 && self.plan.nodes[at].kind.table_scan_mut().is_some()
             {
-                self.plan.nodes[at].deferred_fetches =
-                    defer_unread_columns(self.plan, NodeId(at as u32), tested, false);
+                self.plan.nodes[at].deferred_toast_slots =
+                    defer_detoast_of_unread_columns(self.plan, NodeId(at as u32), tested, false);
             }
         }
     }
@@ -52,13 +52,13 @@ impl LivenessPass<'_> {
         if unread.is_empty() {
             return;
         }
-        self.skips_null_tests = true;
+        self.ignores_is_null_tests = true;
         for at in 0..self.plan.nodes.len() {
             let phases = self.phase_effects(at);
             unread.subtract(&phases.row_production.reads);
             unread.subtract(&phases.filter_and_projection.reads);
         }
-        self.skips_null_tests = false;
+        self.ignores_is_null_tests = false;
         // The output of the top node of a query or subquery is read outside of any node.
         let plan = &mut *self.plan;
         let subqueries = plan.subplans.iter().map(|subplan| subplan.root);
@@ -66,7 +66,7 @@ impl LivenessPass<'_> {
             unread.subtract(&plan.nodes[root.index()].live_slots.iter().copied().collect());
         }
         for scan in plan.nodes.iter_mut().filter_map(|node| node.kind.table_scan_mut()) {
-            scan.deferred_slots
+            scan.deferred_toast_slots
                 .extend(scan.columns.iter().map(|(_, slot)| *slot).filter(|slot| unread.contains(*slot)));
         }
     }
@@ -74,14 +74,19 @@ impl LivenessPass<'_> {
 
 /// Defers fetching the TOASTed values of the columns that a subtree passes through without reading. Returns the slots
 /// of the newly deferred columns.
-fn defer_unread_columns(plan: &mut Plan, id: NodeId, read: &SlotSet, is_sorted: bool) -> Vec<Slot> {
+fn defer_detoast_of_unread_columns(
+    plan: &mut Plan,
+    id: NodeId,
+    read: &SlotSet,
+    is_sorted: bool,
+) -> Vec<Slot> {
     let kind = &mut plan.nodes[id.index()].kind;
     if let Some(scan) = kind.table_scan_mut().filter(|scan| scan.whole_row_slot.is_none()) {
         let slots = scan.columns.iter().map(|(_, slot)| *slot);
         let late = Vec::from_iter(
-            slots.filter(|slot| !read.contains(*slot) && !scan.deferred_slots.contains(*slot)),
+            slots.filter(|slot| !read.contains(*slot) && !scan.deferred_toast_slots.contains(*slot)),
         );
-        scan.deferred_slots.extend(late.iter().copied());
+        scan.deferred_toast_slots.extend(late.iter().copied());
         return late;
     }
     let is_sorted = is_sorted || matches!(kind, NodeKind::Sort { .. });
@@ -104,7 +109,7 @@ fn defer_unread_columns(plan: &mut Plan, id: NodeId, read: &SlotSet, is_sorted: 
     // Partitions share their slots.
     inputs
         .into_iter()
-        .flat_map(|input| defer_unread_columns(plan, input, read, is_sorted))
+        .flat_map(|input| defer_detoast_of_unread_columns(plan, input, read, is_sorted))
         .collect::<SlotSet>()
         .iter()
         .collect()

@@ -2,14 +2,14 @@
 //! version.
 
 use super::{LivenessPass, SlotEffects};
-use crate::modify::{ModifyTable, Router, RouterTarget};
+use crate::modify::{ModifyTable, PartitionRouter, RouterTarget};
 use crate::program::Program;
 use crate::slot::SlotSet;
 use redoubt_analyze::query::CommandType;
 
 impl LivenessPass<'_> {
-    fn add_router_effects(&mut self, router: &Router, effect: &mut SlotEffects) {
-        self.add_program_effects(&router.program, effect);
+    fn add_router_effects(&mut self, router: &PartitionRouter, effect: &mut SlotEffects) {
+        self.add_program_effects(&router.partition_key_program, effect);
         effect.reads.extend(router.keys.iter().map(|key| key.slot));
         for place in &router.targets {
             if let RouterTarget::Subpartitioned(further) = place {
@@ -23,16 +23,16 @@ impl LivenessPass<'_> {
             self.add_router_effects(&routing.router, effect);
             for leaf in &routing.leaves {
                 self.add_modify_effects(&leaf.node, effect);
-                effect
-                    .reads
-                    .extend(leaf.input_slots.iter().chain(&leaf.returning_copies).map(|(from, _)| *from));
+                effect.reads.extend(
+                    leaf.input_slots.iter().chain(&leaf.returning_slot_copies).map(|(from, _)| *from),
+                );
             }
         }
         if let Some(tree) = &node.target_tree {
             effect.reads.insert(tree.tableoid);
             for table in &tree.tables {
-                self.add_modify_effects(&table.node, effect);
-                effect.reads.extend(table.returning_copies.iter().map(|(from, _)| *from));
+                self.add_modify_effects(&table.modify_node, effect);
+                effect.reads.extend(table.returning_slot_copies.iter().map(|(from, _)| *from));
             }
         }
         let attributes = node.write_info.desc.len();
@@ -48,14 +48,14 @@ impl LivenessPass<'_> {
         // Every field is listed, because an expression that is missed here would see values that were not fetched.
         #[rustfmt::skip]
         let ModifyTable {
-            ctid, assigned_columns, write_info, generated_columns_program, not_null_virtual_columns, copy_condition, partition_check, checks, view_checks, policy_checks, indexes,
+            ctid, assigned_columns, write_info, generated_columns_program, not_null_virtual_columns, copy_where_condition: copy_condition, partition_check, check_constraints: checks, view_check_options: view_checks, policy_checks, indexes,
             on_conflict, merge_clauses, source_row_test, returning_slots, returning_system_columns, recheck,
             child: _, operation: _, relid: _, rt_index: _, new_row: _, old_row: _, root_write_info: _, may_read_copied_rows: _, is_column_indexed: _,
-            is_column_referenceable: _, is_column_unread: _, has_returning: _, sets_command_tag: _, target_tree: _, error_message_columns: _, routing: _,
+            may_be_fk_target_by_column: _, is_column_unread: _, has_returning: _, sets_command_tag: _, target_tree: _, error_message_columns: _, routing: _,
         } = node;
-        effect
-            .reads
-            .extend(assigned_columns.iter().map(|(_, slot)| *slot).chain(*ctid).chain(recheck.slots()));
+        effect.reads.extend(
+            assigned_columns.iter().map(|(_, slot)| *slot).chain(*ctid).chain(recheck.row_mark_slots()),
+        );
         effect.writes.extend(
             returning_system_columns.iter().map(|(_, slot)| *slot).chain(returning_slots.written_slots()),
         );
@@ -73,11 +73,13 @@ impl LivenessPass<'_> {
         policy_checks.iter().for_each(|check| self.add_value_effects(&check.condition, effect));
         checks.iter().chain(view_checks).for_each(|(_, value)| self.add_value_effects(value, effect));
         for index in indexes {
-            self.add_program_effects(&index.program, effect);
+            self.add_program_effects(&index.expression_program, effect);
             index.predicate.iter().for_each(|value| self.add_value_effects(value, effect));
         }
         if let Some(update) = on_conflict.as_ref().and_then(|conflict| conflict.update.as_ref()) {
-            effect.writes.extend((0..write_info.desc.len()).map(|at| update.excluded.column_slot(at)));
+            effect
+                .writes
+                .extend((0..write_info.desc.len()).map(|at| update.excluded_row_slots.column_slot(at)));
             effect.writes.extend(update.system_columns.iter().map(|(_, slot)| *slot));
             self.add_filter_effects(&update.condition, effect);
             self.add_program_effects(&update.assignment_program, effect);
@@ -93,22 +95,22 @@ impl LivenessPass<'_> {
         let mut all = SlotEffects::default();
         self.add_row_expression_effects(root, &mut all);
         self.add_program_effects(returning, &mut all);
-        all.reads.extend(root.returning_slots.new.iter().map(|(from, _)| *from));
+        all.reads.extend(root.returning_slots.new_slot_copies.iter().map(|(from, _)| *from));
         let Some(tree) = &mut root.target_tree else {
             root.is_column_unread = unread_attributes(root, &all.reads);
             return;
         };
         for table in &mut tree.tables {
             let mut own = SlotEffects::default();
-            self.add_row_expression_effects(&table.node, &mut own);
+            self.add_row_expression_effects(&table.modify_node, &mut own);
             own.reads.extend(
                 table
-                    .returning_copies
+                    .returning_slot_copies
                     .iter()
                     .filter(|(_, to)| all.reads.contains(*to))
                     .map(|(from, _)| *from),
             );
-            table.node.is_column_unread = unread_attributes(&table.node, &own.reads);
+            table.modify_node.is_column_unread = unread_attributes(&table.modify_node, &own.reads);
         }
     }
 }
@@ -125,7 +127,7 @@ fn unread_attributes(node: &ModifyTable, reads: &SlotSet) -> Vec<bool> {
             || node
                 .assigned_columns
                 .iter()
-                .chain(&node.returning_slots.old)
+                .chain(&node.returning_slots.old_slots_by_attno)
                 .any(|(attno, _)| *attno == at as i16 + 1))
     }))
 }

@@ -4,13 +4,13 @@
 use super::{LivenessPass, SlotEffects};
 use crate::metadata::Rewrite;
 use crate::node::{MergeAppend, NodeId, NodeKind, Plan};
-use crate::scan::{ScanColumns, SplitColumns};
+use crate::scan::{ColumnsSplitByFilter, ScanColumns};
 use redoubt_functions::{builtin_type, io};
 
 /// The minimum number of fixed-length columns that make it worthwhile to postpone decoding until a row has passed the
 /// filter. Postponing costs a second pass over the row, which is cheaper than decoding this many columns. A single
 /// variable-length column also makes it worthwhile.
-const MIN_COLUMNS_TO_POSTPONE: usize = 4;
+const MIN_COLUMNS_TO_POSTPONE_DECODING: usize = 4;
 
 impl LivenessPass<'_> {
     /// Reduces the data that scans read. For each scan, it records which columns can be decoded after the filter, and
@@ -25,7 +25,7 @@ impl LivenessPass<'_> {
                     let (child, nodes) = (limit.child, &self.plan.nodes);
                     let fraction = nodes[at].estimate.rows / nodes[child.index()].estimate.rows;
                     if fraction < 1.0 {
-                        record_expected_fraction(self.plan, child, fraction);
+                        record_expected_row_fraction(self.plan, child, fraction);
                     }
                 }
                 _ => {}
@@ -40,7 +40,8 @@ impl LivenessPass<'_> {
         if !plan.read_only || !plan.settings.rewrites.contains(Rewrite::DeferredDetoast) {
             return;
         }
-        let (Some(all), Some((id, _))) = (&self.subtree_effects[plan.root.index()], plan.result_scan())
+        let (Some(all), Some((id, _))) =
+            (&self.subtree_effects[plan.root.index()], plan.scan_producing_result_rows())
         else {
             return;
         };
@@ -74,9 +75,11 @@ impl LivenessPass<'_> {
                 .and_then(|ty| builtin_type(ty.type_oid))
                 .is_some_and(|info| info.len > 0)
         };
-        if rest.len() >= MIN_COLUMNS_TO_POSTPONE || !rest.iter().all(|(attno, _)| is_fixed(*attno)) {
-            scan.split_columns =
-                Some(Box::new(SplitColumns { before_filter: tested.into(), after_filter: rest.into() }));
+        if rest.len() >= MIN_COLUMNS_TO_POSTPONE_DECODING || !rest.iter().all(|(attno, _)| is_fixed(*attno)) {
+            scan.split_columns = Some(Box::new(ColumnsSplitByFilter {
+                before_filter: tested.into(),
+                after_filter: rest.into(),
+            }));
         }
     }
 
@@ -85,8 +88,8 @@ impl LivenessPass<'_> {
         let mut kind = std::mem::replace(&mut node.kind, NodeKind::BitmapAnd(Vec::new()));
         let (filter, project) = (node.filter.take(), std::mem::take(&mut node.projection_program));
         let (scan, recheck, exact) = match &mut kind {
-            NodeKind::IndexScan(node) => (&node.scan, &node.recheck, &mut node.exact_search),
-            NodeKind::BitmapHeapScan(node) => (&node.scan, &node.recheck, &mut node.exact_search),
+            NodeKind::IndexScan(node) => (&node.scan, &node.recheck, &mut node.search_without_recheck),
+            NodeKind::BitmapHeapScan(node) => (&node.scan, &node.recheck, &mut node.search_without_recheck),
             _ => unreachable!("only these have a recheck"),
         };
         if let Some(exact) = exact {
@@ -113,7 +116,7 @@ impl LivenessPass<'_> {
 impl Plan {
     /// Returns the scan that reads each result row from its table immediately before that row is returned.
     #[inline]
-    fn result_scan(&self) -> Option<(NodeId, &ScanColumns)> {
+    fn scan_producing_result_rows(&self) -> Option<(NodeId, &ScanColumns)> {
         let mut id = self.root;
         loop {
             match &self.nodes[id.index()].kind {
@@ -132,15 +135,16 @@ impl Plan {
     /// answer stays correct after nodes have been added to the plan.
     #[inline]
     pub fn has_output_only_columns(&self) -> bool {
-        self.result_scan().is_some_and(|(_, scan)| !scan.output_only_slots.is_empty())
+        self.scan_producing_result_rows().is_some_and(|(_, scan)| !scan.output_only_slots.is_empty())
     }
 }
 
 /// Records, in the index scans below a node, that only `fraction` of the node's rows is expected to be read.
-fn record_expected_fraction(plan: &mut Plan, id: NodeId, fraction: f64) {
+fn record_expected_row_fraction(plan: &mut Plan, id: NodeId, fraction: f64) {
     let inputs = match &mut plan.nodes[id.index()].kind {
         NodeKind::IndexScan(scan) => {
-            scan.expected_entries = Some((scan.estimated_index_rows * fraction).round() as usize);
+            scan.expected_entries_before_limit =
+                Some((scan.estimated_index_rows * fraction).round() as usize);
             return;
         }
         NodeKind::NestedLoop(join) => vec![join.outer],
@@ -149,5 +153,5 @@ fn record_expected_fraction(plan: &mut Plan, id: NodeId, fraction: f64) {
         NodeKind::MergeAppend(MergeAppend { children, .. }) => children.to_vec(),
         _ => return,
     };
-    inputs.into_iter().for_each(|input| record_expected_fraction(plan, input, fraction));
+    inputs.into_iter().for_each(|input| record_expected_row_fraction(plan, input, fraction));
 }

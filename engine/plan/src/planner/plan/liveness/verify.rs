@@ -9,7 +9,7 @@ mod order;
 mod tests;
 
 use super::{LivenessPass, SlotEffects, children};
-use crate::modify::Recheck;
+use crate::modify::RowRecheckPlan;
 use crate::node::{NodeId, NodeKind, Plan};
 use crate::slot::{Slot, SlotSet};
 use redoubt_analyze::query::Expr;
@@ -17,7 +17,7 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
 
 /// The slots that a node reads and writes, separately for producing a row and for filtering and projecting it.
-pub(super) struct PhaseEffects {
+pub(super) struct SlotEffectsByPhase {
     /// The slots that the node reads and writes to produce a row from the rows of its inputs.
     pub row_production: SlotEffects,
     /// The slots that the node's filter and projection read and write.
@@ -26,7 +26,7 @@ pub(super) struct PhaseEffects {
 
 struct Verifier<'p> {
     plan: &'p Plan,
-    phases: Vec<PhaseEffects>,
+    phases: Vec<SlotEffectsByPhase>,
     subtree_effects: &'p [Option<SlotEffects>],
     /// The slots whose values depend on a row.
     row_dependent_slots: SlotSet,
@@ -38,9 +38,12 @@ impl LivenessPass<'_> {
         let plan = &*self.plan;
         let mut row_dependent_slots = SlotSet::new();
         // The columns of empty relations are never written, and keep their initial NULL.
-        if !plan.nodes.iter().any(|node| replaces_empty_relations(&node.kind)) {
+        if !plan.nodes.iter().any(|node| is_constant_false_result(&node.kind)) {
             row_dependent_slots.extend(
-                plan.column_slots.values().copied().filter(|slot| plan.frame[slot.index()].is_null()),
+                plan.column_slots
+                    .values()
+                    .copied()
+                    .filter(|slot| plan.initial_frame_values[slot.index()].is_null()),
             );
         }
         self.node_effects.iter().flatten().for_each(|effect| row_dependent_slots.union_with(&effect.writes));
@@ -58,7 +61,7 @@ impl LivenessPass<'_> {
         order::verify_sort_orders(plan)
     }
 
-    pub(super) fn phase_effects(&mut self, at: usize) -> PhaseEffects {
+    pub(super) fn phase_effects(&mut self, at: usize) -> SlotEffectsByPhase {
         let (mut row_production, mut filter_and_projection) = Default::default();
         let node = &mut self.plan.nodes[at];
         let (filter, project) = (node.filter.clone(), node.projection_program.clone());
@@ -70,19 +73,19 @@ impl LivenessPass<'_> {
         self.plan.nodes[at].kind = kind;
         self.add_filter_effects(&filter, &mut filter_and_projection);
         self.add_program_effects(&project, &mut filter_and_projection);
-        PhaseEffects { row_production, filter_and_projection }
+        SlotEffectsByPhase { row_production, filter_and_projection }
     }
 }
 
 impl Verifier<'_> {
     fn check_query_output(&self, root: NodeId, outer: &SlotSet, columns: &[Slot]) -> PgResult<()> {
-        self.check_slots_supplied(root, columns.iter().copied(), &self.supplied_slots(root, outer)?)
+        self.check_slots_supplied(root, columns.iter().copied(), &self.slots_valid_after_row(root, outer)?)
     }
 
     /// Returns the slots that hold valid values once a node has returned a row. `outer` has the slots that are filled
     /// outside the node's subtree.
-    fn supplied_slots(&self, id: NodeId, outer: &SlotSet) -> PgResult<SlotSet> {
-        let (node, PhaseEffects { row_production, filter_and_projection }) =
+    fn slots_valid_after_row(&self, id: NodeId, outer: &SlotSet) -> PgResult<SlotSet> {
+        let (node, SlotEffectsByPhase { row_production, filter_and_projection }) =
             (&self.plan.nodes[id.index()], &self.phases[id.index()]);
         let mut slots = self.input_slots(id, outer)?;
         slots.union_with(&row_production.writes);
@@ -111,15 +114,15 @@ impl Verifier<'_> {
     fn input_slots(&self, id: NodeId, outer: &SlotSet) -> PgResult<SlotSet> {
         let kind = &self.plan.nodes[id.index()].kind;
         match kind {
-            _ if replaces_empty_relations(kind) => Ok(self.row_dependent_slots.clone()),
+            _ if is_constant_false_result(kind) => Ok(self.row_dependent_slots.clone()),
             NodeKind::NestedLoop(join) => {
-                self.supplied_slots(join.inner, &self.supplied_slots(join.outer, outer)?)
+                self.slots_valid_after_row(join.inner, &self.slots_valid_after_row(join.outer, outer)?)
             }
             // A bounded sort reads the volatile count that its Limit has computed.
             NodeKind::Limit(limit) => {
                 let mut outer = outer.clone();
                 outer.union_with(&self.phases[id.index()].row_production.writes);
-                let mut all = self.slots_after_buffering(limit.child, &outer)?;
+                let mut all = self.slots_valid_after_buffering(limit.child, &outer)?;
                 all.union_with(&outer);
                 Ok(all)
             }
@@ -128,7 +131,7 @@ impl Verifier<'_> {
                     (outer.clone(), self.row_dependent_slots.clone(), SlotSet::new());
                 outer.union_with(&self.phases[id.index()].row_production.writes);
                 for (at, child) in children(kind).into_iter().enumerate() {
-                    let own = self.supplied_slots(child, &outer)?;
+                    let own = self.slots_valid_after_row(child, &outer)?;
                     if let NodeKind::MergeAppend(merge) = kind {
                         self.check_slots_supplied(id, merge.key_slots[at].iter().copied(), &own)?;
                         keys.extend(merge.key_slots[at].iter().copied());
@@ -141,7 +144,7 @@ impl Verifier<'_> {
             _ => {
                 let mut all = outer.clone();
                 for child in children(kind) {
-                    all.union_with(&self.slots_after_buffering(child, outer)?);
+                    all.union_with(&self.slots_valid_after_buffering(child, outer)?);
                 }
                 Ok(all)
             }
@@ -149,8 +152,8 @@ impl Verifier<'_> {
     }
 
     /// Returns the slots of a node's row that remain valid after the row is buffered.
-    fn slots_after_buffering(&self, id: NodeId, outer: &SlotSet) -> PgResult<SlotSet> {
-        let mut slots = self.supplied_slots(id, outer)?;
+    fn slots_valid_after_buffering(&self, id: NodeId, outer: &SlotSet) -> PgResult<SlotSet> {
+        let mut slots = self.slots_valid_after_row(id, outer)?;
         let mut dropped = self.subtree_effects[id.index()].as_ref().expect("computed").writes.clone();
         dropped.subtract(&self.plan.nodes[id.index()].live_slots.iter().copied().collect());
         slots.subtract(&dropped);
@@ -159,12 +162,12 @@ impl Verifier<'_> {
 
     /// Checks the part of a plan that runs again to recheck a row after a concurrent update. Each of its scans must
     /// have a row mark, and each node above those scans must process rows independently of each other.
-    fn check_row_marks(&self, id: NodeId, recheck: &Recheck) -> PgResult<()> {
+    fn check_row_marks(&self, id: NodeId, recheck: &RowRecheckPlan) -> PgResult<()> {
         let kind = &self.plan.nodes[id.index()].kind;
         match kind {
-            _ if recheck.marked_range(self.plan, id).is_some() => Ok(()),
+            _ if recheck.scanned_rte_with_row_mark(self.plan, id).is_some() => Ok(()),
             NodeKind::SubqueryScan { child, .. } => self.check_row_marks(*child, recheck),
-            _ if kind.scanned_range().is_some() => Err(invalid_plan_error(id, "has no row mark")),
+            _ if kind.scanned_rt_index().is_some() => Err(invalid_plan_error(id, "has no row mark")),
             NodeKind::Aggregate(aggregation) if aggregation.calls.is_empty() => {
                 self.check_row_marks(aggregation.child, recheck)
             }
@@ -199,7 +202,7 @@ impl Verifier<'_> {
 
 /// Whether a node is a Result with a constant-false filter, which stands in for relations that are known to have no
 /// rows.
-fn replaces_empty_relations(kind: &NodeKind) -> bool {
+fn is_constant_false_result(kind: &NodeKind) -> bool {
     let is_false = |expr: &Expr| matches!(expr, Expr::Const { value: Datum::Bool(false), .. });
     matches!(kind, NodeKind::Result { child: None, one_time_filter: Some(once) } if once.exprs.iter().any(is_false))
 }

@@ -4,7 +4,7 @@
 //! equal column, and omits constant keys. Value slots that the plan equates or copies are therefore treated as one
 //! class. A class that may be constant or holds a computed value is ignored in both the required and the actual order.
 
-use super::{children, invalid_plan_error, replaces_empty_relations};
+use super::{children, invalid_plan_error, is_constant_false_result};
 use crate::aggregate::{AggStrategy, Aggregation};
 use crate::join::JoinType;
 use crate::node::{GroupKey, NodeId, NodeKind, Plan, SortKey};
@@ -25,7 +25,7 @@ struct RequiredOrder {
     input: NodeId,
     keys: Vec<OrderKey>,
     /// Whether equal rows only have to be adjacent, in any order.
-    needs_only_adjacency: bool,
+    only_groups_equal_rows: bool,
 }
 
 pub(super) fn verify_sort_orders(plan: &Plan) -> PgResult<()> {
@@ -37,12 +37,12 @@ pub(super) fn verify_sort_orders(plan: &Plan) -> PgResult<()> {
     // Provably empty scans and joins are not in the plan, nor are the equalities that they would have tested. The
     // equalities and the order of a remote query appear only in its text.
     let is_opaque =
-        |kind: &NodeKind| replaces_empty_relations(kind) || matches!(kind, NodeKind::ForeignScan(_));
+        |kind: &NodeKind| is_constant_false_result(kind) || matches!(kind, NodeKind::ForeignScan(_));
     if needs.is_empty() || plan.nodes.iter().any(|node| is_opaque(&node.kind)) {
         return Ok(());
     }
-    let classes = SlotClasses::from_plan(plan);
-    for (node, RequiredOrder { input, keys, needs_only_adjacency }) in needs {
+    let classes = SlotEquivalenceClasses::from_plan(plan);
+    for (node, RequiredOrder { input, keys, only_groups_equal_rows: needs_only_adjacency }) in needs {
         // A branch of UNION ALL may compute a key that another copies into the same slot.
         let computes = plan.nodes[input.index()]
             .projection_program
@@ -53,7 +53,7 @@ pub(super) fn verify_sort_orders(plan: &Plan) -> PgResult<()> {
             continue;
         }
         let Some(order) = output_order(plan, input) else { continue };
-        let outer = &node.external_slots;
+        let outer = &node.slots_read_from_outside;
         let (keys, order) = (classes.significant_keys(&keys, outer), classes.significant_keys(&order, outer));
         let is_met = order.get(..keys.len()).is_some_and(|leading| match needs_only_adjacency {
             true => keys.iter().all(|key| leading.iter().any(|own| own.0 == key.0)),
@@ -71,18 +71,22 @@ fn to_order_key(key: &SortKey) -> OrderKey {
 }
 
 fn required_orders(kind: &NodeKind) -> Vec<RequiredOrder> {
-    let sorted = |input, keys| RequiredOrder { input, keys, needs_only_adjacency: false };
+    let sorted = |input, keys| RequiredOrder { input, keys, only_groups_equal_rows: false };
     let grouped = |input, keys: &[GroupKey]| RequiredOrder {
         input,
         keys: keys.iter().map(|key| (key.slot, false, false)).collect(),
-        needs_only_adjacency: true,
+        only_groups_equal_rows: true,
     };
     match kind {
         NodeKind::Unique { child, keys } | NodeKind::Group { child, keys } => vec![grouped(*child, keys)],
-        NodeKind::Aggregate(Aggregation { child, keys, sets: Some(sets), .. }) => {
+        NodeKind::Aggregate(Aggregation { child, keys, grouping_sets: Some(sets), .. }) => {
             let Some(first) = sets.sorted_passes.first() else { return Vec::new() };
-            let keys = Vec::from_iter(first.keys.iter().map(|key| keys[*key].clone()));
-            first.sets.iter().map(|(_, width)| grouped(*child, &keys[..*width])).collect()
+            let keys = Vec::from_iter(first.key_indexes.iter().map(|key| keys[*key].clone()));
+            first
+                .grouping_sets_and_key_counts
+                .iter()
+                .map(|(_, width)| grouped(*child, &keys[..*width]))
+                .collect()
         }
         NodeKind::Aggregate(node) if node.strategy == AggStrategy::Sorted => {
             vec![grouped(node.child, &node.keys)]
@@ -136,7 +140,9 @@ fn output_order(plan: &Plan, id: NodeId) -> Option<Vec<OrderKey>> {
             Some(Vec::from_iter(scan.ordinality_slot.map(|slot| (slot, false, false))))
         }
         NodeKind::Aggregate(node) if node.strategy == AggStrategy::Plain => None,
-        NodeKind::Aggregate(Aggregation { sets: Some(sets), .. }) if sets.sorted_passes.len() > 1 => {
+        NodeKind::Aggregate(Aggregation { grouping_sets: Some(sets), .. })
+            if sets.sorted_passes.len() > 1 =>
+        {
             Some(Vec::new())
         }
         NodeKind::Aggregate(node) if node.strategy == AggStrategy::Sorted => output_order(plan, node.child),
@@ -172,7 +178,7 @@ fn index_order(scan: &IndexScan) -> Option<Vec<OrderKey>> {
 }
 
 /// Groups of slots that may hold equal values, stored as a union-find forest.
-struct SlotClasses {
+struct SlotEquivalenceClasses {
     parents: Vec<Slot>,
     /// The slot of each column, by range-table entry and attribute number, including those of inheritance children.
     column_slots: HashMap<(usize, i16), Slot>,
@@ -182,10 +188,10 @@ struct SlotClasses {
     possibly_constant_slots: SlotSet,
 }
 
-impl SlotClasses {
-    fn from_plan(plan: &Plan) -> SlotClasses {
-        let mut classes = SlotClasses {
-            parents: (0..plan.frame.len() as u32).map(Slot).collect(),
+impl SlotEquivalenceClasses {
+    fn from_plan(plan: &Plan) -> SlotEquivalenceClasses {
+        let mut classes = SlotEquivalenceClasses {
+            parents: (0..plan.initial_frame_values.len() as u32).map(Slot).collect(),
             column_slots: plan.column_slots.clone(),
             uncomputed_slots: SlotSet::new(),
             possibly_constant_slots: SlotSet::new(),

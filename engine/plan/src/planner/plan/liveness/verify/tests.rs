@@ -1,7 +1,7 @@
 //! Tests of the verifier on plans with injected faults.
 
 use crate::aggregate::{AggStrategy, Aggregation};
-use crate::modify::{FromItemRowMark, LockRows, MarkedRowIdentity, Recheck};
+use crate::modify::{FromItemRowMark, LockRows, MarkedRowIdentity, RowRecheckPlan};
 use crate::node::{GroupKey, KeyEquality, NodeId, NodeKind, Plan, PlanNode};
 use crate::range::{PlanRange, RangeKind};
 use crate::scan::ValuesScan;
@@ -23,12 +23,12 @@ fn verify_node_chain(above: Vec<NodeKind>) -> String {
     let node = |kind| PlanNode {
         kind,
         filter: None,
-        deferred_fetches: Vec::new(),
+        deferred_toast_slots: Vec::new(),
         projection_program: Default::default(),
         subplans: Vec::new(),
-        dependent_caches: Default::default(),
+        caches_to_reset: Default::default(),
         live_slots: Box::default(),
-        external_slots: SlotSet::new(),
+        slots_read_from_outside: SlotSet::new(),
         estimate: Default::default(),
         projections: Vec::new(),
     };
@@ -44,7 +44,7 @@ fn verify_node_chain(above: Vec<NodeKind>) -> String {
         command: CommandType::Select,
         root: NodeId(above.len() as u32),
         nodes: [scan].into_iter().chain(above).map(node).collect(),
-        frame: vec![Datum::Null; 3],
+        initial_frame_values: vec![Datum::Null; 3],
         param_slots: Vec::new(),
         call_sites: Vec::new(),
         subplans: Vec::new(),
@@ -60,14 +60,14 @@ fn verify_node_chain(above: Vec<NodeKind>) -> String {
         prunable_partition_count: 0,
         is_parameter_sensitive: false,
         has_nonempty_table: false,
-        checks_domains: false,
+        may_check_domain_constraints: false,
         has_side_effects: Default::default(),
         has_policies: false,
         tables_read_by_functions: Vec::new(),
-        row_type_relations: Vec::new(),
+        row_type_source_relations: Vec::new(),
         settings: Default::default(),
         base_types: Default::default(),
-        rule_products: None,
+        rule_generated_plans: None,
     };
     let verified = super::super::annotate_liveness(&mut plan, &SlotSet::new(), true);
     verified.map_or_else(|error| error.message().to_owned(), |()| "valid".into())
@@ -82,7 +82,7 @@ fn aggregate_node(strategy: AggStrategy, key_out: Slot) -> NodeKind {
         key_output_slots: vec![key_out],
         dependent_columns: Vec::new(),
         calls: Vec::new(),
-        sets: None,
+        grouping_sets: None,
         estimated_groups: 1.0,
     })
 }
@@ -91,10 +91,10 @@ fn lock_rows_node(child: u32, is_marked: bool) -> NodeKind {
     let mark = is_marked.then(|| FromItemRowMark {
         rt_index: 0,
         tableoid_slot: ROW_MARK_SLOT,
-        row: MarkedRowIdentity::Values(Vec::new()),
-        may_search_other_rows: false,
+        row_identity: MarkedRowIdentity::Values(Vec::new()),
+        recheck_may_search_other_rows: false,
     });
-    let recheck = Recheck { marks: Vec::from_iter(mark), ..Recheck::default() };
+    let recheck = RowRecheckPlan { marks: Vec::from_iter(mark), ..RowRecheckPlan::default() };
     NodeKind::LockRows(LockRows { child: NodeId(child), locks: Vec::new(), recheck })
 }
 
