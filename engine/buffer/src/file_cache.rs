@@ -8,6 +8,7 @@
 //! Entries saved by an earlier process are *unverified*. They are not read until it is known which pages have changed
 //! since.
 
+mod admission;
 mod compression;
 mod files;
 mod index;
@@ -54,6 +55,7 @@ pub(crate) struct FileCache {
 struct Shard {
     index: Mutex<Index>,
     hits: AtomicU64,
+    writes: AtomicU64,
 }
 
 /// A page that is already in the index but has not been written to the file yet.
@@ -72,7 +74,7 @@ impl FileCache {
         saved.iter().for_each(|page| indexes[page.id.get() as usize % count].restore_entry(page));
         let shard = |mut index: Index| {
             index.build_free_list();
-            Shard { index: Mutex::new(index), hits: AtomicU64::new(0) }
+            Shard { index: Mutex::new(index), hits: AtomicU64::new(0), writes: AtomicU64::new(0) }
         };
         Self { files, shards: indexes.into_iter().map(shard).collect(), exceeds_ram: AtomicBool::new(false) }
     }
@@ -91,9 +93,12 @@ impl FileCache {
 
     /// Records the LSN of a page that is being evicted from the pool, and returns the page if it must be written to the
     /// file. This is called before any thread can find the page missing from the pool. So no thread reads an older
-    /// version from the file afterwards.
+    /// version from the file afterwards. Only a page without an entry can be refused, so no older version stays behind.
     pub(crate) fn register_evicted_page(&self, page: Page) -> Option<UnwrittenPage> {
         let mut index = self.shard(page.page_id()).index.lock();
+        if !index.entries.contains_key(&page.page_id()) && !index.admit(page.page_id()) {
+            return None;
+        }
         let entry = index.entries.entry(page.page_id()).or_default();
         let has_changed = std::mem::replace(&mut entry.lsn, page.lsn()) != page.lsn();
         entry.is_unverified = false;
@@ -118,6 +123,7 @@ impl FileCache {
                     self.shard(id).index.lock().allocate_slot(id, page.lsn(), packed.slots_per_block());
                 slot.map_or(Ok(()), |slot| self.files.write(slot, packed))
             });
+        self.shard(id).writes.fetch_add(1, Ordering::Relaxed);
         // Another thread whose write has failed may have emptied the cache.
         if written.is_err() && self.find(id).is_some() {
             self.shards.iter().for_each(|shard| shard.index.lock().clear_and_halve_capacity());
@@ -196,6 +202,10 @@ impl FileCache {
 
     pub(crate) fn hit_count(&self) -> u64 {
         self.shards.iter().map(|shard| shard.hits.load(Ordering::Relaxed)).sum()
+    }
+
+    pub(crate) fn write_count(&self) -> u64 {
+        self.shards.iter().map(|shard| shard.writes.load(Ordering::Relaxed)).sum()
     }
 
     fn shard(&self, id: PageId) -> &Shard {

@@ -153,6 +153,8 @@ pub struct PoolStats {
     pub file_cache_pages: usize,
     /// Pages read from the file cache.
     pub file_cache_hits: u64,
+    /// Pages written to the file cache, whole or as a patch.
+    pub file_cache_writes: u64,
     /// Pages evicted from the pool.
     pub pages_evicted: u64,
     /// Mini-transactions appended.
@@ -326,6 +328,7 @@ impl BufferPool {
             sequential_round_trips: self.inner.round_trips.load(Ordering::Relaxed),
             file_cache_pages: self.inner.file_cache.get().map_or(0, FileCache::page_count),
             file_cache_hits: self.inner.file_cache.get().map_or(0, FileCache::hit_count),
+            file_cache_writes: self.inner.file_cache.get().map_or(0, FileCache::write_count),
             pages_evicted: self.inner.pages_evicted.load(Ordering::Relaxed),
             mtr_count: self.inner.counters.stripe_values(MTR_COUNTER_INDEX).sum(),
         }

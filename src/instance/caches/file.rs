@@ -204,7 +204,7 @@ impl IndexSaver {
         loop {
             let stopping = stop.recv_timeout(pause);
             let stats = self.pool.stats();
-            let state = Some((self.pool.vdl(), stats.pages_evicted, self.pool.is_replaying()));
+            let state = Some((self.pool.vdl(), stats.file_cache_writes, self.pool.is_replaying()));
             let is_last = !matches!(stopping, Err(RecvTimeoutError::Timeout));
             let is_due =
                 is_last || ticks_since_save > stats.file_cache_pages / PAGES_PER_EXTRA_SAVE_INTERVAL_SECOND;

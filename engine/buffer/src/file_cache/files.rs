@@ -74,17 +74,18 @@ pub(super) struct CompressedPage<'a> {
 
 impl<'a> CompressedPage<'a> {
     pub(super) fn new(page: &'a Page, codec: Codec) -> Self {
-        Self {
-            page,
-            codec,
-            compressed: codec.compress(page.bytes()).unwrap_or_else(|| page.bytes().to_vec()),
-        }
+        Self { page, codec, compressed: codec.compress(page).unwrap_or_else(|| page.bytes().to_vec()) }
     }
 
     pub(super) fn slots_per_block(&self) -> u8 {
-        let fitting = PAGE_BYTES / (LENGTH_FIELD_BYTES + self.compressed.len() + TRAILER_BYTES);
-        1 << fitting.clamp(1, MAX_SLOTS_PER_BLOCK.into()).ilog2()
+        slots_per_block_for(self.compressed.len())
     }
+}
+
+/// Returns into how many slots a block is divided for pages of this compressed size.
+pub(super) fn slots_per_block_for(compressed_bytes: usize) -> u8 {
+    let fitting = PAGE_BYTES / (LENGTH_FIELD_BYTES + compressed_bytes + TRAILER_BYTES);
+    1 << fitting.clamp(1, MAX_SLOTS_PER_BLOCK.into()).ilog2()
 }
 
 /// One file of the file cache. It is accessed through one view per slot size, each paired with the capacity of such a

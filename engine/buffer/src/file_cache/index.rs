@@ -7,7 +7,11 @@ use redoubt_page::{Lsn, PageId};
 use rustc_hash::FxHashMap;
 
 use super::CachedPage;
+use super::admission::Admission;
 use super::files::{CacheSlot, MAX_SLOTS_PER_BLOCK};
+
+/// The number of times that the clock hand passes a block after its last use, before the block can be evicted.
+const MAX_USAGE_COUNT: u8 = 4;
 
 #[derive(Default)]
 pub(super) struct Index {
@@ -21,7 +25,10 @@ pub(super) struct Index {
     free_blocks: Vec<usize>,
     /// Partly filled blocks, as (number of slots in the block, block index).
     partly_filled_blocks: BTreeSet<(u8, usize)>,
+    /// The number of slots per block in the last allocation, which predicts the next one.
+    last_slots_per_block: u8,
     clock_hand: usize,
+    admission: Admission,
 }
 
 #[derive(Default)]
@@ -42,7 +49,7 @@ struct Block {
     occupied_mask: u8,
     slot_count: u8,
     page_numbers: [u64; MAX_SLOTS_PER_BLOCK as usize],
-    was_read: bool,
+    usage_count: u8,
     /// Whether the block is free but may still use disk space.
     needs_hole_punch: bool,
 }
@@ -101,7 +108,8 @@ impl Index {
     pub(super) fn find_and_mark_read(&mut self, id: PageId) -> Option<CachedPage> {
         let cached = self.find(id)?;
         let at = self.block_index(cached.slot);
-        self.blocks[at].was_read = true;
+        self.blocks[at].usage_count = MAX_USAGE_COUNT;
+        self.admission.record_hit();
         self.entries.get_mut(&id)?.is_prefetched = false;
         Some(cached)
     }
@@ -112,6 +120,31 @@ impl Index {
         entry.slot
     }
 
+    /// Whether another page probably fits without an eviction.
+    pub(super) fn has_room(&self) -> bool {
+        self.blocks.len() < self.capacity_blocks
+            || !self.free_blocks.is_empty()
+            || self.partly_filled_block(self.last_slots_per_block).is_some()
+    }
+
+    /// Decides whether to cache an evicted page that has no entry. In a full cache, each candidate moves the clock hand
+    /// by at most one block, and is admitted only if that block is unused.
+    pub(super) fn admit(&mut self, id: PageId) -> bool {
+        if self.has_room() {
+            return true;
+        }
+        if self.blocks.is_empty() || !self.admission.is_candidate(id, self.entries.len()) {
+            return false;
+        }
+        let next = (self.clock_hand + 1) % self.blocks.len();
+        if self.blocks[next].usage_count == 0 || self.admission.has_working_set_moved() {
+            return true;
+        }
+        self.blocks[next].usage_count -= 1;
+        self.clock_hand = next;
+        false
+    }
+
     /// Allocates a slot of the given size for a page version, reusing the page's old slot if it has that size. Returns
     /// `None` if the version is no longer the newest.
     pub(super) fn allocate_slot(&mut self, id: PageId, lsn: Lsn, slots_per_block: u8) -> Option<CacheSlot> {
@@ -120,12 +153,8 @@ impl Index {
             return old;
         }
         self.remove(id);
-        let open = self
-            .partly_filled_blocks
-            .range((slots_per_block, 0)..(slots_per_block + 1, 0))
-            .next()
-            .map(|(_, at)| *at);
-        let at = open.or_else(|| self.take_free_block())?;
+        self.last_slots_per_block = slots_per_block;
+        let at = self.partly_filled_block(slots_per_block).or_else(|| self.take_free_block())?;
         let slot = CacheSlot::new(
             self.file_block_number(at),
             slots_per_block,
@@ -167,10 +196,16 @@ impl Index {
         free
     }
 
+    fn partly_filled_block(&self, slots_per_block: u8) -> Option<usize> {
+        let mut blocks = self.partly_filled_blocks.range((slots_per_block, 0)..(slots_per_block + 1, 0));
+        blocks.next().map(|(_, at)| *at)
+    }
+
     fn occupy_slot(&mut self, slot: CacheSlot, id: PageId) {
         let at = self.block_index(slot);
         let block = &mut self.blocks[at];
         block.occupied_mask |= 1 << slot.index_in_block();
+        block.usage_count = MAX_USAGE_COUNT;
         (block.slot_count, block.page_numbers[usize::from(slot.index_in_block())]) =
             (slot.slots_per_block(), id.get());
         if block.occupied_mask.count_ones() < block.slot_count.into() {
@@ -181,7 +216,7 @@ impl Index {
     }
 
     /// Allocates a block of the file cache, preferring a free block and then a never-used one. Failing both, it evicts
-    /// a block that has not been read since the clock hand last passed it.
+    /// the next block whose usage count is zero.
     fn take_free_block(&mut self) -> Option<usize> {
         if self.free_blocks.is_empty() && self.blocks.len() < self.capacity_blocks {
             self.clock_hand = self.blocks.len();
@@ -190,8 +225,10 @@ impl Index {
         }
         while self.free_blocks.is_empty() {
             self.clock_hand = (self.clock_hand + 1).checked_rem(self.blocks.len())?;
-            if !std::mem::take(&mut self.blocks[self.clock_hand].was_read) {
-                let Block { occupied_mask, page_numbers, .. } = self.blocks[self.clock_hand];
+            let Block { occupied_mask, page_numbers, usage_count, .. } = self.blocks[self.clock_hand];
+            if usage_count > 0 {
+                self.blocks[self.clock_hand].usage_count -= 1;
+            } else {
                 let held = (0..).zip(page_numbers).filter(|(slot, _)| occupied_mask & 1 << slot != 0);
                 held.for_each(|(_, page)| self.remove(PageId::new(page)));
             }
@@ -235,5 +272,65 @@ mod tests {
         assert_eq!(fill(&|turn| (1000 + turn, 1)), 10);
         assert_eq!(fill(&|turn| (2000 + turn, 4)), 40);
         assert_eq!(fill(&|turn| (3000 + turn, 2)), 20);
+    }
+
+    const CACHE_PAGES: u64 = 2000;
+
+    fn full_index() -> Index {
+        let mut index = Index::new(0, 1, CACHE_PAGES as usize / 2);
+        assert_eq!(hits_and_writes(&mut index, 0..CACHE_PAGES), (0, CACHE_PAGES));
+        index
+    }
+
+    /// Simulates a miss in the pool, and the later eviction, for each page.
+    fn hits_and_writes(index: &mut Index, pages: impl Iterator<Item = u64>) -> (u64, u64) {
+        let (mut hits, mut writes) = (0, 0);
+        for id in pages.map(PageId::new) {
+            if index.find_and_mark_read(id).is_some() {
+                hits += 1;
+            } else if index.admit(id) {
+                index.entries.entry(id).or_default();
+                index.allocate_slot(id, Lsn::ZERO, 2).expect("a slot");
+                writes += 1;
+            }
+        }
+        (hits, writes)
+    }
+
+    fn random_pages(pages: std::ops::Range<u64>, count: u64) -> impl Iterator<Item = u64> {
+        let mut state = 1_u64;
+        (0..count).map(move |_| {
+            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            pages.start + (state >> 33) % (pages.end - pages.start)
+        })
+    }
+
+    #[test]
+    fn uniform_reads_of_more_than_fits_write_almost_nothing() {
+        const READS: u64 = 100 * CACHE_PAGES;
+        for times in [2, 4, 10] {
+            let pages = random_pages(0..times * CACHE_PAGES, READS);
+            let (hits, writes) = hits_and_writes(&mut full_index(), pages);
+            assert!(hits > READS / times * 9 / 10 && writes < READS / 50, "{times}: {hits}, {writes}");
+        }
+    }
+
+    #[test]
+    fn a_single_scan_does_not_enter_a_full_cache() {
+        let (_, writes) = hits_and_writes(&mut full_index(), CACHE_PAGES..10 * CACHE_PAGES);
+        assert!(writes < 10, "{writes}");
+    }
+
+    #[test]
+    fn a_new_working_set_replaces_the_old_one() {
+        let (mut index, new) = (full_index(), 10 * CACHE_PAGES..10 * CACHE_PAGES + CACHE_PAGES / 2);
+        hits_and_writes(&mut index, random_pages(new.clone(), 10 * CACHE_PAGES));
+        let (hits, _) = hits_and_writes(&mut index, new);
+        assert!(hits > CACHE_PAGES / 2 * 9 / 10, "{hits}");
+    }
+
+    #[test]
+    fn a_cache_without_blocks_admits_nothing() {
+        assert_eq!(hits_and_writes(&mut Index::new(0, 1, 0), [1; 100].into_iter()), (0, 0));
     }
 }

@@ -53,10 +53,11 @@ impl PageTable {
             let place = self.clock_hand % self.slots.len();
             self.clock_hand = place + 1;
             let slot = &self.slots[place];
-            if Arc::strong_count(&slot.frame) > 1 {
-                continue;
-            }
+            // Reading a frame misses the CPU cache, so only those of unused pages are read.
             if slot.usage_count.load(Ordering::Relaxed) == 0 {
+                if Arc::strong_count(&slot.frame) > 1 {
+                    continue;
+                }
                 slot.record_unlatched_accesses();
             }
             let usage = slot.usage_count.load(Ordering::Relaxed);

@@ -335,3 +335,26 @@ fn a_file_cache_that_exceeds_memory_takes_one_read_for_a_miss() {
     change_all();
     assert!(!check(3, "patches on pages that zstd has compressed"));
 }
+
+#[test]
+fn a_full_file_cache_is_seldom_written_and_never_stale() {
+    const PAGES: u64 = 1200;
+    const READS: u64 = 20_000;
+    let [file, patches] = [(); 2].map(|()| tempfile::tempfile().expect("a file"));
+    let (pool, ids) = pool_with_file_cache([&file, &patches], 100, PAGES);
+    pool.set_file_cache_exceeds_memory(true);
+    let (mut dice, mut expected) = (TestRng(7), vec![0; ids.len()]);
+    for _ in 0..3 * PAGES {
+        let at = dice.random_below(PAGES) as usize;
+        increment_counter(&pool, ids[at]);
+        expected[at] += 1;
+    }
+    let before = pool.stats();
+    for _ in 0..READS {
+        let at = dice.random_below(PAGES) as usize;
+        assert_eq!(read_counter(&pool, ids[at]), expected[at]);
+    }
+    let after = pool.stats();
+    assert!(after.file_cache_hits - before.file_cache_hits > READS / 4, "{before:?} {after:?}");
+    assert!(after.file_cache_writes - before.file_cache_writes < READS / 20, "{before:?} {after:?}");
+}
