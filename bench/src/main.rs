@@ -164,24 +164,7 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
     if !has_rounds {
         return Ok(0);
     }
-    let mut peers = Vec::new();
-    for name in &names {
-        eprintln!("starting {name}");
-        peers.push(TestedServer::start(*name, &suite, &home.0.join(name.as_str()), &[])?);
-    }
-    for peer in &mut peers {
-        if results.load_time(peer.name).is_none() {
-            eprintln!("loading {} at scale {}", peer.name, plan.scale);
-        }
-        let seconds = pgbench::load_tables(&suite, peer, plan.scale)?;
-        results.record_load_time(peer, seconds)?;
-        for load in SCRIPTED_WORKLOADS
-            .into_iter()
-            .filter(|load| cells.iter().any(|cell| cell.load == Workload::Scripted(load)))
-        {
-            scripted::set_up(&suite, peer, load)?;
-        }
-    }
+    let mut peers = start_and_load_servers(&suite, &home, &names, &plan, &cells, &mut results)?;
     measure_cases(&suite, sysbench.as_ref(), &plan, &cells, &peers, &mut results)?;
     measure_recoveries(&suite, &plan, &mut peers, &mut results)?;
     workloads.iter().try_for_each(|workload| {
@@ -196,6 +179,36 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
     results.write_charts()?;
     println!("results: {}", results.path().display());
     Ok(results.failure_count())
+}
+
+/// Starts the servers, and loads the tables that the cases need.
+fn start_and_load_servers(
+    suite: &Suite,
+    home: &ScratchDirectory,
+    names: &[ServerKind],
+    plan: &BenchmarkPlan,
+    cells: &[BenchmarkCase],
+    results: &mut Results,
+) -> Result<Vec<TestedServer>, String> {
+    let mut peers = Vec::new();
+    for name in names {
+        eprintln!("starting {name}");
+        peers.push(TestedServer::start(*name, suite, &home.0.join(name.as_str()), &[])?);
+    }
+    for peer in &mut peers {
+        if results.load_time(peer.name).is_none() {
+            eprintln!("loading {} at scale {}", peer.name, plan.scale);
+        }
+        let seconds = pgbench::load_tables(suite, peer, plan.scale)?;
+        results.record_load_time(peer, seconds)?;
+        for load in SCRIPTED_WORKLOADS
+            .into_iter()
+            .filter(|load| cells.iter().any(|cell| cell.load == Workload::Scripted(load)))
+        {
+            scripted::set_up(suite, peer, load)?;
+        }
+    }
+    Ok(peers)
 }
 
 /// Returns the scenarios that `--only` names, each with its size.

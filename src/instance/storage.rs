@@ -197,19 +197,7 @@ impl NodeConnections {
         let zones = nodes.iter().map(|node| (node.node_id(), node.zone)).collect();
         let written = volume.clone();
         let stop = Box::new(move || {
-            // Asynchronous commits may still be queued behind a batch that is in flight.
-            let begun = Instant::now();
-            while written.status().unacked_bytes > 0
-                && written.terminal_error().is_none()
-                && begun.elapsed() < DRAIN_TIMEOUT
-            {
-                std::thread::park_timeout(DRAIN_TIMEOUT / 200);
-            }
-            if written.status().unacked_bytes > 0 {
-                tracing::warn!(
-                    "stopping before storage has confirmed the end of the log; asynchronous commits may be lost"
-                );
-            }
+            wait_for_unacknowledged_writes(&written);
             transport.stop();
             Ok(())
         });
@@ -220,5 +208,22 @@ impl NodeConnections {
             io_method: None,
             stop_callback: stop,
         })
+    }
+}
+
+/// Waits up to [`DRAIN_TIMEOUT`] for storage to acknowledge the end of the log, and warns if it does not.
+fn wait_for_unacknowledged_writes(volume: &Volume) {
+    // Asynchronous commits may still be queued behind a batch that is in flight.
+    let begun = Instant::now();
+    while volume.status().unacked_bytes > 0
+        && volume.terminal_error().is_none()
+        && begun.elapsed() < DRAIN_TIMEOUT
+    {
+        std::thread::park_timeout(DRAIN_TIMEOUT / 200);
+    }
+    if volume.status().unacked_bytes > 0 {
+        tracing::warn!(
+            "stopping before storage has confirmed the end of the log; asynchronous commits may be lost"
+        );
     }
 }

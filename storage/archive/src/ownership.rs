@@ -107,12 +107,7 @@ impl OwnedFolder {
                         must_compare_records,
                         commit_time,
                     )?;
-                    core.on_listing(FolderListing {
-                        newest_epoch: catalog.names().map(|name| name.epoch).max(),
-                        end_lsn: catalog.end_lsn(),
-                        log_prefix_match: prefix_match,
-                        has_objects_from_former_owners: !garbage_objects.is_empty(),
-                    });
+                    core.on_listing(describe_listing(&catalog, prefix_match, &garbage_objects));
                 }
                 OwnershipStep::Acquired(folder) => {
                     // A saved listing that could not be read now must not be trusted later.
@@ -122,9 +117,8 @@ impl OwnedFolder {
                         Store::open(place(folder))?.without_page_cache(),
                         catalog.names_of_kind(ObjectKind::Log).next_back().copied(),
                     );
-                    let name = folder_name(folder);
                     return Ok(Self {
-                        name,
+                        name: folder_name(folder),
                         store,
                         catalog,
                         garbage_objects,
@@ -274,6 +268,20 @@ fn list_owner_records(location: &Location) -> Result<Vec<(u64, OwnerRecord)>> {
         }
     }
     Ok(found)
+}
+
+/// Summarises a folder's objects for [`FolderOwnershipCore`].
+fn describe_listing(
+    catalog: &ArchiveCatalog,
+    log_prefix_match: LogPrefixMatch,
+    former_owners_objects: &[ArchiveObjectName],
+) -> FolderListing {
+    FolderListing {
+        newest_epoch: catalog.names().map(|name| name.epoch).max(),
+        end_lsn: catalog.end_lsn(),
+        log_prefix_match,
+        has_objects_from_former_owners: !former_owners_objects.is_empty(),
+    }
 }
 
 /// Determines whether a folder's archived log is a prefix of the volume's log. A missing or empty folder matches.

@@ -7,6 +7,7 @@
 
 mod copy_pacing;
 mod early_reads;
+mod group_progress;
 mod progress;
 mod sealing;
 mod verification;
@@ -556,61 +557,5 @@ impl RecoveryCore {
             max_unacked_bytes,
             max_straggler_bytes,
         })
-    }
-}
-
-impl SegmentProgress {
-    fn new(segment: SegmentId) -> SegmentProgress {
-        SegmentProgress {
-            segment,
-            scl: None,
-            history_epoch: VolumeEpoch::ZERO,
-            membership_epoch: MembershipEpoch::default(),
-            is_undamaged: false,
-            can_serve_reads: false,
-            copy_pacer: CopyPacer::new(),
-            seal_sent_tick: None,
-        }
-    }
-}
-
-impl GroupRecoveryProgress {
-    fn segment_mut(&mut self, segment: SegmentId) -> Option<&mut SegmentProgress> {
-        self.segments.iter_mut().find(|c| c.segment == segment)
-    }
-
-    /// The segment that will receive the records which this request is fetching.
-    fn segment_for_request(&mut self, request: RequestId) -> Option<&mut SegmentProgress> {
-        self.segments.iter_mut().find(|c| c.copy_pacer.outstanding_request == Some(request))
-    }
-
-    fn has_reported(&self, segment: SegmentId) -> bool {
-        self.reports.reports.iter().any(|r| r.from.segment == segment)
-    }
-
-    /// Recomputes each segment's SCL from its report, applying the truncation history that the recovery starts from.
-    fn apply_base_history(&mut self, decision: &RecoveryDecision) {
-        for candidate in &mut self.segments {
-            let report = self.reports.reports.iter().find(|r| r.from.segment == candidate.segment);
-            candidate.scl = report.and_then(|r| untruncated_scl(r, &decision.base_history));
-        }
-    }
-
-    /// Whether a write quorum has all records up to `tail`.
-    fn write_quorum_has_lsn(&self, tail: Lsn) -> bool {
-        let has = |s: SegmentId| {
-            self.segments.iter().any(|c| c.segment == s && c.is_undamaged && c.scl.is_some_and(|l| l >= tail))
-        };
-        self.reports.membership.write_quorum().is_satisfied(has)
-    }
-
-    /// Chooses a source segment that has all records up to `tail`. Each attempt picks a different segment.
-    fn choose_copy_source(&self, tail: Lsn, base: VolumeEpoch, attempt: usize) -> Option<SegmentId> {
-        let holds = |c: &&SegmentProgress| {
-            c.is_undamaged && c.history_epoch >= base && c.scl.is_some_and(|scl| scl >= tail)
-        };
-        let mut holders: Vec<SegmentId> = self.segments.iter().filter(holds).map(|c| c.segment).collect();
-        holders.sort_by_key(|segment| !self.reports.membership.is_full_segment(*segment));
-        holders.get(attempt.checked_rem(holders.len())?).copied()
     }
 }

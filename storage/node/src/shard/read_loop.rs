@@ -293,18 +293,11 @@ impl<S: Storage> Shard<S> {
                     && other.entry.block_offset(slot) == entry.block_offset(slot)
             });
             if !at_hand {
-                let copy = match self.log.read_copy(&chunk, &entry, slot).await {
-                    Ok(copy) => copy,
-                    Err(LogError::Corrupt | LogError::ReadFailed(_)) => {
-                        let page = entry.page;
-                        let damage =
-                            MaterialiseError::DamagedBlock(Box::new(RecordLocation { chunk, entry }));
-                        self.record_damage(slot, address.pg, page, damage);
-                        return Ok(Err(RejectReason::Damaged));
-                    }
-                    Err(error) => return Err(error.into()),
+                let location = RecordLocation { chunk, entry };
+                let Some(copy) = self.read_block_or_record_damage(slot, address, &location).await? else {
+                    return Ok(Err(RejectReason::Damaged));
                 };
-                block = Some((RecordLocation { chunk, entry }, copy));
+                block = Some((location, copy));
             }
             let (_, copy) = block.as_ref().expect("a block was just read");
             let record = copy.payload().get(entry.record_offset as usize..);
@@ -337,6 +330,24 @@ impl<S: Storage> Shard<S> {
             _ if after < coalesced => Err(RejectReason::RecordsGarbageCollected { collected_lsn: coalesced }),
             _ => Err(RejectReason::Damaged),
         })
+    }
+
+    /// Reads the node's copy of the block that holds a record. If the copy is damaged, records that and returns `None`.
+    async fn read_block_or_record_damage(
+        &self,
+        slot: usize,
+        address: Address,
+        location: &RecordLocation,
+    ) -> Result<Option<Rc<BlockCopy>>, ShardError> {
+        match self.log.read_copy(&location.chunk, &location.entry, slot).await {
+            Ok(copy) => Ok(Some(copy)),
+            Err(LogError::Corrupt | LogError::ReadFailed(_)) => {
+                let damage = MaterialiseError::DamagedBlock(Box::new(location.clone()));
+                self.record_damage(slot, address.pg, location.entry.page, damage);
+                Ok(None)
+            }
+            Err(error) => Err(error.into()),
+        }
     }
 
     fn send_records(

@@ -129,6 +129,19 @@ fn any_address(rng: &mut Rng) -> Address {
     }
 }
 
+/// A gap fill that continues the segment's log. Returns `None` if the log's LSNs are already too high.
+fn next_gap_fill(rng: &mut Rng, core: &SegmentCore, to: Address, epochs: Epochs) -> Option<Message> {
+    let first = core.scl().max(core.control_state().history.end_lsn()).get().saturating_add(1);
+    if first >= 1 << 40 {
+        return None;
+    }
+    let batch =
+        batch_from_records(0, core.scl().get(), &[(first, first - 1, true), (first + 1, first, false)]);
+    let source = if rng.percent_chance(50) { GapFillSender::Peer } else { GapFillSender::Recovery };
+    let (vdl, pg_tail) = (any_lsn(rng), lsn(rng.random_below(9) as u64));
+    Some(Message::GapFill(GapFill { to, epochs, source, vdl, pg_tail, batch }))
+}
+
 /// A random message to a segment, often one that it must accept.
 fn any_request(rng: &mut Rng, core: &SegmentCore) -> Message {
     let to = Address { pg: PgId::new(0), segment: SegmentId::new(1) };
@@ -137,18 +150,10 @@ fn any_request(rng: &mut Rng, core: &SegmentCore) -> Message {
     if rng.percent_chance(75) {
         epochs = core.control_state().epochs();
     }
-    if rng.percent_chance(30) && core.scl() < lsn(1 << 40) {
-        let first = core.scl().max(core.control_state().history.end_lsn()).get().saturating_add(1);
-        if first < 1 << 40 {
-            let batch = batch_from_records(
-                0,
-                core.scl().get(),
-                &[(first, first - 1, true), (first + 1, first, false)],
-            );
-            let source = if rng.percent_chance(50) { GapFillSender::Peer } else { GapFillSender::Recovery };
-            let (vdl, pg_tail) = (any_lsn(rng), lsn(rng.random_below(9) as u64));
-            return Message::GapFill(GapFill { to, epochs, source, vdl, pg_tail, batch });
-        }
+    if rng.percent_chance(30)
+        && let Some(fill) = next_gap_fill(rng, core, to, epochs)
+    {
+        return fill;
     }
     match rng.random_below(13) {
         0..=2 => Message::Append(Append {

@@ -60,28 +60,14 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<IndexCost> {
         let settings = self.builder.ctx.settings;
         let index_pages = f64::from(index.pages.max(1));
-        let mut index_tuples = if index.tuples >= 0.0 { index.tuples } else { base.tuples }.max(1.0);
-        if index.predicate.is_some() {
-            let share = self.selectivity(&Expr::And(unimplied_predicate_parts(
-                self.builder,
-                base.rt_index,
-                index,
-                &[],
-            )?))?;
-            index_tuples = index_tuples.min(clamp_rows(share * base.tuples));
-        }
+        let index_tuples = self.index_tuple_count(base, index)?;
         let (bounds, scans) = if index.is_ordered() {
             self.boundary_conditions(base.rt_index, index, conditions)?
         } else {
             conditions_and_search_count(conditions)
         };
         let all: Vec<Rc<Clause>> = conditions.iter().map(|condition| condition.clause.clone()).collect();
-        let indexed = self.selectivity(&Expr::And(unimplied_predicate_parts(
-            self.builder,
-            base.rt_index,
-            index,
-            conditions,
-        )?))?;
+        let indexed = self.predicate_selectivity(base, index, conditions)?;
         let selectivity = self.clauses_selectivity(&all)? * indexed;
         if let IndexForm::Brin(layout) = &index.form {
             return brin_cost(self.builder, base, index, conditions, (layout.pages_per_range, selectivity));
@@ -140,6 +126,27 @@ impl LevelPlanner<'_, '_> {
         startup += descent;
         total += scans * descent;
         Ok(IndexCost { startup_cost: startup, total_cost: total, selectivity, correlation })
+    }
+
+    /// The estimated number of entries in an index. A partial index has no more than its predicate selects.
+    fn index_tuple_count(&self, base: &BaseRel, index: &IndexInfo) -> PgResult<f64> {
+        let mut index_tuples = if index.tuples >= 0.0 { index.tuples } else { base.tuples }.max(1.0);
+        if index.predicate.is_some() {
+            let share = self.predicate_selectivity(base, index, &[])?;
+            index_tuples = index_tuples.min(clamp_rows(share * base.tuples));
+        }
+        Ok(index_tuples)
+    }
+
+    /// The selectivity of the parts of an index's predicate that do not follow from `conditions`.
+    fn predicate_selectivity(
+        &self,
+        base: &BaseRel,
+        index: &IndexInfo,
+        conditions: &[IndexClause],
+    ) -> PgResult<f64> {
+        let parts = unimplied_predicate_parts(self.builder, base.rt_index, index, conditions)?;
+        self.selectivity(&Expr::And(parts))
     }
 
     /// The I/O cost of an index scan that makes `scans` searches, each of which reads `pages` index pages. If the scan

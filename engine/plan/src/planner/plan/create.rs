@@ -78,15 +78,7 @@ impl Builder<'_> {
                 Ok(self.add_node(NodeKind::Material(child)))
             }
             PathKind::Memoize { input: sub, keys, first_row_only } => {
-                let child = self.create_plan(level, sub)?;
-                let item = |expr: &Expr| SortItem {
-                    expr: expr.clone(),
-                    descending: false,
-                    nulls_first: false,
-                    operator: 0,
-                };
-                let keys = self.group_keys(child, &keys.iter().map(item).collect::<Vec<_>>())?;
-                Ok(self.add_node(NodeKind::Memoize { child, keys, first_row_only: *first_row_only }))
+                self.create_memoize(level, sub, keys, *first_row_only)
             }
             PathKind::Compute { input: sub, rt_index } => self.create_projection_node(level, sub, *rt_index),
             PathKind::ProjectSet { input: sub, rt_index: range } => {
@@ -128,6 +120,20 @@ impl Builder<'_> {
                 self.create_lock_rows(level, child)
             }
         }
+    }
+
+    fn create_memoize(
+        &mut self,
+        level: &Level,
+        input: &Path,
+        keys: &[Expr],
+        first_row_only: bool,
+    ) -> PgResult<NodeId> {
+        let child = self.create_plan(level, input)?;
+        let item =
+            |expr: &Expr| SortItem { expr: expr.clone(), descending: false, nulls_first: false, operator: 0 };
+        let keys = self.group_keys(child, &keys.iter().map(item).collect::<Vec<_>>())?;
+        Ok(self.add_node(NodeKind::Memoize { child, keys, first_row_only }))
     }
 
     /// Computes expressions on a node's rows, into these slots.
