@@ -190,7 +190,7 @@ impl Evaluator<'_> {
         let end = if node.is_child_node() { node.subtree_end } else { node_index + 1 };
         let descendants = (node_index + 1..end).filter(is_child).map(XPathNode::from);
         match axis {
-            Axis::SelfAxis => Box::new(once(item)),
+            Axis::Itself => Box::new(once(item)),
             Axis::Parent => Box::new(ancestors.take(1)),
             Axis::Ancestor => Box::new(ancestors),
             Axis::AncestorOrSelf => Box::new(once(item).chain(ancestors)),

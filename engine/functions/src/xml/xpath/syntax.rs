@@ -45,7 +45,7 @@ pub(in crate::xml) enum Axis {
     Parent,
     Preceding,
     PrecedingSibling,
-    SelfAxis,
+    Itself,
 }
 
 const AXES: [(&str, Axis); 13] = [
@@ -61,7 +61,7 @@ const AXES: [(&str, Axis); 13] = [
     ("parent", Axis::Parent),
     ("preceding", Axis::Preceding),
     ("preceding-sibling", Axis::PrecedingSibling),
-    ("self", Axis::SelfAxis),
+    ("self", Axis::Itself),
 ];
 
 const NODE_TYPES: [(&str, Option<Kind>); 4] = [
@@ -199,7 +199,7 @@ impl<'t> Parser<'t> {
         if self.eat("..") {
             return Some(any_node_step(Axis::Parent));
         } else if self.eat(".") {
-            return Some(any_node_step(Axis::SelfAxis));
+            return Some(any_node_step(Axis::Itself));
         }
         let mut step = any_node_step(match self.parse_name_followed_by("::") {
             Some(name) => AXES.iter().find(|known| known.0 == name)?.1,
