@@ -7,10 +7,12 @@ use crate::spill::sorted_row::SortedRow;
 use crate::spill::{ExternalSort, Reservation};
 use redoubt_analyze::query::Expr;
 use redoubt_error::{PgError, PgResult};
+use redoubt_functions::aggregate::InlineTransition;
 use redoubt_functions::{AggState, Datum};
 use redoubt_plan::aggregate::{AggCall, FinalFunction, Finalizer, TransitionFunction};
 use redoubt_plan::node::KeyEquality;
 use redoubt_plan::program::{CallSiteId, Step};
+use redoubt_plan::{Plan, Slot};
 use std::cmp::Ordering;
 
 /// The state of one aggregate call for one group.
@@ -22,7 +24,8 @@ pub(crate) struct AggCallState {
     sorter: Option<Box<ExternalSort<SortedRow>>>,
     /// The number of bytes by which the state has grown, which are charged to a reservation.
     reserved_bytes: usize,
-    /// The number of rows aggregated into the state.
+    /// The number of rows aggregated into the state, for moving aggregates. Rows that [`Exec::accumulate_all`] adds
+    /// inline are not counted.
     aggregated_rows: u64,
 }
 
@@ -46,17 +49,81 @@ impl AggCallState {
     }
 }
 
+/// Describes how an aggregate call can add a row without calling its transition function.
+#[derive(Clone, Copy)]
+pub(crate) struct InlineCall {
+    transition: Option<InlineTransition>,
+    /// The slot that holds the argument, if the call has no FILTER and nothing to compute for each row.
+    direct_arg_slot: Option<Slot>,
+}
+
+impl InlineCall {
+    /// Returns a description for each of the calls.
+    pub(crate) fn for_calls(plan: &Plan, calls: &[AggCall]) -> Box<[InlineCall]> {
+        calls.iter().map(|call| InlineCall::new(plan, call)).collect()
+    }
+
+    fn new(plan: &Plan, call: &AggCall) -> InlineCall {
+        let function = plan.call_sites[call.transition_site.0 as usize].proc_oid;
+        let transition = InlineTransition::for_function_oid(function, call.uses_collation)
+            .filter(|_| call.arg_count <= 1 && call.order.is_empty());
+        // A call without arguments ignores the value, so any of its slots will do.
+        let arg_slot = call.state_slot.plus(call.arg_count.into());
+        let direct_arg_slot = match *call.program.steps {
+            _ if call.filter.is_some() => None,
+            [] => Some(arg_slot),
+            [Step::Copy { from, to }] if to == arg_slot => Some(from),
+            _ => None,
+        };
+        InlineCall { transition, direct_arg_slot }
+    }
+}
+
 /// Creates the states of all calls for a new group.
 pub(crate) fn new_states(calls: &[AggCall], x: &Exec<'_>) -> Box<[AggCallState]> {
     calls.iter().map(|call| AggCallState::new(call, x)).collect()
 }
 
 impl<'a> Exec<'a> {
+    /// Like [`Exec::accumulate`], but for all calls of a group, whose descriptions are `inline_calls`. It must not be
+    /// used for states from which rows are removed again.
+    #[inline(always)]
+    pub(crate) fn accumulate_all(
+        &mut self,
+        calls: &'a [AggCall],
+        inline_calls: &[InlineCall],
+        states: &mut [AggCallState],
+        reservation: &mut Reservation,
+    ) -> PgResult<()> {
+        for (at, (inline, state)) in inline_calls.iter().zip(states).enumerate() {
+            if let (Some(transition), Some(slot)) = (inline.transition, inline.direct_arg_slot)
+                && transition.try_advance(&mut state.state, self.get(slot))
+            {
+                continue;
+            }
+            let untried = inline.transition.filter(|_| inline.direct_arg_slot.is_none());
+            self.accumulate_with_transition(&calls[at], untried, state, reservation)?;
+        }
+        Ok(())
+    }
+
     /// Adds the current row to an aggregate call's state. Any growth of the state is charged to `reservation`.
     #[inline(always)]
     pub(crate) fn accumulate(
         &mut self,
         call: &'a AggCall,
+        state: &mut AggCallState,
+        reservation: &mut Reservation,
+    ) -> PgResult<()> {
+        self.accumulate_with_transition(call, None, state, reservation)
+    }
+
+    /// Computes a call's arguments and adds them to its state, by `inline_transition` if that is possible.
+    #[inline(never)]
+    fn accumulate_with_transition(
+        &mut self,
+        call: &'a AggCall,
+        inline_transition: Option<InlineTransition>,
         state: &mut AggCallState,
         reservation: &mut Reservation,
     ) -> PgResult<()> {
@@ -77,6 +144,12 @@ impl<'a> Exec<'a> {
             }
             _ => self.run(&call.program).map(|_| call.state_slot.index() + 1)?,
         };
+        if let Some(transition) = inline_transition {
+            let arg = if call.arg_count == 0 { &Datum::Null } else { &self.frame[first] };
+            if transition.try_advance(&mut state.state, arg) {
+                return Ok(());
+            }
+        }
         self.advance_with_args_at_slot(call, first, state)?;
         let grown = state.state.heap_bytes();
         if grown != state.reserved_bytes {

@@ -92,16 +92,30 @@ fn equal_slow_path(x: &Exec<'_>, equality: &KeyEquality, left: &Datum, right: &D
 /// Whether two key lists are indistinguishable by any operator. Also returns false if that cannot be determined
 /// cheaply.
 pub(crate) fn are_identical(left: &[Datum], right: &[Datum]) -> bool {
-    left.len() == right.len()
-        && left.iter().zip(right).all(|pair| match pair {
-            (Datum::Int4(left), Datum::Int4(right)) | (Datum::Date(left), Datum::Date(right)) => {
-                left == right
-            }
-            (Datum::Int8(left), Datum::Int8(right)) => left == right,
-            (Datum::Text(left), Datum::Text(right)) => left == right,
-            (Datum::Uuid(left), Datum::Uuid(right)) => left == right,
-            _ => false,
-        })
+    left.len() == right.len() && left.iter().zip(right).all(|(left, right)| is_identical(left, right))
+}
+
+/// Like [`are_identical`], for single values. It is false for NULLs.
+#[inline(always)]
+fn is_identical(left: &Datum, right: &Datum) -> bool {
+    match (left, right) {
+        (Datum::Int2(left), Datum::Int2(right)) => left == right,
+        (Datum::Int4(left), Datum::Int4(right)) | (Datum::Date(left), Datum::Date(right)) => left == right,
+        (Datum::Int8(left), Datum::Int8(right))
+        | (Datum::Timestamp(left), Datum::Timestamp(right))
+        | (Datum::TimestampTz(left), Datum::TimestampTz(right)) => left == right,
+        (Datum::Bool(left), Datum::Bool(right)) => left == right,
+        (Datum::Text(left), Datum::Text(right)) => compare::eq_bytes(left.as_bytes(), right.as_bytes()),
+        (Datum::Uuid(left), Datum::Uuid(right)) => left == right,
+        _ => false,
+    }
+}
+
+/// A fast test for keys that are probably equal, because their hashes are. If it returns false, the keys may still be
+/// equal, and the caller must compare them in full.
+#[inline(always)]
+pub(crate) fn is_certainly_equal(equality: &KeyEquality, left: &Datum, right: &Datum) -> bool {
+    equality.function.is_none() && is_identical(left, right)
 }
 
 /// Compares two values by one key of a sort order.
@@ -154,7 +168,7 @@ pub(crate) fn hash_keys<'d>(keys: impl Iterator<Item = (u32, &'d Datum)>) -> u64
 }
 
 /// Like [`hash_keys`], for keys that are compared under collations.
-#[inline]
+#[inline(always)]
 pub(crate) fn hash_collated<'d>(
     x: &Exec<'_>,
     keys: impl Iterator<Item = (ValueOrder, &'d Datum)>,
@@ -163,12 +177,25 @@ pub(crate) fn hash_collated<'d>(
     for (order, value) in keys {
         match NormalizedKey::from_datum(order, value) {
             Some(key) => key.hash_into(&mut hasher),
-            None => compare::hash(order.type_oid, &*order.hashable_form(x.ctx.env, value)?, &mut hasher),
+            None => hasher = hash_slow_path(x, order, value, hasher)?,
         }
     }
     Ok(finish_hash(&hasher))
 }
 
+/// Takes and returns the hasher by value, so that the caller can keep it in a register.
+#[inline(never)]
+fn hash_slow_path(
+    x: &Exec<'_>,
+    order: ValueOrder,
+    value: &Datum,
+    mut hasher: FxHasher,
+) -> PgResult<FxHasher> {
+    compare::hash(order.type_oid, &*order.hashable_form(x.ctx.env, value)?, &mut hasher);
+    Ok(hasher)
+}
+
+#[inline(always)]
 fn finish_hash(hasher: &FxHasher) -> u64 {
     // The hash table uses the top bits, which a multiplicative hash mixes poorly for small numbers.
     let hash = hasher.finish();

@@ -32,6 +32,13 @@ impl RowStore {
         assert_eq!(self.values.len(), self.row_count * self.width);
     }
 
+    /// Appends a row by moving its values out of `row`, which is left empty.
+    pub(crate) fn take_row(&mut self, row: &mut Vec<Datum>) {
+        assert_eq!(row.len(), self.width);
+        self.values.append(row);
+        self.row_count += 1;
+    }
+
     /// Writes a row back into its slots.
     #[inline]
     pub(crate) fn load(&self, x: &mut Exec<'_>, slots: &[Slot], row: usize) {
@@ -43,7 +50,7 @@ impl RowStore {
     /// Returns a row's values.
     #[inline]
     pub(crate) fn row(&self, row: usize) -> &[Datum] {
-        &self.values[row * self.width..(row + 1) * self.width]
+        &self.values[row * self.width..][..self.width]
     }
 
     /// Returns the number of values per row.

@@ -10,9 +10,12 @@
 
 pub(crate) mod collect;
 pub(crate) mod float;
+mod inline;
 mod interval;
 pub(crate) mod numeric;
 pub(crate) mod simple;
+
+pub use inline::InlineTransition;
 
 use crate::extension::{self, ExtensionSymbol};
 use crate::{CallContext, Datum};
@@ -48,6 +51,7 @@ pub enum AggState {
 
 impl AggState {
     /// Whether the state is SQL NULL, which matters for strict transition functions.
+    #[inline]
     pub fn is_null(&self) -> bool {
         matches!(self, AggState::Value(Datum::Null))
     }
@@ -79,6 +83,15 @@ impl AggState {
     pub fn get<T: InternalState>(&self) -> Option<&T> {
         match self {
             AggState::Internal(state) => (&**state as &dyn Any).downcast_ref(),
+            AggState::Value(_) => None,
+        }
+    }
+
+    /// Like [`AggState::get`], for modifying the state.
+    #[inline]
+    fn get_mut<T: InternalState>(&mut self) -> Option<&mut T> {
+        match self {
+            AggState::Internal(state) => (&mut **state as &mut dyn Any).downcast_mut(),
             AggState::Value(_) => None,
         }
     }

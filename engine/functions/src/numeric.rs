@@ -429,28 +429,48 @@ impl Numeric {
         if !(0..=24).contains(&self.dscale) || self.digits.len() > 6 || self.weight > 5 || last_weight < -6 {
             return None;
         }
-        let whole =
-            || self.digits.iter().fold(0i128, |value, digit| value * BASE as i128 + i128::from(*digit));
+        if let Some(units) = self.to_scaled_i64() {
+            return Some((units.into(), self.dscale));
+        }
+        let whole = self.digits.iter().fold(0i128, |value, digit| value * BASE as i128 + i128::from(*digit));
         let shift = last_weight * DEC_DIGITS + self.dscale;
-        let units = if self.digits.len() <= 4 && (-3..=2).contains(&shift) {
-            // Up to 18 decimal digits fit in a machine word, and division by a constant compiles to a multiplication.
-            let word =
-                self.digits.iter().fold(0i64, |value, digit| value * i64::from(BASE) + i64::from(*digit));
-            i128::from(match shift {
-                -3 => word / 1000,
-                -2 => word / 100,
-                -1 => word / 10,
-                0 => word,
-                1 => word * 10,
-                _ => word * 100,
-            })
-        } else if shift >= 0 {
-            whole().checked_mul(10i128.checked_pow(shift as u32)?)?
+        let units = if shift >= 0 {
+            whole.checked_mul(10i128.checked_pow(shift as u32)?)?
         } else {
             // The digits below the scale are zeros.
-            whole() / 10i128.pow(shift.unsigned_abs())
+            whole / 10i128.pow(shift.unsigned_abs())
         };
         Some((if self.kind == Kind::Negative { -units } else { units }, self.dscale))
+    }
+
+    /// Returns the number as a multiple of `10^-dscale`. Returns `None` if it is not finite, or has too many digits to
+    /// be computed in 64 bits.
+    #[inline(always)]
+    pub(crate) fn to_scaled_i64(&self) -> Option<i64> {
+        const POWERS_OF_TEN: [i64; 10] =
+            [1, 10, 100, 1000, 10_000, 100_000, 1_000_000, 10_000_000, 100_000_000, 1_000_000_000];
+        let append = |high: i64, digit: i16| high * i64::from(BASE) + i64::from(digit);
+        let (whole, digit_count) = match self.digits[..] {
+            [] => (0, 0),
+            [a] => (i64::from(a), 1),
+            [a, b] => (append(a.into(), b), 2),
+            [a, b, c] => (append(append(a.into(), b), c), 3),
+            [a, b, c, d] => (append(append(append(a.into(), b), c), d), 4),
+            _ => return None,
+        };
+        let last_weight = i64::from(self.weight) + 1 - digit_count;
+        // The digits below the scale are zeros, and division by a constant compiles to a multiplication.
+        let units = match last_weight * i64::from(DEC_DIGITS) + i64::from(self.dscale) {
+            -3 => whole / 1000,
+            -2 => whole / 100,
+            -1 => whole / 10,
+            shift => whole.checked_mul(*POWERS_OF_TEN.get(usize::try_from(shift).ok()?)?)?,
+        };
+        match self.kind {
+            Kind::Positive => Some(units),
+            Kind::Negative => units.checked_neg(),
+            Kind::NegInf | Kind::PosInf | Kind::NaN => None,
+        }
     }
 
     /// Returns the number `units * 10^-scale`, with `scale` as its display scale.

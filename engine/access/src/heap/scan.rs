@@ -48,20 +48,44 @@ pub struct HeapScan {
     page: Page,
     /// The detoasted copy of the last returned row, if it had TOASTed values.
     detoasted_row: Vec<u8>,
-    /// The one-based slots of the current block that are visible to the snapshot.
-    visible_slots: Vec<u16>,
-    /// The index in `visible_slots` of the last returned row. It is out of range when the block is finished.
-    visible_slot_index: isize,
+    /// The rows of the current block that are visible to the snapshot.
+    visible_rows: Vec<RowLocation>,
+    /// The index in `visible_rows` of the last returned row. It is out of range when the block is finished.
+    visible_row_index: isize,
     read_ahead: ScanReadAhead,
     filtered_pages: Option<PrefetchedFilteredPages>,
     /// If a storage node has pre-aggregated the current block, the generated rows that the scan returns instead of the
-    /// real ones. There is one for each element of `visible_slots`.
+    /// real ones. There is one for each element of `visible_rows`.
     synthetic_rows: SyntheticRows,
     /// The direction in which all rows have been returned, if any.
     exhausted_direction: Option<Direction>,
     visibility_cache: VisibilityCache,
     /// Counts pages, to check for interrupts periodically.
     pages_read: u32,
+}
+
+/// The position of a row in the scan's copy of a page.
+#[derive(Clone, Copy)]
+pub(super) struct RowLocation {
+    /// The one-based slot.
+    pub slot: u16,
+    offset: u16,
+    len: u16,
+}
+
+impl RowLocation {
+    /// Returns the location of `tuple`, which must be an item of `page`.
+    #[inline(always)]
+    fn new(page: &Page, slot: u16, tuple: TupleRef<'_>) -> Self {
+        // Offsets and lengths within a page fit in 16 bits.
+        let offset = tuple.bytes().as_ptr().addr().wrapping_sub(page.bytes().as_ptr().addr());
+        RowLocation { slot, offset: offset as u16, len: tuple.bytes().len() as u16 }
+    }
+
+    #[inline(always)]
+    fn bytes(self, page: &Page) -> &[u8] {
+        &page.bytes()[usize::from(self.offset)..usize::from(self.offset) + usize::from(self.len)]
+    }
 }
 
 impl Heap {
@@ -112,8 +136,8 @@ impl HeapScan {
             block: None,
             page: REUSABLE_PAGE_BUFFER.take().unwrap_or_else(|| Page::never_written(PageId::new(0))),
             detoasted_row: Vec::new(),
-            visible_slots: Vec::new(),
-            visible_slot_index: 0,
+            visible_rows: Vec::new(),
+            visible_row_index: 0,
             read_ahead,
             filtered_pages: None,
             synthetic_rows: SyntheticRows::default(),
@@ -166,8 +190,8 @@ impl HeapScan {
     /// Returns any error from the volume.
     #[inline]
     pub fn next(&mut self, direction: Direction) -> PgResult<Option<(Tid, TupleRef<'_>)>> {
-        let Some(tid) = self.advance(direction)? else { return Ok(None) };
-        let mut tuple = row_at(&self.page, tid, self.synthetic_rows.get(self.visible_slot_index as usize));
+        let Some((tid, row)) = self.advance(direction)? else { return Ok(None) };
+        let mut tuple = row_at(&self.page, row, self.synthetic_rows.get(self.visible_row_index as usize));
         if tuple.has_flag(mask::HAS_EXTERNAL) {
             self.detoasted_row.clear();
             self.detoasted_row.extend_from_slice(tuple.bytes());
@@ -181,65 +205,60 @@ impl HeapScan {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    #[inline]
+    #[inline(always)]
     pub fn next_without_detoasting(
         &mut self,
         direction: Direction,
     ) -> PgResult<Option<(Tid, MaybeToastedTuple<'_>)>> {
-        let Some(tid) = self.advance(direction)? else { return Ok(None) };
+        let Some((tid, row)) = self.advance(direction)? else { return Ok(None) };
         Ok(Some((
             tid,
-            row_at(&self.page, tid, self.synthetic_rows.get(self.visible_slot_index as usize)).into(),
+            row_at(&self.page, row, self.synthetic_rows.get(self.visible_row_index as usize)).into(),
         )))
     }
 
     /// Returns the row that [`HeapScan::next_without_detoasting`] returned last.
     #[inline]
     pub fn current(&self) -> Option<MaybeToastedTuple<'_>> {
-        let tid = Tid::new(self.block?, self.current_slot()?);
-        Some(row_at(&self.page, tid, self.synthetic_rows.get(self.visible_slot_index as usize)).into())
+        let (_, row) = self.current_location()?;
+        Some(row_at(&self.page, row, self.synthetic_rows.get(self.visible_row_index as usize)).into())
     }
 
-    #[inline]
-    fn advance(&mut self, direction: Direction) -> PgResult<Option<Tid>> {
-        let step = if direction == Direction::Forward { 1 } else { -1 };
-        self.visible_slot_index += step;
-        match self.block.zip(self.visible_slots.get(self.visible_slot_index as usize)) {
-            Some((block, slot)) => Ok(Some(Tid::new(block, *slot))),
-            None => self.advance_to_next_page_row(direction),
+    #[inline(always)]
+    fn advance(&mut self, direction: Direction) -> PgResult<Option<(Tid, RowLocation)>> {
+        self.visible_row_index += if direction == Direction::Forward { 1 } else { -1 };
+        if self.current_location().is_none() {
+            self.advance_to_next_page_row(direction)?;
         }
+        Ok(self.current_location())
     }
 
-    fn advance_to_next_page_row(&mut self, direction: Direction) -> PgResult<Option<Tid>> {
-        while self.current_slot().is_none() {
+    /// Loads blocks until one has a visible row, or until the scan ends.
+    #[inline(never)]
+    fn advance_to_next_page_row(&mut self, direction: Direction) -> PgResult<()> {
+        while self.current_location().is_none() {
             // Check for interrupts here, because the caller may discard every row, or no row may be visible.
             self.pages_read = self.pages_read.wrapping_add(1);
             if self.pages_read.is_multiple_of(PAGES_PER_INTERRUPT_CHECK) {
                 redoubt_functions::interrupts::check()?;
             }
             if !self.next_page(direction)? {
-                return Ok(None);
+                break;
             }
         }
-        let slot = self.current_slot().expect("the loop ends with one");
-        let block = self.block.expect("a row is in a block");
-        Ok(Some(Tid::new(block, slot)))
+        Ok(())
     }
 
     /// Skips the following rows of the current block, up to the first whose stored bytes may satisfy the conditions.
     /// Returns the number skipped.
     pub fn skip_nonmatching_rows(&mut self, conditions: &Pushdown) -> usize {
-        if self.current_slot().is_none() || self.synthetic_rows.get(0).is_some() {
+        if self.current_location().is_none() || self.synthetic_rows.get(0).is_some() {
             return 0;
         }
-        let rows = self.visible_slots[self.visible_slot_index as usize + 1..].iter().map_while(|slot| {
-            match item(&self.page, *slot) {
-                Item::Tuple(tuple) => Some(tuple.bytes()),
-                _ => None,
-            }
-        });
+        let rows =
+            self.visible_rows[self.visible_row_index as usize + 1..].iter().map(|row| row.bytes(&self.page));
         let count = conditions.filtered_scan().filter().count_failing_rows(rows);
-        self.visible_slot_index += count as isize;
+        self.visible_row_index += count as isize;
         count
     }
 
@@ -250,7 +269,7 @@ impl HeapScan {
     /// Returns any error from the volume.
     pub fn seek_to_block(&mut self, block: BlockNo) -> PgResult<(usize, bool)> {
         self.load_block(block)?;
-        self.visible_slot_index = -1;
+        self.visible_row_index = -1;
         let snapshot = &self.snapshot;
         let mut is_settled = !(self.heap.is_temporary() && snapshot.may_see_temp_table_commits());
         for slot in 1..=self.page.slot_count() {
@@ -262,13 +281,14 @@ impl HeapScan {
                 }
             }
         }
-        Ok((self.visible_slots.len(), is_settled))
+        Ok((self.visible_rows.len(), is_settled))
     }
 
-    #[inline]
-    fn current_slot(&self) -> Option<u16> {
-        self.block?;
-        usize::try_from(self.visible_slot_index).ok().and_then(|at| self.visible_slots.get(at)).copied()
+    #[inline(always)]
+    fn current_location(&self) -> Option<(Tid, RowLocation)> {
+        // The cast turns a negative index into one that is out of range.
+        let (block, row) = (self.block?, *self.visible_rows.get(self.visible_row_index as usize)?);
+        Some((Tid::new(block, row.slot), row))
     }
 
     /// Loads the next block in `direction`. Returns false if there is none.
@@ -296,8 +316,8 @@ impl HeapScan {
                     );
                 }
                 self.load_block(block)?;
-                self.visible_slot_index =
-                    if direction == Direction::Forward { 0 } else { self.visible_slots.len() as isize - 1 };
+                self.visible_row_index =
+                    if direction == Direction::Forward { 0 } else { self.visible_rows.len() as isize - 1 };
                 Ok(true)
             }
             None => {
@@ -320,28 +340,41 @@ impl HeapScan {
             None => self.page.copy_from(&self.heap.pin_with_access(block, self.access_strategy)?.read()),
         }
         self.block = Some(block);
-        self.visible_slots.clear();
-        self.visible_slots.reserve(self.page.slot_count().into());
-        let (page, snapshot, cache, visible) =
-            (&self.page, &self.snapshot, &mut self.visibility_cache, &mut self.visible_slots);
-        for (slot, item) in items(page) {
-            if let Item::Tuple(tuple) = item {
-                let stamps = tuple.mvcc_header();
-                let is_visible = self.heap.retry_with_status_pages(|| snapshot.is_visible(&stamps, cache))?;
-                if let Some(reader) = reader {
-                    reader.check_conflict_out(&stamps, is_visible)?;
-                }
-                if is_visible {
-                    visible.push(slot);
-                }
-            }
-        }
+        self.visible_rows.clear();
+        self.visible_rows.reserve(self.page.slot_count().into());
+        let (page, visible) = (&self.page, &mut self.visible_rows);
+        collect_visible_rows(&self.heap, page, &self.snapshot, &mut self.visibility_cache, visible)?;
         self.synthetic_rows.generate_from_aggregates(page, visible)
     }
 }
 
-#[inline]
-fn row_at<'a>(page: &'a Page, tid: Tid, substitute: Option<&'a [u8]>) -> TupleRef<'a> {
-    let Item::Tuple(tuple) = item(page, tid.slot) else { unreachable!("only rows are visible") };
-    substitute.and_then(TupleRef::new).unwrap_or(tuple)
+/// Appends the rows of a page that are visible to the snapshot. It is not inlined, so that its loop has the registers
+/// to itself.
+#[inline(never)]
+fn collect_visible_rows(
+    heap: &Heap,
+    page: &Page,
+    snapshot: &Snapshot,
+    cache: &mut VisibilityCache,
+    visible: &mut Vec<RowLocation>,
+) -> PgResult<()> {
+    let reader = snapshot.serializable_reader(heap.table);
+    for (slot, item) in items(page) {
+        if let Item::Tuple(tuple) = item {
+            let is_visible =
+                heap.retry_with_status_pages(|| snapshot.is_visible(&tuple.mvcc_header(), cache))?;
+            if let Some(reader) = reader {
+                reader.check_conflict_out(&tuple.mvcc_header(), is_visible)?;
+            }
+            if is_visible {
+                visible.push(RowLocation::new(page, slot, tuple));
+            }
+        }
+    }
+    Ok(())
+}
+
+#[inline(always)]
+fn row_at<'a>(page: &'a Page, row: RowLocation, substitute: Option<&'a [u8]>) -> TupleRef<'a> {
+    TupleRef::new(substitute.unwrap_or_else(|| row.bytes(page))).expect("a row has a header")
 }

@@ -8,6 +8,7 @@ use redoubt_error::PgResult;
 use redoubt_page::Page;
 use redoubt_page::filter::Group;
 
+use crate::heap::scan::RowLocation;
 use crate::tuple::HEADER_BYTES;
 use crate::value::{self, ValueReader};
 
@@ -21,20 +22,25 @@ pub(super) struct SyntheticRows {
 
 impl SyntheticRows {
     /// Generates rows from a page that a storage node has pre-aggregated, and does nothing for other pages. Each of the
-    /// one-based `slots` holds one aggregated group. It is repeated in `slots` once for each row generated from that
-    /// group.
-    pub(super) fn generate_from_aggregates(&mut self, page: &Page, slots: &mut Vec<u16>) -> PgResult<()> {
+    /// `rows` holds one aggregated group. It is repeated in `rows` once for each row generated from that group.
+    pub(super) fn generate_from_aggregates(
+        &mut self,
+        page: &Page,
+        rows: &mut Vec<RowLocation>,
+    ) -> PgResult<()> {
         self.bytes.clear();
         self.row_ranges.clear();
         if !Group::is_aggregated_page(page) {
             return Ok(());
         }
-        for slot in std::mem::take(slots) {
-            let group =
-                page.item(slot - 1).and_then(Group::decode).filter(|group| group.row.len() >= HEADER_BYTES);
+        for row in std::mem::take(rows) {
+            let group = page
+                .item(row.slot - 1)
+                .and_then(Group::decode)
+                .filter(|group| group.row.len() >= HEADER_BYTES);
             let group = group.ok_or_else(|| value::corrupt_value_error("a group of rows"))?;
             self.add_group_rows(&group)?;
-            slots.resize(self.row_ranges.len(), slot);
+            rows.resize(self.row_ranges.len(), row);
         }
         Ok(())
     }

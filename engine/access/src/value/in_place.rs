@@ -4,6 +4,7 @@
 //! Functions that are not inlined get a copy of the cursor, so that the caller's cursor can stay in registers.
 
 use super::*;
+use redoubt_functions::compare::eq_bytes;
 
 /// The size of a value, including its tag, for each tag; 0 if the tag does not determine it. This is a table because
 /// branching on the varying tags of adjacent columns would be mispredicted.
@@ -48,24 +49,60 @@ macro_rules! overwrite {
 /// An aligned buffer for UTF-8 validation, which is faster on aligned bytes: it processes them 16 at a time, and
 /// unaligned ones one by one.
 #[repr(align(16))]
-struct AlignedTextBuffer([u8; 128]);
+struct AlignedTextBuffer<const N: usize>([u8; N]);
 
 #[inline(never)]
 fn decode_short_text_into(bytes: &[u8], to: &mut Datum) -> PgResult<()> {
-    let is_same = |old: &[u8]| old.len() == bytes.len() && old.first() == bytes.first() && old == bytes;
-    if matches!(to, Datum::Text(old) if is_same(old.as_bytes())) {
+    if matches!(to, Datum::Text(old) if eq_bytes(old.as_bytes(), bytes)) {
         return Ok(());
     }
-    let mut padded = AlignedTextBuffer([0; 128]);
-    padded.0[..bytes.len()].copy_from_slice(bytes);
-    let checked = str::from_utf8(&padded.0[..(bytes.len() + 15) & !15]).ok();
+    let len = bytes.len();
+    let mut small = AlignedTextBuffer([0; 16]);
+    let mut large;
+    // Two overlapping copies of a fixed size avoid a call of `memcpy`.
+    let padded = match len {
+        8..=16 => {
+            small.0[..8].copy_from_slice(&bytes[..8]);
+            small.0[len - 8..len].copy_from_slice(&bytes[len - 8..]);
+            &small.0[..]
+        }
+        4..8 => {
+            small.0[..4].copy_from_slice(&bytes[..4]);
+            small.0[len - 4..len].copy_from_slice(&bytes[len - 4..]);
+            &small.0[..]
+        }
+        _ => {
+            large = AlignedTextBuffer([0; 128]);
+            large.0[..len].copy_from_slice(bytes);
+            &large.0[..(len + 15) & !15]
+        }
+    };
+    let checked = str::from_utf8(padded).ok();
     let text = checked
-        .and_then(|text| text.get(..bytes.len()))
+        .and_then(|text| text.get(..len))
         .ok_or_else(|| corrupt_value_error("text that is not UTF-8"))?;
     match to {
         Datum::Text(old) => *old = text.into(),
         _ => to.set(Datum::Text(text.into())),
     }
+    Ok(())
+}
+
+#[inline(never)]
+fn decode_numeric_into(bytes: &[u8], to: &mut Datum) -> PgResult<()> {
+    if let Datum::Numeric(old) = to
+        && let Some(unshared) = Arc::get_mut(old)
+    {
+        return numeric::decode(bytes, unshared);
+    }
+    decode_new_numeric_into(bytes, to)
+}
+
+#[inline(never)]
+fn decode_new_numeric_into(bytes: &[u8], to: &mut Datum) -> PgResult<()> {
+    let mut new = Arc::new(redoubt_functions::numeric::Numeric::zero());
+    numeric::decode(bytes, Arc::make_mut(&mut new))?;
+    to.set(Datum::Numeric(new));
     Ok(())
 }
 
@@ -107,6 +144,11 @@ impl<'a> ValueReader<'a> {
             if !to.is_null() {
                 to.set(Datum::Null);
             }
+        } else if tag == TAG_NUMERIC
+            && let [len @ ..0x80, rest @ ..] = self.rest
+        {
+            self.rest = rest;
+            decode_numeric_into(self.take_bytes(usize::from(*len))?, to)?;
         } else {
             let mut copy = ValueReader { rest: self.rest, depth: self.depth };
             copy.read_uncommon_type_into(tag, to)?;
@@ -124,23 +166,9 @@ impl<'a> ValueReader<'a> {
             TAG_TIMESTAMP => overwrite!(to, Timestamp, i64::from_le_bytes(self.read_fixed_bytes()?)),
             TAG_TIMESTAMPTZ => overwrite!(to, TimestampTz, i64::from_le_bytes(self.read_fixed_bytes()?)),
             TAG_UUID => overwrite!(to, Uuid, self.read_fixed_bytes()?),
-            TAG_NUMERIC => self.read_numeric_into(to)?,
+            TAG_NUMERIC => decode_numeric_into(self.read_length_prefixed()?, to)?,
             _ => to.set(self.read_uncommon_type(tag)?),
         }
-        Ok(())
-    }
-
-    #[inline]
-    fn read_numeric_into(&mut self, to: &mut Datum) -> PgResult<()> {
-        let bytes = self.read_length_prefixed()?;
-        if let Datum::Numeric(old) = to
-            && let Some(unshared) = Arc::get_mut(old)
-        {
-            return numeric::decode(bytes, unshared);
-        }
-        let mut new = Arc::new(redoubt_functions::numeric::Numeric::zero());
-        numeric::decode(bytes, Arc::make_mut(&mut new))?;
-        to.set(Datum::Numeric(new));
         Ok(())
     }
 
@@ -182,6 +210,7 @@ mod tests {
     fn decoding_does_not_depend_on_the_overwritten_datum_or_the_previous_value() -> PgResult<()> {
         let mut samples = vec![Datum::Null, Datum::Int4(-7)];
         samples.extend([0, 1, 127, 128, 20_000].map(|bytes| Datum::text("x".repeat(bytes))));
+        samples.extend((3..=17).map(|bytes| Datum::text(&"aébcdefghijklmnopq"[..bytes])));
         for text in ["0", "0.00", "-1.5", "NaN", "-Infinity", "1e300", &"7".repeat(248), &"7".repeat(300)] {
             samples.push(io::input(types::NUMERIC, -1, text, &PlainEnv::default())?);
         }

@@ -48,7 +48,20 @@ fn put_header(weight: i16, sign: u8, scale: u16, out: &mut Vec<u8>) {
 }
 
 /// Reads a stored `numeric`.
+#[inline(always)]
 pub(super) fn decode(bytes: &[u8], to: &mut Numeric) -> PgResult<()> {
+    if let [first, weight, ref digits @ ..] = *bytes
+        && let (sign @ (0 | 1), scale @ ..LONG_SCALE_MARKER) = (first & 7, first >> 3)
+        && weight.cast_signed() != LONG_WEIGHT_MARKER
+        && to.try_set_from_short_fields(sign == 1, weight.cast_signed(), scale, digits)
+    {
+        return Ok(());
+    }
+    decode_slow_path(bytes, to)
+}
+
+#[inline(never)]
+fn decode_slow_path(bytes: &[u8], to: &mut Numeric) -> PgResult<()> {
     let mut rest = bytes;
     let first = read_byte(&mut rest)?;
     let sign = *SIGN_FIELD_VALUES.get(usize::from(first & 7)).ok_or_else(|| corrupt_value_error("a sign"))?;
@@ -151,6 +164,25 @@ mod tests {
     fn parse_numeric(text: &str) -> Numeric {
         let datum = io::input(types::NUMERIC, -1, text, &PlainEnv::default()).unwrap();
         datum.as_numeric().unwrap().clone()
+    }
+
+    #[test]
+    fn decoding_agrees_with_the_slow_path_on_valid_and_damaged_numbers() {
+        let digits = [0_u16, 1, 1200, 9999, 10_000, 0x8000].map(u16::to_be_bytes);
+        let mut bodies = vec![vec![], vec![1]];
+        for (high, low) in digits.iter().flat_map(|high| digits.iter().map(move |low| (high, low))) {
+            bodies.extend((0..5).map(|count| [high.repeat(count), low.to_vec()].concat()));
+        }
+        for first in (0..32).chain(240..=255) {
+            for (weight, body) in
+                [0, 1, 3, 127, 128, 255].into_iter().flat_map(|w| bodies.iter().map(move |b| (w, b)))
+            {
+                let bytes = [&[first, weight], &body[..]].concat();
+                let (mut fast, mut slow) = (Numeric::nan(), Numeric::nan());
+                assert_eq!(decode(&bytes, &mut fast).is_ok(), decode_slow_path(&bytes, &mut slow).is_ok());
+                assert_eq!(format!("{fast:?}"), format!("{slow:?}"), "{bytes:?}");
+            }
+        }
     }
 
     #[test]

@@ -5,6 +5,7 @@ mod rollup;
 mod sorted;
 mod spilled;
 
+use crate::aggregates::InlineCall;
 use crate::exec::Exec;
 use crate::node::{Node, PlanState};
 use redoubt_functions::Datum;
@@ -12,13 +13,18 @@ use redoubt_plan::aggregate::{AggStrategy, Aggregation, GroupingSets};
 use redoubt_plan::{NodeId, NodeKind, Plan};
 
 /// Builds the state of an aggregate node for its strategy.
-pub(crate) fn build(_: &Plan, id: NodeId, node: &Aggregation, child: PlanState) -> Box<dyn Node> {
+pub(crate) fn build(plan: &Plan, id: NodeId, node: &Aggregation, child: PlanState) -> Box<dyn Node> {
     if node.grouping_sets.as_ref().is_some_and(|sets| !sets.sorted_passes.is_empty()) {
         return Box::new(rollup::RollupState::new(id, child));
     }
+    let calls = InlineCall::for_calls(plan, &node.calls);
     match node.strategy {
-        AggStrategy::Plain | AggStrategy::Sorted => Box::new(sorted::SortedAggregateState::new(id, child)),
-        AggStrategy::Hashed | AggStrategy::Mixed => Box::new(hashed::HashAggregateState::new(id, child)),
+        AggStrategy::Plain | AggStrategy::Sorted => {
+            Box::new(sorted::SortedAggregateState::new(id, child, calls))
+        }
+        AggStrategy::Hashed | AggStrategy::Mixed => {
+            Box::new(hashed::HashAggregateState::new(id, child, calls))
+        }
     }
 }
 

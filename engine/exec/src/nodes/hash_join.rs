@@ -8,15 +8,15 @@ mod table;
 
 use super::nested_loop::null_extend;
 use crate::exec::Exec;
-use crate::keys::{are_identical, equal_values, hash_collated, hash_keys};
+use crate::keys::{are_identical, equal_values, hash_collated, hash_keys, is_certainly_equal};
 use crate::node::{Node, PlanState};
 use batches::{HashJoinSide, JoinBatches};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_functions::collation::ValueOrder;
 use redoubt_plan::explain::NodeDetail;
-use redoubt_plan::join::{HashJoin, JoinType};
-use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
+use redoubt_plan::join::{HashJoin, HashKey, JoinType};
+use redoubt_plan::{NodeId, NodeKind, Plan, Slot, SlotSet};
 use table::{JoinHashTable, NO_ROW};
 
 pub(crate) struct HashJoinState {
@@ -33,6 +33,15 @@ pub(crate) struct HashJoinState {
     outer_has_match: bool,
     /// Once the outer input is exhausted, the index from which to return unmatched inner rows.
     next_unmatched_row: Option<usize>,
+}
+
+/// The result of [`HashJoinState::advance`].
+enum NextInput {
+    /// An outer row is in its slots, and must be matched against the hash table.
+    OuterRow,
+    /// A null-extended inner row is in the slots, ready to be returned.
+    UnmatchedInnerRow,
+    End,
 }
 
 impl HashJoinState {
@@ -113,7 +122,7 @@ impl HashJoinState {
         if needs_one_row_per_key(node) && table.is_duplicate_key(hash, &row[..node.keys.len()]) {
             return Ok(());
         }
-        table.insert(hash, row.drain(..))?;
+        table.insert(hash, row)?;
         if table.bytes() > x.ctx.storage.work_limits.hash_limit_bytes {
             self.increase_batches(x)
         } else {
@@ -125,7 +134,7 @@ impl HashJoinState {
     /// batches.
     #[cold]
     fn increase_batches(&mut self, x: &Exec<'_>) -> PgResult<()> {
-        let work = &x.ctx.storage.work_limits;
+        let (work, fresh) = (&x.ctx.storage.work_limits, self.new_table(x));
         let table = self.table.as_mut().expect("being built");
         let batches = match &mut self.batches {
             Some(batches) => batches,
@@ -135,13 +144,13 @@ impl HashJoinState {
             return Ok(());
         }
         batches.double_batch_count()?;
-        let fresh = JoinHashTable::new(work, table.keys.width(), table.rows.width());
-        let full = std::mem::replace(table, fresh);
-        full.for_each_row(|hash, keys, values| {
+        let (full, mut copy) = (std::mem::replace(table, fresh), Vec::new());
+        full.for_each_row(|hash, row| {
             if batches.is_in_current_batch(hash) {
-                table.insert(hash, keys.iter().chain(values).cloned())
+                copy.extend_from_slice(row);
+                table.insert(hash, &mut copy)
             } else {
-                batches.spill_row(HashJoinSide::Inner, hash, keys.iter().chain(values))
+                batches.spill_row(HashJoinSide::Inner, hash, row)
             }
         })?;
         batches.can_increase_batches = table.len() > 0 && table.len() < full.len();
@@ -186,12 +195,94 @@ impl HashJoinState {
         });
     }
 
+    /// The implementation of [`Node::next`]. `keys` are the node's keys.
+    #[inline(always)]
+    fn next_row<'a>(&mut self, x: &mut Exec<'a>, node: &'a HashJoin, keys: &'a [HashKey]) -> PgResult<bool> {
+        loop {
+            if !self.has_outer_row {
+                if self.table.is_some() && self.batches.is_none() && self.next_unmatched_row.is_none() {
+                    let Some(hash) = self.fetch_and_hash_outer_row(x, keys)? else {
+                        self.finish_outer_rows(node);
+                        continue;
+                    };
+                    self.start_matching(hash);
+                } else {
+                    match self.advance(x)? {
+                        NextInput::OuterRow => {}
+                        NextInput::UnmatchedInnerRow => return Ok(true),
+                        NextInput::End => return Ok(false),
+                    }
+                }
+            }
+            if self.next_match(x, node, keys)? {
+                self.outer_has_match = true;
+                if node.join_type == JoinType::Anti {
+                    self.has_outer_row = false;
+                    continue;
+                }
+                if node.stops_at_first_match
+                    || node.join_type == JoinType::Semi
+                    || self.next_candidate_row == NO_ROW
+                {
+                    self.has_outer_row = false;
+                }
+                return Ok(true);
+            }
+            self.has_outer_row = false;
+            if !self.outer_has_match
+                && matches!(node.join_type, JoinType::Left | JoinType::Full | JoinType::Anti)
+            {
+                null_extend(x, self.inner.id());
+                return Ok(true);
+            }
+        }
+    }
+
+    #[inline(never)]
+    fn next_row_with_several_keys<'a>(&mut self, x: &mut Exec<'a>, node: &'a HashJoin) -> PgResult<bool> {
+        self.next_row(x, node, &node.keys)
+    }
+
+    /// Advances to the next outer row or unmatched inner row, building the table and switching batches as needed.
+    #[inline(never)]
+    fn advance(&mut self, x: &mut Exec<'_>) -> PgResult<NextInput> {
+        let node = hash_join_plan(x, self.id);
+        if self.table.is_none() {
+            self.build(x)?;
+            if self.has_empty_result(node.join_type) {
+                self.next_unmatched_row = Some(0);
+            }
+        }
+        loop {
+            if let Some(row) = self.next_unmatched_row {
+                if self.next_unmatched(x, row) {
+                    return Ok(NextInput::UnmatchedInnerRow);
+                }
+                if !self.next_batch(x)? {
+                    return Ok(NextInput::End);
+                }
+            }
+            if self.fetch_outer_row(x)? {
+                return Ok(NextInput::OuterRow);
+            }
+            self.finish_outer_rows(node);
+        }
+    }
+
+    /// Records that the current batch has no more outer rows.
+    fn finish_outer_rows(&mut self, node: &HashJoin) {
+        // Only right and full joins return unmatched inner rows. Other joins are done with this batch.
+        let fills_inner = matches!(node.join_type, JoinType::Right | JoinType::Full);
+        let rows = self.table.as_ref().map_or(0, JoinHashTable::len);
+        self.next_unmatched_row = Some(if fills_inner { 0 } else { rows });
+    }
+
     /// Fetches an outer row of the current batch and looks up its hash chain. Returns false at the end.
     fn fetch_outer_row(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let hash = loop {
             let first = self.batches.as_ref().is_none_or(|batches| batches.is_first_batch());
             let fetched = if first {
-                self.fetch_and_hash_outer_row(x)?
+                self.fetch_and_hash_outer_row(x, &hash_join_plan(x, self.id).keys)?
             } else {
                 self.fetch_spilled_outer_row_and_hash(x)?
             };
@@ -206,32 +297,49 @@ impl HashJoinState {
             batches.spill_row(HashJoinSide::Outer, known, self.outer_keys.iter().chain(values))?;
             x.ctx.check_for_interrupts()?;
         };
-        (self.has_outer_row, self.outer_has_match) = (true, false);
-        self.next_candidate_row =
-            hash.map_or(NO_ROW, |hash| self.table.as_ref().expect("built").find_row_by_hash(hash));
+        self.start_matching(hash);
         Ok(true)
+    }
+
+    /// Looks up the hash chain of a new outer row. `hash` is `None` if one of its keys is NULL.
+    #[inline(always)]
+    fn start_matching(&mut self, hash: Option<u64>) {
+        (self.has_outer_row, self.outer_has_match) = (true, false);
+        self.next_candidate_row = match hash {
+            Some(hash) => self.table.as_ref().expect("built").find_row_by_hash(hash),
+            None => NO_ROW,
+        };
     }
 
     /// Fetches the outer input's next row and returns the hash of its keys, or `Some(None)` if a key is NULL. Returns
     /// `None` at the end.
-    fn fetch_and_hash_outer_row(&mut self, x: &mut Exec<'_>) -> PgResult<Option<Option<u64>>> {
+    #[inline(always)]
+    fn fetch_and_hash_outer_row<'a>(
+        &mut self,
+        x: &mut Exec<'a>,
+        keys: &'a [HashKey],
+    ) -> PgResult<Option<Option<u64>>> {
         if !self.outer.next(x)? {
             return Ok(None);
         }
-        let node = hash_join_plan(x, self.id);
-        if self.outer_keys.len() != node.keys.len() {
-            self.outer_keys.resize(node.keys.len(), Datum::Null);
+        if self.outer_keys.len() != keys.len() {
+            self.resize_outer_keys(keys.len());
         }
-        for (key, value) in node.keys.iter().zip(&mut self.outer_keys) {
+        let (values, mut has_null) = (&mut self.outer_keys[..keys.len()], false);
+        for (key, value) in keys.iter().zip(&mut *values) {
             value.set_to_clone(x.eval_value(&key.outer)?);
+            has_null |= value.is_null();
         }
-        if self.outer_keys.iter().any(Datum::is_null) {
+        if has_null {
             return Ok(Some(None));
         }
-        Ok(Some(Some(hash_collated(
-            x,
-            node.keys.iter().map(|key| key.equality.built_in_order()).zip(&self.outer_keys),
-        )?)))
+        Ok(Some(Some(hash_collated(x, keys.iter().map(|key| key.equality.built_in_order()).zip(&*values))?)))
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn resize_outer_keys(&mut self, count: usize) {
+        self.outer_keys.resize(count, Datum::Null);
     }
 
     /// Like [`Self::fetch_and_hash_outer_row`], but reads the spilled outer rows of the current batch.
@@ -249,21 +357,21 @@ impl HashJoinState {
     }
 
     /// Finds the next inner row that matches the outer row, and loads it into its slots.
-    fn next_match(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        let node = hash_join_plan(x, self.id);
+    #[inline(always)]
+    fn next_match<'a>(&mut self, x: &mut Exec<'a>, node: &'a HashJoin, keys: &[HashKey]) -> PgResult<bool> {
         let table = self.table.as_mut().expect("built");
-        let slots = &x.plan.nodes[self.inner.id().index()].live_slots;
-        'candidates: while self.next_candidate_row != NO_ROW {
+        while self.next_candidate_row != NO_ROW {
             let row = self.next_candidate_row as usize;
             self.next_candidate_row = table.next_in_chain(row);
-            for (key, (left, right)) in node.keys.iter().zip(self.outer_keys.iter().zip(table.keys.row(row)))
-            {
-                if !equal_values(x, &key.equality, left, right)? {
-                    x.ctx.check_for_interrupts()?;
-                    continue 'candidates;
-                }
+            let (inner_keys, values) = table.row(row).split_at(keys.len());
+            let (outer_keys, mut is_equal) = (&self.outer_keys[..keys.len()], true);
+            for at in 0..keys.len() {
+                is_equal &= is_certainly_equal(&keys[at].equality, &outer_keys[at], &inner_keys[at]);
             }
-            table.rows.load(x, slots, row);
+            if !is_equal && !have_equal_keys(x, keys, outer_keys, inner_keys)? {
+                continue;
+            }
+            load_values(x, &x.plan.nodes[self.inner.id().index()].live_slots, values);
             if let Some(condition) = &node.condition
                 && !x.run(&condition.program)?
             {
@@ -289,7 +397,7 @@ impl HashJoinState {
         }
         null_extend(x, self.outer.id());
         let slots = &x.plan.nodes[self.inner.id().index()].live_slots;
-        table.rows.load(x, slots, row);
+        load_values(x, slots, &table.row(row)[hash_join_plan(x, self.id).keys.len()..]);
         true
     }
 
@@ -300,11 +408,32 @@ impl HashJoinState {
     }
 }
 
+/// Compares the keys of an outer and an inner row in full. Checks for interrupts if they differ, because a hash chain
+/// may be long.
+#[inline(never)]
+fn have_equal_keys(x: &Exec<'_>, keys: &[HashKey], outer: &[Datum], inner: &[Datum]) -> PgResult<bool> {
+    for (key, (left, right)) in keys.iter().zip(outer.iter().zip(inner)) {
+        if !equal_values(x, &key.equality, left, right)? {
+            return x.ctx.check_for_interrupts().map(|()| false);
+        }
+    }
+    Ok(true)
+}
+
+#[inline(always)]
+fn load_values(x: &mut Exec<'_>, slots: &[Slot], values: &[Datum]) {
+    let frame = &mut x.frame[..];
+    for (slot, value) in slots.iter().zip(values) {
+        frame[slot.index()].set_to_clone(value);
+    }
+}
+
 /// Whether the join only tests for the existence of an inner row with given keys, so that one row per key is enough.
 fn needs_one_row_per_key(node: &HashJoin) -> bool {
     matches!(node.join_type, JoinType::Semi | JoinType::Anti) && node.condition.is_none()
 }
 
+#[inline(always)]
 fn hash_join_plan<'a>(x: &Exec<'a>, id: NodeId) -> &'a HashJoin {
     match &x.plan.nodes[id.index()].kind {
         NodeKind::HashJoin(node) => node,
@@ -315,46 +444,10 @@ fn hash_join_plan<'a>(x: &Exec<'a>, id: NodeId) -> &'a HashJoin {
 impl Node for HashJoinState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let node = hash_join_plan(x, self.id);
-        if self.table.is_none() {
-            self.build(x)?;
-            if self.has_empty_result(node.join_type) {
-                self.next_unmatched_row = Some(0);
-            }
-        }
-        let fills_inner = matches!(node.join_type, JoinType::Right | JoinType::Full);
-        loop {
-            if let Some(row) = self.next_unmatched_row {
-                if self.next_unmatched(x, row) {
-                    return Ok(true);
-                }
-                if !self.next_batch(x)? {
-                    return Ok(false);
-                }
-            }
-            if !self.has_outer_row && !self.fetch_outer_row(x)? {
-                // Only right and full joins return unmatched inner rows. Other joins are done with this batch.
-                let rows = self.table.as_ref().map_or(0, JoinHashTable::len);
-                self.next_unmatched_row = Some(if fills_inner { 0 } else { rows });
-                continue;
-            }
-            if self.next_match(x)? {
-                self.outer_has_match = true;
-                if node.join_type == JoinType::Anti {
-                    self.has_outer_row = false;
-                    continue;
-                }
-                if node.stops_at_first_match || node.join_type == JoinType::Semi {
-                    self.has_outer_row = false;
-                }
-                return Ok(true);
-            }
-            self.has_outer_row = false;
-            if !self.outer_has_match
-                && matches!(node.join_type, JoinType::Left | JoinType::Full | JoinType::Anti)
-            {
-                null_extend(x, self.inner.id());
-                return Ok(true);
-            }
+        match &node.keys[..] {
+            // With a slice of known length, the loops over the keys compile to straight code.
+            [key] => self.next_row(x, node, std::slice::from_ref(key)),
+            _ => self.next_row_with_several_keys(x, node),
         }
     }
 

@@ -10,7 +10,7 @@ use crate::table::{TableOidAndTid, TableReader};
 use redoubt_access::{Direction, HeapScan, Pushdown};
 use redoubt_analyze::query::SampleMethod;
 use redoubt_error::PgResult;
-use redoubt_plan::scan::ScanColumns;
+use redoubt_plan::scan::{Sample, ScanColumns};
 use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 
 /// The number of rows that a scan decodes before it starts prefiltering, which tests conditions on the stored bytes of
@@ -66,19 +66,65 @@ impl SeqScanState {
         Ok(())
     }
 
-    #[inline]
-    fn skip_prefiltered_rows(&mut self, x: &mut Exec<'_>) {
+    /// Tests rows on their stored bytes if that has paid so far, and skips those that fail.
+    #[inline(always)]
+    fn prefilter_rows(&mut self, x: &mut Exec<'_>) {
         self.decoded_rows += 1;
         if self.decoded_rows % PREFILTER_RETRY_ROWS == ROWS_BEFORE_PREFILTERING {
-            self.prefilter =
-                prefilter_conditions(x, self.id).map(|conditions| (conditions, ROWS_BEFORE_PREFILTERING));
+            self.start_prefiltering(x);
         }
+        if matches!(self.prefilter, Some((_, 1..))) {
+            self.skip_prefiltered_rows(x);
+        }
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn start_prefiltering(&mut self, x: &Exec<'_>) {
+        self.prefilter =
+            prefilter_conditions(x, self.id).map(|conditions| (conditions, ROWS_BEFORE_PREFILTERING));
+    }
+
+    #[inline(never)]
+    fn skip_prefiltered_rows(&mut self, x: &mut Exec<'_>) {
         if let (Some((conditions, credit @ 1..)), Some(scan)) = (&mut self.prefilter, &mut self.scan) {
             let skipped = scan.skip_nonmatching_rows(conditions) as u64;
             *credit = *credit + skipped - 1;
             self.counters.tuples_returned += skipped;
             x.update_stats(self.id, |stats| stats.removed_by_filter += skipped);
         }
+    }
+
+    /// Like [`Node::next`], for a scan with TABLESAMPLE.
+    #[inline(never)]
+    fn next_sampled_row<'a>(
+        &mut self,
+        x: &mut Exec<'a>,
+        columns: &ScanColumns,
+        sample: &'a Sample,
+    ) -> PgResult<bool> {
+        let (reader, scan) = self.table.as_ref().zip(self.scan.as_mut()).expect("just opened");
+        if self.sampler.is_none() {
+            if let SampleMethod::SystemRows(_) = sample.method {
+                let rows = self
+                    .rows_sample
+                    .get_or_insert_with(|| SystemRowsSample::new(reader.table.heap.nblocks()).into());
+                let found = rows.next(x, &sample.size, reader, columns)?;
+                self.counters.tuples_returned += u64::from(found);
+                return Ok(found);
+            }
+            self.sampler = Some(Sampler::start(x, sample, &mut self.sample_seed)?);
+        }
+        while let Some((tid, tuple)) = scan.next_without_detoasting(Direction::Forward)? {
+            if self.sampler.as_ref().is_none_or(|sampling| sampling.includes(tid)) {
+                self.counters.tuples_returned += 1;
+                reader.load_columns(columns, columns.columns_before_filter(), tid, tuple, x)?;
+                self.record_pushdown_stats(x);
+                return Ok(true);
+            }
+        }
+        self.record_pushdown_stats(x);
+        Ok(false)
     }
 
     #[inline]
@@ -93,31 +139,19 @@ impl Node for SeqScanState {
         if self.scan.is_none() {
             self.start(x, &node.scan)?;
         }
-        self.skip_prefiltered_rows(x);
-        let (reader, scan) = self.table.as_ref().zip(self.scan.as_mut()).expect("just opened");
-        if let Some(sample) = &node.sample
-            && self.sampler.is_none()
-        {
-            if let SampleMethod::SystemRows(_) = sample.method {
-                let rows = self
-                    .rows_sample
-                    .get_or_insert_with(|| SystemRowsSample::new(reader.table.heap.nblocks()).into());
-                let found = rows.next(x, &sample.size, reader, &node.scan)?;
-                self.counters.tuples_returned += u64::from(found);
-                return Ok(found);
-            }
-            self.sampler = Some(Sampler::start(x, sample, &mut self.sample_seed)?);
+        if let Some(sample) = &node.sample {
+            return self.next_sampled_row(x, &node.scan, sample);
         }
-        while let Some((tid, tuple)) = scan.next_without_detoasting(Direction::Forward)? {
-            if self.sampler.as_ref().is_none_or(|sampling| sampling.includes(tid)) {
-                self.counters.tuples_returned += 1;
-                reader.load_columns(&node.scan, node.scan.columns_before_filter(), tid, tuple, x)?;
-                self.record_pushdown_stats(x);
-                return Ok(true);
-            }
-        }
+        self.prefilter_rows(x);
+        let (Some(reader), Some(scan)) = (&self.table, &mut self.scan) else { unreachable!("just opened") };
+        let Some((tid, tuple)) = scan.next_without_detoasting(Direction::Forward)? else {
+            self.record_pushdown_stats(x);
+            return Ok(false);
+        };
+        self.counters.tuples_returned += 1;
+        reader.load_columns(&node.scan, node.scan.columns_before_filter(), tid, tuple, x)?;
         self.record_pushdown_stats(x);
-        Ok(false)
+        Ok(true)
     }
 
     fn finish_row(&self, x: &mut Exec<'_>) -> PgResult<()> {

@@ -113,7 +113,25 @@ impl NumericSums {
         true
     }
 
+    #[inline(always)]
     fn add(&mut self, value: &Numeric) {
+        // The values of a column usually have the same scale, and fit in 64 bits.
+        if value.dscale == self.max_scale
+            && value.dscale == self.sum.scale
+            && self.sum_of_squares.is_none()
+            && let Some(units) = value.to_scaled_i64()
+            && let Some(sum) = self.sum.scaled_sum.checked_add(units.into())
+        {
+            self.sum.scaled_sum = sum;
+            self.count += 1;
+            self.count_at_max_scale += 1;
+        } else {
+            self.add_slow_path(value);
+        }
+    }
+
+    #[inline(never)]
+    fn add_slow_path(&mut self, value: &Numeric) {
         if self.count_if_non_finite(value.kind, 1) {
             return;
         }
@@ -245,6 +263,19 @@ fn int8_avg_accum_inverse(_: &CallContext<'_>, state: &mut AggState, args: &[Dat
     update_int_sums(state, args, false, -1)
 }
 
+/// Adds a value to an existing state of `sum(int8)` or `avg(int8)`. Returns false if there is no such state yet.
+pub(super) fn try_add_int8(state: &mut AggState, value: i64) -> bool {
+    let Some(sums) = state.get_mut::<IntSums>() else { return false };
+    sums.count += 1;
+    sums.sum += i128::from(value);
+    true
+}
+
+/// Adds a value to an existing state of `sum(numeric)` or `avg(numeric)`. Returns false if there is no such state yet.
+pub(super) fn try_add_numeric(state: &mut AggState, value: &Numeric) -> bool {
+    state.get_mut::<NumericSums>().map(|sums| sums.add(value)).is_some()
+}
+
 fn update_numeric_sums(state: &mut AggState, args: &[Datum], squares: bool) -> PgResult<()> {
     let sums = state.get_or_init(|_| Ok(NumericSums::new(squares)))?;
     match args.first() {
@@ -309,8 +340,8 @@ fn int_avg(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum
     }
 }
 
-/// Selects the statistic to compute: the variance or its square root, the standard deviation (`takes_square_root`), of either a
-/// sample or a population.
+/// Selects the statistic to compute: the variance or its square root, the standard deviation (`takes_square_root`), of
+/// either a sample or a population.
 #[derive(Clone, Copy)]
 struct VarianceKind {
     sample: bool,
@@ -363,7 +394,7 @@ fn int_variance_final(state: &AggState, kind: VarianceKind) -> PgResult<Datum> {
 macro_rules! spread_finals {
     ($($name:ident = $core:ident, $sample:literal, $root:literal;)*) => {$(
         fn $name(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
-            $core(state, VarianceKind { sample: $sample, root: $root })
+            $core(state, VarianceKind { sample: $sample, takes_square_root: $root })
         }
     )*};
 }

@@ -104,6 +104,14 @@ fn update_count_and_sum(state: &mut AggState, args: &[Datum], sign: i64) -> PgRe
     Ok(())
 }
 
+/// Adds a value to an existing state of `avg(int2)` or `avg(int4)`. Returns false if there is no such state yet.
+pub(super) fn try_add_to_average(state: &mut AggState, value: i64) -> bool {
+    let Some(state) = state.get_mut::<CountAndSum>() else { return false };
+    state.count += 1;
+    state.sum = state.sum.wrapping_add(value);
+    true
+}
+
 fn avg_accum(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
     update_count_and_sum(state, args, 1)
 }

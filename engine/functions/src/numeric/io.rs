@@ -133,11 +133,54 @@ impl Numeric {
         }
         Ok(())
     }
+
+    /// A fast path of [`Numeric::set_from_binary_fields`], for finite numbers with one to four base-10000 digits in
+    /// normalized form. For anything else it returns false and leaves `self` unchanged.
+    #[inline(always)]
+    pub fn try_set_from_short_fields(
+        &mut self,
+        is_negative: bool,
+        weight: i8,
+        dscale: u8,
+        digits: &[u8],
+    ) -> bool {
+        let kind = if is_negative { Kind::Negative } else { Kind::Positive };
+        match digits.as_chunks() {
+            (&[a], []) => self.try_set_digits(kind, weight, dscale, [a]),
+            (&[a, b], []) => self.try_set_digits(kind, weight, dscale, [a, b]),
+            (&[a, b, c], []) => self.try_set_digits(kind, weight, dscale, [a, b, c]),
+            (&[a, b, c, d], []) => self.try_set_digits(kind, weight, dscale, [a, b, c, d]),
+            _ => false,
+        }
+    }
+
+    #[inline(always)]
+    fn try_set_digits<const N: usize>(
+        &mut self,
+        kind: Kind,
+        weight: i8,
+        dscale: u8,
+        stored: [[u8; 2]; N],
+    ) -> bool {
+        let (weight, dscale, mut digits) = (i32::from(weight), i32::from(dscale), [0; 8]);
+        for (digit, bytes) in digits.iter_mut().zip(stored) {
+            *digit = i16::from_be_bytes(bytes);
+            if !(0..BASE as i16).contains(digit) {
+                return false;
+            }
+        }
+        // Digits on the heap would have to be freed, and this function is faster if it calls no other.
+        if self.digits.spilled() || !is_normalized(&digits[..N], weight, dscale) {
+            return false;
+        }
+        *self = Numeric { kind, dscale, weight, digits: Digits::from_buf_and_len(digits, N) };
+        true
+    }
 }
 
 /// Whether digits are in the normalized form that [`Numeric`] requires: no leading or trailing zero digits, and only
 /// zeros beyond the display scale. All values that Redoubt has written are in this form.
-#[inline]
+#[inline(always)]
 fn is_normalized(digits: &[i16], weight: i32, dscale: i32) -> bool {
     let (Some(&first), Some(&last)) = (digits.first(), digits.last()) else { return false };
     let decimals = (digits.len() as i32 - 1 - weight) * DEC_DIGITS;

@@ -6,9 +6,9 @@
 
 use super::spilled::{AggregateSpill, SpilledBatch};
 use super::{aggregation_plan, write_grouping_results};
-use crate::aggregates::AggCallState;
+use crate::aggregates::{AggCallState, InlineCall};
 use crate::exec::Exec;
-use crate::keys::{hash_collated, is_same_group_key};
+use crate::keys::{hash_collated, is_certainly_equal, is_same_group_key};
 use crate::node::{Node, PlanState};
 use crate::spill::{Reservation, row_bytes};
 use hashbrown::HashTable;
@@ -27,6 +27,7 @@ pub(crate) struct HashAggregateState {
 /// The hash tables of an aggregate node. Grouping sets are numbered here by their index among the hashed sets.
 pub(super) struct HashedGroups {
     id: NodeId,
+    inline_calls: Box<[InlineCall]>,
     tables: Option<Vec<GroupHashTable>>,
     /// The index of the hash table, and of the group within it, to return next.
     next_table_and_group_index: (usize, usize),
@@ -53,11 +54,12 @@ struct GroupHashTable {
 }
 
 impl HashAggregateState {
-    pub(crate) fn new(id: NodeId, child: PlanState) -> Self {
-        HashAggregateState { child, groups: HashedGroups::new(id) }
+    pub(crate) fn new(id: NodeId, child: PlanState, inline_calls: Box<[InlineCall]>) -> Self {
+        HashAggregateState { child, groups: HashedGroups::new(id, inline_calls) }
     }
 
     /// Aggregates the whole input.
+    #[inline(never)]
     fn build(&mut self, x: &mut Exec<'_>) -> PgResult<()> {
         let node = aggregation_plan(x, self.groups.id);
         let sets = self.groups.create_hash_tables(x);
@@ -71,9 +73,10 @@ impl HashAggregateState {
 }
 
 impl HashedGroups {
-    pub(super) fn new(id: NodeId) -> Self {
+    pub(super) fn new(id: NodeId, inline_calls: Box<[InlineCall]>) -> Self {
         HashedGroups {
             id,
+            inline_calls,
             tables: None,
             next_table_and_group_index: (0, 0),
             reservation: None,
@@ -81,6 +84,11 @@ impl HashedGroups {
             peak_bytes: 0,
             batch_count: 1,
         }
+    }
+
+    /// Discards all groups and spilled rows.
+    fn clear(&mut self) {
+        *self = HashedGroups::new(self.id, std::mem::take(&mut self.inline_calls));
     }
 
     /// Creates the empty hash tables, one per hashed grouping set, and returns their number.
@@ -133,35 +141,56 @@ impl HashedGroups {
         set: usize,
         depth: u32,
     ) -> PgResult<()> {
+        let table = &self.tables.as_ref().expect("set before rows come")[set];
+        let (hash, identical) = match &table.keys[..] {
+            // With a slice of known length, the loops over the keys compile to straight code.
+            [key] => table.hash_and_find_identical(x, std::slice::from_ref(key))?,
+            keys => table.hash_and_find_identical(x, keys)?,
+        };
+        let group = match identical {
+            Some(group) => group,
+            None => match self.find_or_add_group(x, node, set, depth, hash)? {
+                Some(group) => group,
+                None => return Ok(()),
+            },
+        };
+        let held = self.reservation.as_mut().expect("set before rows come");
+        let states = &mut self.tables.as_mut().expect("set before rows come")[set].states;
+        x.accumulate_all(&node.calls, &self.inline_calls, &mut states[group * node.calls.len()..], held)
+    }
+
+    /// Returns the current row's group, creating it if needed. If there is no memory for a new group, spills the row
+    /// and returns `None`.
+    #[inline(never)]
+    fn find_or_add_group(
+        &mut self,
+        x: &Exec<'_>,
+        node: &Aggregation,
+        set: usize,
+        depth: u32,
+        hash: u64,
+    ) -> PgResult<Option<usize>> {
         let held = self.reservation.as_mut().expect("set before rows come");
         let table = &mut self.tables.as_mut().expect("set before rows come")[set];
         let work = &x.ctx.storage.work_limits;
-        let hash = hash_collated(
-            x,
-            table.keys.iter().map(|(slot, equality)| (equality.built_in_order(), x.get(*slot))),
-        )?;
         // States can shrink, but a group that already has spilled rows must not also be created in memory.
         let is_full = || {
             held.bytes() > work.hash_limit_bytes || self.spill.as_ref().is_some_and(|rows| rows.has_spilled())
         };
-        let group = match table.find_group(x, hash)? {
-            Some(group) => group,
+        match table.find_group(x, hash)? {
+            Some(group) => Ok(Some(group)),
             // The first group is always admitted, so that every pass makes progress.
             None if !is_full() || table.group_count == 0 || !AggregateSpill::can_repartition(depth) => {
-                table.add_group(x, node, hash, held)?
+                table.add_group(x, node, hash, held).map(Some)
             }
             None => {
                 let spilled = match &mut self.spill {
                     Some(spilled) => spilled,
                     None => self.spill.insert(Box::new(AggregateSpill::new(work, x, node.child)?)),
                 };
-                return spilled.spill_row(x, set, depth, hash);
+                spilled.spill_row(x, set, depth, hash).map(|()| None)
             }
-        };
-        for (call, state) in node.calls.iter().zip(&mut table.states[group * node.calls.len()..]) {
-            x.accumulate(call, state, held)?;
         }
-        Ok(())
     }
 
     /// Aggregates the next spilled batch. Returns false if there is none.
@@ -211,6 +240,28 @@ impl GroupHashTable {
             values_per_group,
             states: Vec::new(),
         }
+    }
+
+    /// Returns the hash of the current row's keys, and its group if [`is_certainly_equal`] is enough to find it. `keys`
+    /// are the table's keys.
+    #[inline(always)]
+    fn hash_and_find_identical(
+        &self,
+        x: &Exec<'_>,
+        keys: &[(Slot, KeyEquality)],
+    ) -> PgResult<(u64, Option<usize>)> {
+        let hash =
+            hash_collated(x, keys.iter().map(|(slot, equality)| (equality.built_in_order(), x.get(*slot))))?;
+        let Some(&(_, group)) = self.index.find(hash, |(known, _)| *known == hash) else {
+            return Ok((hash, None));
+        };
+        let stored = &self.values[group as usize * self.values_per_group..][..keys.len()];
+        for ((slot, equality), value) in keys.iter().zip(stored) {
+            if !is_certainly_equal(equality, x.get(*slot), value) {
+                return Ok((hash, None));
+            }
+        }
+        Ok((hash, Some(group as usize)))
     }
 
     /// Finds the current row's group.
@@ -264,14 +315,14 @@ impl Node for HashAggregateState {
     }
 
     fn reset(&mut self, plan: &Plan) -> bool {
-        self.groups = HashedGroups::new(self.groups.id);
+        self.groups.clear();
         self.child.reset(plan);
         true
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
         // Finalising consumes the states, so the groups have to be rebuilt.
-        self.groups = HashedGroups::new(self.groups.id);
+        self.groups.clear();
         self.child.rescan(x, changed)
     }
 }

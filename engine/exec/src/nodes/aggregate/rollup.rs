@@ -6,7 +6,7 @@
 
 use super::hashed::HashedGroups;
 use super::{aggregation_plan, write_grouping_results};
-use crate::aggregates::{AggCallState, new_states};
+use crate::aggregates::{AggCallState, InlineCall, new_states};
 use crate::exec::Exec;
 use crate::keys::{is_same_group_key, sort_prefix};
 use crate::node::{Node, PlanState};
@@ -91,8 +91,10 @@ impl Node for RollupState {
 
 impl RollupProgress {
     fn new(x: &Exec<'_>, id: NodeId) -> RollupProgress {
-        let (next_phase_input, mut hashed_groups) =
-            (SortedPhaseInput::for_phase(x, aggregation_plan(x, id), 1), HashedGroups::new(id));
+        let (next_phase_input, mut hashed_groups) = (
+            SortedPhaseInput::for_phase(x, aggregation_plan(x, id), 1),
+            HashedGroups::new(id, InlineCall::for_calls(x.plan, &aggregation_plan(x, id).calls)),
+        );
         hashed_groups.create_hash_tables(x);
         RollupProgress {
             phase: 0,

@@ -1,10 +1,11 @@
 //! Aggregation over sorted input, one group at a time, or over all rows as a single group.
 
 use super::aggregation_plan;
-use crate::aggregates::AggCallState;
+use crate::aggregates::{AggCallState, InlineCall};
 use crate::exec::Exec;
 use crate::keys::is_same_group_key;
 use crate::node::{Node, PlanState};
+use crate::spill::Reservation;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_plan::aggregate::{AggStrategy, Aggregation};
@@ -13,6 +14,7 @@ use redoubt_plan::{NodeId, Plan, SlotSet};
 pub(crate) struct SortedAggregateState {
     id: NodeId,
     child: PlanState,
+    inline_calls: Box<[InlineCall]>,
     /// A copy of the next group's first row. It must be saved because finalising the current group, and evaluating
     /// expressions on it, overwrite the input's slots.
     next_group_row: Option<Vec<Datum>>,
@@ -23,14 +25,38 @@ pub(crate) struct SortedAggregateState {
 }
 
 impl SortedAggregateState {
-    pub(crate) fn new(id: NodeId, child: PlanState) -> Self {
+    pub(crate) fn new(id: NodeId, child: PlanState, inline_calls: Box<[InlineCall]>) -> Self {
         SortedAggregateState {
             id,
             child,
+            inline_calls,
             next_group_row: None,
             group_values_buffer: Vec::new(),
             states: Vec::new(),
             is_done: false,
+        }
+    }
+
+    /// Aggregates the current input row and the following rows of its group, which has these keys.
+    #[inline(never)]
+    fn aggregate_group<'a>(
+        &mut self,
+        x: &mut Exec<'a>,
+        node: &'a Aggregation,
+        keys: &[Datum],
+        states: &mut [AggCallState],
+        reservation: &mut Reservation,
+    ) -> PgResult<()> {
+        loop {
+            x.accumulate_all(&node.calls, &self.inline_calls, states, reservation)?;
+            if !self.child.next(x)? {
+                self.is_done = true;
+                return Ok(());
+            }
+            if !node.keys.is_empty() && !is_in_group(x, node, keys)? {
+                self.next_group_row = Some(x.save_live_slots(self.child.id()));
+                return Ok(());
+            }
         }
     }
 }
@@ -59,16 +85,8 @@ impl Node for SortedAggregateState {
         values.extend(node.dependent_columns.iter().map(|(from, _)| x.get(*from).clone()));
         states.extend(node.calls.iter().map(|call| AggCallState::new(call, x)));
         let mut held = x.ctx.storage.work_limits.new_reservation();
-        while found {
-            for (call, state) in node.calls.iter().zip(states.iter_mut()) {
-                x.accumulate(call, state, &mut held)?;
-            }
-            if !self.child.next(x)? {
-                (found, self.is_done) = (false, true);
-            } else if !is_in_group(x, node, &values)? {
-                self.next_group_row = Some(x.save_live_slots(self.child.id()));
-                break;
-            }
+        if found {
+            self.aggregate_group(x, node, &values, &mut states, &mut held)?;
         }
         let outs = node.key_output_slots.iter().chain(node.dependent_columns.iter().map(|(_, to)| to));
         outs.zip(values.iter()).for_each(|(slot, value)| x.frame[slot.index()].set_to_clone(value));

@@ -3,7 +3,7 @@
 use crate::keys::are_identical;
 use crate::rows::RowStore;
 use crate::spill::{Reservation, WorkLimits, row_bytes};
-use hashbrown::HashTable;
+use hashbrown::hash_table::{Entry, HashTable};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 
@@ -17,20 +17,21 @@ pub(super) struct JoinHashTable {
     /// For each row, the previously inserted row with the same hash.
     chain_links: Vec<u32>,
     hashes: Vec<u64>,
-    pub rows: RowStore,
-    pub keys: RowStore,
+    /// Each row consists of its keys, followed by its values.
+    rows: RowStore,
+    key_count: usize,
     pub is_row_matched: Vec<bool>,
     reservation: Reservation,
 }
 
 impl JoinHashTable {
-    pub(super) fn new(work: &WorkLimits, keys: usize, width: usize) -> Self {
+    pub(super) fn new(work: &WorkLimits, key_count: usize, width: usize) -> Self {
         JoinHashTable {
             chain_heads: HashTable::new(),
             chain_links: Vec::new(),
             hashes: Vec::new(),
-            rows: RowStore::new(width),
-            keys: RowStore::new(keys),
+            rows: RowStore::new(key_count + width),
+            key_count,
             is_row_matched: Vec::new(),
             reservation: work.new_reservation(),
         }
@@ -51,30 +52,35 @@ impl JoinHashTable {
         self.len().next_power_of_two().max(1024)
     }
 
-    /// Inserts a row, given as its keys followed by its values. A row with a NULL key is never found by a lookup.
-    pub(super) fn insert(&mut self, hash: u64, mut values: impl Iterator<Item = Datum>) -> PgResult<()> {
+    /// Returns a row's keys, followed by its values.
+    #[inline(always)]
+    pub(super) fn row(&self, row: usize) -> &[Datum] {
+        self.rows.row(row)
+    }
+
+    /// Inserts a row, given as its keys followed by its values, and leaves `values` empty. A row with a NULL key is
+    /// never found by a lookup.
+    pub(super) fn insert(&mut self, hash: u64, values: &mut Vec<Datum>) -> PgResult<()> {
         /// The overhead per row: the chain link, the hash, the match flag and a hash table entry.
         const ROW_OVERHEAD_BYTES: usize = 4 + 8 + 1 + 18;
-        let row = self.rows.len();
-        let width = self.keys.width();
-        self.keys.push_row(values.by_ref().take(width));
-        self.rows.push_row(values);
-        self.hashes.push(hash);
-        self.is_row_matched.push(false);
-        self.chain_links.push(NO_ROW);
-        let keys = self.keys.row(row);
-        if !keys.iter().any(Datum::is_null) {
-            match self.chain_heads.find_mut(hash, |(known, _)| *known == hash) {
-                Some((_, head)) => self.chain_links[row] = std::mem::replace(head, row as u32),
-                None => {
-                    self.chain_heads.insert_unique(hash, (hash, row as u32), |(hash, _)| *hash);
+        let (row, bytes, mut previous) = (self.rows.len() as u32, row_bytes(values), NO_ROW);
+        if !values[..self.key_count].iter().any(Datum::is_null) {
+            match self.chain_heads.entry(hash, |(known, _)| *known == hash, |(hash, _)| *hash) {
+                Entry::Occupied(mut head) => previous = std::mem::replace(&mut head.get_mut().1, row),
+                Entry::Vacant(vacant) => {
+                    vacant.insert((hash, row));
                 }
             }
         }
-        self.reservation.add(row_bytes(keys) + row_bytes(self.rows.row(row)) + ROW_OVERHEAD_BYTES)
+        self.rows.take_row(values);
+        self.hashes.push(hash);
+        self.is_row_matched.push(false);
+        self.chain_links.push(previous);
+        self.reservation.add(bytes + ROW_OVERHEAD_BYTES)
     }
 
     /// Returns the most recently inserted row with this hash, or `NO_ROW`.
+    #[inline(always)]
     pub(super) fn find_row_by_hash(&self, hash: u64) -> u32 {
         self.chain_heads.find(hash, |(known, _)| *known == hash).map_or(NO_ROW, |(_, row)| *row)
     }
@@ -82,7 +88,7 @@ impl JoinHashTable {
     /// Whether the most recently inserted row with this hash has identical keys.
     pub(super) fn is_duplicate_key(&self, hash: u64, keys: &[Datum]) -> bool {
         let row = self.find_row_by_hash(hash);
-        row != NO_ROW && are_identical(self.keys.row(row as usize), keys)
+        row != NO_ROW && are_identical(&self.row(row as usize)[..self.key_count], keys)
     }
 
     /// Returns the next row in the hash chain, or `NO_ROW`.
@@ -90,13 +96,10 @@ impl JoinHashTable {
         self.chain_links[row]
     }
 
-    /// Calls `each` with the hash, keys and values of every row, in insertion order.
-    pub(super) fn for_each_row(
-        &self,
-        mut each: impl FnMut(u64, &[Datum], &[Datum]) -> PgResult<()>,
-    ) -> PgResult<()> {
+    /// Calls `each` with the hash and the contents of every row, in insertion order.
+    pub(super) fn for_each_row(&self, mut each: impl FnMut(u64, &[Datum]) -> PgResult<()>) -> PgResult<()> {
         for row in 0..self.rows.len() {
-            each(self.hashes[row], self.keys.row(row), self.rows.row(row))?;
+            each(self.hashes[row], self.row(row))?;
         }
         Ok(())
     }
