@@ -218,11 +218,16 @@ pub trait SessionInterface {
     fn trigger_condition_passes(&self, firing: &TriggerFiring<'_>) -> PgResult<bool>;
 
     /// Runs a trigger's function. A BEFORE or INSTEAD OF trigger returns the row to continue with, or `None` to skip
-    /// the change.
+    /// the change. A caller that owns the new row may pass it as `new` instead of in `firing`, which saves a copy.
     ///
     /// # Errors
     /// Any error from the function, or `0A000` if this context cannot run triggers.
-    fn fire_trigger(&self, firing: &TriggerFiring<'_>) -> PgResult<Option<Vec<Datum>>> {
+    fn fire_trigger(
+        &self,
+        firing: &TriggerFiring<'_>,
+        new: Option<Vec<Datum>>,
+    ) -> PgResult<Option<Vec<Datum>>> {
+        drop(new);
         Err(PgError::unsupported(format!("trigger \"{}\"", firing.trigger.tgname)))
     }
 }

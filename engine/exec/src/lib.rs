@@ -66,4 +66,4 @@ pub use spill::{
     ExternalSort, Sortable, StoreWriter, TempFile, TupleStore, WorkLimits, WorkMemoryAccount, WorkSpace,
 };
 pub use transition_table::TransitionTable;
-pub use triggers::{RowTids, TransitionTables, TriggerFiring, system_columns_at};
+pub use triggers::{PendingRows, RowTids, TransitionTables, TriggerFiring, system_columns_at};

@@ -14,6 +14,7 @@ use redoubt_plan::metadata::{PgTrigger, TableWriteInfo, TriggerEvent, TriggerTim
 use redoubt_plan::modify::{ConflictUpdate, ModifyTable};
 use redoubt_version::Behavior;
 use std::borrow::Cow;
+use std::cell::RefCell;
 use std::sync::Arc;
 
 /// The data for one firing of a trigger, like PostgreSQL's `TriggerData`.
@@ -32,7 +33,16 @@ pub struct TriggerFiring<'a> {
     pub transition_tables: Option<&'a TransitionTables>,
     /// The TIDs of the old and new rows.
     pub old_and_new_tids: RowTids,
+    /// For a BEFORE INSERT row trigger, the statement's earlier rows that have not been stored yet.
+    pub pending_rows: Option<PendingRows<'a>>,
 }
+
+/// Stores the rows that an INSERT has batched. A trigger function must call this before it runs a query or user code,
+/// starts a subtransaction, changes the role or a setting, or sends a message. It must not catch an error from it.
+pub type PendingRows<'a> = &'a dyn Fn() -> PgResult<()>;
+
+/// The executor's side of [`PendingRows`].
+pub(crate) type StoreRowsFn<'f, 'a> = &'f mut dyn FnMut(&mut Exec<'a>) -> PgResult<()>;
 
 /// The TIDs of a changed row's versions. [`Tid::INVALID`] means that the version is not stored.
 #[derive(Clone, Copy)]
@@ -74,13 +84,14 @@ impl<'a> TriggerFiring<'a> {
             new: None,
             transition_tables: None,
             old_and_new_tids: RowTids::NONE,
+            pending_rows: None,
         }
     }
 
     /// Runs an AFTER trigger for a change made by `user`.
     fn fire_after_trigger(&self, relations: &dyn SessionInterface, user: Oid) -> PgResult<()> {
         let user = Behavior::TriggersKeepRole.select_if_enabled(user, relations.current_user());
-        relations.run_as_user(user, &mut || relations.fire_trigger(self).map(drop))
+        relations.run_as_user(user, &mut || relations.fire_trigger(self, None).map(drop))
     }
 
     /// Whether the trigger is enabled and its WHEN condition is true.
@@ -222,15 +233,20 @@ pub(crate) fn convert_row_layout(row: &[Datum], from: &TupleDesc, to: &TupleDesc
 type OldAndNewRows<'f> = (Option<Cow<'f, [Datum]>>, Option<Cow<'f, [Datum]>>);
 
 impl<'a> Exec<'a> {
-    /// Returns the columns that the statement assigns in a table with triggers.
-    fn assigned_columns_for_triggers(&self, node: &ModifyTable, event: TriggerEvent) -> Arc<[i16]> {
+    /// Returns the columns that the statement assigns in a table with triggers, or `None` unless the event is an
+    /// update.
+    #[inline]
+    fn assigned_columns_for_triggers(&self, node: &ModifyTable, event: TriggerEvent) -> Option<&Arc<[i16]>> {
+        if event != TriggerEvent::Update {
+            return None;
+        }
         let tables = self
             .trigger_tables
             .iter()
             .rev()
             .filter(|touched| Arc::ptr_eq(&touched.write_info, &node.write_info));
         let done = tables.flat_map(|touched| &touched.statement_events).find(|done| done.event == event);
-        done.map_or_else(|| Arc::from([]), |done| done.assigned_columns.clone())
+        done.map(|done| &done.assigned_columns)
     }
 
     /// Whether a BEFORE ROW trigger fires for an event, in which case an existing row must be locked first.
@@ -239,8 +255,8 @@ impl<'a> Exec<'a> {
         if triggers.is_empty() {
             return false;
         }
-        let assigned = self.assigned_columns_for_triggers(node, event);
-        triggers.iter().any(|trigger| trigger_matches(trigger, event, TriggerTiming::Before, true, &assigned))
+        let assigned = self.assigned_columns_for_triggers(node, event).map_or(&[][..], |columns| columns);
+        triggers.iter().any(|trigger| trigger_matches(trigger, event, TriggerTiming::Before, true, assigned))
     }
 
     /// Returns the old and new rows of an event, where they exist, with all values detoasted.
@@ -287,7 +303,7 @@ impl<'a> Exec<'a> {
                 if trigger_matches(trigger, *event, TriggerTiming::Before, false, assigned_columns) {
                     let firing = TriggerFiring::new(trigger, *event);
                     if firing.should_fire(self.ctx.storage.session_interface)? {
-                        self.ctx.storage.session_interface.fire_trigger(&firing)?;
+                        self.ctx.storage.session_interface.fire_trigger(&firing, None)?;
                     }
                 }
             }
@@ -309,6 +325,7 @@ impl<'a> Exec<'a> {
 
     /// Fires the BEFORE ROW triggers, and replaces the new row with their result. Returns false if the change must be
     /// skipped.
+    #[inline]
     pub(crate) fn fire_before_row(
         &mut self,
         node: &'a ModifyTable,
@@ -318,7 +335,21 @@ impl<'a> Exec<'a> {
         if !self.has_before_row_trigger(node, event) {
             return Ok(true);
         }
-        let columns = self.assigned_columns_for_triggers(node, event);
+        self.run_before_row_triggers(node, event, old_tid, None)
+    }
+
+    /// Like `fire_before_row`, where such triggers are known to exist. `store_rows` stores the statement's pending
+    /// rows, if it has any.
+    pub(crate) fn run_before_row_triggers(
+        &mut self,
+        node: &'a ModifyTable,
+        event: TriggerEvent,
+        old_tid: Tid,
+        mut store_rows: Option<StoreRowsFn<'_, 'a>>,
+    ) -> PgResult<bool> {
+        let (relations, columns) =
+            (self.ctx.storage.session_interface, self.assigned_columns_for_triggers(node, event).cloned());
+        let assigned_columns = columns.as_deref().unwrap_or_default();
         let (old, new) = self.event_rows(node, event)?;
         let (old, mut new) = (old.map(Cow::into_owned), new.map(Cow::into_owned));
         if let Some(new) = &mut new {
@@ -327,40 +358,50 @@ impl<'a> Exec<'a> {
                 new[*attno as usize - 1] = Datum::Null;
             }
         }
+        let mut has_fired = false;
         for trigger in &node.write_info.triggers {
-            if !trigger_matches(trigger, event, TriggerTiming::Before, true, &columns) {
+            if !trigger_matches(trigger, event, TriggerTiming::Before, true, assigned_columns) {
                 continue;
             }
+            let tids = RowTids { old: old_tid, ..RowTids::NONE };
             let firing = TriggerFiring {
-                trigger,
-                event,
                 old: old.as_deref(),
-                new: new.as_deref(),
-                transition_tables: None,
-                assigned_columns: &columns,
-                old_and_new_tids: RowTids { old: old_tid, ..RowTids::NONE },
+                assigned_columns,
+                old_and_new_tids: tids,
+                ..TriggerFiring::new(trigger, event)
             };
-            if !firing.should_fire(self.ctx.storage.session_interface)? {
+            if !(TriggerFiring { new: new.as_deref(), ..firing }).should_fire(relations)? {
                 continue;
             }
-            match self.ctx.storage.session_interface.fire_trigger(&firing)? {
-                None => return Ok(false),
-                Some(mut row) if new.is_some() => {
-                    for (value, column) in row.iter_mut().zip(node.write_info.desc.attrs.iter()) {
-                        if column.is_virtual() || column.generated != 0 && event == TriggerEvent::Update {
-                            *value = Datum::Null;
-                        }
-                    }
-                    new = Some(row);
+            let returned = match &mut store_rows {
+                None => relations.fire_trigger(&firing, new.take())?,
+                Some(store_rows) => {
+                    let state = RefCell::new((store_rows, &mut *self));
+                    let store = || {
+                        let (store_rows, x) = &mut *state.borrow_mut();
+                        store_rows(x)
+                    };
+                    relations
+                        .fire_trigger(&TriggerFiring { pending_rows: Some(&store), ..firing }, new.take())?
                 }
-                Some(_) => {}
+            };
+            let Some(mut row) = returned else { return Ok(false) };
+            if event == TriggerEvent::Delete {
+                continue;
             }
-            if let Some(row) = &new {
-                self.set_row(node.new_row, row);
+            for (value, column) in row.iter_mut().zip(node.write_info.desc.attrs.iter()) {
+                if column.is_virtual() || column.generated != 0 && event == TriggerEvent::Update {
+                    *value = Datum::Null;
+                }
             }
             if event == TriggerEvent::Insert && trigger.tgparentid != 0 {
+                self.set_row(node.new_row, &row);
                 self.check_still_in_partition(node, trigger)?;
             }
+            (new, has_fired) = (Some(row), true);
+        }
+        if has_fired && let Some(row) = &mut new {
+            self.frame[node.new_row.column_slot(0).index()..][..row.len()].swap_with_slice(row);
         }
         Ok(true)
     }
@@ -428,13 +469,8 @@ impl<'a> Exec<'a> {
         event: TriggerEvent,
         tids: RowTids,
     ) -> PgResult<bool> {
-        if !trigger_matches(
-            trigger,
-            event,
-            TriggerTiming::After,
-            true,
-            &self.assigned_columns_for_triggers(node, event),
-        ) {
+        let assigned = self.assigned_columns_for_triggers(node, event).map_or(&[][..], |columns| columns);
+        if !trigger_matches(trigger, event, TriggerTiming::After, true, assigned) {
             return Ok(false);
         }
         let (old, new) = self.event_rows(node, event)?;

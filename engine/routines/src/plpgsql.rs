@@ -2,6 +2,7 @@
 
 mod activation;
 mod assign;
+mod assign_field;
 mod cast;
 mod compile;
 mod conditions;
@@ -141,7 +142,7 @@ impl Call<'_> {
 }
 
 /// Runs the body of a function whose arguments have already been stored in its variables.
-#[inline]
+#[inline(always)]
 fn run_body<T>(
     mut machine: Machine<'_>,
     finish: impl FnOnce(&mut Machine<'_>, bool) -> PgResult<T>,

@@ -179,7 +179,7 @@ impl FunctionCallbacks for Session {
         postgres_fdw::modify_row(scope, change)
     }
 
-    fn call_trigger(&self, occasion: &TriggerData<'_>) -> PgResult<Datum> {
+    fn call_trigger(&self, occasion: TriggerData<'_>) -> PgResult<Datum> {
         redoubt_routines::plpgsql::call_trigger(self.routine_caller(), occasion)
     }
 }

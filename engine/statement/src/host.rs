@@ -66,7 +66,7 @@ pub trait FunctionCallbacks {
         text: &str,
     ) -> PgResult<(Vec<Oid>, Vec<Vec<Datum>>)>;
     /// Runs a trigger's function.
-    fn call_trigger(&self, trigger_data: &TriggerData<'_>) -> PgResult<Datum>;
+    fn call_trigger(&self, trigger_data: TriggerData<'_>) -> PgResult<Datum>;
 
     /// Reads a foreign table through its wrapper.
     fn read_foreign_table(

@@ -14,9 +14,10 @@ use redoubt_analyze::{
 use redoubt_catalog::rows::PgTrigger;
 use redoubt_catalog::{Relation, TriggerEvent, TriggerTiming};
 use redoubt_error::{PgError, PgResult};
-use redoubt_exec::{DeferredEvents, RowEvaluator, RowTids, SessionInterface, TriggerFiring};
+use redoubt_exec::{DeferredEvents, PendingRows, RowEvaluator, RowTids, SessionInterface, TriggerFiring};
 use redoubt_functions::types::RECORD;
 use redoubt_functions::{Attribute, Datum, Oid, RecordValue, TupleDesc};
+use redoubt_page::Lsn;
 use redoubt_sql::tree as ast;
 use rustc_hash::FxHashMap;
 use std::cell::{Cell, RefCell};
@@ -29,6 +30,8 @@ pub struct TriggerState {
     when_conditions: RefCell<FxHashMap<(Oid, Oid), (PlanConditions, WhenCondition)>>,
     /// The cached constraints and triggers of tables that have had deferred events.
     cached_write_info: RefCell<Option<deferred::CachedWriteInfo>>,
+    /// The table of the last trigger that fired, and the catalog version under which its definition was read.
+    pub(crate) last_table: RefCell<Option<(Lsn, Arc<Relation>)>>,
     /// The nesting depth of running trigger functions.
     pub trigger_depth: Cell<i32>,
     /// The events that are deferred until the end of the transaction.
@@ -47,6 +50,7 @@ impl TriggerState {
             deferred_events,
             when_conditions: _,
             cached_write_info: _,
+            last_table: _,
             trigger_depth: _,
             current_ddl_event: _,
         } = self;
@@ -76,9 +80,19 @@ pub struct TriggerData<'a> {
     /// The transition tables that the trigger declares: the name, type and contents of each. The contents are an array
     /// of the table's rows.
     pub transition_tables: Vec<(Arc<str>, ColumnType, Datum)>,
+    /// The earlier rows of an INSERT that have not been stored yet.
+    pub pending_rows: Option<PendingRows<'a>>,
 }
 
 impl TriggerData<'_> {
+    /// Stores the pending rows, if there are any.
+    ///
+    /// # Errors
+    /// Returns any error from inserting them.
+    pub fn store_pending_rows(&self) -> PgResult<()> {
+        self.pending_rows.map_or(Ok(()), |store| store())
+    }
+
     /// Returns the name of the table's schema (`TG_TABLE_SCHEMA`).
     ///
     /// # Errors
@@ -90,25 +104,25 @@ impl TriggerData<'_> {
 }
 
 impl Transaction<'_> {
-    /// Fires a trigger. Returns the row to continue with, or `None` to skip the operation on this row.
+    /// Fires a statement-level trigger.
     ///
     /// # Errors
     /// Returns any error from the trigger function.
-    pub fn fire_trigger(self, fired: &TriggerFiring<'_>) -> PgResult<Option<Vec<Datum>>> {
-        self.fire_trigger_in_scope(&StatementScope::current(self)?, fired)
+    pub fn fire_trigger(self, fired: &TriggerFiring<'_>) -> PgResult<()> {
+        self.fire_trigger_in_scope(&StatementScope::current(self)?, fired, None).map(drop)
     }
 
-    /// Like [`Transaction::fire_trigger`], in an existing scope that sees the current catalogs.
+    /// Implements [`SessionInterface::fire_trigger`] in a scope that sees the current catalogs.
     pub(crate) fn fire_trigger_in_scope(
         self,
         scope: &StatementScope<'_>,
         fired: &TriggerFiring<'_>,
+        new: Option<Vec<Datum>>,
     ) -> PgResult<Option<Vec<Datum>>> {
         let trigger = fired.trigger;
-        let table = scope.relation(trigger.tgrelid)?;
-        let row = |values: Option<&[Datum]>| row_datum(&table, values);
-        let (old, new) = (row(fired.old), row(fired.new));
-        let unchanged = || Some(fired.new.or(fired.old).unwrap_or_default().to_vec());
+        let table = self.trigger_table(scope, trigger.tgrelid)?;
+        let old = row_datum(&table, fired.old.map(Box::from));
+        let new = row_datum(&table, new.map(Vec::into_boxed_slice).or_else(|| fired.new.map(Box::from)));
         let mut transition_tables = Vec::new();
         if let Some(changed) = fired.transition_tables {
             for (name, rows) in [(&trigger.tgoldtable, &changed.old), (&trigger.tgnewtable, &changed.new)] {
@@ -132,26 +146,35 @@ impl Transaction<'_> {
             old,
             new,
             transition_tables,
+            pending_rows: fired.pending_rows,
         };
         let depth = self.state.triggers.trigger_depth.replace(self.state.triggers.trigger_depth.get() + 1);
-        let result = self.host.call_trigger(&occasion);
+        let result = self.host.call_trigger(occasion);
         self.state.triggers.trigger_depth.set(depth);
-        let result = result?;
-        if !trigger.is_row_level() || trigger.timing() == TriggerTiming::After {
-            return Ok(unchanged());
-        }
-        // Drop these references so that a row returned unchanged is no longer shared, and need not be copied.
-        drop(occasion);
-        match result {
+        match result? {
             Datum::Record(record) => Ok(Some(Arc::unwrap_or_clone(record).fields.into_vec())),
             _ => Ok(None),
         }
     }
 
+    /// Returns the definition of a trigger's table, without a catalog lookup if the previous trigger had the same
+    /// table.
+    fn trigger_table(self, scope: &StatementScope<'_>, oid: Oid) -> PgResult<Arc<Relation>> {
+        let (last_table, version) = (&self.state.triggers.last_table, scope.catalog().version());
+        if let Some((read_under, table)) = &*last_table.borrow()
+            && (Some(*read_under), table.oid) == (version, oid)
+        {
+            return Ok(table.clone());
+        }
+        let table = scope.relation(oid)?;
+        last_table.replace(version.map(|version| (version, table.clone())));
+        Ok(table)
+    }
+
     /// Evaluates a trigger's WHEN condition.
     pub(crate) fn evaluate_when_condition(self, fired: &TriggerFiring<'_>) -> PgResult<bool> {
         let (scope, trigger) = (&StatementScope::current(self)?, fired.trigger);
-        let table = &*scope.relation(trigger.tgrelid)?;
+        let table = &*self.trigger_table(scope, trigger.tgrelid)?;
         let (conditions, key) =
             (&self.state.triggers.when_conditions, (trigger.oid, self.session_info.user_oid()));
         let known = conditions.borrow_mut().remove(&key);
@@ -160,7 +183,8 @@ impl Transaction<'_> {
                 Some((_, condition)) => condition,
                 None => self.compile_when_condition(scope, trigger, table)?,
             };
-        let mut rows = [fired.old, fired.new, None, None].map(|values| row_datum(table, values));
+        let mut rows =
+            [fired.old, fired.new, None, None].map(|values| row_datum(table, values.map(Box::from)));
         if reads_system_columns {
             let system =
                 system_column_records(scope, table.oid, [&rows[0], &rows[1]], fired.old_and_new_tids)?;
@@ -232,10 +256,10 @@ fn expand_virtual_columns(
 }
 
 /// Converts a table's row to a record datum, or to NULL if there is no row.
-fn row_datum(table: &Relation, values: Option<&[Datum]>) -> Datum {
-    let Some(values) = values else { return Datum::Null };
+fn row_datum(table: &Relation, fields: Option<Box<[Datum]>>) -> Datum {
+    let Some(fields) = fields else { return Datum::Null };
     let (type_oid, desc) = (table.class.reltype, table.desc.clone());
-    Datum::Record(Arc::new(RecordValue { type_oid, desc, fields: values.into() }))
+    Datum::Record(Arc::new(RecordValue { type_oid, desc, fields }))
 }
 
 /// The names of a WHEN condition's row parameters. The last two parameters hold the system columns of the rows `old`

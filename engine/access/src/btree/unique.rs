@@ -4,6 +4,9 @@
 //! The liveness of rows with an equal key is checked with no latch held, because that may fetch pages or wait. The
 //! search is then repeated until it finds no row that still needs checking. A row found dead need not be checked again,
 //! since it stays dead until vacuum frees its TID.
+//!
+//! An update that keeps a row's key inserts its entry without this check. So a check must search again after it has
+//! found a row dead, because that row's next version may have got its entry meanwhile.
 
 use redoubt_buffer::{LatchHandle, Mtr};
 use redoubt_error::PgResult;
@@ -120,24 +123,23 @@ impl BTree {
         let mut judged = KnownDeadRows::new(self);
         let mut found = vec![self.find_with_hint(key, hint)?];
         let mut equal = EntriesWithKey::default();
+        let mut may_be_duplicate = false;
         loop {
             let mut run = self.latch_leaves_for_key(key, &mut found, entry.mtr_bytes_needed())?;
             run.search(key, &mut equal)?;
             let is_last = run.pages.len() == 1 && equal.tids.last().is_none_or(|last| *last < tid);
             let Some(new) = judged.unchecked_tids(self, &equal.tids, [tid, replaced_tid]) else { continue };
-            if new.is_empty() || unique == UniqueCheckMode::Deferred {
+            if new.is_empty() || may_be_duplicate {
                 let (at, slot) =
                     if is_last { (0, equal.end_slot) } else { run.insert_position(entry.key_with_tid())? };
                 match self.try_insert_at_slot(&mut run.mtr, run.pages[at], slot, &entry)? {
                     LeafInsertResult::Done => {
                         run.mtr.commit();
-                        let duplicate = unique == UniqueCheckMode::Deferred
-                            && self.any_row_may_be_live(txn, heap, &new, &mut judged.tids)?;
                         if judged.tids.len() >= MIN_DEAD_CANDIDATES {
                             let rows = judged.tids.into_iter().take(2 * MIN_DEAD_CANDIDATES).collect();
                             self.delete_dead_entries(heap, key, rows, judged.vacuum_cycle)?;
                         }
-                        return Ok(if duplicate {
+                        return Ok(if may_be_duplicate {
                             IndexInsertResult::PossibleDuplicate
                         } else {
                             IndexInsertResult::Done
@@ -155,7 +157,9 @@ impl BTree {
                 continue;
             }
             drop(run);
-            if let Some(other) = self.find_live_row(txn, heap, key, tid, &new, &mut judged)? {
+            if unique == UniqueCheckMode::Deferred {
+                may_be_duplicate = self.any_row_may_be_live(txn, heap, &new, &mut judged.tids)?;
+            } else if let Some(other) = self.find_live_row(txn, heap, key, tid, &new, &mut judged)? {
                 return Ok(IndexInsertResult::Conflict(other));
             }
         }

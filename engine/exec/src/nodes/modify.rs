@@ -8,7 +8,9 @@ mod formed_rows;
 mod gin_batch;
 mod index_entries;
 mod insert;
+mod insert_batch;
 mod merge;
+mod multi_insert;
 mod prefetch;
 mod returning;
 mod routing;
@@ -71,7 +73,7 @@ pub(crate) struct TargetTable {
     /// The attribute number and old-row slot of every column.
     old_columns: Vec<(i16, Slot)>,
     /// Whether the statement is a blind write: the values of a changed row cannot affect any result, trigger or index
-    /// conflict; see [`update_delete::is_blind_write`].
+    /// conflict; see [`update_delete::are_new_values_unobserved`].
     are_new_values_unobserved: bool,
     /// The buffer in which new tuples are formed.
     tuple_buf: Vec<u8>,
@@ -85,6 +87,8 @@ pub(crate) struct TargetTable {
     payload_buf: Vec<u8>,
     /// The pending GIN entries, if batching them is allowed.
     gin_batch: Option<GinBatch>,
+    /// Whether an INSERT stores its rows in batches, once that has been decided.
+    batches_rows: Option<bool>,
 }
 
 impl TargetTable {
@@ -108,6 +112,7 @@ impl TargetTable {
             key_buf: Vec::new(),
             payload_buf: Vec::new(),
             gin_batch: None,
+            batches_rows: None,
         });
         target.declare_files_to_write_for_statement(x, node);
         Ok(target)
@@ -336,8 +341,14 @@ impl ModifyTableState {
         {
             target.gin_batch = Some(batch);
         }
+        if target.batches_rows.is_none() {
+            target.batches_rows = Some(multi_insert::should_batch(x, self.id, node)?);
+        }
+        if target.batches_rows == Some(true) {
+            self.insert_in_batches(x, node, &mut target)?;
+        }
         loop {
-            if !self.next_source_row(x)? {
+            if self.is_done || !self.next_source_row(x)? {
                 target.flush_gin_batch(x, node)?;
                 self.target = Some(target);
                 return Ok(false);

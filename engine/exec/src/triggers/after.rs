@@ -118,13 +118,11 @@ impl AfterEventProcessor<'_> {
         let transition_tables =
             if has_tables { self.close_transition_tables(trigger.tgrelid, event) } else { None };
         TriggerFiring {
-            trigger,
-            event,
             old,
             new,
             transition_tables,
-            assigned_columns: &[],
             old_and_new_tids: tids,
+            ..TriggerFiring::new(trigger, event)
         }
         .fire_after_trigger(relations, user)
     }

@@ -2,7 +2,6 @@
 
 use super::cast::{UNKNOWN_TYPE, column_type, not_a_row_error};
 use super::expression::{ResultColumns, TypedValue};
-use super::extra_checks::{extra_check_severity, report_violation};
 use super::machine::Machine;
 use super::program::{AssignmentPathStep, Slot, Target, VariableType};
 use redoubt_analyze::query::ColumnType;
@@ -330,11 +329,7 @@ impl Machine<'_> {
     /// Updates a row value to its type's current columns. This also supplies the column names, which a row that was
     /// read from a table column lacks.
     fn update_row_columns(&mut self, row: &mut Arc<RecordValue>) -> PgResult<()> {
-        let is_triggers = self
-            .trigger_table_row_type
-            .as_ref()
-            .is_some_and(|(_, desc)| Arc::ptr_eq(&desc.attrs, &row.desc.attrs));
-        if row.type_oid != types::RECORD && !is_triggers {
+        if row.type_oid != types::RECORD && !self.has_trigger_table_columns(row) {
             // The type may have been dropped while the variable still holds a value of it.
             let now = self.catalog_lookup(|catalog| Ok(catalog.composite_desc(row.type_oid)))?;
             if let Ok(desc) = now
@@ -580,34 +575,4 @@ fn array_element(array: &ArrayValue, subscripts: &[i32]) -> Datum {
         offset = offset * dimension.len as usize + at as usize;
     }
     array.elems.get(offset).cloned().unwrap_or(Datum::Null)
-}
-
-impl Machine<'_> {
-    fn check_column_count(&self, targets: &[Target], given: usize) -> PgResult<()> {
-        let wanted = match targets {
-            [only] if only.path.is_empty() => match &self.function.variables[only.slot].ty {
-                VariableType::Row(_, desc) => desc.attrs.iter().filter(|column| !column.dropped).count(),
-                VariableType::Record => given,
-                _ => 1,
-            },
-            _ => targets.len(),
-        };
-        if wanted == given {
-            return Ok(());
-        }
-        let Some(severity) = extra_check_severity(self.caller.tx, "strict_multi_assignment") else {
-            return Ok(());
-        };
-        let setting = if severity == redoubt_error::Severity::Error { "errors" } else { "warnings" };
-        let finding = PgError::report(
-            severity,
-            code::DATATYPE_MISMATCH,
-            "number of source and target fields in assignment does not match",
-        )
-        .detail(format!("strict_multi_assignment check of extra_{setting} is active."));
-        report_violation(
-            self.caller.tx,
-            finding.hint("Make sure the query returns the exact list of columns."),
-        )
-    }
 }

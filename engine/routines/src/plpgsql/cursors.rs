@@ -1,7 +1,7 @@
 //! Cursors in PL/pgSQL. They belong to the session and may outlive the call. A variable of type `refcursor` contains a
 //! cursor's name.
 
-use super::expression::{Expression, ResultColumns, TypedValue};
+use super::expression::{BoundQuery, Expression, ResultColumns, TypedValue};
 use super::machine::Machine;
 use super::program::*;
 use super::query::TEXT_TYPE;
@@ -66,17 +66,19 @@ impl Machine<'_> {
     ) -> PgResult<()> {
         let name = self.new_cursor_name(slot)?;
         self.begin_statement()?;
-        let planned = match query.utility() {
-            Some(utility) => self.utility_cursor_query(utility, query.params(self))?,
-            None => match query.plan(self).map_err(|error| query.annotate_error(error))?.0 {
-                planned if changes_rows(&planned.plan) => {
-                    CursorQuery::Modifying(planned, Box::new(query.dml_statement()?), query.params(self))
-                }
-                planned => CursorQuery::Planned(planned),
+        let (planned, values) = match query.utility() {
+            Some(utility) => {
+                (self.utility_cursor_query(utility, query.params(self))?, query.parameter_values(self))
+            }
+            None => match query.plan(self).map_err(|error| query.annotate_error(error))? {
+                BoundQuery { planned, values, .. } if changes_rows(&planned.plan) => (
+                    CursorQuery::Modifying(planned, Box::new(query.dml_statement()?), query.params(self)),
+                    values,
+                ),
+                BoundQuery { planned, values, .. } => (CursorQuery::Planned(planned), values),
             },
         };
         self.invalidate_scope();
-        let values = query.parameter_values(self);
         let host = self.caller.host;
         let variable = &self.function.variables[slot];
         let has_first_name = !Behavior::UnnamedCursors.is_enabled()

@@ -2,6 +2,7 @@
 //! planned. The plan is cached while it remains valid (PostgreSQL's `exec_prepare_plan`). A simple expression is
 //! evaluated without the executor (`exec_eval_simple_expr`).
 
+mod field_params;
 mod origin;
 mod plan_registry;
 mod simple;
@@ -10,6 +11,7 @@ use super::machine::Machine;
 use super::program::{AssignmentPathStep, Slot, Target, VariableType};
 pub(super) use crate::caller::ResultColumns;
 use crate::routine::have_same_columns;
+use field_params::FieldParams;
 pub(crate) use origin::{FragmentKind, SqlFragment};
 use parking_lot::Mutex;
 pub(crate) use plan_registry::PlanRegistry;
@@ -44,7 +46,9 @@ pub(super) struct Expression {
     pub program_index: usize,
     /// If the expression is a row constructor, a bit mask of the fields that are untyped literals. Only the first 64
     /// fields are covered.
-    pub untyped_field_mask: u64,
+    pub untyped_literal_field_mask: u64,
+    /// If the text is just the name of a variable, that variable.
+    pub only_variable: Option<Slot>,
     /// The warnings about backslash escapes to send when the expression is first used.
     pub escape_warnings: Mutex<Vec<PgError>>,
     statement: StatementKind,
@@ -77,9 +81,24 @@ pub(super) enum PlannedVariableType {
 
 enum PlanKind {
     Simple(Arc<SimpleExpression>),
-    Query(Arc<CachedPlan>, ResultColumns),
+    Query(Arc<CachedPlan>, Arc<QueryShape>),
     /// A query whose plan was evicted to free memory.
     Evicted(Box<NameResolutionConditions>),
+}
+
+/// A planned query's result columns and additional parameters.
+#[derive(Default)]
+struct QueryShape {
+    columns: ResultColumns,
+    field_params: FieldParams,
+}
+
+/// A query that is ready to start, with its tables locked.
+pub(super) struct BoundQuery {
+    pub planned: PlannedStatement,
+    pub columns: ResultColumns,
+    /// The values of the plan's parameters.
+    pub values: Vec<Datum>,
 }
 
 impl PlannedVariableType {
@@ -95,7 +114,7 @@ impl PlannedVariableType {
     }
 
     /// Whether the variable in `slot` still has this type.
-    #[inline]
+    #[inline(always)]
     pub fn matches(&self, machine: &Machine<'_>, slot: Slot) -> bool {
         match self {
             PlannedVariableType::Fixed => true,
@@ -145,10 +164,15 @@ impl Expression {
         };
         // Only the parse trees of queries are needed for analysis; a utility statement is executed as written.
         let (identifiers, cached_plan) = (redoubt_sql::plpgsql::distinct_identifiers(text), Arc::default());
+        let only_variable = match &inputs[..] {
+            [only] if text.trim().eq_ignore_ascii_case(&only.name) => Some(only.slot),
+            _ => None,
+        };
         Ok(Expression {
             origin: SqlFragment { text: text.into(), kind },
             program_index,
-            untyped_field_mask: untyped_literal_field_mask(&statement),
+            untyped_literal_field_mask: untyped_literal_field_mask(&statement),
+            only_variable,
             escape_warnings: Mutex::default(),
             statement,
             inputs,
@@ -302,9 +326,16 @@ impl Expression {
 
     /// Returns the current values of the query's parameters.
     pub fn parameter_values(&self, machine: &Machine<'_>) -> Vec<Datum> {
-        let mut values = Vec::from_iter(self.inputs.iter().map(|input| machine.values[input.slot].clone()));
+        self.parameter_values_with_fields(machine, &FieldParams::default())
+    }
+
+    fn parameter_values_with_fields(&self, machine: &Machine<'_>, fields: &FieldParams) -> Vec<Datum> {
+        let fields = fields.values(machine);
+        let mut values = Vec::with_capacity(self.inputs.len() + fields.len());
+        values.extend(self.inputs.iter().map(|input| machine.values[input.slot].clone()));
         self.mentioned_transition_tables(machine).for_each(|(_, _, rows)| values.push(rows.clone()));
         values.extend_from_slice(self.old_new_system_columns(machine));
+        values.extend(fields);
         values
     }
 
@@ -321,19 +352,19 @@ impl Expression {
 
     /// Returns the plan for a query, with its tables locked. If a cached plan is reused, `machine.cached_scope` is set
     /// to the statement scope in which to run it.
-    pub fn plan(&self, machine: &mut Machine<'_>) -> PgResult<(PlannedStatement, ResultColumns)> {
+    pub fn plan(&self, machine: &mut Machine<'_>) -> PgResult<BoundQuery> {
         let caller = machine.caller;
         let callers = machine.caller_snapshot.clone();
         let look = || super::machine::function_scope(caller.tx, callers.as_ref());
         let known = match &*self.cached_plan.lock() {
-            Some(PreparedPlan { plan: PlanKind::Query(cached, columns), variable_types })
+            Some(PreparedPlan { plan: PlanKind::Query(cached, shape), variable_types })
                 if self.matches_variable_types(machine, variable_types) =>
             {
-                Some((cached.clone(), columns.clone()))
+                Some((cached.clone(), shape.clone()))
             }
             _ => None,
         };
-        if let Some((generic, columns)) = known {
+        if let Some((generic, shape)) = known {
             if self.prefers_custom_plan(machine, &generic)
                 && generic.is_valid(&look()?)
                 && let Some(custom) = self.custom_plan(machine, &generic)?
@@ -343,14 +374,15 @@ impl Expression {
             let mut scope = look()?;
             if caller.tx.revalidate_in_scope(&generic, &mut scope, look)? {
                 machine.cached_scope = Some(Rc::new(scope));
-                return Ok((generic.planned.clone(), columns));
+                return Ok(self.bind(machine, generic.planned.clone(), &shape));
             }
         }
-        let mut columns: ResultColumns = Arc::new([]);
+        let mut shape = QueryShape::default();
         let (planned, cached) =
-            caller.tx.plan_for_cache_in_scope(look, || self.build_plan(machine, &[], &mut columns))?;
+            caller.tx.plan_for_cache_in_scope(look, || self.build_plan(machine, &[], &mut shape))?;
+        let shape = Arc::new(shape);
         if let Some(generic) = cached.map(|cached| Arc::new(cached.for_prepared_statement())) {
-            let plan = PlanKind::Query(generic.clone(), columns.clone());
+            let plan = PlanKind::Query(generic.clone(), shape.clone());
             *self.cached_plan.lock() =
                 Some(PreparedPlan { variable_types: self.current_variable_types(machine), plan });
             caller.routines.plan_registry.add(&self.cached_plan);
@@ -360,7 +392,12 @@ impl Expression {
                 return Ok(custom);
             }
         }
-        Ok((planned, columns))
+        Ok(self.bind(machine, planned, &shape))
+    }
+
+    fn bind(&self, machine: &Machine<'_>, planned: PlannedStatement, shape: &QueryShape) -> BoundQuery {
+        let values = self.parameter_values_with_fields(machine, &shape.field_params);
+        BoundQuery { planned, columns: shape.columns.clone(), values }
     }
 
     /// Whether to try a custom plan instead of the generic one. Never true for a plan with a constant such as `'now'`,
@@ -372,18 +409,11 @@ impl Expression {
         planned.constants_evaluated_at_us.is_none() && machine.caller.tx.should_use_custom_plan(pays)
     }
 
-    fn custom_plan(
-        &self,
-        machine: &Machine<'_>,
-        generic: &CachedPlan,
-    ) -> PgResult<Option<(PlannedStatement, ResultColumns)>> {
-        let mut columns: ResultColumns = Arc::new([]);
-        let custom = ignore_parameter_value_errors(self.build_plan(
-            machine,
-            &self.parameter_values(machine),
-            &mut columns,
-        ))?;
-        Ok(custom.inspect(|custom| generic.record_custom_plan(custom)).map(|custom| (custom, columns)))
+    fn custom_plan(&self, machine: &Machine<'_>, generic: &CachedPlan) -> PgResult<Option<BoundQuery>> {
+        let (values, mut shape) = (self.parameter_values(machine), QueryShape::default());
+        let custom = ignore_parameter_value_errors(self.build_plan(machine, &values, &mut shape))?;
+        let custom = custom.inspect(|custom| generic.record_custom_plan(custom));
+        Ok(custom.map(|planned| BoundQuery { planned, columns: shape.columns, values }))
     }
 
     /// Whether an earlier plan has already checked USAGE on the schemas that the query refers to.
@@ -401,7 +431,7 @@ impl Expression {
         &self,
         machine: &Machine<'_>,
         values: &[Datum],
-        columns: &mut ResultColumns,
+        shape: &mut QueryShape,
     ) -> PgResult<PlannedStatement> {
         let (tx, dml) = (machine.caller.tx, self.dml_statement()?);
         let plan = |scope: &StatementScope<'_>| {
@@ -413,8 +443,12 @@ impl Expression {
             let search_path = copy.as_ref().unwrap_or(&scope.search_path);
             let context = AnalyzeContext { catalog: scope.catalog(), env: &env, search_path, params };
             let (mut query, params) = analyze_statement(&dml, context)?;
-            *columns = query_columns(&query);
+            shape.columns = query_columns(&query);
             visit::params_to_constants(&mut query, values);
+            if values.is_empty() {
+                shape.field_params =
+                    FieldParams::extract(&mut query, &self.inputs, params.types().len(), machine);
+            }
             let text = matches!(self.origin.kind, FragmentKind::Statement).then_some(&*self.origin.text);
             tx.plan_routine_query(scope, query, &params, text)
         };

@@ -1,6 +1,8 @@
 //! The settings `plpgsql.extra_errors` and `plpgsql.extra_warnings`.
 
-use redoubt_error::{PgError, PgResult, Severity};
+use super::machine::Machine;
+use super::program::{Target, VariableType};
+use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 
@@ -23,4 +25,35 @@ pub(super) fn report_violation(tx: Transaction<'_>, finding: PgError) -> PgResul
     }
     tx.notice(finding);
     Ok(())
+}
+
+impl Machine<'_> {
+    /// Applies the check `strict_multi_assignment` to an assignment of `given` columns.
+    pub fn check_column_count(&self, targets: &[Target], given: usize) -> PgResult<()> {
+        let wanted = match targets {
+            [only] if only.path.is_empty() => match &self.function.variables[only.slot].ty {
+                VariableType::Row(_, desc) => desc.attrs.iter().filter(|column| !column.dropped).count(),
+                VariableType::Record => given,
+                _ => 1,
+            },
+            _ => targets.len(),
+        };
+        if wanted == given {
+            return Ok(());
+        }
+        let Some(severity) = extra_check_severity(self.caller.tx, "strict_multi_assignment") else {
+            return Ok(());
+        };
+        let setting = if severity == Severity::Error { "errors" } else { "warnings" };
+        let finding = PgError::report(
+            severity,
+            code::DATATYPE_MISMATCH,
+            "number of source and target fields in assignment does not match",
+        )
+        .detail(format!("strict_multi_assignment check of extra_{setting} is active."));
+        report_violation(
+            self.caller.tx,
+            finding.hint("Make sure the query returns the exact list of columns."),
+        )
+    }
 }

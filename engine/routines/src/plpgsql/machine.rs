@@ -2,14 +2,14 @@
 
 use super::activation::{Activation, UNVERIFIED_GENERATION};
 use super::expression::FragmentKind;
-use super::expression::{Expression, ResultColumns, SqlFragment, TypedValue};
+use super::expression::{BoundQuery, Expression, ResultColumns, SqlFragment, TypedValue};
 use super::program::{CompiledFunction, Slot, VariableType};
 use crate::caller::Caller;
 use redoubt_analyze::query::{ColumnType, CommandType};
 use redoubt_catalog::CatalogView;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::StoreWriter;
-use redoubt_functions::{Datum, Oid, TupleDesc, types};
+use redoubt_exec::{PendingRows, StoreWriter};
+use redoubt_functions::{Datum, Oid, RecordValue, TupleDesc, types};
 use redoubt_plan::Plan;
 use redoubt_statement::audit::AuditedPlan;
 use redoubt_statement::env::StatementEnv;
@@ -64,6 +64,8 @@ pub(super) struct Machine<'s> {
     pub transition_tables: Vec<(Arc<str>, ColumnType, Datum)>,
     /// The system columns of a trigger's OLD and NEW, if the function refers to any.
     pub trigger_system_columns: Vec<Datum>,
+    /// The earlier rows of the INSERT that fired this trigger, until they have been stored.
+    pub pending_rows: Option<PendingRows<'s>>,
     /// The caller's snapshot, if this function is not VOLATILE and therefore runs under that snapshot.
     pub caller_snapshot: Option<Snapshot>,
     /// The cached statement scope. It is reused until a change occurs that the next expression must see.
@@ -102,7 +104,7 @@ pub(super) struct Machine<'s> {
 }
 
 impl<'s> Machine<'s> {
-    #[inline]
+    #[inline(always)]
     pub fn new(
         caller: Caller<'s>,
         function: &'s Arc<CompiledFunction>,
@@ -126,6 +128,7 @@ impl<'s> Machine<'s> {
             trigger_table_row_type: None,
             transition_tables: Vec::new(),
             trigger_system_columns: Vec::new(),
+            pending_rows: None,
             caller_snapshot,
             cached_scope: None,
             atomic,
@@ -172,6 +175,14 @@ impl<'s> Machine<'s> {
         }
     }
 
+    /// Whether a row has the columns of the table whose trigger is running. These cannot change during the call.
+    #[inline]
+    pub fn has_trigger_table_columns(&self, row: &RecordValue) -> bool {
+        self.trigger_table_row_type
+            .as_ref()
+            .is_some_and(|(_, desc)| Arc::ptr_eq(&desc.attrs, &row.desc.attrs))
+    }
+
     /// Returns the type of the value that a CASE statement is testing.
     pub fn case_value_type(&self, slot: Slot) -> ColumnType {
         let known = self.case_value_types.iter().rev().find(|(tested, _)| *tested == slot);
@@ -202,12 +213,7 @@ impl<'s> Machine<'s> {
 
     /// Creates and caches a new statement scope.
     pub fn new_scope(&mut self) -> PgResult<Rc<StatementScope<'s>>> {
-        self.invalidate_scope();
-        if self.caller_snapshot.is_none() {
-            // A VOLATILE function sees the effects of all earlier statements, including what its caller has done so
-            // far.
-            self.caller.tx.txn().advance_command()?;
-        }
+        self.begin_statement()?;
         let scope = Rc::new(function_scope(self.caller.tx, self.caller_snapshot.as_ref())?);
         self.cached_scope = Some(scope.clone());
         Ok(scope)
@@ -294,13 +300,22 @@ impl<'s> Machine<'s> {
     /// Starts running a query.
     pub fn start_query(&mut self, expression: &Expression) -> PgResult<RunningQuery<'s>> {
         self.begin_statement()?;
-        let (planned, columns) = expression.plan(self).map_err(|error| expression.annotate_error(error))?;
-        let values = expression.parameter_values(self);
+        let BoundQuery { planned, columns, values } =
+            expression.plan(self).map_err(|error| expression.annotate_error(error))?;
         self.start_plan(planned, &values, columns, expression.origin.clone())
     }
 
-    /// Prepares for a new statement, so that it sees the effects of the statements before it.
+    /// Stores the rows that the calling INSERT has batched. Call this before anything that could see them, or whose
+    /// effects would outlast an error in storing them.
+    #[inline]
+    pub fn store_pending_rows(&mut self) -> PgResult<()> {
+        self.pending_rows.take().map_or(Ok(()), |store| store())
+    }
+
+    /// Prepares for a new statement. In a VOLATILE function it sees the effects of all earlier statements, including
+    /// what the caller has done so far.
     pub fn begin_statement(&mut self) -> PgResult<()> {
+        self.store_pending_rows()?;
         self.invalidate_scope();
         if self.caller_snapshot.is_none() { self.caller.tx.txn().advance_command() } else { Ok(()) }
     }

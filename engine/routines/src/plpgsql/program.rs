@@ -304,6 +304,23 @@ pub(super) struct Raise {
 }
 
 impl StatementOp {
+    /// Whether the statement only evaluates expressions, sets variables and runs other statements.
+    pub fn is_control_flow(&self) -> bool {
+        matches!(
+            self,
+            StatementOp::Block(_)
+                | StatementOp::If { .. }
+                | StatementOp::Case { .. }
+                | StatementOp::Loop(_)
+                | StatementOp::While(..)
+                | StatementOp::ForIntegers { .. }
+                | StatementOp::Foreach { .. }
+                | StatementOp::Exit { .. }
+                | StatementOp::Return(_)
+                | StatementOp::Null
+        )
+    }
+
     /// Returns the statement's name for error messages (PostgreSQL's `plpgsql_stmt_typename`).
     pub fn name(&self) -> &'static str {
         match self {

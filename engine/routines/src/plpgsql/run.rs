@@ -82,7 +82,7 @@ impl Machine<'_> {
         value: TypedValue,
         of: &Expression,
     ) -> PgResult<()> {
-        self.assign(target, value).map_err(|error| {
+        self.assign_field_or_other(target, value).map_err(|error| {
             // Such an error is about the field or subscript on the left-hand side, so quote the assignment's text.
             let is_about_part = !target.path.is_empty() && error.class() == ErrorClass::SyntaxOrAccessRule;
             if is_about_part { of.annotate_error(error) } else { error }
@@ -141,6 +141,9 @@ impl Machine<'_> {
 
     #[inline(never)]
     fn run_statement(&mut self, kind: &StatementOp) -> PgResult<Flow> {
+        if self.pending_rows.is_some() && !kind.is_control_flow() {
+            self.store_pending_rows()?;
+        }
         match kind {
             StatementOp::Block(block) => return self.run_block(block),
             StatementOp::Assign { .. } => unreachable!("the caller has met assignments"),
@@ -180,7 +183,7 @@ impl Machine<'_> {
             StatementOp::Return(value) => {
                 if let Some(value) = value {
                     self.set_return_value(value)?;
-                    self.return_untyped_field_mask = value.untyped_field_mask;
+                    self.return_untyped_field_mask = value.untyped_literal_field_mask;
                 }
                 return Ok(Flow::Return);
             }
@@ -216,6 +219,15 @@ impl Machine<'_> {
     }
 
     fn set_return_value(&mut self, value: &Expression) -> PgResult<()> {
+        // RETURN NEW and RETURN OLD need no compiled expression.
+        if let (Some(slot), Some((new, old))) = (value.only_variable, self.function.trigger_row_slots)
+            && (slot == new || slot == old)
+            && let Datum::Record(row) = &self.values[slot]
+        {
+            let ty = ColumnType { type_oid: row.type_oid, typmod: -1, collation: 0 };
+            self.return_value = Some(TypedValue { datum: Datum::Record(row.clone()), ty });
+            return Ok(());
+        }
         let value = self.evaluate(value)?;
         if !matches!(value.datum, Datum::Null | Datum::Record(_))
             && matches!(self.function.result_shape, crate::routine::ResultShape::Row { .. })
@@ -264,6 +276,7 @@ impl Machine<'_> {
     /// Runs statements in a subtransaction. If they fail, rolls it back and runs the matching exception handler.
     fn run_with_handlers(&mut self, body: &[Statement], handlers: &ExceptionSection) -> PgResult<Flow> {
         let before = (self.line, self.error_context_activity);
+        self.store_pending_rows()?;
         self.materialize_loop_queries_early()?;
         self.caller.tx.host.begin_subtransaction()?;
         self.invalidate_scope();

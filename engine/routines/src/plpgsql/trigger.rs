@@ -2,12 +2,15 @@
 
 use super::compile::TRIGGER_VARIABLES;
 use super::machine::Machine;
+use super::program::CompiledFunction;
 use super::{get_or_compile, run_body};
 use crate::caller::Caller;
 use crate::routine::{CallSignature, run_nested_call};
+use redoubt_catalog::rows::PgProc;
 use redoubt_catalog::{TriggerEvent, TriggerTiming};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{ArrayValue, Datum, types};
+use redoubt_statement::env::StatementEnv;
 use redoubt_statement::triggers::{TriggerData, system_column_records};
 use std::sync::Arc;
 
@@ -15,15 +18,23 @@ use std::sync::Arc;
 ///
 /// # Errors
 /// `0A000` if the function's language does not support triggers, and any error that the function raises.
-pub fn call_trigger(caller: Caller<'_>, trigger_data: &TriggerData<'_>) -> PgResult<Datum> {
-    let scope = trigger_data.scope;
+pub fn call_trigger(caller: Caller<'_>, mut trigger_data: TriggerData<'_>) -> PgResult<Datum> {
+    let (scope, key) = (trigger_data.scope, (trigger_data.trigger.tgfoid, trigger_data.table.oid));
+    let (env, version) = (scope.env(), scope.catalog().version());
+    if let Some(function) = version.and_then(|version| caller.routines.find_trigger_function(key, version))
+        && let Some(row) = &function.proc_row
+    {
+        before_call(caller, row, &trigger_data)?;
+        return run_nested_call(caller.tx, row, || run_trigger(caller, &function, &env, &mut trigger_data));
+    }
     let row = scope.catalog().proc_by_oid(trigger_data.trigger.tgfoid)?;
     let row = row.ok_or_else(|| PgError::internal("a trigger has a function"))?;
     let language = scope.catalog().language_by_oid(row.prolang)?;
     if language.as_ref().is_none_or(|language| !language.lanispl) {
+        trigger_data.store_pending_rows()?;
         let scope = redoubt_statement::scope::StatementScope::current(caller.tx)?;
         if let Some(result) =
-            crate::routine::builtin_triggers::call(caller, &scope, &row.prosrc, trigger_data)
+            crate::routine::builtin_triggers::call(caller, &scope, &row.prosrc, &trigger_data)
         {
             return result;
         }
@@ -31,29 +42,53 @@ pub fn call_trigger(caller: Caller<'_>, trigger_data: &TriggerData<'_>) -> PgRes
         let message = format!("trigger functions in language {name}, as {} is,", row.proname);
         return Err(PgError::unsupported(message));
     }
-    let env = scope.env();
-    caller.materialize_before_call(&row)?;
+    before_call(caller, &row, &trigger_data)?;
     run_nested_call(caller.tx, &row, || {
         let shape = CallSignature {
             function: row.oid,
             argument_types: Vec::new(),
             result_type: types::TRIGGER,
             collation: 0,
-            trigger_table: caller.routines.table_oid_for_cache_key(row.oid, trigger_data.table.oid),
+            trigger_table: caller.routines.table_oid_for_cache_key(key),
         };
         let function = get_or_compile(caller, Some(&env), &row, shape)?;
-        let mut machine = Machine::new(caller, &function, None, true);
-        machine.caller_env = Some(&env);
-        machine.transition_tables.clone_from(&trigger_data.transition_tables);
-        machine.set_trigger_variables(trigger_data)?;
-        if machine.function.reads_system_columns {
-            let scope = machine.cached_scope()?;
-            let rows = [&trigger_data.old, &trigger_data.new];
-            machine.trigger_system_columns =
-                system_column_records(&scope, trigger_data.table.oid, rows, trigger_data.row_tids)?;
+        // Whether a leniency is granted depends on a setting, so such a function is checked at every call.
+        if let Some(version) = version.filter(|_| function.non_strict_construct.is_none()) {
+            caller.routines.record_trigger_function(key, version, &function);
         }
-        run_body(machine, |machine, returned| machine.trigger_result(returned, trigger_data))
+        run_trigger(caller, &function, &env, &mut trigger_data)
     })
+}
+
+/// Does the calling statements' pending work that must not run under the function's role or settings.
+#[inline]
+fn before_call(caller: Caller<'_>, row: &PgProc, trigger_data: &TriggerData<'_>) -> PgResult<()> {
+    if row.prosecdef || row.proconfig.is_some() {
+        trigger_data.store_pending_rows()?;
+    }
+    caller.materialize_before_call(row)
+}
+
+fn run_trigger(
+    caller: Caller<'_>,
+    function: &Arc<CompiledFunction>,
+    env: &StatementEnv<'_>,
+    trigger_data: &mut TriggerData<'_>,
+) -> PgResult<Datum> {
+    let mut machine = Machine::new(caller, function, None, true);
+    machine.caller_env = Some(env);
+    machine.pending_rows = trigger_data.pending_rows;
+    if !trigger_data.transition_tables.is_empty() {
+        machine.transition_tables = std::mem::take(&mut trigger_data.transition_tables);
+    }
+    if function.reads_system_columns {
+        let scope = machine.cached_scope()?;
+        let rows = [&trigger_data.old, &trigger_data.new];
+        machine.trigger_system_columns =
+            system_column_records(&scope, trigger_data.table.oid, rows, trigger_data.row_tids)?;
+    }
+    machine.set_trigger_variables(trigger_data)?;
+    run_body(machine, |machine, returned| machine.trigger_result(returned, trigger_data))
 }
 
 /// Runs an event trigger's function.
@@ -87,16 +122,17 @@ pub fn call_event_trigger(
 }
 
 impl Machine<'_> {
-    /// Sets the predefined variables of a trigger function.
-    fn set_trigger_variables(&mut self, trigger_data: &TriggerData<'_>) -> PgResult<()> {
+    /// Sets the predefined variables of a trigger function. The rows are moved, so that assigning to a field of NEW
+    /// does not copy the row.
+    fn set_trigger_variables(&mut self, trigger_data: &mut TriggerData<'_>) -> PgResult<()> {
         let Some((new, old)) = self.function.trigger_row_slots else {
             return Err(PgError::internal("a trigger calls a function that is none for triggers"));
         };
         let (trigger, table) = (trigger_data.trigger, trigger_data.table);
         // In a statement-level trigger, NEW and OLD are NULL, and so are their fields.
         self.trigger_table_row_type = Some((table.class.reltype, table.desc.clone()));
-        self.values[new].set_to_clone(&trigger_data.new);
-        self.values[old].set_to_clone(&trigger_data.old);
+        std::mem::swap(&mut self.values[new], &mut trigger_data.new);
+        std::mem::swap(&mut self.values[old], &mut trigger_data.old);
         for &at in &self.function.used_trigger_variables {
             // These variables were declared consecutively, right after NEW and OLD.
             self.values[old + 1 + at].set(match TRIGGER_VARIABLES[at].0 {

@@ -4,7 +4,8 @@ use super::sql::SqlFunction;
 use crate::plpgsql::{CastCache, CompiledFunction, ForLoopQueryStack, PlanRegistry};
 use redoubt_catalog::rows::PgProc;
 use redoubt_functions::Oid;
-use rustc_hash::{FxHashMap, FxHashSet};
+use redoubt_page::Lsn;
+use rustc_hash::FxHashMap;
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
@@ -30,6 +31,9 @@ pub(crate) struct CallSignature {
 /// The `pg_proc` row that an SQL-language function was compiled from, and the compiled function.
 type CachedSqlFunction = (Arc<PgProc>, Arc<SqlFunction>);
 
+/// A compiled trigger function, and the catalog version under which it was last found valid.
+type ValidatedTrigger = (Lsn, Arc<CompiledFunction>);
+
 /// A session's caches and run-time state for user-defined routines.
 #[derive(Default)]
 pub struct RoutineState {
@@ -37,7 +41,7 @@ pub struct RoutineState {
     plpgsql_functions: RefCell<FxHashMap<CallSignature, Arc<CompiledFunction>>>,
     /// The (trigger function, table) pairs that have their own compiled body. These do not count towards
     /// `MAX_CACHED_FUNCTIONS`.
-    compiled_trigger_table_pairs: RefCell<FxHashSet<(Oid, Oid)>>,
+    compiled_trigger_table_pairs: RefCell<FxHashMap<(Oid, Oid), Option<ValidatedTrigger>>>,
     pub(crate) plan_registry: PlanRegistry,
     /// The casts that have been compiled for PL/pgSQL functions.
     pub(crate) casts: CastCache,
@@ -136,11 +140,37 @@ impl RoutineState {
     /// Returns the table OID to use in the cache key of a trigger function's compiled body. Once `MAX_TRIGGER_TABLES`
     /// tables have a compiled body of their own, returns 0 for any further table. Those tables then share one compiled
     /// body.
-    pub(crate) fn table_oid_for_cache_key(&self, function: Oid, table: Oid) -> Oid {
+    pub(crate) fn table_oid_for_cache_key(&self, key @ (_, table): (Oid, Oid)) -> Oid {
         let mut pairs = self.compiled_trigger_table_pairs.borrow_mut();
-        let has_own = pairs.contains(&(function, table))
-            || pairs.len() < MAX_TRIGGER_TABLES && pairs.insert((function, table));
-        if has_own { table } else { 0 }
+        if pairs.len() < MAX_TRIGGER_TABLES {
+            pairs.entry(key).or_default();
+        }
+        if pairs.contains_key(&key) { table } else { 0 }
+    }
+
+    /// Returns the compiled body for a (trigger function, table) pair, if it was found valid under this catalog
+    /// version.
+    pub(crate) fn find_trigger_function(
+        &self,
+        key: (Oid, Oid),
+        version: Lsn,
+    ) -> Option<Arc<CompiledFunction>> {
+        let pairs = self.compiled_trigger_table_pairs.borrow();
+        let (validated_version, function) = pairs.get(&key)?.as_ref()?;
+        (*validated_version == version).then(|| function.clone())
+    }
+
+    /// Records that a trigger function's compiled body is valid under this catalog version. Does nothing if the table
+    /// has no body of its own.
+    pub(crate) fn record_trigger_function(
+        &self,
+        key: (Oid, Oid),
+        version: Lsn,
+        function: &Arc<CompiledFunction>,
+    ) {
+        if let Some(entry) = self.compiled_trigger_table_pairs.borrow_mut().get_mut(&key) {
+            *entry = Some((version, function.clone()));
+        }
     }
 
     pub(crate) fn insert_plpgsql_function(&self, shape: CallSignature, function: Arc<CompiledFunction>) {

@@ -107,5 +107,6 @@ impl StatementState {
         self.discard_plans();
         self.internal_plans.take();
         self.open_tables.take();
+        self.triggers.last_table.take();
     }
 }

@@ -149,10 +149,14 @@ impl SessionInterface for StatementScope<'_> {
         Ok(fired.trigger.tgqual.is_none() || self.tx.evaluate_when_condition(fired)?)
     }
 
-    fn fire_trigger(&self, fired: &TriggerFiring<'_>) -> PgResult<Option<Vec<redoubt_functions::Datum>>> {
+    fn fire_trigger(
+        &self,
+        fired: &TriggerFiring<'_>,
+        new: Option<Vec<Datum>>,
+    ) -> PgResult<Option<Vec<Datum>>> {
         match self.initial_catalog().version() {
-            Some(_) => self.tx.fire_trigger_in_scope(self, fired),
-            None => self.tx.fire_trigger(fired),
+            Some(_) => self.tx.fire_trigger_in_scope(self, fired, new),
+            None => self.tx.fire_trigger_in_scope(&StatementScope::current(self.tx)?, fired, new),
         }
     }
 

@@ -6,31 +6,23 @@
 
 use super::formed_rows::CopyTupleCompleter;
 use super::gin_batch::GinBatch;
+use super::insert_batch::InsertBatch;
 use super::routing::route_and_insert;
-use super::{TargetTable, exclusion, index_entries, modify_table_plan};
-use crate::context::{ExecContext, OpenIndex};
-use crate::counters::ChangeCounts;
+use super::{TargetTable, modify_table_plan};
+use crate::context::ExecContext;
 use crate::exec::{Exec, Execution};
 use crate::interpret::is_true;
 use crate::node::PlanState;
-use crate::referential::{RowChangeKind, record_row_change};
-use crate::table::deform_into;
-use redoubt_access::{Heap, IndexPrefetcher, InsertOptions, NewEntry, Tid, TupleRef, form_tuple};
-use redoubt_buffer::{ReadAhead, RelKey, RelNode};
+use redoubt_access::{Heap, Tid, TupleRef, form_tuple};
+use redoubt_buffer::RelKey;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
 use redoubt_plan::metadata::{TriggerEvent, TriggerTiming};
-use redoubt_plan::modify::{IndexMaintenance, ModifyTable};
+use redoubt_plan::modify::ModifyTable;
 use redoubt_plan::{NodeKind, Plan, Slot, SlotSet};
+use redoubt_txn::Xid;
 use redoubt_txn::progress::ProgressParam;
-use redoubt_txn::{PredicateCheckTarget, Xid};
-use std::ops::Range;
 use std::sync::Arc;
-
-/// The maximum number of rows in a batch (PostgreSQL's MAX_BUFFERED_TUPLES).
-const MAX_BATCH_ROWS: usize = 1000;
-/// The maximum size of a batch in bytes (PostgreSQL's MAX_BUFFERED_BYTES).
-const MAX_BATCH_BYTES: usize = 65_535;
 
 /// The source of the rows to insert.
 pub trait RowSource {
@@ -124,12 +116,8 @@ impl BulkInsert {
         // Freezing would erase the command IDs that a trigger's queries rely on, and the transaction ID that a foreign
         // key check does.
         let freezes_rows = self.freezes_rows && !has_insert_trigger(node);
-        let mut batch = InsertBatch {
-            freezes_rows,
-            is_append_only: is_new_in_transaction(x, &target.table.table.heap),
-            ..InsertBatch::default()
-        };
-        let mut params = Vec::new();
+        let mut batch = InsertBatch::new(is_new_in_transaction(x, &target.table.table.heap), freezes_rows);
+        let (mut params, mut line_numbers) = (Vec::new(), Vec::new());
         let formed = CopyTupleCompleter::new(node, &self.input_column_positions);
         loop {
             ctx.check_for_interrupts()?;
@@ -148,7 +136,8 @@ impl BulkInsert {
                 x.check_row(node, &target.table.table)?;
                 form_tuple(desc, &x.detoasted_row(node, node.new_row)?, batch.next_tuple_buffer())?;
             }
-            batch.push(x, node, &mut target, line)?;
+            batch.push(x, node, &mut target)?;
+            line_numbers.push(line);
             ctx.storage.txn.backend().progress.add(ProgressParam::COPY_TUPLES_PROCESSED, 1);
             // Rows that a trigger or a default expression might read must be stored first.
             if batch.is_full()
@@ -156,10 +145,10 @@ impl BulkInsert {
                 || source.may_read_inserted_rows()
                 || x.has_before_row_trigger(node, TriggerEvent::Insert)
             {
-                batch.flush(x, node, &mut target, source)?;
+                flush_batch(x, node, &mut target, (&mut batch, &mut line_numbers), source)?;
             }
         }
-        batch.flush(x, node, &mut target, source)?;
+        flush_batch(x, node, &mut target, (&mut batch, &mut line_numbers), source)?;
         source.on_all_rows_stored();
         x.process_after_events()?;
         Ok(x.rows_processed)
@@ -172,215 +161,21 @@ fn is_new_in_transaction(x: &Exec<'_>, heap: &Heap) -> bool {
     x.ctx.storage.txn.is_current_xid(Xid::new(creator))
 }
 
-/// A batch of checked rows that are waiting to be inserted. The vectors are reused from batch to batch.
-#[derive(Default)]
-struct InsertBatch {
-    row_count: usize,
-    total_bytes: usize,
-    /// The tuple buffers, of which the first `row_count` are in use.
-    tuples: Vec<Vec<u8>>,
-    line_numbers: Vec<u64>,
-    /// The index keys and payloads of all rows, concatenated.
-    key_bytes: Vec<u8>,
-    /// The location of each row's key for each index, or `None` where a partial index excludes the row.
-    keys: Vec<Option<BatchedKey>>,
-    tids: Vec<Tid>,
-    read_ahead: ReadAhead,
-    is_append_only: bool,
-    freezes_rows: bool,
-}
-
-/// The location of one index key and its payload in `key_bytes`, and whether any key column is NULL.
-struct BatchedKey {
-    key: Range<usize>,
-    payload: Range<usize>,
-    has_null: bool,
-}
-
-impl InsertBatch {
-    fn is_full(&self) -> bool {
-        self.row_count == MAX_BATCH_ROWS || self.total_bytes >= MAX_BATCH_BYTES
-    }
-
-    fn next_tuple_buffer(&mut self) -> &mut Vec<u8> {
-        if self.tuples.len() == self.row_count {
-            self.tuples.push(Vec::new());
-        }
-        &mut self.tuples[self.row_count]
-    }
-
-    /// Adds the row formed in [`InsertBatch::next_tuple_buffer`], whose indexed columns must be in their slots.
-    fn push<'a>(
-        &mut self,
-        x: &mut Exec<'a>,
-        node: &'a ModifyTable,
-        target: &mut TargetTable,
-        line: u64,
-    ) -> PgResult<()> {
-        self.total_bytes += self.tuples[self.row_count].len();
-        let TargetTable { key_buf, payload_buf, .. } = target;
-        for index in &node.indexes {
-            let Some(has_null) = index_entries::build_index_key(x, index, key_buf)? else {
-                self.keys.push(None);
-                continue;
-            };
-            index_entries::make_payload(x, index, key_buf, payload_buf)?;
-            let start = self.key_bytes.len();
-            let end = start + key_buf.len();
-            self.key_bytes.extend_from_slice(key_buf);
-            self.key_bytes.extend_from_slice(payload_buf);
-            self.keys.push(Some(BatchedKey {
-                key: start..end,
-                payload: end..self.key_bytes.len(),
-                has_null,
-            }));
-        }
-        self.line_numbers.push(line);
-        self.row_count += 1;
-        Ok(())
-    }
-
-    /// Inserts the B-tree entries of consecutive rows, starting at row `first`, as long as they certainly belong on the
-    /// same leaf. Returns the number inserted.
-    fn insert_entries_on_one_leaf(
-        &self,
-        x: &Exec<'_>,
-        index: &IndexMaintenance,
-        target: &TargetTable,
-        at: usize,
-        first: usize,
-    ) -> PgResult<usize> {
-        let facts = &index.index;
-        let (OpenIndex::BTree(tree), true) = (&target.indexes[at], facts.exclusion_operators.is_empty())
-        else {
-            return Ok(0);
-        };
-        let entries = (first..self.row_count).map_while(|row| {
-            let BatchedKey { key, payload, .. } = self.keys[row * target.indexes.len() + at].as_ref()?;
-            Some((&self.key_bytes[key.clone()], self.tids[row], &self.key_bytes[payload.clone()]))
-        });
-        let count = tree.insert_batch_on_leaf(entries.clone(), facts.unique)?;
-        for (key, ..) in entries.take(count) {
-            x.ctx.storage.txn.record_serializable_write(
-                target.table.table.heap.table_id(),
-                PredicateCheckTarget::Key(RelNode(facts.file_number), key),
-            )?;
-        }
-        Ok(count)
-    }
-
-    /// Starts prefetching the index leaves for a range of rows.
-    #[cold]
-    fn prefetch_index_leaves(&mut self, target: &TargetTable, rows: Range<usize>) {
-        let (mut lookups, mut added) = (IndexPrefetcher::default(), 0);
-        while added < rows.len() && !lookups.is_full() {
-            let keys = &self.keys[(rows.start + added) * target.indexes.len()..];
-            for (index, made) in
-                target.indexes.iter().zip(keys).filter_map(|(index, key)| Some((index, key.as_ref()?)))
-            {
-                super::prefetch::add_lookup_for_key(
-                    index,
-                    &self.key_bytes[made.key.clone()],
-                    None,
-                    &mut lookups,
-                );
-            }
-            added += 1;
-        }
-        self.read_ahead.shorten_window(added);
-        lookups.start_prefetch();
-    }
-
-    /// Inserts the batch's rows into the heap and the indexes.
-    fn flush<'a>(
-        &mut self,
-        x: &mut Exec<'a>,
-        node: &'a ModifyTable,
-        target: &mut TargetTable,
-        source: &mut dyn RowSource,
-    ) -> PgResult<()> {
-        let heap = target.table.table.heap.clone();
-        self.tids.clear();
-        let rows = &mut self.tuples[..self.row_count];
-        let options = InsertOptions { append_only: self.is_append_only, ..target.insert_options() };
-        let insert = if self.freezes_rows { Heap::multi_insert_frozen } else { Heap::multi_insert };
-        insert(&heap, x.ctx.storage.txn, rows, options, &mut self.tids)?;
-        x.count_changes(&heap, ChangeCounts::for_inserts(self.row_count as u64));
-        // For each index, the first row that has no entry yet.
-        let mut next = vec![0; node.indexes.len()];
-        for row in 0..self.row_count {
-            if let window @ 1.. = self.read_ahead.next_prefetch_count(x.ctx.storage.engine.pool()) {
-                self.prefetch_index_leaves(target, row..self.row_count.min(row + window));
-            }
-            for (at, index) in node.indexes.iter().enumerate() {
-                let made = &self.keys[row * node.indexes.len() + at];
-                let Some(BatchedKey { key, payload, has_null }) = made else { continue };
-                if next[at] <= row {
-                    let entered = self.insert_entries_on_one_leaf(x, index, target, at, row);
-                    next[at] =
-                        row + entered.inspect_err(|_| source.set_error_line(self.line_numbers[row]))?;
-                }
-                if next[at] > row {
-                    continue;
-                }
-                let entry = NewEntry::new(
-                    &self.key_bytes[key.clone()],
-                    self.tids[row],
-                    &self.key_bytes[payload.clone()],
-                );
-                let entered = index_entries::insert_entry(x, index, target, at, entry, *has_null, true);
-                match entered {
-                    Ok(None) if index.index.exclusion_operators.is_empty() => {}
-                    Ok(None) => {
-                        load_tuple_into_slots(x, node, target, &self.tuples[row])?;
-                        x.run(&index.expression_program)?;
-                        let checked = exclusion::check_exclusion_constraint(
-                            x,
-                            node,
-                            index,
-                            target,
-                            self.tids[row],
-                            false,
-                        );
-                        checked.inspect_err(|_| source.set_error_line(self.line_numbers[row]))?;
-                    }
-                    Ok(Some(_)) => {
-                        load_tuple_into_slots(x, node, target, &self.tuples[row])?;
-                        x.run(&index.expression_program)?;
-                        let met = index_entries::handle_duplicate_key(x, node, index, self.tids[row]);
-                        met.inspect_err(|_| source.set_error_line(self.line_numbers[row]))?;
-                    }
-                    Err(error) => {
-                        source.set_error_line(self.line_numbers[row]);
-                        return Err(error);
-                    }
-                }
-            }
-            if x.ctx.storage.txn.logs_changes() || has_insert_trigger(node) {
-                load_tuple_into_slots(x, node, target, &self.tuples[row])?;
-                record_row_change(x, node, RowChangeKind::Inserted(self.tids[row]))?;
-            }
-        }
-        target.flush_gin_batch(x, node)?;
-        if node.sets_command_tag {
-            x.rows_processed += self.row_count as u64;
-        }
-        (self.row_count, self.total_bytes) = (0, 0);
-        self.line_numbers.clear();
-        self.key_bytes.clear();
-        self.keys.clear();
-        Ok(())
-    }
-}
-
-/// Loads a row of the batch back into the new row's slots.
-fn load_tuple_into_slots(
-    x: &mut Exec<'_>,
-    node: &ModifyTable,
-    target: &TargetTable,
-    tuple: &[u8],
+/// Stores a batch of COPY's rows. `line_numbers` has the input line of each.
+fn flush_batch<'a>(
+    x: &mut Exec<'a>,
+    node: &'a ModifyTable,
+    target: &mut TargetTable,
+    (batch, line_numbers): (&mut InsertBatch, &mut Vec<u64>),
+    source: &mut dyn RowSource,
 ) -> PgResult<()> {
-    deform_into(as_tuple_ref(tuple)?, &target.table.desc, &new_row_slots(node, |_| true), &mut x.frame)
+    batch.flush(x, node, target, &mut |row| source.set_error_line(line_numbers[row]))?;
+    target.flush_gin_batch(x, node)?;
+    if node.sets_command_tag {
+        x.rows_processed += line_numbers.len() as u64;
+    }
+    line_numbers.clear();
+    Ok(())
 }
 
 pub(super) fn as_tuple_ref(tuple: &[u8]) -> PgResult<TupleRef<'_>> {

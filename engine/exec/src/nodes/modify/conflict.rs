@@ -3,6 +3,7 @@
 //! The arbiter indexes are checked first. If none contains the key, the row is inserted. If one of them has gained the
 //! key in the meantime, the row is removed again and the process restarts (PostgreSQL's speculative insertion).
 
+use super::index_entries::RowOrigin;
 use super::update_delete::{
     check_self_modified, copy_row, form_updated_tuple, serialization_failure, update_lock_mode,
 };
@@ -48,7 +49,7 @@ pub(super) fn insert_on_conflict<'a>(
             node,
             target,
             RowTids { new: tid, ..RowTids::NONE },
-            Some(&conflict.arbiters),
+            RowOrigin::SpeculativeInsert(&conflict.arbiters),
         )? {
             None => {
                 drop(speculation);
@@ -233,7 +234,7 @@ fn update_locked_row<'a>(
         target.locked_tuple_buf.tuple().into(),
         &mut target.tuple_buf,
     )?;
-    let heap = &target.table.table.heap;
+    let (heap, origin) = (&target.table.table.heap, RowOrigin::Update { key_changed: options.key_changed });
     let updated = heap.update(x.ctx.storage.txn, tid, &mut target.tuple_buf, options, LockWait::Block)?;
     match updated.result {
         TmResult::Ok => {}
@@ -244,7 +245,7 @@ fn update_locked_row<'a>(
     }
     x.count_changes(heap, ChangeCounts::for_one_update(updated.is_hot, updated.tid.block != tid.block));
     if !updated.is_hot {
-        index_entries::insert_index_entries(x, node, target, RowTids { old: tid, new: updated.tid }, None)?;
+        index_entries::insert_index_entries(x, node, target, RowTids { old: tid, new: updated.tid }, origin)?;
     }
     record_row_change(
         x,

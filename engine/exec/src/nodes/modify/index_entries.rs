@@ -18,27 +18,57 @@ use redoubt_txn::PredicateCheckTarget;
 /// CONFLICT.
 pub(super) struct IndexConflict;
 
-/// Inserts the new row's entries into all indexes. A duplicate in an arbiter index (one of `arbiters`, or any unique
-/// index if that is empty) is returned to the caller; in other indexes it is an error. `tids` has the TIDs of the new
-/// version and of the one that it replaces.
+/// The operation that has stored a new row version.
+#[derive(Clone, Copy)]
+pub(super) enum RowOrigin<'a> {
+    Insert,
+    /// An INSERT with ON CONFLICT. The list has its arbiter indexes, or is empty if every unique index is one.
+    SpeculativeInsert(&'a [usize]),
+    /// An update. `key_changed` is whether it changed a column that a foreign key may reference.
+    Update {
+        key_changed: bool,
+    },
+}
+
+/// How a unique index is searched for duplicates of a new entry.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum DuplicateCheck {
+    /// A duplicate prevents the insertion, unless the constraint is deferrable.
+    Wait,
+    /// The entry is always inserted, and even a possible duplicate is reported.
+    NoWait,
+    /// The index is not searched, because there can be no duplicate.
+    Skip,
+}
+
+/// Inserts the new row's entries into all indexes. A duplicate in an arbiter index is returned to the caller; in other
+/// indexes it is an error. `tids` has the TIDs of the new version and of the one that it replaces.
 pub(super) fn insert_index_entries<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
     target: &mut TargetTable,
     tids: RowTids,
-    arbiters: Option<&[usize]>,
+    origin: RowOrigin<'_>,
 ) -> PgResult<Option<IndexConflict>> {
-    let arbitrates =
-        |at: usize| arbiters.is_some_and(|arbiters| arbiters.is_empty() || arbiters.contains(&at));
+    let arbitrates = |at: usize| matches!(origin, RowOrigin::SpeculativeInsert(arbiters) if arbiters.is_empty() || arbiters.contains(&at));
     let (tid, mut refused) = (tids.new, None);
+    let mut holds_keys = matches!(origin, RowOrigin::Update { key_changed: false });
     for (at, index) in node.indexes.iter().enumerate() {
+        // To this transaction the old version is already dead, so a function that an index calls could take its key.
+        holds_keys &= is_on_plain_columns(index);
         let Some(has_null) = build_index_key(x, index, &mut target.key_buf)? else { continue };
         let (key, mut payload) =
             (std::mem::take(&mut target.key_buf), std::mem::take(&mut target.payload_buf));
         make_payload(x, index, &key, &mut payload)?;
-        let waits = !arbitrates(at);
+        let check = if arbitrates(at) {
+            DuplicateCheck::NoWait
+        } else if holds_keys && is_enforced_key(node, index) {
+            DuplicateCheck::Skip
+        } else {
+            DuplicateCheck::Wait
+        };
         let entry = NewEntry { key: &key, tid, payload: &payload, replaced_tid: tids.old };
-        let entered = insert_entry(x, index, target, at, entry, has_null, waits);
+        let entered = insert_entry(x, index, target, at, entry, has_null, check);
         (target.key_buf, target.payload_buf) = (key, payload);
         match entered? {
             Some(IndexConflict) if arbitrates(at) => refused = Some(IndexConflict),
@@ -54,10 +84,27 @@ pub(super) fn insert_index_entries<'a>(
     Ok(refused)
 }
 
+/// Whether an index has no expression, predicate or exclusion operator.
+fn is_on_plain_columns(index: &IndexMaintenance) -> bool {
+    index.predicate.is_none()
+        && index.expression_program.steps.is_empty()
+        && index.index.exclusion_operators.is_empty()
+}
+
+/// Whether an index is unique at all times, and a change to its key counts as `key_changed`. An update that keeps such
+/// a key cannot create a duplicate: the old version was the only live row with the key, and another transaction that
+/// inserts the key finds that version and waits for the update to end.
+fn is_enforced_key(node: &ModifyTable, index: &IndexMaintenance) -> bool {
+    let index = &*index.index;
+    index.unique
+        && index.immediate
+        && index.valid
+        && index.columns[..index.key_column_count]
+            .iter()
+            .all(|column| column.attno > 0 && node.may_be_fk_target_by_column[column.attno as usize - 1])
+}
+
 /// Inserts a row's key and payload into one index, and reports a duplicate in a unique index.
-///
-/// If `may_wait` is set and the constraint is not deferrable, a duplicate prevents the insertion. Otherwise the entry
-/// is always inserted, and even a possible duplicate is reported.
 pub(super) fn insert_entry(
     x: &Exec<'_>,
     index: &IndexMaintenance,
@@ -65,7 +112,7 @@ pub(super) fn insert_entry(
     at: usize,
     entry: NewEntry<'_>,
     has_null: bool,
-    may_wait: bool,
+    check: DuplicateCheck,
 ) -> PgResult<Option<IndexConflict>> {
     let (facts, NewEntry { key, tid, payload, .. }) = (&index.index, entry);
     let (txn, heap) = (x.ctx.storage.txn, &target.table.table.heap);
@@ -92,11 +139,13 @@ pub(super) fn insert_entry(
             }
             return Ok(None);
         }
-        OpenIndex::BTree(tree) if !facts.unique || has_null && !facts.nulls_not_distinct => {
+        OpenIndex::BTree(tree)
+            if !facts.unique || check == DuplicateCheck::Skip || has_null && !facts.nulls_not_distinct =>
+        {
             tree.insert_with_hint(Some(heap), entry, &mut target.leaf_hints[at])?;
         }
         OpenIndex::BTree(tree) => {
-            let unique = if facts.immediate && may_wait {
+            let unique = if facts.immediate && check == DuplicateCheck::Wait {
                 UniqueCheckMode::Immediate
             } else {
                 UniqueCheckMode::Deferred

@@ -1,5 +1,6 @@
 //! Inserting rows.
 
+use super::index_entries::RowOrigin;
 use super::{TargetTable, conflict, index_entries, set_returning_system_columns};
 use crate::RowTids;
 use crate::counters::ChangeCounts;
@@ -31,7 +32,13 @@ pub(super) fn insert<'a>(
         return conflict::insert_on_conflict(x, node, conflict, target);
     }
     let tid = insert_into_heap(x, node, target)?;
-    index_entries::insert_index_entries(x, node, target, RowTids { new: tid, ..RowTids::NONE }, None)?;
+    index_entries::insert_index_entries(
+        x,
+        node,
+        target,
+        RowTids { new: tid, ..RowTids::NONE },
+        RowOrigin::Insert,
+    )?;
     after_insert(x, node, target, tid)?;
     Ok(true)
 }

@@ -1,5 +1,6 @@
 //! Updates and deletes rows, including the READ COMMITTED handling of rows that were changed concurrently.
 
+use super::index_entries::RowOrigin;
 use super::merge::MergeFailure;
 use super::{
     ModifyTableState, TargetTable, index_entries, modify_table_plan, set_returning_system_columns,
@@ -66,6 +67,7 @@ impl ModifyTableState {
                 target.old_tuple_buf.tuple(),
                 &mut target.tuple_buf,
             )?;
+            let origin = RowOrigin::Update { key_changed: options.key_changed };
             let heap = &target.table.table.heap;
             let mut queue =
                 RowLockQueueEntry::with_follow_updates(heap, x.ctx.storage.txn, tid, options.lock_mode());
@@ -84,7 +86,7 @@ impl ModifyTableState {
                         node,
                         target,
                         RowTids { old: tid, new: updated.tid },
-                        None,
+                        origin,
                     )?;
                 }
                 let old_xmin = target.old_tuple_buf.tuple().mvcc_header().xmin;

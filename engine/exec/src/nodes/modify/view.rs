@@ -50,7 +50,9 @@ pub(super) fn fire_instead_of_triggers(
             continue;
         }
         let new = has_new.then_some(&row[..]);
-        match relations.fire_trigger(&TriggerFiring { old, new, ..TriggerFiring::new(trigger, event) })? {
+        match relations
+            .fire_trigger(&TriggerFiring { old, new, ..TriggerFiring::new(trigger, event) }, None)?
+        {
             None => return Ok(false),
             Some(returned) if has_new => row = returned,
             Some(_) => {}

@@ -1,0 +1,125 @@
+//! INSERT of many rows. Each row is computed, passed through the BEFORE triggers and checked in the usual order, but is
+//! stored later, in a batch. The batch is stored first whenever the delay could be observed: before a trigger function
+//! does more than compute values, and before a later row's error is raised.
+
+use super::insert_batch::InsertBatch;
+use super::{ModifyTableState, TargetTable};
+use crate::exec::Exec;
+use crate::look_ahead::{are_changes_invisible_to_expressions, is_evaluation_order_independent};
+use redoubt_access::{Tid, form_tuple};
+use redoubt_analyze::query::{CheckedRow, CommandType};
+use redoubt_error::PgResult;
+use redoubt_plan::metadata::TriggerEvent;
+use redoubt_plan::modify::ModifyTable;
+use redoubt_plan::{NodeId, NodeKind};
+
+/// The estimated number of rows from which a batch saves more than it costs.
+const MIN_BATCHED_ROWS: f64 = 3.0;
+
+/// Whether the ModifyTable node `id` is an INSERT that should store its rows in batches.
+pub(super) fn should_batch(x: &Exec<'_>, id: NodeId, node: &ModifyTable) -> PgResult<bool> {
+    let plan = x.plan;
+    let is_plain = node.operation == CommandType::Insert
+        && plan.nodes[node.child.index()].estimate.rows >= MIN_BATCHED_ROWS
+        && id == plan.root
+        && !node.has_returning
+        && node.on_conflict.is_none()
+        && node.view_check_options.is_empty()
+        && !node.write_info.relation.is_built_in()
+        && node.write_info.triggers.iter().all(|trigger| trigger.tgqual.is_none());
+    // Other sessions could see the order in which rows are locked, remote tables are read, and keys are inserted.
+    let is_observed = |kind: &NodeKind| matches!(kind, NodeKind::LockRows(_) | NodeKind::ForeignScan(_));
+    if !is_plain
+        || plan.nodes.iter().any(|node| is_observed(&node.kind))
+        || node.indexes.iter().any(|index| !index.index.exclusion_operators.is_empty())
+    {
+        return Ok(false);
+    }
+    match node.indexes.iter().filter(|index| index.index.unique).count() {
+        0 => are_changes_invisible_to_expressions(x),
+        // The rows after a duplicate are computed before it is found, so they must not advance a sequence.
+        1 => Ok(are_changes_invisible_to_expressions(x)? && is_evaluation_order_independent(x)?),
+        // Later rows' entries in one index could cause a deadlock while a row waits for a duplicate in another.
+        _ => Ok(false),
+    }
+}
+
+impl ModifyTableState {
+    /// Inserts the child's rows in batches. Stops early if a trigger needs the earlier rows, since it will probably
+    /// need them for every row.
+    pub(super) fn insert_in_batches<'a>(
+        &mut self,
+        x: &mut Exec<'a>,
+        node: &'a ModifyTable,
+        target: &mut TargetTable,
+    ) -> PgResult<()> {
+        let mut batch = InsertBatch::default();
+        match self.fill_batches(x, node, target, &mut batch) {
+            Err(error) if error.is_transient() => Err(error),
+            // An error in storing the pending rows takes precedence, because they come before the failed row.
+            result => flush(x, node, target, &mut batch).and(result),
+        }
+    }
+
+    fn fill_batches<'a>(
+        &mut self,
+        x: &mut Exec<'a>,
+        node: &'a ModifyTable,
+        target: &mut TargetTable,
+        batch: &mut InsertBatch,
+    ) -> PgResult<()> {
+        let has_triggers = x.has_before_row_trigger(node, TriggerEvent::Insert);
+        // The result of the flush that a trigger has requested.
+        let mut early_flush: Option<PgResult<()>> = None;
+        while early_flush.is_none() && self.next_source_row(x)? {
+            if has_triggers {
+                let mut store_rows = |x: &mut Exec<'a>| match batch.is_empty() {
+                    true => Ok(()),
+                    false => early_flush.insert(flush(x, node, target, batch)).clone(),
+                };
+                let proceeds = x.run_before_row_triggers(
+                    node,
+                    TriggerEvent::Insert,
+                    Tid::INVALID,
+                    Some(&mut store_rows),
+                );
+                // An earlier row's error is raised without the context that the trigger function has added to it.
+                if let Some(Err(error)) = early_flush {
+                    return Err(error);
+                }
+                if !proceeds? {
+                    continue;
+                }
+            }
+            x.run(&node.generated_columns_program)?;
+            x.check_policies(node, CheckedRow::Inserted)?;
+            x.check_row(node, &target.table.table)?;
+            form_tuple(&target.table.desc, &x.detoasted_row(node, node.new_row)?, batch.next_tuple_buffer())?;
+            batch.push(x, node, target)?;
+            x.rows_processed += u64::from(node.sets_command_tag);
+            if batch.is_full() {
+                flush(x, node, target, batch)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Stores the pending rows. The new row's slots keep their values.
+fn flush<'a>(
+    x: &mut Exec<'a>,
+    node: &'a ModifyTable,
+    target: &mut TargetTable,
+    batch: &mut InsertBatch,
+) -> PgResult<()> {
+    if batch.is_empty() {
+        return Ok(());
+    }
+    let current = x.frame[node.new_row.column_slot(0).index()..][..node.write_info.desc.len()].to_vec();
+    batch.flush(x, node, target, &mut |_| ())?;
+    x.set_row(node.new_row, &current);
+    if target.gin_batch.as_ref().is_some_and(super::GinBatch::is_full) {
+        target.flush_gin_batch(x, node)?;
+    }
+    Ok(())
+}
