@@ -184,10 +184,7 @@ impl Parameter {
             ParameterValue::StringValue(value) => (types::VARCHAR, value.clone()),
             ParameterValue::BlobValue(value) => (
                 types::BYTEA,
-                format!(
-                    "\\x{}",
-                    redoubt_wire::token::to_hex(&from_base64(value).ok_or("blobValue is not base64")?)
-                ),
+                format!("\\x{}", hex::encode(from_base64(value).ok_or("blobValue is not base64")?)),
             ),
             ParameterValue::ArrayValue(_) => return Err("Array parameters are not supported"),
         };

@@ -4,7 +4,7 @@ use crate::fault::{ApiError, ApiErrorKind};
 use axum::http::request::Parts;
 use chrono::{NaiveDateTime, Utc};
 use redoubt_session::scram::hmac;
-use redoubt_wire::token::{secrets_match, to_hex};
+use redoubt_wire::token::secrets_match;
 use sha2::{Digest, Sha256};
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
@@ -75,13 +75,17 @@ impl<'a> Signature<'a> {
             });
             request += &format!("{name}:{}\n", Vec::from_iter(values).join(","));
         }
-        request += &format!("\n{}\n{}", self.signed_headers, to_hex(&Sha256::digest(body)));
-        let text =
-            format!("{ALGORITHM}\n{}\n{}\n{}", self.timestamp, self.scope, to_hex(&Sha256::digest(request)));
+        request += &format!("\n{}\n{}", self.signed_headers, hex::encode(Sha256::digest(body)));
+        let text = format!(
+            "{ALGORITHM}\n{}\n{}\n{}",
+            self.timestamp,
+            self.scope,
+            hex::encode(Sha256::digest(request))
+        );
         let steps = self.scope.split('/').chain([text.as_str()]);
         let expected = steps
             .fold(format!("AWS4{secret}").into_bytes(), |key, step| hmac(&key, &[step.as_bytes()]).to_vec());
-        match secrets_match(to_hex(&expected).as_bytes(), self.signature_hex.as_bytes()) {
+        match secrets_match(hex::encode(expected).as_bytes(), self.signature_hex.as_bytes()) {
             true => Ok(()),
             false => Err(ApiErrorKind::InvalidSignature
                 .with_message("the signature does not match the request and the secret key")),

@@ -15,7 +15,7 @@ const DATA_KEY_NAME: &str = "data-key";
 
 /// Generates a random master key, in the format of a key file.
 pub(crate) fn new_master_key() -> Result<String> {
-    Ok(random_bytes::<KEY_BYTES>()?.map(|byte| format!("{byte:02x}")).concat())
+    Ok(hex::encode(random_bytes::<KEY_BYTES>()?))
 }
 
 /// Returns the ID of the master key that a directory needs.

@@ -93,6 +93,6 @@ fn attribute_label(identifier: &[u8]) -> String {
         [9, 146, 38, 137, 147, 242, 44, 100, 1, 1] => "UID",
         [9, 146, 38, 137, 147, 242, 44, 100, 1, 25] => "DC",
         [42, 134, 72, 134, 247, 13, 1, 9, 1] => "emailAddress",
-        other => return crate::token::to_hex(other),
+        other => return hex::encode(other),
     })
 }

@@ -35,16 +35,11 @@ pub fn secrets_match(expected: &[u8], given: &[u8]) -> bool {
     hmac(expected, &[given]) == hmac(expected, &[expected])
 }
 
-/// Encodes bytes as lower-case hexadecimal.
-pub fn to_hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// Returns 256 random bits in hexadecimal.
 pub fn new_secret() -> String {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes).expect("the operating system provides randomness");
-    to_hex(&bytes)
+    hex::encode(bytes)
 }
 
 fn parse_issue_and_expiry_s(head: &str) -> Option<(u64, u64)> {
@@ -60,7 +55,7 @@ fn parse_issue_and_expiry_s(head: &str) -> Option<(u64, u64)> {
 fn append_signature(secret: &str, role: &str, head: &str) -> String {
     let head = format!("{head}.");
     let signature = hmac(secret.as_bytes(), &[head.as_bytes(), role.as_bytes()]);
-    head + &to_hex(&signature)
+    head + &hex::encode(signature)
 }
 
 fn now_s() -> u64 {

@@ -49,5 +49,5 @@ impl MemberAllowlist {
 }
 
 pub(crate) fn fingerprint(certificate: &CertificateDer<'_>) -> String {
-    Sha256::digest(certificate).iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(Sha256::digest(certificate))
 }
