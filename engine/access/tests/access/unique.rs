@@ -240,3 +240,28 @@ fn races_leave_one_row_per_key() {
         Ok(true)
     }
 }
+
+#[test]
+fn a_key_stays_taken_while_updates_skip_the_unique_check() {
+    let (engine, _, heap, index) = create_table_with_unique_index();
+    let (key, txn) = (key_for_id(1), begin(&engine));
+    let (mut tid, _) = insert_row_and_entry(&heap, &index, &txn, 1).unwrap();
+    txn.commit().unwrap();
+    thread::scope(|scope| {
+        let updater = scope.spawn(|| {
+            for version in 0..3000 {
+                let (txn, mut row) = (begin(&engine), form_row(1, version, ""));
+                tid = heap.update(&txn, tid, &mut row, KEY_UPDATE_OPTIONS, LockWait::Block).unwrap().tid;
+                index.insert(&key, tid, b"").unwrap();
+                txn.commit().unwrap();
+            }
+        });
+        while !updater.is_finished() {
+            let txn = begin(&engine);
+            let tid = insert(&heap, &txn, 1, 0);
+            let inserted = index.insert_unique(&txn, &heap, &key, tid, b"", UniqueCheckMode::Deferred);
+            assert_eq!(inserted.unwrap(), IndexInsertResult::PossibleDuplicate);
+            txn.abort();
+        }
+    });
+}
