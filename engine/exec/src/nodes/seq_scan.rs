@@ -15,7 +15,7 @@ use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 
 /// The number of rows that a scan decodes before it starts prefiltering, which tests conditions on the stored bytes of
 /// rows without decoding them. The scan keeps prefiltering as long as the prefilter rejects more rows than it passes.
-const ROWS_BEFORE_PREFILTERING: u64 = 256;
+const ROWS_BEFORE_PREFILTERING: u64 = 64;
 /// The number of rows that a scan decodes before it tries prefiltering again. Prefiltering tests conditions on a row's
 /// stored bytes without decoding it, and is turned off when it rejects too few rows.
 const PREFILTER_RETRY_ROWS: u64 = 8192;
