@@ -277,8 +277,8 @@ impl Engine {
         freed
     }
 
-    /// Like [`Engine::free_dead_storage`], but cheaper, for use after a transaction that created or dropped a relation. It
-    /// examines the oldest creations and drops first, and stops after several whose outcome is not final yet. A
+    /// Like [`Engine::free_dead_storage`], but cheaper, for use after a transaction that created or dropped a relation.
+    /// It examines the oldest creations and drops first, and stops after several whose outcome is not final yet. A
     /// long-lived snapshot lets those pile up, and examining all of them would slow down each such transaction.
     ///
     /// # Errors

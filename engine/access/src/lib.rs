@@ -6,8 +6,8 @@
 //! |---|---|
 //! | open the engine | [`Engine::open`] on a volume, or [`Engine::in_memory`] in tests; keep the `Arc<Engine>` |
 //! | encode a row | [`form_tuple`] from a `TupleDesc` and `Datum`s |
-//! | decode a row | [`TupleRef::new`], then [`deform`] or [`deform_needed`]; system columns from [`TupleRef`] |
-//! | use tables | [`Engine::create_heap`], [`Engine::heap`] → [`Heap`]: `insert`, `multi_insert`, `fetch`, `update`, `delete`, `lock_tuple`, `lock_latest` |
+//! | decode a row | [`TupleRef::new`], then [`deform`] or [`deform_needed_columns`]; system columns from [`TupleRef`] |
+//! | use tables | [`Engine::create_heap`], [`Engine::heap`] → [`Heap`]: `insert`, `multi_insert`, `fetch`, `update`, `delete`, `lock_tuple`, `lock_latest_version` |
 //! | scan a table | [`HeapScan::new`], [`HeapScan::next`] in either [`Direction`]; for index builds [`RowVersionScan`] |
 //! | use B-trees | [`Engine::create_btree`], [`Engine::btree`] → [`BTree`]: `insert_row`, `insert_unique`, `find_conflict`; [`BulkBuilder`] |
 //! | use GiST indexes | [`Engine::create_gist`], [`Engine::gist`] → [`Gist`]: `insert`; [`GistSearch`] with [`GistCondition`]s |

@@ -196,8 +196,8 @@ impl Space {
         self.control.log_timestamp_record(&self.pool, time_us)
     }
 
-    /// Returns the time in the last timestamp record that this instance logged with [`Space::log_timestamp_record`], or 0 if
-    /// there is none.
+    /// Returns the time in the last timestamp record that this instance logged with [`Space::log_timestamp_record`], or
+    /// 0 if there is none.
     pub fn last_logged_timestamp_us(&self) -> i64 {
         self.control.last_logged_timestamp_us()
     }

@@ -11,7 +11,7 @@ macro_rules! put {
         let value = $value;
         match &mut $slot {
             Datum::$variant(old) => *old = value,
-            other => $crate::interpret::set_different_variant(other, Datum::$variant(value)),
+            other => $crate::interpret::replace_datum_of_other_variant(other, Datum::$variant(value)),
         }
     }};
 }

@@ -34,6 +34,7 @@ mod referential;
 mod removed_scans;
 mod row_evaluator;
 mod rows;
+mod runtime_state;
 mod sent_texts;
 mod set_call;
 mod spill;

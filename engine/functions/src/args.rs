@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// A Rust type that can be read from an argument datum.
 pub trait FromDatum<'a>: Sized {
-    /// Whether values of this type are always small enough not to need [`reserve_for_copies_of`].
+    /// Whether values of this type are always small enough not to need [`reserve_memory_for_copies`].
     const IS_SMALL: bool = false;
 
     /// Converts the datum. Fails with `XX000` if it is a different `Datum` variant.
@@ -60,7 +60,7 @@ macro_rules! by_value {
             fn from_datum(datum: &'a Datum) -> PgResult<Self> {
                 match datum {
                     Datum::$variant(value) => Ok(*value),
-                    other => Err(other.mismatch($kind)),
+                    other => Err(other.type_mismatch_error($kind)),
                 }
             }
         }
@@ -82,7 +82,7 @@ macro_rules! by_newtype {
             fn from_datum(datum: &'a Datum) -> PgResult<Self> {
                 match datum {
                     Datum::$variant(value) => Ok($type(*value)),
-                    other => Err(other.mismatch($kind)),
+                    other => Err(other.type_mismatch_error($kind)),
                 }
             }
         }
@@ -128,7 +128,7 @@ macro_rules! by_reference {
             fn from_datum(datum: &'a Datum) -> PgResult<Self> {
                 match datum {
                     Datum::$variant(value) => Ok(value),
-                    other => Err(other.mismatch($kind)),
+                    other => Err(other.type_mismatch_error($kind)),
                 }
             }
         }
@@ -284,10 +284,10 @@ macro_rules! builtins {
         ))
     };
     (@wrap $f:path, (in_place, $($index:literal)+)) => {
-        |_, a| crate::args::IntoDatum::into_datum($f($(crate::args::arg_in_place(a, $index)?),+))
+        |_, a| crate::args::IntoDatum::into_datum($f($(crate::args::arg_without_reserving_memory(a, $index)?),+))
     };
     (@wrap $f:path, (ctx, in_place, $($index:literal)+)) => {
-        |c, a| crate::args::IntoDatum::into_datum($f(c, $(crate::args::arg_in_place(a, $index)?),+))
+        |c, a| crate::args::IntoDatum::into_datum($f(c, $(crate::args::arg_without_reserving_memory(a, $index)?),+))
     };
     (@wrap $f:path, (ctx, 0)) => { |c, _| crate::args::IntoDatum::into_datum($f(c)) };
     (@wrap $f:path, (ctx, 1)) => {

@@ -53,7 +53,7 @@ pub fn may_be_nondeterministic(oid: Oid) -> bool {
 
 /// Whether a B-tree operator family is `text_pattern_ops` or `bpchar_pattern_ops`, which order by code point under
 /// every collation.
-pub fn is_pattern_family(family: Oid) -> bool {
+pub fn is_pattern_ops_family(family: Oid) -> bool {
     matches!(family, 2095 | 2097)
 }
 

@@ -378,7 +378,7 @@ macro_rules! accessors {
                 pub fn $name(&self) -> PgResult<$type> {
                     match self {
                         Datum::$variant(value) => Ok(value.clone()),
-                        other => Err(other.mismatch(stringify!($name))),
+                        other => Err(other.type_mismatch_error(stringify!($name))),
                     }
                 }
             )*

@@ -17,7 +17,7 @@ fn compare_enum_args(args: &[Datum]) -> PgResult<Ordering> {
 macro_rules! comparisons {
     ($($name:ident: $test:ident;)*) => {$(
         fn $name(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-            order(args).map(|order| Datum::Bool(order.$test()))
+            compare_enum_args(args).map(|order| Datum::Bool(order.$test()))
         }
     )*};
 }

@@ -28,18 +28,18 @@ macro_rules! integer_io {
                     write_int(i64::from(*value), out);
                     Ok(())
                 }
-                other => Err(other.mismatch($name)),
+                other => Err(other.type_mismatch_error($name)),
             },
             recv: |bytes, _, _| match bytes.try_into() {
                 Ok(array) => Ok(Datum::$variant(<$type>::from_be_bytes(array))),
-                Err(_) => Err(wrong_length(bytes.len(), size_of::<$type>())),
+                Err(_) => Err(wrong_length_error(bytes.len(), size_of::<$type>())),
             },
             send: |datum, _, out| match datum {
                 Datum::$variant(value) => {
                     out.extend_from_slice(&value.to_be_bytes());
                     Ok(())
                 }
-                other => Err(other.mismatch($name)),
+                other => Err(other.type_mismatch_error($name)),
             },
         };
     };

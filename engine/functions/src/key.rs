@@ -140,7 +140,7 @@ pub fn is_decodable_from_key(type_oid: Oid) -> bool {
     )
 }
 
-/// Reads one column of a key that [`encode`] wrote, of a [reversible](is_reversible) type.
+/// Reads one column of a key that [`encode`] wrote, of a [reversible](is_decodable_from_key) type.
 ///
 /// # Errors
 /// `XX002` if the bytes are not a valid key.

@@ -50,7 +50,8 @@ pub fn configure_column_cache_file(settings: &Settings) {
 }
 
 impl SharedState {
-    /// Enables distributing the work of a query among the cluster's readers, by initializing [`SharedState::peer_connections`].
+    /// Enables distributing the work of a query among the cluster's readers, by initializing
+    /// [`SharedState::peer_connections`].
     pub fn enable_distributed_queries(
         &self,
         readers: Arc<dyn ReadReplicaDirectory>,

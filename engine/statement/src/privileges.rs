@@ -1,9 +1,9 @@
 //! Checks whether the current role may run a plan: relation privileges, as in PostgreSQL's ExecCheckRTEPerms
 //! (src/backend/executor/execMain.c), and EXECUTE on functions that not every role may call.
 //!
-//! A plan lists the privileges that it needs ([`RequiredPrivileges`]). Inside a view, the view owner's privileges are checked
-//! instead of the user's. The result depends only on the catalogs and the role, so a cached plan is checked once for
-//! each combination.
+//! A plan lists the privileges that it needs ([`RequiredPrivileges`]). Inside a view, the view owner's privileges are
+//! checked instead of the user's. The result depends only on the catalogs and the role, so a cached plan is checked
+//! once for each combination.
 
 use crate::run::PlannedStatement;
 use crate::scope::{PG_CATALOG, StatementScope};

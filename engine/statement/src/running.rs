@@ -34,7 +34,8 @@ pub struct RunningStatement {
     uses_datafusion: bool,
 }
 
-/// Whether a plan inserts, updates or deletes rows anywhere, or has been rewritten by rules. Locking rows does not count.
+/// Whether a plan inserts, updates or deletes rows anywhere, or has been rewritten by rules. Locking rows does not
+/// count.
 #[inline]
 pub fn changes_rows(plan: &Plan) -> bool {
     !plan.read_only

@@ -278,8 +278,8 @@ impl ChangeLog {
     /// mini-transaction of at least two records.
     ///
     /// Clients are given two LSNs for a commit: the commit's own, and the next one as its end. Each record uses one
-    /// LSN, so two records make room for both. They then lie above every earlier [`ChangeLogEnd`], and at or below the commit
-    /// record's LSN.
+    /// LSN, so two records make room for both. They then lie above every earlier [`ChangeLogEnd`], and at or below the
+    /// commit record's LSN.
     pub(crate) fn commit(
         &self,
         xid: Xid,

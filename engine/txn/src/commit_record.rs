@@ -6,8 +6,8 @@ use redoubt_page::{Op, Page, PatchTarget, RecordRef};
 
 use crate::manager::now_us;
 
-/// The minimum interval between the time marks (log records of the current time) that [`log_timestamp_record_unless_recent`]
-/// writes.
+/// The minimum interval between the time marks (log records of the current time) that
+/// [`log_timestamp_record_unless_recent`] writes.
 const COARSE_TIMESTAMP_RECORD_INTERVAL_US: u64 = 100_000;
 
 /// Logs a time mark, which is a record of the current time. Call this before a non-transactional change, so that a
@@ -19,8 +19,8 @@ pub fn log_current_timestamp_record(space: &Space) -> PgResult<()> {
     space.log_timestamp_record(now_us())
 }
 
-/// Like [`log_current_timestamp_record`], but does nothing if the last time mark is recent. Use this for frequent changes where it is
-/// harmless if a point-in-time restore includes one from slightly after its target time.
+/// Like [`log_current_timestamp_record`], but does nothing if the last time mark is recent. Use this for frequent
+/// changes where it is harmless if a point-in-time restore includes one from slightly after its target time.
 ///
 /// # Errors
 /// Returns any error from the volume.

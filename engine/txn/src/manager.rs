@@ -77,7 +77,8 @@ pub(crate) struct TxnManagerState {
     /// The LSN of the last commit that changed the catalogs.
     last_catalog_commit_lsn: AtomicU64,
     pub(crate) replica_journal: OnceLock<ReplicaJournal>,
-    /// The tracker of commit timestamps, or `None` if tracking is off. Set by [`TxnManager::configure_commit_timestamps`].
+    /// The tracker of commit timestamps, or `None` if tracking is off. Set by
+    /// [`TxnManager::configure_commit_timestamps`].
     pub(crate) timestamp_tracker: OnceLock<Option<TimestampTracker>>,
     /// The lowest LSN at which this instance can still use another instance's snapshot; see
     /// [`TxnManager::set_min_remote_snapshot_lsn`].

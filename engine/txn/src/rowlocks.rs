@@ -25,8 +25,8 @@ use tile::TileBitPosition;
 pub(crate) use tile::{Bitmap, RowTile};
 
 const SHARD_COUNT: usize = 64;
-/// The number of entries in [`RowLocks::lock_release_lsns`]. Several rows can hash to the same entry. A transaction that
-/// locks one of them may then wait needlessly for a commit that unlocked another.
+/// The number of entries in [`RowLocks::lock_release_lsns`]. Several rows can hash to the same entry. A transaction
+/// that locks one of them may then wait needlessly for a commit that unlocked another.
 const RELEASE_LSN_SLOT_COUNT: usize = 4096;
 
 /// One partition of the row lock table. Maps each [`RowTile`] (a fixed group of row positions) to the holders of locks
@@ -207,8 +207,8 @@ impl RowLocks {
                 break;
             }
         }
-        // The update did not conflict with FOR KEY SHARE, so it does not depend on a commit that has just released such a
-        // lock. A deletion of the new version must.
+        // The update did not conflict with FOR KEY SHARE, so it does not depend on a commit that has just released such
+        // a lock. A deletion of the new version must.
         let mode = RowLockMode::KeyShare;
         let released = Lsn::new(self.release_lsns_for(from)[mode as usize].load(Ordering::Acquire));
         if released > inner.space.pool().vdl() {

@@ -22,7 +22,7 @@ pub(super) struct SavedIndex {
     pub(super) saving_process_token: u64,
     /// The volume epoch of the writer that saved the index, or zero for a reader.
     pub(super) epoch: u64,
-    /// The ID of the log history that the cached pages belong to. See [`super::WriterCacheInfo::lineage_id`].
+    /// The ID of the log history that the cached pages belong to. See [`super::WriterCacheInfoSource::lineage_id`].
     pub(super) lineage_id: Option<u64>,
     /// The LSN as of which the cache is current: every cached page includes all its records up to this LSN.
     pub(super) lsn: Lsn,

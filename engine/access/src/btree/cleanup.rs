@@ -107,8 +107,8 @@ impl BTree {
         if has_room() { Ok(()) } else { self.split(leaf.block, key, wanted) }
     }
 
-    /// Deletes a leaf's dead entries of one [`LeafItemClass`]. Checks the rows in `sample` first, and returns false without
-    /// deleting if none of them is dead. That avoids checking many rows for little gain.
+    /// Deletes a leaf's dead entries of one [`LeafItemClass`]. Checks the rows in `sample` first, and returns false
+    /// without deleting if none of them is dead. That avoids checking many rows for little gain.
     fn delete_bottom_up(
         &self,
         leaf: &FoundNode,
@@ -252,8 +252,8 @@ fn apply_edits(mtr: &mut Mtr<'_>, page: LatchHandle, edits: &LeafEdits) {
     }
 }
 
-/// Returns a sample of up to [`SAMPLE_ROWS_PER_ITEM_CLASS`] TIDs for each [`LeafItemClass`], spread over the leaf's items of
-/// that class.
+/// Returns a sample of up to [`SAMPLE_ROWS_PER_ITEM_CLASS`] TIDs for each [`LeafItemClass`], spread over the leaf's
+/// items of that class.
 fn sample_tids_by_class(leaf: &FoundNode) -> PgResult<[Vec<Tid>; LeafItemClass::ALL.len()]> {
     let page = leaf.pin.read();
     let node = Node::new(&page)?;

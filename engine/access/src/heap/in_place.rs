@@ -41,8 +41,8 @@ impl Heap {
     /// `change` returns the new row, built by [`crate::form_tuple`] and at most `max_bytes` long, or `None` to leave
     /// the row unchanged. It runs under the page's latch, so it must be fast and must not block.
     ///
-    /// The caller must first log the current time with [`redoubt_txn::log_current_timestamp_record`], so that a restore to an earlier time
-    /// excludes the change.
+    /// The caller must first log the current time with [`redoubt_txn::log_current_timestamp_record`], so that a restore
+    /// to an earlier time excludes the change.
     ///
     /// # Errors
     /// `XX001` if there is no row, `54000` if the new row does not fit on the page, or an error from `change` or from

@@ -102,8 +102,8 @@ pub(super) fn satisfies_update(
     check_xmax(txn, tuple, compatible)
 }
 
-/// Makes `txn` depend on the durability of the commit of `xid`, like [`Txn::add_commit_dependency`], when the commit's LSN is
-/// already known. Does nothing if the commit is already durable.
+/// Makes `txn` depend on the durability of the commit of `xid`, like [`Txn::add_commit_dependency`], when the commit's
+/// LSN is already known. Does nothing if the commit is already durable.
 #[inline]
 pub(super) fn depend_on_commit(txn: &Txn, xid: Xid, lsn: Lsn) {
     if lsn > txn.manager().space().pool().vdl() {

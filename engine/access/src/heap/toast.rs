@@ -62,8 +62,8 @@ pub(super) struct ToastResult {
 }
 
 impl Heap {
-    /// Toasts `toasted_row` if necessary. `old` is the version that `toasted_row` replaces. Its stored values are reused for the
-    /// columns that are unchanged.
+    /// Toasts `toasted_row` if necessary. `old` is the version that `toasted_row` replaces. Its stored values are
+    /// reused for the columns that are unchanged.
     #[inline]
     pub(super) fn toast_row(
         &self,

@@ -143,8 +143,8 @@ impl<'a> RowVersionScan<'a> {
         }
     }
 
-    /// Returns the row whose HOT chain starts at `hot_chain_root`, for callers that do not read rows in physical order. Returns
-    /// `None` if [`RowVersionScan::next_row`] would skip the row.
+    /// Returns the row whose HOT chain starts at `hot_chain_root`, for callers that do not read rows in physical order.
+    /// Returns `None` if [`RowVersionScan::next_row`] would skip the row.
     ///
     /// # Errors
     /// Same as [`RowVersionScan::next_row`].

@@ -225,8 +225,8 @@ pub fn pages_in_use(control: &redoubt_page::Page) -> u64 {
         .max(u64_at(control.special(), WRITTEN_PAGE_LIMIT_OFFSET))
 }
 
-/// Returns the time in a record written by [`super::Space::log_time_mark`], or `None` for other records. A full image
-/// of the control page does not count, because the time in it is an old one.
+/// Returns the time in a record written by [`super::Space::log_timestamp_record`], or `None` for other records. A full
+/// image of the control page does not count, because the time in it is an old one.
 pub fn timestamp_record_time_us(record: &RecordRef<'_>) -> Option<i64> {
     match record.ops().next().filter(|_| record.page_id() == CONTROL_PAGE)? {
         Op::PatchBytes { target: PatchTarget::Special, offset, bytes }

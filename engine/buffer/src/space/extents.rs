@@ -219,8 +219,8 @@ fn attach_extent(space: &Space, relation: &Relation, location: ExtentMapLocation
     Ok(*taking.map_entries.last().expect("at least one extent was taken"))
 }
 
-/// Returns the next extent that [`Space::truncate_leading_blocks`] has made reusable, as its index in the relation and its
-/// number in the volume.
+/// Returns the next extent that [`Space::truncate_leading_blocks`] has made reusable, as its index in the relation and
+/// its number in the volume.
 fn next_recyclable_extent(
     pool: &BufferPool,
     relation: &Relation,

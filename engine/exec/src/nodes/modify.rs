@@ -139,6 +139,14 @@ impl TargetTable {
     fn insert_options(&self) -> InsertOptions<'_> {
         self.table.table.insert_options()
     }
+
+    #[inline]
+    fn flush_gin_batch_if_full<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<()> {
+        if self.gin_batch.as_ref().is_some_and(GinBatch::is_full) {
+            self.flush_gin_batch(x, node)?;
+        }
+        Ok(())
+    }
 }
 
 impl ModifyTableState {
@@ -353,9 +361,7 @@ impl ModifyTableState {
                 self.target = Some(target);
                 return Ok(false);
             }
-            if target.gin_batch.as_ref().is_some_and(GinBatch::is_full) {
-                target.flush_gin_batch(x, node)?;
-            }
+            target.flush_gin_batch_if_full(x, node)?;
             if self.change_row(x, node, &mut target, node.operation)? && finish_row(x, node)? {
                 self.target = Some(target);
                 return Ok(true);

@@ -41,7 +41,8 @@ impl OffloadState {
         let (child, ctx, frame) = (self.child(x), x.ctx, x.frame.to_vec());
         let mut rows = executor.start(plan, child, ctx, &frame, &mut |leaf, take| {
             let mut leaf = build(plan, leaf);
-            // The other executor applies the leaf's filter and projection, so there is no `PlanState` to check for interrupts.
+            // The other executor applies the leaf's filter and projection, so there is no `PlanState` to check for
+            // interrupts.
             while x
                 .ctx
                 .check_for_interrupts()

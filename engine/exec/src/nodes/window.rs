@@ -60,7 +60,7 @@ pub(crate) struct Partition {
 /// The state of an aggregate that moves with the frame.
 struct RunningAggregate {
     state: AggCallState,
-    /// The first row of the range that has been aggregated so far, `start_row..end_row`.
+    /// The first row of the range that has been aggregated so far, `start_row..aggregated_up_to_row`.
     start_row: usize,
     aggregated_up_to_row: usize,
 }

@@ -286,8 +286,8 @@ struct SessionTempFiles {
     owner_id: i32,
     next_file_number: AtomicU64,
     bytes: AtomicU64,
-    /// The total size of the files of stored results, which count against [`WorkLimits::result_file_limit_bytes`] instead of
-    /// `temp_file_limit`.
+    /// The total size of the files of stored results, which count against [`WorkLimits::result_file_limit_bytes`]
+    /// instead of `temp_file_limit`.
     stored_result_bytes: AtomicU64,
     result_files: ResultFiles,
     removed_files: Mutex<RemovedTempFileLog>,

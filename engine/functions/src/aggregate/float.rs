@@ -268,7 +268,7 @@ macro_rules! moment_finals {
     ($($symbol:literal $name:ident $called:ident = |$m:ident| $body:expr;)*) => {
         $(
             fn $name(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
-                Ok(nullable(moments(state, $symbol)?.and_then(|$m| $body)))
+                Ok(nullable(moments_from_state(state, $symbol)?.and_then(|$m| $body)))
             }
             fn $called(state: &Datum) -> PgResult<Datum> {
                 let $m = Moments(read_state_array(state, $symbol)?);
@@ -290,10 +290,10 @@ macro_rules! regression_finals {
     ($($symbol:literal $name:ident $called:ident = $function:ident;)*) => {
         $(
             fn $name(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
-                Ok(nullable(regression(state, $symbol)?.and_then(|sums| sums.result(RegressionFn::$function))))
+                Ok(nullable(regression_from_state(state, $symbol)?.and_then(|sums| sums.result(RegressionFn::$function))))
             }
             fn $called(state: &Datum) -> PgResult<Datum> {
-                Ok(nullable(Regression(read_state_array(state, $symbol)?).result(RegressionFn::$function)))
+                Ok(nullable(RegressionState(read_state_array(state, $symbol)?).result(RegressionFn::$function)))
             }
         )*
     };

@@ -44,7 +44,7 @@ fn check_same_type(a: &ArrayValue, b: &ArrayValue, message: &str) -> PgResult<()
 macro_rules! comparisons {
     ($($name:ident = $test:expr;)*) => {$(
         fn $name(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-            order(ctx, args).map($test)
+            compare_arrays(ctx, args).map($test)
         }
     )*};
 }

@@ -1,4 +1,5 @@
-//! Names of locales: libc's (`de_DE.UTF-8`), BCP 47 (`de-u-co-phonebk`) and ICU's older form (`de@collation=phonebook`).
+//! Names of locales: libc's (`de_DE.UTF-8`), BCP 47 (`de-u-co-phonebk`) and ICU's older form
+//! (`de@collation=phonebook`).
 
 use super::collator::CollationRules;
 use super::{Collation, Collator, CollatorVersion};

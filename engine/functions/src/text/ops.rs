@@ -1,6 +1,7 @@
 //! Operators and functions of strings: comparison, concatenation, parts, padding, case.
 //!
-//! Positions and lengths count characters. Comparisons here go by code point; those of collations are in `collation::ops`.
+//! Positions and lengths count characters. Comparisons here go by code point; those of collations are in
+//! `collation::ops`.
 
 use crate::CallContext;
 use crate::args::builtins;

@@ -108,8 +108,11 @@ fn rank_and_query(weights: &[f32; 4], vector: &TsVector, node: &Node) -> PgResul
     let is_unknown = |positions: &[Position]| std::ptr::eq(positions, DEFAULT_WORD_POSITIONS.as_slice());
     for (at, word) in words.iter().enumerate() {
         for lexeme in matching_lexemes(vector, word) {
-            let here: &[Position] =
-                if lexeme.positions.is_empty() { const { &FALLBACK_POSITIONS } } else { &lexeme.positions };
+            let here: &[Position] = if lexeme.positions.is_empty() {
+                const { &DEFAULT_WORD_POSITIONS }
+            } else {
+                &lexeme.positions
+            };
             let here_unknown = lexeme.positions.is_empty();
             found[at] = Some(here);
             for there in found[..at].iter().flatten() {
@@ -271,7 +274,8 @@ fn find_query_hits(vector: &TsVector, words: &[&QueryWord]) -> PgResult<Vec<Quer
     Ok(entries)
 }
 
-/// A minimal range of the text that satisfies the query, given by the indexes of its first and last [`QueryWordOccurrence`].
+/// A minimal range of the text that satisfies the query, given by the indexes of its first and last
+/// [`QueryWordOccurrence`].
 struct Cover {
     first_hit: usize,
     last_hit: usize,
@@ -374,16 +378,16 @@ fn cover_density_rank(
 macro_rules! forms {
     ($($rank:ident: $plain:ident $normalized:ident $weighted:ident $both:ident;)*) => {$(
         fn $plain(vector: &TsVector, query: &TsQuery) -> PgResult<f32> {
-            $rank(&WEIGHTS, vector, query, 0)
+            $rank(&DEFAULT_WEIGHTS, vector, query, 0)
         }
         fn $normalized(vector: &TsVector, query: &TsQuery, method: i32) -> PgResult<f32> {
-            $rank(&WEIGHTS, vector, query, method)
+            $rank(&DEFAULT_WEIGHTS, vector, query, method)
         }
         fn $weighted(weights: &ArrayValue, vector: &TsVector, query: &TsQuery) -> PgResult<f32> {
-            $rank(&weights_of(weights)?, vector, query, 0)
+            $rank(&parse_rank_weights(weights)?, vector, query, 0)
         }
         fn $both(weights: &ArrayValue, vector: &TsVector, query: &TsQuery, method: i32) -> PgResult<f32> {
-            $rank(&weights_of(weights)?, vector, query, method)
+            $rank(&parse_rank_weights(weights)?, vector, query, method)
         }
     )*};
 }

@@ -78,9 +78,6 @@ fn distinguished_name_field(env: &Env<'_>, name_kind: usize, name: &str) -> PgRe
         || PgError::new(code::INVALID_PARAMETER_VALUE, format!("invalid X.509 field name: \"{name}\""));
     let names = X509_FIELD_NAMES.iter().find(|names| names.contains(&name)).ok_or_else(unknown)?;
     Ok(text_or_null(
-        tls.attributes[name_kind]
-            .iter()
-            .find(|(label, _)| label == names[0])
-            .map(|(_, value)| &**value),
+        tls.attributes[name_kind].iter().find(|(label, _)| label == names[0]).map(|(_, value)| &**value),
     ))
 }

@@ -25,8 +25,8 @@ pub(super) struct StatementLogState {
     /// A bit mask of [`LOG_STATEMENTS_BIT`] and [`LOG_TEMP_FILES_BIT`] that says which kinds of logging the settings
     /// may require. While it is 0, statements skip all other logging checks.
     enabled_logging_mask: AtomicU8,
-    /// Whether `log_transaction_sample_rate` selected the current transaction for logging. `sample_decided_at_us` is the
-    /// timestamp of the message at which that was decided.
+    /// Whether `log_transaction_sample_rate` selected the current transaction for logging. `sample_decided_at_us` is
+    /// the timestamp of the message at which that was decided.
     is_sampled: AtomicBool,
     sample_decided_at_us: AtomicI64,
     /// When the last logged duration ended. If an Execute directly follows its Bind, its duration is measured from this

@@ -36,8 +36,8 @@ impl super::SessionSettings {
 }
 
 impl Settings {
-    /// Sets a parameter for the duration of a call (a function's SET clause). Pass the result to [`Settings::restore_after_function_call`]
-    /// afterwards.
+    /// Sets a parameter for the duration of a call (a function's SET clause). Pass the result to
+    /// [`Settings::restore_after_function_call`] afterwards.
     ///
     /// # Errors
     /// Same as [`Settings::set`].

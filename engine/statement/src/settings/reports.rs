@@ -3,7 +3,8 @@
 use super::{Flag, Parameter, Settings, table};
 
 impl Settings {
-    /// Whether any parameter change may be waiting to be reported to the client (see [`Settings::take_changed_reported_settings`]).
+    /// Whether any parameter change may be waiting to be reported to the client (see
+    /// [`Settings::take_changed_reported_settings`]).
     #[inline]
     pub fn has_pending_reports(&self) -> bool {
         !self.pending_reports.is_empty()

@@ -146,8 +146,8 @@ impl Settings {
         Ok(())
     }
 
-    /// Like [`Settings::restore_after_session_move`], for settings exported by release 0.5.0 or earlier: names, values, and whether
-    /// each came from SET.
+    /// Like [`Settings::restore_after_session_move`], for settings exported by release 0.5.0 or earlier: names, values,
+    /// and whether each came from SET.
     ///
     /// # Errors
     /// Same as [`Settings::restore_after_session_move`]. Also fails if the source of a value cannot be inferred.

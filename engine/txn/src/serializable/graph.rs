@@ -38,8 +38,8 @@ pub(crate) struct ConflictGraph {
     /// The committed writing transactions, keyed by commit LSN. Each value is the transaction's earliest conflict out:
     /// the LSN of the first commit that overwrote data that the transaction had read.
     out_conflict_by_commit_lsn: BTreeMap<Lsn, Lsn>,
-    /// A summary of the transactions evicted from `out_conflict_by_commit_lsn`: their last commit LSN, and the earliest commit
-    /// LSN among the transactions that overwrote data that they had read.
+    /// A summary of the transactions evicted from `out_conflict_by_commit_lsn`: their last commit LSN, and the earliest
+    /// commit LSN among the transactions that overwrote data that they had read.
     evicted_writers_summary: Option<(Lsn, Lsn)>,
     last_commit_lsn: Lsn,
     last_id: u64,

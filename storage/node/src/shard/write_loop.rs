@@ -338,8 +338,8 @@ impl<S: Storage> Shard<S> {
                     reply_to: to,
                     requester_kind: requester,
                     epochs,
-                    after_lsn: after_lsn,
-                    upto_lsn: upto_lsn,
+                    after_lsn,
+                    upto_lsn,
                     max_bytes,
                 });
             }

@@ -73,8 +73,8 @@ impl IndexOnlyState {
         (self.leaf_generation, self.last_block_visibility) = (u64::MAX, None);
     }
 
-    /// Records that an entry was read from the leaf that `leaf_generation` identifies. `last_visibility_map_generation` is the table's
-    /// [`redoubt_access::Heap::visibility_map_generation`] from before the read.
+    /// Records that an entry was read from the leaf that `leaf_generation` identifies. `last_visibility_map_generation`
+    /// is the table's [`redoubt_access::Heap::visibility_map_generation`] from before the read.
     pub(super) fn record_entry_read(&mut self, leaf_generation: u64, map_generation: u64) {
         if self.leaf_generation != leaf_generation {
             (self.leaf_generation, self.last_visibility_map_generation, self.last_block_visibility) =

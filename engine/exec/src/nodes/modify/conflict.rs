@@ -43,7 +43,8 @@ pub(super) fn insert_on_conflict<'a>(
             }
         }
         let speculation = x.ctx.storage.txn.begin_speculative_insertion()?;
-        let tid = insert::insert_into_heap(x, node, target)?;
+        insert::form_new_tuple(x, node, target)?;
+        let tid = insert::insert_into_heap(x, target)?;
         match index_entries::insert_index_entries(
             x,
             node,

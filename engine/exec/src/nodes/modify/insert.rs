@@ -31,7 +31,19 @@ pub(super) fn insert<'a>(
     if let Some(conflict) = &node.on_conflict {
         return conflict::insert_on_conflict(x, node, conflict, target);
     }
-    let tid = insert_into_heap(x, node, target)?;
+    form_new_tuple(x, node, target)?;
+    store_new_tuple(x, node, target)?;
+    Ok(true)
+}
+
+/// Inserts the tuple in `target.tuple_buf` into the heap and the indexes, and queues its events.
+#[inline]
+pub(super) fn store_new_tuple<'a>(
+    x: &mut Exec<'a>,
+    node: &'a ModifyTable,
+    target: &mut TargetTable,
+) -> PgResult<()> {
+    let tid = insert_into_heap(x, target)?;
     index_entries::insert_index_entries(
         x,
         node,
@@ -39,18 +51,18 @@ pub(super) fn insert<'a>(
         RowTids { new: tid, ..RowTids::NONE },
         RowOrigin::Insert,
     )?;
-    after_insert(x, node, target, tid)?;
-    Ok(true)
+    after_insert(x, node, target, tid)
 }
 
-/// Inserts the new row into the heap.
-pub(super) fn insert_into_heap(
-    x: &mut Exec<'_>,
-    node: &ModifyTable,
-    target: &mut TargetTable,
-) -> PgResult<Tid> {
-    let desc = &target.table.desc;
-    form_tuple(desc, &x.detoasted_row(node, node.new_row)?, &mut target.tuple_buf)?;
+/// Forms the new row's tuple in `target.tuple_buf`.
+#[inline]
+pub(super) fn form_new_tuple(x: &Exec<'_>, node: &ModifyTable, target: &mut TargetTable) -> PgResult<()> {
+    form_tuple(&target.table.desc, &x.detoasted_row(node, node.new_row)?, &mut target.tuple_buf)
+}
+
+/// Inserts the tuple in `target.tuple_buf` into the heap.
+#[inline]
+pub(super) fn insert_into_heap(x: &mut Exec<'_>, target: &mut TargetTable) -> PgResult<Tid> {
     x.count_changes(&target.table.table.heap, ChangeCounts::for_inserts(1));
     let options = target.table.table.insert_options();
     target.table.table.heap.insert(x.ctx.storage.txn, &mut target.tuple_buf, options)

@@ -3,18 +3,21 @@
 //! does more than compute values, and before a later row's error is raised.
 
 use super::insert_batch::InsertBatch;
-use super::{ModifyTableState, TargetTable};
+use super::{ModifyTableState, TargetTable, insert};
 use crate::exec::Exec;
 use crate::look_ahead::{are_changes_invisible_to_expressions, is_evaluation_order_independent};
 use redoubt_access::{Tid, form_tuple};
 use redoubt_analyze::query::{CheckedRow, CommandType};
-use redoubt_error::PgResult;
+use redoubt_error::{PgResult, propagate_transient_error};
 use redoubt_plan::metadata::TriggerEvent;
 use redoubt_plan::modify::ModifyTable;
 use redoubt_plan::{NodeId, NodeKind};
 
 /// The estimated number of rows from which a batch saves more than it costs.
 const MIN_BATCHED_ROWS: f64 = 3.0;
+/// The size of the largest row that waits in a batch. A larger one may be toasted, and its values keep their compressed
+/// form only if they are stored soon after they were read. It may also be too large for a page or an index.
+const MAX_BATCHED_ROW_BYTES: usize = 2000;
 
 /// Whether the ModifyTable node `id` is an INSERT that should store its rows in batches.
 pub(super) fn should_batch(x: &Exec<'_>, id: NodeId, node: &ModifyTable) -> PgResult<bool> {
@@ -94,15 +97,44 @@ impl ModifyTableState {
             x.run(&node.generated_columns_program)?;
             x.check_policies(node, CheckedRow::Inserted)?;
             x.check_row(node, &target.table.table)?;
-            form_tuple(&target.table.desc, &x.detoasted_row(node, node.new_row)?, batch.next_tuple_buffer())?;
-            batch.push(x, node, target)?;
+            add_row(x, node, target, batch)?;
             x.rows_processed += u64::from(node.sets_command_tag);
-            if batch.is_full() {
-                flush(x, node, target, batch)?;
-            }
         }
         Ok(())
     }
+}
+
+/// Adds the new row to the batch, or stores it at once if it cannot wait.
+#[inline]
+fn add_row<'a>(
+    x: &mut Exec<'a>,
+    node: &'a ModifyTable,
+    target: &mut TargetTable,
+    batch: &mut InsertBatch,
+) -> PgResult<()> {
+    let tuple = batch.next_tuple_buffer();
+    form_tuple(&target.table.desc, &x.detoasted_row(node, node.new_row)?, tuple)?;
+    if tuple.len() > MAX_BATCHED_ROW_BYTES {
+        return store_alone(x, node, target, batch);
+    }
+    if let Err(error) = propagate_transient_error(batch.push(x, node, target))? {
+        // One index cannot compute its key, but an earlier index may reject the row first.
+        return store_alone(x, node, target, batch).and(Err(error));
+    }
+    if batch.is_full() { flush(x, node, target, batch) } else { Ok(()) }
+}
+
+/// Stores the pending rows, and then the row in the batch's next tuple buffer.
+fn store_alone<'a>(
+    x: &mut Exec<'a>,
+    node: &'a ModifyTable,
+    target: &mut TargetTable,
+    batch: &mut InsertBatch,
+) -> PgResult<()> {
+    target.tuple_buf = std::mem::take(batch.next_tuple_buffer());
+    flush(x, node, target, batch)?;
+    insert::store_new_tuple(x, node, target)?;
+    target.flush_gin_batch_if_full(x, node)
 }
 
 /// Stores the pending rows. The new row's slots keep their values.
@@ -118,8 +150,5 @@ fn flush<'a>(
     let current = x.frame[node.new_row.column_slot(0).index()..][..node.write_info.desc.len()].to_vec();
     batch.flush(x, node, target, &mut |_| ())?;
     x.set_row(node.new_row, &current);
-    if target.gin_batch.as_ref().is_some_and(super::GinBatch::is_full) {
-        target.flush_gin_batch(x, node)?;
-    }
-    Ok(())
+    target.flush_gin_batch_if_full(x, node)
 }
