@@ -141,7 +141,7 @@ impl TargetTable {
     }
 
     #[inline]
-    fn flush_gin_batch_if_full<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<()> {
+    fn flush_gin_batch_if_full(&mut self, x: &Exec<'_>, node: &ModifyTable) -> PgResult<()> {
         if self.gin_batch.as_ref().is_some_and(GinBatch::is_full) {
             self.flush_gin_batch(x, node)?;
         }
