@@ -131,6 +131,14 @@ const DDL_AFTER_BIND_CASES: &[(&str, &str)] = &[
     ),
     ("bind p DELETE FROM t RETURNING * | ALTER TABLE t ADD note text | execute p 0", "1 2 3"),
     ("bind p INSERT INTO t VALUES (4, 4) | ALTER TABLE t DROP id, ADD note int | execute p 0", "42804"),
+    (
+        "ALTER TABLE t ADD note int | bind p UPDATE t SET n = 7 WHERE id = 1 RETURNING n | ALTER TABLE t DROP note, ADD note int DEFAULT 5 | execute p 0",
+        "7",
+    ),
+    (
+        "ALTER TABLE t ADD note int | bind p DELETE FROM t WHERE EXISTS (SELECT FROM t a (x, y) WHERE y = 1) | ALTER TABLE t DROP id | execute p 0",
+        "42804",
+    ),
     // A query sees the rows as of its Bind, while DML sees them as of its Execute.
     ("bind _ SELECT count(*) FROM t | aside DELETE FROM t | execute _ 0", "3"),
     (

@@ -73,6 +73,18 @@ fn scanned_indexes(plan: &Plan) -> BTreeSet<Oid> {
     indexes.collect()
 }
 
+/// Whether dropping a table's column may change the meaning of the statement's text. It may if the statement uses the
+/// column or the whole row, or uses a later column, which it may refer to by position.
+fn drop_may_change_meaning(plan: &Plan, table: Oid, attno: i16) -> bool {
+    plan_and_rule_plans(plan).any(|plan| {
+        let checks = plan.permissions.iter().filter(|used| used.relid == table);
+        let mut columns = checks.flat_map(|used| {
+            used.selected_columns.iter().chain(&used.modified_columns).chain(&used.extra_updated_columns)
+        });
+        plan.row_type_source_relations.contains(&table) || columns.any(|used| *used == 0 || *used >= attno)
+    })
+}
+
 impl TableDefinition {
     fn read(catalog: &CatalogView<'_>, table: &Relation, is_named: bool) -> PgResult<TableDefinition> {
         let mut indexes = Vec::new();
@@ -185,7 +197,12 @@ impl TableDefinitions {
             return Ok(None);
         }
         let keeps_names = |(oid, names): (&Oid, &Vec<Arc<str>>)| {
-            current.column_names.get(oid).is_none_or(|now| now.starts_with(names))
+            let Some(now) = current.column_names.get(oid) else { return true };
+            let columns = current.tables.get(oid).and_then(Option::as_ref).map(|table| &table.columns);
+            names.iter().enumerate().all(|(at, name)| {
+                let is_dropped = columns.is_some_and(|columns| matches!(columns.get(at), Some(None)));
+                now.get(at) == Some(name) || is_dropped && !drop_may_change_meaning(old, *oid, at as i16 + 1)
+            })
         };
         if !self.column_names.iter().all(keeps_names) {
             let message = "a column of the statement has been dropped or renamed since its portal was opened";
