@@ -44,6 +44,9 @@ pub(super) struct TableAger {
     step_kinds: Vec<&'static StepKind>,
     /// The number of random schema changes and other steps sent to PostgreSQL so far.
     step_count: usize,
+    /// Whether the two servers put the current table's rows into different partitions. The table then gets no row
+    /// triggers, because they would show which updates move a row.
+    pub(super) do_partitions_differ: bool,
     subscriber: Option<Subscriber>,
     /// The step number at which the next logical replication subscription begins, or at which the current one began.
     subscription_start_step: usize,
@@ -74,6 +77,7 @@ impl TableAger {
             rng: SeededRng::new(seed ^ (1 << 32)),
             step_kinds: kinds.flat_map(|kind| std::iter::repeat_n(kind, kind.weight)).collect(),
             step_count: 0,
+            do_partitions_differ: false,
             subscriber: None,
             // A subscription is tied to one instance's port.
             subscription_start_step: if servers.has_switchovers {
@@ -211,7 +215,9 @@ impl TableAger {
         kind: &'static StepKind,
         template: &str,
     ) -> Result<Option<ExecutedStep>, String> {
-        if kind.effect == StepEffect::MayNotReplicate && self.subscriber.is_some() {
+        if kind.effect == StepEffect::MayNotReplicate && self.subscriber.is_some()
+            || self.do_partitions_differ && template.contains("CREATE OR REPLACE TRIGGER")
+        {
             return Ok(None);
         }
         let is_bound = kind.effect == StepEffect::Rows && table.has_row_security && self.rng.chance(75);

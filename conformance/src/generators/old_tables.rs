@@ -51,6 +51,8 @@ pub(super) fn write_to_existing_tables(
     let mut ageing =
         TableAger::new(servers, seed, &[&OTHER_WRITE_STEPS, &STRICT_POLICY_STEPS, &INTEGER_WIDENING_STEPS])?;
     for (table, turn) in tables.iter().zip(seed..) {
+        let key = format!("SELECT concat(pg_get_partkeydef($name${table}$name$::regclass))");
+        ageing.do_partitions_differ = query_rows(&mut ours, &key)?.concat().contains("redoubt_format_4.");
         // Alternate between running the writes first and the schema changes first on the old rows.
         if turn % 2 == 0 {
             ageing.age_table(table, STEPS_PER_TABLE, tally)?;
