@@ -217,7 +217,7 @@ SECTIONS { .text.hot : { *(.text.hot.*
 .text._ZN11redoubt_txn7manager15TxnManagerState17release_resources17h*
 .text._ZN11redoubt_txn7manager15TxnManagerState18finish_transaction17h*
 .text._ZN11redoubt_txn7manager15TxnManagerState6commit28_$u7b$$u7b$closure$u7d$$u7d$17h*
-.text._ZN11redoubt_txn8rowlocks6owners10OwnedTiles3add17h*
+.text._ZN11redoubt_txn8rowlocks6owners16BackendTidGroups3add17h*
 .text._ZN11redoubt_txn8rowlocks6owners49_$LT$impl$u20$redoubt_txn..rowlocks..RowLocks$GT$16release_from_xid17h*
 .text._ZN11redoubt_txn8rowlocks8RowLocks19conflicting_lockers17h*
 .text._ZN11redoubt_txn8rowlocks8RowLocks22strongest_mode_held_by17h*
@@ -577,8 +577,8 @@ SECTIONS { .text.hot : { *(.text.hot.*
 .text._ZN14redoubt_buffer6client95_$LT$impl$u20$redoubt_buffer..volume..PageVolume$u20$for$u20$redoubt_client..volume..Volume$GT$6append17h*
 .text._ZN14redoubt_buffer6client95_$LT$impl$u20$redoubt_buffer..volume..PageVolume$u20$for$u20$redoubt_client..volume..Volume$GT$9read_page17h*
 .text._ZN14redoubt_client11budget_pool10BudgetPool6refill17h*
-.text._ZN14redoubt_client11inheritance15CloneOriginSlot10origin_lsn17h*
-.text._ZN14redoubt_client11inheritance15CloneOriginSlot19fall_back_to_origin17h*
+.text._ZN14redoubt_client11inheritance13BaseImageSlot14base_image_lsn17h*
+.text._ZN14redoubt_client11inheritance13BaseImageSlot23fall_back_to_base_image17h*
 .text._ZN14redoubt_client13decompression10decompress17h*
 .text._ZN14redoubt_client4core10VolumeCore15handle_response17h*
 .text._ZN14redoubt_client5reads10PageSource10begin_read17h*

@@ -15,7 +15,7 @@ pub(crate) struct KeyStatus {
     pub(crate) master_key_id: String,
     /// The IDs of the master keys that encrypt the objects which a clone or a standby has taken from an archive. Key
     /// rotation does not re-encrypt those objects.
-    pub(crate) origin_key_ids: BTreeSet<String>,
+    pub(crate) base_image_key_ids: BTreeSet<String>,
     /// The IDs of the master keys that encrypt the directory's archive. `None` if the archive is not on this machine
     /// and so was not read.
     pub(crate) archive_key_ids: Option<BTreeSet<String>>,
@@ -35,7 +35,7 @@ impl KeyStatus {
         };
         Ok(Self {
             master_key_id,
-            origin_key_ids: read(&dir.join(cloning::ORIGIN_DIR))?.unwrap_or_default(),
+            base_image_key_ids: read(&dir.join(cloning::BASE_IMAGE_DIR))?.unwrap_or_default(),
             archive_key_ids,
             is_standby,
         })

@@ -78,7 +78,7 @@ pub(crate) fn run(
                 !location::is_archive_abandoned(volume)? && has_archive(place, is_archiving_off)?;
             check_room(is_archived)?;
             directory::upgrade_version_file(dir)?;
-            volume.attach_origin(&cloning::origin_opener(dir))?;
+            volume.attach_base_image(&cloning::base_image_opener(dir))?;
             if !is_archived {
                 return upgrade(volume, to);
             }
@@ -122,7 +122,7 @@ fn copy_catalogs_offline(cluster: &MaintenanceTarget) -> Result<CatalogCopy> {
         );
     }
     offline::with_volume(&cluster.directory, None, &cluster.settings, |volume| {
-        volume.attach_origin(&cloning::origin_opener(dir))?;
+        volume.attach_base_image(&cloning::base_image_opener(dir))?;
         let engine = open_engine(volume, &Settings::default())?;
         redoubt_catalog::postgres_version(&engine)?.ok_or("the cluster has no catalogs yet")?.make_current();
         CatalogCopy::export(&engine)

@@ -364,7 +364,7 @@ impl ArchiverHost for WriterArchiverHost {
             },
             retention: Duration::from_secs(number(Parameter::ArchiveRetention)),
             max_size_bytes: number(Parameter::ArchiveSize) << 20,
-            head_lag_bytes: number(Parameter::ArchiveHeadLag) << 10,
+            page_sorted_log_lag_bytes: number(Parameter::ArchiveHeadLag) << 10,
             scrub_bytes_per_s: number(Parameter::ArchiveScrubRate) << 10,
         }
     }

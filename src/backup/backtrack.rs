@@ -45,7 +45,7 @@ pub(crate) fn run(
     let dir = data.path();
     offline::with_volume(data, None, settings, |volume| {
         directory::upgrade_version_file(dir)?;
-        volume.attach_origin(&cloning::origin_opener(dir))?;
+        volume.attach_base_image(&cloning::base_image_opener(dir))?;
         let archiver = archiving::resume_for_stopped_cluster(volume, dir)?;
         let report = write_old_images(place, target, data, volume, &archiver);
         let _absent = std::fs::remove_dir_all(dir.join(SCRATCH_DIR));

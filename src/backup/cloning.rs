@@ -17,9 +17,9 @@ use crate::datadir::{disk_space, shared_config};
 use crate::error::{Error, Result};
 use crate::progress;
 use parking_lot::Mutex;
-use redoubt_archive::{Archive, ArchiveListingSource, CachedOrigin, Origin, RestorePlan};
+use redoubt_archive::{Archive, ArchiveListingSource, BaseImage, CachedBaseImage, RestorePlan};
 use redoubt_buffer::{BufferPool, pages_in_use};
-use redoubt_client::{CloneOrigin, MirroredMetadata, Volume};
+use redoubt_client::{BaseImageReader, MirroredMetadata, Volume};
 use redoubt_page::{Lsn, PageId};
 use redoubt_protocol::CopyCount;
 use redoubt_session::AlterSystemChange;
@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-pub(crate) use crate::datadir::origin::ORIGIN_DIR;
+pub(crate) use crate::datadir::origin::BASE_IMAGE_DIR;
 
 /// The signal file that requests a clone to detach. While the file exists, the writer copies the pages shared with the
 /// parent into the clone's volume. The file contains the error of the last failed attempt.
@@ -46,7 +46,7 @@ const MAX_HOLD_RELEASE_ATTEMPTS: u32 = 30;
 
 /// The error of this writer's last attempt to fetch, check or detach from the clone's origin (the data shared with its
 /// parent).
-static LAST_ORIGIN_ERROR: Mutex<Option<String>> = Mutex::new(None);
+static LAST_BASE_IMAGE_ERROR: Mutex<Option<String>> = Mutex::new(None);
 
 /// Whether a clone's volume still reads pages from its origin, the data that it shares with its parent.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -79,7 +79,7 @@ impl CloneStateStore {
             }
             Self::Directory(dir) => match fs::read_to_string(dir.join(DETACH_SIGNAL_FILE)) {
                 Ok(error) => CloneState::Detaching { error: Some(error).filter(|error| !error.is_empty()) },
-                Err(_) if dir.join(ORIGIN_DIR).exists() => CloneState::Attached,
+                Err(_) if dir.join(BASE_IMAGE_DIR).exists() => CloneState::Attached,
                 Err(_) => CloneState::Detached,
             },
         })
@@ -143,7 +143,8 @@ pub(crate) fn run(
         joining,
         |archive, plan, dir| {
             copies::record_copy_count(dir, copies)?;
-            let origin = create_origin(archive, plan, reading, dir, disk_space::new_volume_bytes(dir, 0)?)?;
+            let base_image =
+                create_base_image(archive, plan, reading, dir, disk_space::new_volume_bytes(dir, 0)?)?;
             if !shared_config::has_declarative_config(dir.path())? {
                 // The clone's first base backup would use up the space that cloning has saved.
                 config::alter_system(dir.path(), &AlterSystemChange::Set("archive_mode", "off"))?;
@@ -151,7 +152,7 @@ pub(crate) fn run(
             finish_clone(
                 archive,
                 target,
-                &origin,
+                &base_image,
                 dir,
                 CloneState::Attached,
                 SourceClusterState::MayHaveAdvanced,
@@ -171,9 +172,9 @@ pub(crate) fn restore_on_demand(
     let fetched_bytes =
         if dir.machine().is_some() { 0 } else { clone_base_image_disk_bytes(archive, plan, dir.path()) };
     let later_bytes = fetched_bytes + disk_space::new_volume_bytes(dir, base_bytes)?;
-    let origin = create_origin(archive, plan, FetchMode::OnDemand, dir, later_bytes)?;
-    let source = SourceClusterState::from_archive_at(archive, origin.lsn());
-    finish_clone(archive, target, &origin, dir, CloneState::Detaching { error: None }, source)
+    let base_image = create_base_image(archive, plan, FetchMode::OnDemand, dir, later_bytes)?;
+    let source = SourceClusterState::from_archive_at(archive, base_image.lsn());
+    finish_clone(archive, target, &base_image, dir, CloneState::Detaching { error: None }, source)
 }
 
 /// Creates a clone's volume on top of its new origin (the data shared with the parent), and makes the archive retain
@@ -181,24 +182,24 @@ pub(crate) fn restore_on_demand(
 fn finish_clone(
     archive: &Archive,
     target: &RecoveryTarget,
-    origin: &Origin,
+    base_image: &BaseImage,
     dir: &DataDirectory,
     state: CloneState,
     source: SourceClusterState,
 ) -> Result<RecoveryPoint> {
     if let Some(machine) = dir.machine() {
         let is_snapshot = matches!(target, RecoveryTarget::Snapshot(_));
-        multi_machine::create_volume(archive, is_snapshot, origin, dir, machine, state, source)?;
+        multi_machine::create_volume(archive, is_snapshot, base_image, dir, machine, state, source)?;
     } else {
-        create_volume(origin, dir, &Settings::default(), source)?;
+        create_volume(base_image, dir, &Settings::default(), source)?;
         if state != CloneState::Attached {
             CloneStateStore::Directory(dir.path().into()).request_detach()?;
         }
     }
     let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let home = std::path::absolute(dir.path().parent().unwrap_or(dir.path()))?;
-    origin.confirm_hold(archive, &format!("{}:{}", host.trim(), home.display()))?;
-    Ok(recovery_point_of(origin))
+    base_image.confirm_hold(archive, &format!("{}:{}", host.trim(), home.display()))?;
+    Ok(recovery_point_of(base_image))
 }
 
 /// Returns the disk space needed in `dir` for a clone's copy of the archive objects. It is zero if they can be
@@ -209,58 +210,61 @@ fn clone_base_image_disk_bytes(archive: &Archive, plan: &RestorePlan, dir: &Path
     if is_linked { 0 } else { archive.base_backup_bytes(plan) }
 }
 
-pub(crate) fn recovery_point_of(origin: &Origin) -> RecoveryPoint {
-    RecoveryPoint::new(origin.lsn(), origin.last_commit_time())
+pub(crate) fn recovery_point_of(base_image: &BaseImage) -> RecoveryPoint {
+    RecoveryPoint::new(base_image.lsn(), base_image.last_commit_time())
 }
 
 /// Writes a new clone's configuration files and creates its origin, the data shared with the parent. Fails unless the
 /// disk has space for the origin plus `other_bytes`.
-pub(crate) fn create_origin(
+pub(crate) fn create_base_image(
     archive: &Archive,
     plan: &RestorePlan,
     reading: FetchMode,
     data: &DataDirectory,
     other_bytes: u64,
-) -> Result<Origin> {
+) -> Result<BaseImage> {
     let dir = data.path();
     let copied_bytes =
         if reading == FetchMode::OnDemand { 0 } else { clone_base_image_disk_bytes(archive, plan, dir) };
     disk_space::check_free_space(&[(dir, copied_bytes + other_bytes)])?;
     restore::write_config_files(data, &archive.config_files(plan)?)?;
-    let origin = progress::with_progress("reading", |progress| {
-        let create =
-            if reading == FetchMode::LinkOrCopyAndVerify { Origin::create_verified } else { Origin::create };
+    let base_image = progress::with_progress("reading", |progress| {
+        let create = if reading == FetchMode::LinkOrCopyAndVerify {
+            BaseImage::create_verified
+        } else {
+            BaseImage::create
+        };
         let plan = plan.clone().with_on_demand_fetch(reading == FetchMode::OnDemand);
-        create(archive, &plan, restore::commit_time, &dir.join(ORIGIN_DIR), progress)
+        create(archive, &plan, restore::commit_time, &dir.join(BASE_IMAGE_DIR), progress)
     })?;
-    restore::check_openable(&origin.manifest(), &origin.read_page(PageId::new(0))?)?;
+    restore::check_openable(&base_image.manifest(), &base_image.read_page(PageId::new(0))?)?;
     progress::mark_step("origin-made");
-    Ok(origin)
+    Ok(base_image)
 }
 
 /// Creates a clone's volume on top of its origin (the data shared with the parent), which must already be saved to
 /// disk.
 pub(crate) fn create_volume(
-    origin: &Origin,
+    base_image: &BaseImage,
     dir: &DataDirectory,
     settings: &Settings,
     source: SourceClusterState,
 ) -> Result<()> {
-    let new = NewVolume { segment_pages: origin.manifest().segment_pages, base_lsn: origin.lsn() };
-    let page_count = pages_in_use(&origin.read_page(PageId::new(0))?);
+    let new = NewVolume { segment_pages: base_image.manifest().segment_pages, base_lsn: base_image.lsn() };
+    let page_count = pages_in_use(&base_image.read_page(PageId::new(0))?);
     offline::with_volume(dir, Some(new), settings, |volume| {
-        origin.initialise_clone(volume, page_count)?;
+        base_image.initialise_clone(volume, page_count)?;
         progress::mark_step("volume-filled");
-        volume.attach_origin(&origin_opener(dir.path()))?;
+        volume.attach_base_image(&base_image_opener(dir.path()))?;
         branch::open_and_record_branch(volume, source)
     })
 }
 
 /// Returns a function that opens the origin of the clone in `dir` (the data shared with its parent), for
-/// [`Volume::inherit`].
-pub(crate) fn origin_opener(dir: &Path) -> impl Fn() -> Result<Arc<dyn CloneOrigin>, String> {
-    move || match CachedOrigin::open(&dir.join(ORIGIN_DIR)) {
-        Ok(origin) => Ok(Arc::new(origin) as _),
+/// [`Volume::attach_base_image`].
+pub(crate) fn base_image_opener(dir: &Path) -> impl Fn() -> Result<Arc<dyn BaseImageReader>, String> {
+    move || match CachedBaseImage::open(&dir.join(BASE_IMAGE_DIR)) {
+        Ok(base_image) => Ok(Arc::new(base_image) as _),
         Err(error) => Err(format!("it is a clone, and its origin is required: {error}")),
     }
 }
@@ -268,10 +272,10 @@ pub(crate) fn origin_opener(dir: &Path) -> impl Fn() -> Result<Arc<dyn CloneOrig
 /// Starts the background thread of a clone's writer. The thread fetches the remaining objects from the parent's archive
 /// or periodically checks that they still exist, and detaches the clone on request.
 pub(crate) fn start_clone_maintenance_thread(volume: &Volume, pool: &BufferPool, dir: &Path) -> Result<()> {
-    let (volume, pool, origin, store) = (
+    let (volume, pool, base_image_dir, store) = (
         volume.clone(),
         pool.clone(),
-        dir.join(ORIGIN_DIR),
+        dir.join(BASE_IMAGE_DIR),
         CloneStateStore::open(dir, Machine::read(dir)?.as_ref())?,
     );
     let attend = move || {
@@ -280,10 +284,10 @@ pub(crate) fn start_clone_maintenance_thread(volume: &Volume, pool: &BufferPool,
             let outcome = match store.get() {
                 Ok(CloneState::Detached) => return store.release_hold(),
                 Ok(CloneState::Attached)
-                    if volume.clone_origin_lsn().is_some() && Instant::now() >= check_at =>
+                    if volume.base_image_lsn().is_some() && Instant::now() >= check_at =>
                 {
-                    fetch_remaining_objects(&origin)
-                        .and_then(|()| Ok(Origin::check_published_objects(&origin)?))
+                    fetch_remaining_objects(&base_image_dir)
+                        .and_then(|()| Ok(BaseImage::check_published_objects(&base_image_dir)?))
                         .map(|()| check_at = Instant::now() + PARENT_ARCHIVE_CHECK_INTERVAL)
                         .inspect_err(
                             |error| tracing::warn!(%error, "the clone still needs its parent's archive"),
@@ -293,14 +297,14 @@ pub(crate) fn start_clone_maintenance_thread(volume: &Volume, pool: &BufferPool,
                     thread::park_timeout(POLL_INTERVAL);
                     continue;
                 }
-                Ok(CloneState::Detaching { .. }) => copy_inherited_pages(&volume, &pool, &origin)
+                Ok(CloneState::Detaching { .. }) => copy_inherited_pages(&volume, &pool, &base_image_dir)
                     .and_then(|()| store.set(&CloneState::Detached))
                     .inspect_err(|error| {
                         tracing::error!(%error, "the volume is not detached from its origin yet");
                         let _logged = store.set(&CloneState::Detaching { error: Some(error.to_string()) });
                     }),
             };
-            *LAST_ORIGIN_ERROR.lock() = outcome.as_ref().err().map(Error::to_string);
+            *LAST_BASE_IMAGE_ERROR.lock() = outcome.as_ref().err().map(Error::to_string);
             if outcome.is_err() {
                 thread::park_timeout(RETRY_DELAY);
             }
@@ -311,20 +315,20 @@ pub(crate) fn start_clone_maintenance_thread(volume: &Volume, pool: &BufferPool,
 
 /// Returns the last error in fetching, checking or detaching from a clone's origin, for the writer's status.
 pub(crate) fn last_error() -> Option<String> {
-    LAST_ORIGIN_ERROR.lock().clone()
+    LAST_BASE_IMAGE_ERROR.lock().clone()
 }
 
-fn fetch_remaining_objects(origin: &Path) -> Result<()> {
+fn fetch_remaining_objects(base_image_dir: &Path) -> Result<()> {
     progress::mark_step("clone-opened");
-    if Origin::fetch_remaining_objects(origin)? {
+    if BaseImage::fetch_remaining_objects(base_image_dir)? {
         tracing::info!("the clone no longer needs its parent's archive");
     }
     Ok(())
 }
 
-fn copy_inherited_pages(volume: &Volume, pool: &BufferPool, origin: &Path) -> Result<()> {
-    if volume.clone_origin_lsn().is_some() {
-        fetch_remaining_objects(origin)?;
+fn copy_inherited_pages(volume: &Volume, pool: &BufferPool, base_image_dir: &Path) -> Result<()> {
+    if volume.base_image_lsn().is_some() {
+        fetch_remaining_objects(base_image_dir)?;
         let (end, mut last) = (pages_in_use(&pool.pin(PageId::new(0))?.read()), Lsn::ZERO);
         for first in (0..end).step_by(DETACH_BATCH_PAGES) {
             let ids: Vec<_> = (first..end).take(DETACH_BATCH_PAGES).map(PageId::new).collect();
@@ -339,8 +343,8 @@ fn copy_inherited_pages(volume: &Volume, pool: &BufferPool, origin: &Path) -> Re
             volume.terminal_error().map_or(Ok(()), Err)?;
             thread::park_timeout(POLL_INTERVAL);
         }
-        volume.set_clone_origin_lsn(None)?;
+        volume.set_base_image_lsn(None)?;
         tracing::info!(pages = end, "the volume is detached from its origin");
     }
-    Ok(if origin.exists() { fs::remove_dir_all(origin) } else { Ok(()) }?)
+    Ok(if base_image_dir.exists() { fs::remove_dir_all(base_image_dir) } else { Ok(()) }?)
 }

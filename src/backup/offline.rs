@@ -94,7 +94,7 @@ pub(crate) fn check_disk_space(data: &DataDirectory, packed_bytes: u64, is_archi
 /// to notify its standbys.
 pub(crate) fn archive_clean_stop(dir: &Path, settings: &Settings) -> Result<()> {
     with_volume(&DataDirectory::for_start(dir, ProcessMode::Processes)?, None, settings, |volume| {
-        volume.attach_origin(&cloning::origin_opener(dir))?;
+        volume.attach_base_image(&cloning::base_image_opener(dir))?;
         let is_done = archiving::resume_for_stopped_cluster(volume, dir)?.stop(StopReason::ClusterShutdown);
         if is_done { Ok(()) } else { Err("its store did not answer in time".into()) }
     })

@@ -2,7 +2,7 @@
 //! start again when the reservation is released. A killed command leaves the volume reserved, and the next run takes
 //! over the reservation.
 
-use crate::backup::cloning::multi_machine::OriginRecord;
+use crate::backup::cloning::multi_machine::BaseImageRecord;
 use crate::backup::offline::{self, NewVolume};
 use crate::backup::update_json;
 use crate::datadir::members::Cluster;
@@ -33,7 +33,7 @@ pub(crate) struct VolumeReservation {
     /// it.
     pub(super) target: Option<String>,
     /// The archive and LSN that the volume was cloned from, if it was created as a clone.
-    pub(super) origin: Option<OriginRecord>,
+    pub(super) origin: Option<BaseImageRecord>,
 }
 
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -93,9 +93,9 @@ impl VolumeReservation {
 
     /// Records the archive and LSN that the volume is being cloned from. Fails if another command has finished creating
     /// the volume in the meantime.
-    pub(super) fn set_origin(metadata: &dyn MetadataStore, origin: &OriginRecord) -> Result<()> {
+    pub(super) fn set_base_image(metadata: &dyn MetadataStore, base_image: &BaseImageRecord) -> Result<()> {
         let set = |found: &mut Self| {
-            found.origin = Some(origin.clone());
+            found.origin = Some(base_image.clone());
             if found.purpose == Some(ReservationPurpose::Restore) {
                 Ok(())
             } else {
@@ -105,10 +105,10 @@ impl VolumeReservation {
         update_json(metadata, RESERVATION_KEY, set).map(drop)
     }
 
-    pub(super) fn update_origin(
+    pub(super) fn update_base_image(
         metadata: &dyn MetadataStore,
-        change: impl Fn(&mut Option<OriginRecord>),
-    ) -> Result<Option<OriginRecord>> {
+        change: impl Fn(&mut Option<BaseImageRecord>),
+    ) -> Result<Option<BaseImageRecord>> {
         let change = |found: &mut Self| {
             change(&mut found.origin);
             Ok(())

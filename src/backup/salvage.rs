@@ -5,7 +5,7 @@
 
 use crate::backup::archiving::{ARCHIVED_CONFIG_FILES, ENGINE_CLOCK_ZERO};
 use crate::backup::branch::{self, SourceClusterState};
-use crate::backup::cloning::ORIGIN_DIR;
+use crate::backup::cloning::BASE_IMAGE_DIR;
 use crate::backup::offline::{self, NewVolume};
 use crate::backup::restore::{self, RecoveryPoint};
 use crate::datadir::directory::{self, ProcessMode};
@@ -87,7 +87,7 @@ pub(crate) fn run(
 fn open_nodes(source: &Path, locks: &mut Vec<DirectoryLock>) -> Result<Vec<SalvagedShard<NodeStorage>>> {
     let mode = ProcessMode::detect(source).ok_or_else(|| Error::NoCluster(source.into()))?;
     directory::detect_state(source, mode)?;
-    if source.join(ORIGIN_DIR).exists() {
+    if source.join(BASE_IMAGE_DIR).exists() {
         return Err(format!("\"{}\" is a clone whose nodes lack its origin's pages", source.display()).into());
     }
     let mut homes = vec![(directory::volume_dir(source), directory::volume_dir(source))];

@@ -39,10 +39,10 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
 }
 
 fn format_key_status(
-    KeyStatus { master_key_id, origin_key_ids, archive_key_ids, is_standby }: &KeyStatus,
+    KeyStatus { master_key_id, base_image_key_ids, archive_key_ids, is_standby }: &KeyStatus,
 ) -> String {
     let mut text = format!("encrypted with master key {master_key_id}");
-    for id in origin_key_ids.iter().filter(|id| *id != master_key_id) {
+    for id in base_image_key_ids.iter().filter(|id| *id != master_key_id) {
         text += &format!("\nit also needs master key {id}, for the pages that it has from an archive");
     }
     for id in archive_key_ids.iter().flatten().filter(|id| *id != master_key_id) {

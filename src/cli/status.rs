@@ -178,7 +178,7 @@ fn format_tables(status: &Status) -> Vec<String> {
         tables.push(output::format_table(header, status.nodes.iter().map(node_row)));
     }
     let Some(writer) = status.local_or_remote_writer() else { return tables };
-    let [vdl, vcl, next, floor] =
+    let [vdl, vcl, next, read_floor] =
         [writer.vdl, writer.vcl, writer.next_lsn, writer.read_floor].map(format_lsn);
     let numbering = if status.mode == TopologyKind::Embedded {
         "its nodes run inside the writer, and are numbered from 0\n"
@@ -186,7 +186,7 @@ fn format_tables(status: &Status) -> Vec<String> {
         ""
     };
     tables.push(format!(
-        "volume: epoch {}, VDL {vdl}, VCL {vcl}, next LSN {next}, read floor {floor}\n{numbering}",
+        "volume: epoch {}, VDL {vdl}, VCL {vcl}, next LSN {next}, read floor {read_floor}\n{numbering}",
         writer.volume_epoch
     ));
     let held = status.nodes.iter().flat_map(|node| &node.process).flat_map(|process| &process.segments);

@@ -149,14 +149,14 @@ pub(super) fn start(
 ) {
     txns.start_replica_journal();
     state.cache_warmer.ensure_lineage_id();
-    let last_frame_floors = RetentionHorizons {
+    let last_frame_horizons = RetentionHorizons {
         oldest_read_point: log.lsn_at_open,
         snapshot_lsn: log.lsn_at_open,
         xmin: txns.advance_settled_xid_watermark().get(),
     };
     let max_lag_bytes = (settings.int(Parameter::LogSize) as u64 * 1024 / 8).min(MAX_LAG_BYTES);
     let mut reader_registry = ReaderRegistry::new(
-        last_frame_floors,
+        last_frame_horizons,
         settings.int(Parameter::ReaderTimeout) as u64 * 1000,
         max_lag_bytes,
     );
@@ -180,7 +180,7 @@ pub(super) fn start(
         events: events.0,
         reader_registry,
         streams: readers.iter().map(|reader| (*reader, ReaderStream::new(true))).collect(),
-        last_frame_horizons: last_frame_floors,
+        last_frame_horizons,
         last_sent_at: Instant::now(),
     };
     feed.update_vacuum_horizons();
@@ -287,12 +287,12 @@ impl LogStreamer {
                         cache_warming::changed_pages_message(&volume, Lsn::new(after))
                     });
                 }
-                let floors = RetentionHorizons {
+                let horizons = RetentionHorizons {
                     oldest_read_point: Lsn::new(read_point),
                     snapshot_lsn: Lsn::new(snapshot),
                     xmin,
                 };
-                self.reader_registry.on_report(reader, floors, self.state.now_ms());
+                self.reader_registry.on_report(reader, horizons, self.state.now_ms());
                 let report = |sender: &mut WalSenderState| {
                     (sender.applied_lsn, sender.xmin, sender.last_reply_us) = (applied, xmin, now_us())
                 };
@@ -344,8 +344,8 @@ impl LogStreamer {
         while self.reader_registry.take_eviction_barrier_request() {
             let _stopping = self.barrier_requests.send(());
         }
-        let floors = self.reader_registry.vacuum_horizons();
-        self.txns.set_replica_horizon(floors.snapshot_lsn, Xid::new(floors.xmin));
+        let horizons = self.reader_registry.vacuum_horizons();
+        self.txns.set_replica_horizon(horizons.snapshot_lsn, Xid::new(horizons.xmin));
     }
 
     fn on_connected(&mut self, reader: u64, socket: Arc<UnixStream>) {

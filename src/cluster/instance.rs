@@ -162,7 +162,7 @@ impl RunningInstance {
             {
                 let pages = front.settings.int(Parameter::SharedBuffers) as usize;
                 let volume = self.nodes.open_read_only()?;
-                volume.attach_origin(&cloning::origin_opener(&self.server_options.directory))?;
+                volume.attach_base_image(&cloning::base_image_opener(&self.server_options.directory))?;
                 let replay = StreamReplayer::open_reader_engine(&self.state, first, volume.clone(), pages)?;
                 let mut server = self.build_server(front, &replay.engine, replay.catalog.clone())?;
                 server.read_only_volume = Some(volume);
@@ -213,7 +213,7 @@ impl RunningInstance {
         crate::backup::reservation::check_not_reserved(&self.cluster)?;
         let storage = self.nodes.open(found, self.state.join_response.segment_pages, Lsn::ZERO, settings)?;
         archiving::pin_unarchived_log(&storage.volume, settings)?;
-        storage.volume.attach_origin(&cloning::origin_opener(&self.server_options.directory))?;
+        storage.volume.attach_base_image(&cloning::base_image_opener(&self.server_options.directory))?;
         let (log, state, volume) =
             (LogSource::new(&storage.volume), self.state.clone(), storage.volume.clone());
         if state.join_response.is_alone {

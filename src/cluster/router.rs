@@ -55,7 +55,7 @@ struct LocalConnection {
     member_status: Option<Member>,
     /// The run ID of the writer whose replication stream the instance was last given.
     followed_writer_run_id: Option<u64>,
-    has_pending_client_offer: bool,
+    is_client_delivery_pending: bool,
     /// The index of the client endpoint at which this instance's sessions wait to be resumed by another instance, or by
     /// this one after its restart. Set once the instance steps down.
     session_endpoint_index: Option<usize>,
@@ -72,7 +72,7 @@ impl LocalConnection {
         let (
             member,
             followed_writer_run_id,
-            has_pending_client_offer,
+            is_client_delivery_pending,
             session_endpoint_index,
             pending_switchover,
             is_expelled,
@@ -81,7 +81,7 @@ impl LocalConnection {
             link,
             member_status: member,
             followed_writer_run_id,
-            has_pending_client_offer,
+            is_client_delivery_pending,
             session_endpoint_index,
             pending_switchover,
             is_instance_expelled: is_expelled,

@@ -20,7 +20,7 @@ use crate::error::{Context, Error, Result};
 use crate::instance::server::{AdminCallbacks, BoundServer};
 use crate::{program, progress, signals};
 use follower::{ArchiveFollower, StopReason};
-use redoubt_archive::{Archive, Location, LogMirror, Origin, RestorePlan, Time};
+use redoubt_archive::{Archive, BaseImage, Location, LogMirror, RestorePlan, Time};
 use redoubt_buffer::backtrack_start_lsn;
 use redoubt_io::DirectoryLock;
 use redoubt_page::{Page, PageId};
@@ -76,8 +76,8 @@ pub(crate) struct PromotionReport {
 
 /// Creates a standby in an empty directory. Returns the point in time that it starts from.
 pub(crate) fn create(archive: &Archive, plan: &RestorePlan, data: &DataDirectory) -> Result<RecoveryPoint> {
-    let (origin, dir) = (
-        cloning::create_origin(archive, plan, cloning::FetchMode::LinkOrCopyAndVerify, data, 0)?,
+    let (base_image, dir) = (
+        cloning::create_base_image(archive, plan, cloning::FetchMode::LinkOrCopyAndVerify, data, 0)?,
         data.path(),
     );
     check_same_branch(dir, archive.location())?;
@@ -85,7 +85,7 @@ pub(crate) fn create(archive: &Archive, plan: &RestorePlan, data: &DataDirectory
         &dir.join(PRIMARY_ARCHIVE_FILE),
         &format!("{}\n", archive.location().to_absolute()),
     )?;
-    Ok(cloning::recovery_point_of(&origin))
+    Ok(cloning::recovery_point_of(&base_image))
 }
 
 /// Fails if `source` is the archive of a different branch of the cluster's history than the one that the standby
@@ -143,18 +143,18 @@ pub(crate) fn run(start: &ServerOptions, data: &DataDirectory, services: AdminCa
     let name = if mode == ProcessMode::Processes { "instance-1" } else { "" };
     let sessions = restart::inherit_listeners_and_sessions(dir)?;
     let front = BoundServer::bind(start, &directory::detect_state(dir, mode)?, name, 0, services)?;
-    let (settings, folder) = (front.settings.clone(), dir.join(cloning::ORIGIN_DIR));
+    let (settings, folder) = (front.settings.clone(), dir.join(cloning::BASE_IMAGE_DIR));
     let _lock = DirectoryLock::acquire(&folder)?;
     let source = fs::read_to_string(dir.join(PRIMARY_ARCHIVE_FILE))?;
     let source = Location::parse(source.trim_end(), dir).context(PRIMARY_ARCHIVE_FILE)?;
     check_same_branch(dir, &source)?;
     directory::upgrade_version_file(dir)?;
     LastStart::record_server(start);
-    let origin = Arc::new(Origin::open(&folder)?);
+    let base_image = Arc::new(BaseImage::open(&folder)?);
     let is_backtracking = |control: &Page| matches!(backtrack_start_lsn(control), Ok(Some(_)));
-    let mirror = LogMirror::open(origin.clone(), source.clone(), is_backtracking)?;
+    let mirror = LogMirror::open(base_image.clone(), source.clone(), is_backtracking)?;
     let following =
-        ArchiveFollower::start(data, origin, mirror, source, settings.int(Parameter::Port) as u16)?;
+        ArchiveFollower::start(data, base_image, mirror, source, settings.int(Parameter::Port) as u16)?;
     let is_upgraded = Arc::new(AtomicBool::new(false));
     let (asked, upgrade) = (following.clone(), is_upgraded.clone());
     requests::serve(dir, STANDBY_SOCKET, move |request, call| match request {
@@ -184,7 +184,7 @@ pub(crate) fn run(start: &ServerOptions, data: &DataDirectory, services: AdminCa
     replay.join().map_err(|_| "replay has panicked")??;
     let _absent = fs::remove_file(dir.join(STANDBY_SOCKET));
     let save = || {
-        if let Err(error) = following.origin.save() {
+        if let Err(error) = following.base_image.save() {
             tracing::warn!(%error, "could not save the origin; the next start replays its log again");
         }
     };
@@ -215,30 +215,31 @@ fn become_primary(
     is_verified: bool,
     settings: &Settings,
 ) -> Result<PromotionReport> {
-    let (origin, data) = (&following.origin, &following.reread_data_directory()?);
+    let (base_image, data) = (&following.base_image, &following.reread_data_directory()?);
     let (dir, mode, has_joined) = (data.path(), data.mode(), data.machine().is_some());
     progress::mark_step("promotion-sessions-ended");
     following.replay_received_log()?;
-    restore::check_openable(&origin.manifest(), &origin.read_page(PageId::new(0))?)?;
-    origin.save()?;
+    restore::check_openable(&base_image.manifest(), &base_image.read_page(PageId::new(0))?)?;
+    base_image.save()?;
     progress::mark_step("promotion-origin-saved");
     let source = if stopped_at.is_some() {
-        SourceClusterState::Replaced(origin.lsn())
+        SourceClusterState::Replaced(base_image.lsn())
     } else {
         SourceClusterState::MayHaveAdvanced
     };
     if has_joined {
         // Other machines cannot read this machine's origin, so all pages are written to the storage nodes first.
-        let new = NewVolume { segment_pages: origin.manifest().segment_pages, base_lsn: origin.lsn() };
-        let page_count = redoubt_buffer::pages_in_use(&origin.read_page(PageId::new(0))?);
+        let new =
+            NewVolume { segment_pages: base_image.manifest().segment_pages, base_lsn: base_image.lsn() };
+        let page_count = redoubt_buffer::pages_in_use(&base_image.read_page(PageId::new(0))?);
         reservation::fill_reserved_volume(data, &following.archive_location.to_string(), new, |volume| {
-            origin.write_to_volume(volume, page_count, &mut |_, _| ())?;
+            base_image.write_to_volume(volume, page_count, &mut |_, _| ())?;
             progress::mark_step("volume-filled");
             branch::open_and_record_branch(volume, source)
         })?;
     } else {
         remove_partial_volume(dir, mode)?;
-        let made = cloning::create_volume(origin, data, settings, source)
+        let made = cloning::create_volume(base_image, data, settings, source)
             .and_then(|()| cloning::CloneStateStore::Directory(dir.into()).request_detach());
         // The standby keeps running, and may need the disk space.
         made.inspect_err(|_| drop(remove_partial_volume(dir, mode)))?;
@@ -247,8 +248,12 @@ fn become_primary(
     fs::remove_file(dir.join(PRIMARY_ARCHIVE_FILE))?;
     File::open(dir)?.sync_all()?;
     progress::mark_step("promotion-done");
-    if has_joined && let Err(error) = fs::remove_dir_all(dir.join(cloning::ORIGIN_DIR)) {
-        tracing::warn!(%error, "the folder \"{}\" is no longer needed, but was not removed", cloning::ORIGIN_DIR);
+    if has_joined && let Err(error) = fs::remove_dir_all(dir.join(cloning::BASE_IMAGE_DIR)) {
+        tracing::warn!(
+            %error,
+            "the folder \"{}\" is no longer needed, but was not removed",
+            cloning::BASE_IMAGE_DIR
+        );
     }
     let verified = is_verified || has_joined;
     let doubt =
@@ -260,10 +265,11 @@ fn become_primary(
     };
     let left_out =
         if following.log_mirror.ends_in_backtrack() { "; an unfinished backtrack was ignored" } else { "" };
-    let message = format!("promoted at {}; {verdict}{left_out}{doubt}", cloning::recovery_point_of(origin));
+    let message =
+        format!("promoted at {}; {verdict}{left_out}{doubt}", cloning::recovery_point_of(base_image));
     tracing::info!("{message}");
     Ok(PromotionReport {
-        at: cloning::recovery_point_of(origin),
+        at: cloning::recovery_point_of(base_image),
         complete: stopped_at.is_some(),
         verified,
         message,

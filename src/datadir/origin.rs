@@ -1,15 +1,15 @@
 //! The origin: the subdirectory of a clone or a standby that provides the pages which it has not modified since it was
 //! created from an archive.
 
-use redoubt_archive::Origin;
+use redoubt_archive::BaseImage;
 use std::path::Path;
 
-pub(crate) const ORIGIN_DIR: &str = "origin";
+pub(crate) const BASE_IMAGE_DIR: &str = "origin";
 
 /// Releases any retention hold that an unfinished clone or standby has on its parent's archive. Called before its
 /// directory is removed.
 pub(super) fn release_unfinished_clone_hold(dir: &Path) {
-    if let Err(error) = Origin::release_hold_of_abandoned_image(&dir.join(ORIGIN_DIR)) {
+    if let Err(error) = BaseImage::release_hold_of_abandoned_image(&dir.join(BASE_IMAGE_DIR)) {
         tracing::warn!(%error, "could not release the hold of an unfinished clone; redoubt ctl backup list shows it");
     }
 }

@@ -258,7 +258,7 @@ impl WriterStatus {
             hedged_reads: status.hedged_reads,
             damaged_reads: status.damaged_reads,
             embedded_nodes: None,
-            origin_lsn: volume.clone_origin_lsn().map(|lsn| lsn.get()),
+            origin_lsn: volume.base_image_lsn().map(|lsn| lsn.get()),
             origin_error: None,
             archiver,
             copies: Some(status.copies.count()),

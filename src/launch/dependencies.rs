@@ -31,11 +31,11 @@ pub(super) fn wait_for_metadata(
 }
 
 /// Fetches the data that an instance of a clone shares with its parent, retrying until the parent's archive responds.
-pub(super) fn wait_for_clone_origin(cluster: &Cluster) -> Result<()> {
+pub(super) fn wait_for_clone_base_image(cluster: &Cluster) -> Result<()> {
     retry_transient_errors(
         "the clone's origin",
         |error| error.class() == ErrorClass::Unavailable,
-        || multi_machine::fetch_clone_origin(cluster),
+        || multi_machine::fetch_clone_base_image(cluster),
     )
 }
 

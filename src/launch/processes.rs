@@ -74,7 +74,7 @@ pub(crate) fn run(server_options: &ServerOptions, has_other_machines: bool) -> R
     let (cluster, lock) = lock_and_initialize(server_options, &found)?;
     directory::upgrade_version_file(&server_options.directory)?;
     if has_other_machines {
-        dependencies::wait_for_clone_origin(&cluster)?;
+        dependencies::wait_for_clone_base_image(&cluster)?;
     }
     let router = router
         .map(|router| router.spawn(server_options, &cluster, &settings, handover.zip(Some(&mut files))))

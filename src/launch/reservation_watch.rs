@@ -63,7 +63,7 @@ impl VolumeReservationWatcher {
         let reservation = VolumeReservation::read(metadata).ok()?;
         location::folder_from_metadata(metadata)
             .inspect(|folder| location::write_location_file(&self.dir, folder));
-        multi_machine::remove_detached_origin(&self.dir, &reservation);
+        multi_machine::remove_detached_base_image(&self.dir, &reservation);
         Some(reservation)
     }
 }

@@ -114,7 +114,7 @@ fn serve(
     }
     let _owner = (mode == ProcessMode::Embedded).then(|| SupervisorSocket::serve(start, None)).transpose()?;
     crate::backup::archiving::pin_unarchived_log(&storage.volume, &front.settings)?;
-    storage.volume.attach_origin(&cloning::origin_opener(&start.directory))?;
+    storage.volume.attach_base_image(&cloning::base_image_opener(&start.directory))?;
     let (volume, nodes) = (storage.volume.clone(), storage.embedded_shards.clone());
     let engine = open_engine(&volume, &front.settings)?;
     prepare_catalogs(start, found, mode, &engine)?;

@@ -91,7 +91,7 @@ pub fn to_pg_error(error: VolumeError) -> PgError {
     let (severity, state) = match &error {
         VolumeError::Fenced { .. } => (Severity::Fatal, code::ADMIN_SHUTDOWN),
         VolumeError::Unavailable(_) => (Severity::Fatal, code::CANNOT_CONNECT_NOW),
-        VolumeError::Corrupt { .. } | VolumeError::CloneOriginDamaged(_) => {
+        VolumeError::Corrupt { .. } | VolumeError::BaseImageDamaged(_) => {
             (Severity::Error, code::DATA_CORRUPTED)
         }
         VolumeError::ReadPointTooOld { .. } => (Severity::Error, code::SNAPSHOT_TOO_OLD),

@@ -365,10 +365,10 @@ impl BufferPool {
     /// Reports the read floor to the volume: this pool will not request page versions below it.
     pub fn advance_read_floor(&self) {
         let mut points = self.inner.read_points.lock();
-        let floor = points.in_flight.keys().next().copied().unwrap_or_else(|| self.vdl());
-        if floor > points.reported_read_floor {
-            points.reported_read_floor = floor;
-            self.inner.volume.set_read_floor(floor);
+        let read_floor = points.in_flight.keys().next().copied().unwrap_or_else(|| self.vdl());
+        if read_floor > points.reported_read_floor {
+            points.reported_read_floor = read_floor;
+            self.inner.volume.set_read_floor(read_floor);
         }
     }
 

@@ -325,7 +325,7 @@ impl<'a> PageStore<'a> {
 /// Keeps an update of a `pg_class` row from losing a concurrently set `relhasindex`, which `pg_dump` relies on. The
 /// updater (such as GRANT, which does not block CREATE INDEX) read the row version at `replaced` as `old`. If the flag
 /// has since been set in place in that version, returns `new` with the flag set.
-fn with_concurrent_relhasindex(
+fn preserve_relhasindex(
     catalog: &SystemCatalog,
     heap: &Heap,
     replaced: Tid,
@@ -429,7 +429,7 @@ impl WriteStore for PageStore<'_> {
         }
         self.invalidate_and_advance_command(catalog, &[old, new])?;
         let id = row_id(updated.tid);
-        match with_concurrent_relhasindex(catalog, &heap, tid, old, new)? {
+        match preserve_relhasindex(catalog, &heap, tid, old, new)? {
             Some(indexed) => self.update(catalog, id, new, &indexed),
             None => Ok(id),
         }

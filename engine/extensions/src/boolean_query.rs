@@ -4,7 +4,7 @@
 //! Queries are stored in postfix order and no function here is recursive, so they may nest to any depth.
 
 use crate::calls::{push_checked, syntax_error};
-use crate::index::terms::{ConditionStep, SearchTerm, TermCondition};
+use crate::index::terms::{ConditionStep, GinKey, GinKeyCondition};
 use redoubt_error::PgResult;
 use std::fmt::Display;
 
@@ -73,17 +73,17 @@ impl<T> BooleanQuery<T> {
         Ok(results == [true])
     }
 
-    /// Returns the condition that an index can search for. Subexpressions under `!`, and operands for which `term`
+    /// Returns the condition that an index can search for. Subexpressions under `!`, and operands for which `gin_key`
     /// returns `None`, do not restrict the search.
-    pub(crate) fn index_condition(&self, term: impl Fn(&T) -> Option<SearchTerm>) -> TermCondition {
+    pub(crate) fn index_condition(&self, gin_key: impl Fn(&T) -> Option<GinKey>) -> GinKeyCondition {
         let step = |item: &PostfixItem<T>| match item {
-            PostfixItem::Operand(operand) => term(operand)
-                .map_or(ConditionStep::AtLeast { min_true: 0, operand_count: 0 }, ConditionStep::HasTerm),
+            PostfixItem::Operand(operand) => gin_key(operand)
+                .map_or(ConditionStep::AtLeast { min_true: 0, operand_count: 0 }, ConditionStep::HasGinKey),
             PostfixItem::Not => ConditionStep::AtLeast { min_true: 0, operand_count: 1 },
             PostfixItem::And => ConditionStep::AtLeast { min_true: 2, operand_count: 2 },
             PostfixItem::Or => ConditionStep::AtLeast { min_true: 1, operand_count: 2 },
         };
-        TermCondition(self.0.iter().map(step).collect())
+        GinKeyCondition(self.0.iter().map(step).collect())
     }
 }
 

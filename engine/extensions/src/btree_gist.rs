@@ -38,7 +38,7 @@ static DEFAULT_BOUNDS_CLASS: ByteBoundsGistClass = ByteBoundsGistClass {
     },
     stores_original_values: true,
     distance: None,
-    signature_terms: None,
+    signature_gin_keys: None,
 };
 static INTEGER_CLASS: ByteBoundsGistClass =
     ByteBoundsGistClass { distance: Some(min_integer_distance), ..DEFAULT_BOUNDS_CLASS };

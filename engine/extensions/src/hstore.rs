@@ -6,7 +6,7 @@ mod value;
 use crate::Extension;
 use crate::calls::{build_array, build_rows, key_value_rows, scalar};
 use crate::definition::ExtensionDefinition;
-use crate::index::terms::{SearchTerm, TermCondition, TermsOperatorClass};
+use crate::index::terms::{GinKey, GinKeyCondition, GinKeyOperatorClass};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::{ExtensionType, FromDatum, IntoDatum, TextSubscriptHandler, arg};
 use redoubt_functions::{ArrayValue, Datum, Env, ScalarFn, types};
@@ -31,8 +31,8 @@ static HSTORE: ExtensionType = ExtensionType {
     }),
 };
 
-static INDEX_TERMS_CLASS: TermsOperatorClass =
-    TermsOperatorClass { extract_value: hstore_index_terms, extract_query: query_condition };
+static INDEX_GIN_KEY_CLASS: GinKeyOperatorClass =
+    GinKeyOperatorClass { extract_value: hstore_gin_keys, extract_query: query_condition };
 
 const CONTAINS_STRATEGY: i16 = 7;
 const HAS_KEY_STRATEGY: i16 = 9;
@@ -51,10 +51,10 @@ fn define_objects(x: &mut ExtensionDefinition) {
     x.equality_operators("hstore");
     x.btree_class("btree_hstore_ops", "hstore", "hstore", ["#<#", "#<=#", "=", "#>=#", "#>#"]);
     x.hash_class("hash_hstore_ops", "hstore", "hstore_hash");
-    x.gin_class("gin_hstore_ops", "hstore", &INDEX_TERMS_CLASS)
+    x.gin_class("gin_hstore_ops", "hstore", &INDEX_GIN_KEY_CLASS)
         .with_key_type("text")
         .with_operators(INDEXED_OPERATORS);
-    x.gist_class("gist_hstore_ops", "hstore", &INDEX_TERMS_CLASS)
+    x.gist_class("gist_hstore_ops", "hstore", &INDEX_GIN_KEY_CLASS)
         .with_key_type("ghstore")
         .with_operators(INDEXED_OPERATORS);
     define_predicates(x);
@@ -171,18 +171,18 @@ fn assign_subscript(old: &Datum, key: &Datum, value: &Datum) -> PgResult<Datum> 
 
 /// Returns the index terms of an `hstore`. Each pair yields two: the key alone, and the key and value separated by a
 /// zero byte.
-fn hstore_index_terms(value: &Datum) -> PgResult<Vec<SearchTerm>> {
-    let terms =
+fn hstore_gin_keys(value: &Datum) -> PgResult<Vec<GinKey>> {
+    let gin_keys =
         |(key, value): (&str, Option<&str>)| [key.into(), [key, value.unwrap_or("")].join("\0").into()];
-    Ok(Hstore::from_datum(value)?.pairs().flat_map(terms).collect())
+    Ok(Hstore::from_datum(value)?.pairs().flat_map(gin_keys).collect())
 }
 
-fn query_condition(value: &Datum, strategy: i16, _: &dyn Env) -> PgResult<TermCondition> {
-    let listed = || value.as_array().map(|list| keys_in_array(&list).map(SearchTerm::from).collect());
+fn query_condition(value: &Datum, strategy: i16, _: &dyn Env) -> PgResult<GinKeyCondition> {
+    let listed = || value.as_array().map(|list| keys_in_array(&list).map(GinKey::from).collect());
     Ok(match strategy {
-        HAS_KEY_STRATEGY => TermCondition::all(vec![value.as_str()?.into()]),
-        HAS_ANY_KEY_STRATEGY => TermCondition::any(listed()?),
-        HAS_ALL_KEYS_STRATEGY => TermCondition::all(listed()?),
-        _ => TermCondition::all(hstore_index_terms(value)?.into_iter().skip(1).step_by(2).collect()),
+        HAS_KEY_STRATEGY => GinKeyCondition::all(vec![value.as_str()?.into()]),
+        HAS_ANY_KEY_STRATEGY => GinKeyCondition::any(listed()?),
+        HAS_ALL_KEYS_STRATEGY => GinKeyCondition::all(listed()?),
+        _ => GinKeyCondition::all(hstore_gin_keys(value)?.into_iter().skip(1).step_by(2).collect()),
     })
 }

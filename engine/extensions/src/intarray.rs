@@ -7,7 +7,7 @@ use crate::calls::{
     build_array, decode_stored_text, invalid_parameter_error, non_null_elements, scalar, syntax_error,
 };
 use crate::definition::ExtensionDefinition;
-use crate::index::terms::{SearchTerm, TermCondition, TermsOperatorClass};
+use crate::index::terms::{GinKey, GinKeyCondition, GinKeyOperatorClass};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::extension::{ExtensionType, FromDatum, IntoDatum, TypeIo};
 use redoubt_functions::{ArrayValue, Datum, Env, types};
@@ -32,8 +32,8 @@ static QUERY_INT: ExtensionType = ExtensionType {
     to_json: None,
 };
 
-static INDEX_TERMS_CLASS: TermsOperatorClass =
-    TermsOperatorClass { extract_value: value_terms, extract_query: query_condition };
+static INDEX_GIN_KEY_CLASS: GinKeyOperatorClass =
+    GinKeyOperatorClass { extract_value: value_gin_keys, extract_query: query_condition };
 
 const OVERLAPS_STRATEGY: i16 = 3;
 const MATCHES_STRATEGY: i16 = 20;
@@ -67,12 +67,12 @@ fn define_objects(x: &mut ExtensionDefinition) {
     .operator_with_commutator("~~", "@@");
     define_sets(x);
     define_array_functions(x);
-    x.gin_class("gin__int_ops", "int4[]", &INDEX_TERMS_CLASS)
+    x.gin_class("gin__int_ops", "int4[]", &INDEX_GIN_KEY_CLASS)
         .with_key_type("int4")
         .mark_non_default()
         .with_operators(INDEXED_OPERATORS);
-    x.gist_class("gist__int_ops", "int4[]", &INDEX_TERMS_CLASS).with_operators(INDEXED_OPERATORS);
-    x.gist_class("gist__intbig_ops", "int4[]", &INDEX_TERMS_CLASS)
+    x.gist_class("gist__int_ops", "int4[]", &INDEX_GIN_KEY_CLASS).with_operators(INDEXED_OPERATORS);
+    x.gist_class("gist__intbig_ops", "int4[]", &INDEX_GIN_KEY_CLASS)
         .with_key_type("intbig_gkey")
         .mark_non_default()
         .with_operators(INDEXED_OPERATORS);
@@ -258,24 +258,24 @@ fn subarray(numbers: &[i32], start: i64, len: i64) -> IntList {
     IntList(numbers.get(start.max(0) as usize..end.clamp(0, count) as usize).unwrap_or_default().to_vec())
 }
 
-fn index_term(number: &i32) -> SearchTerm {
+fn to_gin_key(number: &i32) -> GinKey {
     number.to_be_bytes().into()
 }
 
-fn value_terms(value: &Datum) -> PgResult<Vec<SearchTerm>> {
+fn value_gin_keys(value: &Datum) -> PgResult<Vec<GinKey>> {
     Ok(value
         .as_array()?
         .elems
         .iter()
         .filter_map(|elem| elem.as_int4().ok())
-        .map(|n| index_term(&n))
+        .map(|n| to_gin_key(&n))
         .collect())
 }
 
-fn query_condition(value: &Datum, strategy: i16, _: &dyn Env) -> PgResult<TermCondition> {
+fn query_condition(value: &Datum, strategy: i16, _: &dyn Env) -> PgResult<GinKeyCondition> {
     Ok(match strategy {
-        MATCHES_STRATEGY => QueryInt::from_datum(value)?.index_condition(|number| Some(index_term(number))),
-        OVERLAPS_STRATEGY => TermCondition::any(value_terms(value)?),
-        _ => TermCondition::all(value_terms(value)?),
+        MATCHES_STRATEGY => QueryInt::from_datum(value)?.index_condition(|number| Some(to_gin_key(number))),
+        OVERLAPS_STRATEGY => GinKeyCondition::any(value_gin_keys(value)?),
+        _ => GinKeyCondition::all(value_gin_keys(value)?),
     })
 }

@@ -54,7 +54,7 @@ fn define_objects(x: &mut ExtensionDefinition) {
     define_word_similarity::<false>(x, "word_similarity", ["<%", "%>"], ["<<->", "<->>"]);
     define_word_similarity::<true>(x, "strict_word_similarity", ["<<%", "%>>"], ["<<<->", "<->>>"]);
     x.placeholder_key_type("gtrgm");
-    x.gin_class("gin_trgm_ops", "text", &search::TRIGRAM_TERMS_CLASS)
+    x.gin_class("gin_trgm_ops", "text", &search::TRIGRAM_GIN_KEY_CLASS)
         .with_key_type("int4")
         .mark_non_default()
         .with_operators(search::OPERATORS);

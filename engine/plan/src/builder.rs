@@ -72,7 +72,7 @@ pub(crate) struct Builder<'a> {
     /// The estimated number of times that nested loops start the node under construction.
     pub node_loop_count: f64,
     /// The most recently assigned `EvaluationId`.
-    pub last_evaluation_id: EvaluationId,
+    pub evaluation_id_counter: EvaluationId,
     /// The subplans of each subquery in the statement. A subquery has a single subplan, unless rewrites have made
     /// copies of it that refer to different columns.
     pub planned_sublinks: BTreeMap<EvaluationId, Vec<(SubLink, SubPlanId)>>,
@@ -227,7 +227,7 @@ impl<'a> Builder<'a> {
             copy_where_condition: None,
             expression_eval_row_count: 0.0,
             node_loop_count: 1.0,
-            last_evaluation_id: EvaluationId::default(),
+            evaluation_id_counter: EvaluationId::default(),
             planned_sublinks: BTreeMap::new(),
             proc_costs: RefCell::default(),
             statistics: RefCell::default(),

@@ -177,8 +177,8 @@ impl Builder<'_> {
     }
 
     pub(crate) fn new_evaluation_id(&mut self) -> EvaluationId {
-        self.last_evaluation_id.0 += 1;
-        self.last_evaluation_id
+        self.evaluation_id_counter.0 += 1;
+        self.evaluation_id_counter
     }
 
     fn flatten_sublink(&mut self, link: &mut SubLink, outer: &mut Vec<EnclosingLevel>) -> PgResult<()> {

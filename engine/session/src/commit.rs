@@ -131,7 +131,7 @@ impl Session {
         let synchronous = self.synchronous_commit(changed_catalogs);
         let has_written = self.info.backend.top_xid().is_some();
         if let Some(sequence) = self
-            .prelogging_candidate
+            .sequence_wait_tracker
             .borrow_mut()
             .take_sequence_to_prelog(self.info.backend.local_xid(), has_written)
         {

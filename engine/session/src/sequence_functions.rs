@@ -277,7 +277,7 @@ fn update_sequence_row(
         _ if sequence.persistence == 't' => return Ok(()),
         Some(number) => lsn = logged_ahead.required_durable_lsn(entry.node, number, lsn),
         None if kind == SequenceUpdate::Advance => {
-            session.prelogging_candidate.borrow_mut().last_used_sequence =
+            session.sequence_wait_tracker.borrow_mut().last_used_sequence =
                 Some((entry, env.session_info.backend.local_xid()))
         }
         None => {}

@@ -23,14 +23,14 @@ const WAITS_BEFORE_PRELOGGING: u8 = 2;
 /// Tracks a session's use of sequences that are not pre-logged, to decide when to start pre-logging one. Pre-logging
 /// reserves values in the log in advance, so that `nextval` need not wait for the log.
 #[derive(Default)]
-pub(crate) struct PreloggingCandidate {
+pub(crate) struct SequenceWaitTracker {
     /// The last sequence without pre-logging from which the session took a value, and the `local_xid` of the
     /// transaction that took it.
     pub(crate) last_used_sequence: Option<(ListedSequence, u32)>,
     commit_wait_count: u8,
 }
 
-impl PreloggingCandidate {
+impl SequenceWaitTracker {
     /// Called at commit. Returns the sequence, if any, whose values should from now on be reserved in the log in
     /// advance. A transaction that has written data is ignored, because it waits for the log anyway.
     pub(crate) fn take_sequence_to_prelog(

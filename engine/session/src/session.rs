@@ -86,7 +86,7 @@ pub struct Session {
     pub(crate) planning_interval: Cell<Option<std::ops::Range<std::time::Instant>>>,
     pub(crate) notices: crate::notices::NoticeDelivery,
     pub(crate) sequences: RefCell<redoubt_commands::sequence::SessionSequences>,
-    pub(crate) prelogging_candidate: RefCell<crate::sequence_prelogging::PreloggingCandidate>,
+    pub(crate) sequence_wait_tracker: RefCell<crate::sequence_prelogging::SequenceWaitTracker>,
     pub(crate) unflushed_temp_commit_count: Cell<u8>,
     /// The full query text, if it is longer than the truncated copy in the activity row.
     pub(crate) full_query_text: RefCell<String>,
@@ -211,7 +211,7 @@ impl Session {
             planning_interval: Cell::default(),
             notices: crate::notices::NoticeDelivery::with_startup_notices(warnings),
             sequences: RefCell::default(),
-            prelogging_candidate: RefCell::default(),
+            sequence_wait_tracker: RefCell::default(),
             unflushed_temp_commit_count: Cell::default(),
             large_objects: RefCell::default(),
             space_freeing_xid: std::cell::Cell::new(None),

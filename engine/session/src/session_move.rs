@@ -225,7 +225,7 @@ impl Session {
             catalog: _,
             unnamed_statement_cache: _,
             transaction_statement_cache: _,
-            prelogging_candidate: _,
+            sequence_wait_tracker: _,
             unflushed_temp_commit_count: _,
             // These fields only matter during a statement or a transaction.
             transaction_block: _,

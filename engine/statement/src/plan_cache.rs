@@ -16,7 +16,7 @@ use crate::scope::StatementScope;
 use crate::settings::Parameter;
 use crate::text_cache::TextPlanCache;
 use crate::transaction::Transaction;
-use executions::CachedExecutionSlot;
+use executions::PlanExecutorStateCache;
 use growth::TableSizeLimits;
 use parking_lot::Mutex;
 use plan_choice::{CustomPlanStats, GenericPlanCost};
@@ -106,7 +106,7 @@ pub struct CachedPlan {
     /// The planned statement that is cached.
     pub planned: PlannedStatement,
     last_privilege_check: Mutex<Option<CachedPrivilegeCheck>>,
-    execution_slot: Arc<Mutex<CachedExecutionSlot>>,
+    execution_slot: Arc<Mutex<PlanExecutorStateCache>>,
     generic_cost: GenericPlanCost,
     size_limits: TableSizeLimits,
     /// If set, the plan is valid only in the transaction with this start time, because it contains a constant such as

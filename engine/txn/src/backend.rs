@@ -17,7 +17,7 @@ use crate::dependencies::CommitDependencies;
 use crate::interrupts::Interrupts;
 use crate::journal::ReplicaCommitEffects;
 use crate::locks::{HeldLocks, LastLockWait, LockTag, LockWaitLogState, LongLockWaitCallback};
-use crate::rowlocks::LockedRowTiles;
+use crate::rowlocks::BackendTidGroups;
 use crate::xid::Xid;
 
 /// The number of transactions after a lock wait during which a connection counts as having waited recently, and so is
@@ -69,7 +69,7 @@ pub struct Backend {
     pub(crate) held_locks: Mutex<HeldLocks>,
     pub(crate) is_lock_granted: AtomicBool,
     pub(crate) last_wait: Mutex<LastLockWait>,
-    pub(crate) row_locks: Mutex<LockedRowTiles>,
+    pub(crate) row_locks: Mutex<BackendTidGroups>,
     /// The exclusive locks and catalog changes that the next commit must report to read replicas.
     pub(crate) commit_effects: Mutex<ReplicaCommitEffects>,
     /// Whether the current transaction writes its changes to the change log for logical replication; see

@@ -20,18 +20,18 @@ use crate::manager::TxnManagerState;
 use crate::table::XidState;
 use crate::transaction::Txn;
 use crate::xid::Xid;
-pub(crate) use owners::LockedRowTiles;
-use tile::TileBitPosition;
-pub(crate) use tile::{Bitmap, RowTile};
+pub(crate) use owners::BackendTidGroups;
+use tile::TidGroupBitPosition;
+pub(crate) use tile::{Bitmap, TidGroup};
 
 const SHARD_COUNT: usize = 64;
 /// The number of entries in [`RowLocks::lock_release_lsns`]. Several rows can hash to the same entry. A transaction
 /// that locks one of them may then wait needlessly for a commit that unlocked another.
 const RELEASE_LSN_SLOT_COUNT: usize = 4096;
 
-/// One partition of the row lock table. Maps each [`RowTile`] (a fixed group of row positions) to the holders of locks
+/// One partition of the row lock table. Maps each [`TidGroup`] (a fixed group of row positions) to the holders of locks
 /// in it, oldest first. No list is empty.
-type Shard = FxHashMap<RowTile, Vec<TileLockHolder>>;
+type Shard = FxHashMap<TidGroup, Vec<TidGroupLockHolder>>;
 
 /// The row lock modes, weakest first. Each mode implies those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
@@ -81,9 +81,9 @@ pub struct RowLocks {
     /// For each row hash and lock mode, the LSN of the last commit that released such a lock. That commit may not be
     /// durable yet, but a transaction that the lock would have blocked must see the commit.
     lock_release_lsns: Box<[[AtomicU64; RowLockMode::ALL.len()]]>,
-    /// The number of [`RowTile`]s (groups of row positions) that have locks, over all shards. While it is zero,
+    /// The number of [`TidGroup`]s (groups of row positions) that have locks, over all shards. While it is zero,
     /// checking a row for locks costs only one memory load.
-    tile_count: AtomicUsize,
+    tid_group_count: AtomicUsize,
 }
 
 /// The transaction and backend that hold a lock, and its mode.
@@ -94,16 +94,16 @@ struct RowLockOwner {
     mode: RowLockMode,
 }
 
-/// The rows that one transaction has locked in one mode within one [`RowTile`] (a fixed group of row positions).
-struct TileLockHolder {
+/// The rows that one transaction has locked in one mode within one [`TidGroup`] (a fixed group of row positions).
+struct TidGroupLockHolder {
     owner: RowLockOwner,
     rows: Bitmap,
 }
 
 /// Iterates over the owners of the locks on one row version.
 struct RowLockOwnerIter<'a> {
-    holders: std::slice::Iter<'a, TileLockHolder>,
-    position: TileBitPosition,
+    holders: std::slice::Iter<'a, TidGroupLockHolder>,
+    position: TidGroupBitPosition,
 }
 
 impl Iterator for RowLockOwnerIter<'_> {
@@ -120,7 +120,7 @@ impl Default for RowLocks {
         Self {
             shards: (0..SHARD_COUNT).map(|_| Mutex::default()).collect(),
             lock_release_lsns: (0..RELEASE_LSN_SLOT_COUNT).map(|_| Default::default()).collect(),
-            tile_count: AtomicUsize::new(0),
+            tid_group_count: AtomicUsize::new(0),
         }
     }
 }
@@ -131,11 +131,11 @@ impl RowLocks {
     pub fn try_lock(&self, txn: &Txn, xid: Xid, key: RowKey, mode: RowLockMode) -> Vec<Xid> {
         let inner = &txn.manager().inner;
         let own = RowLockOwner { xid, backend: txn.backend().id(), mode };
-        let (tile, place) = RowTile::containing_row(key);
-        let mut shard = self.lock_shard(tile);
-        let holders = shard.entry(tile).or_default();
+        let (tid_group, place) = TidGroup::containing_row(key);
+        let mut shard = self.lock_shard(tid_group);
+        let holders = shard.entry(tid_group).or_default();
         let (mut in_the_way, mut is_covered, mut own_rows) = (Vec::new(), false, None);
-        for TileLockHolder { owner, rows } in holders.iter_mut() {
+        for TidGroupLockHolder { owner, rows } in holders.iter_mut() {
             if !rows.contains(place) {
                 if *owner == own {
                     own_rows = Some(rows);
@@ -155,7 +155,7 @@ impl RowLocks {
             None => {
                 self.push_holder(holders, own, Bitmap::with_single_row(place));
                 drop(shard);
-                txn.backend().row_locks.lock().add(xid, tile);
+                txn.backend().row_locks.lock().add(xid, tid_group);
             }
         }
         self.add_lock_release_dependency(txn, key, mode);
@@ -222,10 +222,10 @@ impl RowLocks {
         if self.is_empty() {
             return;
         }
-        for (tile, place) in rows.map(RowTile::containing_row) {
+        for (tid_group, place) in rows.map(TidGroup::containing_row) {
             // A holder without rows remains until its owner ends, because the owner's list refers to it.
-            self.lock_shard(tile)
-                .get_mut(&tile)
+            self.lock_shard(tid_group)
+                .get_mut(&tid_group)
                 .into_iter()
                 .flatten()
                 .for_each(|holder| holder.rows.remove(place));
@@ -235,15 +235,15 @@ impl RowLocks {
     /// Whether no transaction has a row lock.
     #[inline]
     pub fn is_empty(&self) -> bool {
-        self.tile_count.load(Ordering::Acquire) == 0
+        self.tid_group_count.load(Ordering::Acquire) == 0
     }
 
     /// Returns the memory used by the bitmaps and their hash tables.
     pub fn memory_bytes(&self) -> usize {
         let of_shard = |shard: &Shard| {
             let holders: usize = shard.values().map(Vec::capacity).sum();
-            shard.capacity() * size_of::<(RowTile, Vec<TileLockHolder>)>()
-                + holders * size_of::<TileLockHolder>()
+            shard.capacity() * size_of::<(TidGroup, Vec<TidGroupLockHolder>)>()
+                + holders * size_of::<TidGroupLockHolder>()
         };
         self.shards.iter().map(|shard| of_shard(&shard.lock())).sum()
     }
@@ -255,20 +255,20 @@ impl RowLocks {
         if self.is_empty() {
             return T::default();
         }
-        let (tile, position) = RowTile::containing_row(key);
-        let shard = self.lock_shard(tile);
-        let Some(holders) = shard.get(&tile) else { return T::default() };
+        let (tid_group, position) = TidGroup::containing_row(key);
+        let shard = self.lock_shard(tid_group);
+        let Some(holders) = shard.get(&tid_group) else { return T::default() };
         read(RowLockOwnerIter { holders: holders.iter(), position })
     }
 
     #[inline]
-    fn push_holder(&self, holders: &mut Vec<TileLockHolder>, owner: RowLockOwner, rows: Bitmap) {
+    fn push_holder(&self, holders: &mut Vec<TidGroupLockHolder>, owner: RowLockOwner, rows: Bitmap) {
         if holders.is_empty() {
-            // Most tiles never get a second holder.
+            // Most TID groups never get a second holder.
             *holders = Vec::with_capacity(1);
-            self.tile_count.fetch_add(1, Ordering::AcqRel);
+            self.tid_group_count.fetch_add(1, Ordering::AcqRel);
         }
-        holders.push(TileLockHolder { owner, rows });
+        holders.push(TidGroupLockHolder { owner, rows });
     }
 
     /// Whether a row lock's transaction is still running. If it has committed, records its commit LSN in
@@ -305,8 +305,8 @@ impl RowLocks {
     }
 
     #[inline]
-    fn lock_shard(&self, tile: RowTile) -> MutexGuard<'_, Shard> {
-        self.shards[shard_hash(tile) % SHARD_COUNT].lock()
+    fn lock_shard(&self, tid_group: TidGroup) -> MutexGuard<'_, Shard> {
+        self.shards[shard_hash(tid_group) % SHARD_COUNT].lock()
     }
 }
 

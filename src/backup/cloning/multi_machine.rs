@@ -2,7 +2,7 @@
 //! parent's archive before it starts. That archive retains the clone's point in time with a snapshot or, for an
 //! on-demand clone, with a retention hold and a published origin.
 
-use super::{CloneState, ORIGIN_DIR};
+use super::{BASE_IMAGE_DIR, CloneState};
 use crate::backup::branch::{self, SourceClusterState};
 use crate::backup::offline::NewVolume;
 use crate::backup::reservation::{self, VolumeReservation};
@@ -13,7 +13,9 @@ use crate::datadir::shared_config;
 use crate::datadir::topology::DataDirectory;
 use crate::error::{Context, Result};
 use crate::progress;
-use redoubt_archive::{Archive, ArchiveListingSource, ObjectKind, Origin, RestoreTarget, RetentionHoldRef};
+use redoubt_archive::{
+    Archive, ArchiveListingSource, BaseImage, ObjectKind, RestoreTarget, RetentionHoldRef,
+};
 use redoubt_buffer::pages_in_use;
 use redoubt_client::MetadataStore;
 use redoubt_page::{Lsn, PageId};
@@ -26,7 +28,7 @@ const SNAPSHOT_PREFIX: &str = "clone-";
 
 /// The metadata store's record of a multi-machine clone's origin: the archive and LSN that it was cloned from.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct OriginRecord {
+pub(crate) struct BaseImageRecord {
     archive: String,
     /// The snapshot that was created for the clone. `None` if `archive` is itself a snapshot, or if the clone reads the
     /// archive on demand.
@@ -43,7 +45,7 @@ pub(crate) struct OriginRecord {
 pub(super) fn create_volume(
     archive: &Archive,
     is_snapshot: bool,
-    origin: &Origin,
+    base_image: &BaseImage,
     data: &DataDirectory,
     machine: &Machine,
     state: CloneState,
@@ -53,28 +55,28 @@ pub(super) fn create_volume(
     if !shared_config::has_declarative_config(dir)? {
         shared_config::publish_without_validation(dir)?;
     }
-    let (place, lsn) = (archive.location().to_absolute().to_string(), origin.lsn());
+    let (place, lsn) = (archive.location().to_absolute().to_string(), base_image.lsn());
     let (name, metadata) = (format!("{SNAPSHOT_PREFIX}{:016x}", machine.cluster), machine.open_store()?);
-    let new = NewVolume { segment_pages: origin.manifest().segment_pages, base_lsn: lsn };
+    let new = NewVolume { segment_pages: base_image.manifest().segment_pages, base_lsn: lsn };
     reservation::fill_reserved_volume(data, &place, new, |volume| {
-        let held = origin.publish_to_archive(&dir.join(ORIGIN_DIR), &name)?;
+        let held = base_image.publish_to_archive(&dir.join(BASE_IMAGE_DIR), &name)?;
         let snapshot = (!is_snapshot && held.is_none()).then(|| name.clone());
-        let shared = OriginRecord { archive: place.clone(), snapshot, held, lsn: lsn.get(), state };
+        let shared = BaseImageRecord { archive: place.clone(), snapshot, held, lsn: lsn.get(), state };
         if shared.held.is_none() {
             shared.create_snapshot(archive)?;
         }
         progress::mark_step("origin-shared");
         let former = VolumeReservation::read(&metadata)?.origin;
-        VolumeReservation::set_origin(&metadata, &shared)?;
+        VolumeReservation::set_base_image(&metadata, &shared)?;
         former.filter(|_| shared.snapshot.is_none()).map_or(Ok(()), |former| former.drop_snapshot())?;
-        volume.set_clone_origin_lsn(Some(lsn))?;
+        volume.set_base_image_lsn(Some(lsn))?;
         volume.ensure_groups_for_pages(PageId::new(
-            pages_in_use(&origin.read_page(PageId::new(0))?).saturating_sub(1),
+            pages_in_use(&base_image.read_page(PageId::new(0))?).saturating_sub(1),
         ))?;
         // Write page 0, so that the volume is not mistaken for an empty one.
-        origin.write_to_volume(volume, 1, &mut |_, _| ())?;
+        base_image.write_to_volume(volume, 1, &mut |_, _| ())?;
         progress::mark_step("volume-filled");
-        volume.attach_origin(&super::origin_opener(dir))?;
+        volume.attach_base_image(&super::base_image_opener(dir))?;
         branch::open_and_record_branch(volume, source)
     })?;
     if let Err(error) = release_stale_holds(archive, &name, &metadata) {
@@ -92,16 +94,16 @@ pub(crate) fn is_clone_snapshot(snapshot: &str) -> bool {
 
 /// Builds an instance's local copy of the clone's origin (the data shared with the parent), if the volume needs it and
 /// the instance does not have it yet.
-pub(crate) fn fetch_clone_origin(cluster: &Cluster) -> Result<()> {
+pub(crate) fn fetch_clone_base_image(cluster: &Cluster) -> Result<()> {
     let (dir, shared) = (&cluster.directory, VolumeReservation::read(&*cluster.metadata()?)?.origin);
-    let (folder, unfinished) = (dir.join(ORIGIN_DIR), dir.join("unfinished-origin"));
+    let (folder, unfinished) = (dir.join(BASE_IMAGE_DIR), dir.join("unfinished-origin"));
     let is_missing =
-        |shared: &OriginRecord| shared.state != CloneState::Detached && !shared.has_local_copy(&folder);
+        |shared: &BaseImageRecord| shared.state != CloneState::Detached && !shared.has_local_copy(&folder);
     let Some(shared) = shared.filter(is_missing) else { return Ok(()) };
     let _no_earlier_attempt = fs::remove_dir_all(&unfinished);
     shared.create_local_copy(&unfinished).context("the clone's origin")?;
     // An existing origin is damaged, or belongs to an attempt that another has superseded.
-    Origin::release_hold_of_abandoned_image(&folder)?;
+    BaseImage::release_hold_of_abandoned_image(&folder)?;
     let _absent = fs::remove_dir_all(&folder);
     fs::rename(unfinished, folder)?;
     Ok(File::open(dir)?.sync_all()?)
@@ -109,16 +111,16 @@ pub(crate) fn fetch_clone_origin(cluster: &Cluster) -> Result<()> {
 
 /// Deletes an instance's local copy of the clone's origin (the data shared with the parent) if the clone has been
 /// detached.
-pub(crate) fn remove_detached_origin(dir: &Path, reservation: &VolumeReservation) {
+pub(crate) fn remove_detached_base_image(dir: &Path, reservation: &VolumeReservation) {
     if reservation.origin.as_ref().is_some_and(|shared| shared.state == CloneState::Detached) {
-        let _absent_or_tried_again = fs::remove_dir_all(dir.join(ORIGIN_DIR));
+        let _absent_or_tried_again = fs::remove_dir_all(dir.join(BASE_IMAGE_DIR));
     }
 }
 
 /// Updates the clone's state. A detached clone stays detached, and its snapshot is dropped.
 pub(super) fn set_state(metadata: &dyn MetadataStore, state: &CloneState) -> Result<()> {
-    let changed = VolumeReservation::update_origin(metadata, |origin| {
-        origin
+    let changed = VolumeReservation::update_base_image(metadata, |base_image| {
+        base_image
             .iter_mut()
             .filter(|shared| shared.state != CloneState::Detached)
             .for_each(|shared| shared.state = state.clone());
@@ -139,8 +141,8 @@ pub(super) fn release_hold(metadata: &dyn MetadataStore) -> Result<()> {
     progress::mark_step("clone-detached");
     held.release()
         .context(format!("hold {} is no longer needed, but was not released", held.created_at().0))?;
-    VolumeReservation::update_origin(metadata, |origin| {
-        origin.iter_mut().for_each(|shared| shared.held = None)
+    VolumeReservation::update_base_image(metadata, |base_image| {
+        base_image.iter_mut().for_each(|shared| shared.held = None)
     })
     .map(drop)
 }
@@ -161,7 +163,7 @@ fn release_stale_holds(archive: &Archive, name: &str, metadata: &dyn MetadataSto
     Ok(())
 }
 
-impl OriginRecord {
+impl BaseImageRecord {
     /// Creates or re-creates the clone's snapshot, if it uses one.
     fn create_snapshot(&self, archive: &Archive) -> Result<()> {
         let lsn = Lsn::new(self.lsn);
@@ -178,7 +180,7 @@ impl OriginRecord {
     }
 
     fn has_local_copy(&self, folder: &Path) -> bool {
-        self.held.as_ref().map_or_else(|| folder.exists(), |held| held.has_local_origin_index(folder))
+        self.held.as_ref().map_or_else(|| folder.exists(), |held| held.has_local_base_image_index(folder))
     }
 
     fn create_local_copy(&self, folder: &Path) -> Result<()> {
@@ -187,7 +189,7 @@ impl OriginRecord {
         }
         let archive = self.open_archive()?;
         let plan = archive.plan(&RestoreTarget::Lsn(Lsn::new(self.lsn)))?;
-        Ok(Origin::create(&archive, &plan, restore::commit_time, folder, &mut |_, _| ()).map(drop)?)
+        Ok(BaseImage::create(&archive, &plan, restore::commit_time, folder, &mut |_, _| ()).map(drop)?)
     }
 
     fn open_archive(&self) -> Result<Archive> {

@@ -15,7 +15,7 @@ use std::os::fd::OwnedFd;
 
 /// The maximum number of clients handed to an instance each time it reports that it is ready for them. This many
 /// messages fit in the socket's buffer.
-const MAX_CLIENTS_PER_OFFER: usize = 32;
+const MAX_CLIENTS_PER_DELIVERY: usize = 32;
 
 /// An operation that a router performs for another router or for itself. Instances are identified by their run IDs,
 /// which are random IDs of their processes.
@@ -182,7 +182,7 @@ impl Router {
             if clients.any(|client| client.assigned_instance == Some(member.id)) {
                 match self.connections.get_mut(&member.run) {
                     Some(local) => {
-                        local.has_pending_client_offer = local.has_pending_client_offer
+                        local.is_client_delivery_pending = local.is_client_delivery_pending
                             || local.link.send(&RouterMessage::Offer, &[]).is_ok()
                     }
                     None => self.proxy_clients(&member),
@@ -226,9 +226,9 @@ impl Router {
     pub(super) fn hand_over_clients(&mut self, key: u64) {
         let id = self.serving_instances().find(|member| member.run == key).map(|member| member.id);
         let Some(local) = self.connections.get_mut(&key) else { return };
-        local.has_pending_client_offer = false;
+        local.is_client_delivery_pending = false;
         for address in self.endpoints.iter_mut().filter(|_| id.is_some()) {
-            let mut room = MAX_CLIENTS_PER_OFFER;
+            let mut room = MAX_CLIENTS_PER_DELIVERY;
             address.waiting_clients.retain(|client| {
                 let is_taken = room > 0
                     && client.assigned_instance == id

@@ -117,7 +117,7 @@ impl Router {
                 link,
                 member_status: member,
                 followed_writer_run_id,
-                has_pending_client_offer,
+                is_client_delivery_pending,
                 ..
             },
         )| {
@@ -127,7 +127,7 @@ impl Router {
                     link: files.add(link.0),
                     member,
                     follows: followed_writer_run_id,
-                    has_offer: has_pending_client_offer,
+                    has_offer: is_client_delivery_pending,
                 },
             )
         };
@@ -172,7 +172,7 @@ impl Router {
                 link,
                 member,
                 follows: followed_writer_run_id,
-                has_offer: has_pending_client_offer,
+                has_offer: is_client_delivery_pending,
             },
         ) in left.locals
         {
@@ -182,7 +182,7 @@ impl Router {
                 LocalConnection {
                     member_status: member,
                     followed_writer_run_id,
-                    has_pending_client_offer,
+                    is_client_delivery_pending,
                     ..LocalConnection::new(RouterLink(files.take(&link)?))
                 },
             );

@@ -12,7 +12,7 @@ use crate::error::{Context, Error, Result};
 use crate::instance::dry_run;
 use crate::signals;
 use parking_lot::{Condvar, Mutex};
-use redoubt_archive::{ArchiveError, ArchivedPrimaryState, Location, LogMirror, Origin, PgLsn, Time};
+use redoubt_archive::{ArchiveError, ArchivedPrimaryState, BaseImage, Location, LogMirror, PgLsn, Time};
 use redoubt_buffer::backtrack_start_lsn;
 use redoubt_page::{Lsn, PageId};
 use redoubt_session::cluster::{
@@ -66,7 +66,7 @@ pub(super) enum StopReason {
 
 /// The state of a standby that follows its primary's archive, shared by its threads.
 pub(super) struct ArchiveFollower {
-    pub(super) origin: Arc<Origin>,
+    pub(super) base_image: Arc<BaseImage>,
     pub(super) log_mirror: LogMirror,
     /// The LSN that new snapshots see.
     visible_lsn: AtomicU64,
@@ -106,7 +106,7 @@ fn to_engine_time_us(time: Time) -> i64 {
 impl ArchiveFollower {
     pub(super) fn start(
         directory: &DataDirectory,
-        origin: Arc<Origin>,
+        base_image: Arc<BaseImage>,
         log_mirror: LogMirror,
         archive_location: Location,
         port: u16,
@@ -116,7 +116,7 @@ impl ArchiveFollower {
             let store = machine.open_store()?;
             interrupted_promotion_lsn = VolumeReservation::read(&store)?
                 .interrupted_restore_target_lsn(&store)?
-                .filter(|lsn| *lsn == origin.lsn());
+                .filter(|lsn| *lsn == base_image.lsn());
         }
         if interrupted_promotion_lsn.is_some() {
             tracing::warn!(
@@ -127,16 +127,16 @@ impl ArchiveFollower {
         let known_at = log_mirror
             .last_received_object()
             .time
-            .max(origin.last_commit_time().unwrap_or(ENGINE_CLOCK_ZERO));
+            .max(base_image.last_commit_time().unwrap_or(ENGINE_CLOCK_ZERO));
         let mut state =
             FollowerState { last_synced_us: to_engine_time_us(known_at), ..FollowerState::default() };
         state.status.local_member =
             Member { id: 1, pid: std::process::id(), port, role: Role::Reader, ..Member::default() };
-        state.status.last_commit_us = origin.last_commit_time().map(to_engine_time_us);
+        state.status.last_commit_us = base_image.last_commit_time().map(to_engine_time_us);
         let following = Arc::new_cyclic(|this| Self {
-            visible_lsn: origin.lsn().get().into(),
+            visible_lsn: base_image.lsn().get().into(),
             replayed_object_count: AtomicU64::new(0),
-            origin,
+            base_image,
             log_mirror,
             archive_location,
             directory: directory.path().into(),
@@ -158,7 +158,7 @@ impl ArchiveFollower {
     /// Makes everything replayed so far visible to new snapshots. `time` is the time of the archive object just
     /// applied.
     pub(super) fn make_replayed_changes_visible(&self, time: Time) {
-        let (lsn, last_commit) = (self.origin.lsn(), self.origin.last_commit_time());
+        let (lsn, last_commit) = (self.base_image.lsn(), self.base_image.last_commit_time());
         self.update_state(|state| {
             self.visible_lsn.store(lsn.get(), Ordering::Release);
             state.behind_since_us =
@@ -170,8 +170,8 @@ impl ArchiveFollower {
     /// Saves the standby's replayed state to disk if a save is due. Call this after each replayed archive object.
     pub(super) fn save_if_due(&self) -> Result<(), ArchiveError> {
         let count = self.replayed_object_count.fetch_add(1, Ordering::Relaxed) + 1;
-        if count.is_multiple_of(OBJECTS_PER_STATE_SAVE) || self.origin.is_save_due() {
-            self.origin.save()
+        if count.is_multiple_of(OBJECTS_PER_STATE_SAVE) || self.base_image.is_save_due() {
+            self.base_image.save()
         } else {
             Ok(())
         }
@@ -184,9 +184,9 @@ impl ArchiveFollower {
     /// Replays all received log that can be replayed. No engine may be running.
     pub(super) fn replay_received_log(&self) -> Result<(), ArchiveError> {
         let end = self.replayable_end();
-        while self.origin.lsn() < end {
+        while self.base_image.lsn() < end {
             let (name, content) = self.log_mirror.next_log_object()?;
-            self.origin.apply_log_records(&name, &content, restore::commit_time)?;
+            self.base_image.apply_log_records(&name, &content, restore::commit_time)?;
             self.make_replayed_changes_visible(name.time);
             self.save_if_due()?;
         }
@@ -206,7 +206,7 @@ impl ArchiveFollower {
     }
 
     fn is_backtrack_in_progress(&self) -> Result<bool> {
-        Ok(backtrack_start_lsn(&self.origin.read_page(PageId::new(0))?)?.is_some())
+        Ok(backtrack_start_lsn(&self.base_image.read_page(PageId::new(0))?)?.is_some())
     }
 
     /// Waits until there is log to replay and replay is not paused. Returns false if the standby is stopping.
@@ -265,7 +265,7 @@ impl ArchiveFollower {
 
     /// Checks that a promotion can succeed, before any session is ended.
     fn check_promotion(&self, is_emergency: bool) -> Result<()> {
-        if self.origin.lsn() > self.log_mirror.replayable_end_lsn() {
+        if self.base_image.lsn() > self.log_mirror.replayable_end_lsn() {
             return Err("the standby has replayed only part of a backtrack; finish or undo it on the primary, or restore its archive".into());
         }
         dry_run::run().context("the standby was left running")?;
@@ -279,7 +279,7 @@ impl ArchiveFollower {
             metadata::check_writable(&machine.connect()?)?;
         }
         if !is_emergency {
-            self.origin
+            self.base_image
                 .verify()
                 .context("the standby is missing pages, and should be recreated")
                 .map_err(|error| Error::MayLoseData(Box::new(error)))?;
@@ -292,7 +292,7 @@ impl ArchiveFollower {
         let primary = self.state.lock().primary;
         StandbyStatus {
             complete_at: primary.map(|primary| primary.complete_up_to_time.to_string()),
-            replayed: cloning::recovery_point_of(&self.origin),
+            replayed: cloning::recovery_point_of(&self.base_image),
             pid: own.pid,
             port: own.port,
             lag_ms: own.lag_us / 1000,

@@ -13,7 +13,7 @@ use redoubt_buffer::{
     AppendedRange, LogReservation, PageChange, PageVolume, report_volume_error, run_blocking,
 };
 use redoubt_catalog::Catalog;
-use redoubt_client::CloneOrigin;
+use redoubt_client::BaseImageReader;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{Lsn, Op, Page, PageId, RecordRef, records};
 use redoubt_session::settings::Parameter;
@@ -111,7 +111,7 @@ impl StandbyReplay {
     fn apply(&self, name: &ArchiveObjectName, content: &[u8]) -> Result<()> {
         // Advance the origin first: a page that is being fetched may be ahead of the buffer pool, but must never be
         // behind it.
-        self.follower.origin.apply_log_records(name, content, restore::commit_time)?;
+        self.follower.base_image.apply_log_records(name, content, restore::commit_time)?;
         let mut changed = Vec::new();
         self.engine.pool().replay(content, name.upto_lsn, |records| {
             changed.extend(records.iter().map(RecordRef::page_id))
@@ -150,7 +150,7 @@ fn read_only_error<T>() -> PgResult<T> {
 
 impl PageVolume for ArchiveFollower {
     fn read_page(&self, id: PageId, _: Lsn) -> PgResult<Page> {
-        run_blocking(|| CloneOrigin::read_page(&*self.origin, id)).map_err(report_volume_error)
+        run_blocking(|| BaseImageReader::read_page(&*self.base_image, id)).map_err(report_volume_error)
     }
 
     fn reserve(&self, _: u32, _: u32) -> PgResult<LogReservation> {

@@ -82,7 +82,7 @@ pub(super) fn start(
         let _tried_at_the_next_start = fs::remove_file(entry.path());
     }
     let capacity_bytes = capacity_bytes(size_kb.try_into().ok(), directory, &paths)?;
-    redoubt_archive::CachedOrigin::set_cache_limit(capacity_bytes);
+    redoubt_archive::CachedBaseImage::set_cache_limit(capacity_bytes);
     let capacity_blocks = capacity_bytes as usize / CacheFiles::BLOCK_BYTES.iter().sum::<usize>();
     if size_kb == 0 {
         return Ok(None);

@@ -39,7 +39,7 @@ pub use keys::master_key_ids_in_folder;
 pub use location::Location;
 pub use mirror::{ArchivedPrimaryState, LogMirror};
 pub use name::{ArchiveObjectName, FullBackupId, ObjectKind};
-pub use origin::{CachedOrigin, Origin, RetentionHoldRef};
+pub use origin::{BaseImage, CachedBaseImage, RetentionHoldRef};
 pub use ownership::{has_object, last_archiving_cluster, last_archiving_epoch, record_archive_abandoned};
 pub use point_in_time::{PgLsn, PointInTime, Time};
 pub use replay::RestoredVolume;

@@ -13,7 +13,7 @@ use crate::archiver::HEARTBEAT_INTERVAL;
 use crate::error::{ArchiveError, Result};
 use crate::location::Location;
 use crate::name::{ArchiveObjectName, ObjectKind};
-use crate::origin::Origin;
+use crate::origin::BaseImage;
 use crate::owner::OwnerObject;
 use crate::parallel::parallel_map;
 use crate::point_in_time::{PgLsn, Time};
@@ -42,7 +42,7 @@ impl ArchivedPrimaryState {
 
 /// A standby's local copy of its primary's log. One thread may receive new log objects while another replays the copy.
 pub struct LogMirror {
-    origin: Arc<Origin>,
+    base_image: Arc<BaseImage>,
     source: Location,
     /// Held by the thread that is receiving log.
     receive_lock: Mutex<()>,
@@ -95,17 +95,22 @@ fn find_backtrack_markers(content: &[u8], is_backtracking: fn(&Page) -> bool) ->
 }
 
 impl LogMirror {
-    /// Opens the standby's copy of the log, resuming from the log objects in the directory of `origin`. `source` is the
-    /// primary's archive folder, which is not accessed yet.
+    /// Opens the standby's copy of the log, resuming from the log objects in the directory of `base_image`. `source` is
+    /// the primary's archive folder, which is not accessed yet.
     ///
     /// # Errors
     /// When the directory cannot be read.
-    pub fn open(origin: Arc<Origin>, source: Location, is_backtracking: fn(&Page) -> bool) -> Result<Self> {
-        let (lsn, here) = (origin.lsn(), origin.store.list_from_lsn(ObjectKind::Log, Lsn::ZERO)?);
-        origin.store.clear_staging_folder()?;
+    pub fn open(
+        base_image: Arc<BaseImage>,
+        source: Location,
+        is_backtracking: fn(&Page) -> bool,
+    ) -> Result<Self> {
+        let (lsn, here) = (base_image.lsn(), base_image.store.list_from_lsn(ObjectKind::Log, Lsn::ZERO)?);
+        base_image.store.clear_staging_folder()?;
         // The origin may have been saved in the middle of a backtrack, so that the backtrack's start is before the
         // origin's LSN.
-        let lsn_before_backtrack = is_backtracking(&origin.read_page(PageId::new(0))?).then_some(Lsn::ZERO);
+        let lsn_before_backtrack =
+            is_backtracking(&base_image.read_page(PageId::new(0))?).then_some(Lsn::ZERO);
         let mut end = ReceivedLogEnd {
             last_object: ArchiveObjectName { upto_lsn: lsn, ..ArchiveObjectName::default() },
             lsn_before_backtrack,
@@ -113,12 +118,12 @@ impl LogMirror {
         let mut waiting = VecDeque::new();
         for name in here.contiguous_log_objects(lsn) {
             // A corrupt local copy is fetched again.
-            let Ok(content) = origin.store.get(name) else { break };
+            let Ok(content) = base_image.store.get(name) else { break };
             end.add_object(*name, &find_backtrack_markers(&content, is_backtracking));
             waiting.push_back(*name);
         }
         Ok(Self {
-            origin,
+            base_image,
             source,
             receive_lock: Mutex::default(),
             is_backtracking,
@@ -193,7 +198,7 @@ impl LogMirror {
                     "the archive belongs to another branch, which lacks LSN {lsn}; recreate this standby"
                 )));
             }
-            self.origin
+            self.base_image
                 .store
                 .put(name, &content)
                 .map(|_| (*name, find_backtrack_markers(&content, self.is_backtracking)))
@@ -236,11 +241,11 @@ impl LogMirror {
     /// # Panics
     /// When the log has already been applied up to that LSN.
     pub fn next_log_object(&self) -> Result<(ArchiveObjectName, Vec<u8>)> {
-        let (lsn, mut waiting) = (self.origin.lsn(), self.unapplied_objects.lock());
+        let (lsn, mut waiting) = (self.base_image.lsn(), self.unapplied_objects.lock());
         while waiting.pop_front_if(|name| name.upto_lsn <= lsn).is_some() {}
         let name = *waiting.front().expect("the origin is behind");
         drop(waiting);
-        let content = self.origin.store.get(&name)?;
+        let content = self.base_image.store.get(&name)?;
         let (upto, above) =
             (name.upto_lsn.min(self.replayable_end_lsn()), records_above_lsn(&name, &content, lsn)?);
         let records: Vec<_> =

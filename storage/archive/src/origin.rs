@@ -14,7 +14,7 @@ use std::ops::ControlFlow;
 use std::path::Path;
 
 use parking_lot::Mutex;
-use redoubt_client::{CloneOrigin, VolumeError};
+use redoubt_client::{BaseImageReader, VolumeError};
 use redoubt_page::{Lsn, Page, PageId, apply, records};
 use serde::{Deserialize, Serialize};
 
@@ -28,9 +28,9 @@ use crate::replay::records_above_lsn;
 use crate::restore::{Archive, CommitTimeFn, ProgressCallback, RestorePlan};
 use crate::store::Store;
 use crate::times::{timestamp_record_time, updated_last_commit_time};
-pub use cache::CachedOrigin;
-use published::PublishedOrigin;
-use source::OriginSource;
+pub use cache::CachedBaseImage;
+use published::PublishedBaseImage;
+use source::BaseImageSource;
 pub use source::RetentionHoldRef;
 
 /// How many bytes of log records an origin (a point-in-time image of a volume) buffers in memory before it saves them,
@@ -43,17 +43,17 @@ const MAX_COMMIT_AGE_S: u64 = 365 * 86_400;
 
 /// A point-in-time image of another volume, from which a clone or standby reads pages. Any thread may read pages; only
 /// one at a time may advance or save it.
-pub struct Origin {
+pub struct BaseImage {
     pub(crate) store: Store,
     /// The archive from which this point-in-time image reads the objects that are not in `store`.
-    source: Option<OriginSource>,
-    state: Mutex<OriginState>,
+    source: Option<BaseImageSource>,
+    state: Mutex<BaseImageState>,
 }
 
 /// The content of an [`ObjectKind::BaseImageIndex`] object: the list of objects that make up an origin (a point-in-time
 /// image of a volume).
 #[derive(Clone, Serialize, Deserialize)]
-struct OriginIndex {
+struct BaseImageIndex {
     manifest: Manifest,
     /// The base backup that the origin started from.
     #[serde(default)]
@@ -72,12 +72,12 @@ struct OriginIndex {
     /// would not do: its retention hold is released once one machine has fetched all objects, although other machines
     /// may still need them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    published: Option<PublishedOrigin>,
+    published: Option<PublishedBaseImage>,
 }
 
-impl OriginIndex {
+impl BaseImageIndex {
     /// Returns the index that describes a base backup with no log applied to it, and the backup's LSN.
-    fn from_base_backup(archive: &Store, base: ArchiveObjectName) -> Result<(OriginIndex, Lsn)> {
+    fn from_base_backup(archive: &Store, base: ArchiveObjectName) -> Result<(BaseImageIndex, Lsn)> {
         let (contents, mut parts) =
             (archive.get_json::<BaseBackupContents>(&base)?, BTreeMap::<_, Vec<_>>::new());
         contents
@@ -85,7 +85,7 @@ impl OriginIndex {
             .into_iter()
             .for_each(|name| parts.entry(name.part).or_default().push(name));
         Ok((
-            OriginIndex {
+            BaseImageIndex {
                 manifest: contents.manifest,
                 base: Some(base),
                 last_commit_us: None,
@@ -103,7 +103,7 @@ impl OriginIndex {
     }
 
     /// Returns the newest index in a store, and its LSN.
-    fn read_newest(store: &Store) -> Result<(OriginIndex, Lsn)> {
+    fn read_newest(store: &Store) -> Result<(BaseImageIndex, Lsn)> {
         let name = Self::newest_index_object(store)?;
         Ok((store.get_json(&name)?, name.upto_lsn))
     }
@@ -121,8 +121,8 @@ impl OriginIndex {
     }
 }
 
-struct OriginState {
-    index: OriginIndex,
+struct BaseImageState {
+    index: BaseImageIndex,
     lsn: Lsn,
     /// For each part (page range), the log records that have not been saved in an object yet.
     unsaved_records: BTreeMap<u64, Vec<u8>>,
@@ -131,11 +131,11 @@ struct OriginState {
     pages: ScratchPages,
 }
 
-impl Origin {
+impl BaseImage {
     /// Creates an origin, a point-in-time image of the archived volume, in a new directory. The origin is independent
     /// of the archive, unless the plan was made with [`RestorePlan::with_on_demand_fetch`]. An on-demand origin uses an
-    /// older base backup if the best one is missing an object. Call [`Origin::abandon`] before removing the directory,
-    /// even after an error.
+    /// older base backup if the best one is missing an object. Call [`BaseImage::abandon`] before removing the
+    /// directory, even after an error.
     ///
     /// # Errors
     /// When an object store fails, or the log is damaged. Images are checked when they are read.
@@ -147,7 +147,7 @@ impl Origin {
         progress: ProgressCallback<'_>,
     ) -> Result<Self> {
         if plan.is_on_demand {
-            let check = |origin: &Self| origin.read_page(PageId::new(0)).map(drop);
+            let check = |base_image: &Self| base_image.read_page(PageId::new(0)).map(drop);
             return Self::create_verified_with_fallback(
                 archive,
                 plan.clone(),
@@ -157,13 +157,13 @@ impl Origin {
                 check,
             );
         }
-        Self::create_with_head_option(archive, plan, true, commit_time, directory, progress)
+        Self::create_with_page_sorted_log_option(archive, plan, true, commit_time, directory, progress)
     }
 
-    fn create_with_head_option(
+    fn create_with_page_sorted_log_option(
         archive: &Archive,
         plan: &RestorePlan,
-        uses_head: bool,
+        uses_page_sorted_log: bool,
         commit_time: CommitTimeFn,
         directory: &Path,
         progress: ProgressCallback<'_>,
@@ -175,15 +175,22 @@ impl Origin {
             && !must_encrypt
             && archive.store.get_json::<BaseBackupContents>(&base)?.objects.is_some()
         {
-            return Self::create_on_demand(archive, plan, uses_head, commit_time, directory, progress);
+            return Self::create_on_demand(
+                archive,
+                plan,
+                uses_page_sorted_log,
+                commit_time,
+                directory,
+                progress,
+            );
         }
         if plan.is_on_demand {
             let reason = if must_encrypt { "is not encrypted" } else { "has an old format" };
             tracing::warn!("the base backup {reason}, so it is not read on demand");
         }
         let (store, source) =
-            (Store::create(directory.to_owned().into())?, OriginSource::open(archive.location(), &base)?);
-        let take = |(index, lsn): (OriginIndex, Lsn)| -> Result<_> {
+            (Store::create(directory.to_owned().into())?, BaseImageSource::open(archive.location(), &base)?);
+        let take = |(index, lsn): (BaseImageIndex, Lsn)| -> Result<_> {
             let objects: Vec<_> = index.objects().collect();
             match must_encrypt {
                 true => parallel_map(&objects, |name| store.put(name, &source.get(name)?).map(drop))
@@ -192,13 +199,13 @@ impl Origin {
             }
             Ok((index, lsn))
         };
-        let start = match source.find_checkpoint(plan).filter(|_| uses_head).map(take) {
+        let start = match source.find_checkpoint(plan).filter(|_| uses_page_sorted_log).map(take) {
             Some(Ok(start)) => start,
-            _ => take(OriginIndex::from_base_backup(&archive.store, base)?)?,
+            _ => take(BaseImageIndex::from_base_backup(&archive.store, base)?)?,
         };
-        let origin = Self::from_index(store, None, start, directory)?;
-        origin.advance_to_target(archive, plan, commit_time, Self::save, progress)?;
-        origin.save().map(|()| origin)
+        let base_image = Self::from_index(store, None, start, directory)?;
+        base_image.advance_to_target(archive, plan, commit_time, Self::save, progress)?;
+        base_image.save().map(|()| base_image)
     }
 
     /// Creates a temporary point-in-time image that reads from the archive and is not saved. If much log must be
@@ -206,25 +213,25 @@ impl Origin {
     pub(crate) fn create_temporary(
         archive: &Archive,
         plan: &RestorePlan,
-        uses_head: bool,
+        uses_page_sorted_log: bool,
         commit_time: CommitTimeFn,
         directory: &Path,
         progress: ProgressCallback<'_>,
     ) -> Result<Self> {
         let (store, source) = (
             Store::create(directory.to_owned().into())?,
-            OriginSource::new(archive.store.clone(), &plan.best_base_backup()),
+            BaseImageSource::new(archive.store.clone(), &plan.best_base_backup()),
         );
-        let checkpoint = if uses_head { source.find_checkpoint(plan) } else { None };
+        let checkpoint = if uses_page_sorted_log { source.find_checkpoint(plan) } else { None };
         // A backtrack needs no such check, because it reads all required pages before relying on them.
         let checkpoint = checkpoint.filter(|(index, _)| !plan.is_on_demand || source.has_all_objects(index));
         let start = checkpoint
-            .map_or_else(|| OriginIndex::from_base_backup(&archive.store, plan.best_base_backup()), Ok)?;
+            .map_or_else(|| BaseImageIndex::from_base_backup(&archive.store, plan.best_base_backup()), Ok)?;
         if plan.is_on_demand {
             source.check_images(&start.0, &plan.best_base_backup())?;
         }
-        let origin = Self::from_index(store, Some(source), start, directory)?;
-        origin.advance_to_target(archive, plan, commit_time, Self::save, progress).map(|()| origin)
+        let base_image = Self::from_index(store, Some(source), start, directory)?;
+        base_image.advance_to_target(archive, plan, commit_time, Self::save, progress).map(|()| base_image)
     }
 
     /// Applies the archived log up to a restore plan's target. Calls `save` whenever the buffer of unsaved records is
@@ -258,11 +265,11 @@ impl Origin {
     /// When the directory has no origin, or its index is damaged.
     pub fn open(directory: &Path) -> Result<Self> {
         let store = Store::open(directory.to_owned().into())?;
-        let (index, lsn) = OriginIndex::read_newest(&store)?;
+        let (index, lsn) = BaseImageIndex::read_newest(&store)?;
         let source = index
             .published
             .as_ref()
-            .map(PublishedOrigin::open_source)
+            .map(PublishedBaseImage::open_source)
             .or(index.held.as_ref().map(RetentionHoldRef::open_source));
         Self::from_index(store, source.transpose()?, (index, lsn), directory)
     }
@@ -328,8 +335,8 @@ impl Origin {
 
     fn from_index(
         store: Store,
-        source: Option<OriginSource>,
-        (index, lsn): (OriginIndex, Lsn),
+        source: Option<BaseImageSource>,
+        (index, lsn): (BaseImageIndex, Lsn),
         scratch: &Path,
     ) -> Result<Self> {
         let (unsaved_records, unpacked_parts, pages) =
@@ -337,7 +344,7 @@ impl Origin {
         Ok(Self {
             store,
             source,
-            state: Mutex::new(OriginState {
+            state: Mutex::new(BaseImageState {
                 index,
                 lsn,
                 unsaved_records,
@@ -386,7 +393,7 @@ impl Origin {
                 }
             }
             state.lsn = cpl;
-            let OriginIndex { last_commit_us, last_change_us, .. } = &mut state.index;
+            let BaseImageIndex { last_commit_us, last_change_us, .. } = &mut state.index;
             for (last_us, time) in [(last_commit_us, committed), (last_change_us, committed.or(marked))] {
                 *last_us = updated_last_commit_time(last_us.map(Time), time, name).map(|time| time.0);
             }
@@ -394,7 +401,7 @@ impl Origin {
         Ok(ControlFlow::Continue(()))
     }
 
-    fn assemble_current_part(&self, state: &OriginState, part: u64) -> Result<Vec<Page>> {
+    fn assemble_current_part(&self, state: &BaseImageState, part: u64) -> Result<Vec<Page>> {
         let objects = state.index.parts.get(&part).map_or(&[][..], Vec::as_slice);
         self.build_pages_of_part(
             part,
@@ -403,7 +410,7 @@ impl Origin {
         )
     }
 
-    fn unpack_part(&self, state: &mut OriginState, part: u64) -> Result<()> {
+    fn unpack_part(&self, state: &mut BaseImageState, part: u64) -> Result<()> {
         if !state.loaded_page_ranges.contains(&part) {
             self.assemble_current_part(state, part)?.iter().try_for_each(|page| state.pages.write(page))?;
             state.loaded_page_ranges.insert(part);
@@ -448,7 +455,7 @@ impl Origin {
     }
 }
 
-impl CloneOrigin for Origin {
+impl BaseImageReader for BaseImage {
     fn clone_lsn(&self) -> Lsn {
         self.lsn()
     }
@@ -467,7 +474,7 @@ impl CloneOrigin for Origin {
 fn volume_error(page: PageId, error: &ArchiveError) -> VolumeError {
     match error {
         ArchiveError::Damaged { .. } => {
-            VolumeError::CloneOriginDamaged(format!("could not read page {page} from the origin: {error}"))
+            VolumeError::BaseImageDamaged(format!("could not read page {page} from the origin: {error}"))
         }
         _ => VolumeError::Unavailable(error.to_string()),
     }

@@ -90,7 +90,7 @@ impl RestorePlan {
     }
 
     /// Sets whether a clone reads its objects from the archive on demand, until
-    /// [`crate::Origin::fetch_remaining_objects`] copies them.
+    /// [`crate::BaseImage::fetch_remaining_objects`] copies them.
     pub fn with_on_demand_fetch(self, is_on_demand: bool) -> Self {
         Self { is_on_demand, ..self }
     }

@@ -17,7 +17,7 @@ use crate::base_backup::{PAGES_PER_BACKUP_PART, PAGES_PER_READ, page_ids_of_part
 use crate::error::{ArchiveError, Result, damaged_object_error};
 use crate::location::Location;
 use crate::name::ObjectKind;
-use crate::origin::Origin;
+use crate::origin::BaseImage;
 use crate::pages::ScratchPages;
 use crate::point_in_time::{PgLsn, PointInTime, Time};
 use crate::replay::records_above_lsn;
@@ -100,7 +100,7 @@ impl RestoreTest<'_> {
             .ok_or_else(|| ArchiveError::Inconsistent(MISSING_CONFIG_FILES_MESSAGE.into()))?;
         archive.config_files(plan)?;
         let past =
-            Origin::create_temporary(archive, plan, false, |_| None, self.scratch_directory, progress)?;
+            BaseImage::create_temporary(archive, plan, false, |_| None, self.scratch_directory, progress)?;
         let (follower, page_count) =
             (self.volume.follow_log(0, || ()), (self.count_used_pages)(&past.read_page(PageId::new(0))?));
         let mut changed = PagesChangedSinceTarget {

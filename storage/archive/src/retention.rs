@@ -26,7 +26,7 @@ pub struct ArchiveLimits {
     pub max_size_bytes: u64,
     /// The number of bytes of new log after which the archive's head (a copy of the log, sorted by page for clones) is
     /// updated. 0 disables heads.
-    pub head_lag_bytes: u64,
+    pub page_sorted_log_lag_bytes: u64,
     /// The rate at which the scrub, a background integrity check, reads archived objects back. 0 disables the scrub.
     pub scrub_bytes_per_s: u64,
 }

@@ -12,7 +12,7 @@ use crate::archiver::{ArchiveRequest, Archiver};
 use crate::base_backup::PAGES_PER_BACKUP_PART;
 use crate::error::{ArchiveError, Result};
 use crate::name::ObjectKind;
-use crate::origin::Origin;
+use crate::origin::BaseImage;
 use crate::parallel::parallel_map;
 use crate::point_in_time::PgLsn;
 use crate::replay::{RestoredVolume, records_above_lsn};
@@ -50,7 +50,7 @@ impl RestoredVolume<'_> {
 /// The old images of the pages that have changed since the target of a backtrack (an in-place rewind of the volume).
 pub struct BacktrackPageImages {
     /// The volume's pages as of the backtrack's target.
-    pub target_image: Origin,
+    pub target_image: BaseImage,
     changed_pages: BTreeSet<PageId>,
 }
 
@@ -70,27 +70,35 @@ impl BacktrackPageImages {
         check_space: &dyn Fn(u64) -> std::result::Result<(), String>,
         progress: ProgressCallback<'_>,
     ) -> Result<Self> {
-        let (mut plan, mut uses_head) = (plan.clone(), true);
+        let (mut plan, mut uses_page_sorted_log) = (plan.clone(), true);
         loop {
-            let read = Origin::create_temporary(archive, &plan, uses_head, commit_time, scratch, progress)
-                .and_then(|target_image| {
-                    let changed_pages = archive.changed_pages_in_range(target_image.lsn(), end)?;
-                    let parts: BTreeSet<_> =
-                        changed_pages.iter().map(|id| id.get() / PAGES_PER_BACKUP_PART).collect();
-                    check_space(parts.len() as u64 * PAGES_PER_BACKUP_PART * PAGE_BYTES as u64)
-                        .map_err(ArchiveError::Unsatisfiable)?;
-                    changed_pages
-                        .iter()
-                        .chain([&PageId::new(0)])
-                        .try_for_each(|id| target_image.read_page(*id).map(drop))?;
-                    Ok(Self { target_image, changed_pages })
-                });
+            let read = BaseImage::create_temporary(
+                archive,
+                &plan,
+                uses_page_sorted_log,
+                commit_time,
+                scratch,
+                progress,
+            )
+            .and_then(|target_image| {
+                let changed_pages = archive.changed_pages_in_range(target_image.lsn(), end)?;
+                let parts: BTreeSet<_> =
+                    changed_pages.iter().map(|id| id.get() / PAGES_PER_BACKUP_PART).collect();
+                check_space(parts.len() as u64 * PAGES_PER_BACKUP_PART * PAGE_BYTES as u64)
+                    .map_err(ArchiveError::Unsatisfiable)?;
+                changed_pages
+                    .iter()
+                    .chain([&PageId::new(0)])
+                    .try_for_each(|id| target_image.read_page(*id).map(drop))?;
+                Ok(Self { target_image, changed_pages })
+            });
             match read {
                 Err(ref error @ ArchiveError::Damaged { ref name, .. })
-                    if name.kind != ObjectKind::Log && (uses_head || plan.base_backups.len() > 1) =>
+                    if name.kind != ObjectKind::Log
+                        && (uses_page_sorted_log || plan.base_backups.len() > 1) =>
                 {
                     tracing::warn!("{error}; reading from further back");
-                    if !std::mem::take(&mut uses_head) {
+                    if !std::mem::take(&mut uses_page_sorted_log) {
                         plan.base_backups.pop();
                     }
                 }
@@ -207,7 +215,7 @@ impl Archive {
     }
 }
 
-impl Origin {
+impl BaseImage {
     /// Writes the first `page_count` pages of this point-in-time image to a volume, with the same requirements as
     /// [`RestoredVolume::write_to_volume`].
     ///
@@ -229,7 +237,7 @@ impl Origin {
     /// # Errors
     /// When the volume fails, or the page cannot be read.
     pub fn initialise_clone(&self, volume: &Volume, page_count: u64) -> Result<()> {
-        volume.set_clone_origin_lsn(Some(self.lsn()))?;
+        volume.set_base_image_lsn(Some(self.lsn()))?;
         volume.ensure_groups_for_pages(PageId::new(page_count.saturating_sub(1)))?;
         let first = image_record(&self.read_page(PageId::new(0))?, Lsn::ZERO);
         Ok(volume.wait_durable_blocking(append_mtr(volume, &mut Vec::from_iter(first))?)?)

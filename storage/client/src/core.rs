@@ -226,7 +226,7 @@ impl VolumeCore {
         metadata: Arc<dyn MetadataStore>,
         membership_changes: MembershipDriver,
     ) -> Self {
-        let (vdl, floor, groups) = (writer.vdl(), writer.read_floor(), writer.group_count());
+        let (vdl, read_floor, groups) = (writer.vdl(), writer.read_floor(), writer.group_count());
         let mut writing = WriteState {
             throttle: ThrottleDriver::new(writer.max_unacked_bytes()),
             writer,
@@ -255,7 +255,7 @@ impl VolumeCore {
             budget_pool: AppendBudgetPool::default(),
             capacity_freed: Condvar::new(),
             lsn_awaited_by_nodes: AtomicU64::new(u64::MAX),
-            read_floor: AtomicU64::new(floor.get()),
+            read_floor: AtomicU64::new(read_floor.get()),
             pinned_read_floor: AtomicU64::new(u64::MAX),
             pending_fetches: PendingFetches::default(),
             highest_awaited_lsn: AtomicU64::new(0),
@@ -338,8 +338,8 @@ impl VolumeCore {
     /// Recomputes the lowest LSN at which the read floor is pinned, after a follower or a page comparison has changed
     /// its pin.
     pub(crate) fn update_pinned_read_floor(&self, writing: &mut WriteState) {
-        let floors = writing.log_tail.followers.values().map(|wants| wants.pinned_read_floor);
-        let lowest = floors.chain(writing.log_tail.comparison_read_points.iter().copied()).min();
+        let read_floors = writing.log_tail.followers.values().map(|wants| wants.pinned_read_floor);
+        let lowest = read_floors.chain(writing.log_tail.comparison_read_points.iter().copied()).min();
         self.pinned_read_floor.store(lowest.unwrap_or(Lsn::MAX).get(), Ordering::SeqCst);
         self.announce_positions_if_requested(writing);
     }
@@ -349,8 +349,8 @@ impl VolumeCore {
     pub(crate) fn read_floor(&self) -> Lsn {
         // The order of the loads matters: a pin that is missed here was set later, at a VDL that is not below this
         // floor.
-        let floor = self.read_floor.load(Ordering::SeqCst);
-        Lsn::new(floor.min(self.pinned_read_floor.load(Ordering::SeqCst)))
+        let read_floor = self.read_floor.load(Ordering::SeqCst);
+        Lsn::new(read_floor.min(self.pinned_read_floor.load(Ordering::SeqCst)))
     }
 
     /// Records that a connection to a node was established or lost.
@@ -420,9 +420,9 @@ impl VolumeCore {
             let now_us = writing.throttle.clock_us(Instant::now());
             writing.throttle.state_machine.on_send(now_us, writing.writer.backlog());
         }
-        let floor = self.read_floor().min(writing.writer.vdl());
-        if floor > writing.writer.read_floor() {
-            writing.writer.set_read_floor(floor);
+        let read_floor = self.read_floor().min(writing.writer.vdl());
+        if read_floor > writing.writer.read_floor() {
+            writing.writer.set_read_floor(read_floor);
         }
         if std::mem::take(&mut writing.must_send_vdl_and_read_floor) {
             writing.writer.announce_lsns();

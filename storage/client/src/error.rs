@@ -27,7 +27,7 @@ pub enum VolumeError {
     /// An archive object that contains a clone's inherited page is damaged or missing. The message identifies the
     /// object.
     #[error("{0}")]
-    CloneOriginDamaged(String),
+    BaseImageDamaged(String),
     /// The read point is below the read floor, so that version of the page is no longer retained.
     #[error("page {page} is no longer kept as of {read_point}; the read floor is {read_floor}")]
     ReadPointTooOld {

@@ -35,7 +35,7 @@ pub use decompression::decompress;
 pub use disk_full::FreeingSpaceGuard;
 pub use error::{MetadataError, OpenError, VolumeError};
 pub use follower::{LogFollower, MAX_RECORD_RANGE_BYTES, RecordRange};
-pub use inheritance::{CloneOrigin, OpenOriginFn};
+pub use inheritance::{BaseImageReader, OpenBaseImageFn};
 pub use metadata::{MemoryMetadata, MetadataStore, ValueWithRevision, newest_epoch};
 pub use mirror::{MIRRORED_KEYS, MirroredMetadata, strip_version_trailer};
 pub use placement::SegmentPlacement;

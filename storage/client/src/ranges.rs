@@ -133,8 +133,9 @@ impl RangeReads {
                 source.finish_read(asking, self.started_at, &|parts| decode_pages(&range, parts, filtering))
             });
             match pages {
-                Ok(pages) => read
-                    .extend(pages.into_iter().rev().map(|page| reads.clone_origin.fall_back_to_origin(page))),
+                Ok(pages) => read.extend(
+                    pages.into_iter().rev().map(|page| reads.base_image_slot.fall_back_to_base_image(page)),
+                ),
                 // Retry page by page, because a different page may be damaged on each segment.
                 Err(VolumeError::Corrupt { .. }) => {
                     read.extend(range.iter().rev().map(|page| source.read_page(*page, self.read_point)))

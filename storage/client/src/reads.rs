@@ -15,7 +15,7 @@ use redoubt_protocol::{
 
 use crate::core::{READ_REQUEST_BIT, VolumeCore};
 use crate::error::VolumeError;
-use crate::inheritance::CloneOriginSlot;
+use crate::inheritance::BaseImageSlot;
 use crate::transport::Transport;
 
 /// The minimum delay before a read is hedged to a second segment. A timer shorter than the kernel's tick would have to
@@ -46,7 +46,7 @@ pub(crate) struct ReadTracker {
     pub(crate) hedged_reads: AtomicU64,
     /// The number of responses that were damaged, in transit or at the segment.
     pub(crate) damaged_responses: AtomicU64,
-    pub(crate) clone_origin: CloneOriginSlot,
+    pub(crate) base_image_slot: BaseImageSlot,
 }
 
 impl Default for ReadTracker {
@@ -58,7 +58,7 @@ impl Default for ReadTracker {
             started_at: Instant::now(),
             hedged_reads: AtomicU64::default(),
             damaged_responses: AtomicU64::default(),
-            clone_origin: CloneOriginSlot::default(),
+            base_image_slot: BaseImageSlot::default(),
         }
     }
 }
@@ -207,7 +207,7 @@ pub(crate) trait PageSource {
         self.send_next_request(&mut asking);
         self.send_latency_probe(&mut asking);
         let page = self.finish_read(asking, begun, &|image| verified_page(page, image))?;
-        self.read_tracker().clone_origin.fall_back_to_origin(page)
+        self.read_tracker().base_image_slot.fall_back_to_base_image(page)
     }
 
     fn begin_read(

@@ -43,7 +43,7 @@ impl Reservation {
     /// next record must be a full image. The reservation includes space for that.
     #[inline]
     pub fn is_unchanged_since_clone(&self, page_lsn: Lsn) -> bool {
-        page_lsn <= self.core.reads.clone_origin.origin_lsn() && page_lsn > Lsn::ZERO
+        page_lsn <= self.core.reads.base_image_slot.base_image_lsn() && page_lsn > Lsn::ZERO
     }
 }
 
@@ -206,7 +206,7 @@ impl Volume {
     /// The number of bytes to reserve for a mini-transaction. On a clone, this allows for any record to become a full
     /// page image.
     fn bytes_to_reserve(&self, records: u32, bytes: u32) -> u32 {
-        bytes + self.clone_origin_lsn().map_or(0, |_| records * (PAGE_BYTES as u32 + 16))
+        bytes + self.base_image_lsn().map_or(0, |_| records * (PAGE_BYTES as u32 + 16))
     }
 
     /// Appends one mini-transaction. Its records get consecutive LSNs, and the last is a consistency point. Calls

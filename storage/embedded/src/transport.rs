@@ -57,7 +57,7 @@ impl BatchSource for VolumeBatchSource {
         self.receiver.read_floor()
     }
 
-    fn request_vdl_and_floor(&self, lsn: Lsn) {
+    fn request_vdl_and_read_floor(&self, lsn: Lsn) {
         self.receiver.request_lsn_announcement(lsn);
     }
 }

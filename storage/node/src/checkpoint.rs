@@ -50,7 +50,7 @@ impl Checkpoint {
     ) -> io::Result<()> {
         let mut plain = Vec::new();
         for node in &self.nodes {
-            let states = node.segments.values().map(|state| (&state.control, Some(state.restore_point)));
+            let states = node.segments.values().map(|state| (&state.control, Some(state.start_lsns)));
             let items = encode_state(node.store_id_and_sequence, 0, states).concat();
             plain.extend((items.len() as u64).to_le_bytes());
             plain.extend(items);

@@ -45,7 +45,7 @@ pub trait BatchSource: Send + Sync {
 
     /// Asks the writer to send its VDL and read floor once both have reached `lsn`, even if no more records follow. The
     /// shard cannot free space until it receives them. Called on the shard's thread.
-    fn request_vdl_and_floor(&self, lsn: Lsn);
+    fn request_vdl_and_read_floor(&self, lsn: Lsn);
 }
 
 /// The transport for a shard's outgoing messages.
@@ -431,7 +431,7 @@ impl ShardHandle {
     pub(crate) fn request_vdl_and_read_floor(&self, lsn: Lsn) {
         let cargo: Vec<Arc<dyn BatchSource>> =
             self.inbox().batch_sources.iter().map(|(_, cargo)| Arc::clone(cargo)).collect();
-        cargo.iter().for_each(|cargo| cargo.request_vdl_and_floor(lsn));
+        cargo.iter().for_each(|cargo| cargo.request_vdl_and_read_floor(lsn));
     }
 
     /// Does the shard's once-a-second work; called by `tick`. Lets the shard retry work that failed for lack of space,

@@ -181,7 +181,7 @@ impl<S: Storage> Inspector<S> {
         recovered: &RecoveredNode,
         segment: &SegmentState,
     ) -> Lsn {
-        let mut vdl = segment.restore_point.persisted_vdl;
+        let mut vdl = segment.start_lsns.persisted_vdl;
         let recent = self
             .scanned_chunks
             .iter()

@@ -30,7 +30,7 @@ pub struct SegmentState {
     pub control: ControlState,
     /// The segment's LSN positions. When state is read back from the log, they are ignored in an entry that was written
     /// only because the control state changed.
-    pub restore_point: SegmentStartLsns,
+    pub start_lsns: SegmentStartLsns,
 }
 
 /// A node's state, as recovered from the log.
@@ -186,9 +186,8 @@ impl NodeState {
         let control = ControlState { history, ..bare };
         // A later block in the generation has the newer control state, but the positions come from the generation's
         // start.
-        let restore_point =
-            self.segments.get(&control.address.segment).map_or(point, |known| known.restore_point);
-        self.segments.insert(control.address.segment, SegmentState { control, restore_point });
+        let start_lsns = self.segments.get(&control.address.segment).map_or(point, |known| known.start_lsns);
+        self.segments.insert(control.address.segment, SegmentState { control, start_lsns });
         Ok(())
     }
 }

@@ -15,7 +15,7 @@ use redoubt_page::{Lsn, PgId};
 
 use crate::ids::{ControlToken, NodeId, SegmentId, SenderId};
 use crate::injected_bugs::{BugInjection, InjectedBug};
-use crate::message::{Address, GapRequest, ImageRequest, Images, Message};
+use crate::message::{Address, GapRequest, ImageRequest, Message, TransferredPages};
 use crate::segment::SegmentCore;
 
 use donor::OutgoingTransfers;
@@ -76,7 +76,7 @@ pub enum CatchUpEvent {
         /// The driver's handle for the peer that requested the pages.
         to: SenderId,
         /// The response to send, without its pages.
-        response: Images,
+        response: TransferredPages,
     },
     /// The pages of [`CatchUpAction::ServePages`] have been sent. The driver now prefetches the pages for the next
     /// message.
@@ -101,7 +101,7 @@ pub enum CatchUpAction {
         /// The driver's handle for the peer that requested the pages.
         to: SenderId,
         /// The response to send, without its pages.
-        response: Images,
+        response: TransferredPages,
     },
     /// Drop the pages that were read ahead for a transfer that has ended.
     DropReadAhead(TransferId),

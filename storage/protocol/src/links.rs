@@ -39,7 +39,7 @@ struct RecordExtent {
 
 /// A batch of durable records at or below SCL, whose LSNs a recovery may still need.
 #[derive(Clone, Debug)]
-struct LinkedBatch {
+struct ChainBatch {
     summary: Arc<BatchSummary>,
     last_lsn: Lsn,
 }
@@ -59,7 +59,7 @@ pub(crate) struct RecordChainTracker {
     /// them.
     tracked_above_lsn: Lsn,
     /// The batches at or below SCL that contain records above the persisted VDL.
-    linked_batches: VecDeque<LinkedBatch>,
+    chain_batches: VecDeque<ChainBatch>,
 }
 
 impl RecordChainTracker {
@@ -71,7 +71,7 @@ impl RecordChainTracker {
             highest_lsn: scl,
             chain_base_lsn: scl,
             tracked_above_lsn,
-            linked_batches: VecDeque::new(),
+            chain_batches: VecDeque::new(),
         }
     }
 
@@ -222,15 +222,15 @@ impl RecordChainTracker {
     pub(crate) fn advance_scl(&mut self, over_gaps: bool) -> bool {
         let before = self.scl;
         while let Some(front) = self.waiting_extents.front() {
-            let linked = front.summary.prev_pg_lsn() == self.scl || over_gaps;
-            if !front.is_persisted || !linked {
+            let continues_chain = front.summary.prev_pg_lsn() == self.scl || over_gaps;
+            if !front.is_persisted || !continues_chain {
                 break;
             }
             let Some(extent) = self.waiting_extents.pop_front() else { break };
             self.scl = extent.last_lsn;
-            self.linked_batches.push_back(LinkedBatch { summary: extent.summary, last_lsn: extent.last_lsn });
+            self.chain_batches.push_back(ChainBatch { summary: extent.summary, last_lsn: extent.last_lsn });
         }
-        self.trim_linked_batches();
+        self.trim_chain_batches();
         self.scl > before
     }
 
@@ -239,25 +239,25 @@ impl RecordChainTracker {
     #[inline]
     pub(crate) fn on_vdl_persisted(&mut self, persisted_vdl: Lsn) {
         self.tracked_above_lsn = self.tracked_above_lsn.max(persisted_vdl);
-        self.trim_linked_batches();
+        self.trim_chain_batches();
     }
 
     #[inline]
-    fn trim_linked_batches(&mut self) {
-        while let Some(front) = self.linked_batches.front() {
+    fn trim_chain_batches(&mut self) {
+        while let Some(front) = self.chain_batches.front() {
             let below = front.summary.last_lsn_at_or_below(self.tracked_above_lsn.min(front.last_lsn));
             self.chain_base_lsn = self.chain_base_lsn.max(below.unwrap_or(Lsn::ZERO));
             if front.last_lsn > self.tracked_above_lsn {
                 break;
             }
-            self.linked_batches.pop_front();
+            self.chain_batches.pop_front();
         }
     }
 
     /// The records of the gapless chain above the persisted VDL, and the consistency points among them.
-    pub(crate) fn linked_lsn_runs_and_cpls(&self) -> (Vec<LsnRun>, Vec<Lsn>) {
+    pub(crate) fn chain_lsn_runs_and_cpls(&self) -> (Vec<LsnRun>, Vec<Lsn>) {
         let (mut runs, mut cpls): (Vec<LsnRun>, Vec<Lsn>) = (Vec::new(), Vec::new());
-        for part in &self.linked_batches {
+        for part in &self.chain_batches {
             for run in part.summary.runs() {
                 push_clipped_lsn_run(&mut runs, *run, self.tracked_above_lsn, part.last_lsn);
             }
@@ -267,20 +267,20 @@ impl RecordChainTracker {
         (runs, cpls)
     }
 
-    /// Advances SCL to `tail`, after page images have replaced all records up to that LSN. `floor` is a VDL at which
+    /// Advances SCL to `tail`, after page images have replaced all records up to that LSN. `vdl` is a VDL at which
     /// `tail` is the group's last record. Waiting extents (runs of records above a gap) that start below `tail` are
     /// dropped, and their records are sent again if needed.
-    pub(crate) fn advance_scl_after_page_transfer(&mut self, tail: Lsn, floor: Lsn) {
-        self.tracked_above_lsn = self.tracked_above_lsn.max(floor);
+    pub(crate) fn advance_scl_after_page_transfer(&mut self, tail: Lsn, vdl: Lsn) {
+        self.tracked_above_lsn = self.tracked_above_lsn.max(vdl);
         if tail > self.scl {
             self.scl = tail;
             self.chain_base_lsn = tail;
-            self.linked_batches.clear();
+            self.chain_batches.clear();
             self.waiting_extents.retain(|e| e.summary.prev_pg_lsn() >= tail);
             self.highest_lsn = self.waiting_extents.back().map_or(self.scl, |e| e.last_lsn);
             self.advance_scl(false);
         }
-        self.trim_linked_batches();
+        self.trim_chain_batches();
     }
 
     /// Checks that a truncation history can be applied. It must only truncate records that are still tracked
@@ -310,19 +310,19 @@ impl RecordChainTracker {
     }
 
     fn truncate_chain(&mut self, history: &TruncationHistory) {
-        for at in 0..self.linked_batches.len() {
-            let part = &self.linked_batches[at];
+        for at in 0..self.chain_batches.len() {
+            let part = &self.chain_batches[at];
             let live = last_untruncated_record(&part.summary, part.last_lsn, history);
             if live == Some(part.last_lsn) {
                 continue;
             }
             // Everything linked after a truncated record is truncated too, because a live record never follows a
             // truncated one.
-            self.linked_batches.truncate(at + usize::from(live.is_some()));
-            if let (Some(last), Some(part)) = (live, self.linked_batches.back_mut()) {
+            self.chain_batches.truncate(at + usize::from(live.is_some()));
+            if let (Some(last), Some(part)) = (live, self.chain_batches.back_mut()) {
                 part.last_lsn = last;
             }
-            self.scl = self.linked_batches.back().map_or(self.chain_base_lsn, |p| p.last_lsn);
+            self.scl = self.chain_batches.back().map_or(self.chain_base_lsn, |p| p.last_lsn);
             return;
         }
     }
@@ -340,7 +340,7 @@ impl RecordChainTracker {
         if let Some(front) = self.waiting_extents.front() {
             assert!(front.summary.first_lsn() > self.scl, "a waiting extent lies below SCL {}", self.scl);
         }
-        if let Some(back) = self.linked_batches.back() {
+        if let Some(back) = self.chain_batches.back() {
             assert!(back.last_lsn == self.scl, "the chain ends at {} and SCL is {}", back.last_lsn, self.scl);
         }
     }
@@ -360,16 +360,16 @@ fn last_untruncated_record(summary: &BatchSummary, last: Lsn, history: &Truncati
     }
 }
 
-/// Appends the part of a run in `(floor, last]`, merging it with the previous run if they are contiguous.
-fn push_clipped_lsn_run(runs: &mut Vec<LsnRun>, run: LsnRun, floor: Lsn, last: Lsn) {
+/// Appends the part of a run in `(above_lsn, last]`, merging it with the previous run if they are contiguous.
+fn push_clipped_lsn_run(runs: &mut Vec<LsnRun>, run: LsnRun, above_lsn: Lsn, last: Lsn) {
     let upto = run.last.min(last);
-    if upto <= floor || run.first > last {
+    if upto <= above_lsn || run.first > last {
         return;
     }
-    let cut = if run.first > floor {
+    let cut = if run.first > above_lsn {
         LsnRun { last: upto, ..run }
     } else {
-        LsnRun { prev_volume_lsn: floor, first: floor.next(), last: upto }
+        LsnRun { prev_volume_lsn: above_lsn, first: above_lsn.next(), last: upto }
     };
     match runs.last_mut() {
         Some(before) if before.last == cut.prev_volume_lsn && before.last.next() == cut.first => {

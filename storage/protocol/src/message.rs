@@ -364,8 +364,8 @@ pub struct GapRequest {
     pub gap_end: Lsn,
 }
 
-/// A segment's request to a peer for the next pages of a page transfer. The response is `Images`. If the peer can no
-/// longer serve the requested LSN, it restarts from the first page as of a later LSN.
+/// A segment's request to a peer for the next pages of a page transfer. The response is `TransferredPages`. If the peer
+/// can no longer serve the requested LSN, it restarts from the first page as of a later LSN.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ImageRequest {
     /// The destination peer.
@@ -390,7 +390,7 @@ pub struct ImageRequest {
 /// A message with whole pages, which a peer sends instead of records that its log no longer has. The first message of a
 /// transfer responds to a `GapRequest`, and the others to an `ImageRequest`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Images {
+pub struct TransferredPages {
     /// The destination segment.
     pub to: Address,
     /// The sending peer.
@@ -494,8 +494,8 @@ pub enum Message {
     Status(Status),
     /// A request for the next pages of a page transfer. See [`ImageRequest`].
     ImageRequest(ImageRequest),
-    /// The pages of a page transfer. See [`Images`].
-    Images(Images),
+    /// The pages of a page transfer. See [`TransferredPages`].
+    TransferredPages(TransferredPages),
     /// A request for several adjacent pages. See [`ReadRange`].
     ReadRange(ReadRange),
     /// The response with several pages. See [`RangeReply`].
@@ -550,7 +550,7 @@ impl Message {
             Message::StatusRequest(m) => m.to,
             Message::Status(m) => m.from,
             Message::ImageRequest(m) => m.to,
-            Message::Images(m) => m.to,
+            Message::TransferredPages(m) => m.to,
             Message::ReadRange(m) => m.first_page_request.to,
             Message::RangeReply(m) => m.from,
             Message::CompressedAppend(m) => m.header.to,

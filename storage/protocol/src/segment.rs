@@ -199,7 +199,7 @@ impl SegmentCore {
             Message::GapRequest(m) => self.on_gap_request(from, m),
             Message::StatusRequest(m) => self.send_status(from, m.request),
             Message::ImageRequest(m) => self.on_image_request(from, &m),
-            Message::Images(m) => self.on_images(from, m),
+            Message::TransferredPages(m) => self.on_images(from, m),
             Message::AppendAck(_)
             | Message::Rejected(_)
             | Message::PageReply(_)

@@ -1,4 +1,4 @@
-//! The pages of an `Images` message.
+//! The pages of an `TransferredPages` message.
 
 use alloc::vec::Vec;
 use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId};
@@ -8,7 +8,7 @@ use crate::bytes::SharedBytes;
 /// The maximum number of stored pages in one message.
 pub const MAX_STORED_PAGES_PER_MESSAGE: usize = 1024;
 
-/// The pages of an `Images` message, in ascending order. There may be none.
+/// The pages of an `TransferredPages` message, in ascending order. There may be none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PageImages {
     /// The pages in the form in which their sender stores them.

@@ -191,7 +191,9 @@ impl RecoveryCore {
             Message::Records(records) => self.on_records(records),
             Message::AppendAck(ack) => self.on_copy_ack(ack),
             Message::Rejected(refused) => self.on_rejected(refused),
-            Message::Images(images) => self.relay_page_transfer_message(images.to, images.epochs, message),
+            Message::TransferredPages(images) => {
+                self.relay_page_transfer_message(images.to, images.epochs, message)
+            }
             Message::ImageRequest(ask) => self.relay_page_transfer_message(ask.to, ask.epochs, message),
             _ => {}
         }
@@ -242,7 +244,7 @@ impl RecoveryCore {
         }
         let Some(group) = self.groups.get_mut(to.pg.get() as usize) else { return };
         let Some(candidate) = group.segment_mut(to.segment) else { return };
-        if matches!(message, Message::Images(_)) {
+        if matches!(message, Message::TransferredPages(_)) {
             candidate.copy_pacer.on_images();
         }
         self.outputs.push_back((to, message.clone()));

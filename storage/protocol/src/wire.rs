@@ -124,13 +124,13 @@ impl Message {
             Message::StatusRequest(_) => 17,
             Message::Status(_) => 18,
             Message::ImageRequest(_) => 19,
-            Message::Images(Images { images: PageImages::FullImages(_), .. }) => 20,
+            Message::TransferredPages(TransferredPages { images: PageImages::FullImages(_), .. }) => 20,
             Message::ReadRange(ReadRange { reply_format: RangeReplyFormat::Pages, .. }) => 21,
             Message::RangeReply(_) => 22,
             Message::CompressedAppend(_) => 23,
             Message::SegmentLookup(_) => 24,
             Message::SegmentLookupReply(_) => 25,
-            Message::Images(_) => 26,
+            Message::TransferredPages(_) => 26,
             Message::ReadRange(_) => 27,
         }
     }
@@ -227,7 +227,7 @@ impl Message {
                 [m.read_point, m.pg_tail, m.changed_after_lsn].into_iter().for_each(|l| w.lsn(l));
                 w.u64(m.first_page.get());
             }
-            Message::Images(m) => {
+            Message::TransferredPages(m) => {
                 w.u64(m.from.get());
                 write_epochs(w, m.epochs);
                 write_fill_source(w, m.source);
@@ -467,7 +467,7 @@ fn read_images(
     };
     let images =
         if kind == 20 { images::read_full_images(r, body)? } else { images::read_stored_pages(r, body)? };
-    Ok(Message::Images(Images {
+    Ok(Message::TransferredPages(TransferredPages {
         to,
         from,
         epochs,

@@ -551,9 +551,13 @@ impl WriterCore {
     ///
     /// # Panics
     /// Panics if the floor would decrease or exceed VDL.
-    pub fn set_read_floor(&mut self, floor: Lsn) {
-        assert!(floor >= self.read_floor, "the read floor fell from {} to {floor}", self.read_floor);
-        self.read_floor = floor;
+    pub fn set_read_floor(&mut self, read_floor: Lsn) {
+        assert!(
+            read_floor >= self.read_floor,
+            "the read floor fell from {} to {read_floor}",
+            self.read_floor
+        );
+        self.read_floor = read_floor;
         self.assert_lsn_order();
     }
 }

@@ -3,7 +3,9 @@
 
 use redoubt_node::pages::transfer::to_checksummed_page;
 use redoubt_page::PAGE_BYTES;
-use redoubt_protocol::{FRAME_HEADER_BYTES, Images, Message, PROTOCOL_VERSION, PageImages, StoredPage};
+use redoubt_protocol::{
+    FRAME_HEADER_BYTES, Message, PROTOCOL_VERSION, PageImages, StoredPage, TransferredPages,
+};
 
 use crate::error::LinkError;
 
@@ -52,10 +54,13 @@ pub(crate) fn decompress(frame: Vec<u8>) -> Result<Vec<u8>, LinkError> {
 
 /// Builds a message with uncompressed page images, for a member that does not support compression. Returns `None` if a
 /// page is corrupt.
-pub(crate) fn with_uncompressed_pages(head: &Images, pages: &[StoredPage]) -> Option<Message> {
+pub(crate) fn with_uncompressed_pages(head: &TransferredPages, pages: &[StoredPage]) -> Option<Message> {
     let mut whole = Vec::new();
     for page in pages {
         whole.extend_from_slice(to_checksummed_page(page)?.bytes());
     }
-    Some(Message::Images(Images { images: PageImages::FullImages(whole.into()), ..head.clone() }))
+    Some(Message::TransferredPages(TransferredPages {
+        images: PageImages::FullImages(whole.into()),
+        ..head.clone()
+    }))
 }

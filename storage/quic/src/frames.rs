@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use redoubt_protocol::{FRAME_HEADER_BYTES, Images, Message, PageImages, SharedBytes, body_length};
+use redoubt_protocol::{FRAME_HEADER_BYTES, Message, PageImages, SharedBytes, TransferredPages, body_length};
 
 use crate::batch_compression::decompress_append;
 use crate::compression::{compress, decompress, with_uncompressed_pages};
@@ -37,7 +37,9 @@ impl FrameWriter {
         if self.is_blocked && self.queued_bytes >= MAX_QUEUED_BYTES {
             return;
         }
-        if let Message::Images(head @ Images { images: PageImages::StoredForm(pages), .. }) = message
+        if let Message::TransferredPages(
+            head @ TransferredPages { images: PageImages::StoredForm(pages), .. },
+        ) = message
             && !self.uses_compression
         {
             return match with_uncompressed_pages(head, pages) {

@@ -30,7 +30,7 @@ struct MessageQueue {
 /// Returns the number of bytes that a message counts for in the queue.
 fn queued_bytes(message: &Message) -> usize {
     match message {
-        Message::Images(images) => images.images.len_bytes(),
+        Message::TransferredPages(images) => images.images.len_bytes(),
         message => record_bytes(message),
     }
 }
@@ -87,7 +87,7 @@ impl BatchSource for InboundQueue {
         Lsn::ZERO
     }
 
-    fn request_vdl_and_floor(&self, _lsn: Lsn) {
+    fn request_vdl_and_read_floor(&self, _lsn: Lsn) {
         // A writer in another process periodically announces changed positions on its own.
     }
 }

@@ -285,7 +285,9 @@ impl RemoteMember {
     ) {
         messages.retain(|message| match message {
             Message::GapFill(fill) if self.is_outgoing_connection => fill.source == GapFillSender::Peer,
-            Message::Images(images) if self.is_outgoing_connection => images.source == GapFillSender::Peer,
+            Message::TransferredPages(images) if self.is_outgoing_connection => {
+                images.source == GapFillSender::Peer
+            }
             Message::WriteMembership(write) if self.is_outgoing_connection => {
                 write.is_segment_removal_notice()
             }
@@ -357,7 +359,7 @@ fn is_message_allowed(member: MemberName, lane: StreamKind, message: &Message) -
             Message::GapFill(fill) => fill.source == GapFillSender::Recovery,
             // During recovery, the writer relays one node's request to another, and relays the response back.
             Message::ImageRequest(ask) => ask.source == GapFillSender::Recovery,
-            Message::Images(images) => images.source == GapFillSender::Recovery,
+            Message::TransferredPages(images) => images.source == GapFillSender::Recovery,
             Message::Append(_)
             | Message::Seal(_)
             | Message::WriteHistory(_)

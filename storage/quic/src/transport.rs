@@ -531,7 +531,7 @@ impl ReceiveLoop<'_> {
 fn is_allowed_from_node(message: &Message) -> bool {
     match message {
         Message::ImageRequest(ask) => ask.source == GapFillSender::Recovery,
-        Message::Images(images) => images.source == GapFillSender::Recovery,
+        Message::TransferredPages(images) => images.source == GapFillSender::Recovery,
         message => !message.is_to_segment(),
     }
 }

@@ -60,7 +60,7 @@ impl World {
     /// Checks the records that a segment returned to the simulation's request for its whole log.
     pub(crate) fn on_probe_response(&mut self, host: usize, message: &Message) {
         // Only scripts send requests in another segment's name.
-        if matches!(message, Message::Images(offer) if offer.from != offer.to.segment) {
+        if matches!(message, Message::TransferredPages(offer) if offer.from != offer.to.segment) {
             return self.send(Endpoint::RecordChecker(host), Endpoint::Host(host), message.clone());
         }
         let Message::GapFill(fill) = message else { return };

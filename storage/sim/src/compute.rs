@@ -309,9 +309,9 @@ impl ComputeProcess {
     /// Builds a request to read a page from a segment, at a random read point not below the read floor.
     pub fn build_read_request(&mut self, to: Address, page: PageId, rng: &mut Rng) -> Option<Message> {
         let writer = self.writer.as_ref()?;
-        let (vdl, floor) = (writer.vdl(), writer.read_floor());
+        let (vdl, read_floor) = (writer.vdl(), writer.read_floor());
         // Usually read at the current VDL, and otherwise at an earlier VDL of this writer.
-        let older = self.read_points.iter().filter(|p| **p >= floor).nth(rng.next_below(4)).copied();
+        let older = self.read_points.iter().filter(|p| **p >= read_floor).nth(rng.next_below(4)).copied();
         self.build_read_request_at(
             to,
             page,
@@ -339,8 +339,10 @@ impl ComputeProcess {
         while self.read_points.len() > keep {
             self.read_points.pop_front();
         }
-        if let Some(floor) = self.read_points.front().filter(|floor| **floor > writer.read_floor()) {
-            writer.set_read_floor(*floor);
+        if let Some(read_floor) =
+            self.read_points.front().filter(|read_floor| **read_floor > writer.read_floor())
+        {
+            writer.set_read_floor(*read_floor);
         }
     }
 

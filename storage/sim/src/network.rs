@@ -232,7 +232,7 @@ impl Network {
 fn is_bulk_message(message: &Message) -> bool {
     match message {
         Message::Append(append) => append.batch.is_some(),
-        Message::GapFill(_) | Message::Records(_) | Message::Images(_) => true,
+        Message::GapFill(_) | Message::Records(_) | Message::TransferredPages(_) => true,
         _ => false,
     }
 }

@@ -87,7 +87,7 @@ pub(crate) fn ensure(condition: bool, message: &str) -> Result<(), String> {
     if condition { Ok(()) } else { Err(message.to_owned()) }
 }
 
-fn floors_at_lsn(lsn: Lsn) -> RetentionHorizons {
+fn horizons_at_lsn(lsn: Lsn) -> RetentionHorizons {
     RetentionHorizons { oldest_read_point: lsn, snapshot_lsn: lsn, xmin: 0 }
 }
 
@@ -122,7 +122,7 @@ impl Reader {
         let read_point = self.in_flight_fetch_lsns.values().copied().fold(*vdl, Lsn::min);
         self.horizon_reports.push_back(RetentionHorizons {
             oldest_read_point: read_point,
-            ..floors_at_lsn(self.oldest_snapshot_lsn)
+            ..horizons_at_lsn(self.oldest_snapshot_lsn)
         });
         Ok(true)
     }
@@ -162,7 +162,7 @@ impl World {
         log.barriers.retain(|lsn| *lsn <= log.vdl);
         log.vacuum_records.retain(|lsn, _| *lsn <= log.vdl);
         (self.reader_registry, self.streamed_lsn) =
-            (ReaderRegistry::new(floors_at_lsn(log.vdl), TIMEOUT_MS, MAX_LAG_BYTES), log.vdl);
+            (ReaderRegistry::new(horizons_at_lsn(log.vdl), TIMEOUT_MS, MAX_LAG_BYTES), log.vdl);
         #[cfg(feature = "injected-bugs")]
         self.reader_registry.inject_bug(self.bugs.protocol);
         let is_kept = |reader: &Reader| reader.core.applied_lsn() >= log.read_floor;
@@ -191,7 +191,7 @@ impl World {
             (self.model_log.records_between(self.streamed_lsn, self.model_log.vdl), self.model_log.vdl);
         self.readers.values_mut().for_each(|reader| reader.frames.push_back(frame.clone()));
         self.streamed_lsn = frame.1;
-        self.reader_registry.on_streamed(floors_at_lsn(frame.1), frame.0.len() as u64);
+        self.reader_registry.on_streamed(horizons_at_lsn(frame.1), frame.0.len() as u64);
         for id in self.reader_registry.readers_to_evict(now_ms) {
             self.reader_registry.remove(id);
             self.untracked_readers.extend(self.readers.remove_entry(&id));
@@ -238,7 +238,7 @@ impl World {
                 .horizon_reports
                 .pop_front()
                 .into_iter()
-                .for_each(|floors| self.reader_registry.on_report(id, floors, now_ms)),
+                .for_each(|horizons| self.reader_registry.on_report(id, horizons, now_ms)),
             130..140 => reader.oldest_snapshot_lsn = reader.core.applied_lsn(),
             _ => reader.advance_page_cache_state(PageId::new(self.rng.next() % PAGE_COUNT), log)?,
         }

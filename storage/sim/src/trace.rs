@@ -142,7 +142,7 @@ impl fmt::Display for MessageSummary<'_> {
             Message::ImageRequest(m) => {
                 write!(f, "ImageRequest at {} from page {}", m.read_point, m.first_page)
             }
-            Message::Images(m) => {
+            Message::TransferredPages(m) => {
                 write!(
                     f,
                     "Images at {} tail {} from page {}",

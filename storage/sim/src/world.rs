@@ -440,7 +440,7 @@ impl World {
                     if matches!(message, Message::GapFill(_)) && matches!(from, Endpoint::Host(_)) {
                         self.coverage.count_event("gap filled by a peer");
                     }
-                    if matches!(message, Message::Images(_)) {
+                    if matches!(message, Message::TransferredPages(_)) {
                         self.coverage.count_event("pages given in the place of records");
                     }
                     self.host_states[host].host.deliver(from.to_sender_id(), message);

@@ -18,7 +18,7 @@ const PRESSURE_RELIEF_PER_HIT: u8 = 2;
 pub(super) struct Admission {
     /// A hash table of the fingerprints of refused pages, in which a collision replaces the older one. It is empty
     /// until the cache is full.
-    refused: Vec<u16>,
+    refused_page_fingerprints: Vec<u16>,
     /// A saturating count that rises with each candidate and falls with each hit.
     pressure: u8,
 }
@@ -26,12 +26,16 @@ pub(super) struct Admission {
 impl Admission {
     /// Records the eviction of a page that is not cached, and returns whether the page was refused recently.
     pub(super) fn is_candidate(&mut self, id: PageId, cached_pages: usize) -> bool {
-        if self.refused.is_empty() || self.refused.len().abs_diff(cached_pages) > cached_pages / 2 + 1 {
-            self.refused = vec![0; cached_pages.max(1)];
+        if self.refused_page_fingerprints.is_empty()
+            || self.refused_page_fingerprints.len().abs_diff(cached_pages) > cached_pages / 2 + 1
+        {
+            self.refused_page_fingerprints = vec![0; cached_pages.max(1)];
         }
         let hash = id.get().wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        let (at, fingerprint) = ((hash >> 32) as usize % self.refused.len(), (hash >> 16) as u16 | 1);
-        let is_candidate = std::mem::replace(&mut self.refused[at], fingerprint) == fingerprint;
+        let (at, fingerprint) =
+            ((hash >> 32) as usize % self.refused_page_fingerprints.len(), (hash >> 16) as u16 | 1);
+        let is_candidate =
+            std::mem::replace(&mut self.refused_page_fingerprints[at], fingerprint) == fingerprint;
         self.pressure = (self.pressure + u8::from(is_candidate)).min(MAX_PRESSURE);
         is_candidate
     }

@@ -245,10 +245,10 @@ fn create_subscription(
         subpublications: Vec::new(),
     };
     options.apply_to_row(tx, &mut row)?;
-    row.subenabled = options.is_action_enabled("enabled", row.subslotname.is_none())?;
+    row.subenabled = options.resolve_option_needing_connection("enabled", row.subslotname.is_none())?;
     let (creates_slot, copies) = (
-        options.is_action_enabled("create_slot", row.subslotname.is_none())?,
-        options.is_action_enabled("copy_data", false)?,
+        options.resolve_option_needing_connection("create_slot", row.subslotname.is_none())?,
+        options.resolve_option_needing_connection("copy_data", false)?,
     );
     if creates_slot {
         tx.check_outside_block("CREATE SUBSCRIPTION ... WITH (create_slot = true)")?;

@@ -73,8 +73,8 @@ pub(crate) struct TargetTable {
     /// The attribute number and old-row slot of every column.
     old_columns: Vec<(i16, Slot)>,
     /// Whether the statement is a blind write: the values of a changed row cannot affect any result, trigger or index
-    /// conflict; see [`update_delete::are_new_values_unobserved`].
-    are_new_values_unobserved: bool,
+    /// conflict; see [`update_delete::is_blind_write`].
+    is_blind_write: bool,
     /// The buffer in which new tuples are formed.
     tuple_buf: Vec<u8>,
     /// The buffer into which old tuples are fetched.
@@ -103,7 +103,7 @@ impl TargetTable {
         let target = Box::new(TargetTable {
             leaf_hints: vec![LeafHint::default(); indexes.len()],
             old_columns: node.old_row.map(columns).unwrap_or_default(),
-            are_new_values_unobserved: update_delete::are_new_values_unobserved(node),
+            is_blind_write: update_delete::is_blind_write(node),
             table,
             indexes,
             tuple_buf: Vec::new(),
@@ -196,7 +196,7 @@ impl ModifyTableState {
     ) -> PgResult<bool> {
         match operation {
             CommandType::Insert => insert::insert(x, node, target),
-            CommandType::Update | CommandType::Delete if target.are_new_values_unobserved => {
+            CommandType::Update | CommandType::Delete if target.is_blind_write => {
                 let txn = x.ctx.storage.txn;
                 txn.backend().run_blind_write(|| match operation {
                     CommandType::Update => self.update(x, node, target),

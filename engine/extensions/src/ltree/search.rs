@@ -5,7 +5,7 @@ use super::{Path, sort_key, value_text};
 use crate::calls::{non_null_elements, push_checked, scalar};
 use crate::definition::{COMPARISON_OPERATORS, ExtensionDefinition};
 use crate::index::bounds::{ByteBoundsGistClass, StringSearchKind};
-use crate::index::terms::{SearchTerm, TermCondition, TermsOperatorClass};
+use crate::index::terms::{GinKey, GinKeyCondition, GinKeyOperatorClass};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::FromDatum;
 use redoubt_functions::{Datum, Env, interrupts};
@@ -21,10 +21,10 @@ static PATH_BOUNDS_CLASS: ByteBoundsGistClass = ByteBoundsGistClass {
     search_for_strategy: index_search_key,
     stores_original_values: false,
     distance: None,
-    signature_terms: Some(&LABEL_TERMS_CLASS),
+    signature_gin_keys: Some(&LABEL_GIN_KEY_CLASS),
 };
-static LABEL_TERMS_CLASS: TermsOperatorClass =
-    TermsOperatorClass { extract_value: value_terms, extract_query: query_condition };
+static LABEL_GIN_KEY_CLASS: GinKeyOperatorClass =
+    GinKeyOperatorClass { extract_value: value_gin_keys, extract_query: query_condition };
 
 pub(super) fn define_objects(x: &mut ExtensionDefinition) {
     define_match_operators::<ANCESTOR_STRATEGY>(
@@ -95,7 +95,7 @@ pub(super) fn define_objects(x: &mut ExtensionDefinition) {
         .with_strategy_operators(&COMPARISON_OPERATORS)
         .with_operators(&both)
         .with_operators(&[(ANCESTOR_STRATEGY, "@>", "ltree")]);
-    x.gist_class("gist__ltree_ops", "ltree[]", &LABEL_TERMS_CLASS)
+    x.gist_class("gist__ltree_ops", "ltree[]", &LABEL_GIN_KEY_CLASS)
         .with_key_type("ltree_gist")
         .with_operators(&both)
         .with_operators(&[(LTXTQUERY_STRATEGY, "@", "ltxtquery"), (ANY_LQUERY_STRATEGY, "?", "lquery[]")]);
@@ -214,33 +214,33 @@ fn index_search_key(query: &Datum, strategy: i16) -> PgResult<(StringSearchKind,
     })
 }
 
-fn value_terms(paths: &Datum) -> PgResult<Vec<SearchTerm>> {
+fn value_gin_keys(paths: &Datum) -> PgResult<Vec<GinKey>> {
     let mut labels = Vec::new();
     for path in elements_or_scalar(paths)? {
-        labels.extend(Path::from_datum(path)?.0.into_iter().map(SearchTerm::from));
+        labels.extend(Path::from_datum(path)?.0.into_iter().map(GinKey::from));
     }
     Ok(labels)
 }
 
-fn query_condition(query: &Datum, strategy: i16, _: &dyn Env) -> PgResult<TermCondition> {
+fn query_condition(query: &Datum, strategy: i16, _: &dyn Env) -> PgResult<GinKeyCondition> {
     let of_pattern = |pattern| {
-        Ok(TermCondition::all(
+        Ok(GinKeyCondition::all(
             Lquery::from_datum(pattern)?
                 .0
                 .iter()
                 .filter_map(LqueryLevel::exact_label)
-                .map(SearchTerm::from)
+                .map(GinKey::from)
                 .collect(),
         ))
     };
     Ok(match strategy {
-        ..=ANCESTOR_STRATEGY => TermCondition::all(Vec::new()),
-        DESCENDANT_STRATEGY => TermCondition::all(value_terms(query)?),
+        ..=ANCESTOR_STRATEGY => GinKeyCondition::all(Vec::new()),
+        DESCENDANT_STRATEGY => GinKeyCondition::all(value_gin_keys(query)?),
         LTXTQUERY_STRATEGY => {
-            TextQuery::from_datum(query)?.index_condition(|word| word.exact_label().map(SearchTerm::from))
+            TextQuery::from_datum(query)?.index_condition(|word| word.exact_label().map(GinKey::from))
         }
-        _ => {
-            TermCondition::any_of(elements_or_scalar(query)?.iter().map(of_pattern).collect::<PgResult<_>>()?)
-        }
+        _ => GinKeyCondition::any_of(
+            elements_or_scalar(query)?.iter().map(of_pattern).collect::<PgResult<_>>()?,
+        ),
     })
 }

@@ -6,7 +6,7 @@
 //!
 //! A query is encoded as for the signature alone. For `<->`, the query's number of trigrams follows.
 
-use super::search::TRIGRAM_TERMS_CLASS;
+use super::search::TRIGRAM_GIN_KEY_CLASS;
 use super::trigrams;
 use redoubt_error::PgResult;
 use redoubt_functions::extension::CtypeRules;
@@ -37,8 +37,8 @@ impl SignatureWithCountOpclass {
     }
 }
 
-fn split_terms_and_count(query: &[u8]) -> (&[u8], usize) {
-    query.split_last_chunk().map_or((query, 0), |(terms, count)| (terms, usize::from_ne_bytes(*count)))
+fn split_gin_keys_and_count(query: &[u8]) -> (&[u8], usize) {
+    query.split_last_chunk().map_or((query, 0), |(gin_keys, count)| (gin_keys, usize::from_ne_bytes(*count)))
 }
 
 impl GistClass for SignatureWithCountOpclass {
@@ -50,12 +50,12 @@ impl GistClass for SignatureWithCountOpclass {
         });
         match CLASSES_BY_SIGNATURE_SIZE.get(bytes.saturating_sub(1)) {
             Some(class) => Some(class),
-            None => TRIGRAM_TERMS_CLASS.with_signature_len(bytes),
+            None => TRIGRAM_GIN_KEY_CLASS.with_signature_len(bytes),
         }
     }
 
     fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
-        TRIGRAM_TERMS_CLASS
+        TRIGRAM_GIN_KEY_CLASS
             .with_signature_len(self.signature_bytes)
             .expect("its keys are signatures")
             .compress(value, out)?;
@@ -70,7 +70,7 @@ impl GistClass for SignatureWithCountOpclass {
     }
 
     fn encode_query(&self, value: &Datum, strategy: i16, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
-        TRIGRAM_TERMS_CLASS.encode_query(value, strategy, env, out)?;
+        TRIGRAM_GIN_KEY_CLASS.encode_query(value, strategy, env, out)?;
         let count = match strategy {
             WHOLE_TEXT_DISTANCE_STRATEGY => trigrams(value.as_str()?, CtypeRules::for_database(env))?.len(),
             _ => 0,
@@ -80,10 +80,10 @@ impl GistClass for SignatureWithCountOpclass {
     }
 
     fn consistent(&self, key: &[u8], strategy: i16, query: &[u8], is_leaf: bool) -> bool {
-        TRIGRAM_TERMS_CLASS.consistent(
+        TRIGRAM_GIN_KEY_CLASS.consistent(
             self.split_signature_and_count(key).0,
             strategy,
-            split_terms_and_count(query).0,
+            split_gin_keys_and_count(query).0,
             is_leaf,
         )
     }
@@ -96,9 +96,9 @@ impl GistClass for SignatureWithCountOpclass {
     /// the text shares every trigram that the key's signature allows, and has as few other trigrams as the key's
     /// trigram count allows.
     fn min_distance(&self, key: &[u8], query: &[u8]) -> f64 {
-        let ((signature, count), (terms, sought)) =
-            (self.split_signature_and_count(key), split_terms_and_count(query));
-        let missing_share = TRIGRAM_TERMS_CLASS.min_distance(signature, terms);
+        let ((signature, count), (gin_keys, sought)) =
+            (self.split_signature_and_count(key), split_gin_keys_and_count(query));
+        let missing_share = TRIGRAM_GIN_KEY_CLASS.min_distance(signature, gin_keys);
         let (Some(count), 1..) = (count, sought) else { return missing_share };
         let shared = ((1.0 - missing_share) * sought as f64).round() as usize;
         // Round the same way as the operator does, so that a row can be returned before all rows with the same distance
@@ -110,17 +110,17 @@ impl GistClass for SignatureWithCountOpclass {
         let (own, (signature, count)) =
             (self.split_signature_and_count(key).1, self.split_signature_and_count(other));
         key.truncate(key.len() - usize::from(own.is_some()));
-        TRIGRAM_TERMS_CLASS.union_with(key, signature);
+        TRIGRAM_GIN_KEY_CLASS.union_with(key, signature);
         key.extend(own.min(count));
     }
 
     fn penalty(&self, key: &[u8], added: &[u8]) -> InsertPenalty {
-        TRIGRAM_TERMS_CLASS
+        TRIGRAM_GIN_KEY_CLASS
             .penalty(self.split_signature_and_count(key).0, self.split_signature_and_count(added).0)
     }
 
     fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool> {
-        TRIGRAM_TERMS_CLASS
+        TRIGRAM_GIN_KEY_CLASS
             .pick_split(&Vec::from_iter(keys.iter().map(|key| self.split_signature_and_count(key).0)))
     }
 }
@@ -137,10 +137,11 @@ mod tests {
 
     #[test]
     fn union_with_a_format_4_key_has_no_count() {
-        let (old, new) = (index_key(&TRIGRAM_TERMS_CLASS, "ox"), index_key(&TRIGRAM_GIST_CLASS, "elephant"));
+        let (old, new) =
+            (index_key(&TRIGRAM_GIN_KEY_CLASS, "ox"), index_key(&TRIGRAM_GIST_CLASS, "elephant"));
         for (mut union, other) in [(old.clone(), &new), (new.clone(), &old)] {
             TRIGRAM_GIST_CLASS.union_with(&mut union, other);
-            assert_eq!(union, index_key(&TRIGRAM_TERMS_CLASS, "ox elephant"));
+            assert_eq!(union, index_key(&TRIGRAM_GIN_KEY_CLASS, "ox elephant"));
         }
     }
 }

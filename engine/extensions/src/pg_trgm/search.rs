@@ -5,13 +5,13 @@ use super::{
     STRICT_THRESHOLD_SETTING, THRESHOLD_SETTING, Trigram, WORD_THRESHOLD_SETTING, shared_fraction, trigrams,
     trigrams_of_part,
 };
-use crate::index::terms::{SearchTerm, TermCondition, TermsOperatorClass};
+use crate::index::terms::{GinKey, GinKeyCondition, GinKeyOperatorClass};
 use redoubt_error::PgResult;
 use redoubt_functions::extension::{CtypeRules, LiteralWildcardPattern, required_literal_patterns};
 use redoubt_functions::{Datum, Env};
 
-pub(super) static TRIGRAM_TERMS_CLASS: TermsOperatorClass =
-    TermsOperatorClass { extract_value: value_terms, extract_query: query_condition };
+pub(super) static TRIGRAM_GIN_KEY_CLASS: GinKeyOperatorClass =
+    GinKeyOperatorClass { extract_value: value_gin_keys, extract_query: query_condition };
 
 const SIMILARITY_STRATEGY: i16 = 1;
 const LIKE_STRATEGY: i16 = 3;
@@ -35,16 +35,16 @@ pub(super) const OPERATORS: &[(i16, &str, &str)] = &[
 
 /// Returns the index terms of a text. Index keys are built without a session, so the locale is unknown and the terms
 /// include the trigrams for both ASCII and Unicode locales.
-fn value_terms(value: &Datum) -> PgResult<Vec<SearchTerm>> {
+fn value_gin_keys(value: &Datum) -> PgResult<Vec<GinKey>> {
     let text = value.as_str()?;
     let mut all = trigrams(text, CtypeRules::Ascii)?;
     if !text.is_ascii() {
         all.extend(trigrams(text, CtypeRules::Unicode)?);
     }
-    Ok(trigrams_to_terms(all))
+    Ok(trigrams_to_gin_keys(all))
 }
 
-fn query_condition(value: &Datum, strategy: i16, env: &dyn Env) -> PgResult<TermCondition> {
+fn query_condition(value: &Datum, strategy: i16, env: &dyn Env) -> PgResult<GinKeyCondition> {
     let (text, letters) = (value.as_str()?, CtypeRules::for_database(env));
     let threshold = env.real_parameter(match strategy {
         SIMILARITY_STRATEGY => THRESHOLD_SETTING,
@@ -53,24 +53,24 @@ fn query_condition(value: &Datum, strategy: i16, env: &dyn Env) -> PgResult<Term
         LIKE_STRATEGY | ILIKE_STRATEGY => return Ok(pattern_condition(&parse_like_pattern(text), letters)),
         REGEX_STRATEGY | IREGEX_STRATEGY => {
             let branches = required_literal_patterns(text, strategy == IREGEX_STRATEGY);
-            return Ok(TermCondition::any_of(
+            return Ok(GinKeyCondition::any_of(
                 branches.iter().map(|branch| pattern_condition(branch, letters)).collect(),
             ));
         }
-        _ => return Ok(TermCondition::all(trigrams_to_terms(trigrams(text, letters)?))),
+        _ => return Ok(GinKeyCondition::all(trigrams_to_gin_keys(trigrams(text, letters)?))),
     })?;
     // Find the minimum number of shared trigrams by assuming the best case, in which a text has no other trigrams.
     let all = trigrams(text, letters)?;
     let too_few =
         (0..=all.len()).take_while(|shared| f64::from(shared_fraction(*shared, all.len())) < threshold);
-    Ok(TermCondition::at_least(too_few.count(), trigrams_to_terms(all)))
+    Ok(GinKeyCondition::at_least(too_few.count(), trigrams_to_gin_keys(all)))
 }
 
-fn trigrams_to_terms(trigrams: Vec<Trigram>) -> Vec<SearchTerm> {
+fn trigrams_to_gin_keys(trigrams: Vec<Trigram>) -> Vec<GinKey> {
     trigrams.into_iter().map(Vec::from).collect()
 }
 
-fn pattern_condition(pattern: &LiteralWildcardPattern, letters: CtypeRules) -> TermCondition {
+fn pattern_condition(pattern: &LiteralWildcardPattern, letters: CtypeRules) -> GinKeyCondition {
     let (mut all, mut part, mut starts_word) = (Vec::new(), String::new(), true);
     for next in pattern.iter().chain([&Some(' ')]) {
         if let Some(letter) = next.filter(|c| letters.is_alphanumeric(*c)) {
@@ -82,7 +82,7 @@ fn pattern_condition(pattern: &LiteralWildcardPattern, letters: CtypeRules) -> T
         }
         starts_word = next.is_some();
     }
-    TermCondition::all(trigrams_to_terms(all))
+    GinKeyCondition::all(trigrams_to_gin_keys(all))
 }
 
 fn parse_like_pattern(text: &str) -> LiteralWildcardPattern {

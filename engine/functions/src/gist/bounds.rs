@@ -5,7 +5,7 @@
 //! bound is omitted.
 
 use super::signature_bounds::SignatureBoundsClass;
-use super::terms::TermsOperatorClass;
+use super::terms::GinKeyOperatorClass;
 use crate::{Datum, Env, GistClass, InsertPenalty};
 use redoubt_error::PgResult;
 
@@ -27,7 +27,7 @@ pub(super) static TEXT_OPS: ByteBoundsGistClass = ByteBoundsGistClass {
     },
     stores_original_values: true,
     distance: None,
-    signature_terms: None,
+    signature_gin_keys: None,
 };
 
 /// A GiST operator class that encodes values as order-preserving byte strings. Each key holds a lower and an upper
@@ -45,7 +45,7 @@ pub struct ByteBoundsGistClass {
     pub distance: Option<DistanceFn>,
     /// Extracts the searchable parts (terms) of a value. When the index has the option `siglen`, a bit signature of
     /// those terms is added to each key.
-    pub signature_terms: Option<&'static TermsOperatorClass>,
+    pub signature_gin_keys: Option<&'static GinKeyOperatorClass>,
 }
 
 /// A function that returns a slight underestimate of the distance between two encoded values. The lower value is passed
@@ -108,7 +108,7 @@ impl GistClass for ByteBoundsGistClass {
     }
 
     fn with_signature_len(&'static self, bytes: usize) -> Option<&'static dyn GistClass> {
-        SignatureBoundsClass::get_or_create(self, self.signature_terms?, bytes)
+        SignatureBoundsClass::get_or_create(self, self.signature_gin_keys?, bytes)
     }
 
     fn has_distance(&self) -> bool {

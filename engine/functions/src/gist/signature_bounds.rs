@@ -2,7 +2,7 @@
 //! searches for which the bounds alone exclude nothing.
 
 use super::bounds::ByteBoundsGistClass;
-use super::terms::TermsOperatorClass;
+use super::terms::GinKeyOperatorClass;
 use crate::{Datum, Env, GistClass, InsertPenalty};
 use parking_lot::Mutex;
 use redoubt_error::PgResult;
@@ -26,7 +26,7 @@ impl SignatureBoundsClass {
     /// cached for the life of the process.
     pub(super) fn get_or_create(
         bounds: &'static ByteBoundsGistClass,
-        terms: &'static TermsOperatorClass,
+        gin_key_class: &'static GinKeyOperatorClass,
         bytes: usize,
     ) -> Option<&'static dyn GistClass> {
         static CACHED_CLASSES: Mutex<Vec<&SignatureBoundsClass>> = Mutex::new(Vec::new());
@@ -37,9 +37,12 @@ impl SignatureBoundsClass {
         if let Some(known) = made.iter().find(is_it) {
             return Some(*known);
         }
-        let terms = terms.with_signature_len(signature_bytes)?;
-        let new =
-            &*Box::leak(Box::new(SignatureBoundsClass { bounds, signature_class: terms, signature_bytes }));
+        let gin_key_class = gin_key_class.with_signature_len(signature_bytes)?;
+        let new = &*Box::leak(Box::new(SignatureBoundsClass {
+            bounds,
+            signature_class: gin_key_class,
+            signature_bytes,
+        }));
         made.push(new);
         Some(new)
     }
@@ -65,9 +68,9 @@ impl GistClass for SignatureBoundsClass {
 
     fn consistent(&self, key: &[u8], strategy: i16, query: &[u8], is_leaf: bool) -> bool {
         let (signature, bounds) = self.split_key(key);
-        let (of_bounds, of_terms) = query[1..].split_at(query[0].into());
+        let (of_bounds, of_gin_keys) = query[1..].split_at(query[0].into());
         self.bounds.consistent(bounds, strategy, of_bounds, is_leaf)
-            && self.signature_class.consistent(signature, strategy, of_terms, is_leaf)
+            && self.signature_class.consistent(signature, strategy, of_gin_keys, is_leaf)
     }
 
     fn union_with(&self, key: &mut Vec<u8>, other: &[u8]) {

@@ -13,27 +13,27 @@ const MAX_SIGNATURE_BYTES: usize = 1984;
 const MAX_GIN_QUERY_DEPTH: usize = 64;
 
 /// A searchable component of a value.
-pub type SearchTerm = Vec<u8>;
+pub type GinKey = Vec<u8>;
 
 /// An operator class that indexes a value as a set of terms, such as trigrams, keys or labels. Both GIN and GiST can
 /// use it.
 #[derive(Debug)]
-pub struct TermsOperatorClass {
+pub struct GinKeyOperatorClass {
     /// Extracts the terms of a value.
-    pub extract_value: fn(&Datum) -> PgResult<Vec<SearchTerm>>,
+    pub extract_value: fn(&Datum) -> PgResult<Vec<GinKey>>,
     /// Converts an operator's strategy number and right operand to a condition on terms. Every value that satisfies the
     /// operator meets that condition.
-    pub extract_query: fn(&Datum, i16, &dyn Env) -> PgResult<TermCondition>,
+    pub extract_query: fn(&Datum, i16, &dyn Env) -> PgResult<GinKeyCondition>,
 }
 
 /// A condition on the terms (searchable parts, such as trigrams or words) that a value contains, in postfix order. It
 /// is monotonic: adding terms to a value never makes it false.
-pub struct TermCondition(pub Vec<ConditionStep>);
+pub struct GinKeyCondition(pub Vec<ConditionStep>);
 
-/// One step of a [`TermCondition`].
+/// One step of a [`GinKeyCondition`].
 pub enum ConditionStep {
     /// The value has this term.
-    HasTerm(SearchTerm),
+    HasGinKey(GinKey),
     /// Pops `operand_count` results, and is true if at least `min_true` of them are true.
     AtLeast {
         /// The number of operands that must be true.
@@ -43,27 +43,27 @@ pub enum ConditionStep {
     },
 }
 
-impl TermCondition {
+impl GinKeyCondition {
     /// Requires at least `needed` of the terms.
-    pub fn at_least(min_true: usize, terms: Vec<SearchTerm>) -> TermCondition {
-        let count = ConditionStep::AtLeast { min_true, operand_count: terms.len() };
-        TermCondition(terms.into_iter().map(ConditionStep::HasTerm).chain([count]).collect())
+    pub fn at_least(min_true: usize, gin_keys: Vec<GinKey>) -> GinKeyCondition {
+        let count = ConditionStep::AtLeast { min_true, operand_count: gin_keys.len() };
+        GinKeyCondition(gin_keys.into_iter().map(ConditionStep::HasGinKey).chain([count]).collect())
     }
 
     /// Requires all of the terms.
-    pub fn all(terms: Vec<SearchTerm>) -> TermCondition {
-        TermCondition::at_least(terms.len(), terms)
+    pub fn all(gin_keys: Vec<GinKey>) -> GinKeyCondition {
+        GinKeyCondition::at_least(gin_keys.len(), gin_keys)
     }
 
     /// Requires at least one of the terms.
-    pub fn any(terms: Vec<SearchTerm>) -> TermCondition {
-        TermCondition::at_least(1, terms)
+    pub fn any(gin_keys: Vec<GinKey>) -> GinKeyCondition {
+        GinKeyCondition::at_least(1, gin_keys)
     }
 
     /// Requires at least one of several conditions.
-    pub fn any_of(needs: Vec<TermCondition>) -> TermCondition {
+    pub fn any_of(needs: Vec<GinKeyCondition>) -> GinKeyCondition {
         let count = ConditionStep::AtLeast { min_true: 1, operand_count: needs.len() };
-        TermCondition(needs.into_iter().flat_map(|need| need.0).chain([count]).collect())
+        GinKeyCondition(needs.into_iter().flat_map(|need| need.0).chain([count]).collect())
     }
 
     /// Serializes the condition as two numbers per step. Each term is replaced by the number of the bit that represents
@@ -71,7 +71,7 @@ impl TermCondition {
     fn compile(&self, out: &mut Vec<u8>) {
         for step in &self.0 {
             let numbers = match step {
-                ConditionStep::HasTerm(term) => [signature_bit(term), TERM_STEP_MARKER],
+                ConditionStep::HasGinKey(gin_key) => [signature_bit(gin_key), GIN_KEY_STEP_MARKER],
                 ConditionStep::AtLeast { min_true, operand_count } => [*min_true, *operand_count],
             };
             out.extend(numbers.into_iter().flat_map(usize::to_ne_bytes));
@@ -79,9 +79,9 @@ impl TermCondition {
     }
 }
 
-const TERM_STEP_MARKER: usize = usize::MAX;
+const GIN_KEY_STEP_MARKER: usize = usize::MAX;
 
-/// Decodes the steps that [`TermCondition::compile`] wrote.
+/// Decodes the steps that [`GinKeyCondition::compile`] wrote.
 fn decode_steps(compiled: &[u8]) -> impl Iterator<Item = [usize; 2]> {
     compiled.as_chunks().0.as_chunks().0.iter().map(|step| step.map(usize::from_ne_bytes))
 }
@@ -94,7 +94,7 @@ fn evaluate_condition(compiled: &[u8], has: impl Fn(usize) -> bool) -> bool {
     let mut results = Vec::new();
     for step in decode_steps(compiled) {
         let result = match step {
-            [term, TERM_STEP_MARKER] => has(term),
+            [gin_key, GIN_KEY_STEP_MARKER] => has(gin_key),
             [needed, of] => results.drain(results.len() - of..).filter(|met| *met).count() >= needed,
         };
         results.push(result);
@@ -102,16 +102,16 @@ fn evaluate_condition(compiled: &[u8], has: impl Fn(usize) -> bool) -> bool {
     results == [true]
 }
 
-impl GinClass for TermsOperatorClass {
-    fn extract_keys(&self, value: &Datum, keys: &mut Vec<SearchTerm>) -> PgResult<()> {
-        (self.extract_value)(value).map(|terms| keys.extend(terms))
+impl GinClass for GinKeyOperatorClass {
+    fn extract_keys(&self, value: &Datum, keys: &mut Vec<GinKey>) -> PgResult<()> {
+        (self.extract_value)(value).map(|gin_keys| keys.extend(gin_keys))
     }
 
     fn extract_query(&self, value: &Datum, strategy: i16, env: &dyn Env) -> PgResult<GinQuery> {
         let mut stack = Vec::new();
         for step in (self.extract_query)(value, strategy, env)?.0 {
             let next = match step {
-                ConditionStep::HasTerm(term) => (GinQuery::Key(term), 0),
+                ConditionStep::HasGinKey(gin_key) => (GinQuery::Key(gin_key), 0),
                 ConditionStep::AtLeast { min_true, operand_count } => {
                     let (mut parts, depths): (Vec<_>, Vec<usize>) =
                         stack.drain(stack.len() - operand_count..).unzip();
@@ -131,22 +131,22 @@ impl GinClass for TermsOperatorClass {
     }
 }
 
-impl TermsOperatorClass {
+impl GinKeyOperatorClass {
     fn write_signature(&self, value: &Datum, bytes: usize, out: &mut Vec<u8>) -> PgResult<()> {
         let start = out.len();
         out.resize(start + bytes, 0);
-        for bit in (self.extract_value)(value)?.iter().map(|term| signature_bit(term)) {
+        for bit in (self.extract_value)(value)?.iter().map(|gin_key| signature_bit(gin_key)) {
             out[start + bit / 8 % bytes] |= 1 << (bit % 8);
         }
         Ok(())
     }
 }
 
-/// A [`TermsOperatorClass`] with the signature length given by the option `siglen`.
+/// A [`GinKeyOperatorClass`] with the signature length given by the option `siglen`.
 #[derive(Debug)]
-struct TermsClassWithSiglen(&'static TermsOperatorClass, usize);
+struct GinKeyClassWithSiglen(&'static GinKeyOperatorClass, usize);
 
-impl GistClass for TermsClassWithSiglen {
+impl GistClass for GinKeyClassWithSiglen {
     fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
         self.0.write_signature(value, self.1, out)
     }
@@ -180,15 +180,15 @@ impl GistClass for TermsClassWithSiglen {
     }
 }
 
-impl GistClass for TermsOperatorClass {
+impl GistClass for GinKeyOperatorClass {
     /// Returns the variant of this operator class whose bit signatures are `bytes` long. Each variant is created once
     /// and cached for the life of the process.
     fn with_signature_len(&'static self, bytes: usize) -> Option<&'static dyn GistClass> {
-        static CACHED_CLASSES: Mutex<Vec<&TermsClassWithSiglen>> = Mutex::new(Vec::new());
+        static CACHED_CLASSES: Mutex<Vec<&GinKeyClassWithSiglen>> = Mutex::new(Vec::new());
         let (mut made, bytes) = (CACHED_CLASSES.lock(), bytes.clamp(1, MAX_SIGNATURE_BYTES));
         let known = made.iter().position(|made| std::ptr::eq(made.0, self) && made.1 == bytes);
         if known.is_none() {
-            made.push(Box::leak(Box::new(TermsClassWithSiglen(self, bytes))));
+            made.push(Box::leak(Box::new(GinKeyClassWithSiglen(self, bytes))));
         }
         Some(made[known.unwrap_or(made.len() - 1)])
     }
@@ -212,12 +212,12 @@ impl GistClass for TermsOperatorClass {
     /// Returns a lower bound on the distance: the fraction of the query's terms (such as trigrams) that are absent from
     /// every value that `key` covers. A small margin is subtracted for single-precision rounding.
     fn min_distance(&self, key: &[u8], query: &[u8]) -> f64 {
-        let (mut terms, mut missing) = (0, 0);
-        for [bit, _] in decode_steps(query).filter(|[_, kind]| *kind == TERM_STEP_MARKER) {
-            terms += 1;
+        let (mut gin_key_count, mut missing) = (0, 0);
+        for [bit, _] in decode_steps(query).filter(|[_, kind]| *kind == GIN_KEY_STEP_MARKER) {
+            gin_key_count += 1;
             missing += u32::from(!may_have_bit(key, bit));
         }
-        (f64::from(missing) / f64::from(terms.max(1)) - 4.0 * f64::from(f32::EPSILON)).max(0.0)
+        (f64::from(missing) / f64::from(gin_key_count.max(1)) - 4.0 * f64::from(f32::EPSILON)).max(0.0)
     }
 
     fn union_with(&self, key: &mut Vec<u8>, other: &[u8]) {
@@ -242,8 +242,8 @@ impl GistClass for TermsOperatorClass {
     }
 }
 
-fn signature_bit(term: &[u8]) -> usize {
-    crc32c::crc32c(term) as usize
+fn signature_bit(gin_key: &[u8]) -> usize {
+    crc32c::crc32c(gin_key) as usize
 }
 
 /// Returns the number of bits that are set in `a` but not in `b`.

@@ -1,6 +1,6 @@
 //! The GiST operator classes `tsvector_ops` and `tsquery_ops`, whose keys are bit signatures of the lexemes.
 
-use super::terms::{ConditionStep, SearchTerm, TermCondition, TermsOperatorClass};
+use super::terms::{ConditionStep, GinKey, GinKeyCondition, GinKeyOperatorClass};
 use crate::args::FromDatum;
 use crate::text_search::ops::sorted_words;
 use crate::text_search::tsquery::{BinaryOperator, Node};
@@ -10,7 +10,7 @@ use redoubt_error::PgResult;
 /// The strategy number of `@>`. The other strategy, `<@`, does not require a row to have any particular word.
 const CONTAINS_STRATEGY: i16 = 7;
 
-pub(super) static TSVECTOR_OPS: TermsOperatorClass = TermsOperatorClass {
+pub(super) static TSVECTOR_OPS: GinKeyOperatorClass = GinKeyOperatorClass {
     extract_value: |value| {
         Ok(<&TsVector>::from_datum(value)?
             .lexemes
@@ -19,28 +19,35 @@ pub(super) static TSVECTOR_OPS: TermsOperatorClass = TermsOperatorClass {
             .collect())
     },
     extract_query: |query, _, _| {
-        Ok(<&TsQuery>::from_datum(query)?.0.as_ref().map_or(TermCondition::any(Vec::new()), required_terms))
+        Ok(<&TsQuery>::from_datum(query)?
+            .0
+            .as_ref()
+            .map_or(GinKeyCondition::any(Vec::new()), required_gin_keys))
     },
 };
 
-pub(super) static TSQUERY_OPS: TermsOperatorClass = TermsOperatorClass {
-    extract_value: tsquery_terms,
+pub(super) static TSQUERY_OPS: GinKeyOperatorClass = GinKeyOperatorClass {
+    extract_value: tsquery_gin_keys,
     extract_query: |query, strategy, _| {
-        Ok(TermCondition::all(if strategy == CONTAINS_STRATEGY { tsquery_terms(query)? } else { Vec::new() }))
+        Ok(GinKeyCondition::all(if strategy == CONTAINS_STRATEGY {
+            tsquery_gin_keys(query)?
+        } else {
+            Vec::new()
+        }))
     },
 };
 
-fn tsquery_terms(query: &Datum) -> PgResult<Vec<SearchTerm>> {
-    Ok(sorted_words(FromDatum::from_datum(query)?).into_iter().map(SearchTerm::from).collect())
+fn tsquery_gin_keys(query: &Datum) -> PgResult<Vec<GinKey>> {
+    Ok(sorted_words(FromDatum::from_datum(query)?).into_iter().map(GinKey::from).collect())
 }
 
 /// Converts a `tsquery` to a condition on which lexemes are present. Prefix matches and negations are treated as always
 /// true, because a GiST signature cannot test them.
-fn required_terms(query: &Node) -> TermCondition {
+fn required_gin_keys(query: &Node) -> GinKeyCondition {
     let (mut steps, mut pending) = (Vec::new(), vec![query]);
     while let Some(node) = pending.pop() {
         steps.push(match node {
-            Node::Word(word) if !word.is_prefix => ConditionStep::HasTerm(word.text.as_bytes().into()),
+            Node::Word(word) if !word.is_prefix => ConditionStep::HasGinKey(word.text.as_bytes().into()),
             Node::Word(_) | Node::Not(_) => ConditionStep::AtLeast { min_true: 0, operand_count: 0 },
             Node::Binary(join, left, right) => {
                 pending.extend([&**left, right]);
@@ -52,5 +59,5 @@ fn required_terms(query: &Node) -> TermCondition {
         });
     }
     steps.reverse();
-    TermCondition(steps)
+    GinKeyCondition(steps)
 }

@@ -16,7 +16,7 @@ const MAX_NODES_PER_PLAN: usize = MAX_CACHED_NODES / 4;
 
 /// The slot in which a cached plan stores its executor state between runs, so that the state is dropped with the plan.
 #[derive(Default)]
-pub(super) struct CachedExecutionSlot {
+pub(super) struct PlanExecutorStateCache {
     /// The cached executor state. `None` while it is in use, so that a recursive call creates another one.
     idle_execution: Option<Box<Execution>>,
     conditions: Option<ExecutorStateDependencies>,
@@ -40,21 +40,21 @@ struct ExecutorStateDependencies {
 #[derive(Default)]
 pub(crate) struct ExecutionCache {
     /// The plans that may cache their executor state, keyed by the plan's address. The address stays valid because a
-    /// plan lives as long as the [`CachedExecutionSlot`] that stores its state.
+    /// plan lives as long as the [`PlanExecutorStateCache`] that stores its state.
     by_plan: FxHashMap<usize, PlanWithCachedState>,
     total_node_count: usize,
     eviction_count: usize,
 }
 
 struct PlanWithCachedState {
-    execution_slot: Weak<Mutex<CachedExecutionSlot>>,
+    execution_slot: Weak<Mutex<PlanExecutorStateCache>>,
     node_count: usize,
 }
 
 impl ExecutionCache {
     /// Allows a plan to cache its executor state between runs, evicting the state of other plans if necessary.
     #[inline]
-    pub(super) fn admit_plan(&mut self, plan: &Arc<Plan>, slot: &Arc<Mutex<CachedExecutionSlot>>) {
+    pub(super) fn admit_plan(&mut self, plan: &Arc<Plan>, slot: &Arc<Mutex<PlanExecutorStateCache>>) {
         if Arc::weak_count(slot) == 0 && plan.nodes.len() <= MAX_NODES_PER_PLAN {
             self.insert(
                 Arc::as_ptr(plan).addr(),
@@ -89,7 +89,7 @@ impl ExecutionCache {
         }
     }
 
-    fn slot_for_plan(&self, plan: &Arc<Plan>) -> Option<Arc<Mutex<CachedExecutionSlot>>> {
+    fn slot_for_plan(&self, plan: &Arc<Plan>) -> Option<Arc<Mutex<PlanExecutorStateCache>>> {
         self.by_plan.get(&Arc::as_ptr(plan).addr())?.execution_slot.upgrade()
     }
 }
@@ -105,7 +105,7 @@ impl StatementScope<'_> {
             let mut slot = slot.lock();
             if slot.conditions != now {
                 let _settings = Arc::downgrade(self.tx.settings.borrow().formats());
-                *slot = CachedExecutionSlot {
+                *slot = PlanExecutorStateCache {
                     idle_execution: None,
                     conditions: now,
                     _settings,
@@ -155,7 +155,7 @@ mod tests {
     #[test]
     fn cached_node_count_is_bounded() {
         let mut kept = ExecutionCache::default();
-        let slots: Vec<Arc<Mutex<CachedExecutionSlot>>> = (0..1000).map(|_| Arc::default()).collect();
+        let slots: Vec<Arc<Mutex<PlanExecutorStateCache>>> = (0..1000).map(|_| Arc::default()).collect();
         for (at, slot) in slots.iter().enumerate() {
             kept.insert(
                 at % 300,

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::store::PrepareRecord;
 use crate::backend::Backend;
 use crate::manager::TxnManager;
-use crate::rowlocks::{Bitmap, RowKey, RowLockMode, RowTile};
+use crate::rowlocks::{Bitmap, RowKey, RowLockMode, TidGroup};
 use crate::table::XidState;
 use crate::transaction::Txn;
 use crate::xid::Xid;
@@ -26,10 +26,10 @@ pub struct RowVersion {
     pub next_version: Option<RowKey>,
 }
 
-/// A prepared transaction's row locks of one mode within one [`RowTile`] (a fixed group of row positions). The fields
-/// are the tile's relation file, first block and first slot, the lock mode, and a bitmap of the locked rows.
+/// A prepared transaction's row locks of one mode within one [`TidGroup`] (a fixed group of row positions). The fields
+/// are the TID group's relation file, first block and first slot, the lock mode, and a bitmap of the locked rows.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(super) struct LockedTile(u32, u32, u16, RowLockMode, Bitmap);
+pub(super) struct LockedTidGroup(u32, u32, u16, RowLockMode, Bitmap);
 
 /// Lists the row locks of a transaction that is being prepared. The transaction must hold a snapshot at the LSN
 /// `horizon`.
@@ -37,28 +37,28 @@ pub(super) fn list_row_locks(
     txn: &Txn,
     horizon: Lsn,
     mut version_at: impl FnMut(RowKey) -> PgResult<Option<RowVersion>>,
-) -> PgResult<Vec<LockedTile>> {
+) -> PgResult<Vec<LockedTidGroup>> {
     let (txns, backend) = (txn.manager(), txn.backend());
     let (locks, mut list) = (txns.row_locks(), Vec::new());
-    for tile in locks.tiles_locked_by(backend) {
+    for tid_group in locks.tid_groups_locked_by(backend) {
         backend.check_for_interrupts()?;
         for mode in RowLockMode::ALL {
-            let mut rows = locks.rows_locked_by(backend, tile, mode);
+            let mut rows = locks.rows_locked_by(backend, tid_group, mode);
             // The stronger modes block updates, so their versions cannot be removed.
             if mode == RowLockMode::KeyShare {
-                for key in tile.row_keys(&rows) {
+                for key in tid_group.row_keys(&rows) {
                     if !version_at(key)?
                         .map_or(Ok(false), |version| is_protected_from_pruning(txns, version, horizon))?
                     {
-                        rows.remove(RowTile::containing_row(key).1);
+                        rows.remove(TidGroup::containing_row(key).1);
                     }
                 }
                 // A slot may have been pruned and reused for another row before it was read.
-                rows.intersect(&locks.rows_locked_by(backend, tile, mode));
+                rows.intersect(&locks.rows_locked_by(backend, tid_group, mode));
             }
             if !rows.is_empty() {
-                let RowKey { node, block, slot } = tile.first_row();
-                list.push(LockedTile(node.0, block, slot, mode, rows));
+                let RowKey { node, block, slot } = tid_group.first_row();
+                list.push(LockedTidGroup(node.0, block, slot, mode, rows));
             }
         }
     }
@@ -74,7 +74,7 @@ fn is_protected_from_pruning(txns: &TxnManager, version: RowVersion, horizon: Ls
 
 /// Whether a prepared transaction's record contains a FOR KEY SHARE row lock.
 pub(super) fn has_key_share_lock(record: &PrepareRecord) -> bool {
-    locked_tiles(record).any(|(_, _, mode)| mode == RowLockMode::KeyShare)
+    locked_tid_groups(record).any(|(_, _, mode)| mode == RowLockMode::KeyShare)
 }
 
 /// Reacquires the row locks listed in a prepared transaction's record, on behalf of that transaction's backend.
@@ -85,20 +85,20 @@ pub(super) fn restore_row_locks(
     mut version_at: impl FnMut(RowKey) -> PgResult<Option<RowVersion>>,
 ) -> PgResult<()> {
     let (locks, xid) = (txns.row_locks(), record.info.xid);
-    for (tile, rows, mode) in locked_tiles(record) {
+    for (tid_group, rows, mode) in locked_tid_groups(record) {
         if mode != RowLockMode::KeyShare {
-            locks.grant(backend, xid, tile, &rows, mode);
+            locks.grant(backend, xid, tid_group, &rows, mode);
             continue;
         }
-        for mut key in tile.row_keys(&rows) {
+        for mut key in tid_group.row_keys(&rows) {
             // A record in format 6 may list a version that has been removed.
             let mut found = version_at(key)?;
             while let Some(version) = found {
-                let (tile, place) = RowTile::containing_row(key);
-                if locks.rows_locked_by(backend, tile, mode).contains(place) {
+                let (tid_group, place) = TidGroup::containing_row(key);
+                if locks.rows_locked_by(backend, tid_group, mode).contains(place) {
                     break;
                 }
-                locks.grant(backend, xid, tile, &Bitmap::with_single_row(place), mode);
+                locks.grant(backend, xid, tid_group, &Bitmap::with_single_row(place), mode);
                 let Some(next) = version.next_version else { break };
                 if txns.xid_state_blocking(version.xmax)? == XidState::Aborted {
                     break;
@@ -112,18 +112,17 @@ pub(super) fn restore_row_locks(
 
 /// Returns the row locks in a prepared transaction's record, whether they are stored as individual rows (up to
 /// format 6) or as bitmaps.
-fn locked_tiles(record: &PrepareRecord) -> impl Iterator<Item = (RowTile, Bitmap, RowLockMode)> {
-    let tile_of = |node, block, slot| RowTile::containing_row(RowKey { node: RelNode(node), block, slot });
+fn locked_tid_groups(record: &PrepareRecord) -> impl Iterator<Item = (TidGroup, Bitmap, RowLockMode)> {
+    let tid_group_of =
+        |node, block, slot| TidGroup::containing_row(RowKey { node: RelNode(node), block, slot });
     let single = record.row_locks.iter().map(move |&(node, block, slot, mode)| {
-        let (tile, place) = tile_of(node, block, slot);
-        (tile, Bitmap::with_single_row(place), mode)
+        let (tid_group, place) = tid_group_of(node, block, slot);
+        (tid_group, Bitmap::with_single_row(place), mode)
     });
-    let tiles = record.row_lock_tiles.iter();
-    single.chain(
-        tiles.map(move |&LockedTile(node, block, slot, mode, rows)| {
-            (tile_of(node, block, slot).0, rows, mode)
-        }),
-    )
+    let tid_groups = record.row_lock_tiles.iter();
+    single.chain(tid_groups.map(move |&LockedTidGroup(node, block, slot, mode, rows)| {
+        (tid_group_of(node, block, slot).0, rows, mode)
+    }))
 }
 
 #[cfg(test)]
@@ -136,8 +135,9 @@ mod tests {
             "xids": [9], "xmin": 8, "locks": [], "row_locks": [[7, 70, 6, "Update"], [7, 0, 1, "KeyShare"]],
             "tables_read": null, "changes": null}"#;
         let record: PrepareRecord = serde_json::from_str(json).expect("releases have written such records");
-        let found: Vec<_> =
-            locked_tiles(&record).map(|(tile, rows, mode)| (tile.row_keys(&rows), mode)).collect();
+        let found: Vec<_> = locked_tid_groups(&record)
+            .map(|(tid_group, rows, mode)| (tid_group.row_keys(&rows), mode))
+            .collect();
         let row = |block, slot| vec![RowKey { node: RelNode(7), block, slot }];
         assert_eq!(found, [(row(70, 6), RowLockMode::Update), (row(0, 1), RowLockMode::KeyShare)]);
         assert!(has_key_share_lock(&record));

@@ -10,7 +10,7 @@ use redoubt_page::Op;
 use serde::{Deserialize, Serialize};
 
 use super::PreparedInfo;
-use super::row_locks::LockedTile;
+use super::row_locks::LockedTidGroup;
 use crate::commit_record::log_current_timestamp_record;
 use crate::locks::{LockMode, LockTag};
 use crate::rowlocks::RowLockMode;
@@ -37,7 +37,7 @@ pub(super) struct PrepareRecord {
     pub(super) row_locks: Vec<(u32, u32, u16, RowLockMode)>,
     /// The row locks, in format 7 and later.
     #[serde(default)]
-    pub(super) row_lock_tiles: Vec<LockedTile>,
+    pub(super) row_lock_tiles: Vec<LockedTidGroup>,
     /// The tables that the transaction has read, if it is serializable.
     pub(super) tables_read: Option<Vec<TableId>>,
     /// The transaction's entries in the change log.

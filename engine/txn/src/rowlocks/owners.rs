@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 use redoubt_interrupts::memory;
 
-use super::{Bitmap, RowKey, RowLockMode, RowLockOwner, RowLocks, RowTile, TileLockHolder};
+use super::{Bitmap, RowKey, RowLockMode, RowLockOwner, RowLocks, TidGroup, TidGroupLockHolder};
 use crate::backend::Backend;
 use crate::manager::TxnManagerState;
 use crate::table::XidState;
@@ -19,24 +19,24 @@ const RETAINED_XID_CAPACITY: usize = 16;
 /// The capacity above which a shard of the row lock table is shrunk when it is mostly empty.
 const SHARD_SHRINK_THRESHOLD: usize = 64;
 
-/// The [`RowTile`]s (groups of row positions) in which a backend has row locks, grouped by ascending transaction ID. A
-/// tile is listed once for each transaction ID and lock mode that the backend holds in it.
+/// The [`TidGroup`]s (groups of row positions) in which a backend has row locks, grouped by ascending transaction ID. A
+/// TID group is listed once for each transaction ID and lock mode that the backend holds in it.
 #[derive(Default)]
-pub(crate) struct LockedRowTiles(Vec<(Xid, Vec<RowTile>)>);
+pub(crate) struct BackendTidGroups(Vec<(Xid, Vec<TidGroup>)>);
 
-impl LockedRowTiles {
+impl BackendTidGroups {
     #[inline]
-    pub(super) fn add(&mut self, xid: Xid, tile: RowTile) {
+    pub(super) fn add(&mut self, xid: Xid, tid_group: TidGroup) {
         match self.0.binary_search_by_key(&xid, |(xid, _)| *xid) {
-            Ok(at) => self.0[at].1.push(tile),
-            Err(at) => self.0.insert(at, (xid, vec![tile])),
+            Ok(at) => self.0[at].1.push(tid_group),
+            Err(at) => self.0.insert(at, (xid, vec![tid_group])),
         }
     }
 
     /// Removes and returns the list's last entry if its transaction ID is at least `first`. That entry has the highest
-    /// ID in the list, and the tiles (groups of row positions) in which that ID has row locks.
+    /// ID in the list, and the TID groups (groups of row positions) in which that ID has row locks.
     #[inline]
-    fn pop_if_xid_at_least(&mut self, first: Xid) -> Option<(Xid, Vec<RowTile>)> {
+    fn pop_if_xid_at_least(&mut self, first: Xid) -> Option<(Xid, Vec<TidGroup>)> {
         let last = self.0.pop_if(|(xid, _)| *xid >= first)?;
         if self.0.is_empty() {
             self.0.shrink_to(RETAINED_XID_CAPACITY);
@@ -55,28 +55,30 @@ impl RowLocks {
         inner: &TxnManagerState,
     ) {
         loop {
-            let Some((xid, tiles)) = backend.row_locks.lock().pop_if_xid_at_least(first) else { return };
+            let Some((xid, tid_groups)) = backend.row_locks.lock().pop_if_xid_at_least(first) else { return };
             let state = inner.commit_table.state(xid);
-            for tile in tiles {
-                self.release_in_tile(tile, xid, state);
+            for tid_group in tid_groups {
+                self.release_in_tid_group(tid_group, xid, state);
             }
         }
     }
 
-    /// Removes one of the lock bitmaps that `xid` has in a [`RowTile`] (a fixed group of row positions). There is one
+    /// Removes one of the lock bitmaps that `xid` has in a [`TidGroup`] (a fixed group of row positions). There is one
     /// bitmap per lock mode.
-    fn release_in_tile(&self, tile: RowTile, xid: Xid, state: Option<XidState>) {
-        let mut shard = self.lock_shard(tile);
-        let Entry::Occupied(mut entry) = shard.entry(tile) else { unreachable!("a listed tile is locked") };
+    fn release_in_tid_group(&self, tid_group: TidGroup, xid: Xid, state: Option<XidState>) {
+        let mut shard = self.lock_shard(tid_group);
+        let Entry::Occupied(mut entry) = shard.entry(tid_group) else {
+            unreachable!("a listed tile is locked")
+        };
         let holders = entry.get_mut();
         let at = holders.iter().rposition(|holder| holder.owner.xid == xid);
         let holder = holders.remove(at.expect("a tile is listed once for each holder"));
         if let Some(XidState::Committed(lsn)) = state {
-            tile.for_each_row(&holder.rows, |key| self.record_release(key, holder.owner.mode, lsn));
+            tid_group.for_each_row(&holder.rows, |key| self.record_release(key, holder.owner.mode, lsn));
         }
         if holders.is_empty() {
             entry.remove();
-            self.tile_count.fetch_sub(1, Ordering::AcqRel);
+            self.tid_group_count.fetch_sub(1, Ordering::AcqRel);
             let len = shard.len();
             if shard.capacity() > SHARD_SHRINK_THRESHOLD && shard.capacity() / 8 > len {
                 shard.shrink_to(2 * len);
@@ -88,10 +90,10 @@ impl RowLocks {
     /// stored in the same bitmaps as its own.
     pub(crate) fn merge_into_parent(&self, backend: &Backend, parent: Xid) {
         let mut owned = backend.row_locks.lock();
-        while let Some((xid, tiles)) = owned.pop_if_xid_at_least(Xid::new(parent.get() + 1)) {
-            for tile in tiles {
-                let mut shard = self.lock_shard(tile);
-                let holders = shard.get_mut(&tile).expect("a listed tile is locked");
+        while let Some((xid, tid_groups)) = owned.pop_if_xid_at_least(Xid::new(parent.get() + 1)) {
+            for tid_group in tid_groups {
+                let mut shard = self.lock_shard(tid_group);
+                let holders = shard.get_mut(&tid_group).expect("a listed tile is locked");
                 let at = holders.iter().rposition(|holder| holder.owner.xid == xid);
                 let at = at.expect("a tile is listed once for each holder");
                 let (owner, rows) = (RowLockOwner { xid: parent, ..holders[at].owner }, holders[at].rows);
@@ -100,7 +102,7 @@ impl RowLocks {
                     holders.remove(at);
                 } else {
                     holders[at].owner = owner;
-                    owned.add(parent, tile);
+                    owned.add(parent, tid_group);
                 }
             }
         }
@@ -109,37 +111,50 @@ impl RowLocks {
     /// Moves a session's locks to its prepared transaction. Their memory is no longer charged to the session.
     pub(crate) fn transfer(&self, from: &Backend, to: &Backend) {
         let (mut owned, mut adopted) = (from.row_locks.lock(), to.row_locks.lock());
-        for &tile in owned.0.iter().flat_map(|(_, tiles)| tiles) {
-            let mut shard = self.lock_shard(tile);
-            let holders = shard.get_mut(&tile).into_iter().flatten();
+        for &tid_group in owned.0.iter().flat_map(|(_, tid_groups)| tid_groups) {
+            let mut shard = self.lock_shard(tid_group);
+            let holders = shard.get_mut(&tid_group).into_iter().flatten();
             holders
                 .filter(|holder| holder.owner.backend == from.id())
                 .for_each(|holder| holder.owner.backend = to.id());
         }
-        let bytes = |tiles: &Vec<RowTile>| {
-            tiles.len() * size_of::<TileLockHolder>() + tiles.capacity() * size_of::<RowTile>()
+        let bytes = |tid_groups: &Vec<TidGroup>| {
+            tid_groups.len() * size_of::<TidGroupLockHolder>() + tid_groups.capacity() * size_of::<TidGroup>()
         };
         memory::adjust_session_memory_charge(
-            -(owned.0.iter().map(|(_, tiles)| bytes(tiles)).sum::<usize>() as i64),
+            -(owned.0.iter().map(|(_, tid_groups)| bytes(tid_groups)).sum::<usize>() as i64),
         );
         memory::without_memory_accounting(|| adopted.0.append(&mut owned.0));
         owned.0.shrink_to(RETAINED_XID_CAPACITY);
     }
 
     /// Adds locks that are known not to conflict with any other.
-    pub(crate) fn grant(&self, backend: &Backend, xid: Xid, tile: RowTile, rows: &Bitmap, mode: RowLockMode) {
+    pub(crate) fn grant(
+        &self,
+        backend: &Backend,
+        xid: Xid,
+        tid_group: TidGroup,
+        rows: &Bitmap,
+        mode: RowLockMode,
+    ) {
         let owner = RowLockOwner { xid, backend: backend.id(), mode };
-        self.add_locks(&mut backend.row_locks.lock(), owner, tile, rows);
+        self.add_locks(&mut backend.row_locks.lock(), owner, tid_group, rows);
     }
 
-    fn add_locks(&self, owned: &mut LockedRowTiles, owner: RowLockOwner, tile: RowTile, rows: &Bitmap) {
-        let mut shard = self.lock_shard(tile);
-        let holders = shard.entry(tile).or_default();
+    fn add_locks(
+        &self,
+        owned: &mut BackendTidGroups,
+        owner: RowLockOwner,
+        tid_group: TidGroup,
+        rows: &Bitmap,
+    ) {
+        let mut shard = self.lock_shard(tid_group);
+        let holders = shard.entry(tid_group).or_default();
         match holders.iter_mut().find(|holder| holder.owner == owner) {
             Some(holder) => holder.rows.insert_all(rows),
             None => {
                 self.push_holder(holders, owner, *rows);
-                owned.add(owner.xid, tile);
+                owned.add(owner.xid, tid_group);
             }
         }
     }
@@ -162,32 +177,32 @@ impl RowLocks {
         if self.is_owner_running(inner, from, owner)
             && let Some(mut owned) = owned
         {
-            let (tile, place) = RowTile::containing_row(to);
+            let (tid_group, place) = TidGroup::containing_row(to);
             // Do not charge the updater, which never frees this memory.
             memory::without_memory_accounting(|| {
-                self.add_locks(&mut owned, owner, tile, &Bitmap::with_single_row(place))
+                self.add_locks(&mut owned, owner, tid_group, &Bitmap::with_single_row(place))
             });
         }
         true
     }
 
-    /// Returns the [`RowTile`]s (groups of row positions) in which a backend has row locks, sorted by table and block.
-    pub(crate) fn tiles_locked_by(&self, backend: &Backend) -> Vec<RowTile> {
-        let mut tiles: Vec<RowTile> =
-            backend.row_locks.lock().0.iter().flat_map(|(_, tiles)| tiles).copied().collect();
-        tiles.sort_unstable_by_key(|tile| {
-            let RowKey { node, block, slot } = tile.first_row();
+    /// Returns the [`TidGroup`]s (groups of row positions) in which a backend has row locks, sorted by table and block.
+    pub(crate) fn tid_groups_locked_by(&self, backend: &Backend) -> Vec<TidGroup> {
+        let mut tid_groups: Vec<TidGroup> =
+            backend.row_locks.lock().0.iter().flat_map(|(_, tid_groups)| tid_groups).copied().collect();
+        tid_groups.sort_unstable_by_key(|tid_group| {
+            let RowKey { node, block, slot } = tid_group.first_row();
             (node.0, block, slot)
         });
-        tiles.dedup();
-        tiles
+        tid_groups.dedup();
+        tid_groups
     }
 
-    /// Returns the rows within a [`RowTile`] (a fixed group of row positions) that a backend has locked in the given
+    /// Returns the rows within a [`TidGroup`] (a fixed group of row positions) that a backend has locked in the given
     /// mode.
-    pub(crate) fn rows_locked_by(&self, backend: &Backend, tile: RowTile, mode: RowLockMode) -> Bitmap {
+    pub(crate) fn rows_locked_by(&self, backend: &Backend, tid_group: TidGroup, mode: RowLockMode) -> Bitmap {
         let mut rows = Bitmap::default();
-        for holder in self.lock_shard(tile).get(&tile).into_iter().flatten() {
+        for holder in self.lock_shard(tid_group).get(&tid_group).into_iter().flatten() {
             if holder.owner.backend == backend.id() && holder.owner.mode == mode {
                 rows.insert_all(&holder.rows);
             }

@@ -99,7 +99,7 @@ fn run_log_retention_loop(
             || moved.elapsed() >= WRITE_STALL_TIMEOUT && limits.may_pin_fill_log(after, vdl)
             || moved.elapsed() >= STALL_TIMEOUT_TO_UNPIN
             || follower.is_disk_low()
-            || volume.clone_origin_lsn().is_some();
+            || volume.base_image_lsn().is_some();
         follower.pin_read_floor(if must_yield { Lsn::MAX } else { after });
         std::thread::park_timeout(POLL_INTERVAL);
     }

@@ -57,7 +57,7 @@ pub(super) struct ArchiveSession<'a> {
     /// The ID of the master key that encrypts all objects needed to restore the latest state. While a base backup is
     /// running, some of those objects may still use another key.
     master_key_id: Option<KeyId>,
-    head_updater: PageSortedLogUpdater,
+    page_sorted_log_updater: PageSortedLogUpdater,
     /// The total number of archived objects at which the archiver next looks for log objects to merge.
     object_count_at_next_merge_check: u64,
     unmergeable_objects: BTreeSet<ArchiveObjectName>,
@@ -101,7 +101,7 @@ impl<'a> ArchiveSession<'a> {
         );
         let mut shift = Self {
             worker,
-            head_updater: PageSortedLogUpdater::new(store.location.clone(), commit_time),
+            page_sorted_log_updater: PageSortedLogUpdater::new(store.location.clone(), commit_time),
             folder,
             archived_end,
             restore_window_start: window_start,
@@ -164,7 +164,11 @@ impl<'a> ArchiveSession<'a> {
         self.copy_next_backup_part(&limits)?;
         if self.restore_window_start.is_some() {
             let are_writers_waiting = self.worker.volume.throttle_status().cause.is_some();
-            self.head_updater.start_update_if_due(&limits, &self.folder.catalog, are_writers_waiting);
+            self.page_sorted_log_updater.start_update_if_due(
+                &limits,
+                &self.folder.catalog,
+                are_writers_waiting,
+            );
         }
         self.publish_status();
         self.complete_requests(requests)?;
@@ -295,7 +299,7 @@ impl<'a> ArchiveSession<'a> {
             self.folder.put(name, &stretch.records)?;
             self.archived_end = name.end_point();
             self.worker.log_pin.on_archived(name.upto_lsn);
-            self.head_updater.on_log_archived(&stretch.records);
+            self.page_sorted_log_updater.on_log_archived(&stretch.records);
             self.worker.follower.release_up_to(name.upto_lsn);
             self.worker.renew_throttle_lease();
             let quick_bytes = if begun.elapsed() < FAST_UPLOAD_TIME { stretch.records.len() } else { 0 };

@@ -12,12 +12,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
-use redoubt_client::{CloneOrigin, VolumeError};
+use redoubt_client::{BaseImageReader, VolumeError};
 use redoubt_crypto::ScratchFile;
 use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId};
 use rustc_hash::FxHashMap;
 
-use super::{Origin, volume_error};
+use super::{BaseImage, volume_error};
 use crate::base_backup::PAGES_PER_BACKUP_PART;
 use crate::error::{ArchiveError, Result};
 use crate::name::ArchiveObjectName;
@@ -36,10 +36,10 @@ static CACHE_LIMIT_BYTES: AtomicU64 = AtomicU64::new(1 << 30);
 
 /// The point-in-time image that a clone reads its unchanged pages from, with a cache of unpacked pages in a temporary
 /// file.
-pub struct CachedOrigin(Arc<OriginCache>);
+pub struct CachedBaseImage(Arc<BaseImageCache>);
 
-struct OriginCache {
-    origin: Origin,
+struct BaseImageCache {
+    base_image: BaseImage,
     objects_by_part: BTreeMap<u64, Vec<ArchiveObjectName>>,
     file: ScratchFile,
     table: Mutex<SlotTable>,
@@ -66,18 +66,18 @@ struct CachedPart {
     is_failure_logged: AtomicBool,
 }
 
-impl CachedOrigin {
+impl CachedBaseImage {
     /// Opens the point-in-time image from which a clone reads its unchanged pages. No further log is ever applied to
     /// that image.
     ///
     /// # Errors
-    /// As [`Origin::open`].
+    /// As [`BaseImage::open`].
     pub fn open(directory: &Path) -> Result<Self> {
-        let origin = Origin::open(directory)?;
-        let objects_by_part = std::mem::take(&mut origin.state.lock().index.parts);
+        let base_image = BaseImage::open(directory)?;
+        let objects_by_part = std::mem::take(&mut base_image.state.lock().index.parts);
         let file = ScratchFile::new(tempfile::tempfile_in(directory).map_err(scratch_error)?, PAGE_BYTES);
-        Ok(Self(Arc::new(OriginCache {
-            origin,
+        Ok(Self(Arc::new(BaseImageCache {
+            base_image,
             objects_by_part,
             file,
             table: Mutex::default(),
@@ -102,7 +102,7 @@ impl CachedOrigin {
                 self.read_ahead(number)
             }
             Err(error) if logs_failure && !part.is_failure_logged.swap(true, Relaxed) => {
-                cache.origin.log_failure(error);
+                cache.base_image.log_failure(error);
             }
             _ => {}
         }
@@ -111,7 +111,7 @@ impl CachedOrigin {
 
     fn read_ahead(&self, number: u64) {
         for (&next, _) in self.0.objects_by_part.range(number + 1..=number + READ_AHEAD_PAGE_RANGES) {
-            if self.0.origin.source.is_some() && !self.0.table.lock().parts.contains_key(&next) {
+            if self.0.base_image.source.is_some() && !self.0.table.lock().parts.contains_key(&next) {
                 let (cache, part) = (self.0.clone(), self.0.pin_part(next));
                 let load = move || drop(cache.load_page_range(&part, next));
                 let _left_to_its_first_reader =
@@ -121,9 +121,9 @@ impl CachedOrigin {
     }
 }
 
-impl CloneOrigin for CachedOrigin {
+impl BaseImageReader for CachedBaseImage {
     fn clone_lsn(&self) -> Lsn {
-        self.0.origin.lsn()
+        self.0.base_image.lsn()
     }
 
     fn try_read_page(&self, page: PageId) -> Option<Page> {
@@ -135,9 +135,9 @@ impl CloneOrigin for CachedOrigin {
     }
 }
 
-impl OriginCache {
+impl BaseImageCache {
     fn pin_part(&self, number: u64) -> Arc<CachedPart> {
-        let (slots, failure_lasts) = match self.origin.source {
+        let (slots, failure_lasts) = match self.base_image.source {
             Some(_) => (MIN_SLOTS.max(CACHE_LIMIT_BYTES.load(Relaxed) / PART_BYTES), FAILURE_CACHE_TIME),
             None => (u64::MAX, Duration::ZERO),
         };
@@ -176,7 +176,7 @@ impl OriginCache {
 
     fn unpack_into_slot(&self, number: u64, slot: u64) -> Result<Vec<bool>> {
         let mut written = vec![false; PAGES_PER_BACKUP_PART as usize];
-        for page in self.origin.build_pages_of_part(number, &self.objects_by_part[&number], &[])? {
+        for page in self.base_image.build_pages_of_part(number, &self.objects_by_part[&number], &[])? {
             let within = page.page_id().get() % PAGES_PER_BACKUP_PART;
             self.file.write(slot * PAGES_PER_BACKUP_PART + within, page.bytes()).map_err(scratch_error)?;
             written[within as usize] = true;

@@ -1,6 +1,6 @@
 //! Heads: copies of the archived log, sorted by page, that make clones and backtracks fast. Each base backup has a
-//! head, which is an [`Origin`] (a point-in-time image) inside the archive to which the writer keeps applying the log.
-//! A head's earlier indexes are kept as checkpoints, so a clone or backtrack reads only the log after the last
+//! head, which is an [`BaseImage`] (a point-in-time image) inside the archive to which the writer keeps applying the
+//! log. A head's earlier indexes are kept as checkpoints, so a clone or backtrack reads only the log after the last
 //! checkpoint before its target. Nothing depends on a head unless a clone has a retention hold on it, so a head without
 //! a hold is removed at any sign of damage.
 
@@ -10,8 +10,8 @@ use std::thread::JoinHandle;
 use parking_lot::Mutex;
 use redoubt_page::records;
 
-use super::source::OriginSource;
-use super::{Origin, OriginIndex, published};
+use super::source::BaseImageSource;
+use super::{BaseImage, BaseImageIndex, published};
 use crate::base_backup::PAGES_PER_BACKUP_PART;
 use crate::catalog::ArchiveCatalog;
 use crate::error::{ArchiveError, Result};
@@ -25,7 +25,7 @@ use crate::retention::ArchiveLimits;
 use crate::store::Store;
 
 const PAGE_SORTED_LOGS_FOLDER: &str = "head";
-pub(crate) const HEAD_OBJECT_KINDS: [ObjectKind; 3] =
+pub(crate) const PAGE_SORTED_LOG_OBJECT_KINDS: [ObjectKind; 3] =
     [ObjectKind::BaseImageIndex, ObjectKind::PageImages, ObjectKind::Changes];
 /// A head (the archive's copy of the log, sorted by page) is updated only when there is at least this much new log per
 /// page range of the volume. This minimum overrides `redoubt.archive_head_lag`, because an update may write one object
@@ -36,13 +36,13 @@ const MIN_NEW_LOG_BYTES_PER_PAGE_RANGE: u64 = 16 << 10;
 const BUCKET_UPDATE_MIN_LOG_BYTES_PER_PART: u64 = 256 << 10;
 /// While writes are throttled, a head (the archive's copy of the log, sorted by page) is updated only when its lag
 /// reaches `redoubt.archive_head_lag` times this factor.
-const THROTTLED_HEAD_LAG_FACTOR: u64 = 16;
+const THROTTLED_PAGE_SORTED_LOG_LAG_FACTOR: u64 = 16;
 /// All heads (copies of the log, sorted by page) together may use the archive's size limit divided by this. Above that
 /// size, some of their checkpoints (saved earlier states) are deleted.
-const HEAD_BUDGET_DIVISOR: u64 = 4;
+const PAGE_SORTED_LOG_BUDGET_DIVISOR: u64 = 4;
 /// The total size of the heads (copies of the log, sorted by page) is checked each time this many checkpoints of them
 /// have been saved.
-const CHECKPOINTS_PER_HEAD_SIZE_CHECK: usize = 8;
+const CHECKPOINTS_PER_PAGE_SORTED_LOG_SIZE_CHECK: usize = 8;
 /// The approximate compression ratio of archived log objects.
 const LOG_COMPRESSION_RATIO: u64 = 4;
 
@@ -55,7 +55,7 @@ const NICE_INCREMENT: i32 = 10;
 
 /// Returns the location of a base backup's head (a copy of the log after the backup, sorted by page). `base` is the
 /// name of the backup, or of a retention hold on it.
-pub(crate) fn head_location(archive: &Location, base: &ArchiveObjectName) -> Location {
+pub(crate) fn page_sorted_log_location(archive: &Location, base: &ArchiveObjectName) -> Location {
     archive.join(PAGE_SORTED_LOGS_FOLDER).join(&format!(
         "{:016X}-{}-{}",
         base.after_lsn.get(),
@@ -67,13 +67,13 @@ pub(crate) fn head_location(archive: &Location, base: &ArchiveObjectName) -> Loc
 /// Reads every object of every head (a copy of the log, sorted by page), and returns the errors.
 pub(crate) fn verify(archive: &Store) -> Result<Vec<ArchiveError>> {
     let mut errors = Vec::new();
-    for head in open_page_sorted_logs(archive)? {
-        let failed: Vec<_> = head
-            .list_kinds(&HEAD_OBJECT_KINDS)?
+    for page_sorted_log in open_page_sorted_logs(archive)? {
+        let failed: Vec<_> = page_sorted_log
+            .list_kinds(&PAGE_SORTED_LOG_OBJECT_KINDS)?
             .names()
-            .filter_map(|name| Some((*name, head.get(name).err()?)))
+            .filter_map(|name| Some((*name, page_sorted_log.get(name).err()?)))
             .collect();
-        let now = head.list_kinds(&HEAD_OBJECT_KINDS)?;
+        let now = page_sorted_log.list_kinds(&PAGE_SORTED_LOG_OBJECT_KINDS)?;
         errors.extend(failed.into_iter().filter(|(name, _)| now.contains(name)).map(|(_, error)| error));
     }
     Ok(errors)
@@ -81,12 +81,13 @@ pub(crate) fn verify(archive: &Store) -> Result<Vec<ArchiveError>> {
 
 /// Deletes all heads (copies of the log, sorted by page) except those of the given base backups.
 pub(crate) fn remove_sorted_logs_except(archive: &Store, bases: &[ArchiveObjectName]) -> Result<()> {
-    let is_kept =
-        |head: &&Store| bases.iter().any(|base| head_location(&archive.location, base) == head.location);
+    let is_kept = |page_sorted_log: &&Store| {
+        bases.iter().any(|base| page_sorted_log_location(&archive.location, base) == page_sorted_log.location)
+    };
     open_page_sorted_logs(archive)?
         .iter()
-        .filter(|head| !is_kept(head))
-        .try_for_each(|head| prune_checkpoints(archive, head, |_| false))
+        .filter(|page_sorted_log| !is_kept(page_sorted_log))
+        .try_for_each(|page_sorted_log| prune_checkpoints(archive, page_sorted_log, |_| false))
 }
 
 /// Schedules the updates of heads, which are copies of the archived log sorted by page. The updates run on a separate
@@ -146,17 +147,17 @@ impl PageSortedLogUpdater {
         }
         let bases: Vec<_> = catalog
             .names_of_kind(ObjectKind::BaseBackup)
-            .filter(|_| limits.head_lag_bytes > 0)
+            .filter(|_| limits.page_sorted_log_lag_bytes > 0)
             .copied()
             .collect();
         let least_bytes = limits
-            .head_lag_bytes
+            .page_sorted_log_lag_bytes
             .max(self.changed_page_ranges.len() as u64 * BUCKET_UPDATE_MIN_LOG_BYTES_PER_PART);
         let lag_bytes = bases
             .last()
             .map_or(u64::MAX, |base| least_bytes.max(base.part * MIN_NEW_LOG_BYTES_PER_PAGE_RANGE));
-        let lags = if are_writers_waiting { THROTTLED_HEAD_LAG_FACTOR } else { 1 };
-        let due_bytes = lag_bytes.max(limits.head_lag_bytes.saturating_mul(lags));
+        let lags = if are_writers_waiting { THROTTLED_PAGE_SORTED_LOG_LAG_FACTOR } else { 1 };
+        let due_bytes = lag_bytes.max(limits.page_sorted_log_lag_bytes.saturating_mul(lags));
         let (is_due, has_other_bases) =
             (self.bytes_archived_since_update >= due_bytes, self.base_backups.as_ref() != Some(&bases));
         if !is_due && !has_other_bases && self.damaged_objects.is_empty() {
@@ -168,7 +169,7 @@ impl PageSortedLogUpdater {
             commit_time_fn: self.commit_time,
             // Only the stored sizes show how far behind an earlier writer left the head.
             min_log_bytes: if is_due { 1 } else { lag_bytes / LOG_COMPRESSION_RATIO },
-            max_total_bytes: limits.max_size_bytes / HEAD_BUDGET_DIVISOR,
+            max_total_bytes: limits.max_size_bytes / PAGE_SORTED_LOG_BUDGET_DIVISOR,
             is_size_check_due: has_other_bases && self.base_backups.is_some(),
         };
         let (archive, catalog) = (self.archive.clone(), catalog.clone());
@@ -214,22 +215,23 @@ impl PageSortedLogUpdate {
         for (base, object) in &self.damaged_objects {
             // After an error, the scrub's next pass reports the object again.
             if sound.contains(base)
-                && can_repair_by_removing_head(&archive.store, base, object).unwrap_or(false)
+                && can_repair_by_removing_page_sorted_log(&archive.store, base, object).unwrap_or(false)
             {
                 sound.retain(|other| other != base);
             }
         }
         let least_bytes = if sound.last() == self.base_backups.last() { self.min_log_bytes } else { 1 };
         let removed = remove_sorted_logs_except(&archive.store, &sound);
-        let Some(newest) = self.base_backups.last().map(|base| head_location(archive.location(), base))
+        let Some(newest) =
+            self.base_backups.last().map(|base| page_sorted_log_location(archive.location(), base))
         else {
             return removed;
         };
         let reviews = || -> Result<usize> {
             let listed = Store::open_if_exists(newest.clone())?
-                .map(|head| head.list_kinds(&[ObjectKind::BaseImageIndex]))
+                .map(|page_sorted_log| page_sorted_log.list_kinds(&[ObjectKind::BaseImageIndex]))
                 .transpose()?;
-            Ok(listed.map_or(0, |listed| listed.names().len()) / CHECKPOINTS_PER_HEAD_SIZE_CHECK)
+            Ok(listed.map_or(0, |listed| listed.names().len()) / CHECKPOINTS_PER_PAGE_SORTED_LOG_SIZE_CHECK)
         };
         let before = reviews()?;
         if let Err(error) = self.advance(archive, least_bytes) {
@@ -248,10 +250,10 @@ impl PageSortedLogUpdate {
     fn advance(&self, archive: &Archive, least_bytes: u64) -> Result<()> {
         let plan = archive.plan(&RestoreTarget::Latest)?;
         let (base, source) =
-            (plan.best_base_backup(), OriginSource::new(archive.store.clone(), &plan.best_base_backup()));
+            (plan.best_base_backup(), BaseImageSource::new(archive.store.clone(), &plan.best_base_backup()));
         let start = source
             .find_checkpoint(&plan)
-            .map_or_else(|| OriginIndex::from_base_backup(&archive.store, base), Ok)?;
+            .map_or_else(|| BaseImageIndex::from_base_backup(&archive.store, base), Ok)?;
         let log = archive.required_log_objects(&plan, &base);
         if log
             .iter()
@@ -262,34 +264,38 @@ impl PageSortedLogUpdate {
         {
             return Ok(());
         }
-        let store = Store::create(head_location(archive.location(), &base))?.without_page_cache();
+        let store = Store::create(page_sorted_log_location(archive.location(), &base))?.without_page_cache();
         store.clear_staging_folder()?;
         let scratch = store.location.directory().map_or_else(std::env::temp_dir, Into::into);
-        let head = Origin::from_index(store, Some(source), start, &scratch)?;
-        head.advance_to_target(
+        let page_sorted_log = BaseImage::from_index(store, Some(source), start, &scratch)?;
+        page_sorted_log.advance_to_target(
             archive,
             &plan,
             self.commit_time_fn,
-            |head| head.checkpoint().map(drop),
+            |page_sorted_log| page_sorted_log.checkpoint().map(drop),
             &mut |_, _| {},
         )?;
-        head.checkpoint().map(drop)
+        page_sorted_log.checkpoint().map(drop)
     }
 
     /// Deletes every second checkpoint (saved earlier state) of the heads if they exceed their size budget. A head is a
     /// copy of the log, sorted by page. The newest checkpoint is kept.
     fn delete_every_second_checkpoint(&self, archive: &Store, newest: &Location) -> Result<()> {
-        let heads = open_page_sorted_logs(archive)?;
-        if heads
+        let page_sorted_logs = open_page_sorted_logs(archive)?;
+        if page_sorted_logs
             .iter()
-            .map(|head| Ok(head.list_kinds(&HEAD_OBJECT_KINDS)?.total_bytes()))
+            .map(|page_sorted_log| {
+                Ok(page_sorted_log.list_kinds(&PAGE_SORTED_LOG_OBJECT_KINDS)?.total_bytes())
+            })
             .sum::<Result<u64>>()?
             <= self.max_total_bytes
         {
             return Ok(());
         }
-        heads.iter().try_for_each(|head| {
-            prune_checkpoints(archive, head, |age| age.is_multiple_of(2) == (head.location == *newest))
+        page_sorted_logs.iter().try_for_each(|page_sorted_log| {
+            prune_checkpoints(archive, page_sorted_log, |age| {
+                age.is_multiple_of(2) == (page_sorted_log.location == *newest)
+            })
         })
     }
 }
@@ -297,18 +303,21 @@ impl PageSortedLogUpdate {
 /// Whether it would help to remove a base backup's head (the later log, sorted by page), in which `object` is damaged.
 /// It helps if the removal deletes the object, or a checkpoint that needs the object. Objects under a clone's retention
 /// hold are never deleted.
-fn can_repair_by_removing_head(
+fn can_repair_by_removing_page_sorted_log(
     archive: &Store,
     base: &ArchiveObjectName,
     object: &ArchiveObjectName,
 ) -> Result<bool> {
-    let Some(head) = Store::open_if_exists(head_location(&archive.location, base))? else { return Ok(false) };
-    let Some(held) = objects_held_by_clones(archive, &head)? else { return Ok(false) };
+    let Some(page_sorted_log) = Store::open_if_exists(page_sorted_log_location(&archive.location, base))?
+    else {
+        return Ok(false);
+    };
+    let Some(held) = objects_held_by_clones(archive, &page_sorted_log)? else { return Ok(false) };
     if !held.contains(object) {
-        return head.has_object(object);
+        return page_sorted_log.has_object(object);
     }
-    for index in head.list_kinds(&[ObjectKind::BaseImageIndex])?.names() {
-        if head.get_json::<OriginIndex>(index)?.objects().any(|needed| needed == *object) {
+    for index in page_sorted_log.list_kinds(&[ObjectKind::BaseImageIndex])?.names() {
+        if page_sorted_log.get_json::<BaseImageIndex>(index)?.objects().any(|needed| needed == *object) {
             return Ok(true);
         }
     }
@@ -323,14 +332,14 @@ fn open_page_sorted_logs(archive: &Store) -> Result<Vec<Store>> {
     Ok(folders.iter().filter_map(|folder| Store::open(all.join(folder)).ok()).collect())
 }
 
-/// Deletes everything in `head` (a folder of log, sorted by page) except the checkpoints for which `keep` returns true.
+/// Deletes everything in `page_sorted_log` except the checkpoints for which `keep` returns true.
 /// `keep` gets a checkpoint's position, counted from the newest. Rule 14 in this crate's README explains the order of
 /// deletion.
-fn prune_checkpoints(archive: &Store, head: &Store, keep: impl Fn(usize) -> bool) -> Result<()> {
-    if objects_held_by_clones(archive, head)?.is_none() {
+fn prune_checkpoints(archive: &Store, page_sorted_log: &Store, keep: impl Fn(usize) -> bool) -> Result<()> {
+    if objects_held_by_clones(archive, page_sorted_log)?.is_none() {
         return Ok(());
     }
-    let all = head.list_kinds(&HEAD_OBJECT_KINDS)?;
+    let all = page_sorted_log.list_kinds(&PAGE_SORTED_LOG_OBJECT_KINDS)?;
     let kept: Vec<_> = all
         .names_of_kind(ObjectKind::BaseImageIndex)
         .rev()
@@ -339,7 +348,7 @@ fn prune_checkpoints(archive: &Store, head: &Store, keep: impl Fn(usize) -> bool
         .map(|(_, name)| *name)
         .collect();
     let mut needed: BTreeSet<_> = kept.iter().copied().collect();
-    for index in parallel_map(&kept, |name| head.get_json::<OriginIndex>(name)) {
+    for index in parallel_map(&kept, |name| page_sorted_log.get_json::<BaseImageIndex>(name)) {
         match index {
             Err(ArchiveError::Damaged { name, .. }) => drop(needed.remove(&*name)),
             index => needed.extend(index?.objects()),
@@ -349,24 +358,29 @@ fn prune_checkpoints(archive: &Store, head: &Store, keep: impl Fn(usize) -> bool
         .names()
         .filter(|name| !needed.contains(name))
         .partition(|name| name.kind == ObjectKind::BaseImageIndex);
-    head.delete(&indexes)?;
-    let Some(held) = objects_held_by_clones(archive, head)? else { return Ok(()) };
+    page_sorted_log.delete(&indexes)?;
+    let Some(held) = objects_held_by_clones(archive, page_sorted_log)? else { return Ok(()) };
     needed.extend(held.into_iter().filter(|name| all.contains(name)));
     others.retain(|name| !needed.contains(name));
-    match head.location.directory().filter(|_| needed.is_empty()) {
+    match page_sorted_log.location.directory().filter(|_| needed.is_empty()) {
         Some(directory) => {
-            std::fs::remove_dir_all(directory).map_err(|error| head.location.store_error(error))
+            std::fs::remove_dir_all(directory).map_err(|error| page_sorted_log.location.store_error(error))
         }
-        None => head.delete(&others),
+        None => page_sorted_log.delete(&others),
     }
 }
 
-/// Returns the objects in `head` (a folder of log, sorted by page) that must be kept, because clones with a retention
+/// Returns the objects in `page_sorted_log` that must be kept, because clones with a retention
 /// hold read them. Returns `None` if a clone may read any object in the folder.
-fn objects_held_by_clones(archive: &Store, head: &Store) -> Result<Option<Vec<ArchiveObjectName>>> {
+fn objects_held_by_clones(
+    archive: &Store,
+    page_sorted_log: &Store,
+) -> Result<Option<Vec<ArchiveObjectName>>> {
     let holds = holds::delete_expired_holds(archive)?;
-    let on_head = holds.iter().filter(|hold| head_location(&archive.location, hold) == head.location);
+    let on_page_sorted_log = holds
+        .iter()
+        .filter(|hold| page_sorted_log_location(&archive.location, hold) == page_sorted_log.location);
     let objects: Option<Vec<_>> =
-        on_head.map(|hold| published::objects_read_by_clone(archive, hold)).collect();
+        on_page_sorted_log.map(|hold| published::objects_read_by_clone(archive, hold)).collect();
     Ok(objects.map(|objects| objects.concat()))
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use redoubt_page::PAGE_BYTES;
 
-use super::Origin;
+use super::BaseImage;
 use crate::base_backup::PAGES_PER_BACKUP_PART;
 use crate::error::Result;
 use crate::name::{ArchiveObjectName, ObjectKind};
@@ -18,7 +18,7 @@ const MAX_OBJECTS_PER_PART: usize = 16;
 /// are never larger than this.
 const MAX_PART_LOG_BYTES: u64 = PAGES_PER_BACKUP_PART * PAGE_BYTES as u64;
 
-impl Origin {
+impl BaseImage {
     /// Saves this point-in-time image, so that it reopens at its current LSN. Pages can be read concurrently.
     ///
     /// # Errors

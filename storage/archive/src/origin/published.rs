@@ -9,8 +9,8 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::source::{HOLD_FILE, OriginSource, RetentionHoldRef};
-use super::{Origin, OriginIndex, head};
+use super::source::{BaseImageSource, HOLD_FILE, RetentionHoldRef};
+use super::{BaseImage, BaseImageIndex, head};
 use crate::error::{ArchiveError, Result};
 use crate::holds;
 use crate::location::Location;
@@ -18,30 +18,30 @@ use crate::name::{ArchiveObjectName, ObjectKind};
 use crate::parallel::parallel_map;
 use crate::store::Store;
 
-const PUBLISHED_ORIGINS_FOLDER: &str = "origins";
+const PUBLISHED_BASE_IMAGES_FOLDER: &str = "origins";
 
 /// Describes how a clone's origin (the point-in-time image that it was created from) is stored in the archive, so that
 /// several machines can read it. This description is kept in the origin's index.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct PublishedOrigin {
+pub(super) struct PublishedBaseImage {
     held: RetentionHoldRef,
     /// The objects that were written for this point-in-time image alone. Its other objects are shared with a base
     /// backup, or with the archive's page-sorted copy of the log.
     own: BTreeSet<ArchiveObjectName>,
 }
 
-impl PublishedOrigin {
-    pub(super) fn open_source(&self) -> Result<OriginSource> {
+impl PublishedBaseImage {
+    pub(super) fn open_source(&self) -> Result<BaseImageSource> {
         self.source_in_archive(self.held.open_store()?)
     }
 
-    fn source_in_archive(&self, archive: Store) -> Result<OriginSource> {
+    fn source_in_archive(&self, archive: Store) -> Result<BaseImageSource> {
         let folder = Store::open_if_exists(published_location(&archive, &self.held.hold))?;
-        Ok(OriginSource::new(archive, &self.held.hold).with_published_objects(folder, &self.own))
+        Ok(BaseImageSource::new(archive, &self.held.hold).with_published_objects(folder, &self.own))
     }
 }
 
-impl Origin {
+impl BaseImage {
     /// Makes this new point-in-time image available to other machines. Does nothing unless the image reads the archive
     /// on demand. The image's retention hold is made permanent for `clone`. From then on only
     /// [`RetentionHoldRef::release`] ends the hold, whatever happens to `directory`.
@@ -61,7 +61,7 @@ impl Origin {
         };
         share(&Vec::from_iter(here.names().copied()))?;
         let own = index.objects().filter(|name| here.contains(name)).collect();
-        index.published = Some(PublishedOrigin { held: held.clone(), own });
+        index.published = Some(PublishedBaseImage { held: held.clone(), own });
         share(&[index.write_as_newest(&self.store)?])?;
         self.state.lock().index = index;
         holds::confirm_hold(&archive, &held.hold, clone)?;
@@ -77,7 +77,7 @@ impl Origin {
     /// # Errors
     /// When something is missing, or the object store fails.
     pub fn check_published_objects(directory: &Path) -> Result<()> {
-        let (index, _) = OriginIndex::read_newest(&Store::open(directory.to_owned().into())?)?;
+        let (index, _) = BaseImageIndex::read_newest(&Store::open(directory.to_owned().into())?)?;
         let Some(published) = &index.published else { return Ok(()) };
         let (archive, hold) = (published.held.open_store()?, &published.held.hold);
         let missing = published.open_source()?.missing_objects(index.objects())?;
@@ -98,7 +98,7 @@ impl RetentionHoldRef {
     /// When an object store fails, or that image no longer exists.
     pub fn attach_clone_base_image(&self, directory: &Path) -> Result<()> {
         let folder = Store::open(published_location(&self.open_store()?, &self.hold))?;
-        OriginIndex::read_newest(&folder)?;
+        BaseImageIndex::read_newest(&folder)?;
         let names = Vec::from_iter(
             folder.list_kinds(&[ObjectKind::BaseBackup, ObjectKind::BaseImageIndex])?.names().copied(),
         );
@@ -108,9 +108,9 @@ impl RetentionHoldRef {
     /// Whether a directory has a readable index of the clone's base image that the archive stores under this retention
     /// hold. A complete local copy of a base image also counts: release 0.4.0 creates such a copy, and the instance
     /// keeps reading it after an upgrade.
-    pub fn has_local_origin_index(&self, directory: &Path) -> bool {
+    pub fn has_local_base_image_index(&self, directory: &Path) -> bool {
         let index =
-            Store::open(directory.to_owned().into()).and_then(|store| OriginIndex::read_newest(&store));
+            Store::open(directory.to_owned().into()).and_then(|store| BaseImageIndex::read_newest(&store));
         index.is_ok_and(|(index, _)| {
             index.published.map_or(index.held.is_none(), |published| published.held == *self)
         })
@@ -137,13 +137,13 @@ pub(crate) fn verify_clone_objects(archive: &Store, hold: &ArchiveObjectName) ->
 /// Deletes the objects that a clone has stored in the archive under this retention hold, starting with the index.
 pub(crate) fn remove_clone_objects(archive: &Store, hold: &ArchiveObjectName) -> Result<()> {
     let Some(folder) = Store::open_if_exists(published_location(archive, hold))? else { return Ok(()) };
-    for kind in head::HEAD_OBJECT_KINDS {
+    for kind in head::PAGE_SORTED_LOG_OBJECT_KINDS {
         folder.delete(&Vec::from_iter(folder.list_kinds(&[kind])?.names().copied()))?;
     }
     folder.destroy()
 }
 
-fn read_index(archive: &Store, hold: &ArchiveObjectName) -> Result<Option<OriginIndex>> {
+fn read_index(archive: &Store, hold: &ArchiveObjectName) -> Result<Option<BaseImageIndex>> {
     let Some(folder) = Store::open_if_exists(published_location(archive, hold))? else { return Ok(None) };
     folder
         .list_kinds(&[ObjectKind::BaseImageIndex])?
@@ -154,5 +154,5 @@ fn read_index(archive: &Store, hold: &ArchiveObjectName) -> Result<Option<Origin
 }
 
 fn published_location(archive: &Store, hold: &ArchiveObjectName) -> Location {
-    archive.location.join(PUBLISHED_ORIGINS_FOLDER).join(&hold.time.0.to_string())
+    archive.location.join(PUBLISHED_BASE_IMAGES_FOLDER).join(&hold.time.0.to_string())
 }

@@ -8,7 +8,7 @@ use std::{fs, thread};
 use redoubt_page::Lsn;
 use serde::{Deserialize, Serialize};
 
-use super::{Origin, OriginIndex, head};
+use super::{BaseImage, BaseImageIndex, head};
 use crate::error::{ArchiveError, Result, damaged_object_error};
 use crate::holds;
 use crate::location::Location;
@@ -24,7 +24,7 @@ pub(super) const HOLD_FILE: &str = "hold";
 
 /// The remote stores from which an origin (a point-in-time image of a volume) reads its objects: an archive, and the
 /// page-sorted copy of the log since one of its base backups.
-pub(super) struct OriginSource {
+pub(super) struct BaseImageSource {
     archive: Store,
     page_sorted_log_store: Option<Store>,
     /// If machines share this point-in-time image through the archive: the image's folder in the archive, and the
@@ -58,19 +58,19 @@ impl RetentionHoldRef {
         Store::open(Location::parse(&self.archive, Path::new("")).map_err(ArchiveError::Unsatisfiable)?)
     }
 
-    pub(super) fn open_source(&self) -> Result<OriginSource> {
-        Ok(OriginSource::new(self.open_store()?, &self.hold))
+    pub(super) fn open_source(&self) -> Result<BaseImageSource> {
+        Ok(BaseImageSource::new(self.open_store()?, &self.hold))
     }
 }
 
-impl OriginSource {
+impl BaseImageSource {
     pub(super) fn open(archive: &Location, base: &ArchiveObjectName) -> Result<Self> {
         Ok(Self::new(Store::open(archive.clone())?, base))
     }
 
     pub(super) fn new(archive: Store, base: &ArchiveObjectName) -> Self {
         Self {
-            page_sorted_log_store: Store::open(head::head_location(&archive.location, base)).ok(),
+            page_sorted_log_store: Store::open(head::page_sorted_log_location(&archive.location, base)).ok(),
             archive,
             published_objects: None,
         }
@@ -86,13 +86,15 @@ impl OriginSource {
 
     /// Returns the last checkpoint (saved state) of the archive's page-sorted log that contains no record or commit
     /// beyond the plan's target.
-    pub(super) fn find_checkpoint(&self, plan: &RestorePlan) -> Option<(OriginIndex, Lsn)> {
-        let head = self.page_sorted_log_store.as_ref()?;
+    pub(super) fn find_checkpoint(&self, plan: &RestorePlan) -> Option<(BaseImageIndex, Lsn)> {
+        let page_sorted_log = self.page_sorted_log_store.as_ref()?;
         let is_before = |name: &&ArchiveObjectName| {
             !plan.is_beyond_target(name.upto_lsn, Some(Time(name.serial.cast_signed())))
         };
-        let all = head.list_kinds(&[ObjectKind::BaseImageIndex]).ok()?;
-        let read = |name: &ArchiveObjectName| Some((head.get_json::<OriginIndex>(name).ok()?, name.upto_lsn));
+        let all = page_sorted_log.list_kinds(&[ObjectKind::BaseImageIndex]).ok()?;
+        let read = |name: &ArchiveObjectName| {
+            Some((page_sorted_log.get_json::<BaseImageIndex>(name).ok()?, name.upto_lsn))
+        };
         all.names_of_kind(ObjectKind::BaseImageIndex)
             .rev()
             .filter(is_before)
@@ -102,8 +104,10 @@ impl OriginSource {
 
     /// Whether the head (the archive's copy of the log, sorted by page) still has all objects that the checkpoint
     /// `index` needs from it.
-    pub(super) fn has_all_objects(&self, index: &OriginIndex) -> bool {
-        let listed = self.head_or_archive_store().list_kinds(&[ObjectKind::PageImages, ObjectKind::Changes]);
+    pub(super) fn has_all_objects(&self, index: &BaseImageIndex) -> bool {
+        let listed = self
+            .page_sorted_log_or_archive_store()
+            .list_kinds(&[ObjectKind::PageImages, ObjectKind::Changes]);
         listed.is_ok_and(|listed| {
             index.objects().all(|name| name.is_base_backup_images() || listed.contains(&name))
         })
@@ -111,7 +115,7 @@ impl OriginSource {
 
     /// Checks that every base backup object named in `index` appears in a listing of the archive. Checking the backup's
     /// manifest is not enough, because a manifest still names objects that have been lost.
-    pub(super) fn check_images(&self, index: &OriginIndex, base: &ArchiveObjectName) -> Result<()> {
+    pub(super) fn check_images(&self, index: &BaseImageIndex, base: &ArchiveObjectName) -> Result<()> {
         let listed = self.archive.list_from_lsn(ObjectKind::PageImages, base.full_base_backup().after_lsn)?;
         let missing = index.objects().find(|name| name.is_base_backup_images() && !listed.contains(name));
         missing.map_or(Ok(()), |name| Err(damaged_object_error(&name, "it is missing")))
@@ -121,7 +125,7 @@ impl OriginSource {
         match &self.published_objects {
             Some((folder, objects)) if objects.contains(name) => folder.get(name),
             _ if name.is_base_backup_images() => self.archive.get(name),
-            _ => self.head_or_archive_store().get(name),
+            _ => self.page_sorted_log_or_archive_store().get(name),
         }
     }
 
@@ -141,20 +145,20 @@ impl OriginSource {
 
     pub(super) fn link_or_copy(&self, mut objects: Vec<ArchiveObjectName>, to: &Store) -> Result<()> {
         objects.sort_unstable();
-        let (of_base, of_head): (Vec<_>, Vec<_>) =
+        let (of_base, of_page_sorted_log): (Vec<_>, Vec<_>) =
             objects.into_iter().partition(ArchiveObjectName::is_base_backup_images);
-        self.head_or_archive_store().link_or_copy(&of_head, to)?;
+        self.page_sorted_log_or_archive_store().link_or_copy(&of_page_sorted_log, to)?;
         self.archive.link_or_copy(&of_base, to)
     }
 
     /// Returns the store of the head (the archive's copy of the log, sorted by page). If there is no head, returns the
     /// archive's store, so that reading the head's objects reports them as missing.
-    fn head_or_archive_store(&self) -> &Store {
+    fn page_sorted_log_or_archive_store(&self) -> &Store {
         self.page_sorted_log_store.as_ref().unwrap_or(&self.archive)
     }
 }
 
-impl Origin {
+impl BaseImage {
     /// Makes the clone's base image in `directory` independent of its archive: copies the objects that it still reads
     /// from there, and releases its retention hold. The image may be in use. Returns whether there was anything to do.
     ///
@@ -162,7 +166,7 @@ impl Origin {
     /// When a store fails, or an object is damaged. The next call resumes from there.
     pub fn fetch_remaining_objects(directory: &Path) -> Result<bool> {
         let Some(store) = Store::open_if_exists(directory.to_owned().into())? else { return Ok(false) };
-        let (mut index, _) = OriginIndex::read_newest(&store)?;
+        let (mut index, _) = BaseImageIndex::read_newest(&store)?;
         let Some(held) = index.held.take() else { return Ok(false) };
         let (source, here) =
             (held.open_source()?, store.list_kinds(&[ObjectKind::PageImages, ObjectKind::Changes])?);
@@ -198,7 +202,7 @@ impl Origin {
     pub(super) fn create_on_demand(
         archive: &Archive,
         plan: &RestorePlan,
-        uses_head: bool,
+        uses_page_sorted_log: bool,
         commit_time: CommitTimeFn,
         directory: &Path,
         progress: ProgressCallback<'_>,
@@ -214,9 +218,10 @@ impl Origin {
         archive.store.put(&hold, &[])?;
         // This copy of the manifest shows which master key is needed for the objects that stay in the archive.
         archive.store.link_or_copy(&[plan.best_base_backup()], &store)?;
-        let origin = Self::create_temporary(archive, plan, uses_head, commit_time, directory, progress)?;
-        origin.state.lock().index.held = Some(held);
-        origin.save().map(|()| origin)
+        let base_image =
+            Self::create_temporary(archive, plan, uses_page_sorted_log, commit_time, directory, progress)?;
+        base_image.state.lock().index.held = Some(held);
+        base_image.save().map(|()| base_image)
     }
 
     /// Reads the contents of the given objects of this origin (a clone's point-in-time image), from the local store or

@@ -3,14 +3,14 @@
 
 use std::path::Path;
 
-use super::Origin;
+use super::BaseImage;
 use crate::error::{ArchiveError, Result};
 use crate::name::ObjectKind;
 use crate::parallel::parallel_map;
 use crate::restore::{Archive, CommitTimeFn, ProgressCallback, RestorePlan};
 
-impl Origin {
-    /// Like [`Origin::create`], but also reads every object. If one is damaged, retries without the archive's
+impl BaseImage {
+    /// Like [`BaseImage::create`], but also reads every object. If one is damaged, retries without the archive's
     /// page-sorted copy of the log, using only the base backup and the ordinary log. After that it tries older base
     /// backups.
     ///
@@ -44,18 +44,25 @@ impl Origin {
         progress: ProgressCallback<'_>,
         check: impl Fn(&Self) -> Result<()>,
     ) -> Result<Self> {
-        let mut uses_head = true;
+        let mut uses_page_sorted_log = true;
         loop {
-            let made =
-                Self::create_with_head_option(archive, &plan, uses_head, commit_time, directory, progress);
-            match made.and_then(|origin| check(&origin).map(|()| origin)) {
+            let made = Self::create_with_page_sorted_log_option(
+                archive,
+                &plan,
+                uses_page_sorted_log,
+                commit_time,
+                directory,
+                progress,
+            );
+            match made.and_then(|base_image| check(&base_image).map(|()| base_image)) {
                 Err(ref error @ ArchiveError::Damaged { ref name, .. })
-                    if name.kind != ObjectKind::Log && (uses_head || plan.base_backups.len() > 1) =>
+                    if name.kind != ObjectKind::Log
+                        && (uses_page_sorted_log || plan.base_backups.len() > 1) =>
                 {
                     tracing::warn!("{error}; reading from further back");
                     Self::release_hold_of_abandoned_image(directory)?;
                     let _not_made_yet = std::fs::remove_dir_all(directory);
-                    if !std::mem::take(&mut uses_head) {
+                    if !std::mem::take(&mut uses_page_sorted_log) {
                         plan.base_backups.pop();
                     }
                 }

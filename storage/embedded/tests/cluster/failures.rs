@@ -49,10 +49,10 @@ fn full_device_blocks_writers_until_it_has_space() {
         EmbeddedCluster::create_on_storage(storage.clone(), options).expect("a new cluster");
     let mut last = model.append_text(&volume, &[PageId::new(0), PageId::new(20)], b"first");
     volume.wait_durable_blocking(last).expect("durable");
-    let floor = last;
+    let read_floor = last;
     // Limit the capacity to the current size, so that no further chunk or image fits.
     storage.set_capacity_bytes(Some(storage_size(&storage) as u64));
-    let first = model.page_at(PageId::new(0), floor);
+    let first = model.page_at(PageId::new(0), read_floor);
     std::thread::scope(|scope| {
         let writer = scope.spawn(|| {
             for _ in 0..3000 {
@@ -68,7 +68,7 @@ fn full_device_blocks_writers_until_it_has_space() {
             std::thread::yield_now();
         }
         assert!(volume.status().unacked_bytes > 0, "there is no space for all of it");
-        assert!(volume.read_page(PageId::new(0), floor) == Ok(first));
+        assert!(volume.read_page(PageId::new(0), read_floor) == Ok(first));
         storage.set_capacity_bytes(None);
         while !writer.is_finished() {
             volume.set_read_floor(volume.vdl());

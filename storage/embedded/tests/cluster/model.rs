@@ -116,10 +116,10 @@ impl Model {
         }
     }
 
-    /// Removes the page versions that are no longer needed for reads at or above `floor`.
-    pub fn prune_old_versions(&mut self, floor: Lsn) {
+    /// Removes the page versions that are no longer needed for reads at or above `read_floor`.
+    pub fn prune_old_versions(&mut self, read_floor: Lsn) {
         for versions in self.versions.values_mut() {
-            if let Some((newest, _)) = versions.range(..=floor).next_back() {
+            if let Some((newest, _)) = versions.range(..=read_floor).next_back() {
                 let newest = *newest;
                 versions.retain(|lsn, _| *lsn >= newest);
             }

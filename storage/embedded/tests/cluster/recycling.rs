@@ -109,7 +109,7 @@ fn full_log_blocks_writers_and_loses_nothing() {
     let mut last = model.append_text(&volume, &[PageId::new(0), PageId::new(20)], b"first");
     volume.wait_durable_blocking(last).expect("durable");
     // The read floor stays here, which prevents coalescing, until the writer is blocked.
-    let floor = last;
+    let read_floor = last;
     let _unthrottled = redoubt_client::DeferThrottleGuard::begin();
     while let Some(_room) = volume.try_reserve(2, 8000).expect("not fenced") {
         drop(_room);
@@ -118,7 +118,7 @@ fn full_log_blocks_writers_and_loses_nothing() {
     }
     assert!(volume.vdl() < last, "the log is full");
     assert_eq!(cluster.counters().chunks_recycled, 0);
-    model.check_all(&volume, floor);
+    model.check_all(&volume, read_floor);
     // Now the floor follows the end of the log, space is freed, and everything that waited is written.
     for cpl in model.pages_by_mtr.keys() {
         volume.set_read_floor(volume.vdl());

@@ -458,7 +458,7 @@ impl<S: Storage> Shard<S> {
         }
         // The read floor is a promise by the current readers, so it is valid as soon as it is received. A node that
         // restarts without it may get an older read, and then finds its images too new to serve it.
-        let floor = core.status(RequestId::new(0)).read_floor.max(self.handle.read_floor());
+        let read_floor = core.status(RequestId::new(0)).read_floor.max(self.handle.read_floor());
         let persisted = core.persisted_positions().vdl;
         // During a recovery no read points remain: reads from older epochs are rejected, and the next writer starts at
         // or above this VDL. Waiting for that writer to raise the floor would deadlock if the space is needed for its
@@ -468,7 +468,7 @@ impl<S: Storage> Shard<S> {
                 || self.log.available_chunk_count() <= self.log.full_chunks().len()
         };
         let is_recovering = core.control_state().volume_epoch > core.control_state().history.epoch();
-        Some(if is_recovering && is_short() { persisted } else { persisted.min(floor) })
+        Some(if is_recovering && is_short() { persisted } else { persisted.min(read_floor) })
     }
 
     /// Returns the pages that must be written to coalesce a chunk. Also returns the applied LSN that each protection

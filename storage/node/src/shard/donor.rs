@@ -10,7 +10,8 @@ use futures_util::stream::{self, StreamExt, TryStreamExt};
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, PageId, PgId};
 use redoubt_protocol::{
-    Address, CatchUpEvent, Epochs, Images, Message, PageImages, SegmentId, SenderId, StoredPage, TransferId,
+    Address, CatchUpEvent, Epochs, Message, PageImages, SegmentId, SenderId, StoredPage, TransferId,
+    TransferredPages,
 };
 
 use super::Shard;
@@ -38,7 +39,7 @@ const MAX_CHUNKS_TO_CATCH_UP_BY_RECORDS: usize = 8;
 #[derive(Default)]
 pub(super) struct DonorReadAhead {
     /// The message after the one that was sent last.
-    next_message: Option<Images>,
+    next_message: Option<TransferredPages>,
     /// The next pages to send whose stored images lack some of their log records. Paired with the LSN up to which the
     /// log was searched for such pages.
     changed_pages_in_log: Option<(Lsn, Rc<ChangedPages>)>,
@@ -69,7 +70,11 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Sends a peer one message of page images, and prepares the next message while that one is in transit.
-    pub(super) async fn serve_page_images(&self, to: SenderId, request: Images) -> Result<(), ShardError> {
+    pub(super) async fn serve_page_images(
+        &self,
+        to: SenderId,
+        request: TransferredPages,
+    ) -> Result<(), ShardError> {
         let id = TransferId::from_message(&request);
         if let Some(slot) = self.slot_of_segment(request.from) {
             self.send_and_read_ahead(slot, to, request).await?;
@@ -82,27 +87,35 @@ impl<S: Storage> Shard<S> {
         &self,
         slot: usize,
         to: SenderId,
-        request: Images,
+        request: TransferredPages,
     ) -> Result<(), ShardError> {
         let ahead = self.with_read_ahead(&request, |ahead| ahead.next_message.take());
-        let position = |message: &Images| (message.read_point, message.changed_after_lsn, message.first_page);
+        let position =
+            |message: &TransferredPages| (message.read_point, message.changed_after_lsn, message.first_page);
         let made = match ahead.filter(|ahead| position(ahead) == position(&request)) {
-            Some(Images { images, next_page, .. }) => Some(Images { images, next_page, ..request.clone() }),
+            Some(TransferredPages { images, next_page, .. }) => {
+                Some(TransferredPages { images, next_page, ..request.clone() })
+            }
             None => self.make_images_message(slot, request.clone()).await?,
         };
         let Some(message) = made.filter(|_| !self.is_log_only(request.to.pg)) else { return Ok(()) };
         let next_page = message.next_page;
-        self.outgoing.borrow_mut().push(to, Message::Images(message));
+        self.outgoing.borrow_mut().push(to, Message::TransferredPages(message));
         self.handle_catch_up_event(CatchUpEvent::PagesSent(TransferId::from_message(&request)));
         self.deliver_outgoing();
         if let Some(first_page) = next_page {
-            let next = self.make_images_message(slot, Images { first_page, ..request.clone() }).await?;
+            let next =
+                self.make_images_message(slot, TransferredPages { first_page, ..request.clone() }).await?;
             self.with_read_ahead(&request, |ahead| ahead.next_message = next);
         }
         Ok(())
     }
 
-    fn with_read_ahead<T>(&self, request: &Images, change: impl FnOnce(&mut DonorReadAhead) -> T) -> T {
+    fn with_read_ahead<T>(
+        &self,
+        request: &TransferredPages,
+        change: impl FnOnce(&mut DonorReadAhead) -> T,
+    ) -> T {
         change(
             self.transfer_buffers
                 .read_ahead
@@ -112,9 +125,13 @@ impl<S: Storage> Shard<S> {
         )
     }
 
-    async fn make_images_message(&self, slot: usize, offer: Images) -> Result<Option<Images>, ShardError> {
+    async fn make_images_message(
+        &self,
+        slot: usize,
+        offer: TransferredPages,
+    ) -> Result<Option<TransferredPages>, ShardError> {
         let made = self.collect_page_images(slot, &offer).await?;
-        Ok(made.map(|(images, next_page)| Images {
+        Ok(made.map(|(images, next_page)| TransferredPages {
             images: PageImages::StoredForm(images),
             next_page,
             ..offer
@@ -127,7 +144,7 @@ impl<S: Storage> Shard<S> {
     async fn collect_page_images(
         &self,
         slot: usize,
-        offer: &Images,
+        offer: &TransferredPages,
     ) -> Result<Option<(Vec<StoredPage>, Option<PageId>)>, ShardError> {
         let (pg, node) = (offer.to.pg, &self.nodes[slot]);
         let Some(end) =
@@ -192,7 +209,7 @@ impl<S: Storage> Shard<S> {
     async fn read_transfer_pages(
         &self,
         slot: usize,
-        offer: &Images,
+        offer: &TransferredPages,
         pages: &[PageId],
         in_log: &BTreeSet<PageId>,
     ) -> Result<Vec<StoredPage>, (PageId, MaterialiseError)> {
@@ -233,7 +250,7 @@ impl<S: Storage> Shard<S> {
     async fn find_pages_changed_in_log(
         &self,
         slot: usize,
-        offer: &Images,
+        offer: &TransferredPages,
         end: u64,
     ) -> Result<Rc<ChangedPages>, ShardError> {
         let (pg, first) = (offer.to.pg, offer.first_page.get());

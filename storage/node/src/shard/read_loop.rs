@@ -10,8 +10,8 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId};
 use redoubt_protocol::{
-    Address, Epochs, GapFill, Images, Message, PageReply, ReadPage, ReadRange, RecordBatch, RecordRequester,
-    Records, RejectReason, Rejected, RequestId, SenderId, SharedBytes,
+    Address, Epochs, GapFill, Message, PageReply, ReadPage, ReadRange, RecordBatch, RecordRequester, Records,
+    RejectReason, Rejected, RequestId, SenderId, SharedBytes, TransferredPages,
 };
 
 use super::Shard;
@@ -64,7 +64,7 @@ pub(super) enum ReadJob {
         /// The connection to which the images are sent.
         to: SenderId,
         /// The response message to send, with its pages still to be filled in.
-        response: Images,
+        response: TransferredPages,
     },
 }
 

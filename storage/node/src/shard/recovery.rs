@@ -81,7 +81,7 @@ impl<S: Storage> Shard<S> {
             nodes.push(open_node(&*storage, &identity, slot, &memories, &options).await?);
         }
         Node::add_nodes_sharing_stores(&mut nodes, &identity);
-        scan_above_restore_points(&log, &mut scanned, &nodes, &memories).await?;
+        scan_above_start_lsns(&log, &mut scanned, &nodes, &memories).await?;
         for (slot, (node, memory)) in nodes.iter().zip(&memories).enumerate() {
             restore_segments(&scanned, node, slot, memory);
         }
@@ -291,7 +291,7 @@ fn restore_lost_control_state(recovered: &mut [RecoveredNode], identity: &ShardI
             let address = Address { segment: own.segment, ..peer.control.address };
             let told = SegmentState {
                 control: ControlState { address, ..peer.control.clone() },
-                restore_point: peer.restore_point,
+                start_lsns: peer.start_lsns,
             };
             let state = memory.state.segments.entry(own.segment).or_insert_with(|| told.clone());
             if state.control.volume_epoch < told.control.volume_epoch {
@@ -335,7 +335,7 @@ async fn open_node<S: Storage>(
 
 /// Scans the parts of indexed chunks that hold records newer than a segment's restore point, which is the set of LSN
 /// positions saved with its state. Adds the results to `scanned`.
-async fn scan_above_restore_points<S: Storage>(
+async fn scan_above_start_lsns<S: Storage>(
     log: &Log<S>,
     scanned: &mut Vec<ScannedChunk>,
     nodes: &[Node<S>],
@@ -344,11 +344,9 @@ async fn scan_above_restore_points<S: Storage>(
     let mut wanted = BTreeMap::new();
     for (node, memory) in nodes.iter().zip(recovered) {
         for (segment, state) in &memory.state.segments {
-            let linked = advance_restore_point_to_applied(
-                state.restore_point,
-                node.store.borrow().applied_lsn(*segment),
-            )
-            .complete_lsn;
+            let linked =
+                advance_start_lsns_to_applied(state.start_lsns, node.store.borrow().applied_lsn(*segment))
+                    .complete_lsn;
             for chunk in log.chunks_overlapping(state.control.address.pg, linked, Lsn::MAX) {
                 let (_, above) = wanted.entry(chunk.generation).or_insert((chunk, linked));
                 *above = linked.min(*above);
@@ -373,7 +371,7 @@ fn restore_segments<S: Storage>(
     let mut cores = BTreeMap::new();
     for (segment, state) in &recovered.state.segments {
         let applied_lsn = node.store.borrow().applied_lsn(*segment);
-        let point = advance_restore_point_to_applied(state.restore_point, applied_lsn);
+        let point = advance_start_lsns_to_applied(state.start_lsns, applied_lsn);
         let core = SegmentCore::restore(state.control.clone(), point);
         cores.insert(*segment, RestoringSegment { core, applied_lsn, is_valid: !recovered.has_corruption });
     }
@@ -400,7 +398,7 @@ struct RestoringSegment {
 
 /// Adjusts a segment's saved LSNs to the page store's applied LSN (up to which its images include all records), which
 /// may have advanced since those LSNs were saved.
-fn advance_restore_point_to_applied(point: SegmentStartLsns, applied: Lsn) -> SegmentStartLsns {
+fn advance_start_lsns_to_applied(point: SegmentStartLsns, applied: Lsn) -> SegmentStartLsns {
     if applied <= point.complete_lsn {
         // Only a store that was lost can have an applied LSN below the collected one.
         return SegmentStartLsns { coalesced_lsn: applied, gc_lsn: point.gc_lsn.min(applied), ..point };

@@ -75,8 +75,8 @@ impl<S: Storage> Shard<S> {
             let (store, segments) = (node.store.borrow(), node.segments.borrow());
             let items = segments.iter().map(|(segment, core)| {
                 let kept = checkpoint.nodes.get(slot).and_then(|node| node.segments.get(segment));
-                let (control, point) = (core.control_state(), core.restore_point());
-                let differs = kept.is_none_or(|kept| kept.restore_point != point || kept.control != *control);
+                let (control, point) = (core.control_state(), core.start_lsns());
+                let differs = kept.is_none_or(|kept| kept.start_lsns != point || kept.control != *control);
                 changed += usize::from(differs);
                 (control, differs.then_some(point))
             });
@@ -89,7 +89,7 @@ impl<S: Storage> Shard<S> {
 fn full_node_state<S: Storage>(node: &Node<S>) -> NodeState {
     let state = |core: &SegmentCore| SegmentState {
         control: core.control_state().clone(),
-        restore_point: core.restore_point(),
+        start_lsns: core.start_lsns(),
     };
     let segments = node.segments.borrow().iter().map(|(segment, core)| (*segment, state(core))).collect();
     NodeState { segments, ..NodeState::default() }

@@ -135,7 +135,10 @@ impl<S: Storage> Shard<S> {
     pub(super) fn deliver_outgoing(&self) {
         let mut outgoing = self.outgoing.borrow_mut();
         for message in outgoing.take(LOCAL_PEERS_ADDRESS) {
-            if matches!(message, Message::GapFill(_) | Message::Images(_) | Message::ImageRequest(_)) {
+            if matches!(
+                message,
+                Message::GapFill(_) | Message::TransferredPages(_) | Message::ImageRequest(_)
+            ) {
                 self.handle.send(LOCAL_PEERS_ADDRESS, message);
             }
         }
@@ -179,7 +182,7 @@ impl<S: Storage> Shard<S> {
         let pg = core.control_state().address.pg;
         match message {
             Message::GapFill(_) => self.handle_catch_up_event(CatchUpEvent::RecordsReceived),
-            Message::Images(_) => self.handle_catch_up_event(CatchUpEvent::PagesReceived(pg)),
+            Message::TransferredPages(_) => self.handle_catch_up_event(CatchUpEvent::PagesReceived(pg)),
             _ => {}
         }
         // A peer's probe does not count as activity, or peers would keep each other from going idle.
@@ -304,7 +307,7 @@ impl<S: Storage> Shard<S> {
                 .borrow_mut()
                 .push_records(node_slot, address.segment, address.pg, token, batch, positions),
             SegmentOutput::PersistControl { token, control } => {
-                let items = self.encode_control_items(node_slot, &core.restore_point(), &control);
+                let items = self.encode_control_items(node_slot, &core.start_lsns(), &control);
                 self.writes.pending_writes.borrow_mut().push_control(
                     node_slot,
                     address.segment,
@@ -357,8 +360,8 @@ impl<S: Storage> Shard<S> {
                     images,
                 });
             }
-            SegmentOutput::CommitImages { token: completion_token, restore_point } => {
-                let (segment, complete_lsn) = (address.segment, restore_point.complete_lsn);
+            SegmentOutput::CommitImages { token: completion_token, start_lsns } => {
+                let (segment, complete_lsn) = (address.segment, start_lsns.complete_lsn);
                 self.queue_staging(StagingJob::Commit { node_slot, segment, completion_token, complete_lsn });
             }
             SegmentOutput::Send { to, message } => self.outgoing.borrow_mut().push(to, message),

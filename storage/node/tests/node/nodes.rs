@@ -23,8 +23,9 @@ use redoubt_page::{
 };
 use redoubt_protocol::{
     Address, Append, BatchBuilder, CreateSegment, Epochs, GapFill, GapFillSender, GroupMember, ImageRequest,
-    Images, Membership, Message, NodeId, PageImages, RangeReplyFormat, ReadPage, ReadRange, RecordBatch,
-    RequestId, Seal, SegmentId, SenderId, StatusRequest, TruncationHistory, VolumeId, WriteHistory, Zone,
+    Membership, Message, NodeId, PageImages, RangeReplyFormat, ReadPage, ReadRange, RecordBatch, RequestId,
+    Seal, SegmentId, SenderId, StatusRequest, TransferredPages, TruncationHistory, VolumeId, WriteHistory,
+    Zone,
 };
 
 use crate::poll::{expect_ready, poll_once};
@@ -234,9 +235,9 @@ impl ShardHarness {
         }
     }
 
-    fn append(&mut self, nodes: &[usize], has_floor: bool, batch: Option<RecordBatch>) {
+    fn append(&mut self, nodes: &[usize], has_read_floor: bool, batch: Option<RecordBatch>) {
         let vdl = if self.omits_vdl { Lsn::ZERO } else { self.vdl() };
-        let read_floor = if has_floor { vdl } else { Lsn::ZERO };
+        let read_floor = if has_read_floor { vdl } else { Lsn::ZERO };
         for node in nodes {
             let epochs = Epochs { volume: self.epoch, membership: MembershipEpoch::new(1) };
             let to = address(*node);
@@ -246,11 +247,11 @@ impl ShardHarness {
         self.run_until_idle();
     }
 
-    /// Appends one record to the given nodes. The record adds `bytes` bytes to a page. If `has_floor` is false, no read
-    /// floor is sent, so the nodes cannot coalesce.
-    pub fn append_record(&mut self, page: u64, bytes: usize, nodes: &[usize], has_floor: bool) {
+    /// Appends one record to the given nodes. The record adds `bytes` bytes to a page. If `has_read_floor` is false, no
+    /// read floor is sent, so the nodes cannot coalesce.
+    pub fn append_record(&mut self, page: u64, bytes: usize, nodes: &[usize], has_read_floor: bool) {
         self.add_record(page, &vec![b'a' + (self.last_lsn.get() % 26) as u8; bytes]);
-        self.append(nodes, has_floor, self.records.last().cloned());
+        self.append(nodes, has_read_floor, self.records.last().cloned());
     }
 
     /// Appends `count` records to all nodes, in one incompressible batch.
@@ -458,7 +459,7 @@ fn a_reader_of_an_older_release_gets_whole_pages() {
 fn harness_with_stalled_transfer() -> ShardHarness {
     let mut nodes = ShardHarness::new(8);
     nodes.seal(3, &all_nodes());
-    nodes.send(Message::Images(Images {
+    nodes.send(Message::TransferredPages(TransferredPages {
         to: address(0),
         from: address(1).segment,
         epochs: Epochs { volume: nodes.epoch, membership: MembershipEpoch::new(1) },

@@ -8,7 +8,7 @@ use redoubt_page::{Lsn, PageId, PgId};
 use super::{CatchUpAction, RETRY_INTERVAL_MS};
 use crate::backoff::Backoff;
 use crate::ids::{SegmentId, SenderId};
-use crate::message::{Address, Images};
+use crate::message::{Address, TransferredPages};
 
 /// An outgoing transfer ends when its receiver has sent no request for this long. That is long enough to survive one
 /// lost request.
@@ -24,7 +24,7 @@ pub struct TransferId {
 
 impl TransferId {
     /// The transfer that a message belongs to.
-    pub fn from_message(message: &Images) -> Self {
+    pub fn from_message(message: &TransferredPages) -> Self {
         Self { pg: message.to.pg, donor: message.from, receiver: message.to.segment }
     }
 }
@@ -44,7 +44,7 @@ enum DonorState {
     Reading { at: Lsn, to: SenderId, first_page: PageId },
     /// The donor has sent a message, and is prefetching the pages for the next message as of `at`. The newest request
     /// that arrives meanwhile is served once the prefetch is done.
-    ReadingAhead { at: Lsn, queued: Option<(SenderId, Images)> },
+    ReadingAhead { at: Lsn, queued: Option<(SenderId, TransferredPages)> },
 }
 
 #[derive(Debug)]
@@ -80,7 +80,7 @@ impl OutgoingTransfers {
         &mut self,
         now_ms: u64,
         to: SenderId,
-        request: Images,
+        request: TransferredPages,
         actions: &mut Vec<CatchUpAction>,
     ) {
         let donation = self
@@ -149,7 +149,7 @@ impl OutgoingTransfers {
 }
 
 impl OutgoingTransfer {
-    fn new(request: &Images) -> Self {
+    fn new(request: &TransferredPages) -> Self {
         Self {
             state: DonorState::AwaitingRequest,
             read_point: request.read_point,
@@ -187,7 +187,7 @@ impl OutgoingTransfer {
             || self.resend_backoff.on_tick()
     }
 
-    fn serve(&mut self, to: SenderId, response: Images, actions: &mut Vec<CatchUpAction>) {
+    fn serve(&mut self, to: SenderId, response: TransferredPages, actions: &mut Vec<CatchUpAction>) {
         self.state = DonorState::Reading { at: response.read_point, to, first_page: response.first_page };
         actions.push(CatchUpAction::ServePages { to, response });
     }

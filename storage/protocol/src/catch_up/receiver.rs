@@ -10,7 +10,7 @@ use redoubt_page::{Lsn, PageId};
 use super::sources::{DonorRange, DonorRanges, DonorTimeoutLimit};
 use crate::ids::{ControlToken, SegmentId, SenderId};
 use crate::injected_bugs::{BugInjection, InjectedBug};
-use crate::message::{Address, Epochs, GapFillSender, ImageRequest, Images};
+use crate::message::{Address, Epochs, GapFillSender, ImageRequest, TransferredPages};
 
 /// The maximum number of received messages whose pages may be waiting to be written to the staging area. At this limit,
 /// no more pages are requested.
@@ -144,7 +144,7 @@ impl TransferReceiver {
         &mut self,
         own: &ReceivingSegment,
         from: SenderId,
-        message: &Images,
+        message: &TransferredPages,
     ) -> PageTransferAction {
         let is_first = message.first_page.get() == own.page_range.start;
         // A first message that starts at SCL is an unsolicited offer, not a response to a page request.
@@ -186,7 +186,7 @@ impl TransferReceiver {
     ///
     /// An offer from a new peer shows that the peer has all records up to the transfer's target LSN, so it can become a
     /// donor. An offer from a current donor means that this donor can no longer serve pages as of that LSN.
-    fn handle_additional_offer(&mut self, from: SenderId, offer: &Images) -> bool {
+    fn handle_additional_offer(&mut self, from: SenderId, offer: &TransferredPages) -> bool {
         let retry_limit = self.retry_limit;
         let is_shared = |t: &&mut IncomingTransfer| {
             t.has_invited_donors
@@ -212,7 +212,7 @@ impl TransferReceiver {
     /// Whether to accept a peer's offer to send pages. The offered pages must bring this segment further than it is
     /// now. If a transfer is in progress, the offer must be for a later LSN, or that transfer's donors must all be
     /// unresponsive.
-    fn should_accept_offer(&self, own: &ReceivingSegment, offer: &Images) -> bool {
+    fn should_accept_offer(&self, own: &ReceivingSegment, offer: &TransferredPages) -> bool {
         let is_better = self.transfer.as_ref().is_none_or(|transfer| {
             let is_later =
                 offer.read_point > transfer.target.read_point && offer.changed_after_lsn <= own.coalesced_lsn;
@@ -353,7 +353,7 @@ impl TransferReceiver {
 }
 
 impl IncomingTransfer {
-    fn new(offer: &Images, from: SenderId, pages: Range<u64>) -> Self {
+    fn new(offer: &TransferredPages, from: SenderId, pages: Range<u64>) -> Self {
         Self {
             state: ReceiverState::Requesting,
             target: TransferTarget { read_point: offer.read_point, pg_tail: offer.last_group_record_lsn },
@@ -376,7 +376,7 @@ impl IncomingTransfer {
         self.expects_more_pages() && self.unstaged_message_count < MAX_UNSTAGED_MESSAGES
     }
 
-    fn matches_message(&self, message: &Images) -> bool {
+    fn matches_message(&self, message: &TransferredPages) -> bool {
         self.donors.contains(message.from)
             && (self.fill_source, self.target.read_point, self.target.pg_tail, self.changed_after_lsn)
                 == (
@@ -387,7 +387,12 @@ impl IncomingTransfer {
                 )
     }
 
-    fn accept(&mut self, own: &ReceivingSegment, from: SenderId, message: &Images) -> PageTransferAction {
+    fn accept(
+        &mut self,
+        own: &ReceivingSegment,
+        from: SenderId,
+        message: &TransferredPages,
+    ) -> PageTransferAction {
         let sent = message.first_page.get()..message.next_page.map_or(own.page_range.end, PageId::get);
         // A message that was not expected is a duplicate.
         let Some(pages) = self.donors.on_pages(message.from, from, sent) else {
@@ -459,7 +464,7 @@ mod tests {
             must_replace_full_segment: false,
             bugs: BugInjection::default(),
         };
-        let message = Images {
+        let message = TransferredPages {
             to: own.address,
             from: SegmentId::new(2),
             epochs: own.epochs,

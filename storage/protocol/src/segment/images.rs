@@ -53,7 +53,7 @@ impl SegmentCore {
     }
 
     fn serve_images(&mut self, reply_to: SenderId, ask: &ImageRequest) {
-        let response = Images {
+        let response = TransferredPages {
             to: Address { pg: self.durable_control.address.pg, segment: ask.from },
             from: self.durable_control.address.segment,
             epochs: ask.epochs,
@@ -89,7 +89,7 @@ impl SegmentCore {
     }
 
     /// Handles page images that replace missing records.
-    pub(super) fn on_images(&mut self, from: SenderId, message: Images) {
+    pub(super) fn on_images(&mut self, from: SenderId, message: TransferredPages) {
         if let Err(reason) = self.check_gap_fill_epochs(message.epochs, message.source) {
             return self.reject(from, RequestId::new(0), reason);
         }
@@ -180,7 +180,7 @@ impl SegmentCore {
     }
 
     /// Whether the message and its page images are valid, meaning that a correct peer could have sent them.
-    fn are_images_valid(&self, message: &Images, images: &[StoredPage]) -> bool {
+    fn are_images_valid(&self, message: &TransferredPages, images: &[StoredPage]) -> bool {
         let pages = self.durable_control.page_range();
         let end = message.next_page.map_or(pages.end, PageId::get);
         let in_range = pages.contains(&message.first_page.get()) && end <= pages.end;
@@ -229,7 +229,7 @@ impl SegmentCore {
         else {
             return;
         };
-        let restore_point = SegmentStartLsns {
+        let start_lsns = SegmentStartLsns {
             complete_lsn: pg_tail,
             persisted_vdl: self.persisted_positions.vdl.max(read_point),
             pg_tail: if read_point >= self.persisted_positions.vdl {
@@ -241,7 +241,7 @@ impl SegmentCore {
             coalesced_lsn: pg_tail,
             gc_lsn: pg_tail,
         };
-        self.queue_output(SegmentOutput::CommitImages { token, restore_point });
+        self.queue_output(SegmentOutput::CommitImages { token, start_lsns });
     }
 
     /// Handles expiry of the page transfer's retry timer, and returns the requests to resend. If a recovery relays the

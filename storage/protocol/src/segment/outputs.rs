@@ -113,14 +113,14 @@ pub enum SegmentOutput {
         /// The maximum size of the response. At least one record is sent regardless.
         max_bytes: u32,
     },
-    /// Build the requested pages and send them as `Images`, one message per request. `response` gives the read point,
-    /// the first page, and the LSN after which a page must have changed to be included. The driver must immediately
-    /// pass this output to `CatchUp` as `PagesRequested`, which pins the read point.
+    /// Build the requested pages and send them as `TransferredPages`, one message per request. `response` gives the
+    /// read point, the first page, and the LSN after which a page must have changed to be included. The driver must
+    /// immediately pass this output to `CatchUp` as `PagesRequested`, which pins the read point.
     ServeImages {
         /// The driver's handle for the sender of the request.
         reply_to: SenderId,
-        /// The `Images` message to send. The driver fills in the pages and `next_page`.
-        response: Images,
+        /// The `TransferredPages` message to send. The driver fills in the pages and `next_page`.
+        response: TransferredPages,
     },
     /// Write these received pages to a staging area, which need not be durable. They become part of the segment all at
     /// once with `CommitImages`.
@@ -134,13 +134,13 @@ pub enum SegmentOutput {
         /// The pages, not validated yet. Report the result to `CatchUp` as `PagesStaged` or `StagingFailed`.
         images: Vec<StoredPage>,
     },
-    /// Atomically and durably replace the segment's page images with the staged pages, and store `restore_point` with
+    /// Atomically and durably replace the segment's page images with the staged pages, and store `start_lsns` with
     /// them. Report the result to `CatchUp` as `PagesCommitted` or `StagingFailed`.
     CommitImages {
         /// Identifies this commit request.
         token: ControlToken,
         /// The segment's LSNs once the images are committed.
-        restore_point: SegmentStartLsns,
+        start_lsns: SegmentStartLsns,
     },
     /// Send a message.
     Send {

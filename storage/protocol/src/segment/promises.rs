@@ -229,7 +229,7 @@ impl SegmentCore {
 
     /// The segment's current state, as reported to a recovery.
     fn seal_report(&self, request: RequestId) -> SealReport {
-        let (chain, cpls) = self.record_links.linked_lsn_runs_and_cpls();
+        let (chain, cpls) = self.record_links.chain_lsn_runs_and_cpls();
         SealReport {
             from: self.durable_control.address,
             request,

@@ -56,7 +56,7 @@ impl SegmentCore {
             &self.durable_control;
         let has_base = *history_writer_epoch == read.epochs.volume && history.epoch() > VolumeEpoch::ZERO;
         let linked =
-            self.record_links.linked_lsn_runs_and_cpls().0.into_iter().map(|run| (run.first, run.last));
+            self.record_links.chain_lsn_runs_and_cpls().0.into_iter().map(|run| (run.first, run.last));
         let mut held = linked.chain(self.extents_above_scl().map(|(first, last, _)| (first, last)));
         let is_in_doubt = read.pg_tail < read.read_point
             && held.any(|(first, last)| last > read.pg_tail && first <= read.read_point)

@@ -108,7 +108,7 @@ impl SegmentCore {
 
     /// The LSNs from which the segment would be restored after a restart. Records above the returned `complete_lsn`
     /// must still be in the log, and are passed to `restore_batch` at the restart.
-    pub fn restore_point(&self) -> SegmentStartLsns {
+    pub fn start_lsns(&self) -> SegmentStartLsns {
         SegmentStartLsns {
             complete_lsn: self.record_links.chain_base_lsn(),
             persisted_vdl: self.persisted_positions.vdl,

@@ -204,7 +204,9 @@ impl SegmentCore {
         let epoch = match message {
             Message::Seal(seal) => seal.volume_epoch,
             Message::GapFill(GapFill { source: GapFillSender::Recovery, epochs, .. })
-            | Message::Images(Images { source: GapFillSender::Recovery, epochs, .. }) => epochs.volume,
+            | Message::TransferredPages(TransferredPages {
+                source: GapFillSender::Recovery, epochs, ..
+            }) => epochs.volume,
             _ => return,
         };
         if epoch >= self.newest_control.volume_epoch {

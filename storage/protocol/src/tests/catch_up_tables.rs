@@ -64,7 +64,7 @@ fn embedded_shard() -> (CatchUp, Shard) {
 enum Step {
     Event(CatchUpEvent),
     /// Segment 1 receives this message, and `CatchUp` gets the events that a real node would report for it.
-    Pages(Images),
+    Pages(TransferredPages),
     /// Segment 1 receives and flushes the records above the first LSN, up to the second.
     ReceiveRecords(u64, u64),
 }
@@ -72,8 +72,8 @@ enum Step {
 const TICK: Step = Step::Event(CatchUpEvent::Tick);
 
 /// Builds a message with pages from the segment `donor` to segment 1.
-fn pages_message(donor: u64, at: u64, first_page: u64, next_page: Option<u64>) -> Images {
-    Images {
+fn pages_message(donor: u64, at: u64, first_page: u64, next_page: Option<u64>) -> TransferredPages {
+    TransferredPages {
         to: address(),
         from: SegmentId::new(donor),
         epochs: segment().control_state().epochs(),
@@ -113,7 +113,7 @@ fn run_table((machine, shard): &mut (CatchUp, Shard), table: Vec<(u64, Step, &st
         let events = match step {
             Step::Event(event) => vec![event],
             Step::Pages(message) => {
-                shard.segments.borrow_mut()[0].on_message(OTHER_SENDER, Message::Images(message));
+                shard.segments.borrow_mut()[0].on_message(OTHER_SENDER, Message::TransferredPages(message));
                 vec![CatchUpEvent::PagesReceived(PG), CatchUpEvent::GroupChanged(PG)]
             }
             Step::ReceiveRecords(after, last) => {

@@ -8,7 +8,7 @@ use super::world::{GROUP_COUNT, Node, Participant, SEGMENT_PAGES, World};
 use crate::control::ControlState;
 use crate::geometry::{GroupMember, Membership};
 use crate::ids::{NodeId, RequestId, SegmentId, VolumeId, Zone};
-use crate::message::{Address, CreateSegment, Images, Message};
+use crate::message::{Address, CreateSegment, Message, TransferredPages};
 use crate::replacement::{NewSegmentParams, ReplacementCore, ReplacementState};
 
 impl World {
@@ -211,7 +211,7 @@ impl World {
     pub(crate) fn coalesce_log(&mut self, at: usize) {
         let Some(core) = &self.nodes[at].core else { return };
         let limit = core.max_coalescible_lsn().min(self.nodes[at].pinned_lsn.unwrap_or(Lsn::MAX));
-        let limit = limit.min(core.restore_point().complete_lsn);
+        let limit = limit.min(core.start_lsns().complete_lsn);
         if self.rng.percent_chance(40) {
             self.nodes[at].pinned_lsn = None;
         }
@@ -226,13 +226,17 @@ impl World {
     }
 
     /// Sends page images to a peer in place of the records that it lacks, in two messages.
-    pub(crate) fn send_images(&mut self, at: usize, to: Participant, offer: Images) {
+    pub(crate) fn send_images(&mut self, at: usize, to: Participant, offer: TransferredPages) {
         self.ground_truth.check_image_offer(&self.nodes[at], &offer);
         self.nodes[at].pinned_lsn =
             Some(self.nodes[at].pinned_lsn.map_or(offer.read_point, |pin| pin.min(offer.read_point)));
         let middle = offer.first_page.get() / SEGMENT_PAGES * SEGMENT_PAGES + SEGMENT_PAGES / 2;
         let next_page = (offer.first_page.get() < middle).then(|| PageId::new(middle));
-        self.send(Participant::Segment(at), to, Message::Images(Images { next_page, ..offer }));
+        self.send(
+            Participant::Segment(at),
+            to,
+            Message::TransferredPages(TransferredPages { next_page, ..offer }),
+        );
     }
 
     /// Commits a segment's staged images.

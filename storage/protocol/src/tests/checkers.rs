@@ -8,7 +8,7 @@ use redoubt_page::{Lsn, PgId, VolumeEpoch};
 use super::world::{Disk, Node};
 use crate::geometry::Membership;
 use crate::history::TruncationHistory;
-use crate::message::{AppendAck, Images, ReadPage};
+use crate::message::{AppendAck, ReadPage, TransferredPages};
 use crate::recovery_decision::RecoveryDecision;
 use crate::writer::WriterStart;
 
@@ -175,7 +175,7 @@ impl GroundTruth {
     }
 
     /// Checks that a segment that offers pages as of an LSN has all records up to it.
-    pub(crate) fn check_image_offer(&self, node: &Node, offer: &Images) {
+    pub(crate) fn check_image_offer(&self, node: &Node, offer: &TransferredPages) {
         // A recovery may never complete, so check the copies against the history of the last one that did.
         let history = self.completed_recoveries.range(..=offer.epochs.volume).next_back();
         let (_, (_, history)) = history.expect("the first volume was opened");

@@ -186,7 +186,7 @@ fn sample_messages() -> Vec<Message> {
         first_page: PageId::new(17),
     }));
     for (next_page, count) in [(Some(PageId::MAX), 2), (None, 0)] {
-        all.push(Message::Images(Images {
+        all.push(Message::TransferredPages(TransferredPages {
             to,
             from: SegmentId::new(4),
             epochs,
@@ -259,13 +259,13 @@ fn related_message_variants(message: &Message) -> Vec<Message> {
         Message::Append(header @ Append { batch: None, .. }) => {
             vec![Message::CompressedAppend(Box::new(CompressedAppend { header, compressed_blocks: bytes }))]
         }
-        Message::Images(head @ Images { next_page: None, .. }) => {
+        Message::TransferredPages(head @ TransferredPages { next_page: None, .. }) => {
             let blob = |is_compressed| Some(StoredBlob { bytes: bytes.clone(), is_compressed });
             let page =
                 |number, image, delta| StoredPage { page: PageId::new(number), lsn: lsn(6), image, delta };
             let images =
                 PageImages::StoredForm(vec![page(17, blob(true), blob(false)), page(19, None, None)]);
-            vec![Message::Images(Images { images, ..head })]
+            vec![Message::TransferredPages(TransferredPages { images, ..head })]
         }
         _ => Vec::new(),
     }

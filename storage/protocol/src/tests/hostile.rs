@@ -223,7 +223,7 @@ fn any_images(rng: &mut Rng, to: Address, epochs: Epochs) -> Message {
     let first_page = if rng.percent_chance(60) { 0 } else { rng.random_below(110) as u64 };
     let next_page = rng.percent_chance(30).then(|| PageId::new(first_page + 1 + rng.random_below(50) as u64));
     let read_point = any_lsn(rng);
-    Message::Images(Images {
+    Message::TransferredPages(TransferredPages {
         to,
         from: SegmentId::new(2 + rng.random_below(2) as u64),
         epochs,

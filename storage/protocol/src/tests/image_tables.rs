@@ -16,7 +16,7 @@ use crate::segment::{SegmentCore, SegmentStartLsns};
 
 /// A message with the images of a page range as of VDL 40, at which the group's last record is 30.
 fn images_message(first_page: u64, next_page: Option<u64>) -> Message {
-    Message::Images(Images {
+    Message::TransferredPages(TransferredPages {
         to: address(),
         from: SegmentId::new(3),
         epochs: Epochs { volume: epoch(3), membership: MembershipEpoch::new(1) },
@@ -68,8 +68,8 @@ fn images_are_staged_four_messages_at_a_time_and_committed_atomically() {
 }
 
 fn transfer_offer_message(from: u64, above: u64, at: u64) -> Message {
-    let Message::Images(images) = images_message(0, Some(1)) else { unreachable!() };
-    Message::Images(Images {
+    let Message::TransferredPages(images) = images_message(0, Some(1)) else { unreachable!() };
+    Message::TransferredPages(TransferredPages {
         from: SegmentId::new(from),
         changed_after_lsn: lsn(above),
         read_point: lsn(at),
@@ -120,7 +120,7 @@ fn a_transfer_includes_every_page_that_is_not_coalesced() {
 #[test]
 fn donors_share_the_pages_and_take_over_from_an_unresponsive_one() {
     let of_helper = |at, first_page, next_page| match images_message(first_page, next_page) {
-        Message::Images(images) => Message::Images(Images {
+        Message::TransferredPages(images) => Message::TransferredPages(TransferredPages {
             from: SegmentId::new(4),
             read_point: lsn(at),
             last_group_record_lsn: lsn(at).min(images.last_group_record_lsn),

@@ -86,7 +86,7 @@ pub(super) fn describe_outputs(core: &mut SegmentCore) -> String {
                 write!(words, "{separator}records@{to} {after_lsn}..{upto_lsn}")
             }
             SegmentOutput::ServeImages { reply_to: to, response } => {
-                let Images {
+                let TransferredPages {
                     read_point,
                     last_group_record_lsn: pg_tail,
                     changed_after_lsn: changed_after,
@@ -102,11 +102,11 @@ pub(super) fn describe_outputs(core: &mut SegmentCore) -> String {
                 let bytes: usize = images.iter().map(crate::StoredPage::len_bytes).sum();
                 write!(words, "{separator}stage {}{bytes}", if is_first { "anew " } else { "" })
             }
-            SegmentOutput::CommitImages { token, restore_point } => {
+            SegmentOutput::CommitImages { token, start_lsns } => {
                 write!(
                     words,
                     "{separator}commit {token}: {} at {}",
-                    restore_point.complete_lsn, restore_point.persisted_vdl
+                    start_lsns.complete_lsn, start_lsns.persisted_vdl
                 )
             }
             SegmentOutput::Send { to, message } => {

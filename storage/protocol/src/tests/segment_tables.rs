@@ -84,8 +84,8 @@ fn conflicting_records_are_rejected() {
     let foreign = super::batch_from_records(1, 10, &[(11, 10, true)]);
     core.on_append(WRITER, append_message(3, 0, Some(foreign)));
     assert_outputs(&mut core, "no@1 BadRecords");
-    let floor_above_vdl = Append { read_floor: lsn(5), ..append_message(3, 4, None) };
-    core.on_append(WRITER, floor_above_vdl);
+    let read_floor_above_vdl = Append { read_floor: lsn(5), ..append_message(3, 4, None) };
+    core.on_append(WRITER, read_floor_above_vdl);
     assert_outputs(&mut core, "no@1 BadRecords");
 }
 
@@ -441,7 +441,7 @@ fn a_restart_recovers_all_durable_records() {
             log.push((batch, positions));
         }
         last.into_iter().for_each(|t| core.on_persisted(t));
-        let point = if rng.percent_chance(50) { core.restore_point() } else { SegmentStartLsns::default() };
+        let point = if rng.percent_chance(50) { core.start_lsns() } else { SegmentStartLsns::default() };
         let mut again = SegmentCore::restore(core.control_state().clone(), point);
         for (batch, positions) in &log {
             let batch = batch.as_ref().filter(|b| b.summary().last_lsn() > point.complete_lsn);

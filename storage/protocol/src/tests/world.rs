@@ -316,8 +316,8 @@ impl World {
                 SegmentOutput::StageImages { .. } => {
                     self.nodes[at].core.iter_mut().for_each(SegmentCore::on_images_staged);
                 }
-                SegmentOutput::CommitImages { token, restore_point } => {
-                    self.nodes[at].image_commits.push_back((token, restore_point));
+                SegmentOutput::CommitImages { token, start_lsns } => {
+                    self.nodes[at].image_commits.push_back((token, start_lsns));
                 }
                 SegmentOutput::Send { to, message } => {
                     if let Message::AppendAck(ack) = &message {
@@ -555,7 +555,7 @@ impl World {
     pub(crate) fn checkpoint(&mut self, at: usize) {
         let node = &mut self.nodes[at];
         if let Some(core) = &node.core {
-            node.disk.checkpoint = core.restore_point();
+            node.disk.checkpoint = core.start_lsns();
         }
     }
 }

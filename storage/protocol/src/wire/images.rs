@@ -1,4 +1,4 @@
-//! The two encodings of the pages in an `Images` message.
+//! The two encodings of the pages in an `TransferredPages` message.
 
 use super::*;
 use crate::stored_page::{MAX_STORED_PAGES_PER_MESSAGE, StoredBlob, StoredPage};

@@ -167,7 +167,7 @@ impl ProtectionGroupState {
         let records = link.next_batch_seq < self.end_batch_seq()
             || !self.open_batch.is_empty()
             || link.must_send_vdl_and_read_floor
-            || link.must_query_vdl_and_floor;
+            || link.must_query_vdl_and_read_floor;
         if link.is_ready() { records } else { link.has_handshake_request() }
     }
 
@@ -188,7 +188,10 @@ impl ProtectionGroupState {
             {
                 false
             }
-            _ if !link.is_ready() || link.must_send_vdl_and_read_floor || link.must_query_vdl_and_floor => {
+            _ if !link.is_ready()
+                || link.must_send_vdl_and_read_floor
+                || link.must_query_vdl_and_read_floor =>
+            {
                 true
             }
             SendPacing::All => true,
@@ -237,7 +240,7 @@ impl ProtectionGroupState {
         let batch = self.next_batch(at);
         let link = &mut self.segment_links[at];
         if batch.is_none() && !link.must_send_vdl_and_read_floor {
-            if core::mem::take(&mut link.must_query_vdl_and_floor) {
+            if core::mem::take(&mut link.must_query_vdl_and_read_floor) {
                 send(node, Message::StatusRequest(StatusRequest { to, request: context.request }));
             }
             return;
@@ -326,22 +329,22 @@ impl ProtectionGroupState {
     pub(super) fn schedule_vdl_and_read_floor_send(
         &mut self,
         vdl: Lsn,
-        floor: Lsn,
+        read_floor: Lsn,
         bugs: BugInjection,
     ) -> bool {
         let last = if bugs.has(InjectedBug::IdleGroupsNotified) { Lsn::MAX } else { self.last_lsn };
-        let useful_floor =
-            floor.min(if floor < self.empty_lsn_range.1 { self.empty_lsn_range.0 } else { last });
+        let useful_read_floor =
+            read_floor.min(if read_floor < self.empty_lsn_range.1 { self.empty_lsn_range.0 } else { last });
         let suffices = |known: Option<(Lsn, Lsn)>| {
-            known.is_some_and(|known| known.0 >= vdl.min(last) && known.1 >= useful_floor)
+            known.is_some_and(|known| known.0 >= vdl.min(last) && known.1 >= useful_read_floor)
         };
-        let mut is_awake = floor < last || self.pending_membership.is_some();
+        let mut is_awake = read_floor < last || self.pending_membership.is_some();
         for link in self.segment_links.iter_mut().filter(|link| link.state != LinkState::Down) {
             let is_told = suffices(link.sent_vdl_and_read_floor);
             let is_confirmed = suffices(link.confirmed_vdl_and_read_floor)
                 || is_told && bugs.has(InjectedBug::QuiescentBeforeConfirmation);
             link.must_send_vdl_and_read_floor |= !is_told && link.is_ready();
-            link.must_query_vdl_and_floor = is_told && !is_confirmed;
+            link.must_query_vdl_and_read_floor = is_told && !is_confirmed;
             is_awake |=
                 !link.is_ready() || link.must_send_vdl_and_read_floor || !is_confirmed || link.scl < last;
         }

@@ -50,7 +50,7 @@ pub(super) struct SegmentLink {
     /// group and cannot count in quorums without receiving those two LSNs.
     pub(super) confirmed_vdl_and_read_floor: Option<(Lsn, Lsn)>,
     /// Whether the segment must be queried for its VDL and read floor.
-    pub(super) must_query_vdl_and_floor: bool,
+    pub(super) must_query_vdl_and_read_floor: bool,
     /// Whether the segment was in the write quorum that last advanced PGCL.
     pub(super) is_in_fastest_quorum: bool,
     /// The segment's SCL at the last tick, used to detect a lack of progress. `None` after a resend or a disconnect.
@@ -69,7 +69,7 @@ impl SegmentLink {
             must_send_vdl_and_read_floor: false,
             sent_vdl_and_read_floor: None,
             confirmed_vdl_and_read_floor: None,
-            must_query_vdl_and_floor: false,
+            must_query_vdl_and_read_floor: false,
             is_in_fastest_quorum: true,
             scl_at_last_tick: None,
         }

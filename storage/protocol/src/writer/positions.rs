@@ -129,10 +129,10 @@ impl WriterCore {
         Some(Epochs { volume: self.volume_epoch, membership })
     }
 
-    /// Asserts the order of the positions: `read floor <= VDL <= VCL < next LSN <= base + limit + 1`.
+    /// Asserts the order of the positions: `read read_floor <= VDL <= VCL < next LSN <= base + limit + 1`.
     pub(super) fn assert_lsn_order(&self) {
-        let (floor, vdl, vcl, next) = (self.read_floor, self.vdl, self.vcl, self.next_lsn);
-        assert!(floor <= vdl, "the read floor {floor} is above VDL {vdl}");
+        let (read_floor, vdl, vcl, next) = (self.read_floor, self.vdl, self.vcl, self.next_lsn);
+        assert!(read_floor <= vdl, "the read floor {read_floor} is above VDL {vdl}");
         assert!(vdl <= vcl, "VDL {vdl} is above VCL {vcl}");
         assert!(vcl < next, "VCL {vcl} is not below the next LSN {next}");
         let above = next.records_since(self.lsn_allocation_base());

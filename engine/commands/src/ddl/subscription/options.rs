@@ -40,7 +40,7 @@ impl<'a> SubscriptionOptions<'a> {
     /// Whether CREATE SUBSCRIPTION should perform the action that the option `name` controls, such as `create_slot`.
     /// Each such action needs a connection. `lacks_slot` says that the action also needs a replication slot, and that
     /// the subscription has none.
-    pub(super) fn is_action_enabled(&self, name: &str, lacks_slot: bool) -> PgResult<bool> {
+    pub(super) fn resolve_option_needing_connection(&self, name: &str, lacks_slot: bool) -> PgResult<bool> {
         let excluded =
             |by| Err(syntax_error(format!("{by} and {name} = true are mutually exclusive options")));
         match (self.flag(name)?, self.flag("connect")? != Some(false)) {

@@ -383,7 +383,7 @@ pub(super) fn form_updated_tuple<'a, 't>(
 }
 
 /// Whether the values of a changed row cannot affect anything else: no result, no trigger and no index conflict.
-pub(super) fn are_new_values_unobserved(node: &ModifyTable) -> bool {
+pub(super) fn is_blind_write(node: &ModifyTable) -> bool {
     let is_indexed =
         |&(attno, _): &(i16, Slot)| node.is_column_indexed.get(attno as usize - 1) == Some(&true);
     node.operation != CommandType::Merge

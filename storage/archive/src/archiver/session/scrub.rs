@@ -109,14 +109,15 @@ impl ArchiveSession<'_> {
         let Some(folder) = scrub.remaining_folders.pop() else {
             (scrub.bytes_in_current_pass, scrub.error) = (0, None);
             let snapshots = self.folder.store.list_subfolders(snapshot::SNAPSHOTS_FOLDER)?;
-            let heads = self
+            let page_sorted_logs = self
                 .folder
                 .catalog
                 .names_of_kind(ObjectKind::BaseBackup)
                 .copied()
                 .map(ScrubFolder::PageSortedLog);
-            scrub.remaining_folders =
-                rotate_randomly(snapshots.into_iter().map(ScrubFolder::Snapshot).chain(heads).collect());
+            scrub.remaining_folders = rotate_randomly(
+                snapshots.into_iter().map(ScrubFolder::Snapshot).chain(page_sorted_logs).collect(),
+            );
             scrub.remaining_folders.push(ScrubFolder::Archive);
             scrub.unrepaired_objects.retain(|folder, _| scrub.remaining_folders.contains(folder));
             return Ok(());
@@ -124,7 +125,7 @@ impl ArchiveSession<'_> {
         let Some(store) = self.open_folder_store(&folder)? else { return Ok(()) };
         let catalog = match folder {
             ScrubFolder::Archive => self.folder.catalog.clone(),
-            ScrubFolder::PageSortedLog(_) => store.list_kinds(&head::HEAD_OBJECT_KINDS)?,
+            ScrubFolder::PageSortedLog(_) => store.list_kinds(&head::PAGE_SORTED_LOG_OBJECT_KINDS)?,
             ScrubFolder::Snapshot(_) => self.list_snapshot(&store)?,
         };
         scrub.unrepaired_objects.entry(folder.clone()).or_default().retain(|name| catalog.contains(name));
@@ -179,7 +180,9 @@ impl ArchiveSession<'_> {
     fn scrub_object(&mut self, scrub: &mut ScrubState, name: ArchiveObjectName) -> Result<()> {
         let Some(store) = self.open_folder_store(&scrub.current_folder)? else { return Ok(()) };
         let is_snapshot = match scrub.current_folder {
-            ScrubFolder::PageSortedLog(base) => return self.scrub_head_object(&store, base, &name),
+            ScrubFolder::PageSortedLog(base) => {
+                return self.scrub_page_sorted_log_object(&store, base, &name);
+            }
             ScrubFolder::Archive if !self.folder.catalog.contains(&name) => return Ok(()),
             ScrubFolder::Archive => false,
             ScrubFolder::Snapshot(_) => true,
@@ -222,17 +225,17 @@ impl ArchiveSession<'_> {
 
     /// Checks one object of a head (a copy of the log since a base backup, sorted by page). A damaged head is removed,
     /// unless a clone has a retention hold on it. If the removed head was the newest, it is rebuilt from the log.
-    fn scrub_head_object(
+    fn scrub_page_sorted_log_object(
         &mut self,
-        head: &Store,
+        page_sorted_log: &Store,
         base: ArchiveObjectName,
         name: &ArchiveObjectName,
     ) -> Result<()> {
-        match head.get(name) {
-            Err(error @ ArchiveError::Damaged { .. }) if head.has_object(name)? => {
+        match page_sorted_log.get(name) {
+            Err(error @ ArchiveError::Damaged { .. }) if page_sorted_log.has_object(name)? => {
                 self.folder.confirm_ownership()?;
-                self.record_damage(head, &error);
-                self.head_updater.on_damage(base, *name);
+                self.record_damage(page_sorted_log, &error);
+                self.page_sorted_log_updater.on_damage(base, *name);
                 Ok(())
             }
             // The head's maintenance thread may delete objects at any time.
@@ -304,7 +307,7 @@ impl ArchiveSession<'_> {
                 Store::open_if_exists(archive.location.join(snapshot::SNAPSHOTS_FOLDER).join(name))
             }
             ScrubFolder::PageSortedLog(base) => {
-                Store::open_if_exists(head::head_location(&archive.location, base))
+                Store::open_if_exists(head::page_sorted_log_location(&archive.location, base))
             }
         }
     }
