@@ -122,8 +122,9 @@ pub(crate) fn exit_on_stop_during_startup() {
 /// them.
 const STOPPING_PID_ENV_VAR: &str = "REDOUBT_STOPPING_PID";
 
-/// Forwards a received SIGINT or SIGTERM across a re-exec, so that the new program takes over this one's state and then
-/// stops cleanly. From this call until the new program has installed its handlers, those signals kill the process.
+/// Passes an already received SIGINT or SIGTERM on across a re-exec, so that the new program takes over this one's
+/// state and then stops cleanly. Any such signal that arrives between this call and the installation of the new
+/// program's handlers kills the process.
 pub(crate) fn preserve_stop_across_exec(next_run: &mut Command) -> std::io::Result<()> {
     for number in [SIGINT, SIGTERM] {
         flag::register_conditional_default(number, Arc::new(AtomicBool::new(true)))?;
@@ -154,8 +155,8 @@ pub(crate) fn request_stop() {
     STOP_REQUESTED.notify_one();
 }
 
-/// Completes on SIGINT or SIGTERM. With `owned`, it also completes when standard input, which the supervisor holds
-/// open, is closed.
+/// Completes on SIGINT or SIGTERM. If a supervisor started this process (`owned`), it also completes when the
+/// supervisor's pipe to standard input is closed.
 pub(crate) async fn wait_for_stop_signal(owned: bool) {
     let orphaned =
         async move { if owned { wait_for_stdin_closed().await } else { std::future::pending().await } };

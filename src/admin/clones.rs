@@ -1,4 +1,4 @@
-//! Detaches a running clone from its origin, the base data that it shares with its parent.
+//! Detaches a running clone from the base image that it shares with its parent.
 
 use crate::admin::status::Status;
 use crate::backup::cloning::{CloneState, CloneStateStore, POLL_INTERVAL};

@@ -151,9 +151,9 @@ fn wait_for_restart_then_return<T>(dir: &Path, pid: Option<u32>, done: Result<T>
     done.and_then(|done| restarted.map(|()| done).context("the volume has been changed"))
 }
 
-/// Reserves the volume for this command, which stops the instances on all machines, and runs `work`. The outer result
-/// is an error if the volume may be left half backtracked. The instances then stay stopped, because they could not open
-/// such a volume and would retry forever.
+/// Reserves the volume for this command, which stops the instances on all machines, and runs `work`. An outer error
+/// means that a backtrack may be half done. The instances then stay stopped, because they would retry opening such a
+/// volume forever.
 fn run_with_volume_reserved<T>(
     directory: &DataDirectory,
     purpose: ReservationPurpose,

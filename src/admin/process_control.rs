@@ -16,9 +16,8 @@ use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Stops all processes of a data directory, including those started by hand, one kind of process at a time. Even if
-/// `waits` is false, this waits for every kind but the last to exit, because each kind needs the later ones until it
-/// exits.
+/// Stops all processes of a data directory, including those started by hand, one kind at a time. Each kind needs the
+/// later kinds until it exits, so `waits` = false skips only the wait for the last kind.
 pub(crate) fn stop(dir: &Path, is_immediate: bool, waits: bool, limit: Duration) -> Result<()> {
     let (mut processes, begun) = (find_processes(dir)?, Instant::now());
     mark_writer_as_supervised(dir, &mut processes);
@@ -48,9 +47,9 @@ pub(crate) fn stop(dir: &Path, is_immediate: bool, waits: bool, limit: Duration)
     Ok(())
 }
 
-/// If an instance that was started by hand has become the writer, marks it as supervised, so that `redoubt start` stops
-/// it. Otherwise it would be stopped earlier, with the other instances started by hand. It would then step down and
-/// wait for a new writer to take over.
+/// If the writer is an instance that was started by hand, marks it as supervised so that `redoubt start` stops it.
+/// Otherwise it would be stopped earlier, with the other instances started by hand, and would step down and wait for a
+/// new writer.
 fn mark_writer_as_supervised(dir: &Path, processes: &mut [Process]) {
     if processes.iter().any(|process| process.kind == ProcessKind::Server) {
         let writers = process_discovery::list_processes(&dir.join(MemberName::Writer.to_string()));

@@ -340,9 +340,8 @@ impl RollingUpgrade<'_> {
         ))
     }
 
-    /// Waits until instance `old` has finished starting, and returns all members. Any status from the process whose run
-    /// ID is `not` is ignored, because that process is being replaced. If the cluster has paused, all instances count
-    /// as upgraded.
+    /// Waits until the instance `old` has finished starting, and returns all members. `not` is the run ID of the
+    /// process being replaced, whose status is ignored. If the cluster has paused, all instances count as upgraded.
     fn wait_until_started(&self, old: &Member, not: Option<u64>) -> Result<Vec<Member>> {
         let is_back = |new: &Member| new.id == old.id && Some(new.run) != not && new.role != Role::Starting;
         let is_settled =

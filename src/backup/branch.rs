@@ -39,8 +39,8 @@ impl SourceClusterState {
     }
 }
 
-/// Opens a new or rewound volume as a server start would, and records that its history has branched. All pages must be
-/// in the volume or readable from a clone's origin. This process switches to the volume's PostgreSQL version.
+/// Opens a new or rewound volume as a server start would, and records that its history has branched. Every page must be
+/// in the volume or, for a clone, in its base image. This process switches to the volume's PostgreSQL version.
 pub(crate) fn open_and_record_branch(volume: &Volume, source: SourceClusterState) -> Result<()> {
     let open = || -> Result<()> {
         // An engine reads pages as of the VDL. Its records would not apply to a page that has later records.

@@ -161,7 +161,8 @@ pub(crate) fn run(
     )
 }
 
-/// Like [`restore::restore_into`], but leaves it to the cluster's writers to copy the pages.
+/// Like [`restore::restore_into`], but does not copy the pages from the archive. The cluster's writer copies them
+/// later.
 pub(crate) fn restore_on_demand(
     archive: &Archive,
     plan: &RestorePlan,
@@ -177,8 +178,8 @@ pub(crate) fn restore_on_demand(
     finish_clone(archive, target, &base_image, dir, CloneState::Detaching { error: None }, source)
 }
 
-/// Creates a clone's volume on top of its new origin (the data shared with the parent), and makes the archive retain
-/// the objects that the clone needs. `dir` is still the staging directory.
+/// Creates a clone's volume on top of `origin`, the base image that it shares with its parent. Also makes the archive
+/// retain the objects that the clone needs. `dir` is still the staging directory.
 fn finish_clone(
     archive: &Archive,
     target: &RecoveryTarget,
@@ -242,8 +243,8 @@ pub(crate) fn create_base_image(
     Ok(base_image)
 }
 
-/// Creates a clone's volume on top of its origin (the data shared with the parent), which must already be saved to
-/// disk.
+/// Creates a clone's volume on top of `origin`, the base image that the clone starts from. The image must already be
+/// saved to disk.
 pub(crate) fn create_volume(
     base_image: &BaseImage,
     dir: &DataDirectory,
@@ -313,7 +314,8 @@ pub(crate) fn start_clone_maintenance_thread(volume: &Volume, pool: &BufferPool,
     thread::Builder::new().name("redoubt-detach".into()).spawn(attend).map(drop).map_err(Error::ThreadSpawn)
 }
 
-/// Returns the last error in fetching, checking or detaching from a clone's origin, for the writer's status.
+/// Returns the last error in fetching, checking or detaching from the base image that a clone starts from. It is shown
+/// in the writer's status.
 pub(crate) fn last_error() -> Option<String> {
     LAST_BASE_IMAGE_ERROR.lock().clone()
 }

@@ -158,8 +158,8 @@ pub(super) fn folder_from_file(dir: &Path) -> Option<String> {
     fs::read_to_string(dir.join(LOCATION_FILE)).ok().map(|text| text.trim_end().into())
 }
 
-/// Updates the archive location record in the volume's metadata store. The store is reached through a temporary log
-/// follower. The follower is dropped at once, because the volume copies every appended record while a follower exists.
+/// Updates the archive location that is recorded in the volume's metadata store. It reaches the store through a log
+/// follower and drops that at once, because the volume copies every appended record while a follower exists.
 fn update_for_volume(
     volume: &Volume,
     change: impl Fn(&mut ArchiveLocationRecord),

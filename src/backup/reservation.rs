@@ -17,14 +17,14 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 const RESERVATION_KEY: &str = "reservation";
-/// How often each machine reads the reservation.
+/// How often each machine checks the metadata store for a reservation of the volume by a restore, backtrack or upgrade.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The record in the metadata store with which a restore, backtrack or upgrade gets exclusive use of the volume.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct VolumeReservation {
-    /// Incremented for each reservation, so that a machine can detect one that began and ended between two of its
-    /// polls.
+    /// Incremented each time a restore, backtrack or upgrade reserves the volume. This lets a machine detect a
+    /// reservation that began and ended between two of its polls.
     pub(crate) serial: u64,
     pub(crate) purpose: Option<ReservationPurpose>,
     /// The archive folder and the LSN that the volume is restored from.

@@ -89,7 +89,7 @@ pub(crate) fn is_archive_of_joined_cluster(from: &str, joining: &JoinOptions) ->
 }
 
 /// Creates a new data directory atomically, with contents written by `make`. With `joining`, the directory becomes an
-/// instance of a multi-machine cluster, whose volume is reserved for it.
+/// instance of a multi-machine cluster, and that cluster's volume is reserved for this restore.
 pub(crate) fn create_restored_directory<T>(
     from: &str,
     source: ArchiveListingSource,

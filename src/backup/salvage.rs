@@ -37,7 +37,7 @@ pub(crate) struct SalvageReport {
     pub(crate) as_of: RecoveryPoint,
     /// Whether every page is present and is exactly as of `as_of`.
     pub(crate) consistent: bool,
-    /// An LSN after `as_of` that the surviving nodes knew to be durable, if there is one.
+    /// An LSN that the surviving nodes knew to be durable, if it is later than `as_of`.
     pub(crate) known_durable: Option<String>,
     pub(crate) groups: Vec<GroupReport>,
 }
@@ -49,7 +49,8 @@ pub(crate) struct GroupReport {
     /// If this protection group is behind the others, the LSN after which its changes may be missing.
     pub(crate) behind_at: Option<String>,
     pub(crate) missing_pages: u64,
-    /// The number of pages that contain changes made after the report's `as_of`.
+    /// The number of this protection group's salvaged pages that contain changes made after the salvage report's
+    /// `as_of` LSN.
     pub(crate) newer_pages: u64,
 }
 

@@ -24,7 +24,7 @@ const WARMUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a reader waits for the list of the writer's cached pages. A reader whose replay is paused never receives
 /// the list.
 const PAGE_LIST_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long the writer may take to scan its log for the changed pages.
+/// How long a reader waits for the writer to scan its log and list the pages that have changed.
 const CHANGED_PAGES_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A reader's pending cache-warming requests, and the threads that wait for the writer's responses.
@@ -33,8 +33,8 @@ pub(super) struct CacheWarmer {
     is_page_list_request_pending: AtomicBool,
     page_list_waiters: Mutex<Vec<mpsc::Sender<(BufferPool, String)>>>,
     lineage_id: Mutex<Option<u64>>,
-    /// The LSN of a pending request to the writer for the list of pages changed after that LSN. The request is sent
-    /// once per process start.
+    /// If a request to the writer for the list of changed pages is pending, the LSN after which changes are wanted. The
+    /// request is sent once per process start.
     changed_pages_request_lsn: Mutex<Option<u64>>,
     changed_pages_sender: Mutex<Option<mpsc::Sender<ChangedPages>>>,
 }

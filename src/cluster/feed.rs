@@ -57,8 +57,8 @@ impl Wake for DurableLsnWaker {
     }
 }
 
-/// The writer's source of log records for its readers. From when it is created until streaming starts, it makes the
-/// storage nodes retain all the log that they have.
+/// The log records that the writer streams to its readers. From its creation until streaming starts, it keeps the
+/// storage nodes from discarding any log.
 pub(super) struct LogSource {
     pub(super) volume: Volume,
     follower: LogFollower,
@@ -95,9 +95,8 @@ struct ReaderStream {
     queue: mpsc::Sender<Arc<Vec<u8>>>,
     unsent_frames: Option<mpsc::Receiver<Arc<Vec<u8>>>>,
     socket: Option<Arc<UnixStream>>,
-    /// The reader's pending sync requests, each of which asks for all acknowledged commits to be sent. The key is the
-    /// LSN that must be durable before the writer responds. The value is the sequence number of the latest request that
-    /// waits for that LSN.
+    /// The reader's pending requests to be sent all acknowledged commits. The key is the LSN that must be durable
+    /// before the writer responds. The value is the sequence number of the latest request that waits for that LSN.
     pending_sync_requests: BTreeMap<Lsn, u64>,
     /// Whether the reader also followed the previous writer. If so, this writer has retained all the log and row
     /// versions that the reader may need.
@@ -132,7 +131,7 @@ struct LogStreamer {
     streams: BTreeMap<u64, ReaderStream>,
     /// The channel on which to request that [`write_barrier_records`] log a barrier record.
     barrier_requests: mpsc::Sender<()>,
-    /// The read point, snapshot LSN and xmin as of the last frame sent to the readers.
+    /// The read point, snapshot LSN and xmin as of the last batch of log records (frame) sent to the readers.
     last_frame_horizons: RetentionHorizons,
     last_sent_at: Instant,
 }
@@ -189,8 +188,8 @@ pub(super) fn start(
     state.spawn_essential_thread("redoubt-feed", move || feed.run(&events.1));
 }
 
-/// Logs a barrier record for each request. A barrier lets a disconnected reader detect that vacuum may have removed row
-/// versions that its snapshots need.
+/// Writes a barrier record to the log for each message on `requests`. Barrier records let a disconnected reader detect
+/// that vacuum may have removed row versions that its snapshots need.
 ///
 /// This runs on its own thread, because logging blocks while the log is full. The streaming thread must not block,
 /// since it raises the read floor, which lets the storage nodes free log space.
@@ -322,7 +321,7 @@ impl LogStreamer {
         Ok(())
     }
 
-    /// Builds a message for a reader on a separate thread, so that frames keep flowing in the meantime.
+    /// Builds and sends a message to a reader on a separate thread, so that log records keep streaming in the meantime.
     fn respond_in_background(&self, reader: u64, message: impl FnOnce() -> Vec<u8> + Send + 'static) {
         let Some(queue) = self.streams.get(&reader).map(|outlet| outlet.queue.clone()) else { return };
         let send = move || drop(queue.send(Arc::new(message())));

@@ -122,8 +122,8 @@ pub(crate) fn run(options: &Options, services: AdminCallbacks) -> Result<()> {
     Err(format!("could not start again: {}", again.exec()).into())
 }
 
-/// Keeps the writer up to date with changes of segment placement in a multi-machine cluster, where nodes can be
-/// drained. Fails if the writer can reach etcd but not a quorum of storage nodes.
+/// Keeps the writer up to date with which nodes store its segments, which changes when a node of a multi-machine
+/// cluster is drained. Fails if the writer can reach etcd but not a quorum of storage nodes.
 fn watch_nodes(
     state: &InstanceState,
     volume: &Volume,

@@ -39,7 +39,8 @@ pub(super) enum Request {
         id: Option<u16>,
     },
     Heartbeat(Heartbeat),
-    /// The response to [`RouterMessage::Offer`]: the instance can accept clients.
+    /// The instance can accept clients. This is the response to [`RouterMessage::Offer`], with which the router asks
+    /// whether it can.
     Ready,
     /// The response to a [`RouterMessage::Drain`] that applies to all connections. It is sent once the instance has no
     /// client connections left.
@@ -72,8 +73,8 @@ pub(super) enum Request {
     Restart {
         id: u16,
     },
-    /// Requests that the attached socket be connected to the named socket on an instance's machine (the writer's
-    /// machine for `None`).
+    /// Asks the router to connect the socket sent with this request to the socket named `socket` on an instance's
+    /// machine. If `instance` is `None`, that is the writer's machine.
     Dial {
         instance: Option<u16>,
         socket: String,

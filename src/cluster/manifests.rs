@@ -27,15 +27,15 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Serialize, Deserialize)]
 enum ManifestEntry {
-    /// The list of sessions that a stepped-down instance has left for its successor. It is valid in only one volume
-    /// epoch: the next epoch for a writer, and the same epoch for a reader. In a later epoch, another process may
-    /// already have granted the sessions' locks to other sessions.
+    /// The sessions that an instance left for its successor when it stepped down. The list is valid in only one volume
+    /// epoch: the next one if a writer left it, the same one if a reader did. In any later epoch, the sessions' locks
+    /// may already have been granted to others.
     Left {
         for_epoch: u64,
         manifest: HandoverManifest,
     },
-    /// The list of sessions has been taken by the process with this run ID. Only one process may take the list, because
-    /// a second process could not know which of the sessions' locks the first has granted.
+    /// The process with this run ID has taken the list of handed-over sessions. Only one process may take it, because a
+    /// second could not know which of the sessions' locks the first has granted.
     Taken {
         run: u64,
     },
@@ -60,8 +60,8 @@ pub(super) fn take_manifest(dir: &Path, state: &Arc<InstanceState>, role: Role) 
     }
 }
 
-/// Waits until the instance `next` has resumed the sessions left for it, and returns its report. Returns `None` if
-/// `next` or its predecessor runs release 0.4.0.
+/// Waits until the instance `next` has resumed the sessions handed over to it, and returns its report on the handover.
+/// Returns `None` if `next` or its predecessor runs release 0.4.0.
 pub(crate) fn wait_for_report(dir: &Path, next: &Member) -> Option<HandoverReport> {
     let (store, begun) = (metadata::open(dir).ok()?, Instant::now());
     while begun.elapsed() < REPORT_TIMEOUT {

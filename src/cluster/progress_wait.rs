@@ -14,15 +14,15 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const REMINDER_INTERVAL: Duration = Duration::from_secs(30);
 /// How often progress is checked.
 const PROGRESS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The maximum number of successive processes of one member whose start counts as progress. They are the process that
-/// is stopping, its replacement, and one retry. A member that keeps crashing is not making progress.
+/// How many successive process starts of one cluster member count as progress: the process that is stopping, its
+/// replacement, and one retry. A member that keeps crashing is not making progress.
 const MAX_PROCESS_STARTS: usize = 3;
 
 /// A progress indicator: the run ID of a member's process, and a number that changes while that process is making
 /// progress.
 pub(crate) type ProgressMark = (u64, u64);
 
-/// The last progress value seen for each run ID.
+/// The last progress counter seen from each member process, keyed by the process's run ID.
 #[derive(Default)]
 struct LastProgressByRun(BTreeMap<u64, u64>);
 
@@ -32,8 +32,9 @@ impl LastProgressByRun {
     }
 }
 
-/// Polls `look` until it returns a value. Fails if `sign` shows no progress for [`STALL_TIMEOUT`]. `awaited` describes
-/// the wait, such as "node-1 to catch up". The caller must be safe to kill during the wait.
+/// Polls `look` until it returns a value. Fails if the progress mark that `sign` returns shows no progress for
+/// [`STALL_TIMEOUT`]. `awaited` describes the wait, such as "node-1 to catch up". The caller must be safe to kill
+/// during the wait.
 pub(crate) fn wait_while_progressing<T>(
     awaited: &str,
     sign: impl Fn() -> Option<ProgressMark>,
@@ -86,8 +87,8 @@ pub(crate) fn starting_instance_progress(members: &[Member]) -> Option<ProgressM
     members.iter().find(|member| member.role == Role::Starting).map(progress_mark_from_heartbeat)
 }
 
-/// Returns a progress mark that differs from earlier ones, so that a process that has just responded counts as making
-/// progress.
+/// Returns a new progress value for the process with the run ID `run`. It differs from earlier values, so a process
+/// that has just responded counts as making progress.
 pub(crate) fn fresh_progress_mark(run: u64) -> ProgressMark {
     (run, redoubt_session::cluster::now_us().cast_unsigned())
 }

@@ -184,8 +184,8 @@ impl StreamReplayer {
         Ok(())
     }
 
-    /// Reports to the writer this reader's applied LSN, read floor and oldest snapshot. Returns whether the writer is
-    /// still connected.
+    /// Sends the writer this reader's applied LSN, oldest snapshot and read floor (the lowest LSN at which it may still
+    /// read pages). Returns whether the writer is still connected.
     fn report_to_writer(&self) -> bool {
         self.engine.pool().advance_read_floor();
         self.engine.txns().advance_settled_xid_watermark();

@@ -114,7 +114,8 @@ struct Router {
     /// The ID of this machine's instance, or 0 in a single-machine cluster.
     id: u16,
     endpoints: Vec<ClientEndpoint>,
-    /// The local connections, keyed by a random number. For an instance, that number is its run ID.
+    /// The router's connections to processes on this machine, keyed by a random number. For an instance, that number is
+    /// its run ID, which it gets anew at each start.
     connections: BTreeMap<u64, LocalConnection>,
     /// The last gossip from each other router and the time it arrived, by router ID.
     peer_gossip: BTreeMap<u16, (RouterGossipMessage, u64)>,
@@ -132,8 +133,8 @@ struct Router {
     last_drain_sent_ms: Option<u64>,
     /// When the metadata store last failed. Cleared once its recovery has been logged.
     store_failed_at_ms: Option<u64>,
-    /// The run IDs of the previous writer's readers, which this machine's writer was told to expect when it was
-    /// appointed.
+    /// The readers that followed the previous writer, by run ID (a number that a process chooses at each start). This
+    /// machine's writer was told to expect them when it was appointed.
     inherited_reader_run_ids: Vec<u64>,
     /// The run IDs of the readers that this machine's writer has most recently evicted.
     evicted_readers: VecDeque<u64>,

@@ -24,8 +24,8 @@ pub(super) enum RoleAssignment {
     Writer(WriterAssignment),
 }
 
-/// An instance's appointment as the writer: the readers listed in [`RouterMessage::Writer`], and the event channel of
-/// the thread that streams the log to them.
+/// An instance's appointment as the writer. It holds the readers listed in [`RouterMessage::Writer`], and the event
+/// channel of the thread that streams the log to those readers.
 pub(super) struct WriterAssignment {
     pub(super) reader_run_ids: Vec<u64>,
     pub(super) events: EventChannel,

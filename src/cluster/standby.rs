@@ -1,6 +1,6 @@
-//! A standby: a continuous restore, meant for another region. It is a clone without a volume. Its origin (the base data
-//! from which a clone reads pages) follows the primary's archive, and a single process serves reads from it. Promotion
-//! creates the volume, and then starts the directory like any other.
+//! A standby: a continuous restore of the primary's archive, meant for another region. It has no volume, only a base
+//! image like a clone's. That image follows the archive, and a single process serves reads from it. Promotion creates
+//! the volume, and then starts the directory like any other.
 
 mod follower;
 mod replay;
@@ -34,7 +34,7 @@ use std::time::Duration;
 
 const STANDBY_SOCKET: &str = "standby";
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
-/// The file that records the name of the primary's archive folder that the standby was created from.
+/// The file that names the archive folder of the primary from which this standby was created.
 const PRIMARY_VOLUME_FILE: &str = "primary_volume";
 
 #[derive(Serialize, Deserialize)]

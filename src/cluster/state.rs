@@ -29,7 +29,8 @@ const READ_LEASE_MS: u64 = 1000;
 /// If a reader gets no message from the writer for longer than this, the time since the last message is reported as the
 /// reader's lag.
 const MAX_STREAM_SILENCE_US: u64 = 1_000_000;
-/// The time allowed for the status of an instance on another machine to arrive by gossip, however short the lease is.
+/// The minimum time to wait for routers to relay the status of an instance on another machine. It applies however short
+/// the writer's lease is.
 pub(super) const MIN_GOSSIP_WAIT_MS: u64 = 2000;
 
 /// Why an instance ends its sessions and restarts.
@@ -46,7 +47,7 @@ pub(super) struct InstanceState {
     pub(super) join_response: JoinResponse,
     pub(super) router_link: RouterLink,
     started: Instant,
-    /// The send time of the last heartbeat for which the router renewed the writer's lease.
+    /// When the writer sent the last heartbeat that the router answered by renewing its lease.
     pub(super) lease_renewed_ms: AtomicU64,
     /// The highest volume epoch whose writer is known to have stopped serving, as of the last lease renewal. See
     /// [`LeaseRenewal::fenced_epoch`].
@@ -71,8 +72,8 @@ pub(super) struct InstanceState {
     pub(super) cache_warmer: CacheWarmer,
     status: Mutex<ClusterStatus>,
     status_changed: Condvar,
-    /// For each member's run ID: the time of its last heartbeat by its own clock, and when this instance first received
-    /// that heartbeat.
+    /// For each instance, keyed by the ID of its current run: the time of its last heartbeat by its own clock, and when
+    /// this instance first received that heartbeat.
     last_heartbeats: Mutex<BTreeMap<u64, (i64, u64)>>,
     pub(super) restart_reason: watch::Sender<Option<RestartReason>>,
 }
@@ -127,7 +128,8 @@ impl InstanceState {
             && (!self.join_response.is_alone || self.writer_volume.get().is_none_or(is_confirmed))
     }
 
-    /// Waits until an instance that has just opened the volume may write to it.
+    /// Waits until this instance, which has just opened the volume, may write to it: all earlier writers must have
+    /// stopped serving. Fails if another instance is appointed writer meanwhile.
     pub(super) fn complete_takeover(&self, epoch: VolumeEpoch) -> Result<()> {
         let takeover = WriterTakeover::new(epoch, self.now_ms(), self.read_lease_ms());
         let renewal = || LeaseRenewal {

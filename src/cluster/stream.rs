@@ -19,15 +19,15 @@ pub(super) enum WriterToReaderMessage {
         /// [`crate::instance::caches::WriterCacheInfoSource::lineage_id`]. Release 0.4.0 does not send it.
         lineage: Option<u64>,
     },
-    /// A message that carries the last log records of previous writers, which those writers did not send before they
-    /// stopped. It includes no transaction outcomes.
+    /// Carries the final log records that previous writers did not send to this reader before they stopped. It includes
+    /// no transaction outcomes.
     Bridge { vdl: u64, lineage: Option<u64> },
     Frame {
         vdl: u64,
         outcomes: TxnOutcomes,
         sent_us: i64,
-        /// The oldest snapshot LSN that is safe from the vacuum records in this frame: the frame removes no row version
-        /// that is visible to a snapshot at or after this LSN.
+        /// The vacuum horizon of this message's records: they remove no row version that is visible to a snapshot at or
+        /// after this LSN.
         horizon: u64,
     },
     /// The response to the reader's sync request with this sequence number. It confirms that the writer has sent the

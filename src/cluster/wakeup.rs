@@ -43,9 +43,8 @@ impl KeepAwakeGuard {
     }
 }
 
-/// Asks the router to resume a paused cluster, and returns whether the cluster is still resuming. `Wake` is followed by
-/// `Status`, which always gets a response. The router does not respond to `Wake` if there is nothing to wait for, or if
-/// the router is of an earlier release.
+/// Asks the router to resume a paused cluster, and returns whether it is still resuming. Sends `Status` after `Wake` to
+/// be sure of a response: `Wake` gets none if there is nothing to wait for, or from a router of an earlier release.
 fn request_wake_and_is_waking(link: &RouterLink) -> io::Result<bool> {
     [Request::Wake, Request::Status].iter().try_for_each(|request| link.send(request, &[]))?;
     match link.receive::<RouterMessage>()?.0 {

@@ -116,8 +116,9 @@ impl DifferingPages {
         self.more_within = Some(more.map_or(page..end, |more| more.start.min(page)..more.end.max(end)));
     }
 
-    /// Removes the pages in the range `equal`, whose copies were found to be equal. Pages are compared in ascending
-    /// order, so the range that covers the differing pages beyond the list's limit shrinks from its low end.
+    /// Removes the pages in the range `equal`, whose copies were found to be equal. Differing pages that did not fit in
+    /// the list are covered by the range `more_within`. It shrinks only from its low end, because pages are compared in
+    /// ascending order.
     pub(crate) fn remove_equal_pages(&mut self, equal: &Range<u64>) {
         self.pages.retain(|page| !equal.contains(page));
         if let Some(more) = self.more_within.take_if(|more| equal.contains(&more.start)) {

@@ -30,7 +30,8 @@ pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct NodeAddressRegistry {
     pub(crate) store: Arc<dyn MetadataStore>,
     cluster: Cluster,
-    /// Whether the metadata store is known to contain no node addresses that were published in another data directory.
+    /// Whether the metadata store is known to be free of node addresses inherited from another data directory, of which
+    /// this one is a copy.
     are_foreign_addresses_erased: AtomicBool,
 }
 
@@ -38,7 +39,8 @@ pub struct NodeAddressRegistry {
 /// process is running as that node.
 pub(crate) struct AddressOverwritePermit {
     node: NodeId,
-    /// The address that the metadata store had for the node at startup. No process responded at that address.
+    /// The address that the metadata store had for this storage node when it started. Nothing responded there, so it
+    /// may be overwritten.
     stale_address: Option<NodeAddress>,
 }
 

@@ -56,8 +56,8 @@ pub(super) struct TokenGrant {
 #[derive(Serialize, Deserialize)]
 pub(super) struct EncryptedCaKey(String);
 
-/// Issues a join token. The first time that a member which joined under an earlier release issues one, it must supply
-/// an existing token as `earlier`.
+/// Issues a join token. A member that joined under an earlier release must pass an existing token as `earlier` the
+/// first time that it issues one.
 pub(crate) fn issue_join_token(machine: &Machine, earlier: Option<&str>, lifetime_s: u64) -> Result<String> {
     let (identity, mut text) = (machine.identity()?, String::new());
     Registry::update(&machine.open_store()?, |registry| {

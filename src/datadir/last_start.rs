@@ -23,8 +23,8 @@ const READERS_FLAG: &str = "--readers";
 pub(crate) struct LastStart {
     pub(crate) options: Vec<StartOption>,
     /// The options that earlier starts had and this start omitted. They stay listed until they are given again or
-    /// cleared with `ctl forget-options`. Another start without them does not clear the list, because that start may be
-    /// an automatic restart after a crash.
+    /// cleared with `ctl forget-options`. Starting again without them does not clear them, because that may be an
+    /// automatic restart after a crash.
     pub(crate) dropped: Vec<StartOption>,
 }
 

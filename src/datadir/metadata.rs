@@ -98,7 +98,7 @@ fn restore_registry(ClusterStore { remote, url, cluster_id, .. }: &ClusterStore,
     }
 }
 
-/// A remote metadata store that is treated as unavailable while it lacks this cluster's registry of members. Members
+/// A remote metadata store that counts as unavailable while this cluster's member registry is missing from it. Members
 /// never refill an empty store automatically, because the real store may still exist elsewhere.
 #[derive(Clone)]
 pub(crate) struct ClusterStore {

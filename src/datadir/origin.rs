@@ -1,5 +1,5 @@
-//! The origin: the subdirectory of a clone or a standby that provides the pages which it has not modified since it was
-//! created from an archive.
+//! The `origin` subdirectory of a clone or a standby. It holds the base image taken from an archive, which provides the
+//! pages that have not been modified since.
 
 use redoubt_archive::BaseImage;
 use std::path::Path;

@@ -34,7 +34,8 @@ pub(crate) struct Registry {
     /// The members' certificates. A member that joined under an earlier release adds its own at its first start.
     pub(super) certificates: Vec<Certificate>,
     pub(super) grants: Vec<TokenGrant>,
-    /// Whether to reject the tokens of earlier releases, which contain the CA key and never expire.
+    /// Whether to reject the join tokens of earlier releases, which contain the certificate authority's key and never
+    /// expire.
     pub(super) refuses_key_tokens: bool,
     /// The unencrypted key of the cluster's certificate authority. It is stored only if the metadata store is a
     /// Kubernetes Secret, where permission to modify the Secret replaces the join token.
@@ -131,7 +132,7 @@ impl Registry {
         self.last_node > 0 || self.last_instance > 0
     }
 
-    /// Returns whether no member has ever joined and none can join any more.
+    /// Returns whether the cluster was abandoned: no member has ever joined it, and no valid way to join remains.
     pub(super) fn is_abandoned(&self) -> bool {
         !self.has_had_members()
             && self.authority_key.is_none()

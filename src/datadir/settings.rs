@@ -349,8 +349,8 @@ pub(crate) fn size_node_caches(options: &mut ShardOptions, shards: usize) {
     options.cached_blocks = options.cached_blocks.max(half_bytes / LOG_BLOCK_BYTES);
 }
 
-/// Returns the memory that each shard of a node process may use to prefetch scattered records. It is allocated only
-/// during coalescing.
+/// Returns the memory that each shard of a storage node process may use to prefetch records that are scattered across
+/// its log. It is allocated only during coalescing.
 pub(crate) fn node_prefetch_bytes(shards: usize) -> usize {
     (available_memory_bytes() as usize / 128 / shards.max(1)).min(128 << 20)
 }

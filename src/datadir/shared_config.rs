@@ -55,9 +55,8 @@ const LOCAL_CONFIG_COPY_FILE: &str = "configuration.json";
 /// The maximum size of the shared configuration record in the metadata store. It is well below etcd's limit for one
 /// request.
 const MAX_RECORD_BYTES: usize = 512 << 10;
-/// The prefix of the shared configuration's keys that record reloads. The rest of the key is the ID of the member that
-/// reloaded. Each member has its own key, so that a later reload does not hide a reload made while the metadata store
-/// was unreachable.
+/// The prefix of the keys that record configuration reloads, followed by the ID of the member that reloaded. With one
+/// key per member, a later reload cannot hide one that was made while the metadata store was unreachable.
 const RELOAD_KEY_PREFIX: &str = "reload/";
 /// The key in the shared configuration whose value is the ID of the cluster's master key, or [`ENCRYPTION_OFF`] if it
 /// is not encrypted.
@@ -66,7 +65,7 @@ const MASTER_KEY_ID_CONFIG_KEY: &str = "encryption";
 /// [`ARCHIVE_SETTINGS`] follows it.
 const COMMAND_LINE_PREFIX: &str = "command line/";
 const ENCRYPTION_OFF: &str = "off";
-/// The initial `pg_hba.conf` of a joining directory, which rejects all clients.
+/// The initial `pg_hba.conf` of a data directory that is joining a cluster. It rejects all clients.
 const REJECT_ALL_RULES: &str = "\
 # The cluster's access rules replace these. If it has none, write them here and reload.
 local all all reject
@@ -82,8 +81,8 @@ pub(crate) enum ConfigSyncLevel {
     /// Receives other members' changes, and publishes edits of the local files. If there are any edits, all instances
     /// reload.
     PublishEdits,
-    /// Receives other members' changes, publishes edits of the local files, and makes all instances reload even if
-    /// there are no edits.
+    /// Applies other members' configuration changes to the local files, and publishes local edits to the cluster. Also
+    /// makes all instances reload, even if there are no edits.
     Reload,
 }
 

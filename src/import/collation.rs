@@ -9,8 +9,8 @@ use redoubt_functions::collation::CollatorVersion;
 use redoubt_functions::quote_literal;
 use std::collections::BTreeSet;
 
-/// A query for the collations of user columns that do not sort by code point, other than the database's default
-/// collation.
+/// A query that lists the collations used by user columns. It omits the database's default collation, and collations
+/// that sort by code point.
 const NAMED_COLLATIONS_SQL: &str = "
     SELECT o.oid, o.oid::regcollation, CASE collprovider WHEN 'i' THEN 'icu' ELSE 'libc' END,
         coalesce(j ->> 'colllocale', j ->> 'colliculocale', collcollate)

@@ -14,7 +14,7 @@ const OBJECTS_PER_COMMIT: usize = 64;
 #[derive(PartialEq)]
 pub(super) struct LargeObjectFingerprint {
     properties_sql: String,
-    /// The digest of each chunk.
+    /// The SHA-256 digest of each fixed-size piece of the large object.
     digests: Vec<String>,
 }
 

@@ -12,7 +12,8 @@ const CONFIGURATION_TABLES_SQL: &str = "
 /// The first ID for the schema entries of spatial reference systems. It is above the IDs of all other entries.
 const FIRST_SCHEMA_ENTRY_ID: i64 = i64::MAX / 2;
 
-/// Inserts an entry for each user-defined reference system directly after the PostGIS extension's entry.
+/// Adds a schema entry for each user-defined spatial reference system, directly after the entry for the PostGIS
+/// extension.
 pub(super) fn add_reference_system_entries(
     source: &mut Connection,
     entries: &mut Vec<SchemaEntry>,

@@ -98,7 +98,8 @@ impl Import<'_> {
         self.target.run(&create_subscription_sql(self.options, &self.target, &slot))
     }
 
-    /// Fails if the source's event triggers reject the import's DDL, including that of the cutover.
+    /// Fails if event triggers on the source server would reject the DDL that the import and its cutover run there to
+    /// create and drop publications.
     pub(super) fn check_can_publish(&mut self) -> Result<()> {
         let name = format!("{NAME_PREFIX}{:016x}", getrandom::u64()?);
         self.run_ddl_on_source("ROLLBACK", |source, path| {
@@ -204,7 +205,7 @@ impl Import<'_> {
         }
     }
 
-    /// Reads from the publications how each table is actually replicated.
+    /// Reads the source's publications to find out which changes of each table are actually replicated.
     pub(super) fn read_replicated_changes(&mut self, tables: &mut [Table]) -> Result<()> {
         let (slot, mut published) = (self.journal.slot_name(), BTreeMap::<u32, ReplicatedChanges>::new());
         for [oid, publication] in self.source.query_rows(&format!(

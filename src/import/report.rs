@@ -288,7 +288,8 @@ impl Import<'_> {
         self.compare_rows(schema, ("tables of extensions", "the extension's"), &members, report)
     }
 
-    /// Compares the rows of the source's relations that satisfy `condition` and also exist on the target.
+    /// Compares rows between the source and the target, for each relation that satisfies the SQL `condition` on the
+    /// source and also exists on the target.
     fn compare_rows(
         &mut self,
         schema: &Schema,

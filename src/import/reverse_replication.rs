@@ -26,9 +26,9 @@ const ENCODING_WARNING_SQL: &str = "
     SELECT format('In reverse replication, the source stops following at the first %s',
         CASE e WHEN 'SQL_ASCII' THEN 'text with more bytes than its column allows' ELSE 'character that ' || e || ' lacks' END)
     FROM current_setting('server_encoding') e WHERE e <> 'UTF8'";
-/// A SQL condition that is true if applying a replicated change to the table `c` would run user code unsafely. The code
-/// might repeat what a trigger has already done, or call a function that needs a search path, which PostgreSQL's apply
-/// workers do not have.
+/// A SQL condition that is true if applying a replicated change to the table aliased `c` would run unsafe user code.
+/// Such code might repeat a trigger's work, or call a function that needs a search path, which PostgreSQL's apply
+/// workers lack.
 const RUNS_USER_CODE_SQL: &str = "
     EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgenabled IN ('A', 'R'))
     OR EXISTS (SELECT FROM (
@@ -114,8 +114,8 @@ impl<'a> Import<'a> {
         }
     }
 
-    /// Sets up reverse replication. Both servers must have the same contents. Returns once the original source is
-    /// receiving the cluster's changes. The result has a report line for each table that is only partly replicated.
+    /// Sets up replication from this cluster back to the original source, and waits until the source receives changes.
+    /// Both servers must have the same contents. Returns a line of text for each table that is only partly replicated.
     pub(super) fn start_reverse_replication(&self, schema: &Schema) -> Result<Vec<String>> {
         let reversed = self.options.reversed();
         let mut back = Import::for_reverse_direction(&reversed)?;
@@ -197,8 +197,8 @@ impl<'a> Import<'a> {
     }
 }
 
-/// For reverse replication, restricts which kinds of change to a table are replicated, if the original PostgreSQL
-/// server could not apply all of them.
+/// Limits which kinds of change to a table are replicated back to the original PostgreSQL server, if that server could
+/// not apply all of them.
 fn restrict_replicated_changes(postgres: &mut Connection, table: &mut Table) -> Result<()> {
     let facts = postgres.query_rows(&format!(
         "SELECT {RUNS_USER_CODE_SQL}, relreplident = 'f' AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary AND indimmediate),

@@ -140,9 +140,9 @@ pub(super) fn existing_role_notes(
     Ok(notes)
 }
 
-/// Removes the [`UNFINISHED`] marker from roles, in the cutover's transaction, so that no later import changes them.
-/// This covers the roles that this import created. It also covers roles that another import created, if this import's
-/// source has them too.
+/// Removes the [`UNFINISHED`] marker from roles in the cutover's transaction, so that no later import changes them. It
+/// applies to roles that this import created, and to roles that another import created if they also exist on this
+/// import's source.
 pub(super) fn clear_unfinished_marker(source: &mut Connection, target: &mut Connection) -> Result<()> {
     let names = source.query_column("SELECT rolname FROM pg_roles")?;
     let names = Vec::from_iter(names.iter().map(|name| quote_literal(name))).join(", ");
@@ -154,8 +154,8 @@ pub(super) fn clear_unfinished_marker(source: &mut Connection, target: &mut Conn
     statements.iter().try_for_each(|sql| target.run(sql))
 }
 
-/// Returns the target's roles that were created by an abandoned import: one that is unfinished and no longer
-/// replicating. With each role come the statements that clear its settings, its expiry, and its memberships among the
+/// Returns the roles on the target that an abandoned import created. An import is abandoned if it is unfinished and no
+/// longer replicating. Each role comes with SQL that clears its settings, its expiry and its memberships among the
 /// source's roles.
 fn roles_left_by_abandoned_import(
     target: &mut Connection,
@@ -180,8 +180,8 @@ fn roles_left_by_abandoned_import(
     Ok(rows.into_iter().map(<(_, _)>::from).collect())
 }
 
-/// Returns three strings for each role: its name, its CREATE ROLE options, and the options that the second string omits
-/// because they have their default values.
+/// Returns three strings for each role on the source: its name, its non-default CREATE ROLE options, and its remaining
+/// options, which have their default values.
 fn role_definitions(source: &mut Connection) -> Result<Vec<[String; 3]>> {
     let (catalog, password) =
         if can_read_passwords(source)? { ("pg_authid", "rolpassword") } else { ("pg_roles", "NULL") };

@@ -48,20 +48,20 @@ pub(super) struct SchemaEntry {
     pub name: String,
     pub stage: ImportStage,
     pub sql: String,
-    /// Statements to run instead of `sql`. They depend on the target, and so are not part of the digest that detects
-    /// changes to the source's definition.
+    /// Statements to run instead of `sql`. They depend on the target database, so they are left out of the digest that
+    /// detects changes to the object's definition on the source.
     pub override_sql: Option<String>,
     pub dependencies: Vec<i64>,
 }
 
-/// The source's schema at the start of a run.
+/// The source database's schema, as read when the import command starts.
 pub(super) struct Schema {
     /// The objects, each listed after those that it depends on.
     pub entries: Vec<SchemaEntry>,
     /// The names of the excluded objects.
     pub excluded_object_names: BTreeSet<String>,
-    /// The names in `excluded_object_names` that were excluded automatically: extensions that the target lacks and that
-    /// nothing uses.
+    /// The extensions that were left out of the import automatically, because the target lacks them and nothing uses
+    /// them. They are also in `excluded_object_names`.
     pub unused_extensions: BTreeSet<String>,
     /// Whether comparisons ignore the padding of `char(n)`, because one server counts its length in bytes and so pads
     /// it differently.
@@ -199,7 +199,8 @@ impl Schema {
         format!("'{{{}}}'::oid[]", oids.join(","))
     }
 
-    /// Returns the entries of these stages that have not been created yet, in creation order.
+    /// Returns the schema objects that belong to the import stages in `stages` and have not been created on the target
+    /// yet, in creation order.
     pub(super) fn pending_entries(
         &self,
         journal: &ImportJournal,
@@ -373,9 +374,9 @@ impl SchemaEntry {
         self.run_sql(self.statements(), target, environment).map_err(|error| self.creation_error(error))
     }
 
-    /// Runs an entry's SQL, with an empty search path if possible. A dump is written for an empty search path, and
-    /// under another path a name may resolve to a different overload. The database's own settings, which include its
-    /// search path, are therefore used only for statements that read rows or that fail without them.
+    /// Runs the SQL of one entry of the schema dump, with an empty search path if possible. A dump assumes that path,
+    /// and under another a name may resolve to a different overload. Only statements that read rows, or that fail
+    /// otherwise, run with the database's own settings and search path.
     pub(super) fn run_sql(
         &self,
         sql: &str,

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The settings that can change a query's result, but do not affect how a dump or copied rows are parsed.
 const EVALUATION_SETTINGS: &str = "search_path,timezone,timezone_abbreviations,datestyle,intervalstyle,extra_float_digits,\
     bytea_output,xmlbinary,default_text_search_config,lc_numeric,lc_time";
-/// The settings that can change a result, and also affect how a dump or a row is parsed.
+/// The settings that can change a query's result and that also affect how a dump or a copied row is parsed.
 const PARSING_SETTINGS: &str = "array_nulls,xmloption,standard_conforming_strings,transform_null_equals,quote_all_identifiers,lc_monetary";
 
 /// A query for the server's settings. If the import's own role overrides a setting, the query cannot see the server's

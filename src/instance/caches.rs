@@ -28,7 +28,7 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(30);
 const PAGE_LIST_SAVE_THRESHOLD_DIVISOR: u64 = 16;
 pub(crate) const PREWARM_BATCH_PAGES: usize = 64;
 
-/// For each page that has changed since some LSN: the LSN of its last record.
+/// The pages that have changed since a given LSN, each with the LSN of its last record.
 pub(crate) type ChangedPages = HashMap<PageId, Lsn>;
 
 /// The interface through which an instance gets the information that it needs from the writer to validate and warm its

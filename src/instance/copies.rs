@@ -172,8 +172,8 @@ impl PageCopyChecker {
         Ok(CompareProgress { findings, next_page, volume_pages })
     }
 
-    /// Updates the damage record with the results of a comparison. Saves the copies of each differing page that the
-    /// record then lists.
+    /// Updates the list of damaged pages with the results of comparing the storage nodes' page copies. Saves the copies
+    /// of each differing page that is then on the list.
     fn record_findings(&self, covered: &[Range<u64>], findings: &ComparisonFindings) -> Result<()> {
         let differing = &findings.differing_pages;
         let before = damage::differing_pages().pages;

@@ -28,7 +28,7 @@ static KNOWN_DAMAGE: Mutex<Vec<Damage>> = Mutex::new(Vec::new());
 /// The damage that has not been saved yet. Sessions only append to this list, so they never wait for the stored damage
 /// record to be read or written.
 static UNSAVED_DAMAGE: Mutex<Vec<Damage>> = Mutex::new(Vec::new());
-/// The stored damage record. Locked during an update.
+/// Where the record of detected data corruption is stored. Locked while that record is updated.
 static DAMAGE_RECORD: Mutex<Option<DamageRecordLocation>> = Mutex::new(None);
 static WATCHED_VOLUME: Mutex<Option<Weak<dyn PageVolume>>> = Mutex::new(None);
 static WATCHER_THREAD: OnceLock<Thread> = OnceLock::new();
@@ -99,7 +99,7 @@ pub(super) fn update_after_check(
     }
 }
 
-/// Returns whether the check would have reported this damage if it were still present.
+/// Returns whether a finished `redoubt ctl check` would have reported this recorded damage if it were still present.
 fn is_covered_by_check(
     damage: &Damage,
     request: &Request,
@@ -137,7 +137,7 @@ fn record_damage(damage: impl FnOnce() -> Damage) {
     });
 }
 
-/// Saves the damage that this instance has encountered, then applies `change` to the record.
+/// Adds the damage that this instance has encountered to the stored list of damage, then applies `change` to that list.
 pub(super) fn update_record(change: impl Fn(&mut Vec<Damage>)) -> Result<()> {
     let record = DAMAGE_RECORD.lock();
     let Some(record) = record.as_ref() else { return Ok(()) };

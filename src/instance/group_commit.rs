@@ -59,8 +59,8 @@ impl GroupState {
     }
 }
 
-/// A commit that is waiting in a group. Dropping it closes the group, however the wait ended. Otherwise the group could
-/// be left with no commit to run its timer.
+/// A commit that is waiting for a group commit. Dropping it closes the group to new commits, however the wait ended.
+/// Otherwise the group could be left with no commit to run its timer.
 struct WaitingCommit<'a> {
     group_commit_state: &'a GroupCommit,
     group_id: u64,

@@ -43,8 +43,8 @@ pub(crate) struct WriterStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) origin_error: Option<String>,
     pub(crate) archiver: Option<ArchiverStatus>,
-    /// The number of segments that each protection group should have. `None` from an earlier release, which always had
-    /// six.
+    /// The number of segments that each protection group should have. `None` if the status comes from an earlier
+    /// release, which always had six.
     pub(crate) copies: Option<usize>,
     /// The largest number of segments that any protection group is missing.
     pub(crate) copies_missing: i32,

@@ -128,7 +128,7 @@ impl BoundServer {
         Ok(Self { settings, started, authenticator, listeners, metrics, web_ports, admin_callbacks, runtime })
     }
 
-    /// Builds a server that runs sessions on an engine.
+    /// Builds the server that runs sessions on an engine, from these settings and bound sockets.
     pub(crate) fn assemble(
         mut self,
         start: &ServerOptions,

@@ -48,8 +48,8 @@ pub(crate) fn console_address(settings: &Settings) -> Result<Option<SocketAddr>>
 }
 
 impl WebPorts {
-    /// Binds the web ports. Each instance has its own console, at the configured port plus `offset`. The ports of the
-    /// writer's console and the Data API are bound by the router instead, if there is one.
+    /// Binds the web ports. This instance's own console uses the configured port plus `offset`. If there is a router,
+    /// it binds the ports of the writer's console and the Data API instead.
     pub(crate) fn bind(listeners: &mut Listeners, settings: &Settings, offset: u16) -> Result<Self> {
         let (mut console, data_api) = (console_address(settings)?, data_api_port(settings));
         let (writer_console, has_router) =

@@ -152,7 +152,7 @@ struct Supervisor<'a> {
     reservation: Option<VolumeReservation>,
     binary: PathBuf,
     running_members: Vec<(SupervisedMember, Child)>,
-    /// The members to start, each with the time at which to start it.
+    /// The cluster members whose processes are waiting to be started, each with its start time.
     pending_starts: Vec<(SupervisedMember, Instant)>,
     /// For each crashed member, by name: the last restart delay and the time at which it ends.
     backoffs: BTreeMap<String, (Duration, Instant)>,

@@ -54,9 +54,9 @@ struct VolumeReservationWatcher {
 }
 
 impl VolumeReservationWatcher {
-    /// Reads the volume's reservation from the metadata store. Returns `None` while the store is failing; the router
-    /// logs that failure. Also writes the archive's location to the data directory, so that a restore can find it if
-    /// the metadata is lost.
+    /// Reads from the metadata store whether a restore or backtrack has reserved the volume. Returns `None` while the
+    /// store is failing, which the router logs. Also writes the archive's location to the data directory, so that a
+    /// restore can find it if the metadata is lost.
     fn read_reservation(&mut self) -> Option<VolumeReservation> {
         self.metadata = self.metadata.take().or_else(|| Cluster::read(&self.dir).ok()?.metadata().ok());
         let metadata = self.metadata.as_deref()?;

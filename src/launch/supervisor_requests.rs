@@ -25,8 +25,8 @@ pub(crate) struct SupervisorSocket {
 }
 
 impl SupervisorSocket {
-    /// Starts serving the socket. The caller must have locked the directory. `wanted` is set if instances are
-    /// autoscaled.
+    /// Starts accepting requests on the supervisor's socket. The caller must have locked the data directory. `wanted`
+    /// is set if the number of instances is autoscaled.
     pub(crate) fn serve(start: &ServerOptions, wanted: Option<DesiredInstances>) -> Result<Self> {
         LastStart::record_server(start);
         let (pid, formats) = (std::process::id(), upgrade::current_format_versions());

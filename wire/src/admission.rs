@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::Mutex;
 
-/// New transactions are queued once this many statements per worker slot are waiting for locks. There is one worker
-/// slot per core, and this many statements are enough to keep a core busy.
+/// New transactions are queued once this many statements per core (worker slot) are waiting for locks. This many
+/// statements are enough to keep a core busy.
 const LOCK_WAITS_PER_WORKER_SLOT: usize = 16;
 /// How often the session at the head of the queue checks the number of lock waits.
 const CHECK_INTERVAL: Duration = Duration::from_millis(1);
@@ -19,8 +19,8 @@ const MAX_CHECKS_BEFORE_FORCED_ADMISSION: usize = 8;
 #[derive(Default)]
 pub(crate) struct TransactionAdmissionQueue {
     max_lock_waits: AtomicUsize,
-    /// How many more sessions may be admitted before the number of lock waits is checked again. The mutex is fair, so
-    /// the sessions waiting for it form the admission queue.
+    /// How many more sessions may begin a transaction before the number of lock waits is checked again. The mutex is
+    /// fair, so the sessions waiting for it form the queue.
     admissions_until_recheck: Mutex<usize>,
 }
 
@@ -29,7 +29,7 @@ impl TransactionAdmissionQueue {
         self.max_lock_waits.store(slots.max(2) * LOCK_WAITS_PER_WORKER_SLOT, Ordering::Relaxed);
     }
 
-    /// Whether a transaction may begin without queueing.
+    /// Whether a transaction may begin without queueing, given that `waits` statements are waiting for locks.
     pub(crate) fn can_skip_queue(&self, waits: usize) -> bool {
         self.remaining_lock_wait_slots(waits) > 0 && self.admissions_until_recheck.try_lock().is_ok()
     }

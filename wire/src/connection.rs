@@ -160,8 +160,8 @@ pub struct Connection<S> {
     handover_support: Result<(), &'static str>,
 }
 
-/// Whether a message of this type begins a statement, and so must wait until the commits that the session depends on
-/// are durable. Messages that end a transaction need not wait, so that one log flush can serve both those commits and
+/// Whether a message of this type begins a statement. Such a message waits until the commits that the session depends
+/// on are durable. Messages that end a transaction do not wait, so that one log flush can serve both those commits and
 /// the transaction's own.
 fn begins_statement(kind: u8) -> bool {
     !matches!(kind, b'S' | b'H' | b'C' | b'X')
@@ -341,7 +341,8 @@ impl<S: Transport> Connection<S> {
         Ok(())
     }
 
-    /// Waits until the next transaction may begin, or is cancelled.
+    /// Waits until the session may begin its next transaction, or is cancelled. New transactions are queued while many
+    /// statements are waiting for locks.
     async fn wait_for_admission(&mut self) -> PgResult<()> {
         let instance = &*self.instance;
         let Some(admission) =

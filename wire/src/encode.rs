@@ -89,8 +89,8 @@ impl<D: ResponseSink, R: CopyDataSource> ResponseBuffer<D, R> {
         !self.pending.lock().buffer.is_empty()
     }
 
-    /// Takes a multiple of `unit_bytes` out of the buffer for writing, together with the sink. Returns `None` if less
-    /// than one unit is pending. [`Output::finish_write`] puts both back.
+    /// Takes a multiple of `unit_bytes` out of the buffer, together with the sink that writes to the client. Returns
+    /// `None` if fewer than `unit_bytes` are pending. [`Output::finish_write`] puts both back.
     #[inline]
     pub fn take_for_write(&self, unit_bytes: usize) -> Option<(BytesMut, D)> {
         let mut pending = self.pending.lock();
@@ -105,7 +105,8 @@ impl<D: ResponseSink, R: CopyDataSource> ResponseBuffer<D, R> {
         })
     }
 
-    /// Puts back the sink and the buffer that were taken out for a write. The buffer is empty unless the write failed.
+    /// Puts back the response buffer and the connection's output sink, which were taken out to write to the client. The
+    /// buffer is empty unless the write failed.
     #[inline]
     pub fn finish_write(&self, mut buffer: BytesMut, drain: D) {
         let mut pending = self.pending.lock();

@@ -94,7 +94,8 @@ pub(crate) struct Handover {
     state_changed: Arc<Notify>,
 }
 
-/// One connection's registration with the handover state. It exists from the time its socket is accepted.
+/// One connection's registration for being handed over to another instance. It exists from the time that the
+/// connection's socket is accepted.
 pub(crate) struct HandoverHandle(Arc<Handover>, Arc<ForwardingRoute>);
 
 impl Handover {

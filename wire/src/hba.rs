@@ -165,8 +165,8 @@ pub(crate) struct Rule {
     pub certificate_rule: CertificateRule,
     /// The LDAP configuration, for the method `ldap`.
     pub ldap_config: Option<LdapConfig>,
-    /// A variant of this rule with the authentication method `token`, used for roles that must log in with a token. It
-    /// is `None` unless this rule's own method asks for the role's password.
+    /// A copy of this rule with the authentication method `token`, for roles that must log in with a token. Present
+    /// only if this rule's own method asks for the role's password.
     pub rds_iam_rule: Option<Box<Rule>>,
     options: Vec<String>,
 }

@@ -5,7 +5,7 @@ use redoubt_session::LineLocation;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-/// Splits a file's text into numbered records.
+/// Splits the text of an authentication file such as `pg_hba.conf` into records, each with its line number and fields.
 type Lexer = fn(&str) -> Vec<(i32, Vec<Field>)>;
 type Records = Vec<(LineLocation, Result<Vec<Field>, String>)>;
 

@@ -170,8 +170,8 @@ impl ConnectionHost {
         self.handover.receiver.set_expected_manifest(&self.instance, Some(manifest.clone()));
     }
 
-    /// Blocks until all expected sessions have arrived, or none has arrived for `timeout`. Returns `None` if another
-    /// handover has begun meanwhile.
+    /// Blocks until all sessions that another instance is handing over have arrived, or none has arrived for `timeout`.
+    /// Returns `None` if another handover has begun meanwhile.
     pub fn wait_for_sessions(
         &self,
         manifest: &HandoverManifest,

@@ -108,11 +108,11 @@ struct PoolState {
     workers: Vec<Arc<Worker>>,
     /// The idle threads, which wait for a worker slot. The last one ran most recently, so its caches are the warmest.
     idle_workers: Vec<(Arc<Worker>, Thread)>,
-    /// The thread that holds each worker slot, if any.
+    /// The thread that holds each worker slot (a permit to run tasks), if any.
     slot_holders: Vec<Option<Arc<Worker>>>,
-    /// The slots that no thread holds.
+    /// The worker slots (permits to run tasks) that no thread holds.
     free_slots: Vec<usize>,
-    /// The maximum number of slots that may be held at once.
+    /// The maximum number of threads that may hold a worker slot (permission to run tasks) at once.
     slot_limit: usize,
     check_rate: MonitorCheckRate,
     thread_shortage: shortage::ThreadShortage,
@@ -121,7 +121,8 @@ struct PoolState {
 /// A worker thread's state, which other threads can read.
 #[repr(align(64))]
 struct Worker {
-    /// The worker slot that the thread holds, or `NO_SLOT`. Changed only under the pool's mutex.
+    /// The worker slot (one of the per-core permits to run tasks) that the thread holds, or `NO_SLOT`. Changed only
+    /// under the pool's mutex.
     slot: AtomicUsize,
     current_run: Mutex<Option<TaskRun>>,
 }
@@ -138,8 +139,8 @@ thread_local! {
     /// The worker slot whose run queue receives the tasks that this thread wakes. It is only set while the thread
     /// dispatches socket events.
     static DISPATCH_TARGET_SLOT: Cell<Option<usize>> = const { Cell::new(None) };
-    /// Whether this thread may still hold its worker slot. It becomes false once the running task is known to have lost
-    /// the slot.
+    /// Whether this thread may still hold a worker slot, which is a permit to run tasks. It becomes false once the
+    /// running task is known to have lost the permit.
     static MAY_HOLD_WORKER_SLOT: Cell<bool> = const { Cell::new(false) };
     /// Whether this thread is running the only recently active connection. See [`is_only_active_connection`].
     static IS_ONLY_ACTIVE_CONNECTION: Cell<bool> = const { Cell::new(false) };
@@ -208,7 +209,7 @@ impl Drop for Workers {
 }
 
 impl Spawner {
-    /// Sets the number of usable worker slots, up to the number that the pool started with.
+    /// Sets how many threads may run tasks at once, up to the number that the pool started with.
     pub(crate) fn set_slot_limit(&self, slots: usize) {
         let mut state = self.0.state.lock();
         state.slot_limit = slots.clamp(1, state.slot_holders.len());
@@ -288,7 +289,8 @@ impl WorkerPool {
         }
     }
 
-    /// The main loop of a worker thread, which starts out holding a slot.
+    /// The main loop of a worker thread. The thread starts out holding one of the worker slots, which limit how many
+    /// threads run tasks at once.
     fn run_worker_loop(self: &Arc<Self>, worker: &Arc<Worker>) {
         CURRENT_WORKER.with(|own| {
             own.get_or_init(|| (self.clone(), worker.clone()));
@@ -359,7 +361,8 @@ impl WorkerPool {
         end_us
     }
 
-    /// Waits until there may be work. Returns false if another thread is already waiting, so this one is not needed.
+    /// Waits until socket events or queued tasks may need this worker thread. Returns false if another thread is
+    /// already waiting, so that this one is not needed.
     fn wait_for_sockets(&self, slot: usize, events: &mut Events) -> bool {
         let may_sleep = || {
             if self.is_stopping.load(SeqCst) {
@@ -400,9 +403,9 @@ impl Drop for WorkerPool {
     }
 }
 
-/// Called before the running task blocks. If another thread could use this thread's worker slot (its permit to run
-/// tasks), releases the slot. Otherwise keeps the slot and wakes no thread; the monitoring thread then takes the slot
-/// away if the wait is long.
+/// Called before the running task blocks. Releases this thread's worker slot (its permission to run tasks) if another
+/// thread could use it. Otherwise no thread is woken, and the monitoring thread takes the slot away if the wait is
+/// long.
 fn release_slot_before_blocking(waits_for_socket: bool) {
     if !MAY_HOLD_WORKER_SLOT.get() {
         return;
@@ -432,12 +435,14 @@ pub fn is_only_active_connection() -> bool {
     IS_ONLY_ACTIVE_CONNECTION.get()
 }
 
-/// Returns the admission queue of the pool that this thread belongs to.
+/// Returns the queue in which sessions wait to begin a transaction under lock contention, for the worker pool that this
+/// thread belongs to.
 pub(crate) fn current_admission_queue() -> Option<Arc<TransactionAdmissionQueue>> {
     CURRENT_WORKER.with(|worker| Some(worker.get()?.0.admission.clone()))
 }
 
-/// Blocks on a future from within a running task. The thread's worker slot is released only if the future has to wait.
+/// Blocks on a future from within a running task. If the future has to wait, the thread gives up its worker slot (its
+/// permit to run tasks).
 pub(crate) fn block_on_future<T>(future: impl Future<Output = T>) -> T {
     struct UnparkWaker(Thread);
     impl Wake for UnparkWaker {

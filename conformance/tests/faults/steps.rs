@@ -26,8 +26,8 @@ struct Operation {
     /// concatenated.
     step_lists: [&'static str; 2],
     faults: [Fault; 2],
-    /// An amount of free space, in addition to the disk's reserve, that is too small for the operation, so that the
-    /// operation must be rejected.
+    /// An amount of free disk space, beyond the disk's reserve, that is too small for the operation. With only this
+    /// much, the operation must be rejected.
     insufficient_space_mb: i64,
     /// Whether the operation runs in the server. If so, a kill that the test injects must hit the server as well as the
     /// command.

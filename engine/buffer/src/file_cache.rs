@@ -92,8 +92,8 @@ impl FileCache {
     }
 
     /// Records the LSN of a page that is being evicted from the pool, and returns the page if it must be written to the
-    /// file. This is called before any thread can find the page missing from the pool. So no thread reads an older
-    /// version from the file afterwards. Only a page without an entry can be refused, so no older version stays behind.
+    /// cache file. This runs before any thread can find the page missing from the pool, so no thread reads an older
+    /// version from the file. The cache may refuse the page only if it holds no older version of it.
     pub(crate) fn register_evicted_page(&self, page: Page) -> Option<UnwrittenPage> {
         let mut index = self.shard(page.page_id()).index.lock();
         if !index.entries.contains_key(&page.page_id()) && !index.admit(page.page_id()) {
@@ -165,8 +165,8 @@ impl FileCache {
         self.shard(id).index.lock().remove(id);
     }
 
-    /// Checks the entries saved by an earlier process, keeping those that are current and removing the others. Returns
-    /// the number kept.
+    /// Checks the file cache entries saved by an earlier process, and removes those whose page has changed since.
+    /// Returns the number kept.
     pub(crate) fn verify_saved_entries(&self, is_current: &dyn Fn(PageId, Lsn) -> bool) -> usize {
         self.shards.iter().map(|shard| shard.index.lock().verify_saved_entries(is_current)).sum()
     }

@@ -13,8 +13,9 @@ const FANOUT: usize = 1 << BITS_PER_LEVEL;
 /// The maximum number of radix tree leaves that have one entry per page. That many leaves use 128 MiB of memory and
 /// cover 128 GiB of the volume.
 const MAX_PAGE_LEVEL_LEAVES: usize = 4096;
-/// The number of entries in a coarse leaf of the radix tree. New leaves are coarse once `MAX_PAGE_LEVEL_LEAVES` leaves
-/// exist. In a coarse leaf, 64 adjacent pages share an entry, so a change to one looks like a change to all.
+/// The number of entries in a coarse leaf of the radix tree of last-change LSNs. In a coarse leaf 64 adjacent pages
+/// share an entry, so a change to one looks like a change to all. New leaves are coarse once `MAX_PAGE_LEVEL_LEAVES`
+/// leaves exist.
 const COARSE_LEAF_ENTRIES: usize = FANOUT / 64;
 
 type LazyRadixNode<T> = OnceLock<Box<[T]>>;

@@ -112,8 +112,8 @@ pub(crate) struct WriteLatch {
 }
 
 impl WriteLatch {
-    /// Wraps the lock guard, and invalidates the copy of the page that threads read without a latch. Those threads then
-    /// wait for the latch like all other readers.
+    /// Wraps the lock guard, and invalidates the page's read-only copy, which threads read without a latch. Those
+    /// threads must then wait for the latch like all other readers.
     #[inline]
     fn new(mut guard: ArcRwLockWriteGuard<RawRwLock, FrameContents>) -> Self {
         guard.copy_slot = CopySlot::default();

@@ -62,7 +62,8 @@ thread_local! {
     static LAST_APPENDED_LSN: Cell<Lsn> = const { Cell::new(Lsn::ZERO) };
     /// A scratch buffer for [`Mtr::insert_with_delta`].
     static DELTA_BUFFER: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
-    /// The emptied vectors of this thread's last MTR. They are reused so that the next one allocates nothing.
+    /// Empty vectors left by this thread's last mini-transaction. The next one reuses them, so that it allocates
+    /// nothing.
     static SPARE_VECTORS: RefCell<(Vec<LatchedPage>, Vec<PageChange>)> = const { RefCell::new((Vec::new(), Vec::new())) };
 }
 

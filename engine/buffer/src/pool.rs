@@ -90,8 +90,8 @@ struct ReadPoints {
     reported_read_floor: Lsn,
 }
 
-/// The LSN as of which one fetch reads its pages. Also holds the fetch's position in a chain of sequential round trips
-/// to storage, in which each fetch began after the previous one ended.
+/// The LSN as of which one fetch reads its pages, and the fetch's round trip number. That number counts the fetches
+/// that ran one after another, without overlap, up to this one.
 #[derive(Clone, Copy)]
 struct ReadPoint {
     lsn: Lsn,

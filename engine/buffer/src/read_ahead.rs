@@ -27,7 +27,8 @@ impl ColdReadCount {
         Self(COLD_READ_COUNT.get())
     }
 
-    /// Whether, since this count was taken, the current thread has used a page that had just been fetched from storage.
+    /// Whether the current thread has had a cold read since this count was taken. A cold read is the use of a page that
+    /// had just been fetched from storage.
     #[inline]
     pub fn has_increased(self) -> bool {
         self != Self::current()

@@ -100,7 +100,7 @@ pub const CHANGE_LOG_NODE: RelNode = RelNode(4);
 pub const TABLE_COUNTERS_NODE: RelNode = RelNode(7);
 /// The storage number of the list of sequences whose values are logged in advance.
 pub const PRELOGGED_SEQUENCES_NODE: RelNode = RelNode(8);
-/// The storage number of the console's load history.
+/// The relation storage number (like a relfilenode) under which the console's load history is stored.
 pub const LOAD_HISTORY_NODE: RelNode = RelNode(9);
 /// The storage number of the console's event log.
 pub const EVENT_LOG_NODE: RelNode = RelNode(10);
@@ -393,8 +393,8 @@ impl Space {
     }
 
     /// Like [`Space::free_dead_relations`], but stops after finding a few transactions that are still running or not
-    /// yet visible to all snapshots. It stops because one old snapshot can keep any number of transactions in that
-    /// state.
+    /// yet visible to all snapshots. This bounds the work, because one old snapshot can keep any number of transactions
+    /// in that state.
     ///
     /// # Errors
     /// See [`Space::free_dead_relations`].

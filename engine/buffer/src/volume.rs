@@ -70,8 +70,8 @@ pub trait PageVolume: Send + Sync + 'static {
         self.reserve(records, bytes).map(Some)
     }
 
-    /// Requests admission from the throttle for this thread's session. Returns `None` if the session may continue
-    /// immediately.
+    /// Asks the write throttle to let this thread's session write. Returns the wait that the session must complete
+    /// first, or `None` if it may continue immediately.
     fn request_write_admission(&self) -> Option<ThrottleWait<'_>> {
         None
     }
@@ -81,8 +81,8 @@ pub trait PageVolume: Send + Sync + 'static {
         None
     }
 
-    /// Appends one mini-transaction. Calls `stamp(i, lsn)` for each record in order, before the VDL can pass any of
-    /// them. It is called with the pages latched, so it never waits and cannot fail.
+    /// Appends one mini-transaction, and calls `stamp(i, lsn)` with each record's index and LSN, in order and before
+    /// that record can be durable. The caller has the pages latched, so this never waits and cannot fail.
     fn append(
         &self,
         budget: LogReservation,

@@ -24,7 +24,7 @@ pub enum WaitEvent {
     BufFileWrite,
     /// Waiting for another instance of the cluster.
     SyncRep,
-    /// Waiting for admission to begin a transaction, while many sessions are waiting for locks.
+    /// Waiting in the queue that delays new transactions while many sessions are waiting for locks.
     TransactionAdmission,
     /// Sleeping in `pg_sleep`.
     PgSleep,

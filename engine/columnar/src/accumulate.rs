@@ -15,7 +15,7 @@ use redoubt_functions::{CallContext, Datum, PlainEnv, find_builtin_by_prosrc};
 use redoubt_functions::{compare, types};
 use std::sync::{Arc, LazyLock};
 
-/// Removes and returns the states that `to` selects.
+/// Removes and returns the aggregate states of the groups that `to` selects: either all groups, or the first few.
 pub(crate) fn take_states<T>(states: &mut Vec<T>, to: EmitTo) -> Vec<T> {
     match to {
         EmitTo::All => std::mem::take(states),
@@ -32,7 +32,8 @@ pub(crate) fn passes_filter(filter: Option<&BooleanArray>, row: usize) -> bool {
     filter.is_none_or(|filter| filter.is_valid(row) && filter.value(row))
 }
 
-/// Calls `add(group, count, sum)` for the non-NULL values that pass the filter.
+/// Adds up the non-NULL integers that pass the filter, and passes the results for each group to `add(group, count,
+/// sum)`.
 fn add_integers(
     array: &ArrayRef,
     groups: &[usize],

@@ -63,9 +63,9 @@ impl RowGroup {
         versions.all(|other| Arc::ptr_eq(other, first)).then_some(first)
     }
 
-    /// Determines what a refresh must decode, and returns two things. The first is the row group's latest version, or
-    /// `None` if a block has changed since that version was created. The second lists the requested columns that are
-    /// not in memory at that version, which is all of them if the first is `None`.
+    /// Determines which columns a refresh of the row group must decode. Returns the row group's latest version and the
+    /// requested columns that are not in memory at that version. If a block has changed since that version, returns
+    /// `None` and all requested columns.
     pub(crate) fn stale_columns(
         &self,
         requested: &[ColumnId],
@@ -82,8 +82,8 @@ impl RowGroup {
         (current, stale)
     }
 
-    /// Returns a copy of the row group without the `stale` columns. The copy also omits any column whose blocks have
-    /// all changed since the column was decoded.
+    /// Returns a copy of the row group without the `stale` columns. It also omits a column if every one of its heap
+    /// blocks has changed since it was decoded.
     pub(crate) fn without_columns(&self, stale: &[ColumnId], view: &ScanBlockValidity) -> RowGroup {
         let mut row_group = self.clone();
         row_group
@@ -94,7 +94,8 @@ impl RowGroup {
         row_group
     }
 
-    /// Assigns a row group version to the refreshed columns, and makes that version the row group's latest.
+    /// Records that the `refreshed` columns were read at `version` of this row group, and makes that version the row
+    /// group's latest.
     pub(crate) fn set_column_versions(&mut self, refreshed: &[ColumnId], version: Arc<RowGroupVersion>) {
         self.column_versions.extend(refreshed.iter().map(|id| (id.clone(), version.clone())));
         self.latest_version = version;
@@ -227,8 +228,8 @@ struct RowGroupEntry {
 }
 
 impl Cache {
-    /// Looks up the row group that starts at `first_block` and marks it as read. Also returns the cache tier that has
-    /// free space.
+    /// Looks up the row group that starts at `first_block` and marks it as read. Also returns where the cache has free
+    /// space for new columns.
     pub(crate) fn get(
         &mut self,
         heap: &Arc<Heap>,

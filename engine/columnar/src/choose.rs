@@ -124,7 +124,7 @@ pub fn runs_subqueries_once(plan: &Plan) -> bool {
 /// A lower bound on the cost of rerunning correlated subqueries for each outer row, which the planner's estimates omit.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RescanCosts {
-    /// The cost of the subqueries that use no index.
+    /// The cost of a plan's subqueries that use no index.
     pub seq_scan_cost: f64,
     /// The cost of rerunning the correlated subqueries that use an index, multiplied by [`INDEX_LOOKUP_COST_FACTOR`].
     pub index_lookup_cost: f64,
@@ -264,7 +264,7 @@ pub(crate) fn unsupported_error(what: &str) -> PgError {
         .hint("With redoubt.executor = auto, the row executor runs whatever DataFusion cannot.")
 }
 
-/// The cost and memory thresholds for offloading a subtree.
+/// The cost and memory thresholds for running part of a plan in DataFusion instead of the row executor.
 struct OffloadCriteria {
     min_cost: f64,
     memory_limit_bytes: f64,
@@ -281,7 +281,8 @@ impl OffloadCriteria {
     }
 }
 
-/// Returns the cost of those nodes in an offloaded subtree that the row executor still runs to supply their rows.
+/// Returns the cost of the plan nodes that the row executor must still run to feed rows into a subtree that DataFusion
+/// executes.
 fn row_executor_input_cost(plan: &Plan, node: NodeId) -> f64 {
     let PlanNode { kind, estimate, .. } = &plan.nodes[node.index()];
     let own = if is_supplied_by_row_executor(kind) {

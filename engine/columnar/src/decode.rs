@@ -75,8 +75,8 @@ impl BlockDecoder {
         self.visited_block_visibility.clear();
     }
 
-    /// Returns the result of [`HeapScan::seek_to_block`] for each block visited since `start`: its number of visible
-    /// rows, and whether later snapshots see the same rows.
+    /// Returns the result of [`HeapScan::seek_to_block`] for each block visited in the current scan: its number of
+    /// visible rows, and whether later snapshots see the same rows.
     pub(crate) fn visited_block_visibility(&self) -> &[(usize, bool)] {
         &self.visited_block_visibility
     }

@@ -36,13 +36,14 @@ pub(crate) struct EvalContext {
     /// A cache for each `= ANY (array)` expression: the first array that was constant for a whole batch, and the hash
     /// set of its elements.
     pub any_array_element_sets: Vec<OnceLock<(Datum, Option<ElementSet>)>>,
-    /// The subqueries' results, set before the subtree starts.
+    /// The results of the subqueries. They are set before DataFusion starts to run its part of the plan.
     pub subquery_results: Vec<OnceLock<PgResult<SubqueryResult>>>,
-    /// The values obtained from the session before the subtree starts.
+    /// The values obtained from the session before the offloaded part of the plan starts running in DataFusion.
     pub session_values: OnceLock<SessionValues>,
 }
 
-/// The parts of the plan that program steps refer to.
+/// The parts of a query plan that the steps of its compiled expressions refer to, such as function call sites and
+/// subquery comparisons.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct ProgramPlanInfo {
     pub call_sites: Vec<CallSite>,
@@ -93,7 +94,7 @@ impl EvalContext {
     }
 }
 
-/// The values of a slot for some rows.
+/// The values that a slot (a variable of the compiled program) has for some rows of a batch.
 #[derive(Clone, Debug)]
 pub(crate) enum Column {
     /// The same value for all rows.
@@ -123,20 +124,21 @@ impl Column {
     }
 }
 
-/// The values that one step wrote to a slot.
+/// The values that one step of a compiled expression computed for a batch of rows.
 #[derive(Clone)]
 enum StepResultValues {
     /// Values for only the rows that executed the step.
     Dense(Column),
-    /// Values for all rows of the batch. Only those of the rows that executed the step are meaningful.
+    /// A value for every row of the batch. Only the values of rows that executed this step of the expression are
+    /// meaningful.
     FullBatch(PackedColumn),
 }
 
-/// The slot values of a batch while programs are evaluated over it.
+/// The values of compiled programs' variables (slots) for a batch of rows, while the programs are evaluated over it.
 pub(crate) struct BatchSlots<'s> {
     eval_context: &'s EvalContext,
-    /// For each slot (a variable of the compiled program), the writes to that slot in order: the rows written and their
-    /// values. Several writes are merged into one column only when a read needs rows from more than one.
+    /// For each variable (slot) of the compiled program, the writes to it in order. Each write has the rows written and
+    /// their values. Writes are merged into one column only when a read needs rows from more than one.
     slots: Vec<Vec<(RowSelection, StepResultValues)>>,
     row_count: usize,
 }
@@ -150,7 +152,7 @@ impl<'s> BatchSlots<'s> {
         self.row_count
     }
 
-    /// Sets a slot for all rows.
+    /// Sets the values of a slot (a variable of the compiled expression) for all rows of the batch.
     pub(crate) fn set(&mut self, slot: Slot, column: PackedColumn) {
         self.write_slot(slot, &RowSelection::All, StepResultValues::FullBatch(column));
     }
@@ -159,17 +161,19 @@ impl<'s> BatchSlots<'s> {
         self.write_slot(slot, &RowSelection::All, StepResultValues::Dense(Column::Constant(value)));
     }
 
-    /// Returns a slot's values for the given rows, with NULL for rows that were not written.
+    /// Returns the values that a slot (a variable of the compiled program) has for the given rows. Rows for which it
+    /// was never set get NULL.
     pub(crate) fn get_column(&self, slot: Slot, rows: &RowSelection) -> PgResult<Column> {
         self.read_slot(slot, rows).map(|written| written.into_column(rows))
     }
 
-    /// Returns a slot's values for the given rows, as an array with the layout `repr`.
+    /// Returns the values that a slot (a variable of the compiled expression) has in the given rows, as an Arrow array
+    /// with the representation `repr`.
     pub(crate) fn get_array(&self, slot: Slot, repr: ArrowRepr, rows: &RowSelection) -> PgResult<ArrayRef> {
         self.get_column(slot, rows)?.into_array(repr, rows.len(self.row_count))
     }
 
-    /// Returns a mask of the rows whose boolean slot equals `value`.
+    /// Returns a mask of the rows in which the boolean variable `slot` of the compiled program equals `value`.
     pub(crate) fn equals_mask(
         &self,
         slot: Slot,
@@ -275,8 +279,9 @@ impl<'s> BatchSlots<'s> {
         Ok(())
     }
 
-    /// Tries to compute a step without unpacking its column operand, if all other operands are constants. The step is
-    /// evaluated only on the column's dictionary or, for a comparison, on the column's minimum and maximum.
+    /// Tries to compute one step of an expression without unpacking its column operand. All other operands must be
+    /// constants. The step is evaluated only on the column's dictionary or, for a comparison, on its minimum and
+    /// maximum.
     ///
     /// Those values may come from rows that are not selected. So an error is not reported, and only makes this return
     /// `None`.
@@ -357,7 +362,8 @@ impl<'s> BatchSlots<'s> {
         }
     }
 
-    /// Returns, for each of the rows, the last value written for it.
+    /// Merges several writes to one variable of the compiled program into a column. Each of `rows` gets the last value
+    /// written for it.
     fn merge_slot_writes(
         &self,
         writes: &[(RowSelection, StepResultValues)],
@@ -390,8 +396,8 @@ impl<'s> BatchSlots<'s> {
 }
 
 impl StepResultValues {
-    /// Returns the values for `rows`, which must be the same selection of rows that the values were written or read
-    /// for.
+    /// Converts the result of an expression step to a column for `rows`. This must be the same selection of rows for
+    /// which the values were computed or read.
     fn into_column(self, rows: &RowSelection) -> Column {
         match self {
             StepResultValues::Dense(column) => column,

@@ -91,7 +91,8 @@ pub(crate) struct BatchControlFlow {
     pub active_rows: RowSelection,
     /// The number of rows in the batch.
     batch_rows: usize,
-    /// The rows that have jumped, each list with the step at which it resumes.
+    /// The rows of the batch that have jumped ahead in the expression program, grouped by the step at which they
+    /// resume.
     rows_by_resume_step: Vec<(u32, Vec<u32>)>,
 }
 
@@ -101,26 +102,26 @@ impl BatchControlFlow {
         BatchControlFlow { active_rows, batch_rows, rows_by_resume_step: Vec::new() }
     }
 
-    /// Returns the rows that reached the end of the program.
+    /// Returns the rows of the batch that reached the end of the compiled expression.
     pub(crate) fn finish(self) -> RowSelection {
         assert!(self.rows_by_resume_step.is_empty(), "jumps end within the program or right behind it");
         self.active_rows
     }
 
-    /// Makes the active rows whose bits are set jump to the later step `to`.
+    /// Suspends the active rows that are set in `jumping` until the program reaches its later step `to`.
     pub(crate) fn jump_rows_to_step(&mut self, to: u32, jumping: &BooleanBuffer) {
         self.suspend_rows_until(to, self.active_rows.filter(jumping));
         self.active_rows = self.active_rows.filter(&!jumping);
     }
 
-    /// Suspends rows until step `to`.
+    /// Sets `rows` aside until the program reaches the step with index `to`.
     fn suspend_rows_until(&mut self, to: u32, rows: RowSelection) {
         if !rows.is_empty(self.batch_rows) {
             self.rows_by_resume_step.push((to, rows.iter(self.batch_rows).map(|row| row as u32).collect()));
         }
     }
 
-    /// Resumes the rows that jumped to step `at`.
+    /// Makes the rows that jumped ahead to step `at` of the expression program active again.
     pub(crate) fn resume_at_step(&mut self, at: u32) {
         if self.rows_by_resume_step.iter().all(|(to, _)| *to != at) {
             return;

@@ -58,7 +58,7 @@ pub(crate) struct SnapshotUsers {
 }
 
 impl SnapshotUsers {
-    /// Adds the scans' resource usage so far to the calling thread's counters.
+    /// Adds the resources that the table scans have used since the last call to the calling thread's usage counters.
     pub(crate) fn collect_resource_usage(&self) {
         std::mem::take(&mut *self.pending_resource_usage.lock()).add_to_thread_totals();
     }

@@ -34,8 +34,8 @@ const FAIR_SHARE_THRESHOLD_BYTES: usize = 56 << 20;
 /// limit is reserved.
 const UNSPILLABLE_RESERVE_BYTES: usize = 8 << 20;
 
-/// Returns how many of the requested bytes to charge to the pool. The node that merges the per-thread sorts is charged
-/// nothing: it needs one batch from each sort and cannot spill, while the sorts may have taken all memory.
+/// Returns how many of the requested bytes to charge to the memory pool. The plan node that merges the per-thread sorts
+/// is exempt: it needs one batch from each sort and cannot spill, and the sorts may have taken all the memory.
 fn bytes_to_charge(reservation: &MemoryReservation, bytes: usize) -> usize {
     if reservation.consumer().name().starts_with("SortPreservingMergeExec") { 0 } else { bytes }
 }

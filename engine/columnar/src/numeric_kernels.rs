@@ -128,7 +128,8 @@ fn arithmetic_i64(
     })
 }
 
-/// Applies `compute` to each pair of values. Returns `None` if any result cannot be stored inline in a view.
+/// Applies `compute` to each row's pair of numeric operands. Returns `None` if any result does not fit inline in an
+/// element of the Arrow view array.
 fn map_pairs(
     left: Operand<'_>,
     right: Operand<'_>,

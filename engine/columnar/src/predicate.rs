@@ -18,14 +18,15 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-/// An expression that is true for the row pairs that pass a program.
+/// A DataFusion expression that runs a compiled condition on pairs of joined rows, and is true for those that pass.
 pub(crate) struct Predicate {
     pub eval_context: Arc<EvalContext>,
     /// The backend to check for interrupts. The predicate must do this check itself: other nodes check only when they
     /// receive a batch, and they receive none while the predicate rejects every row pair.
     pub backend: Option<Arc<Backend>>,
     pub program: Program,
-    /// The slots of the batch's columns.
+    /// For each column of the batch, the value slot through which the predicate reads it, if any, and its Arrow
+    /// representation.
     pub column_slots: Vec<Option<(Slot, ArrowRepr)>>,
 }
 

@@ -39,33 +39,34 @@ const MIN_SLICE_ROWS: usize = 1024;
 /// An operation applied to each batch. A node applies its operations in order.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum BatchOp {
-    /// A one-time filter that reads no columns. If it is not true, the input is never started.
+    /// A filter that reads no columns and is evaluated only once. Unless it is true, the node's input is never
+    /// executed.
     Once(Program),
     /// Splits each batch into slices and yields to other tasks between them, so that a read replica that runs the task
     /// can receive a cancel request.
     Slice,
-    /// Keeps only the rows that pass the program.
+    /// Keeps only the rows for which this compiled condition is true.
     Filter(Program),
     /// Drops the rows whose key fails a join's runtime filter, and so has no match on that join's build side.
     Probe(Slot, #[serde(with = "crate::key_filter::by_number")] Arc<JoinKeyFilter>),
     /// Adds the keys of a join's build side to the join's runtime filter. Runs in a single partition.
     Collect(Slot, #[serde(with = "crate::key_filter::by_number")] Arc<JoinKeyFilter>),
-    /// Sets a slot to a constant.
+    /// Sets a slot (a variable of the compiled program) to a constant.
     Set(Slot, #[serde(with = "crate::distributed::stored")] Datum),
-    /// Runs a program that computes slots.
+    /// Runs compiled expressions and stores their results in slots (plan variables).
     Compute(Program),
     /// Computes an aggregate call's arguments for the rows that pass its FILTER.
     Arguments { filter: Option<CompiledValue>, program: Program, args: Vec<(Slot, ArrowRepr)> },
 }
 
-/// A column of the result.
+/// A column of the batches that this node outputs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum OutputColumn {
-    /// The value of a slot.
+    /// The value of a slot (a variable of the compiled program), in the given Arrow representation.
     Slot(Slot, ArrowRepr),
-    /// An integer slot of any width, widened to 64 bits for use as a join key.
+    /// The value of an integer slot (a numbered value in the plan), widened to 64 bits for use as a join key.
     Wide(Slot),
-    /// The normalised sort and comparison key of a slot (`redoubt_functions::key`).
+    /// The normalised key by which the value in `slot` is sorted and compared (`redoubt_functions::key`).
     Key { slot: Slot, order: ValueOrder, descending: bool, nulls_first: bool, keep_null: bool },
     /// The arguments of the n-th aggregate call and, if it has a FILTER, whether the row passes it.
     Arguments(usize),

@@ -51,8 +51,8 @@ pub(crate) struct RowGroupReader {
     /// Whether a cached row group is refreshed as soon as one of its blocks has changed, instead of reading the changed
     /// blocks from heap pages for a while.
     refreshes_on_any_change: bool,
-    /// The filter that storage nodes apply to row groups that bypass the cache, and the session's backend. The backend
-    /// is needed to check for interrupts while the filter is rejecting every row.
+    /// The row filter that storage nodes apply when a row group is read without being cached. It comes with the
+    /// session's backend, to check for interrupts while the filter rejects every row.
     pub pushdown: Option<(Pushdown, Arc<Backend>)>,
     /// The sources of the current row group's remaining rows, to be read after the blocks that the decoder is working
     /// on.
@@ -146,8 +146,8 @@ impl RowGroupReader {
         Ok(())
     }
 
-    /// Looks up a row group in the column cache, and queues the sources of its rows. Returns the number of blocks
-    /// served from the cache, or `None` if all blocks must be read from heap pages.
+    /// Looks up a row group in the column cache, and queues its blocks to be read from the cache or from heap pages.
+    /// Returns how many blocks the cache serves, or `None` if all must be read from heap pages.
     fn queue_reads_from_cache(&mut self, blocks: Range<BlockNo>) -> PgResult<Option<usize>> {
         let first_block = blocks.start;
         let view = ScanBlockValidity {
@@ -296,8 +296,8 @@ impl RowGroupReader {
     }
 }
 
-/// Returns a row group version's cached batches that contain rows of the blocks that `is_chosen` accepts, with only
-/// those rows selected.
+/// Returns the cached batches of one version of a row group, with only the rows of the heap blocks that `is_chosen`
+/// accepts selected. Batches without such rows are left out.
 fn cached_batches(
     row_group: &RowGroup,
     version: &RowGroupVersion,

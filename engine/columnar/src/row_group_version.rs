@@ -15,7 +15,7 @@ pub(crate) struct ScanBlockValidity {
     pub block_change_lsns: Vec<Lsn>,
 }
 
-/// The state of one block in a row group version.
+/// The row count and validity of one heap block, as of when its rows were read into the column cache.
 #[derive(Clone, Copy)]
 pub(crate) struct CachedBlock {
     pub row_count: usize,
@@ -44,8 +44,8 @@ impl CachedBlock {
 }
 
 impl ScanBlockValidity {
-    /// Returns the cache's record of a block that has just been decoded, given the result of
-    /// [`redoubt_access::HeapScan::seek_to_block`] for it.
+    /// Returns the column cache's record of a heap block that has just been decoded. The tuple is what
+    /// [`redoubt_access::HeapScan::seek_to_block`] returned for that block.
     pub(crate) fn describe_decoded_block(&self, at: usize, (rows, is_settled): (usize, bool)) -> CachedBlock {
         CachedBlock {
             row_count: rows,
@@ -60,13 +60,15 @@ impl RowGroupVersion {
         RowGroupVersion { blocks, row_count_by_batch: batch_rows, changed_blocks_read: AtomicUsize::new(0) }
     }
 
-    /// Whether this version has exactly the rows that the scan would see in block `at`.
+    /// Whether this cached version of the row group has exactly the rows that the scan would see in the group's heap
+    /// block at index `at`.
     pub(crate) fn is_block_valid(&self, at: usize, view: &ScanBlockValidity) -> bool {
         let both = self.blocks.get(at).zip(view.block_change_lsns.get(at));
         both.is_some_and(|(block, now)| block.is_valid_for_scan(*now, view.snapshot_lsn))
     }
 
-    /// Whether any block is unchanged, so that some scan can still use this version.
+    /// Whether any heap block is unchanged since this version of the row group was cached, so that some scan can still
+    /// use the version.
     pub(crate) fn has_unchanged_block(&self, view: &ScanBlockValidity) -> bool {
         self.blocks
             .iter()

@@ -246,8 +246,8 @@ impl DataFusionExecutor {
     }
 }
 
-/// Whether an error depends on the rows processed: on their values, on names in them that are looked up in the session,
-/// or on the memory that they need. Any other error always ends the statement.
+/// Whether an error depends on which rows were processed. Such errors come from the rows' values, from names in the
+/// rows that are looked up in the session, or from running out of memory. Any other error always ends the statement.
 fn is_data_dependent_error(error: &PgError) -> bool {
     matches!(
         error.class(),
@@ -343,8 +343,8 @@ struct RunningSubtree {
     next_row_index: usize,
     /// An error that occurred before a row was requested. The next fetch reports it.
     pending_error: Option<PgError>,
-    /// Whether the subtree computes values that the row executor might skip. If so, an error in computing such a value
-    /// need not fail the statement.
+    /// Whether the plan subtree that runs in DataFusion computes values that the row executor might skip. If so, an
+    /// error in computing such a value need not fail the statement.
     may_compute_unneeded_values: bool,
 }
 

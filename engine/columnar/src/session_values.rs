@@ -16,7 +16,8 @@ use std::sync::Arc;
 /// before the subtree starts.
 #[derive(Default)]
 pub(crate) struct RequiredSessionValues {
-    /// Calls of strict functions, each with the slots of its arguments, which are constants or parameters.
+    /// The calls of strict functions whose arguments are all constants or parameters. Each is listed with the value
+    /// slots that hold those arguments.
     pub strict_function_calls: Vec<(ScalarFn, CallSiteId, Vec<Slot>)>,
     /// The enum types that are cast to or from text.
     pub enum_types: BTreeSet<Oid>,
@@ -24,7 +25,8 @@ pub(crate) struct RequiredSessionValues {
 
 #[derive(Default)]
 pub(crate) struct SessionValues {
-    /// The results of the calls, keyed by call site.
+    /// The results of the function calls that the session evaluated in advance for the columnar executor, keyed by call
+    /// site.
     call_results: HashMap<u32, PgResult<Datum>>,
     enums: HashMap<Oid, EnumLabels>,
 }

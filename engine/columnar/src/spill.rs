@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 const BLOCK_BYTES: usize = 32 << 10;
 
-/// Creates the spill files of a subtree.
+/// Creates the spill files for a plan subtree that runs in DataFusion.
 pub(crate) struct SpillFileFactory(Arc<SpillBlockStore>);
 
 /// The temporary file that stores the blocks of all spill files. It grows to the largest combined size that they have

@@ -76,15 +76,16 @@ fn decode_remaining_rows(
     Ok(None)
 }
 
-/// Creates a row group version that describes `blocks`. It keeps the number of rows per batch of the old version, which
-/// may be lower than usual because the rows are wide.
+/// Creates a new version of a cached row group, consisting of `blocks`. It keeps the old version's number of rows per
+/// batch, which may be lower than usual because the rows are wide.
 fn new_row_group_version(blocks: Vec<CachedBlock>, old: &RowGroupVersion) -> RowGroupVersion {
     let most = if let [first, _, ..] = old.row_count_by_batch[..] { first } else { BATCH_ROWS };
     let rows: usize = blocks.iter().map(|block| block.row_count).sum();
     RowGroupVersion::new(blocks, (0..rows).step_by(most).map(|done| most.min(rows - done)).collect())
 }
 
-/// Returns the source of each new row: (0, index among the old rows) or (1, index among the newly decoded rows).
+/// Returns where each row of a refreshed row group comes from: (0, index among the old version's rows) or (1, index
+/// among the newly decoded rows).
 fn interleave_indices(
     old: &RowGroupVersion,
     new: &RowGroupVersion,

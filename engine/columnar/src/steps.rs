@@ -12,8 +12,8 @@ use redoubt_plan::program::{ArrayOp, CallSiteId, Comparison, FastOp, Program, St
 use redoubt_plan::{Slot, SlotSet};
 use std::sync::Arc;
 
-/// Returns the slots that a step reads and the slot that it writes. Returns no slots for a step that cannot be
-/// translated.
+/// Returns the slots (variables) that one step of a compiled expression reads, and the slot that it writes. Returns
+/// none for a step that the columnar executor cannot run.
 pub(crate) fn input_output_slots(metadata: &ProgramPlanInfo, step: &Step) -> (Vec<Slot>, Option<Slot>) {
     let run = |first: Slot, count: u16| (0..usize::from(count)).map(|at| first.plus(at)).collect();
     match *step {
@@ -45,7 +45,7 @@ pub(crate) fn input_output_slots(metadata: &ProgramPlanInfo, step: &Step) -> (Ve
     }
 }
 
-/// Adds the slots that a program reads to `reads`.
+/// Adds to `reads` the slots (variables) that a compiled program reads.
 pub(crate) fn collect_read_slots(metadata: &ProgramPlanInfo, program: &Program, reads: &mut SlotSet) {
     for step in &program.steps {
         reads.extend(input_output_slots(metadata, step).0);

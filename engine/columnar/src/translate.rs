@@ -64,14 +64,15 @@ impl From<DataFusionError> for TranslateError {
 /// A callback that opens the tables of a plan that is about to run.
 pub(crate) type OpenScanSourceFn<'a> = &'a dyn Fn(NodeId, Oid) -> PgResult<ScanSource>;
 
-/// A translated subtree: its DataFusion node, and the slot that each output column belongs to.
+/// A subtree of the row executor's plan, translated to DataFusion: the resulting node, and the slot (plan variable)
+/// that each of its output columns stands for.
 pub(crate) struct TranslatedNode {
     pub exec: Arc<dyn ExecutionPlan>,
     /// The slot and layout of each output column, or `None` for a column that no parent node reads, such as a key.
     pub columns: Vec<Option<(Slot, ArrowRepr)>>,
 }
 
-/// Translates one subtree.
+/// Translates one subtree of a query plan for execution in DataFusion.
 pub(crate) struct Translator<'a> {
     plan: &'a Plan,
     eval_context: Arc<EvalContext>,
@@ -84,8 +85,8 @@ pub(crate) struct Translator<'a> {
     pub reader_set: Option<&'a ChosenReaders>,
     /// Whether rows must be produced in the row executor's order.
     preserves_order: bool,
-    /// Whether the subtree computes values that the row executor might skip. If so, an error in computing such a value
-    /// need not fail the statement.
+    /// Whether the offloaded part of the plan computes values that the row executor might skip. If so, an error in
+    /// computing such a value need not fail the statement.
     pub may_compute_unneeded_values: bool,
     /// The number of grouping sets translated so far.
     grouping_set_count: usize,
@@ -95,9 +96,10 @@ pub(crate) struct Translator<'a> {
     pub subqueries: Vec<SubPlanId>,
     /// The values to fetch from the session before the subtree starts.
     pub values_needed_from_session: RequiredSessionValues,
-    /// The rows that the row executor must supply before the subtree starts, by node ID.
+    /// The rows that the row executor must produce before DataFusion starts running its part of the plan, by plan node
+    /// ID.
     pub row_executor_inputs: BTreeMap<u32, Arc<RowExecutorInput>>,
-    /// The layouts of slots written in the subtree.
+    /// The Arrow representation of each value slot that the offloaded subtree writes.
     slot_layouts: HashMap<Slot, ArrowRepr>,
     /// The DataFusion node for each plan node.
     pub translated_nodes: Vec<(NodeId, Arc<dyn ExecutionPlan>)>,
@@ -262,7 +264,8 @@ impl<'a> Translator<'a> {
         Ok(TranslatedNode { exec: Arc::new(exec), columns: wanted.into_iter().map(Some).collect() })
     }
 
-    /// Returns a node's filter, then the operations in `between`, then its projection.
+    /// Returns the batch operations for a plan node, in order: its filter, the operations in `between`, and its
+    /// projection.
     fn filter_and_projection_ops(
         &mut self,
         node: &PlanNode,
@@ -279,7 +282,8 @@ impl<'a> Translator<'a> {
         Ok(between)
     }
 
-    /// Returns the slots that a node's parents need, with their Arrow layouts.
+    /// Returns the slots (variables of the compiled plan) that the nodes above this plan node need, each with its Arrow
+    /// layout.
     fn live_columns(&self, node: &PlanNode) -> Vec<(Slot, ArrowRepr)> {
         node.live_slots.iter().map(|slot| (*slot, self.layout_or_encoded(*slot))).collect()
     }
@@ -321,7 +325,8 @@ impl<'a> Translator<'a> {
         Ok(if self.preserves_order { ConcatPartitionsExec::wrap(union) } else { union })
     }
 
-    /// Translates an Append: all rows of each child in turn. Every child writes the same slots.
+    /// Translates an Append node, which returns all rows of each child in turn. All children put their output in the
+    /// same slots (plan variables).
     fn translate_append(&mut self, children: &[NodeId]) -> TranslateResult<TranslatedNode> {
         let mut inputs: Vec<Arc<dyn ExecutionPlan>> = Vec::with_capacity(children.len());
         let mut columns: Option<Vec<Option<(Slot, ArrowRepr)>>> = None;

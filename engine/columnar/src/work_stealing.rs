@@ -14,7 +14,7 @@ pub(crate) struct UnreadRowGroupRanges {
     started_partitions: Arc<Mutex<Vec<usize>>>,
 }
 
-/// One partition's handle to its range of row groups.
+/// A scan partition's handle to the range of row groups that it has to read.
 #[derive(Clone)]
 pub(crate) struct PartitionRowGroupRange {
     ranges: UnreadRowGroupRanges,
@@ -28,7 +28,8 @@ pub(crate) fn split_range(all: &Range<u32>, part: usize, parts: usize) -> Range<
 }
 
 impl UnreadRowGroupRanges {
-    /// Returns a partition's range, or `None` if that partition has already been started.
+    /// Marks a scan partition as started, and returns the range of row groups that it must read. Returns `None` if it
+    /// has already been started.
     pub(crate) fn start_partition(
         &self,
         all: &Range<u32>,

@@ -89,7 +89,7 @@ pub struct WalSenderState {
     pub applied_lsn: u64,
     /// The reader's xmin, which holds back vacuum.
     pub xmin: u64,
-    /// When the reader last reported.
+    /// When the reader last reported its progress to the writer.
     pub last_reply_us: i64,
 }
 
@@ -204,8 +204,8 @@ impl Session {
         if self.in_recovery() { Err(refusal()) } else { Ok(()) }
     }
 
-    /// On a reader, rejects the utility statements that a read-only transaction may run on the writer but that are not
-    /// allowed during recovery.
+    /// On a reader, rejects the utility statements that PostgreSQL allows in a read-only transaction but not during
+    /// recovery.
     pub(crate) fn check_utility_in_recovery(&self, utility: &UtilityStatement) -> PgResult<()> {
         use UtilityStatement as U;
         match utility {

@@ -80,7 +80,8 @@ enum SynchronousCommit {
 }
 
 impl Session {
-    /// Returns the barrier that the front end waits for before each write to the client.
+    /// Returns a handle to the LSN that must be durable before this session's output may be sent. The connection waits
+    /// for that LSN before each write to the client.
     pub fn durability_barrier(&self) -> DurabilityBarrier {
         DurabilityBarrier(self.info.backend.clone())
     }

@@ -173,7 +173,7 @@ impl Session {
         Ok(())
     }
 
-    /// Applies the transaction's actions after its commit, and wakes the listeners.
+    /// Applies the transaction's LISTEN, UNLISTEN and NOTIFY commands after its commit, and wakes the listeners.
     pub(crate) fn apply_notify_actions(&self, commit: Lsn) {
         let mut pending = self.notify_actions.borrow_mut();
         if pending.actions.is_empty() {

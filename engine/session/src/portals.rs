@@ -176,8 +176,8 @@ impl Portals {
         }
     }
 
-    /// Calls the closure for the unnamed portal, and once for each named portal before its first Execute. The closure
-    /// must not run user code.
+    /// Calls `visit` for the unnamed portal, and for each named portal that has been bound since the last call. Each
+    /// named portal is thus visited once, before its first Execute. `visit` must not run user code.
     pub(crate) fn visit_newly_bound_portals(
         &self,
         mut visit: impl FnMut(&mut Portal) -> PgResult<()>,

@@ -50,7 +50,7 @@ impl Drop for SessionOrigin {
 }
 
 impl Session {
-    /// Advances the session's origin before a commit, if the transaction has written data.
+    /// Advances the session's replication origin before a commit, if the transaction has written data.
     pub(crate) fn record_origin_progress(&self) -> PgResult<()> {
         let Some((id, remote_lsn)) = self.pending_origin_progress()? else { return Ok(()) };
         self.lock_origin(id)?;
@@ -190,8 +190,8 @@ impl Session {
         Ok(Datum::Void)
     }
 
-    /// Records the LSN and time of the remote commit that is being applied. Returns `None` if the session has no
-    /// origin.
+    /// Records the LSN and time of the remote commit that is being applied. Returns `None` if the session has not
+    /// selected a replication origin.
     fn set_remote_commit(&self, remote_lsn: u64, time_us: Option<i64>) -> Option<Datum> {
         self.replication_origin.borrow_mut().as_mut()?.remote_lsn = remote_lsn;
         self.info

@@ -50,12 +50,12 @@ impl SequenceWaitTracker {
 #[derive(Default)]
 pub(crate) struct PreloggedSequences {
     is_recovered: AtomicBool,
-    /// The state of the list of pre-logged sequences, whose values are reserved in the log in advance. Locked while the
-    /// copy of the list that is stored in the volume is changed.
+    /// The state of the list of pre-logged sequences (those whose values are reserved in the log in advance). This lock
+    /// is held while the volume's copy of the list is changed.
     list_state: Mutex<PreloggedListState>,
-    /// The current reservation of values for each pre-logged sequence. This lock is taken while page latches are held.
-    /// A sequence is added here after its entry in the volume's list of pre-logged sequences is logged, and is removed
-    /// before that entry is overwritten.
+    /// The values currently reserved for each pre-logged sequence (one whose values are logged ahead of use). This lock
+    /// is taken while page latches are held. A sequence is added here only after it is logged in the volume's list of
+    /// such sequences, and is removed before that list entry is overwritten.
     reservations: Mutex<SequenceReservations>,
 }
 
@@ -79,8 +79,8 @@ struct ValueReservation {
 }
 
 impl PreloggedSequences {
-    /// Skips the pre-logged sequence values that the previous writer may have handed out, unless that has already been
-    /// done. A reader defers this until its promotion.
+    /// Advances sequences past the values that the previous writer logged in advance and may have handed out. This is
+    /// done only once, and a reader defers it until its promotion.
     pub(crate) fn recover(&self, engine: &Engine) -> PgResult<()> {
         if self.is_recovered.load(Ordering::Acquire) || engine.pool().is_replaying() {
             return Ok(());
@@ -129,9 +129,9 @@ impl PreloggedSequences {
         Ok(())
     }
 
-    /// Returns the ID of the reservation (a range of values logged in advance) that a change to a sequence belongs to,
-    /// or `None` if the sequence is not pre-logged. Called with the row's page latched. `taken_from` is the old row, or
-    /// `None` if the new row was set explicitly.
+    /// Returns the ID of the range of values, reserved in the log in advance, that a change to a sequence falls in.
+    /// Returns `None` if the sequence has no such ranges. Called with the row's page latched. `taken_from` is the old
+    /// row, or `None` if the new row was set explicitly.
     pub(crate) fn reservation_for_change(
         &self,
         sequence: ListedSequence,
@@ -152,8 +152,7 @@ impl PreloggedSequences {
     }
 
     /// Returns the LSN that must be durable before a sequence value can be sent to the client. `lsn` is the LSN of the
-    /// change to the sequence, and `number` is the ID of the reservation (a range of values logged in advance) that the
-    /// change belongs to.
+    /// change to the sequence. `number` identifies the range of values, logged in advance, that the value comes from.
     pub(crate) fn required_durable_lsn(&self, node: RelNode, number: u64, lsn: Lsn) -> Lsn {
         match self.reservations.lock().by_sequence.get_mut(&node) {
             Some(reservation) if reservation.id == number => *reservation.lsn.get_or_insert(lsn),

@@ -39,22 +39,22 @@ pub struct MovedSession {
     #[serde(flatten)]
     login: MovedLogin,
     cancel_key: (i32, CancelSecret),
-    /// Each setting's name and value, and whether it came from SET. Like `defaults` and `custom_names`, this field is
-    /// used only if `details` is absent, as it is from earlier releases.
+    /// Each setting's name and value, and whether it came from SET. Used only if `details` is absent, which happens
+    /// when the session comes from an earlier release. The same goes for `defaults` and `custom_names`.
     settings: Vec<(String, String, bool)>,
-    /// The values of Redoubt's and extensions' parameters that the session has not set, in the same form as `settings`.
-    /// They are listed separately because another release may not know these parameters.
+    /// The default values of the Redoubt and extension parameters that the session has not set, in the same form as
+    /// `settings`. They are kept apart from `settings` because another release may not know these parameters.
     #[serde(default)]
     defaults: Vec<(String, String, bool)>,
-    /// The names of the custom parameters among `settings`. They are listed because any user could set them on this
-    /// instance, whereas a library on the next instance may define them as its own parameters.
+    /// The names of the custom parameters among `settings`. The next instance must know them, because any user could
+    /// set them here, whereas a library there may define parameters with the same names.
     #[serde(default)]
     custom_names: Vec<String>,
     session_user: String,
     role: String,
     statements: Vec<MovedStatement>,
     channels: Vec<String>,
-    /// Each sequence's OID, storage node and `currval`.
+    /// Each sequence's OID, relation file number and `currval`.
     sequences: Vec<(Oid, u32, i64)>,
     last_sequence: Option<Oid>,
     #[serde(default)]

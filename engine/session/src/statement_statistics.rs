@@ -108,7 +108,7 @@ impl Session {
         }
     }
 
-    /// Counts one Execute of a portal.
+    /// Adds one Execute of a portal to the statement statistics.
     pub(crate) fn count_fetch(&self, began: StatementBaseline, text: &str, rows: u64, is_complete: bool) {
         if self.instance.call_statistics.is_enabled() {
             self.count_call(rows, is_complete);
@@ -158,12 +158,12 @@ impl Session {
     }
 }
 
-/// The kind of execution that is counted.
+/// How a statement was executed, for counting it in the statement statistics.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ExecutionKind {
     /// A client's statement, or the last fetch from it.
     Complete,
-    /// A fetch other than the last.
+    /// A fetch of some of a statement's rows, other than the last fetch.
     PartialFetch,
     /// A statement inside a routine.
     Nested,

@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-/// The most recent analysis of a prepared statement.
+/// The most recent result of parse analysis for a prepared statement.
 #[derive(Default)]
 pub struct CachedAnalysis {
     last_analysis: Mutex<Option<Arc<AnalyzedStatement>>>,

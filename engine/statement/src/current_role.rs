@@ -68,9 +68,8 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Checks that a function's SET clause may set `role` or `session_authorization` to `name`. When the call ends, the
-    /// current user is restored from those two settings. The change is therefore allowed only if the settings already
-    /// specify the calling user.
+    /// Checks that a function's SET clause may set `role` or `session_authorization` to `name`. It may only if those
+    /// two settings currently specify the calling user, because the user is restored from them when the call ends.
     pub(crate) fn authorize_role_change_for_call(self, parameter: Parameter, name: &str) -> PgResult<()> {
         if self.state.resolved_roles.borrow().current_user_oid.unwrap_or(self.session_info.login_oid)
             != self.session_info.user_oid()

@@ -17,8 +17,8 @@ use std::collections::BTreeSet;
 /// A set of attribute numbers, in which 0 means the whole row.
 type ColumnSet = BTreeSet<i16>;
 
-/// Returns the functions that a query calls and that not every role may execute. If the query mentions any such
-/// function, the query's unused columns are removed first.
+/// Returns the functions in a query that need an EXECUTE check, because not every role may execute them. If the query
+/// mentions any such function, the query's unused columns are removed first.
 pub(crate) fn calls_needing_execute_check(
     scope: &StatementScope<'_>,
     query: &mut Query,
@@ -129,8 +129,8 @@ fn clear_unread_cte_outputs(level: &mut Query) {
     level.ctes = ctes;
 }
 
-/// Adds to `read` the columns that a query reads from the WITH queries `depth` levels above it. Ignores the WITH
-/// queries whose index is below `first`.
+/// Adds to `read` the columns that `query` reads from the CTEs defined `depth` query levels above it. CTEs with an
+/// index below `first` are ignored.
 fn collect_cte_columns_read(query: &mut Query, depth: usize, first: usize, read: &mut [ColumnSet]) {
     visit::for_each_query(query, depth, &mut |level, depth| {
         let mut of_level = None;

@@ -45,9 +45,9 @@ pub trait ConnectionCallbacks {
 
 /// Access to the functions implemented in all crates.
 pub trait FunctionCallbacks {
-    /// Returns the analyzed body of a function, if it is a single SELECT that needs no privileges or settings of its
-    /// own. `columns` are the result columns of a call in FROM. For a set-returning function, the caller must check the
-    /// EXECUTE privilege.
+    /// Returns a function's analyzed body for inlining, if it is a single SELECT that needs no privileges or settings
+    /// of its own. For a call in FROM, `columns` are its result columns. For a set-returning function, the caller must
+    /// check the EXECUTE privilege.
     fn body_to_inline(
         &self,
         env: &StatementEnv<'_>,

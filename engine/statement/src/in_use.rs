@@ -32,11 +32,11 @@ pub(crate) struct RunningStatements {
     /// The running statements, sorted by number.
     entries: Vec<StatementEntry>,
     started_count: u64,
-    /// The nesting level of the outermost subtransaction that has an abandoned statement that wrote nothing. A
-    /// statement is abandoned if it is dropped without being finished or aborted.
+    /// A statement is abandoned if it is dropped without being finished or aborted. This is the outermost
+    /// subtransaction level at which a statement that wrote nothing was abandoned.
     abandoned_query_nesting_level: Option<usize>,
-    /// The nesting level of the outermost subtransaction that has an abandoned statement that may have written. A
-    /// statement is abandoned if it is dropped without being finished or aborted.
+    /// The lowest subtransaction nesting level at which a statement that may have written was abandoned. A statement is
+    /// abandoned if it is dropped without being finished or aborted.
     abandoned_write_nesting_level: Option<usize>,
     /// Whether a partition was added, shrinking the range of a default partition, while any statement of this
     /// transaction was running.
@@ -303,8 +303,8 @@ impl Transaction<'_> {
         }
     }
 
-    /// Whether a running statement was planned before a new partition shrank the range of values of this default
-    /// partition.
+    /// Whether a running statement's plan is out of date for this default partition, because a partition added since
+    /// then has taken over some of its values.
     pub(crate) fn has_default_partition_shrunk(self, partition: Oid) -> bool {
         let statements = self.state.running_statements.lock();
         statements.has_narrowed_default_partition

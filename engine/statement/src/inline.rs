@@ -21,10 +21,11 @@ use redoubt_version::{Leniency, is_built_in};
 /// The maximum nesting depth for inlining. More deeply nested calls are not inlined.
 const MAX_INLINING_DEPTH: usize = 6;
 
-/// What a plan must record about the function bodies that were examined while functions were inlined.
+/// What a plan must record about function inlining, such as the tables that the function bodies read and the privileges
+/// to recheck.
 #[derive(Default)]
 pub(crate) struct InliningInfo {
-    /// The tables that the called functions' bodies read, whether or not the calls were inlined.
+    /// The tables read by the bodies of the functions that the query calls, whether or not the calls were inlined.
     pub tables_read: Vec<Oid>,
     /// The inlined functions that not every role may execute. The current user may execute them, but each execution of
     /// the plan must check that again.

@@ -35,8 +35,8 @@ impl NestedUsageMeter {
         }))
     }
 
-    /// Runs and measures one part of a statement in a routine. Work that the routine does between two parts is not
-    /// counted.
+    /// Runs `part`, one piece of the execution of a statement inside a routine, and measures its time and I/O. Work
+    /// that the routine does between two pieces is not counted.
     pub fn measure<T>(&mut self, part: impl FnOnce() -> T) -> T {
         let Some(spent) = &mut self.0 else { return part() };
         let (began, before) = (Instant::now(), Usage::thread_totals());

@@ -37,9 +37,9 @@ pub struct PlanConditions {
     /// The format settings at planning time. A change to the session's settings replaces this `Arc`, so comparing its
     /// address shows whether the settings are unchanged (`settings/derived.rs`).
     formats: Arc<FormatSettings>,
-    /// The LSN of the snapshot for reading rows, if that snapshot is older than the one for the catalogs. Such a
-    /// snapshot may be unable to use some indexes, and may see partitions that later snapshots do not. Its plans are
-    /// therefore valid for no other snapshot.
+    /// The LSN of the statement's snapshot, if that is older than the catalog snapshot. Such a snapshot may be unable
+    /// to use some indexes, and may see partitions that later snapshots do not. So its plans are valid for no other
+    /// snapshot.
     old_snapshot_lsn: Option<Lsn>,
     /// The earliest command ID for which the plan is valid. This keeps the plan from being used with a snapshot, such
     /// as a cursor's, that predates the transaction's own catalog changes.
@@ -47,8 +47,8 @@ pub struct PlanConditions {
 }
 
 impl PlanConditions {
-    /// Returns the conditions that a plan built now would have, with a dependency on all of the catalogs. Returns
-    /// `None` while another transaction is committing catalog changes.
+    /// Returns the conditions under which a plan built now would stay valid, assuming that it depends on all of the
+    /// catalogs. Returns `None` while another transaction is committing catalog changes.
     pub fn current(scope: &StatementScope<'_>) -> Option<PlanConditions> {
         Some(PlanConditions::with_dependencies(
             scope,
@@ -56,8 +56,8 @@ impl PlanConditions {
         ))
     }
 
-    /// Returns the conditions that a plan built now would have, with a dependency on only those catalog lookups that
-    /// `recording` captured.
+    /// Returns the conditions under which a plan built now would stay valid. Of the catalogs, they cover only the
+    /// lookups that `recording` captured.
     pub fn from_recording(
         scope: &StatementScope<'_>,
         recording: DependencyRecording<'_>,
@@ -82,7 +82,8 @@ impl PlanConditions {
         }
     }
 
-    /// Whether the conditions are unchanged in `scope`.
+    /// Whether a plan built under these conditions is still valid in `scope`: the catalogs that it depends on, the
+    /// search path and the format settings are unchanged, and the snapshot is compatible.
     pub fn are_unchanged(&self, scope: &StatementScope<'_>) -> bool {
         scope.catalog().are_dependencies_unchanged(&self.catalog_dependencies)
             && self.old_snapshot_lsn

@@ -82,7 +82,8 @@ impl StatementScope<'_> {
     }
 
     /// Waits for transactions that may be changing the columns of these relations (see
-    /// [`Transaction::wait_for_row_type_changes`]). Returns whether the caller needs a new scope.
+    /// [`Transaction::wait_for_row_type_changes`]). Returns whether this scope's view of the catalogs is outdated, so
+    /// that the caller needs a new scope.
     pub fn wait_for_row_type_changes(&self, relations: &[Oid]) -> PgResult<bool> {
         let mut is_outdated = self.tx.wait_for_row_type_changes(relations)?;
         if relations.is_empty() || self.initial_catalog().state().is_some() {
@@ -100,8 +101,8 @@ impl StatementScope<'_> {
 
 impl Transaction<'_> {
     /// Waits for transactions that may be changing the columns of these relations, and returns whether it had to wait.
-    /// Once the session has used a relation's row type, later calls wait only for transactions that added or dropped
-    /// one of its columns.
+    /// If the session has used a relation's row type before, it waits only for transactions that added or dropped a
+    /// column.
     pub fn wait_for_row_type_changes(self, relations: &[Oid]) -> PgResult<bool> {
         let (locks, backend, mode) =
             (self.session_info.shared.engine.locks(), &self.session_info.backend, LockMode::AccessShare);

@@ -364,7 +364,7 @@ impl<'s> Transaction<'s> {
         )
     }
 
-    /// Wraps a finished plan with the parameter and column descriptions that clients receive.
+    /// Adds to a finished plan the descriptions of its parameters and result columns, which are sent to clients.
     fn finish_planning(
         self,
         scope: &StatementScope<'_>,

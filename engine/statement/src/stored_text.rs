@@ -65,9 +65,9 @@ pub fn stored_expression_to_sql(
     canonical_sql(scope, &read_expression(scope, text, table)?, Some(&expression_table_info(table)))
 }
 
-/// Returns a form in which the stored expressions of two tables can be compared, regardless of their attribute numbers.
-/// The expression is first converted to SQL and parsed again, which moves some casts. This is needed because a dump or
-/// an older volume format may have put the other table's expression through the same conversion.
+/// Normalises a table's stored expression, so that it can be compared with another table's regardless of attribute
+/// numbers. It is converted to SQL and parsed again, which moves some casts. That is needed because a dump or an older
+/// volume format may have done the same to the other table's expression.
 pub fn normalized_sql_for_comparison(
     scope: &StatementScope<'_>,
     text: &str,

@@ -1,6 +1,6 @@
-//! Detects changes to the table definitions that a plan relies on. The plan of a bound portal, or of a cursor that
-//! changes rows, waits to start while other statements run. Its tables do not count as in use yet, so the session's own
-//! DDL may change them.
+//! Detects changes to the table definitions that a plan relies on. A bound portal, or a cursor that changes rows, is
+//! planned first and started later, and other statements may run in between. Its tables do not count as in use yet, so
+//! the session's own DDL may change them.
 
 use crate::in_use::{plan_and_rule_plans, range_table_relations, written_tables};
 use crate::run::PlannedStatement;
@@ -124,8 +124,8 @@ impl TableDefinition {
     }
 
     /// Whether a plan built for this table definition is still correct for the definition `now`. Dropped columns are
-    /// harmless, and so are new ones unless the plan stores rows. A plan finds a table's new storage when it runs. New
-    /// storage still makes a query incompatible, because the query's snapshot may see no rows there.
+    /// harmless, and so are added ones unless the plan stores rows. New storage for the table invalidates only a query,
+    /// whose snapshot may see no rows there; other plans find it when they run.
     fn is_compatible_with(&self, now: &TableDefinition, stores_rows: bool, is_query: bool) -> bool {
         self.related_objects == now.related_objects
             && (!is_query || self.rel_node == now.rel_node)

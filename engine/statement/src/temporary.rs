@@ -39,8 +39,8 @@ pub struct TemporaryState {
 }
 
 impl TempSchemaNumberAllocator {
-    /// Allocates the smallest temporary schema number that is free as seen by a snapshot that includes the commits up
-    /// to LSN `seen`.
+    /// Allocates the smallest free temporary schema number. A released number counts as free only if its schema was
+    /// emptied at or before the LSN `seen`.
     fn allocate(&self, seen: Lsn) -> u32 {
         let mut numbers = self.0.lock();
         let is_free = |number: &u32| {

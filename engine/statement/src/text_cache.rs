@@ -48,9 +48,9 @@ enum TextPlanState {
 struct ParameterizedPlan {
     cached: CachedPlan,
     literal_params: Vec<LiteralParam>,
-    /// The expressions over the statement's literals that the planner would have constant-folded, had the literals not
-    /// become parameters. They are evaluated before the plan runs, so that their errors are raised even if the
-    /// statement processes no rows.
+    /// The expressions that the planner would have constant-folded if the statement's literals had not been turned into
+    /// parameters. They are evaluated before the plan runs, so that their errors are raised even if no row is
+    /// processed.
     literal_expressions: Option<RowEvaluator>,
 }
 
@@ -230,8 +230,8 @@ fn plan_parameterized(
     })))
 }
 
-/// Compiles the function calls that depend only on the statement's parameters and may fail, so that they can be
-/// evaluated over a row of the parameter values.
+/// Compiles the statement's function calls that depend only on its parameters and may fail. The result evaluates them
+/// for one set of parameter values.
 fn compile_literal_expressions(
     scope: &StatementScope<'_>,
     query: &Query,

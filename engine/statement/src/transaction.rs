@@ -69,8 +69,8 @@ pub struct StatementState {
     /// Whether an object's stored definition is being recreated from its SQL, in which case some privilege checks are
     /// skipped.
     pub is_recreating_definition: Cell<bool>,
-    /// While plans that will not be run are being built, the function call depth at which that happens. Such plans may
-    /// contain writes even in a READ ONLY transaction.
+    /// Set while plans are being built that will not be run, to the function call depth at which they are built. Such
+    /// plans may contain writes even in a READ ONLY transaction.
     pub(crate) plan_only_call_depth: Cell<Option<u32>>,
     /// `Some` while notices are suppressed, which happens while a plan is built as a trial or rebuilt after eviction
     /// from the cache. The value is whether any notice has been suppressed so far.
@@ -221,8 +221,8 @@ impl<'s> Transaction<'s> {
         self.txn.get().expect("a statement runs inside a transaction")
     }
 
-    /// Returns the underlying transaction, for callers that may take its first snapshot. If it is serializable and has
-    /// no snapshot yet, first gives it its READ ONLY and DEFERRABLE modes and its predicate lock limits.
+    /// Returns the underlying transaction, for callers that may take its first snapshot. A serializable transaction
+    /// without a snapshot is first given its READ ONLY and DEFERRABLE modes and its predicate lock limits.
     pub fn txn_for_snapshot(self) -> &'s Txn {
         let (txn, settings) = (self.txn(), self.settings);
         if txn.isolation() == Isolation::Serializable && !txn.has_taken_snapshot() {

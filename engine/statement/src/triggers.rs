@@ -36,7 +36,8 @@ pub struct TriggerState {
     pub trigger_depth: Cell<i32>,
     /// The events that are deferred until the end of the transaction.
     pub deferred_events: RefCell<DeferredEvents>,
-    /// The event for which event triggers are running, with the rows that the event's information function returns.
+    /// The event for which event triggers are running, and the rows that a function such as
+    /// `pg_event_trigger_ddl_commands` returns for it.
     pub current_ddl_event: RefCell<Option<EventTriggerInfo>>,
 }
 
@@ -80,7 +81,7 @@ pub struct TriggerData<'a> {
     /// The transition tables that the trigger declares: the name, type and contents of each. The contents are an array
     /// of the table's rows.
     pub transition_tables: Vec<(Arc<str>, ColumnType, Datum)>,
-    /// The earlier rows of an INSERT that have not been stored yet.
+    /// The rows that the triggering INSERT has already produced but not yet stored in the table.
     pub pending_rows: Option<PendingRows<'a>>,
 }
 
@@ -220,9 +221,8 @@ impl Transaction<'_> {
     }
 }
 
-/// Replaces the virtual generated columns in a trigger's WHEN condition with their expressions. The condition can read
-/// virtual columns, and any stored generated columns that it names, even when their values are not available to the
-/// trigger function.
+/// Replaces the virtual generated columns in a trigger's WHEN condition with their expressions. The condition can then
+/// read them, and any stored generated columns that it names, even if the trigger function gets no values for them.
 fn expand_virtual_columns(
     scope: &StatementScope<'_>,
     condition: &mut Expr,

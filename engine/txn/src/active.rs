@@ -10,14 +10,15 @@ use std::sync::atomic::{AtomicU64, Ordering, fence};
 /// The number of backends per word of a bitmap.
 pub(crate) const BACKENDS_PER_WORD: usize = 64;
 
-/// The kind of resource that a bitmap tracks.
+/// A resource whose possible holders are tracked in a bitmap with one bit per backend.
 #[derive(Clone, Copy)]
 pub(crate) enum HeldResourceKind {
     Snapshots,
     FastPathLocks,
 }
 
-/// One 64-bit word of each of the two bitmaps that track which backends may hold snapshots or fast-path locks.
+/// The bits of 64 backends in each of two bitmaps. One bitmap tracks which backends may hold snapshots, and the other
+/// which may hold fast-path locks.
 #[derive(Default)]
 pub(crate) struct ActiveBitmapWords([AtomicU64; 2]);
 
@@ -44,8 +45,8 @@ impl ActiveBitHandle {
     }
 
     /// Marks the backend as possibly holding `resource`. A memory fence orders this against a concurrent scan of the
-    /// bitmap: either the scan sees the bit, or the caller's later reads see everything that the scanning thread read
-    /// or wrote before its scan.
+    /// bitmap. Either the scan sees the bit, or the caller afterwards sees everything that the scanning thread read or
+    /// wrote before its scan.
     #[inline]
     pub(crate) fn set(&self, resource: HeldResourceKind) {
         let word = &self.words.0[resource as usize];

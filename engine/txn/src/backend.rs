@@ -190,7 +190,8 @@ impl Backend {
         Lsn::new(self.acknowledged_lsn.load(Ordering::Relaxed))
     }
 
-    /// Records that the client may assume, from any further output, that the log is durable up to `lsn`.
+    /// Requires the log to be durable up to `lsn` before any further output is sent, because the client may infer that
+    /// durability from the output.
     #[inline]
     pub fn record_acknowledged_lsn(&self, lsn: Lsn) {
         if lsn > self.acknowledged_lsn() {
@@ -310,7 +311,8 @@ impl std::fmt::Debug for Backend {
 #[derive(Default)]
 pub(crate) struct BackendRegistry {
     slots: RwLock<Vec<Option<Arc<Backend>>>>,
-    /// The bitmaps of the backends that may hold snapshots or fast-path locks. This lock is taken after `slots`.
+    /// Bitmaps that mark the backends that may hold snapshots or fast-path locks. To avoid deadlock, take this lock
+    /// after the lock on `slots`.
     active_bitmaps: RwLock<Vec<Arc<ActiveBitmapWords>>>,
 }
 

@@ -29,7 +29,7 @@ use ring::{ChangeLogPosition, PageRing};
 pub use slots::{AcquiredSlot, SlotDefinition, SlotStatistics, SlotStatus};
 use state_store::ReplicationStateStore;
 
-/// A transaction's buffered changes are written to the log's pages once they reach this size.
+/// A transaction's buffered changes are written to the change log's pages once they reach this size.
 const SPILL_THRESHOLD_BYTES: usize = 32 << 10;
 /// The size of a change's header: its length, subtransaction and LSN.
 const CHANGE_HEADER_BYTES: usize = 20;
@@ -46,7 +46,7 @@ pub(crate) struct ChangeLog {
 
 #[derive(Default)]
 struct ChangeLogState {
-    /// The pages of the log, created with the first slot.
+    /// The pages of the change log. They are created with the first replication slot.
     ring: Option<PageRing>,
     state_store: ReplicationStateStore,
     slots: BTreeMap<String, slots::Slot>,
@@ -106,8 +106,8 @@ impl Txn {
         Ok(lsn)
     }
 
-    /// Like [`Txn::log_change`], for a change that clients see as an event. Guarantees that it has a higher LSN than
-    /// the transaction's previous event.
+    /// Like [`Txn::log_change`], for a change that replication clients receive as an event. Guarantees that it gets a
+    /// higher LSN than the transaction's previous event.
     ///
     /// Events could otherwise share an LSN, since COPY writes many rows with one redo record. A client that resumes
     /// within a transaction skips all events at the last LSN that it saw, and so would lose some.
@@ -222,7 +222,8 @@ impl ChangeLog {
         backend.logs_changes.store(self.is_enabled.load(Ordering::SeqCst), Ordering::Relaxed);
     }
 
-    /// Attaches a prepared transaction's changes to its backend.
+    /// Attaches a prepared transaction's pending changes for logical replication to the backend that holds that
+    /// transaction.
     pub(crate) fn attach_prepared_changes(&self, backend: &Backend, xid: Xid, pending: &PendingChanges) {
         self.state.lock().first_page_by_running_xid.extend(pending.first_page.map(|page| (xid, page)));
         *backend.pending_changes.lock() = Some(pending.clone());
@@ -274,8 +275,8 @@ impl ChangeLog {
         Ok(bytes)
     }
 
-    /// Adds a commit and its remaining buffered changes to the change log. `append` must write the commit's item in a
-    /// mini-transaction of at least two records.
+    /// Adds a commit and its remaining buffered changes to the change log. The `append` callback must write the
+    /// commit's change log entry, in a mini-transaction of at least two records.
     ///
     /// Clients are given two LSNs for a commit: the commit's own, and the next one as its end. Each record uses one
     /// LSN, so two records make room for both. They then lie above every earlier [`ChangeLogEnd`], and at or below the
@@ -311,7 +312,8 @@ impl ChangeLog {
         state.last_commit_lsn.max(self.space.pool().vdl())
     }
 
-    /// Starts a new page if the current one is full. Returns how many bytes of changes the next item can hold.
+    /// Starts a new change log page if the current one is full. Returns how many bytes of changes the next item on the
+    /// page can hold.
     fn ensure_free_space(&self, state: &mut ChangeLogState) -> PgResult<usize> {
         if state.ring().free_bytes() == 0 {
             let oldest = state.ring().oldest_page_number;

@@ -33,8 +33,8 @@ pub fn log_timestamp_record_unless_recent(space: &Space) -> PgResult<()> {
     }
 }
 
-/// Returns the time in a record, in microseconds since 2000-01-01: the commit time of a commit on a status page, or the
-/// time of a time mark on the control page.
+/// Returns the time that a log record carries, in microseconds since 2000-01-01. The record is either a commit on a
+/// transaction status page, or a time mark (which dates changes made without a commit) on the control page.
 pub fn commit_time_us(record: &RecordRef<'_>) -> Option<i64> {
     if let Some(time_us) = timestamp_record_time_us(record) {
         return Some(time_us);

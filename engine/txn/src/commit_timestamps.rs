@@ -78,7 +78,8 @@ pub(crate) struct TimestampTracker {
     extension_lock: Mutex<()>,
 }
 
-/// The timestamp data that a commit's mini-transaction must write.
+/// A commit timestamp that is ready to be written by the commit's mini-transaction, with the page and the transaction
+/// IDs that it is for.
 pub(crate) struct PendingTimestamp<'a> {
     tracker: &'a TimestampTracker,
     entries_page: PinnedPage,
@@ -197,8 +198,8 @@ impl TxnManager {
 }
 
 impl TimestampTracker {
-    /// Creates the tracker. It continues `stored_period` if tracking was already on, and otherwise starts tracking at
-    /// `next_xid`.
+    /// Creates the tracker of commit timestamps. If tracking was already on, it continues the tracking period
+    /// `stored_period`. Otherwise a new period starts at `next_xid`.
     fn open(
         space: &Space,
         stored_period: Option<TimestampTrackingPeriod>,
@@ -292,8 +293,8 @@ impl PendingTimestamp<'_> {
         PATCH_OVERHEAD_BYTES + HEADER_BYTES + max_patch_bytes(self.xids)
     }
 
-    /// Writes the timestamp in `mtr`. The header stays latched until the commit is appended, so it always names the
-    /// last commit in the log.
+    /// Writes the commit timestamp in `mtr`. The header page of the commit timestamps stays latched until the commit is
+    /// appended, so that page always names the last commit in the log.
     pub(crate) fn add_to_mtr(&self, mtr: &mut Mtr<'_>) {
         let mut last = [0; HEADER_BYTES - HEADER_LAST_XID_OFFSET];
         let (xid, entry) = last.split_at_mut(HEADER_LAST_ENTRY_OFFSET - HEADER_LAST_XID_OFFSET);

@@ -14,9 +14,9 @@ pub(crate) struct CommitDependencies {
     snapshot_barrier_lsn: MonotonicLsn,
     observed_commit_lsn: MonotonicLsn,
     tag_dependency_lsn: MonotonicLsn,
-    /// The highest LSN of a commit that the connection encountered on a row that it locked or modified. Even a command
-    /// tag must wait until that commit is durable. The exception is [`Backend::run_blind_write`], which resets this
-    /// field to its previous value after a successful change.
+    /// The highest LSN among the commits that the connection encountered on rows that it locked or modified. Even a
+    /// command tag is not sent until that commit is durable. The exception is [`Backend::run_blind_write`], which
+    /// restores this field's previous value after a successful change.
     row_commit_lsn: MonotonicLsn,
 }
 
@@ -71,7 +71,7 @@ impl Backend {
         self.add_command_tag_dependency(lsn);
     }
 
-    /// Records that the connection encountered the commit at `lsn` on a row that it locks or modifies. Responses to the
+    /// Records that this connection encountered the commit at `lsn` while locking or modifying a row. Responses to the
     /// client then wait until that commit is durable, but taking a snapshot does not.
     #[inline]
     pub fn depend_on_row_commit(&self, lsn: Lsn) {
@@ -79,8 +79,8 @@ impl Backend {
         self.dependencies.row_commit_lsn.raise_to(lsn);
     }
 
-    /// Runs `change` as a blind write: a change to a row that is visible to the snapshot and whose values are not used
-    /// elsewhere.
+    /// Runs `change` as a blind write: it changes a row that is visible to the snapshot, and the row's values are used
+    /// nowhere else.
     ///
     /// If such a change succeeds, it would also have succeeded without any non-durable commits that it encounters on
     /// the row. So its command tag need not wait for those commits to become durable.

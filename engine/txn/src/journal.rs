@@ -27,8 +27,8 @@ pub struct ReplicaCommitEffects {
 pub struct TxnOutcomes {
     /// The committed transactions, with their commit LSNs.
     pub commits: Vec<(Xid, u64)>,
-    /// The transaction ID below which all transactions have ended. Such a transaction that is not in `commits` has
-    /// aborted, or committed before the LSN range that these outcomes cover.
+    /// All transactions below this ID have ended. One that is not in `commits` either aborted, or committed before the
+    /// LSN range that these outcomes cover.
     pub settled: u64,
     /// The next transaction ID to be assigned. No transaction with this ID or a higher one has committed.
     pub next_xid: u64,
@@ -82,8 +82,9 @@ impl TxnManager {
         Xid::new(self.inner.settled_watermark.load(Ordering::Acquire))
     }
 
-    /// Removes and returns the commits up to `vdl` that have not been sent to the read replicas. `settled` must be a
-    /// result of [`TxnManager::advance_settled_xid_watermark`], and `vdl` must have been read after that call.
+    /// Removes and returns the commits up to `vdl` that have not been sent to the read replicas. `settled`, the ID
+    /// below which all transactions have ended, must come from [`TxnManager::advance_settled_xid_watermark`]. `vdl`
+    /// must have been read after that call.
     pub fn take_unstreamed_outcomes(&self, settled: Xid, vdl: Lsn) -> TxnOutcomes {
         let mut outcomes =
             TxnOutcomes { settled: settled.get(), next_xid: self.next_xid().get(), ..TxnOutcomes::default() };

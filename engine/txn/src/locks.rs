@@ -194,7 +194,7 @@ pub enum LockTag {
         key1: u32,
         /// Low half of the key, or the second of two keys.
         key2: u32,
-        /// 1 for one 64-bit key, 2 for two 32-bit keys.
+        /// The form of the advisory lock's key: 1 for one 64-bit key, 2 for two 32-bit keys.
         kind: u16,
     },
 }

@@ -27,8 +27,8 @@ use crate::table::{CommitTable, XidState};
 use crate::transaction::{Isolation, Txn};
 use crate::xid::{CommandId, Xid};
 
-/// Taking a snapshot advances the settled watermark (the ID below which all transactions have ended) by at most this
-/// many IDs, so that no single snapshot does all the work.
+/// The maximum number of transaction IDs by which taking one snapshot advances the settled watermark (the ID below
+/// which all transactions have ended). No single snapshot then does all the work.
 const MAX_WATERMARK_ADVANCE_XIDS: usize = 1024;
 /// The time from the Unix epoch to PostgreSQL's epoch, 2000-01-01.
 const POSTGRES_EPOCH_OFFSET: Duration = Duration::from_secs(946_684_800);
@@ -101,8 +101,8 @@ impl TxnManager {
         Ok(txns)
     }
 
-    /// Opens the transaction state for a read replica, which uses the status pages for IDs below `settled` and
-    /// [`TxnManager::replay_outcomes`] for the rest.
+    /// Opens the transaction state for a read replica. The outcomes of transactions with IDs below `settled` come from
+    /// the status pages, and the others from [`TxnManager::replay_outcomes`].
     ///
     /// # Errors
     /// Returns any error from the volume.
@@ -205,9 +205,9 @@ impl TxnManager {
         Ok(self.snapshot_without_waiting(backend, command))
     }
 
-    /// Like [`TxnManager::take_snapshot`], but does not wait for durability of the commits that the connection
-    /// encountered on rows. The snapshot includes those commits anyway, so its LSN may be above the volume durable LSN
-    /// (VDL).
+    /// Like [`TxnManager::take_snapshot`], but does not wait for durability of the commits that this connection
+    /// encountered on rows that it locked or modified. The snapshot still includes those commits, so its LSN may be
+    /// above the VDL.
     pub(crate) fn take_non_durable_snapshot(
         &self,
         backend: &Arc<Backend>,
@@ -353,7 +353,7 @@ impl TxnManager {
         self.inner.status_log.load_page(&self.inner.space, missing.xid)
     }
 
-    /// Frees the relations whose drop is final or whose creation was aborted, and returns how many.
+    /// Frees the relations whose drop is visible to all snapshots or whose creation was aborted, and returns how many.
     ///
     /// # Errors
     /// Returns any error from the volume.
@@ -361,8 +361,8 @@ impl TxnManager {
         self.inner.space.free_dead_relations(&mut self.transaction_outcome_resolver())
     }
 
-    /// Like [`TxnManager::free_dead_relations`], but only for the oldest transactions; see
-    /// [`Space::free_oldest_dead_relations`].
+    /// Like [`TxnManager::free_dead_relations`], but only for relations that the oldest transactions created or
+    /// dropped; see [`Space::free_oldest_dead_relations`].
     ///
     /// # Errors
     /// Returns any error from the volume.

@@ -321,8 +321,8 @@ impl TxnManagerState {
     }
 
     /// Prevents the removal of row versions while a prepared transaction holds FOR KEY SHARE locks. A row with such a
-    /// lock may still be updated. Recovery finds its newest version by following the update chain from the version in
-    /// the prepare record, so no version in between may be removed.
+    /// lock may still be updated. Recovery then follows the update chain from the recorded version to the newest, so
+    /// the whole chain must survive.
     fn retain_key_share_versions(&self, backend: &Backend, record: &PrepareRecord, since: Lsn) {
         if row_locks::has_key_share_lock(record) {
             // Block horizon computations meanwhile, since one could check this backend too early and the session too

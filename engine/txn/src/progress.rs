@@ -88,7 +88,8 @@ impl Progress {
         self.set(param, self.get(param).saturating_add_unsigned(more as u64));
     }
 
-    /// Returns a parameter, which is meaningful only while its command is being reported.
+    /// Returns one of the values shown in a `pg_stat_progress_*` view. It is meaningful only while the command that it
+    /// belongs to is reporting progress.
     #[inline]
     pub fn get(&self, param: ProgressParam) -> i64 {
         self.params[param.1 - 1].load(Relaxed)

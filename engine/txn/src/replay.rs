@@ -48,8 +48,8 @@ impl TxnManager {
         Ok(())
     }
 
-    /// Returns the transaction outcomes that the previous writer did not send before it stopped. They are read from the
-    /// status pages as of `vdl`, the end of its log.
+    /// Returns the transaction outcomes that the previous writer did not send to this read replica before it stopped.
+    /// They are read from the transaction status pages as of `vdl`, the end of that writer's log.
     ///
     /// # Errors
     /// Returns any error from the volume.

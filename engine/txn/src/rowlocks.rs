@@ -78,8 +78,8 @@ pub struct RowKey {
 /// locked, and pruning calls [`RowLocks::clear_locks`] for each version that it removes.
 pub struct RowLocks {
     shards: Box<[Mutex<Shard>]>,
-    /// For each row hash and lock mode, the LSN of the last commit that released such a lock. That commit may not be
-    /// durable yet, but a transaction that the lock would have blocked must see the commit.
+    /// The LSN of the last commit that released a row lock, by row hash and lock mode. A transaction that the lock
+    /// would have blocked must see that commit, even if it is not durable yet.
     lock_release_lsns: Box<[[AtomicU64; RowLockMode::ALL.len()]]>,
     /// The number of [`TidGroup`]s (groups of row positions) that have locks, over all shards. While it is zero,
     /// checking a row for locks costs only one memory load.
@@ -310,7 +310,8 @@ impl RowLocks {
     }
 }
 
-/// Returns the upper half of a hash, since the shards' hash tables choose buckets by the lower half.
+/// Returns the hash that selects a partition of the row lock table. It is the upper half of the full hash, because each
+/// partition's own hash table uses the lower half.
 #[inline]
 fn shard_hash(value: impl Hash) -> usize {
     (BuildHasherDefault::<FxHasher>::default().hash_one(value) >> 32) as usize

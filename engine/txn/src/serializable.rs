@@ -123,8 +123,8 @@ impl SerializableTxn {
         serial
     }
 
-    /// Detaches the transaction from its session at PREPARE. Returns the tables that [`SerializableTxn::recover`]
-    /// needs.
+    /// Detaches the transaction from its session at PREPARE. Returns the tables on which it has predicate locks, for
+    /// [`SerializableTxn::recover`].
     pub(crate) fn detach_from_session(&self) -> Vec<TableId> {
         self.pid.store(0, Ordering::Relaxed);
         self.predicate_locks.lock().tables().collect()

@@ -27,12 +27,13 @@ const INITIAL_POLL_INTERVAL: Duration = Duration::from_micros(100);
 pub(crate) struct SnapshotGate {
     is_standby: AtomicBool,
     state: AtomicU8,
-    /// Held while new snapshots are blocked. A backend waits for them to be allowed again by locking this mutex.
+    /// A mutex that is held while new snapshots are blocked. A backend that needs a snapshot waits by locking it.
     snapshot_blocking_lock: Mutex<()>,
 }
 
 impl SnapshotGate {
-    /// Waits until the backend may take a snapshot, and returns its locked list of snapshots.
+    /// Waits until the standby allows this backend to take a snapshot. Returns the backend's list of snapshots, locked
+    /// so that the new one can be added.
     #[inline]
     pub(crate) fn wait_until_snapshot_allowed<'a>(
         &self,

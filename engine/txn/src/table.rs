@@ -17,8 +17,8 @@ pub(crate) const XIDS_PER_CHUNK: u64 = 8192;
 /// They cover a million transactions and take 8 MiB. Older transactions are looked up in the status pages.
 const RETAINED_CHUNKS: usize = 128;
 
-/// The number of copies of the transaction table's chunk directory. Threads use different copies, so that they share
-/// neither a lock nor a reference count.
+/// The number of copies of the list of memory chunks that make up the transaction table. Threads use different copies,
+/// so that they share neither a lock nor a reference count.
 const CHUNK_DIRECTORY_COPY_COUNT: usize = 32;
 
 thread_local! {
@@ -30,7 +30,7 @@ thread_local! {
 
 /// The flag in the state word of a running transaction. The other bits hold its backend ID.
 const RUNNING_FLAG: u64 = 1 << 63;
-/// The state word of an aborted transaction.
+/// The value that marks a transaction as aborted in the in-memory commit table.
 const ABORTED_STATE_WORD: u64 = u64::MAX;
 
 /// The state of a transaction.
@@ -44,7 +44,7 @@ pub enum XidState {
     Aborted,
 }
 
-/// The state words of a range of consecutive transactions.
+/// One piece of the in-memory transaction table: the encoded states of a range of consecutive transactions.
 type Chunk = [AtomicU64; XIDS_PER_CHUNK as usize];
 
 /// An immutable list of the chunks that make up the in-memory table of transaction states. The list is replaced when
@@ -57,8 +57,8 @@ pub(crate) struct ChunkDirectory {
 }
 
 impl ChunkDirectory {
-    /// Returns the state of `xid`, or `None` if it is not in these chunks and must be looked up on a commit status
-    /// page.
+    /// Returns the state of `xid` from the in-memory transaction table, or `None` if it is not there and must be looked
+    /// up on a commit status page.
     #[inline]
     pub(crate) fn state(&self, xid: Xid) -> Option<XidState> {
         match self.state_word(xid)?.load(Ordering::Acquire) {
@@ -69,7 +69,8 @@ impl ChunkDirectory {
         }
     }
 
-    /// Whether these chunks hold the state of `xid`, and it has committed at or below `lsn`.
+    /// Whether `xid` committed at or below `lsn`. False if this part of the in-memory commit table does not cover
+    /// `xid`.
     #[inline]
     pub(crate) fn has_committed_by_lsn(&self, xid: Xid, lsn: Lsn) -> bool {
         // LSNs are lower than the words of running and aborted transactions, and 0 wraps around to a higher value.
@@ -78,7 +79,7 @@ impl ChunkDirectory {
         })
     }
 
-    /// Whether this list of chunks still holds the states of `xid` and all later transactions.
+    /// Whether this view of the in-memory commit table still holds the states of `xid` and all later transactions.
     pub(crate) fn covers_xids_since(&self, xid: Xid) -> bool {
         xid.get() / XIDS_PER_CHUNK >= self.first_chunk_number
     }
@@ -116,7 +117,7 @@ impl CommitTable {
         &self.directory_copies[THREAD_STRIPE_INDEX.with(|stripe| *stripe)].0
     }
 
-    /// Returns the current list of the table's chunks.
+    /// Returns the current list of the chunks (fixed-size arrays of transaction states) that make up the table.
     #[inline]
     pub(crate) fn directory(&self) -> Arc<ChunkDirectory> {
         self.directory_for_thread().read().clone()
@@ -128,8 +129,8 @@ impl CommitTable {
         self.directory_for_thread().read().state(xid)
     }
 
-    /// Adds a chunk if one is needed for `xid`, the next ID to be assigned, and drops excess chunks whose transactions
-    /// are all below `settled`. Calls must not overlap.
+    /// Extends the commit table by one chunk, if it has no entry for `xid`, the next ID to be assigned. Also drops
+    /// excess chunks whose transactions are all below `settled`. Calls must not overlap.
     pub(crate) fn ensure_chunk_for_xid(&self, xid: Xid, settled: Xid) {
         let now = self.directory();
         if now.state_word(xid).is_some() {

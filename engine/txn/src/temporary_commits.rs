@@ -41,7 +41,8 @@ impl TempTableCommits {
         self.last_lsn.store(lsn.get(), Ordering::Relaxed);
     }
 
-    /// Returns a list that includes at least all commits of temporary data above `vdl`.
+    /// Returns the LSNs of commits that changed only temporary tables. The list has at least all such commits above
+    /// `vdl`.
     #[inline]
     pub(crate) fn commits_above_lsn(&self, vdl: Lsn) -> CommitLsns {
         CommitLsns(

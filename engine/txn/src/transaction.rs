@@ -436,8 +436,8 @@ impl Txn {
         self.txns.add_commit_dependency(&self.backend, xid);
     }
 
-    /// Whether `xid` has a commit that is not durable yet. Returns false if this connection already depends on that
-    /// commit.
+    /// Whether `xid` has a commit that is not durable yet. Returns false if this connection's responses must already
+    /// wait for that commit to become durable.
     pub fn is_committing(&self, xid: Xid) -> bool {
         let inner = &self.txns.inner;
         matches!(inner.commit_table.state(xid),

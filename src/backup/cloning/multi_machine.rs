@@ -1,6 +1,6 @@
-//! Clones that span several machines. Each instance builds its own `origin` (the data shared with the parent) from the
-//! parent's archive before it starts. That archive retains the clone's point in time with a snapshot or, for an
-//! on-demand clone, with a retention hold and a published origin.
+//! Clones that span several machines. Before it starts, each instance builds its own `origin` (the base image that the
+//! clone starts from) from the parent's archive. A snapshot keeps that data in the archive. An on-demand clone instead
+//! uses a retention hold, and stores its base image in the archive.
 
 use super::{BASE_IMAGE_DIR, CloneState};
 use crate::backup::branch::{self, SourceClusterState};
@@ -40,8 +40,8 @@ pub(crate) struct BaseImageRecord {
     pub(super) state: CloneState,
 }
 
-/// Creates the clone's volume, which must be reserved for the instance in `data`. Can be repeated for the same point in
-/// time.
+/// Creates the clone's volume. The volume must already be reserved for the instance whose data directory is `data`. Can
+/// be repeated for the same point in time.
 pub(super) fn create_volume(
     archive: &Archive,
     is_snapshot: bool,
@@ -147,8 +147,8 @@ pub(super) fn release_hold(metadata: &dyn MetadataStore) -> Result<()> {
     .map(drop)
 }
 
-/// Releases the retention holds left by earlier attempts to create this clone. That is safe once the clone's volume
-/// exists, because from then on the metadata store's record of which hold the clone uses cannot change.
+/// Releases the archive retention holds left by earlier attempts to create this clone. This is safe once the clone's
+/// volume exists, because the metadata store's record of which hold the clone uses can then no longer change.
 fn release_stale_holds(archive: &Archive, name: &str, metadata: &dyn MetadataStore) -> Result<()> {
     let reservation = VolumeReservation::read(metadata)?;
     if !reservation.cluster_has_volume(metadata)? {

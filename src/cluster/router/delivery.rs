@@ -21,9 +21,10 @@ const MAX_CLIENTS_PER_DELIVERY: usize = 32;
 /// which are random IDs of their processes.
 #[derive(Serialize, Deserialize)]
 pub(super) enum RouterCall {
-    /// Turns the calling connection into a gossip stream, which lasts until the connection closes.
+    /// Turns the connection on which this request arrived into a stream of gossip between the two routers, until it
+    /// closes.
     Gossip,
-    /// Connects the calling connection to the named socket in the router's data directory.
+    /// Asks the router to connect the caller to the named socket in the router's data directory.
     Dial(String),
     /// Executes a `redoubt` command that was run in a directory on another machine.
     Command(Command),
@@ -52,7 +53,8 @@ pub(super) enum RouterCall {
     },
 }
 
-/// Who must be notified explicitly if a call to a router fails. Anyone else involved only sees their socket close.
+/// Who must be sent a failure notice if a request to another router fails. Anyone else involved only sees their socket
+/// close.
 pub(super) enum FailureNoticeRecipient {
     Nobody,
     Requester(u64),
@@ -62,7 +64,8 @@ pub(super) enum FailureNoticeRecipient {
 
 pub(super) struct OutgoingCall {
     pub(super) call: RouterCall,
-    /// The attached files: none, a socket, or a client's socket and its serialised session.
+    /// The file descriptors sent with this request: none, a socket, or a client's socket and a file with its serialised
+    /// session.
     pub(super) files: Vec<OwnedFd>,
     failure_recipient: FailureNoticeRecipient,
 }
@@ -83,7 +86,8 @@ impl Router {
         }
     }
 
-    /// Executes a call locally. Returns whether an instance on this machine received the message.
+    /// Executes a router-to-router request on this machine. Returns whether an instance on this machine received the
+    /// message.
     pub(super) fn execute_locally(&mut self, call: &RouterCall, files: &[OwnedFd]) -> bool {
         match *call {
             RouterCall::Gossip | RouterCall::Dial(_) | RouterCall::Command(_) | RouterCall::Resume(_) => {
@@ -138,7 +142,7 @@ impl Router {
         }
     }
 
-    /// Handles a request to connect to a named socket on an instance's machine. See
+    /// Handles a request to connect the caller to a named socket on an instance's machine. See
     /// [`crate::cluster::link::Request::Dial`].
     pub(super) fn handle_dial_request(
         &self,
@@ -165,7 +169,7 @@ impl Router {
         Ok(RouterMessage::Dialed { is_local: false })
     }
 
-    /// Accepts clients, and offers them to local instances or proxies them to remote ones.
+    /// Accepts client connections. Each is passed to an instance on this machine, or proxied to one on another machine.
     pub(super) fn route_clients(&mut self) {
         let mut serving: Vec<Member> = self.serving_instances().collect();
         serving.sort_by_key(|member| member.id);

@@ -19,7 +19,7 @@ pub(super) enum Event {
     /// connection that requested the change.
     StoreWritabilityChecked(u64, RequestedRoleChange, Result<()>),
     Gossip(RouterGossipMessage),
-    /// A call from another router, with the channel on which to report whether it was executed.
+    /// A request from another router, with the channel on which to report whether it was executed.
     IncomingCall(RouterCall, Vec<OwnedFd>, oneshot::Sender<bool>),
     CallUndelivered(OutgoingCall),
 }

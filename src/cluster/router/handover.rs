@@ -27,7 +27,8 @@ use std::os::fd::{AsFd, OwnedFd};
 pub(crate) struct RouterHandoverState {
     door: HandoverFileIndex,
     listeners: Vec<HandoverFileIndex>,
-    /// The file descriptors of each waiting client, grouped by the client endpoint at which it waits.
+    /// The file descriptors of each client that is waiting for an instance, grouped by the endpoint that the client
+    /// connected to.
     waiting: Vec<Vec<Vec<HandoverFileIndex>>>,
     locals: BTreeMap<u64, SavedConnection>,
     others: BTreeMap<u16, RouterGossipMessage>,
@@ -150,8 +151,8 @@ impl Router {
         Ok((handover, files))
     }
 
-    /// Restores the handed-over state into a router that has not run yet. Returns the listening socket on which
-    /// instances join.
+    /// Restores the state that the router saved before it re-executed itself, into a router that has not run yet.
+    /// Returns the listening socket on which instances join.
     pub(super) fn restore_handover(
         &mut self,
         left: RouterHandoverState,

@@ -140,7 +140,7 @@ impl Peers {
         Ok((peers, runtime))
     }
 
-    /// Starts accepting calls, and resumes proxying the suspended sockets.
+    /// Starts accepting requests from other routers, and resumes proxying the client sockets that were suspended.
     pub(super) fn resume(self: &Arc<Self>) {
         self.suspend_signal.send_replace(None);
         let (peers, busy) = (self.clone(), self.suspend_signal.subscribe());
@@ -168,8 +168,8 @@ impl Peers {
         }
     }
 
-    /// Stops accepting calls, which stay in the listen backlog, and suspends proxying. A connection whose bytes are not
-    /// consumed within `limit` is closed.
+    /// Stops accepting calls from other routers, which then wait in the listen backlog, and suspends the proxying of
+    /// sockets. A proxied connection is closed if its bytes are not consumed within `limit`.
     pub(super) fn suspend(&self, limit: Duration) {
         self.suspend_signal.send_replace(Some(limit + CALL_TIMEOUT));
     }
@@ -189,8 +189,9 @@ impl Peers {
         Arc::strong_count(&self.proxied_client_counter) > 1
     }
 
-    /// Returns a guard that counts the call as a proxied client until the guard is dropped, or `None` if the call is
-    /// not for a client. A resumed connection is always counted, because it is not known whether it carries a client.
+    /// Returns a guard that counts another router's request as a proxied client until it is dropped, or `None` if the
+    /// request is not for a client. A resumed connection always counts, because it is not known whether it carries a
+    /// client.
     fn proxied_client_guard(&self, call: &RouterCall) -> Option<Arc<()>> {
         matches!(call, RouterCall::Client { .. } | RouterCall::Resume(_))
             .then(|| self.proxied_client_counter.clone())
@@ -225,8 +226,8 @@ impl Peers {
         }
     }
 
-    /// Makes the calls to the router at `to`, in order. If one fails, it and all later calls are returned to the local
-    /// router as undelivered.
+    /// Sends the calls, in order, to the router at `to`. If one fails, it and all later ones are handed back to the
+    /// local router as undelivered.
     pub(super) fn forward_calls(self: &Arc<Self>, to: SocketAddr, parcels: Vec<OutgoingCall>) {
         let (peers, busy) = (self.clone(), self.suspend_signal.subscribe());
         self.runtime.spawn(async move {

@@ -154,7 +154,8 @@ impl Router {
         }
     }
 
-    /// Returns the run ID of the reader that a switchover should promote.
+    /// Returns the run ID (unique to each process start) of the reader that a switchover should promote: instance `to`,
+    /// or else the election's next candidate.
     pub(super) fn choose_successor(&self, to: Option<u16>) -> Result<u64> {
         let next = || {
             self.election.next_writer_candidate(self.now_ms).map(|(_, candidate)| candidate.instance_number)
@@ -164,8 +165,8 @@ impl Router {
         Ok(reader.ok_or(Error::Unavailable(format!("instance-{to} is not a running reader")))?.run)
     }
 
-    /// Queues a role change, to begin once the metadata store is confirmed to accept writes. Without a writable store,
-    /// no instance could be appointed to replace the one that steps down.
+    /// Queues a switchover or restart, to begin once the metadata store is confirmed to accept writes. Without a
+    /// writable store, no instance could be appointed to replace the one that steps down.
     pub(super) fn request_role_change(&mut self, asker: u64, change: RequestedRoleChange) {
         self.pending_role_change_count += 1;
         let _panic_was_reported = self.store_jobs.send(StoreJob::CheckWritable(asker, change));

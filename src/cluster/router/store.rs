@@ -16,7 +16,7 @@ use std::time::Duration;
 use std::{io, thread};
 
 const ELECTION_KEY: &str = "instances/election";
-/// The metadata key of the list of addresses at which the routers listen for each other's calls.
+/// The metadata store key for the list of addresses at which the routers accept requests from each other.
 const ROUTERS_KEY: &str = "instances/routers";
 const REGISTRATION_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -45,8 +45,8 @@ struct ElectionRecordJson {
 
 struct Store {
     metadata: Arc<dyn MetadataStore>,
-    /// This machine's cluster membership details, set only while a new multi-machine cluster has too few storage nodes
-    /// to create a volume. Election requests fail during that time.
+    /// This machine's details as a cluster member. Set only while a new multi-machine cluster has too few storage nodes
+    /// to create a volume; election requests fail during that time.
     member_awaiting_nodes: Option<Machine>,
 }
 

@@ -14,8 +14,8 @@ pub(super) struct InstanceView {
     pub(super) member: Member,
     /// Whether the instance is alive, and is neither stepping down nor having its client connections drained.
     is_available: bool,
-    /// Whether the instance has been given a replication stream to follow a writer. If so, the next writer must expect
-    /// it as a reader.
+    /// Whether the instance has been connected to a writer's replication stream. If so, the next writer must expect it
+    /// as a reader.
     pub(super) has_followed: bool,
 }
 
@@ -30,7 +30,8 @@ pub(super) struct RouterGossipMessage {
     fenced_epoch: u64,
     candidate: Option<u64>,
     instances: Vec<InstanceView>,
-    /// The run IDs of the readers that the writer on the sender's machine has evicted.
+    /// The readers that were evicted by the writer on the sending router's machine. Each is identified by its run ID,
+    /// which it chooses anew at each start.
     evicted: Vec<u64>,
     /// Whether the sender's machine is about to stop. Release 0.4.0 does not send this.
     #[serde(default)]

@@ -75,8 +75,8 @@ pub(super) struct ArchiveFollower {
     directory: PathBuf,
     /// Whether the cluster that a promotion creates will run as one process or several.
     mode: ProcessMode,
-    /// If an interrupted promotion has written pages to the cluster's storage nodes, the LSN of those pages. The next
-    /// attempt must use the same LSN, because the nodes reject pages as of any other LSN.
+    /// If an interrupted promotion has written pages to the cluster's storage nodes, the LSN as of which it wrote them.
+    /// The next attempt must use the same LSN, because the nodes reject pages as of any other.
     interrupted_promotion_lsn: Option<Lsn>,
     state: Mutex<FollowerState>,
     state_changed: Condvar,
@@ -181,7 +181,7 @@ impl ArchiveFollower {
         self.interrupted_promotion_lsn.unwrap_or_else(|| self.log_mirror.replayable_end_lsn())
     }
 
-    /// Replays all received log that can be replayed. No engine may be running.
+    /// Replays as much as possible of the log received from the primary's archive. No engine may be running.
     pub(super) fn replay_received_log(&self) -> Result<(), ArchiveError> {
         let end = self.replayable_end();
         while self.base_image.lsn() < end {

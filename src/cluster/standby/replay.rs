@@ -1,5 +1,5 @@
-//! A standby's engine: a reader engine on top of the origin, the standby's base data from the primary's archive. The
-//! log is applied between transactions.
+//! A standby's engine: a read-only engine that reads from a point-in-time image of the primary's archived volume. The
+//! primary's log is applied to that image between transactions.
 
 use super::follower::{ArchiveFollower, StopReason};
 use crate::backup::restore;

@@ -45,7 +45,8 @@ const PER_MACHINE_SETTINGS: &[&str] = &[
     "ssl_key_file",
 ];
 
-/// Returns the key in the shared configuration for a setting in a file, or `None` if the setting is not shared.
+/// Returns the key under which the cluster-wide configuration stores the setting `name` of `file`. Returns `None` if
+/// the setting is local to an instance or a machine.
 pub(super) fn setting_key(file: &str, name: &str) -> Option<String> {
     let name = name.to_ascii_lowercase();
     let is_local = PER_INSTANCE_SETTINGS.contains(&&*name)
@@ -105,8 +106,8 @@ impl SharedFile {
         }
     }
 
-    /// Returns whether the file is valid. The settings files can only be validated together, so for one of them this
-    /// returns `settings_load`, the caller's result of loading them all.
+    /// Returns whether this configuration file is valid. The settings files can only be validated together, so for
+    /// those it returns `settings_load`, which says whether the caller could load them all.
     pub(super) fn is_valid(&self, settings_load: bool) -> bool {
         match self.name {
             HBA_FILE => self

@@ -69,13 +69,13 @@ impl ConfigRecord {
 #[serde(default)]
 pub(super) struct LocalConfigState {
     pub(super) record: ConfigRecord,
-    /// The configuration entries that the local files last matched. An entry of `record` that differs from these is an
-    /// incoming change.
+    /// The cluster's configuration as it was when the local files last matched it. Where `record` differs from this, a
+    /// change has yet to be applied to the files.
     applied: ConfigRecord,
     /// The values last seen in the local files. A value in the files that differs from these is a local edit.
     pub(super) seen: BTreeMap<String, String>,
-    /// Whether the directory was created before its configuration began to be shared across the cluster. If so, the
-    /// values in its files are replaced only by explicit changes, not by defaults or by other members' initial values.
+    /// Whether this data directory predates the sharing of configuration across its cluster. If so, only explicit
+    /// changes replace the values in its files; defaults and other members' initial values do not.
     pub(super) keeps_own: bool,
     /// The archive settings on this instance's command line.
     pub(super) arguments: BTreeMap<String, String>,

@@ -15,8 +15,8 @@ pub(super) fn is_tls_key(key: &str) -> bool {
     key.split_once('/').is_some_and(|(_, name)| TLS_SETTINGS.contains(&name))
 }
 
-/// Returns whether the certificates would load once the cluster's changes are written to the files. Logs the reason if
-/// not.
+/// Returns whether the TLS certificates would load once the cluster's configuration changes are written to the local
+/// files. Logs the reason if not.
 pub(super) fn would_certificates_load(start: &ServerOptions, replica: &LocalConfigState) -> bool {
     tls_settings_after_sync(start, replica)
         .and_then(|changed| settings::load_tls(&start.directory, &changed))

@@ -30,15 +30,15 @@ const LAST_WRITER_TOKEN_KEY: &str = "file-cache";
 const MAX_DEFAULT_BYTES: u64 = 16 << 30;
 /// A file cache up to this size is assumed to fit in memory.
 const MAX_CACHE_BYTES_ASSUMED_IN_RAM: u64 = 64 << 20;
-/// The number of cached pages that add one second to the interval between saves of the file cache's index. The interval
-/// starts at one second, and grows this way so that saves write at most 240 kB per second.
+/// The interval between saves of the file cache's index starts at one second, and grows by a second for each this many
+/// cached pages. Saves thus write at most 240 kB per second.
 const PAGES_PER_EXTRA_SAVE_INTERVAL_SECOND: usize = 10_000;
 /// How often the disk space of the file cache's free blocks is released by punching holes, however large the cache is.
 const PUNCH_HOLES_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a stopping server waits for the last save of the file cache's index.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A handle to the thread that saves the index. Dropping it triggers a final save.
+/// A handle to the thread that saves the file cache's index. Dropping it triggers a final save.
 pub(super) struct IndexSaverHandle {
     pub(super) capacity_blocks: usize,
     stop: mpsc::Sender<mpsc::Sender<()>>,
@@ -52,8 +52,8 @@ impl Drop for IndexSaverHandle {
     }
 }
 
-/// Attaches the file cache to the buffer pool, unless the cache is disabled. `verifying` is dropped, which closes its
-/// channel, once the pages saved by an earlier run have been validated.
+/// Attaches the file cache to the buffer pool, unless the cache is disabled. Once the pages saved by an earlier run
+/// have been validated, signals this by dropping `verifying`.
 pub(super) fn start(
     pool: &BufferPool,
     sources: &CacheContext<'_>,
@@ -143,8 +143,8 @@ fn is_from_same_history(saved: &SavedIndex, sources: &CacheContext<'_>, vdl: Lsn
     }
 }
 
-/// Returns whether the previous writer saved this index, and the volume has not been rolled back since, as by restoring
-/// a disk snapshot.
+/// Returns whether this file cache index was saved by the previous writer. Returns false if the volume has been rolled
+/// back since, for example by restoring a disk snapshot.
 fn is_from_previous_writer(saved: &SavedIndex, volume: &Volume) -> bool {
     let log = volume.follow_log(0, || ());
     saved.epoch.checked_add(1) == Some(volume.volume_epoch().get())

@@ -43,7 +43,7 @@ pub(crate) struct CopyReport {
     pub(crate) items: usize,
     /// The LSN of a log record that the node cannot apply to its copy of the page, if there is one.
     pub(crate) unapplied_lsn: Option<u64>,
-    /// The page LSN that the record at `unapplied_lsn` expects the page to have.
+    /// The LSN that the page must have for the record at `unapplied_lsn` to apply to it.
     pub(crate) unapplied_follows: Option<u64>,
     /// The slot number and first bytes of each item that this copy of the page has and another copy lacks. Filled in
     /// only on request.
@@ -54,7 +54,8 @@ pub(crate) struct CopyReport {
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum RepairSource {
     Node(u16),
-    /// Use the given node's copy, but only if the copies have not diverged and none is newer.
+    /// Repair from the given storage node's copy of the page, but only if the nodes' copies have not diverged and none
+    /// is newer.
     NodeIfNewest(u16),
     /// Use the page image in the named file in `saved_pages`.
     Saved(String),

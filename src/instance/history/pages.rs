@@ -1,5 +1,5 @@
-//! Stores the console's history or event log, which consists of numbered slots, in a relation that is not in any
-//! catalog and is written outside transactions.
+//! Stores the console's history or event log, as a set of numbered pages. They are kept in a relation that is not in
+//! any catalog and is written outside transactions.
 //!
 //! Block 0 maps each slot to its block number, or to 0, as a little-endian `u16`. A slot's content is its block's
 //! special area.
@@ -21,8 +21,8 @@ impl VolumePages {
         Self(engine.clone(), RelKey::main(node))
     }
 
-    /// Returns the block that stores a slot of the history, if it has one. On a reader, the slot map may refer to a
-    /// block beyond the relation length that is known so far.
+    /// Returns the block that stores one slot of the console's history, if the slot has a block. On a reader, the
+    /// slot-to-block map may refer to a block beyond the relation length that is known so far.
     fn block_for_slot(&self, relation: &Relation, slot: u64) -> PgResult<Option<BlockNo>> {
         if relation.nblocks() == 0 {
             return Ok(None);

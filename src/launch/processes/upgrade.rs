@@ -13,8 +13,8 @@ use redoubt_session::settings::{Parameter, SettingSource, Settings};
 use serde::{Deserialize, Serialize};
 use std::time::{Duration, Instant};
 
-/// The settings that the running instances depend on. They keep their values across the upgrade, whatever the files now
-/// contain.
+/// The settings that the running instances depend on. They keep their values when the supervisor upgrades itself, even
+/// if the configuration files have changed.
 const PRESERVED_SETTINGS: [Parameter; 9] = [
     Parameter::ConsoleAddress,
     Parameter::DataApiPort,
@@ -27,7 +27,8 @@ const PRESERVED_SETTINGS: [Parameter; 9] = [
     Parameter::WriterLease,
 ];
 
-/// The supervisor state that is passed across `exec`. It is part of the instance protocol.
+/// The supervisor's state, which is passed across `exec` when it upgrades itself. Its format is part of the instance
+/// protocol.
 #[derive(Serialize, Deserialize)]
 pub(super) struct SavedSupervisor {
     running: Vec<(SupervisedMember, SavedChild)>,
@@ -48,7 +49,7 @@ impl SavedSupervisor {
 }
 
 impl Supervisor<'_> {
-    /// Re-executes this process if an upgrade was requested and its router is ready.
+    /// Re-executes the supervisor if an upgrade was requested and its router is ready to hand over its connections.
     pub(super) fn upgrade_when_due(&mut self) -> Result<()> {
         let is_asked = self.was_writer_ready && SupervisorSocket::take_upgrade_request();
         let (router, mut files) = match &mut self.router {

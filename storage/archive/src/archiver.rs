@@ -30,7 +30,8 @@ use session::{ArchiveSession, ScrubState};
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a persistent failure is logged again.
 const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(60);
-/// How often the writer records its archiving progress in the `owner` object.
+/// How often the writer records its archiving progress in the archive's `owner` object, which says who may write to the
+/// archive.
 pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a server that is shutting down waits for the archiver when the object store is slow.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -53,7 +54,7 @@ const MAX_CONFLICT_RETRIES: u32 = 4;
 pub enum StopReason {
     /// Another writer takes over immediately and archives the remaining log.
     Handover,
-    /// This writer was asked to stop. Another writer takes over, unless that one is being stopped too.
+    /// This writer was asked to stop. Another instance takes over as the writer, unless it is being stopped too.
     ShutdownRequested,
     /// The cluster is pausing. The next writer starts when a client connects.
     ClusterPause,
@@ -98,8 +99,8 @@ pub enum ArchiveRequest {
     Base,
     /// Like a request for a base backup, but the backup must be full, not incremental.
     FullBase,
-    /// Declare this cluster the primary, on the operator's request, even if a copy of the cluster also claims to own
-    /// the archive folder.
+    /// An operator's request to make this cluster the owner of the archive folder, even if a copy of the cluster also
+    /// claims it.
     Claim,
     /// Archive the configuration files again, and start a full base backup unless one is in progress.
     Renew,
@@ -114,11 +115,11 @@ impl ArchiveRequest {
 /// The archiver's progress and error counters.
 #[derive(Clone, Debug, Default)]
 pub struct ArchiverProgress {
-    /// The start of the newest range of time that can be restored. `None` until the base backup that begins the range
-    /// has finished.
+    /// The start of the most recent period to which the archive can be restored. `None` until the base backup that
+    /// begins the period has finished.
     pub restorable_from: Option<PointInTime>,
-    /// The LSN at which the archived log ends, and the last time at which the volume's durable log ended at the same
-    /// LSN.
+    /// The LSN at which the archived log ends, and the last time at which the archive was known to have all of the
+    /// volume's durable log.
     pub archived_up_to: PointInTime,
     /// The total size of the archive's objects.
     pub archive_bytes: u64,
@@ -347,8 +348,8 @@ impl Worker {
         }
     }
 
-    /// Returns the current time and VDL as a stamp. If the clock has jumped, the stamps that mark the jump must be
-    /// archived before the returned stamp.
+    /// Returns a clock stamp: the current time paired with the VDL. If the clock has jumped, the stamps that mark the
+    /// jump must be archived before this one.
     fn read_clock(&self) -> ClockStamp {
         // Read the clock first, so that every commit acknowledged before that time is at or below this VDL.
         let (time, monotonic) = (Time::now(), self.started_at.elapsed());
@@ -361,8 +362,8 @@ impl Worker {
         now
     }
 
-    /// Renews the time-limited throttling of writes for a lagging archive. Called whenever the object store is seen to
-    /// be working.
+    /// Extends the period during which writes are throttled if archiving falls behind. Called whenever the object store
+    /// is seen to be working, so the throttling lapses if the store fails.
     fn renew_throttle_lease(&self) {
         self.follower.set_backpressure(
             self.host.throttle_bytes_per_s().map(FollowerBackpressure::ArchiveLag),

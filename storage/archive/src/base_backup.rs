@@ -93,8 +93,8 @@ impl RunningBackup {
         Self { name, page_count, changed_pages: None, scanned_lsn: name.after_lsn }
     }
 
-    /// Starts an incremental backup. It begins with the set of pages that had changed by the newest base backup.
-    /// Returns `None` if that set is not available.
+    /// Starts an incremental backup. Its set of changed pages starts as that of the previous incremental backup, or
+    /// empty after a full backup. Returns `None` if that set is not available.
     pub(crate) fn incremental(
         name: ArchiveObjectName,
         page_count: u64,
@@ -162,7 +162,8 @@ impl RunningBackup {
         Ok(Some((self.name.image_object_name(part), content, highest)))
     }
 
-    /// Returns the backup's name, without its end LSN and time, and the content of its manifest object.
+    /// Ends the base backup. Returns its name, which still lacks the end LSN and time, and the content of its manifest
+    /// object.
     pub(crate) fn finish(
         self,
         manifest: Manifest,

@@ -135,8 +135,8 @@ impl ArchiveCatalog {
         self.names().map(|name| name.upto_lsn).max().unwrap_or_default()
     }
 
-    /// Returns the log objects from the LSN `end` up to the first hole in the log. The objects of a writer that was
-    /// replaced may overlap those of its successor.
+    /// Returns the log objects that continue the archived log from the LSN `end`, up to the first gap. The objects of a
+    /// replaced writer may overlap those of its successor.
     pub(crate) fn contiguous_log_objects(&self, mut end: Lsn) -> impl Iterator<Item = &ArchiveObjectName> {
         self.names_of_kind(ObjectKind::Log).filter(move |log| {
             let goes_on = (log.after_lsn..=log.upto_lsn).contains(&end);
@@ -160,8 +160,8 @@ impl ArchiveCatalog {
         Some(RestoreWindow { earliest: base.end_point(), latest: ends.reduce(later)? })
     }
 
-    /// Returns the name of an interrupted base backup, if there is one, and the end of the log archived since the
-    /// backup started. The name's `part` field is the number of page ranges that were already copied.
+    /// Returns the name of an interrupted base backup, if any, and the point up to which the log has been archived
+    /// since it started. The name's `part` field is the number of page ranges already copied.
     pub(crate) fn unfinished_base_backup(&self) -> Option<(ArchiveObjectName, PointInTime)> {
         let first = self.names_of_kind(ObjectKind::PageImages).next_back()?.image_object_name(0);
         let end = self.contiguous_log_objects(first.after_lsn).last()?.end_point();

@@ -84,8 +84,8 @@ pub(crate) fn confirm_hold(store: &Store, hold: &ArchiveObjectName, clone: &str)
     Err(ArchiveError::Unsatisfiable("the clone's hold on the archive has expired or was released".into()))
 }
 
-/// Deletes a retention hold, which keeps a clone's archived objects from expiring. If this is interrupted, the hold's
-/// remaining objects expire later.
+/// Deletes a retention hold, which keeps a clone's archived objects from expiring. If the deletion is interrupted, the
+/// rest of the hold's objects expire later.
 pub(crate) fn release(store: &Store, hold: &ArchiveObjectName) -> Result<()> {
     store.delete(&[hold_confirmation_name(hold)])?;
     published::remove_clone_objects(store, hold)?;

@@ -26,8 +26,8 @@ const MIN_UNMERGED_OBJECT_BYTES: u64 = 512 << 10;
 /// The target size of a merged object. No more objects are added to a merge once its records reach this size.
 const TARGET_MERGED_BYTES: usize = 16 << 20;
 
-/// Returns the next consecutive log objects to merge, and the result's level (how many times its records will have been
-/// merged). The first object is not empty, and each starts at or before the end of the previous one.
+/// Returns the next run of archived log objects to merge, and how many times its records will then have been merged
+/// (the merge level). The run's first object is not empty, and there are no LSN gaps between its objects.
 pub(crate) fn next_objects_to_merge(
     catalog: &ArchiveCatalog,
     unreadable: &BTreeSet<ArchiveObjectName>,
@@ -63,8 +63,8 @@ pub(crate) fn next_objects_to_merge(
     })
 }
 
-/// Returns the end LSN of the last log object that is too large, or has been merged too often, to be merged again. The
-/// newest `NEWEST_OBJECTS_KEPT_UNMERGED` objects are not considered. No merge crosses the returned LSN.
+/// Returns the end LSN of the last log object that cannot be merged again, because it is too large or has been merged
+/// too often. The newest `NEWEST_OBJECTS_KEPT_UNMERGED` objects are not considered. No merge crosses the returned LSN.
 pub(crate) fn fully_merged_end_lsn(catalog: &ArchiveCatalog) -> Option<Lsn> {
     let is_settled = |log: &&ArchiveObjectName| {
         log.merge_level() >= MERGE_LEVELS || catalog.object_bytes(log) >= MIN_UNMERGED_OBJECT_BYTES

@@ -59,8 +59,8 @@ pub struct LogMirror {
 struct ReceivedLogEnd {
     /// The newest received log object.
     last_object: ArchiveObjectName,
-    /// If a backtrack (an in-place rewind of the volume) has started and its end has not been received, the LSN just
-    /// before its start.
+    /// The LSN just before an unfinished backtrack (an in-place rewind of the volume). Set while the received log has
+    /// the backtrack's start but not its end.
     lsn_before_backtrack: Option<Lsn>,
 }
 

@@ -12,8 +12,8 @@ use crate::point_in_time::{PointInTime, Time};
 /// The type of an archived object.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ObjectKind {
-    /// The manifest of a base backup. In its name, `after` and `upto_lsn` are the LSNs between which the pages were
-    /// read, and `part` is the number of objects that they were read into.
+    /// The manifest of a base backup. In the object's name, `after_lsn` and `upto_lsn` are the LSNs between which the
+    /// pages were read, and `part` is the number of page image objects.
     #[default]
     BaseBackup,
     /// Page images of a base backup. This object's name has the same `after`, `epoch` and `serial` fields as the
@@ -31,20 +31,20 @@ pub enum ObjectKind {
     /// The log records of one page range, in an origin (a point-in-time image of a volume). In the object's name,
     /// `part` identifies the range, and `upto_lsn` is the LSN that the records reach.
     Changes,
-    /// The index of an origin (a point-in-time image of a volume). It lists the objects of each page range, as of the
-    /// LSN `upto_lsn` in its name.
+    /// The index of a point-in-time image of a volume, such as the one that a clone starts from. It lists the objects
+    /// that hold each page range as of `upto_lsn`, the LSN in the index's name.
     BaseImageIndex,
     /// An object that lists the end LSNs and times of the objects that were merged into the log object of the same
     /// name.
     MergedObjectTimes,
-    /// A retention hold: an empty object that shows that a clone still reads a base backup and the backup's head (the
-    /// later log, sorted by page). The hold's name matches the backup's except for `time`.
+    /// A retention hold: an empty object which shows that a clone still reads a base backup and the page-sorted copy of
+    /// the log after it. The hold's name matches the backup's except for `time`.
     Hold,
     /// An object with the location of a clone. It has the same name as the clone's retention hold, and is written once
     /// the clone has been created.
     CloneLocation,
-    /// A saved listing: the names and sizes of the log objects that start below the LSN `after` in the listing's own
-    /// name.
+    /// A saved listing of the archive. It has the names and sizes of the log objects that start below a given LSN,
+    /// which is `after_lsn` in the listing's own name.
     SavedListing,
 }
 
@@ -76,7 +76,7 @@ pub struct ArchiveObjectName {
     pub kind: ObjectKind,
     /// The start LSN (exclusive).
     pub after_lsn: Lsn,
-    /// The end LSN (inclusive).
+    /// The last LSN (inclusive) that the archived object covers.
     pub upto_lsn: Lsn,
     /// The epoch of the writer that wrote the object.
     pub epoch: VolumeEpoch,
@@ -151,8 +151,8 @@ impl ArchiveObjectName {
         Self { kind: ObjectKind::PageImages, upto_lsn: self.after_lsn, part, time: Time(0), ..*self }
     }
 
-    /// Returns this base backup if it is full, or otherwise its parent. The parent's end LSN is not known here, and is
-    /// set to its start LSN.
+    /// Returns this base backup's name if it is a full backup, or otherwise the name of the full backup that it builds
+    /// on. That backup's end LSN is not known here, and is set to its start LSN.
     pub(crate) fn full_base_backup(&self) -> Self {
         self.parent_backup.map_or(
             *self,
@@ -176,7 +176,8 @@ impl ArchiveObjectName {
         FullBackupId { after_lsn: after, epoch, serial, part_count: part, time }
     }
 
-    /// Returns the name of the parent backup's image object for a part (page range), if there is one.
+    /// For an incremental base backup, returns the name of the object in which its parent (full) backup stores the page
+    /// range `part`. Returns `None` if there is no such object.
     pub(crate) fn parent_image_object_name(&self, part: u64) -> Option<Self> {
         self.parent_backup
             .filter(|parent| part < parent.part_count)

@@ -55,22 +55,22 @@ pub struct BaseImage {
 #[derive(Clone, Serialize, Deserialize)]
 struct BaseImageIndex {
     manifest: Manifest,
-    /// The base backup that the origin started from.
+    /// The base backup that this point-in-time image was built from.
     #[serde(default)]
     base: Option<ArchiveObjectName>,
     last_commit_us: Option<i64>,
     /// The time of the last commit, or of the last time mark (a record that dates changes made without a commit).
     #[serde(default)]
     last_change_us: Option<i64>,
-    /// The objects of each page range: those with its page images, if any, followed by those with its log records, in
-    /// log order.
+    /// The archive objects that make up each page range. Those with its page images, if any, come first. Those with its
+    /// log records follow, in log order.
     parts: BTreeMap<u64, Vec<ArchiveObjectName>>,
     /// The retention hold that keeps the archive's objects from expiring until this clone has fetched them all.
     #[serde(default)]
     held: Option<RetentionHoldRef>,
-    /// Set instead of `held` if this point-in-time image is stored in the archive for several machines to read. `held`
-    /// would not do: its retention hold is released once one machine has fetched all objects, although other machines
-    /// may still need them.
+    /// Set instead of `held` if this point-in-time image is stored in the archive for several machines to read. The
+    /// retention hold in `held` would be released once one machine had fetched all objects, while others might still
+    /// need them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     published: Option<PublishedBaseImage>,
 }
@@ -108,7 +108,8 @@ impl BaseImageIndex {
         Ok((store.get_json(&name)?, name.upto_lsn))
     }
 
-    /// Writes this index to `store` at the same LSN as the newest stored index, so that it replaces that index.
+    /// Writes this index to `store` as the replacement for the newest index there. The new object is named with the
+    /// same LSN and the next sequence number.
     fn write_as_newest(&self, store: &Store) -> Result<ArchiveObjectName> {
         let last = Self::newest_index_object(store)?;
         let name = ArchiveObjectName { part: last.part + 1, ..last };
@@ -274,7 +275,7 @@ impl BaseImage {
         Self::from_index(store, source.transpose()?, (index, lsn), directory)
     }
 
-    /// Returns the consistency point that the origin's pages reflect.
+    /// Returns the LSN, always a consistency point, as of which this point-in-time image has the volume's pages.
     pub fn lsn(&self) -> Lsn {
         self.state.lock().lsn
     }
@@ -299,7 +300,7 @@ impl BaseImage {
         state.pages.page_copy(id)
     }
 
-    /// Returns the number of parts (page ranges) in the origin.
+    /// Returns the number of page ranges (parts) that this point-in-time image of a volume is divided into.
     pub(crate) fn part_count(&self) -> u64 {
         let state = self.state.lock();
         state.index.parts.keys().chain(state.unsaved_records.keys()).max().map_or(0, |last| last + 1)
@@ -311,7 +312,7 @@ impl BaseImage {
         self.assemble_current_part(&self.state.lock(), part)
     }
 
-    /// Applies the next log records, which come from the object `name`.
+    /// Advances this point-in-time image by applying the next log records, which come from the archive object `name`.
     ///
     /// # Errors
     /// When the records do not apply to their pages. The origin must then be reopened.
@@ -324,7 +325,8 @@ impl BaseImage {
         self.apply_log(name, content, commit_time, None).map(drop)
     }
 
-    /// Whether the unsaved records have reached the memory limit.
+    /// Whether this point-in-time image should be saved, because the log records that it holds only in memory have
+    /// reached their size limit.
     pub fn is_save_due(&self) -> bool {
         self.state.lock().unsaved_records.values().map(Vec::len).sum::<usize>() >= MAX_UNSAVED_BYTES
     }
@@ -354,8 +356,9 @@ impl BaseImage {
         })
     }
 
-    /// Applies whole mini-transactions, and returns `Break` at the plan's target. The base backup copied pages while
-    /// they were changing, so a page may already be newer than a record written during the backup.
+    /// Applies the whole mini-transactions of an archived log object, and returns `Break` at the restore plan's target.
+    /// A page may already be newer than a record written during the base backup, because the backup copied pages while
+    /// they were changing.
     fn apply_log(
         &self,
         name: &ArchiveObjectName,
@@ -418,8 +421,8 @@ impl BaseImage {
         Ok(())
     }
 
-    /// Builds the pages of one part (page range) from its stored objects and the log records that have not been saved
-    /// in an object yet. Returns the pages in their stored form, omitting those that were never written.
+    /// Builds the pages of one page range of a point-in-time image, from the range's stored objects and its `unsaved`
+    /// log records. Returns the pages in their stored form, omitting those that were never written.
     fn build_pages_of_part(
         &self,
         part: u64,

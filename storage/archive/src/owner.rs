@@ -12,13 +12,14 @@ use crate::store::{ObjectVersion, Store};
 
 const OWNER_OBJECT_NAME: &str = "owner";
 
-/// The `owner` object as it was read. The default value represents a missing object.
+/// The content of an archive folder's `owner` object, which says which writer owns the folder. The default value
+/// represents a missing object.
 #[derive(Clone, Default)]
 pub(crate) struct OwnerObject {
     pub(crate) record: OwnerRecord,
     pub(crate) heartbeat: Heartbeat,
-    /// The name of the saved listing that is currently valid. A saved listing is an object that lists the older log
-    /// objects. A writer that has been replaced cannot change this field.
+    /// The name of the current saved listing, an archive object that lists the older log objects. A writer that has
+    /// been replaced cannot change this field.
     pub(crate) saved_listing: Option<ArchiveObjectName>,
     /// Whether the `owner` object was damaged. It is then treated as missing, so that it cannot block a restore, and
     /// the next writer replaces it.
@@ -33,7 +34,7 @@ pub(crate) struct Heartbeat {
     /// Every commit made before `time_us` has been archived, and has an LSN at or below this one.
     pub(crate) lsn: u64,
     pub(crate) time_us: i64,
-    /// Whether the writer stopped or paused at this point, with no other writer taking over.
+    /// Whether this is the writer's final heartbeat: it stopped or paused here, and no other writer took over.
     pub(crate) is_last: bool,
 }
 
@@ -97,7 +98,8 @@ impl OwnerObject {
         })
     }
 
-    /// Writes the `owner` object. Fails with `Conflict` if the object has changed since it was read.
+    /// Writes the archive folder's `owner` object, which identifies its writer. Fails with `Conflict` if the object has
+    /// changed since it was read.
     pub(crate) fn write(&mut self, store: &Store) -> Result<()> {
         let record = &self.record;
         let stored = StoredOwner {
@@ -118,7 +120,7 @@ impl OwnerObject {
     }
 
     /// Removes from a catalog, and returns, the log objects and gap markers that a former writer wrote after it was
-    /// fenced off. That writer's other objects stay, because they refer only to log that it had confirmed as archived.
+    /// fenced off. Its other objects stay, because they refer only to log records that it had confirmed as archived.
     pub(crate) fn remove_fenced_writer_objects(
         &self,
         catalog: &mut ArchiveCatalog,

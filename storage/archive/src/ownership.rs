@@ -45,7 +45,8 @@ pub(crate) struct OwnedFolder {
     pub(crate) garbage_objects: Vec<ArchiveObjectName>,
     /// The object that was written last.
     last_written_object: Option<ArchiveObjectName>,
-    /// The name of the object that lists the older log objects, if the next writer may rely on it.
+    /// The name of the saved list of the archive's older log objects, if the next writer may rely on it instead of
+    /// listing them again.
     saved_listing: Option<ArchiveObjectName>,
     core: FolderOwnershipCore,
 }
@@ -181,8 +182,8 @@ impl OwnedFolder {
         Ok(())
     }
 
-    /// Applies `change` to the folder's `owner` object. If that object says that the cluster has moved to another
-    /// folder, clears the statement. This writer is still running here, so only a copy of the cluster can have moved.
+    /// Applies `change` to the archive folder's `owner` object. Also clears any note in it that the cluster has moved
+    /// to another folder: this writer is still running here, so only a copy of the cluster can have moved.
     pub(crate) fn update_owner(&self, change: impl FnOnce(&mut OwnerObject)) -> Result<()> {
         let mut owner = self.confirm_ownership()?;
         owner.record.folder_switch_reason.take_if(|departure| *departure == FolderSwitchReason::ClusterMoved);
@@ -270,7 +271,8 @@ fn list_owner_records(location: &Location) -> Result<Vec<(u64, OwnerRecord)>> {
     Ok(found)
 }
 
-/// Summarises a folder's objects for [`FolderOwnershipCore`].
+/// Summarises the objects in an archive folder for [`FolderOwnershipCore`], the state machine that takes ownership of
+/// the folder.
 fn describe_listing(
     catalog: &ArchiveCatalog,
     log_prefix_match: LogPrefixMatch,

@@ -53,7 +53,7 @@ impl fmt::Display for RestoreTarget {
 /// The base backups and log range with which to reach a restore target.
 #[derive(Clone, Debug)]
 pub struct RestorePlan {
-    /// The base backups from which the target can be reached, with the best one last.
+    /// The base backups from which the restore target can be reached, with the preferred one last.
     pub(crate) base_backups: Vec<ArchiveObjectName>,
     /// No record above this LSN is applied.
     pub(crate) max_lsn: Lsn,
@@ -66,7 +66,8 @@ pub struct RestorePlan {
 }
 
 impl RestorePlan {
-    /// Returns a plan that restores only the pages, without configuration files.
+    /// Returns a restore plan that starts from the backup `base` and restores only the pages, without configuration
+    /// files.
     pub(crate) fn from_base_backup(base: ArchiveObjectName, max_lsn: Lsn) -> Self {
         Self {
             base_backups: vec![base],
@@ -102,7 +103,7 @@ pub enum ArchiveListingSource {
     /// List all objects in the store.
     FullListing,
     /// Take the names of older objects from the base backups' manifests and from a list saved in the archive. Ask the
-    /// store to list only the newer ones. A lost object is then noticed only when it is read.
+    /// object store to list only the newer ones. A lost object is then noticed only when it is read.
     SavedListing,
 }
 

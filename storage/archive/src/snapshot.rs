@@ -106,8 +106,8 @@ impl Archive {
         store.destroy()
     }
 
-    /// Links or copies log objects to another store. Objects that have been merged since they were listed are extracted
-    /// from the merged object.
+    /// Hard-links or copies log objects to another object store. If one has been merged into a larger object since it
+    /// was listed, it is extracted from that object.
     fn link_or_copy_log(&self, log: &[ArchiveObjectName], to: &Store) -> Result<()> {
         let copy = |name: &ArchiveObjectName| {
             if to.has_object(name)? { Ok(()) } else { to.put(name, &self.store.get(name)?).map(drop) }

@@ -233,9 +233,9 @@ impl Store {
         ])
     }
 
-    /// Builds a writer's catalog of all objects except the log. The names of page images come from the base backups'
-    /// manifests, and the store lists only newer images. Older images that no manifest names are therefore not
-    /// included.
+    /// Builds the writer's catalog of all archive objects except log objects. It takes the names of page image objects
+    /// from the base backups' manifests, and lists the object store only for newer ones. So it omits older image
+    /// objects that are in no manifest.
     pub(crate) fn catalog_from_manifests(&self) -> Result<ArchiveCatalog> {
         let mut catalog = self.list_kinds(&[
             ObjectKind::BaseBackup,

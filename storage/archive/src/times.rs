@@ -16,8 +16,8 @@ use crate::restore::{Archive, CommitTimeFn, RestoreTarget};
 /// A commit's timestamp is at most this much later than the timestamp of the log object that contains the commit,
 /// unless the clock has jumped.
 const MAX_COMMIT_TIME_AHEAD_OF_OBJECT: Duration = Duration::from_secs(1);
-/// Limits how much downtime counts towards a base backup's age: one period without a running writer counts as at most
-/// the retention time divided by this.
+/// Limits how much downtime counts towards a base backup's age. Each period without a running writer counts for at most
+/// the backup retention time divided by this.
 const MAX_DOWNTIME_DIVISOR: u32 = 4;
 
 impl Archive {
@@ -102,16 +102,16 @@ impl ArchiveCatalog {
     }
 }
 
-/// If a mini-transaction is a time mark, returns its timestamp. A time mark is a single record of page 0. It gives the
-/// time of the changes after it that have no commit record.
+/// Returns the timestamp of a mini-transaction that is a time mark: a single record for page 0, which dates the later
+/// changes that have no commit record. Returns `None` for any other mini-transaction.
 pub(crate) fn timestamp_record_time(mtr: &[RecordRef<'_>], commit_time: CommitTimeFn) -> Option<Time> {
     let [record] = mtr else { return None };
     (record.page_id() == PageId::new(0)).then(|| commit_time(record))?.map(|(_, time)| time)
 }
 
-/// Returns the time of the last commit, given its previous value and the commit time, if any, of the next
-/// mini-transaction in `log`. Commit times may be out of order, so the later time wins. The previous value is discarded
-/// if the clock has been set back since.
+/// Returns the latest commit time after applying one more mini-transaction of the log object `log`. That is the later
+/// of `before` and the mini-transaction's commit time `committed`, since commit times may be out of order. `before` is
+/// ignored if the clock has been set back since.
 pub(crate) fn updated_last_commit_time(
     before: Option<Time>,
     committed: Option<Time>,

@@ -118,9 +118,9 @@ impl BacktrackPageImages {
         })
     }
 
-    /// Rewinds the archived volume in place by writing the old page images. There must be no other writes to the
-    /// volume. Page 0 is set to the image `meanwhile` first, and to the image `afterwards` last. Returns the number of
-    /// other pages that had changed.
+    /// Rewinds the archived volume in place by writing the old page images. Nothing else may write to the volume. Page
+    /// 0 is set to `meanwhile` before the other pages are written, and to `afterwards` at the end. Returns the number
+    /// of other pages that had changed.
     ///
     /// The volume is unusable in between, so this waits and retries while a disk is full or the store is unreachable.
     ///
@@ -191,7 +191,7 @@ pub fn estimate_compressed_bytes(count: u64, page: impl Fn(u64) -> Result<Page>)
 }
 
 impl Archive {
-    /// Returns the size of the full base backup that a plan starts from.
+    /// Returns the size of the full base backup that a restore plan starts from.
     pub fn base_backup_bytes(&self, plan: &RestorePlan) -> u64 {
         self.catalog.base_backup_bytes(&plan.best_base_backup().full_base_backup())
     }
@@ -244,8 +244,8 @@ impl BaseImage {
     }
 }
 
-/// Writes the pages below `end`, except free ones, to a new volume. They are written in order, so an interrupted call
-/// leaves a prefix.
+/// Writes the pages below `end`, except free ones, to a new volume. They are written in ascending order, so after an
+/// interruption the volume has all pages up to some point.
 ///
 /// # Errors
 /// When the volume or `page` fails.

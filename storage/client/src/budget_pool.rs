@@ -11,13 +11,13 @@ use crate::core::WriteState;
 
 /// The target number of available append budgets in the pool.
 const POOL_SIZE: usize = 32;
-/// The number of records that a pooled append budget allows. It is enough to change a row or an index entry, or to
-/// commit.
+/// The number of records that each pooled append budget (log capacity reserved for one mini-transaction) allows. It is
+/// enough to change a row or an index entry, or to commit.
 const POOLED_BUDGET_RECORDS: u32 = 4;
 const POOLED_BUDGET_BYTES: u32 = 16 << 10;
 
-/// A pool of append budgets (reserved capacity for one mini-transaction each). It counts the budgets that are still
-/// available.
+/// A pool of log capacity that was reserved in advance. It counts the available budgets, each of which is enough to
+/// append one mini-transaction.
 #[derive(Default)]
 pub(crate) struct AppendBudgetPool(AtomicUsize);
 
@@ -30,8 +30,8 @@ impl AppendBudgetPool {
             && self.0.fetch_update(Ordering::AcqRel, Ordering::Acquire, |count| count.checked_sub(1)).is_ok()
     }
 
-    /// Reserves capacity for a mini-transaction directly from the writer, bypassing the pool. Returns `None` if too
-    /// many records are not durable yet or the disks are full.
+    /// Reserves log capacity for a mini-transaction directly from the writer, bypassing the pool of budgets reserved in
+    /// advance. Returns `None` if too many records are not durable yet or the disks are full.
     pub(crate) fn reserve_unpooled(
         &self,
         writing: &mut WriteState,
@@ -47,7 +47,8 @@ impl AppendBudgetPool {
         })
     }
 
-    /// Refills the pool once half of its budgets are used, unless the writer's limits or low disk space prevent that.
+    /// Refills the pool once half of its append budgets (log capacity for one mini-transaction each) are used, unless
+    /// the writer's limits or low disk space prevent that.
     pub(crate) fn refill(
         &self,
         WriteState { reserved_append_budgets: pooled_budgets, writer, disk_full, .. }: &mut WriteState,
@@ -61,8 +62,8 @@ impl AppendBudgetPool {
         }
     }
 
-    /// Releases the pool's unused budgets back to the writer. Used when capacity is low, so that every reservation is
-    /// checked individually.
+    /// Gives the pool's unused append budgets (log capacity for one mini-transaction each) back to the writer. Used
+    /// when capacity is low, so that every reservation is checked individually.
     pub(crate) fn release_unused_budgets(
         &self,
         WriteState { reserved_append_budgets: pooled_budgets, writer, .. }: &mut WriteState,
@@ -72,7 +73,8 @@ impl AppendBudgetPool {
     }
 }
 
-/// The capacity that backs a reservation: either a budget reserved just for it, or one from the pool.
+/// Where the log capacity for one append comes from: it was either reserved just for this append, or claimed from the
+/// pool of budgets reserved in advance.
 #[derive(Debug)]
 pub(crate) enum ReservedBudget {
     Unpooled(AppendBudget),

@@ -154,8 +154,8 @@ impl PageCopyComparison {
 
 type NodeResponse = (NodeId, Result<CopyReport, NotComparedReason>);
 
-/// A request to all full segments of a group for their copies of some pages. It holds back the read floor until it is
-/// dropped.
+/// A request to all full segments of a protection group for their copies of some pages. Until it is dropped, it keeps
+/// the segments from discarding the page versions that it reads.
 struct ComparisonQuery<'a> {
     core: &'a VolumeCore,
     read_point: Lsn,

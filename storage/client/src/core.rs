@@ -27,8 +27,8 @@ use crate::throttle::{ThrottleDriver, unlock_and_notify};
 use crate::transport::{DrainOptions, Transport};
 use crate::waiters::{ReadyWakers, VdlWaiters};
 
-/// The bit that marks a request ID as that of a page read. The IDs of the writer state machine's requests start at one
-/// and never have it.
+/// The bit that marks a request ID as belonging to a page read. The writer's state machine numbers its own requests
+/// from one, so their IDs never have this bit.
 pub(crate) const READ_REQUEST_BIT: u64 = 1 << 63;
 /// The bit that marks a request ID as that of a segment creation.
 pub(crate) const CREATE_SEGMENT_REQUEST_ID_BIT: u64 = 1 << 62;
@@ -71,7 +71,7 @@ pub(crate) struct VolumeCore {
     /// Whether recovery is still running in the background. Until it ends, this volume sends only page reads, and the
     /// recovery handles all other messages.
     pub(crate) is_recovering: AtomicBool,
-    /// Membership changes in progress.
+    /// The state machine that changes protection group memberships, with the state of the code that runs it.
     pub(crate) membership_driver: MembershipDriver,
     pub(crate) volume: VolumeId,
     pub(crate) segment_pages: u64,
@@ -114,8 +114,8 @@ pub(crate) struct WriteState {
     pub(crate) redo_bytes: u64,
     /// The number of bytes of records that were appended since the last send. They are included in `redo_bytes`.
     buffered_bytes: u64,
-    /// The highest LSN for which the writer has served a node's announcement request. Such a request asks the writer to
-    /// send VDL and the read floor once both have reached that LSN.
+    /// The highest LSN for which the writer has answered a storage node's request to be sent the VDL and read floor
+    /// once both reach that LSN.
     announced_lsn: u64,
     /// Segments that cannot serve requests, each with the reason.
     pub(crate) failed_segments: BTreeMap<Address, RejectReason>,
@@ -204,8 +204,8 @@ impl WriteState {
         }
     }
 
-    /// Registers a group's segments, which must exist. The writer then queries their positions and sends the records
-    /// they lack.
+    /// Registers a protection group's segments, which must exist. The writer then asks each segment how far its log
+    /// reaches, and sends the records that it lacks.
     pub(crate) fn connect_group(&mut self, pg: PgId) {
         let Some(membership) = self.writer.membership(pg).cloned() else { return };
         for member in membership.members() {
@@ -335,8 +335,8 @@ impl VolumeCore {
         }
     }
 
-    /// Recomputes the lowest LSN at which the read floor is pinned, after a follower or a page comparison has changed
-    /// its pin.
+    /// Recomputes the lowest LSN that a log follower or a page comparison still needs to read at. The read floor cannot
+    /// rise above it. Called after one of them has changed its LSN.
     pub(crate) fn update_pinned_read_floor(&self, writing: &mut WriteState) {
         let read_floors = writing.log_tail.followers.values().map(|wants| wants.pinned_read_floor);
         let lowest = read_floors.chain(writing.log_tail.comparison_read_points.iter().copied()).min();
@@ -378,8 +378,8 @@ impl VolumeCore {
         self.notify_transport();
     }
 
-    /// Does the periodic work: announces positions, checks whether this writer is fenced, and optionally resends
-    /// messages. Implements `NodeMessageReceiver::tick`.
+    /// Does the writer's periodic work: sends the VDL and read floor to the segments, checks whether a newer writer has
+    /// fenced this one, and optionally resends messages. Implements `NodeMessageReceiver::tick`.
     pub(crate) fn tick(&self, resend: bool) {
         if self.waiters.terminal_error().is_some() {
             return;

@@ -37,7 +37,8 @@ static NEXT_ID: AtomicU64 = AtomicU64::new(1);
 /// The outstanding requests for records or for page copies to compare, each with the channel for its response.
 pub(crate) type PendingFetches = Mutex<HashMap<RequestId, mpsc::Sender<Message>>>;
 
-/// Returns a new request ID whose response is routed through [`PendingFetches`].
+/// Returns a new request ID for fetching log records from a segment. The response is delivered through
+/// [`PendingFetches`].
 pub(crate) fn next_fetch_request() -> RequestId {
     RequestId::new(RECORD_FETCH_REQUEST_BIT | NEXT_ID.fetch_add(1, Ordering::Relaxed))
 }
@@ -164,8 +165,8 @@ impl LogFollower {
         lsn <= writer.vdl() && !writer.history().is_truncated(lsn)
     }
 
-    /// Whether a node's disk is full or nearly full. A follower that pins the read floor can make this worse: a page
-    /// that is discarded at an LSN above the floor frees no disk space.
+    /// Whether a storage node's disk is full or nearly full. A log follower can make this worse by holding back the
+    /// read floor (the oldest readable LSN), because pages discarded after that LSN free no disk space.
     pub fn is_disk_low(&self) -> bool {
         self.core.write_state.lock().disk_full.is_low_on_space()
     }

@@ -56,8 +56,8 @@ impl AddGroupDriver {
         Ok(Self { state_machine, started_at: Instant::now() })
     }
 
-    /// Drives the state machine until it has finished adding the group. An error in the outer result means that the
-    /// work is unfinished, and this must be called again. `wait` returns the responses that arrive before a deadline.
+    /// Runs the state machine until the protection group has been added. An outer error means that the work is
+    /// unfinished and this must be called again. `wait` returns the nodes' responses that arrive before a deadline.
     pub(crate) fn run(
         &mut self,
         metadata: &dyn MetadataStore,

@@ -30,7 +30,7 @@ pub trait BaseImageReader: Send + Sync {
     /// # Errors
     /// Fails if the page cannot be read.
     fn read_page(&self, page: PageId) -> Result<Page, VolumeError>;
-    /// Reads a page of the origin volume. Returns `None` on failure, without logging it.
+    /// Reads a page from the volume that this clone was made from. Returns `None` on failure, without logging it.
     fn try_read_page(&self, page: PageId) -> Option<Page> {
         self.read_page(page).ok()
     }
@@ -122,8 +122,8 @@ impl Volume {
         self.core.read_floor()
     }
 
-    /// Stores the LSN at which this volume was cloned, or `None` if it no longer needs an origin volume. Also closes
-    /// the currently attached origin.
+    /// Stores the LSN at which this volume was cloned, or `None` if it no longer reads pages from its parent. Also
+    /// closes the currently attached image of the parent.
     ///
     /// # Errors
     /// Fails if the metadata store fails.

@@ -214,7 +214,8 @@ fn write_layout(
     Ok(())
 }
 
-/// Infers which nodes are active (receive new segments) by comparing `layout` with `stored`.
+/// Infers which nodes are active (may receive new segments), by comparing the volume's actual `layout` with the one
+/// from the metadata store.
 ///
 /// A node that has segments only in `layout` was added, and one that has segments only in `stored` was drained. An
 /// earlier, interrupted restore of the layout may already have rewritten some groups in `stored`, so nodes are also

@@ -22,7 +22,8 @@ pub(crate) struct FollowerState {
     pub(crate) limit_bytes: usize,
     /// The log follower prevents the read floor from rising above this LSN.
     pub(crate) pinned_read_floor: Lsn,
-    /// How the log follower slows down writers, and when that setting expires.
+    /// The slowdown that this log follower imposes on writing sessions while it lags, and the time at which the
+    /// slowdown expires.
     pub(crate) backpressure: Option<(FollowerBackpressure, Instant)>,
     pub(crate) waker: Box<dyn Fn() + Send>,
 }
@@ -41,7 +42,7 @@ pub(crate) struct LogTail {
     bytes_since_wakeup: usize,
 }
 
-/// A buffer of complete mini-transactions.
+/// A buffer of recent log records that holds only complete mini-transactions.
 struct Chunk {
     previous_lsn: Lsn,
     /// The total number of bytes appended before this chunk.
@@ -64,7 +65,8 @@ impl Chunk {
 }
 
 impl LogTail {
-    /// Adds a mini-transaction whose first LSN is `first` and which follows the record `last`.
+    /// Appends a mini-transaction's records. `first` is the LSN of its first record, and `last` is the LSN of the
+    /// record before that.
     pub(crate) fn push(&mut self, mut last: Lsn, first: Lsn, records: &[PendingRecord], segment_pages: u64) {
         if self.chunks.back().is_none_or(|chunk| chunk.records.len() >= CHUNK_BYTES - CHUNK_BYTES / 16) {
             self.trim();
@@ -117,8 +119,8 @@ impl LogTail {
         })
     }
 
-    /// Drops the chunks of records that no log follower needs. The chunk being filled is retained as long as there are
-    /// followers.
+    /// Drops the in-memory chunks of log records that no log follower needs. The chunk being filled is kept as long as
+    /// there are followers.
     pub(crate) fn trim(&mut self) {
         while self.chunks.len() > usize::from(!self.followers.is_empty()) {
             let oldest = &self.chunks[0];
@@ -138,8 +140,8 @@ impl LogTail {
         self.chunks.get(first).map_or(0, |chunk| (self.appended_bytes - chunk.offset_bytes) as usize)
     }
 
-    /// Extends a range of records with those of one in-memory chunk, up to the LSN `upto`. Returns whether any were
-    /// added.
+    /// Extends a range of log records with the following ones from a single in-memory chunk of the log tail, up to the
+    /// LSN `upto`. Returns whether any were added.
     pub(crate) fn extend_range(&self, stretch: &mut RecordRange, upto: Lsn) -> bool {
         let at = self.chunks.partition_point(|chunk| chunk.last_lsn() <= stretch.last_lsn);
         let Some(chunk) = self.chunks.get(at) else { return false };

@@ -30,7 +30,7 @@ const SEGMENT_CREATION_TIMEOUT_MS: u64 = 10_000;
 /// Nodes to which there is no connection.
 pub(crate) type UnreachableNodes = HashSet<NodeId>;
 
-/// The membership state machine and its driver's state.
+/// The state machine that changes protection group memberships, together with the state of the code that runs it.
 #[derive(Debug)]
 pub(crate) struct MembershipDriver {
     /// The membership state machine. This lock is never held during I/O.
@@ -49,7 +49,8 @@ struct MetadataStoreState {
 }
 
 impl MembershipDriver {
-    /// Creates the driver for the writer that has acquired the volume epoch in `record`.
+    /// Creates the component that runs the membership state machine, for the writer that has acquired the volume epoch
+    /// in `record`.
     pub(crate) fn new(record: &VolumeRecord) -> Self {
         let new = NewSegmentParams {
             volume: record.volume,

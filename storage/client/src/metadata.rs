@@ -99,7 +99,7 @@ pub(crate) struct VolumeRecord {
     pub(crate) next_segment_id: u64,
     /// The number of protection groups.
     pub(crate) group_count: u32,
-    /// The nodes on which new groups are placed.
+    /// The storage nodes on which the segments of new protection groups are placed.
     pub(crate) nodes: Vec<(NodeId, Zone)>,
 }
 

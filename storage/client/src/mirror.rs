@@ -57,7 +57,7 @@ impl MirroredMetadata {
     }
 
     /// Reads a key from both the metadata store and the local copy, and overwrites the older value with the newer.
-    /// Returns the newer value, including its version trailer.
+    /// Returns the newer value, with the version number that is appended to it.
     fn read_newest(&self, key: &str) -> Result<Option<ValueWithRevision>, MetadataError> {
         loop {
             // Read the copy first, so that a healthy store never appears to be the older one.

@@ -10,9 +10,9 @@ use crate::error::{MetadataError, VolumeError};
 use crate::growth::{find_group, read_groups, update_volume_record};
 use crate::metadata::{MetadataStore, VOLUME_KEY, VolumeRecord};
 
-/// The metadata key that lists the nodes which were drained but are still in one of the writer's quorums. Each node
-/// takes two bytes. The list is needed because a new membership is stored before it takes effect. The stored
-/// memberships alone would therefore show such a node as unused too early.
+/// The metadata key that lists the drained nodes that the writer still counts in a quorum, at two bytes per node. A new
+/// membership is stored before it takes effect, so the stored memberships alone would show such a node as unused too
+/// early.
 const LEAVING_NODES_KEY: &str = "leaving";
 
 /// The number of segments on each node, and the nodes that may receive new ones.
@@ -20,8 +20,8 @@ const LEAVING_NODES_KEY: &str = "leaving";
 pub struct SegmentPlacement {
     /// The active nodes, which receive new segments.
     pub active_nodes: Vec<(NodeId, Zone)>,
-    /// The number of segments that the volume still needs on each node. A node's entry is zero while the removal of its
-    /// last segment is in the metadata store but not yet in effect.
+    /// The number of segments that the volume still needs on each node. A node stays listed with zero while the removal
+    /// of its last segment is recorded in the metadata store but has not taken effect.
     pub segment_counts: BTreeMap<NodeId, usize>,
     /// The number of full (not tail) segments on each node.
     pub full_segment_counts: BTreeMap<NodeId, usize>,
@@ -70,7 +70,7 @@ impl SegmentPlacement {
         }
     }
 
-    /// Writes to the metadata store the list of nodes that are being drained but that the writer still needs.
+    /// Records in the metadata store which of the nodes being drained are still needed by the writer.
     pub(crate) fn store_leaving_nodes(
         metadata: &dyn MetadataStore,
         nodes: &BTreeSet<NodeId>,

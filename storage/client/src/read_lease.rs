@@ -14,7 +14,8 @@ const CONFIRM_REQUEST_BIT: u64 = 1 << 59;
 pub(crate) struct LeaseConfirmation {
     opened_at: Instant,
     lease: Mutex<ReadLease>,
-    /// The ID of the latest request that a quorum has responded to, or 0 if there is none.
+    /// The ID of the latest request to confirm the writer's read lease that a quorum has answered, or 0 if there is
+    /// none.
     confirmed_request_id: AtomicU64,
 }
 

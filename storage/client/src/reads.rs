@@ -22,8 +22,8 @@ use crate::transport::Transport;
 /// be reprogrammed for every read.
 const MIN_HEDGE_DELAY: Duration = Duration::from_millis(5);
 const MAX_HEDGE_DELAY: Duration = Duration::from_secs(1);
-/// The size of a stripe: a run of consecutive pages whose reads all go to the same segment first, to benefit from its
-/// kernel's read-ahead.
+/// The size of a stripe: a run of consecutive pages whose reads are all sent to the same segment first. This lets the
+/// kernel on that segment's node read ahead.
 pub(crate) const STRIPE_PAGES: u64 = 4096;
 /// The minimum number of stripes (runs of pages that are read from the same copy) per segment. Stripes are shortened
 /// for small segments.
@@ -84,7 +84,7 @@ struct ReadResponses {
 /// put in the request.
 pub(crate) struct ReadPlan {
     pub(crate) target_segments: Vec<(Address, NodeId, Epochs)>,
-    /// The number of leading `target_segments` that are equally likely to have the page.
+    /// How many segments at the start of `target_segments` are equally good first choices for reading the page.
     pub(crate) preferred_target_count: usize,
     pub(crate) pg_tail: Lsn,
 }
@@ -234,7 +234,7 @@ pub(crate) trait PageSource {
         })
     }
 
-    /// Occasionally sends the read to a second segment right away, to measure that node's latency.
+    /// Occasionally sends a page read to a second segment right away, to measure the latency of that segment's node.
     fn send_latency_probe(&self, asking: &mut ActiveRead) {
         if !self.transport().is_network() {
             return;
@@ -250,7 +250,7 @@ pub(crate) trait PageSource {
         asking.timeout = patience;
     }
 
-    /// Waits for a read whose first request was sent at `begun`.
+    /// Waits for the result of a page read whose first request was sent at the time `begun`.
     fn finish_read<T>(
         &self,
         mut asking: ActiveRead,

@@ -145,8 +145,8 @@ impl NodeMessageReceiver {
         self.shared.message_arrived.notify_all();
     }
 
-    /// Passes the outgoing messages to `send`, under the volume's lock. Returns whether some were left because of
-    /// `max_bytes`.
+    /// Passes the writer's outgoing messages to `send`, under the volume's lock. Returns whether some were held back by
+    /// the limit `load.max_bytes`.
     pub fn drain_outgoing(&self, load: DrainOptions<'_>, send: &mut dyn FnMut(NodeId, Message)) -> bool {
         self.shared.core.get().is_some_and(|core| {
             !core.is_recovering.load(Ordering::Acquire) && core.drain_outgoing(load, send)
@@ -210,8 +210,8 @@ impl NodeMessageReceiver {
         }
     }
 
-    /// Passes the list of currently unreachable nodes to `core`. Call this after attaching `core` to this receiver.
-    /// From then on `core` is told of each change, but not of the nodes that were already unreachable.
+    /// Tells `core` which nodes are unreachable right now. Call this after attaching `core` to this receiver, because
+    /// from then on it is only told of changes.
     fn sync_unreachable_nodes(&self, core: &VolumeCore) {
         self.shared.unreachable_nodes.lock().iter().for_each(|node| core.set_reachable(*node, false));
     }

@@ -50,8 +50,8 @@ impl SessionWriteCounters {
 /// How a log follower slows down writers when it lags.
 #[derive(Clone, Copy, Debug)]
 pub enum FollowerBackpressure {
-    /// Writers are slowed according to how much of the log follower's memory limit is in use. The value is the minimum
-    /// write rate, in bytes per second for all sessions together.
+    /// Writing sessions are slowed according to how much of its memory limit the log follower (the archiver) is using.
+    /// The value is the minimum write rate, in bytes per second for all sessions together.
     ArchiveLag(NonZeroU64),
     /// Writers are slowed down according to a lag that the log follower measures itself.
     MeasuredLag(Pressure),
@@ -110,7 +110,8 @@ pub(crate) fn count_appended_bytes(bytes: u64) {
 pub(crate) struct ThrottleDriver {
     pub(crate) state_machine: Throttle,
     started_at: Instant,
-    /// The sessions that are waiting for admission, by ticket number. Only the next one in the queue is woken.
+    /// The sessions that are waiting for the write throttle to let them continue, by their number in its queue. Only
+    /// the next one in the queue is woken.
     waiting_sessions: BTreeMap<u64, Arc<Condvar>>,
     /// How full each shard's log is, keyed by the segment that reported it.
     log_usage_reports: BTreeMap<SegmentId, LogUsageReport>,
@@ -145,8 +146,8 @@ impl ThrottleDriver {
         self.waiting_sessions.get(&self.state_machine.next_ticket_number()?).cloned()
     }
 
-    /// How full the fullest node's log is, in thousandths. If `has_spare_node` is true, the write quorum can do without
-    /// one slow node, so the second fullest node is used instead.
+    /// How full the fullest storage node's log is, in thousandths. If `has_spare_node` is true, the write quorum can do
+    /// without one slow node, so the second fullest node is used instead.
     fn log_usage_permille(&mut self, now: Instant, has_spare_node: bool) -> u16 {
         self.log_usage_reports.retain(|_, fill| now < fill.expires_at);
         let fullest =
@@ -184,7 +185,7 @@ impl VolumeCore {
         Pressure::most_restrictive(writing.log_tail.follower_pressures(now).chain(of_log))
     }
 
-    /// Adds this thread's session to the write throttle's admission queue.
+    /// Queues this thread's session for the write throttle's permission to continue writing.
     fn request_admission(&self) -> AdmissionTicket {
         let mut writing = self.write_state.lock();
         let now = Instant::now();
@@ -205,7 +206,8 @@ impl VolumeCore {
         ticket
     }
 
-    /// Waits up to `timeout` for admission. Returns `None` if the session was admitted, and otherwise the ticket.
+    /// Waits up to `timeout` for the write throttle to let the session proceed. Returns `None` if it may, and otherwise
+    /// returns the ticket for another wait.
     fn wait_for_admission(&self, ticket: AdmissionTicket, timeout: Duration) -> Option<AdmissionTicket> {
         let mut writing = self.write_state.lock();
         let mut now = Instant::now();

@@ -52,7 +52,7 @@ pub struct DrainOptions<'a> {
     /// A callback that returns whether the transport can currently take messages for the given node and protection
     /// group.
     pub accepts_messages: &'a dyn Fn(NodeId, PgId) -> bool,
-    /// The pacing mode, which determines how many batches are sent and to which segments.
+    /// Determines how many of the queued record batches are collected for sending, and for which segments.
     pub pacing: SendPacing,
     /// The approximate limit on the bytes of records to collect, counting the copy for each segment separately. If
     /// zero, only messages without records are collected.

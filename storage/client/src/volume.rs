@@ -203,8 +203,8 @@ impl Volume {
         Ok(budget.map(|budget| Reservation { core: Arc::clone(&self.core), budget: Some(budget) }))
     }
 
-    /// The number of bytes to reserve for a mini-transaction. On a clone, this allows for any record to become a full
-    /// page image.
+    /// Returns the log space to reserve for a mini-transaction of `records` records and `bytes` bytes. On a clone, this
+    /// allows for each record to be logged as a full page image.
     fn bytes_to_reserve(&self, records: u32, bytes: u32) -> u32 {
         bytes + self.base_image_lsn().map_or(0, |_| records * (PAGE_BYTES as u32 + 16))
     }

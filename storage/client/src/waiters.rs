@@ -80,8 +80,8 @@ impl VdlWaiters {
         queue.take_ready_wakers(vdl)
     }
 
-    /// Makes commits that wait for durability fail until VDL advances again. Dequeues all waiters, so that each checks
-    /// whether it is such a commit.
+    /// Marks the volume as stalled by full disks: until VDL advances again, commits fail instead of waiting for
+    /// durability. Returns the wakers of all waiters, so that each can check whether it must fail.
     pub(crate) fn mark_stalled(&self) -> ReadyWakers {
         let mut queue = self.queue.lock();
         queue.is_stalled_by_full_disks = true;

@@ -212,7 +212,7 @@ enum LossMode {
     NothingLost,
     /// All writes up to some point in time survive, and no later ones.
     PrefixKept,
-    /// Each sector independently keeps one of its versions.
+    /// After the simulated crash, each sector independently holds one of the versions that were written to it.
     Mixed,
     /// Each sector independently keeps one of its versions, or is torn between two of them.
     Torn,

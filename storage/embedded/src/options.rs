@@ -43,9 +43,9 @@ pub struct EmbeddedOptions {
     pub on_failure: FailureAction,
 }
 
-/// The smallest allowed limit on the log's size. The log must hold several consecutive maximum-size batches, with six
-/// copies each, for several protection groups at once. One batch per group is not enough, because a batch's space can
-/// only be freed once a later batch reports it as durable.
+/// The smallest allowed limit on the log's size. The log must hold several maximum-size record batches per protection
+/// group, in six copies, for several groups at once. One batch per group is not enough, because its space is freed only
+/// after a later batch's VDL shows it to be durable.
 pub const MIN_LOG_BYTES: u64 = 64 << 20;
 
 impl EmbeddedOptions {

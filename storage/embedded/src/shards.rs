@@ -1,5 +1,5 @@
-//! Runs the shards of a storage on executor threads. Each shard has its own log and page stores, and the threads share
-//! only the work on pages.
+//! Runs the storage shards on executor threads. Each shard has its own log and page stores. The threads share only CPU
+//! work on pages, such as compression.
 //!
 //! The first shard's files are in the storage's root, and the others' in `shard-1/` and so on. Starting with more
 //! executors than shards adds shards. With fewer executors than shards, an executor runs several shards, and only the
@@ -55,7 +55,8 @@ pub struct RunningShards {
     helper_stop_senders: Vec<oneshot::Sender<()>>,
 }
 
-/// Returns the storage of each existing shard, and of further shards if there are fewer than `at_least`.
+/// Returns a view of `storage` for each shard's files. It covers all existing shards, and new ones if there are fewer
+/// than `at_least`.
 ///
 /// # Errors
 /// Fails if the storage cannot be listed.

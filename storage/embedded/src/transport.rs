@@ -10,10 +10,11 @@ use redoubt_protocol::{Message, NodeId, SendPacing, SenderId};
 
 use crate::shards::RunningShards;
 
-/// The sender handle that identifies the only writer of an embedded cluster to the shards.
+/// The connection ID under which the storage shards see the only writer of an embedded cluster.
 pub(crate) const WRITER_SENDER: SenderId = SenderId::new(1);
 
-/// Delivers a writer's messages to the shards, each of which holds a part of every node.
+/// Delivers a writer's messages to the shards of an embedded cluster. Each shard holds all storage nodes' segments for
+/// some of the protection groups.
 pub(crate) struct ShardTransport {
     shards: Vec<ShardHandle>,
     placement: ShardPlacement,
@@ -38,7 +39,7 @@ impl Transport for ShardTransport {
     }
 }
 
-/// The source from which a shard pulls the volume's queued batches.
+/// The adapter through which a shard of the embedded storage nodes pulls the record batches that the writer has queued.
 struct VolumeBatchSource {
     receiver: NodeMessageReceiver,
     shard: usize,
@@ -74,7 +75,8 @@ impl OutboundTransport for VolumeOutbound {
     }
 }
 
-/// Connects a volume's receiver to the shards.
+/// Connects a volume to the storage shards, and returns the transport that carries its messages to them. `receiver` is
+/// the volume's end of the connection.
 pub(crate) fn connect(shards: &RunningShards, receiver: &NodeMessageReceiver) -> Arc<ShardTransport> {
     let placement = shards.placement();
     for (shard, handle) in shards.handles().iter().enumerate() {

@@ -16,8 +16,8 @@ use crate::event_loop::LoopWaker;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ThreadLendingPhase {
     None,
-    /// The thread is inside `wake_and_poll_inline`. If it wakes an event loop, it may be used to poll that loop's
-    /// future.
+    /// The thread is inside `wake_and_poll_inline`. If it wakes an event loop, it may poll that loop's future itself
+    /// instead of waking the loop's thread.
     Offered,
     /// The thread is polling another thread's future.
     PollingForeignFuture {
@@ -50,8 +50,8 @@ pub fn wake_and_poll_inline(wake: impl FnOnce()) {
     wake();
 }
 
-/// Reserves this thread to poll an event loop's future, if the thread is inside `wake_and_poll_inline`. Returns whether
-/// it was reserved.
+/// Tries to reserve this thread to poll an event loop's future, so that the loop's own thread need not be woken. This
+/// is possible only inside `wake_and_poll_inline`. Returns whether it succeeded.
 pub(crate) fn try_reserve_thread_for_polling(loop_waker: &Arc<LoopWaker>) -> bool {
     INLINE_POLL_PHASE.get() == ThreadLendingPhase::Offered
         && BORROWING_LOOP.with_borrow_mut(|borrower| {
@@ -64,8 +64,8 @@ pub(crate) fn is_polling_for_other_thread() -> bool {
     matches!(INLINE_POLL_PHASE.get(), ThreadLendingPhase::PollingForeignFuture { .. })
 }
 
-/// A thread that polls another thread's future may perform one write. This uses up that permission. Returns false if
-/// this thread is not polling another thread's future, or has already written.
+/// Uses up the one write that a thread may perform while it polls another thread's future. Returns false if this thread
+/// is not polling such a future, or has already written.
 pub(crate) fn take_inline_write_permit() -> bool {
     is_polling_for_other_thread()
         && INLINE_POLL_PHASE.replace(ThreadLendingPhase::PollingForeignFuture { may_write: false })
@@ -113,7 +113,8 @@ impl PollFnSlot {
         sleep()
     }
 
-    /// Calls the poll function that the sleeping event loop has published in this slot. Returns false if there is none.
+    /// Calls the poll function that the event loop lends to other threads while it sleeps. Returns false if it is not
+    /// lending one now.
     pub(crate) fn call_poll_fn(&self) -> bool {
         // SAFETY: while the pointer is in the slot, `share` has the function borrowed; the lock makes this the only
         // call.

@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 
 use rustix::fs::{StatVfs, fstatvfs, statvfs};
 
-/// The amount of disk space that logs and page files normally leave free. Capped at a sixteenth of a small file system.
+/// The amount of disk space that logs and page files normally leave free. On a small file system, a sixteenth of its
+/// size is left free instead.
 const RESERVE_BYTES: u64 = 128 << 20;
 /// Free space is considered low below this, because a bulk load could then fill the disk within seconds.
 const LOW_SPACE_BYTES: u64 = 1 << 30;
@@ -27,7 +28,7 @@ impl DiskReserve {
         statvfs(&self.0).is_ok_and(|space| is_free_space_below(&space, LOW_SPACE_BYTES))
     }
 
-    /// Whether files occupy part of the reserved disk space, at a time when they are not allowed to grow into it.
+    /// Whether files have grown into the reserved disk space while use of that reserve is not allowed.
     pub fn is_reserve_used_without_permission(&self) -> bool {
         !is_disk_reserve_unlocked()
             && statvfs(&self.0).is_ok_and(|space| is_free_space_below(&space, reserve_bytes(&space)))

@@ -20,7 +20,7 @@ use ureq::http::{Method, Request};
 
 const SCHEME: &str = "kubernetes://";
 const SERVICE_ACCOUNT_DIR: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
-/// The field of the Secret's `data` that holds the records.
+/// The field in the Kubernetes Secret's `data` that holds all keys and values of the metadata store.
 const RECORDS_FIELD: &str = "records";
 /// The timeout of a read's first attempt. It is short because a pooled connection may lead to a server that no longer
 /// exists, and the retry uses a new connection.

@@ -21,7 +21,7 @@ use crate::page_work::PageJobPool;
 use crate::signal::register_waker;
 use crate::time_slice::TimeSliceUnit;
 
-/// The interval between periodic ticks.
+/// The interval of the shard's timer for periodic work.
 const PERIODIC_TICK_MS: u64 = 1_000;
 /// The interval between two periodic ticks counts as idle only if less than this many bytes of records arrive in it.
 const IDLE_TICK_MAX_RECORD_BYTES: u64 = 64 << 10;
@@ -29,11 +29,11 @@ const IDLE_TICK_MAX_RECORD_BYTES: u64 = 64 << 10;
 const TICKS_UNTIL_IDLE: u32 = 20;
 /// The shard does not count as idle if at least this many pages are read between two periodic ticks.
 const BUSY_THRESHOLD_PAGES_PER_TICK: u64 = 500;
-/// The shard is not idle if the rest of the process uses this much CPU time between two periodic ticks, which are a
-/// second apart. Such CPU use means that the engine is busy with pages that are all in memory.
+/// The shard does not count as idle if the rest of the process uses this much CPU time in the second between two timer
+/// ticks. Such CPU use means that the engine is busy, although it needs no pages from storage.
 const IDLE_CPU_TIME_THRESHOLD: Duration = Duration::from_millis(100);
 
-/// A writer's pending batches, which the shard pulls when it is ready to write them.
+/// A source of the record batches that a writer has waiting. The shard pulls from it when it is ready to write them.
 pub trait BatchSource: Send + Sync {
     /// Appends the writer's pending messages, with up to about `max_bytes` of records. A record counts once for each
     /// copy of it. If `max_bytes` is zero, appends only messages without records. Returns whether more is pending.
@@ -96,7 +96,7 @@ struct ShardClock {
     periodic_ticks: AtomicU64,
     /// The time of the last tick.
     now_ms: AtomicU64,
-    /// The time at which the state machine that fetches missing records from peers next needs the write loop to run.
+    /// When the shard's write loop must next run the catch-up state machine, which fetches missing records from peers.
     catch_up_deadline_ms: AtomicU64,
     is_idle: AtomicBool,
 }
@@ -193,7 +193,7 @@ struct Inbox {
     reads: VecDeque<(SenderId, Message)>,
     batch_sources: Vec<(SenderId, Arc<dyn BatchSource>)>,
     ready_senders: Vec<SenderId>,
-    /// The senders whose records the shard did not fetch because the log had no space for them.
+    /// The sources of log records, such as a writer, that the shard did not fetch from because its log had no space.
     senders_awaiting_space: Vec<SenderId>,
     /// Whether the write loop must run, even if there are no messages.
     must_run_write_loop: bool,
@@ -322,7 +322,7 @@ impl ShardHandle {
         waiter.into_iter().for_each(Waker::wake);
     }
 
-    /// Registers the source from which a sender's batches are fetched.
+    /// Registers the source from which the shard pulls the record batches of the writer on the connection `from`.
     pub fn set_batch_source(&self, from: SenderId, source: Arc<dyn BatchSource>) {
         let mut inbox = self.inbox();
         inbox.batch_sources.retain(|(origin, _)| *origin != from);
@@ -334,7 +334,8 @@ impl ShardHandle {
         self.inbox().batch_sources.iter().map(|(origin, _)| *origin).collect()
     }
 
-    /// Removes a sender that will send nothing more. Its batches that have not been fetched are dropped.
+    /// Removes a connection that will send nothing more to the shard. Its record batches that the shard has not fetched
+    /// yet are dropped.
     pub fn remove_sender(&self, from: SenderId) {
         let mut inbox = self.inbox();
         inbox.batch_sources.retain(|(origin, _)| *origin != from);
@@ -343,8 +344,8 @@ impl ShardHandle {
     }
 
     /// Advances the shard's clock to `now`, the monotonic time since the shard started, and returns when to call again.
-    /// This is the shard's only timer, in every deployment and in the simulator. `rest_of_process_cpu_time` returns the
-    /// CPU time used by the rest of the process, and is called once a second, for `periodic_tick`.
+    /// This is the shard's only timer, in every deployment and in the simulator. `other_cpu_time` returns the CPU time
+    /// used by the rest of the process, and is called once a second, for `periodic_tick`.
     pub fn tick(&self, now: Duration, other_cpu_time: impl FnOnce() -> Duration) -> Duration {
         // Rounding keeps a late tick from shifting the timers that it starts.
         let now_ms = now.as_millis() as u64 / CATCH_UP_TICK_MS * CATCH_UP_TICK_MS;
@@ -372,8 +373,8 @@ impl ShardHandle {
         self.clock.now_ms.load(Ordering::Acquire)
     }
 
-    /// Requests that the write loop run at this time. Regardless of the deadline, the loop also runs at the next
-    /// periodic tick.
+    /// Requests that the shard's write loop run at `deadline_ms`. Regardless of the deadline, the loop also runs at the
+    /// next periodic tick.
     #[inline]
     pub(crate) fn set_deadline(&self, deadline_ms: Option<u64>) {
         self.clock.catch_up_deadline_ms.store(deadline_ms.unwrap_or(u64::MAX), Ordering::Release);
@@ -435,8 +436,8 @@ impl ShardHandle {
     }
 
     /// Does the shard's once-a-second work; called by `tick`. Lets the shard retry work that failed for lack of space,
-    /// and updates idle detection. `rest_of_process_cpu_time` is the CPU time used so far by the rest of the process.
-    /// It reveals a busy engine that sends no reads or writes because its pages are all in memory. Background work must
+    /// and updates idle detection. `other_cpu_time` is the CPU time used so far by the rest of the process. It reveals
+    /// an engine that is busy but sends no reads or writes, because its pages are all in memory. Background work must
     /// not slow such an engine down.
     pub fn periodic_tick(&self, other_cpu_time: Duration) {
         let counters = self.counters();
@@ -470,9 +471,9 @@ impl ShardHandle {
         waiters.into_iter().flatten().for_each(Waker::wake);
     }
 
-    /// Waits for state-changing messages and adds them to `changes`. Returns false once the shard is closed. Fetches at
-    /// most about `max_bytes` of records, and none if that is zero. The shard learns that a batch is durable only from
-    /// the VDL in a later batch, so it learns this sooner if batches are small.
+    /// Waits for messages that change the shard's state and adds them to `changes`. Returns false once the shard is
+    /// closed. Fetches at most about `max_bytes` of records, and none if that is zero. Small batches help, because the
+    /// shard learns that a batch is durable only from the VDL in a later one.
     pub(crate) fn poll_write_messages(
         &self,
         context: &Context<'_>,

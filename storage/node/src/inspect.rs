@@ -255,7 +255,7 @@ fn describe_segment(node: NodeId, segment: &SegmentState) -> String {
     )
 }
 
-/// Describes one node's blocks in a chunk that hold records in `from..=upto`.
+/// Describes the blocks that one storage node wrote to a log chunk and that hold records with LSNs in `from..=upto`.
 fn describe_chunk(
     text: &mut String,
     chunk: &Chunk,

@@ -16,8 +16,8 @@ use futures_util::task::AtomicWaker;
 use crate::pages::store::MAX_CONCURRENT_READS;
 use crate::signal::yield_now;
 
-/// How many page jobs a thread runs before it yields to its log writes. Also, a backlog of fewer jobs than this is not
-/// worth waking another thread for.
+/// How many page jobs (CPU work such as decompression) a thread runs before it yields to its log writes. Also, no other
+/// thread is woken to help with fewer jobs than this.
 const JOBS_PER_YIELD: usize = 4;
 
 type Job = Box<dyn FnOnce() + Send>;
@@ -53,7 +53,7 @@ impl PageJobPool {
         (0..count).map(|thread_index| Self { queues: queues.clone(), thread_index }).collect()
     }
 
-    /// Returns the number of this thread's jobs that have not started.
+    /// Returns the number of page jobs, such as decompression, that this thread has queued and that have not started.
     pub fn waiting_job_count(&self) -> usize {
         self.queues.as_ref().map_or(0, |queues| queues[self.thread_index].jobs().len())
     }
@@ -72,7 +72,7 @@ impl PageJobPool {
         self.queues.is_some()
     }
 
-    /// Returns how many jobs a caller should keep in flight.
+    /// Returns how many page jobs (CPU work such as decompression) a caller should keep in flight.
     pub(crate) fn concurrency(&self) -> usize {
         if self.uses_shared_queues() { MAX_CONCURRENT_READS } else { 1 }
     }
@@ -95,7 +95,8 @@ impl PageJobPool {
         result.await.expect("a job on a page does not panic")
     }
 
-    /// Runs jobs whenever this thread is notified, and reports the number of stolen jobs to `on_stolen`.
+    /// Runs queued page jobs whenever this thread is notified. Calls `on_stolen` with the number of jobs that it took
+    /// from other threads' queues.
     pub(crate) async fn run_jobs_forever(&self, on_stolen: impl Fn(u64)) -> Infallible {
         let Some(queues) = &self.queues else { return std::future::pending().await };
         loop {

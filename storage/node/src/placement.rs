@@ -23,7 +23,8 @@ pub struct ShardPlacement {
 }
 
 impl ShardPlacement {
-    /// Assigns new protection groups round-robin to `shard_count` shards. Existing segments stay where they are.
+    /// Creates a placement that assigns new protection groups round-robin to `shard_count` shards. The existing
+    /// segments, listed in `held` with their shards, stay where they are.
     ///
     /// # Panics
     /// When `shard_count` is zero.

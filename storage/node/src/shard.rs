@@ -136,8 +136,8 @@ struct Node<S: Storage> {
     segments: RefCell<BTreeMap<SegmentId, SegmentCore>>,
     /// This node's segment for each protection group.
     segment_by_group: RefCell<BTreeMap<PgId, SegmentId>>,
-    /// The histories of log truncations by recovery that have already been written in the current log chunk, by volume
-    /// epoch.
+    /// The truncation histories (LSN ranges that recoveries truncated) that this node has already written to the
+    /// current log chunk, by volume epoch.
     logged_histories: RefCell<BTreeMap<VolumeEpoch, Arc<TruncationHistory>>>,
     /// Whether the page store is damaged beyond use, so that all its pages must be fetched from peers.
     needs_rebuild: Rc<Cell<bool>>,
@@ -169,8 +169,8 @@ pub struct Shard<S: Storage> {
     repairs: repair::RepairState,
     catch_up: RefCell<CatchUp>,
     transfer_buffers: catch_up::TransferBuffers,
-    /// Wakes the background loop: a chunk has filled up, the VDL or read floor has advanced, space is low, or damage
-    /// was found.
+    /// Wakes the shard's background loop when a log chunk has filled up, the VDL or read floor has advanced, space is
+    /// low, or damage was found.
     background_loop_wakeup: Signal,
     #[cfg(feature = "injected-bugs")]
     injected_bug: Cell<redoubt_protocol::InjectedBug>,
@@ -229,7 +229,8 @@ impl<S: Storage> Shard<S> {
         poll_fn(turn).await.map(|_| ())
     }
 
-    /// Returns the nodes that use the same page store as the node in `slot`, including that node.
+    /// Returns the shard's storage nodes that use the same page store as the node with index `slot`, including that
+    /// node.
     fn nodes_sharing_store(&self, slot: usize) -> impl Iterator<Item = (usize, &Node<S>)> {
         self.nodes
             .iter()
@@ -241,7 +242,7 @@ impl<S: Storage> Shard<S> {
         self.handle.update_counters(change);
     }
 
-    /// Returns the slot (index in the shard) of the node that holds a segment.
+    /// Returns the index, among the storage nodes that share this shard, of the node that holds a segment.
     fn slot_of_segment(&self, segment: SegmentId) -> Option<usize> {
         self.nodes.iter().position(|node| node.segments.borrow().contains_key(&segment))
     }

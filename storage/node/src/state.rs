@@ -16,7 +16,7 @@ const HISTORY_TAG: u8 = 1;
 const SEGMENT_TAG: u8 = 2;
 const PAGE_STORE_TAG: u8 = 3;
 const CHECKPOINT_TAG: u8 = 4;
-/// The size of an item's header: its tag and length.
+/// The size of the header of an entry in a storage node's saved state: the entry's tag and length.
 const ITEM_HEADER_BYTES: usize = 5;
 /// The size of the fields that precede the control state in a segment item.
 const SEGMENT_HEADER_BYTES: usize = 56;
@@ -38,8 +38,8 @@ pub struct SegmentState {
 pub struct NodeState {
     /// The node's segments.
     pub segments: BTreeMap<SegmentId, SegmentState>,
-    /// The ID of the node's page store, and the sequence number of its last commit known to be durable. A store found
-    /// at an older commit is treated as unusable.
+    /// The ID of the node's page store, and the sequence number of the last commit of that store that is known to be
+    /// durable. A store found to be at an older sequence number is treated as unusable.
     pub store_id_and_sequence: (u64, u64),
     /// The number of the checkpoint (a control file of segment states) that holds the segments not listed in
     /// `segments`, or zero if there is none.
@@ -53,8 +53,8 @@ pub struct NodeState {
 #[error("the state of a node cannot be read: {0}")]
 pub struct StateError(&'static str);
 
-/// The error for a segment's logged state that refers to a truncation history which is not in the log. No other state
-/// decoding error can be caused by a lost or torn block.
+/// The error for a segment state in the log whose truncation history is missing from the log. It is the only error in
+/// decoding state that a lost or torn log block can cause.
 pub const MISSING_HISTORY_ERROR: StateError = StateError("a segment's history is missing");
 
 /// Appends an item of a node's saved state that holds a truncation history.
@@ -69,8 +69,8 @@ pub fn put_history_item(out: &mut Vec<u8>, history: &TruncationHistory) {
     put_tagged_item(out, HISTORY_TAG, &item);
 }
 
-/// Appends a state item that holds a segment's state. The segment's truncation history must be written before it in the
-/// same log chunk.
+/// Appends a segment's state to `out`, as one item of a storage node's saved state. The segment's truncation history
+/// must precede it in the same log chunk.
 pub fn put_segment_item(out: &mut Vec<u8>, control: &ControlState, point: &SegmentStartLsns) {
     let epoch = control.history.epoch();
     let mut item = Vec::with_capacity(512);
@@ -89,7 +89,8 @@ pub fn put_segment_item(out: &mut Vec<u8>, control: &ControlState, point: &Segme
     put_tagged_item(out, SEGMENT_TAG, &item);
 }
 
-/// Appends a page store item: the store's ID and the sequence number of its last commit.
+/// Appends the item of a node's saved state that describes its page store: the store's ID and the sequence number of
+/// its last commit.
 pub fn put_page_store_item(out: &mut Vec<u8>, store: (u64, u64)) {
     let mut item = store.0.to_le_bytes().to_vec();
     item.extend_from_slice(&store.1.to_le_bytes());
@@ -102,8 +103,9 @@ fn put_tagged_item(out: &mut Vec<u8>, tag: u8, item: &[u8]) {
     out.extend_from_slice(item);
 }
 
-/// Encodes a node's state in parts of moderate size. The caller omits a segment's LSN positions if the segment's state
-/// is already in the checkpoint. For such a segment, only the truncation history is encoded.
+/// Encodes a storage node's state, split into parts of moderate size. The caller passes no LSNs for a segment whose
+/// state is already in the checkpoint (a control file of segment states). For such a segment, only the truncation
+/// history is encoded.
 pub fn encode_state<'a>(
     store: (u64, u64),
     checkpoint: u64,
@@ -127,7 +129,8 @@ pub fn encode_state<'a>(
 }
 
 impl NodeState {
-    /// Applies the state items of one log block to this node state.
+    /// Updates this storage node's state from the encoded state entries in one log block, such as a segment's state or
+    /// a truncation history.
     ///
     /// # Errors
     /// When the items cannot be decoded.

@@ -147,7 +147,7 @@ fn merge_step<'a, T: Copy, K: Ord>(
     }
 }
 
-/// Counts one step against the current time slice. Returns false if the slice is used up.
+/// Counts one step of work against the running task's time slice. Returns false if the slice is used up.
 fn try_consume_slice_step() -> bool {
     match REMAINING_BUDGET.get() {
         TimeSliceBudget::Unlimited => {}

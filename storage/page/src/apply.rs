@@ -406,7 +406,7 @@ impl FreeSpaceHeader {
         self.slot_location(page, usize::from(slot))?.ok_or(ApplyError::SlotUnused(slot))
     }
 
-    /// The byte range of the page that a patch overwrites.
+    /// Returns the byte range of the page that a `PatchBytes` redo operation overwrites.
     #[inline(always)]
     fn patch_range(
         &self,

@@ -8,8 +8,8 @@ use core::ops::Range;
 use crate::page::MAX_ITEM_BYTES;
 use crate::varint::{Reader, put_varint};
 
-/// The minimum length of a match with the source item that a delta refers to. A shorter match would save fewer bytes
-/// than the reference takes.
+/// The shortest run of bytes that a delta copies from the source item. For a shorter run, the reference would take more
+/// bytes than it saves.
 const MIN_MATCH_BYTES: usize = 8;
 
 /// Appends a delta that turns `source` into `item`. It only finds matching bytes that have the same offset in both,

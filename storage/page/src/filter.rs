@@ -20,20 +20,20 @@ pub use compare::Comparison;
 pub const MAX_TESTS: usize = 128;
 /// The maximum length of a test's operand.
 pub const MAX_OPERAND_BYTES: usize = 255;
-/// The value in [`RowLayout::value_length_by_tag`] that marks a field tag (type byte) as variable-length. In a row,
-/// such a tag is followed by a varint with the length of the field's value.
+/// The entry in [`RowLayout::value_length_by_tag`] for a field tag (type byte) whose values vary in length. In a row,
+/// such a tag is followed by the value's length as a varint.
 pub const LENGTH_PREFIXED_MARKER: u8 = 0xfe;
-/// The entry in [`RowLayout::value_length_by_tag`] for a tag that no field uses.
+/// The value in [`RowLayout::value_length_by_tag`] that marks a field tag as unused.
 pub const UNUSED_TAG_MARKER: u8 = 0xff;
 /// The jump target that ends a filter program and keeps the row.
 pub const KEEP_ROW_JUMP_TARGET: u8 = 0xfe;
 /// The jump target that ends a filter program and drops the row.
 pub const DROP_ROW_JUMP_TARGET: u8 = 0xff;
-/// The outcome bit for a field that is less than the operand.
+/// The bit for "the field is less than the operand", in a row filter's mask of comparison outcomes.
 pub const OUTCOME_LESS_BIT: u8 = 1;
 /// The outcome bit for a field that equals the operand.
 pub const OUTCOME_EQUAL_BIT: u8 = 2;
-/// The outcome bit for a field that is greater than the operand.
+/// The bit for "the field is greater than the operand", in a row filter's mask of comparison outcomes.
 pub const OUTCOME_GREATER_BIT: u8 = 4;
 /// The outcome bit for a NULL field, which has tag zero and no value.
 pub const OUTCOME_NULL_BIT: u8 = 8;
@@ -45,7 +45,7 @@ pub struct RowLayout {
     pub kind: PageKind,
     /// The length of a row's header. Shorter items are not rows.
     pub header_bytes: u8,
-    /// The length of the value that follows each tag, indexed by tag.
+    /// The length of a field's value for each possible tag (the type byte that precedes the value), indexed by tag.
     pub value_length_by_tag: [u8; 256],
 }
 
@@ -60,7 +60,7 @@ pub struct FieldTest {
     pub comparison: Comparison,
     /// The value to compare with, without its tag and length.
     pub operand: Vec<u8>,
-    /// A bit mask of the outcomes that pass the test.
+    /// A bit mask of the comparison outcomes (less, equal, greater, NULL) that pass the test.
     pub passing_outcome_mask: u8,
     /// The jump target if the test passes: the index of a later test, [`KEEP_ROW_JUMP_TARGET`] or
     /// [`DROP_ROW_JUMP_TARGET`].
@@ -169,7 +169,7 @@ impl RowFilter {
         Some(page)
     }
 
-    /// Counts how many of the leading `rows` definitely fail the filter.
+    /// Counts the rows at the start of `rows` that definitely fail the filter, stopping at the first that may pass.
     pub fn count_failing_rows<'a>(&self, rows: impl Iterator<Item = &'a [u8]>) -> usize {
         let mut seen = Vec::with_capacity(16);
         let fields = rows.map_while(|row| row.get(usize::from(self.layout.header_bytes)..));

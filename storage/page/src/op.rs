@@ -57,7 +57,7 @@ pub enum Op<'a> {
         target: PatchTarget,
         /// The offset of the first byte to overwrite, from the start of the target.
         offset: u16,
-        /// The bytes to write. They must end within the target.
+        /// The bytes to write. They must not extend past the end of the item or special area being patched.
         bytes: &'a [u8],
     },
     /// Removes the items in all slots from `from_slot` on, as for the left half of a B-tree split.
@@ -76,7 +76,7 @@ pub enum Op<'a> {
     Discard,
     /// Adds an item that is built from another item on the page and a delta. No slots are shifted.
     CopyItem {
-        /// The new item's slot: an unused slot or the slot count.
+        /// The slot for the new item: either an unused slot, or the page's slot count to add a slot at the end.
         slot: u16,
         /// The source item's slot, which must be in use.
         source_slot: u16,
@@ -95,8 +95,8 @@ const TAG_COMPACT: u8 = 7;
 const TAG_FULL_IMAGE: u8 = 8;
 const TAG_DISCARD: u8 = 9;
 const TAG_COPY: u8 = 10;
-/// A flag bit in an operation's tag. For an insertion or deletion it means that slots are shifted, and for a patch that
-/// the target is the special area.
+/// A flag bit in a page operation's tag byte. For an insertion or deletion it means that the later item slots are
+/// shifted. For a patch it means that the target is the page's special area.
 const TAG_VARIANT_BIT: u8 = 0x10;
 
 impl<'a> Op<'a> {

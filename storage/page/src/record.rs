@@ -161,8 +161,8 @@ impl<'a> RecordRef<'a> {
         Ops::from_validated(self.ops)
     }
 
-    /// Whether the record can be applied to any older version of its page. This is true of a discard, and of the full
-    /// image with which a clone first changes a page of its source volume.
+    /// Whether the record can be applied to any older version of its page. This is true of a page discard, and of the
+    /// full image that a clone logs when it first changes an inherited page.
     #[inline]
     pub fn applies_to_any_page_version(&self) -> bool {
         self.header.prev_page_lsn == Lsn::ZERO

@@ -1,5 +1,5 @@
-//! A shared byte buffer. A batch shares one among its six sends, and a received frame shares one with the values
-//! decoded from it.
+//! A reference-counted byte buffer. It lets a record batch be sent to six segments, and values be decoded from a
+//! received frame, without copying.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;

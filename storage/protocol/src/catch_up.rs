@@ -24,7 +24,8 @@ use gossip::Gossip;
 pub use gossip::select_peer;
 pub use receiver::PageTransferProgress;
 
-/// The gossip interval. Every other interval is a multiple of it, so a driver's clock needs no finer resolution.
+/// The interval between gossip rounds. Every other catch-up interval is a multiple of it, so the code that runs the
+/// state machine needs no finer clock.
 pub const CATCH_UP_TICK_MS: u64 = 200;
 /// The retry interval for a segment's requests for page images, and for its requests for missing records to segments in
 /// the same shard.
@@ -47,16 +48,16 @@ pub trait LocalSegments {
     /// Returns at most `count` of the shard's protection groups, beginning at `first` and wrapping around.
     fn groups_starting_at(&self, first: PgId, count: usize) -> Vec<PgId>;
 
-    /// The route to the shard of `node` that stores a group, if there currently is one.
+    /// Returns how to reach the shard of `node` that stores the protection group `pg`, if it can currently be reached.
     fn route(&self, node: NodeId, pg: PgId) -> Option<MessageRoute>;
 }
 
 /// An event in a shard that [`CatchUp`] must handle.
 #[derive(Clone, Debug)]
 pub enum CatchUpEvent {
-    /// The driver has flushed what it received, or [`CatchUp::next_deadline`] has passed.
+    /// The shard has flushed the records that it received, or the time given by [`CatchUp::next_deadline`] has passed.
     Tick,
-    /// A segment of the group has received a message, or is stalled and needs data from its peers.
+    /// A segment of this protection group has received a message, or is stalled and needs data from its peers.
     GroupChanged(PgId),
     /// A segment has received records from a peer or a recovery.
     RecordsReceived,
@@ -65,21 +66,23 @@ pub enum CatchUpEvent {
     /// The node's background worker has finished a pass over the shard. Some of the shard's segments may now be ahead
     /// of others.
     BackgroundPassFinished,
-    /// The pages of the segment's oldest outstanding `StageImages` request have been written to the staging area.
+    /// The segment's oldest outstanding `StageImages` request is complete: the pages received from a peer are written,
+    /// but not committed yet.
     PagesStaged(Address),
     /// The segment's received pages have been committed durably, as requested by `CommitImages`.
     PagesCommitted(Address, ControlToken),
     /// The pages that the segment received were damaged, or could not be staged or committed.
     StagingFailed(Address),
-    /// A segment has accepted a peer's request for page images, and has output `ServeImages`.
+    /// A segment has accepted a peer's request for page images, and has asked its shard to send them with
+    /// `ServeImages`.
     PagesRequested {
         /// The driver's handle for the peer that requested the pages.
         to: SenderId,
         /// The response to send, without its pages.
         response: TransferredPages,
     },
-    /// The pages of [`CatchUpAction::ServePages`] have been sent. The driver now prefetches the pages for the next
-    /// message.
+    /// The pages of [`CatchUpAction::ServePages`] have been sent. The code that runs this state machine now prefetches
+    /// the pages for the next message.
     PagesSent(TransferId),
     /// [`CatchUpAction::ServePages`] has finished, whether or not anything was sent.
     ServePagesFinished(TransferId),
@@ -88,15 +91,15 @@ pub enum CatchUpEvent {
     OutOfSpace,
 }
 
-/// An action that the driver must perform for [`CatchUp`].
+/// An action that the [`CatchUp`] state machine asks its caller to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CatchUpAction {
     /// Send a message.
     Send(SenderId, Message),
     /// Pass this request for missing records to a segment of the same shard.
     RequestFromLocalPeer(GapRequest),
-    /// Read the requested pages and send them, then prefetch the pages for the next message. Report `PagesSent` and
-    /// `ServePagesFinished`.
+    /// Read the pages that a peer requested and send them, then prefetch the pages for the next message. Report back
+    /// with the events `PagesSent` and `ServePagesFinished`.
     ServePages {
         /// The driver's handle for the peer that requested the pages.
         to: SenderId,
@@ -105,13 +108,13 @@ pub enum CatchUpAction {
     },
     /// Drop the pages that were read ahead for a transfer that has ended.
     DropReadAhead(TransferId),
-    /// Poll this segment and process its outputs.
+    /// Poll this segment's state machine, and carry out the actions that it outputs.
     PollSegment(SegmentId),
     /// Try to drop old records from this group's tail segment (a segment that stores only records). The segment cannot
     /// continue until they are dropped, but dropping them may not be allowed yet.
     TryTrimmingTail(PgId),
-    /// The gossip round with this number has begun. The driver uses the occasion to send its other periodic requests to
-    /// peers.
+    /// The gossip round with this number has begun. The code that runs this state machine also sends its other periodic
+    /// requests to peers at this point.
     GossipRound(u64),
     /// Wake the background worker. It may have new work, because a page transfer has released old page versions, a gap
     /// in a segment's records has shrunk, or staged pages are no longer needed.
@@ -125,12 +128,13 @@ pub struct CatchUp {
     gossip: Option<Gossip>,
     /// Whether several nodes share the shard.
     has_local_peers: bool,
-    /// The groups whose segments in this shard may have different records.
+    /// The protection groups that have several segments in this shard which may not all hold the same records.
     unsynced_groups: BTreeSet<PgId>,
-    /// When this shard next compares the segments of those groups whose segments may have different records.
+    /// When this shard next compares its own segments with each other, in the protection groups where they may hold
+    /// different records.
     next_segment_comparison_ms: Option<u64>,
-    /// The groups in which a segment may be receiving pages, each with the time at which its page requests are next
-    /// retried.
+    /// For each protection group in which a segment may be receiving pages from a peer, the time at which its page
+    /// requests are next retried.
     retry_at_ms: BTreeMap<PgId, u64>,
     donor: OutgoingTransfers,
     /// Whether records have arrived since the last `Tick`.
@@ -160,7 +164,7 @@ impl CatchUp {
         self.bugs = BugInjection::with_bug(bug);
     }
 
-    /// Handles an event at the given time of the driver's monotonic clock, and returns the actions to perform.
+    /// Handles an event that occurs at `now_ms` on the caller's monotonic clock, and returns the actions to perform.
     ///
     /// `local` gives access to the shard's segments. The events `GroupChanged`, `RecordsReceived`, `PagesReceived` and
     /// `PagesRequested` never use it, and neither do their actions. So the driver may report these events while it has
@@ -210,13 +214,14 @@ impl CatchUp {
         timers.into_iter().flatten().chain(self.retry_at_ms.values().copied()).min()
     }
 
-    /// The lowest LSN as of which a group's pages are being sent to a peer, if any. Durable page images must not
-    /// advance beyond it.
+    /// Returns the lowest LSN as of which a protection group's pages are being sent to a peer, if any. Coalescing must
+    /// not advance the stored page images beyond it.
     pub fn min_transfer_lsn(&self, pg: PgId) -> Option<Lsn> {
         self.donor.min_transfer_lsn(pg)
     }
 
-    /// Whether any group's page versions are pinned by an outgoing transfer.
+    /// Whether a page transfer to a peer is in progress, so that old page versions of some protection group must be
+    /// retained.
     pub fn has_pinned_lsns(&self) -> bool {
         !self.donor.has_no_transfers()
     }
@@ -287,8 +292,8 @@ impl CatchUp {
         });
     }
 
-    /// Within this shard, compares the SCLs of each group's segments, and makes the lagging segments request records
-    /// from the most advanced one.
+    /// Compares the SCLs of each protection group's segments on the storage nodes that share this shard. Makes the
+    /// lagging segments request records from the most advanced one.
     fn catch_up_segments_within_shard(
         &mut self,
         now_ms: u64,

@@ -11,7 +11,7 @@ use crate::codec::{DecodeError, Decoder, Encoder};
 pub enum RangeReplyFormat {
     /// The response contains the pages themselves, as for a normal read.
     Pages,
-    /// The response is a [`CopyReport`] with checksums but without page images.
+    /// A range read is answered with a [`CopyReport`] that has the pages' checksums but not their images.
     Digests,
     /// The response is a [`CopyReport`] with page images.
     Images,
@@ -73,7 +73,7 @@ pub struct PageCopy {
 }
 
 impl PageCopy {
-    /// Describes the result of a replay.
+    /// Describes one segment's copy of a page, given the result of applying the segment's log records to it.
     pub fn new(PageReplay { page, unapplied_record }: PageReplay, form: RangeReplyFormat) -> Self {
         let (lsn, digest) = (page.lsn(), page_checksum(page.bytes()));
         Self { lsn, digest, unapplied_record, image: (form == RangeReplyFormat::Images).then_some(page) }
@@ -111,7 +111,8 @@ impl PageCopyDifference {
     }
 }
 
-/// A segment's report on its copies of a range of pages. It is sent in a [`crate::RangeReply`].
+/// A segment's description of its copies of a range of pages, for comparison with other segments' copies. It is sent in
+/// a [`crate::RangeReply`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CopyReport {
     /// The first page above the compared range that the segment's page store contains for this protection group.

@@ -24,7 +24,7 @@ pub struct ControlState {
     pub address: Address,
     /// How the volume's pages are divided into groups.
     pub geometry: VolumeGeometry,
-    /// The newest volume epoch that the segment has promised. It rejects older ones.
+    /// The newest volume epoch that the segment has accepted. It has promised to reject requests from older epochs.
     pub volume_epoch: VolumeEpoch,
     /// The LSN ranges that recoveries have truncated.
     pub history: Arc<TruncationHistory>,
@@ -81,8 +81,8 @@ impl ControlState {
         self.membership.member(self.address.segment).map(|m| m.join_lsn)
     }
 
-    /// Whether a truncation history supersedes the stored one: it was written by a later writer, or by the same writer
-    /// with a later history epoch (README, rule 6).
+    /// Whether the truncation history `history` supersedes the stored one. It does if a later writer wrote it, or the
+    /// same writer did with a later history epoch (README, rule 6).
     pub fn is_superseded_by(&self, history: &TruncationHistory, writer: VolumeEpoch) -> bool {
         (writer, history.epoch()) > (self.history_writer_epoch, self.history.epoch())
     }
@@ -102,7 +102,7 @@ impl ControlState {
         self.geometry.page_range_of_group(self.address.pg)
     }
 
-    /// Appends the encoded state. The driver adds a checksum.
+    /// Appends the encoded control state to `out`. The code that stores it adds a checksum.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let mut w = Encoder::new(out);
         w.u8(CONTROL_VERSION);

@@ -20,7 +20,7 @@ use crate::injected_bugs::{BugInjection, InjectedBug};
 use crate::lease::{LeaseRenewal, heartbeat_interval_ms};
 
 /// The result of an election: which instance is the writer. Of two appointments, the one that compares greater is in
-/// effect. Two can only have the same term after the metadata store was rolled back.
+/// effect. Two appointments can share a term number only after the metadata store was rolled back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WriterAppointment {
     /// The appointment's sequence number.
@@ -59,7 +59,8 @@ pub struct RouterElectionState {
     pub appointment: WriterAppointment,
     /// Whether the appointed writer runs on this router's machine and has a valid lease.
     pub has_writer: bool,
-    /// The highest volume epoch such that its writer and all earlier writers are known to have stopped serving clients.
+    /// All writers up to and including this volume epoch are known to have stopped serving clients. It is the highest
+    /// such epoch.
     pub fenced_epoch: u64,
     /// The best candidate for writer among the instances on the router's machine.
     pub candidate: Option<Candidate>,
@@ -203,8 +204,8 @@ impl Election {
         self.successor_run_id = Some(run);
     }
 
-    /// Whether a local instance has sent a heartbeat within half a lease period. After a pause of the whole machine,
-    /// this is false for all instances.
+    /// Whether the instance on this machine with run ID `run` has sent a heartbeat within half a lease period. After
+    /// the whole machine was paused, this is false for all its instances.
     pub fn is_alive(&self, run: u64, now_ms: u64) -> bool {
         self.instances.get(&run).is_some_and(|instance| self.is_recent(instance.last_heartbeat_ms, now_ms))
     }
@@ -218,7 +219,7 @@ impl Election {
             .max_by_key(|(_, candidate)| self.candidate_rank(candidate))
     }
 
-    /// The announcement to send to the other routers.
+    /// Returns this router's election state, to be announced to the other routers.
     pub fn announcement(&self, now_ms: u64) -> RouterElectionState {
         RouterElectionState {
             appointment: self.appointment,

@@ -92,7 +92,8 @@ pub struct GroupMember {
 }
 
 impl GroupMember {
-    /// Whether a segment with this SCL has all records that were durable when it joined.
+    /// Whether this member, given its segment's `scl`, has all records that were durable when it joined the protection
+    /// group.
     ///
     /// SCL may never reach the join LSN, because the group may have no record with that LSN: it was empty, or a
     /// recovery has truncated the record. `durable` covers that case. It holds a VDL, and the group's last record at or
@@ -181,8 +182,8 @@ impl Membership {
         Membership::new(epoch, members, alloc::vec![ReadWriteQuorums { write, read }])
     }
 
-    /// Creates a membership with full and tail segments (SIGMOD 2018, section 4.2). The first member of each zone is
-    /// full.
+    /// Creates a membership with full segments and log-only tail segments (SIGMOD 2018, section 4.2). The first member
+    /// in each zone is the full segment.
     ///
     /// The quorums are those of [`Membership::with_default_quorums`], except that a read also needs a full segment.
     /// That part of the read quorum is what defines which segments are full, so a replacement segment inherits the
@@ -230,8 +231,8 @@ impl Membership {
         &self.members
     }
 
-    /// The write and read quorums for each set of segments that a membership change in progress could end with. There
-    /// is only one such set if no change is in progress.
+    /// The read and write quorums for each possible outcome of the membership change in progress, that is, for each set
+    /// of segments that the group could end up with. With no change in progress there is one entry.
     pub fn quorum_alternatives(&self) -> &[ReadWriteQuorums] {
         &self.quorum_alternatives
     }
@@ -296,8 +297,8 @@ impl Membership {
         Ok(next)
     }
 
-    /// Returns the membership after a repair. `kept` is the only pair of read and write quorums that the new membership
-    /// retains. Each entry of `swaps` names a segment in those quorums and the new member that replaces it.
+    /// Returns the protection group's membership after a repair. It retains only the read and write quorums in `kept`.
+    /// Each entry of `swaps` names a segment in those quorums and the new member that replaces it.
     pub(crate) fn with_repair(
         &self,
         epoch: MembershipEpoch,
@@ -328,8 +329,8 @@ impl Membership {
     }
 }
 
-/// Combines one quorum expression from each of the `alternatives` into a single expression. With only one alternative,
-/// returns its expression unchanged.
+/// Takes one quorum expression from each of the `alternatives`, as selected by `part`, and joins them with `combine`.
+/// With only one alternative, returns its expression unchanged.
 fn combine_quorums(
     alternatives: &[ReadWriteQuorums],
     part: impl Fn(&ReadWriteQuorums) -> QuorumSet,

@@ -1,5 +1,5 @@
-//! Adds a protection group: reserve segment IDs, create the segments, activate them, have group 0 confirm the writer's
-//! epoch, store the membership, and increment the group count.
+//! Adds a protection group. The steps are: reserve segment IDs, create the segments, activate them, have group 0
+//! confirm the writer's epoch, store the membership, and increment the group count.
 //!
 //! After group 0's confirmation, every later recovery finds the new group, whatever the metadata store contains
 //! (README, rule 26). After a write with an unknown outcome, the state machine reads the store again. Such a write may
@@ -26,14 +26,14 @@ const RESEND_INTERVAL_MS: u64 = 1000;
 /// How long to wait for the remaining nodes once a write quorum has created its segments.
 const STRAGGLER_TIMEOUT_MS: u64 = 2000;
 const REQUEST_ROUND_TIMEOUT_MS: u64 = 30_000;
-/// The number of segment IDs that are skipped when a stale volume record is corrected. Nodes that are down may have
-/// segments with IDs that were never reported.
+/// How many segment IDs are skipped when stale counters in the metadata store are corrected. The gap avoids reusing the
+/// IDs of unreported segments on nodes that are down.
 const SEGMENT_IDS_SKIPPED_ON_REPAIR: u64 = 1 << 20;
 /// The size of each volume epoch's range of segment IDs. Separate ranges give two writers different IDs even if the
 /// metadata store was rolled back.
 const SEGMENT_IDS_PER_EPOCH: u64 = 1_000_000_000;
 
-/// The counters in the volume record, which only increase.
+/// The volume's counters in the metadata store. They only increase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VolumeCounters {
     /// The newest writer's epoch.
@@ -63,7 +63,8 @@ impl VolumeCounters {
         Self { volume_epoch, next_segment_id, ..self }
     }
 
-    /// Returns the corrected counters for a metadata store whose counters are behind `known`.
+    /// Returns the volume counters to write to a metadata store whose counters (`self`) have fallen behind the `known`
+    /// ones, as after a rollback.
     pub fn corrected_to_at_least(self, known: Self) -> Self {
         Self {
             volume_epoch: self.volume_epoch.max(known.volume_epoch),
@@ -76,15 +77,15 @@ impl VolumeCounters {
     }
 }
 
-/// The driver's next step in adding a protection group. A write to the metadata store is conditional on the revision at
-/// which its key was last read.
+/// The next step that the caller must perform to add a protection group. Each write to the metadata store is
+/// conditional on the revision at which its key was last read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AddGroupStep {
-    /// Read the volume record, then call [`AddGroupCore::on_volume_read`].
+    /// Read the volume's record from the metadata store, then call [`AddGroupCore::on_volume_read`].
     ReadVolume,
     /// Read the group's key in the metadata store, then call [`AddGroupCore::on_group_read`].
     ReadGroup,
-    /// Write the volume record, then call [`AddGroupCore::on_write_result`].
+    /// Write these counters to the volume's record in the metadata store, then call [`AddGroupCore::on_write_result`].
     WriteVolume(VolumeCounters),
     /// Write this membership to the group's key in the metadata store, then call [`AddGroupCore::on_write_result`].
     WriteGroup(Arc<Membership>),
@@ -111,7 +112,7 @@ pub enum AddGroupError {
     InvalidMembership(QuorumError),
 }
 
-/// The kind of request that is currently being sent to the segments.
+/// The kind of request that is currently being sent to segments in order to add a protection group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum PendingRequestKind {
     Create,
@@ -198,13 +199,14 @@ impl AddGroupCore {
         self.bugs = BugInjection::with_bug(bug);
     }
 
-    /// The lowest values that the volume's counters in the metadata store may have. They account for the segment IDs
-    /// that this state machine has reserved.
+    /// Returns the minimum values that the volume's counters in the metadata store must have. They allow for the
+    /// segment IDs that this state machine has reserved.
     pub fn known_counters(&self) -> VolumeCounters {
         self.known_counters
     }
 
-    /// Returns the driver's next step. A read step is returned repeatedly until its result is supplied.
+    /// Returns the next step that the caller must perform to add the protection group. A step that reads the metadata
+    /// store is returned repeatedly until its result is supplied.
     pub fn next_step(&mut self, now_ms: u64) -> AddGroupStep {
         match (&self.step, self.membership.clone()) {
             (&AddGroupStep::Wait(resend_ms), Some(membership)) => {

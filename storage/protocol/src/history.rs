@@ -104,9 +104,8 @@ impl TruncationHistory {
         self.ranges.last().map_or(Lsn::ZERO, |r| r.end_lsn)
     }
 
-    /// Returns this history with one more truncated range, as written by the recovery of `epoch`. The new range absorbs
-    /// earlier ranges if no record survived between them and it. Absorbed ranges leave the list, but their LSNs stay
-    /// truncated.
+    /// Returns this history plus the range that the recovery of `epoch` truncates. An earlier range is merged into the
+    /// new one if no record survived between the two; its LSNs stay truncated.
     ///
     /// # Errors
     /// Fails if the range does not extend the history. See `HistoryError`.

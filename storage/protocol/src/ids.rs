@@ -54,13 +54,13 @@ number!(
     RequestId, u64, "request "
 );
 number!(
-    /// The driver's handle for the sender of a message, such as a connection number. The state machines only store it
-    /// and return it with the response.
+    /// Identifies the sender of a message, for example by a connection number. The code that runs a state machine
+    /// chooses it. The state machine only stores it and returns it with the response.
     SenderId, u64, "sender "
 );
 number!(
-    /// Identifies one request to persist records. A segment's tokens are consecutive, and completing a request also
-    /// completes all requests with lower tokens.
+    /// Identifies one request to persist records. A segment numbers its requests consecutively, and completing one also
+    /// completes all those with lower numbers.
     PersistToken, u64, "persist "
 );
 number!(

@@ -18,8 +18,8 @@ pub enum InjectedBug {
     EpochCheckedOnlyAtReceipt,
     /// A segment's promise to reject older epochs is lost when it restarts.
     EpochNotPersisted,
-    /// A segment builds its report for a recovery as soon as the seal request arrives. But it keeps accepting older
-    /// epochs until the new epoch is durable.
+    /// A segment builds its report for a recovery as soon as the seal request arrives, but keeps accepting older epochs
+    /// until the new epoch is durable.
     ReportBeforeSeal,
     /// Recovery uses the lowest SCL that a group's segments report instead of the highest.
     RecoveryUsesLowestScl,
@@ -28,12 +28,13 @@ pub enum InjectedBug {
     /// Recovery writes a truncation history with only its own truncated range, and drops the ranges of earlier
     /// recoveries.
     EarlierTruncationsDropped,
-    /// A segment accepts records from peers of any epoch, including truncated records.
+    /// A segment accepts gossiped records from its peers whatever their epoch, even records that a recovery has
+    /// truncated.
     StaleGossipAccepted,
     /// Recovery and the writer count a joining segment in quorums before it has caught up.
     JoiningSegmentCountsEarly,
-    /// While a membership change is being written to the metadata store, the writer needs only the old write quorum to
-    /// advance PGCL past the new segment's join LSN (the LSN that it must catch up to).
+    /// The writer advances PGCL past the LSN that a joining segment must catch up to, using only the old write quorum.
+    /// It does so while the membership change is being written to the metadata store.
     PgclPassesJoinLsn,
     /// A segment commits a page transfer after its first message.
     TransferCommittedEarly,
@@ -46,23 +47,26 @@ pub enum InjectedBug {
     AddGroupTrustsStaleStore,
     /// The writer adds a protection group even if too few of its segments were created to form a write quorum.
     GroupAddedWithoutQuorum,
-    /// The layout survey before a recovery ignores groups beyond the metadata store's group count.
+    /// Before a recovery, the query that asks the nodes for the volume's layout ignores protection groups beyond the
+    /// count in the metadata store.
     SurveyIgnoresUnrecordedGroups,
-    /// The layout survey before a recovery keeps the metadata store's volume epoch, and ignores newer epochs that the
-    /// segments report.
+    /// Before a recovery, the query that asks the nodes for the volume's layout keeps the metadata store's volume
+    /// epoch, and ignores newer epochs that segments report.
     SurveyKeepsStoredEpoch,
-    /// The layout survey before a recovery ends too early, while the unresponsive nodes could still form a write
-    /// quorum.
+    /// Before a recovery, the query that asks the nodes for the volume's layout ends too early: the nodes that have not
+    /// responded could still form a write quorum.
     SurveyEndsEarly,
-    /// Recovery starts from the truncation history of an empty last protection group, although that group was
-    /// abandoned: a later writer has opened the volume without it.
+    /// Recovery starts from the truncation history of an abandoned protection group. That is an empty last group
+    /// without which a later writer has opened the volume.
     AbandonedHistoryTrusted,
-    /// The layout survey keeps the membership from an abandoned attempt to add a group, although a later attempt to add
-    /// that group succeeded.
+    /// Adding a protection group was abandoned once and later succeeded. The layout survey (which asks the nodes what
+    /// groups exist) wrongly keeps the membership from the abandoned attempt.
     AbandonedGroupMembershipKept,
-    /// A recovery does not survey the nodes for further groups again after it has sealed the segments.
+    /// After a recovery has fenced the segments with its epoch, it does not ask the nodes again whether more protection
+    /// groups exist.
     NoSurveyAfterSealing,
-    /// When adding a group, the writer does not confirm with group 0 that it has not been deposed.
+    /// When adding a protection group, the writer does not first check with the segments of group 0 that no newer
+    /// writer has replaced it.
     AddGroupSkipsEpochCheck,
     /// When adding a group, the writer counts spare nodes toward the write quorum. A later recovery could miss the
     /// group, because it does not wait for spare nodes when it asks which groups exist.
@@ -71,17 +75,18 @@ pub enum InjectedBug {
     RepairReusesSegmentIds,
     /// A recovery counts segments as sealed for itself although another recovery with the same epoch has sealed them.
     RecoveriesShareEpoch,
-    /// A recovery allows reads of records that only some segments of its read quorum have.
+    /// A recovery allows reads that depend on records which only some segments of its read quorum have.
     ReadBeforeRecordsCopied,
     /// A segment that does not have a recovery's new truncation history yet serves pages that include records which
     /// that history truncates.
     EarlyReadSeesTruncatedRecords,
     /// A segment commits a page transfer from several peers as soon as one peer's page range is complete.
     TransferCommittedAfterOneRange,
-    /// Vacuum advances past the snapshots of an evicted reader before the barrier record that stops that reader is
-    /// logged.
+    /// Vacuum removes row versions that an evicted reader may still need, before the writer has logged the barrier
+    /// record that stops that reader.
     VacuumBeforeBarrier,
-    /// A new writer does not log the barrier record that stops the reader instances which it does not know of.
+    /// A new writer does not log its initial barrier record. That record stops any reader instances that the writer
+    /// does not know about.
     NoReaderBarrierAtStart,
     /// The truncated range ends at the highest LSN that the recovery has seen, rather than the highest that an earlier
     /// writer could have allocated.
@@ -100,8 +105,8 @@ pub enum InjectedBug {
     OutstandingReadsIgnored,
     /// Every new VDL and read floor is sent even to idle groups.
     IdleGroupsNotified,
-    /// The writer treats a group as idle once it has sent the VDL and read floor to the segments, without waiting for
-    /// them to confirm.
+    /// The writer treats a protection group as idle once it has sent the VDL and read floor to its segments, without
+    /// waiting for them to confirm.
     QuiescentBeforeConfirmation,
     /// A tail segment drops records that only one full segment has.
     TailDropsRecordsOnOneFullSegment,
@@ -113,7 +118,8 @@ pub enum InjectedBug {
     /// A segment fetches only the pages that changed above its SCL, although some records below SCL were never applied
     /// to its page images.
     TransferOmitsUncoalescedPages,
-    /// A shard that runs without a network (embedded) never repeats a request for pages.
+    /// In embedded mode, where a shard has no network, a segment that is catching up never repeats its request for
+    /// pages.
     EmbeddedRequestNotRepeated,
     /// A shard that runs without a network (embedded) does not restart a timed-out page transfer between its segments.
     EmbeddedTransferNotRestarted,
@@ -143,8 +149,8 @@ pub enum InjectedBug {
     /// The new owner of an archive folder does not invalidate the objects that earlier owners upload after losing the
     /// folder.
     ArchiveFenceOmitted,
-    /// A writer appends to an archived log that an unknown writer produced. Its only evidence that the log is its own
-    /// is that the log's last LSN also exists in the volume.
+    /// A writer appends to an archived log that an unknown writer produced. It assumes that this is its own volume's
+    /// log, merely because the log's last LSN also exists in the volume.
     ArchiveAdoptedByLsnAlone,
     /// A writer starts a new archive folder without recording that in the old one.
     ArchiveSwitchNotRecorded,
@@ -159,11 +165,11 @@ pub enum InjectedBug {
     RecordsDroppedDuringFetch,
     /// The writer does not retain the page versions and snapshots that its readers still need.
     ReaderHorizonsIgnored,
-    /// A router obeys an outdated writer election result after the metadata store was rolled back.
+    /// After the metadata store was rolled back, a router follows an outdated choice of writer.
     StaleElectionResultObeyed,
     /// A router treats a failed write of a writer election result to the metadata store as a success.
     FailedElectionWriteAccepted,
-    /// A router that cannot reach the writer's router removes the writer from its role at once.
+    /// A router that cannot reach the router on the writer's machine deposes the writer at once.
     DeposedWithoutChallenge,
     /// A new writer does not wait for the previous writer's read lease to expire, although that writer is not known to
     /// have stopped.

@@ -28,7 +28,8 @@ pub fn heartbeat_interval_ms(lease_ms: u64) -> u64 {
 pub struct LeaseRenewal {
     /// When the heartbeat was sent.
     pub heartbeat_sent_ms: u64,
-    /// The highest volume epoch such that its writer and all earlier writers are known to have stopped serving clients.
+    /// All writers up to and including this volume epoch are known to have stopped serving clients. It is the highest
+    /// such epoch.
     pub fenced_epoch: u64,
 }
 
@@ -85,8 +86,8 @@ impl ReadLease {
         self.bugs = BugInjection::with_bug(bug);
     }
 
-    /// Records that a segment of group 0 reported `epoch` in response to a request sent at `asked_ms`. `own_epoch` and
-    /// `membership` are the writer's own epoch and its membership of that group.
+    /// Records that a segment of protection group 0 reported `epoch`, in response to a request sent at `asked_ms`.
+    /// `own_epoch` is this writer's epoch, and `membership` is the group's membership as this writer knows it.
     pub fn on_response(
         &mut self,
         segment: SegmentId,

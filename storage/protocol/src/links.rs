@@ -13,7 +13,8 @@ use crate::batch::{BatchSummary, LsnRun, RecordBatch};
 use crate::history::TruncationHistory;
 use crate::ids::PersistToken;
 
-/// The maximum number of extents (runs of records received together) that may wait above a gap in a segment's records.
+/// The maximum number of runs of records that a segment keeps above a gap in its log. A run is a set of records
+/// received together.
 pub(crate) const MAX_WAITING_EXTENTS: usize = 16 * 1024;
 
 /// The error for received records that conflict with the stored ones, because one record would have two different
@@ -29,7 +30,7 @@ pub(crate) struct TruncatesUntrackedRecords;
 #[derive(Clone, Debug)]
 struct RecordExtent {
     summary: Arc<BatchSummary>,
-    /// The LSN of the extent's last record that is not truncated. It is lower than the last LSN in `summary` if a
+    /// The LSN of the last record in this range that is not truncated. It is lower than the last LSN in `summary` if a
     /// recovery has truncated the rest.
     last_lsn: Lsn,
     persist_token: PersistToken,
@@ -37,7 +38,7 @@ struct RecordExtent {
     is_persisted: bool,
 }
 
-/// A batch of durable records at or below SCL, whose LSNs a recovery may still need.
+/// A batch of durable records at or below the segment's SCL. Its LSNs are kept because a recovery may still need them.
 #[derive(Clone, Debug)]
 struct ChainBatch {
     summary: Arc<BatchSummary>,
@@ -53,7 +54,7 @@ pub(crate) struct RecordChainTracker {
     waiting_extents: VecDeque<RecordExtent>,
     /// The LSN of the highest record received, whether or not there is a gap below it.
     highest_lsn: Lsn,
-    /// The LSN of the last record at or below the persisted VDL up to which the segment has no gap.
+    /// The LSN of the last record in the segment's gap-free log that is at or below the persisted VDL.
     chain_base_lsn: Lsn,
     /// The persisted VDL. Records at or below it need not be tracked individually, because no recovery can truncate
     /// them.
@@ -63,7 +64,7 @@ pub(crate) struct RecordChainTracker {
 }
 
 impl RecordChainTracker {
-    /// Creates the state of a segment that has all records up to `scl`. None of them is tracked individually.
+    /// Creates the tracker for a segment that has all records up to `scl`. Those records are not tracked individually.
     pub(crate) fn starting_at(scl: Lsn, tracked_above_lsn: Lsn) -> RecordChainTracker {
         RecordChainTracker {
             scl,
@@ -98,16 +99,16 @@ impl RecordChainTracker {
         self.waiting_extents.len() < MAX_WAITING_EXTENTS
     }
 
-    /// Enforces the limit on extents (runs of records) that wait above a gap. `parts` holds the new parts of a batch,
-    /// and those that exceed the limit are removed. Returns whether the batch is accepted. The part that directly
-    /// follows SCL is always accepted, because only that part can close the gap.
+    /// Enforces the limit on how many runs of records may wait above a gap in the segment's log. Removes from `parts`,
+    /// the new parts of a batch, those that exceed the limit, and returns whether the batch is accepted. A part that
+    /// directly follows SCL is always kept, because only it can close the gap.
     pub(crate) fn drop_parts_over_limit(&self, parts: &mut Vec<RecordBatch>) -> bool {
         parts.retain(|part| self.has_room_for_extent() || part.summary().prev_pg_lsn() == self.scl);
         self.has_room_for_extent() || !parts.is_empty()
     }
 
-    /// Whether a batch lies entirely above the newest record, with or without a gap, so that all of it is new. This is
-    /// the common case.
+    /// Whether a batch lies entirely above the segment's newest record, so that all of it is new. There may be a gap in
+    /// between. This is the common case.
     #[inline]
     pub(crate) fn is_extended_by(&self, summary: &BatchSummary) -> bool {
         summary.first_lsn() > self.highest_lsn && summary.prev_pg_lsn() >= self.highest_lsn
@@ -136,9 +137,9 @@ impl RecordChainTracker {
         self.collect_new_records_in_range(batch, lower, Lsn::MAX, Lsn::MAX, parts)
     }
 
-    /// Adds the records of `batch` in `(lower, upto]` to `parts`. Fails if they conflict with the stored records. The
-    /// predecessor of the first one must be at or above `lower`. The last one must be at or below `next_prev`, which is
-    /// the predecessor of the next stored record.
+    /// Adds the records of `batch` in `(lower, upto]` to `parts`. Fails if they conflict with the stored records: the
+    /// first one's backlink must be at or above `lower`, and the last one's LSN at or below `next_prev`, the backlink
+    /// of the next stored record.
     fn collect_new_records_in_range(
         &self,
         batch: &RecordBatch,
@@ -158,7 +159,7 @@ impl RecordChainTracker {
         Ok(())
     }
 
-    /// Adds an extent of new records, as returned by `collect_missing_parts`.
+    /// Starts tracking a range of records that are new to the segment, as returned by `collect_missing_parts`.
     #[inline(always)]
     pub(crate) fn insert(
         &mut self,
@@ -182,7 +183,7 @@ impl RecordChainTracker {
         }
     }
 
-    /// Marks the extent of a persist request as durable.
+    /// Marks as durable the range of records that starts at `first` and was written by the persist request `token`.
     #[inline]
     pub(crate) fn mark_persisted(&mut self, token: PersistToken, first: Lsn) {
         if let Some(at) = self.find_extent(token, first) {
@@ -190,7 +191,8 @@ impl RecordChainTracker {
         }
     }
 
-    /// Removes the records of a persist request that has been invalidated. Returns whether they were still present.
+    /// Stops tracking the records of a request to persist them, after that request has been invalidated. Returns
+    /// whether they were still tracked.
     pub(crate) fn discard_persist_request(&mut self, token: PersistToken, first: Lsn) -> bool {
         let Some(at) = self.find_extent(token, first) else { return false };
         self.waiting_extents.remove(at);
@@ -283,8 +285,8 @@ impl RecordChainTracker {
         self.trim_chain_batches();
     }
 
-    /// Checks that a truncation history can be applied. It must only truncate records that are still tracked
-    /// individually.
+    /// Checks that a truncation history can be applied to the segment. It may only truncate recent records, whose
+    /// individual LSNs are still tracked.
     pub(crate) fn check_can_truncate(
         &self,
         history: &TruncationHistory,
@@ -327,7 +329,8 @@ impl RecordChainTracker {
         }
     }
 
-    /// Asserts the ordering invariants between the positions. Called after every step.
+    /// Asserts that the tracked LSNs are in order, for example that SCL does not exceed the highest LSN received.
+    /// Called after every step.
     #[inline]
     pub(crate) fn assert_lsn_order(&self) {
         assert!(self.scl <= self.highest_lsn, "SCL {} is above all received {}", self.scl, self.highest_lsn);
@@ -352,7 +355,8 @@ impl RecordChainTracker {
     }
 }
 
-/// The LSN of the batch's last record that is at or below `last` and precedes the first truncated record.
+/// Returns the LSN of the last record that survives when a batch is cut off after `last`, and before the first LSN that
+/// `history` truncates.
 fn last_untruncated_record(summary: &BatchSummary, last: Lsn, history: &TruncationHistory) -> Option<Lsn> {
     match history.first_truncated_lsn(summary.first_lsn(), last) {
         None => Some(last),

@@ -1,5 +1,5 @@
-//! Keeps every protection group at full strength. Decides which segments to replace and on which nodes, and takes each
-//! change through the nodes, the metadata store, and the writer or recovery.
+//! Keeps every protection group at its full number of segments. Decides which segments to replace and on which nodes,
+//! and coordinates each change among the nodes, the metadata store, and the writer or volume recovery.
 //!
 //! A group with a write quorum changes by *replacement* (`replacement.rs`), and one without by *repair* (`repair.rs`).
 //! The driver forwards the segments' messages, calls `tick_recovery` or `advance_membership_changes` periodically, and
@@ -30,13 +30,14 @@ pub use placement::NodePool;
 use placement::SegmentCountsByNode;
 use repair::GroupRepair;
 
-/// The limit on concurrent membership changes for moves of healthy segments. At this limit, no further drain or
-/// rebalancing move starts.
+/// The limit on concurrent membership changes that move healthy segments. At this limit, no further move starts to
+/// empty a node or to rebalance.
 const MAX_CONCURRENT_MOVES: usize = 4;
 /// Reduces the cost of scanning a large volume for needed membership changes. After a scan that found no work, the next
 /// scan is delayed by (number of groups / this value) ticks, unless something changes.
 const GROUPS_PER_TICK_OF_SCAN_DELAY: usize = 64;
-/// Like `GROUPS_PER_TICK_OF_SCAN_DELAY`, but used while some node is unreachable.
+/// Like `GROUPS_PER_TICK_OF_SCAN_DELAY`, but used while some node is unreachable. The next scan for needed membership
+/// changes is delayed by one tick per this many protection groups.
 const GROUPS_PER_SKIPPED_TICK_IN_OUTAGE: usize = 1024;
 /// The limit on concurrent membership changes for replacing the segments of unreachable nodes. The limit is low because
 /// a node may come back, and its remaining segments then need no replacement.
@@ -95,7 +96,8 @@ pub enum MembershipOutput {
     /// Send the messages that the writer or recovery has pending for this membership's segments. Some of those segments
     /// may be new.
     SendPendingMessages(PgId, Arc<Membership>),
-    /// The replacement of the first member by the second has begun.
+    /// The replacement of one segment of a protection group has begun. The first `GroupMember` is the old segment and
+    /// the second is the new one.
     ReplacementStarted(PgId, GroupMember, GroupMember, ChangeReason),
     /// A repair has begun, with these new members.
     RepairStarted(PgId, Vec<GroupMember>),
@@ -116,7 +118,8 @@ struct MembershipChange {
     replacements: Vec<(SegmentId, GroupMember)>,
     step: ChangeStep,
     started_ms: u64,
-    /// The member whose node was unreachable, if that is the only reason for the membership change.
+    /// The segment that is being replaced because its node was unreachable. `None` if the membership change has any
+    /// other reason.
     unreachable_member: Option<GroupMember>,
 }
 
@@ -144,7 +147,7 @@ pub struct MembershipCore {
     /// The highest membership epoch that each member has reported.
     reported_epochs: BTreeMap<Address, MembershipEpoch>,
     changes: BTreeMap<PgId, MembershipChange>,
-    /// The segment IDs that were allocated from the metadata store, for the next tick to assign to new segments.
+    /// The unused segment IDs that were allocated from the metadata store. The next tick assigns them to new segments.
     allocated_segment_ids: Range<u64>,
     segment_ids_needed: u64,
     /// The lowest segment ID that may be used, even if the metadata store allocates a lower one.
@@ -158,7 +161,7 @@ pub struct MembershipCore {
     /// The number of the group whose membership was last compared with the metadata store, and the time of that
     /// comparison.
     last_checked_group_and_time: (u32, u64),
-    /// The number of upcoming ticks on which the protection groups are not scanned.
+    /// How many more ticks pass before the protection groups are next checked for needed membership changes.
     ticks_until_next_scan: usize,
     outputs: VecDeque<MembershipOutput>,
     bugs: BugInjection,
@@ -232,7 +235,8 @@ impl MembershipCore {
         (self.unreachable_since_ms, self.now_ms) = (away, now_ms);
     }
 
-    /// Whether `on_message` needs this message. Acknowledgements and pages need not be forwarded.
+    /// Whether a segment's message must be passed to `on_message`. Append acknowledgements and page replies need not
+    /// be.
     pub fn needs_message(message: &Message) -> bool {
         matches!(message, Message::Status(_) | Message::Rejected(_) | Message::SealReport(_))
     }
@@ -268,7 +272,7 @@ impl MembershipCore {
         }
     }
 
-    /// The next action for the driver.
+    /// Returns the next action for the code that runs this state machine to perform.
     pub fn poll_output(&mut self) -> Option<MembershipOutput> {
         self.outputs.pop_front()
     }

@@ -97,8 +97,8 @@ pub struct ReadPage {
     pub page: PageId,
     /// The LSN as of which to read. The requesting instance must know that this LSN has been the VDL at some time.
     pub read_point: Lsn,
-    /// The protection group's last record at or below a VDL. The requester may use any VDL that is **not below**
-    /// `read_point`.
+    /// The LSN of the protection group's last record at or below some VDL of the requester's choice. That VDL must
+    /// **not be below** `read_point`.
     pub pg_tail: Lsn,
 }
 
@@ -143,9 +143,9 @@ pub struct RangeReply {
     pub from: Address,
     /// The ID of the request.
     pub request: RequestId,
-    /// The requested pages, each as a `u16` length and that many bytes. A full-length entry is the checksummed page. A
-    /// shorter one is the filter's output, or the page's [`crate::PageParts`] if there is no filter. If page copies
-    /// were requested for comparison, this is a [`crate::CopyReport`] instead.
+    /// The requested pages, each as a `u16` length and that many bytes. An entry of full page size is the checksummed
+    /// page. A shorter one is the row filter's output or, without a filter, the page's [`crate::PageParts`]. If the
+    /// request was to compare page copies, this is a [`crate::CopyReport`] instead.
     pub encoded_pages: SharedBytes,
 }
 
@@ -171,7 +171,8 @@ pub struct Seal {
     pub volume_epoch: VolumeEpoch,
 }
 
-/// A segment's response to `Seal`: its state at the time that its promise to reject older epochs became durable.
+/// A segment's response to `Seal`, a recovery's request to reject older epochs. It gives the segment's state at the
+/// time that this promise became durable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SealReport {
     /// The sending segment.
@@ -196,18 +197,18 @@ pub struct SealReport {
     pub persisted_vdl: Lsn,
     /// The read floor that the segment has persisted.
     pub read_floor: Lsn,
-    /// The LSN of the last record at or below `persisted_vdl` up to which the segment has no gap. `contiguous_runs`
-    /// continues from there.
+    /// The segment has all records up to this LSN, without a gap. It is the highest such record LSN at or below
+    /// `persisted_vdl`, and `contiguous_runs` continues from it.
     pub chain_base_lsn: Lsn,
-    /// The records above `persisted_vdl` that the segment has without a gap, in ascending order. If there are any, the
-    /// last is `scl`.
+    /// The LSN ranges of the segment's records above `persisted_vdl`, up to the first gap, in ascending order. If there
+    /// are any, the last one ends at `scl`.
     pub contiguous_runs: Vec<LsnRun>,
     /// The records in `contiguous_runs` that end a mini-transaction, in ascending order.
     pub cpls: Vec<Lsn>,
 }
 
-/// A request from a recovery or the writer that a segment replace its truncation history and promise the epoch. The
-/// response is `HistoryWritten` once that is durable, or `Rejected`.
+/// A request from a recovery or the writer that a segment replace its truncation history, and reject older epochs from
+/// now on. The response is `HistoryWritten` once that is durable, or `Rejected`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WriteHistory {
     /// The destination segment.
@@ -217,8 +218,8 @@ pub struct WriteHistory {
     /// The epoch of the recovery or writer that sends it.
     pub volume_epoch: VolumeEpoch,
     /// The truncation history to store. Its epoch may be older than `volume_epoch`, because a recovery first installs
-    /// the existing history that it will extend. That either brings the segment up to date, or rolls back a history
-    /// left by a recovery that never completed.
+    /// the existing history before extending it. That updates a lagging segment, or undoes a history left by a recovery
+    /// that never completed.
     pub history: Arc<TruncationHistory>,
 }
 
@@ -332,8 +333,8 @@ pub struct GapFill {
     pub epochs: Epochs,
     /// Whether a recovery or a peer sent the records.
     pub source: GapFillSender,
-    /// The highest VDL that any segment has persisted, if the sender is a recovery. Zero if the sender is a peer. No
-    /// recovery can truncate below this VDL. So a segment with a full log can use it to free space for this message's
+    /// If a recovery sent this message, the highest VDL that any segment has persisted; zero if a peer sent it. No
+    /// recovery can truncate below this VDL, so a segment with a full log can use it to make space for the message's
     /// records.
     pub vdl: Lsn,
     /// The last record of the group at or below `vdl`.
@@ -376,10 +377,11 @@ pub struct ImageRequest {
     pub epochs: Epochs,
     /// Whether the transfer is for a recovery or between peers.
     pub source: GapFillSender,
-    /// The VDL as of which to send the pages, as offered by the sending peer. If zero, that peer chooses the read point
-    /// and starts at the first page.
+    /// The VDL as of which to send the pages, as proposed earlier by the peer that supplies them. If zero, that peer
+    /// chooses the read point and starts at the first page.
     pub read_point: Lsn,
-    /// The LSN of the group's last record at or below `read_point`, as offered by the peer that sends the pages.
+    /// The LSN of the protection group's last record at or below `read_point`, as reported by the peer that sends the
+    /// pages.
     pub pg_tail: Lsn,
     /// Only pages with a record above this LSN are requested.
     pub changed_after_lsn: Lsn,
@@ -403,7 +405,8 @@ pub struct TransferredPages {
     pub read_point: Lsn,
     /// The LSN of the group's last record at or below `read_point`.
     pub last_group_record_lsn: Lsn,
-    /// Pages without a record above this LSN are omitted. The requester must already have images of the omitted pages.
+    /// The message omits pages that have no record above this LSN. The requester must already have images of those
+    /// pages.
     pub changed_after_lsn: Lsn,
     /// The start of the page range that this message covers.
     pub first_page: PageId,
@@ -447,7 +450,7 @@ pub struct Status {
     pub coalesced_lsn: Lsn,
     /// The lowest read point that the segment serves.
     pub read_floor: Lsn,
-    /// Whether the segment counts in quorums.
+    /// Whether the segment has caught up with its protection group at least once, and so counts in quorums.
     pub has_caught_up_once: bool,
     /// Whether all of the segment's data can be read back from disk.
     pub is_undamaged: bool,

@@ -16,9 +16,9 @@ use redoubt_page::{Lsn, VolumeEpoch};
 
 use crate::injected_bugs::{BugInjection, InjectedBug};
 
-/// The maximum number of old entries in each of two lists. One is the list of writer IDs in an archive claim. The other
-/// is the list of fences (limits on late uploads) in an owner record, where only fences that no longer invalidate any
-/// object count as old.
+/// How many old entries are kept in each of two lists: the IDs of writers that have claimed the archive, and the fences
+/// (limits on a former owner's late uploads) of an archive folder. A fence is old once it no longer invalidates any
+/// object.
 const MAX_OLD_WRITER_IDS_AND_FENCES: usize = 32;
 
 /// The physical location of a cluster. Unlike the cluster's files, it changes when the cluster is copied, so it tells a
@@ -46,8 +46,8 @@ impl ClusterLocation {
 /// The reason why a cluster has stopped using an archive folder and switched to a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FolderSwitchReason {
-    /// The cluster was copied or moved, or its settings changed. If the writer that owns the old archive folder is
-    /// still running, that writer clears this reason from the folder's owner record.
+    /// The cluster was copied or moved, or its settings changed. If the old archive folder's writer is still running,
+    /// it removes this reason from the record that names the folder's owner.
     ClusterMoved,
     /// Both this cluster and the archive folder's owner appeared to be entitled to the folder. Only an operator can
     /// determine which of the two is the primary.
@@ -57,7 +57,7 @@ pub enum FolderSwitchReason {
 /// The entry in the cluster's metadata store that identifies its archive folder.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ArchiveClaim {
-    /// The folder's number.
+    /// The ID of the archive folder that the cluster uses.
     pub folder_id: u64,
     /// The epoch of the newest writer that has tried to take over the cluster's archive folder.
     pub epoch: VolumeEpoch,
@@ -86,16 +86,16 @@ pub struct ArchiveWriter {
 /// without a record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OwnerRecord {
-    /// The writer that may add objects.
+    /// The writer that may add objects to the archive folder.
     pub owner: Option<ArchiveWriter>,
     /// The ID of a writer that is taking over the archive folder. While it is set, the current owner's uploads do not
     /// count as archived.
     pub takeover_writer_id: Option<u64>,
-    /// Pairs of an epoch and an LSN that invalidate late uploads by the folder's former owners. An archived log object
-    /// is invalid if it has a lower epoch than a pair and ends above that pair's LSN.
+    /// Pairs of an epoch and an LSN that invalidate late uploads by the archive folder's former owners. A log object is
+    /// invalid if, for some pair, its epoch is lower and it ends above that LSN.
     pub fences: Vec<(VolumeEpoch, Lsn)>,
-    /// Why a cluster has switched from this archive folder to another one, if any cluster has. The primary's log may
-    /// then continue in the other folder.
+    /// Set if a cluster has stopped archiving to this folder and switched to another, with the reason. The primary's
+    /// log may then continue in the other folder.
     pub folder_switch_reason: Option<FolderSwitchReason>,
 }
 
@@ -119,8 +119,8 @@ impl OwnerRecord {
 pub enum LogPrefixMatch {
     /// The folder's log is not a prefix of the volume's.
     Diverged,
-    /// The archive folder's log ends at an LSN that is durable in this volume. That is no proof of a match, because a
-    /// copy of the volume may have used the same LSN for another record.
+    /// The archive folder's log ends at an LSN that is durable in this volume. That does not prove that the two logs
+    /// match, because a copy of the volume may have used the same LSN for another record.
     Unproven,
     /// The archive folder's log is empty, or its last records match the volume's.
     MatchesVolume,
@@ -130,9 +130,9 @@ pub enum LogPrefixMatch {
 /// lost the folder.
 #[derive(Clone, Copy, Debug)]
 pub struct FolderListing {
-    /// The highest epoch among the objects, or `None` if there are none.
+    /// The highest volume epoch among the archive folder's valid objects, or `None` if it has none.
     pub newest_epoch: Option<VolumeEpoch>,
-    /// The highest LSN among the objects.
+    /// The highest LSN among the archive folder's valid objects.
     pub end_lsn: Lsn,
     /// Whether the log objects in the archive folder form a prefix of the volume's log.
     pub log_prefix_match: LogPrefixMatch,
@@ -145,10 +145,11 @@ pub struct FolderListing {
 /// has the value that the driver last read or wrote.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OwnershipStep {
-    /// Read the cluster's archive claim (its record of which archive folder it uses) from the metadata store, and call
+    /// Read from the metadata store which archive folder the cluster uses, and pass the result to
     /// [`FolderOwnershipCore::on_claim`].
     ReadArchiveClaim,
-    /// Write this archive claim to the metadata store, and call [`FolderOwnershipCore::on_claim`] with it.
+    /// Write this claim (the record of which archive folder the cluster uses) to the metadata store, and call
+    /// [`FolderOwnershipCore::on_claim`] with it.
     WriteClaim(ArchiveClaim),
     /// Read the owner records of all archive folders, and call [`FolderOwnershipCore::on_archive_folders_listed`].
     ReadAllFolderOwners,
@@ -158,20 +159,20 @@ pub enum OwnershipStep {
     WriteOwnerRecord(u64, OwnerRecord),
     /// List the objects in the archive folder, and call [`FolderOwnershipCore::on_listing`].
     ListFolder {
-        /// The folder to list. It is the one whose owner record was read last.
+        /// The ID of the archive folder to list: the folder whose owner record was read last.
         folder_id: u64,
-        /// Whether the folder's last records must be compared with the volume's.
+        /// Whether the last log records in the archive folder must be compared with the volume's.
         must_compare_records: bool,
     },
-    /// This writer now owns the archive folder with this ID. The most recently supplied listing shows the folder's
-    /// contents.
+    /// This writer now owns the archive folder with this ID. The folder contains the objects last passed to
+    /// [`FolderOwnershipCore::on_listing`].
     Acquired(u64),
     /// The volume has a newer writer.
     Deposed(VolumeEpoch),
 }
 
-/// The state machine for one attempt to take ownership of an archive folder. After a conflict, or a failure of the
-/// metadata store or the object store, the driver starts a new attempt.
+/// The state machine for one attempt to take ownership of an archive folder. Its caller starts a new attempt after a
+/// conflict, or after a failure of the metadata store or the object store.
 #[derive(Debug)]
 pub struct FolderOwnershipCore {
     writer: ArchiveWriter,
@@ -224,7 +225,7 @@ impl FolderOwnershipCore {
         self.claim_state = ClaimState::Known(ArchiveClaim { folder_id, ..ArchiveClaim::default() });
     }
 
-    /// Supplies the owner record that was read from a folder.
+    /// Supplies the record that says who owns an archive folder, after the caller has read it.
     pub fn on_owner_record(&mut self, folder: u64, record: OwnerRecord) {
         (self.owner_record, self.listing) = (Some((folder, record)), None);
     }
@@ -242,16 +243,16 @@ impl FolderOwnershipCore {
         self.listing = Some(listing);
     }
 
-    /// Whether an uploaded object counts as archived. This depends on the folder's owner record, and on whether the
-    /// object store still has the previously uploaded object. That object is missing if the store was rolled back. The
-    /// caller must check both after the upload.
+    /// Whether an uploaded object counts as archived. This writer must still own the archive folder, and the object
+    /// store must still have the previous upload, which is missing if the store was rolled back. The caller must read
+    /// both facts after the upload.
     pub fn is_upload_archived(&self, record: &OwnerRecord, has_previous_object: bool) -> bool {
         record.owner == Some(self.writer)
             && (record.takeover_writer_id.is_none() || self.bugs.has(InjectedBug::ArchiveSealIgnored))
             && (has_previous_object || self.bugs.has(InjectedBug::ArchiveRollbackIgnored))
     }
 
-    /// Computes the next step from the results supplied so far.
+    /// Computes the next step in taking ownership of an archive folder, from the results of the steps so far.
     pub fn next_step(&self) -> OwnershipStep {
         let claim = match &self.claim_state {
             ClaimState::Unread => return OwnershipStep::ReadArchiveClaim,
@@ -347,9 +348,9 @@ impl FolderOwnershipCore {
         OwnershipStep::WriteOwnerRecord(folder_id, next)
     }
 
-    /// Switches the cluster to a new archive folder. The first step writes the cluster's archive claim to the metadata
-    /// store. That write fails for a deposed writer, and so stops it from switching. Such a writer could otherwise
-    /// mistake its successor for an unknown owner of the folder.
+    /// Switches the cluster to a new archive folder, starting by writing its claim on that folder to the metadata
+    /// store. That write fails for a deposed writer, which might otherwise switch because it mistakes its successor for
+    /// an unknown owner of the old folder.
     fn switch_to_new_folder(&self, claim: &ArchiveClaim, departure: FolderSwitchReason) -> OwnershipStep {
         OwnershipStep::WriteClaim(ArchiveClaim {
             // Another copy of the cluster may already have taken this attempt's first new folder.

@@ -71,7 +71,7 @@ pub enum QuorumError {
 }
 
 impl QuorumSet {
-    /// A quorum of at least `k` of the given segments.
+    /// A quorum of at least `min_count` of the given segments.
     pub fn at_least(min_count: u8, of: &[SegmentId]) -> QuorumSet {
         QuorumSet::AtLeast { min_count, segments: of.to_vec() }
     }

@@ -90,8 +90,8 @@ impl ReadBalancer {
             .sort_by_key(|candidate| Some(expected_us(candidate)).filter(|us| is_much_slower(*us, best_us)));
     }
 
-    /// Occasionally returns the index of a candidate node to query in addition to the first candidate, to learn whether
-    /// that node has become faster.
+    /// Occasionally picks a second node to read from, besides the first of `candidates`, to learn whether it has become
+    /// faster. Returns its index in `candidates`.
     pub fn choose_probe_target<T>(
         &mut self,
         candidates: &[T],
@@ -116,8 +116,8 @@ impl ReadBalancer {
 
     /// Records a request. Request IDs must be ascending. Returns how long to wait before hedging to another node.
     pub fn on_request(&mut self, request: RequestId, node: NodeId, page_count: u64, now_us: u64) -> u64 {
-        /// A read is hedged to another node after the usual latency, plus this many times the time that the pages
-        /// queued ahead of it normally take.
+        /// A read is also sent to a second node once it has taken the usual latency plus an allowance for queueing. The
+        /// allowance is this factor times the normal time for the pages queued ahead of it.
         const HEDGE_QUEUE_TIME_FACTOR: u64 = 8;
         /// The minimum time to allow for each page in a node's queue, which is about the duration of one disk read.
         const MIN_US_PER_QUEUED_PAGE: u64 = 100;

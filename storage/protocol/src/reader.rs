@@ -18,7 +18,7 @@ pub enum StreamError {
     /// Records are missing.
     #[error("the records after LSN {0} are missing")]
     Gap(Lsn),
-    /// A record is above VDL, or the last one is not a consistency point.
+    /// A record in the replication stream is above VDL, or the last record received is not a consistency point.
     #[error("LSN {0} is not durable")]
     NotDurable(Lsn),
     /// A record cannot be applied to its page.
@@ -74,8 +74,8 @@ impl ReaderCore {
         self.applied_lsn
     }
 
-    /// Accepts the records from the reader's position up to `vdl`. The driver must apply them to its pages before it
-    /// calls any other method.
+    /// Accepts the records from the reader's position up to `vdl`. The caller must apply them to its cached pages
+    /// before it calls any other method.
     ///
     /// # Errors
     /// Fails, without changing anything, if `bytes` is not exactly those records.

@@ -24,18 +24,18 @@ pub struct GroupSealReports {
     pub reports: Vec<SealReport>,
 }
 
-/// The result of a recovery, which depends only on the reports.
+/// What a recovery decides about the end of the log. It depends only on the reports of the sealed segments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecoveryDecision {
     /// The LSN up to which no record of the volume is missing.
     pub vcl: Lsn,
     /// The highest consistency point at or below VCL.
     pub vdl: Lsn,
-    /// The truncation history that the recovery starts from. It is applied to the segments' reports, and the recovery's
-    /// new history extends it.
+    /// The truncation history that the recovery starts from. Records that it truncates are ignored in what the segments
+    /// report, and the recovery's new history extends it.
     pub base_history: Arc<TruncationHistory>,
-    /// The new truncation history: the one that the recovery started from, plus every LSN above VDL that any writer
-    /// could have allocated.
+    /// The new list of truncated LSN ranges: the list that the recovery started from, plus every LSN above VDL that any
+    /// writer could have allocated.
     pub history: Arc<TruncationHistory>,
     /// The highest read floor that any segment persisted. No lower read point can be served.
     pub read_floor: Lsn,
@@ -58,7 +58,8 @@ pub enum DecisionError {
     /// A segment has a newer membership than the recovery's. `MembershipCore` makes the recovery adopt it.
     #[error("protection group {0} has a newer membership than recovery started with")]
     NewerMembership(PgId),
-    /// The reports contradict each other or themselves, so nothing may be written based on them.
+    /// The states that this group's segments reported to the recovery are inconsistent, with each other or in
+    /// themselves. Nothing may be written based on them.
     #[error("the reports of protection group {0} contradict each other")]
     Contradiction(PgId),
     /// The nodes store different protection groups than the recovery started with. It must query the layout again and
@@ -72,19 +73,21 @@ pub enum DecisionError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RequiredSealQuorum {
     WriteQuorum,
-    /// A read quorum must be sealed, which is enough to serve page reads before the recovery is complete (README, rule
-    /// 28).
+    /// A read quorum of segments must have fenced older writers. That is enough to serve page reads before the recovery
+    /// is complete (README, rule 28).
     ReadQuorum,
 }
 
-/// The report of a segment that counts in the recovery's quorum, with its SCL after earlier truncations are applied.
+/// The seal report of a segment that counts in the recovery's quorum, together with the SCL that the segment has after
+/// earlier truncations are applied.
 #[derive(Clone, Debug)]
 struct QuorumMemberReport<'a> {
     report: &'a SealReport,
     scl: Lsn,
 }
 
-/// Decides the volume's recovered state (steps 3, 4 and 6).
+/// Decides the volume's recovered state, such as its VDL, from the reports of the sealed segments. This is steps 3, 4
+/// and 6 of recovery.
 ///
 /// # Errors
 /// Fails if more reports are needed, or the reports are inconsistent.
@@ -153,8 +156,8 @@ fn with_pg_ids(groups: &[GroupSealReports]) -> impl Iterator<Item = (PgId, &Grou
     (0_u32..).map(PgId::new).zip(groups)
 }
 
-/// The reports that count in a recovery's quorum: those of members that have caught up since joining and can read back
-/// their data.
+/// Returns the segments' responses that count toward a recovery's quorum. A response counts if its segment is a member
+/// of the group, has caught up since joining, and can read back its data.
 pub(crate) fn voting_reports(
     group: &GroupSealReports,
     bugs: BugInjection,
@@ -172,8 +175,9 @@ impl SealReport {
     }
 }
 
-/// Checks that a read quorum of a group's undamaged, caught-up segments has reported. Group 0 must also be sealed
-/// (reject older epochs) on a write quorum, so that two recoveries cannot both pass this check (step 2).
+/// Step 2 of recovery: checks that a read quorum of a protection group's undamaged, caught-up segments has reported. In
+/// group 0, a write quorum must also have been sealed (promised to reject older epochs), so that two recoveries cannot
+/// both pass.
 fn check_group_seal_quorum(
     pg: PgId,
     group: &GroupSealReports,
@@ -198,8 +202,8 @@ fn check_group_seal_quorum(
     if enough { Ok(()) } else { Err(DecisionError::TooFewReports(pg)) }
 }
 
-/// Chooses the existing truncation history that the recovery will extend (step 6 of recovery). It finds each group's
-/// highest history epoch, and takes the history with the lowest of those epochs.
+/// Step 6 of recovery: chooses the existing truncation history to extend. For each protection group it finds the newest
+/// history reported, and of those it takes the one with the lowest epoch.
 ///
 /// Any newer history is missing from some group. So it was written by a recovery that never completed, because
 /// completion needs a write quorum of every group. Its range must be ignored, or it would truncate records acknowledged
@@ -230,7 +234,8 @@ fn truncation_history_to_extend(
     found.map_or_else(|| Arc::new(TruncationHistory::new(VolumeEpoch::ZERO)), Arc::clone)
 }
 
-/// The union of all ranges in all reports. Only used by the injected bug `TruncationHistoriesMerged`.
+/// Returns the union of the truncated LSN ranges in all the truncation histories that segments have reported. Only used
+/// by the injected bug `TruncationHistoriesMerged`.
 fn merged_history<'a>(
     all: impl Iterator<Item = &'a Arc<TruncationHistory>>,
     epoch: VolumeEpoch,
@@ -277,8 +282,8 @@ fn is_report_consistent(report: &SealReport) -> bool {
     runs_link && starts && cpls_inside && base_below && ends == report.scl
 }
 
-/// The SCL of a segment's report after applying the truncation history `base`, which may be newer than the segment's
-/// own. The first truncated record and all later ones do not count. Returns `None` if the truncation starts below the
+/// Returns a segment's reported SCL, lowered to just before the first record that the truncation history `base`
+/// removes. `base` may be newer than the segment's own history. Returns `None` if the truncation starts below the
 /// records that the report lists.
 pub(crate) fn untruncated_scl(report: &SealReport, base: &TruncationHistory) -> Option<Lsn> {
     if base.is_truncated(report.chain_base_lsn) {
@@ -317,7 +322,8 @@ fn find_vcl_and_vdl(persisted_vdl: Lsn, voices: &[QuorumMemberReport<'_>]) -> (L
     (vcl, vdl)
 }
 
-/// A group's last record at or below VDL.
+/// Returns the LSN of a protection group's last record at or below `vdl`, according to one segment's report to the
+/// recovery.
 fn group_tail_at_vdl(pg: PgId, voice: &QuorumMemberReport<'_>, vdl: Lsn) -> Result<Lsn, DecisionError> {
     if voice.report.persisted_vdl > vdl {
         return Err(DecisionError::Contradiction(pg));

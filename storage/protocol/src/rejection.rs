@@ -29,7 +29,7 @@ pub enum RejectReason {
     /// The segment does not have the truncation history of the request's epoch yet. The requester must write it first.
     #[error("the history of this volume epoch is not installed; that of epoch {installed} is")]
     NeedHistory {
-        /// The epoch of the history that is durable on the segment.
+        /// The epoch of the truncation history that is durable on the segment.
         installed: VolumeEpoch,
     },
     /// The requester's membership has been superseded.
@@ -86,20 +86,22 @@ pub enum RejectReason {
         /// The highest LSN that has been garbage-collected.
         collected_lsn: Lsn,
     },
-    /// The segment is a tail segment that has dropped the requested records, and has no pages to offer instead.
+    /// The segment is a tail (log-only) segment. It has dropped the requested records, and has no page images to send
+    /// instead.
     #[error("a tail segment keeps no pages")]
     NoPages,
     /// The truncation history removes records that this segment no longer tracks individually, so the segment must be
     /// rebuilt.
     #[error("the history truncates records at or below {untracked_lsn}, which can no longer be undone here")]
     TruncationTooDeep {
-        /// The LSN up to which records are no longer tracked individually.
+        /// The segment no longer tracks individual records at or below this LSN.
         untracked_lsn: Lsn,
     },
 }
 
-/// The request ID of an unsolicited rejection that reports the node's log usage in its low 16 bits. Bits 63 and 60 are
-/// set so that releases up to 0.5.0 mistake it for an unexpected page read response and drop it.
+/// The request ID that marks a `Rejected` message as a notice of how full the node's log is. The fill level goes in the
+/// low 16 bits. Bits 63 and 60 are set so that releases up to 0.5.0 mistake it for an unexpected page read response and
+/// drop it.
 const LOG_USAGE_NOTICE_ID: u64 = 1 << 63 | 1 << 60 | 1 << 55;
 
 /// Creates a notice of how full a node's log is, in thousandths. The value is 0 until the log passes the coalescing

@@ -26,7 +26,7 @@ pub struct NewSegmentParams {
     pub request: RequestId,
 }
 
-/// The state of a replacement, and what the driver must do next.
+/// The state of replacing one segment with another, which says what the caller must do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReplacementState {
     /// Send this to the joining segment's node until it responds, then call `on_created` (README, rule 13).
@@ -43,9 +43,8 @@ pub enum ReplacementState {
     CatchingUp,
     /// The replacement is complete, with this membership.
     Done(Arc<Membership>),
-    /// The replacement is obsolete: either the metadata store's membership is no longer the one that the replacement
-    /// started from, or the replacement was abandoned before being written to the store. Reread the store and start
-    /// again.
+    /// The segment replacement is obsolete; reread the metadata store and start again. Either the stored membership has
+    /// changed since the replacement began, or the replacement was abandoned before it was stored.
     Superseded,
 }
 
@@ -65,8 +64,8 @@ pub struct ReplacementCore {
     pg: PgId,
     leaving_segment: SegmentId,
     joining_segment: SegmentId,
-    /// The membership that the replacement's current phase concerns: the one being written to the metadata store, being
-    /// sent to the segments, or in effect.
+    /// The membership for the replacement's current phase. Depending on the phase, it is being written to the metadata
+    /// store, being sent to the segments, or already in effect.
     target_membership: Arc<Membership>,
     phase: Phase,
     is_abandoned: bool,

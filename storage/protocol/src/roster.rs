@@ -27,7 +27,7 @@ pub struct RetentionHorizons {
 }
 
 impl RetentionHorizons {
-    /// Combines two sets of horizons by taking the minimum of each field.
+    /// Returns the horizons that retain everything that either `self` or `other` needs: the minimum of each field.
     pub fn fieldwise_min(self, other: Self) -> Self {
         Self {
             oldest_read_point: self.oldest_read_point.min(other.oldest_read_point),
@@ -50,25 +50,26 @@ struct ReaderEntry {
 pub struct ReaderRegistry {
     timeout_ms: u64,
     max_lag_bytes: u64,
-    /// The oldest page versions and snapshots that a reader needs if it starts at the end of the replication stream, as
-    /// the next new reader will.
+    /// The oldest page versions and snapshots that the next new reader will need. A new reader starts at the end of the
+    /// replication stream.
     stream_end_horizons: RetentionHorizons,
     streamed_bytes: u64,
     /// Byte offsets in the replication stream, used to measure the readers' lag. Each entry is an LSN that some reader
     /// has not passed yet, with the number of bytes streamed before that LSN.
     stream_byte_offsets_by_lsn: VecDeque<(Lsn, u64)>,
     readers: BTreeMap<u64, ReaderEntry>,
-    /// For each evicted reader, the oldest snapshots and page versions that vacuum must still respect. Each entry
-    /// applies until the barrier record that stops that reader is logged.
+    /// The oldest snapshot and page version of each evicted reader. Vacuum must keep respecting them until the writer
+    /// has logged a barrier record, which stops that reader.
     evicted_reader_horizons: VecDeque<RetentionHorizons>,
-    /// The number of barrier records (which stop evicted readers) that the driver was asked to log and has not logged
-    /// yet.
+    /// The number of barrier records that the writer was asked to log and has not logged yet. A barrier record makes
+    /// evicted readers stop.
     pending_barrier_count: usize,
     bugs: BugInjection,
 }
 
 impl ReaderRegistry {
-    /// Creates a registry without readers, for a replication stream that currently ends at `stream_end_horizons`.
+    /// Creates a registry without readers. `stream_end` holds the retention horizons, such as the oldest read point, at
+    /// the current end of the replication stream.
     pub fn new(stream_end: RetentionHorizons, timeout_ms: u64, max_lag_bytes: u64) -> Self {
         let (stream_offsets, readers, bugs) = Default::default();
         // Start with one barrier, for readers that this writer does not know about.
@@ -139,8 +140,8 @@ impl ReaderRegistry {
         }
     }
 
-    /// Notes that `bytes` more bytes of records were streamed to the readers. `head` has the horizons at the new end of
-    /// the stream.
+    /// Notes that `bytes` more bytes of records were streamed to the readers. `head` holds the retention horizons, such
+    /// as the oldest read point, at the new end of the stream.
     pub fn on_streamed(&mut self, head: RetentionHorizons, bytes: u64) {
         if bytes > 0 {
             self.stream_byte_offsets_by_lsn.push_back((head.oldest_read_point, self.streamed_bytes));
@@ -149,7 +150,7 @@ impl ReaderRegistry {
         self.stream_byte_offsets_by_lsn.drain(..self.stream_offset_index(self.horizons().oldest_read_point));
     }
 
-    /// The number of bytes of records streamed after `lsn`, which must be some reader's position.
+    /// The number of bytes of records sent to readers after `lsn`, which must be the current position of some reader.
     fn streamed_bytes_after(&self, lsn: Lsn) -> u64 {
         self.stream_byte_offsets_by_lsn
             .get(self.stream_offset_index(lsn))
@@ -173,8 +174,8 @@ impl ReaderRegistry {
         Pressure::from_reader_lag(lags.max()?, self.max_lag_bytes)
     }
 
-    /// The readers that have timed out or are too far behind. Their horizons still apply until
-    /// [`ReaderRegistry::remove`].
+    /// The readers that have timed out or are too far behind. The page and row versions that they need are still
+    /// retained until [`ReaderRegistry::remove`].
     pub fn readers_to_evict(&self, now_ms: u64) -> Vec<u64> {
         let is_overdue = |entry: &ReaderEntry| {
             now_ms > entry.last_report_ms + self.timeout_ms
@@ -189,7 +190,7 @@ impl ReaderRegistry {
         self.readers.remove(&reader);
     }
 
-    /// Whether the driver must log another barrier record, which stops evicted readers. After logging it, the driver
+    /// Whether the caller must log another barrier record, which stops evicted readers. After logging it, the caller
     /// must call [`ReaderRegistry::on_barrier_logged`].
     pub fn take_eviction_barrier_request(&mut self) -> bool {
         let is_due = self.pending_barrier_count < self.evicted_reader_horizons.len();
@@ -197,23 +198,24 @@ impl ReaderRegistry {
         is_due
     }
 
-    /// Reports that the oldest requested barrier record has been assigned its LSN. A barrier record stops evicted
-    /// readers.
+    /// Reports that the oldest outstanding barrier record has been given its LSN. A barrier record is a log record that
+    /// makes evicted readers stop.
     pub fn on_barrier_logged(&mut self) {
         self.evicted_reader_horizons.pop_front();
         self.pending_barrier_count = self.pending_barrier_count.saturating_sub(1);
     }
 
-    /// The horizons that vacuum must respect. An evicted reader's horizons count until the barrier record, which stops
-    /// that reader, is logged. The read floor can advance without waiting for that record, because a read below the
-    /// floor fails instead of returning wrong rows.
+    /// Returns the oldest snapshots and page versions that vacuum must preserve for readers. An evicted reader counts
+    /// until the barrier record that stops it is logged. The read floor need not wait for that record, because a read
+    /// below the floor fails instead of returning wrong rows.
     pub fn vacuum_horizons(&self) -> RetentionHorizons {
         let held =
             self.evicted_reader_horizons.iter().filter(|_| !self.bugs.has(InjectedBug::VacuumBeforeBarrier));
         held.copied().fold(self.horizons(), RetentionHorizons::fieldwise_min)
     }
 
-    /// The oldest page versions and snapshots that current and future readers need.
+    /// The oldest page versions and snapshots that must be retained for the current read replicas and any that join
+    /// later.
     pub fn horizons(&self) -> RetentionHorizons {
         let counted = self.readers.values().filter(|_| !self.bugs.has(InjectedBug::ReaderHorizonsIgnored));
         counted.fold(self.stream_end_horizons, |lowest, entry| lowest.fieldwise_min(entry.retention_horizons))

@@ -1,5 +1,5 @@
-//! A segment's side of the protocol: it receives and links records, acknowledges them once durable, promises epochs,
-//! and responds to requests.
+//! A segment's side of the protocol: it receives records and chains them by their backlinks, acknowledges them once
+//! durable, promises to reject older epochs, and responds to requests.
 //!
 //! The state machine owns the positions and promises. The driver owns the bytes, files and sockets. Every entry point
 //! takes an event and queues outputs to be polled, and none blocks. The driver executes the outputs for each kind of
@@ -27,24 +27,25 @@ enum LogHealth {
     LogFailed,
 }
 
-/// A request to persist records that the driver has not yet reported durable.
+/// A request to persist records that the storage node has not yet reported as durable.
 #[derive(Clone, Copy, Debug)]
 struct UnflushedWrite {
     token: PersistToken,
-    /// The LSN of the first record, or zero if the request only persists the VDL and read floor.
+    /// The LSN of the first record in this write, or zero if the write only persists the VDL and read floor.
     first_lsn: Lsn,
     positions: LogPositions,
     from: SenderId,
 }
 
-/// A control state (the segment's epochs, history and membership) that the driver has not yet reported durable, and the
-/// request that is waiting for it.
+/// A segment's control state (its epochs, truncation history and membership) that has not been reported durable yet,
+/// and the request that is waiting for it.
 #[derive(Clone, Debug)]
 struct UnflushedControlState {
     token: ControlToken,
     control: ControlState,
     reply: Option<(SenderId, RequestId, ControlWriteReplyKind)>,
-    /// A seal report that was taken before the new epoch became durable. Only used by an injected bug.
+    /// The segment's response to a recovery's seal request, built too early: before the new epoch became durable. Only
+    /// used by an injected bug.
     premature_seal_report: Option<SealReport>,
 }
 
@@ -60,15 +61,16 @@ enum ControlWriteReplyKind {
 /// The state machine of one segment.
 #[derive(Debug)]
 pub struct SegmentCore {
-    /// The control state that is durable.
+    /// The newest version of the segment's control state (its epochs, truncation history and membership) that is
+    /// durable.
     durable_control: ControlState,
     /// The newest control state (the segment's epochs, history and membership), which may not be durable yet. Requests
     /// with older epochs are already rejected.
     newest_control: ControlState,
     unflushed_control: VecDeque<UnflushedControlState>,
     next_control_token: u64,
-    /// The first seal request that carried the newest epoch. It identifies the recovery to which the segment promised
-    /// that epoch (`storage/protocol/README.md`, rule 25). It is lost on restart.
+    /// The first `Seal` (a recovery's request to reject older epochs) that carried the newest epoch. It identifies the
+    /// recovery that owns that epoch (`storage/protocol/README.md`, rule 25). It is lost on restart.
     first_seal_of_epoch: Option<Seal>,
     record_links: RecordChainTracker,
     unflushed_writes: VecDeque<UnflushedWrite>,
@@ -79,8 +81,7 @@ pub struct SegmentCore {
     persisted_positions: LogPositions,
     coalesced_lsn: Lsn,
     gc_lsn: Lsn,
-    /// The driver's handle for the sender of the last append. When SCL changes, that sender is told without having
-    /// asked.
+    /// The connection on which the last append arrived. Changes of the SCL are reported there without being requested.
     writer_connection: Option<SenderId>,
     /// The incoming page transfer, if any.
     transfer_receiver: TransferReceiver,
@@ -96,8 +97,8 @@ pub struct SegmentCore {
 }
 
 impl SegmentCore {
-    /// Restores a segment from its durable control state and a restore point, which is all zero for a new segment. Pass
-    /// the log's contents above that point to `restore_batch`, in log order, before any event.
+    /// Restores a segment from its durable control state and its saved LSNs `point`, which are all zero for a new
+    /// segment. Before reporting any event, pass the log's contents above those LSNs to `restore_batch`, in log order.
     pub fn restore(control: ControlState, point: SegmentStartLsns) -> SegmentCore {
         let positions = LogPositions {
             volume_epoch: control.volume_epoch,
@@ -133,8 +134,9 @@ impl SegmentCore {
         core
     }
 
-    /// Adds durable records found by a log scan, with the VDL and read floor logged alongside them. Truncated records
-    /// are skipped, since a log keeps them until it is recycled. Returns the accepted parts, for the driver's index.
+    /// Adds durable records found by a log scan, with the VDL and read floor logged alongside them. Truncated records,
+    /// which stay in the log until it is recycled, are skipped. Returns the accepted records, for the storage node to
+    /// index.
     ///
     /// # Errors
     /// Returns `BadRecords` if the records conflict with earlier ones, which means that the log is damaged.

@@ -13,7 +13,7 @@ use crate::segment::SegmentCore;
 /// A query of which segment of a protection group a node stores. It changes nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentLookup {
-    /// The address of the protection group to look up. Its segment ID is zero.
+    /// The protection group to look up, as an address whose segment ID is zero.
     pub to: Address,
     /// The request ID, echoed in the response.
     pub request: RequestId,
@@ -67,9 +67,9 @@ impl SegmentLayoutInfo {
         }
     }
 
-    /// Whether the node must reject `create` because this segment exists. The request is for a new group that has the
-    /// same number as this segment's group. It may only replace an empty segment left by an earlier attempt to add the
-    /// group. In any other case the request is delayed or based on stale metadata.
+    /// Whether this existing segment makes the node reject `create`, a request for a new protection group with the same
+    /// number. Such a request may only replace an empty segment left by an earlier attempt to add the group. Any other
+    /// is delayed or based on stale metadata.
     pub fn blocks_creation(&self, create: &CreateSegment) -> bool {
         let is_later = (create.volume_epoch, create.to.segment) > (self.volume_epoch, self.id);
         create.membership.epoch().get() == 1 && (self.has_records || !is_later)

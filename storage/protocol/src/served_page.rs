@@ -1,4 +1,5 @@
-//! The encoding of a page in a read response: either a checksummed image, or the parts in which the node stores it.
+//! The encoding of a page in a read response: either a checksummed image, or a base image plus log records for the
+//! client to apply.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -15,15 +16,15 @@ pub struct PageParts<'a> {
     pub lsn: Lsn,
     /// The checksummed base image, compressed.
     pub image: &'a [u8],
-    /// The earlier part of the records to apply to the base image, compressed. May be empty.
+    /// The older of the log records to apply to the page's stored image, compressed. May be empty.
     pub compressed_records: &'a [u8],
-    /// The remaining records, uncompressed.
+    /// The page's log records that follow those in `compressed_records`. They are not compressed.
     pub records: &'a [u8],
 }
 
 impl<'a> PageParts<'a> {
-    /// Encodes the parts. Returns `None` unless the result is shorter than a page, because the length is what
-    /// distinguishes encoded parts from a whole image.
+    /// Encodes the page as its base image plus log records. Returns `None` unless the result is shorter than a page,
+    /// because only the length distinguishes this form from a whole page image.
     pub fn encode(&self) -> Option<Vec<u8>> {
         let length = |part: &[u8]| u16::try_from(part.len()).ok().map(u16::to_le_bytes);
         let (lsn, lengths) =

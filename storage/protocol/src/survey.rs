@@ -28,7 +28,8 @@ pub struct VolumeLayout {
     pub volume: VolumeId,
     /// The number of pages in each segment.
     pub segment_pages: u64,
-    /// The minimum counters that the volume record must have.
+    /// The lowest values that the volume's counters in the metadata store (epoch, next segment ID and group count) may
+    /// have.
     pub counters: VolumeCounters,
     /// Each group's membership.
     pub groups: Vec<Arc<Membership>>,
@@ -50,9 +51,8 @@ pub struct StoredLayout {
 pub struct LayoutSurveyResult {
     /// The layout, or `None` if the nodes store no volume.
     pub layout: Option<VolumeLayout>,
-    /// Whether the survey's result may still change, because it is unexpected and some nodes have not responded. An
-    /// unexpected result can come from a node that lost its disk and so reports having no segment. The driver therefore
-    /// waits a little longer for the other nodes.
+    /// Whether the result may still change, because it is unexpected and some nodes have not responded. For example, a
+    /// node that lost its disk reports having no segment. The caller should wait a little longer for the other nodes.
     pub is_tentative: bool,
 }
 
@@ -80,7 +80,8 @@ impl Membership {
 }
 
 impl VolumeLayout {
-    /// The counters to write to the volume record, if the stored ones disagree with this layout.
+    /// Returns the corrected counters to write to the metadata store's volume record, or `None` if the `stored` ones
+    /// agree with this layout.
     pub fn corrected_counters(&self, stored: VolumeCounters) -> Option<VolumeCounters> {
         let group_count = self.counters.group_count;
         (stored.is_behind(self.counters) || stored.group_count > group_count)
@@ -92,7 +93,8 @@ impl VolumeLayout {
 enum SurveyedGroupState {
     /// No writer uses this group or any later one.
     Absent,
-    /// The metadata store counts the group, but neither the store nor the nodes have its membership.
+    /// The metadata store's group count includes this protection group, but neither the store nor the nodes have its
+    /// membership.
     Lost,
     InUse(Arc<Membership>),
 }
@@ -103,20 +105,21 @@ pub struct LayoutSurveyCore {
     request_id: RequestId,
     stored_layout: StoredLayout,
     nodes: BTreeMap<NodeId, Zone>,
-    /// The nodes that the metadata store lists as active or as storing segments. Any group that was added since must
-    /// have had a write quorum on these nodes, unless the store missed a membership change.
+    /// The nodes that the metadata store lists as active or as storing segments. Any protection group added after the
+    /// stored layout must have had a write quorum on these nodes, unless the store missed a membership change.
     nodes_in_use: BTreeSet<NodeId>,
-    /// The first group to query.
+    /// The first protection group that the nodes are asked about.
     first_group: usize,
-    /// The nodes' responses, indexed by group. The last entry is for a group of which no node has reported a segment.
+    /// The nodes' responses, indexed by protection group. The last entry is for the group past the known ones, for
+    /// which no node has reported a segment yet.
     responses: Vec<BTreeMap<NodeId, Option<SegmentLayoutInfo>>>,
     sent_lookups: BTreeSet<(usize, NodeId)>,
     bugs: BugInjection,
 }
 
 impl LayoutSurveyCore {
-    /// Creates a layout survey that queries `nodes`, and every other node that the metadata store or a response
-    /// mentions.
+    /// Creates a survey that asks storage nodes which segments they store. It queries `nodes`, and every other node
+    /// that the metadata store or a response mentions.
     pub fn new(request: RequestId, nodes: &[(NodeId, Zone)], stored_layout: StoredLayout) -> Self {
         let members = stored_layout.groups.iter().flatten().flat_map(|group| group.members());
         let members = members.map(|member| (member.node, member.zone));
@@ -137,8 +140,8 @@ impl LayoutSurveyCore {
         }
     }
 
-    /// Creates a layout survey that queries only the last stored group and later ones, for
-    /// [`LayoutSurveyCore::is_stored_group_count_correct`].
+    /// Creates a survey of the nodes' segments, for [`LayoutSurveyCore::is_stored_group_count_correct`]. It asks only
+    /// about the last protection group that the metadata store lists, and any later ones.
     pub(crate) fn from_last_group(
         request: RequestId,
         nodes: &[(NodeId, Zone)],
@@ -154,7 +157,8 @@ impl LayoutSurveyCore {
         self.bugs = BugInjection::with_bug(bug);
     }
 
-    /// Returns the lookups that have no response and have not been sent since the last tick.
+    /// Returns the lookups to send now; each asks a node for its segment of one protection group. A lookup is skipped
+    /// if it has been answered, or has been sent since the last tick.
     pub fn take_unsent_lookups(&mut self) -> Vec<SegmentLookup> {
         let mut questions = Vec::new();
         for (pg, answers) in self.responses.iter().enumerate().skip(self.first_group) {
@@ -206,8 +210,8 @@ impl LayoutSurveyCore {
         })
     }
 
-    /// Whether the last group in the metadata store is really the volume's last. `None` until enough nodes have
-    /// responded.
+    /// Whether the last protection group that the metadata store lists is really the volume's last, according to the
+    /// storage nodes. `None` until enough nodes have responded.
     pub(crate) fn is_stored_group_count_correct(&self, accepts_tentative: bool) -> Option<bool> {
         let (groups, _) =
             self.surveyed_groups().filter(|(groups, _)| accepts_tentative || !self.is_tentative(groups))?;
@@ -216,7 +220,8 @@ impl LayoutSurveyCore {
         )
     }
 
-    /// The memberships of the groups from the first queried one onward, and the total number of groups in the volume.
+    /// Returns the protection group memberships that the nodes reported, starting at the first group queried, and the
+    /// total number of groups in the volume.
     fn surveyed_groups(&self) -> Option<(Vec<Arc<Membership>>, usize)> {
         let (mut groups, mut has_changed) = (Vec::new(), self.stored_layout.groups.is_empty());
         for pg in self.first_group..self.responses.len() {
@@ -279,8 +284,8 @@ impl LayoutSurveyCore {
         self.stored_layout.groups.get(pg)?.as_ref()
     }
 
-    /// Classifies a group from the nodes' responses, or returns `None` while they are inconclusive. `has_changed` means
-    /// that the metadata store has missed a membership change of an earlier group.
+    /// Determines a protection group's state from the nodes' responses, or returns `None` while they are inconclusive.
+    /// `has_changed` means that a lower-numbered group had a membership change that the metadata store does not record.
     fn classify_group(&self, pg: usize, has_changed: bool) -> Option<SurveyedGroupState> {
         let counted = self.stored_layout.groups.len();
         if pg >= counted && self.bugs.has(InjectedBug::SurveyIgnoresUnrecordedGroups) {
@@ -355,10 +360,9 @@ impl LayoutSurveyCore {
         Arc::clone(newest)
     }
 
-    /// Whether a group could be in use although no responding node has a segment of it. Adding a group succeeds only if
-    /// all its segments were created, or a write quorum of them on nodes that store other groups
-    /// (`storage/protocol/README.md`, rule 26). This checks whether the unresponsive nodes alone could have met that
-    /// condition.
+    /// Whether a protection group could exist although no responding node has a segment of it. That is so if the
+    /// unresponsive nodes alone could have let it be added. Adding a group requires creating all its segments, or a
+    /// write quorum of them on nodes that store other groups (`storage/protocol/README.md`, rule 26).
     fn could_exist_on_unresponsive_nodes(&self, pg: usize, has_changed: bool) -> bool {
         let could_hold =
             |copies: CopyCount| self.could_fit_on_pending_nodes(pg, has_changed, copies.copies_per_zone());

@@ -64,11 +64,12 @@ impl ThrottleCause {
 pub struct Backlog {
     /// The LSN of the last record.
     pub last_lsn: Lsn,
-    /// The total size of the records.
+    /// The total size in bytes of the records that are not durable yet.
     pub bytes: u64,
 }
 
-/// A session's position in the admission queue. It is valid until admission or [`Throttle::cancel_ticket`].
+/// A session's place in the write throttle's queue. It is valid until the session is allowed to continue, or until
+/// [`Throttle::cancel_ticket`].
 #[derive(Debug)]
 #[must_use = "an abandoned ticket blocks the queue"]
 pub struct AdmissionTicket {
@@ -85,7 +86,7 @@ impl AdmissionTicket {
         self.is_bulk_writer
     }
 
-    /// The ticket's number, which is unique within one throttle.
+    /// The number of this ticket for the write throttle's queue. It is unique within one throttle.
     pub fn number(&self) -> u64 {
         self.sequence_number
     }
@@ -94,14 +95,15 @@ impl AdmissionTicket {
 /// The result of [`Throttle::poll`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
-    /// The session may continue to append, until its next admission is due.
+    /// The session may continue to append log records, until it next has to ask the write throttle for permission.
     Granted,
-    /// The session must wait. It should poll again once it is next in the queue, whenever VDL, the rate limit or the
-    /// queue changes.
+    /// The session must wait before it writes more. Once it is first in the throttle's queue, it should ask again
+    /// whenever VDL, the rate limit or the queue changes.
     Wait {
         /// The reason for the wait.
         cause: ThrottleCause,
-        /// The time at which the session must poll again even if nothing has changed, if there is one.
+        /// The time at which the waiting session must ask the write throttle again, even if nothing has changed. `None`
+        /// if there is no such time.
         poll_again_at_us: Option<u64>,
     },
 }
@@ -126,11 +128,11 @@ pub struct Throttle {
     last_ticket_number: u64,
     /// The highest LSN that any session is known to have waited for.
     max_awaited_lsn: Lsn,
-    /// The expected size of the records that are not durable, once the sessions that were just admitted have appended
-    /// theirs.
+    /// The expected total size of non-durable records, once the sessions that the throttle has just let continue have
+    /// appended theirs.
     expected_backlog_bytes: u64,
     backlog_estimate_expires_us: u64,
-    /// The time at which the rate limit allows the next admission of a session that writes in bulk.
+    /// The earliest time at which the rate limit lets the next bulk-writing session continue.
     next_bulk_start_us: u64,
     next_non_bulk_start_us: u64,
     waited_us_by_cause: [u64; 4],
@@ -163,8 +165,9 @@ impl Throttle {
         self.bugs = BugInjection::with_bug(bug);
     }
 
-    /// Requests permission for a session to continue appending. If the returned ticket shows that the session writes in
-    /// bulk, the driver must send the unsent records now. `awaited` is the highest LSN that a commit has waited for.
+    /// Requests permission for a session to continue appending records. If the returned ticket shows that the session
+    /// writes in bulk, the caller must send the unsent records now. `awaited` is the highest LSN that a commit has
+    /// waited for.
     pub fn request_admission(
         &mut self,
         now_us: u64,
@@ -209,7 +212,7 @@ impl Throttle {
         ticket
     }
 
-    /// Checks whether a ticket's session may continue. Admission consumes the ticket.
+    /// Checks whether the session that holds `ticket` may continue writing. If it may, the ticket is used up.
     pub fn poll(
         &mut self,
         now_us: u64,
@@ -248,7 +251,8 @@ impl Throttle {
         Admission::Granted
     }
 
-    /// Removes the ticket of a session that has stopped waiting without being admitted.
+    /// Removes a session from the write throttle's queue, because it has stopped waiting before it was allowed to
+    /// write.
     pub fn cancel_ticket(&mut self, ticket: AdmissionTicket) {
         self.waiting_bulk_tickets.retain(|number| *number != ticket.sequence_number);
         self.next_bulk_start_us = self.next_bulk_start_us.saturating_sub(ticket.rate_limited_duration_us);
@@ -258,19 +262,20 @@ impl Throttle {
         }
     }
 
-    /// The [`Ticket::sequence_number`] of the first session in the queue of bulk writers.
+    /// The [`Ticket::sequence_number`] of the first session in the queue of bulk-writing sessions that wait for the
+    /// throttle.
     pub fn next_ticket_number(&self) -> Option<u64> {
         self.waiting_bulk_tickets.front().copied()
     }
 
-    /// Whether any session has recently written in bulk. If not, the driver need not call [`Throttle::on_send`] or
+    /// Whether any session has recently written in bulk. If not, the caller may skip [`Throttle::on_send`] and
     /// [`Throttle::on_durable`].
     #[inline]
     pub fn has_recent_bulk_writes(&self) -> bool {
         self.bulk_write_window.has_probes() || !self.waiting_bulk_tickets.is_empty()
     }
 
-    /// Reports that the driver is sending the records that are not durable yet.
+    /// Tells the throttle that the caller is sending the records that are not durable yet to the storage nodes.
     pub fn on_send(&mut self, now_us: u64, backlog: Backlog) {
         self.bulk_write_window.on_send(now_us, backlog);
     }

@@ -34,7 +34,8 @@ use copy_pacing::CopyPacer;
 /// The phase of a recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RecoveryState {
-    /// The recovery is fencing older writers on the segments, and collecting the segments' reports.
+    /// The recovery is fencing older writers on the segments, and collecting each segment's report of the records that
+    /// it has.
     Sealing,
     /// Records up to the recovered VDL are being copied to a write quorum of every group.
     Copying,
@@ -44,8 +45,8 @@ pub enum RecoveryState {
     Open,
     /// Another recovery has a newer epoch, or may have the same one.
     Fenced(VolumeEpoch),
-    /// The segments' reports do not allow a recovery decision. `MembershipCore::tick_recovery` resolves the
-    /// `NewerMembership` case.
+    /// The states that the segments reported do not determine where the log ends. `MembershipCore::tick_recovery`
+    /// resolves the `NewerMembership` case.
     Undecidable(DecisionError),
 }
 
@@ -53,8 +54,8 @@ pub enum RecoveryState {
 #[derive(Debug)]
 struct SegmentProgress {
     segment: SegmentId,
-    /// The segment's SCL after earlier recoveries' truncations are applied. `None` until the segment has reported, or
-    /// has stored the history of those truncations.
+    /// The segment's SCL, not counting records that earlier recoveries truncated. `None` until the segment has either
+    /// reported its state or stored those truncations.
     scl: Option<Lsn>,
     /// The epoch of the segment's truncation history.
     history_epoch: VolumeEpoch,
@@ -63,7 +64,7 @@ struct SegmentProgress {
     /// Whether the segment can serve page reads, because it has stored a truncation history from this recovery.
     can_serve_reads: bool,
     copy_pacer: CopyPacer,
-    /// The tick at which the segment was last sent a seal request.
+    /// The recovery's timer tick at which it last sent the segment a `Seal`, the request to reject older writers.
     seal_sent_tick: Option<usize>,
 }
 
@@ -87,7 +88,7 @@ pub struct RecoveryCore {
     verification: Option<verification::LayoutVerification>,
     early_reads_requested: bool,
     /// Whether pages are already being read although the recovery is unfinished. The recovered VDL is then final, even
-    /// if sealing is not complete.
+    /// if older writers have not yet been fenced on enough segments.
     is_serving_early_reads: bool,
     is_truncation_write_deferred: bool,
     next_request: u64,
@@ -164,8 +165,8 @@ impl RecoveryCore {
         self.decision.as_ref()
     }
 
-    /// Resends every request that has no response yet. Call this periodically. Before the first tick, the recovery
-    /// waits for reports from all segments. After that, it proceeds with quorums.
+    /// Resends every request that has no response yet. Call this periodically. Until the first call, the recovery waits
+    /// for all segments to report their state; afterwards a quorum is enough.
     pub fn on_tick(&mut self) {
         self.tick_count += 1;
         self.layout_survey().into_iter().for_each(|survey| survey.on_tick());
@@ -212,8 +213,8 @@ impl RecoveryCore {
         }
     }
 
-    /// Requests whole pages for a segment that is being brought up to date, because the source segment's log no longer
-    /// has the records that the lagging segment lacks.
+    /// Requests whole page images for a lagging segment, because the segment that it is being copied from no longer has
+    /// the missing records in its log.
     fn request_page_images(&mut self, refused: &Rejected) {
         let Some(group) = self.groups.get_mut(refused.from.pg.get() as usize) else { return };
         let membership = group.reports.membership.epoch();
@@ -236,8 +237,8 @@ impl RecoveryCore {
         self.outputs.push_back((refused.from, Message::ImageRequest(ask)));
     }
 
-    /// Relays a page transfer message. Like records, pages travel between segments by way of the recovery, because the
-    /// segments know only each other's IDs.
+    /// Relays a page transfer message from one segment to another. During a recovery, pages pass through the recovering
+    /// process as records do, because the segments know only each other's IDs.
     fn relay_page_transfer_message(&mut self, to: Address, epochs: Epochs, message: &Message) {
         if self.state != RecoveryState::Copying || epochs.volume != self.epoch {
             return;
@@ -284,7 +285,8 @@ impl RecoveryCore {
         }
     }
 
-    /// Tries to decide the volume's recovered state. Returns whether the segments' reports allowed a decision.
+    /// Tries to decide where the volume's log ends. Returns whether the states that the segments have reported were
+    /// enough to decide.
     fn try_decide_recovered_state(&mut self, promises: RequiredSealQuorum) -> bool {
         let reports: Vec<GroupSealReports> = self.groups.iter().map(|g| g.reports.clone()).collect();
         match decide_recovery_with_quorum(

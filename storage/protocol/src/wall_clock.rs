@@ -64,13 +64,13 @@ impl ClockJumpDetector {
         Some(jump_us)
     }
 
-    /// The next clock stamp that must be archived before any newer reading. It is the reading before or after a clock
-    /// jump, or the jump marker between the two.
+    /// The next clock stamp (a time paired with an LSN) that must be archived before any newer one. Such stamps record
+    /// a clock jump: the reading before it, a jump marker, and the reading after it.
     pub fn next_pending_stamp(&self) -> Option<ClockStamp> {
         self.pending_stamps.front().copied()
     }
 
-    /// Reports that the next pending clock stamp has been archived.
+    /// Notes that the oldest pending wall clock reading has been archived, and removes it from the queue.
     pub fn on_stamp_archived(&mut self) {
         self.pending_stamps.pop_front();
     }
@@ -80,8 +80,8 @@ impl ClockJumpDetector {
 /// written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogRangeForTime {
-    /// The start of the LSN range that contains the target time. Commits up to this clock reading's LSN count as before
-    /// the target time, whatever their timestamps. Commits within the range are judged by their timestamps.
+    /// The clock reading at the start of the LSN range that contains the target time. Commits up to its LSN count as
+    /// before the target time, whatever their timestamps. Commits within the range are judged by their timestamps.
     pub lower_bound: ClockStamp,
     /// The LSN of the last clock reading before the target time.
     pub last_lsn_before_target: Lsn,
@@ -155,9 +155,9 @@ pub fn find_time_in_log(stamps: impl IntoIterator<Item = ClockStamp>, time_us: i
     }
 }
 
-/// Estimates how much of the first interval in `readings` was clock error rather than real time. The evidence is later
-/// backward steps of the clock. Each such step is taken to correct the most recent downtime or clock jump that was at
-/// least as long as the step.
+/// Estimates how much of the first interval in `readings` was clock error rather than real time, judging by later
+/// backward steps of the clock. Each backward step is assumed to correct the most recent downtime or clock jump that
+/// was at least as long.
 fn estimate_clock_error_us(readings: &[(ClockIntervalKind, ClockStamp)]) -> i64 {
     let unwatched = readings.windows(2).filter(|pair| pair[1].0 != ClockIntervalKind::Steady);
     let mut steps_us = unwatched.map(|pair| pair[1].1.time_us.saturating_sub(pair[0].1.time_us));
@@ -203,9 +203,8 @@ enum ClockIntervalKind {
     Jump,
 }
 
-/// Returns each clock reading with the kind of interval that precedes it. Stamps that only mark a clock jump are
-/// skipped. So are the stamps of log objects that were archived late, from a backlog, because those only repeat the
-/// previous time.
+/// Returns each clock reading among the archive's `stamps`, with the kind of interval that precedes it. It skips stamps
+/// that only mark a clock jump. It also skips those of log objects archived late, which only repeat the previous time.
 fn clock_readings(stamps: impl IntoIterator<Item = ClockStamp>) -> Vec<(ClockIntervalKind, ClockStamp)> {
     let (mut readings, mut is_marked) = (Vec::<(ClockIntervalKind, ClockStamp)>::new(), false);
     for stamp in stamps {

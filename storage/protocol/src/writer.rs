@@ -41,16 +41,17 @@ const BATCH_TARGET_BYTES: usize = 512 * 1024;
 /// it further would gain nothing.
 const IMMEDIATE_SEND_BYTES: usize = 64 * 1024;
 
-/// Selects how many batches a driver sends at a time, and to which segments (README, rule 17). This affects when
-/// records are sent, but never when they count as durable.
+/// Selects how many batches of records the writer sends at a time, and to which segments (README, rule 17). This
+/// affects when records are sent, but never when they count as durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SendPacing {
-    /// Send one batch at a time, and only to the write quorum that was the first to acknowledge the previous batch.
+    /// Send one batch of records at a time, and only to the segments that formed the first write quorum for the
+    /// previous batch.
     FastestQuorum,
     /// Keep up to this many batches in flight to every segment. This suits nodes whose network latency exceeds the
     /// duration of a flush.
     Pipelined(usize),
-    /// Send each batch that has gone to only some of the segments to the other segments too.
+    /// Send the batches of records that only some segments have received to the remaining segments.
     RemainingSegments,
     /// Send all records to every segment.
     All,
@@ -120,10 +121,10 @@ pub struct AppendedMtr {
     pub cpl: Lsn,
 }
 
-/// The effect of a message on the writer, which the driver may have to act on.
+/// The effect of a message on the writer's state machine, which the caller may have to act on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WriterEvent {
-    /// Nothing that the driver must act on.
+    /// Nothing happened that the caller must act on.
     Nothing,
     /// VDL has advanced, so commits at or below it are durable.
     VdlAdvanced,
@@ -138,8 +139,8 @@ pub enum WriterEvent {
     StaleMembership(Address),
     /// The segment cannot serve requests and needs attention. Nothing is sent to it until `on_connected`.
     SegmentFailed(Address, RejectReason),
-    /// The segment reported something impossible: an SCL above the last record written, or that valid records are
-    /// invalid.
+    /// The segment's response cannot be right: it reported an SCL above the last record written, or rejected valid
+    /// records as invalid.
     ImpossibleSegmentReport(Address),
 }
 
@@ -173,10 +174,10 @@ pub struct WriterCore {
     active_groups: Vec<PgId>,
     /// The records above VDL, in LSN order.
     runs_above_vdl: VecDeque<MtrGroupRecords>,
-    /// The number of entries at the front of `runs` that are at or below VCL.
+    /// How many of the oldest entries in `runs` (runs of consecutive LSNs) are at or below VCL.
     runs_at_or_below_vcl: usize,
-    /// The number of entries at the front of `runs` that are durable: those at or below VCL, up to the last one that
-    /// ends a mini-transaction.
+    /// The number of entries at the front of `runs` that are durable. These are the entries at or below VCL, up to the
+    /// last one that ends a mini-transaction.
     durable_run_count: usize,
     unacked_bytes: u64,
     reserved_records: u64,
@@ -249,7 +250,7 @@ impl WriterCore {
         Some(AppendBudget { record_count: records, byte_count: bytes })
     }
 
-    /// Whether `record_count` more LSNs and `bytes` more unacknowledged bytes are allowed now.
+    /// Whether the writer may now allocate `records` more LSNs and have `bytes` more unacknowledged bytes.
     #[inline]
     pub fn can_allocate(&self, records: u64, bytes: u64) -> bool {
         let limit = self.lsn_allocation_base().checked_add(self.lsn_allocation_limit);
@@ -320,7 +321,8 @@ impl WriterCore {
         bytes
     }
 
-    /// Adds the record that was just appended to the newest run of records above VDL, or starts a new run.
+    /// Adds the record just appended to the list of records above VDL. The list has one entry per run: consecutive
+    /// records of one mini-transaction in one protection group.
     fn add_record_to_runs(&mut self, group_index: u32, bytes: u64, ends_mtr: bool) {
         let lsn = self.last_lsn;
         match self.runs_above_vdl.back_mut() {
@@ -528,8 +530,9 @@ impl WriterCore {
         self.activate_group(pg).expect("the group exists").change_membership(membership);
     }
 
-    /// Starts a repair whose membership is already in the metadata store. The repair supersedes any change in progress,
-    /// and takes effect once a read quorum of the previous membership has stored the new one (README, rule 20).
+    /// Starts repairing a protection group by switching to `membership`, which is already in the metadata store. This
+    /// supersedes any change in progress. It takes effect once a read quorum of the previous membership has stored the
+    /// new one (README, rule 20).
     pub(crate) fn begin_membership_repair(&mut self, pg: PgId, membership: Arc<Membership>) {
         self.activate_group(pg).expect("the group exists").begin_membership_repair(membership);
     }
@@ -541,8 +544,8 @@ impl WriterCore {
     }
 
     /// Registers a membership that is about to be written to the metadata store, or `None` if the change was abandoned.
-    /// From this call on, records must also meet that membership's write quorum, even before `change_membership` is
-    /// called. The join LSN of the membership's new segment must be the group's PGCL.
+    /// From now on, records must also reach that membership's write quorum, even before `change_membership` is called.
+    /// Its new segment must have the group's PGCL as its join LSN.
     pub(crate) fn set_expected_membership(&mut self, pg: PgId, expected: Option<Arc<Membership>>) {
         self.groups[pg.get() as usize].set_expected_membership(expected);
     }

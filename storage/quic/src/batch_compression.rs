@@ -13,12 +13,13 @@ use redoubt_protocol::{
 /// The size of the cache of compressed batches. A batch is cached so that it need not be compressed again when it is
 /// later sent to another segment.
 const CACHE_BYTES: usize = 16 << 20;
-/// The size limit of the cache of compressed batches while the writer may still need to send the oldest cached batch.
-/// Otherwise the lower [`CACHE_BYTES`] applies. If a segment lags by more than this, its batches are compressed again.
+/// The upper size limit of the cache of compressed record batches. The cache grows beyond [`CACHE_BYTES`] only while
+/// the writer may still need to send its oldest batch. For a segment that lags by more than this, batches are
+/// compressed again.
 const MAX_CACHE_BYTES: usize = 64 << 20;
 
-/// A queue that keeps messages in order while their batches are compressed. Each batch is compressed once for all
-/// segments. The queue's owner does the compression, without holding a lock.
+/// A queue that keeps outgoing messages in order while their record batches are compressed. Each batch is compressed
+/// once for all segments. The caller does the compression, without holding a lock.
 #[derive(Default)]
 pub(crate) struct CompressionQueue {
     /// The queued messages, starting with the first one whose batch is not compressed yet.

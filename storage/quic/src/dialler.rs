@@ -52,7 +52,8 @@ impl NodeConnector {
         self.links.contains(&link)
     }
 
-    /// Returns the connection to the shard that holds a group, provided that all of the node's connections are open.
+    /// Returns the connection to the node's shard that holds a protection group, or `None` unless all connections to
+    /// the node are open.
     pub(crate) fn link_for_group(&self, pg: PgId) -> Option<SenderId> {
         self.address
             .as_ref()

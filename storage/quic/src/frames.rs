@@ -23,10 +23,10 @@ const MAX_PREALLOCATED_BYTES: usize = 1 << 20;
 #[derive(Default)]
 pub(crate) struct FrameWriter {
     chunks: VecDeque<Bytes>,
-    /// Encoded bytes that come after `chunks`.
+    /// Encoded bytes to send after the buffers that are already queued in `chunks`.
     trailing_bytes: Vec<u8>,
     queued_bytes: usize,
-    /// Whether the stream did not accept all chunks at the last write.
+    /// Whether the QUIC stream did not accept all queued data at the last write.
     pub(crate) is_blocked: bool,
     /// Whether the peer supports compressed frames.
     pub(crate) uses_compression: bool,

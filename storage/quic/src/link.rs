@@ -277,8 +277,8 @@ impl Link {
         self.is_open() && self.streams[lane as usize].may_have_bytes
     }
 
-    /// Reads up to `max_bytes` from a stream and appends the messages that they complete. Malformed data or a
-    /// disallowed message closes the connection.
+    /// Reads up to `max_bytes` from one of the connection's streams, and appends every message that is now complete to
+    /// `messages`. Malformed data or a disallowed message closes the connection.
     pub(crate) fn receive(
         &mut self,
         lane: StreamKind,

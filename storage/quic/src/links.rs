@@ -17,7 +17,7 @@ pub(crate) struct Links {
     /// The active connections, sorted by ID.
     active: Vec<(SenderId, Box<Link>)>,
     idle: BTreeMap<SenderId, Box<Link>>,
-    /// A lower bound on the earliest timer of any idle connection.
+    /// A time at or before the earliest timer deadline of any idle QUIC connection.
     next_idle_timer: Option<Instant>,
 }
 
@@ -66,7 +66,8 @@ impl Links {
         self.next_idle_timer = None;
     }
 
-    /// Returns the time at which [`Links::activate_all`] must be called.
+    /// Returns the earliest time at which an idle connection's timer may expire. [`Links::activate_all`] must be called
+    /// then.
     pub(crate) fn next_idle_timer(&self) -> Option<Instant> {
         self.next_idle_timer
     }

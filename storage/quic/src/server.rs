@@ -311,7 +311,8 @@ impl RemoteMember {
         }
     }
 
-    /// Registers an outstanding read. Returns whether the request is new.
+    /// Records that a page read from this member is waiting for its response. Returns false if the request was already
+    /// recorded.
     fn register_read(&mut self, lane: StreamKind, request: RequestId, pages: u32) -> bool {
         let is_new = !self.pending_reads.contains_key(&request);
         if is_new {

@@ -88,8 +88,8 @@ struct Connections {
     /// When the receive thread's timer wakes it, or `None` while it is awake.
     receive_thread_wake_at: Option<Instant>,
     outgoing_message_buffer: Vec<(NodeId, Message)>,
-    /// The pending requests to take outgoing messages from the volume. They are deferred while a batch is waiting to be
-    /// compressed, so that the volume collects more records into its next batches meanwhile.
+    /// Pending requests to collect outgoing messages from the volume client. They are put off while a batch of records
+    /// is waiting to be compressed, so that the next batches grow meanwhile.
     deferred_message_drains: VecDeque<SendPacing>,
     compression_queue: CompressionQueue,
     /// The batch compressor, or `None` while a thread is using it.
@@ -298,7 +298,8 @@ impl TransportShared {
         connections.outgoing_message_buffer = loaded;
     }
 
-    /// The compression thread's main loop. It sends each batch before it compresses the next.
+    /// The main loop of the thread that compresses batches of log records. It sends each batch before it compresses the
+    /// next.
     fn run_compression_loop(&self) {
         let is_stopped = || self.is_stopped.load(Ordering::Acquire);
         while !is_stopped() {
@@ -312,8 +313,8 @@ impl TransportShared {
     }
 }
 
-/// Compresses the batch that queued messages are waiting for, unless another thread is doing so, and then queues those
-/// messages for sending. The lock on the connections is released while compressing.
+/// Compresses the next batch of log records, unless another thread is doing so, and then queues the messages that were
+/// waiting for it. The lock on the connections is released while compressing.
 fn compress_next_batch(connections: &mut MutexGuard<'_, Connections>) {
     let Some(batch) = connections.compression_queue.next_batch_to_compress().cloned() else { return };
     let Some(mut packer) = connections.compressor.take() else { return };

@@ -63,7 +63,7 @@ pub(crate) struct ClientShared {
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RequestOptions {
     pub(crate) has_checksum: bool,
-    /// How many times the timeout is doubled.
+    /// How many times the normal request timeout is doubled for this request.
     pub(crate) timeout_doublings: u32,
 }
 

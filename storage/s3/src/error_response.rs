@@ -137,7 +137,8 @@ mod tests {
     use std::net::TcpListener;
     use std::time::Duration;
 
-    /// Returns a client that must never back off, connected to a mock store that sends the given responses in order.
+    /// Starts a mock object store that sends the given responses in order, and returns a client for it. The client must
+    /// never need to back off.
     fn client(responses: Vec<(u16, String)>) -> Client {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let endpoint = format!("http://{}", listener.local_addr().expect("an address"));

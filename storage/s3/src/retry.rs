@@ -18,8 +18,8 @@ const MAX_BACKOFF: Duration = Duration::from_secs(8);
 pub(crate) struct RetryPolicy {
     timeout: Duration,
     on_failure: Box<dyn Fn(&Error) + Send + Sync>,
-    /// Whether a request has been retried for the whole timeout without success. If so, and the job goes on to other
-    /// objects, their requests are not retried for that long.
+    /// Whether some request has already been retried for the whole timeout without success. If so, the job's requests
+    /// for other objects are not retried for that long.
     is_exhausted: AtomicBool,
 }
 

@@ -419,7 +419,8 @@ impl World {
         listed
     }
 
-    /// Returns the number of records before the first gap, and the object that contains the last of them.
+    /// Returns how many records the `listed` archive objects hold from the start of the log up to the first gap. Also
+    /// returns the object that holds the last of those records.
     fn contiguous_record_prefix(&self, listed: &[usize]) -> (usize, Option<usize>) {
         listed.iter().fold((0, None), |(length, last), at| {
             let ArchivedObject { first_record_index, records, .. } = &self.objects[*at];

@@ -30,7 +30,7 @@ pub enum ClockBug {
 /// An interval between two clock readings in which the clock did not jump.
 struct ClockInterval {
     start_us: i64,
-    /// The number of commits at the middle of the interval.
+    /// The number of commits that had been made by the middle of the interval.
     commit_count: usize,
 }
 

@@ -28,7 +28,7 @@ pub struct PendingRead {
 
 /// The number of messages that a connection accepts per send window.
 const SEND_WINDOW_MESSAGES: u32 = 6;
-/// The duration of a send window.
+/// The length of each period in which a simulated connection accepts only a limited number of messages.
 const SEND_WINDOW_DURATION_US: u64 = 400;
 
 /// Limits the rate at which a connection accepts messages.
@@ -319,7 +319,8 @@ impl ComputeProcess {
         )
     }
 
-    /// Builds a request to read a page from a segment as of `at`, which must be a VDL of this writer.
+    /// Builds a request to read a page from a segment as of `read_lsn`, which must be a current or earlier VDL of this
+    /// writer.
     pub fn build_read_request_at(&mut self, to: Address, page: PageId, read_lsn: Lsn) -> Option<Message> {
         let writer = self.writer.as_ref()?;
         let (epochs, pg_tail) = (writer.epochs(to)?, writer.pg_tail(to.pg)?);
@@ -329,8 +330,8 @@ impl ComputeProcess {
         Some(Message::ReadPage(ReadPage { to, request, epochs, page, read_point: read_lsn, pg_tail }))
     }
 
-    /// Adds the current VDL to the read points, retains the newest `keep` of them, and advances the read floor to the
-    /// oldest.
+    /// Adds the current VDL to the list of simulated read points, keeps the newest `keep` of them, and advances the
+    /// read floor to the oldest one kept.
     pub fn advance_read_floor(&mut self, keep: usize) {
         let Some(writer) = &mut self.writer else { return };
         if self.read_points.back() != Some(&writer.vdl()) {

@@ -79,14 +79,13 @@ impl fmt::Display for Fault {
 #[derive(Clone, Debug)]
 pub struct FaultPlan {
     strength: BTreeMap<Fault, u64>,
-    /// Whether the logs are small enough to wrap around, so that nodes coalesce and recycle chunks throughout the run.
-    /// Only such seeds get full disks from `from_seed`. Their faults are limited to `SMALL_LOG_FAULTS` or
-    /// `SHARED_LOG_FAULTS`, which never keep a segment down while its peers' logs wrap. Scripts such as
-    /// `away-for-a-round` test that longer outage, after which the segment gets pages in place of the recycled records
-    /// (`storage/protocol/CATCH_UP.md`).
+    /// Whether the logs are small enough to wrap around, so that nodes coalesce and recycle log chunks throughout the
+    /// run. Only such runs get full disks from `from_seed`. Their faults are limited to `SMALL_LOG_FAULTS` or
+    /// `SHARED_LOG_FAULTS`, so no segment stays down while its peers' logs wrap. Scripts such as `away-for-a-round`
+    /// test that case, in which the segment catches up from page images (`storage/protocol/CATCH_UP.md`).
     pub has_small_logs: bool,
-    /// Whether all nodes share one small log, as in an embedded cluster. Segments that share a log never fall behind
-    /// each other by more than the log holds, so their host may be killed while the log wraps around.
+    /// Whether all nodes share one small log, as in an embedded cluster. Their host may then be killed while the log
+    /// wraps around, because no segment can fall behind the others by more than the log holds.
     pub nodes_share_one_log: bool,
     /// Whether a script drives the run. A scripted run has no random faults, one host per node, and several protection
     /// groups.
@@ -110,7 +109,7 @@ pub struct FaultPlan {
     pub copy_count: CopyCount,
 }
 
-/// The faults allowed in seeds with small logs.
+/// The faults allowed in simulation runs whose nodes have small logs.
 const SMALL_LOG_FAULTS: &[Fault] =
     &[Fault::Duplicate, Fault::ReadError, Fault::DiskFull, Fault::WriterKill, Fault::Takeover];
 

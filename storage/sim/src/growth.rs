@@ -38,7 +38,8 @@ use process::Process;
 use store::StoredValue;
 
 const VOLUME: VolumeId = VolumeId::new([1; 16]);
-/// The zones of the first six nodes, and of the three spares that half of the seeds have.
+/// The zones of the simulated nodes: first the six initial nodes, then three spare nodes that exist in half of the
+/// runs.
 const NODE_ZONES: [u8; 9] = [0, 0, 1, 1, 2, 2, 0, 0, 1];
 /// Process IDs are above this value, and node IDs are below it.
 const PROCESS_ID_BASE: u32 = 100;
@@ -273,9 +274,9 @@ impl World {
         .then(|| (self.now_tick + self.rng.next_between(longest / 3, longest), self.store.backup()))
     }
 
-    /// A scripted opening that some seeds use. Two spare nodes become active while a zone is down. As soon as a
-    /// protection group has been added, the zone returns and those spares and another zone go down. The metadata store
-    /// is then rolled back to its state before all this.
+    /// A fixed sequence of events with which some seeds begin. Two spare nodes become active while a zone is down. Once
+    /// a protection group has been added, the zone returns, and those spares and another zone go down. The metadata
+    /// store is then rolled back to before all this.
     fn grow_onto_spares_then_roll_back(&mut self) {
         let has_grown = self.last_growth_tick > 0;
         for (at, node) in self.nodes.iter_mut().enumerate() {
@@ -292,9 +293,10 @@ impl World {
         }
     }
 
-    /// A scripted start for some seeds. A new protection group is activated on node 0 only, and a process that rebuilds
-    /// the layout from the nodes writes it to the metadata store. The store is rolled back, and a writer recreates the
-    /// group without node 0 and commits to it. Then the store is restored to the state that has the abandoned group.
+    /// Scripts the start of the run, for some seeds. A new protection group is activated on node 0 only. A process that
+    /// rebuilds the layout from the nodes then writes that group to the metadata store. The store is rolled back, and a
+    /// writer recreates the group without node 0 and commits to it. Finally, the store is restored to the state that
+    /// has the abandoned group.
     fn script_abandoned_group(&mut self) {
         let (pg, stage) = (PgId::new(1), self.metadata_store_backups.len());
         let is_active = |held: &Segment| held.core.control_state().history.epoch() > VolumeEpoch::ZERO;

@@ -225,8 +225,8 @@ impl Host {
         self.pending_flushes() + self.page_job_pool.waiting_job_count() > 0
     }
 
-    /// Completes all pending flushes and page jobs. Those that the process starts afterwards stay pending until the
-    /// next call.
+    /// Completes the simulated host's pending flushes and background page jobs. Any that its process starts afterwards
+    /// stay pending until the next call.
     pub fn complete_pending_work(&self) {
         while self.page_job_pool.run_next_job().is_some() {}
         self.storage.resume_flushes();

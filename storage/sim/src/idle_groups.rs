@@ -1,6 +1,6 @@
 //! Checks idle protection groups. After the faults stop, all groups but the first become idle. They must learn that
-//! their records are durable even though position updates are lost, and must then receive nothing from a writer that
-//! keeps committing.
+//! their records are durable even though messages that carry only the VDL and read floor are lost. After that they must
+//! receive nothing from a writer that keeps committing.
 
 use redoubt_page::{PageId, PgId};
 

@@ -26,15 +26,15 @@ struct WrittenRecord {
 #[derive(Clone, Debug, Default)]
 struct ReportedSegmentState {
     promised_epoch: VolumeEpoch,
-    /// For each truncation history, by epoch: the lowest and highest SCL that the segment reported in its latest batch
-    /// of messages with an SCL under that history.
+    /// The lowest and highest SCL that the segment reported under each truncation history, keyed by the history's
+    /// epoch. Each pair comes from the latest batch of messages that had an SCL under that history.
     scl_range_by_epoch: BTreeMap<VolumeEpoch, (Lsn, Lsn)>,
     counts_in_quorums: bool,
 }
 
 impl ReportedSegmentState {
-    /// Checks that a segment's reports from one batch of messages are consistent with its earlier ones, and merges them
-    /// in.
+    /// Checks that the state that a segment reported in one batch of messages is consistent with what it reported
+    /// earlier, and merges the two.
     ///
     /// A segment may revert from a later truncation history to an earlier one. This happens if the later history's
     /// writer never opened the volume, and the next recovery overwrites it (`storage/protocol/README.md`, rule 6).
@@ -217,7 +217,7 @@ impl GroundTruth {
         self.damaged_segments.insert(segment);
     }
 
-    /// Records that a protection group membership that no longer includes this segment is in use.
+    /// Records that this segment has left its protection group: a membership without it is now in use.
     pub fn mark_retired(&mut self, segment: SegmentId) {
         self.retired_segments.insert(segment);
     }
@@ -278,8 +278,8 @@ impl GroundTruth {
         }
     }
 
-    /// Checks the first batch of a segment's response to a request for all its records above `after`. Each record in
-    /// the chain must be one that was written and that survives in the history of `epoch`.
+    /// Checks the first batch that a segment returns when asked for all its records above `after`. Each record must
+    /// really have been written, and must not be truncated as of `epoch`.
     pub fn check_record_chain(&self, from: Address, epoch: VolumeEpoch, after: Lsn, batch: &RecordBatch) {
         let Some((_, (_, history))) = self.opening_vdl_and_history_by_epoch.range(..=epoch).next_back()
         else {

@@ -16,9 +16,9 @@ use crate::world::{World, ZONE_COUNT};
 /// The timeout of the state machine that replaces and repairs segments, passed to `MembershipCore::new`.
 pub(crate) const MEMBERSHIP_TIMEOUT_MS: u64 = 300;
 
-/// The simulated cluster metadata: the current writer epoch and the groups' memberships. The memberships are in a
-/// simulated store with injected faults. The volume record, which holds the epoch, is kept outside that store so that
-/// it is never rolled back. Requests for it are still delayed and fail in the same way.
+/// The simulated cluster metadata: the current writer epoch and each protection group's membership. Memberships are
+/// kept in a simulated store with injected faults. The epoch is kept outside it, so it is never rolled back, but
+/// requests for it are delayed and fail in the same way.
 pub(crate) struct Metadata {
     pub(crate) epoch: VolumeEpoch,
     pub(crate) next_segment_id: u64,
@@ -74,9 +74,8 @@ impl Metadata {
         }
     }
 
-    /// Asserts that a membership was stored in time for every later recovery to see it. `by` is the epoch of the writer
-    /// that uses the membership. The membership must have reached the metadata store before any later epoch was
-    /// acquired.
+    /// Asserts that a membership used by the writer of epoch `by` reached the metadata store before any later epoch was
+    /// acquired, so that every later recovery sees it.
     fn check_published(&self, pg: PgId, membership: &Arc<Membership>, by: VolumeEpoch) {
         let is_named = self
             .published_memberships

@@ -21,13 +21,13 @@ const LEASE_MS: u64 = 160;
 const READ_LEASE_MS: u64 = 112;
 const SEGMENT_COUNT: usize = 6;
 const WRITE_QUORUM: usize = 4;
-/// The end of the first of a run's four phases, in which anything may fail.
+/// The time at which the first of a simulation run's four phases ends. Anything may fail during that phase.
 const FAULTS_END_MS: u64 = 6000;
 /// The time at which the run's second phase, which has no faults, ends. From then on, one writer must serve without
 /// interruption.
 const HEALING_PHASE_END_MS: u64 = 8000;
-/// The end of the metadata store's faults in the run's third phase. There are then no faults until
-/// `PARTITION_START_MS`.
+/// The time at which faults stop being injected into the metadata store, in the simulation's third phase. No faults
+/// follow until `PARTITION_START_MS`.
 const STORE_FAULTS_END_MS: u64 = 9000;
 const PARTITION_START_MS: u64 = 10_000;
 /// The time at which the run ends. It is also the end of the fourth phase, in which the routers are cut off from each
@@ -256,7 +256,8 @@ impl World {
             .collect()
     }
 
-    /// Seals the segments that the instance can reach, and starts the takeover if they are a write quorum.
+    /// Seals the segments that the instance can reach with a new volume epoch. If they form a write quorum, the
+    /// instance starts taking over as the writer.
     fn try_open_volume(&mut self, id: usize, own_ms: u64) {
         let epoch = self.sealed_epochs.iter().max().copied().unwrap_or_default().next();
         let reached = self.reachable_segments(id);

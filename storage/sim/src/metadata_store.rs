@@ -70,7 +70,8 @@ struct Request<V> {
 }
 
 enum Event<T, V> {
-    /// Applies a request. The tag is present only if the caller will receive the response.
+    /// Applies a request to the store. The `T` value tags the response, and is present only if the caller will receive
+    /// that response.
     Apply(Request<V>, Option<T>),
     Respond(T, StoreResponse<V>),
 }

@@ -1,7 +1,7 @@
-//! Simulates readers for one seed: the reader state machine and the writer's list of readers, over a model of the
-//! volume. Frames, reports and fetched pages are delayed, readers pause, and writers exit with records that are not
-//! durable. A reader that the writer has dropped may be unaware of it, and a new writer may or may not inherit any
-//! given reader.
+//! Simulates read replicas for one seed, using the real reader state machine and the writer's reader registry over a
+//! model of the volume. Streamed records, readers' status messages and fetched pages are delayed. Readers pause, and
+//! writers exit with records that are not durable. An evicted reader may not know of its eviction, and a new writer may
+//! or may not inherit any given reader.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -39,7 +39,7 @@ struct ModelLog {
     vdl: Lsn,
     read_floor: Lsn,
     barriers: BTreeSet<Lsn>,
-    /// Maps the LSN of each vacuum record to the LSN of the oldest snapshot whose rows that vacuum preserves.
+    /// For each vacuum record, keyed by its LSN: the LSN of the oldest snapshot whose rows the vacuum preserves.
     vacuum_records: BTreeMap<Lsn, Lsn>,
 }
 
@@ -109,7 +109,8 @@ impl Reader {
         )
     }
 
-    /// Applies a frame. Returns whether the frame was accepted.
+    /// Applies one frame (a batch of log records and a VDL) of the writer's replication stream. Returns whether the
+    /// reader accepted it.
     fn apply_frame(&mut self, (bytes, vdl): &RedoFrame, log: &ModelLog) -> Result<bool, String> {
         let Ok(accepted) = self.core.accept(bytes, *vdl) else { return Ok(false) };
         for mtr in accepted.mtrs() {

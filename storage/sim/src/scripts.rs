@@ -40,8 +40,8 @@ pub enum Script {
     /// All nodes of a zone and one more node lose their disks, perhaps during a segment replacement. Meanwhile two of
     /// the surviving nodes lag, and the writer changes.
     ZonePlusOneLost,
-    /// Three nodes are given up, and a repair replaces their segments. The metadata store is then rolled back to before
-    /// the repair. The three nodes return, possibly with the old writer.
+    /// Three nodes are treated as lost, and a repair replaces their segments. The metadata store is then rolled back to
+    /// before the repair. The three nodes return, possibly together with the old writer.
     ThreeAbandonedNodesReturn,
     /// Four nodes are abandoned and then return.
     FourAbandonedNodesReturn,
@@ -86,8 +86,8 @@ impl Script {
     pub const EMBEDDED_SCRIPTS: [Script; 2] =
         [Script::EmbeddedPageRequestLost, Script::PageDonorDiesInEmbeddedCluster];
 
-    /// The scripts that use twelve hosts, six of which are spares. With two thirds of the seeds, they have tail
-    /// segments.
+    /// The scripted scenarios that use twelve hosts, six of which are spares. For two thirds of the random seeds, their
+    /// volume has tail (log-only) segments.
     pub const SCRIPTS_WITH_SPARES: [Script; 4] = [
         Script::ZonePlusOneLost,
         Script::ThreeAbandonedNodesReturn,
@@ -167,7 +167,7 @@ impl World {
         newest.map(|compute| compute.epoch)
     }
 
-    /// Blocks the target group's messages between `hosts` and `others`.
+    /// Blocks messages between `hosts` and `others` for the protection group that the script targets.
     fn partition_group(&mut self, id: u64, hosts: &[usize], others: &[Endpoint]) {
         for host in hosts {
             let apart = others.iter().filter(|other| **other != Endpoint::Host(*host));

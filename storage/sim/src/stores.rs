@@ -31,8 +31,8 @@ const STORE_FILE_NAME: &str = "pages";
 const STORE_ID: u64 = 77;
 const SEGMENT: SegmentId = SegmentId::new(9);
 const STEP_COUNT: usize = 120;
-/// The most space that a store without page images may use. It covers the 64 KiB extents that the store keeps in
-/// reserve, is filling, or has allocated in advance.
+/// The most disk space that an empty page store may use. This allows for the 64 KiB extents that it keeps in reserve,
+/// is filling, or has allocated in advance.
 const MAX_EMPTY_STORE_BYTES: u64 = 28 << 16;
 
 type CheckResult<T = ()> = Result<T, Box<dyn Error>>;

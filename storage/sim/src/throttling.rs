@@ -40,7 +40,7 @@ struct SimulationPhase {
     pause_us: u64,
     /// The delay added to every write while the CPUs are busy with a bulk job.
     cpu_contention_delay_us: u64,
-    /// The number of bytes after which a bulk writer commits.
+    /// The size of each transaction of a bulk-writing session, in bytes.
     transaction_bytes: u64,
     archive_mb_per_s: u64,
     bulk_writer_count: usize,

@@ -192,7 +192,7 @@ impl World {
         self.injected_bug = bug;
     }
 
-    /// Adds the hosts' own counters to the coverage.
+    /// Adds the hosts' own counters to the run's counts of the events that occurred.
     pub(crate) fn collect_host_counters(&mut self) {
         for place in &self.host_states {
             let failures = place.host.disk().failures();

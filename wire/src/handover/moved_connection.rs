@@ -18,7 +18,8 @@ pub(crate) struct MovedConnection {
     #[serde(flatten)]
     pub(crate) session: MovedSession,
     pub(crate) tls: Option<SerializedTlsState>,
-    /// The random ID of the handover, from its [`super::HandoverManifest`]. Release 0.4.0 does not send it.
+    /// The random ID of the handover in which this connection is moving, from the [`super::HandoverManifest`]. Release
+    /// 0.4.0 does not send it.
     pub(crate) manifest: Option<u64>,
     /// The routers that have forwarded the connection so far. Release 0.4.0 does not send them.
     #[serde(default)]

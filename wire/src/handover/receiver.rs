@@ -17,7 +17,7 @@ const MAX_SESSIONS_LISTED_PER_REASON: usize = 10;
 pub struct HandoverReport {
     /// The number of sessions that the next instance resumed.
     pub moved: usize,
-    /// The sessions that ended instead, by reason.
+    /// The sessions that ended instead of being handed over, by reason.
     pub ended: BTreeMap<String, EndedSessions>,
 }
 
@@ -26,7 +26,8 @@ pub struct HandoverReport {
 pub struct EndedSessions {
     /// The number of sessions.
     pub count: usize,
-    /// The process ID, application and address of the first few sessions.
+    /// The process ID, application and client address of the first few sessions that ended instead of being handed
+    /// over.
     pub names: Vec<String>,
 }
 
@@ -67,8 +68,8 @@ impl HandoverReport {
 }
 
 impl HandoverReceiver {
-    /// Sets which handover this instance expects. If sessions of the previous handover arrive later, those that hold
-    /// advisory locks or LISTEN are rejected.
+    /// Sets which handover of sessions this instance expects. A session that arrives late from the previous handover is
+    /// rejected if it holds advisory locks or has run LISTEN.
     pub(crate) fn set_expected_manifest(&self, instance: &Instance, manifest: Option<HandoverManifest>) {
         let mut expected = self.expected_manifest.lock();
         match &manifest {

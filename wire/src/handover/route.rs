@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 pub(super) struct ForwardingRoute {
-    /// The routers that have forwarded the connection to another machine. Each handover of the session can add a
-    /// router.
+    /// The IDs of the routers that have forwarded the connection to another machine. One may be added each time the
+    /// session moves to another instance.
     pub(super) routers: BTreeSet<u16>,
     pub(super) must_drain: AtomicBool,
 }

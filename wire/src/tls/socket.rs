@@ -1,4 +1,5 @@
-//! A session's TLS socket, served by either rustls or the movable record layer.
+//! A session's TLS socket. It uses either rustls, or this crate's own TLS record layer, whose state can be handed over
+//! to another process.
 
 use super::SerializedTlsState;
 use super::movable::MovableSocket;

@@ -24,8 +24,8 @@ struct RunQueue {
     has_tasks: AtomicBool,
     /// The number of times that a task started to run while other tasks were waiting.
     contended_run_count: AtomicU64,
-    /// The number of task executions since the sockets were last polled. Only the thread that holds this queue's worker
-    /// slot updates it.
+    /// The number of times that a task was run since the sockets were last polled. Only the worker thread that
+    /// currently serves this queue updates it.
     runs_since_socket_poll: AtomicU64,
 }
 
@@ -45,7 +45,8 @@ impl WorkerRunQueues {
         self.modify_queue(slot, |tasks| tasks.push_back(runnable));
     }
 
-    /// Takes the first task from the slot's own queue, or else steals one from another queue.
+    /// Takes the first task from the run queue of worker slot `slot` (there is one slot per core), or else steals one
+    /// from another queue.
     #[inline]
     pub(super) fn pop(&self, slot: usize) -> Option<Runnable> {
         if self.by_slot[slot].has_tasks.load(Relaxed)

@@ -37,7 +37,8 @@ impl WorkerPool {
         }
     }
 
-    /// Releases a thread's slot, if it has one. [`WorkerPool::wake_worker_if_needed`] must be called afterwards.
+    /// Releases a thread's worker slot (its permit to run tasks), if it has one. [`WorkerPool::wake_worker_if_needed`]
+    /// must be called afterwards.
     pub(super) fn release_slot(&self, state: &mut PoolState, worker: &Worker) {
         if let Some(slot) = worker.slot() {
             worker.slot.store(NO_SLOT, Relaxed);
@@ -65,8 +66,8 @@ impl WorkerPool {
         true
     }
 
-    /// Releases the thread's slot, and sleeps until it is given one again. Returns false if the thread must exit
-    /// instead.
+    /// Releases the thread's worker slot (its permission to run tasks), and sleeps until it is given one again. Returns
+    /// false if the thread must exit instead.
     pub(super) fn wait_for_slot(
         self: &Arc<Self>,
         mut state: MutexGuard<'_, PoolState>,

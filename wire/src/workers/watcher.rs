@@ -8,7 +8,8 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize};
 use std::time::Duration;
 
-/// The time slice: how long a task may run before its thread loses its worker slot to another thread.
+/// The time slice: how long a task may run before its thread must give up its worker slot (permission to run tasks) to
+/// another thread.
 const TIME_SLICE_US: u64 = 1_000;
 /// The interval at which the monitoring thread checks the running tasks while none has recently exceeded its time
 /// slice. It is longer than a time slice, because each check interrupts a running statement.
@@ -25,11 +26,11 @@ const MAX_THREADS_PER_PASS: usize = 128;
 /// How often the pool's monitoring thread checks the running tasks.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum MonitorCheckRate {
-    /// No checks, because nothing is running.
+    /// The monitor thread does not check the workers, because no task is running.
     #[default]
     Never,
-    /// One check per [`MONITOR_INTERVAL_US`]. That is enough when no task can delay another: there is only one
-    /// connection, or the running tasks hold no worker slot.
+    /// The monitoring thread checks once per [`MONITOR_INTERVAL_US`]. That is enough when no task can delay another:
+    /// there is only one connection, or no running task counts against the limit on worker threads.
     EveryMonitorInterval,
     /// One check per [`SLOW_CHECK_INTERVAL_US`], because no task has recently exceeded its time slice.
     EverySlowInterval,

@@ -65,7 +65,7 @@ impl Archive {
         self.object_to_damage = Some((path, sound));
     }
 
-    /// Damages the selected object by truncating it, which also works on a full disk.
+    /// Damages the archive object in `object_to_damage`. It is truncated, because that also works on a full disk.
     pub fn damage_object(&self) {
         self.replace_object(&self.object_to_damage.as_ref().expect("one is chosen").0, b"");
     }

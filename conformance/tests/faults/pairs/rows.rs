@@ -12,7 +12,7 @@ pub const CREATE_TABLE_SQL: &str =
 /// The pause between inserts, which leaves CPU time for the cluster to repair the injected faults.
 const INSERT_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Each client's last acknowledged number.
+/// For each writing client, the number of the last row whose commit was acknowledged.
 pub type AckedRowNumbers = [u64; 3];
 
 #[derive(Default)]

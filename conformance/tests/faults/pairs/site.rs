@@ -18,7 +18,7 @@ use std::process::{Child, Command};
 /// `EXT4_GOING_FLAGS_NOLOGFLUSH`.
 const CRASH_FILE_SYSTEM_SCRIPT: &str =
     r#"open(F, "<", $ARGV[0]) && ioctl(F, 0x8004587d, $how = pack("L", 2)) or die $!"#;
-/// The instances' settings. The caches are small, so that checks read from the nodes.
+/// The instances' settings. The caches are small, so that the test's checks have to read pages from the storage nodes.
 const SETTINGS: &str = "-cunix_socket_directories= -cshared_buffers=2MB -credoubt.file_cache_size=0";
 
 pub struct ThreeMachineCluster {

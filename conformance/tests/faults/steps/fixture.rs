@@ -1,5 +1,5 @@
-//! The directories and servers for one test case. Only the directory that the operation under test changes is on the
-//! small disk.
+//! The directories and servers for one test case. The directory that the operation under test changes is on a small
+//! file system that the test can fill up. The others are not.
 
 use crate::{TestFileSystem, wait_until};
 use redoubt_conformance::members::is_running;

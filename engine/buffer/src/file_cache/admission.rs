@@ -6,14 +6,14 @@
 
 use redoubt_page::PageId;
 
-/// The level of [`Admission::pressure`] from which the working set is taken to have moved.
+/// At or above this level of [`Admission::pressure`], the file cache is assumed to no longer hold the working set.
 const HIGH_PRESSURE: u8 = 16;
 const MAX_PRESSURE: u8 = 2 * HIGH_PRESSURE;
-/// How much a hit lowers the pressure. Uniform access produces about as many hits as candidates, or more, so it keeps
-/// the pressure near zero.
+/// How much a file cache hit lowers `pressure`, a count that rises whenever a recently refused page tries to enter the
+/// cache again. Uniform access produces about as many hits as such retries, or more, so it keeps the count near zero.
 const PRESSURE_RELIEF_PER_HIT: u8 = 2;
 
-/// The recent history of one shard of the file cache.
+/// The recent history from which one shard of the file cache decides which evicted pages to store.
 #[derive(Default)]
 pub(super) struct Admission {
     /// A hash table of the fingerprints of refused pages, in which a collision replaces the older one. It is empty
@@ -24,7 +24,8 @@ pub(super) struct Admission {
 }
 
 impl Admission {
-    /// Records the eviction of a page that is not cached, and returns whether the page was refused recently.
+    /// Records that the buffer pool evicted a page which is not in the file cache. Returns whether the file cache
+    /// recently refused the same page.
     pub(super) fn is_candidate(&mut self, id: PageId, cached_pages: usize) -> bool {
         if self.refused_page_fingerprints.is_empty()
             || self.refused_page_fingerprints.len().abs_diff(cached_pages) > cached_pages / 2 + 1
@@ -44,7 +45,8 @@ impl Admission {
         self.pressure = self.pressure.saturating_sub(PRESSURE_RELIEF_PER_HIT);
     }
 
-    /// Whether refused pages come back much more often than cached pages are read.
+    /// Whether pages that the file cache refused are evicted from the buffer pool again much more often than cached
+    /// pages are read. If so, the cache no longer holds the working set.
     pub(super) fn has_working_set_moved(&self) -> bool {
         self.pressure >= HIGH_PRESSURE
     }

@@ -11,7 +11,8 @@ use crate::kinds;
 /// The zstd compression level. It is the fastest level that can compress text and digits even if they contain no
 /// repeated sequences.
 const ZSTD_LEVEL: i32 = 1;
-/// A level without Huffman coding, which B-tree nodes often do not need. They then decompress a third faster.
+/// A zstd level without Huffman coding. B-tree nodes often do not need that coding, and decompress a third faster
+/// without it.
 const FAST_ZSTD_LEVEL: i32 = -1;
 /// The typical size of a B-tree node at [`ZSTD_LEVEL`], in percent of its size at [`FAST_ZSTD_LEVEL`].
 const HUFFMAN_SIZE_PERCENT: usize = 80;
@@ -29,7 +30,7 @@ pub(super) enum Codec {
 }
 
 impl Codec {
-    /// Splits a slot's header into the codec and the compressed length.
+    /// Splits the header of a file cache slot into the codec and the length of the compressed page.
     pub(super) fn from_header(header: u16) -> (Self, usize) {
         let codec = if header < Self::Zstd as u16 { Self::Lz4 } else { Self::Zstd };
         (codec, usize::from(header - codec as u16))
@@ -59,7 +60,8 @@ impl Codec {
     }
 }
 
-/// Whether a page of this compressed size shares its block, and Huffman coding is unlikely to give it a smaller slot.
+/// Whether a page needs no further compression. That is so if it is small enough to share a cache file block with other
+/// pages, and Huffman coding is unlikely to let more pages fit.
 fn is_small_enough(compressed_bytes: usize) -> bool {
     let slots = slots_per_block_for(compressed_bytes);
     slots > 1 && slots == slots_per_block_for(compressed_bytes * HUFFMAN_SIZE_PERCENT / 100)
@@ -70,7 +72,8 @@ mod tests {
     use super::*;
     use redoubt_page::{Op, PageId, PageKind, apply_op};
 
-    /// Compresses a page with this many random hexadecimal digits, checks the round trip, and returns the size.
+    /// Test helper: compresses a page that holds `digits` random hexadecimal digits, checks that it decompresses
+    /// correctly, and returns the compressed size.
     fn compressed_bytes(kind: PageKind, digits: usize) -> usize {
         let mut state = 1_u64;
         let digits = Vec::from_iter((0..digits).map(|_| {

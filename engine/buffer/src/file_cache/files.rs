@@ -24,7 +24,8 @@ use crate::blocking::run_blocking;
 
 pub(super) const MAX_SLOTS_PER_BLOCK: u8 = 4;
 const PATCH_BLOCK_BYTES: usize = 1024;
-/// The maximum number of slots in one prefetch request. The kernel may truncate a request at 128 KiB.
+/// The maximum number of file cache slots (places for one page each) in one prefetch request. The kernel may truncate a
+/// request at 128 KiB.
 const MAX_PREFETCH_SLOTS: usize = 15;
 const LENGTH_FIELD_BYTES: usize = size_of::<u16>();
 
@@ -82,14 +83,15 @@ impl<'a> CompressedPage<'a> {
     }
 }
 
-/// Returns into how many slots a block is divided for pages of this compressed size.
+/// Returns how many pages of this compressed size are stored in one block of the cache file. The result is a power of
+/// two.
 pub(super) fn slots_per_block_for(compressed_bytes: usize) -> u8 {
     let fitting = PAGE_BYTES / (LENGTH_FIELD_BYTES + compressed_bytes + TRAILER_BYTES);
     1 << fitting.clamp(1, MAX_SLOTS_PER_BLOCK.into()).ilog2()
 }
 
-/// One file of the file cache. It is accessed through one view per slot size, each paired with the capacity of such a
-/// slot in bytes.
+/// One file of the file cache, whose blocks are divided into slots for compressed pages. It has one handle per slot
+/// size, each paired with that slot's capacity in bytes.
 struct SlotFile(Vec<(ScratchFile, usize)>);
 
 impl SlotFile {
@@ -106,8 +108,8 @@ impl SlotFile {
         &self.0[0].0
     }
 
-    /// Returns the view of the file that is divided into slots of this slot's size, the slot's number in that view, and
-    /// the slot's capacity in bytes.
+    /// Finds a cached page's slot in the file. Returns the file handle for slots of that size, the slot's number among
+    /// them, and its capacity in bytes.
     fn locate(&self, slot: CacheSlot) -> (&ScratchFile, u64, usize) {
         let (view, slot_bytes) = &self.0[slot.slots_per_block().ilog2() as usize];
         (
@@ -189,8 +191,8 @@ impl CacheFiles {
         }
     }
 
-    /// Writes a checksummed page as a patch against the older version in `slot`. Returns `None` if the patch does not
-    /// fit, or if the older version would have to be read from disk.
+    /// Writes a page, whose checksum must be set, as a difference from the older version cached in `slot`. Returns
+    /// `None` if the difference does not fit, or if the older version would have to be read from disk.
     pub(super) fn write_patch(&self, slot: CacheSlot, page: &Page) -> Option<io::Result<()>> {
         let stored = self.read_base_page(slot, page.page_id(), read_from_os_cache)?;
         self.patches.write_compressed(slot, Codec::Lz4, &compress_with_dict(page.bytes(), stored.bytes()))
@@ -202,7 +204,7 @@ impl CacheFiles {
             fadvise(&self.fadvise_handle, 0, None, if is_allowed { Advice::Normal } else { Advice::Random });
     }
 
-    /// Makes the kernel start reading these slots. Adjacent slots are combined into one request.
+    /// Makes the kernel start reading these slots of the cache file. Adjacent slots are combined into one request.
     pub(super) fn prefetch(&self, slots: impl Iterator<Item = CacheSlot>) {
         let range = |slot: CacheSlot| {
             let slot_bytes = self.stride_bytes / u64::from(slot.slots_per_block());

@@ -25,7 +25,8 @@ pub(super) struct Index {
     free_blocks: Vec<usize>,
     /// Partly filled blocks, as (number of slots in the block, block index).
     partly_filled_blocks: BTreeSet<(u8, usize)>,
-    /// The number of slots per block in the last allocation, which predicts the next one.
+    /// How many compressed pages share a block of the cache file, as of the last allocation. The next allocation is
+    /// expected to need the same size.
     last_slots_per_block: u8,
     clock_hand: usize,
     admission: Admission,
@@ -35,7 +36,7 @@ pub(super) struct Index {
 pub(super) struct Entry {
     /// The LSN of the newest version of the page that was evicted from the buffer pool.
     pub(super) lsn: Lsn,
-    /// The page's slot, or `None` until the page has been compressed.
+    /// The page's location in the cache file, or `None` until the page has been compressed.
     pub(super) slot: Option<CacheSlot>,
     pub(super) is_unverified: bool,
     pub(super) patched_read_count: u8,
@@ -45,7 +46,7 @@ pub(super) struct Entry {
 
 #[derive(Clone, Copy, Default)]
 struct Block {
-    /// A bitmap of the occupied slots.
+    /// A bitmap of which of this file cache block's slots hold a page.
     occupied_mask: u8,
     slot_count: u8,
     page_numbers: [u64; MAX_SLOTS_PER_BLOCK as usize],
@@ -127,8 +128,9 @@ impl Index {
             || self.partly_filled_block(self.last_slots_per_block).is_some()
     }
 
-    /// Decides whether to cache an evicted page that has no entry. In a full cache, each candidate moves the clock hand
-    /// by at most one block, and is admitted only if that block is unused.
+    /// Decides whether the file cache should store a page evicted from the buffer pool that it does not have yet. In a
+    /// full cache, each candidate moves the clock hand by at most one block, and is stored only if that block is
+    /// unused.
     pub(super) fn admit(&mut self, id: PageId) -> bool {
         if self.has_room() {
             return true;
@@ -179,8 +181,8 @@ impl Index {
         }
     }
 
-    /// Whether any free block may still use disk space. The free list is a stack, so only its top, the block freed
-    /// last, needs checking.
+    /// Whether any free block of the cache file may still use disk space, because its hole has not been punched yet.
+    /// The free list is a stack, so only the block freed last needs checking.
     pub(super) fn has_newly_freed_blocks(&self) -> bool {
         self.free_blocks.last().is_some_and(|at| self.blocks[*at].needs_hole_punch)
     }
@@ -282,7 +284,8 @@ mod tests {
         index
     }
 
-    /// Simulates a miss in the pool, and the later eviction, for each page.
+    /// For each page, simulates a buffer pool miss and the page's later eviction. Returns the file cache's numbers of
+    /// hits and writes.
     fn hits_and_writes(index: &mut Index, pages: impl Iterator<Item = u64>) -> (u64, u64) {
         let (mut hits, mut writes) = (0, 0);
         for id in pages.map(PageId::new) {

@@ -105,8 +105,8 @@ impl PoolEntry {
         }
     }
 
-    /// Updates the page's usage count if threads have read its unlatched copy, since such reads do not update the count
-    /// themselves. An unlatched copy is an immutable copy that only frequently read pages have.
+    /// Updates the page's usage count if threads have read its unlatched copy: an immutable copy that frequently read
+    /// pages have. Reads of that copy do not update the count themselves.
     pub(super) fn record_unlatched_accesses(&self) {
         if self.frame.try_read().is_some_and(|contents| contents.copy_slot.take_was_read_flag()) {
             self.was_accessed.store(true, Ordering::Relaxed);

@@ -26,9 +26,9 @@ thread_local! {
 }
 
 struct PageCopyTable {
-    /// The table's entries. Empty until the first copy is added.
+    /// The table's entries, each an optional immutable copy of a page. Empty until the first copy is added.
     copies: Vec<Option<Arc<PageCopy>>>,
-    /// A clock hand that sweeps the table and frees invalidated copies.
+    /// The position of a clock sweep over the table. The sweep frees page copies that have been invalidated.
     clock_hand: usize,
 }
 
@@ -43,8 +43,8 @@ struct PageCopy {
     was_read: AtomicBool,
 }
 
-/// The immutable copy of a frame's page that threads read without a latch, if there is one. Dropping this invalidates
-/// the copy.
+/// Holds an immutable copy of a buffer frame's page, if one has been made, for threads to read without a latch.
+/// Dropping this invalidates the copy.
 #[derive(Default)]
 pub(crate) struct CopySlot {
     page_copy: OnceLock<Arc<PageCopy>>,
@@ -52,13 +52,13 @@ pub(crate) struct CopySlot {
 }
 
 impl CopySlot {
-    /// Whether the copy was read since the last call.
+    /// Returns whether the page's immutable copy, which serves reads without a latch, was read since the last call.
     pub(super) fn take_was_read_flag(&self) -> bool {
         self.page_copy.get().is_some_and(|copy| copy.was_read.swap(false, Ordering::Relaxed))
     }
 
-    /// Counts a read of the latched `page`. Returns its copy for unlatched reads, once it has been read often enough to
-    /// have one.
+    /// Counts a read of the latched `page`. Once the page has been read often enough, returns an immutable copy of it
+    /// that can be read without a latch.
     fn record_read_and_get_copy(
         &self,
         pool_and_page_id: (u64, PageId),

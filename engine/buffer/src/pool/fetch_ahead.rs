@@ -24,8 +24,8 @@ pub(super) type CompletionThreadSender = OnceLock<Option<Sender<Arc<InFlightFetc
 
 /// A batch of pages that are registered as being fetched, and have been requested from storage.
 pub(super) struct FetchBatch {
-    /// The IDs of the pages. Each has a flag that is set on a reader instance if replay is buffering the page's records
-    /// until the fetch ends.
+    /// The IDs of the pages being fetched, each with a flag. On a reader instance, the flag is set if replay holds back
+    /// the page's records until the fetch ends.
     ids_with_buffering_flag: Vec<(PageId, bool)>,
     read_point: ReadPoint,
     access_strategy: AccessHint,

@@ -9,7 +9,7 @@ use crate::file_cache::{CacheFiles, CachedPage, FileCache};
 
 impl BufferPool {
     /// From now on, keeps evicted pages in a file cache of `capacity_blocks` blocks. Any pages already in the files
-    /// must come from this volume's history. The entries in `saved` are not read before
+    /// must come from this volume's history. `saved` lists pages cached by an earlier process; they are not used before
     /// [`BufferPool::verify_file_cache`].
     ///
     /// # Panics

@@ -45,7 +45,7 @@ impl BufferPool {
         self.inner.replay.is_enabled.store(false, Ordering::Release);
     }
 
-    /// Whether this is a reader's pool.
+    /// Whether this buffer pool belongs to a read replica, and so replays the writer's log.
     #[inline]
     pub fn is_replaying(&self) -> bool {
         self.inner.replay.is_enabled.load(Ordering::Acquire)
@@ -60,7 +60,8 @@ impl BufferPool {
         self.inner.replay.visibility_map_changes.load(Ordering::SeqCst)
     }
 
-    /// Applies the writer's records up to `vdl`. Passes the records to `observe` before any page is read as of `vdl`.
+    /// On a reader, applies the writer's log records up to `vdl` to the cached pages. Passes the records to `observe`
+    /// before any page can be read as of `vdl`.
     ///
     /// # Errors
     /// `XX001` if the records are out of sequence or cannot be applied. The pool must not be used afterwards.

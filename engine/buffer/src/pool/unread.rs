@@ -8,9 +8,9 @@ use crate::latch::PinnedPage;
 use crate::mtr::Mtr;
 
 impl BufferPool {
-    /// Pins a page without fetching it. If it is not in the pool, an empty page is added in its place. The caller must
-    /// then discard or replace the page's contents. `_begun` proves that the mini-transaction for that has begun, so
-    /// that step cannot fail. May block, so the caller must not hold a latch yet.
+    /// Pins a page without fetching it, adding an empty page if it is not in the pool. The caller must then discard or
+    /// replace the contents. `_begun` proves that the mini-transaction for doing so has already begun, so that it
+    /// cannot fail. May block, so the caller must not hold a latch yet.
     pub(crate) fn pin_without_fetch(&self, _begun: &Mtr<'_>, id: PageId, access: AccessHint) -> PinnedPage {
         loop {
             let table = self.shard(id).table.write();

@@ -28,18 +28,19 @@ pub(super) const FIRST_UNUSED_EXTENT_OFFSET: usize = 56;
 pub(super) const FREE_LIST_HEAD_OFFSET: usize = 64;
 const REGISTERS_OFFSET: usize = 72;
 const REGISTER_COUNT: usize = 8;
-/// The offset of a counter on the control page. A commit increments it if reader instances must take locks to replay
-/// that commit. It occupies index 1 of the [`ControlRegister`] array, so no variant may use that index.
+/// The offset of a counter on the control page. It counts the commits that reader instances must take locks to replay.
+/// The counter occupies index 1 of the [`ControlRegister`] array, so no variant may use that index.
 const COMMITS_WITH_LOCKS_COUNT_OFFSET: usize = REGISTERS_OFFSET + 8;
 pub(super) const NEW_BRANCH_REGISTER_OFFSET: usize =
     REGISTERS_OFFSET + ControlRegister::NewTimelineFlag as usize * 8;
-/// The offset of the LSN at which an unfinished in-place rewind (a backtrack) started. This field and the next occupy
-/// indexes 6 and 7 of the [`ControlRegister`] array, so no variant may use those indexes.
+/// The control page offset of the LSN at which an unfinished backtrack (in-place rewind) started. This field and the
+/// next one take up indexes 6 and 7 of the [`ControlRegister`] array, so no variant of that enum may use them.
 pub(super) const BACKTRACK_START_OFFSET: usize = REGISTERS_OFFSET + 6 * 8;
 pub(super) const WRITTEN_PAGE_LIMIT_OFFSET: usize = REGISTERS_OFFSET + 7 * 8;
 const SPECIAL_BYTES: usize = REGISTERS_OFFSET + REGISTER_COUNT * 8;
 
-/// A kind of ID with a durable reserved limit. Such IDs are assigned in order and must never be assigned twice.
+/// A kind of ID that is assigned in order and must never be assigned twice. For each kind, the volume durably stores
+/// the limit up to which IDs are reserved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReservedIdKind {
     /// Transaction ids.
@@ -50,13 +51,13 @@ pub enum ReservedIdKind {
     RelNode = 2,
 }
 
-/// Identifies a number that is stored on the control page for a layer above the space allocator, such as the catalog.
+/// Identifies a number that higher layers, such as the catalog, keep on the volume's control page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ControlRegister {
     /// The version of the bootstrap data that the catalog was created from, or 0 while bootstrap is incomplete.
     CatalogVersion = 0,
-    /// A flag that is 1 after a new timeline has begun. A writer clears it once it has suspended the subscriptions, and
-    /// recorded in the replication slots that the volume's history has branched.
+    /// A flag that is set to 1 when a new timeline begins. The writer then suspends the subscriptions, records in the
+    /// replication slots that the volume's history has branched, and clears the flag.
     NewTimelineFlag = 2,
     /// A checksum of the bootstrap data against which the system catalogs were last checked, or 0 if they were never
     /// checked.
@@ -238,7 +239,7 @@ pub fn timestamp_record_time_us(record: &RecordRef<'_>) -> Option<i64> {
     }
 }
 
-/// Overwrites eight bytes of a special area.
+/// Returns a page operation that overwrites eight bytes at offset `at` of the page's special area.
 pub(super) fn patch_u64(at: usize, bytes: &[u8; 8]) -> Op<'_> {
     let offset = u16::try_from(at).expect("special areas are shorter than a page");
     Op::PatchBytes { target: PatchTarget::Special, offset, bytes }

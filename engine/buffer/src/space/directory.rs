@@ -50,8 +50,8 @@ impl DirectoryEntry {
         self.creating_xid
     }
 
-    /// Returns the transactions that created or dropped this fork, if their commit or abort has not been applied to
-    /// this directory entry yet. Each is paired with `key`.
+    /// Returns the transactions that created or dropped this relation fork and whose outcome this entry does not
+    /// reflect yet. Each is paired with `key`.
     fn pending_transactions(&self, key: RelKey) -> impl Iterator<Item = (u64, RelKey)> + use<> {
         [self.creating_xid, self.dropping_xid].into_iter().filter(|xid| *xid != 0).map(move |xid| (xid, key))
     }
@@ -63,7 +63,7 @@ pub(super) struct Directory {
     entries: FxHashMap<RelKey, DirectoryEntry>,
     /// The relation fork that each root page belongs to.
     keys_by_root: FxHashMap<PageId, RelKey>,
-    /// The directory's pages, in chain order.
+    /// The pages of the directory of relations, in the order in which they are linked.
     pages: Vec<DirectoryPage>,
     /// The index of each directory page in `pages`.
     page_positions: FxHashMap<PageId, usize>,
@@ -78,7 +78,7 @@ pub(super) struct Directory {
 
 struct DirectoryPage {
     id: PageId,
-    /// The keys of the page's entries when the page was last read. Only reader instances use them.
+    /// The relation forks that this directory page listed when it was last read. Only reader instances use them.
     keys: Vec<RelKey>,
 }
 
@@ -127,7 +127,8 @@ impl DirectoryPageContent {
         Ok(pages)
     }
 
-    /// Whether the page still contains this entry, with the same root page.
+    /// Whether this page of the relation directory still lists the relation fork `key` in the same slot and with the
+    /// same root page as `entry`.
     fn contains_entry(&self, key: RelKey, entry: &DirectoryEntry) -> bool {
         let at = self.entries.binary_search_by_key(&entry.slot, |(_, own)| own.slot);
         at.is_ok_and(|at| self.entries[at].0 == key && self.entries[at].1.root == entry.root)
@@ -141,8 +142,8 @@ impl Directory {
         Ok(directory)
     }
 
-    /// Updates the directory from the current content of these pages, and returns the new keys. Open relations keep
-    /// their handles.
+    /// Updates the cached relation directory from the current content of these directory pages, and returns the keys of
+    /// the relation forks that were added. Open relations keep their handles.
     pub(super) fn update(&mut self, pages: Vec<DirectoryPageContent>) -> PgResult<Vec<RelKey>> {
         // All removals come first: a key or a root may have been used again on another page.
         for page in &pages {
@@ -218,8 +219,8 @@ impl Directory {
         self.pending_transactions.range((xid, FIRST_KEY)..=(xid, LAST_KEY)).map(|(_, key)| *key).collect()
     }
 
-    /// Applies a finished transaction's outcome to one fork. Returns whether the fork must be freed. If not, the
-    /// transaction is cleared from the fork's entry.
+    /// Applies a finished transaction's outcome to a relation fork that it created or dropped. Returns whether the fork
+    /// must be freed. If not, the transaction's ID is cleared from the fork's directory entry.
     pub(super) fn apply_transaction_outcome(
         &mut self,
         key: RelKey,
@@ -268,8 +269,8 @@ impl Directory {
     }
 }
 
-/// On a reader instance, reads the directory pages among `changed`, and any pages appended to the directory's page
-/// chain.
+/// On a reader instance, reads the pages in `changed` that belong to the directory of relations, and any pages newly
+/// appended to that directory.
 pub(super) fn read_changed_pages(space: &Space, changed: &[PageId]) -> PgResult<Vec<DirectoryPageContent>> {
     let (own, last) = {
         let directory = space.directory.read();
@@ -382,7 +383,8 @@ fn page_with_free_space(space: &Space) -> PgResult<Option<PageId>> {
     }
 }
 
-/// Appends a page to the directory's chain: the next page of the last page's extent, or the first page of a new extent.
+/// Adds a page to the linked list of pages that holds the relation directory. It takes the next page in the last page's
+/// extent, or starts a new extent if that one is full.
 fn add_page(space: &Space, allocator: &mut super::Allocator) -> PgResult<PageId> {
     let pool = &space.pool;
     let last = space.directory.read().last_page();

@@ -66,9 +66,9 @@ impl Space {
         Ok(())
     }
 
-    /// Removes the blocks below `end` from a relation. The relation must never be dropped, or truncated at its end. The
-    /// removed blocks' pages are discarded and later reused for new blocks. So code that reads concurrently must be
-    /// able to tell from a page's content which block it holds.
+    /// Removes the blocks below `end` from a relation, which must never be dropped or truncated at its end. The freed
+    /// pages are discarded and later reused for new blocks, so a concurrent reader must be able to tell from a page's
+    /// content which block it holds.
     ///
     /// # Errors
     /// Fails if the volume cannot be read or written. Some of the blocks may have been removed by then.
@@ -91,8 +91,8 @@ impl Space {
         Ok(())
     }
 
-    /// Discards the contents of `blocks`, and writes `bytes` at `offset` in the relation's root page. The caller
-    /// commits the returned MTR.
+    /// Logs that the contents of `blocks` are no longer needed, and in the same mini-transaction writes `bytes` at
+    /// `offset` in the relation's root page. The caller commits the returned mini-transaction.
     fn discard_blocks(
         &self,
         relation: &Relation,
@@ -110,7 +110,7 @@ impl Space {
         Ok(mtr)
     }
 
-    /// Latches `owner`, then discards `pages`.
+    /// Latches the page `owner`, then logs in `mtr` that the contents of `pages` are no longer needed.
     fn latch_owner_and_discard(
         &self,
         mtr: &mut Mtr<'_>,
@@ -154,8 +154,8 @@ impl Space {
         Ok(mtr.commit())
     }
 
-    /// Searches one page of the free list for extents to discard. If there are none, the next call searches another
-    /// page.
+    /// Searches one page of the free list for free extents whose pages have not been discarded on the storage nodes
+    /// yet. If there are none, the next call searches another page.
     fn find_extents_to_discard(
         &self,
         allocator: &mut Allocator,
@@ -176,7 +176,7 @@ impl Space {
 }
 
 impl Allocator {
-    /// Records that extents were added to the free list, which now begins at `head`.
+    /// Records that extents were added to the free list, whose first page is now `head`.
     pub(super) fn record_freed_extents(&mut self, head: u64) {
         self.list_pages_to_search.extend([self.free_list_head, head].into_iter().filter(|page| *page != 0));
         self.free_list_head = head;

@@ -22,9 +22,9 @@ use crate::space::{BlockNo, EXTENT_PAGES, Space, corrupt_page_error};
 /// Extent numbers that one page of the free list holds.
 pub(super) const EXTENTS_PER_FREE_LIST_PAGE: u16 = ENTRIES_PER_MAP_PAGE as u16;
 
-/// A flag in a free list entry, set if the extent's pages have been discarded so that storage can reclaim them. A free
-/// list page lies in a free extent itself. If this flag is set in that page's next pointer, the other pages of its
-/// extent have been discarded.
+/// A flag in a free list entry: the extent's pages have been discarded, so storage can reclaim them. The pages of the
+/// free list are themselves stored in free extents. In such a page's next pointer, the flag means that the rest of that
+/// page's own extent has been discarded.
 pub(super) const DISCARDED_FLAG: u64 = NEVER_WRITTEN_FLAG;
 
 /// The control page's information about free extents, cached in memory. It is protected by the allocator's lock.
@@ -33,10 +33,11 @@ pub(super) struct Allocator {
     pub(super) first_unused_extent: u64,
     /// The first page of the free list; 0 when there is none.
     pub(super) free_list_head: u64,
-    /// The first page of the free list that has not yet been searched, since startup, for extents to discard. 0 if the
-    /// whole list has been searched.
+    /// The first page of the free list that has not been searched for extents to discard since startup. 0 if the whole
+    /// list has been searched.
     pub(super) first_unsearched_list_page: u64,
-    /// The free list pages that have gained extents since startup, and so may list extents that are not discarded yet.
+    /// The free list pages that have gained extents since startup. Those extents may still take space in storage,
+    /// because they have not been discarded yet.
     pub(super) list_pages_to_search: BTreeSet<u64>,
 }
 
@@ -219,8 +220,8 @@ fn attach_extent(space: &Space, relation: &Relation, location: ExtentMapLocation
     Ok(*taking.map_entries.last().expect("at least one extent was taken"))
 }
 
-/// Returns the next extent that [`Space::truncate_leading_blocks`] has made reusable, as its index in the relation and
-/// its number in the volume.
+/// Returns the next extent that [`Space::truncate_leading_blocks`] has freed for reuse. The result is the extent's
+/// index within the relation and its number within the volume.
 fn next_recyclable_extent(
     pool: &BufferPool,
     relation: &Relation,
@@ -233,7 +234,8 @@ fn next_recyclable_extent(
     Ok(relation.extent(pool, index.into())?.map(|entry| (index, entry & !NEVER_WRITTEN_FLAG)))
 }
 
-/// Returns the slots on the path through the extent map, from the relation's root page to the entry at `location`.
+/// Returns the slot number to follow on each page of a relation's extent map, from the root page down to the entry at
+/// `location`.
 fn extent_map_path_slots(location: ExtentMapLocation) -> Vec<u16> {
     match location {
         ExtentMapLocation::Direct { slot } => vec![slot],

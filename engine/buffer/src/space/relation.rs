@@ -28,8 +28,8 @@ pub(super) const SINGLE_INDIRECT_SLOTS: u64 = 32;
 pub(super) const DOUBLE_INDIRECT_SLOTS: u64 = 576;
 pub(super) const ENTRIES_PER_MAP_PAGE: u64 = 672;
 
-/// A flag in an extent map entry. It is set if the extent had only never-written pages at the time when it was added to
-/// the relation.
+/// The flag in an extent map entry that means that none of the extent's pages had ever been written when it was added
+/// to the relation.
 pub(super) const NEVER_WRITTEN_FLAG: u64 = 1 << 63;
 
 const NODE_OFFSET: usize = 0;
@@ -111,7 +111,8 @@ impl Relation {
         self.load(&pool.pin(self.root)?.read())
     }
 
-    /// Loads the length and the direct extents from the latched root page.
+    /// Loads the relation's length, and the extents that are listed directly in its root page. The page must be
+    /// latched.
     pub(super) fn load(&self, page: &Page) -> PgResult<()> {
         let Self { key, root, .. } = *self;
         let special = page.special();
@@ -262,8 +263,8 @@ impl Relation {
         Ok((slot < entries).then(|| self.extents.get(index)))
     }
 
-    /// Returns the page and slot that hold, or will hold, the entry at `location`. Returns `None` if that map page does
-    /// not exist yet.
+    /// Returns the page and slot that hold, or will hold, the entry at `location` in the relation's extent map. Returns
+    /// `None` if that page of the map does not exist yet.
     pub(super) fn locate_map_page(
         &self,
         pool: &BufferPool,
@@ -306,7 +307,8 @@ impl std::fmt::Debug for Relation {
     }
 }
 
-/// Returns the extent number in `slot`, including the `NEVER_WRITTEN_FLAG` bit.
+/// Reads the extent number that a page stores as the item in `slot`. The result still includes the `NEVER_WRITTEN_FLAG`
+/// bit.
 pub(super) fn extent_entry(page: &Page, slot: u16) -> PgResult<u64> {
     match page.item(slot) {
         Some(bytes)

@@ -9,8 +9,8 @@ use super::extents::Allocator;
 use super::{RelKey, Relation, Space};
 
 impl Space {
-    /// Reloads a relation's bounds. On a reader, the pages can be ahead of the cached bounds until
-    /// [`Space::refresh_after_replay`] runs.
+    /// Reloads a relation's cached block range from its pages. On a reader, the pages can be ahead of the cached range
+    /// until [`Space::refresh_after_replay`] runs.
     ///
     /// # Errors
     /// Fails if the relation's root page cannot be read.

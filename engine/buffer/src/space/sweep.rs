@@ -31,9 +31,8 @@ pub enum TransactionOutcome {
 /// The number of extents that one MTR moves to the free list. Each costs two small operations.
 const EXTENTS_PER_MTR: usize = 128;
 
-/// Frees the relations whose creation aborted or whose drop is visible to all snapshots. Examines the creating and
-/// dropping transactions, oldest first. Stops once it has found `max_unsettled` transactions whose outcome is still
-/// pending.
+/// Frees the relations whose creation aborted or whose drop is visible to all snapshots. It examines the transactions
+/// that created or dropped relations, oldest first, and stops after `max_unsettled` whose outcome is still pending.
 pub(super) fn free_dead_relations(
     space: &Space,
     max_unsettled: usize,
@@ -128,8 +127,8 @@ fn free_last_extents(space: &Space, allocator: &mut Allocator, root: PageId) -> 
     Ok(true)
 }
 
-/// Returns the page that holds the last entries of a relation's extent map, and whether its last entry points to a map
-/// page that is now empty. Returns `None` if only the extent with the root page is left.
+/// Finds the page that holds the last entries of a relation's extent map. Also returns whether its last entry points to
+/// a lower map page that is now empty. Returns `None` if the relation has only its first extent left.
 fn last_extent_map_page(space: &Space, root: &PinnedPage) -> PgResult<Option<(PinnedPage, bool)>> {
     let mut holder = root.clone();
     // How many levels of map pages are below the holder's last entry.
@@ -159,14 +158,14 @@ fn last_extent_map_page(space: &Space, root: &PinnedPage) -> PgResult<Option<(Pi
     }
 }
 
-/// A planned addition of extents to the free list.
+/// The planned changes to the free list that will add a set of freed extents to it.
 struct PlannedExtentRelease {
     /// The current head page of the free list, which receives as many extents as fit.
     head_page: Option<PinnedPage>,
-    /// The extents added to the current head page.
+    /// The freed extents that are added to the current first page of the free list.
     extents_for_head_page: Vec<u64>,
-    /// A new head page for the free list, and the extents to list on it. It is needed only if the freed extents do not
-    /// all fit on the current head page. The new head is the first page of one of those extents.
+    /// A new first page for the free list, and the extents to list on it. Needed only if the freed extents do not all
+    /// fit on the list's current first page. The new page is taken from one of the freed extents.
     new_free_list_head: Option<(PinnedPage, Vec<u64>)>,
     old_free_list_head: u64,
 }

@@ -238,7 +238,7 @@ fn increment_counter(pool: &BufferPool, id: PageId) {
     mtr.commit();
 }
 
-/// Creates a small pool of counter pages with a file cache.
+/// Creates a small buffer pool with a file cache, and `counters` test pages that each hold a counter.
 fn pool_with_file_cache(files: [&File; 2], file_blocks: usize, counters: u64) -> (BufferPool, Vec<PageId>) {
     let pool = new_pool(&MemVolume::new(), 8);
     pool.set_file_cache(redoubt_buffer::CacheFiles::new(files, None).expect("opened"), file_blocks, &[]);

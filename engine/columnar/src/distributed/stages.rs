@@ -29,9 +29,8 @@ type ExecPlanRef = Arc<dyn ExecutionPlan>;
 enum TaskPlacement {
     /// The node runs in whichever task needs its rows, and its subtree is left unchanged.
     InAnyTask,
-    /// The node runs in every task of its stage, and each task processes a share of the rows. Such a node has several
-    /// partitions. So if an ancestor needs all rows together, the plan already has a node between the two that merges
-    /// the partitions.
+    /// The plan node runs in every task of its stage, and each task processes a share of the rows. Such a node has
+    /// several partitions, so the plan already merges them below any ancestor that needs all rows together.
     Distributed,
     /// The node runs in a single task, which receives rows from other tasks.
     SingleGatherTask,

@@ -37,7 +37,8 @@ pub(super) fn execute_sort(input: BatchStream, operator: SpillingNodeContext) ->
     stream::once(operator.sort(input)).try_flatten().boxed()
 }
 
-/// Sorts an input for another plan node, and adds the time taken to that node's metrics.
+/// Sorts a stream of rows on behalf of a plan node that is not itself a sort, and adds the time taken to that node's
+/// `metrics`.
 pub(crate) fn sort_stream(
     (input, schema): (BatchStream, SchemaRef),
     order: LexOrdering,

@@ -14,7 +14,7 @@ use std::sync::OnceLock;
 /// The maximum number of columns in a hashed IN subquery. It is small because each combination of NULL columns may need
 /// its own hash set.
 pub(crate) const MAX_KEY_COLUMNS: usize = 4;
-/// The memory overhead per member, in addition to its bytes.
+/// The memory overhead of each row in the hash set of an IN subquery's results, in addition to the row's own bytes.
 const MEMBER_OVERHEAD_BYTES: usize = 32;
 /// The size of the length prefix before each column of an encoded row in the set. A NULL has length zero.
 const LENGTH_PREFIX_BYTES: usize = size_of::<u32>();
@@ -30,10 +30,10 @@ pub(crate) struct InSubquerySet {
     /// The members that consist of a single integer.
     integers: HashSet<i64>,
     others: EncodedRowSet,
-    /// The distinct NULL masks of the members.
+    /// The distinct patterns of NULL columns among the rows in the set.
     nulls: Vec<NullMask>,
-    /// Copies of the set in which additional columns are set to NULL, indexed by the bit mask of those columns. Each
-    /// copy is built on the first lookup of a row that has NULLs in exactly those columns.
+    /// Copies of the set with some columns replaced by NULL, indexed by the bit mask of those columns. Each copy is
+    /// built on the first lookup of a row that has NULLs in exactly those columns.
     #[serde(skip)]
     blanked: Box<[OnceLock<EncodedRowSet>; 1 << MAX_KEY_COLUMNS]>,
 }

@@ -119,8 +119,8 @@ struct AggregateCallSpec {
 struct AggregateBuilder {
     ops: Vec<BatchOp>,
     outputs: Vec<OutputColumn>,
-    /// The input columns to group by. If a column holds the key's own value rather than an encoding of it, it comes
-    /// with the slot that receives the value.
+    /// The input columns to group by. A column that holds the key's actual value, not an encoding of it, comes with the
+    /// slot (plan variable) that receives the value.
     keys: Vec<(usize, Option<(Slot, ArrowRepr)>)>,
     calls: Vec<AggregateCallSpec>,
     /// The number of input columns so far.
@@ -154,7 +154,7 @@ impl AggregateBuilder {
         Ok(())
     }
 
-    /// Adds an aggregate call that returns a slot's value from the group's first row.
+    /// Adds an aggregate call that returns the value that a slot (plan variable) has in the group's first row.
     fn add_first_value(&mut self, slot: Slot, repr: ArrowRepr, out: Slot) {
         let at = self.add_output_column(OutputColumn::Slot(slot, repr));
         self.calls.push(AggregateCallSpec {

@@ -118,7 +118,7 @@ impl Translator<'_> {
         keys.filter_map(ask).collect()
     }
 
-    /// Returns the slots that a node's own filter and projection read, and those that its parents need.
+    /// Returns the value slots that a plan node's own filter and projection read, and those that its parents need.
     fn needed_slots(&self, id: NodeId) -> SlotSet {
         let node = self.plan_node(id);
         let mut reads = node.live_slots.iter().copied().collect();
@@ -229,9 +229,9 @@ impl Translator<'_> {
     }
 }
 
-/// Traces one of a node's output values (`slot`) back to the scan and column that it comes from, so that a join filter
-/// can be applied at that scan. Returns `None` if filtering there is unsafe: dropping a row at the scan could affect
-/// this node's rows that have a different value.
+/// Traces a plan node's output value (`slot`) back to the scan and column that it comes from, so that a join filter can
+/// be applied at that scan. Returns `None` if that is unsafe, because dropping a row at the scan could affect output
+/// rows with other values.
 fn find_source_scan(
     plan: &Plan,
     code: &ProgramPlanInfo,

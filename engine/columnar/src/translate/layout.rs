@@ -1,4 +1,5 @@
-//! Infers the Arrow layout of each slot, and checks that all steps of a program can be translated.
+//! Infers the Arrow layout of each value slot of a plan, and checks that every step of a compiled expression can be
+//! translated for the columnar executor.
 
 use super::{TranslateError, TranslateResult, Translator, untranslatable};
 use crate::repr::ArrowRepr;
@@ -28,8 +29,8 @@ impl Translator<'_> {
         }
     }
 
-    /// Returns a slot's Arrow layout: the one recorded when a program or scan wrote the slot, or else that of its
-    /// initial value.
+    /// Returns the Arrow representation of a value slot: the one recorded when an expression or scan wrote the slot, or
+    /// else that of its initial value.
     pub(super) fn slot_arrow_repr(&self, slot: Slot) -> Option<ArrowRepr> {
         self.slot_layouts
             .get(&slot)
@@ -37,14 +38,14 @@ impl Translator<'_> {
             .or_else(|| ArrowRepr::for_datum(&self.eval_context.frame[slot.index()]))
     }
 
-    /// Like [`Translator::slot_arrow_repr`], but returns the Arrow layout of heap-encoded values for a slot that is
-    /// always NULL.
+    /// Like [`Translator::slot_arrow_repr`], but with a default for a value slot that is always NULL and so has no
+    /// Arrow layout. The default is the layout of heap-encoded values.
     pub(super) fn layout_or_encoded(&self, slot: Slot) -> ArrowRepr {
         self.slot_arrow_repr(slot).unwrap_or(ArrowRepr::Encoded)
     }
 
-    /// Copies one slot's Arrow layout to another slot. A slot that is always NULL gets no layout; the code that reads
-    /// it chooses one from its SQL type.
+    /// Gives the value slot `to` the same Arrow representation as the slot `from`. A slot that is always NULL gets
+    /// none; the code that reads it chooses one from its SQL type.
     pub(super) fn copy_layout(&mut self, from: Slot, to: Slot) -> TranslateResult<ArrowRepr> {
         if let Some(repr) = self.slot_arrow_repr(from) {
             self.set_layout(to, repr)?;
@@ -67,7 +68,7 @@ impl Translator<'_> {
         self.base_type_layout(element).map(|_| ArrowRepr::Encoded)
     }
 
-    /// Checks a value's program and returns its layout.
+    /// Checks that a compiled expression can be translated, and returns the Arrow layout of its result.
     pub(super) fn check_value_and_get_repr(&mut self, value: &CompiledValue) -> TranslateResult<ArrowRepr> {
         self.check_program(&value.program)?;
         Ok(self.layout_or_encoded(value.slot))

@@ -1,5 +1,5 @@
-//! Finds the program steps whose values the session can provide in advance (`crate::session_values`). These values are
-//! not sent to read replicas, so queries that need them are not distributed.
+//! Finds the steps of compiled expressions whose values the session can provide in advance (`crate::session_values`).
+//! These values are not sent to read replicas, so queries that need them are not distributed.
 
 use super::layout::type_layout;
 use super::{TranslateResult, Translator, untranslatable};
@@ -44,7 +44,8 @@ impl Translator<'_> {
         Ok(ArrowRepr::Enum)
     }
 
-    /// Returns the slot of the constant or parameter that an argument refers to, or `None` if the argument is computed.
+    /// Returns the value slot of the constant or parameter that a function argument refers to, or `None` if the
+    /// argument is computed.
     fn constant_slot(&self, arg: Slot, program: &Program) -> Option<Slot> {
         let mut writers = program.steps.iter().filter(|step| {
             steps::input_output_slots(&self.eval_context.program_metadata, step).1 == Some(arg)

@@ -50,8 +50,8 @@ impl Translator<'_> {
         Ok(TranslatedNode { exec, columns })
     }
 
-    /// For a node whose rows the row executor supplies, returns its range table index, and the position and slot of
-    /// each column that is read.
+    /// For a plan node whose rows the row executor produces for DataFusion, returns its range table index, and the
+    /// position and value slot of each column that is read.
     fn row_executor_columns(&self, kind: &NodeKind) -> TranslateResult<(usize, Vec<(usize, Slot)>)> {
         let verify =
             |program: &Program| Translator::new(&self.eval_context, None, None, 1).check_program(program);

@@ -23,8 +23,8 @@ use std::sync::Arc;
 struct WindowInput {
     ops: Vec<BatchOp>,
     outputs: Vec<OutputColumn>,
-    /// The number of columns of the window node's input so far. It can exceed the number of `outputs`, because the one
-    /// entry for a call's arguments yields one column per argument.
+    /// The number of input columns of the window node so far. It can exceed the length of `outputs`, where a single
+    /// entry stands for all the arguments of a function call.
     column_count: usize,
 }
 

@@ -9,7 +9,8 @@ use redoubt_functions::{Datum, ScalarFn};
 use redoubt_plan::program::CallSiteId;
 use std::sync::Arc;
 
-/// The distance of one frame bound from the current row's key.
+/// The offset in a RANGE window frame bound (`n PRECEDING` or `n FOLLOWING`), measured from the current row's ORDER BY
+/// key.
 pub(crate) struct RangeOffset {
     pub eval_context: Arc<EvalContext>,
     pub in_range_function: (ScalarFn, CallSiteId),

@@ -1,6 +1,6 @@
-//! Activation records of PL/pgSQL functions. Each holds a function's compiled expressions and casts, linked to its
-//! variables, and is reused across calls. A compiled expression that runs no user code and reads no table is called
-//! self-contained. One check validates all of those at once; see the README.
+//! Activation records of PL/pgSQL functions. Each holds a function's compiled expressions and casts, bound to its
+//! variables, and is reused across calls. Compiled expressions that run no user code and read no table are called
+//! self-contained, and are all revalidated by a single check; see the README.
 
 use super::expression::{PlannedVariableType, TypedValue};
 use super::machine::Machine;
@@ -21,8 +21,8 @@ use std::sync::Arc;
 /// The maximum number of unused activation records (variable storage and compiled expressions) that a function caches
 /// for later calls. Only a recursive function has more than one.
 const MAX_IDLE_ACTIVATIONS: usize = 32;
-/// The generation number of a compiled expression that must be validated individually before each run. Other
-/// expressions are validated together, and share a generation number greater than this value.
+/// The generation number (validation tag) of a compiled expression that must be validated individually before each run.
+/// Other expressions are validated together, and share a higher generation number.
 const VALIDATE_INDIVIDUALLY_GENERATION: u64 = 0;
 /// The value of `Machine::verified_generation` while the catalogs, search path, user or settings may have changed since
 /// the function's compiled expressions were last validated.
@@ -38,12 +38,12 @@ pub(super) struct Activation {
     /// The function's variables, followed by the intermediate values of its compiled expressions. During a call they
     /// are moved into the interpreter state (`Machine`).
     values: Vec<Datum>,
-    /// The compiled expressions and casts that are linked to this record's variables. The expressions come first, each
-    /// at its `program_index`, and the casts follow.
+    /// The compiled expressions and casts that are linked to this call's variables. The expressions come first, each at
+    /// its `program_index`, and the casts follow.
     programs: Vec<Option<Box<ActivationProgram>>>,
     cast_keys: Vec<CastKey>,
-    /// The catalog state, search path, user and settings under which the compiled expressions of the current
-    /// `generation` were validated.
+    /// The catalog state, search path, user and settings under which the compiled expressions were last validated. It
+    /// applies only to expressions that are marked with the current `generation`.
     validated_environment: Option<EnvironmentSnapshot>,
     generation: u64,
     /// For each row variable, the descriptor of the query row that was last assigned to it.
@@ -53,7 +53,7 @@ pub(super) struct Activation {
 struct ActivationProgram {
     program: SharedFrameProgram,
     ty: ColumnType,
-    /// The types that the expression was compiled for, for each variable whose type can change.
+    /// Each variable whose type can change, with the type that it had when the expression was compiled.
     variable_types: Vec<(Slot, PlannedVariableType)>,
     generation: u64,
 }
@@ -92,8 +92,8 @@ impl EnvironmentSnapshot {
 }
 
 impl CompiledFunction {
-    /// Returns an unused or new activation record (variable storage and compiled expressions) for a call. Also returns
-    /// the record's array of values, with all variables set to NULL.
+    /// Returns an activation record (variable storage and compiled expressions) for a call, reusing an idle one if
+    /// possible. The variables' values are returned separately, all set to NULL.
     pub(super) fn acquire_activation(&self) -> (Box<Activation>, Vec<Datum>) {
         let idle = self.idle_activations.lock().pop();
         let mut activation = idle.unwrap_or_else(|| {
@@ -182,8 +182,8 @@ impl Machine<'_> {
         self.activation.validated_environment.as_ref().is_some_and(|stamp| stamp.matches(env))
     }
 
-    /// Runs a compiled expression for which `is_program_verified` returned true. Returns the result's index in the
-    /// call's array of values, and the result type. The result stays there until `take_output` is called.
+    /// Runs a compiled expression that `is_program_verified` has found to be still valid. Returns the result's index
+    /// among the call's values, and its type. The result stays there until `take_output` is called.
     #[inline(always)]
     pub fn run_verified_program(&mut self, number: usize) -> PgResult<(Slot, ColumnType)> {
         let linked = self.activation.linked_program(number);
@@ -197,7 +197,7 @@ impl Machine<'_> {
         Ok((output, linked.ty))
     }
 
-    /// Runs a compiled expression that has been validated in `scope`.
+    /// Runs the compiled expression at index `number`, which must have been validated in `scope`.
     pub fn run_linked_program(&mut self, number: usize, scope: &StatementScope<'_>) -> PgResult<TypedValue> {
         let linked = self.activation.linked_program(number);
         let output = (run_in_scope(&mut linked.program, &mut self.values, scope)?, linked.ty);
@@ -214,8 +214,8 @@ impl Machine<'_> {
         &mut self.values[self.activation.linked_program(number).program.copied_column_slots()]
     }
 
-    /// Links a compiled expression to the call's variables, and stores it at index `number`. The expression's first
-    /// input columns are read from `variables`. Does nothing if the same expression is already stored there.
+    /// Binds a compiled expression to this call's variables, so that its leading inputs are read from `variables`, and
+    /// stores it at index `number`. Does nothing if the same expression is already stored there.
     pub fn link_program(
         &mut self,
         number: usize,

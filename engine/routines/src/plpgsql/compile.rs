@@ -32,7 +32,7 @@ pub(super) struct CompileInput<'a> {
     pub signature: String,
     /// The function's `pg_proc` row. `None` for a DO block.
     pub proc_row: Option<&'a Arc<PgProc>>,
-    /// The actual types of the arguments in the current call; `result_type` is that of the result.
+    /// The actual types of the arguments in the call that the function is being compiled for.
     pub argument_types: &'a [Oid],
     pub result_type: Oid,
     /// The collation of the call, or 0 if there is none.

@@ -41,8 +41,8 @@ pub(super) struct InputVariable {
 /// An SQL expression or statement in a PL/pgSQL body.
 pub(super) struct Expression {
     pub origin: SqlFragment,
-    /// The index at which a call stores the compiled form of this expression. If the expression appends to an array,
-    /// the next index holds the compiled form of the appended element.
+    /// The index of this expression's compiled form in the array that each function call keeps. If the expression
+    /// appends to a SQL array, the next index holds the compiled form of the appended element.
     pub program_index: usize,
     /// If the expression is a row constructor, a bit mask of the fields that are untyped literals. Only the first 64
     /// fields are covered.
@@ -261,8 +261,8 @@ impl Expression {
         same_tables && self.inputs.iter().zip(shapes).all(|(input, shape)| shape.matches(machine, input.slot))
     }
 
-    /// Returns the names and types of the expression's variables, as query parameters. Every analysis of the expression
-    /// starts by calling this, so the first call also sends the warnings about backslash escapes.
+    /// Returns the names and types of the expression's variables, as query parameters. The first call also sends any
+    /// warnings about backslash escapes in the expression, since every analysis starts here.
     pub fn params(&self, machine: &Machine<'_>) -> Params {
         let (tx, warnings) = (machine.caller.tx, std::mem::take(&mut *self.escape_warnings.lock()));
         if !warnings.is_empty() && tx.settings.bool(Parameter::EscapeStringWarning) {
@@ -339,7 +339,8 @@ impl Expression {
         values
     }
 
-    /// Returns the names and slots of the variables that the fragment uses, for `print_strict_params`.
+    /// Returns the names and slots of the PL/pgSQL variables that this SQL expression or query uses, for
+    /// `print_strict_params`.
     pub fn input_variables(&self) -> impl Iterator<Item = (&str, Slot)> {
         self.inputs.iter().map(|input| (&*input.name, input.slot))
     }

@@ -153,9 +153,9 @@ fn detect_side_effects(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<bool
 }
 
 impl<'s> Machine<'s> {
-    /// Registers a FOR loop's query with the session. A statement in the loop's body may later force the query's
-    /// remaining rows to be materialized. The query must not have side effects in the middle of that statement. A query
-    /// with side effects is therefore materialized now.
+    /// Registers a FOR loop's query with the session. A query with side effects is materialized now. Otherwise a
+    /// statement in the loop's body could force it to be materialized, and the side effects would occur in the middle
+    /// of that statement.
     fn register_loop_query(&mut self, running: RunningQuery<'s>) -> PgResult<LoopQueryHandle<'s>> {
         let plan = running.statement.plan();
         let is_visible = !plan.read_only || has_side_effects(&running.scope, plan)?;

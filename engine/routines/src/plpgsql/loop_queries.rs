@@ -34,7 +34,7 @@ enum LoopQueryState {
     /// Materializing the loop's remaining rows failed with this error, which the loop raises at its next fetch. The
     /// original error may have been swallowed, because the planner ignores some errors of the functions that it calls.
     Failed(PgError),
-    /// The loop's query has been temporarily taken out of this entry in order to run it.
+    /// The FOR loop is running its query, and has taken the query out of this registry entry meanwhile.
     InUse,
 }
 
@@ -45,8 +45,8 @@ struct RunningLoopQuery {
     meter: NestedUsageMeter,
     /// The functions that the statement has called; see [`StatementScope::swap_called_functions`].
     called_functions: Vec<(Oid, Oid)>,
-    /// Two nesting depths at the start of the loop: the depth of code that runs as an object's owner, and the
-    /// subtransaction depth.
+    /// Two nesting depths at the start of the loop: how many enclosing calls run with the privileges of an object's
+    /// owner, and the subtransaction depth.
     nesting_depths_at_start: (u32, usize),
 }
 
@@ -200,8 +200,8 @@ impl ForLoopQueryStack {
         self.0.borrow().is_empty()
     }
 
-    /// Takes a loop's entry out of the list while its query runs, because the query may call functions that have their
-    /// own loops.
+    /// Takes a FOR loop's entry out of this stack while its query runs, because the query may call functions that have
+    /// their own loops.
     fn take_entry(&self, at: usize) -> LoopQueryState {
         std::mem::replace(&mut self.0.borrow_mut()[at], LoopQueryState::InUse)
     }

@@ -43,12 +43,12 @@ pub(super) struct Machine<'s> {
     pub activation: Box<Activation>,
     /// The environment of the calling statement.
     pub caller_env: Option<&'s StatementEnv<'s>>,
-    /// The call's compiled expressions that carry this generation number are known to be valid. It is
-    /// `UNVERIFIED_GENERATION` if the catalogs, search path, user or settings may have changed since they were
+    /// The generation number (validation tag) of those compiled expressions of the call that are known to be valid. It
+    /// is `UNVERIFIED_GENERATION` if the catalogs, search path, user or settings may have changed since they were
     /// validated.
     pub verified_generation: Cell<u64>,
-    /// The environment in which the call's compiled expressions were last verified. `None` if they were verified in
-    /// `cached_scope`.
+    /// The statement environment in which this call's compiled expressions were last found to be valid. `None` if they
+    /// were checked in `cached_scope`.
     pub verified_env: Option<&'s StatementEnv<'s>>,
     /// Whether `cached_scope` is still up to date. It stays so as long as the call only evaluates expressions that run
     /// no user code and read no table.
@@ -56,7 +56,8 @@ pub(super) struct Machine<'s> {
     /// Whether this call's [`CallFrame`], which is used for error context, has already been updated to the current
     /// statement.
     is_error_context_current: Cell<bool>,
-    /// The types of the values that CASE statements are testing, by slot.
+    /// The type of the value that each CASE statement is testing, keyed by the slot of the hidden variable that holds
+    /// the value.
     case_value_types: Vec<(Slot, ColumnType)>,
     /// For a trigger function, the row type and the columns of the trigger's table.
     pub trigger_table_row_type: Option<(Oid, TupleDesc)>,
@@ -64,7 +65,7 @@ pub(super) struct Machine<'s> {
     pub transition_tables: Vec<(Arc<str>, ColumnType, Datum)>,
     /// The system columns of a trigger's OLD and NEW, if the function refers to any.
     pub trigger_system_columns: Vec<Datum>,
-    /// The earlier rows of the INSERT that fired this trigger, until they have been stored.
+    /// The rows that the INSERT which fired this trigger has already produced but not yet stored in the table.
     pub pending_rows: Option<PendingRows<'s>>,
     /// The caller's snapshot, if this function is not VOLATILE and therefore runs under that snapshot.
     pub caller_snapshot: Option<Snapshot>,
@@ -96,8 +97,8 @@ pub(super) struct Machine<'s> {
     pub error_has_context: bool,
     /// The number of active FOR loops over data-modifying queries. The transaction may not end inside such a loop.
     pub active_dml_loop_count: u32,
-    /// The variables of the bound cursors that have been opened under their declared names since execution entered the
-    /// block that declares them.
+    /// The variables of the bound cursors that were opened under their declared names. A cursor counts only if it was
+    /// opened since its declaring block was last entered.
     pub open_cursors: Vec<Slot>,
     /// The number of utility statements that the session's PL/pgSQL code had run when this call started.
     pub utility_statement_count_at_start: u64,
@@ -246,14 +247,15 @@ impl<'s> Machine<'s> {
         self.is_error_context_current.set(false);
     }
 
-    /// Returns the caller's environment if it sees the current catalogs. Returns `None` if its search path is only
+    /// Returns the calling statement's environment, if it sees the current catalogs and its search path is not just
     /// `pg_catalog`. That path is used for reading stored SQL text, and called functions must not inherit it.
     pub fn caller_env_if_current(&self) -> Option<&'s StatementEnv<'s>> {
         self.caller_env
             .filter(|env| env.catalog.version().is_some() && !matches!(env.search_path, [PG_CATALOG]))
     }
 
-    /// Runs a catalog lookup by OID, in the caller's environment if possible and otherwise in the cached scope.
+    /// Runs a catalog lookup by OID. It uses the calling statement's view of the catalogs if that is still current, and
+    /// otherwise this call's cached statement scope.
     pub fn catalog_lookup<T>(&mut self, find: impl FnOnce(CatalogView<'_>) -> PgResult<T>) -> PgResult<T> {
         match self.caller_env_if_current() {
             Some(env) => find(env.catalog),
@@ -305,8 +307,8 @@ impl<'s> Machine<'s> {
         self.start_plan(planned, &values, columns, expression.origin.clone())
     }
 
-    /// Stores the rows that the calling INSERT has batched. Call this before anything that could see them, or whose
-    /// effects would outlast an error in storing them.
+    /// Stores the rows that the INSERT which fired this trigger has batched but not yet stored. Call this before
+    /// anything that could see those rows, or whose effects would survive an error in storing them.
     #[inline]
     pub fn store_pending_rows(&mut self) -> PgResult<()> {
         self.pending_rows.take().map_or(Ok(()), |store| store())
@@ -469,7 +471,8 @@ pub(super) fn annotate_loop_error(origin: &SqlFragment, error: PgError) -> PgErr
     if error.fields().position.is_none() { error } else { origin.annotate_error(error) }
 }
 
-/// Whether a fragment counts as a statement for statistics and auditing. An expression that reads no table does not.
+/// Whether a piece of SQL in a PL/pgSQL function counts as a statement for statistics and auditing. An expression that
+/// reads no table does not.
 pub(super) fn counts_as_statement(origin: &SqlFragment, plan: &Plan) -> bool {
     matches!(origin.kind, FragmentKind::Statement | FragmentKind::Perform) || !plan.ranges.is_empty()
 }

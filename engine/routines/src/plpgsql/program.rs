@@ -198,7 +198,7 @@ pub(super) enum StatementOp {
         otherwise: Vec<Statement>,
     },
     Case {
-        /// For a simple CASE, the slot that stores the tested value, and the expression that computes it.
+        /// For a simple CASE, the variable that stores the tested value, and the expression that computes it.
         test_slot_and_expr: Option<(Slot, Expression)>,
         branches: Vec<(Expression, Vec<Statement>)>,
         otherwise: Option<Vec<Statement>>,

@@ -86,9 +86,9 @@ impl<'s> Machine<'s> {
         Ok(())
     }
 
-    /// Runs all but the last statement of a RETURN QUERY EXECUTE, and removes them from `dynamic`. Returns the number
-    /// of rows that they added to the function's result. If any of them does not match the result type, the rows of all
-    /// of them are discarded. PostgreSQL raises an error in that case.
+    /// Runs all but the last statement of a RETURN QUERY EXECUTE, and removes them from `dynamic`. Returns how many
+    /// rows they added to the function's result. If any of them does not match the result type, all their rows are
+    /// discarded, whereas PostgreSQL raises an error.
     fn run_all_but_last_statement(&mut self, dynamic: &mut DynamicSql) -> PgResult<u64> {
         let earlier = dynamic.statements.len().saturating_sub(1);
         let (rows_before, mut all_fit) = (self.result_rows().store.len(), true);

@@ -60,7 +60,8 @@ pub fn call_trigger(caller: Caller<'_>, mut trigger_data: TriggerData<'_>) -> Pg
     })
 }
 
-/// Does the calling statements' pending work that must not run under the function's role or settings.
+/// Before a trigger function is called, finishes work that the calling statements have deferred, such as storing
+/// buffered rows. That work must not run under the function's role or settings.
 #[inline]
 fn before_call(caller: Caller<'_>, row: &PgProc, trigger_data: &TriggerData<'_>) -> PgResult<()> {
     if row.prosecdef || row.proconfig.is_some() {

@@ -160,8 +160,8 @@ impl RoutineState {
         (*validated_version == version).then(|| function.clone())
     }
 
-    /// Records that a trigger function's compiled body is valid under this catalog version. Does nothing if the table
-    /// has no body of its own.
+    /// Records that a trigger function's compiled body is valid under this catalog version. Does nothing if the
+    /// trigger's table shares a compiled body with other tables, instead of having its own.
     pub(crate) fn record_trigger_function(
         &self,
         key: (Oid, Oid),

@@ -77,7 +77,7 @@ impl ResultShape {
         }
     }
 
-    /// Returns this shape with the current columns of its composite type.
+    /// Returns this description of a function's result, updated to the current columns of its composite type.
     pub(crate) fn with_current_columns(&self, catalog: &CatalogView<'_>) -> PgResult<ResultShape> {
         match *self {
             ResultShape::Row { type_oid, .. } if type_oid != types::RECORD => {
@@ -87,14 +87,14 @@ impl ResultShape {
         }
     }
 
-    /// Whether a last statement that returns a single column of type `column` thereby returns the whole result row,
-    /// rather than one field of it. That is never the case for a procedure with one output parameter.
+    /// Whether an SQL function's last statement, if it returns a single column of type `column`, returns the function's
+    /// whole result row rather than one field of it. Never true for a procedure with one output parameter.
     fn column_is_whole_row(&self, column: Oid) -> bool {
         matches!(self, ResultShape::Row { type_oid, desc } if column == *type_oid && (column != types::RECORD || desc.len() > 1))
     }
 
-    /// Returns the column types that the last statement must have, given its actual types `found`. Returns `None` if
-    /// any columns are acceptable.
+    /// Returns the column types that the last statement of an SQL function must return, given the types `found` that it
+    /// actually returns. Returns `None` if any columns are acceptable.
     pub(crate) fn required_column_types(&self, found: &[Oid]) -> Option<Vec<Oid>> {
         match self {
             ResultShape::Void => None,
@@ -108,8 +108,8 @@ impl ResultShape {
         }
     }
 
-    /// Builds the function's result from a row of its last statement. `columns` has the names and types of that row's
-    /// columns.
+    /// Builds an SQL function's result from a row returned by the last statement of its body. `columns` has the names
+    /// and types of that row's columns.
     pub(crate) fn result_from_row(&self, row: &[Datum], columns: &[(Arc<str>, Oid)]) -> Datum {
         match self {
             ResultShape::Void => Datum::Void,

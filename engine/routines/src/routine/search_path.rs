@@ -6,8 +6,8 @@ use redoubt_functions::Oid;
 use redoubt_statement::scope::{PG_CATALOG, StatementScope};
 use redoubt_version::FIRST_NORMAL_OID;
 
-/// Returns the fixed search path, containing only `pg_catalog`, for a body whose names are already resolved. Returns
-/// `None` for other bodies.
+/// Returns a search path of just `pg_catalog` if the names in the routine's body are already resolved, as for a
+/// built-in function. Otherwise returns `None`.
 pub(crate) fn fixed_search_path(row: &PgProc) -> Option<Vec<Oid>> {
     // A function that is being created has no OID yet, and is not built in.
     let built_in = (1..FIRST_NORMAL_OID).contains(&row.oid);

@@ -71,7 +71,8 @@ pub(crate) enum ParsedStatement {
 type PlanSlot = Mutex<Option<(Arc<CachedPlan>, OutputDescription)>>;
 type Columns = Arc<[(Arc<str>, Oid)]>;
 
-/// The names and types of a plan's columns, and the shape of the result that they form.
+/// The names and types of the columns that an SQL function's last statement returns, and how they form the function's
+/// result.
 type OutputDescription = (Columns, ResultShape);
 
 /// Parses a function's body into statements.
@@ -234,8 +235,8 @@ impl SqlFunction {
         }
     }
 
-    /// Casts the last statement's columns to the declared result type, or to the caller's column definition list, and
-    /// returns the resulting columns.
+    /// Casts the columns of an SQL function's last statement to the declared result type, or to the caller's column
+    /// definition list. Returns the resulting columns.
     fn convert_result(
         &self,
         query: &mut Query,

@@ -87,8 +87,8 @@ impl Session {
         self.info.backend.has_session_locks()
     }
 
-    /// Releases and returns the advisory locks that the session held when the instance stopped granting them, so that
-    /// the session can move to another instance.
+    /// Releases and returns the session's advisory locks, so that it can move to another instance. This covers the
+    /// locks that it held when this instance stopped granting advisory locks.
     pub(crate) fn release_advisory_locks_for_move(&self) -> Vec<MovedLock> {
         let held = self.instance.advisory_freeze.locks_at_freeze.lock().by_process.remove(&self.process_id());
         let release = |(tag, mode)| {
@@ -100,9 +100,9 @@ impl Session {
         held.into_iter().flatten().map(release).filter(|(_, _, count)| *count > 0).collect()
     }
 
-    /// Reacquires a moved session's advisory locks on its new instance, which has stopped granting advisory locks for
-    /// the move. Fails if a local session held a conflicting lock when granting stopped. It fails even if that lock has
-    /// since been released, because its holder may have written data under it.
+    /// Reacquires a moved session's advisory locks on its new instance, which has paused granting advisory locks for
+    /// the move. Fails if a local session held a conflicting lock when that pause began, even one released since,
+    /// because its holder may have written data under it.
     pub(crate) fn reacquire_advisory_locks(&self, locks: &[MovedLock]) -> PgResult<()> {
         let taken =
             || PgError::new(code::LOCK_NOT_AVAILABLE, "advisory lock held by a session of the next instance");

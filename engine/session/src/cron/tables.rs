@@ -144,8 +144,8 @@ pub(super) fn skip_missed_runs(tx: Transaction<'_>) -> PgResult<()> {
     query(tx, SKIP_MISSED_RUNS_SQL, &[]).map(drop)
 }
 
-/// Resets the timestamps up to which jobs count as done, if they lie in the future because the clock was ahead when
-/// they were recorded. If a job's last run is only slightly in the future, that run is not repeated.
+/// Corrects the times up to which jobs count as done, if a clock that was ahead recorded them in the future. A job
+/// whose last run is only slightly in the future does not repeat that run.
 pub(super) fn reset_future_job_progress(tx: Transaction<'_>) -> PgResult<()> {
     const SELECT_FUTURE_PROGRESS_SQL: &str = "SELECT jobid, schedule FROM cron.job_progress WHERE runid IS NULL AND done_until > clock_timestamp()";
     const RESET_PROGRESS_SQL: &str = "UPDATE cron.job_progress

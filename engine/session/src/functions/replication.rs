@@ -89,8 +89,8 @@ fn current_wal_lsn(instance: &Instance, env: &Env<'_>, _: &Context<'_>, _: &[Dat
     Ok(Datum::Lsn(instance.durable_lsn().get()))
 }
 
-/// On a reader, returns the LSN that `ahead` selects from the cluster status, or the LSN visible to snapshots if it
-/// selects none. Returns NULL on other instances.
+/// On a reader, returns the LSN that `ahead` picks from the cluster status, falling back to the LSN up to which commits
+/// are visible. Returns NULL on other instances.
 fn lsn_on_reader(instance: &Instance, env: &Env<'_>, ahead: fn(&ClusterStatus) -> Option<u64>) -> Datum {
     let status = cluster_status(instance, env);
     if status.local_member.role == Role::Reader {

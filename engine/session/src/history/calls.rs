@@ -24,8 +24,8 @@ const MAX_STATEMENTS_PER_SESSION: usize = 256;
 /// The maximum number of new distinct statements that are counted separately between two samples of the history.
 /// Further new statements are counted together, under the default [`HistoryKey`].
 const MAX_NEW_STATEMENTS_PER_SAMPLE: usize = 2000;
-/// Between two samples of the history, plans are captured automatically for at most this many new statements. Other
-/// plans are captured only on request.
+/// The maximum number of new statements whose plans are captured automatically between two samples of the console's
+/// history. Other plans are captured only on request.
 const MAX_AUTO_CAPTURED_PLANS: usize = 16;
 
 /// An instance's per-statement call counters, for the console's history. The thread that samples sessions drops the
@@ -45,8 +45,8 @@ struct StatementCounterTable {
     new_statement_count: usize,
 }
 
-/// The number of calls, their time in microseconds, the number of rows, the number of waits for a write quorum, and the
-/// time of those waits.
+/// Five statistics of a statement, in order: calls, their total time in microseconds, rows, waits for a write quorum,
+/// and the total time of those waits.
 type CallStatValues<T> = [T; 5];
 
 /// The call counts that sessions have reported for one statement since the history's last sample.
@@ -91,7 +91,7 @@ impl CallStatistics {
         }
     }
 
-    /// Moves the accumulated counts into an observation.
+    /// Moves the statement call counts accumulated since the last call into a sample of the activity history.
     pub(super) fn drain(&self, into: &mut Observation) {
         (into.errors, into.deadlocks) = (self.errors.swap(0, Relaxed), self.deadlocks.swap(0, Relaxed));
         let mut table = self.counter_table.lock();

@@ -72,7 +72,7 @@ impl LoggedClient {
 pub(super) struct LogEntry<'a> {
     settings: &'a Settings,
     report: &'a Report,
-    /// The text that the report's position refers to. It may be empty.
+    /// The statement text that the message's error position refers to. It may be empty.
     statement: &'a str,
     line_numbers: &'a LogLineCounters,
     process: ProcessInfo,

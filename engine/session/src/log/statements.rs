@@ -163,8 +163,8 @@ impl Session {
         self.log_context.with_phase_label(Some(phase), || self.log_duration(false, with_text));
     }
 
-    /// Logs a statement's duration. If the statement `is_logged` already, only the duration is written. Otherwise
-    /// `with_text` builds a report that appends the statement's text to the given prefix.
+    /// Logs a statement's duration. If the statement's text has been logged already (`is_logged`), only the duration is
+    /// written. Otherwise `with_text` builds the log message by appending the text to the prefix that it is given.
     #[cold]
     fn log_duration(&self, is_logged: bool, with_text: impl FnOnce(&str) -> PgError) {
         if !self.may_log_statements() {

@@ -49,7 +49,8 @@ pub(super) trait OutputPlugin {
     fn commit(&self, commit: &LoggedCommit, scope: &StatementScope<'_>) -> PgResult<Vec<u8>>;
     /// Called when a table is seen for the first time or its definition has changed. `description.tables` is not empty.
     fn describe_tables(&mut self, description: Description, scope: &StatementScope<'_>) -> PgResult<()>;
-    /// Called after [`Plugin::describe_tables`] if the log contains column details.
+    /// Gives the output plugin further details of a table's columns, if the change log contains them. Called after
+    /// [`Plugin::describe_tables`].
     fn add_column_details(&mut self, _table: Oid, _details: Vec<ColumnDetails>) {}
     /// Formats a row change. The table has already been described, and the rows match its columns.
     fn format_row_change(
@@ -195,7 +196,7 @@ pub(super) fn commit_time(commit: &LoggedCommit, scope: &StatementScope<'_>) -> 
     }
 }
 
-/// A sink that collects the single message of [`Framing::OneMessagePerTransaction`].
+/// A sink that joins a transaction's decoded output into one message, for [`Framing::OneMessagePerTransaction`].
 struct ConcatenatingSink(Vec<u8>);
 
 impl MessageSink for ConcatenatingSink {

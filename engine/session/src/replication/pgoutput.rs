@@ -36,7 +36,7 @@ struct PublishedTable {
     column_indexes: Vec<usize>,
     /// The indexes of the columns of `published_as` that are sent.
     sent_columns: Vec<usize>,
-    /// Each publication's actions and row filter.
+    /// For each publication of the table, the kinds of change that it publishes, and its row filter.
     publication_filters: Vec<(std::sync::Arc<str>, Option<RowEvaluator>)>,
     is_schema_sent: bool,
 }

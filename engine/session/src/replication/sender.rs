@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 /// far the log has advanced without a change to any published row.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A sender's row in `pg_stat_replication`.
+/// A logical replication WAL sender's row in `pg_stat_replication`.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct WalSenderProgress {
     /// The sender's state, or `None` before START_REPLICATION.

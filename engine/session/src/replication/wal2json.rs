@@ -25,8 +25,8 @@ struct Wal2Json {
     layout: JsonLayout,
     /// The tables that pass the options' filters.
     tables: FxHashMap<Oid, (Table, Vec<ColumnDetails>)>,
-    /// The LSN of the commit that is being decoded. The next field holds that commit's JSON members, as selected by the
-    /// options.
+    /// The LSN of the commit that is being decoded. `transaction_members` holds the JSON members that describe that
+    /// commit, as selected by the plugin's options.
     commit_lsn: Option<Lsn>,
     transaction_members: JsonMembers,
     change_lsn: Lsn,

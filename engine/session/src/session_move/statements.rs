@@ -148,9 +148,9 @@ impl Session {
         Ok(moved)
     }
 
-    /// For each prepared statement that DDL has invalidated, discards the saved time and settings under which its
-    /// literals were parsed. They are not needed, because such a statement would parse its literals again on its next
-    /// use even if the session had not moved to another instance.
+    /// Discards the saved time and settings under which a prepared statement's literals were parsed, if DDL has
+    /// invalidated the statement. It would parse its literals again on its next use anyway, even without a move to
+    /// another instance.
     fn discard_stale_literal_settings(&self, moved: &mut [MovedStatement]) -> PgResult<()> {
         self.tx().start_transaction("read committed")?;
         let (scope, all) = (StatementScope::current(self.tx())?, self.prepared.borrow());

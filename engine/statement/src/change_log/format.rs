@@ -69,7 +69,7 @@ pub mod kind {
     /// The change kind that marks a change as made by a replication origin. It is followed by the OID of the origin or
     /// subscription, and then by the change itself, which starts with its own kind.
     pub const REPLICATION_ORIGIN: u8 = b'G';
-    /// The change kind that volume formats up to 4 used to mark a change as made by a replication origin. Unlike
+    /// The tag with which volume formats up to 4 marked a change as coming from a replication origin. Unlike
     /// `REPLICATION_ORIGIN`, it is not followed by an OID.
     pub const LEGACY_ORIGIN: u8 = b'O';
 }
@@ -77,7 +77,7 @@ pub mod kind {
 logged_structs! {
     /// The description of a table at the time it was changed.
     Description {
-        /// The table itself, followed by the ancestors under whose names it is published.
+        /// The table itself, followed by those of its partition ancestors under whose names its changes are published.
         tables: Vec<Table>,
         /// The publications that include the table.
         publications: Vec<Membership>,
@@ -149,7 +149,7 @@ logged_structs! {
         namespace: Oid,
         /// The type's unqualified name (`pg_type.typname`).
         name: Arc<str>,
-        /// The type's formatted name with its modifier, for a search path that includes the type's schema.
+        /// The type's name with its modifier, as it is printed when the type's schema is in the search path.
         visible: Arc<str>,
         /// The type's schema-qualified name with its modifier, for a search path that does not include the type's
         /// schema.

@@ -97,8 +97,8 @@ impl Transaction<'_> {
         Ok(found)
     }
 
-    /// Returns the keys under which the statement at byte offset `at` is looked up in the hint table: its query
-    /// identifier, and the normalized texts by which a row of that table may identify it.
+    /// Returns the keys for looking up the statement at byte offset `at` in the hint table. They are its query
+    /// identifier, and the normalized forms of its text that a hint may be stored under.
     fn hint_table_keys(self, text: &str, at: usize) -> PgResult<Option<(i64, Vec<String>)>> {
         let statements = propagate_transient_error(redoubt_sql::parse(text))?.unwrap_or_default();
         let statement = statements.iter().find(|statement| at < statement.text_range.end);
@@ -133,8 +133,8 @@ fn find_parameters(text: &str) -> impl Iterator<Item = (Range<usize>, u64)> {
     })
 }
 
-/// Replaces with `?` each `$n` parameter that stands for a constant in a normalized statement. Those parameters are
-/// numbered above `last_own`, the highest parameter number in the original statement.
+/// In a normalized statement, replaces each `$n` that stands for a constant with `?`. Those are the parameters numbered
+/// above `last_own`, the highest parameter number in the original statement.
 fn replace_constants_with_question_marks(numbered: &str, last_own: Option<u64>) -> String {
     let (mut text, mut from) = (String::new(), 0);
     for (range, _) in find_parameters(numbered).filter(|(_, number)| Some(*number) > last_own) {

@@ -9,7 +9,7 @@ use redoubt_error::{PgResult, propagate_transient_error};
 use redoubt_functions::{Oid, Settings as FormatSettings};
 use std::sync::{Arc, Weak};
 
-/// The state that is retained when a plan is evicted.
+/// What a prepared statement remembers about its plan after the plan is evicted from the cache.
 pub struct EvictedPlan {
     /// The format settings that the plan was built with. Their address is compared to detect a change to the session's
     /// settings.

@@ -23,7 +23,7 @@ pub(super) struct PlanExecutorStateCache {
     /// A weak reference that keeps the format settings allocated. `conditions` identifies them by address, so that
     /// address must not be reused for other settings.
     _settings: Weak<FormatSettings>,
-    /// The number of times that `conditions` has changed.
+    /// The number of times that `conditions`, which the cached executor state depends on, has changed.
     conditions_generation: u64,
 }
 

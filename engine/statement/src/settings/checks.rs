@@ -122,8 +122,8 @@ pub(crate) fn check_hint_value(parameter: Parameter, text: &str) -> PgResult<Val
     value::parse(parameter.definition(), word)
 }
 
-/// Matches `text` against the values that release 0.5.0 accepted for a parameter, ignoring case, hyphens and
-/// underscores as it did.
+/// Matches `text` against the values that release 0.5.0 accepted for a parameter. Like that release, it ignores case,
+/// hyphens and underscores.
 fn match_legacy_spelling(
     definition: &Definition,
     text: &str,

@@ -17,7 +17,7 @@ const MAX_CACHED_COMBINATIONS: usize = 32;
 /// The derived settings: format settings and search path.
 pub(super) type DerivedSettings = (Arc<FormatSettings>, Arc<[String]>);
 
-/// A combination of non-default parameter values, with the settings derived from it.
+/// A cache entry: one combination of non-default parameter values, and the settings that are computed from it.
 #[derive(Debug)]
 pub(super) struct DerivedSettingsEntry {
     values: Vec<(Parameter, Value)>,

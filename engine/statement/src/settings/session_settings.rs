@@ -70,7 +70,7 @@ impl SessionSettings {
         self.0.borrow().show(name)
     }
 
-    /// Checks that a value may be stored for a parameter.
+    /// Checks that the user may set the named parameter.
     ///
     /// # Errors
     /// Same as [`Settings::check_may_set`].

@@ -193,8 +193,8 @@ fn parse_enum(definition: &Definition, text: &str, words: &[&str]) -> PgResult<V
     }
 }
 
-/// Parses the value of a restricted (`Only`) parameter, which must match one of the implemented values. Names are
-/// compared loosely.
+/// Parses the value of a parameter that accepts only the values that Redoubt implements (`words`). Comparison ignores
+/// case, `-`, `_` and surrounding spaces.
 fn parse_restricted_value(
     definition: &Definition,
     kind: ParameterKind,

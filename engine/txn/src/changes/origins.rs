@@ -16,8 +16,8 @@ pub(super) struct OriginProgress {
     xid: Xid,
     before_lsn: u64,
     after_lsn: u64,
-    /// Whether the subscription may have continued in another branch of this volume (such as the history that a restore
-    /// discarded), in which case it may have advanced the publisher's replication slot.
+    /// Whether the subscription may have continued in another branch of this volume, such as the history that a restore
+    /// discarded. If so, it may have advanced the publisher's replication slot there.
     #[serde(default)]
     is_branched: bool,
 }
@@ -60,8 +60,8 @@ impl TxnManager {
         self.space().pool().wait_durable(written)
     }
 
-    /// Whether a subscription may have continued in another branch of this volume, as recorded by
-    /// [`TxnManager::mark_origin_possibly_diverged`].
+    /// Whether a subscription may have gone on applying changes in another branch of this volume's history, such as the
+    /// cluster it was restored from. Set by [`TxnManager::mark_origin_possibly_diverged`].
     pub fn is_origin_branched(&self, subscription: u32) -> bool {
         self.inner.change_log.state.lock().origins.get(&subscription).is_some_and(|origin| origin.is_branched)
     }
@@ -94,8 +94,8 @@ impl TxnManager {
 }
 
 impl Txn {
-    /// Advances a subscription's replication progress if this transaction commits. Only one transaction at a time may
-    /// do this.
+    /// Advances a subscription's replication progress to `after_lsn`, provided that this transaction commits. Only one
+    /// transaction at a time may do this.
     ///
     /// # Errors
     /// Returns any error from the volume.

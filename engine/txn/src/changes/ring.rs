@@ -14,7 +14,8 @@ use serde::{Deserialize, Serialize};
 use crate::xid::Xid;
 
 pub(super) const RELATION_KEY: RelKey = RelKey::main(CHANGE_LOG_NODE);
-/// The size of the special area: the page's sequence number and the next block.
+/// The size of a change log page's special area, which holds the page's sequence number and the number of the next
+/// block.
 const SPECIAL_BYTES: usize = 12;
 const NEXT_BLOCK_OFFSET: u16 = 8;
 /// The size of a change log item's header, which holds the item's kind and the position of the same transaction's
@@ -55,7 +56,7 @@ impl LoggedCommit {
 
 pub(super) struct PageRing {
     relation: Arc<Relation>,
-    /// Block 0, whose next-block link points to the newest page of the log.
+    /// Block 0 of the change log. Its next-block link points to the change log's newest page.
     head_page: PinnedPage,
     tail: PinnedPage,
     tail_page_number: u64,
@@ -191,8 +192,8 @@ impl PendingLogItem<'_> {
         Ok(mtr.commit())
     }
 
-    /// Appends the item together with a filler record. The mini-transaction then uses two LSNs, which the change log
-    /// requires of every commit; see `ChangeLog::commit`.
+    /// Appends this change log item together with a redo record that changes nothing. The mini-transaction then uses
+    /// two LSNs, which the change log requires of every commit; see `ChangeLog::commit`.
     pub(super) fn append_with_filler(&self, space: &Space) -> PgResult<Lsn> {
         let mut mtr = space.pool().begin_mtr(2, 128 + self.bytes.len())?;
         set_next_block(&mut mtr, &self.ring.head_page, next_block(&self.ring.head_page));
@@ -227,7 +228,7 @@ impl DecodedItem<'_> {
     }
 }
 
-/// Returns a page's sequence number and the next block.
+/// Returns a change log page's sequence number, and the block number of the page that follows it.
 pub(super) fn read_page_links(page: &Page) -> PgResult<(u64, BlockNo)> {
     let special = page.special();
     if page.kind() != kinds::CHANGE_LOG || special.len() != SPECIAL_BYTES {

@@ -34,7 +34,7 @@ pub struct SlotDefinition {
     pub failover: bool,
 }
 
-/// Statistics on the data read through a slot since this instance became the writer.
+/// Statistics on the data read through a replication slot since this instance became the writer.
 #[derive(Clone, Copy, Default)]
 pub struct SlotStatistics {
     /// The number of commits read.
@@ -122,8 +122,8 @@ impl TxnManager {
             .any(|slot| slot.definition.database == database && &*slot.definition.plugin == plugin)
     }
 
-    /// Reserves the name of a new replication slot, allowing at most `limit` slots. The slot is dropped again unless it
-    /// is given a start position.
+    /// Reserves the name of a new replication slot, allowing at most `limit` slots. The slot is dropped again unless
+    /// the caller gives it a start position.
     ///
     /// # Errors
     /// `42710` if the name is in use, `53400` if the limit is reached, or an error from the volume.
@@ -339,8 +339,8 @@ impl AcquiredSlot {
         })
     }
 
-    /// Writes the replication slot to the volume with a new position. The redo record is appended first, and only then
-    /// can the change log pages that the slot no longer needs be reused.
+    /// Writes the replication slot to the volume with a new position. The change log pages that the slot no longer
+    /// needs can be reused only after the redo record for this write is appended.
     fn store_position(
         &self,
         state: &mut ChangeLogState,

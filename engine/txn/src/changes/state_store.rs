@@ -1,4 +1,4 @@
-//! Stores replication slots and origins in the volume, one per page (`storage/page/FORMAT.md`).
+//! Stores replication slots and replication origins in the volume, one per page (`storage/page/FORMAT.md`).
 
 use redoubt_buffer::{BlockNo, Lsn, REPLICATION_STATE_NODE, RelKey, Space, kinds};
 use redoubt_error::PgResult;

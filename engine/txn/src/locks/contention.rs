@@ -1,4 +1,5 @@
-//! Counts the backends that are waiting in lock queues that make progress. Admission control uses this number.
+//! Counts the backends that are waiting for a lock whose queue is still advancing. Admission control uses this number
+//! to decide whether to delay other sessions.
 //!
 //! Backends blocked by a long transaction are not counted, because delaying other sessions would not shorten their
 //! wait.
@@ -6,10 +7,10 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-/// The time after which a lock wait no longer counts as contention, if no other wait has ended meanwhile.
+/// If no lock wait at all has ended for this long, a waiting backend no longer counts toward lock contention.
 const STALL_TIMEOUT: Duration = Duration::from_millis(100);
-/// The time after which a lock wait no longer counts as contention if its own queue has not moved, even if waits in
-/// other queues are ending.
+/// A lock wait stops counting as contention once its own queue has not moved for this long, even if other lock queues
+/// are moving.
 const MAX_COUNTED_WAIT: Duration = Duration::from_secs(2);
 
 #[derive(Default)]

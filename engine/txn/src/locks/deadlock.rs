@@ -126,7 +126,7 @@ impl QueueReordering<'_, '_> {
         moved.chain([self.checking_backend]).find_map(|backend| find_cycle(self.shards, backend))
     }
 
-    /// Grants the locks that the new order allows.
+    /// Grants the locks that have become grantable now that the wait queues are reordered.
     fn wake_reordered_queues(self) {
         for (tag, _) in self.original_queues {
             let lock = self.shards.iter_mut().find_map(|shard| shard.get_mut(&tag));
@@ -168,8 +168,8 @@ fn find_path_to_start(
     false
 }
 
-/// Returns the edges from `waiter` to the backends that it waits for, omitting those that are not needed to find a path
-/// to `start`.
+/// Returns the wait-for graph's edges from `waiter` to the backends that block it. Omits edges that are not needed to
+/// find a path to `start`, the backend that is checking for a deadlock.
 fn outgoing_edges(
     shards: &[MutexGuard<'_, Shard>],
     waiter: &Arc<Backend>,

@@ -18,7 +18,7 @@ struct HeldModes {
     transaction_modes: LockModeSet,
     /// The number of session-level acquisitions of each mode.
     session_counts: [u32; 9],
-    /// The modes with a nonzero session count.
+    /// The lock modes that are held at least once at session level.
     session_modes: LockModeSet,
     /// The modes that are recorded in the shared lock table. The other modes are held on the fast path, which only this
     /// backend records.
@@ -30,8 +30,8 @@ impl HeldModes {
         self.transaction_modes.union(self.session_modes)
     }
 
-    /// Records that `mode` is held with the given scope. If the scope is a transaction that did not hold the mode yet,
-    /// returns its subtransaction depth, for the caller to record in `transaction_locks`.
+    /// Records that `mode` is held with the given scope. If this is the transaction's first hold of that mode, returns
+    /// the subtransaction depth, for the caller to record in `transaction_locks`.
     fn add(&mut self, mode: LockMode, scope: LockScope) -> Option<u32> {
         let LockScope::Transaction { depth } = scope else {
             self.session_counts[mode as usize] += 1;
@@ -201,7 +201,8 @@ impl HeldLocks {
         Some(LockMode::ALL[highest_bit as usize - 1])
     }
 
-    /// Determines the result of a release, and removes the entry if no mode is held any more.
+    /// Completes the release of one lock mode in this backend's own records, and removes the lock's entry if no mode is
+    /// held any more. Returns whether the shared lock table must be updated.
     fn finish_release(&mut self, tag: LockTag, mode: LockMode) -> LocalReleaseResult {
         let held = self.by_tag.get_mut(&tag).expect("the caller has just changed it");
         if held.modes().contains(mode) {

@@ -46,7 +46,7 @@ pub enum RowAction {
     Recheck,
     /// Inserting a key that must be unique.
     Insert {
-        /// The index's file number, if the key is being inserted into it.
+        /// If the waiting transaction is inserting a key into an index, that index's file number.
         index_file_number: Option<u32>,
     },
     /// Checking an exclusion constraint against the row.

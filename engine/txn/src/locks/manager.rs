@@ -94,7 +94,8 @@ impl LockManager {
         self.last_commit_lsn.fetch_max(lsn.get(), Ordering::AcqRel);
     }
 
-    /// Returns the number of backends waiting in lock queues that make progress, as a measure of contention.
+    /// Returns the number of backends that wait for a lock, as a measure of contention. Only lock queues that are
+    /// making progress count.
     pub fn contended_waiter_count(&self) -> usize {
         self.contention.waiter_count()
     }
@@ -402,7 +403,8 @@ impl LockManager {
         backend.held_locks.lock().reassign_to_parent(depth);
     }
 
-    /// Updates the state shared between backends, after a backend has removed a lock from its own list of held locks.
+    /// Releases a lock in the lock table that all backends share, after the backend has removed it from its own list of
+    /// held locks.
     fn release_in_shared_lock_table(
         &self,
         backend: &Backend,

@@ -41,8 +41,8 @@ impl<'a> TupleLock<'a> {
         self.held_tag
     }
 
-    /// Waits until this backend is first in the wait queue for the row version `tag`, which other transactions have
-    /// locked. If the backend is moved to the queue for a later version of the row, waits until it is first there.
+    /// Waits until this backend is first in the wait queue of the locked row version `tag`. If it is moved to the queue
+    /// of a later version of the row meanwhile, waits until it is first there.
     ///
     /// # Errors
     /// Same as [`LockManager::acquire`].
@@ -65,8 +65,8 @@ impl<'a> TupleLock<'a> {
         Ok(())
     }
 
-    /// Releases the tuple lock after the transaction has locked the row version `tag`. The waiters that conflict with
-    /// that row lock are moved to the wait queue for `tag`.
+    /// Releases the tuple lock (the first place in the row's wait queue) after the transaction has locked the row
+    /// version `tag`. Waiters that conflict with that row lock move to the wait queue for `tag`.
     #[inline]
     pub fn release_and_move_waiters(&mut self, tag: LockTag) {
         let mode = self.mode;
@@ -84,9 +84,9 @@ impl<'a> TupleLock<'a> {
         }
     }
 
-    /// Releases the held tuple lock, and moves those of its waiters for whose lock mode `is_blocked` returns true to
-    /// the queue of `to`. Also adds `caller_waiter` to that queue. Both shards of the lock table stay locked
-    /// throughout, so a waiter is always visible in some queue.
+    /// Releases the held tuple lock. Its waiters move to the queue of `to` if `is_blocked` returns true for their lock
+    /// mode, and `caller_waiter` joins that queue too. Both partitions of the lock table stay locked throughout, so a
+    /// waiter is always visible in some queue.
     fn requeue(&mut self, to: LockTag, caller_waiter: Option<Waiter>, is_blocked: impl Fn(LockMode) -> bool) {
         let from = self.held_tag.take();
         let (mut target, mut source) = self.locks.lock_shard_pair(to, from.unwrap_or(to));

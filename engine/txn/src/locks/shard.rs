@@ -25,7 +25,7 @@ struct Holder {
 pub(super) struct Waiter {
     pub(super) backend: Arc<Backend>,
     pub(super) mode: LockMode,
-    /// The number that orders this waiter by arrival. Like `follows_updates`, it is used only in the wait queues for
+    /// This waiter's position in the order of arrival. Like `follows_updates`, it is used only in the wait queues for
     /// rows; see [`crate::TupleLock`].
     pub(super) arrival_number: u64,
     pub(super) follows_updates: bool,

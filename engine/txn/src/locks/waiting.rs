@@ -21,9 +21,8 @@ const DEFAULT_DEADLOCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// `deadlock_timeout` has expired.
 const MAX_WAIT_CHAIN_LENGTH: usize = 24;
 
-/// A backend's current or most recent lock wait. A wait begins and ends while the lock table shard of its tag is
-/// locked. Moving to a later version of a row starts a new wait; in PostgreSQL, too, the timeouts restart at each
-/// version.
+/// A backend's current or most recent lock wait. It is updated under the lock of the lock table partition that holds
+/// its tag. Moving on to a later version of a row starts a new wait, so the timeouts restart, as in PostgreSQL.
 #[derive(Clone, Copy)]
 pub(crate) struct LastLockWait {
     pub(super) tag: LockTag,

@@ -12,8 +12,8 @@ use crate::xid::Xid;
 
 /// The number of transaction IDs that one log record reserves. Up to this many are skipped after a crash.
 const XID_RESERVATION_STEP: u64 = 8192;
-/// The number of transaction IDs that are made ready for assignment at once. They share a status page and a chunk of
-/// the in-memory transaction table.
+/// The number of transaction IDs that are made ready for assignment at once. They all lie on one commit status page,
+/// and in one chunk (allocation unit) of the in-memory transaction table.
 const XID_ASSIGNMENT_BATCH: u64 = 256;
 const _: () = assert!(
     crate::status::XIDS_PER_PAGE.is_multiple_of(XID_ASSIGNMENT_BATCH)

@@ -22,7 +22,8 @@ pub struct RowVersion {
     pub xmin: Xid,
     /// The transaction that updated or deleted the version, if any.
     pub xmax: Xid,
-    /// The next version, created by `xmax`. If `xmax` was rolled back, that slot may hold another row by now.
+    /// The next version of the row, created by `xmax`. If `xmax` was rolled back, that location may hold another row by
+    /// now.
     pub next_version: Option<RowKey>,
 }
 
@@ -65,8 +66,8 @@ pub(super) fn list_row_locks(
     Ok(list)
 }
 
-/// Whether a snapshot at `horizon` keeps a row version from being pruned. Every locked row has at least one locked
-/// version that is protected in this way.
+/// Whether a snapshot at `horizon` keeps a row version from being pruned. For every locked row, this is true of at
+/// least one of its locked versions.
 fn is_protected_from_pruning(txns: &TxnManager, version: RowVersion, horizon: Lsn) -> PgResult<bool> {
     Ok(matches!(txns.xid_state_blocking(version.xmin)?, XidState::Committed(_))
         && !matches!(txns.xid_state_blocking(version.xmax)?, XidState::Committed(lsn) if lsn <= horizon))

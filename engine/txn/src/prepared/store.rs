@@ -18,7 +18,8 @@ use crate::serializable::TableId;
 use crate::xid::Xid;
 
 const RELATION_KEY: RelKey = RelKey::main(PREPARED_TRANSACTIONS_NODE);
-/// The size of a chunk's header: the transaction ID, the chunk number, and the number of chunks.
+/// A prepared transaction's record is stored in chunks. This is the size of each chunk's header: the transaction ID,
+/// the chunk number and the number of chunks.
 const HEADER_BYTES: usize = 24;
 const CHUNK_BYTES: usize = 8000;
 
@@ -63,7 +64,7 @@ impl PrepareRecordStore {
         Ok((blocks, end))
     }
 
-    /// Invalidates a record by erasing its first chunk.
+    /// Invalidates a prepared transaction's stored record by erasing the first of its `blocks`.
     pub(super) fn invalidate_record(space: &Space, blocks: &[BlockNo]) -> PgResult<Lsn> {
         log_current_timestamp_record(space)?;
         write_page(space, blocks[0], &[])
@@ -121,7 +122,7 @@ impl PrepareRecordStore {
 
 #[derive(Default)]
 pub(super) struct PreparedStoreContents {
-    /// The records with their blocks, oldest first.
+    /// The record of each prepared transaction, with the blocks that store it, oldest first.
     pub(super) records: Vec<(PrepareRecord, Vec<BlockNo>)>,
     pub(super) unused_blocks: Vec<BlockNo>,
 }

@@ -14,7 +14,7 @@ use crate::manager::TxnManagerState;
 use crate::table::XidState;
 use crate::xid::Xid;
 
-/// The capacity, in transaction IDs, that a backend's list of row locks keeps allocated between transactions.
+/// A backend's list of row locks keeps space for this many transaction IDs allocated between transactions.
 const RETAINED_XID_CAPACITY: usize = 16;
 /// The capacity above which a shard of the row lock table is shrunk when it is mostly empty.
 const SHARD_SHRINK_THRESHOLD: usize = 64;
@@ -159,8 +159,8 @@ impl RowLocks {
         }
     }
 
-    /// Copies another backend's lock from a row version to its successor. Returns false if the lock has been released
-    /// or has changed owner since the caller saw it.
+    /// Copies another backend's lock from a row version to its successor. Returns false if, since the caller saw the
+    /// lock, it has been released or has passed to another (sub)transaction or backend.
     pub(super) fn copy_lock(
         &self,
         inner: &TxnManagerState,

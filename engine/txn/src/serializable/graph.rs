@@ -18,9 +18,9 @@ use crate::xid::Xid;
 /// The maximum number of committed transactions that retain their own predicate locks. Older ones share one lock per
 /// table.
 const MAX_COMMITTED_READERS: usize = 512;
-/// The maximum number of committed writing transactions that are tracked individually. Older ones are merged into one
-/// summary. It keeps the earliest commit that overwrote data read by any of them, and conservatively assumes that
-/// conflict for all of them.
+/// The maximum number of committed writing transactions that are tracked individually. Older ones share one summary:
+/// the earliest commit that overwrote data read by any of them. Each of them is conservatively assumed to have that
+/// conflict.
 const MAX_COMMITTED_WRITERS: usize = 100_000;
 /// The LSN that stands for an event that has not happened yet, such as the commit of an open transaction.
 const NEVER_LSN: Lsn = Lsn::MAX;
@@ -32,14 +32,14 @@ pub(crate) struct ConflictGraph {
     /// The committed transactions that still hold predicate locks, ordered by commit LSN, or by snapshot LSN if they
     /// wrote nothing.
     committed_readers: BTreeMap<(Lsn, u64), Arc<SerializableTxn>>,
-    /// A summary of the transactions evicted from `committed_readers`: for each table, the highest commit LSN (or
-    /// snapshot LSN, for a transaction that wrote nothing) among those that read it.
+    /// A summary of the transactions evicted from `committed_readers`. For each table, it holds the highest commit LSN
+    /// among those that read the table. A transaction that wrote nothing counts with its snapshot LSN.
     summarized_readers: FxHashMap<TableId, Lsn>,
     /// The committed writing transactions, keyed by commit LSN. Each value is the transaction's earliest conflict out:
     /// the LSN of the first commit that overwrote data that the transaction had read.
     out_conflict_by_commit_lsn: BTreeMap<Lsn, Lsn>,
-    /// A summary of the transactions evicted from `out_conflict_by_commit_lsn`: their last commit LSN, and the earliest
-    /// commit LSN among the transactions that overwrote data that they had read.
+    /// A summary of the transactions evicted from `out_conflict_by_commit_lsn`. The first LSN is their last commit. The
+    /// second is the earliest commit that overwrote data which one of them had read.
     evicted_writers_summary: Option<(Lsn, Lsn)>,
     last_commit_lsn: Lsn,
     last_id: u64,
@@ -55,8 +55,8 @@ struct OpenTxn {
     conflicts_in: BTreeSet<u64>,
     /// Conflicts out: the open transactions that have overwritten data that this one has read.
     conflicts_out: BTreeSet<u64>,
-    /// The latest position in the serial order among the committed transactions that read data that this one has
-    /// overwritten. A transaction's position is its commit LSN, or its snapshot LSN if it wrote nothing.
+    /// Of the committed transactions that read data which this one has overwritten, the latest one's position in the
+    /// serial order. That position is its commit LSN, or its snapshot LSN if it wrote nothing.
     latest_rw_conflict_in_lsn: Lsn,
     /// The lowest commit LSN of any committed transaction that overwrote data that this one has read.
     earliest_rw_conflict_out_lsn: Lsn,
@@ -169,9 +169,9 @@ impl ConflictGraph {
         Ok(())
     }
 
-    /// Looks up a committed writing transaction by its commit LSN. Returns that LSN, and the LSN of the first commit
-    /// that overwrote data that the transaction had read. Returns `None` if the transaction certainly did not run at
-    /// the SERIALIZABLE level.
+    /// Looks up a committed writing transaction by its commit LSN. Returns that LSN and its earliest conflict out: the
+    /// LSN of the first commit that overwrote data it had read. Returns `None` if the transaction was certainly not
+    /// SERIALIZABLE.
     fn find_committed_writer(&self, commit: Lsn, reader: &SerializableTxn) -> Option<(Lsn, Lsn)> {
         if commit == Lsn::ZERO {
             return Some((reader.snapshot_lsn.next(), Lsn::ZERO));

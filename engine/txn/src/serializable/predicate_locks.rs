@@ -51,7 +51,7 @@ pub enum IndexKeySet<'a> {
 /// The target of a write, which is checked against predicate locks.
 #[derive(Clone, Copy)]
 pub enum PredicateCheckTarget<'a> {
-    /// All rows were removed.
+    /// The write removed all rows of the table.
     Table,
     /// A row was added.
     NewRow,

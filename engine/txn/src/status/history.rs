@@ -25,7 +25,8 @@ const TRUNCATE_BATCH_BLOCKS: BlockNo = 256;
 
 #[derive(Default)]
 pub(super) struct StatusHistory {
-    /// The summary pages that have been looked up, keyed by their first status block.
+    /// The pages with summaries of old transaction status that have been looked up so far. The key is the first
+    /// transaction status block that a page summarizes.
     pages: RwLock<BTreeMap<BlockNo, PageId>>,
     truncation_lock: Mutex<()>,
 }

@@ -1,4 +1,4 @@
-//! Compact summaries of status pages, and their in-memory cache.
+//! Compact summaries of transaction status pages, and their in-memory cache.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -75,8 +75,8 @@ impl SummaryCache {
         Some(entry.summary.has_committed(index)).filter(|has_committed| *has_committed || entry.is_final)
     }
 
-    /// Counts an access to a status page that a summary of the page would have avoided, and returns whether to build
-    /// that summary now.
+    /// Counts a read of a transaction status page that a cached summary of the page would have avoided. Returns whether
+    /// to build that summary now.
     pub(super) fn should_build_summary(&self, block: BlockNo) -> bool {
         self.slot(block)
             .access_count

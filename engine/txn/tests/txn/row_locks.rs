@@ -132,8 +132,8 @@ fn a_pruned_version_leaves_its_slot_unlocked() {
     assert_eq!(blockers(&other, row_key(0, 2), Update), [holder.xid().unwrap()]);
 }
 
-/// Tests that a transaction that deletes a parent row sees a child row whose commit is not durable yet, even if the
-/// parent was updated in between.
+/// Tests the foreign key case in which a child row's commit is not durable yet. A transaction that deletes the parent
+/// row must see that child row, even if the parent was updated in between.
 #[test]
 fn the_release_of_a_key_share_lock_carries_over_to_the_next_version() {
     let volume = MemVolume::new();
@@ -149,7 +149,8 @@ fn the_release_of_a_key_share_lock_carries_over_to_the_next_version() {
     assert_eq!(parent.backend().dependency_lsn(), commit);
 }
 
-/// An updater copies locks while their owner merges, rolls back and commits them. The mutex simulates the page's latch.
+/// One transaction keeps copying a row's locks to new row versions, while the locks' holder releases, rolls back and
+/// commits its subtransactions. The mutex simulates the page's latch.
 #[test]
 fn locks_follow_a_row_while_their_subtransactions_end() {
     let txns = open(&MemVolume::new());

@@ -16,11 +16,11 @@ use redoubt_page::Lsn;
 use crate::ownership;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// If writes stall for this long, they may be waiting for log space. The archiver then stops holding back the read
-/// floor, provided that the unarchived records could fill a storage node's log.
+/// If writes stall for this long, they may be waiting for log space. The archiver then lets the storage nodes discard
+/// unarchived log (stops holding back the read floor), provided that this log could fill a node's log space.
 const WRITE_STALL_TIMEOUT: Duration = Duration::from_secs(1);
-/// If writes stall for this long, the archiver stops holding back the read floor, however few records are unarchived.
-/// The reason is that a storage node's log may be smaller than this writer's settings indicate.
+/// If writes stall for this long, the archiver stops making the storage nodes retain unarchived log, however little
+/// there is. A node's log may be smaller than this writer's settings indicate.
 const STALL_TIMEOUT_TO_UNPIN: Duration = Duration::from_secs(30);
 /// A generous bound on the log space that one record can take on the storage nodes. It is more than twice the size of
 /// six copies of a page, each with a block of padding.

@@ -50,12 +50,12 @@ pub(super) struct ArchiveSession<'a> {
     folder: OwnedFolder,
     /// The end of the archived log.
     archived_end: PointInTime,
-    /// The start of the restorable range that extends to `archived_end`.
+    /// The earliest point in time from which the archive can be restored to any later point, up to `archived_end`.
     restore_window_start: Option<PointInTime>,
     backup: Option<RunningBackup>,
     archived_config_files: Option<ArchivedConfigFiles>,
-    /// The ID of the master key that encrypts all objects needed to restore the latest state. While a base backup is
-    /// running, some of those objects may still use another key.
+    /// The ID of the master key that encrypts the objects needed to restore the latest state. While a base backup is
+    /// running, some of them may still use another key.
     master_key_id: Option<KeyId>,
     page_sorted_log_updater: PageSortedLogUpdater,
     /// The total number of archived objects at which the archiver next looks for log objects to merge.
@@ -275,8 +275,8 @@ impl<'a> ArchiveSession<'a> {
         Ok(now)
     }
 
-    /// Returns the current time and VDL. If the clock has jumped and the archive does not record the jump yet, returns
-    /// the time and VDL at the jump instead. Does not access the object store.
+    /// Returns the current time and VDL. After a clock jump that the archive does not record yet, returns the time and
+    /// VDL at the jump instead. Does not access the object store.
     fn last_safe_clock_stamp(&self) -> ClockStamp {
         let now = self.worker.read_clock();
         self.worker.clock_jump_detector.borrow().next_pending_stamp().unwrap_or(now)
@@ -561,7 +561,8 @@ impl<'a> ArchiveSession<'a> {
         }
     }
 
-    /// Returns a new, unique object name whose LSNs are those of the end of the archived log.
+    /// Returns a new, unique name for an archive object. Both LSNs in the name are the LSN at which the archived log
+    /// ends.
     fn new_object_name(&self, kind: ObjectKind) -> ArchiveObjectName {
         let serial = self.worker.next_object_serial.replace(self.worker.next_object_serial.get() + 1);
         let (PointInTime { lsn, time }, epoch) = (self.archived_end, self.worker.volume.volume_epoch());

@@ -1,7 +1,6 @@
-//! The cache for a clone's reads from its origin, the point-in-time image of the source volume. On a miss in both the
-//! buffer pool and the file cache, the whole part (page range) that contains the page is fetched and unpacked into a
-//! slot of a temporary file. A reader never waits for a part that it does not need, unless the limit on concurrent
-//! loads is reached.
+//! The cache for a clone's reads from the base image that it started from. On a miss in both the buffer pool and the
+//! file cache, the whole page range that contains the page is fetched and unpacked into a temporary file. A read never
+//! waits for a range that it does not need, unless the limit on concurrent loads is reached.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -48,8 +47,8 @@ struct BaseImageCache {
 
 #[derive(Default)]
 struct SlotTable {
-    /// The cached page ranges, by number. Each occupies a slot of the temporary file. The slot is reused only when this
-    /// table holds the last reference to the range.
+    /// The cached page ranges, by number. Each occupies a fixed area (slot) of the cache's temporary file. That area is
+    /// reused only when this table holds the last reference to the range.
     parts: FxHashMap<u64, Arc<CachedPart>>,
     lru_clock: u64,
     running_load_count: usize,
@@ -158,7 +157,8 @@ impl BaseImageCache {
         Ok(page)
     }
 
-    /// Loads a page range into its cache slot. The first caller does the work, and concurrent callers wait for it.
+    /// Loads a page range of a clone's base image into its place in the cache file. The first caller does the work, and
+    /// concurrent callers wait for it.
     fn load_page_range<'a>(&self, part: &'a CachedPart, number: u64) -> Result<&'a [bool]> {
         let loaded = part.load_result.get_or_init(|| {
             let mut table = self.table.lock();
@@ -186,8 +186,8 @@ impl BaseImageCache {
 }
 
 impl SlotTable {
-    /// Returns the cache entry of a page range, and assigns the range a slot in the cache file if needed. The file
-    /// grows beyond `slots` slots only if all of them are pinned at the same time.
+    /// Returns the cache entry of a page range, and assigns the range a slot (a region of the cache file) if it has
+    /// none. The file grows beyond `slots` slots only if all of them are pinned at the same time.
     fn pin(&mut self, number: u64, slots: u64, failure_cache_time: Duration) -> Arc<CachedPart> {
         let count = self.parts.len() as u64;
         let new_slot = match self.parts.get(&number) {
@@ -208,7 +208,8 @@ impl SlotTable {
         part
     }
 
-    /// Evicts the least recently used page range that is not pinned, and returns its slot in the temporary file.
+    /// Evicts the least recently used page range that is not pinned, and returns the number of the cache file region
+    /// that it occupied.
     fn evict(&mut self) -> Option<u64> {
         let idle = self.parts.iter().filter(|(_, part)| Arc::strong_count(part) == 1);
         let number = *idle.min_by_key(|(_, part)| part.last_used_tick.load(Relaxed))?.0;

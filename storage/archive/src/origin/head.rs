@@ -27,12 +27,12 @@ use crate::store::Store;
 const PAGE_SORTED_LOGS_FOLDER: &str = "head";
 pub(crate) const PAGE_SORTED_LOG_OBJECT_KINDS: [ObjectKind; 3] =
     [ObjectKind::BaseImageIndex, ObjectKind::PageImages, ObjectKind::Changes];
-/// A head (the archive's copy of the log, sorted by page) is updated only when there is at least this much new log per
-/// page range of the volume. This minimum overrides `redoubt.archive_head_lag`, because an update may write one object
-/// per page range.
+/// The archive's page-sorted copy of the log is updated only when there is at least this much new log per page range of
+/// the volume. This minimum overrides `redoubt.archive_head_lag`, because an update may write one object per page
+/// range.
 const MIN_NEW_LOG_BYTES_PER_PAGE_RANGE: u64 = 16 << 10;
-/// If the archive is in an S3 bucket, a head (the archive's copy of the log, sorted by page) is only updated once there
-/// is this much new log per changed page range. The reason is that requests to a bucket cost money.
+/// For an archive in an S3 bucket, the minimum amount of new log per changed page range before the page-sorted copy of
+/// the log is updated. This limits the number of requests, which cost money.
 const BUCKET_UPDATE_MIN_LOG_BYTES_PER_PART: u64 = 256 << 10;
 /// While writes are throttled, a head (the archive's copy of the log, sorted by page) is updated only when its lag
 /// reaches `redoubt.archive_head_lag` times this factor.
@@ -79,7 +79,7 @@ pub(crate) fn verify(archive: &Store) -> Result<Vec<ArchiveError>> {
     Ok(errors)
 }
 
-/// Deletes all heads (copies of the log, sorted by page) except those of the given base backups.
+/// Deletes the archive's page-sorted copies of the log, except those that belong to the given base backups.
 pub(crate) fn remove_sorted_logs_except(archive: &Store, bases: &[ArchiveObjectName]) -> Result<()> {
     let is_kept = |page_sorted_log: &&Store| {
         bases.iter().any(|base| page_sorted_log_location(&archive.location, base) == page_sorted_log.location)
@@ -90,21 +90,20 @@ pub(crate) fn remove_sorted_logs_except(archive: &Store, bases: &[ArchiveObjectN
         .try_for_each(|page_sorted_log| prune_checkpoints(archive, page_sorted_log, |_| false))
 }
 
-/// Schedules the updates of heads, which are copies of the archived log sorted by page. The updates run on a separate
-/// thread, so that they never delay archiving of the log.
+/// Schedules updates of the archive's page-sorted copies of the log. The updates run on a separate thread, so that they
+/// never delay archiving.
 pub(crate) struct PageSortedLogUpdater {
     archive: Location,
     commit_time: CommitTimeFn,
-    /// The number of bytes of log archived since the last update of the heads (copies of the log, sorted by page)
-    /// started.
+    /// The number of bytes of log archived since the last update of the archive's page-sorted log copies began.
     bytes_archived_since_update: u64,
-    /// The parts (page ranges) changed by the log that was archived since the last update of the heads (copies of the
-    /// log, sorted by page) started. Tracked only when the archive is in a bucket.
+    /// The page ranges that newly archived log has changed. Covers the log archived since the last update of the
+    /// archive's page-sorted log copies began. Tracked only when the archive is in a bucket.
     changed_page_ranges: BTreeSet<u64>,
-    /// The base backups that have a head (a copy of the later log, sorted by page), as of the last update of the heads.
+    /// The base backups for which a page-sorted copy of the later log exists, as of the last update of those copies.
     base_backups: Option<Vec<ArchiveObjectName>>,
-    /// The damaged objects found in heads (copies of the log, sorted by page), each paired with its head's base backup.
-    /// The next update first removes these heads.
+    /// The damaged objects found in the archive's page-sorted copies of the log, each with the base backup that its
+    /// copy starts from. The next update first removes those copies.
     damaged_objects: Vec<(ArchiveObjectName, ArchiveObjectName)>,
     update_thread: Option<JoinHandle<()>>,
 }
@@ -203,7 +202,7 @@ struct PageSortedLogUpdate {
     base_backups: Vec<ArchiveObjectName>,
     damaged_objects: Vec<(ArchiveObjectName, ArchiveObjectName)>,
     commit_time_fn: CommitTimeFn,
-    /// The update sorts new log by page only if that log takes at least this many bytes in the archive.
+    /// The minimum amount of new archived log, in bytes, for which the page-sorted copy of the log is updated.
     min_log_bytes: u64,
     max_total_bytes: u64,
     is_size_check_due: bool,
@@ -278,8 +277,8 @@ impl PageSortedLogUpdate {
         page_sorted_log.checkpoint().map(drop)
     }
 
-    /// Deletes every second checkpoint (saved earlier state) of the heads if they exceed their size budget. A head is a
-    /// copy of the log, sorted by page. The newest checkpoint is kept.
+    /// Deletes every second checkpoint (saved earlier state) of the archive's page-sorted copies of the log, if those
+    /// copies exceed their size budget. The newest checkpoint is kept.
     fn delete_every_second_checkpoint(&self, archive: &Store, newest: &Location) -> Result<()> {
         let page_sorted_logs = open_page_sorted_logs(archive)?;
         if page_sorted_logs
@@ -300,8 +299,8 @@ impl PageSortedLogUpdate {
     }
 }
 
-/// Whether it would help to remove a base backup's head (the later log, sorted by page), in which `object` is damaged.
-/// It helps if the removal deletes the object, or a checkpoint that needs the object. Objects under a clone's retention
+/// Whether removing a base backup's page-sorted copy of the later log would get rid of the damaged `object` in that
+/// copy. It does if it deletes the object, or a checkpoint that needs the object. Objects under a clone's retention
 /// hold are never deleted.
 fn can_repair_by_removing_page_sorted_log(
     archive: &Store,
@@ -324,8 +323,8 @@ fn can_repair_by_removing_page_sorted_log(
     Ok(false)
 }
 
-/// Opens all of an archive's heads, which are copies of the log sorted by page. Archive format 3 kept its only head
-/// directly in the heads folder; that head's subfolders are treated as heads without a base backup.
+/// Opens all of an archive's page-sorted copies of the log. Archive format 3 kept its single copy directly in their
+/// parent folder. That copy's subfolders are treated as copies that have no base backup.
 fn open_page_sorted_logs(archive: &Store) -> Result<Vec<Store>> {
     let (folders, all) =
         (archive.list_subfolders(PAGE_SORTED_LOGS_FOLDER)?, archive.location.join(PAGE_SORTED_LOGS_FOLDER));

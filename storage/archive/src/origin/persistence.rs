@@ -12,7 +12,8 @@ use crate::name::{ArchiveObjectName, ObjectKind};
 use crate::parallel::parallel_map;
 use crate::point_in_time::Time;
 
-/// When a page range is stored in this many objects, the newest objects with its log records are merged.
+/// Once a point-in-time image stores one page range in this many objects, the newest of the objects that hold the
+/// range's log records are merged.
 const MAX_OBJECTS_PER_PART: usize = 16;
 /// When the stored log records of a page range reach this size, they are applied to the range's page images. The images
 /// are never larger than this.
@@ -69,8 +70,8 @@ impl BaseImage {
         Ok(name)
     }
 
-    /// Saves the unsaved log records of a page range, and returns the range's new list of objects. In the name of each
-    /// new object, the `serial` field holds the size of the object's content.
+    /// Saves the unsaved log records of a page range, and returns the updated list of the objects that store the range.
+    /// Each new object's name carries its content size in the `serial` field.
     fn save_page_range(
         &self,
         name: ArchiveObjectName,
@@ -98,9 +99,8 @@ impl BaseImage {
     }
 }
 
-/// Returns the position in a page range's `objects` from which the objects with log records are merged. An object is
-/// skipped if it exceeds a quarter of the total size of the later ones, so that a record is not rewritten in every
-/// merge.
+/// Returns the index in a page range's `objects` from which its log record objects are merged. A leading object is left
+/// out if it is larger than a quarter of all later ones together, so that a record is not rewritten in every merge.
 fn first_index_to_merge(objects: &[ArchiveObjectName]) -> usize {
     let later_bytes =
         |at: usize| objects[at + 1..].iter().map(|object| object.serial).fold(0, u64::saturating_add);

@@ -1,7 +1,6 @@
-//! Published origins: point-in-time images of a volume that several machines read on demand. An origin starts from a
-//! checkpoint of the archive's page-sorted log. The objects built from later log, and the index that lists all objects,
-//! are stored in the archive next to the origin's retention hold. Each instance copies only the index. See rule 14 in
-//! this crate's README.
+//! Point-in-time images of a volume that several machines read on demand from the archive. Each starts from a
+//! checkpoint of the archive's page-sorted log. Its objects for later log, and an index of all its objects, are stored
+//! next to its retention hold. Each instance copies only the index. See rule 14 in this crate's README.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -20,8 +19,8 @@ use crate::store::Store;
 
 const PUBLISHED_BASE_IMAGES_FOLDER: &str = "origins";
 
-/// Describes how a clone's origin (the point-in-time image that it was created from) is stored in the archive, so that
-/// several machines can read it. This description is kept in the origin's index.
+/// Describes how a clone's base image (the point-in-time image that it was created from) is stored in the archive, so
+/// that several machines can read it. It is kept in the index that lists the image's objects.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct PublishedBaseImage {
     held: RetentionHoldRef,
@@ -71,8 +70,8 @@ impl BaseImage {
         Ok(Some(held))
     }
 
-    /// Checks that the archive still has the retention hold and all objects of the clone's base image in `directory`.
-    /// Applies only if machines share that image through the archive.
+    /// Checks that the archive still has everything that the clone's base image in `directory` needs: its objects, and
+    /// the retention hold that keeps them. Does nothing unless machines share that image through the archive.
     ///
     /// # Errors
     /// When something is missing, or the object store fails.
@@ -117,8 +116,8 @@ impl RetentionHoldRef {
     }
 }
 
-/// Returns the objects that the clone with this retention hold reads, according to the index that the clone stored in
-/// the archive. Returns `None` if there is no such index, or this process cannot read it.
+/// Returns the archive objects that a clone reads, according to the index that it stored in the archive. `hold` is the
+/// clone's retention hold. Returns `None` if there is no such index, or this process cannot read it.
 pub(super) fn objects_read_by_clone(
     archive: &Store,
     hold: &ArchiveObjectName,

@@ -27,8 +27,8 @@ pub(super) const HOLD_FILE: &str = "hold";
 pub(super) struct BaseImageSource {
     archive: Store,
     page_sorted_log_store: Option<Store>,
-    /// If machines share this point-in-time image through the archive: the image's folder in the archive, and the
-    /// objects in that folder.
+    /// The archive folder that holds this point-in-time image, and the objects in it. Set only if several machines
+    /// share the image through the archive.
     published_objects: Option<(Store, BTreeSet<ArchiveObjectName>)>,
 }
 
@@ -129,7 +129,7 @@ impl BaseImageSource {
         }
     }
 
-    /// Returns those of `objects` that are missing from the stores' listings.
+    /// Returns those of `objects` that appear in no listing of the archive or of its folders for point-in-time images.
     pub(super) fn missing_objects(
         &self,
         objects: impl Iterator<Item = ArchiveObjectName>,
@@ -175,8 +175,8 @@ impl BaseImage {
         index.write_as_newest(&store).map(|_| true)
     }
 
-    /// If this point-in-time image has a retention hold on `archive`, makes the hold permanent. `clone` tells operators
-    /// who owns the hold.
+    /// Makes this image's retention hold on `archive` permanent, if it has one. The hold keeps the objects that the
+    /// image needs from expiring. `clone` tells operators which clone owns the hold.
     ///
     /// # Errors
     /// When the store fails, or the hold no longer exists.
@@ -185,8 +185,8 @@ impl BaseImage {
         held.map_or(Ok(()), |held| holds::confirm_hold(&archive.store, &held.hold, clone))
     }
 
-    /// Releases the retention hold, if any, of the point-in-time image in `directory`. The image may be partly created,
-    /// and must not be used again.
+    /// Releases the retention hold, if any, that keeps archive objects from expiring for the point-in-time image in
+    /// `directory`. The image may be partly created, and must not be used again.
     ///
     /// # Errors
     /// When the archive's store fails.
@@ -196,9 +196,9 @@ impl BaseImage {
         noted.map_or(Ok(()), |held: RetentionHoldRef| held.release())
     }
 
-    /// Creates a point-in-time image that reads from the archive on demand. Its retention hold is written first, before
-    /// reading the base backup's manifest and the checkpoint of the page-sorted log. See rule 14 in this crate's
-    /// README.
+    /// Creates a point-in-time image that reads from the archive on demand. It first writes a retention hold, so that
+    /// the objects it needs cannot expire. Only then does it read the base backup's manifest and the checkpoint of the
+    /// page-sorted log. See rule 14 in this crate's README.
     pub(super) fn create_on_demand(
         archive: &Archive,
         plan: &RestorePlan,

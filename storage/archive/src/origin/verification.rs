@@ -33,8 +33,8 @@ impl BaseImage {
         )
     }
 
-    /// Creates a point-in-time image that passes `check`. If an object is damaged, retries without the archive's
-    /// page-sorted copy of the log, using only the base backup and the ordinary log. After that it tries older base
+    /// Creates a point-in-time image that passes `check`. If an archive object is damaged, retries with only the base
+    /// backup and the ordinary log, without the page-sorted copy of the log. If that also fails, tries older base
     /// backups.
     pub(super) fn create_verified_with_fallback(
         archive: &Archive,

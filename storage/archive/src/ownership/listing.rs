@@ -13,13 +13,14 @@ use crate::store::Store;
 const LISTED_OBJECT_KINDS: [ObjectKind; 2] = [ObjectKind::Log, ObjectKind::MergedObjectTimes];
 /// The number of objects that one list request to a bucket returns.
 const OBJECTS_PER_LIST_REQUEST: usize = 1000;
-/// Controls how often the list of older log objects is saved again. A new list is due when the unlisted objects number
-/// at least the listed ones divided by this, or `OBJECTS_PER_LIST_REQUEST` if that is fewer.
+/// Controls how often the archive's saved list of older log objects is rewritten. That is due once the number of
+/// unlisted objects reaches the listed count divided by this, or reaches `OBJECTS_PER_LIST_REQUEST`.
 const LISTING_RESAVE_DIVISOR: usize = 8;
 const MIN_OBJECTS_TO_UPDATE_LISTING: usize = 4;
 
-/// Builds the catalog from `saved`, a stored list of the older log objects, and from a listing of the newer objects.
-/// Older page images that no base backup refers to are not included. Also returns `saved` if it could be read.
+/// Builds the archive's catalog of objects. The older log objects come from `saved`, a stored list of them, and the
+/// newer objects from listing the store. Older page images that no base backup refers to are left out. Also returns
+/// `saved` if it could be read.
 pub(crate) fn load_catalog(
     store: &Store,
     saved: Option<ArchiveObjectName>,
@@ -36,8 +37,8 @@ pub(crate) fn load_catalog(
 }
 
 impl OwnedFolder {
-    /// Saves a new listing (an object that names the older log objects) if one is due. The listing's epoch and serial
-    /// number are taken from `name`.
+    /// Saves a new listing (an archive object that names the older log objects) if one is due. The listing's own name
+    /// takes its epoch and serial number from `name`.
     pub(crate) fn save_listing(&mut self, name: ArchiveObjectName) -> Result<()> {
         let Some(end) =
             merge::fully_merged_end_lsn(&self.catalog).filter(|_| self.garbage_objects.is_empty())
@@ -92,8 +93,8 @@ impl OwnedFolder {
         Ok(is_right)
     }
 
-    /// Deletes the saved list of older log objects if it covers any of these objects. Must be called before they are
-    /// written or deleted.
+    /// Deletes the archive folder's saved listing of older log objects if it covers any object in `changed`. Must be
+    /// called before those objects are written or deleted.
     pub(super) fn invalidate_listing(&mut self, changed: &[ArchiveObjectName]) -> Result<()> {
         if changed.iter().any(|name| self.is_in_listing(name)) {
             self.store.delete(self.saved_listing.as_slice())?;

@@ -7,7 +7,7 @@ use super::*;
 
 const BEHIND_REJECTION: RejectReason = RejectReason::Behind { scl: Lsn::ZERO };
 const TOO_OLD_REJECTION: RejectReason = RejectReason::BelowReadFloor { read_floor: Lsn::MAX };
-/// A placeholder that makes the mock drop the request.
+/// A special rejection reason that makes the mock segment drop the request without responding.
 const NO_RESPONSE: RejectReason = RejectReason::LogDead;
 
 /// Mock segments. Each serves the page once it has sent all its scripted rejections.

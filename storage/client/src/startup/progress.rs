@@ -11,8 +11,8 @@ use redoubt_protocol::{Message, SegmentId};
 const PROGRESS_REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) struct ProgressTracker {
-    /// Each segment's progress during recovery: its SCL, and the furthest page whose image it has requested from a peer
-    /// since reaching that SCL.
+    /// Each segment's progress during recovery: its SCL, and how far it has got in copying pages from a peer. The
+    /// latter is the highest page that it has requested since reaching that SCL.
     scl_and_page_by_segment: HashMap<SegmentId, (Lsn, Option<PageId>)>,
     /// When any segment last made progress.
     pub(super) last_progress_at: Instant,

@@ -1,5 +1,5 @@
-//! Sends and receives the messages of `RecoveryCore`: on the thread that opens the volume, or on a background thread
-//! once early reads have begun.
+//! Sends and receives the messages of the `RecoveryCore` state machine. This runs on the thread that opens the volume,
+//! or on a background thread once reads are being served before the recovery has finished.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};

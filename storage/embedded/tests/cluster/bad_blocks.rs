@@ -92,7 +92,7 @@ fn a_single_copy_that_has_lost_a_commit_never_opens() {
     }
 }
 
-/// Changes random pages among the first `pages` until `chunks` chunks have been recycled.
+/// Changes random pages among the first `pages`, until the nodes have recycled `chunks` log chunks.
 fn write_until_recycled(
     model: &mut Model,
     (volume, cluster): &(Volume, ClusterHandle),

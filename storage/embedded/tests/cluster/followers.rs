@@ -39,7 +39,8 @@ fn replay(follower: &LogFollower, upto: Lsn) -> Option<BTreeMap<PageId, Page>> {
     Some(pages)
 }
 
-/// Writes until a follower's backpressure throttles this thread, and checks that `release` ends the throttling.
+/// Writes until a log follower's backpressure throttles this thread, and checks that calling `release` ends the
+/// throttling.
 fn check_throttle_ends(release: impl Fn(&LogFollower, Lsn, FollowerBackpressure)) {
     const LIMIT_BYTES: usize = 1 << 20;
     let (volume, _cluster) =

@@ -9,8 +9,8 @@ use redoubt_protocol::CopyCount;
 
 use crate::model::{Model, small_options};
 
-/// The number of protection groups. It is so large that six copies of their states would fill more than half a log
-/// chunk.
+/// The number of protection groups in these tests. It is so large that six copies of their segment states would fill
+/// more than half a log chunk.
 const GROUPS: u64 = 300;
 
 #[test]

@@ -1,4 +1,4 @@
-//! Tests of log wraparound: records are coalesced into images, chunks are recycled, and files stop growing.
+//! Tests of log wraparound: records are coalesced into page images, log chunks are recycled, and files stop growing.
 
 use redoubt_crash_sim::CrashSimStorage;
 use redoubt_embedded::EmbeddedCluster;

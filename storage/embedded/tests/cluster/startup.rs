@@ -39,7 +39,7 @@ fn options_with_threshold(coalesce_threshold_chunks: usize) -> EmbeddedOptions {
     EmbeddedOptions { shard_options, ..small_options() }
 }
 
-/// Waits until the indexes of `chunks` chunks are durable. They are written in the background.
+/// Waits until the on-disk indexes of `chunks` log chunks are durable. They are written in the background.
 fn wait_until_indexed(storage: &CrashSimStorage, chunks: usize) {
     let deadline = Instant::now() + INDEXING_TIMEOUT;
     let mut waiting: Vec<String> = block_on(storage.list_names()).expect("lists");
@@ -89,7 +89,7 @@ struct StartupCost {
     hot_page_read_bytes: u64,
 }
 
-/// Fills `chunks` chunks, kills the machine, and measures the cost of restarting.
+/// Fills `chunks` log chunks, simulates a crash, and measures the cost of restarting.
 fn measure_startup(chunks: u64) -> StartupCost {
     let options = options_with_threshold(chunks as usize + 8);
     let (counting, mut model) = (CountingStorage::default(), Model::default());
@@ -191,8 +191,8 @@ fn newer_superblock(file: &[u8]) -> &[u8] {
     file.chunks(8192).take(2).max_by_key(|block| read_le_integer(&block[24..32])).expect("two")
 }
 
-/// Returns the total size of a page file's two superblocks, and of the table and journal that the newer superblock
-/// refers to.
+/// Returns the total size of a page file's metadata: its two superblocks, and the table of applied LSNs and the journal
+/// that the newer one refers to.
 fn store_metadata_bytes(file: &[u8]) -> u64 {
     let newer = newer_superblock(file);
     assert!(read_le_integer(&newer[12..16]) > 0, "there is a tree");

@@ -22,7 +22,8 @@ pub struct ActiveIndex {
     entries: Vec<IndexEntry>,
     page_lists: RefCell<EntryListsByPage>,
     lsn_ranges: LsnRanges,
-    /// The records that discard a page and that the shard has not collected yet.
+    /// The page-discarding records in this log chunk that the shard has not yet taken in order to free their pages'
+    /// disk space.
     pub(super) discards: Vec<(PgId, PageId, Lsn)>,
 }
 
@@ -30,9 +31,9 @@ pub struct ActiveIndex {
 /// needs none.
 #[derive(Debug, Default)]
 struct EntryListsByPage {
-    /// The newest entry of each page.
+    /// For each page, its newest entry in the log chunk's index.
     newest_entry_by_page: HashMap<PageId, u32, PageIdBuildHasher>,
-    /// For each entry, the previous entry of the same page.
+    /// For each entry in the log chunk's index, the previous entry for the same page.
     previous_entry: Vec<u32>,
 }
 
@@ -43,7 +44,7 @@ impl ActiveIndex {
         Self { entries: Vec::with_capacity(self.entries.len() + self.entries.len() / 8), ..Self::default() }
     }
 
-    /// Adds an entry whose record is durable.
+    /// Adds a durable record's entry to the index of the log chunk that is being written.
     pub fn add(&mut self, pg: PgId, entry: IndexEntry) {
         self.entries.push(entry);
         extend_lsn_range(&mut self.lsn_ranges, pg, entry.lsn);
@@ -66,7 +67,7 @@ impl ActiveIndex {
         self.lsn_ranges.len()
     }
 
-    /// Returns the lowest and highest LSN of each protection group.
+    /// Returns, for each protection group, the lowest and highest LSN of its records in this log chunk.
     pub fn lsn_ranges(&self) -> &LsnRanges {
         &self.lsn_ranges
     }

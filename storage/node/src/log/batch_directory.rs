@@ -1,6 +1,6 @@
-//! The payload of a block of records: a directory, followed by batches from any number of protection groups (the boxcar
-//! of SIGMOD 2018, section 2.2). The directory lists the segment of every node that stores the block, so any copy of
-//! the block is valid for all those nodes.
+//! The payload of a log block that holds redo records: a directory, then batches from any number of protection groups
+//! (the boxcar of SIGMOD 2018, section 2.2). The directory names each batch's segment on every node that stores the
+//! block, so those nodes can use each other's copies.
 
 use std::ops::Range;
 
@@ -11,11 +11,11 @@ use super::block::{BlockHeader, MAX_NODES_PER_LOG};
 use super::bytes::u64_at;
 use super::ring::WriteGroup;
 
-/// The size of a block's directory in on-disk formats 2 and 3. In those formats a block has one batch, preceded by four
-/// 8-byte values: the epoch and three LSNs.
+/// The size of the directory at the start of a log block in on-disk formats 2 and 3. Such a block has one record batch,
+/// and its directory is four 8-byte values: the epoch and three LSNs.
 const LEGACY_DIRECTORY_BYTES: usize = 32;
 
-/// One batch of records within a block.
+/// One batch of log records within a log block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BlockBatch {
     /// For each storage node, the segment that the records belong to. Indexed by the node's slot (index) in the log.
@@ -27,7 +27,7 @@ pub struct BlockBatch {
     pub record_range: Range<usize>,
 }
 
-/// Appends the directory of a log block that contains these batches.
+/// Appends a log block's directory, which lists the record batches in `groups` that the block contains.
 pub(super) fn encode_batch_directory(groups: &[WriteGroup], out: &mut Vec<u8>) {
     let start = out.len();
     out.extend([0; size_of::<u16>()]);
@@ -53,7 +53,7 @@ pub(super) fn encode_batch_directory(groups: &[WriteGroup], out: &mut Vec<u8>) {
     out[start..][..size_of::<u16>()].copy_from_slice(&len_bytes.to_le_bytes());
 }
 
-/// Returns the offset at which the records start in a payload.
+/// Returns the offset in a log block's payload at which the records start, after the directory of their batches.
 pub(super) fn records_offset(header: &BlockHeader, payload: &[u8]) -> usize {
     match header.owning_nodes.is_empty() {
         true => LEGACY_DIRECTORY_BYTES,

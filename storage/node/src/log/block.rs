@@ -25,12 +25,12 @@ const CHECKSUMMED_START_OFFSET: usize = 8;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum BlockKind {
-    /// Part of a node's state at the time that the chunk was started. Blocks of this kind are a node's first blocks in
-    /// every chunk.
+    /// Part of a storage node's state as of the start of the log chunk. In every chunk, each node's first blocks are of
+    /// this kind.
     NodeState = 1,
     /// Redo records, with the VDL and read floor that were sent with them.
     Records = 2,
-    /// Changes to a node's state since the chunk was started, such as a segment's epochs.
+    /// Changes to a storage node's state since the log chunk was started, such as a segment's new epochs.
     StateChanges = 3,
 }
 
@@ -57,12 +57,12 @@ pub struct BlockHeader {
     pub offset: u64,
     /// All of the log below this position was already flushed when the block was created.
     pub flushed_position: LogPosition,
-    /// The location of the block's copies. The value is the same in every copy. The low 32 bits are the first copy's
-    /// sector in the chunk, and the high bits are the stride between copies, in sectors. If `owning_nodes` is empty,
-    /// this is the records' segment ID instead.
+    /// Where this log block's copies are; the same in every copy. The low 32 bits are the first copy's sector in the
+    /// log chunk, and the high bits are the number of sectors between copies. If `owning_nodes` is empty, this is the
+    /// records' segment ID instead.
     pub copy_layout: u64,
-    /// The nodes that this block belongs to. Empty in on-disk formats 2 and 3, where each copy of a block is valid only
-    /// for its own node.
+    /// The storage nodes that this block belongs to, among those that share the log. Empty in on-disk formats 2 and 3,
+    /// where each copy of a block is valid only for its own node.
     pub owning_nodes: CopyHolderSet,
     /// The node that stores the block.
     pub node: NodeId,
@@ -70,11 +70,12 @@ pub struct BlockHeader {
     pub kind: BlockKind,
     /// The payload's size in bytes, including the cipher's trailer if it is encrypted.
     pub payload_bytes: u32,
-    /// The number of blocks that this node wrote earlier in this chunk.
+    /// The number of blocks that this storage node wrote to the same log chunk before this one.
     pub sequence: u32,
     /// The uncompressed size of the records, or zero if the payload is not compressed. See the `compression` module.
     pub uncompressed_bytes: u32,
-    /// For each node of the log, how many of its blocks in this chunk were already flushed when this block was created.
+    /// For each storage node that shares the log, how many of its blocks in this log chunk were already flushed when
+    /// this block was created.
     pub flushed_block_counts: [u32; MAX_NODES_PER_LOG],
 }
 
@@ -113,12 +114,14 @@ pub fn decrypt(cipher: Option<&Cipher>, block: &mut [u8]) -> Option<usize> {
 }
 
 impl BlockHeader {
-    /// Returns the offset of the first copy in its chunk, and the stride between copies, in bytes.
+    /// Returns the offset of this block's first copy in the log chunk, and the distance between successive nodes'
+    /// copies, in bytes.
     pub(super) fn first_copy_offset_and_stride(&self) -> (usize, usize) {
         (self.copy_layout as u32 as usize * SECTOR_BYTES, (self.copy_layout >> 32) as usize * SECTOR_BYTES)
     }
 
-    /// Writes the header fields that are the same in all copies. [`Self::finalize_node_copy`] writes the rest.
+    /// Writes the header fields that are the same in every storage node's copy of the log block.
+    /// [`Self::finalize_node_copy`] writes the rest.
     pub(super) fn encode_common_fields(&self, out: &mut [u8]) {
         let out = &mut out[..HEADER_BYTES];
         out[0..4].copy_from_slice(&MAGIC.to_le_bytes());

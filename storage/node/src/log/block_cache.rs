@@ -13,7 +13,7 @@ use futures_util::future::{FutureExt, LocalBoxFuture, Shared};
 use super::position::LogGeneration;
 use crate::lru::Lru;
 
-/// A block's address: its chunk's generation, and its offset in the chunk.
+/// A log block's address: the generation (sequence number) of its log chunk, and its offset in that chunk.
 type BlockKey = (LogGeneration, usize);
 
 /// A running or finished block read. It yields `None` if the block was damaged or unreadable.

@@ -36,8 +36,8 @@ impl ChangedPages {
 }
 
 impl<S: Storage> Log<S> {
-    /// Returns the first `limit` changed pages in a range. A page counts as changed if these chunks hold a record for
-    /// it that matches `filter`.
+    /// Returns the first `limit` changed pages in a range. A page counts as changed if one of the log chunks in
+    /// `chunks` has a record for it that matches `filter`.
     pub(crate) async fn changed_pages(
         &self,
         chunks: Vec<Rc<Chunk>>,

@@ -1,4 +1,4 @@
-//! The log's index entry, which locates all copies of one record.
+//! An entry of the log's index. It locates one record in each storage node's copy of a log block.
 
 use redoubt_page::{Lsn, PageId};
 
@@ -21,7 +21,7 @@ impl CopyHolderSet {
         self.0
     }
 
-    /// Adds the node in this slot.
+    /// Adds a storage node to the set. `slot` is its index among the nodes that share the log.
     pub fn insert(&mut self, slot: usize) {
         self.0 |= 1 << slot;
     }
@@ -41,12 +41,13 @@ impl CopyHolderSet {
         self.0 == 0
     }
 
-    /// Returns the position of a node's copy among all copies of the block, in on-disk order.
+    /// Returns the position of one storage node's copy among the copies of a log block, in on-disk order. `slot` is the
+    /// node's index among those that share the log.
     pub const fn copy_index(self, slot: usize) -> usize {
         (self.0 & ((1 << slot) - 1)).count_ones() as usize
     }
 
-    /// Returns the slots of the nodes that hold a copy, in ascending order.
+    /// Returns the storage nodes that hold a copy of the record, as their indexes in the shard, in ascending order.
     pub fn slots(self) -> impl Iterator<Item = usize> {
         let mut rest = self.0;
         std::iter::from_fn(move || {
@@ -71,20 +72,21 @@ pub struct IndexEntry {
     pub copies: CopyHolderSet,
     /// The sector, counted from the chunk's start, at which the first copy of the block begins.
     pub first_sector: u32,
-    /// The number of sectors from one copy of the block to the next. Zero if a scan of the chunk found some copies
-    /// missing. All nodes then read the same copy.
+    /// The number of sectors between consecutive copies of the record's log block. It is zero if a scan of the log
+    /// chunk found some copies missing; all nodes then read the same copy.
     pub stride_sectors: u32,
-    /// The size of the block's payload.
+    /// The payload size of the log block that holds the record.
     pub payload_bytes: u32,
-    /// Where the record begins in the payload.
+    /// The byte offset of the record within its log block's payload.
     pub record_offset: u32,
 }
 
-/// The size of an index entry on disk.
+/// The on-disk size of one entry of a log chunk's index.
 pub const ENTRY_BYTES: usize = 32;
 
 impl IndexEntry {
-    /// Where this node's copy of the block begins, in bytes from the chunk's start.
+    /// The offset in the log chunk, in bytes, of one storage node's copy of the block. `slot` is that node's index in
+    /// the shard.
     pub fn block_offset(&self, slot: usize) -> usize {
         assert!(self.copies.contains(slot), "asked for a copy that was not written");
         (self.first_sector as usize + self.copies.copy_index(slot) * self.stride_sectors as usize)

@@ -15,7 +15,8 @@ pub enum LogError {
     /// No chunk is free, and the log is at its size limit or the device is full.
     #[error("no space left in the log")]
     Full,
-    /// The saved state of the shard's nodes, which takes this many bytes, leaves no space for records in a log chunk.
+    /// A log chunk is too small: the saved state of the storage nodes that share the log takes this many bytes, and
+    /// leaves no space for records.
     #[error("the chunks of the log are too small for {0} bytes of node state")]
     ChunkTooSmall(usize),
     /// One copy of a block is corrupt.

@@ -24,7 +24,7 @@ pub(super) struct BlockPlacement {
     /// The indexes of the write groups that the block contains. A write group is a batch of records, or a set of items
     /// of a node's state.
     pub(super) write_groups: Range<usize>,
-    /// The range of the block's directory in `WriteLayout::block_directories`.
+    /// Where this log block's directory of record batches lies within `WriteLayout::block_directories`.
     pub(super) directory_range: Range<usize>,
     pub(super) payload_bytes: usize,
     pub(super) offset: usize,
@@ -32,7 +32,7 @@ pub(super) struct BlockPlacement {
     pub(super) copy_count: usize,
 }
 
-/// Returns the number of copies of a block that are written in a log shared by `nodes` nodes.
+/// Returns how many copies of a log block are written to a log that `nodes` storage nodes share.
 pub(super) fn copy_count(kind: BlockKind, holders: CopyHolderSet, nodes: usize) -> usize {
     if kind == BlockKind::Records { holders.len() } else { nodes.min(2) }
 }
@@ -97,7 +97,7 @@ impl WriteLayout {
         block_bytes(payload_bytes)
     }
 
-    /// Writes a block's payload, without a cipher's trailer, to the start of `out`.
+    /// Writes a log block's payload to the start of `out`. The trailer that encryption adds is not included.
     pub(super) fn put_payload(&self, block: &BlockPlacement, groups: &[WriteGroup], out: &mut [u8]) {
         let mut at = block.directory_range.len();
         out[..at].copy_from_slice(&self.block_directories[block.directory_range.clone()]);
@@ -108,8 +108,8 @@ impl WriteLayout {
     }
 }
 
-/// Splits a sequence of write groups (record batches or state items) into blocks. All of them are stored by the same
-/// nodes. Consecutive uncompressed batches share a block.
+/// Splits a sequence of write groups (record batches or node state) into log blocks. The same storage nodes must store
+/// all of the groups. Consecutive uncompressed batches share a block.
 fn split_into_blocks(mut run: &[WriteGroup]) -> impl Iterator<Item = &[WriteGroup]> {
     std::iter::from_fn(move || {
         let mut bytes = 0;
@@ -131,7 +131,8 @@ impl BlockPlacement {
         (self.offset / SECTOR_BYTES) as u32
     }
 
-    /// Adds the block's records, which start at `record_at` in the payload, to an index.
+    /// Adds a log block's records to the index of its log chunk. The records start at offset `record_at` in the block's
+    /// payload.
     pub(super) fn add_to_index(
         &self,
         index: &mut ActiveIndex,

@@ -22,16 +22,17 @@ use super::ring::{CONCURRENT_CHUNK_READS, Chunk, ChunkIndex, INDEX_COPY_STEP_BYT
 use super::sealed::{INDEX_BLOCK_BYTES, read_index_block};
 use crate::time_slice::{radix_sort, sort_by_key, yield_if_time_slice_used};
 
-/// The location of a record in the log. Holding this value keeps its chunk from being recycled.
+/// The location of a record in the log. Holding this value keeps the log chunk that contains the record from being
+/// recycled.
 #[derive(Clone, Debug)]
 pub struct RecordLocation {
     /// The chunk that contains the record.
     pub chunk: Rc<Chunk>,
-    /// The record's position in the chunk.
+    /// The index entry that gives the record's position in its log chunk.
     pub entry: IndexEntry,
 }
 
-/// One verified copy of a block.
+/// One storage node's copy of a log block, which has been read and verified.
 #[derive(Debug)]
 pub struct BlockCopy {
     header: BlockHeader,
@@ -176,7 +177,8 @@ impl<S: Storage> Log<S> {
         record.ok().filter(|_| found.entry.copies.contains(slot))
     }
 
-    /// Reads and verifies this node's copy of the block that an index entry points to.
+    /// Reads and verifies one storage node's copy of the log block that an index entry points to. `slot` is the node's
+    /// index among those that share the log.
     ///
     /// # Errors
     /// `Corrupt` when verification fails, and `ReadFailed` when the device fails to read.
@@ -303,12 +305,13 @@ impl Chunk {
         open.ok()
     }
 
-    /// Returns an empty in-memory index for the next chunk, with a capacity similar to this chunk's index.
+    /// Returns an empty in-memory index for the next log chunk, with a capacity similar to this chunk's index.
     pub(super) fn empty_index_for_next_chunk(&self) -> Option<ActiveIndex> {
         Some(self.active_index()?.empty_with_similar_capacity())
     }
 
-    /// Returns the sorted index entries and the LSN ranges of a full chunk, or `None` if its index is already on disk.
+    /// Returns the sorted index entries and the LSN ranges of a full log chunk, or `None` if its index is already on
+    /// disk.
     pub(super) async fn sort_active_index(&self) -> Option<(Vec<IndexEntry>, LsnRanges)> {
         const INDEX_ENTRIES_PER_YIELD: usize = INDEX_COPY_STEP_BYTES / size_of::<IndexEntry>();
         let count = self.active_index()?.entry_count();

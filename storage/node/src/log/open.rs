@@ -26,8 +26,9 @@ use crate::bad_sectors::read_tolerating_bad_sectors;
 
 /// How many bytes at the start of a chunk are read to find its generation number.
 const CHUNK_HEAD_BYTES: usize = 4096;
-/// How many bytes at the start of a chunk are read to find its generation number, in a log that several nodes share. A
-/// chunk starts with blocks of node state. This size covers two of them, in case the write of the first was lost.
+/// In a log that several storage nodes share, how many bytes at the start of a log chunk are read to find its
+/// generation (sequence number). A chunk starts with blocks of node state. This size covers two of them, in case the
+/// write of the first was lost.
 const SHARED_LOG_CHUNK_PREFIX_BYTES: usize = 40 << 10;
 /// How many index blocks are cached per cached record block. Index blocks get more, because looking up a page reads one
 /// index block in most of the log's chunks.
@@ -35,7 +36,7 @@ const INDEX_BLOCKS_CACHED_PER_RECORD_BLOCK: usize = 4;
 /// How much of an apparently unused chunk is read to confirm that it is blank.
 const BLANK_CHUNK_CHECK_BYTES: usize = 64 << 10;
 
-/// A chunk that was scanned because it has no index.
+/// A log chunk that was read in full when the log was opened, because it has no index on disk.
 pub struct ScannedChunk {
     /// The chunk's generation: its number in the order in which chunks were started.
     pub generation: LogGeneration,
@@ -88,8 +89,8 @@ impl<S: Storage> Log<S> {
         Ok((log, scanned))
     }
 
-    /// Opens one log file. Returns its chunk, with the scan result if it had to be scanned, or `None` if the file is
-    /// unused.
+    /// Opens one file of the log and returns the log chunk in it, or `None` if the file is unused. A chunk without an
+    /// index on disk is scanned, and the scan's result is returned too.
     async fn open_chunk(
         &self,
         file_number: u32,
@@ -195,7 +196,8 @@ impl<S: Storage> Log<S> {
         Ok(newest_in(&bytes))
     }
 
-    /// Reads the footer and in-memory summary of a chunk's index. Returns `None` if the index is missing or damaged.
+    /// Reads the footer of a log chunk's index, and the index summary that is kept in memory. Returns `None` if the
+    /// index is missing or damaged.
     async fn read_sealed_index(
         &self,
         file_number: u32,
@@ -225,7 +227,7 @@ impl<S: Storage> Log<S> {
             .map_err(LogError::ReadFailed)
     }
 
-    /// Reads and scans a chunk up to `end`.
+    /// Reads a log chunk up to the byte offset `end`, and scans those bytes for blocks.
     pub(super) async fn scan_chunk(
         &self,
         file_number: u32,
@@ -276,8 +278,8 @@ impl<S: Storage> Log<S> {
         Ok(ScannedChunk { generation: chunk.generation, bytes, scan })
     }
 
-    /// Scans a full chunk, starting at the first block that has a record above `lsn`. That is usually one of the last
-    /// few.
+    /// Scans a full log chunk, starting at the first block that has a record above `lsn`. That is usually one of the
+    /// chunk's last few blocks.
     ///
     /// # Errors
     /// When the device fails.
@@ -334,7 +336,7 @@ impl<S: Storage> Log<S> {
         self.config.nodes.iter().position(|member| *member == node)
     }
 
-    /// Builds the index of the records that a scan found.
+    /// Builds the index of the records found by scanning a log chunk.
     pub(super) fn index_from_scan(&self, bytes: &[u8], scan: &ChunkScan) -> ActiveIndex {
         let mut index = ActiveIndex::default();
         let records: Vec<&ScannedBlock> =
@@ -350,8 +352,9 @@ impl<S: Storage> Log<S> {
         index
     }
 
-    /// Returns the nodes that have a copy of the first of `blocks`, and the stride between the copies. In a log of an
-    /// older format, copies count only if they follow one another without a gap.
+    /// Returns the storage nodes that have a copy of the first of `blocks`, and the distance in bytes between the
+    /// copies in the log chunk. In a log of an older format, copies count only if they follow one another without a
+    /// gap.
     fn find_block_copies(&self, bytes: &[u8], blocks: &[&ScannedBlock]) -> (CopyHolderSet, usize) {
         let first = blocks[0];
         if !first.header.owning_nodes.is_empty() {

@@ -32,13 +32,13 @@ number! {
     LogGeneration
 }
 number! {
-    /// A monotonically increasing position in the log, in bytes: the generation times the chunk size, plus the offset
-    /// in the chunk.
+    /// A monotonically increasing byte position in a node's log: the log chunk's sequence number (its generation) times
+    /// the chunk size, plus the offset in the chunk.
     LogPosition
 }
 
 impl LogGeneration {
-    /// Returns the next generation.
+    /// Returns the generation (sequence number) of the next log chunk.
     pub const fn next(self) -> Self {
         Self(self.0 + 1)
     }

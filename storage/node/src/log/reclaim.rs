@@ -7,8 +7,8 @@ use super::error::LogError;
 use super::ring::{ChunkIndex, Log, chunk_name};
 
 impl<S: Storage> Log<S> {
-    /// Returns the records that discard a page and were appended since the last call. Such records are tracked only
-    /// while their chunk's index is still in memory.
+    /// Returns the page-discarding records that were appended since the last call. It misses those in log chunks whose
+    /// index is no longer in memory.
     pub fn take_page_discard_records(&self) -> Vec<(PgId, PageId, Lsn)> {
         let mut discards = Vec::new();
         for chunk in &self.ring.borrow().chunks {
@@ -19,7 +19,7 @@ impl<S: Storage> Log<S> {
         discards
     }
 
-    /// Removes the free file with the highest number. Returns whether a file was removed.
+    /// Removes the highest-numbered log chunk file that is not in use. Returns whether a file was removed.
     ///
     /// # Errors
     /// When the storage fails.

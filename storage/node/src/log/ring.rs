@@ -1,4 +1,4 @@
-//! The log: a ring of chunks, shared by all nodes of a shard.
+//! A shard's log: a ring of fixed-size files, called chunks. All storage nodes that share the shard write to it.
 //!
 //! One task appends, and any number read. Everything appended in one call goes to the device in one write and one
 //! flush, whichever nodes and segments it belongs to. Each chunk is a separate preallocated file, so that the log can
@@ -29,7 +29,8 @@ use crate::time_slice::yield_if_time_slice_used;
 /// The maximum payload of a log block, unless a single record is longer. This bounds how much a node can lose to one
 /// damaged sector, and how much must be read to get one record.
 pub const MAX_BLOCK_PAYLOAD_BYTES: usize = 16 * 1024 - HEADER_BYTES;
-/// The minimum chunk size: enough for six copies of the longest record, the nodes' state, and the index.
+/// The minimum size of a log chunk: enough for six copies of the longest record, the storage nodes' saved state, and
+/// the chunk's index.
 pub const MIN_CHUNK_BYTES: usize = 1024 * 1024;
 /// How many log chunks are read concurrently by an operation that visits many of them. Concurrency helps because, on a
 /// busy machine, each read has to wait in a queue.
@@ -41,7 +42,7 @@ pub(crate) const MAX_REUSED_VEC_CAPACITY: usize = 1024;
 /// then has to update its metadata for each write. For large writes, that costs less than writing every block twice.
 const BULK_WRITE_BYTES: usize = 64 << 10;
 
-/// How much of an index is copied between two yield points.
+/// How many bytes of a log chunk's index are copied before yielding to the shard's other work.
 pub(super) const INDEX_COPY_STEP_BYTES: usize = 64 << 10;
 
 /// The parameters of a log. They never change after it is created, except for the size limit.
@@ -49,9 +50,9 @@ pub(super) const INDEX_COPY_STEP_BYTES: usize = 64 << 10;
 pub struct LogConfig {
     /// The log's ID.
     pub log_id: LogId,
-    /// The size of a chunk in bytes, a multiple of 4096.
+    /// The size of a log chunk in bytes, a multiple of 4096.
     pub chunk_bytes: usize,
-    /// The maximum number of chunks that the log may grow to.
+    /// The maximum number of chunks (fixed-size files) that the log may grow to.
     pub max_chunks: u32,
     /// The nodes that share the log; at most `MAX_NODES_PER_LOG`.
     pub nodes: Vec<NodeId>,
@@ -69,13 +70,13 @@ pub struct LogConfig {
 /// store it.
 #[derive(Clone, Debug)]
 pub struct WriteGroup {
-    /// The type of the payload.
+    /// The type of the payload of the log blocks to write.
     pub kind: BlockKind,
-    /// The nodes that store these records or items.
+    /// The storage nodes that store a copy of this record batch or these node state items.
     pub storing_nodes: CopyHolderSet,
     /// The segment that the records belong to on each node, by the node's slot (index) in the log.
     pub segments: [SegmentId; MAX_NODES_PER_LOG],
-    /// The protection group of the records. Unused for other kinds.
+    /// The protection group of the log records. Unused if the payload is not log records.
     pub pg: PgId,
     /// The VDL, read floor and other log positions that the writer sent with the records.
     pub positions: Option<LogPositions>,
@@ -83,7 +84,7 @@ pub struct WriteGroup {
     pub body: SharedBytes,
     /// The compressed body, if it is stored compressed.
     pub compressed: Option<SharedBytes>,
-    /// How many records there are in the body.
+    /// The number of log records in this write group's body.
     pub record_count: u32,
 }
 
@@ -95,18 +96,18 @@ pub struct Chunk {
     /// The number of the file that holds the chunk.
     pub file_number: u32,
     pub(super) index: RefCell<ChunkIndex>,
-    /// The end offset of the chunk's last block, once the chunk is full.
+    /// The offset at which the log chunk's last block ends. Set once the chunk is full.
     pub(super) data_end: Cell<usize>,
     pub(super) blocks_per_node: Cell<[u32; MAX_NODES_PER_LOG]>,
     pub(super) is_seal_started: Cell<bool>,
 }
 
-/// A chunk's index: in memory while it fills, then on disk.
+/// A log chunk's index of records. It is in memory while the chunk fills, and on disk afterwards.
 #[derive(Debug)]
 pub enum ChunkIndex {
     /// The index is still in memory.
     Open(ActiveIndex),
-    /// The index has been written to disk, and only a summary is in memory.
+    /// The log chunk's index has been written to disk, and only a summary of it is in memory.
     Sealed(SealedIndex),
 }
 
@@ -124,18 +125,18 @@ pub(super) struct WriteCursor {
 }
 
 pub(super) struct ChunkRing<D> {
-    /// The chunks in use, oldest first. The last one is being written, unless no chunk has been started since the log
-    /// was opened.
+    /// The log chunks in use, oldest first. The last one is being written, unless no chunk has been started since the
+    /// log was opened.
     pub chunks: VecDeque<Rc<Chunk>>,
     /// The numbers of the files that are free for reuse.
     pub free_files: Vec<u32>,
     /// The files, by number.
     pub devices: BTreeMap<u32, Rc<D>>,
-    /// The number of tasks that are creating a file.
+    /// The number of tasks that are currently creating a log chunk file.
     pub file_creation_count: usize,
     pub next_generation: LogGeneration,
     pub cursor: WriteCursor,
-    /// Whether the last chunk was started since the log was opened. Only such a chunk can be appended to.
+    /// Whether the newest log chunk was started since the log was opened. Only such a chunk can be appended to.
     pub is_writable: bool,
     pub has_failed: bool,
     /// Whether the last attempt to create a file failed for lack of space.
@@ -153,11 +154,11 @@ pub struct Log<S: Storage> {
     pub(super) tail_cache: RefCell<TailCache>,
     /// The cache of decoded index blocks.
     pub(super) index_cache: LogBlockCache<Vec<IndexEntry>>,
-    /// The cache of record blocks. Each entry is one node's copy.
+    /// The cache of log blocks that contain records. Each entry is one storage node's copy of a block.
     pub(super) block_cache: LogBlockCache<BlockCopy>,
 }
 
-/// The name of a chunk's file.
+/// Returns the name of a log chunk's file.
 pub(crate) fn chunk_name(file_number: u32) -> String {
     format!("log/chunk-{file_number:05}")
 }
@@ -168,9 +169,9 @@ impl<S: Storage> Log<S> {
         &self.config.nodes
     }
 
-    /// Appends as many of `groups` as fit in the current chunk, in order, with one write and one flush, and returns how
-    /// many. On return they are durable and indexed. Zero means that a new chunk must be started first, with
-    /// `begin_generation`.
+    /// Appends as many of the write groups (record batches or node state) as fit in the current log chunk, in order,
+    /// with one write and one flush. Returns how many are now durable and indexed. Zero means that `begin_generation`
+    /// must first start a new chunk.
     ///
     /// # Errors
     /// Any error is fatal for the log: it is then unknown what is durable, and nothing is retried.
@@ -216,8 +217,8 @@ impl<S: Storage> Log<S> {
         Ok(count)
     }
 
-    /// Returns how many of `groups` (record batches or state items) can be appended while leaving a quarter of the
-    /// current chunk free.
+    /// Returns how many of `groups` (record batches or node state items) can be appended while leaving a quarter of the
+    /// current log chunk free.
     pub fn count_groups_fitting_with_reserve(&self, groups: &[WriteGroup]) -> usize {
         self.count_write_groups_that_fit(
             &self.ring.borrow(),
@@ -227,8 +228,8 @@ impl<S: Storage> Log<S> {
         )
     }
 
-    /// Returns how many of `groups` (record batches or state items) fit within `limit_bytes`, leaving room for the
-    /// chunk's index. If any fit, `layout` is set to their layout.
+    /// Returns how many of `groups` (batches of records, or parts of a node's state) fit within `limit_bytes`, leaving
+    /// room for the log chunk's index. If any fit, `layout` is set to their layout.
     fn count_write_groups_that_fit(
         &self,
         ring: &ChunkRing<S::Log>,
@@ -331,8 +332,9 @@ impl<S: Storage> Log<S> {
         Ok(())
     }
 
-    /// Starts writing to a free chunk under the next generation number. The chunk begins with every node's state:
-    /// `states` holds the encoded parts of each node's state, in the order of the log's nodes.
+    /// Starts writing to a free log chunk, which gets the next generation number. The chunk begins with the state of
+    /// each storage node that shares this log. `states` holds each node's encoded state, in parts, in the log's node
+    /// order.
     ///
     /// # Errors
     /// `Full` when no chunk is free and the log cannot grow. Otherwise as `append`.
@@ -391,12 +393,12 @@ impl<S: Storage> Log<S> {
         self.write_and_flush(0, buffer).await
     }
 
-    /// How many blocks each node has in the newest chunk.
+    /// Returns how many log blocks each of the shard's storage nodes has in the newest log chunk.
     fn newest_chunk_blocks_per_node(&self, ring: &ChunkRing<S::Log>) -> [u32; MAX_NODES_PER_LOG] {
         ring.chunks.back().map_or([0; MAX_NODES_PER_LOG], |chunk| chunk.blocks_per_node.get())
     }
 
-    /// Adds a file for one more chunk.
+    /// Grows the log by creating the file for one more log chunk.
     ///
     /// # Errors
     /// `Full` when the log is at its size limit or the device is full.
@@ -436,8 +438,8 @@ impl<S: Storage> Log<S> {
         self.storage.open_log(&name, bytes).await
     }
 
-    /// Writes the index of the oldest full chunk that has none on disk yet. Returns the pages that have many records in
-    /// that chunk, with their record counts, or `None` if every full chunk already has its index on disk.
+    /// Writes the index of the oldest full log chunk that has none on disk yet. Returns the pages that have many
+    /// records in that chunk, with their record counts. Returns `None` if there is no such chunk.
     ///
     /// # Errors
     /// When the device fails. The index then stays in memory.
@@ -491,7 +493,7 @@ impl<S: Storage> Log<S> {
         ring.chunks.iter().take(full).map(Rc::clone).collect()
     }
 
-    /// How many chunks are full.
+    /// Returns the number of log chunks that are full.
     pub fn full_chunk_count(&self) -> usize {
         let ring = self.ring.borrow();
         ring.chunks.len() - usize::from(ring.is_writable)
@@ -507,7 +509,7 @@ impl<S: Storage> Log<S> {
         self.ring.borrow().chunks.iter().map(Rc::clone).collect()
     }
 
-    /// Returns the generation of the newest chunk.
+    /// Returns the generation (sequence number) of the newest log chunk.
     pub fn newest_generation(&self) -> Option<LogGeneration> {
         self.ring.borrow().chunks.iter().next_back().map(|chunk| chunk.generation)
     }
@@ -534,8 +536,8 @@ impl<S: Storage> Log<S> {
         self.ring.borrow().cursor.end_offset >= self.config.chunk_bytes / 8
     }
 
-    /// Creates files until `count` chunks are free. Returns false if the log reaches its size limit or the device is
-    /// full first.
+    /// Creates log files until `count` log chunks are free for writing. Returns false if the log reaches its size limit
+    /// or the device is full first.
     ///
     /// # Errors
     /// When the device fails.

@@ -31,11 +31,11 @@ pub struct ChunkIdentity {
     pub log_id: LogId,
     /// The chunk's expected generation number. Blocks from an earlier use of the file are rejected.
     pub generation: LogGeneration,
-    /// The offset of the scanned bytes in the log, when all chunks of the log are viewed as a single file.
+    /// The offset at which the scanned bytes start, counted as if all of the log's chunks formed a single file.
     pub file_offset: u64,
 }
 
-/// One block the scan accepted.
+/// A valid block found by a scan of the log.
 #[derive(Clone, Debug)]
 pub struct ScannedBlock {
     /// The block's header.
@@ -59,16 +59,16 @@ impl ScannedBlock {
 /// The result of scanning one chunk.
 #[derive(Clone, Debug, Default)]
 pub struct ChunkScan {
-    /// The blocks that the scan accepted, in the order in which they were created.
+    /// The valid blocks that the scan of the log chunk found, in the order in which they were created.
     pub blocks: Vec<ScannedBlock>,
-    /// Where the last accepted block ends, in bytes from the chunk's start.
+    /// Where the last block that the scan accepted ends, in bytes from the start of the log chunk.
     pub end_offset: usize,
     /// The byte ranges of the chunk, before `end`, in which no block could be read.
     pub unreadable_ranges: Vec<Range<usize>>,
-    /// The highest flushed position any block recorded.
+    /// The highest log position that any scanned block's header reports as flushed.
     pub flushed_position: LogPosition,
-    /// For each node of the log, how many of its blocks in this chunk are known to have been flushed. This is the
-    /// highest such count in any block's header.
+    /// For each storage node that shares the log, how many of its blocks in this log chunk are known to have been
+    /// flushed. This is the highest such count in any block's header.
     pub flushed_blocks_per_node: [u32; MAX_NODES_PER_LOG],
 }
 
@@ -122,8 +122,8 @@ impl ChunkScan {
         });
     }
 
-    /// Replaces every node's copy of each block with the first undamaged copy, so that a node whose own copy is damaged
-    /// still has the block. `from` is the offset in the chunk at which the scan started.
+    /// Gives every storage node the first undamaged copy of each scanned log block, so that a node whose own copy is
+    /// damaged still has the block. `from` is the offset in the log chunk at which the scan started.
     pub(super) fn substitute_surviving_copies(&mut self, nodes: &[NodeId], from: usize) {
         if self.blocks.iter().any(|block| block.header.owning_nodes.is_empty()) {
             return;
@@ -146,7 +146,7 @@ impl ChunkScan {
         }
     }
 
-    /// Whether a block of this node was flushed in this chunk but is now unreadable.
+    /// Whether one of this storage node's blocks was flushed to this log chunk but is now unreadable.
     ///
     /// `slot` is the node's index in the log's node list. `flushed_at_least` is how many blocks the node wrote in this
     /// chunk, according to a later chunk or a footer, or zero if that is unknown.
@@ -171,9 +171,9 @@ impl ChunkScan {
         parts.filter(|parts| parts.len() == count as usize)
     }
 
-    /// Returns how many blocks each node wrote in the previous chunk of the log. The counts are stored with each node's
-    /// state in this chunk, so one readable state is enough. All those blocks were flushed before this chunk was
-    /// started.
+    /// Returns how many blocks each storage node wrote in the previous log chunk. All those blocks were flushed before
+    /// this chunk was started. Every node-state block in this chunk repeats the counts, so one readable block is
+    /// enough.
     pub fn previous_chunk_block_counts(&self, bytes: &[u8]) -> Option<[u32; MAX_NODES_PER_LOG]> {
         let block = self.blocks.iter().find(|block| block.header.kind == BlockKind::NodeState)?;
         let counts = bytes[block.payload.clone()].get(4..STATE_HEADER_BYTES)?;

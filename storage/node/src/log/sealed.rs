@@ -16,7 +16,7 @@ use crate::time_slice::yield_if_time_slice_used;
 
 /// The size of an index block, which is what one lookup reads.
 pub const INDEX_BLOCK_BYTES: usize = 4096;
-/// Entries in an index block, after its checksum, count and padding.
+/// The number of entries that fit in one block of a log chunk's index, after the block's checksum, count and padding.
 const ENTRIES_PER_INDEX_BLOCK: usize = (INDEX_BLOCK_BYTES - 32) / ENTRY_BYTES;
 /// The number of Bloom filter bits per page, subject to `FILTER_MAX_BYTES`.
 const FILTER_BITS_PER_PAGE: usize = 10;
@@ -32,7 +32,7 @@ pub struct Footer {
     pub log_id: LogId,
     /// The chunk's generation: its number in the order in which chunks were started.
     pub generation: LogGeneration,
-    /// Where the last block ends, in bytes from the chunk's start.
+    /// Where the log chunk's last block ends, in bytes from the chunk's start.
     pub data_end: u32,
     /// Where the index begins, in bytes from the chunk's start.
     pub index_offset_bytes: u32,
@@ -40,21 +40,21 @@ pub struct Footer {
     pub index_block_count: u32,
     /// The size of the index summary, which follows the index blocks.
     pub summary_bytes: u32,
-    /// How many blocks each node has in the chunk.
+    /// How many log blocks each of the shard's storage nodes has in the log chunk.
     pub blocks_per_node: [u32; MAX_NODES_PER_LOG],
 }
 
-/// The in-memory summary of a chunk's on-disk index.
+/// The in-memory summary of a full log chunk's on-disk index.
 #[derive(Debug)]
 pub struct SealedIndex {
     index_offset: u32,
-    /// The first page of each index block.
+    /// The ID of the first page that each block of the log chunk's on-disk index covers.
     first_page_per_index_block: Vec<PageId>,
     bloom_filter: Vec<u64>,
     lsn_ranges: LsnRanges,
 }
 
-/// Returns the maximum size of a chunk's index, including the footer, for this many entries and protection groups.
+/// Returns the maximum size of a log chunk's index, including the footer, for this many entries and protection groups.
 pub fn max_index_bytes(entries: usize, groups: usize) -> usize {
     let blocks = entries.div_ceil(ENTRIES_PER_INDEX_BLOCK);
     let filter = bloom_filter_bytes(entries);
@@ -78,7 +78,7 @@ fn bloom_filter_bytes(pages: usize) -> usize {
 pub struct BuiltIndex {
     /// The part of the index to keep in memory.
     pub index: SealedIndex,
-    /// The bytes to write at the very end of the chunk.
+    /// The encoded index, to be written at the very end of the log chunk.
     pub bytes: Vec<u8>,
     /// The pages with at least [`HOT_PAGE_MIN_RECORDS`] records in the chunk, and their record counts.
     pub hot_pages: Vec<(PageId, u32)>,
@@ -226,8 +226,8 @@ impl SealedIndex {
         out
     }
 
-    /// Decodes the index summary, which follows the index blocks. Returns `None` if it is damaged or left over from
-    /// another generation (use) of the chunk file.
+    /// Decodes the summary of a log chunk's index, which follows the index blocks. Returns `None` if it is damaged or
+    /// left over from an earlier use of the chunk file.
     pub fn decode_summary(footer: &Footer, bytes: &[u8]) -> Option<Self> {
         if bytes.len() < 32 || checksum(footer.log_id, footer.generation, &bytes[4..]) != u32_at(bytes, 0) {
             return None;
@@ -274,7 +274,7 @@ impl Footer {
         out
     }
 
-    /// Decodes a chunk's last sector. Returns `None` if it is not a valid footer.
+    /// Decodes the last sector of a log chunk. Returns `None` if it is not a valid footer.
     pub fn decode(bytes: &[u8], chunk_bytes: usize) -> Option<Self> {
         if bytes.len() != SECTOR_BYTES || u32_at(bytes, 4) != FOOTER_MAGIC {
             return None;
@@ -300,7 +300,7 @@ impl Footer {
         (end <= (chunk_bytes - SECTOR_BYTES) as u64).then_some(footer)
     }
 
-    /// Where the summary begins, in bytes from the chunk's start.
+    /// Where the summary of the log chunk's index begins, in bytes from the chunk's start.
     pub fn summary_offset(&self) -> usize {
         self.index_offset_bytes as usize + self.index_block_count as usize * INDEX_BLOCK_BYTES
     }

@@ -1,4 +1,4 @@
-//! Encodes the state blocks that begin each chunk.
+//! Encodes the blocks of storage node state with which each log chunk begins.
 
 use super::block::{BlockKind, MAX_NODES_PER_LOG};
 use super::entry::CopyHolderSet;
@@ -6,11 +6,12 @@ use super::ring::WriteGroup;
 use redoubt_page::PgId;
 use redoubt_protocol::{SegmentId, SharedBytes};
 
-/// The size of the header inside a log block that holds part of a node's state. The header says how many parts the
-/// state has, and how many blocks each node wrote in the previous chunk.
+/// The size of the header inside a log block that holds part of a storage node's state. The header says how many parts
+/// the state has, and how many blocks each node sharing the log wrote in the previous log chunk.
 pub const STATE_HEADER_BYTES: usize = 4 + 4 * MAX_NODES_PER_LOG;
 
-/// Returns one write group (a unit to append to the log) for each part of each node's state.
+/// Converts the storage nodes' saved states into write groups, the units that the log appends. Each part of each node's
+/// state becomes one group.
 pub(super) fn state_write_groups(
     states: &[Vec<Vec<u8>>],
     counts_before: &[u32; MAX_NODES_PER_LOG],

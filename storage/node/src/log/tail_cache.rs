@@ -21,11 +21,11 @@ const PAGE_FILLING_RECORD_BYTES: usize = PAGE_BYTES / 3;
 /// A log block with more records than this is assumed not to be part of a bulk load, so it is not searched for records
 /// that fill a whole page.
 const MAX_RECORDS_PER_BULK_LOAD_BLOCK: u32 = 64;
-/// Delays storing the pages of a bulk load as images. The pages whose records are in one cache buffer are stored once
-/// this many newer buffers have been started. The pages of a smaller load are left to normal coalescing.
+/// During a bulk load, pages are stored as images once this many buffers of the log record cache have been started
+/// after the one that holds their records. A load that fills fewer buffers is left to normal coalescing.
 const IMAGE_STORE_DELAY_BUFFERS: usize = 3;
-/// How many of the oldest cache buffers are ignored when looking for bulk-loaded pages to store. These buffers could be
-/// reused before the pages have been built from their records.
+/// How many of the oldest buffers in the cache of recent log records are skipped when looking for bulk-loaded pages to
+/// store. Those buffers could be reused before the pages have been built from their records.
 const OLDEST_BUFFERS_TO_SKIP: usize = 1;
 
 /// A page filled by a bulk load, and the record that filled it.
@@ -121,8 +121,7 @@ impl TailCache {
         ((found_lap, sector) == (generation, entry.first_sector) && !record.is_empty()).then_some(record)
     }
 
-    /// Returns the index of the oldest cache buffer that holds pages filled by a bulk load which should now be stored
-    /// as images.
+    /// Returns the index of the oldest cache buffer whose bulk-loaded pages are now due to be stored as page images.
     fn next_buffer_to_store(&self) -> Option<usize> {
         (IMAGE_STORE_DELAY_BUFFERS..self.buffers.len().min(BUFFER_COUNT - OLDEST_BUFFERS_TO_SKIP))
             .rfind(|at| self.buffers[*at].is_bulk_load())
@@ -130,13 +129,15 @@ impl TailCache {
 }
 
 impl<S: Storage> Log<S> {
-    /// Returns the last of the pages that [`Log::take_bulk_loaded_pages`] would return.
+    /// Returns the last page in the next batch of bulk-loaded pages, without taking the batch as
+    /// [`Log::take_bulk_loaded_pages`] does.
     pub fn last_bulk_loaded_page(&self) -> Option<BulkLoadedPage> {
         let fresh = self.tail_cache.borrow();
         fresh.buffers[fresh.next_buffer_to_store()?].bulk_loaded_pages.last().copied()
     }
 
-    /// Takes the next pages that a bulk load has filled and whose records are about to be evicted from the cache.
+    /// Takes the next batch of pages that a bulk load has filled, and whose log records are about to be evicted from
+    /// the in-memory cache of the log's tail.
     pub fn take_bulk_loaded_pages(&self) -> Vec<BulkLoadedPage> {
         let mut fresh = self.tail_cache.borrow_mut();
         fresh

@@ -56,8 +56,8 @@ impl<D: PageDevice> PageStore<D> {
             && (self.file.is_disk_full.get() || extents.garbage_bytes() > extents.live_bytes)
     }
 
-    /// Performs one step of a sweep (a garbage collection pass). If none is running, starts one that copies at most
-    /// about `max_copy_bytes`. Returns the damaged pages that it found, which are not moved.
+    /// Performs one step of a garbage collection pass over the page file. If no pass is running, starts one that copies
+    /// at most about `max_copy_bytes`. Returns the damaged pages that it found, which are not moved.
     ///
     /// # Errors
     /// As [`PageStore::commit_staged`]. The sweep is then abandoned.
@@ -183,8 +183,8 @@ impl<D: PageDevice> PageStore<D> {
         Ok(damaged)
     }
 
-    /// Returns the next pages that have data in an extent that garbage collection is emptying. Index nodes in such
-    /// extents are added to `staged`.
+    /// Returns the next pages that have data in an extent of the page file that garbage collection is emptying. Nodes
+    /// of the index tree in such extents are added to `staged`.
     async fn find_pages_to_move(
         &self,
         sweep: &mut GcPassProgress,

@@ -1,4 +1,4 @@
-//! The page store's commit: one superblock write makes all staged updates current.
+//! Commits updates to the page store atomically: one superblock write makes all the updates written beforehand current.
 //!
 //! New index entries are appended to the journal. When the journal gets long, a checkpoint writes all its entries into
 //! the index tree, so that a leaf is written once for many commits.
@@ -21,16 +21,16 @@ use crate::signal::yield_now;
 
 /// The maximum number of entries in one journal blob.
 const MAX_JOURNAL_BLOB_ENTRIES: usize = 512;
-/// When the page store's journal has more than this many blobs, its entries are written into the index tree. This
-/// bounds the store's memory use, and how much is read when the store is opened.
+/// When the page store's journal of index changes takes more than this many blobs (byte strings in the page file), it
+/// is merged into the index tree. This bounds the store's memory use, and how much is read to open it.
 const MAX_JOURNAL_BLOBS: usize = 256;
 /// The maximum number of segments in one blob of the table that stores each segment's applied LSN.
 const APPLIED_LSNS_PER_BLOB: usize = 2048;
 /// The number of index entries copied before yielding to the shard's other work.
 const ENTRIES_PER_YIELD: usize = 4096;
 
-/// The blobs that a page store commit in progress has written for its index, and the blobs that the commit makes
-/// obsolete.
+/// The blobs (byte strings in the page file) that a page store commit in progress has written for its index, and those
+/// that it makes obsolete.
 #[derive(Default)]
 pub(super) struct CommitBlobChanges {
     pub written_blobs: Vec<BlobRef>,
@@ -79,8 +79,8 @@ impl<D: PageDevice> PageStore<D> {
         Ok(())
     }
 
-    /// Writes the next superblock, which completes a commit. If the write fails, no blobs are freed, because the
-    /// superblock may have reached the disk anyway.
+    /// Writes the next superblock, which completes a commit of the page store. If the write fails, no replaced data is
+    /// freed, because the superblock may have reached the disk anyway.
     pub(super) async fn install_superblock(
         &self,
         mut next: Superblock,
@@ -115,8 +115,8 @@ impl<D: PageDevice> PageStore<D> {
         Ok(written)
     }
 
-    /// Returns the new index entries of the staged pages, and the page counts that the store will have once they are
-    /// committed.
+    /// Returns the new index entries of the pages that are written but not committed yet. Also returns the page counts
+    /// that the page store will have after the commit.
     async fn resolve_staged_entries(
         &self,
         staged: &StagedUpdates,
@@ -205,8 +205,8 @@ impl<D: PageDevice> PageStore<D> {
         Ok(())
     }
 
-    /// Copies the journal's blobs out of the extents that garbage collection is emptying. Returns false if any of those
-    /// blobs is damaged.
+    /// Moves the page store's journal of index changes out of the extents that garbage collection is emptying. Returns
+    /// false if any of the journal blobs to move is damaged.
     async fn relocate_journal_blobs(
         &self,
         next: &mut Superblock,
@@ -222,7 +222,7 @@ impl<D: PageDevice> PageStore<D> {
         Ok(true)
     }
 
-    /// Writes the journal's entries and `edits` into the index tree.
+    /// Writes the entries of the page store's journal, and `edits`, into its index tree.
     async fn checkpoint(
         &self,
         next: &mut Superblock,

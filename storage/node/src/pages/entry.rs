@@ -8,7 +8,8 @@ use super::blob::{Blob, BlobRef, Encoding};
 
 const MAGIC: &[u8] = b"RdLs";
 
-/// Entries in ascending key order. The key is a page number, an index node number or a segment ID.
+/// Entries of a page store's index or of its table of applied LSNs, in ascending key order. The key is a page number,
+/// an index node number or a segment ID.
 pub(super) type EntryList = Vec<(u64, PageEntry)>;
 
 /// The index entry of one stored page.
@@ -34,8 +35,7 @@ impl PageEntry {
         (self.lsn, [self.image, self.delta].map(|blob| blob.map(|blob| blob.checksum)))
     }
 
-    /// Returns the maximum size that the records in this entry's delta (the log records stored on top of its image) may
-    /// have.
+    /// Returns the size limit, in bytes, for the log records that may be stored as a delta on top of this page's image.
     pub fn max_delta_bytes(&self) -> usize {
         self.lsn().and(self.image).map_or(0, |image| usize::from(image.len) / 2)
     }

@@ -1,5 +1,5 @@
-//! Space management for a page file. Each extent is filled from its start, and becomes free again when none of its
-//! blobs is needed.
+//! Space management for a page file. Each extent is filled from its start, and becomes free again when none of the
+//! blobs (stored byte ranges, such as page images) in it is needed.
 //!
 //! This state is not stored. It is rebuilt by walking the index.
 
@@ -44,12 +44,12 @@ pub(super) struct ExtentAllocator {
     free_extents: BTreeSet<usize>,
     /// Empty extents whose disk space has been returned to the file system.
     hole_punched_extents: BTreeSet<usize>,
-    /// Extents that were free when the store was opened, and so may be holes.
+    /// The page file's extents that were free when the store was opened, and so may have no disk space allocated.
     pub possibly_sparse_extents: BTreeSet<usize>,
-    /// For each kind of blob, the extent being filled and the bytes used in it.
+    /// For each kind of blob in the page store, the extent that is being filled and the number of bytes used in it.
     open_extents: [Option<(usize, u64)>; 3],
-    /// Each commit's sequence number and the blobs that it made obsolete, oldest first. Readers that started before the
-    /// commit may still use them.
+    /// For each commit of the page store, oldest first: its sequence number and the stored blobs that it made obsolete.
+    /// Reads that started before the commit may still use those blobs.
     obsolete_blobs: VecDeque<(u64, Vec<BlobRef>)>,
     pub live_bytes: u64,
     /// The part of `live_bytes` that is still in the uncompressed 8 KiB slots of format version 1.
@@ -68,8 +68,8 @@ impl ExtentAllocator {
         self.possibly_sparse_extents = self.free_extents.clone();
     }
 
-    /// Returns the next extent that needs disk space but may be a hole in the file. An extent needs space if it is in
-    /// use or will be soon. Extents are used lowest first.
+    /// Returns the next extent of the page file to allocate disk space for: one that may be a hole in the file, and is
+    /// in use or will be soon. Extents are used lowest first.
     pub fn next_extent_to_preallocate(&self) -> Option<usize> {
         let is_near =
             |extent: &usize| self.free_extents.range(..extent).nth(2 * RESERVED_FREE_EXTENTS).is_none();
@@ -122,7 +122,7 @@ impl ExtentAllocator {
         self.obsolete_blobs.push_back((sequence, blobs));
     }
 
-    /// Frees the blobs that commits up to `sequence` made obsolete.
+    /// Frees the blobs that were made obsolete by the page store's commits up to number `sequence`.
     pub fn free_obsolete_blobs(&mut self, sequence: u64) {
         while self.obsolete_blobs.front().is_some_and(|(switch, _)| *switch <= sequence) {
             let (_, blobs) = self.obsolete_blobs.pop_front().expect("the queue has a front");
@@ -183,13 +183,13 @@ impl ExtentAllocator {
         }
     }
 
-    /// Returns the number of free extents beyond those that will soon be needed again.
+    /// Returns the number of free extents in the page file, not counting those kept for upcoming writes.
     pub fn surplus_free_extent_count(&self) -> usize {
         self.free_extents.len().saturating_sub(RESERVED_FREE_EXTENTS + 2 * self.extents_per_allocation())
     }
 
-    /// Removes and returns the last consecutive free extents that will not be needed soon. From now on they are treated
-    /// as a hole in the file.
+    /// Takes the last run of free extents in the page file, if they will not be needed soon. From now on they are
+    /// treated as a hole in the file.
     pub fn take_surplus_extents(&mut self) -> Option<Range<usize>> {
         let (end, most) =
             (self.free_extents.last()? + 1, self.surplus_free_extent_count().min(MAX_EXTENTS_PER_FS_CALL));
@@ -247,8 +247,8 @@ impl ExtentAllocator {
         }
     }
 
-    /// Returns the extents that a blob occupies, each with the number of the blob's bytes in it. An encrypted 8 KiB
-    /// slot of format version 1 may span two extents.
+    /// Returns the extents of the page file that a stored blob occupies, each with the number of the blob's bytes in
+    /// it. An encrypted 8 KiB page of format version 1 may span two extents.
     fn extents_of_blob(&self, blob: BlobRef) -> impl Iterator<Item = (usize, u32)> + use<> {
         let size = self.extent_bytes;
         let bytes = move |at: u64| blob.end_offset().min((at + 1) * size) - blob.offset.max(at * size);

@@ -1,5 +1,5 @@
-//! A page store's file: two slots for the superblocks, followed by blobs. Each superblock and blob is encrypted
-//! separately, and authenticated together with its location in the file.
+//! A page store's file: space for two superblocks, followed by blobs (page images, deltas and index nodes). Each
+//! superblock and blob is encrypted separately, and authenticated together with its location in the file.
 
 use std::cell::{Cell, RefCell};
 use std::ops::Range;
@@ -126,8 +126,8 @@ impl<D: PageDevice> BlobFile<D> {
         Ok(())
     }
 
-    /// Ensures, as far as the disk allows, that the spare extents exist and have disk space allocated. They are
-    /// reserved for the writes that are needed to free space on a full disk.
+    /// Ensures, as far as the disk allows, that the page file has its reserve of free extents, with disk space
+    /// allocated. They are kept for the writes that free space on a full disk.
     pub async fn ensure_spare_extents(&self) -> Result<(), StoreError> {
         loop {
             let doubtful = self.extents.borrow().next_extent_to_preallocate();

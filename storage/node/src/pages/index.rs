@@ -1,4 +1,5 @@
-//! The index from page number to entry: a copy-on-write radix tree whose nodes are blobs.
+//! The page store's index from page number to the page's stored location: a copy-on-write radix tree whose nodes are
+//! stored in the page file.
 //!
 //! Leaves are level 1. Node `n` of a level holds the keys from `n * FANOUT` on. In a leaf the keys are page numbers,
 //! and in an inner node they are the numbers of nodes on the level below.
@@ -54,8 +55,8 @@ pub(super) struct NodeRef {
     pub blob: BlobRef,
 }
 
-/// A traversal of the index tree. It visits once each node that covers part of a range of pages, with the leaves in
-/// ascending order.
+/// A traversal of the page store's index tree. It visits each tree node that overlaps a range of pages once, with the
+/// leaves in ascending order.
 pub(super) struct TreeWalk {
     tree: Tree,
     pages: Range<u64>,
@@ -121,7 +122,8 @@ impl<D: PageDevice> PageStore<D> {
         Ok(entry)
     }
 
-    /// Applies sorted edits to one level of the tree, writing the changed nodes. Returns the edits for the level above.
+    /// Applies sorted edits to one level of the page store's index tree, and writes the changed tree nodes. Returns the
+    /// edits for the level above.
     pub(super) async fn rewrite_level(
         &self,
         tree: Tree,
@@ -152,7 +154,7 @@ impl<D: PageDevice> PageStore<D> {
         Ok(parents)
     }
 
-    /// Writes the paths from new leaves up to a new root.
+    /// Rewrites the nodes of the page store's index tree on the paths from the new leaves up to a new root.
     pub(super) async fn rewrite_parents(
         &self,
         tree: Tree,

@@ -11,7 +11,7 @@ pub enum StoreBug {
     SuperblockBeforeFlush,
     /// Garbage collection drops a page that it cannot read.
     CleanerDropsCorruptPage,
-    /// A commit that runs out of space frees the blobs that it would have replaced.
+    /// A page store commit that runs out of space frees the stored data that it would have replaced.
     FailedCommitFreesLiveBlobs,
     /// Space in the page file is freed although a read in progress may still use it.
     SpaceFreedDuringRead,

@@ -1,4 +1,4 @@
-//! Migration of version 1 page stores (on-disk formats 2 and 3), which are files of 8 KiB slots.
+//! Migration of page stores in version 1 (on-disk formats 2 and 3), whose files consist of fixed 8 KiB slots.
 //!
 //! Such a store can be read as it is. Before its first change, one commit replaces the index with a new one that refers
 //! to the same slots. Garbage collection then compresses the slots incrementally, so the disk never has to hold the
@@ -24,7 +24,7 @@ use crate::log::bytes::{u32_at, u64_at};
 pub(super) const VERSION_1_FANOUT: u64 = 1016;
 
 impl<D: PageDevice> BlobFile<D> {
-    /// Decodes the slot reference at the start of `bytes`.
+    /// Decodes a format version 1 reference to an 8 KiB slot of the page file, from the start of `bytes`.
     pub(super) fn decode_version_1_blob_ref(&self, bytes: &[u8]) -> Option<BlobRef> {
         (u32_at(bytes, 0) != 0).then(|| self.fixed_slot_ref(u32_at(bytes, 0), u32_at(bytes, 4)))
     }

@@ -1,4 +1,5 @@
-//! Staging: writing images and deltas to free space, where they stay invisible until a commit.
+//! Staging: writing page images and deltas to free space in a page store. They stay invisible until the store commits
+//! them.
 
 use std::collections::BTreeMap;
 
@@ -21,8 +22,8 @@ const IMAGES_PER_YIELD: usize = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum UpdateAction {
     ReplaceEntry,
-    /// Update the page's existing index entry, keeping the blobs that the update does not replace. The value is the
-    /// existing entry's LSN.
+    /// Update the page's existing index entry, whose LSN is given. The entry keeps its stored image or delta unless the
+    /// update replaces it.
     UpdateExisting(Lsn),
     Remove,
 }
@@ -48,7 +49,8 @@ impl PageUpdate {
         }
     }
 
-    /// Creates an update that replaces a page with a blank one, which takes no space except its entry.
+    /// Creates an update that replaces a page with a blank one. A blank page takes no space except for its entry in the
+    /// page store's index.
     pub fn discard(page: PageId, lsn: Lsn) -> Self {
         Self { page, action: UpdateAction::ReplaceEntry, lsn, image: None, delta: None }
     }
@@ -72,7 +74,8 @@ impl PageUpdate {
 /// Updates that have been written but not committed. Must be passed to `commit_staged` or `discard_staged_updates`.
 #[derive(Debug, Default)]
 pub struct StagedUpdates {
-    /// The staged pages. Each entry has only the blobs that were newly written for it.
+    /// The page updates that are written but not committed yet. Each index entry refers only to the image or delta that
+    /// was newly written for its page.
     pub(super) pages: BTreeMap<u64, (UpdateAction, PageEntry)>,
     pub(super) nodes_to_move: NodesToMove,
 }

@@ -72,7 +72,7 @@ pub struct PageStore<D> {
     pub(super) node_cache: RefCell<Lru<u64, Rc<EntryList>>>,
     pub(super) counts: Cell<PageCounts>,
     pub(super) sweep: Cell<Option<GcPassProgress>>,
-    /// The commit sequence number at which garbage collection last found nothing to move.
+    /// The page store's commit sequence number when garbage collection last found no live data to move.
     pub(super) last_no_op_gc_sequence: Cell<Option<u64>>,
     /// Whether holes can be punched in the file. False once the file system has reported that it does not support them.
     pub(super) can_punch_holes: Cell<bool>,
@@ -208,7 +208,8 @@ impl<D: PageDevice> PageStore<D> {
         Ok(self.scan(range, limit).await?.0.into_iter().map(|(page, _)| page).collect())
     }
 
-    /// Returns the first `limit` entries in a range, and the index nodes that were read to find them.
+    /// Returns the index entries of the first `limit` pages in a range of page IDs, and the index tree nodes that were
+    /// read to find them.
     pub(super) async fn scan(
         &self,
         range: Range<u64>,
@@ -242,7 +243,7 @@ impl<D: PageDevice> PageStore<D> {
         ))
     }
 
-    /// Returns the sequence number of the latest durable commit.
+    /// Returns the sequence number of the page store's latest durable commit (an atomic update of its pages).
     pub fn commit_sequence(&self) -> u64 {
         self.current_superblock.borrow().sequence
     }
@@ -252,8 +253,8 @@ impl<D: PageDevice> PageStore<D> {
         self.applied_lsns.borrow().get(&segment).copied().unwrap_or(Lsn::ZERO)
     }
 
-    /// Whether a segment is a tail segment, which keeps only its log. A tail segment drops old records without applying
-    /// them. Its applied LSN still advances, although its page images do not contain those records.
+    /// Whether a segment is a tail segment, which keeps only its log and drops old records without applying them. The
+    /// page store still counts those records as applied, although its page images lack them.
     pub fn is_log_only(&self, segment: SegmentId) -> bool {
         self.applied_lsns
             .borrow()
@@ -281,7 +282,7 @@ impl<D: PageDevice> PageStore<D> {
         self.read_using_pool(PageJobPool::RUN_INLINE, page).await
     }
 
-    /// Like [`PageStore::read`], but uses `work` to decompress the page.
+    /// Like [`PageStore::read`], but decompresses the page on the thread pool `work`.
     pub(crate) async fn read_using_pool(
         &self,
         work: &PageJobPool,
@@ -311,7 +312,8 @@ impl<D: PageDevice> PageStore<D> {
         StoreReadGuard { commit_sequence, reader_counts: Rc::clone(&self.reader_counts) }
     }
 
-    /// Frees the blobs that a commit has made obsolete, if that commit is older than all active readers.
+    /// Frees the blobs that earlier commits of the page store made obsolete, once no read that began before such a
+    /// commit is still running.
     pub(super) fn release_retired_blobs(&self) {
         let oldest = self
             .reader_counts
@@ -334,7 +336,8 @@ impl<D: PageDevice> PageStore<D> {
         work.run(move || assemble_page(page, entry, image, delta)).await
     }
 
-    /// Reads a page's image or delta blob, if `at` refers to one.
+    /// Reads the blob at `at`, which holds a page's stored image or its delta from that image. Returns `None` if `at`
+    /// is `None`.
     pub(super) async fn read_blob(
         &self,
         page: PageId,
@@ -344,7 +347,7 @@ impl<D: PageDevice> PageStore<D> {
         self.file.read(at).await?.ok_or(StoreError::Corrupt(page)).map(Some)
     }
 
-    /// Reads a list of entries. Returns `None` if it is damaged.
+    /// Reads the list of page index entries stored in the blob at `at`. Returns `None` if it is damaged.
     pub(super) async fn read_entry_list(&self, at: BlobRef) -> Result<Option<EntryList>, StoreError> {
         Ok(self.file.read(at).await?.and_then(|blob| match blob.encoding {
             Encoding::Version1Slot => self.file.decode_version_1_entry_list(&blob.bytes),
@@ -407,8 +410,8 @@ pub(super) fn assemble_page(
     make().ok_or(StoreError::Corrupt(id))
 }
 
-/// Returns the key under which the table of applied LSNs stores a segment's trimmed LSN. The segment's records up to
-/// the trimmed LSN were dropped without being applied.
+/// Returns the key under which the page store's table of applied LSNs keeps a segment's trimmed LSN. That is the LSN up
+/// to which the segment dropped its records without applying them to pages.
 pub(crate) fn key_for_trimmed_lsn(segment: SegmentId) -> SegmentId {
     SegmentId::new(segment.get() | 1 << 63)
 }

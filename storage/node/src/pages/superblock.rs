@@ -1,4 +1,5 @@
-//! The two superblocks. Writing one atomically commits a set of new pages and the applied LSNs that they reflect.
+//! A page store's two superblocks. Writing one atomically commits a set of new pages, together with the LSN up to which
+//! each segment's records are applied to them.
 //!
 //! They are written alternately. The valid one with the higher sequence number is current. The other holds the previous
 //! state, and is not touched until the next commit.
@@ -14,16 +15,19 @@ use crate::log::bytes::{u32_at, u64_at};
 const MAGIC: &[u8; 4] = b"RdSb";
 const VERSION: u32 = 2;
 const BLOB_REFS_OFFSET: usize = 64;
-/// The maximum number of table and journal blobs that a superblock can refer to.
+/// The maximum number of blobs that a page store's superblock can refer to, for its journal and its table of applied
+/// LSNs together.
 pub(super) const MAX_BLOB_REFS: usize = (PAGE_BYTES - BLOB_REFS_OFFSET) / BLOB_REF_BYTES;
 
-/// The root of a page store's state as of one commit.
+/// The root record of a page store. It locates the store's index and other metadata as of one atomic update of the
+/// store.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Superblock {
-    /// The commit's sequence number. Zero for a new store.
+    /// The sequence number of the page store commit that wrote this superblock. Zero for a new store.
     pub sequence: u64,
     pub tree: Tree,
-    /// The blobs that hold the table of each segment's applied LSN.
+    /// The locations in the page file of the table that gives, for each segment, the LSN up to which its records are
+    /// applied to the stored pages.
     pub applied_lsn_table: Vec<BlobRef>,
     /// The blobs of the page store's journal, oldest first. Their index entries take precedence over those in the index
     /// tree.
@@ -86,13 +90,13 @@ impl Superblock {
         is_sound.then_some(Self { sequence: u64_at(bytes, 24), tree, applied_lsn_table, journal })
     }
 
-    /// Returns the blobs that hold the table of applied LSNs, and those that hold the journal.
+    /// Returns the locations in the page file of the table of applied LSNs, and of the journal of recent index entries.
     pub fn table_and_journal_blobs(&self) -> impl Iterator<Item = BlobRef> {
         self.applied_lsn_table.iter().chain(&self.journal).copied()
     }
 }
 
-/// Whether `bytes` is a complete 8 KiB slot with this magic number and a valid checksum.
+/// Whether `bytes` is a complete 8 KiB superblock slot of a page store, with this magic number and a valid checksum.
 pub(super) fn is_valid_slot(bytes: &[u8], magic: &[u8; 4]) -> bool {
     bytes.len() == PAGE_BYTES && bytes[4..8] == *magic && crc32c::crc32c(&bytes[4..]) == u32_at(bytes, 0)
 }

@@ -53,10 +53,9 @@ impl<D: PageDevice> PageStore<D> {
         Ok(stored)
     }
 
-    /// Returns a page as [`PageParts`], for the reader to assemble: its stored image, the log records stored with the
-    /// image, and the records in `later`, which reach `lsn`. The caller must have held a `StoreReadGuard` since before
-    /// it looked up `entry`. Returns `None` if a blob is damaged, or if the whole page would be no larger than its
-    /// parts.
+    /// Returns a page as [`PageParts`] for the requester to assemble: its stored image, the log records stored with it,
+    /// and the records in `later`, up to `lsn`. Returns `None` if stored data is damaged or the whole page would be no
+    /// larger. The caller must have held a `StoreReadGuard` since before it looked up `entry`.
     pub(crate) async fn read_image_and_records(
         &self,
         page: PageId,

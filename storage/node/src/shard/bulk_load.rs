@@ -1,5 +1,5 @@
-//! Writes images of the pages that a bulk load fills while their records are still in memory, so that nothing has to be
-//! read back when their chunk is coalesced. Pages that miss this chance are coalesced normally.
+//! During a bulk load, writes images of newly filled pages while their records are still in memory. Coalescing then
+//! need not read those records back from the log. Any pages that this misses are coalesced normally.
 
 use std::collections::BTreeMap;
 

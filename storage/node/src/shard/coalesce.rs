@@ -1,5 +1,5 @@
-//! The background loop: indexes full chunks, preallocates new ones, coalesces records into the page stores, and
-//! recycles chunks.
+//! The shard's background loop. It indexes full log chunks, preallocates new ones, coalesces records into the page
+//! stores, and recycles the coalesced chunks.
 //!
 //! Chunks are coalesced oldest first. Every page with a record in the chunk gets all its records that may be coalesced,
 //! even those in later chunks. The later chunks then need no work for that page. A frequently changed page is therefore
@@ -24,29 +24,31 @@ use crate::signal::yield_now;
 use crate::state::put_page_store_item;
 use crate::time_slice::yield_if_time_slice_used;
 
-/// For each protection group in a chunk, the highest LSN that may be coalesced into images.
+/// For each protection group with records in a log chunk, the highest LSN up to which they may be coalesced into page
+/// images.
 type CoalesceLsnByGroup = BTreeMap<PgId, Lsn>;
 
 /// How many page images an idle storage node process writes per periodic tick. The limit exists because the node cannot
 /// detect whether a database instance on the same machine is busy.
 const IDLE_PAGE_IMAGES_PER_TICK: usize = 1024;
 
-/// The number of a chunk's index entries examined before yielding to the shard's other work.
+/// The number of entries in a log chunk's index that coalescing examines before it yields to the shard's other work.
 const ENTRIES_PER_YIELD: usize = 512;
 
-/// The reason for coalescing a chunk.
+/// The reason for coalescing a log chunk's records into page images.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum CoalesceReason {
-    /// Coalescing is needed because the log has reached the number of full chunks at which it starts, or is out of
-    /// space.
+    /// Records must be coalesced into page images, because the number of full log chunks has reached its threshold or
+    /// the log is out of space.
     LogPressure,
     /// Coalescing is optional, and may write up to this many page images.
     Opportunistic(usize),
 }
 
-/// The reason why the oldest chunk cannot be coalesced yet.
+/// The reason why the records in the oldest log chunk cannot be coalesced into page images yet.
 pub(super) enum CoalesceBlocker {
-    /// The VDL and the read floor are not yet known to have reached this LSN.
+    /// Coalescing must wait until the VDL and the read floor (the lowest LSN at which pages may still be read) are both
+    /// known to have reached this LSN.
     AwaitingVdlAndReadFloor(Lsn),
     /// Coalescing is blocked because every segment of some protection group is missing records.
     MissingRecords,
@@ -60,8 +62,8 @@ pub(super) enum CoalesceBlocker {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum OutOfOrderRecords {
     Retained,
-    /// The records that arrived after a gap in their segment's log were dropped. Any such records that remain are still
-    /// waiting for log space, so none of them is in the chunk being coalesced.
+    /// Records that arrived after a gap in their segment's log have been dropped. If any such records remain, they are
+    /// not written yet for lack of log space, so the log chunk being coalesced has none.
     Dropped,
 }
 
@@ -74,8 +76,8 @@ pub(super) struct CoalesceState {
     /// Prefetched records of the pages that are being coalesced.
     pub(super) prefetched_records: RefCell<PrefetchedRecords>,
     pub(super) pacing: RefCell<CoalescePacing>,
-    /// The LSN in the last request made for a bulk load's pages. Such a request asks the writer to send its VDL and
-    /// read floor once they reach that LSN.
+    /// The LSN that was last requested so that bulk-loaded pages can be stored. The request asks the writer to send its
+    /// VDL and read floor as soon as they reach this LSN.
     pub(super) vdl_requested_at_lsn: Cell<Lsn>,
     is_active: Cell<bool>,
     /// Whether coalescing is waiting for a newer VDL or read floor to be persisted, for a segment to receive missing
@@ -85,15 +87,15 @@ pub(super) struct CoalesceState {
     /// Whether the shard rejects records that arrive after a gap in their segment's log. Set when such records had to
     /// be dropped for lack of space.
     is_rejecting_out_of_order: Cell<bool>,
-    /// The periodic tick after which coalescing last ran on an idle shard, and how many more page images it may write
-    /// before the next tick.
+    /// The budget for coalescing on an idle shard: the periodic tick after which it last ran, and how many more page
+    /// images it may write before the next tick.
     idle_tick_and_image_budget: Cell<(u64, usize)>,
     /// Whether a tail (log-only) segment may have accumulated enough old records to drop since the last check.
     is_tail_trim_due: Cell<bool>,
 }
 
 impl CoalesceState {
-    /// Whether a chunk is being coalesced, or the next one is about to be.
+    /// Whether a log chunk is being coalesced into page images, or the next one is about to be.
     pub(super) fn is_active(&self) -> bool {
         self.is_active.get()
     }
@@ -113,7 +115,7 @@ impl CoalesceState {
         self.has_yielded.set(has_yielded);
     }
 
-    /// Counts one page image against the limit on images that coalescing may write per tick while the shard is idle.
+    /// Counts one written page image against the per-tick limit that applies to coalescing while the shard is idle.
     pub(super) fn spend_idle_image_budget(&self) {
         self.idle_tick_and_image_budget.update(|(tick, left)| (tick, left.saturating_sub(1)));
     }
@@ -123,14 +125,16 @@ impl CoalesceState {
         self.is_tail_trim_due.set(true);
     }
 
-    /// Returns whether `request_tail_segment_trim` has been called since the last call.
+    /// Returns whether `request_tail_segment_trim` has asked for old records of tail (log-only) segments to be dropped,
+    /// and clears the request.
     pub(super) fn take_trim_request(&self) -> bool {
         self.is_tail_trim_due.take()
     }
 }
 
 impl<S: Storage> Shard<S> {
-    /// Runs background work whenever it is signalled, until the handle is closed.
+    /// Runs the shard's background work, such as coalescing and repair, whenever it is woken, until the shard is
+    /// closed.
     pub(super) async fn background_loop(&self) -> Result<(), ShardError> {
         self.compute_store_free_space().await?;
         self.handle_lost_stores().await?;
@@ -229,9 +233,9 @@ impl<S: Storage> Shard<S> {
         Some(self.coalesce_state.idle_tick_and_image_budget.get().1).filter(|left| *left > 0)
     }
 
-    /// Recycles the full chunks whose contents are all stored elsewhere, such as those left by a short-lived process.
-    /// The newest full chunk is kept, because it has a second copy of the nodes' state. That copy is needed if the one
-    /// in the current chunk becomes corrupt.
+    /// Recycles the full log chunks whose contents are all stored elsewhere, such as those left by a short-lived
+    /// process. The newest full chunk is kept: it has a second copy of the storage nodes' state, in case the one in the
+    /// current chunk becomes corrupt.
     fn recycle_obsolete_chunks(&self) {
         let mut full = self.log.full_chunks();
         full.pop();
@@ -323,8 +327,8 @@ impl<S: Storage> Shard<S> {
             || self.log.full_chunks().first().is_some_and(|chunk| is_pinned(chunk))
     }
 
-    /// Removes from `limits` the log-only segments, which store records but no page images. Returns whether every such
-    /// segment has already dropped all the valid records that it has in the chunk.
+    /// Removes from `limits` the log-only segments, which store records but no page images. Returns true if none of
+    /// them still needs a valid record in this log chunk.
     fn exclude_log_only_segments(
         &self,
         chunk: &Chunk,
@@ -347,8 +351,8 @@ impl<S: Storage> Shard<S> {
         is_shed
     }
 
-    /// Persists the VDL and read floor from batches that are waiting for log space, ahead of the batches' records. The
-    /// newer values may allow log space to be freed.
+    /// Persists the VDL and read floor that came with batches still waiting for log space, without waiting to write
+    /// those batches' records. The newer values may allow log space to be freed.
     fn persist_received_positions(&self) {
         for (slot, node) in self.nodes.iter().enumerate() {
             for core in node.segments.borrow_mut().values_mut() {
@@ -385,8 +389,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Returns the LSN up to which each protection group in the chunk may be coalesced, or the reason why some of the
-    /// chunk's records cannot be coalesced yet.
+    /// Returns the LSN up to which each protection group with records in the log chunk may be coalesced, or the reason
+    /// why some of those records cannot be coalesced yet.
     ///
     /// A segment that is behind the other segments in the shard does not block their coalescing. It receives their page
     /// images, and continues from the LSN of those images.
@@ -418,8 +422,9 @@ impl<S: Storage> Shard<S> {
         Ok(limits)
     }
 
-    /// Returns a protection group's highest SCL among the nodes with usable page stores, or `None` if no node holds the
-    /// group. Returns `MissingRecords` if that SCL is below `high` and some node has records beyond that SCL.
+    /// Returns a protection group's highest SCL among the shard's nodes with usable page stores, or `None` if no node
+    /// holds the group. Fails with `MissingRecords` if that SCL is below `high` and some node has later records, which
+    /// shows a gap.
     pub(super) fn highest_scl(
         &self,
         pg: PgId,
@@ -448,7 +453,8 @@ impl<S: Storage> Shard<S> {
 
     /// Returns the highest LSN that a protection group's page images may contain, according to this node. No recovery
     /// can truncate records up to that LSN, and no reader needs an older page version. Returns `None` if the node has
-    /// no segment of the group, or the segment has left the group or is behind the existing images.
+    /// no segment of the group. Also returns `None` if its segment has left the group, or is behind the existing
+    /// images.
     pub(super) fn max_safe_image_lsn(&self, node: &Node<S>, pg: PgId) -> Option<Lsn> {
         let (by_group, segments) = (node.segment_by_group.borrow(), node.segments.borrow());
         let core = by_group.get(&pg).and_then(|segment| segments.get(segment))?;
@@ -471,8 +477,8 @@ impl<S: Storage> Shard<S> {
         Some(if is_recovering && is_short() { persisted } else { persisted.min(read_floor) })
     }
 
-    /// Returns the pages that must be written to coalesce a chunk. Also returns the applied LSN that each protection
-    /// group will then have: the LSN of its last valid record in the chunk.
+    /// Returns the pages that must be written to coalesce a log chunk. Also returns, for each protection group, the LSN
+    /// of its last valid record in the chunk, up to which its pages will then be current.
     ///
     /// Later chunks can hold records with lower LSNs, after a repair or when a gap was filled late. The pages of those
     /// records are included, because the applied LSN cannot advance without them.
@@ -541,9 +547,9 @@ impl<S: Storage> Shard<S> {
         core.map_or(Lsn::ZERO, SegmentCore::scl)
     }
 
-    /// Writes the page stores' commit sequence numbers to the log, and waits until they are durable. Required before a
-    /// chunk is recycled. If a store later falls back to an older superblock, the logged number reveals that the store
-    /// lacks the recycled chunk's records.
+    /// Writes the sequence number of each page store's latest commit to the log, and waits until that is durable. This
+    /// must precede recycling a log chunk. If a store later falls back to an older superblock, the logged number
+    /// reveals that it lacks that chunk's records.
     pub(super) async fn log_page_store_commit_numbers(&self) {
         if !self.is_running.get() || self.is_closed.get() {
             // The state at the start of the next generation will record them.

@@ -32,8 +32,8 @@ pub struct ShardIdentity {
     /// The nodes, each with the random ID of its page store. A damaged store is replaced under a new ID, so that an old
     /// file is never mistaken for the new one.
     pub nodes: Vec<(NodeId, u64)>,
-    /// The number of page stores. That many nodes, the first in the shard, have one store each. The remaining nodes are
-    /// assigned to the same stores round-robin.
+    /// The number of page stores in the shard. Its first `store_count` storage nodes have one store each, and the
+    /// remaining nodes share those stores, assigned round-robin.
     pub store_count: usize,
 }
 
@@ -101,7 +101,7 @@ impl ShardIdentity {
         }
     }
 
-    /// Returns the file name and ID of the page store that the node in `slot` uses.
+    /// Returns the file name and ID of a storage node's page store. `slot` is the node's index in the shard.
     pub(crate) fn store_file_and_id(&self, slot: usize) -> (String, u64) {
         let (keeper, store_id) = self.nodes[slot % self.store_count];
         (store_file_name(keeper, store_id), store_id)
@@ -207,7 +207,8 @@ impl<S: Storage> Node<S> {
         }
     }
 
-    /// Appends the nodes that share a page store with one of the nodes already in `nodes`.
+    /// Appends to `nodes` the shard's storage nodes that have no page store of their own. Each shares the store of a
+    /// node that is already in `nodes`.
     pub(super) fn add_nodes_sharing_stores(nodes: &mut Vec<Self>, identity: &ShardIdentity) {
         for (slot, (id, _)) in identity.nodes.iter().enumerate().skip(identity.store_count) {
             let keeper = &nodes[slot % identity.store_count];

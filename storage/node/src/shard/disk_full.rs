@@ -31,7 +31,7 @@ impl DiskSpaceState {
         self.is_low.get()
     }
 
-    /// Whether the last attempt to coalesce a chunk ran out of space in a page store.
+    /// Whether a page store ran out of space during the last attempt to coalesce a log chunk into page images.
     pub(super) fn is_store_full(&self) -> bool {
         self.is_store_full.get()
     }
@@ -71,8 +71,8 @@ impl<S: Storage> Shard<S> {
         self.notify_out_of_space(DISK_FULL_NOTICE_ID);
     }
 
-    /// Allows the use of reserved space if the message requests it. While that is allowed, the writer sends only
-    /// records that free space.
+    /// Lets the shard use its reserved disk space, if `message` is the writer's request for that. While that is
+    /// allowed, the writer sends only records that free space.
     ///
     /// The log's reserved chunks are used first, because the disk's reserved space may be shared with other nodes and
     /// could run out before a quorum has stored the records.
@@ -91,8 +91,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Whether a writer has recently requested the use of reserved space. Its records may then fill most of one of the
-    /// log's reserved chunks.
+    /// Whether a writer has recently asked to use reserved space. The writer's records may then fill most of one of the
+    /// log chunks that are normally kept free.
     pub(super) fn is_log_reserve_unlocked(&self) -> bool {
         let asked_at = self.disk_space.last_disk_reserve_request_tick.get();
         asked_at
@@ -100,7 +100,7 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Whether the page files have grown into the disk space that is normally kept free. Free log chunks must then be
-    /// deleted to restore that space. Writers' records may therefore not start a new chunk, even if a free one exists.
+    /// deleted to restore that space, so they may not be used for writers' new records.
     pub(super) fn is_reserved_disk_space_in_use(&self) -> bool {
         self.storage.disk_reserve().is_some_and(|reserve| reserve.is_reserve_used_without_permission())
     }
@@ -117,7 +117,8 @@ impl<S: Storage> Shard<S> {
         });
     }
 
-    /// Sends a notice about the whole shard to all connected senders, using one segment as its source address.
+    /// Sends a notice about the whole shard to all connected writers. One of the shard's segments serves as the
+    /// notice's source address.
     pub(super) fn broadcast_notice(&self, notice: impl Fn(Address) -> Message) {
         // Prefer an active segment, because a writer does not recognise retired ones.
         let any_segment = |node: &super::Node<S>| {

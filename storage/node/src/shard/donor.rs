@@ -29,13 +29,13 @@ const MAX_MESSAGE_PAGES: usize = 128;
 const MAX_MATERIALIZED_PAGES_PER_MESSAGE: usize = 32;
 /// How many pages are materialised concurrently, since each waits for its image and records to be read.
 const MAX_CONCURRENT_PAGE_BUILDS: usize = 16;
-/// The maximum number of stored pages examined for one message.
+/// The maximum number of stored pages examined to fill one message of a page transfer to a peer.
 const MAX_SCANNED_PAGES_PER_MESSAGE: usize = 1024;
 /// A segment that is missing records from more than this many log chunks is sent pages instead, even if the log still
 /// has all the records. A frequently changed page is then sent once, rather than as many records.
 const MAX_CHUNKS_TO_CATCH_UP_BY_RECORDS: usize = 8;
 
-/// Data that was read ahead for an outgoing page transfer.
+/// Data that a node has read ahead while sending pages to a peer that is catching up.
 #[derive(Default)]
 pub(super) struct DonorReadAhead {
     /// The message after the one that was sent last.
@@ -46,7 +46,7 @@ pub(super) struct DonorReadAhead {
 }
 
 impl<S: Storage> Shard<S> {
-    /// Offers page images to a peer whose requested records are no longer in the log.
+    /// Proposes to send page images to a peer, because the records that it requested are no longer in the log.
     pub(super) fn offer_images(
         &self,
         slot: usize,
@@ -62,8 +62,8 @@ impl<S: Storage> Shard<S> {
         self.process_outputs(slot, core);
     }
 
-    /// Whether a peer that is missing the records above `above` should be sent pages instead of records. It should if
-    /// many log chunks hold records that the peer lacks and that this node has already coalesced.
+    /// Whether a peer that lacks the records above the LSN `above` should be sent pages instead of records. It should
+    /// if the missing records that this node has already coalesced span many log chunks.
     pub(super) fn is_peer_far_behind(&self, pg: PgId, above: Lsn, coalesced: Lsn) -> bool {
         above < coalesced
             && self.log.chunks_overlapping(pg, above, coalesced).len() > MAX_CHUNKS_TO_CATCH_UP_BY_RECORDS
@@ -138,9 +138,9 @@ impl<S: Storage> Shard<S> {
         }))
     }
 
-    /// Returns the page images for one message of a transfer, and the page at which the next message starts. Returns
-    /// `None` if they are damaged or no longer available at the requested LSN; the peer then retries or requests them
-    /// from another node.
+    /// Returns the page images for the next message to a peer that is catching up, and the page at which the following
+    /// message starts. Returns `None` if they are damaged or no longer available at the requested LSN; the peer then
+    /// retries or asks another node.
     async fn collect_page_images(
         &self,
         slot: usize,
@@ -203,9 +203,9 @@ impl<S: Storage> Shard<S> {
         Ok(Some((images, (stop < end).then(|| PageId::new(stop)))))
     }
 
-    /// Reads the pages that the receiving peer is missing, in order, as of the transfer's LSN. No stored image may be
-    /// newer than that LSN. Pages without records in the log are read together through the bulk read path. An error
-    /// includes the page that caused it.
+    /// Reads, in order, the pages that a peer is missing, as of the page transfer's LSN. No stored image may be newer
+    /// than that LSN. Pages that have no records in the log are fetched together in one bulk read. An error names the
+    /// page that caused it.
     async fn read_transfer_pages(
         &self,
         slot: usize,
@@ -244,9 +244,9 @@ impl<S: Storage> Shard<S> {
         Ok(images)
     }
 
-    /// Finds the pages of a transfer that need log records applied before they are sent. These have records above the
-    /// applied LSN and at or below the transfer's LSN. The search starts at the first page of `offer`, and finds enough
-    /// pages for several messages.
+    /// Finds the pages that need log records applied before they are sent to a peer. These have records above the page
+    /// store's applied LSN and at or below the transfer's read point. The search starts at the first page of the
+    /// outgoing message `offer`, and finds enough pages for several messages.
     async fn find_pages_changed_in_log(
         &self,
         slot: usize,

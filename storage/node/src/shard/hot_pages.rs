@@ -41,10 +41,10 @@ pub(super) struct HotPages {
     long_chain_pages: Vec<PageId>,
     /// Whether any page has at least [`URGENT_CHAIN_RECORDS`] log records newer than its image.
     pub(super) has_urgent_page: bool,
-    /// The pages that one read has had to materialise, by applying log records, since their last image was written.
+    /// The pages that have been built from log records for exactly one read since their last image was written.
     pages_read_once: HashSet<PageId, PageIdBuildHasher>,
-    /// The pages whose log records have had to be applied by two reads. Each is kept as the second read built it, ready
-    /// to be stored as an image.
+    /// The pages that two reads have each had to build from log records. Each is kept as the second read built it,
+    /// ready to be stored as an image.
     materialised_pages: BTreeMap<PageId, Page>,
 }
 
@@ -64,8 +64,8 @@ impl HotPages {
         !self.materialised_pages.is_empty()
     }
 
-    /// Removes and returns the version of a page that a read has materialised, if its LSN is in the range of `target`,
-    /// so that it can be stored as the new image.
+    /// Removes and returns the version of a page that an earlier read built, so that it can be stored as the page's new
+    /// image. Returns `None` unless its LSN is in the range of `target`.
     pub(super) fn take_materialised_page(
         &mut self,
         page: PageId,
@@ -115,8 +115,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Whether the node should apply `records` log records to a page itself, rather than send them to the reader to
-    /// apply. The node should do so if the resulting page will be stored as a new image.
+    /// Whether the storage node should apply `records` log records to a page itself, rather than send them to the
+    /// requester to apply. It should if the resulting page will be stored as a new image.
     pub(super) fn should_materialise_for_read(&self, page: PageId, records: usize) -> bool {
         records >= MIN_READ_RECORDS_FOR_IMAGE
             || self.coalesce_state.hot_pages.borrow().pages_read_once.contains(&page)

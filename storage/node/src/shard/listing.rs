@@ -27,10 +27,11 @@ const MAX_CACHED_ENTRIES: usize = 1 << 21;
 /// A cached list of record locations is dropped if it has not been used for this long.
 const LISTING_CACHE_TTL_MS: u64 = 6_000;
 
-/// The locations of consecutive records. Their chunks are not recycled while this exists.
+/// The log locations of consecutive records. The log chunks that hold them are not recycled while this value exists.
 pub(super) struct RecordListing {
     chunks: Vec<Rc<Chunk>>,
-    /// The index entries, each with its chunk's position in `chunks`.
+    /// The log index entries of the records still to be read. Each is paired with the position in `chunks` of the log
+    /// chunk that holds the record.
     entries: VecDeque<(usize, IndexEntry)>,
 }
 
@@ -46,8 +47,8 @@ impl RecordListing {
     }
 }
 
-/// A list of record locations, cached between two requests from a peer. It does not keep the log chunks that it points
-/// into from being recycled.
+/// The log locations of the records that a peer has yet to be sent, cached until its next request. The cache does not
+/// keep those log chunks from being recycled.
 struct CachedListing {
     segment: SegmentId,
     after_lsn: Lsn,
@@ -56,8 +57,8 @@ struct CachedListing {
     entries: VecDeque<(usize, IndexEntry)>,
 }
 
-/// Caches lists of the locations of records that were found for a peer but not sent yet, oldest list first. The lists
-/// end at or below the SCL, so no new record can fall within them.
+/// Caches the log locations of records that were looked up for a peer but not sent yet, as lists, oldest first. Each
+/// list ends at or below the SCL, so no new record can fall within it.
 #[derive(Default)]
 pub(super) struct ListingCache(VecDeque<CachedListing>);
 
@@ -81,9 +82,9 @@ impl ListingCache {
         }
     }
 
-    /// Removes and returns the cached record locations that continue after LSN `after`, unless one of the log chunks
-    /// that they point into has been recycled. `after` may lie within the cached list, because another node may have
-    /// served some of the requesting peer's earlier requests.
+    /// Removes and returns the cached locations of a segment's records after LSN `after`. Returns `None` if a log chunk
+    /// that they point into has been recycled. `after` may lie in the middle of the cached list, because the requesting
+    /// peer may have got some records from another node.
     pub(super) fn take(&mut self, segment: SegmentId, after: Lsn) -> Option<RecordListing> {
         let covers = |kept: &CachedListing| {
             kept.segment == segment
@@ -103,8 +104,8 @@ impl ListingCache {
 }
 
 impl<S: Storage> Shard<S> {
-    /// Lists a node's records from the start of an LSN range, at least enough to fill `max_bytes`. Reads only as many
-    /// chunks as needed, starting with the one that has the lowest LSN.
+    /// Lists the log locations of a storage node's records from the start of an LSN range, at least enough to fill
+    /// `max_bytes`. Reads only as many log chunks as needed, starting with the one that has the lowest LSN.
     pub(super) async fn list_records(
         &self,
         slot: usize,

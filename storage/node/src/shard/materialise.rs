@@ -27,7 +27,8 @@ const READ_AHEAD_BYTES: usize = 1 << 20;
 const MAX_INDIVIDUAL_BLOCK_READS: usize = 8;
 /// The number of records applied before yielding to the shard's other work.
 const RECORDS_PER_YIELD: usize = 256;
-/// Fewer records than this are faster to apply inline than to hand to another thread.
+/// The minimum number of log records for which applying them to a page is handed to another thread. Fewer are faster to
+/// apply inline.
 const MIN_OFFLOADED_RECORDS: usize = 16;
 
 /// The reason why a page could not be materialised from one node's data.
@@ -38,7 +39,7 @@ pub(super) enum MaterialiseError {
     /// The stored image has this LSN, which is above the read point. Either the read arrived after the read floor had
     /// passed its read point, or the node has lost its read floor.
     ImageTooNew(Lsn),
-    /// The node's copy of a block is damaged.
+    /// This storage node's copy of a log block is damaged.
     DamagedBlock(Box<RecordLocation>),
     /// A record is missing, or cannot be applied.
     BrokenChain,
@@ -57,7 +58,8 @@ impl From<ApplyError> for MaterialiseError {
 }
 
 impl<S: Storage> Shard<S> {
-    /// Materialises a page from the data of the node in `slot`, with every record up to `upto` and none above.
+    /// Builds a page from one storage node's stored image and log records, applying every record up to `upto` and none
+    /// above. `slot` is the node's index in the shard.
     ///
     /// # Errors
     /// When this node's copies are unusable. Another node's copies may still work.
@@ -155,9 +157,9 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Applies the node's untruncated records in `(above, upto]` to a page, and also returns how many there were. The
-    /// node's segment is expected to have every record in that range. So if the shared log has a record only for
-    /// another node, this node's copy counts as lost.
+    /// Applies a storage node's untruncated records in `(above, upto]` to a page, and returns the page and the number
+    /// of records. The node should have every record in that range. If the shard's shared log has one only for another
+    /// node, this node's copy counts as lost.
     pub(super) async fn apply_records(
         &self,
         work: &PageJobPool,
@@ -185,7 +187,8 @@ impl<S: Storage> Shard<S> {
         Ok((replay.finish().ok_or(MaterialiseError::BrokenChain)?, count))
     }
 
-    /// Like `apply_records_at`, but a record that does not apply is not an error.
+    /// Applies the log records at the given locations to a page. Unlike in `apply_records_at`, a record that cannot be
+    /// applied is not an error.
     pub(super) async fn replay_records_at(
         &self,
         work: &PageJobPool,
@@ -217,7 +220,8 @@ impl<S: Storage> Shard<S> {
         Ok((replay, count))
     }
 
-    /// Returns the concatenated bytes of the given records, except truncated ones, and their count.
+    /// Reads the log records at the locations in `found`, skipping truncated ones. Returns their concatenated bytes and
+    /// their count.
     pub(super) async fn gather_records(
         &self,
         slot: usize,
@@ -246,8 +250,8 @@ impl<S: Storage> Shard<S> {
             .map_err(|error| MaterialiseError::Shard(error.into()))
     }
 
-    /// Visits the node's copies of the given records in order, skipping truncated ones, and returns how many were
-    /// visited.
+    /// Calls `visit` for a storage node's copies of the log records at the locations in `found`, in order, skipping
+    /// truncated ones. Returns how many were visited.
     pub(super) async fn for_each_record(
         &self,
         slot: usize,
@@ -291,8 +295,8 @@ impl<S: Storage> Shard<S> {
         Ok(count)
     }
 
-    /// Returns an undamaged block that holds the node's copy of a record, and the record's offset in its payload. Tries
-    /// each location, because a damaged one may have been replaced by a newer one.
+    /// Returns an undamaged log block that holds the node's copy of a record, and the record's offset in the block's
+    /// payload. Tries all `locations`, because a damaged copy may have been written again elsewhere.
     async fn read_first_valid_block<'a>(
         &self,
         slot: usize,
@@ -359,7 +363,7 @@ impl<S: Storage> Shard<S> {
     }
 }
 
-/// A block's address: its chunk's generation, and its offset in the chunk.
+/// A log block's address: the generation (sequence number) of its log chunk, and its offset in that chunk.
 type LogBlockAddress = (LogGeneration, usize);
 
 fn block_address(location: &RecordLocation, slot: usize) -> LogBlockAddress {
@@ -369,7 +373,8 @@ fn block_address(location: &RecordLocation, slot: usize) -> LogBlockAddress {
 /// Reads ahead, in batches, the log blocks that hold a page's records. A frequently changed page can have thousands of
 /// records between two images, each in a different block.
 struct BlockReadAhead {
-    /// One record location for each log block to read, in the order in which the blocks are needed.
+    /// The log blocks to read, in the order in which they are needed. Each is given by the location of one of its
+    /// records.
     planned_reads: Vec<RecordLocation>,
     /// The index in `planned_reads` of the first block that has not been read.
     next_read_index: usize,
@@ -378,7 +383,8 @@ struct BlockReadAhead {
 }
 
 impl BlockReadAhead {
-    /// Plans the reads for a sequence of records, each given as its list of locations.
+    /// Plans the log block reads for a sequence of records, on the storage node with index `slot`. Each record is given
+    /// as the list of its locations in the log.
     fn new<'a>(records: impl Iterator<Item = &'a [RecordLocation]>, slot: usize) -> Self {
         let first = |places: &[RecordLocation]| {
             places.iter().find(|place| place.entry.copies.contains(slot)).cloned()
@@ -388,8 +394,8 @@ impl BlockReadAhead {
         Self { planned_reads, next_read_index: 0, blocks: BTreeMap::new() }
     }
 
-    /// Returns the blocks to read when the block at `location` is needed: that one and the next planned ones, grouped
-    /// by chunk.
+    /// Returns the log blocks to read when the one at `location` is needed: that block and the next ones in the
+    /// read-ahead plan, grouped by log chunk.
     fn blocks_to_read(&mut self, location: &RecordLocation, slot: usize) -> Vec<RecordLocation> {
         let rest = &self.planned_reads[self.next_read_index..];
         let Some(skipped) =

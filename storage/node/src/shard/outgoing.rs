@@ -1,4 +1,5 @@
-//! Buffers outgoing messages until the end of a step, so that each destination gets one delivery per step.
+//! Buffers a shard's outgoing messages until the end of its current step of work, so that each destination gets one
+//! delivery per step.
 
 use redoubt_protocol::{Message, SenderId};
 

@@ -14,8 +14,8 @@ use crate::error::ShardError;
 
 /// How long coalescing runs between two pauses.
 const TIME_BETWEEN_PAUSES: Duration = Duration::from_millis(1);
-/// The longest pause that coalescing makes for other threads. It applies while the log has no backlog of chunks to
-/// coalesce.
+/// The longest pause that coalescing makes to leave the CPU to other threads. The full pause applies while no backlog
+/// of log chunks is waiting to be coalesced.
 const MAX_PAUSE: Duration = Duration::from_millis(16);
 /// How full the log must be, in thousandths, for coalescing to stop pausing for other threads.
 const STOP_PAUSING_LOG_FILL_PERMILLE: u16 = 500;
@@ -51,7 +51,7 @@ pub(super) struct CoalescePacing {
     contention_period_start: Duration,
     run_queue_time_at_start: Duration,
     appended_bytes_at_start: u64,
-    /// Whether records arrived and the CPUs were contended in the last period.
+    /// Whether, in the last measurement period, the shard received records and also had to compete for a CPU.
     is_cpu_contended: bool,
 }
 

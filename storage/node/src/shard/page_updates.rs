@@ -1,4 +1,5 @@
-//! Brings pages up to date in every store of the shard, by writing either a new image or a delta.
+//! Brings the pages in each of a shard's page stores up to date with the log, by writing either a new page image or a
+//! delta from the stored image.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -34,8 +35,8 @@ const PAGES_PER_YIELD: usize = 8;
 /// While a chunk is coalesced, up to this many later chunks are searched for more pages to update at the same time.
 /// Those are pages whose records are scattered over many log blocks.
 const LOOK_AHEAD_CHUNKS: usize = 16;
-/// When the log is this full, in thousandths, coalescing a chunk no longer includes pages from later chunks, because
-/// commits may be waiting for the chunk to be freed.
+/// When the log is this full, in thousandths, coalescing a log chunk stops taking on extra pages from later chunks,
+/// because commits may be waiting for this chunk to be freed.
 const MAX_LOG_FILL_PERMILLE_FOR_LOOK_AHEAD: u16 = 950;
 
 /// The result of writing page images.
@@ -43,8 +44,8 @@ const MAX_LOG_FILL_PERMILLE_FOR_LOOK_AHEAD: u16 = 950;
 pub(super) enum PageUpdateOutcome {
     /// Every node with a usable page store has all the updates.
     Complete,
-    /// Some page updates were not written, because space or the allowed number of images ran out, or a page has no
-    /// undamaged copy. The log records for those updates are still needed.
+    /// Some pages were not updated, because disk space ran out, the limit on new page images was reached, or a page has
+    /// no undamaged copy. The log records of those pages are still needed.
     Incomplete,
 }
 
@@ -54,14 +55,14 @@ pub(super) struct PageImageLsnTarget {
     pub pg: PgId,
     /// An existing page image needs no update if it already includes the record with this LSN.
     pub min_lsn: Lsn,
-    /// A new image includes all records up to this LSN.
+    /// A newly written page image includes all of the page's records up to this LSN.
     pub max_lsn: Lsn,
 }
 
-/// The state of one pass of writing page updates to the stores.
+/// The state of one coalescing pass, which writes page updates to the shard's page stores.
 struct PageUpdatePass {
-    /// For each node, the page updates that are written but not committed. `None` if the node's page store is unusable,
-    /// or is shared and updated by another node.
+    /// For each storage node that shares this shard, the page updates that are written but not committed. `None` if the
+    /// node's page store is unusable, or is a shared store that another node updates.
     staged_updates: Vec<Option<StagedUpdates>>,
     pending_updates: Vec<PageUpdate>,
     pending_bytes: usize,
@@ -72,9 +73,10 @@ struct PageUpdatePass {
 }
 
 impl<S: Storage> Shard<S> {
-    /// Brings these pages up to their target LSNs on every node, and records the applied LSNs in the same commit. Stops
-    /// after `max_images` updates, commits them, and leaves the rest for later. A page that cannot be materialised is
-    /// skipped. One call therefore finds all damage, and the next call has only the skipped pages left.
+    /// Brings these pages' images up to their target LSNs on each storage node of this shard. The same page store
+    /// commit records the groups' `applied` LSNs. Stops after `max_images` updates, commits them, and leaves the rest
+    /// for later. A page that cannot be materialised is skipped, so one call finds all damage and the next has only the
+    /// skipped pages left.
     pub(super) async fn update_pages(
         &self,
         pages: BTreeMap<PageId, PageImageLsnTarget>,
@@ -136,7 +138,8 @@ impl<S: Storage> Shard<S> {
         self.commit_stores(imaging.staged_updates, &applied).await
     }
 
-    /// Computes the updates for a batch of pages, and stages them whenever enough have accumulated.
+    /// Computes new images or deltas for a batch of pages. Whenever enough have accumulated, writes them to the page
+    /// stores without committing them yet.
     async fn update_page_batch(
         &self,
         pages: Vec<(PageId, PageImageLsnTarget)>,
@@ -184,9 +187,9 @@ impl<S: Storage> Shard<S> {
         Ok(outcome)
     }
 
-    /// Computes the update that brings a page to its target LSN, unless all page stores are already up to date. Uses
-    /// the first node with undamaged copies, since nodes at the same LSN hold identical bytes. Every store is checked,
-    /// because one store may be behind the others after a full disk or a crash between their commits.
+    /// Computes the new image or delta that brings a page to its target LSN, unless all of the shard's page stores
+    /// already have it. Builds it from the first storage node with undamaged data, since nodes at the same LSN hold
+    /// identical bytes. Checks every store, because a full disk or a crash between their commits can leave one behind.
     async fn compute_update(
         &self,
         page: PageId,
@@ -246,8 +249,9 @@ impl<S: Storage> Shard<S> {
         Ok(true)
     }
 
-    /// Computes a page's update from one node's data. All page stores must have the same version of the page. The old
-    /// image is read only if a new image must be built.
+    /// Computes the update that coalescing writes for a page, using one storage node's log and page store. All of the
+    /// shard's page stores must have the same version of the page. The old image is read only if a new image must be
+    /// built.
     async fn compute_update_from_node(
         &self,
         slot: usize,
@@ -294,7 +298,7 @@ impl<S: Storage> Shard<S> {
             .0)
     }
 
-    /// Stages the pending page updates in all page stores, where they stay invisible until the commit.
+    /// Writes the pending page updates to all of the shard's page stores. They stay invisible until each store commits.
     async fn stage_pending_updates(
         &self,
         pass: &mut PageUpdatePass,
@@ -320,7 +324,8 @@ impl<S: Storage> Shard<S> {
         Ok(outcome)
     }
 
-    /// Commits the staged updates in every node's store.
+    /// Commits the page updates that were written but not yet committed, in the page store of each storage node that
+    /// shares this shard.
     async fn commit_stores(
         &self,
         staged: Vec<Option<StagedUpdates>>,
@@ -367,8 +372,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Returns a protection group's highest applied LSN on any node. The log may have dropped records up to that LSN. A
-    /// segment with a lower SCL therefore cannot catch up from the remaining log.
+    /// Returns the highest LSN up to which any page store of this shard includes a protection group's records. The log
+    /// may have dropped records up to that LSN, so a segment with a lower SCL cannot catch up from the log.
     pub(super) fn max_applied_lsn(&self, pg: PgId) -> Lsn {
         let whole = self.nodes.iter().filter(|node| !node.needs_rebuild.get());
         let contained = whole.filter_map(|node| {
@@ -466,9 +471,9 @@ impl ComputedUpdate {
 }
 
 impl<S: Storage> Node<S> {
-    /// Returns those of the node's segments whose applied LSN advances, each with its new LSN from `applied`.
-    /// `contained` has each protection group's previous highest applied LSN on any node. A segment whose SCL is below
-    /// that does not advance.
+    /// Returns this node's segments whose applied LSN advances, each with its new LSN from `applied`. A segment does
+    /// not advance if its SCL is below its group's entry in `contained`: the highest LSN previously applied on any of
+    /// the shard's nodes.
     fn advanced_applied_lsns(
         &self,
         applied: &BTreeMap<PgId, Lsn>,

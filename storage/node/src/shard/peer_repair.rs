@@ -21,7 +21,8 @@ use crate::log::lookup::RecordLocation;
 use crate::pages::blob::decompress;
 use crate::pages::error::StoreError;
 
-/// The maximum number of pages under repair that are requested from peers or waiting to be stored, per gossip round.
+/// The maximum number of damaged pages that one gossip round handles. It counts both those requested from peers and
+/// those received but not stored yet.
 const MAX_PAGES_PER_ROUND: usize = 128;
 
 /// The pages that are being repaired from peers.
@@ -58,8 +59,8 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Requests each damaged page from the peer chosen for this gossip round. The returned page must include all its
-    /// records up to a certain LSN, which is also used as the request's ID.
+    /// Requests each damaged page from the peer chosen for this gossip round. Each request names the LSN up to which
+    /// the page must include its records, and uses that LSN as its request ID.
     pub(super) fn request_repair_pages(&self, round: u64) {
         let (by_group, segments) = (self.nodes[0].segment_by_group.borrow(), self.nodes[0].segments.borrow());
         for (page, wanted) in self.repairs.peer_repairs.borrow().iter().take(MAX_PAGES_PER_ROUND) {
@@ -101,8 +102,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Stores as images the pages that peers have sent for a repair, except those newer than the highest LSN that page
-    /// images may currently include.
+    /// Writes to the page store the pages that peers have sent for a repair. A page is held back while its LSN is above
+    /// the current limit for stored page images.
     pub(super) async fn store_repair_pages(&self) -> Result<(), ShardError> {
         if self.repairs.peer_repairs.borrow().is_empty() {
             return Ok(());

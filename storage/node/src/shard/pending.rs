@@ -14,16 +14,19 @@ use crate::log::ring::{MAX_REUSED_VEC_CAPACITY, WriteGroup};
 /// queued writes are searched for a match.
 const DUPLICATE_SEARCH_DEPTH: usize = 8;
 
-/// A log write requested by segment state machines, and the nodes that share that write.
+/// A log write that segment state machines have requested, and the storage nodes whose segments requested the same
+/// write.
 #[derive(Clone, Debug)]
 pub struct PendingWrite {
     /// The data to write.
     pub content: WriteContent,
-    /// The nodes that share the write, by slot.
+    /// The storage nodes whose segments requested this same write, by their indexes in the shard.
     pub sharing_nodes: CopyHolderSet,
-    /// The segment that requested the write on each node, by the node's slot (index) in the shard.
+    /// For each storage node that shares this shard, the segment that requested the write. Indexed by the node's
+    /// position in the shard.
     pub segment_by_node_slot: [SegmentId; MAX_NODES_PER_LOG],
-    /// The token to report to each node when the write is durable, by the node's slot (index) in the shard.
+    /// For each storage node that shares this shard, the token to pass to its segment's state machine once the write is
+    /// durable.
     pub completion_tokens: [u64; MAX_NODES_PER_LOG],
 }
 
@@ -39,16 +42,17 @@ pub enum WriteContent {
         /// The VDL, read floor and other LSNs that are logged with the records.
         positions: LogPositions,
     },
-    /// Node state: a segment's control state, possibly with its truncation history, or the state of the page store.
+    /// A storage node's state to save in the log. It is either a segment's control state (possibly with its truncation
+    /// history) or the state of the node's page store.
     StateItems {
         /// The encoded node state items.
         state_items: Vec<u8>,
-        /// The reason for writing the items.
+        /// The reason for writing these items of the node's state to the log.
         reason: StateWriteReason,
     },
 }
 
-/// The reason for writing node state items.
+/// The reason for writing part of a storage node's state to the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StateWriteReason {
     /// A segment is being created.
@@ -68,15 +72,15 @@ pub enum CompletedWrite {
     Positions(usize, SegmentId, PersistToken),
     /// A segment's log records are durable.
     Records(usize, SegmentId, PersistToken),
-    /// A segment's control state is durable.
+    /// A segment's control state (its epochs, truncation history and membership) has become durable.
     Control(usize, SegmentId, ControlToken),
-    /// The log entry that notes a commit of a node's page store has become durable.
+    /// A storage node has committed changes to its page store, and the log entry that records this is now durable.
     PageStoreCommit(usize),
 }
 
 impl CompletedWrite {
-    /// Returns the node's slot (index in the shard), and the segment that the write belongs to, or ID zero if there is
-    /// none.
+    /// Returns the storage node's index in the shard, and the segment that the write belongs to. The segment ID is zero
+    /// if the write belongs to no segment.
     #[inline]
     pub fn slot_and_segment(&self) -> (usize, SegmentId) {
         match *self {
@@ -101,8 +105,8 @@ impl CompletedWrite {
 /// space.
 #[derive(Default)]
 pub struct PendingWrites {
-    /// The pending writes of control state, and of LSNs such as the VDL that come without records. They are written
-    /// before any records.
+    /// The pending writes that go to the log before any records. They contain a segment's control state, or LSNs such
+    /// as the VDL that arrived without records.
     urgent_writes: VecDeque<PendingWrite>,
     /// Pending writes of log records, each with the VDL, read floor and other log positions that the writer sent with
     /// the records.
@@ -113,16 +117,17 @@ pub struct PendingWrites {
     pub(super) compressor: BlockCompressor,
 }
 
-/// Pending writes that go to the log together, split into write groups (the units that the log appends).
+/// Pending writes that go to the log together. They are split into write groups, each of which the log appends as a
+/// unit.
 #[derive(Debug, Default)]
 pub struct WriteBatch {
-    /// The write groups, in order.
+    /// The units that this write appends to the log, in order.
     pub groups: Vec<WriteGroup>,
-    /// A pending write is split into write groups, the units that the log appends. This has one entry per group: the
-    /// pending write if the group is its last, and otherwise `None`.
+    /// For each write group (a unit that the log appends), the pending write that it completes. A pending write may be
+    /// split into several groups; all but its last have `None`.
     write_completed_by_group: Vec<Option<PendingWrite>>,
-    /// How many of the first write groups (units that the log appends) are urgent. Urgent writes may use reserved log
-    /// space, which ordinary records may not.
+    /// How many entries at the front of `groups` are urgent. Urgent writes may use reserved log space, which ordinary
+    /// records may not.
     urgent_write_group_count: usize,
     /// Whether the first batch of records in this write is partly in the log already.
     pub is_partly_written: bool,
@@ -190,7 +195,8 @@ impl PendingWrites {
         self.urgent_writes.push_back(PendingWrite::new(slot, segment, token.get(), content));
     }
 
-    /// Queues a write that records a commit of a node's page store.
+    /// Queues a log write that records the latest commit of a storage node's page store. `slot` is the node's index in
+    /// the shard.
     pub fn push_store_commit(&mut self, slot: usize, state_items: Vec<u8>) {
         let content = WriteContent::StateItems { state_items, reason: StateWriteReason::PageStoreCommit };
         self.urgent_writes.push_back(PendingWrite::new(slot, SegmentId::new(0), 0, content));
@@ -202,8 +208,8 @@ impl PendingWrites {
         self.urgent_writes.push_back(PendingWrite::new(slot, segment, 0, content));
     }
 
-    /// Cancels a queued write of records from a superseded epoch, unless the write has already started. Because of that
-    /// epoch, a partly written batch is harmless.
+    /// Cancels a segment's queued write of records from a superseded epoch, unless the write has already started. A
+    /// partly written batch is harmless, because its epoch is superseded.
     pub fn discard(&mut self, slot: usize, segment: SegmentId, token: PersistToken) {
         for intent in self.record_writes.iter_mut().chain(&mut self.urgent_writes) {
             let names = intent.sharing_nodes.contains(slot)
@@ -301,8 +307,8 @@ impl PendingWrite {
 }
 
 impl WriteBatch {
-    /// Returns how many of the first write groups (units that the log appends) are urgent. Urgent writes may use
-    /// reserved log space, which ordinary records may not.
+    /// Returns how many entries at the start of this log write are urgent. Urgent entries may use reserved log space,
+    /// which ordinary records may not.
     pub fn urgent_group_count(&self) -> usize {
         self.urgent_write_group_count
     }
@@ -328,8 +334,8 @@ impl WriteBatch {
         self.write_completed_by_group.push(Some(intent));
     }
 
-    /// Removes the first `count` write groups (units that the log appends), which are now durable. Each pending write
-    /// whose last group is among them is added to `completed`.
+    /// Removes the first `count` write groups (the units in which the log appends), which are now durable. A pending
+    /// write that this completes is added to `completed`.
     pub fn complete_groups(&mut self, count: usize, completed: &mut Vec<CompletedWrite>) {
         self.groups.drain(..count);
         if count > self.urgent_write_group_count {

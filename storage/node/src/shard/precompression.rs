@@ -27,8 +27,8 @@ const BLOCKS_PER_YIELD: usize = 8;
 
 impl<S: Storage> Shard<S> {
     /// Whether to fetch and compress the next records while this write is in progress. False over a network, where the
-    /// writer compresses the records. Also false when the log is nearly full: records are then fetched as late as
-    /// possible, because the newer VDL that comes with them lets space be freed (rule 7 in this crate's README).
+    /// writer compresses the records. Also false when the log is nearly full. Records are then fetched as late as
+    /// possible, because they come with a newer VDL, which lets space be freed (rule 7 in this crate's README).
     #[inline]
     pub(super) fn should_precompress(&self, groups: &[WriteGroup]) -> bool {
         groups.len() >= MIN_BULK_LOAD_BLOCKS
@@ -39,7 +39,8 @@ impl<S: Storage> Shard<S> {
             && !self.log.is_device_full()
     }
 
-    /// How many more bytes of records may be fetched from senders for the next log write.
+    /// Returns how many more bytes of records the shard may fetch from writers for its next log write, given those
+    /// already in `next`.
     #[inline]
     pub(super) fn remaining_record_fetch_bytes(&self, next: &WriteLoopMessages) -> usize {
         self.max_write_bytes()

@@ -23,17 +23,18 @@ use crate::time_slice::{radix_sort, yield_if_time_slice_used};
 
 /// A page's log records count as scattered, and are prefetched, if they are in at least this many blocks.
 const MIN_BLOCKS_TO_PREFETCH: usize = 8;
-/// When a page's log records turn out not to be worth prefetching, this many following pages are skipped without an
-/// index lookup. Pages are skipped only while few lookups find records worth prefetching.
+/// After a page whose log records are not worth prefetching, this many pages are skipped without an index lookup. This
+/// applies only while most lookups find nothing worth prefetching.
 const PAGES_SKIPPED_PER_MISS: usize = 7;
 /// The estimated memory use of one record and its location.
 const MEMORY_BYTES_PER_RECORD: usize = 128;
 /// The number of record locations processed between two checks of whether the task's time slice is used up.
 const LOCATIONS_PER_YIELD_CHECK: usize = 4096;
-/// The number of blocks read at a time: at most a megabyte, unless single records are longer than a block.
+/// The number of log blocks that are read at a time when records are prefetched. They total at most a megabyte, unless
+/// a single record is longer than a normal block.
 const BLOCKS_PER_READ: usize = 32;
 
-/// Records that were read from one node's undamaged copies.
+/// Log records that were read ahead for coalescing, from one storage node's undamaged copies.
 #[derive(Default)]
 pub(super) struct PrefetchedRecords {
     node_slot: usize,
@@ -59,8 +60,8 @@ impl PrefetchedRecords {
     }
 }
 
-/// A batch of pages that are coalesced together, and the log locations of those of their records that are scattered
-/// over many blocks.
+/// A batch of pages that are coalesced together. It also lists the log locations to prefetch, for pages whose records
+/// are scattered over many log blocks.
 #[derive(Default)]
 struct PrefetchBatch {
     pages: Vec<(PageId, PageImageLsnTarget)>,
@@ -69,8 +70,8 @@ struct PrefetchBatch {
 
 impl<S: Storage> Shard<S> {
     /// Takes the next batch of pages to coalesce (at least one), and prefetches the log records of up to `max_pages` of
-    /// them. `ahead` lists later chunks; pages whose records there are scattered over many blocks may be added. Read
-    /// errors are ignored here. They occur again, and are handled, when the page is materialised.
+    /// them. The batch may also get pages from the later log chunks in `ahead`, if their records there are scattered
+    /// over many blocks. Read errors are ignored here; they recur, and are handled, when the page is materialised.
     pub(super) async fn prefetch_records(
         &self,
         pages: &mut IntoIter<PageId, PageImageLsnTarget>,
@@ -115,9 +116,9 @@ impl<S: Storage> Shard<S> {
         batch.locations.len() < self.prefetch_budget_bytes() / MEMORY_BYTES_PER_RECORD
     }
 
-    /// Adds to a coalescing batch the pages of later chunks whose records are scattered over many blocks. This is done
-    /// only if the batch already has to read more than a chunk's worth of blocks. Without it, coalescing each later
-    /// chunk would reread the same blocks for only a few more pages.
+    /// Extends a batch of pages to coalesce with pages from later log chunks whose records are scattered over many log
+    /// blocks. Otherwise each later chunk would reread the same blocks for only a few more pages. Applies only if the
+    /// batch already reads more than a chunk's worth of blocks.
     async fn add_pages_of_later_chunks(
         &self,
         slot: usize,
@@ -171,7 +172,8 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Returns the LSN of the node's stored version of a page, if that version is older than `target` requires.
+    /// Returns the LSN of a page's stored version on one storage node, if that version is older than `target` requires.
+    /// `slot` is the node's index in the shard.
     async fn stored_lsn_if_outdated(
         &self,
         slot: usize,
@@ -183,9 +185,9 @@ impl<S: Storage> Shard<S> {
         (stored < target.min_lsn).then_some(stored)
     }
 
-    /// Returns the locations of the log records that a page needs on this node. Returns `None` if the records are in
-    /// few blocks, or are all cached. If only some are cached, those are returned too, because a bulk job evicts them
-    /// before the page is materialised.
+    /// Returns the log locations of the records that a page needs on this storage node, so that they can be prefetched.
+    /// Returns `None` if they are in few blocks or are all cached. Otherwise cached records are included, because a
+    /// bulk job evicts them before the page is built.
     async fn find_scattered_records(
         &self,
         slot: usize,
@@ -270,8 +272,8 @@ impl<S: Storage> Shard<S> {
     }
 }
 
-/// Returns a key that sorts log blocks in log order. It has only the low 32 bits of the chunk's generation, which are
-/// enough to distinguish all chunks that are in the log at one time.
+/// Returns a key that sorts log blocks in log order. It uses only the low 32 bits of the log chunk's generation
+/// (sequence number), which are enough to tell apart all chunks that exist at one time.
 fn block_sort_key(location: &RecordLocation, slot: usize) -> u64 {
     location.chunk.generation.get() << 32 | (location.entry.block_offset(slot) / SECTOR_BYTES) as u64
 }

@@ -23,7 +23,7 @@ const FULL_PERMILLE: u16 = 1000;
 /// smaller change waits for the next periodic tick.
 const IMMEDIATE_REPORT_CHANGE_PERMILLE: u16 = 20;
 
-/// The log's fill level as last reported to writers, and the periodic tick at which it was reported.
+/// How full the log was when that was last reported to writers, and the number of the shard's timer tick at that time.
 #[derive(Clone, Copy, Default)]
 pub(super) struct LogFillReport {
     fill_permille: u16,
@@ -31,8 +31,8 @@ pub(super) struct LogFillReport {
 }
 
 impl LogFillReport {
-    /// Whether to send this report of the log's fill level, given the last one sent. The writer lets a report expire,
-    /// so a non-zero level is sent again after each periodic tick.
+    /// Whether to send the writer this report of how full the log is, given the `last` one sent. Reports expire at the
+    /// writer, so a non-zero level is sent again after each periodic tick.
     fn should_send(self, last: Self) -> bool {
         match self.fill_permille {
             0 => last.fill_permille > 0,
@@ -45,8 +45,8 @@ impl LogFillReport {
 }
 
 impl<S: Storage> Shard<S> {
-    /// Returns how full the log is, in thousandths. The value is 0 until the number of full chunks exceeds the
-    /// coalescing threshold by more than one, and 1000 when no chunk is free for new records.
+    /// Returns how full the log is, in thousandths. The scale stays at 0 until the full log chunks exceed the
+    /// coalescing threshold by more than one. It reaches 1000 when no chunk is free for new records.
     pub fn log_fill_permille(&self) -> u16 {
         if self.writes.is_waiting_for_space() {
             return FULL_PERMILLE;
@@ -73,16 +73,16 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Returns how many chunks may be full before the oldest is coalesced. Coalescing starts well before space runs
-    /// low, because it may have to wait for a VDL that a writer has not sent yet.
+    /// Returns how many log chunks may be full before the oldest is coalesced into page images. Coalescing starts well
+    /// before space runs low, because it may have to wait for a VDL that a writer has not sent yet.
     pub(super) fn coalesce_threshold_in_chunks(&self) -> usize {
         self.options
             .coalesce_threshold_chunks
             .min((self.log.full_chunk_count() + self.log.available_chunk_count()) / 2)
     }
 
-    /// Pauses the write loop after a write, so that coalescing can use the thread for as long as coalescing has CPU
-    /// work. Reads and the network keep running.
+    /// Pauses the shard's log writes after one write, and leaves the thread to coalescing while that has CPU work to
+    /// do. Reads and the network keep running.
     pub(super) async fn pause_for_coalescing(&self, written_bytes: usize) {
         if !self.is_coalescing_runnable() || self.handle.slice_measure != TimeSliceUnit::Time {
             return;

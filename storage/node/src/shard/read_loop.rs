@@ -48,13 +48,13 @@ pub(super) enum ReadJob {
         address: Address,
         /// The connection to which the response is sent.
         reply_to: SenderId,
-        /// Who the records are for, which determines the type of the response.
+        /// The kind of requester that asked for the log records, which determines the type of the response.
         requester_kind: RecordRequester,
-        /// The epochs to include in the response.
+        /// The volume and membership epochs to include in the response.
         epochs: Epochs,
-        /// The start of the LSN range (exclusive).
+        /// The LSN after which the range of records to read starts (exclusive).
         after_lsn: Lsn,
-        /// The end of the LSN range (inclusive).
+        /// The last LSN (inclusive) of the range of records to read.
         upto_lsn: Lsn,
         /// The size limit of the response. At least one record is returned, even if it exceeds the limit.
         max_bytes: u32,
@@ -92,8 +92,9 @@ impl ReadState {
         }
     }
 
-    /// Returns the cached version of a page, if applying log records can bring it to `upto_lsn`. A version older than
-    /// the applied LSN is unusable, because the records that it needs may have been recycled.
+    /// Returns the cached version of a page, if applying log records can bring it to `upto`. A version older than
+    /// `contained`, the LSN of the stored page images, is unusable because the log may no longer have the records that
+    /// it needs.
     pub(super) fn usable_cached_page(
         &self,
         page: PageId,
@@ -252,8 +253,8 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Returns the node's consecutive records from the start of `(after, upto]`, up to `max_bytes`. If any of them
-    /// cannot be read, returns only an error.
+    /// Returns a storage node's consecutive log records from the start of the LSN range `(after, upto]`, up to
+    /// `max_bytes`. If any of them cannot be read, returns only an error.
     pub(super) async fn collect_records(
         &self,
         slot: usize,

@@ -1,4 +1,4 @@
-//! Stores the pages that a peer sends instead of records.
+//! Stores the page images that a peer sends to a lagging segment in place of the log records that it missed.
 //!
 //! The background loop verifies and stages them, one message at a time. A single page store commit then makes them all
 //! current, together with the segment's new applied LSN. Until then they are invisible, and a restart discards them.
@@ -22,37 +22,39 @@ const PAGES_PER_YIELD: usize = 16;
 
 /// An operation on received pages, requested by a segment's state machine. Jobs run in order.
 pub(super) enum StagingJob {
-    /// Write these pages to the page store, where they stay invisible until the commit.
+    /// Write page images received from a peer to the page store. They stay invisible until the whole transfer is
+    /// committed.
     Stage {
         /// The receiving node's slot (index in the shard).
         receiver_slot: usize,
         /// The receiving segment.
         segment: SegmentId,
-        /// Whether this starts a new transfer, so that previously staged pages are dropped.
+        /// Whether these pages start a new transfer from a peer. If so, the uncommitted pages of any earlier transfer
+        /// are dropped.
         starts_transfer: bool,
-        /// The range of page numbers to keep.
+        /// The range of page numbers to keep, out of the pages that the peer sent.
         pages: Range<u64>,
-        /// The highest LSN that any of the pages may have.
+        /// The highest LSN that any of the received page images may have.
         max_page_lsn: Lsn,
         /// The page images that the peer sent.
         images: Vec<StoredPage>,
     },
-    /// Commit the staged pages.
+    /// Commit to the page store the pages that an incoming page transfer has written so far.
     Commit {
         /// The receiving node's slot (index in the shard).
         node_slot: usize,
         /// The receiving segment.
         segment: SegmentId,
-        /// The token to report when the commit is durable.
+        /// The token to report to the segment once the received pages are durably committed.
         completion_token: ControlToken,
         /// The received pages include every record of the segment up to this LSN.
         complete_lsn: Lsn,
     },
 }
 
-/// The pages staged so far by an incoming transfer.
+/// The pages that a transfer from a peer has written so far, and that are not committed yet.
 pub(super) struct StagedPages {
-    /// The ID of the page store to which the uncommitted pages were written.
+    /// The ID of the page store that holds the pages received from a peer, which are written but not committed yet.
     page_store_id: u64,
     updates: StagedUpdates,
 }
@@ -115,7 +117,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Stages pages received from a peer. `updates` is `None` if the pages were damaged, which aborts the transfer.
+    /// Writes pages received from a peer to the page store, without committing them yet. `updates` is `None` if the
+    /// pages were damaged, which aborts the transfer.
     async fn stage_received_pages(
         &self,
         slot: usize,
@@ -146,9 +149,9 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Returns the LSN up to which the page store already contains a segment's records. A peer that sends pages to the
-    /// segment omits those that have not changed since that LSN. Returns `None` if the store may lack unchanged pages:
-    /// when the segment has left its protection group, or the store was rebuilt from a store that was behind.
+    /// Returns the LSN up to which the page store includes a segment's records. A peer that sends pages to the segment
+    /// omits those unchanged since then. Returns `None` if omitting pages is unsafe: the segment has left its
+    /// protection group, or the store was rebuilt from one that was behind.
     fn transfer_base_lsn(&self, slot: usize, segment: SegmentId) -> Option<Lsn> {
         let segments = self.nodes[slot].segments.borrow();
         let status =
@@ -157,7 +160,8 @@ impl<S: Storage> Shard<S> {
             .filter(|stored_to| *stored_to >= status.coalesced_lsn)
     }
 
-    /// Commits the staged pages, together with the segment's new applied LSN.
+    /// Commits the pages that were received from a peer and staged on disk, together with the LSN up to which they
+    /// include the segment's records.
     async fn commit_staged_pages(
         &self,
         slot: usize,

@@ -21,14 +21,14 @@ use crate::pages::staging::{PageUpdate, StagedUpdates};
 use crate::pages::store::{PageStore, key_for_trimmed_lsn};
 use crate::signal::yield_now;
 
-/// The maximum number of pages discarded or removed in one commit.
+/// The maximum number of pages that one atomic update (commit) of a page store discards or removes.
 const PAGES_PER_COMMIT: usize = 16 << 10;
 /// The number of index entries looked up before yielding to the shard's other work.
 const PAGES_PER_YIELD: usize = 256;
-/// The maximum number of queued records that discard a page. Further ones wait for their chunk to be coalesced, like
-/// any other record.
+/// The maximum number of page-discarding log records that are queued to free disk space early. Any further ones take
+/// effect only when their log chunk is coalesced, like other records.
 const MAX_QUEUED_DISCARDS: usize = 4 << 20;
-/// How long a page store commit that frees space may use the reserved space of a full disk.
+/// On a full disk, how long a page store may use the reserved disk space to commit changes that free space.
 const DISK_RESERVE_USE_DURATION: Duration = Duration::from_secs(1);
 /// A page store's garbage collection may use extra disk space, up to the free disk space divided by this. It may not
 /// use all, because other stores may share the disk.
@@ -40,10 +40,10 @@ pub(super) struct ReclaimState {
     pending_page_discards: RefCell<BTreeMap<PgId, VecDeque<(PageId, Lsn)>>>,
     /// The segments that have left their protection group and whose pages have been removed.
     emptied_segments: RefCell<BTreeSet<SegmentId>>,
-    /// The periodic tick at which the write loop last checked for space to reclaim.
+    /// The number of the shard's periodic timer tick at which the write loop last checked for disk space to reclaim.
     last_check_tick: Cell<u64>,
-    /// When space reclamation last started: the periodic tick, and the number of chunks recycled by then. Failed work
-    /// is retried only after one of the two has changed.
+    /// When space reclamation last started, as the periodic tick and the number of log chunks recycled by then. Failed
+    /// work is retried only after one of the two has changed.
     last_start_tick_and_chunks: Cell<(u64, u64)>,
 }
 
@@ -99,8 +99,8 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Queues the newly appended records that discard a page. This must be called before a chunk is indexed on disk,
-    /// because the log keeps track of such records only until their chunk's index is written.
+    /// Queues the newly appended log records that discard a page. Call this before a log chunk's index is written to
+    /// disk, because the log tracks such records only until then.
     pub(super) fn queue_page_discards(&self) {
         let mut discards = self.reclaim_state.pending_page_discards.borrow_mut();
         let room = MAX_QUEUED_DISCARDS - discards.values().map(VecDeque::len).sum::<usize>();
@@ -109,7 +109,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Returns the page stores that are not damaged beyond use, each with the slot of the node that updates it.
+    /// Returns the page stores that are not damaged beyond use. Each comes with the shard's index of the storage node
+    /// that updates it.
     pub(super) fn usable_stores(&self) -> impl Iterator<Item = (usize, Rc<PageStore<S::Pages>>)> {
         let whole = self
             .nodes
@@ -119,8 +120,8 @@ impl<S: Storage> Shard<S> {
         whole.map(|(slot, node)| (slot, Rc::clone(&node.store.borrow())))
     }
 
-    /// Applies to the page stores the queued records that discard a page. Such a record does not depend on the page's
-    /// earlier contents, so it is applied as soon as page images may include its LSN.
+    /// Applies the queued page-discard records to the page stores. Such a record does not depend on the page's earlier
+    /// contents, so it is applied as soon as stored page images are allowed to reach its LSN.
     async fn apply_discards(&self) -> Result<(), ShardError> {
         self.queue_page_discards();
         // Discards that arrive meanwhile wait until the other background work has run.
@@ -209,7 +210,7 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Returns a segment that has left its protection group and whose pages can be removed, with its page range. Always
-    /// returns `None` in a shard with several nodes, because those nodes share page images.
+    /// `None` if several storage nodes share this shard, because they also share its page images.
     fn next_retired_segment(&self) -> Option<(SegmentId, Range<u64>)> {
         let [node] = self.nodes.as_slice() else { return None };
         let (segments, emptied) = (node.segments.borrow(), self.reclaim_state.emptied_segments.borrow());
@@ -247,9 +248,9 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Whether the log has more free chunk files than it should keep. Some are kept, because recreating a file costs as
-    /// much as writing it once more. A busy log keeps twice the number of full chunks at which coalescing starts. An
-    /// idle log keeps at most that number, and no more files than the stored pages would fill.
+    /// Whether the log has more free chunk files than it should keep. It keeps some because recreating a file costs an
+    /// extra full write. A busy log keeps twice `coalesce_threshold_chunks`. An idle log keeps at most
+    /// `coalesce_threshold_chunks`, and no more than the stored pages would fill.
     pub(super) fn has_surplus_log_files(&self) -> bool {
         let kept = if self.disk_space.is_store_full() || self.disk_space.is_low() {
             0

@@ -56,8 +56,8 @@ impl<S: Storage> Shard<S> {
         Ok(shard)
     }
 
-    /// Reads a shard's state from disk. Also returns the generation of the oldest log chunk that holds part of that
-    /// state.
+    /// Reads a shard's state from disk. Also returns the generation (sequence number) of the oldest log chunk that
+    /// holds part of that state.
     pub(super) async fn load(
         storage: Rc<S>,
         options: ShardOptions,
@@ -153,8 +153,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Marks a node's segments as damaged if its page store is unusable. If several nodes share that store, it is
-    /// rebuilt first, before any request is served. Without those nodes, a recovery might find no quorum.
+    /// Marks a node's segments as damaged if its page store is unusable. A store that several nodes share is rebuilt
+    /// first, before any request is served, because a volume recovery might find no quorum without those nodes.
     pub(super) async fn handle_lost_stores(&self) -> Result<(), ShardError> {
         if self.identity.borrow().store_count < self.nodes.len() {
             self.rebuild_lost_stores().await?;
@@ -165,8 +165,8 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Frees space so that a new log chunk can be started. The chunks with generation `keep` or later hold the nodes'
-    /// state, so they must stay until the new chunk has been started.
+    /// Frees log space so that a new log chunk can be started. Chunks of generation `keep` or later hold the storage
+    /// nodes' state, so they must stay until the new chunk has been started.
     async fn free_chunk_for_startup(&self, keep: LogGeneration) -> Result<(), ShardError> {
         let may_go = |chunk: &crate::log::ring::Chunk| chunk.generation < keep;
         for chunk in self.log.full_chunks() {
@@ -188,7 +188,8 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Whether every record of a log chunk is included in the durable page images on every node.
+    /// Whether every record of a log chunk is included in the durable page images of each storage node that shares this
+    /// shard.
     pub(super) fn is_fully_coalesced(&self, chunk: &crate::log::ring::Chunk) -> bool {
         chunk.lsn_ranges().iter().all(|(pg, _, high)| {
             self.nodes.iter().filter(|node| !node.needs_rebuild.get() && !node.is_segment_retired(*pg)).all(
@@ -414,7 +415,7 @@ fn advance_start_lsns_to_applied(point: SegmentStartLsns, applied: Lsn) -> Segme
     }
 }
 
-/// Feeds one node's records in a chunk to the state machines of its segments, in log order.
+/// Feeds one storage node's records from a log chunk to the state machines of the node's segments, in log order.
 fn restore_records(
     cores: &mut BTreeMap<SegmentId, RestoringSegment>,
     chunk: &ScannedChunk,

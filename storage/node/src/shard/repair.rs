@@ -78,7 +78,8 @@ impl UnrepairedDamage {
 }
 
 impl<S: Storage> Shard<S> {
-    /// Records damage in one node's copies, for the background loop to repair.
+    /// Records that a storage node's copy of a page, or of its log records, is damaged, so that the background loop
+    /// repairs it. `slot` is the node's index in the shard.
     pub(super) fn record_damage(&self, slot: usize, pg: PgId, page: PageId, damage: MaterialiseError) {
         // The page is already being repaired from a peer. Recording it again would make the background loop retry
         // endlessly.
@@ -136,7 +137,8 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Appends the records of a damaged log block again, for the node whose copy of them was lost.
+    /// Repairs a storage node's damaged copy of a log block, by getting the block's records from another node and
+    /// appending them to the log again.
     async fn repair_block(&self, slot: usize, pg: PgId, found: &RecordLocation) -> Result<(), ShardError> {
         if self.nodes.len() == 1 {
             return self.queue_block_peer_repair(pg, found).await;
@@ -154,8 +156,8 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Queues a log block's records to be appended again, for those nodes in `holders` whose segments still need the
-    /// records.
+    /// Queues a log block's records to be appended to the log again. This is done for each storage node in `holders`
+    /// whose segment still needs the records.
     pub(super) fn reappend_block_records(
         &self,
         holders: CopyHolderSet,
@@ -262,7 +264,8 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Replaces an unusable page store with a copy of another node's store, under a new ID.
+    /// Replaces the unusable page store of storage node `slot` with a copy of the store of node `from`, under a new
+    /// store ID. Both arguments are node indexes within the shard.
     async fn rebuild_store_from_node(&self, slot: usize, from: usize) -> Result<(), ShardError> {
         let peer = Rc::clone(&self.nodes[from].store.borrow());
         let mut identity = self.identity.borrow().clone();
@@ -306,8 +309,8 @@ impl<S: Storage> Shard<S> {
         Ok(self.storage.remove(&old_name).await?)
     }
 
-    /// Returns a page's image in its stored form from the node in slot `from`, or from another node if that copy is
-    /// damaged.
+    /// Returns a page's stored image from the storage node with index `from` in this shard. If that copy is damaged,
+    /// reads another node's copy.
     async fn read_stored_image_from_any_node(&self, from: usize, page: PageId) -> Result<Page, ShardError> {
         let others = (0..self.nodes.len()).filter(|other| *other != from);
         for slot in std::iter::once(from).chain(others) {
@@ -330,16 +333,16 @@ impl<S: Storage> Shard<S> {
         Err(StoreError::Lost("no node has an undamaged image").into())
     }
 
-    /// Whether the page store of the node in `slot` contains every record that the store of `other` does. Normally all
-    /// stores commit the same images. One can fall behind after a full disk, or a crash between their commits. A repair
-    /// must not take an image from such a store, because the records that the image lacks may no longer be in the log.
+    /// Whether the page store of node `slot` contains every record that the store of node `other` does; both are
+    /// indexes within the shard. A store can fall behind after a full disk, or a crash between the stores' commits. A
+    /// repair must not take an image from it, because the records that the image lacks may have left the log.
     fn is_store_as_recent_as(&self, slot: usize, other: usize) -> bool {
         let is_as_new = |pg: &PgId| self.store_applied_lsn(slot, *pg) >= self.store_applied_lsn(other, *pg);
         self.nodes_sharing_store(other).all(|(_, node)| node.segment_by_group.borrow().keys().all(is_as_new))
     }
 
-    /// Returns each segment of the node in `slot`, with the LSN up to which another node's page store contains the
-    /// records of the segment's protection group. `from` is that other node's index in the shard.
+    /// For each segment of the storage node `slot`, returns the LSN up to which the page store of the node `from` has
+    /// applied that protection group's records. Both arguments are node indexes within the shard.
     fn applied_lsns_in_store(&self, slot: usize, from: usize) -> Vec<(SegmentId, Lsn)> {
         self.nodes[slot]
             .segment_by_group
@@ -355,8 +358,8 @@ impl<S: Storage> Shard<S> {
         self.nodes_sharing_store(slot).map(|(slot, _)| self.applied_lsn(slot, pg)).fold(Lsn::ZERO, Lsn::max)
     }
 
-    /// Marks a segment whose log was damaged as undamaged again, once it has the truncation history of the current
-    /// epoch and every record that its peers have.
+    /// Clears the damaged flag of each repaired segment. A segment counts as repaired once it has the current epoch's
+    /// truncation history and every record that its peers have.
     fn mark_repaired_segments_clean(&self) {
         if self.repairs.are_all_segments_clean.replace(true) {
             return;

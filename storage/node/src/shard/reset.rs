@@ -27,9 +27,9 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Signals that this shard, whose page store is unusable, should be reset to empty. The signal is given only if the
-    /// last gossip round shows that every protection group has a write quorum without this shard. Otherwise this
-    /// requests the peers' statuses again. Called in every gossip round.
+    /// Called in every gossip round. If this shard's page store is unusable, signals that it should be reset to empty,
+    /// provided that every protection group had a write quorum without it in the last round. If one did not, requests
+    /// the peers' statuses again.
     pub(super) fn signal_reset_if_safe(&self) {
         if !self.has_lost_all_pages() {
             return;
@@ -52,8 +52,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Replaces this shard with an empty one. A crash in the middle leaves either the old shard with its unusable page
-    /// store, or no shard.
+    /// Replaces this shard, whose page store is unusable, with an empty one. A crash in the middle leaves either the
+    /// old shard or no shard.
     pub(super) async fn replace_with_empty(self) -> Result<Self, ShardError> {
         let Self { storage, identity, options, handle, outbound_transport: outbound, log, nodes, .. } = self;
         drop((log, nodes));

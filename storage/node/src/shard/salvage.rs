@@ -100,8 +100,8 @@ impl<S: Storage> SalvageGroup<S> {
         self.0.iter().filter_map(|base| self.reachable_lsn_from_segment(base)).max()
     }
 
-    /// Returns the segments whose page images are the best starting point: with the surviving logs applied, those
-    /// images reach the highest LSN.
+    /// Returns the segments that are the best starting point for salvage: those whose page images reach the highest LSN
+    /// once the surviving log records are applied.
     fn best_base_segments(&self) -> impl Iterator<Item = &SalvageSegment<S>> {
         let reach = self.reachable_lsn();
         self.0
@@ -142,7 +142,8 @@ pub struct SalvagedVolume<S: Storage> {
     history: Arc<TruncationHistory>,
     /// The division of the volume's pages into protection groups.
     pub geometry: VolumeGeometry,
-    /// The LSN as of which pages are salvaged, for those protection groups that have all records up to this LSN.
+    /// The LSN as of which pages are salvaged. It applies to the protection groups that have all their records up to
+    /// it.
     pub target_lsn: Lsn,
     /// The highest VDL that any segment has persisted.
     pub known_durable_lsn: Lsn,
@@ -202,8 +203,8 @@ impl<S: Storage> SalvagedVolume<S> {
         nodes
     }
 
-    /// Returns the LSN, at most `target_lsn`, up to which a protection group is known to be complete. Returns `None` if
-    /// no segment has its pages.
+    /// Returns the LSN up to which all of a protection group's records are known to be present, capped at the salvage's
+    /// `target_lsn`. Returns `None` if no segment has the group's pages.
     pub fn group_complete_lsn(&self, pg: PgId) -> Option<Lsn> {
         Some(
             self.groups

@@ -24,7 +24,7 @@ const MAX_PAGES_PER_STEP: u64 = 1024;
 pub(super) struct ScrubProgress {
     /// The next page for the scrub to read, or `None` before the first step of a pass.
     next_page: Option<u64>,
-    /// The periodic tick at which the last step ran.
+    /// The shard's periodic tick at which the scrub (the background corruption check) last read pages.
     last_step_tick: u64,
 }
 

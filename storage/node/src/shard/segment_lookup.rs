@@ -14,7 +14,8 @@ impl<S: Storage> Shard<S> {
         self.outgoing.borrow_mut().push(from, Message::SegmentLookupReply(Box::new(held)));
     }
 
-    /// Whether creating the segment would replace one that must be kept.
+    /// Whether creating the segment would replace the node's existing segment of that protection group, although that
+    /// one must be kept.
     pub(super) fn is_creation_blocked(&self, create: &CreateSegment) -> bool {
         let member = create.membership.member(create.to.segment);
         let held = member.and_then(|member| self.segment_info(member.node, create.to.pg));

@@ -31,9 +31,9 @@ impl<S: Storage> Shard<S> {
         Ok(checksummed_page_bytes(page, self.materialise_page(work, slot, pg, page, upto).await?))
     }
 
-    /// Returns a page's stored form and later log records, for the reader to assemble. Returns `None` if the page is
-    /// better materialised on this node. Also returns `None` on any error. The caller then materialises the page, and
-    /// handles the error when it occurs again.
+    /// Returns a page's stored image and later log records, so that the requester can build the page itself. Returns
+    /// `None` if this node should build it instead. Any error also gives `None`; the caller meets and handles it again
+    /// when it builds the page.
     async fn encode_stored_page_and_records(
         &self,
         slot: usize,

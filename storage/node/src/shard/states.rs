@@ -1,4 +1,5 @@
-//! Encodes the node states that each log chunk begins with, and decides when to write a checkpoint of them instead.
+//! Encodes the storage nodes' states, which each log chunk begins with, and decides when to write them to a separate
+//! checkpoint file instead.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -13,17 +14,17 @@ use crate::state::{NodeState, SegmentState, encode_state, put_history_item};
 
 /// The approximate size of one segment's state.
 const SEGMENT_STATE_BYTES: usize = 400;
-/// Segment states that changed since the last checkpoint are repeated in each new log chunk. While they take less than
-/// the chunk size divided by this, no new checkpoint is written.
+/// Each new log chunk repeats the segment states that changed since the last checkpoint. No new checkpoint is written
+/// while those states take less than the chunk size divided by this value.
 const CHECKPOINT_THRESHOLD_DIVISOR: usize = 256;
-/// Segment states that changed since the last checkpoint are repeated in each new log chunk. Once they take more than
-/// the chunk size divided by this, a new checkpoint is always written.
+/// Forces a new checkpoint file of segment states once the states changed since the last one exceed the log chunk size
+/// divided by this. Until then, those states are repeated in each new log chunk.
 const FORCED_CHECKPOINT_CHUNK_DIVISOR: usize = 8;
 
 impl<S: Storage> Shard<S> {
-    /// Returns the encoded parts of every node's current state, for the start of a new log chunk. States that changed
-    /// since the last checkpoint are repeated in every chunk. If that has cost more than a new checkpoint would, writes
-    /// the checkpoint first.
+    /// Encodes the current state of each storage node that shares this shard, for the start of a new log chunk. Every
+    /// chunk repeats the segment states that changed since the last checkpoint. If that has cost more than a new
+    /// checkpoint would, writes the checkpoint first.
     pub(super) async fn encode_node_states(&self) -> Result<Vec<Vec<Vec<u8>>>, ShardError> {
         let (states, changed) = self.encode_changes_since_checkpoint();
         let all: usize = self.nodes.iter().map(|node| node.segments.borrow().len()).sum();
@@ -50,9 +51,9 @@ impl<S: Storage> Shard<S> {
         Ok(self.encode_changes_since_checkpoint().0)
     }
 
-    /// Notes which truncation histories (LSN ranges truncated by recoveries) a new log chunk starts with. If writes of
-    /// control state are pending, also adds the previous chunk's histories to `states`, because those writes may refer
-    /// to any of them.
+    /// Notes which truncation histories (LSN ranges truncated by recoveries) are written at the start of a new log
+    /// chunk. Pending writes of control state may refer to any history of the previous chunk, so if there are any,
+    /// those histories are added to `states` too.
     pub(super) fn carry_over_truncation_histories(&self, states: &mut [Vec<Vec<u8>>]) {
         for (node, parts) in self.nodes.iter().zip(states) {
             let (mut earlier, mut known) = (node.logged_histories.take(), node.logged_histories.borrow_mut());
@@ -67,8 +68,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Encodes each node's state as its difference from the checkpoint. Also returns the number of segments whose state
-    /// differs from the checkpoint.
+    /// Encodes each storage node's state as its difference from the checkpoint (a control file of segment states). Also
+    /// returns the number of segments whose state differs from the checkpoint.
     fn encode_changes_since_checkpoint(&self) -> (Vec<Vec<Vec<u8>>>, usize) {
         let (checkpoint, mut changed) = (self.checkpoint.borrow(), 0);
         let state = |(slot, node): (usize, &Node<S>)| {

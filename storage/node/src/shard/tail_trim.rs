@@ -56,8 +56,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Drops the old records of tail (log-only) segments by durably advancing their applied LSNs. The log chunks with
-    /// those records are then recycled as if they had been coalesced.
+    /// Drops the old records of tail (log-only) segments, by durably marking them as applied. The log chunks with those
+    /// records are then recycled as if they had been coalesced.
     pub(super) async fn trim_tail_segments(&self) -> Result<(), ShardError> {
         let [node] = self.nodes.as_slice() else { return Ok(()) };
         if !self.coalesce_state.take_trim_request() {
@@ -101,7 +101,7 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Returns the LSN up to which a tail (log-only) segment should drop its old records now, if any. Dropping records
-    /// costs flushes, so it is put off until a chunk is full or the segment cannot proceed otherwise.
+    /// costs flushes, so it is put off until a log chunk is full or the segment is stalled.
     fn trim_target_lsn(&self, core: &SegmentCore) -> Option<Lsn> {
         let (upto, pg) = (core.trimmable_lsn()?, core.control_state().address.pg);
         let contained = self.applied_lsn(0, pg);

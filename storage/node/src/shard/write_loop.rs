@@ -33,12 +33,12 @@ pub(super) struct WriteState {
     wake_signal: Signal,
     is_waiting_for_space: Cell<bool>,
     partial_batch_generation: Cell<Option<LogGeneration>>,
-    /// Set once the page stores' latest commits have been recorded in the log.
+    /// Signalled once the node's log records the latest atomic update of each page store.
     store_commit_logged_signal: Signal,
 }
 
 impl WriteState {
-    /// Wakes the write loop: a chunk has become free, or a repair has to be written.
+    /// Wakes the shard's write loop, because a log chunk has become free or a repair has to be written.
     pub(super) fn wake(&self) {
         self.wake_signal.set();
     }
@@ -48,13 +48,14 @@ impl WriteState {
         self.is_waiting_for_space.get()
     }
 
-    /// A batch of records may be only partly written, with the rest waiting for log space. If so, returns the
-    /// generation of the oldest log chunk that may hold the written part.
+    /// If a batch of records is only partly written and the rest is waiting for log space, returns the generation of
+    /// the oldest log chunk that may hold the written part.
     pub(super) fn partial_batch_generation(&self) -> Option<LogGeneration> {
         self.partial_batch_generation.get()
     }
 
-    /// Waits until the queued commits of the page stores have been recorded in the log, or the shard is closed.
+    /// Waits until the log has recorded the page store commits (atomic updates of stored pages) that are queued for it,
+    /// or until the shard is closed.
     pub(super) async fn wait_for_store_commits(&self) {
         self.store_commit_logged_signal.wait().await;
     }
@@ -159,8 +160,9 @@ impl<S: Storage> Shard<S> {
         changes.senders.shrink_to(MAX_REUSED_VEC_CAPACITY);
     }
 
-    /// Handles an append message. `woken` is the protection group that was last reported as changed to the `CatchUp`
-    /// state machine. When the same batch arrives for several nodes in a row, `woken` prevents a repeated report.
+    /// Handles an `Append` message, and tells the `CatchUp` state machine that its protection group has changed.
+    /// `woken` remembers the last group reported, so that a batch that arrives for several nodes in a row is reported
+    /// only once.
     #[inline]
     fn handle_append(&self, from: SenderId, append: Append, woken: &mut Option<PgId>) {
         let Some((slot, mut core)) = self.segment_mut(append.to.segment) else {
@@ -368,8 +370,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Encodes a segment's control state for the log, with its truncation history unless that is already in the current
-    /// chunk.
+    /// Encodes a segment's control state (epochs and membership) for the log. Its truncation history is included unless
+    /// the current log chunk already has it.
     fn encode_control_items(&self, slot: usize, point: &SegmentStartLsns, control: &ControlState) -> Vec<u8> {
         let mut items = Vec::new();
         if self.nodes[slot]

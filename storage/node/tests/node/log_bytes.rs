@@ -86,7 +86,7 @@ fn reopen(storage: &CrashSimStorage) -> (Log<CrashSimStorage>, Vec<ScannedChunk>
     expect_ready(Log::open(Rc::new(storage.clone()), log_config())).expect("opened")
 }
 
-/// Appends write groups of varying size until `count` records are written, starting new generations as chunks fill up.
+/// Appends `count` records to the log in batches of varying size, starting a new log chunk whenever one fills up.
 fn fill(log: &Log<CrashSimStorage>, first: u64, count: u64) {
     let (mut next, end) = (first, first + count);
     while next < end {

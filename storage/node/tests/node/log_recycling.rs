@@ -39,15 +39,16 @@ fn a_lagging_node_does_not_cause_later_records_to_be_lost() {
     }
 }
 
-/// Regression test for a crash between the commits of two page stores. When the chunk was coalesced again, no images
-/// were written, because the first store already had them. The second store was wrongly marked as having them too, and
-/// the records were dropped.
+/// Regression test for a crash between the commits of two page stores. When the log chunk was coalesced again, no page
+/// images were written, because the first store already had them. The second store was wrongly marked as having them
+/// too, and the records were dropped.
 #[test]
 fn a_store_that_missed_a_commit_gets_the_images() {
     check_after_restart(harness_with_missed_commit());
 }
 
-/// An unusable page store is rebuilt from node 1's store, which has missed a commit and so is behind.
+/// Tests that an unusable page store can be rebuilt from another node's store, even if a crash made that store miss its
+/// last commit.
 #[test]
 fn a_store_is_rebuilt_from_one_that_missed_a_commit() {
     let nodes = harness_with_missed_commit();
@@ -164,8 +165,9 @@ fn a_recovery_unblocks_a_full_log_by_reporting_the_vdl() {
     assert_eq!(nodes.scl(0), nodes.last_lsn);
 }
 
-/// The oldest chunk holds records that arrived after a gap. Records that fill part of the gap take up the rest of the
-/// log, and the next one is waiting for space. That waiting record must not keep the oldest chunk from being recycled.
+/// Tests filling a gap that is longer than the log. The oldest log chunk holds records from after the gap, and records
+/// that fill part of the gap take up all other chunks. The next such record waits for space, and must not keep the
+/// oldest chunk from being recycled.
 #[test]
 fn a_gap_longer_than_the_log_is_filled() {
     let mut nodes = ShardHarness::new(6);
@@ -179,8 +181,8 @@ fn a_gap_longer_than_the_log_is_filled() {
     (0..3).for_each(|page| nodes.check_page(0, page));
 }
 
-/// Only the start of a batch fits in the log. The chunk that holds the start must be kept, because the whole batch is
-/// acknowledged once its end is written.
+/// Tests a batch of which only the first part fits in the log. The log chunk with that part must not be recycled,
+/// because the whole batch is acknowledged once the rest is written.
 #[test]
 fn the_start_of_a_batch_that_waits_for_space_is_not_recycled() {
     let mut nodes = ShardHarness::new(6);
@@ -191,8 +193,8 @@ fn the_start_of_a_batch_that_waits_for_space_is_not_recycled() {
     assert_eq!((counters.chunks_in_use >= 4, counters.chunks_recycled, nodes.scl(0).get()), (true, 0, 1));
 }
 
-/// Peers that have no space for the pages restart their page transfers repeatedly. Each attempt keeps coalescing from
-/// passing its LSN. A restart must release the previous attempt's LSN, or a DROP could never free space.
+/// A transfer of pages to a peer stops coalescing at the transfer's LSN, and a peer without disk space restarts its
+/// transfer repeatedly. Each restart must release the previous LSN, or a DROP could never free space.
 #[test]
 fn a_restarted_transfer_releases_its_old_pin() {
     let mut nodes = ShardHarness::new(12);

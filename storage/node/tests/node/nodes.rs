@@ -75,7 +75,7 @@ pub struct ShardHarness {
     pub exit_error: Option<ShardError>,
 }
 
-/// Returns the slots of all nodes.
+/// Returns the indexes of all storage nodes in the shard.
 pub fn all_nodes() -> Vec<usize> {
     (0..usize::from(NODES)).collect()
 }
@@ -213,7 +213,7 @@ impl ShardHarness {
         scls[2]
     }
 
-    /// Seals these nodes with a new writer's epoch.
+    /// Sends these nodes a seal request with a new writer's epoch, so that they reject older epochs.
     pub fn seal(&mut self, epoch: u64, nodes: &[usize]) {
         self.epoch = VolumeEpoch::new(epoch);
         for node in nodes {

@@ -23,8 +23,8 @@ const FIELD_TOTAL_BYTES: usize = 27;
 /// How aggregation treats a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FieldRole {
-    /// The field is not aggregated: the first row's value represents the whole group. This applies only to rows whose
-    /// filter tests could all be evaluated.
+    /// The field is not aggregated: the first row's value represents the whole group. This applies only to rows for
+    /// which the storage node could evaluate every test of the filter.
     AnyValue,
     /// A grouping key: rows are only grouped if their values are equal.
     GroupKey,
@@ -45,14 +45,14 @@ impl FieldRole {
 /// Specifies which pages are aggregated, and how.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PageAggregation {
-    /// The flag bits that allow a page to be aggregated. One of them must be set in the first byte of the page's
-    /// special area. Such a flag indicates that the page's row headers can be ignored.
+    /// A page may be aggregated only if one of these flag bits is set in the first byte of its special area. Such a
+    /// flag means that the page's row headers can be ignored.
     pub aggregatable_page_flags: u8,
     /// The role of each field. Fields beyond the end have [`FieldRole::AnyValue`].
     pub roles: Vec<FieldRole>,
 }
 
-/// The minimum, maximum and sum of one field over the rows of a group, in units of `10^-scale`.
+/// The minimum, maximum and sum of one field over the rows that share a grouping key, in units of `10^-scale`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FieldTotal {
     /// The zero-based field number.
@@ -66,7 +66,7 @@ pub struct FieldTotal {
 /// A group of rows that have the same key.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Group<Row> {
-    /// The group's first row.
+    /// The first of the page's rows that were aggregated into this group.
     pub row: Row,
     /// The number of rows in the group.
     pub row_count: u16,
@@ -80,8 +80,8 @@ impl FieldTotal {
         self.scale
     }
 
-    /// Makes up a list of `count` values that has this minimum, maximum and sum, and returns the value at index `at`.
-    /// The list can replace the original rows as input to an aggregate.
+    /// Returns element `at` of a synthetic list of `count` values that has this minimum, maximum and sum. The list can
+    /// replace the original rows as input to an aggregate.
     pub fn synthetic_value(&self, at: u16, count: u16) -> i64 {
         let (rest, others) = (self.sum.wrapping_sub(self.min).wrapping_sub(self.max), i64::from(count) - 2);
         match at {

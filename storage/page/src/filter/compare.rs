@@ -28,7 +28,8 @@ impl Comparison {
 }
 
 impl FieldTest {
-    /// Compares a field with the operand and returns the outcome bit, or `None` if they cannot be compared.
+    /// Compares a row's field with this test's operand. Returns the bit for the outcome (less, equal, greater or NULL),
+    /// or `None` if the two cannot be compared.
     pub(super) fn compare_field(&self, tag: u8, value: &[u8]) -> Option<u8> {
         let operand = self.operand.as_slice();
         let order = match self.comparison {

@@ -43,7 +43,8 @@ fn page_with_special(special: &[u8], items: &[&[u8]]) -> Page {
     page
 }
 
-/// Test items, in order: passing, failing, NULL, too short for a row, with another tag, and without the field.
+/// The rows for the filter tests. In order: one that passes, one that fails, one with a NULL field, one too short to be
+/// a row, one whose field has another type tag, and one without the field.
 const ITEMS: [&[u8]; 6] =
     [&[8, 8, 1, 0xff, 2, 1, 1], &[8, 8, 1, 5], &[8, 8, 0], &[3], &[8, 8, 9, 1, 7], &[8, 8]];
 

@@ -1,5 +1,5 @@
-//! The side of a page transfer that sends the pages (the donor). It sends one message at a time to each receiver, and
-//! keeps the pages' versions at the transfer's read point available while the receiver keeps requesting.
+//! The sending side of a page transfer (the donor). It sends each receiver one message at a time. As long as the
+//! receiver keeps requesting pages, the donor keeps them readable as of the transfer's LSN.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -37,10 +37,10 @@ pub(super) struct OutgoingTransfers {
 
 #[derive(Debug)]
 enum DonorState {
-    /// The donor is waiting for the receiver's next request.
+    /// The segment that supplies the pages is waiting for the receiving segment's next request.
     AwaitingRequest,
-    /// The donor is reading the requested pages as of `at`. Further requests are dropped, because the response being
-    /// prepared answers them too.
+    /// The sending segment (the donor) is reading the requested pages as of `at`. Further requests are dropped, because
+    /// the response being prepared answers them too.
     Reading { at: Lsn, to: SenderId, first_page: PageId },
     /// The donor has sent a message, and is prefetching the pages for the next message as of `at`. The newest request
     /// that arrives meanwhile is served once the prefetch is done.
@@ -50,16 +50,16 @@ enum DonorState {
 #[derive(Debug)]
 struct OutgoingTransfer {
     state: DonorState,
-    /// The LSN as of which the newest request needs the pages.
+    /// The LSN as of which the receiving segment has most recently requested the pages.
     read_point: Lsn,
     changed_after_lsn: Lsn,
     expires_at_ms: u64,
-    /// The first page that the receiver requested at the current read point.
+    /// The first page that the receiving peer requested at this page transfer's current read point.
     first_page: PageId,
-    /// The destination and the first page of the last message sent.
+    /// The recipient of this transfer's most recent message, and the first page in that message.
     last_recipient_and_page: Option<(SenderId, PageId)>,
-    /// The backoff for resending the last message, which may still be in flight. It advances with each repeated request
-    /// from the receiver (README, rule 30).
+    /// The backoff for resending the last message of pages, which may still be in flight. It grows each time the
+    /// receiving segment repeats its request (README, rule 30).
     resend_backoff: Backoff,
 }
 
@@ -107,8 +107,8 @@ impl OutgoingTransfers {
         }
     }
 
-    /// Restarts the timeout of a page transfer between two segments of this shard. Has no effect if the donor is in
-    /// another shard.
+    /// Restarts the timeout of a page transfer between two segments of this shard. Has no effect if `donor`, the
+    /// segment that sends the pages, is in another shard.
     pub(super) fn renew_timeout(&mut self, now_ms: u64, donor: SegmentId, receiver: Address) {
         let id = TransferId { pg: receiver.pg, donor, receiver: receiver.segment };
         if let Some(donation) = self.transfers.get_mut(&id) {
@@ -175,9 +175,9 @@ impl OutgoingTransfer {
         matches!(self.state, DonorState::AwaitingRequest).then_some(self.expires_at_ms)
     }
 
-    /// Whether to respond to a page request. Repeats of a request are served with increasing backoff. A request for the
-    /// first pages of a transfer is always served, because the receiver may have ignored those pages when they were
-    /// sent earlier.
+    /// Whether to respond to a peer's request for pages. A repeated request is served with increasing backoff. The
+    /// exception is a request for a transfer's first pages: it is always served, because the peer may have ignored them
+    /// earlier.
     fn should_serve(&mut self, to: SenderId, first_page: PageId) -> bool {
         if self.last_recipient_and_page.take_if(|sent| *sent != (to, first_page)).is_some() {
             self.resend_backoff.on_response();

@@ -24,7 +24,7 @@ const IDLE_AFTER_MS: u64 = 3 * PROBE_INTERVAL_MS;
 /// The maximum interval between gossip probes: requests that check a peer for missed records but are not expected to
 /// return any.
 const MAX_PROBE_BACKOFF_MS: u64 = 1_000;
-/// The number of idle groups that check their peers for missed records at a time.
+/// How many idle protection groups at a time have their segments ask peers for missed records.
 const GROUPS_PER_PROBE: usize = 16;
 
 #[derive(Debug)]
@@ -34,8 +34,8 @@ pub(super) struct Gossip {
     round_count: u64,
     /// The active groups, each with the time at which it becomes idle.
     idle_at_ms_by_group: BTreeMap<PgId, u64>,
-    /// The idle group with which the next round of probes starts. A probe checks a segment's peers for records that it
-    /// has missed.
+    /// The idle protection group at which the next round of probes starts. A probe asks a segment's peers for records
+    /// that it has missed.
     next_probed_group: PgId,
     /// Each segment's SCL at the time of its last scheduled probe. A probe asks a peer whether it has records that the
     /// segment missed.
@@ -51,7 +51,7 @@ struct RecordRequest {
     backoff: Backoff,
     /// When the segment last had a reason to request records from its peers.
     records_last_needed_ms: u64,
-    /// The round-robin index that selects the peer. It increases with each retry.
+    /// A round-robin index that selects the peer to ask for records. It increases with each retry.
     peer_index: u64,
 }
 
@@ -124,8 +124,8 @@ impl Gossip {
         });
     }
 
-    /// Visits the segments of the active groups. A group stays active while one of its segments needs records, pages or
-    /// status from its peers.
+    /// Visits this shard's segments of the protection groups that are active in gossip. A group stays active while one
+    /// of its segments needs records, pages or status from its peers.
     fn visit_active_segments(
         &mut self,
         now_ms: u64,
@@ -177,8 +177,8 @@ impl Gossip {
 }
 
 impl RecordRequest {
-    /// If it is time to request the records after `scl`, returns the round-robin index of the peer to use. After a
-    /// response, the same peer is used again at once.
+    /// If it is time to request the records after `scl`, returns the index of the peer to ask. A peer that has
+    /// responded is asked again at once; after a timeout, the next peer gets its turn.
     fn next_peer_index(&mut self, now_ms: u64, scl: Lsn) -> Option<u64> {
         let elapsed_ms = now_ms.saturating_sub(core::mem::replace(&mut self.records_last_needed_ms, now_ms));
         let is_answered = core::mem::replace(&mut self.scl, scl) != scl;
@@ -196,7 +196,7 @@ impl RecordRequest {
     }
 }
 
-/// Selects a connected peer in another shard by round-robin index.
+/// Selects one of the segment's connected peers in other shards. Successive values of `turn` cycle through them.
 pub fn select_peer(core: &SegmentCore, turn: u64, local: &dyn LocalSegments) -> Option<(SenderId, Address)> {
     let own = core.control_state().address;
     let mut connected = Vec::new();

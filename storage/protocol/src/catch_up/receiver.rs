@@ -19,7 +19,7 @@ const MAX_UNSTAGED_MESSAGES: u32 = 4;
 /// The progress of a page transfer to a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PageTransferProgress {
-    /// The first of the segments that supply the pages.
+    /// The first of the peer segments that send the pages in this transfer.
     pub first_donor: SegmentId,
     /// The VDL as of which the pages are sent.
     pub read_point: Lsn,
@@ -40,21 +40,23 @@ pub(crate) struct ReceivingSegment {
     pub(crate) bugs: BugInjection,
 }
 
-/// The action that a segment takes on a message with pages.
+/// What a lagging segment does with a message in which a peer offers or sends page images.
 pub(crate) enum PageTransferAction {
     Ignore,
-    /// Send an acknowledgement to the peer that offered pages. This segment already has every record that those pages
-    /// reflect, but the peer may not know that.
+    /// Send an acknowledgement to the peer that offered to transfer its page images. This segment already has every
+    /// record that those images include, but the peer may not know that.
     Acknowledge,
-    /// Record that this tail segment cannot continue, because its peers no longer have the records that it lacks.
+    /// Record that this tail (log-only) segment cannot catch up, because its peers no longer have the records that it
+    /// lacks.
     MarkTailStalled,
-    /// Accept the offered page transfer, but request its first message again. The new request asks for all pages that
-    /// changed after this segment's coalesced LSN (the LSN that its page images include).
+    /// Accept a peer's offer to send pages, but request the first message again. This time, ask for all pages that
+    /// changed after the LSN up to which this segment has coalesced its records.
     RequestFirstPages(ImageRequest),
     /// Send the page requests that are due, because the received message may have changed the set of donors (segments
     /// that supply pages).
     SendDuePageRequests,
-    /// Write the pages in this range to the staging area, and commit the transfer if they are its last pages.
+    /// Write the received pages in this range to the page store, without making them visible. If they are the
+    /// transfer's last pages, commit the transfer.
     Stage {
         pages: Range<u64>,
         is_last: bool,
@@ -66,7 +68,7 @@ pub(crate) enum PageTransferAction {
 pub(crate) struct TransferTarget {
     /// The VDL as of which the pages are sent.
     pub(crate) read_point: Lsn,
-    /// The group's last record at or below `read_point`.
+    /// The LSN of the protection group's last record at or below `read_point`.
     pub(crate) pg_tail: Lsn,
 }
 
@@ -81,11 +83,12 @@ pub(crate) struct TransferReceiver {
 enum ReceiverState {
     /// The segment has accepted a peer's offer to send pages, but none have arrived yet.
     Requesting,
-    /// Pages are arriving and being staged.
+    /// Pages are arriving from peers and being written to the page store, but are not committed yet.
     Receiving,
     /// All pages have arrived and are being committed.
     Committing(ControlToken),
-    /// The pages are durable. The segment's positions advance as soon as no truncation history is being flushed.
+    /// The received pages are durable. The segment's LSNs advance to include them as soon as no truncation history is
+    /// being flushed.
     Committed,
 }
 
@@ -98,12 +101,12 @@ struct IncomingTransfer {
     fill_source: GapFillSender,
     donors: DonorRanges,
     has_invited_donors: bool,
-    /// The sender of the most recent pages, to which the result is acknowledged.
+    /// The connection on which the most recent pages arrived. The result of the page transfer is acknowledged on it.
     sender: SenderId,
-    /// The number of messages that have arrived but are not staged yet.
+    /// The number of received messages whose pages have not been written to the page store yet.
     unstaged_message_count: u32,
-    /// The number of page numbers that the accepted messages cover. It is counted separately from the page ranges
-    /// assigned to the donor segments, as a cross-check.
+    /// The total size, in pages, of the page ranges received so far. It is counted separately from the ranges assigned
+    /// to the sending peers, as a cross-check.
     covered_page_count: u64,
 }
 
@@ -112,7 +115,8 @@ impl TransferReceiver {
         self.transfer.as_ref().map(|transfer| transfer.target)
     }
 
-    /// The target position of the page transfer, if it is being committed and so can no longer be abandoned.
+    /// The log position to which the incoming page transfer brings the segment. `None` unless the transfer is being
+    /// committed, and so can no longer be abandoned.
     pub(crate) fn committing_target(&self) -> Option<TransferTarget> {
         self.transfer
             .as_ref()
@@ -130,7 +134,8 @@ impl TransferReceiver {
         })
     }
 
-    /// The segments that are supplying pages for an unfinished transfer and have no timed-out request.
+    /// Returns the peer segments that are sending pages for the unfinished transfer, except those for which a request
+    /// has timed out.
     pub(crate) fn responsive_donors(&self) -> Vec<SegmentId> {
         let Some(transfer) = self.transfer.as_ref().filter(|t| t.expects_more_pages()) else {
             return Vec::new();
@@ -181,8 +186,8 @@ impl TransferReceiver {
         open.map_or(PageTransferAction::Ignore, |transfer| transfer.accept(own, from, message))
     }
 
-    /// Handles an offer (the first message of a page transfer) that arrives while a transfer from several donors (peers
-    /// that supply pages) is in progress. Returns whether that transfer continues.
+    /// Handles the first message of another page transfer, when it arrives while this segment is already receiving
+    /// pages from several peers. Returns whether the transfer in progress continues.
     ///
     /// An offer from a new peer shows that the peer has all records up to the transfer's target LSN, so it can become a
     /// donor. An offer from a current donor means that this donor can no longer serve pages as of that LSN.
@@ -209,8 +214,8 @@ impl TransferReceiver {
         true
     }
 
-    /// Whether to accept a peer's offer to send pages. The offered pages must bring this segment further than it is
-    /// now. If a transfer is in progress, the offer must be for a later LSN, or that transfer's donors must all be
+    /// Whether to accept a peer's offer to transfer page images. The pages must be ahead of this segment. A transfer in
+    /// progress is replaced only if the offer is for a later LSN, or all peers sending for that transfer are
     /// unresponsive.
     fn should_accept_offer(&self, own: &ReceivingSegment, offer: &TransferredPages) -> bool {
         let is_better = self.transfer.as_ref().is_none_or(|transfer| {
@@ -229,8 +234,8 @@ impl TransferReceiver {
         offer.changed_after_lsn <= own.scl && offer.last_group_record_lsn > own.scl && is_better
     }
 
-    /// Returns the page requests that are due. Each comes with the connection handle on which its donor's last message
-    /// arrived.
+    /// Returns the page requests that are due. Each is paired with the ID of the connection on which the segment that
+    /// it asks last sent a message.
     pub(crate) fn take_requests(&mut self, own: &ReceivingSegment) -> Vec<(SenderId, ImageRequest)> {
         let Some(transfer) = self.transfer.as_mut().filter(|t| t.can_request_more()) else {
             return Vec::new();
@@ -245,8 +250,8 @@ impl TransferReceiver {
         due.iter().filter(may_ask).filter_map(request).collect()
     }
 
-    /// Returns requests that invite other segments to supply some of the pages that this segment is receiving from a
-    /// peer. The requests are returned only once per transfer.
+    /// Returns requests that ask more peers to help with the incoming page transfer, each by supplying some of the
+    /// pages. They are returned only once per transfer.
     pub(crate) fn take_extra_donor_requests(
         &mut self,
         own: &ReceivingSegment,
@@ -326,8 +331,8 @@ impl TransferReceiver {
         }
     }
 
-    /// Ends a page transfer whose commit is durable. Returns the log position that it reached, and the sender to which
-    /// the acknowledgement must go.
+    /// Ends a page transfer once the received pages are durably committed. Returns the log position that the pages are
+    /// current to, and the connection to send the acknowledgement to.
     pub(crate) fn take_committed_transfer(&mut self) -> Option<(TransferTarget, SenderId)> {
         let done = self.transfer.take_if(|transfer| transfer.state == ReceiverState::Committed)?;
         self.retry_limit = DonorTimeoutLimit::default();
@@ -338,14 +343,14 @@ impl TransferReceiver {
         self.transfer = None;
     }
 
-    /// Notes that this tail segment has dropped its records up to `upto`. If the pages being transferred are no newer
-    /// than that LSN, the transfer ends.
+    /// Notes that this tail (log-only) segment has dropped its records up to `upto`. Ends an unfinished incoming page
+    /// transfer if its pages are no newer than that LSN.
     pub(crate) fn on_records_trimmed(&mut self, upto: Lsn) {
         self.transfer.take_if(|transfer| transfer.expects_more_pages() && transfer.target.pg_tail <= upto);
     }
 
-    /// Handles a decrease of the LSN up to which the segment's page images are valid. A transfer in progress may be
-    /// omitting pages that changed after the new LSN. Such a transfer would leave those pages outdated, so it is ended.
+    /// Notes that the segment's page images are now valid only up to the lower LSN `coalesced`. Ends an incoming page
+    /// transfer that may skip pages changed since that LSN, because it would leave them outdated.
     pub(crate) fn on_coalesced_lsn_lowered(&mut self, coalesced: Lsn) {
         self.transfer
             .take_if(|transfer| transfer.expects_more_pages() && transfer.changed_after_lsn > coalesced);
@@ -428,8 +433,8 @@ impl IncomingTransfer {
         })
     }
 
-    /// Asserts that the transfer is complete: the received messages cover every page number, and the segment's existing
-    /// images are up to date for every page that was omitted.
+    /// Asserts that the page transfer is complete. The received messages must cover every page number. For each page
+    /// that the sender omitted, the segment's own image must already be up to date.
     fn assert_complete(&self, own: &ReceivingSegment) {
         let (address, count) = (own.address, own.page_range.end - own.page_range.start);
         assert_eq!(
@@ -452,7 +457,8 @@ mod tests {
     use super::*;
     use crate::stored_page::PageImages;
 
-    /// Commits a page transfer to a segment of 100 pages whose page images include the records up to LSN 5.
+    /// Test helper: commits a page transfer to a segment that has 100 pages, and whose page images include the records
+    /// up to LSN 5.
     fn commit_transfer(above: u64, next_page: Option<u64>) {
         let own = ReceivingSegment {
             address: Address { pg: PgId::new(0), segment: SegmentId::new(1) },

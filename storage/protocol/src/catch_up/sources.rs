@@ -1,5 +1,5 @@
-//! Assigns page ranges to the donors of a transfer. Each donor has its own range, and one that finishes takes half of
-//! the largest remaining range.
+//! Divides a page transfer among its donors, the peer segments that send the pages. Each donor gets its own page range,
+//! and one that finishes takes half of the largest remaining range.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -13,16 +13,17 @@ const MAX_SOLE_DONOR_TIMEOUTS: u32 = 4;
 /// requests.
 const MAX_MULTI_DONOR_TIMEOUTS: u32 = 1;
 const MAX_RETRY_LIMIT_DOUBLINGS: u32 = 16;
-/// The minimum number of pages in each half when a donor's page range is split. For a small segment, the minimum is a
-/// sixteenth of the segment instead.
+/// The minimum size, in pages, of each half when the page range of one sending peer (donor) is split to share it with
+/// another. For a small segment, the minimum is a sixteenth of the segment instead.
 const MIN_RANGE_PAGES: u64 = 256;
 
-/// The number of page requests to a donor segment that may time out before the donor is given up. The limit persists
-/// across transfers. It doubles whenever a donor responds after exceeding it (`storage/protocol/README.md`, rule 30).
+/// How many page requests to a donor (a peer that supplies pages) may time out before the segment gives up on it. The
+/// limit is kept across transfers, and doubles whenever a donor responds after exceeding it
+/// (`storage/protocol/README.md`, rule 30).
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct DonorTimeoutLimit {
     timeout_doublings: u32,
-    /// The donor segment that last exceeded the limit on timeouts.
+    /// The page-supplying (donor) segment that most recently exceeded the allowed number of timeouts.
     timed_out_donor: Option<SegmentId>,
 }
 
@@ -86,8 +87,8 @@ impl DonorRanges {
         self.unassigned_ranges.extend(removed.map(|source| source.pages).filter(|pages| !pages.is_empty()));
     }
 
-    /// Notes that a donor has sent the page range `sent`. Returns the part of that range that was expected from this
-    /// donor.
+    /// Records that a donor (a peer segment that supplies pages) has sent the page range `sent`. Returns the part of
+    /// that range that was expected from this donor.
     pub(super) fn on_pages(
         &mut self,
         segment: SegmentId,
@@ -102,13 +103,14 @@ impl DonorRanges {
         Some(sent.start..source.pages.start)
     }
 
-    /// The lowest page that has not arrived.
+    /// Returns the lowest page number that the page transfer has not received yet.
     pub(super) fn first_missing_page(&self) -> Option<u64> {
         let ranges = self.donors.iter().map(|source| &source.pages).chain(&self.unassigned_ranges);
         ranges.filter(|pages| !pages.is_empty()).map(|pages| pages.start).min()
     }
 
-    /// Assigns ranges to idle donors, and returns the donors to send a request to now.
+    /// Assigns page ranges to the idle donors (the peer segments that supply pages), and returns the donors that should
+    /// be sent a request now.
     pub(super) fn take_due_donors(&mut self) -> Vec<DonorRange> {
         let mut due = Vec::new();
         for at in 0..self.donors.len() {
@@ -125,8 +127,8 @@ impl DonorRanges {
         due
     }
 
-    /// Handles a timeout: marks every page request to be resent, and abandons a donor (a segment that supplies pages)
-    /// that remains unresponsive.
+    /// Handles a timeout in a page transfer: marks every page request to be resent, and gives up on a peer that remains
+    /// unresponsive.
     pub(super) fn on_timeout(&mut self, retry_limit: &mut DonorTimeoutLimit) {
         for source in &mut self.donors {
             source.timeout_count += u32::from(core::mem::take(&mut source.is_requested));
@@ -140,7 +142,8 @@ impl DonorRanges {
         }
     }
 
-    /// Whether all donors are unresponsive, so that another peer may restart the transfer.
+    /// Whether all donors (the segments that supply pages) are unresponsive, so that another peer may restart the page
+    /// transfer.
     pub(super) fn are_all_unresponsive(&self, retry_limit: DonorTimeoutLimit) -> bool {
         self.donors.iter().all(|source| source.timeout_count >= retry_limit.max_timeouts())
     }

@@ -11,12 +11,12 @@ use crate::ids::Zone;
 /// The number of groups whose membership is compared with the metadata store during each period of `timeout_ms`.
 const GROUPS_CHECKED_PER_TIMEOUT: u64 = 10;
 
-/// A request to the metadata store.
+/// A request to the metadata store from the state machine that changes protection groups' memberships.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LayoutRequest {
     /// Allocate segment IDs. The response is `SegmentIds`.
     AllocateSegmentIds {
-        /// The number of IDs to allocate.
+        /// The number of segment IDs to allocate.
         count: u64,
         /// The lowest acceptable segment ID. Without this minimum, a metadata store that was rolled back would allocate
         /// some IDs twice.
@@ -39,7 +39,7 @@ pub enum LayoutRequest {
 pub enum LayoutResponse {
     /// Segment IDs that were allocated exclusively to this requester.
     SegmentIds(Range<u64>),
-    /// A group's revision and membership.
+    /// A protection group's membership, preceded by its revision in the metadata store.
     Group(u64, Arc<Membership>),
     /// The newest volume epoch that any writer has acquired.
     Epoch(VolumeEpoch),
@@ -84,7 +84,7 @@ impl MembershipCore {
         })
     }
 
-    /// Handles the result of the last request.
+    /// Handles the metadata store's response to this state machine's last request.
     pub fn on_response(&mut self, answer: LayoutResponse) {
         self.is_request_outstanding = false;
         match (self.store_jobs.pop_front(), answer) {
@@ -179,8 +179,8 @@ impl MembershipCore {
         ));
     }
 
-    /// Starts writing a change's next membership to the metadata store, unless that write is in progress. If a new
-    /// segment of the change was created on a spare node, this also requests that the node be marked active.
+    /// Starts writing `next`, the next membership of a membership change, to the metadata store, unless that write is
+    /// in progress. If the change created a segment on a spare node, also requests that the node be marked active.
     pub(super) fn start_publishing(&mut self, pg: PgId, change: &MembershipChange, next: Arc<Membership>) {
         for (_, GroupMember { node, zone, .. }) in
             change.replacements.iter().filter(|_| change.step == ChangeStep::Creating)
@@ -228,9 +228,8 @@ impl MembershipCore {
         Some(first)
     }
 
-    /// Asks the metadata store for the segment IDs that this tick needed but did not have. Leftover IDs from earlier
-    /// requests are discarded. IDs must be used in order, because a node treats the higher of two IDs as the later
-    /// segment.
+    /// Asks the metadata store for the new segment IDs that the current tick lacked. Unused IDs from earlier requests
+    /// are discarded, because IDs must be used in order: a node takes the higher of two IDs to be the newer segment.
     pub(super) fn request_segment_ids(&mut self, groups: &[Arc<Membership>]) {
         self.allocated_segment_ids = 0..0;
         let count = core::mem::take(&mut self.segment_ids_needed);

@@ -14,7 +14,8 @@ pub struct NodePool {
     pub replace_after_ms: Option<u64>,
 }
 
-/// The number of tail and full segments on each node, as they will be once the changes in progress are complete.
+/// The number of tail (log-only) and full segments that each node will have once the membership changes in progress are
+/// complete.
 #[derive(Debug, Default)]
 pub(super) struct SegmentCountsByNode(BTreeMap<NodeId, [i64; 2]>);
 
@@ -103,8 +104,8 @@ impl MembershipCore {
         })
     }
 
-    /// Moves a segment between two active nodes of a zone whose segment counts differ by more than one. It picks the
-    /// kind of segment (full or tail) whose counts differ most between the two. Only fully healthy groups take part,
+    /// Moves a segment between two active nodes in the same zone if their segment counts differ by more than one. It
+    /// moves the kind of segment (full or tail) that is most unevenly spread. Only fully healthy groups take part,
     /// because a membership change makes the write quorum harder to meet.
     pub(super) fn rebalance_segments(
         &mut self,
@@ -150,8 +151,9 @@ impl MembershipCore {
         }
     }
 
-    /// Deactivates each node that is still unreachable and has no segments left. Such a node gets no new groups, and is
-    /// a spare if it comes back. Also deactivates a spare that was activated but turned out not to be needed.
+    /// Deactivates each storage node that is still unreachable and has no segments left. It gets no new protection
+    /// groups, and becomes a spare if it comes back. Also deactivates a spare that was activated but not needed after
+    /// all.
     pub(super) fn deactivate_unneeded_nodes(&mut self, loads: &SegmentCountsByNode, per_zone: usize) {
         let Some(NodePool { active_nodes, .. }) = &self.node_pool else { return };
         let is_dispensable = |(node, zone): &(&NodeId, &Zone)| {

@@ -29,7 +29,7 @@ struct GroupHealth {
     available_segments: Vec<SegmentId>,
     /// The available segments that count in a read quorum.
     read_quorum_segments: Vec<SegmentId>,
-    /// The unavailable segments that the repair no longer waits for.
+    /// The unavailable segments that the protection group's repair has stopped waiting for.
     given_up_segments: Vec<SegmentId>,
     join_lsn: Lsn,
 }
@@ -41,8 +41,8 @@ enum RepairProgress {
 }
 
 impl MembershipCore {
-    /// Helps a recovery that cannot seal (fence older writers on) a write quorum of segments: adopts any newer
-    /// memberships that segments report, and repairs groups.
+    /// Helps a recovery that is stuck because it cannot fence older writers on a write quorum of segments. Adopts any
+    /// newer memberships that segments report, and repairs protection groups.
     pub fn assist_stalled_recovery(&mut self, opening: &mut RecoveryCore) {
         if self.is_fenced || opening.is_sealed() || opening.has_failed() {
             return;
@@ -78,8 +78,8 @@ impl MembershipCore {
         opening.set_paused(!self.changes.is_empty());
     }
 
-    /// Assesses a group's health from its segments' reports to a recovery. Returns `None` if the recovery need not or
-    /// may not repair the group.
+    /// Assesses a protection group's health from the states that its segments reported to a volume recovery. Returns
+    /// `None` if the group needs no repair, or the recovery is not allowed to repair it.
     ///
     /// Segments that are merely unresponsive do not justify a repair (`storage/protocol/README.md`, rule 21). The
     /// metadata store may have lost the record of an earlier repair. The segments that do respond could then be the
@@ -114,8 +114,8 @@ impl MembershipCore {
         })
     }
 
-    /// Starts a repair of a group in an open volume. If a segment replacement in that group has lost its quorum, the
-    /// repair supersedes it. The exception is a replacement whose membership is currently being written to the metadata
+    /// Starts repairing a protection group while the volume is open. The repair supersedes a segment replacement in
+    /// that group that has lost its quorum, unless the replacement is currently writing its membership to the metadata
     /// store.
     pub(super) fn begin_writer_repair(
         &mut self,
@@ -181,8 +181,9 @@ impl MembershipCore {
         Some(target)
     }
 
-    /// Chooses which members of the read and write quorums in `pair` to replace, and a new node for each. Returns
-    /// `None` if the surviving members lack a read quorum, or if the replacements would not restore a write quorum.
+    /// Chooses which segments to replace in order to restore the read and write quorums in `pair`, and a new node for
+    /// each. Returns `None` if the surviving segments lack a read quorum, or if the replacements would not restore a
+    /// write quorum.
     fn plan_repair(
         &self,
         pg: PgId,
@@ -213,7 +214,8 @@ impl MembershipCore {
         (is_readable && pair.write.is_satisfied(will_serve)).then_some(moves)
     }
 
-    /// Advances a repair: creates the new segments, then publishes the membership (README, rule 13).
+    /// Advances the repair of a protection group that has lost its write quorum: creates the new segments, then writes
+    /// the new membership to the metadata store (README, rule 13).
     fn step_repair(&mut self, pg: PgId, change: &mut MembershipChange) -> RepairProgress {
         let ChangeKind::Repair(repair) = &change.kind else { return RepairProgress::Abandoned };
         let target = Arc::clone(&repair.target_membership);

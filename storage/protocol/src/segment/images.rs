@@ -13,8 +13,8 @@ use crate::stored_page::{PageImages, StoredPage};
 use redoubt_page::PageId;
 
 impl SegmentCore {
-    /// Offers a peer all pages that changed after the LSN `above`. This is used when the log no longer has the records
-    /// that the peer requested. `epochs` are the epochs under which the peer's request was accepted
+    /// Offers to send a peer all pages that changed after the LSN `above`, because the log no longer has the records
+    /// that the peer requested. `epochs` are those under which the peer's request was accepted
     /// (`storage/protocol/README.md`, rule 7).
     pub fn offer_page_images(&mut self, to: SenderId, peer: Address, epochs: Epochs, above: Lsn) {
         self.offer_page_transfer(to, peer.segment, epochs, GapFillSender::Peer, above);
@@ -68,8 +68,8 @@ impl SegmentCore {
         self.queue_output(SegmentOutput::ServeImages { reply_to, response });
     }
 
-    /// Handles a peer's request for pages. The page transfer continues from the peer's position, or restarts if page
-    /// versions as old as the requested LSN may be gone.
+    /// Handles a peer's request for page images. The transfer continues at the page that the peer asks for. It restarts
+    /// if this segment may no longer have page versions as old as the requested LSN.
     pub(super) fn on_image_request(&mut self, from: SenderId, ask: &ImageRequest) {
         if let Err(reason) = self.check_gap_fill_epochs(ask.epochs, ask.source) {
             return self.reject(from, RequestId::new(0), reason);
@@ -138,8 +138,8 @@ impl SegmentCore {
         }
     }
 
-    /// Returns requests that invite the other full segments to supply some of the pages that this segment is receiving
-    /// from a peer. The requests are returned only once per transfer.
+    /// While this segment is receiving pages from a peer, returns requests that ask the other full segments to supply
+    /// some of those pages. The requests are returned only once per transfer.
     pub(crate) fn take_requests_for_extra_donors(&mut self) -> Vec<ImageRequest> {
         if !self.is_receiving_pages() {
             return Vec::new();
@@ -169,7 +169,8 @@ impl SegmentCore {
         self.transfer_receiver.target().is_some()
     }
 
-    /// The segments that are supplying pages for the incoming transfer and have no timed-out request.
+    /// The peer segments that are sending pages to this segment in the current page transfer, except those with a
+    /// timed-out request.
     pub(crate) fn responsive_donors(&self) -> Vec<SegmentId> {
         self.transfer_receiver.responsive_donors()
     }
@@ -204,8 +205,8 @@ impl SegmentCore {
         })
     }
 
-    /// Whether a batch lies above a gap in the segment's records that a page transfer is closing. Such a batch need not
-    /// be stored, because it can be fetched from peers after the transfer.
+    /// Whether a batch of records comes after a gap in the segment's records that a page transfer is closing. Such a
+    /// batch need not be stored, because it can be fetched from peers after the transfer.
     #[inline]
     pub(super) fn is_above_gap_closed_by_transfer(&self, batch: &RecordBatch) -> bool {
         let held =
@@ -244,9 +245,9 @@ impl SegmentCore {
         self.queue_output(SegmentOutput::CommitImages { token, start_lsns });
     }
 
-    /// Handles expiry of the page transfer's retry timer, and returns the requests to resend. If a recovery relays the
-    /// pages, each request comes with that recovery's connection handle. Otherwise it goes directly to the donor
-    /// segment.
+    /// Handles expiry of the page transfer's retry timer, and returns the requests to resend. A request goes directly
+    /// to the segment that supplies the pages, unless a recovery relays them. In that case it is paired with the
+    /// recovery's connection ID.
     pub(crate) fn retry_image_requests(&mut self) -> Vec<(Option<SenderId>, ImageRequest)> {
         self.transfer_receiver.on_timeout();
         let routed = |(origin, ask): (SenderId, ImageRequest)| {
@@ -266,14 +267,15 @@ impl SegmentCore {
         self.transfer_receiver.abandon();
     }
 
-    /// Reports that the pages and positions of a `CommitImages` have atomically become durable.
+    /// Reports that a `CommitImages` output has completed: the received pages and the segment's new LSNs have become
+    /// durable atomically.
     pub(crate) fn on_images_committed(&mut self, token: ControlToken) {
         self.transfer_receiver.on_committed(token);
         self.apply_committed_images();
     }
 
-    /// Advances the segment's LSNs after received pages were committed. This is postponed while a truncation history is
-    /// being flushed, because that history was validated against the old LSNs.
+    /// Advances the segment's LSNs once the pages received from a peer are committed. This is postponed while a
+    /// truncation history is being flushed, because that history was validated against the old LSNs.
     pub(super) fn apply_committed_images(&mut self) {
         let is_settled =
             self.newest_control.history == self.durable_control.history && self.health == LogHealth::Running;

@@ -3,8 +3,8 @@
 use super::*;
 
 impl WriteMembership {
-    /// Whether this message is a peer's notice, in response to gossip, that the segment was removed from its group.
-    /// That is the only case in which a peer may send a membership. The notice gets no response.
+    /// Whether this message tells the segment that it was removed from its protection group. A peer sends such a notice
+    /// in response to gossip, and may send a membership in no other case. The notice gets no response.
     pub fn is_segment_removal_notice(&self) -> bool {
         self.request == RequestId::new(0) && self.membership.member(self.to.segment).is_none()
     }
@@ -17,8 +17,9 @@ impl SegmentCore {
         self.durable_control.join_lsn().is_none()
     }
 
-    /// Builds a request with which the segment checks whether a peer still considers it a member of the group. The
-    /// request is sent instead of `gap_request` while the segment waits for a recovery to finish.
+    /// Builds a request that checks whether a peer still considers this segment a member of the protection group. While
+    /// the segment waits for a recovery to finish, it sends this instead of requesting missing records with
+    /// `gap_request`.
     pub fn membership_probe(&self, peer: Address) -> Option<GapRequest> {
         let (from, epochs) = (self.durable_control.address.segment, self.durable_control.epochs());
         let is_waiting =

@@ -1,4 +1,5 @@
-//! The actions that a segment's state machine requests from its driver.
+//! The actions that a segment's state machine asks the storage node to perform, such as writing to the log or sending a
+//! message.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -16,7 +17,7 @@ use crate::stored_page::StoredPage;
 /// The writer's VDL and read floor, which a segment persists with every batch of records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogPositions {
-    /// The volume epoch under which the batch was received.
+    /// The volume epoch under which the batch of log records was received.
     pub volume_epoch: VolumeEpoch,
     /// The highest VDL received.
     pub vdl: Lsn,
@@ -49,15 +50,16 @@ pub struct SegmentStartLsns {
 pub enum RecordRequester {
     /// The requester is a recovery, which gets one `Records` message with this request ID.
     Recovery(RequestId),
-    /// The requester is this peer segment, which gets `GapFill` messages from the start of the range on.
+    /// The requester is this peer segment. It gets the records in `GapFill` messages, beginning at the start of the
+    /// requested range.
     Peer(Address),
 }
 
-/// An action that the driver must perform for a segment.
+/// An action that a segment's state machine asks its caller to perform, such as a disk write or sending a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SegmentOutput {
-    /// Write the records, the VDL and the read floor to the log, flush, and call `on_persisted`. Requests must be
-    /// logged in token order. A request without records may overtake others, and then completes with
+    /// Write the records, the VDL and the read floor to the log, flush, and call `on_persisted`. Log these requests in
+    /// `token` order. Only a request without records may overtake others; it then completes with
     /// `on_vdl_and_read_floor_persisted`.
     PersistRecords {
         /// Identifies this persist request.
@@ -67,17 +69,18 @@ pub enum SegmentOutput {
         /// The VDL and read floor to log with the records.
         positions: LogPositions,
     },
-    /// Durably replace the stored control state, then call `on_control_persisted`.
+    /// Durably replace the segment's stored control state (its epochs, truncation history and membership), then call
+    /// `on_control_persisted`.
     PersistControl {
         /// Identifies this persist request.
         token: ControlToken,
         /// The state to store.
         control: ControlState,
     },
-    /// Ignore the records of this persist request even if they reach the log, because the epoch changed before they
-    /// were durable. They must not be applied or sent to a peer. This is output before the flush completes.
+    /// Ignore the records of an earlier `PersistRecords` even if they reach the log, because the epoch changed before
+    /// they were durable. Do not apply them or send them to a peer. This is output before their flush completes.
     DiscardRecords {
-        /// The persist request whose records are discarded.
+        /// Identifies the earlier request to persist the records that are now to be discarded.
         token: PersistToken,
     },
     /// A new truncation history is in effect. Remove the truncated records from every index. Drop the page images whose
@@ -102,13 +105,13 @@ pub enum SegmentOutput {
     ServeRecords {
         /// The driver's handle for the sender of the request.
         reply_to: SenderId,
-        /// The kind of requester, which determines the form of the response.
+        /// The kind of process that requested the records, which determines the form of the response.
         requester: RecordRequester,
-        /// The epochs in effect now.
+        /// The segment's current volume and membership epochs, which the response must carry.
         epochs: Epochs,
-        /// The start of the LSN range, exclusive.
+        /// The LSN after which the range of records to read starts (exclusive).
         after_lsn: Lsn,
-        /// The end of the LSN range, inclusive.
+        /// The inclusive end of the LSN range whose records were requested.
         upto_lsn: Lsn,
         /// The maximum size of the response. At least one record is sent regardless.
         max_bytes: u32,
@@ -122,22 +125,24 @@ pub enum SegmentOutput {
         /// The `TransferredPages` message to send. The driver fills in the pages and `next_page`.
         response: TransferredPages,
     },
-    /// Write these received pages to a staging area, which need not be durable. They become part of the segment all at
-    /// once with `CommitImages`.
+    /// Write these pages, received from a peer, to a staging area, which need not be durable. `CommitImages` later
+    /// makes them part of the segment all at once.
     StageImages {
         /// Whether these are the first pages of a transfer. Any previously staged pages are then dropped.
         is_first_of_transfer: bool,
-        /// The range of page numbers to stage. Pages outside this range are supplied by another segment.
+        /// The range of page numbers to write to the staging area. Another peer segment supplies the pages outside this
+        /// range.
         pages: Range<u64>,
-        /// The highest LSN that any of the pages may have.
+        /// The highest LSN that any of the pages received from the peer may have.
         max_lsn: Lsn,
-        /// The pages, not validated yet. Report the result to `CatchUp` as `PagesStaged` or `StagingFailed`.
+        /// The page images received from a peer, not validated yet. After staging them, report the result to `CatchUp`
+        /// as `PagesStaged` or `StagingFailed`.
         images: Vec<StoredPage>,
     },
     /// Atomically and durably replace the segment's page images with the staged pages, and store `start_lsns` with
     /// them. Report the result to `CatchUp` as `PagesCommitted` or `StagingFailed`.
     CommitImages {
-        /// Identifies this commit request.
+        /// Identifies this request to commit the page images received from a peer.
         token: ControlToken,
         /// The segment's LSNs once the images are committed.
         start_lsns: SegmentStartLsns,
@@ -151,8 +156,8 @@ pub enum SegmentOutput {
     },
 }
 
-/// A [`SegmentOutput`] in less than half the size. It leaves unboxed only the two outputs that occur for every copy of
-/// every batch: persisting the records and acknowledging them.
+/// A [`SegmentOutput`] in less than half the size. Only two outputs are stored unboxed: persisting records and
+/// acknowledging them. These occur for every copy of every batch.
 #[derive(Debug)]
 pub enum CompactSegmentOutput {
     /// Write the records to the log and flush, as for [`SegmentOutput::PersistRecords`].

@@ -35,8 +35,8 @@ impl SegmentCore {
     }
 
     /// Persists the VDL and read floor received from the writer, without the records that came with them. Does nothing
-    /// if such a write is in progress. This is used when the log has no space for records, because the higher LSNs may
-    /// allow log space to be freed.
+    /// if such a write is in progress. Used when the log has no space for records, because a higher VDL and read floor
+    /// may allow log space to be freed.
     pub fn persist_vdl_and_read_floor(&mut self) {
         let positions =
             LogPositions { volume_epoch: self.newest_control.volume_epoch, ..self.received_positions };
@@ -56,8 +56,8 @@ impl SegmentCore {
         token
     }
 
-    /// Reports that every persist request up to and including `upto` is durable. Only now can their records advance
-    /// SCL, and only if no newer epoch was promised since they were received (README, rules 1 and 2).
+    /// Reports that every log write up to and including `upto` is durable. Only now can their records advance SCL, and
+    /// only if the segment has accepted no newer epoch since receiving them (README, rules 1 and 2).
     pub fn on_persisted(&mut self, upto: PersistToken) {
         if self.health == LogHealth::LogFailed {
             return;
@@ -87,9 +87,9 @@ impl SegmentCore {
         self.assert_lsn_order();
     }
 
-    /// Reports that the requests to persist only the VDL and read floor are durable, up to and including `upto`. Such
-    /// requests may overtake those with records, because the records may be waiting for space that only the new VDL and
-    /// read floor can free.
+    /// Reports that the requests to persist only the VDL and read floor are durable, up to and including `upto`. They
+    /// may complete before earlier requests to persist records, because those may be waiting for space that only the
+    /// new VDL and read floor can free.
     pub fn on_vdl_and_read_floor_persisted(&mut self, upto: PersistToken) {
         if self.health == LogHealth::LogFailed {
             return;

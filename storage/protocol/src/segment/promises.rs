@@ -1,10 +1,11 @@
-//! How a segment handles epochs, histories and memberships, which it must persist before it acts on them.
+//! How a segment handles epochs, truncation histories and memberships. It must persist each of them before it acts on
+//! it.
 
 use super::*;
 
 impl SegmentCore {
-    /// Handles a recovery's seal request: promises to reject older epochs, and responds with a report taken after that
-    /// promise is flushed (README, rules 3 and 4).
+    /// Handles a recovery's seal request. The segment durably promises to reject older epochs, and only then responds
+    /// with its state as of that moment (README, rules 3 and 4).
     pub(super) fn on_seal(&mut self, from: SenderId, mut seal: Seal) {
         if let Err(reason) = self.check_epoch_not_fenced(seal.volume_epoch) {
             return self.reject(from, seal.request, reason);
@@ -131,7 +132,8 @@ impl SegmentCore {
         });
     }
 
-    /// Implements the injected bug `ReportBeforeSeal`.
+    /// Implements the injected bug `ReportBeforeSeal`: the state that the segment reports to a recovery is captured
+    /// before the recovery's epoch is durable.
     fn report_before_seal(&mut self, from: SenderId, seal: &Seal) {
         let before = self.newest_control.clone();
         let mut report = self.seal_report(seal.request);
@@ -144,8 +146,8 @@ impl SegmentCore {
         }
     }
 
-    /// Reports that every control state (the segment's epochs, history and membership) up to and including `upto` is
-    /// durable. Each state takes effect, and the response that was waiting for it is sent.
+    /// Reports that the segment's writes of its control state (epochs, truncation history and membership) are durable,
+    /// up to and including `upto`. Each written state takes effect, and the response that was waiting for it is sent.
     pub fn on_control_persisted(&mut self, upto: ControlToken) {
         if self.health == LogHealth::LogFailed {
             return;

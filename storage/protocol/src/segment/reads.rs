@@ -48,9 +48,9 @@ impl SegmentCore {
         Ok(())
     }
 
-    /// Whether a page read can be served while a recovery is still running (README, rule 28). The page must not depend
-    /// on any record above the one that the recovery found to be the group's last, because the recovery may still
-    /// truncate such records.
+    /// Whether a page read can be served while a recovery is still running (README, rule 28). The recovery has
+    /// determined the protection group's last record. The page must not depend on any later record, because those may
+    /// still be truncated.
     fn can_serve_read_during_recovery(&self, read: &ReadPage) -> bool {
         let ControlState { history, history_writer_epoch, has_caught_up_once: has_joined, .. } =
             &self.durable_control;

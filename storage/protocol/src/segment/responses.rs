@@ -1,14 +1,16 @@
-//! A segment's responses, accessors for its positions, and the invariants between those positions.
+//! A segment's responses, accessors for its LSNs (such as SCL, VDL and the read floor), and the invariants between
+//! those LSNs.
 
 use super::*;
 
 impl SegmentCore {
-    /// The next action for the driver.
+    /// Returns the next action for the code that runs this state machine to perform.
     pub fn poll_output(&mut self) -> Option<SegmentOutput> {
         self.poll_compact_output().map(SegmentOutput::from)
     }
 
-    /// Like `poll_output`, but in the compact form in which outputs are queued.
+    /// Returns the segment's next action for its caller, like `poll_output`, but in the compact form in which actions
+    /// are queued.
     #[inline]
     pub fn poll_compact_output(&mut self) -> Option<CompactSegmentOutput> {
         self.outputs.pop_front()
@@ -129,7 +131,8 @@ impl SegmentCore {
         self.unflushed_writes.len()
     }
 
-    /// The extents of records above SCL, each as its first LSN, last LSN and the epoch under which it was received.
+    /// Returns the runs of records that the segment holds above its SCL. Each is given as its first LSN, its last LSN
+    /// and the volume epoch under which it was received.
     pub fn extents_above_scl(&self) -> impl Iterator<Item = (Lsn, Lsn, VolumeEpoch)> {
         self.record_links.waiting_extent_info()
     }

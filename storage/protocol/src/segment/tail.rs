@@ -10,8 +10,8 @@ use redoubt_page::PageId;
 use super::*;
 use crate::ids::SegmentId;
 
-/// How long a stalled tail segment waits for the full segments to catch up. After that, the tail segment fetches all
-/// pages, to temporarily act as a full segment itself.
+/// How long a stalled tail (log-only) segment waits for the full segments to catch up. It then fetches all pages, and
+/// temporarily acts as a full segment itself.
 const FULL_SEGMENT_SUBSTITUTION_DELAY_MS: u64 = 1_800;
 /// How long a tail segment that is fetching all pages waits for a response before it tries the next peer.
 const PEER_RESPONSE_TIMEOUT_MS: u64 = 400;
@@ -19,18 +19,18 @@ const PEER_RESPONSE_TIMEOUT_MS: u64 = 400;
 #[derive(Debug, Default)]
 pub(super) struct TailState {
     is_log_only: bool,
-    /// For each full segment, the LSN up to which it has reported that it has all records and that no recovery can
-    /// truncate them.
+    /// For each full (page-storing) segment, the LSN that it last reported. It has all records up to that LSN, and no
+    /// recovery can truncate them.
     full_segment_lsns: BTreeMap<SegmentId, Lsn>,
-    /// The LSN of a durable record that this tail segment is waiting for all full segments to reach. The LSN stays
-    /// fixed until they do. If it followed the newest record, it would always be ahead of the positions that they
+    /// The LSN of a durable record that this tail (log-only) segment is waiting for all full segments to reach. It
+    /// stays fixed until they do. If it moved with the newest record, it would always be ahead of the LSNs that they
     /// report.
     lsn_awaited_from_full_segments: Lsn,
     /// The LSN up to which every full segment has all records, so that this tail segment may drop them.
     trimmable_lsn: Lsn,
     stall: Option<TailSegmentStall>,
-    /// The driver's handle for the connection of the newest recovery. While that recovery runs, it relays all pages
-    /// that peers send.
+    /// Identifies the connection to the newest recovery. While a recovery runs, all pages from peers reach this segment
+    /// through it.
     recovery_connection: Option<SenderId>,
 }
 
@@ -47,16 +47,19 @@ struct TailSegmentStall {
 /// The progress of a stalled tail segment towards temporarily acting as a full segment.
 #[derive(Clone, Copy, Debug)]
 enum SubstitutionState {
-    /// The timer has not started. It starts with the next gossip round.
+    /// The timer after which a stalled tail (log-only) segment stands in for a full segment has not started. It starts
+    /// with the next gossip round.
     TimerNotStarted,
     /// The tail segment (one that stores only records) is waiting for the full segments to catch up.
     WaitingForFullSegments { until_ms: u64 },
-    /// The tail segment is requesting all pages from its peers, round-robin.
+    /// The tail (log-only) segment is asking its peers, round-robin, for all pages, so that it can stand in for a full
+    /// segment.
     RequestingPages { next_ms: u64, peer_index: usize },
 }
 
 impl SubstitutionState {
-    /// Advances the timer to `now_ms`. Returns the round-robin index of the peer to send a request to now, if any.
+    /// Advances the stalled tail segment's timer to `now_ms`. If it is time to ask a peer for pages, returns that
+    /// peer's round-robin index.
     fn poll_peer_to_request(&mut self, now_ms: u64) -> Option<usize> {
         let turn = match *self {
             SubstitutionState::TimerNotStarted => {
@@ -86,8 +89,8 @@ impl SegmentCore {
             && !self.is_removed_from_group()
     }
 
-    /// Whether the segment has only a log and cannot build pages, because it has dropped records or was removed from
-    /// its group.
+    /// Whether the segment stores only log records and cannot build pages. This is so once it has dropped records or
+    /// was removed from its protection group.
     pub fn is_log_only(&self) -> bool {
         self.tail_state.is_log_only || self.is_removed_from_group()
     }
@@ -98,14 +101,15 @@ impl SegmentCore {
         self.tail_state.is_log_only = is_log_only && !self.bugs.has(InjectedBug::ImagesUsedAfterTrimming);
     }
 
-    /// The LSN up to which this tail segment may drop its records, or `None` if that LSN is not above the coalesced
-    /// LSN. It need not be the LSN of one of this segment's records. Call `on_coalesced` once the records are durably
-    /// dropped.
+    /// Returns the LSN up to which this tail (log-only) segment may drop its records, or `None` if that is not above
+    /// the coalesced LSN. The LSN need not belong to one of the segment's records. Call `on_coalesced` once the records
+    /// are durably dropped.
     pub fn trimmable_lsn(&self) -> Option<Lsn> {
         Some(self.tail_state.trimmable_lsn).filter(|upto| *upto > self.coalesced_lsn)
     }
 
-    /// Whether this tail segment cannot continue until it may drop records or receives pages.
+    /// Whether this tail (log-only) segment is stalled. It then cannot continue until it is allowed to drop old
+    /// records, or receives pages from a peer.
     pub fn is_tail_segment_stalled(&self) -> bool {
         let stands = |s: TailSegmentStall| {
             s.coalesced_lsn == self.coalesced_lsn && s.scl.is_none_or(|scl| scl == self.scl())
@@ -113,7 +117,8 @@ impl SegmentCore {
         self.tail_state.stall.is_some_and(stands)
     }
 
-    /// Reports that this tail segment's log is out of space, but its records may not be dropped yet.
+    /// Reports that the log of this tail (log-only) segment is out of space, and that its records may not be dropped
+    /// yet.
     pub fn on_log_full(&mut self) {
         let substitution = self
             .tail_state
@@ -158,9 +163,9 @@ impl SegmentCore {
                 || self.tail_state.trimmable_lsn.max(self.coalesced_lsn) < self.received_positions.pg_tail)
     }
 
-    /// Returns the requests that a tail segment sends in each gossip round. A request that is paired with a connection
-    /// handle must be sent on that connection, to a recovery that relays it. The others go directly to the segment that
-    /// they address.
+    /// Returns the requests that a tail (log-only) segment sends in each gossip round. If a request comes with a
+    /// connection, send it there, and a recovery will relay it. Send the others directly to the segment that they
+    /// address.
     pub(crate) fn take_tail_requests(&mut self, now_ms: u64) -> Vec<(Option<SenderId>, Message)> {
         self.tail_state.stall = self.tail_state.stall.filter(|_| self.is_tail_segment_stalled());
         let turn =
@@ -178,8 +183,8 @@ impl SegmentCore {
             .collect()
     }
 
-    /// Marks this tail segment as stalled. This is called when a peer offers pages instead of records. Such an offer
-    /// means that the segment's missing records no longer exist.
+    /// Marks this tail (log-only) segment as stalled because the records that it lacks no longer exist. It learns this
+    /// when a peer offers page images instead of records.
     pub(super) fn mark_tail_stalled(&mut self, from: SenderId) {
         if !self.is_tail_segment_stalled() {
             self.tail_state.stall = Some(TailSegmentStall {

@@ -45,12 +45,13 @@ impl LocalSegments for Shard {
     }
 }
 
-/// Creates the state of a separate node process that stores segment 1.
+/// Creates the catch-up state and the shard of a storage node that runs as its own process and stores segment 1.
 fn networked_shard() -> (CatchUp, Shard) {
     (CatchUp::new(1, true), Shard { segments: vec![segment()].into(), is_connected: true })
 }
 
-/// An embedded shard in which segment 1 is empty, and segment 3 holds records up to 30.
+/// Returns a mock shard of an embedded cluster, with its catch-up state machine. Segment 1 is empty, and segment 3
+/// holds records up to LSN 30.
 fn embedded_shard() -> (CatchUp, Shard) {
     let to = Address { segment: SegmentId::new(3), ..address() };
     let control = ControlState::for_new_segment(&CreateSegment { to, ..create_request(3, six_members(1)) });

@@ -179,7 +179,7 @@ impl World {
         self.connect_all(writer);
     }
 
-    /// Starts a replacement of `failed`.
+    /// Starts replacing the segment `failed` with a new one.
     pub(crate) fn begin_replacement(
         &mut self,
         writer: usize,
@@ -207,7 +207,7 @@ impl World {
         self.restart(self.nodes.len() - 1);
     }
 
-    /// Applies to a node's page images those records in its log that no recovery can need any more.
+    /// Applies to a node's page images the records in its log that no recovery can need any more.
     pub(crate) fn coalesce_log(&mut self, at: usize) {
         let Some(core) = &self.nodes[at].core else { return };
         let limit = core.max_coalescible_lsn().min(self.nodes[at].pinned_lsn.unwrap_or(Lsn::MAX));
@@ -239,7 +239,7 @@ impl World {
         );
     }
 
-    /// Commits a segment's staged images.
+    /// Makes a node's oldest pending commit of page images from peers durable.
     pub(crate) fn commit_images(&mut self, at: usize) {
         let Some((token, point)) = self.nodes[at].image_commits.pop_front() else { return };
         self.nodes[at].disk.checkpoint = point;

@@ -215,7 +215,8 @@ impl GroundTruth {
         }
     }
 
-    /// Checks that, after healing, every segment has and reports exactly the surviving records.
+    /// Checks that, once the faults have ended, every segment has exactly the records that no recovery truncated, and
+    /// reports the matching SCL.
     pub(crate) fn check_converged(&self, nodes: &[Node], memberships: &[Arc<Membership>]) {
         let Some((epoch, (_, history))) = self.completed_recoveries.last_key_value() else { return };
         for node in nodes {

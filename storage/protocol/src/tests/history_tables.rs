@@ -82,7 +82,8 @@ fn histories_are_extended() {
     }
 }
 
-/// Compares random extensions with a model that is a set of truncated LSNs.
+/// Adds random truncated ranges to a truncation history, and compares it with a model that is a plain set of truncated
+/// LSNs.
 #[test]
 fn extensions_agree_with_a_model() {
     let mut rng = Rng::new(3);

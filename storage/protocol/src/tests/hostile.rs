@@ -129,7 +129,8 @@ fn any_address(rng: &mut Rng) -> Address {
     }
 }
 
-/// A gap fill that continues the segment's log. Returns `None` if the log's LSNs are already too high.
+/// Returns a message from a peer or a recovery with records that continue the segment's log. Returns `None` if the
+/// log's LSNs are already too high.
 fn next_gap_fill(rng: &mut Rng, core: &SegmentCore, to: Address, epochs: Epochs) -> Option<Message> {
     let first = core.scl().max(core.control_state().history.end_lsn()).get().saturating_add(1);
     if first >= 1 << 40 {

@@ -14,7 +14,8 @@ use crate::injected_bugs::InjectedBug;
 use crate::message::*;
 use crate::segment::{SegmentCore, SegmentStartLsns};
 
-/// A message with the images of a page range as of VDL 40, at which the group's last record is 30.
+/// Returns a message with the page images of a range, as of VDL 40. The protection group's last record at that VDL has
+/// LSN 30.
 fn images_message(first_page: u64, next_page: Option<u64>) -> Message {
     Message::TransferredPages(TransferredPages {
         to: address(),

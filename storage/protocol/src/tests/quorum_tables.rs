@@ -193,7 +193,8 @@ fn replacements_can_nest_and_complete_or_revert() {
     }
 }
 
-/// Builds the expected expression, with its segments in the same order as in `found`.
+/// Builds the quorum expression "at least `min_count` of the segments in `expected`", listing the segments in the same
+/// order as `found` does.
 fn at_least_in_same_order(min_count: u8, found: &QuorumSet, expected: &[u64]) -> QuorumSet {
     let QuorumSet::AtLeast { segments, .. } = found else { panic!("one term, not {found:?}") };
     let mut sorted = segments.clone();

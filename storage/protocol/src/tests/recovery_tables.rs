@@ -1,5 +1,5 @@
-//! Tests of recovery decisions for given reports. These tables cover the known cases, and the random schedules search
-//! for unknown ones.
+//! Table-driven tests of what a recovery decides from the states that the segments report. They cover the known cases,
+//! and the tests with random schedules search for unknown ones.
 
 use alloc::sync::Arc;
 use alloc::vec;
@@ -30,7 +30,8 @@ fn history(epoch: u64, ranges: &[(u64, u64, u64)]) -> Arc<TruncationHistory> {
 /// Runs of records, each as (previous LSN in the volume, first, last).
 type LsnRuns<'a> = &'a [(u64, u64, u64)];
 
-/// Builds the report of a segment that has these runs (previous LSN in the volume, first, last) above a persisted VDL.
+/// Builds a segment's report to a recovery. `runs` lists its runs of records above `persisted_vdl`, each as (previous
+/// LSN in the volume, first LSN, last LSN).
 fn seal_report(
     segment: u64,
     persisted_vdl: u64,
@@ -67,8 +68,8 @@ fn expect_decision(groups: &[GroupSealReports]) -> RecoveryDecision {
     decide_recovery(EPOCH, ALLOCATION_LIMIT, groups).expect("enough is known")
 }
 
-/// Makes the recovery decision for a volume with one group. Each report is (persisted VDL, last record at or below that
-/// VDL, last record), and every third record ends a mini-transaction.
+/// Makes the recovery decision for a volume with one protection group. Each element of `reports` is one segment's
+/// (persisted VDL, last record at or below that VDL, last record). Every third record ends a mini-transaction.
 fn decide_for_one_group(reports: &[(u64, u64, u64)]) -> RecoveryDecision {
     let reports = (1..).zip(reports).map(|(segment, &(persisted, base, last))| {
         let cpls: Vec<u64> = (persisted + 1..=last).filter(|l| l % 3 == 0).collect();
@@ -101,7 +102,7 @@ fn the_highest_scl_of_a_group_counts() {
     }
 }
 
-/// Four copies of a report, from consecutive segments.
+/// Returns four copies of a seal report, as if sent by four segments with consecutive IDs.
 fn four_identical_reports(first: SealReport) -> Vec<SealReport> {
     let at = first.from.segment.get();
     let copy = |n: u64| SealReport {
@@ -133,8 +134,8 @@ fn the_volume_chain_is_walked_across_groups() {
     }
 }
 
-/// A VDL that was acknowledged to a writer stays durable, so segments may rely on that VDL before the recovery
-/// completes.
+/// Tests that segments may rely on a VDL they have persisted even before the recovery has finished copying records. A
+/// VDL that was acknowledged to a writer stays durable.
 #[test]
 fn the_persisted_vdl_is_final_before_the_copies_finish() {
     // One group has no persisted VDL, and the other has one between its records. Each case has that VDL and the
@@ -212,8 +213,8 @@ fn truncated_records_of_an_absent_segment_do_not_count() {
     );
 }
 
-/// Each group has a newest truncation history. Of those histories, a recovery starts from the one with the lowest
-/// epoch.
+/// Tests which truncation history a recovery starts from. It takes the newest history of each protection group, and of
+/// those chooses the one with the lowest epoch.
 #[test]
 fn the_history_of_an_incomplete_recovery_is_ignored() {
     let (opened, unopened) = (history(2, &[(0, 10, 2)]), history(3, &[(0, 10, 2), (12, 110, 3)]));

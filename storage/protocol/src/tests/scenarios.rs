@@ -73,7 +73,8 @@ fn flush_nodes(world: &mut World, nodes: &[usize]) {
     nodes.iter().for_each(|n| world.flush(*n, 100));
 }
 
-/// Starts a recovery that reaches only these nodes of group 1, and lets it decide.
+/// Starts a recovery that reaches only the given nodes of protection group 1, and runs it until it has decided where
+/// the log ends.
 fn run_partial_recovery(world: &mut World, nodes: &[usize]) {
     world.start_recovery();
     world.blocked_network_links.clear();
@@ -106,9 +107,9 @@ fn heal_and_converge(world: &mut World) {
     world.ground_truth.check_converged(&world.nodes, &world.memberships);
 }
 
-/// Scenario: a record is on segments D, E and F, and in A's flush queue, when a recovery that reaches A, B and C seals
-/// A (makes it reject older epochs). If A's flush still counted, the old writer would have its write quorum although
-/// the recovery never saw the record.
+/// Scenario: a record is durable on segments D, E and F, and is still being flushed on A. A recovery that reaches only
+/// A, B and C then makes A reject older epochs. If A's flush still counted, the old writer would have a write quorum
+/// for a record that the recovery never saw.
 fn flush_completes_after_seal(bug: InjectedBug) {
     let mut world = world(bug);
     append_and_deliver(&mut world, 0, &[NODE_A, NODE_D, NODE_E, NODE_F]);
@@ -159,9 +160,9 @@ fn epoch_fence_survives_restart(bug: InjectedBug) {
     heal_and_converge(&mut world);
 }
 
-/// Scenario: like `flush_completes_after_seal`, but segment A flushes its log before it flushes its new epoch. A must
-/// report its state as of the time that the epoch became durable, and must not acknowledge a record that the report
-/// omits.
+/// Scenario: like `flush_completes_after_seal`, but segment A flushes its log before its new epoch. The state that A
+/// reports to the recovery must be as of the moment the epoch became durable. A must not acknowledge a record that this
+/// report omits.
 fn report_is_taken_after_promise(bug: InjectedBug) {
     let mut world = world(bug);
     append_and_deliver(&mut world, 0, &[NODE_A, NODE_D, NODE_E, NODE_F]);

@@ -189,8 +189,8 @@ fn a_history_truncates_the_records_in_its_ranges() {
     assert_outputs(&mut core, "history@2 7 of 4");
 }
 
-/// A recovery may roll back the truncation history written by a recovery that never completed. No other rollback is
-/// allowed.
+/// A segment accepts an older truncation history only if a newer recovery writes it to replace the history of a
+/// recovery that never completed.
 #[test]
 fn histories_are_ordered_by_their_writer_first() {
     let mut core = segment();

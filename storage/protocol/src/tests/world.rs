@@ -62,7 +62,7 @@ impl Participant {
 pub(crate) struct Disk {
     pub(crate) control: ControlState,
     pub(crate) log: Vec<(Option<RecordBatch>, LogPositions)>,
-    /// The index checkpoint: the restore point from which the log must be read again.
+    /// The segment's LSNs as of the last index checkpoint. After a restart, the log must be read again from there.
     pub(crate) checkpoint: SegmentStartLsns,
     /// The LSN up to which records are in page images, so that the log need not have them.
     pub(crate) coalesced_lsn: Lsn,
@@ -76,11 +76,12 @@ pub(crate) struct Node {
     /// The log writes that are not flushed yet, in order.
     pub(crate) log_writes: VecDeque<(PersistToken, Option<RecordBatch>, LogPositions)>,
     pub(crate) control_writes: VecDeque<(crate::ids::ControlToken, ControlState)>,
-    /// The commits of staged images that are not durable yet.
+    /// The node's pending requests to commit page images that it received from peers. They are not durable yet.
     pub(crate) image_commits: VecDeque<(crate::ids::ControlToken, SegmentStartLsns)>,
     /// Accepted requests for records that have not been read from the log yet.
     pub(crate) requests_to_serve: VecDeque<SegmentOutput>,
-    /// The lowest LSN as of which the node has sent pages. The node's page images must not advance beyond this LSN.
+    /// The lowest LSN as of which the node has sent pages to a peer. Coalescing must not advance the node's page images
+    /// beyond it.
     pub(crate) pinned_lsn: Option<Lsn>,
     pub(crate) has_log_failed: bool,
     /// Whether the node's flushes are slow.
@@ -386,7 +387,7 @@ impl World {
         self.ground_truth.on_appended(epoch, mtr.cpl, records);
     }
 
-    /// Makes a writer send to a node, as when their connection has capacity.
+    /// Makes a simulated writer send its pending messages to a node, as it would when their connection has capacity.
     pub(crate) fn send_from_writer(&mut self, at: usize, node: usize) {
         let to = self.nodes[node].address;
         if !self.writers[at].is_alive {
@@ -421,7 +422,7 @@ impl World {
         self.send(Participant::Writer(at), Participant::Segment(node), Message::ReadPage(read));
     }
 
-    /// Completes a prefix of a node's log writes.
+    /// Makes the oldest `count` of the pending log writes of node `at` durable.
     pub(crate) fn flush(&mut self, at: usize, count: usize) {
         let node = &mut self.nodes[at];
         let mut last = None;
@@ -560,7 +561,8 @@ impl World {
     }
 }
 
-/// The first untruncated records in an LSN range: as many as follow each other without a gap within one log frame.
+/// Returns the first records in `(after, upto]` from a simulated disk's log. They come from a single stored batch, and
+/// end before the first truncated record.
 fn first_batch_in_range(disk: &Disk, after: Lsn, upto: Lsn) -> Option<RecordBatch> {
     let history = &disk.control.history;
     disk.log.iter().filter_map(|(batch, _)| batch.as_ref()).find_map(|batch| {

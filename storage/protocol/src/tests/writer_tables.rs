@@ -40,7 +40,7 @@ fn segment_address(segment: u64) -> Address {
     Address { pg: PgId::new(((segment - 1) / 6) as u32), segment: SegmentId::new(segment) }
 }
 
-/// Connects a segment that has the history and all records up to `scl`.
+/// Connects the writer to a segment that has the writer's truncation history and all records up to `scl`.
 pub(super) fn connect(core: &mut WriterCore, segment: u64, scl: u64) {
     core.on_connected(segment_address(segment));
     assert!(matches!(core.poll_send(segment_address(segment)), Some(Message::StatusRequest(_))));

@@ -63,7 +63,7 @@ impl Pressure {
         )
     }
 
-    /// The limit that allows the lowest write rate.
+    /// Returns the one of these write rate limits that allows the lowest rate.
     pub fn most_restrictive(all: impl IntoIterator<Item = Self>) -> Option<Self> {
         all.into_iter().max_by_key(|pressure| pressure.write_time_us(1 << 20))
     }

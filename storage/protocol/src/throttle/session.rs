@@ -2,17 +2,17 @@
 
 /// The number of bytes that a session may append between two requests for admission by the write throttle.
 pub const BYTES_PER_ADMISSION: u32 = 64 << 10;
-/// The mask for times, which are stored as milliseconds in 31 bits. When the time wraps around, a slow session may be
-/// mistaken for a bulk writer once.
+/// The mask for the time at which the throttle last let a session write, which is kept as 31 bits of milliseconds. When
+/// that time wraps around, a slow session may be mistaken for a bulk writer once.
 const TIME_MS_MASK: u32 = u32::MAX >> 1;
 
-/// A summary of what a session has appended since the write throttle last admitted it.
+/// A summary of the log records that a session has appended since the write throttle last allowed it to proceed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WritesSinceAdmission {
-    /// The number of bytes appended.
+    /// The number of log bytes that the session has appended since the write throttle last let it proceed.
     pub bytes: u32,
     elapsed_ms: u32,
-    /// Whether the throttle's previous admission of the session was within the same transaction.
+    /// Whether the session's previous permission from the write throttle was granted within the same transaction.
     pub(super) is_in_large_transaction: bool,
 }
 
@@ -27,8 +27,8 @@ impl WritesSinceAdmission {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RecentWrites {
     unadmitted_bytes: u32,
-    /// The time at which the throttle last admitted the session, shifted left by one. The low bit is set if that was
-    /// within the current transaction.
+    /// The time at which the write throttle last let the session proceed, shifted left by one bit. The low bit is set
+    /// if that was within the current transaction.
     last_admission_time_and_flag: u32,
 }
 
@@ -55,15 +55,15 @@ impl RecentWrites {
         self.unadmitted_bytes >= BYTES_PER_ADMISSION
     }
 
-    /// Whether the session must request admission from the write throttle between two transactions. The threshold here
-    /// is half of [`BYTES_PER_ADMISSION`], because a session that holds no locks is cheap to delay. A transaction
-    /// smaller than that half thus never waits midway.
+    /// Whether the session must ask the write throttle for permission before its next transaction. The threshold is
+    /// half of [`BYTES_PER_ADMISSION`], because a session that holds no locks is cheap to delay. A transaction smaller
+    /// than that half thus never waits midway.
     #[inline]
     pub fn needs_admission_between_transactions(self) -> bool {
         self.unadmitted_bytes >= BYTES_PER_ADMISSION / 2
     }
 
-    /// Summarizes the writes for which the session requests admission from the throttle.
+    /// Summarizes what the session has written since the write throttle last let it continue.
     pub fn unadmitted_writes(self, now_us: u64) -> WritesSinceAdmission {
         let elapsed_ms =
             ((now_us / 1000) as u32).wrapping_sub(self.last_admission_time_and_flag >> 1) & TIME_MS_MASK;
@@ -79,9 +79,9 @@ impl RecentWrites {
         Self { unadmitted_bytes: 0, last_admission_time_and_flag: ((now_us / 1000) as u32) << 1 | 1 }
     }
 
-    /// Returns the counters after a transaction ends. If the session has appended enough bytes to need admission by the
-    /// throttle, the byte count is reset. Without the reset, the next transaction would wait on account of those bytes
-    /// while it holds locks.
+    /// Returns the session's write counters after a transaction ends. If it has written enough to have to consult the
+    /// throttle, the byte count is reset. Otherwise the next transaction would be throttled for those bytes while it
+    /// holds locks.
     #[inline]
     #[must_use]
     pub fn after_transaction(self) -> Self {

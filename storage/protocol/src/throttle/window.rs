@@ -1,4 +1,5 @@
-//! The window of bytes that bulk writers may have above VDL: the measured write rate times a target delay.
+//! The throttle's limit on the log bytes that bulk-writing sessions may have in flight (above VDL). It is the measured
+//! write rate times a target delay.
 //!
 //! A *probe* records the backlog at some point in time, and ends when all of it is durable. Its duration is how long a
 //! commit at that time would have waited. The target is a few milliseconds, or a multiple of the *base delay*, which is
@@ -13,15 +14,15 @@ use redoubt_page::Lsn;
 use super::Backlog;
 use crate::injected_bugs::{BugInjection, InjectedBug};
 
-/// The commit delay that bulk writes may cause while other sessions are committing. It is the greater of a fixed time
-/// in microseconds and a multiple of the unloaded write latency. A bulk write often waits for a commit's flush before
-/// its own, so it needs four times that latency to use half of the bandwidth.
+/// The commit delay that bulk writes may cause while other sessions are committing: the greater of a time in
+/// microseconds and a multiple of the idle write latency. The multiple is four because a bulk write often waits for a
+/// commit's flush before its own, and needs that much to use half of the bandwidth.
 const CONTENDED_TARGET_DELAY: (u64, u64) = (7_000, 4);
-/// The most that `CONTENDED_TARGET_DELAY` adds to the unloaded write latency.
+/// The upper limit on the extra commit delay that `CONTENDED_TARGET_DELAY` allows bulk writes to cause, on top of the
+/// write latency without load.
 const MAX_ADDED_DELAY_US: u64 = 100_000;
-/// The commit delay that bulk writes may cause while no other session is committing. It is the greater of a fixed time
-/// in microseconds and a multiple of the unloaded write latency. The delay is long, because larger writes use the disks
-/// more efficiently.
+/// The commit delay that bulk writes may cause while no other session is committing, as (microseconds, multiple of the
+/// unloaded write latency). The greater one applies. It is long because larger writes use the disks more efficiently.
 const UNCONTENDED_TARGET_DELAY: (u64, u64) = (60_000, 24);
 /// How long `CONTENDED_TARGET_DELAY` applies after another session has committed during a bulk write.
 const CONTENDED_MODE_DURATION_US: u64 = 1_000_000;
@@ -42,7 +43,8 @@ const US_PER_S: u64 = 1_000_000;
 struct WriteLatencyProbe {
     started_us: u64,
     backlog: Backlog,
-    /// Whether this probe measures the unloaded write latency, because no earlier bulk records were ahead of it.
+    /// Whether this timed write measures the latency of unloaded storage. It does if no bulk records were queued ahead
+    /// of it.
     measures_base_delay: bool,
 }
 
@@ -53,7 +55,7 @@ enum LatencyProbePhase {
     AdmittingWrites { until_us: u64 },
     /// Bulk writers are paused until the records up to `upto` are durable.
     Draining { upto: Lsn },
-    /// Bulk writers are paused while the commits of other sessions are timed.
+    /// Bulk-writing sessions are paused while other sessions' commits are timed, to measure the unloaded write latency.
     Sampling { until_us: u64, samples: u32 },
 }
 
@@ -120,7 +122,7 @@ impl BulkWriteWindow {
         self.contended_until_us = now_us + CONTENDED_MODE_DURATION_US;
     }
 
-    /// Records that a session that writes in bulk has requested admission for its latest writes.
+    /// Records that a session which writes in bulk has asked the write throttle for permission to continue.
     pub(super) fn on_bulk_write(&mut self, now_us: u64, backlog: Backlog, bugs: BugInjection) {
         let mut measures_base_delay = self.probes.is_empty();
         match self.phase {
@@ -141,7 +143,7 @@ impl BulkWriteWindow {
         self.start_delay_probe(WriteLatencyProbe { started_us: now_us, backlog, measures_base_delay });
     }
 
-    /// Notes that the driver is sending the records that are not durable yet.
+    /// Notes that the caller is sending the records that are not durable yet to the storage nodes.
     pub(super) fn on_send(&mut self, now_us: u64, backlog: Backlog) {
         if self.probes.is_empty() && self.sampling_pause_end_us(now_us).is_some() {
             self.start_delay_probe(WriteLatencyProbe {

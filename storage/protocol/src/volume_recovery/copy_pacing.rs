@@ -15,14 +15,16 @@ const IMAGE_WAIT_TICKS: u32 = 4;
 
 #[derive(Debug)]
 pub(super) struct CopyPacer {
-    /// Whether a response is outstanding.
+    /// Whether the recovery is waiting for a response while it copies missing records to this segment.
     pub(super) is_awaiting_response: bool,
     /// The outstanding request for records. Retries use the same ID, so the first response to any of them is accepted.
     pub(super) outstanding_request: Option<RequestId>,
     pub(super) max_bytes: u32,
-    /// The number of retries of the request for records. Each retry goes to a different source segment.
+    /// How many times recovery has repeated its request for the records to copy. Each retry goes to a different source
+    /// segment.
     pub(super) retry_count: usize,
-    /// For how many more ticks page images are expected.
+    /// For how many more ticks the recovery expects page images to arrive for the segment that it is bringing up to
+    /// date.
     ticks_left_awaiting_images: u32,
     backoff: Backoff,
 }
@@ -48,8 +50,8 @@ impl CopyPacer {
         }
     }
 
-    /// Notes that the segment has received more records or a different truncation history, and adapts the size of copy
-    /// requests to how long that took.
+    /// Notes that the lagging segment has made progress: it has received more records, or a different truncation
+    /// history. Doubles the size of the recovery's copy requests if that was quick, and halves it otherwise.
     pub(super) fn on_progress(&mut self) {
         let is_quick = self.backoff.on_response() <= SLOW_COPY_THRESHOLD_TICKS;
         let bytes = if is_quick { self.max_bytes * 2 } else { self.max_bytes / 2 };

@@ -9,8 +9,8 @@ use crate::injected_bugs::InjectedBug;
 use crate::writer::WriterCore;
 
 impl RecoveryCore {
-    /// Requests that page reads be allowed before the volume is fully open. The recovered VDL is then final once it is
-    /// decided: if it would have to change, the recovery fails.
+    /// Requests that page reads be allowed before the volume is fully open. In return, the recovered VDL is final once
+    /// it is decided: if it would have to change, the recovery fails.
     pub fn request_early_reads(&mut self) {
         self.early_reads_requested = true;
     }
@@ -33,14 +33,15 @@ impl RecoveryCore {
         }
     }
 
-    /// Sets whether writing the new truncation history is deferred, which also delays the first commit. The delay is
-    /// needed because a previous writer may still hold a read lease (permission to serve reads) from segments that this
-    /// recovery cannot reach, and must stop serving before that commit.
+    /// Sets whether to defer writing the new truncation history, which also delays the first commit. A previous writer
+    /// may still hold a read lease (permission to serve reads) from segments that this recovery cannot reach. It must
+    /// stop serving before that commit.
     pub fn set_truncation_write_deferred(&mut self, is_held: bool) {
         self.is_truncation_write_deferred = is_held;
     }
 
-    /// Passes the final memberships to a writer that was created before the recovery finished and has sent nothing yet.
+    /// Gives a writer the protection group memberships that the recovery ended with. The writer must have been created
+    /// before the recovery finished, and must not have sent anything yet.
     pub fn update_writer_memberships(&self, writer: &mut WriterCore) {
         for (pg, group) in (0_u32..).map(PgId::new).zip(&self.groups) {
             writer.reset_membership(pg, Arc::clone(&group.reports.membership));

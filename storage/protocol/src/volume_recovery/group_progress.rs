@@ -1,4 +1,5 @@
-//! What a recovery knows about the segments of one group: their reports, and which records they have.
+//! What a volume recovery knows about the segments of one protection group: the state that each has reported, and which
+//! records it has.
 
 use super::*;
 
@@ -22,7 +23,7 @@ impl GroupRecoveryProgress {
         self.segments.iter_mut().find(|c| c.segment == segment)
     }
 
-    /// The segment that will receive the records which this request is fetching.
+    /// Returns the segment for which `request` is fetching missing records.
     pub(super) fn segment_for_request(&mut self, request: RequestId) -> Option<&mut SegmentProgress> {
         self.segments.iter_mut().find(|c| c.copy_pacer.outstanding_request == Some(request))
     }
@@ -31,7 +32,8 @@ impl GroupRecoveryProgress {
         self.reports.reports.iter().any(|r| r.from.segment == segment)
     }
 
-    /// Recomputes each segment's SCL from its report, applying the truncation history that the recovery starts from.
+    /// Recomputes each segment's SCL from the records that it reported, leaving out those truncated by the history that
+    /// the recovery starts from.
     pub(super) fn apply_base_history(&mut self, decision: &RecoveryDecision) {
         for candidate in &mut self.segments {
             let report = self.reports.reports.iter().find(|r| r.from.segment == candidate.segment);

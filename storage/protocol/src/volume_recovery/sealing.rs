@@ -6,14 +6,14 @@ use crate::injected_bugs::InjectedBug;
 use crate::recovery_decision::voting_reports;
 
 impl RecoveryCore {
-    /// Whether the sealing phase is over: this recovery's memberships are final, and it has begun to act on its
-    /// decision about the end of the log.
+    /// Whether the recovery has finished fencing the segments with its epoch. Its memberships are then final, and it
+    /// has begun to act on its decision about where the log ends.
     pub fn is_sealed(&self) -> bool {
         self.is_sealed
     }
 
-    /// The groups for which too few segments have reported: no write quorum, or no read quorum of undamaged, caught-up
-    /// segments.
+    /// The protection groups in which too few segments have responded to the recovery. Such a group lacks a write
+    /// quorum, or a read quorum of undamaged, caught-up segments.
     pub fn groups_without_quorum(&self) -> impl Iterator<Item = (PgId, &GroupSealReports)> {
         let short =
             (0_u32..).map(PgId::new).zip(&self.groups).filter(|(_, group)| !group.is_sealed(self.bugs));
@@ -77,7 +77,8 @@ impl RecoveryCore {
         self.is_paused = is_held;
     }
 
-    /// Completes the sealing phase if every group allows it (README, rule 23). Returns whether it is complete.
+    /// Completes the recovery's sealing phase, in which segments promise to reject older epochs, if every protection
+    /// group allows it (README, rule 23). Returns whether the phase is complete.
     pub(super) fn try_end_sealing(&mut self) -> bool {
         if !self.is_sealed {
             match self.newer_membership() {

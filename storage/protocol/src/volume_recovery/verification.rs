@@ -7,16 +7,16 @@ use crate::injected_bugs::InjectedBug;
 use crate::segment_lookup::{SegmentLookup, SegmentLookupReply};
 use crate::survey::{LayoutSurveyCore, StoredLayout};
 
-/// The number of ticks that a layout survey with a tentative result waits for the remaining nodes.
+/// How many ticks a survey of the nodes' segments waits for the remaining nodes, once it has a tentative result.
 const STRAGGLER_WAIT_TICKS: usize = 2;
 
 #[derive(Debug)]
 pub(super) struct LayoutVerification {
-    /// The request ID used for all of this recovery's seal requests.
+    /// The request ID of all this recovery's seal requests, which make segments reject older epochs.
     pub(super) seal_request: RequestId,
     nodes: Vec<(NodeId, Zone)>,
     stored_layout: StoredLayout,
-    /// The layout survey in progress, and the tick at which it began.
+    /// The running query of which segments each node stores, and the tick at which it began.
     survey_and_start_tick: Option<(LayoutSurveyCore, usize)>,
     survey_count: u64,
     has_passed: bool,
@@ -60,7 +60,8 @@ impl RecoveryCore {
             || self.bugs.has(InjectedBug::NoSurveyAfterSealing)
     }
 
-    /// Whether a segment's report shows that another recovery may have sealed the segment with this recovery's epoch.
+    /// Whether a segment's response to a seal request shows that another recovery, using this recovery's epoch, may
+    /// have sealed the segment.
     pub(super) fn shows_epoch_conflict(&self, report: &SealReport) -> bool {
         let is_foreign = self.verification.as_ref().is_some_and(|check| check.seal_request != report.request);
         is_foreign
@@ -73,8 +74,8 @@ impl RecoveryCore {
         self.verification.as_mut()?.survey_and_start_tick.as_mut().map(|(survey, _)| survey)
     }
 
-    /// Discards the layout survey (the query of which groups the nodes store) after a membership change. The survey
-    /// must be repeated, because an earlier writer may be using segments other than those sealed so far.
+    /// Discards the results of asking the nodes which protection groups they store. After a membership change they must
+    /// be asked again, because an earlier writer may be using segments that this recovery has not sealed.
     pub(super) fn reset_survey(&mut self) {
         if let Some(check) = &mut self.verification {
             (check.survey_and_start_tick, check.has_passed) = (None, false);
@@ -88,8 +89,8 @@ impl RecoveryCore {
         }
     }
 
-    /// Queries the nodes for groups beyond the last known one. The query starts once a read quorum of group 0 is sealed
-    /// (rejects older epochs), because after that no earlier writer can finish adding a group.
+    /// Asks the storage nodes whether they have protection groups beyond the last known one. It starts asking once a
+    /// read quorum of group 0 rejects older epochs, because after that no earlier writer can finish adding a group.
     pub(super) fn check_for_unknown_groups(&mut self) {
         let is_running = matches!(self.state, RecoveryState::Sealing | RecoveryState::Copying);
         if self.has_all_groups() || !is_running || !self.groups[0].has_read_quorum(self.bugs, |_| true) {

@@ -15,10 +15,11 @@ pub(super) struct ProtectionGroupState {
     membership: Arc<Membership>,
     /// A membership that is being installed. Until it takes effect, writes must meet its quorum too.
     pending_membership: Option<Arc<Membership>>,
-    /// A membership that is about to be written to the metadata store. Records above the join LSN of its new segment
-    /// count toward PGCL only if they also meet this membership's write quorum.
+    /// A membership that is about to be written to the metadata store. Its new segment must catch up to a join LSN.
+    /// Records above that LSN count toward PGCL only if they also reach this membership's write quorum.
     expected_membership: Option<Arc<Membership>>,
-    /// During a repair, the quorum of surviving segments that must store the pending membership for it to take effect.
+    /// While a group that has lost its write quorum is being repaired: the quorum of surviving segments that must store
+    /// the new membership before it takes effect.
     repair_quorum: Option<QuorumSet>,
     segment_links: Vec<SegmentLink>,
     /// The records that have not been sent yet.
@@ -138,8 +139,8 @@ impl ProtectionGroupState {
         self.segment_links.iter().any(|link| self.link_has_pending_message(link))
     }
 
-    /// A bit mask of the segments that have a message due to be sent, by index. The mask is wide enough, because a
-    /// group's current and pending memberships together have fewer than 64 segments.
+    /// Returns a bit mask of the protection group's segments that have a message due to be sent. It is wide enough
+    /// because the current and pending memberships together have fewer than 64 segments.
     pub(super) fn due_link_mask(
         &self,
         pace: SendPacing,
@@ -311,8 +312,9 @@ impl ProtectionGroupState {
         }
     }
 
-    /// Updates the LSN range in which the group has no record, before the record `next` is appended. The range starts
-    /// at `truncated_upto` or later, because the segments' logs may contain truncated records up to there.
+    /// Updates the LSN range in which the protection group is known to have no record. Called before the record `next`
+    /// is appended. The range starts at `truncated_upto` or later, because the segments' logs may contain truncated
+    /// records up to there.
     pub(super) fn update_lsn_range_without_records(
         &mut self,
         read_floor: Lsn,
@@ -324,8 +326,8 @@ impl ProtectionGroupState {
         }
     }
 
-    /// Schedules sending the VDL and read floor to the segments that need them. Returns whether the group stays active,
-    /// rather than becoming idle.
+    /// Schedules sending the VDL and read floor to those segments of the protection group that need them. Returns false
+    /// if the group has become idle.
     pub(super) fn schedule_vdl_and_read_floor_send(
         &mut self,
         vdl: Lsn,
@@ -458,8 +460,8 @@ impl ProtectionGroupState {
         WriterEvent::ReadyToSend(from)
     }
 
-    /// Notes the membership epoch that a segment has reported. Call this only once the segment is known to have the
-    /// truncation history.
+    /// Records the membership epoch that a segment has reported. Call this only once the segment is known to have this
+    /// writer's truncation history.
     pub(super) fn on_membership_reported(
         &mut self,
         from: Address,

@@ -1,4 +1,5 @@
-//! The writer's state for one segment: whether it is up to date, what it was sent, and its positions.
+//! The writer's state for one segment: whether the segment is up to date, which records were sent to it, and the LSNs
+//! that it has reached.
 
 use super::*;
 
@@ -40,14 +41,15 @@ pub(super) struct SegmentLink {
     pub(super) scl: Lsn,
     /// The newest membership epoch that the segment has reported as durable.
     pub(super) membership_epoch: MembershipEpoch,
-    /// The sequence number of the next batch to send, counted from the group's first batch.
+    /// The sequence number of the next record batch to send to this segment. The writer numbers each protection group's
+    /// batches consecutively.
     pub(super) next_batch_seq: u64,
     /// Whether the VDL and read floor must be sent to the segment even without records.
     pub(super) must_send_vdl_and_read_floor: bool,
     /// The VDL and read floor that were last sent to the segment. It has them unless a message was lost.
     pub(super) sent_vdl_and_read_floor: Option<(Lsn, Lsn)>,
-    /// The VDL and read floor that the segment last reported. The value is `None` while the segment is joining its
-    /// group and cannot count in quorums without receiving those two LSNs.
+    /// The VDL and read floor that the segment last reported. `None` while it is joining its protection group and still
+    /// needs those two LSNs before it can count in quorums.
     pub(super) confirmed_vdl_and_read_floor: Option<(Lsn, Lsn)>,
     /// Whether the segment must be queried for its VDL and read floor.
     pub(super) must_query_vdl_and_read_floor: bool,
@@ -118,8 +120,9 @@ impl SegmentLink {
         }
     }
 
-    /// Handles a tick. If a handshake request has no response yet, it is scheduled to be resent. Returns true if
-    /// records should be resent, because the segment is ready but its SCL has not advanced since the last tick.
+    /// Handles a timer tick for one segment, and schedules an unanswered handshake request to be resent. Returns true
+    /// if records should be resent, because the segment accepts records but its SCL has not advanced since the last
+    /// tick.
     pub(super) fn on_tick(&mut self) -> bool {
         match &mut self.state {
             LinkState::Querying { sent }

@@ -48,7 +48,7 @@ impl WriterCore {
         self.next_lsn
     }
 
-    /// The read floor: the lowest read point announced to the segments.
+    /// Returns the read floor last announced to the segments: the lowest LSN at which pages may still be read.
     pub fn read_floor(&self) -> Lsn {
         self.read_floor
     }

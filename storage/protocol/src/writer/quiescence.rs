@@ -18,9 +18,9 @@ impl WriterCore {
         self.active_groups.iter().for_each(|pg| self.groups[pg.get() as usize].on_tick());
     }
 
-    /// Sends the VDL, the group's last LSN and the read floor to the segments that need them, even if no record
-    /// follows. Segments that were already sent these LSNs are asked to confirm them. A driver that can lose messages
-    /// must call this periodically.
+    /// Sends the VDL, the group's last LSN and the read floor to the segments that need them, without waiting for a new
+    /// record. Segments that were already sent these LSNs are asked to confirm them. Call this periodically if the
+    /// transport can lose messages.
     pub fn announce_lsns(&mut self) {
         self.active_groups.retain(|pg| {
             let group = &mut self.groups[pg.get() as usize];
@@ -29,8 +29,8 @@ impl WriterCore {
         });
     }
 
-    /// Sends the current VDL to a group even if the group is idle. If the group later loses its quorum, `redoubt
-    /// salvage` needs that VDL as its only evidence that the surviving segments lack no records.
+    /// Sends the current VDL to a protection group even if the group is idle. If the group later loses its quorum, that
+    /// VDL is the only evidence from which `redoubt salvage` can tell that the surviving segments have all records.
     pub fn resend_vdl(&mut self, pg: PgId) {
         let vdl = self.vdl;
         self.activate_group(pg).into_iter().for_each(|group| group.mark_positions_for_resend(vdl));

@@ -55,8 +55,8 @@ impl WriterCore {
         group.drop_acked_batches(self.max_straggler_bytes);
     }
 
-    /// The segments of a group that have a message which `pace` allows to be sent now, on nodes that pass
-    /// `accepts_node`.
+    /// Returns the segments of a protection group that have a message ready to send. Only messages that `pace` allows
+    /// now count, and only segments on nodes that pass `accepts_node`.
     pub fn due_segments(
         &self,
         pg: PgId,
@@ -70,7 +70,7 @@ impl WriterCore {
         }
     }
 
-    /// The segments in `due` that still have a message which `pace` allows to be sent now.
+    /// Returns the segments in `due` that still have a message ready to send under the pacing mode `pace`.
     pub fn still_due_segments(
         &self,
         due: SegmentsWithDueMessages,
@@ -82,7 +82,7 @@ impl WriterCore {
         }
     }
 
-    /// Whether this pacing allows sending a message to the segment now.
+    /// Whether the sending policy `pace` allows a message to be sent to the segment now.
     pub fn is_send_due(&self, to: Address, pace: SendPacing) -> bool {
         self.groups
             .get(to.pg.get() as usize)

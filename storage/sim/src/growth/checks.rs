@@ -109,7 +109,8 @@ impl World {
         Ok(())
     }
 
-    /// Checks that every segment that accepts a read at the VDL serves exactly the records up to its group's tail.
+    /// Checks each segment that accepts a read at the VDL: it must serve exactly the records up to its protection
+    /// group's last one.
     pub(super) fn check_reads(&self, writer: &WriterCore) -> Result<(), String> {
         for (pg, group) in (0..).map(PgId::new).zip(writer_groups(writer)) {
             let epochs = Epochs { volume: writer.volume_epoch(), membership: group.epoch() };

@@ -26,10 +26,12 @@ pub(super) struct Process {
     pub(super) inbox: Vec<Message>,
     pub(super) store_response: Option<(AddGroupStep, StoreResponse<StoredValue>)>,
     pub(super) frozen_until_and_store: Option<(u64, StoreBackup<StoredValue>)>,
-    /// The newest epoch that had opened the volume when this process started, and that epoch's group count.
+    /// The epoch of the newest writer that had opened the volume when this process started, and the number of
+    /// protection groups under that writer.
     previous_epoch_and_group_count: (VolumeEpoch, usize),
     recovery_start_tick: u64,
-    /// The running query of the nodes for the volume's layout, with the volume counters that it started from.
+    /// The running survey that asks the nodes for the volume's protection groups and memberships, with the volume's
+    /// counters as they were when it started.
     layout_survey: Option<(LayoutSurveyCore, VolumeCounters)>,
     pub(super) recovery: Option<RecoveryCore>,
     membership_core: Option<MembershipCore>,

@@ -1,5 +1,5 @@
-//! The volume layout's keys in the simulated metadata store. Requests from the state machine that adds protection
-//! groups can be delayed or fail. All others take effect immediately.
+//! The keys that describe the volume's layout in the simulated metadata store. Requests made to add a protection group
+//! can be delayed or fail. All other requests take effect immediately.
 
 use std::sync::Arc;
 

@@ -14,9 +14,9 @@ const INITIAL_HOSTS: usize = NODE_COUNT as usize;
 const EVENT_TIMEOUT_US: u64 = 15_000_000;
 
 impl World {
-    /// Randomly splits the six hosts into two sets of three. The first set is both hosts of one zone, plus one host of
-    /// another zone. The second set is the rest. It begins with the two hosts of the third zone, and the first of those
-    /// stores the full segments.
+    /// Randomly splits the six hosts into two sets of three. The first set has both hosts of one zone and one host of a
+    /// second zone. The other set has both hosts of the third zone (the one with full segments first), followed by the
+    /// remaining host.
     fn pick_one_zone_and_extra_host(&mut self) -> ([usize; 3], [usize; 3]) {
         let (zone, step) = (self.fault_rng.next_below(3), 1 + self.fault_rng.next_below(2));
         let (more, intact) = ((zone + step) % 3 + 3 * self.fault_rng.next_below(2), (zone + 2 * step) % 3);
@@ -44,7 +44,7 @@ impl World {
         }
     }
 
-    /// Cuts hosts off from all other hosts. Returns the ID of the block rules.
+    /// Cuts hosts off from all other hosts. Returns the ID of the network rules that block their traffic.
     fn isolate_hosts(&mut self, hosts: &[usize]) -> u64 {
         let id = self.network.new_block_rule_id();
         self.partition_hosts(

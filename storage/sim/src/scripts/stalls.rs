@@ -1,5 +1,5 @@
-//! Scripts with page transfers that stall in an idle embedded cluster, where neither gossip nor new records restart
-//! them.
+//! Scripted scenarios in which a page transfer between segments stalls. The embedded cluster is idle, so neither gossip
+//! nor new records restart the transfer.
 
 use std::time::Duration;
 

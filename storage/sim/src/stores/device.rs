@@ -12,7 +12,8 @@ use redoubt_io::{IoBuf, PageDevice};
 #[derive(Default)]
 pub struct Machine {
     pub storage: CrashSimStorage,
-    /// The number of modifying operations left before the kill, and the seed for the kill.
+    /// The number of modifying I/O operations left before the simulated machine is killed, and the random seed for that
+    /// crash.
     pub kill_countdown_and_seed: Cell<Option<(usize, u64)>>,
     pub is_killed: Cell<bool>,
     /// While this is set, reads block.

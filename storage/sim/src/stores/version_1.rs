@@ -1,4 +1,4 @@
-//! Writes a version 1 page store, as used by formats 2 and 3.
+//! Writes a page store file in version 1 of its format, which data directory formats 2 and 3 used.
 
 use std::collections::BTreeMap;
 

@@ -49,7 +49,7 @@ impl DistinctSpills {
         Ok(())
     }
 
-    /// Adds the spilled values to the table's counts.
+    /// Completes the DISTINCT counts in `table` by deduplicating the values that were spilled and counting them.
     pub(super) async fn finish(&mut self, table: &mut GroupTable) -> Result<()> {
         let calls: Vec<_> = distinct_accumulators(table).zip(std::mem::take(&mut self.0)).collect();
         for (counts, pairs) in calls {

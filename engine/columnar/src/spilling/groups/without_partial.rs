@@ -22,8 +22,9 @@ pub(super) fn aggregate_stream(input: BatchStream, operator: SpillingNodeContext
     stream::once(aggregate_input_and_spilled_buckets(input, operator)).try_flatten().boxed()
 }
 
-/// Aggregates the input and all buckets. If anything was spilled, all results are buffered in a file first, because a
-/// later bucket may run out of memory, and falling back to the row executor is possible only before the first row.
+/// Aggregates the input, and then each bucket of rows spilled to disk. After a spill, all results are buffered in a
+/// file first: a later bucket may run out of memory, and falling back to the row executor is possible only before the
+/// first row is returned.
 async fn aggregate_input_and_spilled_buckets(
     input: BatchStream,
     operator: SpillingNodeContext,
@@ -139,7 +140,8 @@ impl AggregationPass {
         Ok(self.operator.try_reserve_hash_table(&self.memory, self.memory_bytes()))
     }
 
-    /// Returns the hash table's size in bytes, plus that of the set of group hashes that spilling would have to build.
+    /// Returns the memory needed in bytes: the hash table, plus the set of group hashes that must be built if the
+    /// aggregation spills.
     fn memory_bytes(&self) -> usize {
         self.table.bytes() + 3 * size_of_val(&*self.group_hashes)
     }

@@ -92,8 +92,8 @@ struct SemiAntiJoin {
     compute_time: Time,
 }
 
-/// Starts a semi or anti join, and returns the output stream for each probe input. If the join returns build-side rows,
-/// the stream of the last input to end returns all of them.
+/// Starts a semi or anti join, and returns one output stream for each probe input. If the join outputs build-side rows,
+/// they all come in the stream of the probe input that ends last.
 pub(super) fn semi_anti_join(
     join: &ExecPlanRef,
     rows: RecordBatch,
@@ -185,8 +185,8 @@ impl SemiAntiJoin {
         Ok(None)
     }
 
-    /// Visits the unmatched rows of a hash chain, and unlinks the matched ones. Threads may do this concurrently,
-    /// because any link that they store skips only matched rows.
+    /// Visits the unmatched rows of a hash chain, and unlinks the matched ones. Several threads may do this at once,
+    /// because every next-row pointer that they write skips only matched rows.
     fn for_each_unmatched_row(&self, found: &[AtomicBool], head: u32, mut visit: impl FnMut(u32)) {
         let (mut kept, mut row) = (head, head);
         while row != CHAIN_END {

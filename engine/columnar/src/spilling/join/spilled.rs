@@ -27,7 +27,7 @@ struct BucketPair {
     can_repartition: bool,
 }
 
-/// Returns the index of the smaller side, and its size as a hash table.
+/// Returns which of a join's two spilled sides is smaller, and the bytes that a hash table of that side would take.
 fn smaller_side(sides: &[SpilledBucket; 2]) -> (usize, usize) {
     let [table, probe] = [0, 1].map(|side| BuildSideSize::from_buckets(&sides[side..=side]).table_bytes());
     if probe < table { (1, probe) } else { (0, table) }
@@ -37,8 +37,8 @@ fn smaller_side(sides: &[SpilledBucket; 2]) -> (usize, usize) {
 struct BucketJoinWorker {
     operator: Arc<SpillingNodeContext>,
     pending_pairs: Arc<Mutex<Vec<BucketPair>>>,
-    /// The memory for this worker's hash table. It stays reserved from one pair of buckets to the next, since the plan
-    /// nodes above would otherwise take it.
+    /// The memory for this worker's hash table. It stays reserved while the worker moves from one pair of spilled
+    /// buckets to the next, since the plan nodes above would otherwise take it.
     reservation: MemoryReservation,
 }
 
@@ -126,9 +126,9 @@ impl BucketJoinWorker {
         Ok(())
     }
 
-    /// Joins a pair of buckets that cannot be repartitioned. One side is read in chunks, and the other is scanned once
-    /// per chunk. An outer, semi or anti join reads the side whose rows it preserves in chunks. Each of those rows then
-    /// meets the whole other side in a single scan.
+    /// Joins a pair of spilled buckets that cannot be repartitioned. One side is read in chunks, and the other is
+    /// scanned once per chunk. For an outer, semi or anti join, the chunked side is the one whose rows are preserved,
+    /// so each such row meets the whole other side in one scan.
     fn join_skewed_pair(&self, sides: [SpilledBucket; 2], smaller: usize) -> Result<BatchStream> {
         let join = &self.operator.node;
         let side = match as_join(join).join_type() {

@@ -92,7 +92,8 @@ impl BuildBuffer {
 }
 
 impl SpillingNodeContext {
-    /// Joins each probe input with a build side whose memory has been reserved.
+    /// Joins each of the `probes` streams with the build side `table`. The memory for the build side must already be
+    /// reserved.
     pub(super) async fn join_with_table(
         &self,
         join: &ExecPlanRef,

@@ -136,7 +136,8 @@ impl Builder<'_> {
         Ok(self.add_node(NodeKind::Memoize { child, keys, first_row_only }))
     }
 
-    /// Computes expressions on a node's rows, into these slots.
+    /// Makes a plan node compute each expression in `outputs` for every row, and store the result in the value slot
+    /// paired with it.
     pub(crate) fn add_projection(&mut self, node: NodeId, outputs: &[(Expr, Slot)]) -> PgResult<()> {
         let wanted = outputs.iter().filter(|(expr, slot)| match expr {
             Expr::Var(var) => self.column_slots.get(&(var.rt, var.attno)) != Some(slot),
@@ -228,8 +229,8 @@ impl Builder<'_> {
         Ok(self.add_node(NodeKind::Limit(Limit { child, offset, count, with_ties_keys })))
     }
 
-    /// Returns the slot that holds an expression's value for a node's rows. A plain column already has a slot. Any
-    /// other expression is added to the node's projection.
+    /// Returns the slot (plan variable) that holds an expression's value for each row of a node. A plain column already
+    /// has a slot. Any other expression is added to the node's projection.
     pub(crate) fn input_slot(&mut self, node: NodeId, expr: &Expr) -> PgResult<Slot> {
         match crate::planner::conditions::equivalence::strip_relabel(expr) {
             Expr::Var(var) => Ok(self.column_slot(var.rt, var.attno)),

@@ -43,8 +43,8 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Whether a scan performs well for any parameter values. It does if it reads few rows even in the worst case. It
-    /// also does if it reads only rows that the query needs, in the order that the query needs.
+    /// Whether a scan performs well for any parameter values. That is so if it reads few rows even in the worst case,
+    /// or reads only the rows that the query needs, already in the required order.
     fn is_safe_for_generic_plan(&self, range: usize, path: &Path) -> PgResult<bool> {
         let (index, conditions, filter) = match &path.kind {
             PathKind::IndexScan { index, conditions, filter, .. } => (index, conditions, filter),
@@ -70,8 +70,8 @@ impl LevelPlanner<'_, '_> {
         Ok(is_exact || self.worst_case_rows(range, index, conditions)? <= PLANNING_COST_IN_ROWS)
     }
 
-    /// Estimates the worst case for equality conditions on an index's leading columns: the number of rows that they
-    /// select when compared with those columns' most common values.
+    /// Estimates how many rows the equality conditions on an index's leading columns select in the worst case, which is
+    /// when each column is compared with its most common value.
     fn worst_case_rows(&self, range: usize, index: &IndexInfo, conditions: &[IndexClause]) -> PgResult<f64> {
         let mut rows = self.base_rels[&range].tuples;
         for (at, column) in index.columns[..index.key_column_count].iter().enumerate() {

@@ -18,8 +18,8 @@ const ENTRY_OVERHEAD_BYTES: f64 = 32.0;
 /// The maximum number of times that a correlated EXISTS is assumed to run, since a LIMIT may stop the outer query
 /// early.
 const MAX_ASSUMED_EXECUTIONS: f64 = 100.0;
-/// The cost above which an EXISTS subquery is hashed even if the hash table exceeds its memory limit. It applies to the
-/// total cost of running the subquery for each outer row, measured in full scans of the subquery.
+/// An EXISTS subquery is hashed, even if the hash table exceeds its memory limit, when running it once per outer row
+/// would cost more than this many full scans of the subquery.
 const FORCE_HASH_COST_IN_FULL_SCANS: f64 = 1000.0;
 /// The highest cost of one run of an EXISTS subquery that still counts as a cheap index lookup.
 const MAX_INDEX_LOOKUP_COST: f64 = 25.0;

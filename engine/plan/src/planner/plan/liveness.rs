@@ -21,13 +21,13 @@ use crate::subplan::{SubPlanId, SubPlanKind};
 use crate::window::{CompiledFrameBound as FrameBound, WindowAgg, WindowFunction};
 use redoubt_error::PgResult;
 
-/// The slots that one node reads and writes, excluding its children.
+/// The slots (variables of the compiled plan) that one plan node reads and writes, excluding its children.
 #[derive(Default, Clone)]
 struct SlotEffects {
     reads: SlotSet,
     writes: SlotSet,
     called_subplans: Vec<SubPlanId>,
-    /// For a node with a filter, the slots that it reads before its projection.
+    /// For a plan node with a filter, the value slots that the node reads before it computes its projection.
     reads_before_projection: Option<SlotSet>,
 }
 
@@ -50,13 +50,13 @@ pub(crate) fn annotate_liveness(plan: &mut Plan, read_only_slots: &SlotSet, veri
 struct LivenessPass<'p> {
     plan: &'p mut Plan,
     read_only_slots: &'p SlotSet,
-    /// The slots that each node reads and writes, excluding its children.
+    /// For each plan node, the slots (variables of the compiled plan) that it reads and writes, excluding its children.
     node_effects: Vec<Option<SlotEffects>>,
-    /// The slots that each node's whole subtree reads and writes.
+    /// For each plan node, the slots (variables of the compiled plan) that its whole subtree reads and writes.
     subtree_effects: Vec<Option<SlotEffects>>,
-    /// The slots that each subplan reads from outside.
+    /// For each subplan, the value slots that it reads from the plan that encloses it.
     subplan_reads: Vec<Option<SlotSet>>,
-    /// The slots that are tested with IS NULL.
+    /// The slots (variables of the compiled plan) that are tested with IS NULL.
     null_tested_slots: SlotSet,
     /// Whether the analysis currently ignores IS NULL tests when it collects the slots that are read.
     ignores_is_null_tests: bool,
@@ -104,7 +104,8 @@ impl LivenessPass<'_> {
         self.find_output_only_columns();
     }
 
-    /// Returns the slots that a subplan reads from outside, including those of the left operands of its comparisons.
+    /// Returns the value slots that a subplan reads from the outer query. They include the left operands of the
+    /// subplan's comparisons, as in IN or ANY.
     fn subplan_external_slots(&mut self, at: usize) -> SlotSet {
         if let Some(known) = &self.subplan_reads[at] {
             return known.clone();
@@ -164,7 +165,7 @@ impl LivenessPass<'_> {
         self.plan.nodes[node.index()].slots_read_from_outside = external;
     }
 
-    /// Records, for each node of a subtree, the slots that are needed above it.
+    /// Records, for each plan node of a subtree, which slots (plan variables) the nodes above it need.
     fn propagate_live_slots(&mut self, node: NodeId, wanted: &SlotSet) {
         let effect = self.subtree_effects[node.index()].as_ref().expect("computed");
         let mut live = wanted.clone();

@@ -215,7 +215,8 @@ impl Builder<'_> {
         Ok(ModifyTarget { range, relid, desc, write_info, new_row_rt_index, new_row_slot: new_row })
     }
 
-    /// Adds a range-table entry whose columns are in the given slots, such as the new row or EXCLUDED.
+    /// Adds a range-table entry whose columns are in `count` value slots starting at `first`. Used for rows such as the
+    /// new row or EXCLUDED.
     pub(crate) fn add_rte_backed_by_slots(&mut self, like: usize, first: Slot, count: usize) -> usize {
         let range = self.ranges.len();
         let template = &self.ranges[like];
@@ -234,7 +235,7 @@ impl Builder<'_> {
         range
     }
 
-    /// Makes the child node compute its values into the ModifyTable node's slots.
+    /// Makes the child node compute its values into the value slots that the ModifyTable node reads.
     fn project_source_into_slots(
         &mut self,
         node: &mut ModifyTable,
@@ -384,8 +385,8 @@ impl Builder<'_> {
         self.rebind_to_row(&expr, target.new_row_rt_index)
     }
 
-    /// Rewrites an expression over a table's row (range-table entry 0) to refer to the entry `range` instead, and
-    /// constant-folds it.
+    /// Rewrites an expression that refers to its table as range-table entry 0 so that it refers to entry `range`
+    /// instead, and constant-folds it.
     pub(crate) fn rebind_to_row(&mut self, expr: &Expr, range: usize) -> PgResult<Expr> {
         let mut expr = expr.clone();
         self.redirect_range_references(&mut expr, 0, range);
@@ -413,7 +414,8 @@ impl Builder<'_> {
         });
     }
 
-    /// Returns the system columns of a row's range-table entry that compiled expressions read.
+    /// Returns the system columns of range-table entry `range` that compiled expressions read. Each is given as its
+    /// attribute number and the slot (plan variable) that holds it.
     fn system_columns(&self, range: usize) -> Vec<(i16, Slot)> {
         let mut found: Vec<(i16, Slot)> = self
             .column_slots

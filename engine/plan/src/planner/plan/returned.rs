@@ -1,4 +1,4 @@
-//! Slots for RETURNING's OLD, NEW and `merge_action()`.
+//! Assigns the slots (variables of the compiled plan) from which RETURNING reads OLD, NEW and `merge_action()`.
 
 use super::modify::ModifyTarget;
 use crate::builder::{Builder, column_var};

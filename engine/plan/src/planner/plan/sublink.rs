@@ -36,8 +36,8 @@ impl Builder<'_> {
         Ok(id)
     }
 
-    /// Returns the subquery with the columns of partitions and child tables replaced by those of their parent, whose
-    /// slots they share.
+    /// Returns a copy of the subquery in which references to columns of partitions and child tables refer to the parent
+    /// table's columns instead. Parent and child share the same value slots in the plan.
     fn with_parent_columns(&self, link: &SubLink) -> SubLink {
         let mut link = link.clone();
         let mut rename = |node: &mut Expr, _: usize| {

@@ -8,8 +8,8 @@ use redoubt_analyze::query::{Expr, Query};
 use redoubt_analyze::visit;
 use redoubt_functions::{Datum, types};
 
-/// The fields that follow a plan's other parameters, each as its variable and its position in the record. The list is
-/// valid while the records have the columns that the plan was built for.
+/// The record fields that a plan takes as extra parameters, after its other ones. Each is given as a variable and the
+/// field's position in it. The list is valid while the records have the columns that the plan was built for.
 #[derive(Default)]
 pub(super) struct FieldParams(Vec<(Slot, usize)>);
 

@@ -17,7 +17,7 @@ use redoubt_statement::row_types::RowTypeRelations;
 use redoubt_statement::scope::StatementScope;
 use std::sync::Arc;
 
-/// An analyzed expression that only reads variables.
+/// An analyzed PL/pgSQL expression that reads only variables, and no tables.
 pub(super) struct SimpleExpression {
     /// The conditions under which the analyzed expression remains valid. `None` if other sessions were changing the
     /// catalogs during the analysis. The result is then used only once.
@@ -71,9 +71,9 @@ impl Expression {
             .transpose()
     }
 
-    /// Returns the expression's simple form, which is evaluated without the executor, or `None` if it has none.
-    /// Analyzes the expression again if necessary. If `machine` has a cached statement scope afterwards, that scope is
-    /// recent enough for evaluating the expression.
+    /// Returns the expression as a simple expression, which is evaluated without the executor, or `None` if it is not
+    /// one. Analyzes it again if necessary. Any statement scope that `machine` has cached afterwards is recent enough
+    /// to evaluate it.
     fn simple_form(&self, machine: &mut Machine<'_>) -> PgResult<Option<Arc<SimpleExpression>>> {
         let mut known = match &*self.cached_plan.lock() {
             Some(PreparedPlan { plan: PlanKind::Query(..) | PlanKind::Evicted(_), variable_types })

@@ -18,11 +18,11 @@ pub(super) struct BranchHistory {
     /// If this volume is a copy, the LSN at which its source volume had stopped. Cleared once a client's start position
     /// has been accepted.
     stop_lsn: Option<u64>,
-    /// Whether an operator has allowed a client that supplies no start position to read from the slot, although the
-    /// volume has branched (as after a restore).
+    /// Whether an operator has allowed clients to read from the replication slot without giving a start position, even
+    /// though the volume's history has branched (as after a restore).
     is_accepted: bool,
-    /// The last start position that a client requested and that was rejected because it belongs to another branch of
-    /// the volume (as after a restore). It stays rejected even after this volume's own LSNs have passed it.
+    /// The last start LSN that a client requested and was refused because the LSN belongs to another branch of the
+    /// volume (as after a restore). That LSN stays rejected even after this volume's own LSNs have passed it.
     foreign_lsn: Option<u64>,
 }
 
@@ -40,8 +40,8 @@ impl TxnManager {
         })
     }
 
-    /// Records in all replication slots that this volume is a copy, and that its source volume stopped at `lsn`. A
-    /// client can be past that point only if the source was restarted.
+    /// Records in all replication slots that this volume is a copy of one that stopped at `lsn`. A replication client
+    /// can have received later commits only if that source volume was restarted.
     ///
     /// # Errors
     /// Returns any error from the volume.
@@ -62,9 +62,9 @@ impl TxnManager {
 }
 
 impl AcquiredSlot {
-    /// Checks that a client that has received all commits before `start` may read from this slot. If so, clears the
-    /// slot's record that the volume has branched (as after a restore). A `start` of zero means that the client relies
-    /// on the slot's position.
+    /// Checks that a client may read from this replication slot, given that it has received all commits before `start`
+    /// (zero means the slot's own position). If it may, clears the slot's mark that the volume's history has branched,
+    /// as after a restore.
     ///
     /// # Errors
     /// `55000` if the client may have commits from another branch, or an error from the volume.
@@ -88,8 +88,8 @@ impl AcquiredSlot {
         })
     }
 
-    /// Allows a replication client that supplies no start position to continue reading, whichever branch of the volume
-    /// (as after a restore) it has followed.
+    /// Lets a replication client that gives no start position keep reading from this slot after the volume's history
+    /// has branched (as in a restore), whichever branch the client has followed.
     ///
     /// # Errors
     /// Returns any error from the volume.

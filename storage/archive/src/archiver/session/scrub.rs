@@ -1,5 +1,5 @@
 //! The scrub is a background check that reads back every archived object at a limited rate, and replaces damaged
-//! objects. It covers the archive, its snapshots, and its heads (copies of the log that are sorted by page for clones).
+//! objects. It covers the archive, its snapshots, and the page-sorted copies of the log that it keeps for clones.
 //!
 //! A *pass* visits each name in the archiver's catalog once, so it also detects deleted objects. A pass starts at a
 //! random name, so that a series of short-lived writers still covers the whole archive.
@@ -30,7 +30,7 @@ enum ScrubFolder {
     #[default]
     Archive,
     Snapshot(String),
-    /// The folder that holds this base backup's head: a copy of the log since the backup, sorted by page.
+    /// The folder that holds a copy of the log since this base backup, sorted by page.
     PageSortedLog(ArchiveObjectName),
 }
 
@@ -41,8 +41,8 @@ pub(crate) struct ScrubState {
     remaining_folders: Vec<ScrubFolder>,
     current_folder: ScrubFolder,
     remaining_objects: Vec<(ArchiveObjectName, u64)>,
-    /// Two facts about the last read of the scrub (the background check of archived objects): when it ended, measured
-    /// from the archiver's start, and how many bytes it counts for in the rate limit.
+    /// The end time and size of the last read by the scrub (the background check of archived objects), for rate
+    /// limiting. The time is measured from the archiver's start.
     last_read_end_time_and_bytes: (Duration, u64),
     bytes_in_current_pass: u64,
     unrepaired_objects: BTreeMap<ScrubFolder, BTreeSet<ArchiveObjectName>>,
@@ -135,8 +135,9 @@ impl ArchiveSession<'_> {
         Ok(())
     }
 
-    /// Returns the objects that a snapshot should contain. No manifest lists a snapshot's log objects, so missing ones
-    /// are inferred: for each hole in its log, the result includes the archive's objects that would fill the hole.
+    /// Returns the objects that an archive snapshot should contain. No manifest lists a snapshot's log objects, so
+    /// missing ones are inferred: each gap in the snapshot's log is filled with the main archive's objects for that LSN
+    /// range.
     fn list_snapshot(&self, store: &Store) -> Result<ArchiveCatalog> {
         let mut catalog = store.catalog_from_manifests()?;
         catalog.merge_from(store.list_kinds(&[ObjectKind::Log])?);

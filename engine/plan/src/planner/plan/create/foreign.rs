@@ -13,7 +13,7 @@ use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 
 impl Builder<'_> {
-    /// Describes a foreign scan, without a remote query.
+    /// Creates the description of a foreign scan. Its query for the remote server is filled in later.
     pub(crate) fn new_foreign_scan(&self, source: ForeignSource) -> PgResult<Box<ForeignScan>> {
         let (table_columns, modifying_command) = match source {
             ForeignSource::Table(range) => {
@@ -67,7 +67,7 @@ impl Builder<'_> {
         }
     }
 
-    /// Compiles the values of a remote statement.
+    /// Compiles the expressions that supply the parameter values of a statement for a foreign server.
     pub(crate) fn compile_remote_query(&mut self, sql: ParameterizedSql) -> PgResult<RemoteQuery> {
         let ParameterizedSql { fragments, values: mut value_exprs } = sql;
         let mark = self.compiled_subplan_count();

@@ -157,8 +157,9 @@ impl Builder<'_> {
         Ok(())
     }
 
-    /// Assigns slots to a subquery's columns. A plain column of the subquery shares its slot, and anything else is
-    /// computed by the subquery's top node. A volatile column is computed for its side effects even if it is not read.
+    /// Assigns value slots to a subquery's output columns. A plain column reference reuses the slot of the column that
+    /// it refers to, and anything else is computed by the subquery's top node. A volatile column is computed for its
+    /// side effects even if it is not read.
     fn assign_subquery_slots(
         &mut self,
         child: NodeId,

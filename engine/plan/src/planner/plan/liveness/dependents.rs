@@ -45,8 +45,8 @@ pub(super) fn annotate_dependents(plan: &mut Plan, effects: &[Option<SlotEffects
     }
 }
 
-/// Returns, for each subplan that a node calls, the slots that it takes from the calling row. Slots that an enclosing
-/// nested loop, recursive union or subquery call provides are not included.
+/// Returns, for each subplan that a node calls, the value slots that the subplan reads from the calling node's row.
+/// Slots that an enclosing nested loop, recursive union or subquery call provides are not included.
 fn caller_supplied_slots(plan: &Plan) -> Vec<Option<SlotSet>> {
     let mut arguments: Vec<Option<SlotSet>> = vec![None; plan.subplans.len()];
     let mut first_suppliers = vec![None; plan.subplans.len()];
@@ -87,8 +87,8 @@ fn caller_supplied_slots(plan: &Plan) -> Vec<Option<SlotSet>> {
     arguments
 }
 
-/// Returns the subplans in the left operand of IN and similar comparisons. They read the row of the node that evaluates
-/// the comparison.
+/// Returns the subplans in the left operand of IN and similar comparisons. These subplans read the current row of the
+/// plan node that evaluates the comparison.
 fn left_operand_subplans(kind: &SubPlanKind) -> impl Iterator<Item = SubPlanId> {
     let steps = match kind {
         SubPlanKind::Quantified { left_program, .. }

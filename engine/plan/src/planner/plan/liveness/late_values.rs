@@ -8,8 +8,8 @@ use crate::slot::{Slot, SlotSet};
 use redoubt_functions::builtin_type;
 
 impl LivenessPass<'_> {
-    /// Decides which TOASTed values each scan leaves unread (`deferred_toast_slots`), and which node fetches them
-    /// (`deferred_toast_slots`).
+    /// Decides which TOASTed values each scan leaves unread, and which later node fetches them. Both decisions are
+    /// stored in `deferred_toast_slots`.
     pub(super) fn defer_toasted_values(&mut self) {
         // A row that is rechecked after a concurrent update does not come from its scan.
         if !self.plan.read_only || !self.plan.settings.rewrites.contains(Rewrite::DeferredDetoast) {

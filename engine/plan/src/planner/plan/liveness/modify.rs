@@ -1,5 +1,5 @@
-//! The slots that a ModifyTable node reads and writes, and the columns that an UPDATE only copies to the new row
-//! version.
+//! The value slots that a ModifyTable node reads and writes, and the columns that an UPDATE copies unchanged to the new
+//! row version.
 
 use super::{LivenessPass, SlotEffects};
 use crate::modify::{ModifyTable, PartitionRouter, RouterTarget};
@@ -43,7 +43,8 @@ impl LivenessPass<'_> {
         self.add_row_expression_effects(node, effect);
     }
 
-    /// Adds the slot reads and writes of all expressions that one target table evaluates for a row.
+    /// Adds to `effect` the slots (plan variables) that are read and written by the expressions that one target table
+    /// evaluates for each row.
     fn add_row_expression_effects(&mut self, node: &ModifyTable, effect: &mut SlotEffects) {
         // Every field is listed, because an expression that is missed here would see values that were not fetched.
         #[rustfmt::skip]
@@ -86,8 +87,8 @@ impl LivenessPass<'_> {
         }
     }
 
-    /// Sets [`ModifyTable::is_column_unread`] for each table of a statement, from the slots that its compiled
-    /// expressions read.
+    /// Sets [`ModifyTable::is_column_unread`] for each target table of an UPDATE, by finding which column values the
+    /// statement's compiled expressions read.
     pub(super) fn find_unread_columns(&mut self, root: &mut ModifyTable, returning: &Program) {
         if root.operation != CommandType::Update || root.routing.is_some() {
             return;

@@ -114,7 +114,8 @@ impl LivenessPass<'_> {
 }
 
 impl Plan {
-    /// Returns the scan that reads each result row from its table immediately before that row is returned.
+    /// Returns the table scan that produces the plan's result rows, if each of those rows is returned immediately after
+    /// the scan reads it.
     #[inline]
     fn scan_producing_result_rows(&self) -> Option<(NodeId, &ScanColumns)> {
         let mut id = self.root;

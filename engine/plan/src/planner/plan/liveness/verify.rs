@@ -16,11 +16,12 @@ use redoubt_analyze::query::Expr;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
 
-/// The slots that a node reads and writes, separately for producing a row and for filtering and projecting it.
+/// The value slots that a plan node reads and writes. They are listed separately for two phases: producing a row, and
+/// filtering and projecting it.
 pub(super) struct SlotEffectsByPhase {
     /// The slots that the node reads and writes to produce a row from the rows of its inputs.
     pub row_production: SlotEffects,
-    /// The slots that the node's filter and projection read and write.
+    /// The slots (variables of the compiled plan) that the node's filter and projection read and write.
     pub filter_and_projection: SlotEffects,
 }
 
@@ -28,7 +29,7 @@ struct Verifier<'p> {
     plan: &'p Plan,
     phases: Vec<SlotEffectsByPhase>,
     subtree_effects: &'p [Option<SlotEffects>],
-    /// The slots whose values depend on a row.
+    /// The plan's value slots whose contents depend on the current row.
     row_dependent_slots: SlotSet,
 }
 
@@ -82,8 +83,8 @@ impl Verifier<'_> {
         self.check_slots_supplied(root, columns.iter().copied(), &self.slots_valid_after_row(root, outer)?)
     }
 
-    /// Returns the slots that hold valid values once a node has returned a row. `outer` has the slots that are filled
-    /// outside the node's subtree.
+    /// Returns the value slots that are valid once a plan node has returned a row. `outer` lists the slots that are
+    /// filled outside the node's subtree.
     fn slots_valid_after_row(&self, id: NodeId, outer: &SlotSet) -> PgResult<SlotSet> {
         let (node, SlotEffectsByPhase { row_production, filter_and_projection }) =
             (&self.plan.nodes[id.index()], &self.phases[id.index()]);
@@ -151,7 +152,8 @@ impl Verifier<'_> {
         }
     }
 
-    /// Returns the slots of a node's row that remain valid after the row is buffered.
+    /// Returns the slots (variables of the compiled plan) that still hold a node's output values after its row has been
+    /// buffered.
     fn slots_valid_after_buffering(&self, id: NodeId, outer: &SlotSet) -> PgResult<SlotSet> {
         let mut slots = self.slots_valid_after_row(id, outer)?;
         let mut dropped = self.subtree_effects[id.index()].as_ref().expect("computed").writes.clone();

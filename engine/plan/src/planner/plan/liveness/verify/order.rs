@@ -182,7 +182,8 @@ struct SlotEquivalenceClasses {
     parents: Vec<Slot>,
     /// The slot of each column, by range-table entry and attribute number, including those of inheritance children.
     column_slots: HashMap<(usize, i16), Slot>,
-    /// Slots that are read from a source or copied, as opposed to computed.
+    /// The slots (plan variables) whose values are read from a table or other source, or are copied, rather than
+    /// computed by an expression.
     uncomputed_slots: SlotSet,
     /// Slots that a condition may restrict to one value.
     possibly_constant_slots: SlotSet,
@@ -312,7 +313,7 @@ impl SlotEquivalenceClasses {
         slot
     }
 
-    /// Maps each key of a sort order to the class of slots that are known to equal it. Keys that are repeated,
+    /// Normalises a sort order, so that value slots known to be equal map to the same key. Keys that are repeated,
     /// computed, constant, or supplied by the `outer` row are omitted.
     fn significant_keys(&self, order: &[OrderKey], outer: &SlotSet) -> Vec<OrderKey> {
         let is_left_out = |slot: &Slot| {
