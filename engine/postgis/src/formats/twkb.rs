@@ -12,7 +12,6 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::extension::{FromDatum, IntoDatum};
 use redoubt_functions::{CallContext, Datum, memory};
-use redoubt_page::put_varint;
 
 const HAS_BOX: u8 = 1;
 const HAS_SIZE: u8 = 2;
@@ -91,6 +90,14 @@ fn st_as_twkb(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Option<Vec<u8>>
 
 fn scale_factors([plane, z, m]: [i32; 3]) -> Coord {
     Coord::from_ordinates(Dims::XYZM, [plane, plane, z, m].map(|decimals| 10f64.powi(decimals)))
+}
+
+fn put_varint(out: &mut Vec<u8>, mut value: u64) {
+    while value > 127 {
+        out.push(value as u8 | 128);
+        value >>= 7;
+    }
+    out.push(value as u8);
 }
 
 struct Writer {

@@ -24,7 +24,6 @@ use redoubt_functions::extension::{FromDatum, IntoDatum};
 use redoubt_functions::{
     AggState, Attribute, CallContext, Datum, Env, InternalState, Jsonb, RecordValue, io, memory, types,
 };
-use redoubt_page::put_varint;
 use rstar::Envelope;
 use rustc_hash::FxHashMap;
 use std::hash::Hash;
@@ -305,9 +304,13 @@ impl<T: Eq + Hash> InternTable<T> {
     }
 }
 
-fn put_varint_field(out: &mut Vec<u8>, tag: u8, number: usize) {
+fn put_varint_field(out: &mut Vec<u8>, tag: u8, mut number: usize) {
     out.push(tag);
-    put_varint(out, number as u64);
+    while number >= 0x80 {
+        out.push(number as u8 | 0x80);
+        number >>= 7;
+    }
+    out.push(number as u8);
 }
 
 fn put_bytes_field(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
