@@ -8,7 +8,7 @@ mod lat_lon;
 pub(crate) mod number;
 mod polyline;
 mod svg;
-mod twkb;
+pub(crate) mod twkb;
 pub(crate) mod wkb;
 pub(crate) mod wkt;
 mod xml;

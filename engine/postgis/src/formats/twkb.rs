@@ -92,7 +92,8 @@ fn scale_factors([plane, z, m]: [i32; 3]) -> Coord {
     Coord::from_ordinates(Dims::XYZM, [plane, plane, z, m].map(|decimals| 10f64.powi(decimals)))
 }
 
-fn put_varint(out: &mut Vec<u8>, mut value: u64) {
+/// Appends an unsigned LEB128 integer.
+pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     while value > 127 {
         out.push(value as u8 | 128);
         value >>= 7;

@@ -304,13 +304,9 @@ impl<T: Eq + Hash> InternTable<T> {
     }
 }
 
-fn put_varint_field(out: &mut Vec<u8>, tag: u8, mut number: usize) {
+fn put_varint_field(out: &mut Vec<u8>, tag: u8, number: usize) {
     out.push(tag);
-    while number >= 0x80 {
-        out.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    out.push(number as u8);
+    crate::formats::twkb::put_varint(out, number as u64);
 }
 
 fn put_bytes_field(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
