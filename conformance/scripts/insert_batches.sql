@@ -95,3 +95,14 @@ RESET enable_seqscan;
 CREATE TABLE wide (id int PRIMARY KEY, body text);
 INSERT INTO wide SELECT i, repeat(md5(i::text), CASE WHEN i % 3 = 0 THEN 4000 ELSE 1 END) FROM generate_series(1, 10) i;
 SELECT count(*), sum(length(body)) FROM wide;
+-- Copied values keep their compression method, however many a batch would hold.
+CREATE TABLE packed (a text COMPRESSION lz4, b text COMPRESSION lz4);
+INSERT INTO packed SELECT repeat(i::text || 'a', 700), repeat(i::text || 'b', 700) FROM generate_series(10, 99) i;
+CREATE TABLE repacked (a text COMPRESSION pglz);
+INSERT INTO repacked SELECT a FROM packed WHERE b LIKE '%b' AND (a LIKE '_0a%' OR b LIKE 'x%');
+SELECT pg_column_compression(a), count(*) FROM repacked GROUP BY 1;
+-- A row's indexes reject it in their order.
+CREATE TABLE ordered (id int PRIMARY KEY, d int);
+CREATE INDEX ON ordered ((1 / d));
+INSERT INTO ordered VALUES (1, 1), (2, 1), (2, 0), (3, 1);
+INSERT INTO ordered VALUES (1, 1), (2, 1), (3, 0), (3, 1);
