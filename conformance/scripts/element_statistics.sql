@@ -39,3 +39,9 @@ CREATE INDEX ON t (wrapped(n));
 CREATE OR REPLACE FUNCTION again() RETURNS void LANGUAGE sql AS 'ANALYZE t';
 \set VERBOSITY terse
 ANALYZE t;
+-- The arrays of missing values in pg_attribute have different element types.
+create table added_columns (i int);
+insert into added_columns values (1);
+alter table added_columns add a numeric default 1.5, add b text default 'x';
+analyze pg_attribute;
+drop table added_columns;

@@ -24,6 +24,8 @@ pub(super) fn type_specific_slots(
     target: usize,
 ) -> PgResult<Vec<StatisticsSlot>> {
     Ok(match values.first() {
+        // The arrays in `pg_attribute.attmissingval` have different element types, which cannot be compared.
+        Some(Datum::Array(first)) if !have_element_type(values, first.elem_type) => Vec::new(),
         Some(Datum::Array(first)) => match scope.catalog().sort_operators(first.elem_type)? {
             operators if operators.less == 0 => Vec::new(),
             operators => array_statistics_slots(values, first.elem_type, operators.equal, target),
@@ -35,6 +37,10 @@ pub(super) fn type_specific_slots(
         }
         _ => Vec::new(),
     })
+}
+
+fn have_element_type(values: &[&Datum], element: Oid) -> bool {
+    values.iter().all(|value| matches!(value, Datum::Array(array) if array.elem_type == element))
 }
 
 fn array_statistics_slots(values: &[&Datum], element: Oid, equal: Oid, target: usize) -> Vec<StatisticsSlot> {
