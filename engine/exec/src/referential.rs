@@ -18,6 +18,7 @@ pub(crate) use row_events::{RowChangeKind, record_row_change, record_row_move};
 use crate::context::ExecContext;
 use crate::exec::Exec;
 use crate::triggers::{RowTids, TableTriggerState};
+use queue::QueuePosition;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_plan::metadata::{ForeignAction, ForeignKey, PgTrigger, Relation, TableWriteInfo};
@@ -90,9 +91,29 @@ pub(crate) struct AfterEventProcessor<'a> {
 
 impl AfterEventProcessor<'_> {
     fn finish(mut self) -> PgResult<()> {
+        let deferred = self.ctx.storage.session_interface.deferred_events();
+        let outer_count = deferred.borrow().action_events.len();
+        let result = self.process_queue(outer_count);
+        deferred.borrow_mut().action_events.truncate(outer_count);
+        result
+    }
+
+    /// Tells the transaction which tables have events of foreign key actions from `position` on, so that a trigger
+    /// cannot alter those tables. The first `outer_count` entries of the transaction's list belong to outer statements.
+    fn publish_action_events(&mut self, outer_count: usize, position: QueuePosition) {
+        let Some(added) = &mut self.events.last_position_by_table else { return };
+        let mut deferred = self.ctx.storage.session_interface.deferred_events().borrow_mut();
+        deferred.action_events.resize_with(outer_count + 1, Default::default);
+        let own = &mut deferred.action_events[outer_count];
+        own.last_position_by_table.extend(std::mem::take(added));
+        own.current_position = position;
+    }
+
+    fn process_queue(&mut self, outer_count: usize) -> PgResult<()> {
         let storage = self.ctx.storage;
         let mut position = 0;
         loop {
+            self.publish_action_events(outer_count, position);
             self.fire_after_statement(position)?;
             let Some(event) = self.events.take(&mut position)? else { break };
             self.ctx.check_for_interrupts()?;

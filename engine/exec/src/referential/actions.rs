@@ -208,6 +208,7 @@ impl AfterEventProcessor<'_> {
                 return execution.next(ctx).map(|_| false);
             }
             // The action's events are added to those of the statement that caused it.
+            self.events.last_position_by_table.get_or_insert_default();
             execution.with_nodes_then_finish(ctx, |x, root| {
                 (x.after_statement_events, x.trigger_tables) =
                     (std::mem::take(&mut self.events), std::mem::take(&mut self.trigger_tables));

@@ -23,6 +23,17 @@ pub struct DeferredEvents {
     /// The states to restore on rollback to a savepoint, outermost subtransaction first. Each is saved before a
     /// subtransaction's first change to the deferred events or modes, together with the subtransaction's depth.
     savepoint_states: Vec<(usize, QueuePosition, DeferredEventsSavepoint)>,
+    /// An entry for each running statement that is processing its events and has run a foreign key action, outermost
+    /// first.
+    pub(super) action_events: Vec<ActionEvents>,
+}
+
+/// The events that foreign key actions have added to a statement's queue.
+#[derive(Default)]
+pub(super) struct ActionEvents {
+    pub last_position_by_table: FxHashMap<Oid, QueuePosition>,
+    /// The position of the event that is being processed.
+    pub current_position: QueuePosition,
 }
 
 /// The state of the deferred events that a rollback to a savepoint restores. The rollback also truncates the event
@@ -82,6 +93,7 @@ impl DeferredEvents {
             state: DeferredEventsSavepoint { pending_by_source, modes },
             is_security_restricted,
             subtransaction_depth,
+            action_events: _,
             savepoint_states,
         } = self;
         queue.has_never_had_events()
@@ -96,6 +108,13 @@ impl DeferredEvents {
     /// Whether any pending event was caused by a change to this table.
     pub fn has_pending_for(&self, table: Oid) -> bool {
         self.state.pending_by_source.values().any(|waiting| waiting.write_info.relid == table)
+    }
+
+    /// Whether a foreign key action has changed this table, and a running statement has yet to process the events.
+    pub fn has_pending_from_action(&self, table: Oid) -> bool {
+        self.action_events.iter().any(|events| {
+            events.last_position_by_table.get(&table).is_some_and(|last| *last >= events.current_position)
+        })
     }
 
     /// Forbids deferring events while a security-restricted operation runs, or allows it again. Returns the previous

@@ -23,6 +23,9 @@ pub(crate) struct EventQueue {
     reservation: Option<Reservation>,
     spilled: Option<Box<SpilledEvents>>,
     pub(super) read_ahead_windows: Option<Box<super::read_ahead::ReadAheadWindows>>,
+    /// The position of each table's last event, until the processor collects it. It is `None` until the first foreign key action, so the statement's own
+    /// events are not recorded.
+    pub(super) last_position_by_table: Option<BTreeMap<Oid, QueuePosition>>,
 }
 
 /// The events that were added after the queue's memory was exhausted, and are stored in a file.
@@ -67,6 +70,10 @@ impl EventQueue {
     /// # Errors
     /// `53200`, `53400`, `53100`, and other file system errors.
     pub(super) fn push(&mut self, work: &WorkLimits, event: RowEvent) -> PgResult<()> {
+        let position = self.end_position();
+        if let Some(positions) = &mut self.last_position_by_table {
+            positions.insert(event.write_info.relid, position);
+        }
         if let Some(spilled) = &mut self.spilled {
             return spilled.write_event(&event);
         }

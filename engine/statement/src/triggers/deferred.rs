@@ -11,6 +11,7 @@ use redoubt_functions::{Datum, Oid};
 use redoubt_plan::CatalogReader;
 use redoubt_plan::metadata::{PlanCatalog, TableWriteInfo};
 use redoubt_sql::tree::ObjectName;
+use redoubt_version::Leniency;
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
@@ -67,7 +68,11 @@ impl Transaction<'_> {
     /// # Errors
     /// `55006` if events are pending.
     pub fn check_no_pending_events(self, table: &Relation, statement: &str) -> PgResult<()> {
-        if !self.state.triggers.deferred_events.borrow().has_pending_for(table.oid) {
+        let events = self.state.triggers.deferred_events.borrow();
+        // Earlier releases ignored the events of foreign key actions here, which is harmless for a new index.
+        let is_blocked_by_action = events.has_pending_from_action(table.oid)
+            && (statement != "CREATE INDEX" || self.strict_mode_rejects(Leniency::DdlUnderInnerQuery));
+        if !is_blocked_by_action && !events.has_pending_for(table.oid) {
             return Ok(());
         }
         let message = format!("cannot {statement} \"{}\" because it has pending trigger events", table.name);
