@@ -273,3 +273,5 @@ DO $$ DECLARE first int; BEGIN
 EXECUTE 'INSERT INTO several VALUES (1), (2) RETURNING a' INTO first; RAISE NOTICE 'first %', first; END $$;
 SELECT * FROM several;
 DROP TABLE several;
+-- PERFORM accepts an empty select list.
+DO $$ BEGIN PERFORM; ASSERT FOUND; END $$;

@@ -82,6 +82,10 @@ impl Cursor<'_> {
     /// Reads the SQL fragment after PERFORM, including any leading hint comment.
     pub(super) fn read_perform_fragment(&mut self) -> PgResult<Fragment> {
         let start = self.last_token_end();
+        // The select list may be empty.
+        if Terminator::Semicolon.matches(self.peek()) {
+            return Ok(self.fragment_from_range(start, start));
+        }
         let fragment = self.read_sql_fragment(&[Terminator::Semicolon], ";")?;
         let before = self.text[start..fragment.pos].trim_start();
         Ok(if before.starts_with("/*+") {
