@@ -23,5 +23,8 @@ begin; set local test.ddl = 'cluster child using child_id'; delete from parent w
 -- An action that changes no row leaves no events, and neither does a statement that has ended.
 begin; set local test.ddl = 'truncate child'; delete from parent where id = 2; select count(*) from child; rollback;
 begin; set local test.ddl = 'select'; delete from parent where id = 1; truncate child; rollback;
+-- A statement trigger is pending too.
+create or replace trigger report after update on child execute function report();
+begin; set local test.ddl = 'drop table child'; delete from parent where id = 1; rollback;
 drop table child, parent;
 drop function report, run_ddl;

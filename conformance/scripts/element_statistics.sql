@@ -43,5 +43,8 @@ ANALYZE t;
 create table added_columns (i int);
 insert into added_columns values (1);
 alter table added_columns add a numeric default 1.5, add b text default 'x';
+do $$ begin for n in 1..100 loop
+    execute format('alter table added_columns add a%1$s text default %2$L, add b%1$s float8 default %1$s, add c%1$s varchar default %3$L', n, md5(n::text), md5((-n)::text));
+end loop; end $$;
 analyze pg_attribute;
 drop table added_columns;

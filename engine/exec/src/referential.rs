@@ -107,6 +107,21 @@ impl AfterEventProcessor<'_> {
         let own = &mut deferred.action_events[outer_count];
         own.last_position_by_table.extend(std::mem::take(added));
         own.current_position = position;
+        own.statement_trigger_tables.clear();
+        own.statement_trigger_tables.extend(
+            self.trigger_tables.iter().filter_map(TableTriggerState::table_with_unfired_statement_trigger),
+        );
+    }
+
+    /// Tells the transaction that the AFTER STATEMENT triggers of one foreign key action on a table have fired.
+    pub(crate) fn publish_statement_triggers_fired(&self, table: Oid) {
+        if self.events.last_position_by_table.is_some()
+            && let Some(own) =
+                self.ctx.storage.session_interface.deferred_events().borrow_mut().action_events.last_mut()
+            && let Some(at) = own.statement_trigger_tables.iter().position(|pending| *pending == table)
+        {
+            own.statement_trigger_tables.swap_remove(at);
+        }
     }
 
     fn process_queue(&mut self, outer_count: usize) -> PgResult<()> {

@@ -5,8 +5,8 @@
 //! search is then repeated until it finds no row that still needs checking. A row found dead need not be checked again,
 //! since it stays dead until vacuum frees its TID.
 //!
-//! An update that keeps a row's key inserts its entry without this check. So a check must search again after it has
-//! found a row dead, because that row's next version may have got its entry meanwhile.
+//! An update that keeps a row's key skips the unique check, and inserts its entry at once. That is why another
+//! transaction's check repeats its search after finding a row dead: the row's next version may now have an entry.
 
 use redoubt_buffer::{LatchHandle, Mtr};
 use redoubt_error::PgResult;

@@ -34,6 +34,8 @@ pub(super) struct ActionEvents {
     pub last_position_by_table: FxHashMap<Oid, QueuePosition>,
     /// The position of the event that is being processed.
     pub current_position: QueuePosition,
+    /// The tables whose AFTER STATEMENT triggers have yet to fire, once for each action.
+    pub statement_trigger_tables: Vec<Oid>,
 }
 
 /// The state of the deferred events that a rollback to a savepoint restores. The rollback also truncates the event
@@ -114,6 +116,7 @@ impl DeferredEvents {
     pub fn has_pending_from_action(&self, table: Oid) -> bool {
         self.action_events.iter().any(|events| {
             events.last_position_by_table.get(&table).is_some_and(|last| *last >= events.current_position)
+                || events.statement_trigger_tables.contains(&table)
         })
     }
 

@@ -165,6 +165,7 @@ impl AfterEventProcessor<'_> {
                     }
                 }
             }
+            self.publish_statement_triggers_fired(touched.write_info.relid);
             // Once a trigger has seen transition tables, further changes count as a new statement.
             let saw_rows =
                 |trigger: &&Arc<PgTrigger>| trigger.tgoldtable.is_some() || trigger.tgnewtable.is_some();
@@ -179,5 +180,18 @@ impl AfterEventProcessor<'_> {
             self.trigger_tables.insert(0, TableTriggerState { has_fired_after_statement: true, ..touched });
         }
         Ok(())
+    }
+}
+
+impl TableTriggerState {
+    /// Returns the table's OID if one of its AFTER STATEMENT triggers has yet to fire.
+    pub(crate) fn table_with_unfired_statement_trigger(&self) -> Option<Oid> {
+        let has_trigger = |state: &StatementEventState| {
+            self.write_info.triggers.iter().any(|trigger| {
+                trigger_matches(trigger, state.event, TriggerTiming::After, false, &state.assigned_columns)
+            })
+        };
+        (!self.has_fired_after_statement && self.statement_events.iter().any(has_trigger))
+            .then_some(self.write_info.relid)
     }
 }

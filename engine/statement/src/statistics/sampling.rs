@@ -126,7 +126,10 @@ impl Transaction<'_> {
         // Ranges have a sort order, but it is of no use for estimating range operators (`range_typanalyze`).
         let base = scope.catalog().base_type(type_oid, -1)?.0;
         let is_range = scope.catalog().range_type(base)?.is_some();
-        let is_sortable = !is_range && scope.catalog().sort_operators(type_oid)?.less != 0;
+        // The arrays of an `anyarray` column have different element types, and no common order.
+        let is_sortable = !is_range
+            && type_oid != redoubt_functions::types::ANYARRAY
+            && scope.catalog().sort_operators(type_oid)?.less != 0;
         let sample = ColumnSample {
             type_oid,
             is_sortable,
