@@ -65,7 +65,7 @@ BEGIN
 END $$;
 SELECT (plan('TABLE t') ->> 'Shared Hit Blocks')::int = relpages AS each_once FROM pg_class WHERE relname = 't';
 SELECT wal_bytes AS before FROM pg_stat_wal \gset
-SELECT p ->> 'WAL Records' AS records, (p ->> 'WAL Bytes')::int > 50 AS bytes FROM plan('INSERT INTO made VALUES (1), (2), (3)') p;
+SELECT p ->> 'WAL Records' AS records, (p ->> 'WAL Bytes')::int > 50 AS bytes FROM plan('INSERT INTO made VALUES (1), (2), (3) RETURNING 1') p;
 SET work_mem = 64;
 SELECT (p ->> 'Temp Written Blocks')::int > 0 AS written, (p ->> 'Temp Read Blocks')::int > 0 AS read
     FROM plan('SELECT repeat(id::text, 100) FROM t ORDER BY 1') p;
