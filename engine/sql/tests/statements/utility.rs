@@ -346,7 +346,7 @@ fn unimplemented_statements_are_recognised() {
     check(
         "ALTER INDEX i DEPENDS ON EXTENSION e",
         expect![[
-            r#"ALTER INDEX DEPENDS ON EXTENSION: NotImplemented { what: "ALTER INDEX DEPENDS ON EXTENSION" }"#
+            r#"ALTER INDEX DEPENDS ON EXTENSION: NotImplemented { statement_name: "ALTER INDEX DEPENDS ON EXTENSION" }"#
         ]],
     );
     let statements =
