@@ -39,6 +39,8 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) 
     let mut switches = PlannerSwitches::new(servers, seed);
     let mut replicas = ReplicaChecker::new(servers, seed)?;
     let mut definitions = ViewChecker::new(servers);
+    // The view definitions must run in the time zone that the families' setup gives the other sessions.
+    definitions.run_query("SET TimeZone = 'America/New_York'")?;
     for (first, family) in (0..cases).step_by(CASES_PER_ROUND).zip(FAMILIES.iter().cycle()) {
         let mut round = FamilyGenerator::new(family, &mut dice);
         let tables = round.create_tables_sql();

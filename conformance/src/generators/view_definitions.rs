@@ -79,7 +79,8 @@ impl ViewChecker {
         Ok(Comparison::Different(format!("{what}\n  definition: {definition}")))
     }
 
-    fn run_query(&mut self, text: &str) -> Result<Vec<Message>, String> {
+    /// Runs SQL in the checker's own session.
+    pub(super) fn run_query(&mut self, text: &str) -> Result<Vec<Message>, String> {
         let answer = self.client.query(text);
         match answer.last() {
             Some(last) if last.kind == b'Z' => Ok(answer),
