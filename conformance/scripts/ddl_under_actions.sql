@@ -20,6 +20,9 @@ begin; set local test.ddl = 'alter table child alter id type bigint'; delete fro
 begin; set local test.ddl = 'drop table child'; delete from parent where id = 1; rollback;
 begin; set local test.ddl = 'truncate child'; delete from parent where id = 1; rollback;
 begin; set local test.ddl = 'cluster child using child_id'; delete from parent where id = 1; rollback;
+begin; set local test.ddl = 'alter table child add extra int'; delete from parent where id = 1; rollback;
+begin; create table ancestor (id int); alter table child inherit ancestor;
+set local test.ddl = 'alter table ancestor add extra int'; delete from parent where id = 1; rollback;
 -- An action that changes no row leaves no events, and neither does a statement that has ended.
 begin; set local test.ddl = 'truncate child'; delete from parent where id = 2; select count(*) from child; rollback;
 begin; set local test.ddl = 'select'; delete from parent where id = 1; truncate child; rollback;

@@ -68,15 +68,26 @@ impl Transaction<'_> {
     /// # Errors
     /// `55006` if events are pending.
     pub fn check_no_pending_events(self, table: &Relation, statement: &str) -> PgResult<()> {
-        let events = self.state.triggers.deferred_events.borrow();
-        // Earlier releases ignored the events of foreign key actions here, which is harmless for a new index.
-        let is_blocked_by_action = events.has_pending_from_action(table.oid)
-            && (statement != "CREATE INDEX" || self.strict_mode_rejects(Leniency::DdlUnderInnerQuery));
-        if !is_blocked_by_action && !events.has_pending_for(table.oid) {
-            return Ok(());
+        if self.state.triggers.deferred_events.borrow().has_pending_for(table.oid) {
+            return Err(pending_events_error(table, statement));
         }
-        let message = format!("cannot {statement} \"{}\" because it has pending trigger events", table.name);
-        Err(PgError::new(code::OBJECT_IN_USE, message))
+        if self.strict_mode_rejects(Leniency::DdlUnderActionEvents) {
+            self.check_no_action_events(table, statement)?;
+        }
+        Ok(())
+    }
+
+    /// Fails if a foreign key action has changed a table, and the events of that change are still pending. Commands
+    /// that change the table's TIDs or columns call this, because [`Self::check_no_pending_events`] counts these events
+    /// only with `redoubt.strict`.
+    ///
+    /// # Errors
+    /// `55006` if such events are pending.
+    pub fn check_no_action_events(self, table: &Relation, statement: &str) -> PgResult<()> {
+        if self.state.triggers.deferred_events.borrow().has_pending_from_action(table.oid) {
+            return Err(pending_events_error(table, statement));
+        }
+        Ok(())
     }
 
     /// Returns the constraints and triggers that currently apply to a table's rows, or `None` if the table has been
@@ -107,6 +118,11 @@ impl Transaction<'_> {
         self.state.triggers.cached_write_info.replace(made_under.map(|made_under| (made_under, tables)));
         Ok(Some(rules))
     }
+}
+
+fn pending_events_error(table: &Relation, statement: &str) -> PgError {
+    let message = format!("cannot {statement} \"{}\" because it has pending trigger events", table.name);
+    PgError::new(code::OBJECT_IN_USE, message)
 }
 
 /// Returns all constraints with this name in the first schema that has any.

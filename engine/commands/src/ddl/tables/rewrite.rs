@@ -109,7 +109,9 @@ pub(crate) fn rewrite_rows(
     if !load_relation(tx, table)?.has_storage() {
         return Ok(());
     }
-    check_not_used_by_active_query(tx, &*load_relation(tx, table)?, "ALTER TABLE")?;
+    let relation = load_relation(tx, table)?;
+    check_not_used_by_active_query(tx, &relation, "ALTER TABLE")?;
+    tx.check_no_action_events(&relation, "ALTER TABLE")?;
     redoubt_buffer::run_blocking(|| copy_rows_to_new_storage(tx, table, descs, versions, change))
 }
 

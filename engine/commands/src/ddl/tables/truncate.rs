@@ -260,7 +260,8 @@ pub(crate) fn check_storage_not_in_use(
     statement: &str,
 ) -> PgResult<()> {
     check_not_used_by_active_query(tx, relation, statement)?;
-    check_not_in_use(tx, relation, statement)
+    check_not_in_use(tx, relation, statement)?;
+    tx.check_no_action_events(relation, statement)
 }
 
 /// Checks that no unfinished query of this session is using a table's or index's storage.
