@@ -174,7 +174,7 @@ fuzz: build
 
 sweep: build
 	@tools/install-client
-	@REDOUBT_BIN=$(BIN) SWEEP_ONLY='$(value ONLY)' cargo test --release --workspace --test server sweep::every_function -- --nocapture
+	@REDOUBT_BIN=$(BIN) SWEEP_ONLY='$(value ONLY)' cargo test --release --workspace --test server sweep::every_function_handles_large_arguments -- --nocapture
 
 clients: build
 	@tools/install-client
@@ -242,7 +242,7 @@ MOMENTS ?= 50
 LOAD_SECONDS ?= 600
 moments: build
 	@tools/install-client
-	BACKUP_MOMENTS=$(MOMENTS) BACKUP_SECONDS=$(LOAD_SECONDS) cargo test --release --package redoubt-conformance --test backup point_in_time::recovery_points_work_embedded
+	BACKUP_MOMENTS=$(MOMENTS) BACKUP_SECONDS=$(LOAD_SECONDS) cargo test --release --package redoubt-conformance --test backup point_in_time::points_in_time_are_restored_in_embedded_mode
 
 opening: build
 	@tools/install-client

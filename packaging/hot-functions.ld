@@ -278,7 +278,7 @@ SECTIONS { .text.hot : { *(.text.hot.*
 .text._ZN12redoubt_exec5nodes10index_scan6ranges9KeyRanges5reset17h*
 .text._ZN12redoubt_exec5nodes10index_scan6ranges9KeyRanges7compute17h*
 .text._ZN12redoubt_exec5nodes4sort9SortState4sort17h*
-.text._ZN12redoubt_exec5nodes6modify11TargetTable36declare_files_to_write_for_statement17h*
+.text._ZN12redoubt_exec5nodes6modify11TargetTable34declare_files_written_by_statement17h*
 .text._ZN12redoubt_exec5nodes6modify13index_entries12insert_entry17h*
 .text._ZN12redoubt_exec5nodes6modify13index_entries12make_payload17h*
 .text._ZN12redoubt_exec5nodes6modify13index_entries15build_index_key17h*
@@ -306,12 +306,12 @@ SECTIONS { .text.hot : { *(.text.hot.*
 .text._ZN12redoubt_exec5nodes9aggregate6hashed14GroupHashTable9add_group17h*
 .text._ZN12redoubt_exec5nodes9aggregate6hashed18HashAggregateState5build17h*
 .text._ZN12redoubt_exec5nodes9aggregate6sorted20SortedAggregateState15aggregate_group17h*
-.text._ZN12redoubt_exec5table11TableReader25load_system_and_whole_row17h*
+.text._ZN12redoubt_exec5table11TableReader33load_system_columns_and_whole_row17h*
 .text._ZN12redoubt_exec5table11deform_into17h*
 .text._ZN12redoubt_exec5table16load_row_version17h*
 .text._ZN12redoubt_exec7recheck42_$LT$impl$u20$redoubt_exec..exec..Exec$GT$15save_live_slots17h*
 .text._ZN12redoubt_exec7recheck42_$LT$impl$u20$redoubt_exec..exec..Exec$GT$18restore_live_slots17h*
-.text._ZN12redoubt_exec7recheck42_$LT$impl$u20$redoubt_exec..exec..Exec$GT$21take_dependent_states17h*
+.text._ZN12redoubt_exec7recheck42_$LT$impl$u20$redoubt_exec..exec..Exec$GT$30take_dependent_subquery_states17h*
 .text._ZN12redoubt_exec7recheck42_$LT$impl$u20$redoubt_exec..exec..Exec$GT$7recheck17h*
 .text._ZN12redoubt_exec8counters16NodeScanCounters5flush17h*
 .text._ZN12redoubt_exec8counters16TransactionScans5clear17h*
@@ -341,7 +341,7 @@ SECTIONS { .text.hot : { *(.text.hot.*
 .text._ZN12redoubt_node3log5block11BlockHeader20encode_common_fields17h*
 .text._ZN12redoubt_node3log5block11BlockHeader6decode17h*
 .text._ZN12redoubt_node3log5entry10IndexEntry12block_offset17h*
-.text._ZN12redoubt_node3log6active11ActiveIndex33link_next_entries_into_page_lists17h*
+.text._ZN12redoubt_node3log6active11ActiveIndex21link_next_entry_batch17h*
 .text._ZN12redoubt_node3log6active16extend_lsn_range17h*
 .text._ZN12redoubt_node3log6layout11WriteLayout11put_payload17h*
 .text._ZN12redoubt_node3log6layout11WriteLayout7lay_out17h*
@@ -469,7 +469,7 @@ SECTIONS { .text.hot : { *(.text.hot.*
 .text._ZN12redoubt_wire10connection23ResponseWriter$LT$S$GT$5write28_$u7b$$u7b$closure$u7d$$u7d$17h*
 .text._ZN12redoubt_wire10connection24can_skip_durability_wait17h*
 .text._ZN12redoubt_wire5frame11decode_text17h*
-.text._ZN12redoubt_wire5frame6Cursor24read_target_is_statement17h*
+.text._ZN12redoubt_wire5frame6Cursor29read_statement_or_portal_flag17h*
 .text._ZN12redoubt_wire6encode27ResponseBuffer$LT$D$C$R$GT$12finish_write17h*
 .text._ZN12redoubt_wire6encode27ResponseBuffer$LT$D$C$R$GT$14take_for_write17h*
 .text._ZN12redoubt_wire6encode27ResponseBuffer$LT$D$C$R$GT$17put_empty_message17h*
@@ -756,7 +756,7 @@ SECTIONS { .text.hot : { *(.text.hot.*
 .text._ZN17redoubt_functions9aggregate6simple3sum17h*
 .text._ZN17redoubt_statement10plan_cache10CachedPlan8is_valid17h*
 .text._ZN17redoubt_statement10plan_cache10executions58_$LT$impl$u20$redoubt_statement..scope..StatementScope$GT$17acquire_execution17h*
-.text._ZN17redoubt_statement10plan_cache10executions58_$LT$impl$u20$redoubt_statement..scope..StatementScope$GT$20execution_conditions17h*
+.text._ZN17redoubt_statement10plan_cache10executions58_$LT$impl$u20$redoubt_statement..scope..StatementScope$GT$27executor_state_dependencies17h*
 .text._ZN17redoubt_statement10plan_cache11plan_choice58_$LT$impl$u20$redoubt_statement..run..PlannedStatement$GT$10total_cost17h*
 .text._ZN17redoubt_statement10plan_cache11plan_choice58_$LT$impl$u20$redoubt_statement..run..PlannedStatement$GT$20requires_custom_plan17h*
 .text._ZN17redoubt_statement10plan_cache11plan_choice59_$LT$impl$u20$redoubt_statement..plan_cache..CachedPlan$GT$19prefers_custom_plan17h*
@@ -981,7 +981,7 @@ SECTIONS { .text.hot : { *(.text.hot.*
 .text._ZN79_$LT$redoubt_io..disk..DiskLogFile$u20$as$u20$redoubt_io..device..LogDevice$GT$7read_at28_$u7b$$u7b$closure$u7d$$u7d$17h*
 .text._ZN79_$LT$redoubt_io..uring..Ring$u20$as$u20$redoubt_io..event_loop..EventWaiter$GT$20wake_completed_tasks17h*
 .text._ZN79_$LT$redoubt_io..uring..Ring$u20$as$u20$redoubt_io..event_loop..EventWaiter$GT$5sleep17h*
-.text._ZN79_$LT$redoubt_io..uring..Ring$u20$as$u20$redoubt_io..event_loop..EventWaiter$GT$9idle_ring17h*
+.text._ZN79_$LT$redoubt_io..uring..Ring$u20$as$u20$redoubt_io..event_loop..EventWaiter$GT$16io_uring_if_idle17h*
 .text._ZN7metrics7handles7Counter9increment17h*
 .text._ZN7socket23sys81_$LT$impl$u20$std..os..fd..raw..FromRawFd$u20$for$u20$socket2..socket..Socket$GT$11from_raw_fd17h*
 .text._ZN80_$LT$redoubt_page..op..Ops$u20$as$u20$core..iter..traits..iterator..Iterator$GT$4next17h*

@@ -136,7 +136,7 @@ fn add_reverse_replication(options: &Options) -> Result<Option<cutover::Verifica
     let is_done = exists
         && journal.phase() == ImportPhase::New
         && !target.query_column(check::TARGET_NOT_EMPTY_SQL)?.is_empty();
-    let mut import = Import::new(options, Connection::to_source(options)?, target, journal)?;
+    let mut import = Import::new(options, Connection::connect_to_source(options)?, target, journal)?;
     import.check_reverse_replication()?;
     if !is_done {
         return import.target.run("SELECT pg_advisory_unlock_all()").map(|()| None);
@@ -156,7 +156,8 @@ fn add_reverse_replication(options: &Options) -> Result<Option<cutover::Verifica
 
 /// Removes everything that an import or its reverse replication has set up on both servers.
 pub(crate) fn abort(options: &Options) -> Result<AbortedOperation> {
-    let (mut source, mut target) = (Connection::to_source(options)?, Connection::to_target(options)?);
+    let (mut source, mut target) =
+        (Connection::connect_to_source(options)?, Connection::connect_to_target(options)?);
     jobs::acquire_import_run_lock(&mut target)?;
     let (journal, had_way_back) = (
         ImportJournal::read(&mut target)?,
@@ -187,7 +188,7 @@ impl<'a> Import<'a> {
 
     /// Connects to both servers and opens or creates the journal. Changes nothing until both have passed the checks.
     fn open(options: &'a Options) -> Result<(Self, Schema)> {
-        let mut source = Connection::to_source(options)?;
+        let mut source = Connection::connect_to_source(options)?;
         let (mut target, exists) = database::connect(options)?;
         jobs::acquire_import_run_lock(&mut target)?;
         let mut journal = ImportJournal::read(&mut target)?;
@@ -199,13 +200,13 @@ impl<'a> Import<'a> {
             fail_on_problems(check::check_contents(&mut source, &mut target, &schema, &journal)?)?;
             if !exists {
                 database::create(options, &mut source, &mut target)?;
-                target = Connection::to_target(options)?;
+                target = Connection::connect_to_target(options)?;
                 jobs::acquire_import_run_lock(&mut target)?;
             }
             journal = ImportJournal::create(&mut target, &identity)?;
         }
         let mut import = Import::new(options, source, target, journal)?;
-        import.target.run(&schema.record_options_sql(options))?;
+        import.target.run(&schema.journal_options_sql(options))?;
         import.reread_journal()?;
         Ok((import, schema))
     }

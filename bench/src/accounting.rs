@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parses_stat_lines() {
+    fn proc_stat_lines_are_parsed() {
         let check = |line: &str, expect: Option<(u32, u64)>| {
             assert_eq!(parse_stat(line).map(|stat| (stat.parent_pid, stat.cpu_ticks)), expect, "{line}");
         };

@@ -1,7 +1,7 @@
 //! Runs PostgreSQL as a server under test, either alone or with streaming standbys and quorum commit.
 
 use crate::peer::command_output;
-use crate::processes::{OwnedProcess, command_killed_on_exit};
+use crate::processes::{OwnedProcess, kill_on_parent_exit_command};
 use redoubt_conformance::{Suite, path_arg, unused_port};
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -141,7 +141,7 @@ impl Postgres {
 
     /// Returns a command for a PostgreSQL server program. It runs as the user `nobody` if the benchmark is root.
     fn program_command(&self, name: &str) -> Command {
-        let mut command = command_killed_on_exit();
+        let mut command = kill_on_parent_exit_command();
         if is_root() {
             command.args(["--reuid", UNPRIVILEGED_UID, "--regid", UNPRIVILEGED_UID, "--clear-groups"]);
         }

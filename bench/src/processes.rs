@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 
 /// Returns a command prefix that makes the kernel kill the process when the benchmark exits for any reason. It uses
 /// setpriv(1) from util-linux.
-pub fn command_killed_on_exit() -> Command {
+pub fn kill_on_parent_exit_command() -> Command {
     let mut command = Command::new("setpriv");
     command.args(["--pdeathsig", "KILL"]);
     command

@@ -1,7 +1,7 @@
 //! Runs Redoubt as a server under test, either in one process or in seven.
 
 use crate::peer::command_output;
-use crate::processes::{OwnedProcess, command_killed_on_exit};
+use crate::processes::{OwnedProcess, kill_on_parent_exit_command};
 use redoubt_conformance::{read_metrics, redoubt_binary, unused_port, unused_port_range};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -80,7 +80,7 @@ impl Redoubt {
     }
 
     fn spawn(&mut self) -> Result<(), String> {
-        let mut command = command_killed_on_exit();
+        let mut command = kill_on_parent_exit_command();
         command
             .arg(redoubt_binary())
             .arg("start")

@@ -2,7 +2,7 @@
 
 use crate::peer::{ServerKind, TestedServer, command_output};
 use crate::pgbench;
-use crate::processes::{OwnedProcess, command_killed_on_exit};
+use crate::processes::{OwnedProcess, kill_on_parent_exit_command};
 use redoubt_conformance::Suite;
 use redoubt_conformance::members::{
     MemberProcess, cluster_status, is_caught_up, kill_with_sigkill, segment_numbers,
@@ -65,7 +65,7 @@ pub fn measure(suite: &Suite, home: &Path, mib: u32) -> Result<RepairMeasurement
     wait_for(&dir, |status| {
         (1..=6).all(|node| is_caught_up(status, node)) && is_log_mostly_coalesced(status)
     })?;
-    let mut load = command_killed_on_exit();
+    let mut load = kill_on_parent_exit_command();
     suite.clean_environment(load.arg(suite.program_command("pgbench").get_program()));
     load.args(["-n", "-M", "prepared", "-c", "8", "-T", "86400", "-R", &TRANSACTIONS_PER_SECOND.to_string()]);
     // The latency limit keeps pgbench from catching up, during the repair, on transactions that the copy delayed.

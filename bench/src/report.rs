@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pass_without_a_time_for_each_query_has_no_sum() {
+    fn the_report_omits_the_total_if_a_query_has_no_timing() {
         let one = |peer: &str, query, seconds: &[f64]| QueryOutcome {
             peer: peer.into(),
             query,

@@ -17,7 +17,7 @@ mod zones;
 
 use crate::peer::{ServerKind, TestedServer, command_output};
 use crate::pgbench;
-use crate::processes::{OwnedProcess, command_killed_on_exit};
+use crate::processes::{OwnedProcess, kill_on_parent_exit_command};
 use crate::statistics::percentile;
 use redoubt_conformance::members::{self, is_running};
 use redoubt_conformance::{PsqlSession, Server, Suite, redoubt_binary};
@@ -156,7 +156,7 @@ impl ScenarioRun<'_> {
     }
 
     fn client_command(&self, program: &str, port: u16) -> Command {
-        let mut command = command_killed_on_exit();
+        let mut command = kill_on_parent_exit_command();
         self.suite.clean_environment(command.arg(self.suite.program_command(program).get_program()));
         command.env("PGDATABASE", "postgres").args(["-h127.0.0.1", "-Upostgres", &format!("-p{port}")]);
         command

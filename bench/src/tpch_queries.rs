@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_parameter_has_its_value() {
+    fn all_tpch_query_parameters_are_substituted() {
         for number in 1..=22 {
             let text = query(number, 0.1).expect("a query");
             assert!(!text.contains(':'), "query {number}: {text}");

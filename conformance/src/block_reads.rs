@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_large_excesses_are_listed() {
+    fn the_report_lists_only_statements_that_read_far_more_blocks() {
         let blocks = |counts: &[f64]| {
             ["a", "b", "c", "d"].map(String::from).into_iter().zip(counts.iter().copied()).collect()
         };

@@ -128,7 +128,7 @@ impl ContribSuite {
             self.files.iter().map(|file| run.run_file_in(&directory, file)).collect::<Result<_, _>>()?;
         for spec in &self.isolation_specs {
             run.run_sql(&format!("CREATE EXTENSION IF NOT EXISTS {}", self.name))?;
-            runs.push(run.run_spec_in(&directory, spec)?);
+            runs.push(run.run_extension_isolation_spec(&directory, spec)?);
         }
         Ok((runs, run.regression_diffs()))
     }

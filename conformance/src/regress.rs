@@ -153,11 +153,11 @@ impl SuiteRun {
 
     /// Runs one spec of the isolation suite.
     pub fn run_spec(&mut self, name: &str) -> Result<SpecRun, String> {
-        self.run_spec_in(&self.suite.isolation_dir(), name)
+        self.run_extension_isolation_spec(&self.suite.isolation_dir(), name)
     }
 
     /// Runs one spec of an extension's suite.
-    pub fn run_spec_in(&mut self, directory: &Path, name: &str) -> Result<SpecRun, String> {
+    pub fn run_extension_isolation_spec(&mut self, directory: &Path, name: &str) -> Result<SpecRun, String> {
         let mut command = self.suite.program_command("pg_isolation_regress");
         command.arg(format!("--inputdir={}", path_arg(directory)));
         // The tester's timeout for a step, in seconds, is set above this harness's own hang limit.

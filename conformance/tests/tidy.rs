@@ -116,7 +116,7 @@ fn package_dependencies() -> BTreeMap<String, BTreeSet<String>> {
 }
 
 #[test]
-fn imports_point_one_way() {
+fn crates_depend_only_on_lower_layers() {
     let layers: BTreeMap<&str, &[&str]> = CRATE_LAYERS.iter().copied().collect();
     let mut wrong = Vec::new();
     for (name, dependencies) in package_dependencies() {
@@ -268,7 +268,7 @@ fn functions_fit_a_screen() {
 /// document's directory or an ancestor, or be a suffix of a path below that directory. Words in capitals match any
 /// name.
 #[test]
-fn documents_name_paths_that_exist() {
+fn paths_mentioned_in_documents_exist() {
     let (files, mut missing) = (tracked_files("*"), Vec::new());
     for document in tracked_files("*.md") {
         let home = document.parent().expect("a file has a directory");
@@ -352,7 +352,7 @@ fn run_and_test_build_the_same_dependencies() {
 }
 
 #[test]
-fn downcasts_to_the_session_do_not_spread() {
+fn session_downcast_count_stays_within_its_limit() {
     let downcast = concat!("Session", "::from_tx(");
     let count: usize =
         tracked_files("*.rs").iter().map(|path| read_repo_file(path).matches(downcast).count()).sum();
@@ -407,7 +407,7 @@ fn targets_with_testing_disabled_contain_no_tests() {
 /// Checks that every test listed as long is an existing integration test. Otherwise a renamed test would silently enter
 /// or leave the set that `make test` runs.
 #[test]
-fn long_tests_are_integration_tests_that_exist() {
+fn every_test_listed_as_long_is_an_existing_integration_test() {
     let (targets, mut main) = (workspace_targets(), PathBuf::new());
     for line in
         read_repo_file(Path::new(".config/long-tests")).lines().filter(|line| !line.trim().starts_with('#'))
@@ -457,7 +457,7 @@ fn heaps_are_opened_in_one_place() {
 /// Checks that only a few files run plans. Plans must run through a `RunningStatement`, because only it registers their
 /// tables and finishes their work.
 #[test]
-fn plans_are_run_in_one_place() {
+fn plans_run_only_through_running_statement() {
     const ALLOWED_FILES: [&str; 2] =
         ["engine/statement/src/plan_cache/executions.rs", "engine/statement/src/running.rs"];
     let runs =
@@ -473,7 +473,7 @@ fn plans_are_run_in_one_place() {
 /// Checks that the planner never classifies an attribute number by its sign. In the planner, a negative one is not
 /// necessarily a system column.
 #[test]
-fn the_planner_does_not_classify_attributes_by_their_sign() {
+fn the_planner_does_not_detect_system_columns_by_attno_sign() {
     let compares =
         |path: &PathBuf| ["attno < 0", "attno >= 0"].iter().any(|form| read_repo_file(path).contains(form));
     let found = Vec::from_iter(tracked_files("engine/plan/src/*.rs").into_iter().filter(compares));

@@ -144,7 +144,7 @@ impl ApiSessions {
             let ((event_sender, events), id) = (mpsc::channel(), redoubt_wire::token::new_secret());
             let (waker, cancel_key) =
                 (event_sender.clone(), (direct.session.process_id(), direct.session.cancel_secret()));
-            direct.session.on_interrupt(move || drop(waker.send(Event::Interrupted)));
+            direct.session.set_interrupt_waker(move || drop(waker.send(Event::Interrupted)));
             let (instance, call_permit) = (sessions.host.instance.clone(), Arc::new(Semaphore::new(1)));
             let handle = Arc::new(ApiSessionHandle {
                 id: id.clone(),
@@ -219,7 +219,7 @@ impl ApiSessionHandle {
         let watch = tokio::spawn(async move {
             let mut ended = timeout_at(deadline.0.into(), &mut done).await;
             while ended.is_err() && !continue_after_timeout {
-                self.instance.cancel_local(self.cancel_key.0, self.cancel_key.1);
+                self.instance.cancel_local_statement(self.cancel_key.0, self.cancel_key.1);
                 ended = timeout(CANCEL_INTERVAL, &mut done).await;
             }
             let late = || {

@@ -91,7 +91,7 @@ pub struct ClusterSpec {
     #[serde(default)]
     pub settings: BTreeMap<String, Scalar>,
     /// Lines of `pg_hba.conf`. By default every role may connect with its password.
-    #[serde(default = "password_for_all")]
+    #[serde(default = "default_hba_rules")]
     pub access_rules: Vec<String>,
     /// The location of the continuous backup. The cluster gets its own folder there.
     pub archive: Option<Archive>,
@@ -106,7 +106,7 @@ pub struct ClusterSpec {
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub roles: Vec<Role>,
     /// Databases to create. A database that is removed from the list is not dropped.
-    #[serde(default = "app_database")]
+    #[serde(default = "default_app_databases")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub databases: Vec<Database>,
     /// The source of the cluster's initial data.
@@ -120,11 +120,11 @@ pub struct ClusterSpec {
 #[serde(rename_all = "camelCase")]
 pub struct Storage {
     /// The size of each storage node's volume. It can be increased if the storage class allows that.
-    #[schemars(length(max = 32), extend("x-kubernetes-validations" = [size_rule()]))]
+    #[schemars(length(max = 32), extend("x-kubernetes-validations" = [size_validation_rule()]))]
     pub size: String,
     /// The size of each instance's volume, which holds caches and temporary files.
     #[serde(default = "instance_size")]
-    #[schemars(length(max = 32), extend("x-kubernetes-validations" = [size_rule()]))]
+    #[schemars(length(max = 32), extend("x-kubernetes-validations" = [size_validation_rule()]))]
     pub instance_size: String,
     /// The StorageClass of the volumes. It cannot be changed later.
     pub storage_class_name: Option<String>,
@@ -451,7 +451,7 @@ fn validation_rule(test: &str, message: &str) -> Value {
     json!({ "rule": test, "message": message })
 }
 
-fn size_rule() -> Value {
+fn size_validation_rule() -> Value {
     validation_rule("isQuantity(self)", "give a size such as 100Gi")
 }
 
@@ -463,11 +463,11 @@ fn instance_size() -> String {
     "10Gi".into()
 }
 
-fn password_for_all() -> Vec<String> {
+fn default_hba_rules() -> Vec<String> {
     vec!["host all all all scram-sha-256".into()]
 }
 
-fn app_database() -> Vec<Database> {
+fn default_app_databases() -> Vec<Database> {
     vec![Database { name: "app".into(), owner: "app".into(), extensions: Vec::new() }]
 }
 

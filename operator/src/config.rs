@@ -32,7 +32,7 @@ mod tests {
     use crate::api::spec_with_fields;
 
     #[test]
-    fn values_are_escaped_and_the_folder_precedes_the_url_options() {
+    fn config_values_are_escaped_and_the_archive_folder_precedes_the_url_query() {
         let spec = spec_with_fields(
             r#"settings: {A.b: "it's \\", c: 5000000000}, archive: {url: "s3://b/p/?endpoint=http://s/"}"#,
         );

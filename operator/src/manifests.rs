@@ -118,7 +118,7 @@ impl Manifests<'_> {
             self.stateful_set(&format!("node-{letter}"), in_zone, pod, &sizes.size)
         });
         let metadata = json!({ "labels": self.labels(MemberKind::Instance.label()), "annotations": self.annotations(MemberKind::Instance) });
-        let pod = json!({ "metadata": metadata, "spec": self.instance_with_restore_container() });
+        let pod = json!({ "metadata": metadata, "spec": self.instance_pod_with_restore_container() });
         nodes.chain([self.stateful_set("instance", instance_replicas, pod, &sizes.instance_size)]).collect()
     }
 

@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rejected_cluster_of_the_same_name_and_a_copied_record_own_no_data() {
+    fn a_cluster_record_belongs_only_to_the_cluster_that_created_it() {
         let accepted = |uid: &str| ClusterRecord {
             cluster_uid: Some(uid.into()),
             ..ClusterRecord::initial(&example_cluster("live", "1"))
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restore_needs_its_source_from_its_creation_until_it_has_a_writer() {
+    fn a_restore_needs_its_source_archive_until_it_has_a_writer() {
         for (name, origin, postgres_version, expected) in [
             ("new", "cluster: shop", None, true),
             ("new", "folder: live.shop.1/", None, true),

@@ -102,7 +102,7 @@ pub fn check_existing_claims(count: usize, spec: &ClusterSpec) -> Result {
 
 /// Checks that an image's data formats are compatible with those of the running cluster, and returns the image's
 /// formats. `printed` is the output of `redoubt formats --all` in that image, and its first line lists the formats.
-pub fn accept_formats(running: &str, printed: &str, allows_downtime: bool) -> Result<String> {
+pub fn check_image_formats(running: &str, printed: &str, allows_downtime: bool) -> Result<String> {
     let new = printed.lines().next().unwrap_or_default();
     let directory =
         |formats: &str| formats.strip_prefix("directory ")?.split(',').next()?.parse::<u32>().ok();
@@ -210,17 +210,17 @@ mod tests {
     #[test]
     fn incompatible_formats_are_rejected() {
         let (nine, ten) = ("directory 9, catalog 1", "directory 10, catalog 1");
-        assert_outcome(accept_formats("", nine, false), "");
-        assert_outcome(accept_formats(nine, nine, false), "");
-        assert_outcome(accept_formats(nine, ten, false), "set allowDowntime");
-        assert_outcome(accept_formats(nine, ten, true), "");
-        assert_outcome(accept_formats(ten, nine, true), "too old");
-        assert_outcome(accept_formats("", "", true), "did not report");
-        assert_eq!(accept_formats(ten, &format!("{ten}\n{nine}"), false).unwrap(), ten);
+        assert_outcome(check_image_formats("", nine, false), "");
+        assert_outcome(check_image_formats(nine, nine, false), "");
+        assert_outcome(check_image_formats(nine, ten, false), "set allowDowntime");
+        assert_outcome(check_image_formats(nine, ten, true), "");
+        assert_outcome(check_image_formats(ten, nine, true), "too old");
+        assert_outcome(check_image_formats("", "", true), "did not report");
+        assert_eq!(check_image_formats(ten, &format!("{ten}\n{nine}"), false).unwrap(), ten);
     }
 
     #[test]
-    fn a_lost_record_does_not_let_nodes_be_scaled_away() {
+    fn storage_nodes_cannot_be_scaled_down_when_the_cluster_record_is_lost() {
         assert_outcome(check_existing_claims(6, &spec_with_fields("copies: 3")), "6 storage nodes");
         assert_outcome(check_existing_claims(6, &spec_with_fields("")), "");
         assert_outcome(check_existing_claims(0, &spec_with_fields("copies: 1")), "");

@@ -25,7 +25,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_time_is_due_once_and_missed_ones_make_one_snapshot() {
+    fn each_scheduled_time_is_due_once_and_missed_times_yield_one_snapshot() {
         let hourly = parse("0 * * * *").unwrap();
         let due = |since_s, now_s| latest_due_time(&hourly, since_s, now_s).map(|time| time.timestamp());
         assert_eq!(

@@ -24,7 +24,7 @@ pub fn grants(spec: &ClusterSpec) -> BTreeSet<(String, String)> {
 
 /// Returns the SQL script that applies a spec's roles and databases. `verifiers` has the password verifiers by role
 /// name, and `before` records what earlier scripts have done.
-pub fn apply_spec_script(
+pub fn roles_and_databases_sql(
     spec: &ClusterSpec,
     verifiers: &BTreeMap<String, String>,
     before: &ClusterProgress,
@@ -134,7 +134,7 @@ mod tests {
     #[test]
     fn names_are_quoted() {
         let spec = spec_with_fields(r#"databases: [{name: 'a"b''\', owner: app, extensions: [uuid-ossp]}]"#);
-        let script = apply_spec_script(&spec, &BTreeMap::new(), &ClusterProgress::default());
+        let script = roles_and_databases_sql(&spec, &BTreeMap::new(), &ClusterProgress::default());
         for part in [
             r#"E'CREATE DATABASE "a""b''\\" OWNER "app"'"#,
             "postgresql:///a%22b%27%5C\n",
@@ -148,7 +148,7 @@ mod tests {
     fn an_owner_is_set_only_when_the_spec_changes_it() {
         for (former, is_set) in [(None, false), (Some("app"), false), (Some("other"), true)] {
             let owners = BTreeMap::from_iter(former.map(|owner| ("app".into(), owner.into())));
-            let script = apply_spec_script(
+            let script = roles_and_databases_sql(
                 &spec_with_fields(""),
                 &BTreeMap::new(),
                 &ClusterProgress { owners, ..ClusterProgress::default() },
@@ -161,7 +161,7 @@ mod tests {
     fn only_memberships_that_left_the_spec_are_revoked() {
         let grants = grants(&spec_with_fields("roles: [{name: app, memberOf: [kept, left]}]"));
         let before = ClusterProgress { grants, ..ClusterProgress::default() };
-        let script = apply_spec_script(
+        let script = roles_and_databases_sql(
             &spec_with_fields("roles: [{name: app, memberOf: [kept]}]"),
             &BTreeMap::new(),
             &before,

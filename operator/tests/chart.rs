@@ -8,7 +8,7 @@ fn read_file(path: &str) -> String {
 }
 
 #[test]
-fn the_definitions_are_current() {
+fn the_chart_crds_match_the_generated_ones() {
     let printed = Command::new(env!("CARGO_BIN_EXE_redoubt-operator")).arg("crds").output().unwrap().stdout;
     assert!(
         printed == read_file("chart/crds/redoubt.yaml").as_bytes(),

@@ -139,7 +139,7 @@ pub(crate) fn run_restore_test(place: &str) -> Result<RestoreTestSummary> {
 
 /// Fails if a writer is running and the archive that it writes is not the one that this machine sees.
 pub(crate) fn check_archive_is_current(place: &str) -> Result<()> {
-    archive_visibility::stale_archive_problem(Path::new(place)).map_or(Ok(()), |stale| Err(stale.into()))
+    archive_visibility::describe_stale_archive(Path::new(place)).map_or(Ok(()), |stale| Err(stale.into()))
 }
 
 pub(crate) fn create_snapshot(place: &str, name: &str) -> Result<PgLsn> {
@@ -211,7 +211,7 @@ pub(crate) fn verify(place: &str) -> Result<VerificationReport> {
     };
     let archive = archiving::open(place, ArchiveListingSource::FullListing)?;
     let (mut found, snapshots) = (check(&archive)?, archive.snapshot_names()?);
-    found.damaged.extend(archive_visibility::stale_archive_problem(Path::new(place)));
+    found.damaged.extend(archive_visibility::describe_stale_archive(Path::new(place)));
     for name in &snapshots {
         let within = |finding| format!("snapshot \"{name}\": {finding}");
         match archive.open_snapshot(name).and_then(|snapshot| check(&snapshot)) {
@@ -273,7 +273,7 @@ pub(crate) fn list_backups(place: &str) -> Result<BackupListing> {
         snapshots,
         holds: holds.into_iter().map(hold).collect(),
         archiver,
-        warning: archive_visibility::stale_archive_problem(Path::new(place))
+        warning: archive_visibility::describe_stale_archive(Path::new(place))
             .or_else(|| archiving::missing_commits_warning(place, &archive)),
     })
 }

@@ -94,12 +94,12 @@ impl MaintenanceTarget {
                 if pid.is_none() && instances.is_empty() {
                     done
                 } else {
-                    wait_for_restart_then_return(dir, pid, done)
+                    wait_for_restart_after_maintenance(dir, pid, done)
                 }
             }
             (_, Some(_)) => {
                 check_can_restart(dir, None).and_then(|()| check())?;
-                wait_for_restart_then_return(
+                wait_for_restart_after_maintenance(
                     dir,
                     pid,
                     run_while_suspended(dir, || work(StopReason::ShutdownRequested))?,
@@ -143,7 +143,7 @@ fn check_can_restart(dir: &Path, instance: Option<u16>) -> Result<()> {
 
 /// Waits for the cluster to restart, then returns `done`, the result of the maintenance work. Fails if no writer
 /// starts, even if the work succeeded.
-fn wait_for_restart_then_return<T>(dir: &Path, pid: Option<u32>, done: Result<T>) -> Result<T> {
+fn wait_for_restart_after_maintenance<T>(dir: &Path, pid: Option<u32>, done: Result<T>) -> Result<T> {
     let restarted = wait_for_writer(dir, pid);
     if let (Err(_), Err(error)) = (&done, &restarted) {
         tracing::error!("{error}");

@@ -86,7 +86,7 @@ pub(crate) fn run(
             let before = archiver.submit_and_wait(ArchiveRequest::Flush)?;
             tracing::info!("upgrading from LSN {}", PgLsn(before));
             let outcome = upgrade(volume, to);
-            archiver.stop_after_command(stop);
+            archiver.stop_at_cli_exit(stop);
             Ok(UpgradeOutcome { undo_lsn: Some(before), ..outcome? })
         })
     };

@@ -47,9 +47,9 @@ pub(crate) fn run(
         directory::upgrade_version_file(dir)?;
         volume.attach_base_image(&cloning::base_image_opener(dir))?;
         let archiver = archiving::resume_for_stopped_cluster(volume, dir)?;
-        let report = write_old_images(place, target, data, volume, &archiver);
+        let report = restore_pages_to_backtrack_target(place, target, data, volume, &archiver);
         let _absent = std::fs::remove_dir_all(dir.join(SCRATCH_DIR));
-        archiver.stop_after_command(stop);
+        archiver.stop_at_cli_exit(stop);
         report
     })
 }
@@ -121,7 +121,7 @@ fn read_page_images_at_target(
     Ok(backtrack)
 }
 
-fn write_old_images(
+fn restore_pages_to_backtrack_target(
     place: &str,
     target: &RecoveryTarget,
     data: &DataDirectory,

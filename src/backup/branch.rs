@@ -44,10 +44,10 @@ impl SourceClusterState {
 pub(crate) fn open_and_record_branch(volume: &Volume, source: SourceClusterState) -> Result<()> {
     let open = || -> Result<()> {
         // An engine reads pages as of the VDL. Its records would not apply to a page that has later records.
-        wait_for_all_records(volume)?;
+        wait_until_all_records_durable(volume)?;
         let engine = open_engine(volume, &Settings::default())?;
         redoubt_catalog::bootstrap(&engine)?;
-        wait_for_all_records(volume)?;
+        wait_until_all_records_durable(volume)?;
         let instance = Instance::new_offline(&engine);
         instance.check_login_catalogs_readable()?;
         match source {
@@ -76,7 +76,7 @@ pub(crate) fn open_and_record_branch(volume: &Volume, source: SourceClusterState
                 );
             }
         }
-        wait_for_all_records(volume)
+        wait_until_all_records_durable(volume)
     };
     open().context("could not open the resulting volume")
 }
@@ -113,7 +113,7 @@ pub(crate) fn check_config_files(dir: &Path) -> Result<()> {
     }
 }
 
-fn wait_for_all_records(volume: &Volume) -> Result<()> {
+fn wait_until_all_records_durable(volume: &Volume) -> Result<()> {
     let status = volume.status();
     if status.unacked_bytes > 0 {
         volume.wait_durable_blocking(Lsn::new(status.next_lsn.get() - 1))?;

@@ -254,7 +254,7 @@ pub(crate) fn create_volume(
     let new = NewVolume { segment_pages: base_image.manifest().segment_pages, base_lsn: base_image.lsn() };
     let page_count = pages_in_use(&base_image.read_page(PageId::new(0))?);
     offline::with_volume(dir, Some(new), settings, |volume| {
-        base_image.initialise_clone(volume, page_count)?;
+        base_image.initialize_clone(volume, page_count)?;
         progress::mark_step("volume-filled");
         volume.attach_base_image(&base_image_opener(dir.path()))?;
         branch::open_and_record_branch(volume, source)

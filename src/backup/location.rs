@@ -34,7 +34,7 @@ struct ArchiveLocationRecord {
 
 /// Returns the folder in which the directory's cluster was last archived.
 pub(crate) fn last_archive_folder(dir: &Path) -> Option<String> {
-    read_cluster_metadata_if_shared(dir, folder_from_metadata).or_else(|| folder_from_file(dir))
+    read_cluster_metadata_if_shared(dir, folder_from_metadata).or_else(|| read_archive_location_file(dir))
 }
 
 /// For a multi-machine cluster, returns the epoch of the last writer that archived, on whichever machine it ran.
@@ -55,7 +55,7 @@ pub(crate) fn folder_from_metadata(metadata: &dyn MetadataStore) -> Option<Strin
 
 /// Returns whether the cluster's last archive folder is abandoned: a later writer has run without archiving to it.
 pub(crate) fn is_archive_abandoned(volume: &Volume) -> Result<bool> {
-    Ok(update_for_volume(volume, |_| ())?.is_left)
+    Ok(update_volume_archive_location(volume, |_| ())?.is_left)
 }
 
 /// Returns whether a volume's archive folder is known to be permanently deleted.
@@ -80,11 +80,11 @@ pub(super) fn record_archive_folder(volume: &Volume, dir: &Path, folder: &str) -
         (noted.folder, noted.is_left) = (Some(folder.into()), false);
         noted.former.retain(|former| former != folder);
     };
-    update_for_volume(volume, change).map(drop)
+    update_volume_archive_location(volume, change).map(drop)
 }
 
 pub(crate) fn write_location_file(dir: &Path, folder: &str) {
-    if folder_from_file(dir).as_deref() != Some(folder)
+    if read_archive_location_file(dir).as_deref() != Some(folder)
         && let Err(error) = directory::write_durably(&dir.join(LOCATION_FILE), &format!("{folder}\n"))
     {
         tracing::warn!(%error, "could not record the archive's location in \"{LOCATION_FILE}\"");
@@ -94,10 +94,11 @@ pub(crate) fn write_location_file(dir: &Path, folder: &str) {
 /// Marks the previous writer's archive as abandoned if the starting writer does not archive to it. Without the mark,
 /// the standbys that follow the old archive would keep assuming that the cluster is stopped.
 pub(super) fn abandon_former_archive(volume: &Volume, dir: &Path, location: Option<&Location>) -> Result<()> {
-    let noted = update_for_volume(volume, |noted| {
+    let noted = update_volume_archive_location(volume, |noted| {
         let is_other =
             |folder: &String| Location::parse(folder, dir).is_ok_and(|at| Some(&at.parent()) != location);
-        if let Some(folder) = noted.folder.clone().or_else(|| folder_from_file(dir)).filter(is_other)
+        if let Some(folder) =
+            noted.folder.clone().or_else(|| read_archive_location_file(dir)).filter(is_other)
             && !std::mem::replace(&mut noted.is_left, true)
         {
             noted.former.push(folder);
@@ -112,8 +113,9 @@ pub(super) fn abandon_former_archive(volume: &Volume, dir: &Path, location: Opti
                 tracing::warn!(%error, "could not mark the former archive as no longer in use; its standbys will not notice the change");
                 thread::park_timeout(Duration::from_secs(1 << attempt));
             }
-            let _left_to_the_next_writer =
-                update_for_volume(&volume, |noted| noted.former.retain(|former| *former != folder));
+            let _left_to_the_next_writer = update_volume_archive_location(&volume, |noted| {
+                noted.former.retain(|former| *former != folder)
+            });
         };
         thread::Builder::new().name("redoubt-archive".into()).spawn(tell).map_err(Error::ThreadSpawn)?;
     }
@@ -154,13 +156,13 @@ pub(super) fn cluster_identity(volume: &Volume, dir: &Path, location: &Location)
     })
 }
 
-pub(super) fn folder_from_file(dir: &Path) -> Option<String> {
+pub(super) fn read_archive_location_file(dir: &Path) -> Option<String> {
     fs::read_to_string(dir.join(LOCATION_FILE)).ok().map(|text| text.trim_end().into())
 }
 
 /// Updates the archive location that is recorded in the volume's metadata store. It reaches the store through a log
 /// follower and drops that at once, because the volume copies every appended record while a follower exists.
-fn update_for_volume(
+fn update_volume_archive_location(
     volume: &Volume,
     change: impl Fn(&mut ArchiveLocationRecord),
 ) -> Result<ArchiveLocationRecord, MetadataError> {

@@ -89,7 +89,8 @@ impl RestoreTester {
     /// Returns the restore test results for the current archive folder. Results recorded for another folder are
     /// ignored.
     pub(super) fn current_results(&self) -> RestoreTestResults {
-        let (record, folder) = (self.results.lock().clone(), location::folder_from_file(&self.directory));
+        let (record, folder) =
+            (self.results.lock().clone(), location::read_archive_location_file(&self.directory));
         if record.folder == folder { record } else { RestoreTestResults::default() }
     }
 
@@ -106,7 +107,7 @@ impl RestoreTester {
             proof = proof.context("the archive failed verification, so a full base backup is being made");
         }
         let record = RestoreTestResults {
-            folder: location::folder_from_file(&self.directory),
+            folder: location::read_archive_location_file(&self.directory),
             proven: proof
                 .as_ref()
                 .ok()

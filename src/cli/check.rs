@@ -38,7 +38,7 @@ pub(super) fn run(
     Arguments { directory, database, tables, copies, lock_timeout, json }: Arguments,
 ) -> Result<()> {
     if copies {
-        return run_copy_comparison(&directory, json);
+        return compare_page_copies_and_report(&directory, json);
     }
     let is_whole = database.is_none();
     let mut report = check::run(&directory, Request { database, tables, lock_timeout_s: lock_timeout })?;
@@ -68,7 +68,7 @@ pub(super) fn run(
     if report.unchecked.is_empty() { Ok(()) } else { Err("not everything could be checked".into()) }
 }
 
-fn run_copy_comparison(directory: &Path, json: bool) -> Result<()> {
+fn compare_page_copies_and_report(directory: &Path, json: bool) -> Result<()> {
     let findings = repair::compare_all_pages(directory)?;
     let mut text = repair::format_summary(&findings);
     let finding = differing_copies_finding(&findings.differing_pages);

@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_is_escaped_and_json_keeps_its_meaning() {
+    fn control_characters_are_escaped_without_changing_json_values() {
         let name = "ä\r\u{1b}[2K\u{9b}\u{7f}\u{202e}\n";
         assert_eq!(escape_single_line(name), r"ä\r\u001B[2K\u009B\u007F\u202E\n");
         let document = escape_multiline(&serde_json::json!(name).to_string());
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn only_names_with_control_characters_change_in_sql() {
+    fn escape_sql_changes_only_identifiers_with_control_characters() {
         let same = r#"DELETE FROM "a""\'b" WHERE c = ANY ('{"1","it''s"}');"#;
         assert_eq!(escape_sql(same), same);
         assert_eq!(

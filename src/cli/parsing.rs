@@ -1,7 +1,7 @@
 //! Command-line parsing: PGDATA, `pg_ctl`'s argument order, and the directory that a command operates on.
 
 use super::{Arguments, backups, hints};
-use crate::admin::status::diagnosis::start_advice;
+use crate::admin::status::diagnosis::advice_on_starting;
 use crate::datadir::directory::ProcessMode;
 use crate::datadir::topology::Topology;
 use crate::datadir::{process_discovery, user};
@@ -82,7 +82,11 @@ impl<'a> CommandPathArgument<'a> {
         let text = match (error, Topology::detect(self.path)) {
             (Error::NotRunning { .. }, Err(unusable)) => unusable.to_string(),
             (Error::NotRunning { .. }, Ok(topology)) if !process_discovery::is_running(self.path) => {
-                format!("{}; {}", Error::no_server_running(self.path), start_advice(self.path, &topology))
+                format!(
+                    "{}; {}",
+                    Error::no_server_running(self.path),
+                    advice_on_starting(self.path, &topology)
+                )
             }
             (Error::NotRunning { .. }, Ok(topology)) => match (&self.command_words[..], topology) {
                 (["ctl", "check"], _) => error.to_string(),

@@ -70,11 +70,11 @@ pub(super) fn require_all_compared(uncompared: &[UncomparedNode]) -> Result<()> 
 
 pub(super) fn format_summary(findings: &ComparisonFindings) -> String {
     let (compared, differing) = (findings.compared_pages, findings.differing_pages.len());
-    uncompared_lines(&findings.uncompared)
+    format_uncompared_nodes(&findings.uncompared)
         + &format!("copies: {compared} stored pages compared, {differing} differ\n")
 }
 
-fn uncompared_lines(nodes: &[UncomparedNode]) -> String {
+fn format_uncompared_nodes(nodes: &[UncomparedNode]) -> String {
     let line = |UncomparedNode { node, reason, .. }: &UncomparedNode| {
         format!("NOT COMPARED: node {node}: {reason}\n")
     };
@@ -84,7 +84,7 @@ fn uncompared_lines(nodes: &[UncomparedNode]) -> String {
 fn print_page_reports(pages: &[PageReport], uncompared: &[UncomparedNode], json: bool) -> Result<()> {
     let count = |verdict: CopyVerdict| pages.iter().filter(|page| page.verdict == verdict).count();
     let (outdated, diverged) = (count(CopyVerdict::Outdated), count(CopyVerdict::Diverged));
-    let mut text = String::from_iter(pages.iter().map(page_text)) + &uncompared_lines(uncompared);
+    let mut text = String::from_iter(pages.iter().map(page_text)) + &format_uncompared_nodes(uncompared);
     text += &format!("pages with outdated copies: {outdated}, with diverged copies: {diverged}\n");
     if outdated + diverged > 0 {
         text += "Nothing was changed. Choose with --keep NODE, and --page PAGE or --all. \
@@ -113,7 +113,7 @@ fn page_text(PageReport { page, owner, verdict, copies, uncompared }: &PageRepor
             text += &format!("node {}, slot {slot}: {item}\n", copy.node);
         }
     }
-    text + &uncompared_lines(uncompared) + "\n"
+    text + &format_uncompared_nodes(uncompared) + "\n"
 }
 
 fn page_copy_row(copy: &CopyReport) -> [String; 5] {
@@ -143,7 +143,7 @@ fn repair(
         None => format!("page {page}: repaired; saved {}\n", saved.join(", ")),
     };
     let repaired = outcomes.iter().filter(|outcome| outcome.error.is_none()).count();
-    let mut text = String::from_iter(outcomes.iter().map(line)) + &uncompared_lines(uncompared);
+    let mut text = String::from_iter(outcomes.iter().map(line)) + &format_uncompared_nodes(uncompared);
     text += &format!("{repaired} repaired, {} not repaired\n", outcomes.len() - repaired);
     if repaired > 0 {
         text += &format!(

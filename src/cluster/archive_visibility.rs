@@ -21,7 +21,7 @@ const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Returns an error message if the archive that this machine sees is not the one that the directory's running cluster
 /// writes to. Returns `None` if they are the same, or if that cannot be determined.
-pub(crate) fn stale_archive_problem(dir: &Path) -> Option<String> {
+pub(crate) fn describe_stale_archive(dir: &Path) -> Option<String> {
     let (folder, newest) = newest_archive_object(dir)?;
     matches!(has_object(&folder, &newest), Ok(false)).then(|| stale_archive_message(&folder, &newest))
 }

@@ -166,7 +166,7 @@ impl RunningInstance {
                 let replay = StreamReplayer::open_reader_engine(&self.state, first, volume.clone(), pages)?;
                 let mut server = self.build_server(front, &replay.engine, replay.catalog.clone())?;
                 server.read_only_volume = Some(volume);
-                manifests::take_manifest(&self.server_options.directory, &self.state, Role::Reader);
+                manifests::take_handover_manifest(&self.server_options.directory, &self.state, Role::Reader);
                 self.state.set_role(Role::Reader);
                 let (run, instance) = (self.clone(), server.instance.clone());
                 self.state.spawn_essential_thread("redoubt-replay", move || {
@@ -298,7 +298,7 @@ impl RunningInstance {
     ) -> Result<()> {
         let home = self.cluster.member_dir(MemberName::Writer);
         let lock = MemberLock::acquire_or_share(&home)?;
-        manifests::take_manifest(&self.server_options.directory, &self.state, Role::Writer);
+        manifests::take_handover_manifest(&self.server_options.directory, &self.state, Role::Writer);
         let writing = WriterServices::start(storage, engine, instance, &self.server_options, &home)?;
         *self.writer_services.lock() = Some((writing, lock));
         instance.end_recovery();

@@ -246,7 +246,7 @@ impl RouterLink {
             }
             // The router responds when the change is complete, or after `redoubt.failover_wait_s`.
             set_socket_timeout(&link.0, Timeout::Recv, Some(PING_INTERVAL))?;
-            requests::wait_while_alive(
+            requests::receive_while_peer_answers_pings(
                 || link.receive(),
                 || Self::request(directory, &Request::Status).is_ok(),
             )

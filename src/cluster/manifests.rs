@@ -54,7 +54,7 @@ pub(super) fn publish_manifest(dir: &Path, state: &InstanceState, manifest: Hand
 
 /// Takes the list of sessions that this instance's predecessor left in the metadata store, if any. Called just before
 /// the instance assumes a role.
-pub(super) fn take_manifest(dir: &Path, state: &Arc<InstanceState>, role: Role) {
+pub(super) fn take_handover_manifest(dir: &Path, state: &Arc<InstanceState>, role: Role) {
     if let Err(error) = try_take_manifest(dir, state, role) {
         tracing::warn!(%error, "sessions that use LISTEN or advisory locks will end");
     }

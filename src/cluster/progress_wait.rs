@@ -24,9 +24,9 @@ pub(crate) type ProgressMark = (u64, u64);
 
 /// The last progress counter seen from each member process, keyed by the process's run ID.
 #[derive(Default)]
-struct LastProgressByRun(BTreeMap<u64, u64>);
+struct ProgressByProcess(BTreeMap<u64, u64>);
 
-impl LastProgressByRun {
+impl ProgressByProcess {
     fn record_and_check_progress(&mut self, (run, mark): ProgressMark) -> bool {
         self.0.insert(run, mark).is_some_and(|before| before != mark) && self.0.len() <= MAX_PROCESS_STARTS
     }
@@ -54,7 +54,7 @@ pub(crate) fn poll_while_progressing<T>(
     look: impl Fn() -> Option<T>,
 ) -> Option<T> {
     let ([begun, mut worked, mut looked, mut told], mut signs) =
-        ([Instant::now(); 4], LastProgressByRun::default());
+        ([Instant::now(); 4], ProgressByProcess::default());
     loop {
         if let Some(found) = look() {
             return Some(found);
@@ -108,9 +108,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn progress_needs_a_changed_mark_within_few_runs() {
+    fn progress_means_a_changed_counter_without_too_many_process_restarts() {
         let check = |seen: &[ProgressMark], expect: bool| {
-            let mut signs = LastProgressByRun::default();
+            let mut signs = ProgressByProcess::default();
             assert_eq!(
                 seen.iter().fold(false, |_, sign| signs.record_and_check_progress(*sign)),
                 expect,

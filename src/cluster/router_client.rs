@@ -114,7 +114,7 @@ fn dispatch_messages(
             }
             RouterMessage::Drain { router } => drain_connections(state, router),
             RouterMessage::Cancel { pid, secret } => {
-                instance.into_iter().for_each(|instance| instance.cancel_local(pid, secret))
+                instance.into_iter().for_each(|instance| instance.cancel_local_statement(pid, secret))
             }
             // Only request the reload: the instance may still be starting, and a reload may block on the metadata
             // store, which lease renewals must not.

@@ -149,7 +149,7 @@ pub(crate) fn run(start: &ServerOptions, data: &DataDirectory, services: AdminCa
     let source = Location::parse(source.trim_end(), dir).context(PRIMARY_ARCHIVE_FILE)?;
     check_same_branch(dir, &source)?;
     directory::upgrade_version_file(dir)?;
-    LastStart::record_server(start);
+    LastStart::record_server_options(start);
     let base_image = Arc::new(BaseImage::open(&folder)?);
     let is_backtracking = |control: &Page| matches!(backtrack_start_lsn(control), Ok(Some(_)));
     let mirror = LogMirror::open(base_image.clone(), source.clone(), is_backtracking)?;

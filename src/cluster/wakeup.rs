@@ -25,7 +25,7 @@ impl KeepAwakeGuard {
                 progress_wait::starting_instance_progress(&super::fetch_members(dir).ok()??)
             }
         };
-        let awake = || match link.as_ref().map(request_wake_and_is_waking) {
+        let awake = || match link.as_ref().map(wake_cluster_and_check_if_resuming) {
             Some(Ok(true)) => None,
             Some(Err(error)) if requests::is_timeout(&error) => Some(Err(Error::NoResponse("the router"))),
             _ => Some(Ok(())),
@@ -45,7 +45,7 @@ impl KeepAwakeGuard {
 
 /// Asks the router to resume a paused cluster, and returns whether it is still resuming. Sends `Status` after `Wake` to
 /// be sure of a response: `Wake` gets none if there is nothing to wait for, or from a router of an earlier release.
-fn request_wake_and_is_waking(link: &RouterLink) -> io::Result<bool> {
+fn wake_cluster_and_check_if_resuming(link: &RouterLink) -> io::Result<bool> {
     [Request::Wake, Request::Status].iter().try_for_each(|request| link.send(request, &[]))?;
     match link.receive::<RouterMessage>()?.0 {
         RouterMessage::Waking => link.receive::<RouterMessage>().map(|_| true),

@@ -204,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn differing_pages_stay_on_record_until_all_were_found_equal() {
+    fn differing_pages_stay_in_the_damage_list_until_all_compare_equal() {
         let mut list = vec![Damage::without_location("other")];
         DifferingPages::update_damage_entry(&mut list, |pages| (0..3000).for_each(|page| pages.insert(page)));
         assert!(list[0].problem.ends_with(": at least 1001"));
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn the_record_is_bounded_and_still_reports_all_damage() -> Result<()> {
+    fn the_damage_list_is_capped_and_still_covers_all_damage() -> Result<()> {
         let dir = tempfile::tempdir()?;
         let record = DamageRecordLocation::open(dir.path(), &Topology::Embedded)?;
         assert_eq!(record.update(|_| ())?, []);

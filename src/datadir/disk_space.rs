@@ -22,7 +22,7 @@ pub(crate) fn check_free_space(needs: &[(&Path, u64)]) -> Result<()> {
         let on_its_disk = needs.iter().filter(|(other, _)| is_same_disk(dir, other));
         let needed_bytes: u64 = on_its_disk.map(|(_, bytes)| bytes).sum();
         // If the file system does not report its free space, proceed.
-        let Ok(missing_bytes @ 1..) = redoubt_archive::missing_free_space_bytes(dir, needed_bytes) else {
+        let Ok(missing_bytes @ 1..) = redoubt_archive::free_space_shortfall_bytes(dir, needed_bytes) else {
             continue;
         };
         let (dir, missing_mb) = (dir.display(), missing_bytes.div_ceil(1 << 20));

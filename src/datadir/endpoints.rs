@@ -37,7 +37,7 @@ pub struct NodeAddressRegistry {
 
 /// A storage node's permission to overwrite its address in the metadata store, obtained by checking that no other
 /// process is running as that node.
-pub(crate) struct AddressOverwritePermit {
+pub(crate) struct NodeAddressClaim {
     node: NodeId,
     /// The address that the metadata store had for this storage node when it started. Nothing responded there, so it
     /// may be overwritten.
@@ -55,10 +55,10 @@ impl NodeAddressRegistry {
 
     /// Checks that no other process is running as this storage node, and returns the permission to publish its address.
     /// Call it after the node has locked its directory and before it opens anything.
-    pub(crate) fn claim_address(&self, node: NodeId) -> Result<AddressOverwritePermit> {
+    pub(crate) fn claim_address(&self, node: NodeId) -> Result<NodeAddressClaim> {
         let stale_address = self.address(node);
         stale_address.iter().try_for_each(|address| self.check_address_unused(node, address))?;
-        Ok(AddressOverwritePermit { node, stale_address })
+        Ok(NodeAddressClaim { node, stale_address })
     }
 
     /// Publishes a storage node's address in the metadata store. Until `self` is dropped, a thread publishes it again
@@ -66,11 +66,7 @@ impl NodeAddressRegistry {
     ///
     /// The process exits if another process with the same node ID has published its own address while this one was
     /// unresponsive.
-    pub(crate) fn publish(
-        self: &Arc<Self>,
-        mut claim: AddressOverwritePermit,
-        address: NodeAddress,
-    ) -> Result<()> {
+    pub(crate) fn publish(self: &Arc<Self>, mut claim: NodeAddressClaim, address: NodeAddress) -> Result<()> {
         match self.ensure_published(&mut claim, &address) {
             Err(error @ Error::DuplicateMember { .. }) => return Err(error),
             Err(error) => tracing::warn!(%error, "the node's address is not published yet"),
@@ -94,7 +90,7 @@ impl NodeAddressRegistry {
             .map_err(Error::ThreadSpawn)
     }
 
-    fn ensure_published(&self, claim: &mut AddressOverwritePermit, own: &NodeAddress) -> Result<()> {
+    fn ensure_published(&self, claim: &mut NodeAddressClaim, own: &NodeAddress) -> Result<()> {
         let (abandoned, stored) = (claim.stale_address.take(), self.read(claim.node)?);
         match stored.as_ref().and_then(parse_address) {
             Some(found) if found == *own => return Ok(()),

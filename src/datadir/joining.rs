@@ -194,7 +194,7 @@ impl JoinOptions {
             && ProcessMode::detect(dir).is_none()
             && directory::detect_state(dir, ProcessMode::Processes)? != DirectoryState::HasCluster
         {
-            self.join_as(dir, token, part).context("could not join")?;
+            self.join_as_member(dir, token, part).context("could not join")?;
         }
         let machine = Machine::read(dir)?;
         if token.is_some_and(|token| machine.as_ref().is_none_or(|machine| machine.cluster != token.cluster))
@@ -216,7 +216,7 @@ impl JoinOptions {
         }
     }
 
-    fn join_as(&self, dir: &Path, token: &JoinToken, part: MemberKind) -> Result<()> {
+    fn join_as_member(&self, dir: &Path, token: &JoinToken, part: MemberKind) -> Result<()> {
         let zone = match part {
             MemberKind::Instance => None,
             MemberKind::Node { zone } => {

@@ -47,7 +47,7 @@ impl LastStart {
     }
 
     /// Records the options of a `redoubt start`, which must have locked its directory.
-    pub(crate) fn record_server(start: &ServerOptions) {
+    pub(crate) fn record_server_options(start: &ServerOptions) {
         let mut options = Vec::new();
         options.extend(start.port.map(|port| StartOption::new("port", "-p", port)));
         options.extend(
@@ -68,7 +68,7 @@ impl LastStart {
     }
 
     /// Records the options of a storage node that has its own data directory.
-    pub(crate) fn record_node(dir: &Path, listen: Option<SocketAddr>, arguments: &[String]) {
+    pub(crate) fn record_storage_node_options(dir: &Path, listen: Option<SocketAddr>, arguments: &[String]) {
         let mut options =
             Vec::from_iter(listen.map(|address| StartOption::new("--listen", "--listen", address)));
         options.extend(arguments.iter().filter_map(|argument| StartOption::from_setting(argument)));

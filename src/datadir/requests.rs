@@ -93,7 +93,7 @@ pub(crate) fn is_timeout(error: &io::Error) -> bool {
 
 /// Retries `receive`, which times out after [`PING_INTERVAL`], until it gets a response or pings have failed for
 /// [`RESPONSE_TIMEOUT`].
-pub(crate) fn wait_while_alive<T>(
+pub(crate) fn receive_while_peer_answers_pings<T>(
     mut receive: impl FnMut() -> io::Result<T>,
     answers_ping: impl Fn() -> bool,
 ) -> io::Result<T> {
@@ -173,7 +173,7 @@ impl RequestConnection {
         if limit.is_some() {
             receive()?;
         } else {
-            wait_while_alive(receive, || self.responds_to_ping())?;
+            receive_while_peer_answers_pings(receive, || self.responds_to_ping())?;
         }
         Ok(serde_json::from_slice(&line)?)
     }

@@ -41,18 +41,18 @@ pub(crate) fn load(start: &ServerOptions, found: &DirectoryState) -> Result<(Set
         encryption::cipher_of(&start.directory)?;
         permissions::restrict_permissions(&start.directory);
     }
-    load_settings_and_rules(start, *found == DirectoryState::HasCluster)
+    load_settings_and_auth_rules(start, *found == DirectoryState::HasCluster)
 }
 
 /// Like [`load`], for a server that is already running.
 pub(crate) fn reload(start: &ServerOptions) -> Result<(Settings, AuthRules)> {
-    load_settings_and_rules(start, true)
+    load_settings_and_auth_rules(start, true)
 }
 
 /// Returns the value that a setting would have, in its base unit and without the unit's name. No master key is needed.
 pub(crate) fn setting_value(start: &ServerOptions, name: &str) -> Result<String> {
     let mode = Topology::for_start(&start.directory, start.mode)?.mode();
-    let (settings, _) = load_settings_and_rules(
+    let (settings, _) = load_settings_and_auth_rules(
         start,
         directory::detect_state(&start.directory, mode)? == DirectoryState::HasCluster,
     )?;
@@ -63,7 +63,7 @@ pub(crate) fn setting_value(start: &ServerOptions, name: &str) -> Result<String>
 }
 
 /// Loads the settings and rules. `made` is whether the directory has been created, and so has configuration files.
-fn load_settings_and_rules(start: &ServerOptions, made: bool) -> Result<(Settings, AuthRules)> {
+fn load_settings_and_auth_rules(start: &ServerOptions, made: bool) -> Result<(Settings, AuthRules)> {
     let settings = load_settings(start, made)?;
     let rules = load_rules(&start.directory, &settings, load_tls(&start.directory, &settings)?, made)?;
     Ok((settings, rules))
@@ -265,7 +265,7 @@ pub(crate) fn warn_about_unknown_settings(settings: &Settings) {
 }
 
 /// Describes the current configuration files line by line. An unreadable file is treated as empty.
-pub(crate) fn describe_files(directory: &Path, ident_file: &str) -> ConfigurationFiles {
+pub(crate) fn describe_configuration_files(directory: &Path, ident_file: &str) -> ConfigurationFiles {
     let text = |path: &Path| fs::read_to_string(path).unwrap_or_default();
     let (mut scratch, mut settings) = (Settings::default(), Vec::new());
     for path in config_files(directory) {

@@ -116,7 +116,7 @@ pub(crate) struct SharedConfig {
 /// Fails if a new member's encryption settings differ from the cluster's. The first member to join determines the
 /// cluster's encryption, and also stores the default access rules.
 pub(crate) fn check_new_member_encryption(store: &dyn MetadataStore) -> Result<()> {
-    let own = new_dir_encryption_value()?;
+    let own = master_key_id_for_new_dir()?;
     let is_new = !SegmentPlacement::volume_exists(store)?;
     let record = update_record(store, |record| {
         if is_new && record.0.is_empty() {
@@ -473,7 +473,7 @@ impl SharedConfig {
 
     /// Locks the configuration files against other threads and processes.
     fn lock(&self) -> Result<DirectoryLock> {
-        Ok(DirectoryLock::wait_for_named(&self.server_options.directory, "configuration.lock")?)
+        Ok(DirectoryLock::acquire_named_blocking(&self.server_options.directory, "configuration.lock")?)
     }
 }
 
@@ -506,7 +506,7 @@ fn author_at_current_time(id: u16) -> ChangeAuthor {
 }
 
 /// Returns the value of [`MASTER_KEY_ID_CONFIG_KEY`] for a directory that this process would create.
-fn new_dir_encryption_value() -> Result<String> {
+fn master_key_id_for_new_dir() -> Result<String> {
     Ok(if redoubt_crypto::is_encryption_enabled() {
         MasterKeys::get()?.current_key_id().to_string()
     } else {

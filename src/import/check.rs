@@ -72,7 +72,7 @@ impl std::fmt::Display for Finding {
 
 /// Runs all checks, including the dry run, and returns their findings.
 pub(crate) fn check(options: &Options) -> Result<Vec<Finding>> {
-    let mut source = Connection::to_source(options)?;
+    let mut source = Connection::connect_to_source(options)?;
     let (mut target, exists) = database::connect(options)?;
     if exists {
         super::jobs::acquire_import_run_lock(&mut target)?;
@@ -158,8 +158,8 @@ pub(super) fn check_prerequisites(
         if wanted != present {
             notes.push(format!(
                 "the source has {}, and the target {}",
-                wanted.create_database_options(),
-                present.create_database_options()
+                wanted.options_for_create_database(),
+                present.options_for_create_database()
             ));
         }
         if exists

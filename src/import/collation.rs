@@ -61,7 +61,7 @@ pub(super) fn compare_sort_orders(
     let mut collations = Vec::new();
     let (own, default) = (Locale::read(source)?, "\"default\"".to_owned());
     if !exists && own.is_linguistic() {
-        let made = own.closest_supported_by(target).test_collation_sql();
+        let made = own.closest_supported_by(target).locale_probe_sql();
         collations.push(("100".to_owned(), default, made, "redoubt_import.locale"));
     } else if exists && (own.is_linguistic() || Locale::read(target)?.is_linguistic()) {
         collations.push(("100".to_owned(), default, "SELECT".to_owned(), "\"default\""));

@@ -112,7 +112,7 @@ pub(super) fn sqlstate_of(error: &Error) -> Option<SqlState> {
 }
 
 impl Connection {
-    pub(super) fn to_source(options: &Options) -> Result<Self> {
+    pub(super) fn connect_to_source(options: &Options) -> Result<Self> {
         Self::open(options.source_and_target_labels()[0], &options.source, &[])
     }
 
@@ -121,7 +121,7 @@ impl Connection {
         Self::open(options.source_and_target_labels()[0], &options.source, &[("replication", "database")])
     }
 
-    pub(super) fn to_target(options: &Options) -> Result<Self> {
+    pub(super) fn connect_to_target(options: &Options) -> Result<Self> {
         if !options.is_reverse_replication {
             return Self::open_target(&options.target);
         }

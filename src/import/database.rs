@@ -17,7 +17,7 @@ pub(super) enum Locale {
 
 /// Connects to the target database, or to `template1` if it does not exist. Also returns whether it exists.
 pub(super) fn connect(options: &Options) -> Result<(Connection, bool)> {
-    Connection::to_target(options).map(|target| (target, true)).or_else(|error| {
+    Connection::connect_to_target(options).map(|target| (target, true)).or_else(|error| {
         let mut info = options.target.clone();
         info.set("dbname", "template1");
         let mut other = Connection::open_target(&info)?;
@@ -38,7 +38,7 @@ pub(super) fn create(options: &Options, source: &mut Connection, target: &mut Co
     let sql = format!(
         "CREATE DATABASE {} TEMPLATE template0 {}",
         quote_remote_name(target_database_name(options)),
-        Locale::read(source)?.closest_supported_by(target).create_database_options()
+        Locale::read(source)?.closest_supported_by(target).options_for_create_database()
     );
     target.run(&sql).context("could not create the database")
 }
@@ -86,7 +86,7 @@ impl Locale {
     }
 
     /// Returns the locale options for CREATE DATABASE.
-    pub(super) fn create_database_options(&self) -> String {
+    pub(super) fn options_for_create_database(&self) -> String {
         match self {
             Locale::Icu { locale, .. } => format!(
                 "LOCALE_PROVIDER icu ICU_LOCALE {}{}",
@@ -103,7 +103,7 @@ impl Locale {
     }
 
     /// Returns SQL that tests this locale by creating a collation, which, unlike CREATE DATABASE, can be rolled back.
-    pub(super) fn test_collation_sql(&self) -> String {
+    pub(super) fn locale_probe_sql(&self) -> String {
         let (provider, locale) = match self {
             Locale::Icu { locale, .. } => ("icu", locale),
             Locale::Builtin(locale) => ("builtin", locale),

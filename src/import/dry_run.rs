@@ -85,7 +85,7 @@ impl DryRun<'_, '_> {
             self.import.set_subscription_enabled(false)?;
         }
         let locale = Locale::read(&mut self.import.source)?.closest_supported_by(&self.import.target);
-        if !exists && let Some(error) = self.import.target.try_run(&locale.test_collation_sql())? {
+        if !exists && let Some(error) = self.import.target.try_run(&locale.locale_probe_sql())? {
             self.add_problem(format!("{error}; create the target database yourself"));
         }
         self.lacks_linguistic_collation = !exists && locale.is_linguistic();
@@ -250,7 +250,7 @@ impl DryRun<'_, '_> {
             }
             Err(error) => {
                 // Reconnect, because the source may be in the middle of a COPY.
-                *source = Connection::to_source(options)?;
+                *source = Connection::connect_to_source(options)?;
                 self.has_rows_differing_from_cutover = true;
                 let what = format!("could not copy {}", table.name);
                 if !self.note_if_collation_error(&what, &error) {

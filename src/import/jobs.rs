@@ -62,7 +62,8 @@ pub(super) fn run_parallel<I: Sync, T: Send>(
     tracing::info!("{label}");
     let (next, done, total) = (AtomicUsize::new(0), AtomicU64::new(0), items.iter().map(&weight).sum());
     let take_items = &|| -> Result<Vec<(usize, T)>> {
-        let (source, target) = (Connection::to_source(options)?, Connection::to_target(options)?);
+        let (source, target) =
+            (Connection::connect_to_source(options)?, Connection::connect_to_target(options)?);
         let (mut job, mut results) = (
             Worker {
                 source,

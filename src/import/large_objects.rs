@@ -55,7 +55,7 @@ pub(super) fn copy_before_cutover(options: &Options, source: &mut Connection) ->
 
 /// Replaces the target's large objects that differ from the source's, given in `wanted`. Returns whether any differed.
 pub(super) fn sync_large_objects(options: &Options, wanted: &LargeObjects) -> Result<bool> {
-    let present = read_fingerprints(&mut Connection::to_target(options)?)?;
+    let present = read_fingerprints(&mut Connection::connect_to_target(options)?)?;
     let all = wanted.keys().chain(present.keys().filter(|oid| !wanted.contains_key(oid)));
     let differing: Vec<u32> = all.copied().filter(|oid| wanted.get(oid) != present.get(oid)).collect();
     let batches: Vec<&[u32]> = differing.chunks(OBJECTS_PER_COMMIT).collect();

@@ -199,7 +199,7 @@ impl Import<'_> {
             });
             let locale = (
                 "the database's locale".into(),
-                super::database::Locale::read(server)?.create_database_options(),
+                super::database::Locale::read(server)?.options_for_create_database(),
             );
             Ok(rows.into_iter().map(|[_, name, value]| (name, value)).chain([locale]).collect())
         };

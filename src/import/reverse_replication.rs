@@ -100,7 +100,7 @@ impl<'a> Import<'a> {
         // The target database may not exist yet.
         let [database] = self.target.query_row("SELECT current_database()")?;
         reversed.subscription_connection.set("dbname", &database);
-        let subscribed = Connection::to_target(&reversed).and_then(|mut postgres| {
+        let subscribed = Connection::connect_to_target(&reversed).and_then(|mut postgres| {
             let sql =
                 replication::create_subscription_sql(&reversed, &postgres, &format!("{NAME_PREFIX}check"));
             postgres.run(&format!("BEGIN; {sql}; ROLLBACK"))
@@ -142,7 +142,7 @@ impl<'a> Import<'a> {
     /// need not be stored.
     fn for_reverse_direction(reversed: &'a Options) -> Result<Self> {
         let (mut cluster, mut postgres) =
-            (Connection::to_source(reversed)?, Connection::to_target(reversed)?);
+            (Connection::connect_to_source(reversed)?, Connection::connect_to_target(reversed)?);
         cluster.disable_event_triggers()?;
         let identities = [
             replication::source_database_identity(reversed, &mut cluster)?,

@@ -82,7 +82,7 @@ pub(super) fn read_role_entries(
     for [role, setting] in source.query_rows(ROLE_SETTINGS_SQL)? {
         let setting = setting.split_once('=').filter(|(name, _)| *name != UNFINISHED);
         let Some((id, (name, value))) = ids.get(&role).zip(setting) else { continue };
-        let sql = set_statement(&role, name, value);
+        let sql = alter_role_set_sql(&role, name, value);
         add("ROLE SETTING", &format!("{role} {name}"), ImportStage::Privilege, sql, None, vec![*id]);
     }
     let mut memberships = memberships(source, by_grantor)?;
@@ -202,7 +202,7 @@ fn role_definitions(source: &mut Connection) -> Result<Vec<[String; 3]>> {
     ))
 }
 
-fn set_statement(role: &str, name: &str, value: &str) -> String {
+fn alter_role_set_sql(role: &str, name: &str, value: &str) -> String {
     let list =
         split_identifiers(value).filter(|list| LIST_QUOTE_SETTINGS.contains(&name) && !list.is_empty());
     let values: Vec<_> =

@@ -168,7 +168,7 @@ impl Schema {
     }
 
     /// Returns the statements that record `--exclude` and `--assume` in the journal.
-    pub(super) fn record_options_sql(&self, options: &Options) -> String {
+    pub(super) fn journal_options_sql(&self, options: &Options) -> String {
         let excluded =
             options.exclude.iter().map(|name| journal::insert_sql(JournalRowKind::Excluded, name, ""));
         let outdated = options.assumed_objects.iter().map(|name| {

@@ -98,7 +98,7 @@ impl RunningCheck {
             let before = damage::known_damage_before_check();
             let outcome = check::run(&instance, &request, &handle);
             if let Ok(report) = &outcome {
-                damage::update_after_check(&before, &request, &handle.visited_tables(), report);
+                damage::update_damage_after_check(&before, &request, &handle.visited_tables(), report);
             }
             drop(ended.send(outcome.map_err(Error::from)));
         };

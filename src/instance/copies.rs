@@ -120,7 +120,7 @@ pub(super) fn handle_request(
             _ => Err("a standby has no storage nodes".into()),
         };
     };
-    let copies = copies.upgrade().ok_or_else(stopping_error)?;
+    let copies = copies.upgrade().ok_or_else(server_stopping_error)?;
     Ok(match request {
         PageCopyRequest::Compare { from, slow } => to_value(copies.compare_page_copies(from, &slow)?),
         PageCopyRequest::Evidence { pages, with_items } => {
@@ -197,7 +197,7 @@ impl PageCopyChecker {
     }
 
     fn page_owners(&self, pages: Vec<PageId>) -> Result<Vec<Option<String>>> {
-        let instance = self.instance.upgrade().ok_or_else(stopping_error)?;
+        let instance = self.instance.upgrade().ok_or_else(server_stopping_error)?;
         let work = move || redoubt_session::check::page_owners(&instance, &pages).map_err(Error::from);
         let thread = std::thread::Builder::new().name("redoubt-check".into());
         let thread = thread.stack_size(redoubt_wire::STACK_BYTES).spawn(work).map_err(Error::ThreadSpawn)?;
@@ -231,6 +231,6 @@ fn page_ids(numbers: &[u64]) -> Result<Vec<PageId>> {
     numbers.iter().copied().map(page_id).collect()
 }
 
-fn stopping_error() -> Error {
+fn server_stopping_error() -> Error {
     Error::Unavailable("the server is stopping".into())
 }

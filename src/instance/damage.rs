@@ -76,7 +76,7 @@ pub(super) fn known_damage_before_check() -> Vec<Damage> {
 
 /// After a check, updates the damage record: removes the earlier damage that the check has covered, and adds the damage
 /// that it has found.
-pub(super) fn update_after_check(
+pub(super) fn update_damage_after_check(
     before: &[Damage],
     request: &Request,
     visited: &[(String, String)],
@@ -275,7 +275,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_check_resolves_only_what_it_has_covered() {
+    fn a_check_clears_damage_reports_only_for_the_objects_it_checked() {
         let text = |text: &str| Some(String::from(text)).filter(|text| !text.is_empty());
         let entries = [("", ""), ("shop", ""), ("shop", "public.t")].map(|(database, table)| Damage {
             database: text(database),

@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_grow_with_the_load_and_shrink_again() {
+    fn commit_groups_grow_with_the_load_and_shrink_again() {
         let mut groups = GroupState::default();
         let mut check = |flushing: u32, expect: u32| {
             assert_eq!(

@@ -2,7 +2,7 @@
 //! status and commit timestamps.
 
 use redoubt_access::Engine;
-use redoubt_buffer::FreeingSpaceGuard;
+use redoubt_buffer::SpaceReclaimGuard;
 use redoubt_error::PgResult;
 use std::io;
 use std::sync::Arc;
@@ -53,7 +53,7 @@ impl SpaceReclaimerHandle {
 
 /// Runs one round of reclaiming. Returns whether more work is left.
 fn run_space_reclaim_round(engine: &Engine) -> PgResult<bool> {
-    let freeing = FreeingSpaceGuard::begin();
+    let freeing = SpaceReclaimGuard::begin();
     engine.free_dead_storage()?;
     if engine.space().discard_free_extents()? {
         return Ok(true);

@@ -168,7 +168,9 @@ impl BoundServer {
         let _reload_thread_guard = reload::start(start, &instance, &self.authenticator)?;
         let directory = start.directory.clone();
         let ident_file = self.settings.text(Parameter::IdentFile).to_owned();
-        instance.set_configuration_reader(move || settings::describe_files(&directory, &ident_file));
+        instance.set_configuration_reader(move || {
+            settings::describe_configuration_files(&directory, &ident_file)
+        });
         let mut host = self.listeners.create_connection_host(instance.clone(), self.authenticator.clone());
         self.runtime.block_on(async {
             self.web_ports.serve(&mut host, &start.directory, self.admin_callbacks, history)

@@ -71,7 +71,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             start(&cluster, &entry, options.listen, &settings)
         })?;
     if cluster.machine.is_some() {
-        LastStart::record_node(&options.directory, options.listen, &options.settings);
+        LastStart::record_storage_node_options(&options.directory, options.listen, &options.settings);
     }
     let (shown, chosen, id, zone) = (shards.handles().to_vec(), device.clone(), entry.id, entry.zone);
     let _control =

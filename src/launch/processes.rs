@@ -55,7 +55,8 @@ pub(crate) fn run(server_options: &ServerOptions, has_other_machines: bool) -> R
     handover.iter().try_for_each(|handover| handover.register_inherited_listeners(&mut files))?;
     let mut reservation = kept.as_mut().and_then(|kept| kept.reservation.take());
     if has_other_machines {
-        reservation = reservation_watch::wait_for_release_and_watch(&server_options.directory, reservation)?;
+        reservation =
+            reservation_watch::wait_for_and_watch_unreserved_volume(&server_options.directory, reservation)?;
     }
     let found = directory::detect_state(&server_options.directory, ProcessMode::Processes)?;
     let settings = kept.as_ref().map_or_else(

@@ -16,7 +16,7 @@ use std::thread;
 ///
 /// Returns the reservation record as it was when the volume was found free. After an upgrade, that record is passed
 /// back as `known`, and the instance is already running.
-pub(super) fn wait_for_release_and_watch(
+pub(super) fn wait_for_and_watch_unreserved_volume(
     dir: &Path,
     known: Option<VolumeReservation>,
 ) -> Result<Option<VolumeReservation>> {

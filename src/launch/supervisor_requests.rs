@@ -28,7 +28,7 @@ impl SupervisorSocket {
     /// Starts accepting requests on the supervisor's socket. The caller must have locked the data directory. `wanted`
     /// is set if the number of instances is autoscaled.
     pub(crate) fn serve(start: &ServerOptions, wanted: Option<DesiredInstances>) -> Result<Self> {
-        LastStart::record_server(start);
+        LastStart::record_server_options(start);
         let (pid, formats) = (std::process::id(), upgrade::current_format_versions());
         let description = SupervisorInfo {
             pid,

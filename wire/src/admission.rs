@@ -60,7 +60,7 @@ mod tests {
     use std::cell::Cell;
 
     #[tokio::test]
-    async fn transactions_queue_until_the_waits_have_fallen() {
+    async fn transactions_queue_until_lock_waits_drop_below_the_limit() {
         let (admission, waits) = (TransactionAdmissionQueue::default(), Cell::new(35));
         admission.set_worker_slots(2);
         assert!(admission.can_skip_queue(31) && !admission.can_skip_queue(32));

@@ -198,7 +198,7 @@ impl<S: Transport> Connection<S> {
         let (reader, write_half) = tokio::io::split(stream);
         let woken = Arc::new(Wakeup::default());
         let notify = woken.clone();
-        session.on_interrupt(move || notify.raise());
+        session.set_interrupt_waker(move || notify.raise());
         let outgoing = ResponseWriter {
             write_half,
             durability_barrier: session.durability_barrier(),
@@ -414,7 +414,7 @@ impl<S: Transport> Connection<S> {
     /// Routes the session's notices to the client from now on.
     pub fn install_notice_callback(&mut self) {
         self.output.set_encoding(self.session.client_encoding());
-        self.session.on_notice(self.output.notice_callback());
+        self.session.set_notice_callback(self.output.notice_callback());
     }
 
     /// Sends the startup responses to a newly authenticated client. Returns false if a login trigger rejected the

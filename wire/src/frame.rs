@@ -126,7 +126,7 @@ pub fn read_message(frame: &[u8], encoding: Encoding) -> PgResult<Message<'_>> {
             Message::Execute { portal: decode_text(portal, encoding)?, max_rows }
         }
         kind @ (b'D' | b'C') => {
-            let (is_statement, name) = (cursor.read_target_is_statement()?, cursor.read_cstring()?);
+            let (is_statement, name) = (cursor.read_statement_or_portal_flag()?, cursor.read_cstring()?);
             cursor.expect_end()?;
             let name = decode_text(name, encoding)?;
             if kind == b'D' {
@@ -312,7 +312,7 @@ impl<'a> Cursor<'a> {
 
     /// Reads the target of a Describe or Close, and returns whether it is a statement rather than a portal.
     #[inline]
-    fn read_target_is_statement(&mut self) -> PgResult<bool> {
+    fn read_statement_or_portal_flag(&mut self) -> PgResult<bool> {
         match self.body.split_off_first() {
             Some(b'S') => Ok(true),
             Some(b'P') => Ok(false),

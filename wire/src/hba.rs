@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn first_match_wins() {
+    fn the_first_matching_hba_rule_wins() {
         let rules = parse(DEFAULT_HBA_CONF).expect("the default file is valid");
         let host = |address: &str| ConnectionSource::Host {
             address: address.parse().expect("an address"),
@@ -445,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_described() {
+    fn hba_lines_are_described_as_rules_or_errors() {
         let text = "# nothing\nlocal all all trust\nhost a,b c 10.0.0.0/9 reject\nhost all all all radius\n\
                     hostssl all all ::1/128 scram-sha-256\n";
         let shown: Vec<String> = HbaRules::describe(text, Path::new("."))

@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn an_interrupt_reaches_the_sleeper_although_another_thread_polls() {
+    fn polling_from_another_thread_does_not_consume_a_reactor_interrupt() {
         let (reactor, mut events) = (Reactor::new().expect("descriptors"), Events::default());
         reactor.wait_for_events(&mut Events::default(), || {
             reactor.interrupt();

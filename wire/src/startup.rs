@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn garbage_is_refused() {
+    async fn malformed_startup_packets_are_rejected() {
         let check = async |bytes: Vec<u8>, expect: &str| {
             assert_eq!(read_request(&bytes).await.0, Err(expect.to_string()), "{bytes:?}");
         };

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::accounting;
 use crate::peer::{ServerKind, TestedServer};
-use crate::processes::{OwnedProcess, command_killed_on_exit};
+use crate::processes::{OwnedProcess, kill_on_parent_exit_command};
 use redoubt_conformance::redoubt_binary;
 
 pub const SCENARIO: Scenario =
@@ -43,7 +43,7 @@ fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
     let load = ["-R2000", &format!("-f{}", script.display()), &format!("-s{}", run.size.scale)];
     run.record_replica_lag("a reader", writer, reader, &load)?;
 
-    let mut command = command_killed_on_exit();
+    let mut command = kill_on_parent_exit_command();
     command.arg(redoubt_binary()).args(["reader", "-D"]).arg(cluster.data_directory.join("data"));
     let _reader = run.record_duration("one more reader, to its first answer", |run| {
         let reader = OwnedProcess::start(command, &run.home.join("reader.log"))?;

@@ -8,7 +8,7 @@ use crate::balloon::MemoryBalloon;
 use crate::peer::ServerKind;
 use crate::pgbench;
 use crate::postgres::Postgres;
-use crate::processes::{OwnedProcess, command_killed_on_exit};
+use crate::processes::{OwnedProcess, kill_on_parent_exit_command};
 use crate::sustained::SMALL_CACHE_KB_PER_SCALE;
 use redoubt_conformance::zones::{Network, host_address};
 use redoubt_conformance::{redoubt_binary, unused_port};
@@ -60,7 +60,7 @@ fn start_redoubt(run: &ScenarioRun<'_>, cache: &str) -> Result<(u16, Vec<OwnedPr
     stop(run.start_server(ServerKind::MultiProcess, "redoubt", &[])?)?;
     let (home, port) = (run.home.join("redoubt"), unused_port());
     let start = |words: String| {
-        let mut command = command_killed_on_exit();
+        let mut command = kill_on_parent_exit_command();
         command.arg(redoubt_binary()).args(words.split(' ')).arg("-D").arg(home.join("data"));
         OwnedProcess::start(command, &home.join("members.log"))
     };

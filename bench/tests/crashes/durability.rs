@@ -49,7 +49,7 @@ fn an_asynchronous_commit_is_acknowledged_at_once_and_seen_by_later_statements()
 }
 
 #[test]
-fn transactions_on_one_row_reach_their_commits_without_a_flush() {
+fn transactions_updating_one_row_do_not_wait_for_a_flush_before_commit() {
     let mut machine = TestMachine::create(&scratch_dir("hot-row"));
     query_value(&mut machine.client, "INSERT INTO hot VALUES (1, 0), (2, 0), (3, 0)");
     let protocols = [Protocol::Simple, Protocol::Extended].repeat(4);
@@ -73,7 +73,7 @@ fn transactions_on_one_row_reach_their_commits_without_a_flush() {
 }
 
 #[test]
-fn a_dependent_transaction_waits_for_changes_of_the_catalogs() {
+fn a_dependent_transaction_waits_until_catalog_changes_are_durable() {
     let mut machine = TestMachine::create(&scratch_dir("dependent-ddl"));
     query_value(&mut machine.client, "INSERT INTO hot VALUES (1, 0)");
     let setup = format!("BEGIN / CREATE FUNCTION f() RETURNS int RETURN 1 / {DEPENDENT_UPDATE}");
@@ -110,7 +110,7 @@ fn copy_to_a_file_waits_for_the_commits_that_its_query_depends_on() {
 }
 
 #[test]
-fn a_dependent_transaction_waits_before_exporting_data_by_other_means() {
+fn exporting_data_waits_until_the_commits_it_depends_on_are_durable() {
     let home = scratch_dir("dependent-exports");
     let (mut machine, remote) = (TestMachine::create(&home), TestMachine::create(&home));
     let setup = format!(

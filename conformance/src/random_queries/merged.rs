@@ -102,7 +102,7 @@ impl RandomQueries {
 
     fn random_using_join(&mut self, depth: usize) -> FromItem {
         let (left, right) =
-            (self.random_using_join_input(depth + 1), self.random_using_join_input(depth + 1));
+            (self.random_input_for_join_using(depth + 1), self.random_input_for_join_using(depth + 1));
         let common = Vec::from_iter(left.columns.iter().filter(|name| right.columns.contains(name)).cloned());
         let is_mergeable =
             |name: &String| occurs_once(&left.columns, name) && occurs_once(&right.columns, name);
@@ -150,7 +150,7 @@ impl RandomQueries {
         FromItem { text, relations: vec![(alias, columns.clone())], columns }
     }
 
-    fn random_using_join_input(&mut self, depth: usize) -> FromItem {
+    fn random_input_for_join_using(&mut self, depth: usize) -> FromItem {
         if depth <= MAX_DEPTH && self.rng.chance(30) {
             return self.random_using_join(depth);
         }

@@ -61,7 +61,7 @@ fn only_changed_blocks_are_read_again() {
 /// Checks that cached columns stay correct when blocks change. Each column is refreshed by the scans that read it, and
 /// can then be combined with columns that other scans refreshed.
 #[test]
-fn changed_blocks_are_spliced_into_the_columns() {
+fn cached_columns_are_refreshed_by_rereading_only_changed_blocks() {
     let server = start(&[]);
     server.psql("SELECT redoubt_prewarm('t')");
     server.psql(
@@ -190,14 +190,14 @@ fn serializable_scans_conflict_with_concurrent_writes() {
 /// Checks snapshot isolation in the column cache. Sessions with old snapshots and uncommitted changes share the cache,
 /// and each must still see its own rows.
 #[test]
-fn every_snapshot_sees_its_own_rows() {
+fn each_snapshot_sees_its_own_rows_in_the_column_cache() {
     [start(&[]), start(&[TINY_COLUMN_CACHE_ARG])]
         .into_iter()
         .for_each(|server| change_and_compare(server, 400));
 }
 
 #[test]
-fn a_few_snapshots_see_their_own_rows() {
+fn concurrent_snapshots_see_the_right_rows_through_the_column_cache() {
     [start(&[]), start(&[TINY_COLUMN_CACHE_ARG])]
         .into_iter()
         .for_each(|server| change_and_compare(server, 80));

@@ -71,7 +71,7 @@ fn assert_same(got: &str, expected: &str, what: &str) {
 }
 
 #[test]
-fn a_million_rows_in_both_executors() {
+fn both_executors_return_the_expected_results_on_a_million_rows() {
     let (server, port) = start("analytics");
     let expected = read_script("queries.out");
     assert_same(&run_script(&server, &["redoubt.executor=row"], "queries.sql"), &expected, "row executor");
@@ -111,7 +111,7 @@ fn check_sample_of_queries(server: &Server) {
 }
 
 #[test]
-fn a_million_rows_in_the_executor_that_the_planner_chooses() {
+fn the_planner_chooses_datafusion_for_large_queries_only() {
     let (server, _) = start("analytics-chosen");
     check_sample_of_queries(&server);
     // When it may choose, the planner runs large queries in DataFusion.
@@ -191,7 +191,7 @@ fn check_memory_bound(server: &Server) {
 /// Checks that a nested loop works when its inner side does not fit in memory. In that case the loop executes the inner
 /// side again instead of keeping its rows.
 #[test]
-fn a_nested_loop_spills_whatever_its_inner_side_is() {
+fn a_nested_loop_handles_any_inner_side_that_exceeds_memory() {
     let server = Server::start(&scratch_dir("analytics-rerun").join("data"));
     server.psql(
         "CREATE TABLE two AS SELECT generate_series(1, 2) AS n; CREATE TABLE few AS SELECT generate_series(50, 149) AS k; \
@@ -367,7 +367,7 @@ fn random_query(random: &mut Random) -> String {
 
 /// Both executors must return the same rows (as multisets) and the same errors for random queries.
 #[test]
-fn random_queries_agree() {
+fn both_executors_agree_on_random_queries() {
     const QUERY_COUNT: usize = 600;
     let server = Server::start(&scratch_dir("analytics-random").join("data"));
     let special = read_script("tables.sql");

@@ -47,7 +47,7 @@ fn sorting_by_equivalent_keys_gives_the_requested_order() {
 /// Checks the sort order when grouping sets make two otherwise equal keys differ. PostgreSQL 15 does not return these
 /// results in the requested order.
 #[test]
-fn grouping_sets_make_equal_keys_differ() {
+fn sort_order_is_correct_when_grouping_sets_null_one_of_two_equal_keys() {
     let server = start();
     let check = |query, expect| check_with_settings(&server, &SETTINGS, query, expect);
     check("SELECT k, id FROM t WHERE k = 1 GROUP BY ROLLUP (k, id) ORDER BY k DESC, id", "| 1|1 1|4 1|");

@@ -102,7 +102,7 @@ fn an_error_in_rows_supplied_to_datafusion_ends_the_statement() {
 }
 
 #[test]
-fn supplied_rows_that_exceed_memory_fall_back_to_the_row_executor() {
+fn function_scans_that_exceed_datafusion_memory_fall_back_to_the_row_executor() {
     let server = start();
     server.psql(
         "CREATE FUNCTION many() RETURNS SETOF int8 STABLE ROWS 1 LANGUAGE plpgsql

@@ -69,7 +69,7 @@ fn hash_joins_spill() {
 }
 
 #[test]
-fn groups_spill() {
+fn group_by_spills_to_disk_with_correct_results() {
     let server = Server::start(&scratch_dir("analytics-groups").join("data"));
     server.psql(SKEWED_TABLES_SQL);
     let calls = "count(*) n, sum(id / 4.0) s, avg(k) a, max(pad) m, count(k) FILTER (WHERE id % 3 = 0) f";
@@ -186,7 +186,7 @@ fn aggregates_without_partial_states_spill() {
 }
 
 #[test]
-fn windows_spill() {
+fn window_functions_spill_to_disk() {
     let server = Server::start(&scratch_dir("analytics-windows").join("data"));
     server.psql(SKEWED_TABLES_SQL);
     let calls = "id, row_number() OVER w, lag(pad) OVER w, sum(k) OVER w, count(*) OVER (w ROWS 2 PRECEDING)";
@@ -213,7 +213,7 @@ fn windows_spill() {
 
 /// Checks that sorts spill to disk. With 1 MB of memory there are more sorted runs than a single merge pass can handle.
 #[test]
-fn sorts_spill() {
+fn datafusion_sorts_spill_to_disk_and_match_the_row_executor() {
     let server = Server::start(&scratch_dir("analytics-sorts").join("data"));
     server.psql("CREATE TABLE t AS SELECT id, nullif(left(md5(id::text), id % 20), '') AS pad FROM generate_series(1, 700000) id");
     let query = "SELECT id, pad FROM t ORDER BY pad DESC, id % 1000 / 8.0, id";

@@ -100,7 +100,7 @@ fn a_scalar_subquery_on_a_non_unique_key_fails_with_several_rows() {
 }
 
 #[test]
-fn a_joined_subquery_keeps_its_policy() {
+fn a_subquery_converted_to_a_join_keeps_its_row_security_policy() {
     let server = start();
     server.psql(
         "CREATE ROLE r; GRANT SELECT ON o, u TO r; ALTER TABLE u ENABLE ROW LEVEL SECURITY; \
@@ -145,7 +145,7 @@ fn any_and_all_read_their_subquery_once() {
 }
 
 #[test]
-fn a_limit_does_not_keep_exists_from_being_a_join() {
+fn exists_with_a_nonzero_limit_is_planned_as_a_join() {
     let server = start();
     let check = |limit: &str, is_joined: bool, expect: &str| {
         let query =
@@ -159,7 +159,7 @@ fn a_limit_does_not_keep_exists_from_being_a_join() {
 }
 
 #[test]
-fn a_limit_above_sorted_groups_needs_aggregates_that_cannot_fail() {
+fn datafusion_rejects_a_limit_above_sorted_aggregates_that_can_fail() {
     let server = start();
     let query = |aggregate: &str| {
         format!("SELECT id / 4, {aggregate} FROM o WHERE id < 20 GROUP BY 1 ORDER BY 1 LIMIT 1 OFFSET 1")

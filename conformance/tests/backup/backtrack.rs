@@ -80,7 +80,7 @@ fn backtrack_works_in_embedded_mode() {
 }
 
 #[test]
-fn backtrack_and_undo_work_with_processes() {
+fn backtrack_and_undo_work_in_multi_process_mode() {
     check_backtrack_and_undo(&["--processes"]);
 }
 

@@ -40,7 +40,7 @@ fn can_stream_from(server: &Server, lsn: &str) -> bool {
 }
 
 #[test]
-fn a_slot_accepts_only_lsns_that_the_branches_share() {
+fn a_slot_on_a_branch_accepts_only_lsns_shared_with_the_source() {
     let (home, restored) = (DataDir::new("publisher"), DataDir::new("restored"));
     let server = start_publisher(&home);
     let (shared, time, undone) =
@@ -59,7 +59,7 @@ fn a_slot_accepts_only_lsns_that_the_branches_share() {
 }
 
 #[test]
-fn a_client_of_one_restore_is_rejected_by_another() {
+fn a_slot_rejects_an_lsn_from_another_restore_of_the_same_source() {
     let [home, earlier, later, last] = ["publisher", "earlier", "later", "last"].map(DataDir::new);
     let server = start_publisher(&home);
     let shared = insert_and_get_lsn(&server, 1);
@@ -84,7 +84,7 @@ fn a_client_of_one_restore_is_rejected_by_another() {
 }
 
 #[test]
-fn a_future_lsn_is_still_rejected_after_the_log_has_passed_it() {
+fn streaming_from_an_lsn_skipped_by_crash_recovery_is_rejected() {
     let home = DataDir::new("publisher");
     let server = start_publisher(&home);
     let future = server.psql("SELECT pg_current_wal_lsn() + 1000000");
@@ -96,7 +96,7 @@ fn a_future_lsn_is_still_rejected_after_the_log_has_passed_it() {
 }
 
 #[test]
-fn a_slot_continues_automatically_only_after_a_clean_stop() {
+fn a_slot_resumes_automatically_on_a_branch_only_if_the_source_stopped_cleanly() {
     let [home, restored, salvaged] = ["publisher", "restored", "salvaged"].map(DataDir::new);
     let server = start_publisher(&home);
     insert_and_get_lsn(&server, 1);
@@ -128,7 +128,7 @@ fn a_slot_continues_automatically_only_after_a_clean_stop() {
 }
 
 #[test]
-fn a_source_that_was_stopped_cleanly_may_start_again() {
+fn branches_reject_lsns_written_after_their_cleanly_stopped_source_restarts() {
     let [home, restored] = ["publisher", "restored"].map(DataDir::new);
     let server = start_publisher(&home);
     server.psql("CREATE SUBSCRIPTION sub CONNECTION 'host=127.0.0.1' PUBLICATION p WITH (connect = false)");
@@ -167,7 +167,7 @@ fn a_backtrack_marks_slots_for_the_first_writer_only() {
 }
 
 #[test]
-fn a_rewound_subscription_skips_changes_only_on_request() {
+fn a_backtracked_subscription_skips_changes_only_on_request() {
     let [home, other] = ["publisher", "subscriber"].map(DataDir::new);
     let (server, subscriber) = (start_publisher(&home), start(&other.0, &LOGICAL_REPLICATION_ARGS));
     subscriber.psql("CREATE TABLE t (i int PRIMARY KEY)");
@@ -195,7 +195,7 @@ fn a_rewound_subscription_skips_changes_only_on_request() {
 }
 
 #[test]
-fn a_standby_follows_no_other_branch() {
+fn a_standby_does_not_follow_a_primary_whose_history_diverged() {
     let [home, saved, restored] = ["primary", "saved", "restored"].map(DataDir::new);
     assert_eq!(start_publisher(&home).stop(), Some(0));
     copy_dir(&home.0, &saved.0);

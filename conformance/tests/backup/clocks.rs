@@ -49,7 +49,7 @@ fn restore_by_time_works_after_a_start_with_the_clock_ahead() {
 }
 
 #[test]
-fn restore_by_time_works_around_clock_jumps_even_in_merged_log() {
+fn restore_by_time_handles_clock_jumps_even_after_log_objects_are_merged() {
     let (home, clock) = (DataDir::new("jumps"), ShiftedClock::unshifted());
     let server = start(&home, &clock);
     let busy = "COMMENT ON TABLE t IS 'busy'; COMMIT; SELECT pg_switch_wal();".repeat(30);
@@ -69,7 +69,7 @@ fn restore_by_time_works_around_clock_jumps_even_in_merged_log() {
 }
 
 #[test]
-fn a_time_that_the_clock_has_shown_twice_is_rejected() {
+fn restoring_to_a_time_made_ambiguous_by_a_clock_jump_is_rejected() {
     let (home, clock) = (DataDir::new("twice"), ShiftedClock::unshifted());
     let server = start(&home, &clock);
     let (mut offset_s, mut time) = (0, String::new());

@@ -66,7 +66,7 @@ fn parent_and_clone_change_independently() {
 }
 
 #[test]
-fn parent_clone_and_snapshot_are_deleted_in_every_order() {
+fn parent_clone_and_snapshot_can_be_deleted_in_any_order() {
     let seed = DataDir::new("seed");
     let server = start(&seed.0, &[]);
     server.psql("CREATE TABLE t AS SELECT 7 n; SELECT pg_switch_wal()");
@@ -139,7 +139,7 @@ fn a_damaged_clone_origin_gives_no_wrong_results() {
 }
 
 #[test]
-fn a_clone_reads_only_the_log_after_the_head() {
+fn a_clone_does_not_read_log_objects_covered_by_the_page_sorted_log() {
     let home = DataDir::new("head");
     let parent = start(&home.0, &["redoubt.archive_head_lag=1MB", "archive_timeout=1h", "autovacuum=off"]);
     parent.psql(&format!("{CREATE_TABLE_SQL}; COMMIT; SELECT pg_switch_wal()"));

@@ -80,7 +80,7 @@ fn an_unavailable_store_neither_blocks_nor_loses_writes() {
 }
 
 #[test]
-fn lost_records_leave_a_gap_but_cause_no_wrong_results() {
+fn lost_records_leave_an_archive_gap_but_cause_no_wrong_results() {
     let (home, port) = (DataDir::new("gap"), unused_port());
     let server = start(&home.0, &[]);
     server.psql("CREATE TABLE t (n int, filler bytea)");
@@ -150,7 +150,7 @@ fn records_that_reached_no_quorum_are_never_restored() {
 }
 
 #[test]
-fn a_stall_does_not_release_log_that_is_not_archived() {
+fn a_storage_stall_does_not_release_unarchived_log() {
     let home = DataDir::new("stalled");
     let server = start(&home.0, &["--processes", "archive_timeout=1h", "autovacuum=off"]);
     let archived = server
@@ -167,7 +167,7 @@ fn a_stall_does_not_release_log_that_is_not_archived() {
 }
 
 #[test]
-fn a_writer_that_reads_with_three_nodes_archives_only_when_it_has_four() {
+fn a_writer_without_a_write_quorum_serves_reads_but_does_not_archive() {
     let home = DataDir::new("early");
     let server = start(&home.0, &["--processes", "archive_timeout=1h", "autovacuum=off"]);
     server.psql("CREATE TABLE t AS SELECT 1 n; COMMIT; SELECT pg_switch_wal(); INSERT INTO t VALUES (2)");

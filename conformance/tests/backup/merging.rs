@@ -9,7 +9,7 @@ use redoubt_conformance::Server;
 use std::fs;
 
 #[test]
-fn merged_log_serves_restores_snapshots_and_a_standby_that_was_behind() {
+fn merged_log_supports_restores_snapshots_and_a_lagging_standby() {
     let (home, settings) = (DataDir::new("merged"), ["archive_timeout=1h", "autovacuum=off"]);
     let (server, rows) = (start(&home.0, &settings), "SELECT count(*), (SELECT is_called FROM s) FROM t");
     let commits = |count| "INSERT INTO t VALUES (1); COMMIT; SELECT pg_switch_wal();".repeat(count);

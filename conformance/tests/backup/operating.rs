@@ -95,7 +95,7 @@ fn a_copied_directory_gets_an_archive_of_its_own() {
 }
 
 #[test]
-fn the_archive_is_bounded_by_size_and_by_time_and_snapshots_stay() {
+fn archive_size_and_age_limits_are_enforced_but_snapshots_are_kept() {
     let home = DataDir::new("bounded");
     let server = start(&home.0, &["redoubt.archive_size=16MB"]);
     server.psql(

@@ -34,7 +34,7 @@ fn promote(standby: &DataDir) -> Result<String, String> {
 }
 
 #[test]
-fn a_copy_that_starts_first_leaves_the_archive_to_its_original() {
+fn a_copied_data_directory_does_not_take_over_the_archive_by_starting_first() {
     let (home, archive) = create_stopped_primary("cold-copy");
     let (there, standby) = start_standby(&home.0, &[]);
     let [copied, renamed] = ["copy", "renamed"].map(|name| home.0.with_file_name(name));
@@ -49,7 +49,7 @@ fn a_copy_that_starts_first_leaves_the_archive_to_its_original() {
 }
 
 #[test]
-fn a_copy_keeps_the_archive_that_came_with_it() {
+fn a_copied_data_directory_keeps_the_archive_stored_inside_it() {
     let home = DataDir::new("inside");
     let copied = home.0.with_file_name("copy");
     run_sql_and_stop(&home.0, "archive".as_ref(), "SELECT pg_create_restore_point('p')");
@@ -97,7 +97,7 @@ fn a_primary_that_runs_without_its_archive_does_not_look_stopped() {
 }
 
 #[test]
-fn a_store_that_was_rolled_back_is_refilled() {
+fn an_archive_that_was_rolled_back_gets_its_missing_log_again() {
     let (home, archive) = create_stopped_primary("rollback");
     let [earlier, lost] = ["earlier", "lost"].map(|name| home.0.with_file_name(name));
     copy_dir(&archive, &earlier);
@@ -118,7 +118,7 @@ fn a_store_that_was_rolled_back_is_refilled() {
 /// Checks that a primary that cannot archive keeps its log, and that the reported lag shows the problem. The primary
 /// reaches its archive through a symbolic link, which the test breaks. The standby can still read the archive.
 #[test]
-fn a_primary_that_cannot_archive_keeps_its_log_and_shows_in_the_lag() {
+fn a_primary_that_cannot_archive_keeps_its_log_and_reports_lag() {
     let ((home, archive), port) = (create_stopped_primary("cut-off"), unused_port());
     let (there, standby) = start_standby(&home.0, &[]);
     let link = home.0.with_file_name("link");

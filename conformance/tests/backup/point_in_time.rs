@@ -131,12 +131,12 @@ fn check_recovery_points(mode: &[&str], writers: usize) {
 }
 
 #[test]
-fn recovery_points_work_embedded() {
+fn points_in_time_are_restored_in_embedded_mode() {
     check_recovery_points(&[], 3);
 }
 
 #[test]
-fn points_in_time_are_restored_with_separate_processes() {
+fn point_in_time_recovery_works_in_multi_process_mode() {
     check_recovery_points(&["--processes"], 1);
 }
 

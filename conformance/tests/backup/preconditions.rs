@@ -42,7 +42,7 @@ fn damage_object_with_rows(folder: &Path) {
 }
 
 #[test]
-fn a_server_that_could_not_start_again_is_not_stopped() {
+fn commands_refuse_to_stop_a_server_that_could_not_restart() {
     let (home, taken) = (DataDir::new("slip"), TcpListener::bind("127.0.0.1:0").expect("a port"));
     let server = start(&home.0, &[ONE_COPY_ARG]);
     server.psql("SELECT pg_create_restore_point('p')");

@@ -82,7 +82,7 @@ fn a_planned_promotion_loses_nothing() {
 }
 
 #[test]
-fn replay_waits_for_transactions_and_then_ends_them() {
+fn standby_replay_waits_for_conflicting_transactions_and_then_cancels_them() {
     let home = DataDir::new("conflict");
     let primary = start(&home.0, &[SHORT_ARCHIVE_INTERVAL]);
     primary.psql("CREATE TABLE t AS SELECT 1 n; SELECT pg_switch_wal()");
@@ -111,7 +111,7 @@ fn replay_waits_for_transactions_and_then_ends_them() {
 }
 
 #[test]
-fn a_standby_follows_crashes_and_backtracks() {
+fn a_standby_keeps_following_after_the_primary_crashes_or_backtracks() {
     let home = DataDir::new("followed");
     let primary = start(&home.0, &["archive_timeout=1h"]);
     primary.psql("CREATE TABLE t (n int, filler text); SELECT pg_switch_wal()");
@@ -153,7 +153,7 @@ fn sigterm_during_a_promotion_stops_the_server() {
 }
 
 #[test]
-fn a_standby_never_skips_log() {
+fn a_standby_never_skips_a_missing_log_object() {
     let home = DataDir::new("hole");
     let primary = start(&home.0, &["archive_timeout=1h", "autovacuum=off"]);
     primary.psql("CREATE TABLE t (); COMMIT; SELECT pg_switch_wal()");
@@ -178,7 +178,7 @@ fn a_standby_never_skips_log() {
 }
 
 #[test]
-fn rows_read_during_an_open_transaction_change_when_it_commits() {
+fn a_standby_sees_an_open_transactions_changes_once_it_commits() {
     let home = DataDir::new("in-doubt");
     let primary = start(
         &home.0,

@@ -47,7 +47,7 @@ fn truncate_image_object(folder: &Path, path: &Path, count: fn(usize) -> usize) 
 }
 
 #[test]
-fn a_gap_and_a_damaged_object_are_detected() {
+fn the_restore_test_detects_missing_and_damaged_archive_objects() {
     let home = DataDir::new("drill");
     let server = start(&home.0, &NO_BACKGROUND_WORK_ARGS);
     run_restore_test(&home.0).expect("proven");
@@ -157,7 +157,7 @@ fn no_snapshot_is_made_of_damaged_objects() {
 }
 
 #[test]
-fn the_loss_of_the_last_objects_is_noticed() {
+fn the_loss_of_the_newest_archived_log_objects_is_detected() {
     let (home, new) = (DataDir::new("cut"), DataDir::new("shorter"));
     let server = start(&home.0, &NO_BACKGROUND_WORK_ARGS);
     server.psql("SELECT pg_switch_wal()");
@@ -170,7 +170,7 @@ fn the_loss_of_the_last_objects_is_noticed() {
 }
 
 #[test]
-fn the_loss_of_the_last_objects_is_noticed_after_a_crash() {
+fn restore_detects_missing_final_log_objects_after_a_crash() {
     let (home, whole, new) = (DataDir::new("cut"), DataDir::new("whole"), DataDir::new("shorter"));
     let server = start(&home.0, &NO_BACKGROUND_WORK_ARGS);
     server.psql("SELECT pg_switch_wal()");

@@ -14,7 +14,7 @@ fn only_file_in_folder(folder: &Path) -> PathBuf {
 }
 
 #[test]
-fn only_the_hold_of_an_unfinished_clone_expires() {
+fn a_retention_hold_expires_only_if_its_clone_is_unfinished() {
     let home = DataDir::new("holds");
     let server = start(&home.0, &["autovacuum=off"]);
     server.psql("SELECT pg_switch_wal()");

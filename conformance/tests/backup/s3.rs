@@ -36,12 +36,12 @@ fn the_archive_works_on_seaweedfs() {
             all_archive_features_work,
             check_clone_fetches_on_demand,
             a_failing_store_neither_blocks_nor_loses_writes,
-            a_region_is_lost,
+            check_region_loss,
             standby_in_other_region_is_promoted,
             outages::rejected_deletes_do_not_stop_log_archiving,
             outages::check_base_backup_resumes,
             outages::check_bulk_load_waits_for_slow_store,
-            outages::a_store_without_conditional_writes_works,
+            outages::check_store_without_conditional_writes,
             outages::check_late_conditional_write_fails,
         ] {
             scope.spawn(move || test(store));
@@ -153,7 +153,7 @@ fn bind_listener() -> TcpListener {
     TcpListener::bind("127.0.0.1:0").expect("a port")
 }
 
-fn a_region_is_lost(store: &S3Server) {
+fn check_region_loss(store: &S3Server) {
     let (home, region, (near, _link)) =
         (DataDir::new("lost"), Region::new("lost"), store.proxied_url("lost"));
     let (far, link) = store.proxied_url_on_listener(region.run(bind_listener), "lost");

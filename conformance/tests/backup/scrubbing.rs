@@ -76,7 +76,7 @@ fn a_damaged_log_object_is_fetched_from_the_nodes_again() {
 }
 
 #[test]
-fn other_damage_is_followed_by_a_base_backup() {
+fn unrepairable_archive_damage_triggers_a_new_base_backup() {
     let (home, port) = (DataDir::new("rotten"), unused_port());
     let server = start_without_scrubbing(&home, port);
     fs::remove_file(commit_and_archive(&server, "CREATE TABLE t AS SELECT 7")).expect("removed");
@@ -111,7 +111,7 @@ fn the_scrub_respects_its_rate_limit() {
 }
 
 #[test]
-fn a_damaged_head_is_rebuilt() {
+fn the_scrub_rebuilds_a_damaged_archive_head_checkpoint() {
     let home = DataDir::new("rotten-head");
     let server = start_without_scrubbing(&home, unused_port());
     set_and_reload(&server, "redoubt.archive_head_lag", "64kB");

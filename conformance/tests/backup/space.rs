@@ -70,7 +70,7 @@ fn an_update_logs_only_the_changed_bytes() {
 }
 
 #[test]
-fn the_directory_shrinks_after_a_drop() {
+fn the_data_directory_shrinks_after_drop_table() {
     let home = DataDir::new("shrinking");
     let server = start(&home.0, &["archive_mode=off", "redoubt.shards=1", "wal_consistency_checking="]);
     server.psql(&format!(

@@ -25,7 +25,7 @@ fn query_instance_and_role(conninfo: &str) -> String {
 }
 
 #[test]
-fn roles_are_found_before_and_after_a_failover() {
+fn clients_reach_the_writer_and_readers_before_and_after_a_failover() {
     let cluster =
         Cluster::start_with(1, |port| vec![format!("-credoubt.metrics_address=127.0.0.1:{}", port + 21)]);
     let (port, sockets) = (cluster.server.port, cluster.server.dir.parent().expect("a parent").display());

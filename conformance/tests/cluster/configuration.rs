@@ -153,7 +153,7 @@ impl Drop for Machines {
 }
 
 #[test]
-fn instances_share_rules_settings_and_the_archive() {
+fn instances_share_hba_rules_settings_and_the_archive() {
     const SHOW_SETTINGS_QUERY: &str = "SELECT current_setting('work_mem'), current_setting('lock_timeout'), current_setting('effective_cache_size')";
     let mut all = Machines::new("");
     all.start_instance(1, &format!("-credoubt.archive_location={}/archive", all.root_dir.display()));

@@ -5,7 +5,7 @@ use crate::{Client, Cluster, wait};
 use redoubt_conformance::{Server, scratch_dir};
 
 #[test]
-fn a_readers_old_snapshot_keeps_its_rows() {
+fn an_old_snapshot_on_a_reader_still_sees_its_rows_after_ddl() {
     let cluster = Cluster::start(1, &[]);
     let mut writer =
         cluster.connect_writer().with_setup_sql("SET synchronous_commit = remote_apply").with_setup_sql(
@@ -33,7 +33,7 @@ fn a_readers_old_snapshot_keeps_its_rows() {
 
 /// Runs `work` during REINDEX CONCURRENTLY of the index `i` on the table `t`, while writers maintain both the old and
 /// the new index.
-fn during_reindex(setup: &str, work: impl FnOnce(&mut Client)) {
+fn run_during_concurrent_reindex(setup: &str, work: impl FnOnce(&mut Client)) {
     let server = Server::start(&scratch_dir("beside-reindex").join("data"));
     let mut client = Client::connect(server.port).with_setup_sql(setup);
     let holder = Client::connect(server.port).with_setup_sql("BEGIN; TABLE t");
@@ -48,7 +48,7 @@ fn during_reindex(setup: &str, work: impl FnOnce(&mut Client)) {
 
 #[test]
 fn a_constraint_stays_deferred_while_its_index_is_rebuilt() {
-    during_reindex(
+    run_during_concurrent_reindex(
         "CREATE TABLE t (k int CONSTRAINT i UNIQUE INITIALLY DEFERRED, n int); INSERT INTO t VALUES (1, 1)",
         |client| {
             client.run("BEGIN; INSERT INTO t VALUES (1, 2); DELETE FROM t WHERE n = 1; COMMIT");
@@ -60,7 +60,7 @@ fn a_constraint_stays_deferred_while_its_index_is_rebuilt() {
 
 #[test]
 fn the_rebuilt_copy_of_an_arbiter_index_is_an_arbiter_too() {
-    during_reindex("CREATE TABLE t (k int CONSTRAINT i UNIQUE)", |client| {
+    run_during_concurrent_reindex("CREATE TABLE t (k int CONSTRAINT i UNIQUE)", |client| {
         let plan = client.run("EXPLAIN INSERT INTO t VALUES (1) ON CONFLICT (k) DO NOTHING");
         assert!(plan.contains("Conflict Arbiter Indexes: i, i_ccnew"), "{plan}");
     });

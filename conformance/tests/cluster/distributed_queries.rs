@@ -247,7 +247,7 @@ fn readers_use_the_snapshot_of_the_statement() {
 }
 
 #[test]
-fn a_lost_reader_means_a_retry_or_an_error() {
+fn a_query_that_loses_a_reader_is_retried_or_fails() {
     const COUNT_QUERY: &str = "SELECT count(*) FROM a";
     let cluster = Cluster::with_tables(&[]);
     let mut client = cluster.enable_distribution(cluster.connect_writer());

@@ -5,7 +5,7 @@ use redoubt_conformance::raw_client::{encode_message, encode_packet};
 use redoubt_conformance::{members, read_metrics};
 
 #[test]
-fn a_reader_takes_over_with_its_sessions() {
+fn a_promoted_reader_keeps_its_sessions() {
     let cluster = Cluster::start(1, &[]);
     let mut writer = cluster
         .connect_writer()
@@ -35,7 +35,7 @@ fn a_reader_takes_over_with_its_sessions() {
 }
 
 #[test]
-fn a_reader_that_has_missed_a_lock_restarts() {
+fn a_reader_that_missed_a_truncate_lock_fails_old_snapshots_after_failover() {
     let cluster = Cluster::start(1, &[]);
     let mut writer = cluster.connect_writer().with_setup_sql("CREATE TABLE t AS SELECT 'old' AS a");
     let mut holder =
@@ -70,7 +70,7 @@ fn a_deposed_writer_serves_no_queries() {
 }
 
 #[test]
-fn the_next_writer_has_the_cached_pages_of_the_previous_one() {
+fn a_switchover_warms_the_new_writer_with_the_old_writers_cached_pages() {
     let cluster = Cluster::start_with(1, |port| {
         vec!["-credoubt.prewarm=off".into(), format!("-credoubt.metrics_address=127.0.0.1:{}", port + 21)]
     });
@@ -141,7 +141,7 @@ fn sessions_move_in_a_switchover() {
 }
 
 #[test]
-fn a_switchover_does_not_wait_for_ever() {
+fn a_switchover_terminates_open_transactions_after_its_timeout() {
     let cluster = Cluster::start(1, &["redoubt.switchover_wait_ms=10"]);
     let mut open = cluster.connect_writer().with_setup_sql("BEGIN; CREATE TABLE t ()");
     assert_eq!(cluster.run("ctl failover --to instance-1"), "redoubt: instance-1 is not a running reader");

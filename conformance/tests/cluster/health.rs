@@ -15,7 +15,7 @@ fn probe_passes(port: u16, path: &str) -> bool {
 }
 
 #[test]
-fn a_hung_reader_lags_and_probes_fail_without_storage() {
+fn a_hung_reader_shows_lag_and_health_probes_fail_without_storage() {
     let cluster = Cluster::start_with(1, |port| {
         vec![format!("-credoubt.metrics_address={}", loopback_address(port + 30)), "-carchive_mode=on".into()]
     });

@@ -21,7 +21,7 @@ fn start(arguments: &[&str]) -> (Server, Client) {
 }
 
 #[test]
-fn a_readers_snapshot_keeps_its_entries() {
+fn index_entries_are_kept_while_a_reader_snapshot_needs_them() {
     let cluster = Cluster::start(1, &[]);
     let mut writer = cluster
         .connect_writer()
@@ -60,7 +60,7 @@ fn a_waiting_unique_check_sees_a_conflicting_row_that_reuses_a_dead_tid() {
 }
 
 #[test]
-fn counters_survive_a_stop_and_exclude_pruned_versions() {
+fn table_statistics_survive_a_restart_and_exclude_pruned_versions() {
     let (server, client) = start(&["-cautovacuum=off"]);
     let mut client = client
         .with_setup_sql(TABLE_WITH_DEAD_ROWS_SQL)
@@ -101,7 +101,7 @@ fn write_skew_is_found_in_a_range_whose_entries_were_deleted() {
 }
 
 #[test]
-fn a_slow_table_delays_no_other_and_counters_survive_a_failover() {
+fn a_slow_autovacuum_blocks_no_other_table_and_statistics_survive_a_failover() {
     let cluster = Cluster::start(1, &["autovacuum_naptime=1"]);
     let mut writer = cluster
         .connect_writer()
@@ -118,7 +118,7 @@ fn a_slow_table_delays_no_other_and_counters_survive_a_failover() {
 }
 
 #[test]
-fn workers_and_clients_do_not_take_each_others_connections() {
+fn autovacuum_workers_do_not_count_against_max_connections() {
     let (server, client) = start(&["-cautovacuum_naptime=1", "-cmax_connections=5"]);
     let mut client = client.with_setup_sql(SLOW_VACUUM_TABLE_SQL);
     let slow = "SELECT count(*) FROM pg_stat_progress_vacuum WHERE relid = 'slow'::regclass";

@@ -113,7 +113,7 @@ fn the_binary_is_replaced_under_load() {
 }
 
 #[test]
-fn an_upgrade_is_killed_after_each_member_and_repeated() {
+fn an_upgrade_killed_after_any_member_can_be_rerun() {
     let cluster = Cluster::start_with(1, |_| vec!["--copies=3".into()]);
     upgrade_under_load(cluster.server.port, cluster.server.port + 1, || {
         for members in 1..=5 {
@@ -152,7 +152,7 @@ fn replay_is_paused_and_resumed() {
 }
 
 #[test]
-fn a_clone_has_readers_and_is_backtracked_with_them() {
+fn a_clone_with_readers_can_be_backtracked() {
     let (parent, dir) = (Cluster::start(1, &["archive_mode=on"]), scratch_dir("clone").join("data"));
     parent
         .connect_writer()

@@ -163,7 +163,7 @@ fn session_state_is_moved_but_a_terminated_session_is_not() {
 /// Checks that a failover requested through the writer's web console does not wait for that HTTP request to finish.
 /// Otherwise the failover would outlast the time for which the router keeps sessions waiting.
 #[test]
-fn the_writers_console_fails_over_without_waiting_for_itself() {
+fn a_failover_from_the_writers_console_does_not_wait_for_its_own_request() {
     const CONSOLE_PORT_OFFSET: u16 = 20;
     let cluster = Cluster::start_with(1, |port| {
         let console = format!("-credoubt.console_address=127.0.0.1:{}", port + CONSOLE_PORT_OFFSET);

@@ -299,7 +299,7 @@ fn an_encrypted_embedded_server_repairs_only_the_requested_pages() {
 }
 
 #[test]
-fn a_copy_that_coalescing_overwrites_can_be_restored() {
+fn a_diverged_page_copy_can_be_restored_after_coalescing_overwrites_it() {
     let home = DataDir::with_tables(true);
     home.damage_pages(0, &[("diverged", PageCopyFault::AlteredContents)]);
     let server = home.start_and_wait_for_log_recycling();
@@ -323,7 +323,7 @@ fn a_copy_that_coalescing_overwrites_can_be_restored() {
 /// Checks that a page whose copies differ can be repaired from the minority of its copies. In this test the damaged
 /// copies are in the majority and have the higher LSN.
 #[test]
-fn diverged_nodes_are_repaired_from_the_minority() {
+fn diverged_pages_can_be_repaired_from_a_minority_of_copies() {
     let home = DataDir::with_tables(false);
     home.damage_pages(3, &[("diverged", PageCopyFault::OlderVersion), ("lacking", PageCopyFault::Missing)]);
     home.damage_pages(

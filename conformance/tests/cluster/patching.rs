@@ -182,7 +182,7 @@ fn sessions_using_rustls_are_closed_cleanly_in_a_switchover() {
 }
 
 #[test]
-fn locks_of_moving_sessions_cannot_be_taken_and_ended_sessions_are_reported() {
+fn moving_sessions_keep_their_advisory_locks_and_terminated_sessions_are_reported() {
     let cluster =
         Cluster::start_with(1, |_| vec!["--copies=1".into(), "-credoubt.switchover_wait_ms=2s".into()]);
     // Listeners are moved first, which delays the move of the lock's holder.
@@ -221,7 +221,7 @@ fn locks_of_moving_sessions_cannot_be_taken_and_ended_sessions_are_reported() {
 }
 
 #[test]
-fn a_lock_is_kept_when_the_successor_dies_in_a_switchover() {
+fn an_advisory_lock_survives_a_switchover_whose_new_writer_dies() {
     let cluster = Cluster::start_with(1, |_| vec!["--copies=1".into()]);
     let mut holder =
         cluster.connect_writer().with_setup_sql("SELECT pg_advisory_lock(1)").with_setup_sql("BEGIN");
@@ -267,7 +267,7 @@ fn an_unconsumed_session_manifest_does_not_affect_a_later_writer() {
 }
 
 #[test]
-fn a_readers_session_keeps_its_lock_in_an_upgrade() {
+fn a_session_on_a_reader_keeps_its_advisory_lock_during_an_upgrade() {
     let cluster = Cluster::start_with(1, |_| vec!["--copies=1".into()]);
     let mut holder = cluster.connect_reader().with_setup_sql("SELECT pg_advisory_lock(1)");
     let said = cluster.run_and_capture_output("ctl upgrade");
@@ -292,7 +292,7 @@ fn an_upgrade_waits_for_a_writer_that_takes_minutes() {
 }
 
 #[test]
-fn custom_settings_move_but_lift_no_restriction() {
+fn custom_settings_survive_an_upgrade_but_cannot_override_restricted_ones() {
     let cluster = Cluster::start_with(1, |_| vec!["--copies=1".into(), "-cpgaudit.log=ddl".into()]);
     cluster.server.psql("CREATE USER app");
     let mut session = PsqlSession::start_from_command(cluster.server.psql_command().arg("-Uapp"));

@@ -56,7 +56,7 @@ fn draw_chart(commit_gaps: &[(&str, Vec<Duration>)]) -> Result<String, std::fmt:
 }
 
 #[test]
-fn sums_agree_after_kills_and_switchovers() {
+fn pgbench_balances_agree_after_kills_and_switchovers() {
     let cluster = Cluster::start(2, &["redoubt.switchover_wait_ms=250"]);
     let (history, port) = (&History::default(), cluster.server.port);
     run_pgbench(port, "-i -q -s 4");

@@ -118,7 +118,7 @@ fn a_reader_sees_the_changes_of_the_writer() {
 }
 
 #[test]
-fn indexes_of_every_kind_grow_under_a_reader_and_after_its_promotion() {
+fn all_index_types_stay_correct_on_a_reader_before_and_after_promotion() {
     let cluster = Cluster::start(1, &["enable_seqscan=off"]);
     let mut writer = cluster.connect_writer().with_setup_sql(
         "CREATE TABLE t (b int, r int, a int[], p point); CREATE INDEX ON t (b); CREATE INDEX ON t USING brin (r);
@@ -143,7 +143,7 @@ fn indexes_of_every_kind_grow_under_a_reader_and_after_its_promotion() {
 }
 
 #[test]
-fn vacuum_waits_for_readers_under_every_writer() {
+fn vacuum_keeps_rows_that_a_reader_needs_across_failovers() {
     let cluster = Cluster::start(2, &["redoubt.read_consistency=session"]);
     let mut writer = cluster.connect_writer().with_setup_sql(CREATE_TABLE_SQL);
     let mut old =
@@ -213,7 +213,7 @@ fn dropping_an_index_concurrently_terminates_its_readers_and_counts_a_conflict()
 }
 
 #[test]
-fn vacuum_truncates_a_table_under_a_reader_s_scan() {
+fn a_scan_on_a_reader_survives_vacuum_truncating_its_table() {
     let cluster = Cluster::start(1, &["max_standby_streaming_delay=0", "autovacuum=off"]);
     let mut writer = cluster
         .connect_writer()

@@ -26,7 +26,7 @@ fn run_pg_regress(suite: &Suite, port: u16, words: &str) -> PathBuf {
 }
 
 #[test]
-fn read_only_files_give_the_same_output_on_a_reader() {
+fn read_only_regression_tests_give_the_same_output_on_a_reader() {
     let suite = match Suite::fetch() {
         Ok(suite) => suite,
         Err(reason) => return report_skipped("PostgreSQL's suite on a reader", &reason),

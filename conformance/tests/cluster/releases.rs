@@ -22,7 +22,7 @@ const POST_UPGRADE_CHANGES_SQL: &str =
 const READ_CHANGES_QUERY: &str = "SELECT last_value FROM s, later";
 
 /// Whether the log shows that an older release rejected the volume as too new.
-fn reports_too_new(log: &str) -> bool {
+fn log_reports_volume_too_new(log: &str) -> bool {
     ["which this program does not support", "the catalogs are of version"]
         .iter()
         .any(|words| log.contains(words))
@@ -54,7 +54,7 @@ fn check_documents(mut client: Client) {
 }
 
 #[test]
-fn every_layout_is_upgraded_under_load() {
+fn every_process_layout_upgrades_from_the_last_release_under_load() {
     let Some(old) = last_release_binary() else { return };
     for (mode, readers_offset) in [(&[][..], 0), (&["--processes"], 0), (&["--processes", "--readers=1"], 1)]
     {
@@ -102,14 +102,14 @@ fn every_layout_is_upgraded_under_load() {
         if mode.is_empty() {
             // Simulate a machine that missed the upgrade.
             fs::write(dir.join("REDOUBT_VERSION"), "4\n").expect("written");
-            assert!(reports_too_new(&start_old()));
+            assert!(log_reports_volume_too_new(&start_old()));
         }
         fs::remove_dir_all(home).expect("removed");
     }
 }
 
 #[test]
-fn sessions_move_from_the_last_release() {
+fn sessions_survive_an_upgrade_from_the_last_release() {
     let Some(old) = last_release_binary() else { return };
     let home = scratch_dir("release");
     let binary = home.join("redoubt");
@@ -140,7 +140,7 @@ fn sessions_move_from_the_last_release() {
 }
 
 #[test]
-fn an_old_reader_follows_a_new_writer_only_in_its_format() {
+fn an_old_reader_follows_a_new_writer_only_if_the_storage_format_is_unchanged() {
     let Some(old) = last_release_binary() else { return };
     let home = scratch_dir("release");
     let binary = home.join("redoubt");
@@ -181,7 +181,7 @@ fn an_old_reader_follows_a_new_writer_only_in_its_format() {
 }
 
 #[test]
-fn an_old_standby_follows_a_new_primary_only_in_its_format() {
+fn an_old_release_standby_follows_a_new_primary_only_while_the_format_is_unchanged() {
     let Some(old) = last_release_binary() else { return };
     let home = scratch_dir("release");
     let [primary_dir, standby_dir] = ["primary", "standby"].map(|name| home.join(name));
@@ -209,7 +209,7 @@ fn an_old_standby_follows_a_new_primary_only_in_its_format() {
         wait("it follows", || standby.try_psql(READ_CHANGES_QUERY).as_deref() == Ok("7"));
     } else {
         wait("it stops", || !members::is_running(standby.pid()));
-        assert!(reports_too_new(&Server::read_log(&standby_dir)));
+        assert!(log_reports_volume_too_new(&Server::read_log(&standby_dir)));
     }
     drop(standby);
     let standby = Server::start(&standby_dir);

@@ -109,7 +109,7 @@ fn check_same_contents(publisher: &mut Client, subscriber: &mut Client) {
 }
 
 #[test]
-fn postgresql_follows_through_failover_and_switchover() {
+fn a_postgresql_subscriber_keeps_replicating_through_failover_and_switchover() {
     let (cluster, postgres) = (Cluster::start(1, SETTINGS), Postgres::start());
     cluster.connect_writer().with_setup_sql(SCHEMA_SQL).run(CREATE_PUBLICATION_SQL);
     let mut subscriber = postgres.connect().with_setup_sql(SCHEMA_SQL);
@@ -138,7 +138,7 @@ fn postgresql_follows_through_failover_and_switchover() {
 }
 
 #[test]
-fn a_subscription_follows_postgresql_through_failover() {
+fn a_subscription_to_postgresql_survives_failover() {
     let (cluster, postgres) = (Cluster::start(1, SETTINGS), Postgres::start());
     let mut publisher = postgres.connect().with_setup_sql(SCHEMA_SQL).with_setup_sql(CREATE_PUBLICATION_SQL);
     run_under_load(postgres.target.port, |go_on| {

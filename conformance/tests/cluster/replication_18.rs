@@ -39,7 +39,7 @@ fn changes_are_not_replicated_back_to_their_origin() {
 }
 
 #[test]
-fn changes_are_applied_with_the_privileges_of_an_owner() {
+fn subscription_changes_are_applied_as_the_table_owner() {
     let (servers, [mut publisher, mut subscriber]) = start();
     publisher.run(
         "CREATE TABLE t (n int PRIMARY KEY, twice int GENERATED ALWAYS AS (2 * n) STORED); INSERT INTO t VALUES (1);

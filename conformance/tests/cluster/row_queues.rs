@@ -108,7 +108,7 @@ fn a_waiter_is_not_moved_behind_a_lock_that_does_not_block_it() {
 }
 
 #[test]
-fn a_moved_waiter_checks_for_a_deadlock_again() {
+fn a_waiter_that_advances_in_the_row_lock_queue_rechecks_for_deadlock() {
     let mut rows = QueueTest::start(&["-cdeadlock_timeout=1h", "-clog_lock_waits=on"]);
     let mut holder = rows.begin_and_run(UPDATE_ROW_1_SQL);
     let [mut first, second] = [UPDATE_ROW_1_SQL; 2].map(|sql| rows.start_blocked(sql));

@@ -3,7 +3,7 @@
 use crate::{Cluster, INSTANCE_AND_ROLE_QUERY, wait};
 
 #[test]
-fn a_lagging_reader_keeps_dropped_rows_and_old_commit_statuses() {
+fn a_lagging_reader_can_still_read_dropped_tables_and_old_commit_statuses() {
     let cluster = Cluster::start(1, &["autovacuum=off"]);
     let mut writer = cluster.connect_writer().with_setup_sql(
         "CREATE TABLE t (n int); CREATE TABLE doomed AS SELECT repeat('x', 1000) FROM generate_series(1, 2000)",

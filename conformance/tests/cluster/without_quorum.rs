@@ -14,7 +14,7 @@ fn check_next_values(client: &mut Client, values: std::ops::RangeInclusive<i64>)
 }
 
 #[test]
-fn reserved_values_are_skipped_only_after_a_crash() {
+fn reserved_sequence_values_are_skipped_only_after_a_crash() {
     let cluster = Cluster::start(1, &["autovacuum=off"]);
     let mut client = cluster
         .connect_writer()
@@ -41,7 +41,7 @@ fn reserved_values_are_skipped_only_after_a_crash() {
 }
 
 #[test]
-fn a_reader_that_received_nextval_still_skips_reserved_values_when_promoted() {
+fn a_promoted_reader_skips_reserved_sequence_values_even_after_a_rejected_nextval() {
     let cluster = Cluster::start(1, &["autovacuum=off"]);
     let mut client = cluster
         .connect_writer()
@@ -55,7 +55,7 @@ fn a_reader_that_received_nextval_still_skips_reserved_values_when_promoted() {
 }
 
 #[test]
-fn an_imported_snapshot_has_the_importer_s_temporary_rows() {
+fn an_imported_snapshot_sees_the_importers_temporary_table_rows() {
     const BEGIN_SQL: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ";
     let cluster = Cluster::start(1, &["autovacuum=off"]);
     let (mut client, mut exporter) =
@@ -77,7 +77,7 @@ fn an_imported_snapshot_has_the_importer_s_temporary_rows() {
 }
 
 #[test]
-fn only_commits_of_temporary_tables_do_not_wait() {
+fn only_commits_to_temporary_tables_finish_without_a_quorum() {
     // Use no reader, because a lagging one would prevent the vacuum from removing rows.
     let cluster = Cluster::start(0, &["autovacuum=off"]);
     let mut client = cluster

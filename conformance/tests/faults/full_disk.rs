@@ -65,7 +65,7 @@ fn in_one_process() {
 }
 
 #[test]
-fn writes_fail_and_resume_in_separate_processes() {
+fn writes_fail_on_a_full_disk_and_resume_in_multi_process_mode() {
     TestFileSystem::with_size("3G").inspect(|disk| check_writes_fail_and_resume(disk, &["--processes"]));
 }
 
@@ -136,13 +136,13 @@ fn check_freeing_space_resumes_writes(disk: &TestFileSystem, mode: &[&str], free
 }
 
 #[test]
-fn drop_table_frees_space_in_one_process() {
+fn drop_table_frees_space_in_single_process_mode() {
     TestFileSystem::with_size("2G")
         .inspect(|disk| check_freeing_space_resumes_writes(disk, &[], "DROP TABLE ballast;"));
 }
 
 #[test]
-fn truncate_frees_space_in_separate_processes() {
+fn truncate_frees_space_in_multi_process_mode() {
     TestFileSystem::with_size("3G").inspect(|disk| {
         check_freeing_space_resumes_writes(disk, &["--processes"], "BEGIN; TRUNCATE ballast; COMMIT;")
     });

@@ -228,7 +228,7 @@ fn node_name(id: u64) -> String {
 }
 
 #[test]
-fn acknowledged_rows_survive() {
+fn acknowledged_rows_survive_single_faults() {
     let Some(disk) = TestFileSystem::with_size("5G") else { return };
     run_faults(disk, false);
 }

@@ -127,7 +127,7 @@ const CURRENT_QUERY_RESULT: &str = "2500|6250000|4480000";
 const RESTORE_POINT_QUERY_RESULT: &str = "5000|12502500|8960000";
 
 fn restart_and_check_target(stage: &mut Fixture, _: &Operation) {
-    stage.kill_all_in_target();
+    stage.kill_processes_using_target_dir();
     assert_eq!(stage.server().psql("CREATE TABLE t AS SELECT 1; TABLE t"), "1");
     assert!(!stage.target_dir.join("REDOUBT_UNFINISHED").exists());
 }
@@ -214,7 +214,7 @@ impl Operation {
         }
         if accident != FullDisk {
             if self.runs_in_server {
-                stage.kill_all_in_target();
+                stage.kill_processes_using_target_dir();
             }
             let _has_ended = running.kill();
         }
@@ -252,7 +252,7 @@ fn run_selected_cases(layout: &'static str, is_selected: impl Fn(&str) -> bool) 
 }
 
 #[test]
-fn a_few_selected_cases_pass() {
+fn sample_faults_during_restore_and_backtrack_are_survived() {
     let cases =
         ["restore at directory-partly-moved: Kill", "backtrack at backtrack-partly-written: FullDisk"];
     run_selected_cases("--copies=1", |name| cases.contains(&name));
@@ -284,7 +284,7 @@ macro_rules! tests_of {
             }
 
             #[test]
-            fn as_processes() {
+            fn in_separate_processes() {
                 super::run_operation("--processes --copies=3", stringify!($work));
             }
         })*

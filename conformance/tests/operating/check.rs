@@ -88,7 +88,7 @@ fn find_and_repair(server: &Server, expected: &[impl AsRef<str>]) {
 }
 
 #[test]
-fn every_index_method_is_compared_in_both_directions() {
+fn missing_and_wrong_index_entries_are_found_for_every_index_method() {
     let server = start(&[]);
     create_indexed_table(&server, "WHERE f(n) IS DISTINCT FROM 0");
     server.psql(
@@ -111,7 +111,7 @@ fn every_index_method_is_compared_in_both_directions() {
 }
 
 #[test]
-fn a_repair_means_the_same_under_any_settings() {
+fn repair_sql_has_the_same_effect_under_any_session_settings() {
     let server = start(&[]);
     server.psql("CREATE SCHEMA other; CREATE FUNCTION other.cardinality(int[]) RETURNS int RETURN 0");
     server.psql(
@@ -140,7 +140,7 @@ r#"DROP TABLE IF EXISTS t; CREATE TABLE t (n int, "it's" int, CHECK ("it's" IS N
 }
 
 #[test]
-fn a_repair_removes_only_rows_that_were_found() {
+fn the_repair_statement_deletes_only_rows_reported_as_damaged() {
     let server = start(&[]);
     server.psql(
         "CREATE SCHEMA own; CREATE FUNCTION own.near(a int, b int) RETURNS bool IMMUTABLE RETURN abs(a - b) = 100;
@@ -214,7 +214,7 @@ fn indexes_that_queries_cannot_use_are_listed() {
 }
 
 #[test]
-fn stale_values_and_nulls_are_found() {
+fn check_finds_stale_index_values_and_not_null_violations() {
     let server = start_version("18");
     define_immutable_function(&server, "1");
     // 2.0 and 2.00 have the same key, so an index entry also stores the value.
@@ -268,7 +268,7 @@ fn violated_constraints_are_found_and_repaired() {
 }
 
 #[test]
-fn orphans_are_found_whatever_their_owner_may_see() {
+fn foreign_key_orphans_are_found_regardless_of_the_table_owners_privileges() {
     let server = start_version("18");
     server.psql(
         "CREATE SCHEMA closed; CREATE ROLE keeper; CREATE EXTENSION btree_gist;

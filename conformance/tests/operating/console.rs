@@ -76,7 +76,7 @@ fn other_origins_and_wrong_logins_are_rejected() {
 }
 
 #[test]
-fn a_role_is_limited_to_its_privileges() {
+fn the_console_shows_a_role_only_what_its_privileges_allow() {
     let console = Console::start();
     let [root, ann] = ["postgres", "ann"].map(|user| console.log_in(user, "right", "postgres").unwrap());
     let mut sleeper = spawn_psql(&console.server, "SELECT pg_sleep(600) AS private");

@@ -58,7 +58,7 @@ fn start_server_and_client(arguments: &[&str]) -> (Server, DataApiClient) {
 }
 
 #[test]
-fn calls_are_audited() {
+fn data_api_calls_are_logged_by_pgaudit() {
     let (server, app) = start_server_and_client(&[
         "-cshared_preload_libraries=pgaudit",
         "-cpgaudit.log=write",

@@ -4,7 +4,7 @@ use super::*;
 use redoubt_conformance::{PsqlSession, members};
 
 #[test]
-fn waits_are_sampled_and_shown_to_their_own_role() {
+fn wait_events_are_sampled_and_visible_only_to_permitted_roles() {
     let server = start(&["redoubt.session_history_samples=3"]);
     server.psql("CREATE TABLE t AS SELECT 1 AS v; CREATE ROLE plain");
     let mut holder = PsqlSession::start(&server);
@@ -36,7 +36,7 @@ fn waits_are_sampled_and_shown_to_their_own_role() {
 /// Checks that a background worker does not prevent an owner from dropping a database. The worker of interest formats
 /// plans for the statement history, but it runs too briefly to catch. So the test uses autovacuum instead.
 #[test]
-fn a_worker_does_not_keep_an_owner_from_dropping_a_database() {
+fn a_background_worker_does_not_block_drop_database_by_its_owner() {
     let server = start(&["autovacuum_naptime=1"]);
     PsqlSession::start(&server).run(
         "CREATE ROLE ann; CREATE DATABASE hers OWNER ann; \\c hers
@@ -53,7 +53,7 @@ fn a_worker_does_not_keep_an_owner_from_dropping_a_database() {
 /// Checks that the recorded statement history contains no literal values. Each test statement is kept waiting on a lock
 /// until the history has sampled it.
 #[test]
-fn the_history_holds_no_constants() {
+fn statement_history_contains_no_literal_values() {
     let server = start(&["autovacuum=off"]);
     server.psql("CREATE TABLE t (v text); CREATE ROLE ann; ALTER ROLE ann SET a.b = 1");
     let mut holder = PsqlSession::start(&server);

@@ -112,7 +112,7 @@ impl Servers {
 }
 
 #[test]
-fn a_directory_checks_passwords() {
+fn passwords_are_checked_against_an_ldap_server() {
     let servers = Servers::start();
     let url = |rest: &str| url_options(&servers, rest);
     for (options, user, password, expected) in [
@@ -258,7 +258,7 @@ fn certificates_are_verified_and_broken_servers_are_skipped() {
 }
 
 #[test]
-fn a_slow_directory_gets_more_than_half_of_the_timeout() {
+fn a_slow_ldap_server_may_use_more_than_half_of_authentication_timeout() {
     let (server, directory) =
         (start(&["authentication_timeout=20"]), TcpListener::bind("127.0.0.1:0").unwrap());
     server.psql("CREATE USER ann");

@@ -88,7 +88,7 @@ fn generate_filter_queries() -> Vec<String> {
 }
 
 #[test]
-fn pushdown_gives_the_same_results() {
+fn filter_pushdown_does_not_change_query_results() {
     let rows = [
         ROWS_SQL,
         "VACUUM t",
@@ -124,7 +124,7 @@ fn pushdown_gives_the_same_results() {
 }
 
 #[test]
-fn nodes_aggregate_all_visible_blocks() {
+fn storage_nodes_compute_aggregates_over_blocks_marked_all_visible() {
     let narrow = "CREATE TABLE narrow AS SELECT g % 3 AS k, (g % 250 * 1.01 - 50)::numeric(9, 2) AS price,
         CASE g % 100 WHEN 0 THEN 9000000000000000000 WHEN 1 THEN 1000000000000 ELSE 0 END AS b FROM generate_series(1, 200000) g";
     let changes = "UPDATE narrow SET price = 7, k = 5 WHERE price = 51 AND ctid < '(9,0)'; DELETE FROM t WHERE k = 1500";

@@ -58,7 +58,7 @@ fn tail_segments_stand_in_for_unavailable_full_segments() {
 }
 
 #[test]
-fn a_volume_without_tails_grows_without_them() {
+fn a_volume_created_without_tail_segments_adds_only_full_segments() {
     let dir = scratch_dir("no-tails").join("data");
     assert_eq!(start(&dir, &["-credoubt.tail_segments=off", "--segment-pages=1024"]).stop(), Some(0));
     let server = start(&dir, &[]);

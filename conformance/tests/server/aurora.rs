@@ -124,7 +124,7 @@ fn the_replica_status_keeps_the_row_type_of_release_0_4_0() {
 }
 
 #[test]
-fn a_session_sets_rds_parameters_without_effect() {
+fn setting_rds_parameters_in_a_session_has_no_effect() {
     let server = start(15, &["-crds.restrict_password_commands=on"]);
     server.psql("CREATE USER app IN ROLE rds_replication");
     let show = "SHOW rds.logical_replication; SHOW rds.restrict_password_commands";

@@ -234,7 +234,7 @@ fn connections_are_encrypted() {
 }
 
 #[test]
-fn rules_and_settings_are_reloaded() {
+fn hba_rules_and_settings_are_reloaded() {
     let server = start("reload", "host all all all trust\n", &[]);
     server.psql("CREATE ROLE bob LOGIN PASSWORD 'x'");
     assert_eq!(log_in(&server, "bob", "wrong", "", "SELECT 1"), Ok("1".into()));

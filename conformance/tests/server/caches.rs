@@ -135,7 +135,7 @@ fn the_file_cache_survives_a_stop_and_a_power_loss() {
 }
 
 #[test]
-fn the_file_cache_of_another_history_is_not_used() {
+fn a_file_cache_from_a_diverged_copy_of_the_volume_is_not_used() {
     let (dir, cold) = (scratch_dir("histories").join("data"), "redoubt.prewarm=off");
     let (twin, running) = (dir.with_file_name("twin"), start(&dir, "archive_mode=on"));
     running.0.psql(&format!(

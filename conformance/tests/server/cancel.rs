@@ -43,19 +43,19 @@ const CONSUMERS: [RowConsumer; 10] = [
 ];
 
 #[test]
-fn every_plan_node_can_be_stopped_under_every_consumer() {
+fn every_plan_node_can_be_interrupted_in_every_kind_of_statement() {
     run_cancel_cases(Duration::from_millis(150), |_, _| true);
 }
 
 /// Runs each case once. Successive cases rotate through the kinds of statement that consume a query's rows, and through
 /// the ways of stopping a statement.
 #[test]
-fn every_case_can_be_stopped_in_one_kind_of_statement() {
+fn every_case_can_be_stopped_using_rotating_statement_kinds() {
     run_cancel_cases(Duration::from_millis(30), |case, (run, runs)| run == case % runs);
 }
 
 #[test]
-fn every_kind_of_node_has_a_case() {
+fn every_plan_node_kind_has_a_cancellation_test() {
     let source =
         std::fs::read_to_string(project_path("engine/plan/src/node.rs")).expect("the source is there");
     let (_, rest) = source.split_once("pub enum NodeKind {").expect("the file defines NodeKind");
@@ -73,7 +73,7 @@ fn every_kind_of_node_has_a_case() {
 /// Checks that long chains of subqueries can be planned. Planning would never finish if a rewrite doubled an expression
 /// at every level of these chains.
 #[test]
-fn chains_of_subqueries_are_planned() {
+fn planning_finishes_for_long_chains_of_subqueries() {
     let (mut subject, mut faults) = (CancelServer::start("chains"), Vec::new());
     for case in cases::read_cases("chains.txt") {
         let CaseSql::GeneratedBy(maker) = &case.sql else { panic!("{} needs `made by`", case.name) };

@@ -40,7 +40,7 @@ fn create_certificate(home: &Path, key: &str, signature: &str) {
 }
 
 #[test]
-fn a_certificate_of_version_1_with_rsa_pss_binds_the_channel_and_no_session_is_resumed() {
+fn channel_binding_works_with_a_v1_rsa_pss_certificate_and_tls_sessions_are_not_resumed() {
     let home = scratch_dir("certificate");
     create_certificate(&home, "rsa:2048", "-sha384 -sigopt rsa_padding_mode:pss");
     let server = Server::start_with(&home.join("data"), unused_port(), &SETTINGS);

@@ -21,7 +21,7 @@ fn wait_for(server: &Server, condition: &str) {
 }
 
 #[test]
-fn jobs_continue_after_every_clock_jump_and_a_daily_job_is_not_repeated() {
+fn cron_jobs_continue_after_clock_jumps_and_a_daily_job_is_not_repeated() {
     let (server, clock) = start(&[]);
     let begun = server.psql("SELECT now()");
     server.psql(
@@ -43,7 +43,7 @@ fn jobs_continue_after_every_clock_jump_and_a_daily_job_is_not_repeated() {
 }
 
 #[test]
-fn a_login_trigger_can_reject_a_job() {
+fn a_login_trigger_can_reject_a_cron_job() {
     let (server, _clock) = start(&["--postgres-version=18"]);
     server.psql(
         "CREATE EXTENSION pg_cron; CREATE USER app;
@@ -57,7 +57,7 @@ fn a_login_trigger_can_reject_a_job() {
 }
 
 #[test]
-fn a_token_from_a_clock_that_is_ahead_does_not_outlast_its_lifetime() {
+fn an_auth_token_issued_with_a_large_clock_skew_is_rejected() {
     let home = scratch_dir("token");
     let (server, clock) = (Server::start(&home.join("data")), ShiftedClock::unshifted());
     std::fs::write(server.dir.join("pg_hba.conf"), "host all all all token\n").expect("written");

@@ -43,7 +43,7 @@ impl Container {
 }
 
 #[test]
-fn the_directory_is_created_with_the_given_arguments() {
+fn the_container_initializes_its_data_directory_with_the_given_arguments() {
     let container = Container::new();
     let arguments = "--processes --init-archive --segment-pages 4096 -c redoubt.tail_segments=off";
     let server = container.start(arguments, &[("POSTGRES_PASSWORD", "secret")]);

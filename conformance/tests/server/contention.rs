@@ -7,7 +7,7 @@ use std::process::Command;
 /// Checks that data stays consistent under heavy row contention. It uses more clients than admission control lets wait
 /// for locks on a machine with few cores.
 #[test]
-fn contended_loads_stay_consistent() {
+fn data_stays_consistent_under_row_contention() {
     let server = Server::start_with(
         &scratch_dir("contention").join("data"),
         unused_port(),

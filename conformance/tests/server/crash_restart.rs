@@ -55,7 +55,7 @@ fn run_load_then_kill_server((server, metrics_port): (Server, u16), chunks: u64)
 }
 
 #[test]
-fn the_log_is_not_replayed() {
+fn a_crash_restart_does_not_replay_the_whole_log() {
     let full = std::env::var("REDOUBT_OPENING_MIB").ok();
     let log_mib = full.as_ref().map_or(14 * LOG_CHUNK_MIB, |mib| mib.parse().expect("a number of MiB"));
     let chunks = log_mib / LOG_CHUNK_MIB;

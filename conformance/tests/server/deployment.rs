@@ -58,7 +58,7 @@ fn systemd_accepts_the_units() {
 }
 
 #[test]
-fn other_users_can_read_nothing_but_exports() {
+fn other_os_users_can_read_only_exported_files() {
     let mode = |path: &Path| path.metadata().expect("it exists").permissions().mode() & 0o777;
     let set_mode =
         |path: &Path, mode| fs::set_permissions(path, PermissionsExt::from_mode(mode)).expect("set");

@@ -85,7 +85,7 @@ fn results_are_the_same_when_io_uring_is_blocked() {
 }
 
 #[test]
-fn a_device_can_be_selected() {
+fn the_io_method_can_be_selected() {
     let dir = scratch_dir("devices-portable").join("data");
     let server = Server::start_with(&dir, unused_port(), &["-c", "redoubt.io_method=portable"]);
     assert_eq!(server.psql("SHOW redoubt.io_method"), "portable");

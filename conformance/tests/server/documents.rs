@@ -35,7 +35,7 @@ fn the_tutorial_produces_its_documented_output() {
 }
 
 #[test]
-fn the_generated_pages_are_current() {
+fn the_generated_docs_are_up_to_date() {
     let dir = scratch_dir("generated");
     assert!(
         Command::new(redoubt_binary())
@@ -54,7 +54,7 @@ fn the_generated_pages_are_current() {
 /// Checks that the documentation lists every metric: those that this server exports, and those that the code emits only
 /// in other situations.
 #[test]
-fn every_metric_is_listed() {
+fn every_metric_is_documented() {
     let (port, page) = (unused_port_range(2), read("docs/metrics.md"));
     let address = format!("127.0.0.1:{}", port + 1);
     let arguments = ["--copies=1", "--init-archive", &format!("-credoubt.metrics_address={address}")];
@@ -78,7 +78,7 @@ fn every_metric_is_listed() {
 }
 
 #[test]
-fn every_page_and_decision_is_in_its_index() {
+fn every_doc_page_and_decision_record_is_linked_from_its_readme() {
     for (index, folder, prefix) in
         [("README.md", "docs", "docs/"), ("docs/decisions/README.md", "docs/decisions", "")]
     {
@@ -108,7 +108,7 @@ fn the_readme_score_and_the_changelog_version_are_current() {
 }
 
 #[test]
-fn each_failing_file_and_spec_has_a_reason() {
+fn each_failing_regression_test_and_isolation_spec_has_a_documented_reason() {
     let score: serde_json::Value = serde_json::from_str(&read("conformance/score.json")).expect("JSON");
     let page = read("conformance/README.md");
     for kind in ["files", "specs"] {

@@ -102,7 +102,7 @@ fn no_row_is_stored_on_disk_in_plaintext() {
 }
 
 #[test]
-fn keys_are_checked_and_rotated() {
+fn master_keys_can_be_rotated_and_wrong_keys_are_rejected() {
     for mode in ["", " --processes"] {
         let (old, new, start) = (new_key(), new_key(), format!("start -p {}{mode}", unused_port()));
         let home = DataDir::new(&[&old]);
@@ -125,7 +125,7 @@ fn keys_are_checked_and_rotated() {
 }
 
 #[test]
-fn a_restore_encrypts_a_cluster_and_its_archive_needs_every_key_that_wrote_to_it() {
+fn restore_can_encrypt_a_cluster_whose_archive_then_needs_every_key_used() {
     let (old, new, plain) = (new_key(), new_key(), DataDir::new(&[]));
     let restore = |from: &DataDir| format!("restore --from {}", from.dir.display());
     let server = plain.start("-c archive_mode=on");

@@ -64,7 +64,7 @@ fn count_multi_group_mtrs(log: &str) -> usize {
 }
 
 #[test]
-fn mini_transactions_across_groups_are_atomic_after_a_crash() {
+fn mini_transactions_across_protection_groups_are_atomic_after_a_crash() {
     let dir = scratch_dir("groups").join("data");
     let server = Server::start_with(&dir, unused_port(), &SMALL_SEGMENT_ARGS);
     assert!(pgbench_command(&server, &["-i", "-q", "-s", "3"]).status().expect("pgbench starts").success());

@@ -25,7 +25,7 @@ fn find_record(log: &str, mark: &str) -> (String, String) {
 }
 
 #[test]
-fn a_row_is_found_in_the_log_and_on_its_page() {
+fn inspect_shows_an_inserted_row_in_the_log_and_on_its_page() {
     let dir = scratch_dir("inspect").join("data");
     let server = Server::start(&dir);
     server.psql("CREATE TABLE seen (c text)");

@@ -130,7 +130,7 @@ fn hashed_subqueries_and_recursive_unions_spill() {
 }
 
 #[test]
-fn any_of_a_large_array_subquery_is_joined() {
+fn any_over_a_large_array_subquery_runs_as_a_join() {
     let server = Server::start(&scratch_dir("memory").join("data"));
     server.psql("CREATE TABLE t AS SELECT i AS a, 2 * i AS b FROM generate_series(1, 600000) i; ANALYZE t");
     let query = "SET redoubt.statement_memory = '10MB'; SELECT count(*) FROM t WHERE b = ANY (ARRAY(SELECT a FROM t))";

@@ -172,7 +172,7 @@ fn receiving_parsing_and_decoding_count_against_the_limit() {
 }
 
 #[test]
-fn beyond_the_limit_small_statements_run_and_large_ones_lose_no_row() {
+fn over_the_memory_limit_small_statements_run_and_large_ones_fail_instead_of_losing_rows() {
     let server = start("beyond");
     server.psql(
         "CREATE TABLE keyed (id int, t text COLLATE \"C\"); CREATE INDEX ON keyed (t);
@@ -242,7 +242,7 @@ fn statements_and_their_stacks_stay_within_ulimit() {
 }
 
 #[test]
-fn large_automata_of_short_patterns_are_freed_with_their_statement() {
+fn large_compiled_regexes_are_freed_when_their_statement_ends() {
     let server = Server::start(&scratch_dir("patterns").join("data"));
     let mut session = MonitoredSession::connect(&server);
     let matching = "SELECT count(*) FROM generate_series(1, 30) i WHERE 'a' ~ ('([ab]{200}){200}' || i)";

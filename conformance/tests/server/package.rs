@@ -26,7 +26,7 @@ static INSTALL_DIR: LazyLock<PathBuf> = LazyLock::new(|| {
 /// Checks that the packages install and that the installed server works. This is a single test, because each test runs
 /// in a separate process and would rebuild the packages.
 #[test]
-fn the_packages_install_and_serve() {
+fn the_packages_install_a_working_server() {
     the_tarball_has_the_version_licences_man_pages_and_completions();
     the_debian_package_works_in_a_clean_root_and_preserves_its_data();
     the_container_script_sets_the_password_once_and_the_sample_settings_load();

@@ -87,7 +87,7 @@ fn check_connection_pool_memory(name: &str, limit_mb: usize, sessions: usize, st
 }
 
 #[test]
-fn a_pool_whose_plans_exceed_the_limit_works() {
+fn a_connection_pool_works_when_its_plans_exceed_the_memory_limit() {
     check_connection_pool_memory("small_pool", 100, 20, 250);
 }
 
@@ -110,7 +110,7 @@ fn session_with_plan_from_other_role(server: &Server) -> RawClient {
 }
 
 #[test]
-fn idle_sessions_evict_their_plans_before_a_statement_fails() {
+fn idle_sessions_evict_their_plans_before_a_statement_runs_out_of_memory() {
     let server = start("idle_pool", 200);
     server.psql(CREATE_TABLE_SQL);
     let queries =
@@ -223,7 +223,7 @@ fn statement_eviction_is_invisible_to_the_client() {
 }
 
 #[test]
-fn a_cached_plan_follows_the_growth_of_its_table() {
+fn a_cached_plan_is_replanned_when_its_table_grows() {
     let server = start("growth", 400);
     let mut client = RawClient::open_session(server.port);
     let find = "SELECT count(*) FROM letters WHERE id = ";

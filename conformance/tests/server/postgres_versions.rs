@@ -74,7 +74,7 @@ fn an_upgraded_cluster_equals_a_new_one() {
 }
 
 #[test]
-fn blockers_are_listed_and_nothing_changes() {
+fn a_blocked_major_upgrade_lists_the_blocking_objects_and_changes_nothing() {
     let dir = scratch_dir("versions-blocked");
     let server = Server::start(&dir);
     server.psql(

@@ -20,7 +20,7 @@ fn readme_commands() -> Vec<String> {
 }
 
 /// A `make run` process with its own port and data directory. It builds first, if necessary.
-struct MakeRun {
+struct MakeRunProcess {
     make: Child,
     /// The rest of the output of `make run`. The pipe stays open, because closing it would kill a process that writes
     /// to it.
@@ -29,8 +29,8 @@ struct MakeRun {
     psql_command: String,
 }
 
-impl MakeRun {
-    fn start(command: &str, port: u16, data: &Path) -> MakeRun {
+impl MakeRunProcess {
+    fn start(command: &str, port: u16, data: &Path) -> MakeRunProcess {
         let mut words = command.split(' ');
         let mut make = Command::new(words.next().expect("a command has a name"));
         make.args(words).arg(format!("PORT={port}")).arg(format!("DATA={}", data.display()));
@@ -51,7 +51,7 @@ impl MakeRun {
         let mut output = BufReader::new(make.stdout.take().expect("it was asked for"));
         let psql =
             output.by_ref().lines().map_while(Result::ok).find(|line| line.trim_start().starts_with("psql "));
-        MakeRun { make, _output: output, psql_command: psql.expect("it prints the line to paste") }
+        MakeRunProcess { make, _output: output, psql_command: psql.expect("it prints the line to paste") }
     }
 
     /// Runs one statement through the printed psql command, as soon as the server accepts connections.
@@ -87,10 +87,10 @@ fn make_run_starts_a_server_and_reopens_the_same_data() {
     let gate = fs::read_to_string(repo_root().join(".ci/run")).expect("there is a gate");
     assert_eq!(gate.lines().last(), Some("exec make --keep-going --jobs=1 lint test"));
     let (data, port) = (scratch_dir("readme").join("data"), unused_port());
-    let mut first = MakeRun::start(&commands[0], port, &data);
+    let mut first = MakeRunProcess::start(&commands[0], port, &data);
     first.query("CREATE TABLE kept AS SELECT 'still here' AS text");
     first.interrupt();
-    let mut second = MakeRun::start(&commands[0], port, &data);
+    let mut second = MakeRunProcess::start(&commands[0], port, &data);
     assert_eq!(second.query("SELECT text FROM kept"), "still here");
     second.interrupt();
 }

@@ -75,7 +75,7 @@ fn start_with_metrics(dir: &Path, role: &[&str]) -> (Server, u16) {
 }
 
 #[test]
-fn cold_pages_are_fetched_together() {
+fn cold_cache_statements_stay_within_their_round_trip_limits() {
     let scratch = scratch_dir("round-trips");
     let (dir, rows) = (scratch.join("data"), scratch.join("rows").display().to_string());
     let (server, _) = start_with_metrics(&dir, &[]);
@@ -107,7 +107,7 @@ fn cold_pages_are_fetched_together() {
 }
 
 #[test]
-fn misses_and_commits_send_few_bytes() {
+fn cache_misses_and_commits_stay_within_their_network_byte_limits() {
     let bytes = match Network::run_in_namespace(|network| Ok(measure_network_bytes(network))) {
         Ok(bytes) => bytes,
         Err(reason) => return report_skipped("bytes between members", &reason),

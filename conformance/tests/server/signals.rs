@@ -108,7 +108,7 @@ fn a_stop_during_the_start_succeeds() {
 }
 
 #[test]
-fn a_supervisor_stops_with_a_writer_that_is_still_creating_the_cluster() {
+fn a_supervisor_exits_when_its_writer_is_stopped_during_cluster_creation() {
     for (arguments, writer) in
         [(&["--processes"][..], "writer"), (&["--processes", "--readers=1"][..], "instance-1")]
     {

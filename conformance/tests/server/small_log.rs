@@ -5,7 +5,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 #[test]
-fn a_lone_commit_does_not_wait_for_the_read_floor() {
+fn a_single_large_commit_finishes_with_a_small_log() {
     let settings = [
         "redoubt.log_size=128MB",
         "redoubt.log_lazy_size=64MB",

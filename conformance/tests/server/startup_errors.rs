@@ -25,7 +25,7 @@ fn a_second_start_on_a_live_directory_is_refused() {
 }
 
 #[test]
-fn a_start_does_not_touch_a_directory_that_another_is_creating() {
+fn startup_refuses_a_directory_that_another_server_is_initializing() {
     let dir = scratch_dir("making").join("data");
     let server = Server::start_with(&dir, unused_port(), &["--copies=1"]);
     server.psql("CREATE TABLE t AS SELECT 1");
@@ -43,7 +43,7 @@ fn a_start_does_not_touch_a_directory_that_another_is_creating() {
 }
 
 #[test]
-fn a_new_directory_may_contain_the_socket() {
+fn a_new_data_directory_can_also_be_the_unix_socket_directory() {
     let dir = scratch_dir("socket").join("data");
     fs::create_dir(&dir).expect("made");
     let sockets = format!("-cunix_socket_directories={0},{0}/..", dir.display());
@@ -74,7 +74,7 @@ fn an_unrelated_directory_is_rejected_and_not_modified() {
 }
 
 #[test]
-fn another_format_version_is_refused() {
+fn a_data_directory_with_an_unknown_format_version_is_refused() {
     let dir = scratch_dir("version").join("data");
     assert_eq!(Server::start(&dir).stop(), Some(0));
     let file = dir.join("REDOUBT_VERSION");

@@ -120,7 +120,7 @@ fn held_cursors_share_their_files_and_reuse_the_space() {
 }
 
 #[test]
-fn a_portal_keeps_the_rest_of_its_rows_in_a_file() {
+fn a_suspended_portal_spills_its_remaining_rows_to_a_file() {
     let server = start(8000, &["-cwork_mem=256kB"]);
     for statement in ["INSERT INTO t TABLE v RETURNING *", "FETCH ALL c"] {
         let mut session = RawClient::open_session(server.port);

@@ -27,7 +27,7 @@ const CANCEL_DELAYS: [Duration; 2] = [Duration::from_millis(150), Duration::from
 const LARGE_RUN_THRESHOLD_KB: u64 = 14 << 10;
 
 #[test]
-fn every_function() {
+fn every_function_handles_large_arguments() {
     call_all_functions(&std::env::var("SWEEP_ONLY").unwrap_or_default(), 1, Some(ReferenceServer::start()));
 }
 

@@ -107,7 +107,7 @@ fn has_tools(tools: &[&str]) -> bool {
 }
 
 #[test]
-fn go_reads_to_a_clean_end_with_every_cipher() {
+fn a_go_client_reads_to_a_clean_eof_with_every_cipher() {
     if !has_tools(&["apt-get"]) {
         return report_skipped("Go's TLS", "it needs apt");
     }

@@ -73,7 +73,7 @@ fn format_2_directories_open() {
 }
 
 #[test]
-fn format_3_directories_open() {
+fn data_directories_in_format_3_can_be_opened() {
     check_old_directory("format-3-embedded", &[]);
     check_old_directory("format-3-processes", &["--processes"]);
 }
@@ -117,7 +117,7 @@ fn a_repeatedly_killed_migration_loses_nothing() {
 }
 
 #[test]
-fn format_2_is_archived_and_restored() {
+fn a_format_2_data_directory_can_be_archived_and_restored() {
     for (name, mode) in [("format-2-embedded", &[][..]), ("format-2-processes", &["--processes"])] {
         let dir = unpack_old_directory(name);
         let server = Server::start_with(&dir, unused_port(), &[mode, &["-c", "archive_mode=on"]].concat());
@@ -133,7 +133,7 @@ fn format_2_is_archived_and_restored() {
 }
 
 #[test]
-fn definitions_of_format_3_are_bound_in_its_directory_and_from_its_archive() {
+fn format_3_sql_definitions_are_upgraded_in_place_and_after_a_restore() {
     let dir = unpack_old_directory("format-3-definitions");
     let (new, mut restore) = (dir.with_file_name("new"), Command::new(redoubt_conformance::redoubt_binary()));
     restore.args(["restore", "--name", "made", "--from"]).arg(&dir).arg("-D").arg(&new);
@@ -211,7 +211,7 @@ fn a_format_3_standby_updates_its_version_file_and_reads_unbound_definitions() {
 }
 
 #[test]
-fn sql_that_releases_accept_but_postgresql_rejects_stays_accepted() {
+fn sql_accepted_by_earlier_releases_stays_accepted_although_postgresql_rejects_it() {
     let server = Server::start(&scratch_dir("lenient"));
     server.psql("SET client_min_messages = fatal");
     server.psql(
@@ -221,7 +221,7 @@ fn sql_that_releases_accept_but_postgresql_rejects_stays_accepted() {
 }
 
 #[test]
-fn a_child_with_the_name_of_its_parent_inherits_a_check_of_the_whole_row() {
+fn a_child_table_named_like_its_parent_inherits_a_whole_row_check_constraint() {
     let server = Server::start(&scratch_dir("namesake"));
     server.psql("CREATE TABLE t (a int, CONSTRAINT whole CHECK (t::text <> '(1)')); CREATE SCHEMA s");
     server.psql("CREATE TABLE s.t () INHERITS (t); INSERT INTO s.t VALUES (2)");
@@ -244,7 +244,7 @@ fn sql_that_the_first_release_accepted_but_postgresql_rejects_still_runs() {
 /// Checks that marking a format 4 directory as upgraded writes no control file. During an upgrade under load, the nodes
 /// may be replacing control files at the same time.
 #[test]
-fn marking_a_directory_of_format_4_writes_no_control_file() {
+fn upgrading_a_format_4_directory_does_not_rewrite_control_files() {
     let dir = scratch_dir("marking").join("data");
     let run = || assert_eq!(Server::start_with(&dir, unused_port(), &["--processes"]).stop(), Some(0));
     run();

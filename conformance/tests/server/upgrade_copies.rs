@@ -48,7 +48,7 @@ fn run_step(server: &Server, name: &str) {
 }
 
 #[test]
-fn snapshots_and_archives_are_restored_and_cloned() {
+fn snapshots_and_archives_from_old_releases_can_be_restored_and_cloned() {
     for copies in FIXTURES.map(CopiesFixture::from_fixture) {
         copies.run_redoubt("ctl backup verify -D data/archive");
         for (name, command, steps) in [
@@ -63,7 +63,7 @@ fn snapshots_and_archives_are_restored_and_cloned() {
 }
 
 #[test]
-fn a_parent_continues_its_archive_and_backtracks_to_its_snapshot() {
+fn an_upgraded_cluster_keeps_archiving_and_can_backtrack_to_an_old_snapshot() {
     let copies = CopiesFixture::from_fixture(FIXTURES[0]);
     // The fixture's archive must not expire, however late this test runs.
     let settings = ["-c", "archive_mode=on", "-c", "redoubt.archive_retention=20000d"];
@@ -101,7 +101,7 @@ fn a_clone_is_migrated_despite_kills_and_then_detached() {
 }
 
 #[test]
-fn a_standby_serves_queries_and_is_promoted() {
+fn a_standby_from_an_old_release_serves_queries_and_can_be_promoted() {
     for copies in FIXTURES.map(CopiesFixture::from_fixture) {
         let server = copies.start("standby", &[]);
         let version = fs::read_to_string(copies.0.join("standby/REDOUBT_VERSION")).expect("a cluster");

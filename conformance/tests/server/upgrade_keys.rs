@@ -36,7 +36,7 @@ fn assert_all_rows_found(server: &Server) {
 }
 
 #[test]
-fn rows_are_found_after_the_migration_and_after_restoring_a_dump() {
+fn format_4_keys_are_found_after_an_upgrade_and_after_restoring_a_dump() {
     let dir = unpack_old_directory("format-4-keys");
     let server = Server::start(&dir);
     assert_all_rows_found(&server);
@@ -93,7 +93,7 @@ fn rows_are_found_after_restoring_a_format_4_dump() {
 }
 
 #[test]
-fn rows_are_found_on_a_standby_whose_primary_is_not_upgraded() {
+fn old_format_keys_are_found_on_a_standby_whose_primary_is_not_upgraded() {
     let dir = unpack_old_directory("format-4-keys");
     let (new, mut restore) = (dir.with_file_name("new"), Command::new(redoubt_binary()));
     restore.args(["restore", "--standby", "--from"]).arg(&dir).arg("-D").arg(&new);

@@ -4,7 +4,7 @@ use crate::upgrade::unpack_old_directory;
 use redoubt_conformance::{Server, unused_port};
 
 #[test]
-fn old_changes_are_decoded_as_before_and_new_ones_follow() {
+fn slots_from_an_old_release_decode_both_old_and_new_changes() {
     let server =
         Server::start_with(&unpack_old_directory("format-4-slots"), unused_port(), &["-cwal_level=logical"]);
     let rows_of = |view| server.psql(&format!("TABLE {view} ORDER BY reading, ordinality"));

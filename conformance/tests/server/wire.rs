@@ -67,7 +67,7 @@ fn last_error(messages: &[Message]) -> Option<String> {
 }
 
 #[test]
-fn garbage_before_the_session_ends_the_connection() {
+fn an_invalid_startup_packet_closes_the_connection() {
     let server = start("garbage-before", &[]);
     let long = encode_startup(&[b"user\0".as_slice(), &vec![b'x'; 9000], b"\0\0"].concat());
     let table: &[(&[u8], Option<&str>)] = &[
@@ -210,7 +210,7 @@ fn garbage_inside_a_session_ends_only_that_session() {
 }
 
 #[test]
-fn truncated_messages_leave_nothing_behind() {
+fn truncated_protocol_messages_leave_no_sessions_behind() {
     let server = start("truncated", &[]);
     let query = encode_message(b'Q', b"SELECT 1\0");
     let extended = [

@@ -12,7 +12,7 @@ fn check_steps(client: &mut RawClient, steps: &[(&str, &str)]) {
 }
 
 #[test]
-fn transaction_timeout_ends_busy_waiting_and_idle_sessions() {
+fn transaction_timeout_ends_running_blocked_and_idle_sessions() {
     let server = start("transaction-timeout", &[]);
     let holder = &mut RawClient::open_session(server.port);
     query_summary(

@@ -5,7 +5,7 @@ use redoubt_conformance::Server;
 use redoubt_conformance::raw_client::RawClient;
 
 #[test]
-fn an_origin_advances_when_its_rows_commit_and_survives_a_crash() {
+fn a_replication_origin_advances_on_commit_and_survives_a_crash() {
     let server = start("origins", &[]);
     let (client, other) =
         (&mut RawClient::open_session(server.port), &mut RawClient::open_session(server.port));

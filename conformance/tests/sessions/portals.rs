@@ -153,7 +153,7 @@ const DDL_AFTER_BIND_CASES: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn bound_dml_respects_ddl_that_runs_before_its_execute() {
+fn dml_sees_ddl_run_between_bind_and_execute() {
     check("ddl-after-bind", false, DDL_AFTER_BIND_CASES);
 }
 

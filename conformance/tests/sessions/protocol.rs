@@ -100,7 +100,7 @@ fn a_response_is_flushed_at_its_sync() {
 }
 
 #[test]
-fn text_is_converted_and_bad_bytes_fail_one_statement() {
+fn client_encoding_is_converted_and_invalid_bytes_fail_only_their_statement() {
     let server = start("client-encodings", &[]);
     let client = &mut RawClient::open_session(server.port);
     query_summary(client, "BEGIN");

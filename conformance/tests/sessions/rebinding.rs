@@ -46,7 +46,7 @@ fn start_with_prepared(name: &str, sql: &str) -> (Server, RawClient) {
 }
 
 #[test]
-fn result_formats_change_between_binds() {
+fn each_bind_can_request_different_result_formats() {
     let (_server, mut client) =
         start_with_prepared("formats", "SELECT id AS a, id + 1 AS b FROM t WHERE id = $1");
     let cases: [(&[u8], [u8; 2]); 6] = [

@@ -4,7 +4,7 @@ use super::{query_summary, start};
 use redoubt_conformance::raw_client::RawClient;
 
 #[test]
-fn definitions_that_releases_accepted_still_work() {
+fn definitions_accepted_by_earlier_releases_still_work() {
     let server = start("released-sql", &[]);
     let client = &mut RawClient::open_session(server.port);
     for sql in [

@@ -138,7 +138,7 @@ fn replication_connections_reject_invalid_requests() {
 /// Checks that each replicated row has a unique position. After a restart, Debezium skips every row at the last
 /// position that it processed.
 #[test]
-fn no_two_rows_have_the_same_position() {
+fn no_two_decoded_rows_have_the_same_lsn() {
     let server = start("positions", LOGICAL_REPLICATION_ARGS);
     let file = server.dir.with_extension("rows").display().to_string();
     server.psql(&format!("CREATE TABLE t (a int); COPY (SELECT generate_series(1, 1500)) TO '{file}'"));
@@ -151,7 +151,7 @@ fn no_two_rows_have_the_same_position() {
 }
 
 #[test]
-fn a_position_that_is_confirmed_just_before_the_connection_ends_is_kept() {
+fn a_slot_keeps_the_lsn_confirmed_just_before_a_disconnect() {
     let server = start("last-report", &["-cwal_level=logical"]);
     let mut client = RawClient::open_session(server.port);
     query_summary(&mut client, "CREATE TABLE t (a text)");

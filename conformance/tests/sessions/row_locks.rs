@@ -35,7 +35,7 @@ fn run_on_both_versions(name: &str, scenarios: &[&[(usize, &str, &str)]]) {
 }
 
 #[test]
-fn a_rolled_back_version_is_not_followed() {
+fn row_locking_does_not_follow_an_update_chain_to_a_rolled_back_version() {
     run_on_both_versions(
         "locks-rolled-back",
         &[
@@ -69,7 +69,7 @@ fn a_rolled_back_version_is_not_followed() {
 }
 
 #[test]
-fn a_lock_does_not_pass_to_the_next_row_in_its_slot() {
+fn a_row_lock_is_not_inherited_by_a_row_that_reuses_the_slot() {
     run_on_both_versions(
         "locks-slots",
         &[
@@ -239,7 +239,7 @@ fn a_key_share_lock_that_waits_for_a_later_version_does_not_queue_behind_a_delet
 }
 
 #[test]
-fn a_prepared_lock_stays_on_its_row_across_a_crash() {
+fn row_locks_of_a_prepared_transaction_survive_a_crash() {
     let mut server = start("locks-prepared", SETTINGS);
     server.psql(&format!("{CREATE_TABLES_SQL}; INSERT INTO parent VALUES (2, 0), (3, 0), (4, 0)"));
     run_steps(
@@ -272,7 +272,7 @@ fn a_prepared_lock_stays_on_its_row_across_a_crash() {
 }
 
 /// Returns statements that lock every row of `parent`, whose `id` runs from 1 to `rows`.
-fn bulk_statements(rows: usize) -> [String; 6] {
+fn statements_locking_all_rows(rows: usize) -> [String; 6] {
     [
         "SELECT count(*) FROM (SELECT FROM parent FOR UPDATE) s".into(),
         "SELECT count(*) FROM (SELECT FROM parent FOR KEY SHARE) s".into(),
@@ -295,7 +295,7 @@ fn check_bulk_locks(name: &str, rows: usize, most_bytes: usize) {
         "SELECT xmax <> 0, session_bytes < {most_bytes} FROM parent, redoubt_session_memory()
          WHERE id = {rows} AND pid = pg_backend_pid()"
     );
-    for statement in bulk_statements(rows) {
+    for statement in statements_locking_all_rows(rows) {
         // Use psql, because unlike a raw client it has no response timeout.
         let answer = server.psql(&format!("BEGIN; {statement}; {is_locked_and_small}; ROLLBACK"));
         assert_eq!(answer.lines().last(), Some("t|t"), "{statement}");
@@ -315,7 +315,7 @@ fn ten_million_rows_are_locked_within_the_memory_limit() {
 /// Checks that subtransactions share their parent's row lock bitmaps. Otherwise each EXCEPTION block would leave a lock
 /// entry behind, which later blocks would have to scan past.
 #[test]
-fn subtransactions_with_foreign_keys_share_their_parents_bitmaps() {
+fn subtransactions_share_their_parents_row_lock_bitmaps() {
     let server = start("locks-exceptions", SETTINGS);
     server.psql(&format!("{CREATE_TABLES_SQL}; INSERT INTO parent SELECT generate_series(2, 30000), 0"));
     let memory = "SELECT session_bytes < 2 << 20 FROM redoubt_session_memory() WHERE pid = pg_backend_pid()";

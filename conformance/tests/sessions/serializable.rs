@@ -74,7 +74,7 @@ fn index_searches_conflict_with_writes_of_matching_rows() {
 }
 
 #[test]
-fn other_kinds_of_read_conflict_with_writes() {
+fn each_scan_type_conflicts_with_concurrent_writes() {
     let server = start("ssi-scans", &[]);
     let pair = &mut [(); 2].map(|()| RawClient::open_session(server.port));
     server.psql(&format!(
@@ -100,7 +100,7 @@ fn other_kinds_of_read_conflict_with_writes() {
 }
 
 #[test]
-fn predicate_locks_outlive_their_storage_and_their_transaction() {
+fn predicate_locks_survive_ddl_and_the_commit_of_their_transaction() {
     let server = start("ssi-outlast", &["-csynchronous_commit=off"]);
     let [reader, writer] = &mut [(); 2].map(|()| RawClient::open_session(server.port));
     let many_commits = format!("{BEGIN_SQL}; INSERT INTO other VALUES (2); COMMIT;").repeat(600);
@@ -163,7 +163,7 @@ fn predicate_locks_are_promoted_and_the_first_query_fixes_the_transaction_modes(
 /// Checks that concurrent serializable transactions are equivalent to a serial order. Each transaction inserts the
 /// number of rows that it counted, so any serial order gives 0, 1, 2 and so on.
 #[test]
-fn racing_transactions_fit_a_serial_order() {
+fn concurrent_serializable_transactions_are_equivalent_to_a_serial_order() {
     let server = start("ssi-race", &["-cmax_prepared_transactions=4"]);
     server.psql("CREATE TABLE t (k int, seen bigint); CREATE INDEX ON t (k)");
     let port = server.port;

@@ -145,7 +145,7 @@ const LOCK_WAIT_CASES: [(&str, &str, &str); 6] = [
 ];
 
 #[test]
-fn a_lock_wait_names_the_holder_the_queue_and_the_row() {
+fn the_lock_wait_log_entry_names_the_holder_the_queue_and_the_row() {
     let server =
         start("log-waits", &[&JSON_LOG_ARGS[..], &["-clog_lock_waits=on", "-cdeadlock_timeout=1"]].concat());
     let [mut holder, mut waiter] = [(); 2].map(|()| RawClient::open_session(server.port));

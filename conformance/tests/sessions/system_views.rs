@@ -28,7 +28,7 @@ fn slot_lag_is_reported_in_bytes_and_in_time() {
 /// Checks that the system view columns that PostgreSQL fills in are filled in here too. `filled.txt` is the query's
 /// output on PostgreSQL 15 under this load, minus the differences that `docs/monitoring.md` explains.
 #[test]
-fn columns_that_postgresql_fills_are_filled() {
+fn system_view_columns_populated_by_postgresql_are_also_populated() {
     let server =
         start("filled-columns", &[LOGICAL_REPLICATION_ARGS, ["-c", "max_prepared_transactions=1"]].concat());
     let [main, waiter] = &mut [(); 2].map(|()| RawClient::open_session(server.port));

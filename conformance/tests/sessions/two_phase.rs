@@ -19,7 +19,7 @@ fn check_steps(server: &Server, steps: &[(&str, &str)]) {
 }
 
 #[test]
-fn changes_and_locks_survive_crashes() {
+fn prepared_transactions_keep_changes_and_locks_across_crashes() {
     let mut server = start("2pc-crash", ENABLE_TWO_PHASE_ARGS);
     server.psql(
         "CREATE TABLE t (a int PRIMARY KEY, b int); INSERT INTO t SELECT generate_series(1, 2000), 0;
@@ -123,7 +123,7 @@ fn invalid_two_phase_commands_are_rejected() {
 }
 
 #[test]
-fn the_statements_of_one_message_can_be_prepared() {
+fn prepare_transaction_works_in_an_implicit_transaction_block() {
     let server = start("prepare-implicit", &["-cmax_prepared_transactions=1"]);
     server.psql("CREATE TABLE t AS SELECT 1; PREPARE TRANSACTION 'p'");
     server.psql("COMMIT PREPARED 'p'");

@@ -5,7 +5,7 @@ use redoubt_conformance::Server;
 use redoubt_conformance::raw_client::{RawClient, encode_startup};
 use std::fs;
 
-fn start_18(name: &str, settings: &[&str]) -> Server {
+fn start_as_postgres_18(name: &str, settings: &[&str]) -> Server {
     let settings = settings.iter().flat_map(|setting| ["-c", *setting]);
     start(name, &settings.chain(["--postgres-version", "18"]).collect::<Vec<_>>())
 }
@@ -24,7 +24,7 @@ fn log_in(server: &Server, user: &str) -> Result<RawClient, String> {
 }
 
 #[test]
-fn a_server_starts_with_settings_of_both_versions() {
+fn a_server_starts_with_settings_from_both_postgresql_versions() {
     let settings = [
         "old_snapshot_threshold=5",
         "force_parallel_mode=on",
@@ -33,7 +33,7 @@ fn a_server_starts_with_settings_of_both_versions() {
         "max_connections=20",
         "reserved_connections=17",
     ];
-    let server = start_18("settings-18", &settings);
+    let server = start_as_postgres_18("settings-18", &settings);
     let client = &mut RawClient::open_session(server.port);
     assert_eq!(
         query_summary(client, "SHOW debug_parallel_query; SHOW log_connections; SHOW old_snapshot_threshold"),
@@ -47,8 +47,8 @@ fn a_server_starts_with_settings_of_both_versions() {
 }
 
 #[test]
-fn a_login_trigger_shows_its_wait_and_can_be_terminated() {
-    let server = start_18("login-18", &[]);
+fn a_login_trigger_reports_its_wait_event_and_can_be_terminated() {
+    let server = start_as_postgres_18("login-18", &[]);
     let client = &mut RawClient::open_session(server.port);
     query_summary(
         client,
@@ -64,7 +64,7 @@ fn a_login_trigger_shows_its_wait_and_can_be_terminated() {
 
 #[test]
 fn authentication_files_support_includes_and_patterns() {
-    let server = start_18("includes-18", &[]);
+    let server = start_as_postgres_18("includes-18", &[]);
     let client = &mut RawClient::open_session(server.port);
     fs::create_dir(server.dir.join("rules")).unwrap();
     for (file, text) in [

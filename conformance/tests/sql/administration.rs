@@ -164,7 +164,7 @@ fn slow_statements_have_their_plans_logged() {
 }
 
 #[test]
-fn jobs_run_as_their_roles_and_belong_to_them() {
+fn cron_jobs_run_as_and_belong_to_the_role_that_scheduled_them() {
     let server = start("cron", &["-cshared_preload_libraries=pg_stat_statements, pg_cron"]);
     server.psql("CREATE DATABASE other");
     server.psql(

@@ -3,7 +3,7 @@
 use redoubt_conformance::{Server, scratch_dir};
 
 #[test]
-fn commands_that_fill_new_storage_log_a_page_of_rows_together() {
+fn bulk_write_commands_log_rows_a_page_at_a_time() {
     let server = Server::start(&scratch_dir("bulk-records").join("data"));
     for (command, table) in [
         ("CREATE TABLE t AS SELECT n, random() FROM generate_series(1, 20000) n", "t"),

@@ -100,7 +100,7 @@ fn connection_restrictions_are_enforced() {
 
 /// A copied database is independent of its template, and survives a crash.
 #[test]
-fn copies_survive_a_crash() {
+fn copied_databases_survive_a_crash() {
     let dir = scratch_dir("databases-crash").join("data");
     let server = Server::start(&dir);
     server.psql("CREATE DATABASE source");

@@ -107,7 +107,7 @@ fn a_sample_of_generated_scripts_matches_postgresql() {
 }
 
 #[test]
-fn a_sample_of_each_generator_matches_on_18() {
+fn a_sample_of_each_generator_matches_postgres_18() {
     let Some(mut pair) = ServerPair::for_major(18) else { return };
     for generator in generators::ALL_GENERATORS {
         pair.check_generator(generator.name, 5, None);
@@ -115,7 +115,7 @@ fn a_sample_of_each_generator_matches_on_18() {
 }
 
 #[test]
-fn a_sample_of_three_generators_matches_on_18() {
+fn generated_queries_types_and_changes_match_postgres_18() {
     let Some(mut pair) = ServerPair::for_major(18) else { return };
     for name in ["queries", "types", "changes"] {
         pair.check_generator(name, 10, None);
@@ -123,7 +123,7 @@ fn a_sample_of_three_generators_matches_on_18() {
 }
 
 #[test]
-fn old_directories_accept_every_kind_of_write() {
+fn data_directories_of_old_releases_accept_every_kind_of_write() {
     let Some(mut pair) = ServerPair::for_major(15) else { return };
     for directory in OLD_DIRECTORIES {
         let tally = pair.check_generator("changes", 10, Some(directory));
@@ -156,7 +156,7 @@ fn a_reader_and_a_standby_give_the_same_results_as_the_writer() {
 }
 
 #[test]
-fn a_sample_of_each_generator_matches_on_replicas() {
+fn sampled_differential_tests_match_on_replicas() {
     let Some(mut pair) = ServerPair::for_major(15) else { return };
     pair.has_replicas = true;
     for generator in generators::ALL_GENERATORS {

@@ -21,7 +21,7 @@ const SUITE_FILES: [&str; 10] = [
 ];
 
 #[test]
-fn the_executors_agree_about_the_suite() {
+fn both_executors_give_the_same_results_on_the_regression_suite() {
     let suite = match Suite::fetch() {
         Ok(suite) => suite,
         Err(reason) => {

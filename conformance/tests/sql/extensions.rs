@@ -81,7 +81,7 @@ fn foreign_tables_and_other_objects_survive_a_crash_and_a_dump() {
 }
 
 #[test]
-fn values_survive_a_crash_a_dump_and_binary_copy() {
+fn extension_values_survive_a_crash_a_dump_and_binary_copy() {
     let dir = scratch_dir("extensions-dump");
     let server = Server::start(&dir.join("first"));
     server.psql(INSTALL_ALL_SQL);
@@ -171,7 +171,7 @@ fn unimplemented_features_are_named_in_errors() {
 }
 
 #[test]
-fn statements_are_counted_without_their_constants() {
+fn pg_stat_statements_groups_statements_that_differ_only_in_constants() {
     let dir = scratch_dir("extensions-statements");
     let settings = ["-c", "shared_preload_libraries=pg_stat_statements", "-c", "pg_stat_statements.max=100"];
     let server = Server::start_with(&dir.join("data"), unused_port(), &settings);
@@ -258,7 +258,7 @@ fn index_ordering_by_distance_matches_a_sort() {
 }
 
 #[test]
-fn plans_are_counted_once_and_execute_counts_as_its_prepared_statement() {
+fn pg_stat_statements_counts_plans_once_and_execute_as_its_prepared_statement() {
     let settings = ["-c", "shared_preload_libraries=pg_stat_statements"];
     let server = Server::start_with(&scratch_dir("extensions-plans").join("data"), unused_port(), &settings);
     server.psql("CREATE EXTENSION pg_stat_statements; CREATE TABLE t AS SELECT 1 AS a");

@@ -184,7 +184,7 @@ fn fuzz_plpgsql_bodies() {
 }
 
 #[test]
-fn text_and_binary_input_of_types() {
+fn type_input_functions_handle_malformed_text_and_binary() {
     Fuzzer::run("fuzz-types", |fuzzer| {
         for line in include_str!("../../fuzz/values.txt").lines() {
             let (name, sample) = line.split_once(' ').expect("a type and a value");

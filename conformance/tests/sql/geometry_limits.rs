@@ -32,7 +32,7 @@ fn invalid_geometry_is_rejected_and_endless_work_is_cancelled() {
 /// Checks that inputs with many parts or many namespaces are processed in less than quadratic time. A quadratic
 /// algorithm would take many minutes at these sizes.
 #[test]
-fn many_parts_and_many_namespaces_take_no_quadratic_time() {
+fn many_geometry_parts_or_gml_namespaces_take_less_than_quadratic_time() {
     let server = Server::start(&scratch_dir("shapes").join("data"));
     server.psql(
         "CREATE EXTENSION postgis;

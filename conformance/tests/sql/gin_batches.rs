@@ -31,7 +31,7 @@ fn batched_entries_share_tree_descents_and_are_visible_to_searches() {
 }
 
 #[test]
-fn the_query_of_a_stable_function_finds_earlier_entries() {
+fn queries_run_by_stable_functions_see_batched_gin_entries() {
     let server = Server::start(&scratch_dir("gin-batches-queries").join("data"));
     server.psql(
         "CREATE EXTENSION tablefunc; CREATE TABLE t (a int[]); CREATE INDEX ON t USING gin (a);

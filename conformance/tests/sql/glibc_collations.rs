@@ -95,7 +95,7 @@ fn citext_jsonb_and_ranges_use_the_database_collation() {
 /// Checks that the fields of composite keys and range bounds keep their collations. The first field of each type uses
 /// the database's collation, and the second uses code point order.
 #[test]
-fn fields_of_keys_and_range_bounds_keep_their_own_collations() {
+fn composite_key_fields_and_range_bounds_keep_their_collations() {
     let server = Server::start(&scratch_dir("glibc-fields").join("data"));
     server.psql("CREATE DATABASE mixed TEMPLATE template0 LOCALE 'en_US.UTF-8'");
     let setup = r#"CREATE EXTENSION citext; CREATE EXTENSION ltree;

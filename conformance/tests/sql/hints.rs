@@ -451,7 +451,7 @@ fn the_hint_table_finds_statements_by_their_text() {
 }
 
 #[test]
-fn on_18_the_hint_table_has_query_identifiers() {
+fn the_hint_table_matches_by_query_id_on_postgresql_18() {
     let mut session = Session::start_without_extension("table-18", &["--postgres-version", "18"]);
     session.rows(
         "CREATE EXTENSION pg_hint_plan; SET compute_query_id = on; SET pg_hint_plan.enable_hint_table = on",
@@ -483,7 +483,7 @@ fn geqo_defaults_to_on_and_like_with_a_trailing_escape_can_use_an_index() {
 /// Checks that invalid values of `pg_hint_plan` settings fall back to the defaults. Release 0.5.0 treated these as
 /// custom settings, and so accepted any value.
 #[test]
-fn invalid_settings_fall_back_to_the_defaults() {
+fn invalid_pg_hint_plan_settings_fall_back_to_the_defaults() {
     let mut session = Session::start_without_extension("settings", &["-c", "pg_hint_plan.enable_hint=maybe"]);
     let show = |server: &Server, sql: &str| {
         let output = server.psql_command().args(["-qAt", "-c", sql]).output().expect("psql runs");

@@ -373,7 +373,7 @@ fn a_row_moved_to_another_partition_is_not_treated_as_deleted() {
 }
 
 #[test]
-fn concurrent_drops_handle_an_object_that_depends_on_both() {
+fn concurrent_drops_of_two_tables_succeed_despite_a_shared_dependent_object() {
     let server = start_server("drops");
     for dependent in ["CREATE VIEW v AS SELECT FROM a, b", "CREATE TABLE c (x int REFERENCES a REFERENCES b)"]
     {
@@ -397,7 +397,7 @@ fn concurrent_drops_handle_an_object_that_depends_on_both() {
 }
 
 #[test]
-fn a_deferred_check_waits_at_commit() {
+fn a_deferred_unique_check_waits_at_commit_for_a_concurrent_insert() {
     const DUPLICATE_KEY_ERROR: &str = "23505: duplicate key value violates unique constraint \"t_a_key\"";
     let server = start_server("deferred");
     for (end, outcome) in [("ROLLBACK", ""), ("COMMIT", DUPLICATE_KEY_ERROR)] {

@@ -37,7 +37,7 @@ fn an_index_finds_an_oidvector_without_dimensions() {
 }
 
 #[test]
-fn conditions_of_triggers_see_generated_columns_and_missing_rows() {
+fn trigger_when_conditions_can_read_generated_columns_and_old_on_insert() {
     let sql = "CREATE TABLE t (a int, b int GENERATED ALWAYS AS (a * 2) STORED, fired text DEFAULT '');
                CREATE FUNCTION mark() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN new.fired := new.fired || tg_name; RETURN new; END';
                CREATE TRIGGER g BEFORE INSERT ON t FOR EACH ROW WHEN (new.b = 4) EXECUTE FUNCTION mark();
@@ -48,7 +48,7 @@ fn conditions_of_triggers_see_generated_columns_and_missing_rows() {
 }
 
 #[test]
-fn a_loop_may_index_and_extend_the_table_that_it_reads() {
+fn a_plpgsql_loop_may_add_an_index_and_a_column_to_the_table_it_reads() {
     let sql = "CREATE TABLE t AS SELECT 1 AS a;
                DO 'DECLARE r record; BEGIN FOR r IN TABLE t LOOP CREATE INDEX ON t (a); ALTER TABLE t ADD b int DEFAULT 2; END LOOP; END';
                TABLE t";
@@ -56,7 +56,7 @@ fn a_loop_may_index_and_extend_the_table_that_it_reads() {
 }
 
 #[test]
-fn a_loop_that_may_commit_may_drop_the_table_that_it_reads() {
+fn a_plpgsql_loop_that_can_commit_is_allowed_to_drop_the_table_it_reads() {
     let server = Server::start(&scratch_dir("leniency").join("data"));
     server.psql(
         "CREATE ROLE other SUPERUSER; CREATE TABLE seen (a int, who name);
@@ -93,7 +93,7 @@ fn a_loop_that_may_commit_may_drop_the_table_that_it_reads() {
 }
 
 #[test]
-fn a_loop_that_may_commit_runs_no_side_effects_inside_a_statement_of_its_body() {
+fn a_committing_loop_does_not_run_its_query_side_effects_inside_a_body_statement() {
     let server = Server::start(&scratch_dir("leniency").join("data"));
     server.psql(
         "CREATE TABLE c AS SELECT 0 AS n; CREATE TABLE t AS SELECT generate_series(1, 3) AS a; CREATE ROLE other SUPERUSER;
@@ -113,7 +113,7 @@ fn a_loop_that_may_commit_runs_no_side_effects_inside_a_statement_of_its_body() 
 }
 
 #[test]
-fn a_loop_does_not_fail_at_a_row_that_it_never_reaches() {
+fn a_plpgsql_for_loop_ignores_errors_in_rows_it_never_reaches() {
     let sql = "CREATE TABLE t AS SELECT generate_series(1, 5) AS a;
                CREATE FUNCTION inverse(a int) RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN 2 / (3 - a); END';
                CREATE FUNCTION first_of(q text) RETURNS int LANGUAGE plpgsql
@@ -193,14 +193,14 @@ fn statements_that_strict_mode_rejects_are_accepted_by_default() {
 }
 
 #[test]
-fn a_table_that_had_a_deferrable_key_becomes_a_view() {
+fn a_table_that_had_a_deferrable_key_can_be_converted_to_a_view() {
     let sql = r#"CREATE TABLE t (n int UNIQUE DEFERRABLE); ALTER TABLE t DROP CONSTRAINT t_n_key;
                  CREATE RULE "_RETURN" AS ON SELECT TO t DO INSTEAD SELECT 1 AS n; TABLE t"#;
     assert_eq!(run_on_new_server(sql), "1");
 }
 
 #[test]
-fn a_set_function_is_called_if_its_inlined_body_cannot_be_planned() {
+fn a_set_returning_function_is_not_inlined_if_its_body_cannot_be_planned() {
     let server = Server::start(&scratch_dir("leniency").join("data"));
     let body = "SELECT id FROM entry WHERE CASE WHEN kind = 'id' THEN id = key::int ELSE name = key END";
     server.psql(&format!(
@@ -229,7 +229,7 @@ fn a_set_function_is_called_if_its_inlined_body_cannot_be_planned() {
 }
 
 #[test]
-fn a_void_parameter_of_call_is_dropped_only_if_no_procedure_matches_with_it() {
+fn call_drops_a_void_parameter_only_if_no_procedure_matches_otherwise() {
     const VOID: u32 = 2278;
     const INT4_OID: u32 = 23;
     let server = Server::start(&scratch_dir("leniency").join("data"));

@@ -84,7 +84,7 @@ pub(crate) fn blocks_accessed(server: &Server, settings: &str, query: &str) -> u
 }
 
 #[test]
-fn few_rows_by_index_beat_a_scan_in_datafusion() {
+fn an_index_scan_of_few_rows_is_preferred_to_datafusion() {
     let server = Server::start(&scratch_dir("plans").join("data"));
     server.psql(
         "CREATE TABLE t AS SELECT i * 7919 % 20000 k, i n, 'x'::char(200) pad FROM generate_series(1, 20000) i;
@@ -103,7 +103,7 @@ fn few_rows_by_index_beat_a_scan_in_datafusion() {
 }
 
 #[test]
-fn a_query_samples_only_a_part_of_a_large_catalog() {
+fn planning_samples_only_part_of_a_large_catalog_table() {
     let server =
         Server::start_with(&scratch_dir("plans").join("data"), unused_port(), &["-c", "autovacuum=off"]);
     server.psql(

@@ -80,7 +80,7 @@ fn boundary_node_rules_count_the_lines_that_end_at_a_point() {
 /// Checks that a line's end point is on its boundary even where the line passes through that point again. PostGIS also
 /// treats the crossing as an interior point, unless the line has a vertex there.
 #[test]
-fn the_end_of_a_line_is_boundary_where_the_line_passes_through_it() {
+fn a_line_endpoint_stays_on_the_boundary_when_the_line_passes_through_it() {
     let server = start();
     server.psql("CREATE EXTENSION postgis");
     let lines = "MULTILINESTRING((5 4,4 4),(0 6,4 4,6 6,2 1,4 1,3 1))";
@@ -94,7 +94,7 @@ fn the_end_of_a_line_is_boundary_where_the_line_passes_through_it() {
 /// Checks that a zero-width spike of a polygon counts as boundary. Such polygons are invalid, but common. The expected
 /// results come from PostGIS.
 #[test]
-fn a_spike_of_a_polygon_is_boundary() {
+fn a_zero_width_polygon_spike_counts_as_boundary() {
     let server = start();
     server.psql("CREATE EXTENSION postgis");
     let spiked = "POLYGON((0 0,2 0,2 1,4 1,2 1,2 2,0 2,0 0))";
@@ -110,7 +110,7 @@ fn a_spike_of_a_polygon_is_boundary() {
 /// Checks that two lines are found to overlap even if one of them crosses itself. PostGIS rounds the crossing point,
 /// and then misses the overlap.
 #[test]
-fn lines_overlap_also_where_one_crosses_itself() {
+fn line_overlap_is_detected_when_one_line_crosses_itself() {
     let server = start();
     server.psql("CREATE EXTENSION postgis");
     let lines =
@@ -138,7 +138,7 @@ fn points_along_a_line_or_a_curve_are_triangulated() {
 /// Checks that the sort order and the hashes of PostGIS values do not change. Stored B-trees, hash indexes and hash
 /// partitions depend on them.
 #[test]
-fn values_keep_their_order_and_their_hashes() {
+fn postgis_sort_order_and_hashes_are_stable() {
     let server = start();
     server.psql("CREATE EXTENSION postgis");
     let sorted = [
@@ -157,7 +157,7 @@ fn values_keep_their_order_and_their_hashes() {
 }
 
 #[test]
-fn constraints_describe_a_column_of_any_name() {
+fn geometry_columns_reads_check_constraints_for_any_column_name() {
     let server = start();
     server.psql(r#"CREATE EXTENSION postgis;
         CREATE TABLE odd (a geometry CHECK (ST_SRID(a) = 3857 AND ST_NDims(a) = 4), b geometry CHECK (ST_SRID(b) IN (1, 2)));

@@ -30,7 +30,7 @@ fn basic_queries_give_the_expected_results() {
 /// evaluates the subquery for an arbitrary row of the group, so the SQL scripts that compare with PostgreSQL cannot
 /// cover this.
 #[test]
-fn a_subquery_is_null_where_it_is_not_grouped_by() {
+fn a_grouped_subquery_is_null_in_grouping_sets_that_omit_it() {
     let server = Server::start(&scratch_dir("grouped_subquery").join("data"));
     let key = "(SELECT max(b) FROM generate_series(1, a) b)";
     let groups = format!("SELECT {key} + 1 FROM generate_series(1, 2) a GROUP BY ROLLUP ({key}) ORDER BY 1");
@@ -38,7 +38,7 @@ fn a_subquery_is_null_where_it_is_not_grouped_by() {
 }
 
 #[test]
-fn a_long_list_of_rows_is_joined() {
+fn a_long_in_list_of_rows_is_planned_as_a_join() {
     let server = Server::start(&scratch_dir("row-list").join("data"));
     server.psql("CREATE TABLE t (a int, b text)");
     for (count, is_joined) in [(3, false), (100, true)] {

@@ -44,7 +44,7 @@ fn failure_reason(run: &FileRun) -> Option<String> {
 }
 
 #[test]
-fn passing_tests_still_pass() {
+fn postgres_suite_tests_listed_as_passing_still_pass() {
     check_suites(15);
 }
 
@@ -113,7 +113,7 @@ fn check_extension_suites(major: u32) {
 }
 
 #[test]
-fn passing_postgis_tests_still_pass() {
+fn postgis_suite_tests_listed_as_passing_still_pass() {
     let suite = match PostgisSuite::start() {
         Ok(suite) => suite,
         Err(reason) => return report_skipped("the ratchet of PostGIS's suite", &reason),

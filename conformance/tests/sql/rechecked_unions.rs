@@ -56,7 +56,7 @@ const MULTIPLE_MATCH_CASES: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn a_changed_key_joins_to_its_new_matching_row() {
+fn a_recheck_after_a_concurrent_key_update_joins_the_new_matching_row() {
     let server = Server::start(&scratch_dir("rechecked-unions").join("data"));
     server.psql(CREATE_TABLES_SQL);
     for plan in PLAN_SETTINGS {

@@ -94,7 +94,7 @@ fn moved_expressions_and_unread_values_give_the_same_results_on_18() {
 /// Runs the scripts that test how statements finish, using a version 18 cluster. PostgreSQL 18 gives the same output
 /// for them as PostgreSQL 15.
 #[test]
-fn statements_finish_the_same_way_on_18() {
+fn statement_completion_scripts_pass_on_postgres_18() {
     const SCRIPT_FILES: [&str; 3] =
         ["ddl_beside_statements.sql", "loop_batches.sql", "statements_left_early.sql"];
     let is_chosen = |script: &PathBuf| SCRIPT_FILES.iter().any(|topic| script.ends_with(topic));
@@ -127,7 +127,7 @@ fn check_scripts(scripts: Vec<PathBuf>, settings: &[&str]) {
 }
 
 #[test]
-fn dictionaries_are_read_from_their_directory() {
+fn text_search_dictionaries_are_read_from_tsearch_data() {
     let dir = scratch_dir("dictionary_files");
     for (name, text) in [
         ("own.dict", "pony/S\nlock/SU\n"),

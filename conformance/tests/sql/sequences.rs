@@ -36,7 +36,7 @@ fn fetch_values(server: &Server, client: usize, taken: &AtomicU64) -> Vec<i64> {
 }
 
 #[test]
-fn no_value_is_handed_out_twice() {
+fn no_sequence_value_is_returned_twice_across_crashes() {
     let dir = scratch_dir("sequences").join("data");
     let server = Server::start(&dir);
     server.psql("CREATE SEQUENCE s; CREATE TABLE t (id bigint DEFAULT nextval('s'), x int)");

@@ -43,14 +43,14 @@ const MEASUREMENTS: [(&str, &str); 5] = [
 ];
 
 #[test]
-fn redoubt_sorts_geometries_in_the_measured_order() {
+fn redoubt_sorts_geometries_in_the_order_recorded_from_postgis() {
     let server = Server::start(&scratch_dir("sort-key").join("data"));
     server.psql(SET_UP_SQL);
     MEASUREMENTS.iter().for_each(|(query, expected)| assert_eq!(server.psql(query), *expected, "{query}"));
 }
 
 #[test]
-fn postgis_sorts_geometries_in_the_measured_order() {
+fn real_postgis_sorts_geometries_in_the_recorded_order() {
     let postgis = match start_postgis() {
         Ok(target) => target,
         Err(reason) => return report_skipped("the order of PostGIS", &reason),

@@ -60,7 +60,7 @@ fn a_geography_index_matches_a_table_scan() {
 }
 
 #[test]
-fn the_other_operator_classes_match_a_table_scan() {
+fn nd_gist_spgist_and_brin_spatial_indexes_match_a_table_scan() {
     let in_space =
         "g &&& $; g ~~ $; g @@ $; g ~~= $; ST_3DDWithin(g, $, 3); ST_3DIntersects($, g); ST_DWithin(g, $, 9)";
     check_index("gist (g gist_geometry_ops_nd)", &GEOMETRIES, in_space, &["g <<->> $"]);
@@ -92,7 +92,7 @@ fn a_dump_contains_only_user_defined_reference_systems() {
 }
 
 #[test]
-fn joins_and_radii_are_estimated_within_a_factor_of_three() {
+fn spatial_join_and_dwithin_row_estimates_are_within_a_factor_of_three() {
     let server = Server::start(&scratch_dir("spatial-estimates").join("data"));
     server.psql(
         "CREATE EXTENSION postgis;

@@ -3,7 +3,7 @@
 use redoubt_conformance::{Server, project_path, scratch_dir, unused_port};
 
 #[test]
-fn statements_are_shown_and_grouped_as_in_postgresql() {
+fn pg_stat_statements_shows_and_groups_statements_as_in_postgresql() {
     let files = project_path("conformance/tests/sql/statement_texts");
     for version in [15, 18] {
         let flag = format!("--postgres-version={version}");

@@ -29,7 +29,7 @@ fn blocks_accessed(server: &Server, statements: &str) -> u64 {
 }
 
 #[test]
-fn other_schemas_make_no_statement_more_expensive() {
+fn unrelated_schemas_do_not_increase_block_accesses() {
     let server = start("unrelated-schemas", "autovacuum=off");
     let jobs = [
         "SELECT * FROM own.t WHERE id = 1",
@@ -48,7 +48,7 @@ fn other_schemas_make_no_statement_more_expensive() {
 }
 
 #[test]
-fn toggling_all_triggers_is_linear_in_their_number() {
+fn enabling_all_triggers_takes_work_linear_in_the_trigger_count() {
     let server = start("unrelated-triggers", "autovacuum=off");
     let per_key = [("few", 5), ("many", 50)].map(|(table, keys)| {
         server.psql(&format!(
@@ -108,7 +108,7 @@ fn autovacuum_examines_only_changed_tables() {
 }
 
 #[test]
-fn a_concurrent_refresh_fails_only_after_changes_that_it_does_not_see() {
+fn a_concurrent_refresh_fails_only_if_its_snapshot_misses_changes() {
     const REFRESH_SQL: &str = "REFRESH MATERIALIZED VIEW CONCURRENTLY v;";
     let server = start("unseen-refresh", "autovacuum=off");
     server.psql(

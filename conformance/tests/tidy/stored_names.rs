@@ -35,7 +35,7 @@ fn declared_fields(line: &str) -> Vec<&str> {
 }
 
 /// Returns the line's serde attribute, if it changes a stored name or the structure around it.
-fn naming_attribute(line: &str) -> Option<&str> {
+fn serde_naming_attribute(line: &str) -> Option<&str> {
     let arguments = line.strip_prefix("#[serde(")?.strip_suffix(")]")?;
     words(arguments)
         .any(|word| ["rename", "rename_all", "tag", "untagged", "flatten"].contains(&word))
@@ -50,7 +50,7 @@ fn type_members<'a>(lines: &[&'a str]) -> Vec<&'a str> {
     for line in lines {
         let code = line.trim();
         if code.is_empty() || code.starts_with("//") || code.starts_with('#') {
-            names.extend(naming_attribute(code));
+            names.extend(serde_naming_attribute(code));
         } else if indentation(line) == depth {
             is_enum |= words(code).any(|word| word == "enum");
             if code.ends_with(['}', ';']) {

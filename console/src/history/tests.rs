@@ -74,7 +74,7 @@ fn report_outline(
 }
 
 #[test]
-fn a_week_is_kept_and_older_times_are_coarser() {
+fn history_keeps_a_week_with_older_samples_at_lower_resolution() {
     let (memory, now_s) = (Arc::default(), START_S + WEEK_S + 86_400);
     let writer = open_history(&memory);
     for at_s in (START_S..now_s).step_by(60) {
@@ -114,7 +114,7 @@ fn many_distinct_names_are_trimmed_without_changing_totals() {
 }
 
 #[test]
-fn the_next_writer_completes_a_save_and_counts_nothing_twice() {
+fn the_next_writer_completes_an_interrupted_history_save_without_double_counting() {
     for writes in 0..7 {
         let slots = (0..TOTAL_PAGE_SLOTS).map(|slot| (slot, b"[\xff".to_vec())).collect();
         let memory = Arc::new(Mutex::new(MemoryPages { slots, writes_left: Some(writes) }));

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_interrupts_the_workers_and_is_the_result() {
+    fn parallel_map_interrupts_its_workers_and_returns_the_first_error() {
         let caller = std::thread::current().id();
         let result = WorkerCount(2).parallel_map(0..3, |_| -> PgResult<()> {
             while std::thread::current().id() != caller {

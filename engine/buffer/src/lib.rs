@@ -56,5 +56,5 @@ pub use volume::{AppendedRange, LogReservation, PageChange, PageVolume, WaitForP
 pub use wait::{WaitEvent, WaitEventSlot};
 pub use wait_totals::WaitTotals;
 
-pub use redoubt_client::{DeferThrottleGuard, FilteredScanState, FreeingSpaceGuard, SessionWriteCounters};
+pub use redoubt_client::{DeferThrottleGuard, FilteredScanState, SessionWriteCounters, SpaceReclaimGuard};
 pub use redoubt_page::{Lsn, PageId};

@@ -283,7 +283,7 @@ impl BufferPool {
 
     /// Pins a page that has never been written, without fetching it from the volume. The space allocator tracks which
     /// pages these are.
-    pub(crate) fn pin_never_written(&self, id: PageId) -> PgResult<PinnedPage> {
+    pub(crate) fn pin_never_written_page(&self, id: PageId) -> PgResult<PinnedPage> {
         let shard = self.shard(id);
         let table = shard.table.write();
         let is_doubtful = id.get() < self.inner.possibly_written_page_limit.load(Ordering::Relaxed);

@@ -364,7 +364,7 @@ impl Space {
         let fresh = extents::ensure_extent(self, relation, block)?;
         let id = relation.block_page_id_unchecked(&self.pool, block)?;
         let untouched = fresh && block >= relation.high_water_mark();
-        let untouched = untouched.then(|| self.pool.pin_never_written(id)).transpose()?;
+        let untouched = untouched.then(|| self.pool.pin_never_written_page(id)).transpose()?;
         let root = self.pool.pin(relation.root())?;
         let mut mtr = self.pool.begin_mtr(2, 128 + special.len())?;
         let is_reused = untouched.is_none();

@@ -26,7 +26,7 @@ impl BufferPool {
     ///
     /// # Errors
     /// See [`BufferPool::throttle`].
-    pub fn throttle_now_then_exempt(&self) -> PgResult<DeferThrottleGuard> {
+    pub fn throttle_and_begin_exemption(&self) -> PgResult<DeferThrottleGuard> {
         self.throttle()?;
         Ok(DeferThrottleGuard::begin())
     }

@@ -229,7 +229,7 @@ impl AclObjectKind {
     }
 
     /// Returns the privileges that GRANT ALL grants or, if `is_grant` is false, that REVOKE ALL revokes.
-    pub fn all_for_grant_or_revoke(self, is_grant: bool) -> Privileges {
+    pub fn privileges_for_all_keyword(self, is_grant: bool) -> Privileges {
         if is_grant { self.all_privileges() } else { self.privileges_in_any_version() }
     }
 
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn items_are_read_and_written() {
+    fn acl_items_are_parsed_and_printed() {
         let item = |grantee, grantor, privileges, grant_options| {
             Some(AclItem {
                 grantee,
@@ -349,14 +349,14 @@ mod tests {
     }
 
     #[test]
-    fn privileges_add_up_over_memberships() {
+    fn effective_privileges_combine_public_and_role_grants() {
         let acl = Acl(["=r/10", "11=w/10", "12=d/10"].map(|t| AclItem::from_stored(t).unwrap()).into());
         assert_eq!(acl.effective_privileges(|_| false), Privileges::SELECT);
         assert_eq!(acl.effective_privileges(|role| role == 12), Privileges::SELECT.union(Privileges::DELETE));
     }
 
     #[test]
-    fn defaults_are_as_documented() {
+    fn default_acls_match_postgresql() {
         let shown = |kind| {
             let acl = Acl::default_for_kind(kind, 10);
             acl.0.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")

@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn row_structs_have_the_catalogs_columns() {
+    fn catalog_row_structs_match_pg_attribute() {
         let attributes: Vec<PgAttribute> = typed_rows();
         for catalog in CATALOGS {
             let found: Vec<_> = attributes
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn privileges_name_roles_by_oid() {
+    fn initial_acls_refer_to_roles_by_oid() {
         let schemas: Vec<PgNamespace> = typed_rows();
         let public = schemas.iter().find(|schema| &*schema.nspname == "public").unwrap();
         let acl = public.nspacl.as_ref().unwrap();

@@ -213,7 +213,7 @@ impl Relation {
 
     /// Returns this table's constraint that corresponds to an ancestor's. A CHECK is matched by name, and a NOT NULL by
     /// column.
-    pub fn constraint_matching_ancestor(
+    pub fn find_inherited_constraint(
         &self,
         ancestor: &Relation,
         row: &PgConstraint,
@@ -314,7 +314,7 @@ fn load_attributes(store: &dyn Store, class: &PgClass) -> PgResult<Vec<PgAttribu
 fn table_descriptor(store: &dyn Store, database: Oid, attributes: &[PgAttribute]) -> PgResult<TupleDesc> {
     let column = |row: &PgAttribute| {
         Ok(Attribute {
-            conversion_on_read: read_conversion(store, database, row.atttypid)?,
+            conversion_on_read: read_conversion_for_type(store, database, row.atttypid)?,
             ..column_descriptor(row)
         })
     };
@@ -324,7 +324,11 @@ fn table_descriptor(store: &dyn Store, database: Oid, attributes: &[PgAttribute]
 /// Returns the conversion, if any, to apply when stored values of this type are read. The result depends only on
 /// immutable properties of the type and the database. Cached relations therefore need no invalidation when the catalog
 /// row of the type or database changes.
-fn read_conversion(store: &dyn Store, database: Oid, type_oid: Oid) -> PgResult<Option<ReadConversion>> {
+fn read_conversion_for_type(
+    store: &dyn Store,
+    database: Oid,
+    type_oid: Oid,
+) -> PgResult<Option<ReadConversion>> {
     match type_oid {
         types::TIMESTAMP => return Ok(Some(ReadConversion::Timestamp)),
         types::TIMESTAMPTZ => return Ok(Some(ReadConversion::TimestampTz)),
@@ -332,7 +336,7 @@ fn read_conversion(store: &dyn Store, database: Oid, type_oid: Oid) -> PgResult<
         _ => {}
     }
     let input = match probe_one::<PgType>(store, index::TYPE_OID, &[Datum::Oid(type_oid)])? {
-        Some(row) if row.typtype == 'd' => return read_conversion(store, database, row.typbasetype),
+        Some(row) if row.typtype == 'd' => return read_conversion_for_type(store, database, row.typbasetype),
         Some(row) if row.typtype == 'b' => {
             probe_one::<PgProc>(store, index::PROC_OID, &[Datum::Oid(row.typinput)])?
         }

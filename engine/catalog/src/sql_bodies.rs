@@ -187,7 +187,7 @@ mod tests {
     use crate::rows::PgProc;
 
     #[test]
-    fn bodies_are_sorted_and_complete() {
+    fn sql_function_bodies_are_sorted_by_oid_and_cover_every_sql_function() {
         assert!(FUNCTION_BODIES.is_sorted_by_key(|(oid, _)| *oid));
         let functions: Vec<PgProc> = crate::initial_data::typed_rows();
         let in_sql: Vec<_> = functions.iter().filter(|p| p.prolang == 14).map(|p| p.oid).collect();

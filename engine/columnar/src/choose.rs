@@ -191,10 +191,10 @@ fn record_fetched_fractions(plan: &Plan, id: NodeId, share: f64, fetched: &mut [
 /// Returns how much cheaper a plan's index scans are if their pages are in memory. DataFusion's cost likewise assumes
 /// that its columns are in memory.
 pub fn index_savings_if_cached(plan: &Plan) -> f64 {
-    single_execution_roots(plan).map(|(root, _)| subtree_cached_index_savings(plan, root)).sum()
+    single_execution_roots(plan).map(|(root, _)| subtree_savings_from_cached_indexes(plan, root)).sum()
 }
 
-fn subtree_cached_index_savings(plan: &Plan, id: NodeId) -> f64 {
+fn subtree_savings_from_cached_indexes(plan: &Plan, id: NodeId) -> f64 {
     /// The cost of an index descent when the pages are in memory.
     const CACHED_INDEX_DESCENT_COST: f64 = 0.5;
     const CACHED_ROW_FETCH_COST: f64 = 0.2;
@@ -208,8 +208,8 @@ fn subtree_cached_index_savings(plan: &Plan, id: NodeId) -> f64 {
             total - CACHED_INDEX_DESCENT_COST - estimate(&scan.bitmap).rows * CACHED_ROW_FETCH_COST
         }
         NodeKind::NestedLoop(join) if !join.params.is_empty() => {
-            subtree_cached_index_savings(plan, join.outer)
-                + estimate(&join.outer).rows * subtree_cached_index_savings(plan, join.inner)
+            subtree_savings_from_cached_indexes(plan, join.outer)
+                + estimate(&join.outer).rows * subtree_savings_from_cached_indexes(plan, join.inner)
         }
         // This node's estimate includes its init plans. Those that run once are also counted separately.
         NodeKind::Result { child: None, .. } => init_plans(plan, id)
@@ -217,7 +217,7 @@ fn subtree_cached_index_savings(plan: &Plan, id: NodeId) -> f64 {
                 if is_uncorrelated(plan, root) {
                     estimate(&root).total_cost
                 } else {
-                    subtree_cached_index_savings(plan, root)
+                    subtree_savings_from_cached_indexes(plan, root)
                 }
             })
             .sum::<f64>(),
@@ -226,7 +226,7 @@ fn subtree_cached_index_savings(plan: &Plan, id: NodeId) -> f64 {
             let inputs = children(kind);
             let paid = (total / inputs.iter().map(|input| estimate(input).total_cost).sum::<f64>().max(1.0))
                 .min(1.0);
-            paid * inputs.iter().map(|input| subtree_cached_index_savings(plan, *input)).sum::<f64>()
+            paid * inputs.iter().map(|input| subtree_savings_from_cached_indexes(plan, *input)).sum::<f64>()
         }
     };
     saved.min(total * (1.0 - CACHED_COST_FACTOR)).max(0.0)

@@ -262,7 +262,7 @@ impl<'s> BatchSlots<'s> {
         }
         let (slots, out) = steps::input_output_slots(&eval_context.program_metadata, step);
         let operands = slots.iter().map(|slot| self.read_slot(*slot, rows)).collect::<PgResult<Vec<_>>>()?;
-        let result = match self.compute_step_on_packed(step, &operands, rows) {
+        let result = match self.try_compute_step_without_unpacking(step, &operands, rows) {
             Some(result) => result,
             None => {
                 let operands: Vec<_> =
@@ -285,7 +285,7 @@ impl<'s> BatchSlots<'s> {
     ///
     /// Those values may come from rows that are not selected. So an error is not reported, and only makes this return
     /// `None`.
-    fn compute_step_on_packed(
+    fn try_compute_step_without_unpacking(
         &self,
         step: &Step,
         operands: &[StepResultValues],

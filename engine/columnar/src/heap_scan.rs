@@ -275,7 +275,7 @@ impl PartitionScan {
             if let Some(piece) = self.reader.as_mut().map_or(Ok(None), RowGroupReader::next)? {
                 break piece;
             }
-            let Some(rest) = self.range.remaining_or_steal() else { return Ok(None) };
+            let Some(rest) = self.range.remaining_or_stolen_range() else { return Ok(None) };
             self.reader = Some(self.open_reader(rest));
         };
         let mut batch = BatchSlots::new(&self.scan.processor.eval_context, len);

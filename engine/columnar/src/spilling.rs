@@ -89,7 +89,7 @@ impl SpillingNodeContext {
     }
 
     /// Returns the size in bytes up to which a hash table stays in memory even if memory is short.
-    fn always_in_memory_table_bytes(&self) -> usize {
+    fn never_spill_threshold_bytes(&self) -> usize {
         self.limit_bytes() / 32
     }
 
@@ -97,7 +97,7 @@ impl SpillingNodeContext {
     /// spilling joins, aggregations and sorts.
     fn try_reserve_hash_table(&self, memory: &MemoryReservation, bytes: usize) -> bool {
         let of_others = self.context.memory_pool().reserved().saturating_sub(memory.size());
-        (bytes <= self.always_in_memory_table_bytes() || of_others + bytes <= self.limit_bytes() / 2)
+        (bytes <= self.never_spill_threshold_bytes() || of_others + bytes <= self.limit_bytes() / 2)
             && memory.try_resize(bytes).is_ok()
     }
 

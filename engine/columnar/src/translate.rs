@@ -285,7 +285,7 @@ impl<'a> Translator<'a> {
     /// Returns the slots (variables of the compiled plan) that the nodes above this plan node need, each with its Arrow
     /// layout.
     fn live_columns(&self, node: &PlanNode) -> Vec<(Slot, ArrowRepr)> {
-        node.live_slots.iter().map(|slot| (*slot, self.layout_or_encoded(*slot))).collect()
+        node.live_slots.iter().map(|slot| (*slot, self.arrow_repr_or_default(*slot))).collect()
     }
 
     /// Applies a node's filter and projection to its output, keeping only the columns that its parents need.

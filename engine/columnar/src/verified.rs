@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_are_sorted() {
+    fn function_oid_lists_are_sorted() {
         assert!(
             IMMUTABLE_FUNCTION_OIDS.is_sorted()
                 && SETTINGS_DEPENDENT_FUNCTION_OIDS.is_sorted()

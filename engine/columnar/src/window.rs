@@ -103,7 +103,11 @@ impl WindowSpec {
             PeerGroups::new(&sorted(self.key_columns.clone())?, self.partition_key_count, all.num_rows())?;
         let reached = |edge: &FrameEdge, is_start| match edge {
             FrameEdge::Range(reach) if self.functions.iter().any(WindowFunctionCall::uses_frame) => reach
-                .bound_rows(&take(all.column(reach.key_column), order, None)?, &peers, is_start)
+                .frame_bounds_per_peer_group(
+                    &take(all.column(reach.key_column), order, None)?,
+                    &peers,
+                    is_start,
+                )
                 .map_err(to_datafusion),
             _ => Ok(Vec::new()),
         };

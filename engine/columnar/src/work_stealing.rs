@@ -51,7 +51,7 @@ impl UnreadRowGroupRanges {
 impl PartitionRowGroupRange {
     /// Returns the rest of this partition's range or, if it is empty, a range stolen from another. Returns `None` at
     /// the end.
-    pub(crate) fn remaining_or_steal(&self) -> Option<Range<u32>> {
+    pub(crate) fn remaining_or_stolen_range(&self) -> Option<Range<u32>> {
         let mut runs = self.ranges.remaining_row_groups.lock();
         if runs[self.partition].is_empty() {
             let longest = runs.iter_mut().max_by_key(|run| run.len())?;
@@ -81,7 +81,7 @@ mod tests {
         assert!(shares.start_partition(&all, 0, partitions).is_none(), "a second run would have no rows");
         let next = |turn: char| {
             let run = &runs[turn.to_digit(10).unwrap() as usize];
-            run.remaining_or_steal()
+            run.remaining_or_stolen_range()
                 .filter(|_| run.reserve_next_row_group())
                 .map_or("-".into(), |rest| rest.start.to_string())
         };

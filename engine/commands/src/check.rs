@@ -137,11 +137,11 @@ pub fn list_targets(tx: Transaction<'_>, table: Oid, chosen: &[TableToCheck]) ->
         all.extend(
             table
                 .check_constraints()
-                .map(|row| check_target_for_constraint("check constraint", row, CheckKind::Check(row.oid))),
+                .map(|row| constraint_check_target("check constraint", row, CheckKind::Check(row.oid))),
         );
         let not_valid = table.constraints.iter().filter(|row| row.contype == 'n' && !row.convalidated);
         all.extend(
-            not_valid.map(|row| check_target_for_constraint("not-null constraints", row, CheckKind::NotNull)),
+            not_valid.map(|row| constraint_check_target("not-null constraints", row, CheckKind::NotNull)),
         );
         for index in scope.catalog().relation_indexes(&table)? {
             let name = quote_identifier(&index.name);
@@ -155,7 +155,7 @@ pub fn list_targets(tx: Transaction<'_>, table: Oid, chosen: &[TableToCheck]) ->
         });
         all.extend(
             (!is_covered)
-                .then(|| check_target_for_constraint("foreign key", key, CheckKind::ForeignKey(key.oid))),
+                .then(|| constraint_check_target("foreign key", key, CheckKind::ForeignKey(key.oid))),
         );
     }
     Ok(all)
@@ -220,7 +220,7 @@ fn estimate_pages_to_read(scope: &StatementScope<'_>, table: Oid) -> PgResult<u6
     Ok(u64::from(pages) * (1 + table.indexes.len() + table.constraints.len()) as u64)
 }
 
-fn check_target_for_constraint(kind: &'static str, row: &PgConstraint, task: CheckKind) -> CheckTarget {
+fn constraint_check_target(kind: &'static str, row: &PgConstraint, task: CheckKind) -> CheckTarget {
     let check_kind = if row.convalidated { task } else { CheckKind::Skip(REASON_NOT_VALID) };
     CheckTarget { kind, name: quote_identifier(&row.conname), check_kind }
 }

@@ -24,7 +24,9 @@ pub(crate) mod views;
 
 pub use data_types::cast::{create_cast, drop_cast};
 pub use data_types::domain::{alter_domain, create_domain};
-pub use data_types::type_definition::{alter_enum, alter_type_owner, create_type, move_type, rename_in_type};
+pub use data_types::type_definition::{
+    alter_enum, alter_type_owner, create_type, execute_type_or_domain_rename, move_type,
+};
 pub use databases::database::{OtherSessions, database_lock_tag};
 pub use databases::database::{
     alter_database, alter_database_owner, create_database, drop_database, move_database, rename_database,

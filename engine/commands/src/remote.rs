@@ -219,7 +219,7 @@ impl RemoteConnection {
 
     /// Cleans up after a local error: cancels any running remote statement, then runs `sql`. If this fails, the
     /// connection is unusable.
-    pub fn cancel_and_run(&mut self, sql: &str) -> PgResult<()> {
+    pub fn cancel_query_and_run_cleanup(&mut self, sql: &str) -> PgResult<()> {
         self.deadline = Some(Instant::now() + CLEANUP_TIMEOUT);
         while self.is_busy {
             // The server ignores a cancel request that arrives before the statement has started, so repeat it.

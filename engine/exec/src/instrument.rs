@@ -81,7 +81,10 @@ impl Instrumentation {
         for node in 0..self.nodes.len() {
             self.end_loop(NodeId(node as u32));
         }
-        self.nodes.iter().map(|node| NodeStats { usage: explain_usage(node.usage), ..node.stats }).collect()
+        self.nodes
+            .iter()
+            .map(|node| NodeStats { usage: usage_for_explain(node.usage), ..node.stats })
+            .collect()
     }
 }
 
@@ -105,7 +108,7 @@ impl Exec<'_> {
 }
 
 /// Converts usage counters to the figures that EXPLAIN shows.
-pub fn explain_usage(used: Usage) -> NodeUsage {
+pub fn usage_for_explain(used: Usage) -> NodeUsage {
     NodeUsage {
         shared_hit_blocks: used[UsageCounter::BlocksHit],
         shared_read_blocks: used[UsageCounter::BlocksRead],

@@ -143,7 +143,7 @@ pub(crate) fn run_infallible_steps(steps: &[Step], mut at: usize, frame: &mut [D
                 next = to as usize
             }
             Step::And { arg, out, first, end } | Step::Or { arg, out, first, end } => {
-                if combine_and_or_arg(frame, arg, out, first, matches!(step, Step::And { .. })) {
+                if accumulate_bool_operand(frame, arg, out, first, matches!(step, Step::And { .. })) {
                     next = end as usize;
                 }
             }
@@ -195,7 +195,7 @@ fn call_context<'a>(plan: &'a Plan, env: &'a dyn Env, site: CallSiteId) -> CallC
 
 /// Combines one argument into the result of an AND or OR. Returns true if that decides the result.
 #[inline(always)]
-fn combine_and_or_arg(frame: &mut [Datum], arg: Slot, out: Slot, first: bool, and: bool) -> bool {
+fn accumulate_bool_operand(frame: &mut [Datum], arg: Slot, out: Slot, first: bool, and: bool) -> bool {
     let Datum::Bool(value) = frame[arg.index()] else {
         frame[out.index()].set(Datum::Null);
         return false;

@@ -50,7 +50,7 @@ pub use exclusion::{ConflictSearch, ConflictingRow, find_conflicting_row, rows_c
 pub use exec::{ClientRowCallback, Execution, RowCallback, RuleSelectOutput};
 pub use foreign::{ForeignChange, ForeignScanProgress, ForeignScanRequest};
 pub use index_key::{encode_key, encode_payload};
-pub use instrument::explain_usage;
+pub use instrument::usage_for_explain;
 pub use interpret::store::store_in_jsonb;
 pub use interpret::{ElementSet, apply_fast, compare_with_elements, eval_subscript, make_array};
 pub use look_ahead::cannot_see_inserted_rows;

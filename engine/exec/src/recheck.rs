@@ -80,10 +80,10 @@ impl<'a> Exec<'a> {
         // Save the slots, since the input's own node states are in the middle of their scans.
         let saved = Vec::from_iter(recheck.written_slots.iter().map(|slot| (slot, self.get(slot).clone())));
         let outer = (self.recheck_rows.replace(candidates.into()), self.instrumentation.take());
-        let kept = self.take_dependent_states(&recheck.written_slots);
-        let found = self.recheck_rows_still_join(input, recheck);
+        let kept = self.take_dependent_subquery_states(&recheck.written_slots);
+        let found = self.rechecked_rows_still_join(input, recheck);
         (self.recheck_rows, self.instrumentation) = outer;
-        self.restore_states(kept);
+        self.restore_subquery_states(kept);
         let row = found?.then(|| self.save_live_slots(input));
         saved.into_iter().for_each(|(slot, value)| self.set(slot, value));
         let Some(row) = row else { return Ok(false) };
@@ -94,7 +94,7 @@ impl<'a> Exec<'a> {
 
     /// Whether the rows being rechecked still join to form a row of `input`. If the row that a UNION ALL originally
     /// contributed no longer joins, the union's other rows are tried.
-    fn recheck_rows_still_join(&mut self, input: NodeId, recheck: &RowRecheckPlan) -> PgResult<bool> {
+    fn rechecked_rows_still_join(&mut self, input: NodeId, recheck: &RowRecheckPlan) -> PgResult<bool> {
         let mut found = PlanState::for_recheck(self.plan, input, recheck, &[]).next(self)?;
         let mut searched = Vec::new();
         // One union's new row may not join the marked row of the next.
@@ -108,7 +108,7 @@ impl<'a> Exec<'a> {
             if searched.len() == known {
                 return Ok(found);
             }
-            let earlier = self.take_dependent_states(&recheck.written_slots);
+            let earlier = self.take_dependent_subquery_states(&recheck.written_slots);
             let outcome = PlanState::for_recheck(self.plan, input, recheck, &searched).next(self);
             // Keep the state of any WITH query that ran in an earlier iteration, so that it is known to have run.
             for (at, state) in earlier.ctes {
@@ -140,7 +140,7 @@ impl<'a> Exec<'a> {
 
     /// Removes and returns the states of the subqueries and WITH queries that depend on the values in `slots`. Those
     /// states cannot be used in an EvalPlanQual recheck, because their results were computed for the earlier row.
-    fn take_dependent_states(&mut self, slots: &SlotSet) -> SavedSubqueryStates {
+    fn take_dependent_subquery_states(&mut self, slots: &SlotSet) -> SavedSubqueryStates {
         let plan = self.plan;
         let depends = |root: NodeId| plan.nodes[root.index()].slots_read_from_outside.intersects(slots);
         let subplans = (0..plan.subplans.len()).filter(|at| depends(plan.subplans[*at].root));
@@ -152,7 +152,7 @@ impl<'a> Exec<'a> {
         }
     }
 
-    fn restore_states(&mut self, saved: SavedSubqueryStates) {
+    fn restore_subquery_states(&mut self, saved: SavedSubqueryStates) {
         saved.subplans.into_iter().for_each(|(at, state)| self.subplans[at] = state);
         for (at, state) in saved.ctes {
             // A WITH query that ran during the recheck has had its slots overwritten, so it must restart.

@@ -62,7 +62,7 @@ impl RowEvent {
         self.write_info = rules;
         let mut firing =
             AfterEventProcessor { ctx, events: EventQueue::default(), trigger_tables: Vec::new() };
-        firing.fire_and_read_ahead(&self, None)?;
+        firing.fire_event_and_prefetch(&self, None)?;
         firing.finish()
     }
 
@@ -138,7 +138,7 @@ impl AfterEventProcessor<'_> {
                 .borrow_mut()
                 .queue_if_deferred(&storage.work_limits, event)?;
             if let Some(event) = due {
-                self.fire_and_read_ahead(&event, Some(position))?;
+                self.fire_event_and_prefetch(&event, Some(position))?;
             }
         }
         storage.txn.advance_command()?;

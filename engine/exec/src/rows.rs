@@ -33,7 +33,7 @@ impl RowStore {
     }
 
     /// Appends a row by moving its values out of `row`, which is left empty.
-    pub(crate) fn take_row(&mut self, row: &mut Vec<Datum>) {
+    pub(crate) fn push_row_by_move(&mut self, row: &mut Vec<Datum>) {
         assert_eq!(row.len(), self.width);
         self.values.append(row);
         self.row_count += 1;

@@ -87,7 +87,7 @@ impl TableReader {
         if scan.system_columns.is_empty() && scan.whole_row_slot.is_none() {
             return Ok(());
         }
-        self.load_system_and_whole_row(scan, tid, tuple, &mut x.frame)
+        self.load_system_columns_and_whole_row(scan, tid, tuple, &mut x.frame)
     }
 
     /// Decodes the columns of the current row that were deferred until after the filter.
@@ -133,7 +133,7 @@ impl TableReader {
     }
 
     #[inline(never)]
-    fn load_system_and_whole_row(
+    fn load_system_columns_and_whole_row(
         &self,
         scan: &ScanColumns,
         tid: Tid,

@@ -200,7 +200,7 @@ fn trigger_matches(
 }
 
 /// Returns the kinds of change that a node may make to rows.
-fn possible_events(node: &ModifyTable) -> Vec<TriggerEvent> {
+fn possible_trigger_events(node: &ModifyTable) -> Vec<TriggerEvent> {
     let does = |operation, command| {
         node.operation == operation || node.merge_clauses.iter().any(|when| when.command == command)
     };
@@ -532,7 +532,7 @@ impl TableTriggerState {
             event_queue_end_position: u64::MAX,
             has_fired_after_statement: false,
             user,
-            statement_events: possible_events(node).into_iter().map(done).collect(),
+            statement_events: possible_trigger_events(node).into_iter().map(done).collect(),
         }
     }
 }

@@ -92,7 +92,7 @@ pub fn random_bytes<const N: usize>() -> PgResult<[u8; N]> {
 /// times larger than the argument they are built from.
 #[inline]
 pub(crate) fn push_checked<T>(items: &mut Vec<T>, item: T) -> PgResult<()> {
-    interrupts::check_if_memory_use_is_large()?;
+    interrupts::check_interrupts_if_memory_use_is_high()?;
     if items.len() == items.capacity() {
         memory::check_allocation(2 * size_of_val(items.as_slice()))?;
     }

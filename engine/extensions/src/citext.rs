@@ -33,11 +33,16 @@ static CITEXT: ExtensionType = ExtensionType {
 
 fn define_objects(x: &mut ExtensionDefinition) {
     x.base_type(&CITEXT).is_string_category = true;
-    x.equality_operators("citext");
+    x.define_equality_operators("citext");
     x.btree_class_with_collation::<true>("citext_ops", "citext", "citext", COMPARISON_OPERATORS);
-    x.btree_class("citext_pattern_ops", "citext", "citext_pattern", ["~<~", "~<=~", "=", "~>=~", "~>~"])
-        .mark_non_default();
-    x.hash_class("citext_ops", "citext", "citext_hash");
+    x.define_btree_opclass(
+        "citext_pattern_ops",
+        "citext",
+        "citext_pattern",
+        ["~<~", "~<=~", "=", "~>=~", "~>~"],
+    )
+    .mark_non_default();
+    x.define_hash_opclass("citext_ops", "citext", "citext_hash");
     x.function(
         "citext_smaller(citext, citext) citext",
         scalar!(ctx, |a: &Datum, b: &Datum| if compare_with_collation::<true>(ctx, a, b)?.is_lt() {

@@ -35,8 +35,8 @@ fn define_objects(x: &mut ExtensionDefinition) {
     cube.storage = 'p';
     cube.comment =
         Some("multi-dimensional cube '(FLOAT-1, FLOAT-2, ..., FLOAT-N), (FLOAT-1, FLOAT-2, ..., FLOAT-N)'");
-    x.equality_operators("cube");
-    x.btree_class("cube_ops", "cube", "cube", COMPARISON_OPERATORS);
+    x.define_equality_operators("cube");
+    x.define_btree_opclass("cube_ops", "cube", "cube", COMPARISON_OPERATORS);
     define_constructors(x);
     x.function("cube_contains(cube, cube) bool", scalar!(|a: Cube, b: Cube| a.contains(&b)))
         .comparison_operator("@>", "<@", "", "cont");

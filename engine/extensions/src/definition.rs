@@ -214,11 +214,11 @@ impl ExtensionDefinition {
             io::send(arg(args, 0)?, ctx.arg_type(0)?, ctx.env, &mut out)?;
             Ok(Datum::Bytea(out.into()))
         });
-        self.text_only_type(code)
+        self.define_text_only_type(code)
     }
 
     /// Declares a base type that has no binary format.
-    pub fn text_only_type(&mut self, code: &'static ExtensionType) -> &mut BaseType {
+    pub fn define_text_only_type(&mut self, code: &'static ExtensionType) -> &mut BaseType {
         self.declare_type(code.name, code)
     }
 
@@ -252,7 +252,7 @@ impl ExtensionDefinition {
     }
 
     /// Declares the operators `=` and `<>` for a type. They compare the values' sort keys.
-    pub fn equality_operators(&mut self, name: &str) {
+    pub fn define_equality_operators(&mut self, name: &str) {
         let equal: ScalarFn = scalar!(|a: &Datum, b: &Datum| compare_extension_values(a, b).is_eq());
         self.function(&format!("{name}_eq({name}, {name}) bool"), equal)
             .comparison_operator("=", "=", "<>", "eq");
@@ -263,7 +263,7 @@ impl ExtensionDefinition {
 
     /// Declares a B-tree operator class, and its comparison operators other than `=` and `<>`. They compare the values'
     /// sort keys, and their functions are named `PREFIX_lt` and so on.
-    pub fn btree_class(
+    pub fn define_btree_opclass(
         &mut self,
         class: &str,
         name: &'static str,
@@ -273,7 +273,7 @@ impl ExtensionDefinition {
         self.btree_class_with_collation::<false>(class, name, prefix, operators)
     }
 
-    /// Like [`ExtensionDefinition::btree_class`], but if `COLLATED` is true the sort keys are compared as text under
+    /// Like [`ExtensionDefinition::define_btree_opclass`], but if `COLLATED` is true the sort keys are compared as text under
     /// the call's collation.
     pub(crate) fn btree_class_with_collation<const COLLATED: bool>(
         &mut self,
@@ -320,7 +320,7 @@ impl ExtensionDefinition {
     }
 
     /// Declares functions that hash a type's values by their sort keys, and the hash operator class that uses them.
-    pub fn hash_class(&mut self, class: &str, name: &'static str, function: &str) {
+    pub fn define_hash_opclass(&mut self, class: &str, name: &'static str, function: &str) {
         self.function(&format!("{function}({name}) int4"), |ctx, args| {
             hash_extension_value(ctx, "hashvarlena", args)
         });

@@ -48,9 +48,9 @@ const INDEXED_OPERATORS: &[(i16, &str, &str)] = &[
 fn define_objects(x: &mut ExtensionDefinition) {
     x.base_type(&HSTORE);
     x.placeholder_key_type("ghstore");
-    x.equality_operators("hstore");
-    x.btree_class("btree_hstore_ops", "hstore", "hstore", ["#<#", "#<=#", "=", "#>=#", "#>#"]);
-    x.hash_class("hash_hstore_ops", "hstore", "hstore_hash");
+    x.define_equality_operators("hstore");
+    x.define_btree_opclass("btree_hstore_ops", "hstore", "hstore", ["#<#", "#<=#", "=", "#>=#", "#>#"]);
+    x.define_hash_opclass("hash_hstore_ops", "hstore", "hstore_hash");
     x.gin_class("gin_hstore_ops", "hstore", &INDEX_GIN_KEY_CLASS)
         .with_key_type("text")
         .with_operators(INDEXED_OPERATORS);

@@ -65,7 +65,7 @@ fn define_objects(x: &mut ExtensionDefinition) {
         scalar!(|query: QueryInt, set: Set| query.evaluate(|n| Ok(set.contains(n)))),
     )
     .operator_with_commutator("~~", "@@");
-    define_sets(x);
+    define_set_operators(x);
     define_array_functions(x);
     x.gin_class("gin__int_ops", "int4[]", &INDEX_GIN_KEY_CLASS)
         .with_key_type("int4")
@@ -78,7 +78,7 @@ fn define_objects(x: &mut ExtensionDefinition) {
         .with_operators(INDEXED_OPERATORS);
 }
 
-fn define_sets(x: &mut ExtensionDefinition) {
+fn define_set_operators(x: &mut ExtensionDefinition) {
     x.function(
         "_int_contains(int4[], int4[]) bool",
         scalar!(|a: Set, b: IntList| b.0.iter().all(|n| a.contains(n))),

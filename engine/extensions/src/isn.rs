@@ -63,7 +63,7 @@ static TYPES: [IsnType; 8] = [
 fn define_objects(x: &mut ExtensionDefinition) {
     for own in &TYPES {
         let name = own.extension_type.name;
-        x.text_only_type(&own.extension_type).storage = 'p';
+        x.define_text_only_type(&own.extension_type).storage = 'p';
         x.function(&format!("is_valid({name}) bool"), scalar!(|number: Number| number.is_valid));
         x.function(
             &format!("make_valid({name}) {name}"),

@@ -162,7 +162,7 @@ impl Extension {
     }
 
     fn definition_for_version(&self, version: &str) -> ExtensionDefinition {
-        self.definition(versions::introducing_postgres_version(self.name, version))
+        self.definition(versions::postgres_version_that_introduced(self.name, version))
     }
 
     fn definition(&self, postgres_version: PostgresVersion) -> ExtensionDefinition {

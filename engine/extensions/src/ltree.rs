@@ -72,10 +72,10 @@ fn define_objects(x: &mut ExtensionDefinition) {
     for code in [&LTREE, &LQUERY, &LTXTQUERY] {
         x.base_type(code);
     }
-    x.equality_operators("ltree");
-    x.btree_class("ltree_ops", "ltree", "ltree", COMPARISON_OPERATORS);
+    x.define_equality_operators("ltree");
+    x.define_btree_opclass("ltree_ops", "ltree", "ltree", COMPARISON_OPERATORS);
     if x.postgres_version >= PostgresVersion::V18 {
-        x.hash_class("hash_ltree_ops", "ltree", "hash_ltree");
+        x.define_hash_opclass("hash_ltree_ops", "ltree", "hash_ltree");
     }
     x.function(
         "subltree(ltree, int4, int4) ltree",

@@ -166,7 +166,7 @@ fn show_trigrams(ctx: &CallContext<'_>, text: &str) -> PgResult<Vec<String>> {
     Ok(all.into_iter().map(shown).collect())
 }
 
-fn shared_fraction(shared: usize, in_either: usize) -> f32 {
+fn jaccard_similarity(shared: usize, in_either: usize) -> f32 {
     if shared == 0 { 0.0 } else { shared as f32 / in_either as f32 }
 }
 
@@ -174,7 +174,7 @@ fn similarity(ctx: &CallContext<'_>, a: &str, b: &str) -> PgResult<f32> {
     let letters = CtypeRules::for_database(ctx.env);
     let (a, b) = (trigrams(a, letters)?, trigrams(b, letters)?);
     let shared = a.iter().filter(|trigram| b.binary_search(trigram).is_ok()).count();
-    Ok(shared_fraction(shared, a.len() + b.len() - shared))
+    Ok(jaccard_similarity(shared, a.len() + b.len() - shared))
 }
 
 fn has_similar_word(ctx: &CallContext<'_>, sought: &str, text: &str, strict: bool) -> PgResult<bool> {
@@ -223,7 +223,7 @@ fn word_similarity(ctx: &CallContext<'_>, sought: &str, text: &str, strict: bool
             if std::mem::replace(&mut counted_for[one.trigram_index], end) != end {
                 *(if one.is_in_query { &mut shared } else { &mut others }) += 1;
             }
-            let similarity = shared_fraction(shared, sought.len() + others);
+            let similarity = jaccard_similarity(shared, sought.len() + others);
             if one.may_start_range && similarity >= best_here {
                 (best_here, start) = (similarity, at);
             }

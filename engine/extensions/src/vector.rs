@@ -85,8 +85,8 @@ fn define_type(
     x.base_type(code).storage = 'e';
     x.function(&format!("{name}_typmod_in(cstring[]) int4"), modifier).symbol_suffix =
         if name == "vector" { "" } else { "/2" };
-    x.equality_operators(name);
-    x.btree_class(&format!("{name}_ops"), name, name, COMPARISON_OPERATORS);
+    x.define_equality_operators(name);
+    x.define_btree_opclass(&format!("{name}_ops"), name, name, COMPARISON_OPERATORS);
     x.function(&format!("{name}({name}, int4, bool) {name}"), enforce).implicit_cast();
     for element in ["int4", "float4", "float8", "numeric"] {
         x.function(&format!("array_to_{name}({element}[], int4, bool) {name}"), of_array).assignment_cast();

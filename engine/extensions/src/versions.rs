@@ -31,7 +31,7 @@ pub fn later_versions(extension: &str) -> impl Iterator<Item = &'static str> {
 }
 
 /// Returns the PostgreSQL version that introduced the given version of an extension.
-pub(crate) fn introducing_postgres_version(extension: &str, version: &str) -> PostgresVersion {
+pub(crate) fn postgres_version_that_introduced(extension: &str, version: &str) -> PostgresVersion {
     LATER_EXTENSION_VERSIONS
         .iter()
         .find(|row| (row.0, row.2) == (extension, version))

@@ -226,7 +226,7 @@ mod tests {
 
     /// Checks the errors for malformed `aclitem` values. The expected results were taken from PostgreSQL 15.18.
     #[test]
-    fn malformed_items_are_rejected() {
+    fn malformed_aclitems_are_rejected() {
         let check = |text: &str, expect: &str| {
             let error = parse_acl_item(text, &PlainEnv::default()).expect_err(text);
             assert_eq!(error.message(), expect, "{text}");

@@ -65,7 +65,7 @@ pub struct Numeric {
 
 /// Returns the `22003` error for a number that does not fit PostgreSQL's storage format.
 #[cold]
-pub(crate) fn format_overflow_error() -> PgError {
+pub(crate) fn numeric_format_overflow_error() -> PgError {
     PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, "value overflows numeric format")
 }
 
@@ -200,7 +200,7 @@ impl Numeric {
     /// `22003` when it is too large or has too many decimals.
     pub(crate) fn check_limits(self) -> PgResult<Self> {
         if self.weight > MAX_WEIGHT || self.weight < -MAX_WEIGHT - 1 || self.dscale > MAX_STORED_SCALE {
-            return Err(format_overflow_error());
+            return Err(numeric_format_overflow_error());
         }
         Ok(self)
     }

@@ -428,7 +428,7 @@ mod tests {
 
     /// Checks that the ordering, equality, hashes and index keys of ranges agree.
     #[test]
-    fn keys_are_in_the_order_of_values() {
+    fn range_index_keys_sort_like_the_ranges() {
         let ordered = [
             (types::INT4RANGE, "empty | (,5) | (,) | [1,2) | [1,3) | [1,) | [2,3)"),
             (types::NUMRANGE, "empty | (,1) | (,1] | [1,1] | [1,2) | [1,2] | (1,2) | (1,2] | [1.5,)"),

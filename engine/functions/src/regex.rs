@@ -140,7 +140,7 @@ impl Regex {
         )?;
         let tree = parse(pattern, flags)?;
         let hir = to_regex_hir(&tree, tree.root, false);
-        crate::interrupts::check_if_memory_use_is_large()?;
+        crate::interrupts::check_interrupts_if_memory_use_is_high()?;
         // The library builds an automaton for each direction without checking memory, so reserve for both now.
         crate::memory::check_allocation(
             2 * (tree.nodes.len() * COMPILE_BYTES_PER_PATTERN_BYTE).min(2 * MAX_AUTOMATON_BYTES),

@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parsing_matches_postgres() {
+    fn snapshot_text_is_parsed_as_in_postgresql() {
         let check = |text: &str, expect: Option<&str>| {
             assert_eq!(SnapshotValue::parse(text).map(|value| value.to_text()).as_deref(), expect, "{text}");
         };

@@ -148,7 +148,7 @@ pub fn check_value_size(bytes: usize) -> PgResult<()> {
     if bytes > MAX_ALLOCATION_BYTES {
         return Err(PgError::internal(format!("invalid memory alloc request size {bytes}")));
     }
-    crate::interrupts::check_if_memory_use_is_large()
+    crate::interrupts::check_interrupts_if_memory_use_is_high()
 }
 
 /// Returns the part of a `bpchar` that is compared: the text without trailing spaces.

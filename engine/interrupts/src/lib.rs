@@ -91,9 +91,9 @@ pub fn check_periodically() -> PgResult<()> {
 /// # Errors
 /// Same as [`check`].
 #[inline]
-pub fn check_if_memory_use_is_large() -> PgResult<()> {
+pub fn check_interrupts_if_memory_use_is_high() -> PgResult<()> {
     #[cold]
-    fn check_memory_and_interrupts_if_large() -> PgResult<()> {
+    fn check_memory_limit_and_maybe_interrupts() -> PgResult<()> {
         memory::check_memory_limit()?;
         let usage = memory::current_account().map(|account| account.usage());
         if usage.is_some_and(|usage| usage.statement_bytes >= memory::MEMORY_MEASUREMENT_INTERVAL_BYTES) {
@@ -102,7 +102,7 @@ pub fn check_if_memory_use_is_large() -> PgResult<()> {
             Ok(())
         }
     }
-    if memory::is_memory_sample_due() { check_memory_and_interrupts_if_large() } else { Ok(()) }
+    if memory::is_memory_sample_due() { check_memory_limit_and_maybe_interrupts() } else { Ok(()) }
 }
 
 /// Like `Iterator::any`, but checks for interrupts before each item, for predicates that may be slow.

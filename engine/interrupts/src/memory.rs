@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_is_charged_with_its_workers_and_without_shared_memory() {
+    fn session_memory_usage_includes_workers_and_excludes_shared_memory() {
         let account = Account::new(Box::new(NoopOwner));
         let (kept, shared) = account.run_statement(|| {
             let (kept, shared) = (

@@ -388,7 +388,7 @@ impl PartitionLookup {
     /// Returns the pairs of partitions, one from `self` and one from `other`, that may hold equal non-NULL keys. The
     /// two tables must have compatible partition keys. Pairs may be repeated. Returns `None` for hash partitioning if
     /// neither modulus divides the other.
-    pub(crate) fn overlapping_pairs(&self, other: &PartitionLookup) -> Option<Vec<(usize, usize)>> {
+    pub(crate) fn overlapping_partition_pairs(&self, other: &PartitionLookup) -> Option<Vec<(usize, usize)>> {
         let mut pairs = Vec::from_iter(self.default_partition.zip(other.default_partition));
         for (value, _) in self.list_values.iter().chain(&other.list_values) {
             let key = std::slice::from_ref(value);
@@ -522,7 +522,7 @@ mod tests {
     }
 
     #[test]
-    fn overlaps_are_found() {
+    fn overlapping_partition_bounds_are_detected() {
         let value = |value| RangeDatum::Value(int(value));
         let known = [range_bound(value(10), value(20)), range_bound(RangeDatum::Min, value(5))];
         let table =

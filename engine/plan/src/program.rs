@@ -506,11 +506,11 @@ impl FastOp {
             296 => FastOp::Float(Le),
             297 => FastOp::Float(Gt),
             298 => FastOp::Float(Ge),
-            _ => return FastOp::from_text_oid_or_time_function(proc_oid),
+            _ => return FastOp::from_text_oid_or_datetime_comparison(proc_oid),
         })
     }
 
-    fn from_text_oid_or_time_function(proc_oid: Oid) -> Option<FastOp> {
+    fn from_text_oid_or_datetime_comparison(proc_oid: Oid) -> Option<FastOp> {
         use Comparison::*;
         Some(match proc_oid {
             62 | 67 => FastOp::Text(Eq),

@@ -80,10 +80,15 @@ impl Pruning {
                 value => values[at] = value?,
             }
         }
-        self.select_by_values(&values, &is_unknown, env)
+        self.select_partitions_by_values(&values, &is_unknown, env)
     }
 
-    fn select_by_values(&self, values: &[Datum], is_unknown: &[bool], env: &dyn Env) -> PgResult<Vec<usize>> {
+    fn select_partitions_by_values(
+        &self,
+        values: &[Datum],
+        is_unknown: &[bool],
+        env: &dyn Env,
+    ) -> PgResult<Vec<usize>> {
         let (mut chosen, mut open) = (Vec::new(), vec![&self.root]);
         while let Some(choice) = open.pop() {
             match choice {

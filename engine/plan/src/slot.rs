@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn set_operations_are_correct() {
+    fn slot_set_union_intersection_and_difference_are_correct() {
         let mut left = slot_set_from(&[1, 64, 200]);
         assert!(left.contains(Slot(64)) && !left.contains(Slot(63)) && !left.contains(Slot(900)));
         assert!(left.intersects(&slot_set_from(&[200])) && !left.intersects(&slot_set_from(&[0, 65])));

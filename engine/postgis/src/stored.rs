@@ -78,7 +78,7 @@ impl<'a> StoredGeometry<'a> {
 
     /// Returns the exact 2D bounding box, or `None` if the geometry is empty. Use [`Shape::bounds`] to include Z and M.
     pub fn bounds(&self) -> Option<Bounds> {
-        let corner = |x, y| Coord::xy(from_sortable(x), from_sortable(y));
+        let corner = |x, y| Coord::xy(from_sortable_bytes(x), from_sortable_bytes(y));
         match *self.bbox_corners {
             [left, bottom, right, top] => Some(Bounds { min: corner(left, bottom), max: corner(right, top) }),
             _ => self.point().map(|at| Bounds::from_coord(Coord::xy(at.x, at.y))),
@@ -213,7 +213,7 @@ fn to_sortable_bytes(value: f64) -> [u8; 8] {
     (if bits >> 63 == 0 { bits | 1 << 63 } else { !bits }).to_be_bytes()
 }
 
-fn from_sortable(bytes: [u8; 8]) -> f64 {
+fn from_sortable_bytes(bytes: [u8; 8]) -> f64 {
     let bits = u64::from_be_bytes(bytes);
     f64::from_bits(if bits >> 63 == 1 { bits ^ 1 << 63 } else { !bits })
 }

@@ -56,9 +56,9 @@ pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
     for code @ ExtensionType { name, .. } in [&GEOMETRY, &GEOGRAPHY] {
         let base = x.base_type(code);
         (base.delimiter, base.storage) = (':', 'm');
-        x.equality_operators(name);
-        x.btree_class(&format!("btree_{name}_ops"), name, name, COMPARISON_OPERATORS);
-        x.hash_class(&format!("hash_{name}_ops"), name, &format!("{name}_hash"));
+        x.define_equality_operators(name);
+        x.define_btree_opclass(&format!("btree_{name}_ops"), name, name, COMPARISON_OPERATORS);
+        x.define_hash_opclass(&format!("hash_{name}_ops"), name, &format!("{name}_hash"));
     }
     modifier::define_objects(x);
     boxes::define_objects(x);

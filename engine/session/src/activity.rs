@@ -207,7 +207,7 @@ pub(crate) type SharedActivity = Arc<Mutex<Activity>>;
 
 impl Session {
     /// Initializes the activity row when the session starts.
-    pub(crate) fn report_start(&self, encryption: Option<EncryptionInfo>) {
+    pub(crate) fn report_session_start(&self, encryption: Option<EncryptionInfo>) {
         let mut row = self.registration.activity.lock();
         row.database = self.info.database;
         row.user = self.info.user_oid();
@@ -301,7 +301,7 @@ impl Session {
     }
 
     /// Updates the statistics when the session ends, counting an open transaction as rolled back.
-    pub(crate) fn report_end(&self) {
+    pub(crate) fn report_session_end(&self) {
         self.handle().run_in_session(|| {
             UsageCounter::Rollbacks.record(self.txn.get().is_some().into());
             self.tx().publish_changes(0, false);

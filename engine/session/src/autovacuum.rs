@@ -377,7 +377,7 @@ impl Session {
             is_background: true,
             ..SessionStart::default()
         };
-        let session = Session::start_as(instance, start, true, None)?;
+        let session = Session::start_client_or_worker(instance, start, true, None)?;
         session.state.transaction_stats.borrow_mut().is_autovacuum = true;
         Ok(Some(session))
     }

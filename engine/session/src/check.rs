@@ -203,7 +203,7 @@ impl CheckRun<'_> {
             ignores_role_setting: true,
             ..SessionStart::default()
         };
-        let mut session = Session::start_as(self.instance, start, true, None)?;
+        let mut session = Session::start_client_or_worker(self.instance, start, true, None)?;
         session.reset_for_next_request();
         *self.handle.session.lock() = Some(session.handle());
         if self.handle.is_cancelled.load(Ordering::SeqCst) {
@@ -346,7 +346,7 @@ mod tests {
     /// Tests that index entries without a matching row are reported. SQL cannot produce such entries, so the test
     /// inserts them directly into the indexes.
     #[test]
-    fn stray_entries_are_found() -> PgResult<()> {
+    fn index_entries_without_a_row_are_reported() -> PgResult<()> {
         let (engine, _volume) = Engine::in_memory()?;
         redoubt_catalog::bootstrap(&engine)?;
         let instance = Instance::new_offline(&engine);

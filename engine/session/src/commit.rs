@@ -125,7 +125,7 @@ impl Session {
         self.large_objects.take();
         let frees_space =
             self.space_freeing_xid.take().is_some_and(|xid| self.info.backend.top_xid() == Some(xid));
-        let _freeing = frees_space.then(redoubt_buffer::FreeingSpaceGuard::begin);
+        let _freeing = frees_space.then(redoubt_buffer::SpaceReclaimGuard::begin);
         let pending = self.catalog.begin_commit();
         let changed_catalogs = pending.is_some();
         // Read the setting after deferred triggers, which may change it, and before SET LOCAL values are reverted.
@@ -201,7 +201,7 @@ impl Session {
     }
 
     /// Ensures that the next snapshot includes every commit that has been acknowledged to a client.
-    pub(crate) fn depend_on_asynchronous_commits(&self) {
+    pub(crate) fn add_dependency_on_async_commits(&self) {
         let commits = &self.instance.asynchronous_commits;
         let last = self.instance.last_asynchronous_commit_lsn();
         if last > self.info.backend.dependency_lsn() && last > self.instance.durable_lsn() {

@@ -32,7 +32,7 @@ mod tests {
     use redoubt_error::code;
 
     #[test]
-    fn only_errors_about_stored_data_are_observed() {
+    fn only_errors_about_stored_data_are_reported_as_corruption() {
         const TEST_DATABASE: Option<&str> = Some("observed");
         static SEEN_CORRUPTION_MESSAGES: Mutex<Vec<String>> = Mutex::new(Vec::new());
         set_observer(|error, database| {

@@ -40,7 +40,7 @@ impl Session {
             self.tx().check_not_restricted(action)?;
         }
         redoubt_commands::ddl::create_missing_rds_roles(self.tx(), utility)?;
-        let freeing = frees_space(utility).then(redoubt_buffer::FreeingSpaceGuard::begin);
+        let freeing = frees_space(utility).then(redoubt_buffer::SpaceReclaimGuard::begin);
         let is_watched = !is_non_ddl(utility) || matches!(utility, UtilityStatement::Reindex { .. });
         let watch = if is_watched { EventTriggerScope::begin(self.tx(), utility)? } else { None };
         let result = self.dispatch_utility(utility, text, bound, client);

@@ -32,7 +32,7 @@ impl Session {
     /// # Errors
     /// Same as [`Session::parse`].
     pub fn execute_with_bind(&mut self, limit: u64, client: &mut dyn Client) -> PgResult<()> {
-        self.depend_on_asynchronous_commits();
+        self.add_dependency_on_async_commits();
         self.execute_portal("", limit, true, client)
     }
 

@@ -62,7 +62,7 @@ impl Session {
             if options.analyze { plan()? } else { self.tx().plan_without_running(plan)? };
         let memory = options.shows_memory.then(|| PlanningMemory::measure(&planned.plan));
         let planning_ms = milliseconds_since(started);
-        let planning_usage = redoubt_exec::explain_usage(Usage::thread_totals() - used);
+        let planning_usage = redoubt_exec::usage_for_explain(Usage::thread_totals() - used);
         // CREATE TABLE AS audits its own plan when it fills the new relation.
         let is_audited = creates.is_none() || !options.analyze;
         let _audit = is_audited.then(|| self.tx().audit_plan(&planned.plan, None, bound)).transpose()?;
@@ -128,7 +128,9 @@ impl Session {
         let dml: DmlStatement = match statement {
             StatementKind::Utility(utility) => match &**utility {
                 UtilityStatement::Execute(execute) => {
-                    return self.bind_execute(execute).map(|(_, planned, params)| (planned, params));
+                    return self
+                        .plan_execute_statement(execute)
+                        .map(|(_, planned, params)| (planned, params));
                 }
                 UtilityStatement::DeclareCursor(declare) => {
                     return Ok((self.plan_cursor(declare, &params)?, bound.values.to_vec()));
@@ -219,7 +221,7 @@ impl Session {
                 output.elapsed_ms += started.map_or(0.0, milliseconds_since);
                 used += Usage::thread_totals() - before;
             }
-            output.buffer_usage = redoubt_exec::explain_usage(used);
+            output.buffer_usage = redoubt_exec::usage_for_explain(used);
         } else {
             statement.expect_fetch_of_all_rows();
             statement.fetch(&scope, ALL_ROWS, &mut |_| Ok(()))?;

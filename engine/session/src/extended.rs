@@ -144,7 +144,7 @@ impl Session {
         statement
             .iter()
             .flat_map(|statement| &statement.notices)
-            .for_each(|notice| self.notice_for_statement(notice, text));
+            .for_each(|notice| self.emit_notice_for_statement(notice, text));
         let has_notices = statement.as_ref().is_some_and(|statement| !statement.notices.is_empty());
         self.store_prepared(name, text, statement, types, false)?;
         if name.is_empty() && !has_notices && !self.tx().uses_hint_table() {

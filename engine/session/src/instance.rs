@@ -172,7 +172,7 @@ impl Instance {
         memory::set_limit(settings.int(Parameter::MemoryLimit) as usize * 1024);
         engine.txns().set_change_log_limit(crate::replication::max_slot_wal_keep_bytes(&settings));
         Arc::new(Instance {
-            statement_statistics: crate::statement_statistics::create_if_preloaded(&settings),
+            statement_statistics: crate::statement_statistics::create_statement_stats_if_preloaded(&settings),
             shared: SharedState::new(engine, catalog),
             durability,
             cluster: std::sync::OnceLock::new(),
@@ -308,7 +308,7 @@ impl Instance {
         let waited = began.elapsed();
         self.shared.metrics.record_commit_wait(waited);
         if self.call_statistics.is_enabled() {
-            session.statement_calls().lock().count_commit_wait(waited);
+            session.call_stats_mutex().lock().count_commit_wait(waited);
         }
         result
     }

@@ -33,7 +33,7 @@ impl NoticeDelivery {
 impl Session {
     /// Sets the callback for notices. Call this once, when the client can receive them. The callback runs in the middle
     /// of statements.
-    pub fn on_notice(&self, outlet: impl Fn(&PgError, &str) + Send + 'static) {
+    pub fn set_notice_callback(&self, outlet: impl Fn(&PgError, &str) + Send + 'static) {
         let is_first = self.notices.sink.set(Box::new(outlet)).is_ok();
         assert!(is_first, "a session has one client");
         self.notices.startup_notices.take().into_iter().for_each(|report| self.emit_notice(report));
@@ -43,13 +43,13 @@ impl Session {
     pub(crate) fn emit_notice(&self, report: PgError) {
         match report.fields().position {
             _ if self.notices.is_session_starting => self.notices.startup_notices.borrow_mut().push(report),
-            Some(_) => self.notice_for_statement(&report, &self.last_query_text()),
-            None => self.notice_for_statement(&report, ""),
+            Some(_) => self.emit_notice_for_statement(&report, &self.last_query_text()),
+            None => self.emit_notice_for_statement(&report, ""),
         }
     }
 
     /// Like [`Session::emit_notice`], for a report whose position refers to `statement`.
-    pub(crate) fn notice_for_statement(&self, report: &PgError, statement: &str) {
+    pub(crate) fn emit_notice_for_statement(&self, report: &PgError, statement: &str) {
         self.log(report, statement);
         let Some(outlet) = self.notices.sink.get() else { return };
         let least = match &*self.settings.text(Parameter::ClientMinMessages) {

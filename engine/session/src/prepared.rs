@@ -102,7 +102,7 @@ impl Session {
 
     /// Executes EXECUTE, and returns the command tag of the prepared statement.
     pub(crate) fn execute_named(&self, execute: &Execute, client: &mut dyn Client) -> PgResult<String> {
-        let (prepared, planned, params) = self.bind_execute(execute)?;
+        let (prepared, planned, params) = self.plan_execute_statement(execute)?;
         self.report_executed_plan(&planned.plan);
         self.count_planning_time(&planned.plan);
         let columns = if prepared.returns_rows() {
@@ -121,7 +121,7 @@ impl Session {
     }
 
     /// Returns the prepared statement that an EXECUTE names, its plan, and the values of its parameters.
-    pub(crate) fn bind_execute(
+    pub(crate) fn plan_execute_statement(
         &self,
         execute: &Execute,
     ) -> PgResult<(Arc<PreparedStatement>, PlannedStatement, Vec<Datum>)> {
@@ -306,9 +306,9 @@ impl Session {
         self.revalidate_or_replan(scope, prepared)
     }
 
-    /// Like [`Session::bind_execute`], but fails unless the prepared statement is a query.
+    /// Like [`Session::plan_execute_statement`], but fails unless the prepared statement is a query.
     pub(crate) fn bind_query(&self, execute: &Execute) -> PgResult<(PlannedStatement, Vec<Datum>)> {
-        let (prepared, planned, values) = self.bind_execute(execute)?;
+        let (prepared, planned, values) = self.plan_execute_statement(execute)?;
         match prepared.is_query() {
             true => Ok((planned, values)),
             false => Err(PgError::new(code::WRONG_OBJECT_TYPE, "prepared statement is not a SELECT")),

@@ -201,9 +201,9 @@ fn pg_sequence_parameters(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[D
 
 fn open_sequence(env: &StatementEnv<'_>, oid: Oid) -> PgResult<Arc<Relation>> {
     let relation =
-        env.look_up_or_retry_in_latest(|catalog| catalog.relation_by_oid(oid))?.ok_or_else(|| {
-            PgError::new(code::UNDEFINED_TABLE, format!("could not open relation with OID {oid}"))
-        })?;
+        env.look_up_with_latest_catalog_fallback(|catalog| catalog.relation_by_oid(oid))?.ok_or_else(
+            || PgError::new(code::UNDEFINED_TABLE, format!("could not open relation with OID {oid}")),
+        )?;
     if relation.kind != 'S' {
         return Err(cannot_open_error(&relation.name, relation.kind, "is not a sequence"));
     }

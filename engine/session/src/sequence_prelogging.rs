@@ -8,7 +8,7 @@
 use parking_lot::Mutex;
 use redoubt_access::sequence_list::{self, ListedSequence, MAX_ENTRIES};
 use redoubt_access::{Engine, TableId};
-use redoubt_buffer::{FreeingSpaceGuard, RelKey, RelNode, Space};
+use redoubt_buffer::{RelKey, RelNode, Space, SpaceReclaimGuard};
 use redoubt_commands::sequence::{MAX_ROW_BYTES, SEQUENCE_ROW_TID, SequenceRow};
 use redoubt_error::PgResult;
 use redoubt_page::Lsn;
@@ -85,7 +85,7 @@ impl PreloggedSequences {
         if self.is_recovered.load(Ordering::Acquire) || engine.pool().is_replaying() {
             return Ok(());
         }
-        let (_list, _even_on_a_full_disk) = (self.list_state.lock(), FreeingSpaceGuard::begin());
+        let (_list, _even_on_a_full_disk) = (self.list_state.lock(), SpaceReclaimGuard::begin());
         if !self.is_recovered.load(Ordering::Acquire) {
             let listed = sequence_list::read(engine.space())?;
             for sequence in &listed {

@@ -114,12 +114,12 @@ impl Session {
     /// Fails with `28000` for an unknown user, `3D000` for an unknown database, `53300` if there are too many sessions,
     /// or if a setting in the startup packet is invalid. All errors are fatal.
     pub fn start(instance: &Arc<Instance>, start: SessionStart) -> PgResult<Session> {
-        Session::start_as(instance, start, false, None)
+        Session::start_client_or_worker(instance, start, false, None)
     }
 
     /// Starts a client or worker session. If `cancel_key` is given, the session keeps the process ID and secret that
     /// its client already knows.
-    pub(crate) fn start_as(
+    pub(crate) fn start_client_or_worker(
         instance: &Arc<Instance>,
         start: SessionStart,
         is_worker: bool,
@@ -144,7 +144,7 @@ impl Session {
         let finished =
             session.finish_login_settings(if keeps_user { LoginRoleSettings::default() } else { roles });
         session.notices.is_session_starting = false;
-        session.report_start(encryption);
+        session.report_session_start(encryption);
         finished.map(|()| session)
     }
 
@@ -273,7 +273,7 @@ impl Session {
     }
 
     /// Sets the callback that wakes the session when it is interrupted while waiting for its client.
-    pub fn on_interrupt(&self, wake: impl Fn() + Send + Sync + 'static) {
+    pub fn set_interrupt_waker(&self, wake: impl Fn() + Send + Sync + 'static) {
         self.registration.set_waker(wake);
     }
 
@@ -297,7 +297,7 @@ impl Session {
 
     /// Returns all settings that are reported to the client with ParameterStatus, for the start of the session.
     pub fn reported_settings(&self) -> Vec<(&'static str, String)> {
-        self.settings.all_reports()
+        self.settings.current_reported_settings()
     }
 
     /// Returns the settings reported with ParameterStatus that have changed since the last call.
@@ -486,7 +486,7 @@ impl Drop for Session {
         self.tx().abort_statements(0);
         self.cursors.get_mut().clear();
         self.log_temporary_files();
-        self.report_end();
+        self.report_session_end();
         if let Some(txn) = self.txn.take() {
             txn.abort();
             self.catalog.on_transaction_end();

@@ -134,7 +134,7 @@ impl SessionHandle {
         &self.0.cumulative_usage
     }
 
-    pub(crate) fn statement_calls(&self) -> &Mutex<SessionCallStats> {
+    pub(crate) fn call_stats_mutex(&self) -> &Mutex<SessionCallStats> {
         &self.0.calls
     }
 

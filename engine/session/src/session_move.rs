@@ -281,8 +281,12 @@ impl Session {
             advisory_locks,
             details,
         } = moved;
-        let mut session =
-            Session::start_as(instance, login.to_session_start(details.is_some()), false, Some(cancel_key))?;
+        let mut session = Session::start_client_or_worker(
+            instance,
+            login.to_session_start(details.is_some()),
+            false,
+            Some(cancel_key),
+        )?;
         // Release 0.4.0 sends no manifest, without which the next instance does not avoid the process ids in use.
         if details.is_some() && session.process_id() != cancel_key.0 {
             return Err(PgError::unsupported("moving a session whose process ID is in use"));

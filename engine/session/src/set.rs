@@ -63,7 +63,7 @@ impl Session {
     /// a login trigger.
     pub(crate) fn reset_all_settings(&self) -> PgResult<()> {
         // A session that logged in as a superuser could switch back to its login role and reset anything.
-        let may_reset_any = self.info.is_login_superuser && self.tx().run_as_owner_depth() == 0;
+        let may_reset_any = self.info.is_login_superuser && self.tx().security_definer_nesting_depth() == 0;
         let changed = self.settings.borrow().changed_superuser_parameters();
         let mut kept = Vec::new();
         for parameter in changed {

@@ -61,7 +61,7 @@ impl Session {
         }
         self.tx().backslash_settings().rewrite_to_standard_strings(text, |warning, _| {
             if self.settings.bool(Parameter::EscapeStringWarning) {
-                self.notice_for_statement(&warning, text);
+                self.emit_notice_for_statement(&warning, text);
             }
         })
     }
@@ -78,7 +78,7 @@ impl Session {
         self.info.statement_timestamp_us = timestamp::now_us();
         self.info.backend.interrupts().clear(Interrupt::Cancel);
         self.info.backend.interrupts().clear(Interrupt::OutOfThreads);
-        self.depend_on_asynchronous_commits();
+        self.add_dependency_on_async_commits();
         self.apply_reloaded_settings();
         self.clear_exported_snapshot();
     }
@@ -156,7 +156,7 @@ impl Session {
         let several = statements.len() > 1;
         let last = statements.len() - 1;
         for (index, statement) in statements.iter().enumerate() {
-            statement.notices.iter().for_each(|notice| self.notice_for_statement(notice, text));
+            statement.notices.iter().for_each(|notice| self.emit_notice_for_statement(notice, text));
             if several {
                 self.transaction_block.begin_implicit();
                 self.report_substatement(&text[statement.text_range.clone()]);

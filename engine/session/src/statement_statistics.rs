@@ -15,7 +15,7 @@ use std::time::Instant;
 type StatementBaseline = Option<Box<(Instant, Usage)>>;
 
 /// Creates the `pg_stat_statements` counters, if these settings preload the extension.
-pub(crate) fn create_if_preloaded(settings: &Settings) -> Option<StatementStatistics> {
+pub(crate) fn create_statement_stats_if_preloaded(settings: &Settings) -> Option<StatementStatistics> {
     let is_loaded = settings.preloads_library("pg_stat_statements");
     is_loaded.then(|| StatementStatistics::new(settings.int(Parameter::PgStatStatementsMax) as usize))
 }
@@ -132,7 +132,7 @@ impl Session {
 
     pub(crate) fn count_execution(&self, text: &str, rows: u64, spent: &StatementUsage, run: ExecutionKind) {
         let Some(statistics) = &self.instance.statement_statistics else { return };
-        let used = redoubt_exec::explain_usage(spent.io_usage);
+        let used = redoubt_exec::usage_for_explain(spent.io_usage);
         let run = StatementExecution {
             resource_usage: [
                 used.shared_hit_blocks,

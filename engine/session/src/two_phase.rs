@@ -24,7 +24,7 @@ impl Session {
             self.tx().ensure_transaction()?;
         }
         self.portals.clear();
-        let prepared = self.check_no_origin_progress().and_then(|()| self.finish_and_prepare(gid));
+        let prepared = self.check_no_origin_progress().and_then(|()| self.prepare_current_transaction(gid));
         self.transaction_timer.take();
         self.transaction_block.reset();
         let lsn = prepared.inspect_err(|_| self.abort())?;
@@ -40,7 +40,7 @@ impl Session {
         Ok("PREPARE TRANSACTION".into())
     }
 
-    fn finish_and_prepare(&self, gid: &str) -> PgResult<Lsn> {
+    fn prepare_current_transaction(&self, gid: &str) -> PgResult<Lsn> {
         let tx = self.tx();
         self.check_not_in_recovery("PREPARE TRANSACTION")?;
         while tx.subtransaction_depth() > 0 {

@@ -259,7 +259,7 @@ impl Session {
             UtilityStatement::CreateDomain(create) => ddl::create_domain(self.tx(), create)?,
             UtilityStatement::AlterDomain { name, command } => ddl::alter_domain(self.tx(), name, command)?,
             UtilityStatement::Rename(rename) if is_type_or_domain(rename.relation_kind) => {
-                ddl::rename_in_type(self.tx(), rename)?
+                ddl::execute_type_or_domain_rename(self.tx(), rename)?
             }
             UtilityStatement::AlterOwner { object, target, new_owner } if is_type_or_domain(*object) => {
                 ddl::alter_type_owner(self.tx(), *object, &target.name, new_owner)?;

@@ -201,7 +201,7 @@ impl<'t> Cursor<'t> {
     }
 
     /// Consumes a phrase if its first keyword is next. The remaining keywords are then required.
-    pub(crate) fn eat_first_expect_rest(&mut self, keywords: &[&str]) -> PgResult<bool> {
+    pub(crate) fn eat_phrase_if_started(&mut self, keywords: &[&str]) -> PgResult<bool> {
         if !self.at(keywords[0]) {
             return Ok(false);
         }
@@ -302,10 +302,10 @@ impl<'t> Cursor<'t> {
 
     /// Whether the next token can be a column or table name.
     pub(crate) fn at_col_id(&self) -> bool {
-        self.at_col_id_nth(0)
+        self.is_col_id_at_offset(0)
     }
 
-    pub(crate) fn at_col_id_nth(&self, n: usize) -> bool {
+    pub(crate) fn is_col_id_at_offset(&self, n: usize) -> bool {
         match self.peek_nth(n) {
             Token::Word(Word { quote_style: Some(_), .. }) => true,
             Token::Word(Word { value, .. }) => !matches!(

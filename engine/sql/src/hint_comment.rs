@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn different_hints_give_different_normalised_text() {
+    fn different_hints_give_different_normalized_text() {
         let shape = |text: &str| crate::normalise(text).expect(text).normalised_text;
         assert_eq!(shape("SELECT /*+a*/ 1"), shape("SELECT /*+a*/ 2"));
         assert_ne!(shape("SELECT /*+a*/ 1"), shape("SELECT /*+b*/ 1"));

@@ -209,7 +209,7 @@ impl Transaction<'_> {
     }
 
     /// Returns the number of nested calls of [`Transaction::run_as_owner`] that are running.
-    pub fn run_as_owner_depth(self) -> u32 {
+    pub fn security_definer_nesting_depth(self) -> u32 {
         self.state.security_definer_depth.get()
     }
 

@@ -72,7 +72,7 @@ impl StatementEnv<'_> {
     /// Looks up an object that a value refers to, retrying with the latest catalogs if it is not found. The value may
     /// be newer than the statement's catalogs: it can come from a row that the statement waited for, or from a volatile
     /// function.
-    pub fn look_up_or_retry_in_latest<T>(
+    pub fn look_up_with_latest_catalog_fallback<T>(
         &self,
         look_up: impl Fn(CatalogView<'_>) -> PgResult<Option<T>>,
     ) -> PgResult<Option<T>> {
@@ -107,7 +107,7 @@ impl Env for StatementEnv<'_> {
     }
 
     fn type_info(&self, oid: Oid) -> PgResult<Option<TypeRef>> {
-        self.look_up_or_retry_in_latest(|catalog| catalog.type_info(oid))
+        self.look_up_with_latest_catalog_fallback(|catalog| catalog.type_info(oid))
     }
 
     fn collation(&self, oid: Oid) -> PgResult<Collation> {
@@ -130,11 +130,12 @@ impl Env for StatementEnv<'_> {
     }
 
     fn range_type(&self, oid: Oid) -> PgResult<Option<RangeType>> {
-        self.look_up_or_retry_in_latest(|catalog| catalog.range_type(oid))
+        self.look_up_with_latest_catalog_fallback(|catalog| catalog.range_type(oid))
     }
 
     fn enum_by_label(&self, type_oid: Oid, label: &str) -> PgResult<Option<EnumValue>> {
-        let found = self.look_up_or_retry_in_latest(|catalog| catalog.enum_by_label(type_oid, label))?;
+        let found =
+            self.look_up_with_latest_catalog_fallback(|catalog| catalog.enum_by_label(type_oid, label))?;
         if found.as_ref().is_some_and(|member| self.tx.catalog.is_new_enum_label(member.oid)) {
             let message =
                 format!("unsafe use of new value \"{label}\" of enum type {}", self.type_name(type_oid, -1)?);
@@ -145,7 +146,7 @@ impl Env for StatementEnv<'_> {
     }
 
     fn enum_label(&self, member: Oid) -> PgResult<Option<Arc<str>>> {
-        self.look_up_or_retry_in_latest(|catalog| catalog.enum_label(member))
+        self.look_up_with_latest_catalog_fallback(|catalog| catalog.enum_label(member))
     }
 
     fn enum_members(&self, type_oid: Oid) -> PgResult<Vec<EnumValue>> {
@@ -167,7 +168,9 @@ impl Env for StatementEnv<'_> {
             self.scope.check_schema_usage(schema)?;
         }
         self.with_current_search_path(|env| {
-            env.look_up_or_retry_in_latest(|catalog| catalog.resolve_reg_name(kind, text, env.search_path))
+            env.look_up_with_latest_catalog_fallback(|catalog| {
+                catalog.resolve_reg_name(kind, text, env.search_path)
+            })
         })
         .map_err(|error| if kind == RegKind::Type { prefer_parser_error(error, text) } else { error })
     }
@@ -178,7 +181,9 @@ impl Env for StatementEnv<'_> {
 
     fn reg_name(&self, kind: RegKind, oid: Oid) -> PgResult<Option<String>> {
         self.with_current_search_path(|env| {
-            env.look_up_or_retry_in_latest(|catalog| catalog.format_reg_name(kind, oid, env.search_path))
+            env.look_up_with_latest_catalog_fallback(|catalog| {
+                catalog.format_reg_name(kind, oid, env.search_path)
+            })
         })
     }
 

@@ -40,7 +40,7 @@ impl Transaction<'_> {
         };
         let dml = dml.ok_or_else(|| PgError::internal("an internal statement cannot be planned"))?;
         let (planned, cached) = self.plan_for_cache(|| {
-            self.plan_for_origin(
+            self.plan_client_or_internal_statement(
                 &dml,
                 &Params::with_fixed_types(types.to_vec()),
                 StatementOrigin::ServerGenerated,

@@ -90,11 +90,11 @@ const MAX_REPLANS: usize = 100;
 impl<'s> Transaction<'s> {
     /// Plans a client statement and locks its tables. The session must be in a transaction.
     pub fn plan(self, statement: &DmlStatement, params: &Params) -> PgResult<PlannedStatement> {
-        self.plan_for_origin(statement, params, StatementOrigin::Client)
+        self.plan_client_or_internal_statement(statement, params, StatementOrigin::Client)
     }
 
     /// Like [`Transaction::plan`], but `origin` says whether the client sent the statement or the server generated it.
-    pub(crate) fn plan_for_origin(
+    pub(crate) fn plan_client_or_internal_statement(
         self,
         statement: &DmlStatement,
         params: &Params,
@@ -120,7 +120,7 @@ impl<'s> Transaction<'s> {
         self.plan_and_lock(
             || StatementScope::current(self),
             |scope| {
-                self.plan_for_fraction_in_scope(
+                self.plan_with_tuple_fraction(
                     scope,
                     statement,
                     params,
@@ -201,10 +201,10 @@ impl<'s> Transaction<'s> {
         params: &Params,
         origin: StatementOrigin,
     ) -> PgResult<PlannedStatement> {
-        self.plan_for_fraction_in_scope(scope, statement, params, 0.0, origin)
+        self.plan_with_tuple_fraction(scope, statement, params, 0.0, origin)
     }
 
-    fn plan_for_fraction_in_scope(
+    fn plan_with_tuple_fraction(
         self,
         scope: &StatementScope<'_>,
         statement: &DmlStatement,

@@ -482,7 +482,7 @@ mod tests {
     }
 
     #[test]
-    fn set_and_set_local_end_with_their_transaction() {
+    fn rollback_undoes_set_and_commit_undoes_only_set_local() {
         let mut settings = Settings::default();
         let set = |s: &mut Settings, text, local, level| {
             s.set("work_mem", Some(text), local, level, false).expect(text)
@@ -550,7 +550,7 @@ mod tests {
     }
 
     #[test]
-    fn custom_parameters_and_reports() {
+    fn custom_parameters_can_be_set_and_changed_settings_are_reported() {
         let mut settings = Settings::default();
         settings.set("a.b", Some("x"), false, 0, false).expect("custom");
         assert_eq!(settings.show("A.B").expect("set"), "x");

@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn number_is_reused_only_by_snapshots_that_see_its_schema_empty() {
+    fn temp_schema_number_is_reused_only_by_snapshots_that_see_the_schema_empty() {
         let numbers = TempSchemaNumberAllocator::default();
         assert_eq!((numbers.allocate(Lsn::new(5)), numbers.allocate(Lsn::new(5))), (1, 2));
         numbers.release(1, Lsn::new(9));

@@ -315,7 +315,7 @@ pub fn analyze_when_condition(
         names: ROW_PARAMETER_NAMES[..2].iter().map(name).chain(system_rows).collect(),
         ..VariableNames::default()
     };
-    let params = Params::with_named_types(when_condition_param_types(table), Arc::new(names));
+    let params = Params::with_types_and_names(when_condition_param_types(table), Arc::new(names));
     let context = AnalyzeContext { catalog: env.catalog, env, search_path, params };
     analyze_expression(raw, ParseExprKind::TriggerWhen, None, context)
 }

@@ -24,7 +24,7 @@ pub(crate) struct ActiveBitmapWords([AtomicU64; 2]);
 
 impl ActiveBitmapWords {
     /// Returns the positions of the set bits.
-    pub(crate) fn set_bit_positions(&self, resource: HeldResourceKind) -> impl Iterator<Item = usize> {
+    pub(crate) fn positions_of_set_bits(&self, resource: HeldResourceKind) -> impl Iterator<Item = usize> {
         let word = self.0[resource as usize].load(Ordering::SeqCst);
         let rests = std::iter::successors(Some(word), |rest| Some(rest & rest.wrapping_sub(1)));
         rests.take_while(|rest| *rest != 0).map(|rest| rest.trailing_zeros() as usize)

@@ -353,7 +353,10 @@ impl BackendRegistry {
         fence(Ordering::SeqCst);
         let slots = self.slots.read();
         for (slots, words) in slots.chunks(BACKENDS_PER_WORD).zip(self.active_bitmaps.read().iter()) {
-            words.set_bit_positions(resource).filter_map(|place| slots[place].as_ref()).for_each(&mut visit);
+            words
+                .positions_of_set_bits(resource)
+                .filter_map(|place| slots[place].as_ref())
+                .for_each(&mut visit);
         }
     }
 

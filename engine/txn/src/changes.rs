@@ -144,7 +144,7 @@ impl TxnManager {
     /// Returns any error from the volume.
     pub fn log_empty_change_record(&self) -> PgResult<Lsn> {
         let log = &self.inner.change_log;
-        let _deferred = log.space.pool().throttle_now_then_exempt()?;
+        let _deferred = log.space.pool().throttle_and_begin_exemption()?;
         let mut state = log.state.lock();
         log.ensure_free_space(&mut state)?;
         state.ring().encode_fragment_item(None, &[]).append(&log.space)
@@ -248,7 +248,7 @@ impl ChangeLog {
     pub(crate) fn spill(&self, xid: Xid, pending: &mut PendingChanges) -> PgResult<()> {
         let (mut done, mut result) = (0, Ok(()));
         while result.is_ok() && done < pending.buffer.len() {
-            result = self.space.pool().throttle_now_then_exempt().and_then(|_deferred| {
+            result = self.space.pool().throttle_and_begin_exemption().and_then(|_deferred| {
                 self.write_fragment(&mut self.state.lock(), xid, pending, done).map(|bytes| done += bytes)
             });
         }

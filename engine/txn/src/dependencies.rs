@@ -74,7 +74,7 @@ impl Backend {
     /// Records that this connection encountered the commit at `lsn` while locking or modifying a row. Responses to the
     /// client then wait until that commit is durable, but taking a snapshot does not.
     #[inline]
-    pub fn depend_on_row_commit(&self, lsn: Lsn) {
+    pub fn record_row_commit_dependency(&self, lsn: Lsn) {
         self.dependencies.observed_commit_lsn.raise_to(lsn);
         self.dependencies.row_commit_lsn.raise_to(lsn);
     }

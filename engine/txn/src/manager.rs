@@ -409,7 +409,7 @@ impl TxnManager {
             && lsn > vdl
             && !backend.temporary_commits.commits_above_lsn(vdl).contains(lsn)
         {
-            backend.depend_on_row_commit(lsn);
+            backend.record_row_commit_dependency(lsn);
         }
     }
 }

@@ -296,7 +296,7 @@ impl RowLocks {
                 last = last.max(lsn.load(Ordering::Acquire));
             }
         }
-        txn.backend().depend_on_row_commit(Lsn::new(last));
+        txn.backend().record_row_commit_dependency(Lsn::new(last));
     }
 
     #[inline]

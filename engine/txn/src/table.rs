@@ -185,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn chunks_are_added_and_dropped() {
+    fn commit_table_adds_chunks_and_drops_only_settled_ones() {
         let table = CommitTable::new(Xid::new(20_000));
         let old = table.directory();
         assert_eq!(table.state(Xid::new(20_000)), None);

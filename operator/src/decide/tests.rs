@@ -82,7 +82,7 @@ fn an_update_restarts_nodes_then_readers_then_the_writer() {
 }
 
 #[test]
-fn a_bad_template_stops_at_one_pod_and_can_be_corrected() {
+fn rollout_of_a_bad_pod_template_stops_at_one_pod_and_can_be_corrected() {
     check_decisions(
         1,
         &[
@@ -129,13 +129,13 @@ fn scaling_down_never_removes_the_writer() {
 }
 
 #[test]
-fn a_writer_without_readers_gets_one_for_its_update() {
+fn a_writer_without_readers_gets_a_reader_to_switch_over_to_during_an_update() {
     assert_eq!(decide(desired_with_readers(0), &observed_state(1, "i0 old")).instance_replicas, 2);
     check_decisions(0, &[("i0 old", "2 SwitchOver(1)"), ("i0 old reader, i1 writer", "2 Evict(i0)")]);
 }
 
 #[test]
-fn a_restore_has_one_instance() {
+fn a_restoring_cluster_runs_only_one_instance() {
     assert_eq!(
         decide(DesiredState { is_restoring: true, ..desired_with_readers(3) }, &ObservedState::default())
             .instance_replicas,

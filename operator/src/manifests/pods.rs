@@ -127,7 +127,7 @@ impl Manifests<'_> {
         node.finish()
     }
 
-    pub(super) fn instance_with_restore_container(&self) -> Value {
+    pub(super) fn instance_pod_with_restore_container(&self) -> Value {
         let mut pod = self.instance_pod().finish();
         if let Some(mut first) = self.restore_container() {
             first.container["name"] = json!("origin");

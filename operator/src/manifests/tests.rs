@@ -51,7 +51,7 @@ fn a_restore_target_is_escaped_and_finishing_a_restore_restarts_no_pods() {
 }
 
 #[test]
-fn a_clone_on_demand_copies_nothing_and_releases_its_hold() {
+fn an_on_demand_clone_copies_nothing_and_releases_its_retention_hold() {
     for (is_on_demand, release) in [(true, r#""backup","release","s""#), (false, r#""snapshot","drop","s""#)]
     {
         let mut record = record_with_fields(&format!(
@@ -69,7 +69,7 @@ fn a_clone_on_demand_copies_nothing_and_releases_its_hold() {
 }
 
 #[test]
-fn the_budget_leaves_a_write_quorum() {
+fn the_pod_disruption_budget_preserves_a_write_quorum() {
     for (fields, expected) in [("copies: 6", 4), ("copies: 3", 2), ("copies: 1", 0)] {
         let objects = with_manifests(&record_with_fields(fields), |manifests| manifests.supporting_objects());
         let budget = objects.iter().find(|object| object["metadata"]["name"] == "shop-node").unwrap();
@@ -140,7 +140,7 @@ fn cleanup_tasks_access_an_archive_as_the_members_do() {
 }
 
 #[test]
-fn the_image_task_prints_all_formats() {
+fn the_image_check_task_lists_all_formats() {
     assert!(
         with_manifests(&record_with_fields(""), |manifests| manifests.image_check_task())
             .to_string()

@@ -56,7 +56,8 @@ impl ReconcilePass<'_> {
         self.resize_claims(&new.spec.storage, true).await?;
         if is_first || new.spec.image != self.record.spec.image {
             let printed = self.namespace.run_task(&manifests.image_check_task()).await?;
-            new.formats = refusals::accept_formats(&self.record.formats, &printed, new.spec.allow_downtime)?;
+            new.formats =
+                refusals::check_image_formats(&self.record.formats, &printed, new.spec.allow_downtime)?;
         }
         if let (Some(version), None) = (new.pending_upgrade(), self.record.pending_upgrade()) {
             refuse_if(

@@ -37,7 +37,7 @@ impl ReconcilePass<'_> {
         let verifiers = passwords.iter().map(|(role, password)| {
             (role.clone(), sql::scram_verifier(password, &salt(role).as_bytes()[..16]))
         });
-        let script = sql::apply_spec_script(&spec, &verifiers.collect(), &self.record.progress);
+        let script = sql::roles_and_databases_sql(&spec, &verifiers.collect(), &self.record.progress);
         self.namespace.run_psql(writer, &script).await?;
         (self.record.progress.grants, self.record.progress.has_roles) = (sql::grants(&spec), true);
         self.record.progress.owners = spec.databases.into_iter().map(|one| (one.name, one.owner)).collect();

@@ -126,7 +126,7 @@ impl Diagnosis {
 }
 
 /// Returns advice on how to start a directory in which nothing is running.
-pub(crate) fn start_advice(dir: &Path, topology: &Topology) -> String {
+pub(crate) fn advice_on_starting(dir: &Path, topology: &Topology) -> String {
     match LastStart::read(dir) {
         Some(last) => format!("start it as last time: {}", start_command(dir, topology, &last.options)),
         None => format!("start it, adding its usual options: {}", start_command(dir, topology, &[])),
@@ -192,7 +192,7 @@ impl DiagnosisBuilder {
         let writer = status.local_or_remote_writer();
         if !is_running {
             let verdict = if writer.is_some() { ClusterHealth::Degraded } else { ClusterHealth::Stopped };
-            let remedy = start_advice(&self.dir, &self.topology);
+            let remedy = advice_on_starting(&self.dir, &self.topology);
             self.add_problem(verdict, Error::no_server_running(&self.dir), remedy);
         }
         if self.verdict != ClusterHealth::Stopped {
@@ -308,7 +308,7 @@ impl DiagnosisBuilder {
     /// have waited for a while, and not at all if a quorum of nodes still has free space.
     fn check_disk_space(&mut self) {
         let is_short = |folder: &PathBuf| {
-            matches!(redoubt_archive::missing_free_space_bytes(folder, MIN_FREE_BYTES), Ok(1..))
+            matches!(redoubt_archive::free_space_shortfall_bytes(folder, MIN_FREE_BYTES), Ok(1..))
         };
         let short = process_discovery::member_dirs(&self.dir).find(is_short);
         if let Some(folder) = short {

@@ -91,7 +91,7 @@ impl Router {
             && self.pending_role_change_count == 0
             && self.connections.iter().all(is_steady)
             && !self.endpoints.iter().any(ClientEndpoint::has_sessions_awaiting_reader)
-            && self.peers.as_ref().is_none_or(|peers| !peers.has_peer_suspended_sockets())
+            && self.peers.as_ref().is_none_or(|peers| !peers.has_sockets_suspended_by_peer())
     }
 
     pub(super) fn into_handover(self, door: OwnedFd) -> Result<(RouterHandoverState, HandoverFiles)> {

@@ -180,7 +180,7 @@ impl Peers {
     }
 
     /// Returns whether another router has suspended any proxied socket, which means that it is restarting.
-    pub(super) fn has_peer_suspended_sockets(&self) -> bool {
+    pub(super) fn has_sockets_suspended_by_peer(&self) -> bool {
         !self.peer_suspended_sockets.lock().is_empty()
     }
 
@@ -236,7 +236,7 @@ impl Peers {
                 let client = peers.proxied_client_guard(&parcel.call);
                 let called = match parcel.files.get(1) {
                     _ if !failed.is_empty() => Ok(None),
-                    Some(session) => peers.call_with_session(to, &parcel.call, session).await,
+                    Some(session) => peers.send_session_to_router(to, &parcel.call, session).await,
                     None => Ok(peers.call(to, &parcel.call).await.ok()),
                 };
                 match called {
@@ -267,7 +267,7 @@ impl Peers {
     ///
     /// After an error the call must not be retried, because the session may have arrived. Two copies of the session
     /// would run its next statement twice, and would encrypt their TLS traffic with the same nonces.
-    async fn call_with_session(
+    async fn send_session_to_router(
         &self,
         to: SocketAddr,
         call: &RouterCall,

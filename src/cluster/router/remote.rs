@@ -75,7 +75,8 @@ impl Command {
         let receive =
             || told.recv_timeout(PING_INTERVAL).map_err(|_| io::Error::from(io::ErrorKind::TimedOut));
         let answers_ping = || Self::Overview.send(router, &identity, Some(2 * CONNECT_TIMEOUT)).is_ok();
-        requests::wait_while_alive(receive, answers_ping).map_err(|_| Error::NoResponse("the router"))?
+        requests::receive_while_peer_answers_pings(receive, answers_ping)
+            .map_err(|_| Error::NoResponse("the router"))?
     }
 
     fn send(self, router: SocketAddr, identity: &Identity, limit: Option<Duration>) -> Result<Value> {

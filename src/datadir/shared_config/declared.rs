@@ -46,7 +46,7 @@ impl ConfigFileContents {
 
     /// Stores this as the initial configuration of a new cluster, before any member can join it.
     pub(crate) fn initialise(&self, store: &dyn MetadataStore) -> Result<()> {
-        let (values, encryption) = (self.validated_values()?, super::new_dir_encryption_value()?);
+        let (values, encryption) = (self.validated_values()?, super::master_key_id_for_new_dir()?);
         let change = |record: &mut ConfigRecord| {
             record.0.remove(MASTER_KEY_ID_CONFIG_KEY);
             record.set_unless_newer(MASTER_KEY_ID_CONFIG_KEY, &encryption, DEFAULT_VALUE_TIMESTAMP);

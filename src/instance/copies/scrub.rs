@@ -60,7 +60,7 @@ impl Scrub {
         let (took, next_page) = (begun.elapsed(), pages.end);
         self.is_round_complete &= findings.uncompared.is_empty();
         copies.record_findings(findings.uncompared.is_empty().then_some(pages).as_slice(), &findings)?;
-        let pause = pause_after_request(took, self.period, volume_pages);
+        let pause = pause_duration_after_request(took, self.period, volume_pages);
         if next_page < volume_pages {
             self.next_page = Some(next_page);
             return Ok(pause);
@@ -73,7 +73,7 @@ impl Scrub {
 
 /// Returns how long to pause after a comparison request that lasted `took`. The pauses spread the requests for the
 /// whole volume over half of `period`, but are longer if that pace would keep the storage nodes busy.
-fn pause_after_request(took: Duration, period: Duration, volume_pages: u64) -> Duration {
+fn pause_duration_after_request(took: Duration, period: Duration, volume_pages: u64) -> Duration {
     let requests = volume_pages.div_ceil(MAX_COMPARED_PAGES);
     period.div_f64(2.0 * requests as f64).min(MAX_PAUSE).max(took * MIN_PAUSE_TO_REQUEST_RATIO)
 }
@@ -83,10 +83,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn busy_nodes_take_precedence_over_the_period() {
+    fn scrub_slows_down_for_busy_nodes_even_if_it_overruns_its_period() {
         let (week, ms) = (Duration::from_secs(7 * 86_400), Duration::from_millis);
-        assert_eq!(pause_after_request(ms(1), week, 1 << 20), MAX_PAUSE);
-        assert!((ms(144)..ms(145)).contains(&pause_after_request(ms(1), week, 1 << 27)));
-        assert_eq!(pause_after_request(ms(100), week, 1 << 27), ms(2000));
+        assert_eq!(pause_duration_after_request(ms(1), week, 1 << 20), MAX_PAUSE);
+        assert!((ms(144)..ms(145)).contains(&pause_duration_after_request(ms(1), week, 1 << 27)));
+        assert_eq!(pause_duration_after_request(ms(100), week, 1 << 27), ms(2000));
     }
 }

@@ -257,7 +257,7 @@ impl Archiver {
     /// Stops the archiver at the end of a command-line operation. If no other writer will start, this waits for a slow
     /// object store without a timeout: no client is waiting, and nothing else would archive the remaining log. A store
     /// that is already failing gets only the normal timeout of `stop`.
-    pub fn stop_after_command(&self, stop: StopReason) -> bool {
+    pub fn stop_at_cli_exit(&self, stop: StopReason) -> bool {
         if stop != StopReason::ClusterShutdown || self.progress().error.is_some() {
             return self.stop(stop);
         }

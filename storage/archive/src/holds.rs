@@ -32,7 +32,7 @@ impl Archive {
     /// # Errors
     /// When the store fails.
     pub fn retention_holds(&self) -> Result<Vec<RetentionHold>> {
-        let all = self.store.list_kinds(&[ObjectKind::Hold, ObjectKind::CloneLocation])?;
+        let all = self.store.list_objects_of_kinds(&[ObjectKind::Hold, ObjectKind::CloneLocation])?;
         let read =
             |name: ArchiveObjectName| self.store.get_json(&name).unwrap_or_else(|_| "(unreadable)".into());
         let describe = |hold: &ArchiveObjectName| RetentionHold {
@@ -47,8 +47,12 @@ impl Archive {
     /// # Errors
     /// When the store fails.
     pub fn release_retention_hold(&self, time: Time) -> Result<bool> {
-        let found =
-            self.store.list_kinds(&[ObjectKind::Hold])?.names().copied().find(|hold| hold.time == time);
+        let found = self
+            .store
+            .list_objects_of_kinds(&[ObjectKind::Hold])?
+            .names()
+            .copied()
+            .find(|hold| hold.time == time);
         found.map_or(Ok(false), |hold| release(&self.store, &hold).map(|()| true))
     }
 }
@@ -56,7 +60,7 @@ impl Archive {
 /// Deletes the retention holds that have expired, and returns the others.
 pub(crate) fn delete_expired_holds(store: &Store) -> Result<Vec<ArchiveObjectName>> {
     let mut live = Vec::new();
-    for hold in store.list_kinds(&[ObjectKind::Hold])?.names() {
+    for hold in store.list_objects_of_kinds(&[ObjectKind::Hold])?.names() {
         if Time::now().duration_since(hold.time) < UNCONFIRMED_HOLD_TTL || is_hold_confirmed(store, hold)? {
             live.push(*hold);
         } else {

@@ -48,7 +48,7 @@ pub use restore::{
 };
 pub use restore_test::{RestoreTest, RestoreTestReport};
 pub use retention::ArchiveLimits;
-pub use store::{destroy_archive, enable_long_retries, missing_free_space_bytes};
+pub use store::{destroy_archive, enable_long_retries, free_space_shortfall_bytes};
 pub use verify::VerificationReport;
 pub use write_back::{BacktrackPageImages, estimate_compressed_bytes, fill_volume};
 

@@ -53,11 +53,11 @@ struct StoredOwner {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct StoredSwitchReason(#[serde(with = "SwitchReasonName")] pub(crate) FolderSwitchReason);
+pub(crate) struct StoredSwitchReason(#[serde(with = "FolderSwitchReasonDef")] pub(crate) FolderSwitchReason);
 
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "FolderSwitchReason")]
-enum SwitchReasonName {
+enum FolderSwitchReasonDef {
     #[serde(rename = "moved")]
     ClusterMoved,
     #[serde(rename = "rival")]

@@ -121,7 +121,7 @@ impl Archive {
     /// # Errors
     /// When the store fails, or the location contains several volumes.
     pub fn open(location: &Location, source: ArchiveListingSource) -> Result<Self> {
-        Self::from_store(Store::open(location.clone())?.into_only_volume_store()?, source)
+        Self::from_store(Store::open(location.clone())?.resolve_single_volume_store()?, source)
     }
 
     pub(crate) fn from_store(store: Store, source: ArchiveListingSource) -> Result<Self> {

@@ -178,7 +178,7 @@ impl Archive {
     fn has_restore_plan_expired(&self, plan: &RestorePlan) -> Result<bool> {
         Ok(self
             .store
-            .list_kinds(&[ObjectKind::BaseBackup])?
+            .list_objects_of_kinds(&[ObjectKind::BaseBackup])?
             .names()
             .next()
             .is_some_and(|oldest| *oldest > plan.best_base_backup()))

@@ -150,7 +150,7 @@ impl Store {
     }
 
     /// Returns the store of the single volume archived at this location or in a subfolder of it.
-    pub(crate) fn into_only_volume_store(self) -> Result<Self> {
+    pub(crate) fn resolve_single_volume_store(self) -> Result<Self> {
         let mut folders = self.list_subfolders("")?;
         folders.retain(|name| name.starts_with(VOLUME_PREFIX));
         match folders.as_slice() {
@@ -222,7 +222,7 @@ impl Store {
     /// Lists all objects of an archive, including those that a writer uploaded after it had lost ownership of the
     /// folder.
     pub(crate) fn list(&self) -> Result<ArchiveCatalog> {
-        self.list_kinds(&[
+        self.list_objects_of_kinds(&[
             ObjectKind::BaseBackup,
             ObjectKind::PageImages,
             ObjectKind::RestorePoint,
@@ -237,7 +237,7 @@ impl Store {
     /// from the base backups' manifests, and lists the object store only for newer ones. So it omits older image
     /// objects that are in no manifest.
     pub(crate) fn catalog_from_manifests(&self) -> Result<ArchiveCatalog> {
-        let mut catalog = self.list_kinds(&[
+        let mut catalog = self.list_objects_of_kinds(&[
             ObjectKind::BaseBackup,
             ObjectKind::RestorePoint,
             ObjectKind::LogGapMarker,
@@ -253,7 +253,7 @@ impl Store {
         let Some((named, ArchiveObjectName { after_lsn: after, epoch, serial, .. })) =
             named.zip(bases.last())
         else {
-            catalog.merge_from(self.list_kinds(&[ObjectKind::PageImages])?);
+            catalog.merge_from(self.list_objects_of_kinds(&[ObjectKind::PageImages])?);
             return Ok(catalog);
         };
         catalog.extend(named.into_iter().flatten());
@@ -265,7 +265,7 @@ impl Store {
         Ok(catalog)
     }
 
-    pub(crate) fn list_kinds(&self, kinds: &[ObjectKind]) -> Result<ArchiveCatalog> {
+    pub(crate) fn list_objects_of_kinds(&self, kinds: &[ObjectKind]) -> Result<ArchiveCatalog> {
         self.collect_catalog(|| {
             stream::iter(kinds).flat_map(|kind| self.objects.list(Some(&self.path(kind.folder()))))
         })
@@ -341,7 +341,7 @@ impl Store {
         let mut merged = self.last_merged_object.lock();
         if merged.as_ref().is_none_or(|(merged, _)| !merged.supersedes(name)) {
             let found = self
-                .list_kinds(&[ObjectKind::Log])?
+                .list_objects_of_kinds(&[ObjectKind::Log])?
                 .names()
                 .copied()
                 .filter(|log| log.supersedes(name))
@@ -560,7 +560,7 @@ fn chown_to_folder_owner(folder: &Path, path: &Path) -> io::Result<()> {
 }
 
 pub(crate) fn check_free_space(directory: &Path) -> io::Result<()> {
-    if missing_free_space_bytes(directory, 0)? > 0 {
+    if free_space_shortfall_bytes(directory, 0)? > 0 {
         return Err(io::Error::new(io::ErrorKind::StorageFull, "its file system is nearly full"));
     }
     Ok(())
@@ -571,7 +571,7 @@ pub(crate) fn check_free_space(directory: &Path) -> io::Result<()> {
 ///
 /// # Errors
 /// When the file system's free space cannot be queried.
-pub fn missing_free_space_bytes(directory: &Path, needed_bytes: u64) -> io::Result<u64> {
+pub fn free_space_shortfall_bytes(directory: &Path, needed_bytes: u64) -> io::Result<u64> {
     let space = rustix::fs::statvfs(directory)?;
     let bytes = |blocks: u64| blocks.saturating_mul(space.f_frsize);
     let wanted_bytes = needed_bytes.saturating_add(MIN_FREE_BYTES.min(bytes(space.f_blocks) / 16));

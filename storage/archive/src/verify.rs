@@ -99,7 +99,7 @@ impl Archive {
             }
         }
         head::verify(&self.store)?.iter().for_each(|error| findings.add_error("in \"head\": ", error));
-        for hold in self.store.list_kinds(&[ObjectKind::Hold])?.names() {
+        for hold in self.store.list_objects_of_kinds(&[ObjectKind::Hold])?.names() {
             let errors =
                 published::verify_clone_objects(&self.store, hold).unwrap_or_else(|error| vec![error]);
             if holds::is_hold_confirmed(&self.store, hold)? {

@@ -236,7 +236,7 @@ impl BaseImage {
     ///
     /// # Errors
     /// When the volume fails, or the page cannot be read.
-    pub fn initialise_clone(&self, volume: &Volume, page_count: u64) -> Result<()> {
+    pub fn initialize_clone(&self, volume: &Volume, page_count: u64) -> Result<()> {
         volume.set_base_image_lsn(Some(self.lsn()))?;
         volume.ensure_groups_for_pages(PageId::new(page_count.saturating_sub(1)))?;
         let first = image_record(&self.read_page(PageId::new(0))?, Lsn::ZERO);

@@ -201,17 +201,17 @@ impl<'a> ComparisonQuery<'a> {
 
     fn run(mut self, slow: &[NodeId]) -> Result<Vec<NodeResponse>, VolumeError> {
         let (begun, core) = (Instant::now(), self.core);
-        self.skip_matching_nodes(NotComparedReason::Slow, |node, _| slow.contains(&node));
+        self.skip_nodes_where(NotComparedReason::Slow, |node, _| slow.contains(&node));
         loop {
             self.skip_unreachable_nodes();
-            self.skip_matching_nodes(NotComparedReason::OlderRelease, |node, pg| {
+            self.skip_nodes_where(NotComparedReason::OlderRelease, |node, pg| {
                 !core.transport.supports_page_comparison(node, pg)
             });
             self.query_pending_segments(begun + COMPARISON_TIMEOUT);
             if let Some(error) = core.waiters.terminal_error() {
                 return Err(error);
             }
-            self.skip_matching_nodes(NotComparedReason::Slow, |_, _| {
+            self.skip_nodes_where(NotComparedReason::Slow, |_, _| {
                 begun.elapsed() >= LAGGING_SEGMENT_RETRY_TIMEOUT
             });
             if self.pending_segments.is_empty() {
@@ -273,12 +273,12 @@ impl<'a> ComparisonQuery<'a> {
 
     fn skip_unreachable_nodes(&mut self) {
         let core = self.core;
-        self.skip_matching_nodes(NotComparedReason::Unreachable, |node, _| {
+        self.skip_nodes_where(NotComparedReason::Unreachable, |node, _| {
             core.write_state.lock().unreachable_nodes.contains(&node)
         });
     }
 
-    fn skip_matching_nodes(&mut self, reason: NotComparedReason, applies: impl Fn(NodeId, PgId) -> bool) {
+    fn skip_nodes_where(&mut self, reason: NotComparedReason, applies: impl Fn(NodeId, PgId) -> bool) {
         let given_up = self.pending_segments.extract_if(.., |(node, to)| applies(*node, to.pg));
         self.responses.extend(given_up.map(|(node, _)| (node, Err(reason))));
     }

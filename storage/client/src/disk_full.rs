@@ -38,12 +38,12 @@ thread_local! {
 /// full disk.
 #[must_use = "it counts until it is dropped"]
 #[derive(Debug)]
-pub struct FreeingSpaceGuard {
+pub struct SpaceReclaimGuard {
     was_freeing_space: bool,
     not_send: PhantomData<*const ()>,
 }
 
-impl FreeingSpaceGuard {
+impl SpaceReclaimGuard {
     /// Marks this thread as freeing space until the guard is dropped.
     pub fn begin() -> Self {
         Self { was_freeing_space: IS_FREEING_SPACE.replace(true), not_send: PhantomData }
@@ -55,7 +55,7 @@ impl FreeingSpaceGuard {
     }
 }
 
-impl Drop for FreeingSpaceGuard {
+impl Drop for SpaceReclaimGuard {
     fn drop(&mut self) {
         IS_FREEING_SPACE.set(self.was_freeing_space);
     }
@@ -92,7 +92,7 @@ impl DiskFullState {
         self.disk_reserve_requested_at
             .take_if(|at| at.elapsed() > DISK_RESERVE_USE_DURATION + QUORUM_FULL_TIMEOUT);
         self.full_since.is_none()
-            && (self.disk_reserve_requested_at.is_none() || FreeingSpaceGuard::is_active())
+            && (self.disk_reserve_requested_at.is_none() || SpaceReclaimGuard::is_active())
             && (unacked_bytes < LOW_DISK_MAX_UNACKED_BYTES
                 || self.last_low_space_notice_at.is_none_or(|at| at.elapsed() > LOW_DISK_NOTICE_LIFETIME))
     }
@@ -112,7 +112,7 @@ impl DiskFullState {
     /// disk space.
     #[inline]
     pub(crate) fn record_wait_if_freeing_space(&mut self, lsn: Lsn) {
-        if FreeingSpaceGuard::is_active() && self.space_freeing_wait.is_none_or(|(known, _)| known < lsn) {
+        if SpaceReclaimGuard::is_active() && self.space_freeing_wait.is_none_or(|(known, _)| known < lsn) {
             self.space_freeing_wait = Some((lsn, Instant::now()));
         }
     }
@@ -120,7 +120,7 @@ impl DiskFullState {
     /// Whether this thread should stop waiting and fail with a disk-full error.
     pub(crate) fn has_timed_out(&self) -> bool {
         self.is_full_longer_than(self.timeout)
-            && !(FreeingSpaceGuard::is_active() && self.can_disk_reserve_help())
+            && !(SpaceReclaimGuard::is_active() && self.can_disk_reserve_help())
     }
 
     fn is_full_longer_than(&self, time: Duration) -> bool {

@@ -25,7 +25,7 @@ const GROUP_BATCH_SIZE: usize = 512;
 /// The next ID for a request to create segments.
 static NEXT_CREATE_REQUEST_ID: AtomicU64 = AtomicU64::new(1);
 
-pub(crate) fn next_create_request() -> RequestId {
+pub(crate) fn next_create_segment_request_id() -> RequestId {
     RequestId::new(CREATE_SEGMENT_REQUEST_ID_BIT | NEXT_CREATE_REQUEST_ID.fetch_add(1, Ordering::Relaxed))
 }
 
@@ -49,7 +49,7 @@ impl AddGroupDriver {
         let state_machine = AddGroupCore::new(
             layout,
             history,
-            next_create_request(),
+            next_create_segment_request_id(),
             placement.choose_nodes_for_group(layout.counters.group_count, copies, has_tails),
             has_tails,
         );

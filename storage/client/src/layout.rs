@@ -12,7 +12,7 @@ use redoubt_protocol::{
 
 use crate::core::VolumeCore;
 use crate::error::{MetadataError, OpenError, VolumeError};
-use crate::growth::{find_group, find_groups, find_volume_record, next_create_request, put_group};
+use crate::growth::{find_group, find_groups, find_volume_record, next_create_segment_request_id, put_group};
 use crate::metadata::{MetadataStore, VOLUME_KEY, VolumeRecord};
 use crate::startup::NodeMessageReceiver;
 use crate::transport::Transport;
@@ -48,7 +48,7 @@ impl Volume {
         loop {
             let (begun, found) = (Instant::now(), find_volume_record(metadata)?);
             let stored = read_stored_layout(metadata, found.as_ref())?;
-            let survey = LayoutSurveyCore::new(next_create_request(), nodes, stored.clone());
+            let survey = LayoutSurveyCore::new(next_create_segment_request_id(), nodes, stored.clone());
             let layout =
                 run_survey(survey, resend_interval(stored.counters.group_count), transport, receiver)?;
             let has_changed = find_volume_record(metadata)? != found;

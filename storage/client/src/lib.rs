@@ -32,7 +32,7 @@ mod waiters;
 
 pub use comparison::{ComparedPage, MAX_COMPARED_PAGES, NotComparedReason, PageCopyComparison};
 pub use decompression::decompress;
-pub use disk_full::FreeingSpaceGuard;
+pub use disk_full::SpaceReclaimGuard;
 pub use error::{MetadataError, OpenError, VolumeError};
 pub use follower::{LogFollower, MAX_RECORD_RANGE_BYTES, RecordRange};
 pub use inheritance::{BaseImageReader, OpenBaseImageFn};

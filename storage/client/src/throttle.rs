@@ -16,7 +16,7 @@ use redoubt_protocol::{
 };
 
 use crate::core::{VolumeCore, WriteState};
-use crate::disk_full::FreeingSpaceGuard;
+use crate::disk_full::SpaceReclaimGuard;
 use crate::volume::{STALL_TIMEOUT, Volume};
 
 /// The number of bytes that a thread may append without requesting admission from the write throttle. Beyond that, the
@@ -190,7 +190,8 @@ impl VolumeCore {
         let mut writing = self.write_state.lock();
         let now = Instant::now();
         let (now_us, pressure) = (writing.throttle.clock_us(now), self.strongest_pressure(&mut writing, now));
-        let (backlog, portion) = (writing.writer.backlog(), RECENT_WRITES.get().unadmitted_writes(now_us));
+        let (backlog, portion) =
+            (writing.writer.backlog(), RECENT_WRITES.get().writes_since_last_admission(now_us));
         let ticket = writing.throttle.state_machine.request_admission(
             now_us,
             backlog,
@@ -218,7 +219,7 @@ impl VolumeCore {
             // while space is low.
             if self.waiters.terminal_error().is_some()
                 || writing.disk_full.full_since.is_some()
-                || FreeingSpaceGuard::is_active() && !writing.disk_full.allows_all_appends()
+                || SpaceReclaimGuard::is_active() && !writing.disk_full.allows_all_appends()
             {
                 writing.throttle.state_machine.cancel_ticket(ticket);
             } else {

@@ -315,7 +315,7 @@ impl Volume {
     /// Same as `wait_commit_without_sending`.
     pub fn wait_durable_blocking(&self, lsn: Lsn) -> Result<(), VolumeError> {
         self.core.send_unless_durable(lsn);
-        if crate::FreeingSpaceGuard::is_active() && lsn > self.vdl() {
+        if crate::SpaceReclaimGuard::is_active() && lsn > self.vdl() {
             self.core.write_state.lock().disk_full.record_wait_if_freeing_space(lsn);
             // Other waiters may already have timed out. This thread frees space, so it first waits for the disk
             // reserve.

@@ -27,7 +27,7 @@ impl SharedFileMetadata {
     pub fn open(directory: &Path) -> io::Result<Self> {
         std::fs::create_dir_all(directory)?;
         // Opening removes unfinished files, so no other process may be writing one at the same time.
-        let _lock = DirectoryLock::wait_for_named(directory, LOCK_FILE_NAME)?;
+        let _lock = DirectoryLock::acquire_named_blocking(directory, LOCK_FILE_NAME)?;
         let options = PortableOptions { log_threads: 1, page_threads: 1, ..PortableOptions::default() };
         let storage = PortableStorage::open(directory, options)?;
         Ok(Self { files: ControlFileMetadata::new(storage), directory: directory.into() })
@@ -41,7 +41,8 @@ impl MetadataStore for SharedFileMetadata {
 
     fn compare_and_set(&self, key: &str, expected: Option<u64>, value: &[u8]) -> Result<u64, MetadataError> {
         let failure = |error: io::Error| MetadataError::Failed(format!("{key}: {error}"));
-        let _lock = DirectoryLock::wait_for_named(&self.directory, LOCK_FILE_NAME).map_err(failure)?;
+        let _lock =
+            DirectoryLock::acquire_named_blocking(&self.directory, LOCK_FILE_NAME).map_err(failure)?;
         self.files.compare_and_set(key, expected, value)
     }
 }

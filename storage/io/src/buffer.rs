@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn stays_aligned_while_it_grows() {
+    fn io_buffer_stays_aligned_as_it_grows() {
         let mut buffer = IoBuf::with_capacity(0);
         let mut expected = Vec::new();
         for step in 0..200_usize {

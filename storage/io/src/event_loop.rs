@@ -49,7 +49,7 @@ pub(crate) trait EventWaiter {
     fn wake_completed_tasks(&mut self) {}
 
     /// Returns the io_uring that the loop sleeps on, if it has no operations in flight.
-    fn idle_ring(&self) -> Option<Ring> {
+    fn io_uring_if_idle(&self) -> Option<Ring> {
         None
     }
 }
@@ -77,7 +77,7 @@ pub(crate) fn run<F: Future>(future: F, sleep: &mut impl EventWaiter) -> io::Res
             true => deadline.map(|deadline| deadline.saturating_duration_since(Instant::now())),
             false => Some(Duration::ZERO),
         };
-        match sleep.idle_ring().filter(|_| timeout.is_none() && !watch::has_watched_sockets()) {
+        match sleep.io_uring_if_idle().filter(|_| timeout.is_none() && !watch::has_watched_sockets()) {
             Some(ring) => {
                 if let Poll::Ready(output) =
                     sleep_allowing_inline_poll(ring, &doorbell, future.as_mut(), &mut context)?

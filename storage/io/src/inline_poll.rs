@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use crate::event_loop::LoopWaker;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum ThreadLendingPhase {
+enum InlinePollPhase {
     None,
     /// The thread is inside `wake_and_poll_inline`. If it wakes an event loop, it may poll that loop's future itself
     /// instead of waking the loop's thread.
@@ -26,7 +26,7 @@ enum ThreadLendingPhase {
 }
 
 thread_local! {
-    static INLINE_POLL_PHASE: Cell<ThreadLendingPhase> = const { Cell::new(ThreadLendingPhase::None) };
+    static INLINE_POLL_PHASE: Cell<InlinePollPhase> = const { Cell::new(InlinePollPhase::None) };
     static BORROWING_LOOP: RefCell<Option<Arc<LoopWaker>>> = const { RefCell::new(None) };
 }
 
@@ -38,14 +38,14 @@ pub fn wake_and_poll_inline(wake: impl FnOnce()) {
     impl Drop for WakeLoopOnDrop {
         fn drop(&mut self) {
             if let Some(doorbell) = BORROWING_LOOP.take() {
-                INLINE_POLL_PHASE.set(ThreadLendingPhase::PollingForeignFuture { may_write: true });
+                INLINE_POLL_PHASE.set(InlinePollPhase::PollingForeignFuture { may_write: true });
                 doorbell.poll_on_this_thread();
             }
-            INLINE_POLL_PHASE.set(ThreadLendingPhase::None);
+            INLINE_POLL_PHASE.set(InlinePollPhase::None);
         }
     }
-    assert!(INLINE_POLL_PHASE.get() == ThreadLendingPhase::None, "a thread is lent once at a time");
-    INLINE_POLL_PHASE.set(ThreadLendingPhase::Offered);
+    assert!(INLINE_POLL_PHASE.get() == InlinePollPhase::None, "a thread is lent once at a time");
+    INLINE_POLL_PHASE.set(InlinePollPhase::Offered);
     let _finish = WakeLoopOnDrop;
     wake();
 }
@@ -53,7 +53,7 @@ pub fn wake_and_poll_inline(wake: impl FnOnce()) {
 /// Tries to reserve this thread to poll an event loop's future, so that the loop's own thread need not be woken. This
 /// is possible only inside `wake_and_poll_inline`. Returns whether it succeeded.
 pub(crate) fn try_reserve_thread_for_polling(loop_waker: &Arc<LoopWaker>) -> bool {
-    INLINE_POLL_PHASE.get() == ThreadLendingPhase::Offered
+    INLINE_POLL_PHASE.get() == InlinePollPhase::Offered
         && BORROWING_LOOP.with_borrow_mut(|borrower| {
             Arc::ptr_eq(borrower.get_or_insert_with(|| Arc::clone(loop_waker)), loop_waker)
         })
@@ -61,15 +61,15 @@ pub(crate) fn try_reserve_thread_for_polling(loop_waker: &Arc<LoopWaker>) -> boo
 
 /// Whether this thread is lent to another thread's event loop, that is, is currently polling that loop's future.
 pub(crate) fn is_polling_for_other_thread() -> bool {
-    matches!(INLINE_POLL_PHASE.get(), ThreadLendingPhase::PollingForeignFuture { .. })
+    matches!(INLINE_POLL_PHASE.get(), InlinePollPhase::PollingForeignFuture { .. })
 }
 
 /// Uses up the one write that a thread may perform while it polls another thread's future. Returns false if this thread
 /// is not polling such a future, or has already written.
 pub(crate) fn take_inline_write_permit() -> bool {
     is_polling_for_other_thread()
-        && INLINE_POLL_PHASE.replace(ThreadLendingPhase::PollingForeignFuture { may_write: false })
-            == ThreadLendingPhase::PollingForeignFuture { may_write: true }
+        && INLINE_POLL_PHASE.replace(InlinePollPhase::PollingForeignFuture { may_write: false })
+            == InlinePollPhase::PollingForeignFuture { may_write: true }
 }
 
 /// The place where a sleeping event loop publishes the function that polls its future, so that another thread can call

@@ -95,7 +95,7 @@ impl DirectoryLock {
     ///
     /// # Errors
     /// When the directory or the lock file cannot be opened or locked.
-    pub fn wait_for_named(directory: &Path, name: &str) -> io::Result<Self> {
+    pub fn acquire_named_blocking(directory: &Path, name: &str) -> io::Result<Self> {
         loop {
             let file = open_lock_file(directory, name)?;
             file.lock()?;
@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_holder_at_a_time() {
+    fn a_directory_lock_has_one_holder_at_a_time() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let lock = DirectoryLock::acquire(directory.path()).expect("nobody has it");
         match DirectoryLock::acquire(directory.path()) {
@@ -182,7 +182,7 @@ mod tests {
             for _ in 0..3 {
                 scope.spawn(|| {
                     for _ in 0..20 {
-                        let _lock = DirectoryLock::wait_for_named(dir, "changing").expect("locked");
+                        let _lock = DirectoryLock::acquire_named_blocking(dir, "changing").expect("locked");
                         let _alone = inside.try_lock().expect("nobody else has the lock");
                         let _already_gone = std::fs::remove_file(dir.join("changing"));
                         std::thread::yield_now();

@@ -326,7 +326,7 @@ impl EventWaiter for Ring {
         self.0.borrow_mut().reap_completions();
     }
 
-    fn idle_ring(&self) -> Option<Ring> {
+    fn io_uring_if_idle(&self) -> Option<Ring> {
         self.0.borrow().requests.is_empty().then(|| self.clone())
     }
 }

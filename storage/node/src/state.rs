@@ -143,7 +143,7 @@ impl NodeState {
                 .ok_or(StateError("an item is truncated"))?;
             match header[0] {
                 HISTORY_TAG => self.apply_truncation_history(item)?,
-                SEGMENT_TAG => self.apply_segment(item)?,
+                SEGMENT_TAG => self.apply_segment_state(item)?,
                 PAGE_STORE_TAG if item.len() == 16 => {
                     self.store_id_and_sequence = (u64_at(item, 0), u64_at(item, 8))
                 }
@@ -171,7 +171,7 @@ impl NodeState {
         Ok(())
     }
 
-    fn apply_segment(&mut self, item: &[u8]) -> Result<(), StateError> {
+    fn apply_segment_state(&mut self, item: &[u8]) -> Result<(), StateError> {
         let (head, control) =
             item.split_at_checked(SEGMENT_HEADER_BYTES).ok_or(StateError("a segment is truncated"))?;
         let lsn = |at: usize| Lsn::new(u64_at(head, 8 + at * 8));

@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn work_yields_only_within_a_slice() {
+    fn time_sliced_work_yields_after_each_slice_and_other_work_never_yields() {
         assert_eq!(count_time_slices(TimeSliceUnit::StepCount, run_yielding_steps(STEPS_PER_SLICE)), 1);
         assert_eq!(
             count_time_slices(TimeSliceUnit::StepCount, run_yielding_steps(2 * STEPS_PER_SLICE + 1)),

@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_report_round_trips() {
+    fn a_page_copy_report_round_trips() {
         let stopped = PageCopy { image: None, ..replayed_copy(5, &[(9, 3, Op::Compact)]) };
         let report = CopyReport {
             next_stored_page: Some(PAGE),

@@ -159,7 +159,7 @@ impl Membership {
             return Err(QuorumError::MembersMismatch);
         }
         let membership = Membership { epoch, members, quorum_alternatives, write_quorum, read_quorum };
-        membership.check_reads_overlap(&membership.write_quorum)?;
+        membership.check_read_write_quorum_overlap(&membership.write_quorum)?;
         if !quorums_always_intersect(&membership.write_quorum, &membership.write_quorum, &[])? {
             return Err(QuorumError::WritesDisjoint);
         }
@@ -274,7 +274,7 @@ impl Membership {
         let mut members = self.members.clone();
         members.push(joining);
         let next = Membership::new(self.epoch.next(), members, alternatives)?;
-        next.check_reads_overlap(&self.write_quorum)?;
+        next.check_read_write_quorum_overlap(&self.write_quorum)?;
         Ok(next)
     }
 
@@ -312,13 +312,13 @@ impl Membership {
         let all = self.members.iter().chain(swaps.iter().map(|(_, new)| new));
         let members = all.filter(|member| pair.write.contains(member.segment)).copied().collect();
         let next = Membership::new(epoch, members, alloc::vec![pair])?;
-        next.check_reads_overlap(&self.write_quorum)?;
+        next.check_read_write_quorum_overlap(&self.write_quorum)?;
         Ok(next)
     }
 
     /// Checks that every read quorum intersects every set of segments that satisfies the quorum expression `write`.
     /// Members that are still joining do not count toward a read quorum.
-    fn check_reads_overlap(&self, write: &QuorumSet) -> Result<(), QuorumError> {
+    fn check_read_write_quorum_overlap(&self, write: &QuorumSet) -> Result<(), QuorumError> {
         let joining: Vec<SegmentId> =
             self.members.iter().map(|m| m.segment).filter(|s| !write.contains(*s)).collect();
         if quorums_always_intersect(&self.read_quorum, write, &joining)? {

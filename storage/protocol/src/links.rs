@@ -24,7 +24,7 @@ pub(crate) struct RecordChainConflict;
 
 /// The error for a truncation that would remove records so old that the segment no longer tracks them individually.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct TruncatesUntrackedRecords;
+pub(crate) struct UntrackedRecordTruncationError;
 
 /// Consecutive records above SCL that were received together.
 #[derive(Clone, Debug)]
@@ -290,8 +290,8 @@ impl RecordChainTracker {
     pub(crate) fn check_can_truncate(
         &self,
         history: &TruncationHistory,
-    ) -> Result<(), TruncatesUntrackedRecords> {
-        if history.is_truncated(self.chain_base_lsn) { Err(TruncatesUntrackedRecords) } else { Ok(()) }
+    ) -> Result<(), UntrackedRecordTruncationError> {
+        if history.is_truncated(self.chain_base_lsn) { Err(UntrackedRecordTruncationError) } else { Ok(()) }
     }
 
     /// Drops every truncated record. SCL may decrease.

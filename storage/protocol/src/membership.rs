@@ -292,7 +292,7 @@ impl MembershipCore {
         }
         for address in core::mem::take(&mut self.reappeared_segments) {
             writer.on_connected(address);
-            self.queue_send_pending(writer, address.pg);
+            self.request_send_of_pending_messages(writer, address.pg);
         }
         if self.ticks_until_next_scan > 0 {
             self.ticks_until_next_scan -= 1;
@@ -307,7 +307,7 @@ impl MembershipCore {
         }
         let mut loads = self.node_loads(&groups);
         for (pg, membership) in (0_u32..).map(PgId::new).zip(&groups) {
-            self.begin_needed_change(writer, pg, membership, &mut loads);
+            self.begin_membership_change_if_needed(writer, pg, membership, &mut loads);
         }
         self.rebalance_segments(writer, &groups, &mut loads);
         self.deactivate_unneeded_nodes(
@@ -329,7 +329,7 @@ impl MembershipCore {
         self.changes = changes;
     }
 
-    fn begin_needed_change(
+    fn begin_membership_change_if_needed(
         &mut self,
         writer: &mut WriterCore,
         pg: PgId,
@@ -448,7 +448,7 @@ impl MembershipCore {
                 if is_new {
                     writer.on_connected(Address { pg, segment: joining.segment });
                 }
-                self.queue_send_pending(writer, pg);
+                self.request_send_of_pending_messages(writer, pg);
                 ChangeStep::Installing
             }
             Ok(ReplacementState::WaitingForQuorum) => ChangeStep::Installing,
@@ -468,7 +468,7 @@ impl MembershipCore {
         }
     }
 
-    fn queue_send_pending(&mut self, writer: &WriterCore, pg: PgId) {
+    fn request_send_of_pending_messages(&mut self, writer: &WriterCore, pg: PgId) {
         self.outputs.extend(
             writer.newest_membership(pg).map(|m| MembershipOutput::SendPendingMessages(pg, Arc::clone(m))),
         );

@@ -397,7 +397,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_copy_leaves_a_folder_that_format_3_has_written_to_since() {
+    fn a_cluster_copy_starts_a_new_folder_if_a_format_3_writer_used_the_old_one() {
         let folder_after = |newest_epoch| {
             let writer = ArchiveWriter {
                 writer_id: 7,

@@ -261,7 +261,7 @@ fn report_with_highest_scl<'a>(
 ) -> Result<QuorumMemberReport<'a>, DecisionError> {
     let heard = voting_reports(group, bugs).filter_map(|report| {
         is_report_consistent(report).then_some(())?;
-        Some(QuorumMemberReport { report, scl: untruncated_scl(report, base)? })
+        Some(QuorumMemberReport { report, scl: reported_scl_after_truncation(report, base)? })
     });
     let chosen = if bugs.has(InjectedBug::RecoveryUsesLowestScl) {
         heard.min_by_key(|v| v.scl)
@@ -285,7 +285,7 @@ fn is_report_consistent(report: &SealReport) -> bool {
 /// Returns a segment's reported SCL, lowered to just before the first record that the truncation history `base`
 /// removes. `base` may be newer than the segment's own history. Returns `None` if the truncation starts below the
 /// records that the report lists.
-pub(crate) fn untruncated_scl(report: &SealReport, base: &TruncationHistory) -> Option<Lsn> {
+pub(crate) fn reported_scl_after_truncation(report: &SealReport, base: &TruncationHistory) -> Option<Lsn> {
     if base.is_truncated(report.chain_base_lsn) {
         return None;
     }

@@ -25,7 +25,7 @@ use crate::injected_bugs::InjectedBug;
 use crate::message::*;
 use crate::recovery_decision::{
     DecisionError, GroupSealReports, RecoveryDecision, RequiredSealQuorum, decide_recovery_with_quorum,
-    untruncated_scl,
+    reported_scl_after_truncation,
 };
 use crate::rejection::RejectReason;
 use crate::writer::{InitialGroupState, WriterStart};
@@ -267,7 +267,7 @@ impl RecoveryCore {
         candidate.history_epoch = report.history.epoch();
         candidate.membership_epoch = report.membership.epoch();
         candidate.is_undamaged = report.is_healthy();
-        candidate.scl = base.and_then(|base| untruncated_scl(report, &base));
+        candidate.scl = base.and_then(|base| reported_scl_after_truncation(report, &base));
         group.reports.reports.push(report.clone());
         if report.from.pg == PgId::new(0) {
             self.check_for_unknown_groups();

@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn correcting_a_later_jump_does_not_affect_a_downtime() {
+    fn a_corrected_clock_jump_does_not_make_an_earlier_downtime_ambiguous() {
         assert!(is_time_found(
             &[(1, 1), (1, 1000), (2, 5000), (2, 6000), (2, 0), (2, 9001), (2, 6002)],
             3000

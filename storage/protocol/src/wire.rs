@@ -205,7 +205,7 @@ impl Message {
             }
             Message::GapFill(m) => {
                 write_epochs(w, m.epochs);
-                write_fill_source(w, m.source);
+                write_gap_fill_sender(w, m.source);
                 w.lsn(m.vdl);
                 w.lsn(m.pg_tail);
                 return Some(m.batch.bytes().clone());
@@ -223,14 +223,14 @@ impl Message {
             Message::ImageRequest(m) => {
                 w.u64(m.from.get());
                 write_epochs(w, m.epochs);
-                write_fill_source(w, m.source);
+                write_gap_fill_sender(w, m.source);
                 [m.read_point, m.pg_tail, m.changed_after_lsn].into_iter().for_each(|l| w.lsn(l));
                 w.u64(m.first_page.get());
             }
             Message::TransferredPages(m) => {
                 w.u64(m.from.get());
                 write_epochs(w, m.epochs);
-                write_fill_source(w, m.source);
+                write_gap_fill_sender(w, m.source);
                 [m.read_point, m.last_group_record_lsn, m.changed_after_lsn]
                     .into_iter()
                     .for_each(|l| w.lsn(l));
@@ -248,7 +248,7 @@ fn write_epochs(w: &mut Encoder<'_>, epochs: Epochs) {
     w.u64(epochs.membership.get());
 }
 
-fn write_fill_source(w: &mut Encoder<'_>, source: GapFillSender) {
+fn write_gap_fill_sender(w: &mut Encoder<'_>, source: GapFillSender) {
     w.u8(match source {
         GapFillSender::Recovery => 0,
         GapFillSender::Peer => 1,
@@ -405,7 +405,7 @@ fn decode_body(
             changed_after_lsn: r.lsn()?,
             first_page: read_page_id(r)?,
         }),
-        20 | 26 => read_images(kind, address, r, body)?,
+        20 | 26 => decode_page_transfer_message(kind, address, r, body)?,
         21 | 27 => data::read_range_request(kind, address, r, body)?,
         22 => Message::RangeReply(RangeReply {
             from: address,
@@ -449,7 +449,7 @@ fn read_page_reply(from: Address, r: &mut Decoder<'_>, body: &SharedBytes) -> Re
     Ok(Message::PageReply(PageReply { from, request, image }))
 }
 
-fn read_images(
+fn decode_page_transfer_message(
     kind: u8,
     to: Address,
     r: &mut Decoder<'_>,

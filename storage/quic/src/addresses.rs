@@ -78,7 +78,7 @@ impl Resolver {
     }
 
     /// Returns the node's cached address, and queues a lookup to refresh it.
-    pub(crate) fn cached_address_and_queue_refresh(&self, node: NodeId) -> Option<NodeAddress> {
+    pub(crate) fn get_cached_address_and_refresh(&self, node: NodeId) -> Option<NodeAddress> {
         if self.queued_nodes.lock().insert(node) {
             let _panic_was_reported = self.lookup_sender.send(node);
         }
@@ -104,7 +104,7 @@ mod tests {
         let (tell, asked) = mpsc::sync_channel(0);
         let resolver = Resolver::start(Arc::new(SlowDirectory(tell))).expect("a thread");
         for node in [1; 100].into_iter().chain([2]) {
-            resolver.cached_address_and_queue_refresh(NodeId::new(node));
+            resolver.get_cached_address_and_refresh(NodeId::new(node));
         }
         assert!(asked.iter().take(3).any(|node| node == 2));
     }

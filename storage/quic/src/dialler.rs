@@ -78,7 +78,7 @@ impl NodeConnector {
                 LOOKUP_INTERVAL_BOUNDS.0,
                 (away / 300).clamp(LOOKUP_INTERVAL_BOUNDS.1, MAX_LOOKUP_INTERVAL),
             );
-        let Some(address) = resolver.cached_address_and_queue_refresh(self.node) else { return };
+        let Some(address) = resolver.get_cached_address_and_refresh(self.node) else { return };
         if self.address.as_ref() == Some(&address) && (!self.links.is_empty() || now < self.next_connect_at) {
             return;
         }

@@ -72,7 +72,7 @@ impl World {
     /// acknowledged, every segment must have all surviving records, and every page read from every full segment must be
     /// correct.
     pub(crate) fn stop_faults_and_check(&mut self) {
-        self.trace_major(&"world", format_args!("heals"));
+        self.trace_major_event(&"world", format_args!("heals"));
         self.is_in_fault_free_phase = true;
         self.network.heal();
         self.metadata.store.faults = crate::metadata_store::StoreFaults::default();
@@ -105,7 +105,7 @@ impl World {
         let epoch = self.computes.last().expect("one is open").epoch;
         self.ground_truth.check_all_acknowledged(epoch);
         let (_, history) = self.ground_truth.newest_history().expect("one is open");
-        let void = self.ground_truth.assert_acknowledged_not_truncated(&history);
+        let void = self.ground_truth.assert_no_acknowledged_mtr_truncated(&history);
         self.coverage.add("records void in the end", void);
         self.read_all_pages(end_us);
         if self.undamaged_members().is_empty() {

@@ -56,7 +56,7 @@ struct World {
 /// # Errors
 /// Fails if a point-in-time restore has the wrong commits or is rejected without reason, or if archived data expires
 /// early or never.
-pub fn run_clocks(seed: u64, bug: Option<ClockBug>) -> Result<(), String> {
+pub fn run_clock_simulation(seed: u64, bug: Option<ClockBug>) -> Result<(), String> {
     let (mut rng, mut world, mut away_until) = (Rng::new(seed, 0), World::default(), 0);
     world.archive_clock_stamps(bug);
     for tick in 0..TICK_COUNT {

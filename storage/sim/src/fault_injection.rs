@@ -31,7 +31,7 @@ impl World {
             Fault::ZoneLoss => self.lose_zone(for_us),
             Fault::Slow => {
                 self.host_states[host].flush_slowdown_factor = self.fault_rng.next_between(5, 60);
-                self.trace_major(&Endpoint::Host(host), format_args!("is slow"));
+                self.trace_major_event(&Endpoint::Host(host), format_args!("is slow"));
                 self.schedule(for_us, Event::EndSlowdown { host });
             }
             Fault::Pause => self.pause(host, for_us),
@@ -51,7 +51,7 @@ impl World {
         let count = 1 + self.fault_rng.next_below((self.host_states.len() / 2).max(1));
         let apart: Vec<usize> =
             (0..count).map(|_| self.fault_rng.next_below(self.host_states.len())).collect();
-        self.trace_major(&"network", format_args!("hosts {apart:?} are cut off"));
+        self.trace_major_event(&"network", format_args!("hosts {apart:?} are cut off"));
         let parties: Vec<Endpoint> = (0..self.host_states.len())
             .filter(|host| !apart.contains(host))
             .map(Endpoint::Host)
@@ -81,7 +81,7 @@ impl World {
         if self.fault_rng.chance_permille(500) {
             std::mem::swap(&mut from, &mut to);
         }
-        self.trace_major(&"network", format_args!("{to} does not hear {from}"));
+        self.trace_major_event(&"network", format_args!("{to} does not hear {from}"));
         self.network.block_one_way(id, from, to, None);
         self.schedule(for_us, Event::Unblock(id));
     }
@@ -118,7 +118,7 @@ impl World {
                 }
             }
         }
-        self.trace_major(&"network", format_args!("writer e{epoch} reaches a part of the segments"));
+        self.trace_major_event(&"network", format_args!("writer e{epoch} reaches a part of the segments"));
         let for_us = self.fault_rng.next_between(20_000, 300_000);
         self.schedule(for_us, Event::Unblock(id));
     }
@@ -128,7 +128,7 @@ impl World {
             return;
         }
         self.coverage.count_event(why);
-        self.trace_major(&Endpoint::Host(host), format_args!("is killed"));
+        self.trace_major_event(&Endpoint::Host(host), format_args!("is killed"));
         self.kill_host(host);
         self.schedule(away_us, Event::StartHost { host });
     }
@@ -152,7 +152,7 @@ impl World {
             return;
         }
         self.coverage.count_event("host paused");
-        self.trace_major(&Endpoint::Host(host), format_args!("is paused"));
+        self.trace_major_event(&Endpoint::Host(host), format_args!("is paused"));
         self.host_states[host].is_paused = true;
         self.schedule(for_us, Event::Resume { host });
     }
@@ -164,7 +164,7 @@ impl World {
         let used: Vec<&String> =
             files.iter().filter(|(_, b)| b.iter().any(|b| *b != 0)).map(|(n, _)| n).collect();
         let Some(name) = self.fault_rng.pick(&used) else { return };
-        self.trace_major(&Endpoint::Host(host), format_args!("will fail its next {fault:?} of {name}"));
+        self.trace_major_event(&Endpoint::Host(host), format_args!("will fail its next {fault:?} of {name}"));
         self.host_states[host].host.storage.inject_fault(name, fault);
     }
 
@@ -221,7 +221,7 @@ impl World {
         self.host_states[host].host.storage.damage(name, offset, &rotten);
         self.host_states[host].is_damaged = true;
         self.coverage.count_event("sector rotted");
-        self.trace_major(&Endpoint::Host(host), format_args!("rots: {name} at {offset}"));
+        self.trace_major_event(&Endpoint::Host(host), format_args!("rots: {name} at {offset}"));
         for address in self.segments_on_host(host) {
             self.ground_truth.mark_damaged(address.segment);
         }
@@ -231,7 +231,7 @@ impl World {
         let storage = &self.host_states[host].host.storage;
         storage.set_capacity_bytes(Some(storage.used_bytes()));
         self.host_states[host].is_disk_full = true;
-        self.trace_major(&Endpoint::Host(host), format_args!("has no more space"));
+        self.trace_major_event(&Endpoint::Host(host), format_args!("has no more space"));
         self.schedule(for_us, Event::FreeDiskSpace { host });
     }
 
@@ -249,7 +249,7 @@ impl World {
         if was_open {
             self.coverage.count_event("writer killed");
         }
-        self.trace_major(&Endpoint::Compute(epoch), format_args!("is killed"));
+        self.trace_major_event(&Endpoint::Compute(epoch), format_args!("is killed"));
     }
 
     fn start_competing_writer(&mut self) {
@@ -271,7 +271,7 @@ impl World {
     /// Wipes a host's disk, regardless of how many hosts are damaged already. Its node restarts empty.
     pub(crate) fn wipe_disk(&mut self, host: usize) {
         self.coverage.count_event("disk wiped");
-        self.trace_major(&Endpoint::Host(host), format_args!("loses its disk"));
+        self.trace_major_event(&Endpoint::Host(host), format_args!("loses its disk"));
         self.kill_host(host);
         let (hosts, options) =
             (self.host_states[host].host.nodes_by_host(), self.host_states[host].host.options());

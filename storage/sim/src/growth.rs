@@ -109,7 +109,7 @@ impl World {
             wipes_disks: seed.is_multiple_of(3),
             scripted_start: match seed % 16 {
                 1 | 9 => Some(Self::grow_onto_spares_then_roll_back),
-                2 => Some(Self::script_abandoned_group),
+                2 => Some(Self::advance_abandoned_group_script),
                 _ => None,
             },
             used_segments: BTreeSet::new(),
@@ -297,7 +297,7 @@ impl World {
     /// rebuilds the layout from the nodes then writes that group to the metadata store. The store is rolled back, and a
     /// writer recreates the group without node 0 and commits to it. Finally, the store is restored to the state that
     /// has the abandoned group.
-    fn script_abandoned_group(&mut self) {
+    fn advance_abandoned_group_script(&mut self) {
         let (pg, stage) = (PgId::new(1), self.metadata_store_backups.len());
         let is_active = |held: &Segment| held.core.control_state().history.epoch() > VolumeEpoch::ZERO;
         let (away, is_over) = match stage {

@@ -196,19 +196,19 @@ impl GroundTruth {
     /// Returns the LSN of a group's last record at or below `upto` that survives in `history`.
     pub fn tail_lsn_at(&self, history: &TruncationHistory, pg: PgId, upto: Lsn) -> Lsn {
         let mut mine = self.lsns_by_group.get(&pg).into_iter().flat_map(|of| of.range(..=upto).rev());
-        mine.find(|lsn| self.survives_in_history(history, **lsn)).copied().unwrap_or(Lsn::ZERO)
+        mine.find(|lsn| self.survives_truncation(history, **lsn)).copied().unwrap_or(Lsn::ZERO)
     }
 
     /// Whether a record belongs to the volume under the given truncation history, that is, whether no recovery has
     /// truncated it.
-    fn survives_in_history(&self, history: &TruncationHistory, lsn: Lsn) -> bool {
+    fn survives_truncation(&self, history: &TruncationHistory, lsn: Lsn) -> bool {
         !history.is_truncated(lsn) && self.written_records[&lsn].epoch <= history.epoch()
     }
 
     /// Returns a page as of a read point, in the volume that has this truncation history.
     pub fn page_at(&self, history: &TruncationHistory, page: PageId, at: Lsn) -> Page {
         let mut of_page = self.lsns_by_page.get(&page).into_iter().flat_map(|of| of.range(..=at).rev());
-        let newest = of_page.find(|lsn| self.survives_in_history(history, **lsn));
+        let newest = of_page.find(|lsn| self.survives_truncation(history, **lsn));
         newest.map_or_else(|| Page::never_written(page), |lsn| self.written_records[lsn].page_after.clone())
     }
 
@@ -311,14 +311,14 @@ impl GroundTruth {
 
     /// Asserts that no MTR that any writer acknowledged is truncated by this history. Returns the number of records
     /// that it does truncate.
-    pub fn assert_acknowledged_not_truncated(&self, history: &TruncationHistory) -> u64 {
+    pub fn assert_no_acknowledged_mtr_truncated(&self, history: &TruncationHistory) -> u64 {
         for (writer, acknowledged) in &self.acknowledged_lsns {
             for (lsn, written) in self.written_records.range(..=*acknowledged) {
-                let is_lost = written.epoch == *writer && !self.survives_in_history(history, *lsn);
+                let is_lost = written.epoch == *writer && !self.survives_truncation(history, *lsn);
                 assert!(!is_lost, "record {lsn}, acknowledged by epoch {writer}, is lost");
             }
         }
-        self.written_records.keys().filter(|lsn| !self.survives_in_history(history, **lsn)).count() as u64
+        self.written_records.keys().filter(|lsn| !self.survives_truncation(history, **lsn)).count() as u64
     }
 
     /// Returns all pages that were ever written.

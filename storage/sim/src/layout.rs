@@ -170,7 +170,7 @@ impl World {
                 }
                 MembershipOutput::ReplacementStarted(pg, old, new, reason) => {
                     self.coverage.count_event("replacement begun");
-                    self.trace_major(
+                    self.trace_major_event(
                         &party,
                         format_args!(
                             "replaces g{pg}/s{} by s{} on node {}: {reason:?}",
@@ -187,14 +187,14 @@ impl World {
                     });
                     let new: Vec<_> =
                         new.iter().map(|member| (member.segment.get(), member.node.get())).collect();
-                    self.trace_major(
+                    self.trace_major_event(
                         &party,
                         format_args!("repairs group {pg} with segments on nodes {new:?}"),
                     );
                 }
                 MembershipOutput::ChangeFinished(pg, membership) => {
                     self.coverage.count_event("segment replaced");
-                    self.trace_major(
+                    self.trace_major_event(
                         &party,
                         format_args!("has membership {} of group {pg}", membership.epoch()),
                     );

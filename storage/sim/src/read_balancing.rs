@@ -61,7 +61,7 @@ impl ReadModel {
 /// # Errors
 /// Describes the first phase in which the first node got too large or too small a share of the reads.
 #[cfg_attr(not(feature = "injected-bugs"), expect(unused_variables, reason = "bug only"))]
-pub fn run_read_balancing(seed: u64, bugs: InjectedBugs) -> Result<(), String> {
+pub fn run_read_balancing_simulation(seed: u64, bugs: InjectedBugs) -> Result<(), String> {
     let mut zones = ReadModel {
         rng: Rng::new(seed, 0),
         balancer: ReadBalancer::default(),

@@ -140,16 +140,16 @@ impl World {
         assert!(self.writer_epoch().is_some(), "nothing is wrong, and the volume does not open");
         match script {
             Script::NodeWipedWhileTwoLag => self.wipe_node_while_two_lag(),
-            Script::ThreeVsThreeNetworkSplit => self.partition_three_hosts_from_three(),
+            Script::ThreeVsThreeNetworkSplit => self.partition_hosts_into_halves(),
             Script::SealedWhileDiskIsSlow => self.seal_while_disk_is_slow(),
             Script::SegmentReplacedWhileNodePaused => self.replace_segment_while_node_pauses(),
             Script::FullSegmentsDown => self.run_full_segments_down_script(),
             Script::FastestSegmentsUnresponsive => self.make_fastest_segments_unresponsive(),
             Script::DeposedWhileReplacing => self.depose_writer_during_replacement(),
             Script::ZonePlusOneLost => self.lose_zone_plus_one_node(),
-            Script::ThreeAbandonedNodesReturn => self.three_abandoned_nodes_return(),
+            Script::ThreeAbandonedNodesReturn => self.run_three_abandoned_nodes_return_script(),
             Script::FourAbandonedNodesReturn => self.run_four_abandoned_nodes_return_script(),
-            Script::SpareNodesReplaceFailed => self.run_spares_take_over_script(),
+            Script::SpareNodesReplaceFailed => self.run_spare_takeover_script(),
             Script::SlowLinksAndDisks => self.run_slow_links_and_disks_script(),
             Script::NodesDownWhileLogsWrap => self.kill_hosts_while_logs_wrap(),
             Script::EmbeddedPageRequestLost => self.stall_transfer(GapFillSender::Peer),
@@ -168,7 +168,7 @@ impl World {
     }
 
     /// Blocks messages between `hosts` and `others` for the protection group that the script targets.
-    fn partition_group(&mut self, id: u64, hosts: &[usize], others: &[Endpoint]) {
+    fn block_target_group_messages(&mut self, id: u64, hosts: &[usize], others: &[Endpoint]) {
         for host in hosts {
             let apart = others.iter().filter(|other| **other != Endpoint::Host(*host));
             apart.for_each(|other| {
@@ -181,11 +181,11 @@ impl World {
         let writer = Endpoint::Compute(self.writer_epoch().expect("it was looked at"));
         let all: Vec<Endpoint> = (0..self.host_states.len()).map(Endpoint::Host).collect();
         let lag = self.network.new_block_rule_id();
-        self.partition_group(lag, &LAGGING_HOSTS, &all);
-        self.partition_group(lag, &LAGGING_HOSTS, &[writer]);
+        self.block_target_group_messages(lag, &LAGGING_HOSTS, &all);
+        self.block_target_group_messages(lag, &LAGGING_HOSTS, &[writer]);
         self.run_for_duration(150_000);
         let empty = self.network.new_block_rule_id();
-        self.partition_group(empty, &[WIPED_HOST], &all);
+        self.block_target_group_messages(empty, &[WIPED_HOST], &all);
         self.wipe_disk_if_tolerable(WIPED_HOST);
         let is_named =
             |world: &World| world.metadata.memberships.iter().all(|m| m.quorum_alternatives().len() > 1);
@@ -199,7 +199,7 @@ impl World {
         // The next recovery can reach the up-to-date hosts only in the other groups.
         let next = Endpoint::Compute(self.metadata.epoch.next());
         let hidden = self.network.new_block_rule_id();
-        self.partition_group(hidden, &UP_TO_DATE_HOSTS, &[next]);
+        self.block_target_group_messages(hidden, &UP_TO_DATE_HOSTS, &[next]);
         self.start_compute();
         self.run_for_duration(200_000);
         [lag, empty, hidden].into_iter().for_each(|id| self.network.unblock(id));
@@ -218,8 +218,8 @@ impl World {
         let [slow, without @ ..] = UP_TO_DATE_HOSTS;
         let all: Vec<Endpoint> = (0..self.host_states.len()).map(Endpoint::Host).collect();
         let apart = self.network.new_block_rule_id();
-        self.partition_group(apart, &without, &all);
-        self.partition_group(apart, &without, &[writer]);
+        self.block_target_group_messages(apart, &without, &all);
+        self.block_target_group_messages(apart, &without, &[writer]);
         self.host_states[slow].flush_slowdown_factor = self.fault_rng.next_between(50, 300);
         self.run_for_duration(200_000);
         // From now on, the writer sends nothing and receives only the responses for the target group, such as the slow
@@ -232,8 +232,8 @@ impl World {
         }
         let next = Endpoint::Compute(self.metadata.epoch.next());
         let hidden = self.network.new_block_rule_id();
-        self.partition_group(hidden, &LAGGING_HOSTS, &[next]);
-        self.partition_group(hidden, &[WIPED_HOST], &[next]);
+        self.block_target_group_messages(hidden, &LAGGING_HOSTS, &[next]);
+        self.block_target_group_messages(hidden, &[WIPED_HOST], &[next]);
         self.start_compute();
         self.run_for_duration(400_000);
         self.host_states[slow].flush_slowdown_factor = 1;
@@ -287,7 +287,7 @@ impl World {
         self.run_for_duration(300_000);
         let next = Endpoint::Compute(self.metadata.epoch.next());
         let hidden = self.network.new_block_rule_id();
-        self.partition_group(hidden, &UP_TO_DATE_HOSTS, &[next]);
+        self.block_target_group_messages(hidden, &UP_TO_DATE_HOSTS, &[next]);
         self.start_compute();
         self.run_for_duration(200_000);
         [thin, hidden].into_iter().for_each(|id| self.network.unblock(id));
@@ -368,7 +368,11 @@ impl World {
         self.computes.iter_mut().for_each(|compute| compute.sends_to_quorum_first = true);
         let hosts: Vec<usize> = (0..self.host_states.len()).collect();
         let apart = self.network.new_block_rule_id();
-        self.partition_group(apart, &hosts, &Vec::from_iter(hosts.iter().copied().map(Endpoint::Host)));
+        self.block_target_group_messages(
+            apart,
+            &hosts,
+            &Vec::from_iter(hosts.iter().copied().map(Endpoint::Host)),
+        );
         for host in hosts {
             self.host_states[host].is_paused = true;
             self.expect_commit(200_000);
@@ -378,16 +382,16 @@ impl World {
         }
     }
 
-    fn partition_three_hosts_from_three(&mut self) {
+    fn partition_hosts_into_halves(&mut self) {
         let writer = Endpoint::Compute(self.writer_epoch().expect("it was looked at"));
         let far: Vec<usize> = LAGGING_HOSTS.into_iter().chain([WIPED_HOST]).collect();
         let others: Vec<Endpoint> = far.iter().copied().map(Endpoint::Host).collect();
         let apart = self.network.new_block_rule_id();
-        self.partition_group(apart, &UP_TO_DATE_HOSTS, &others);
-        self.partition_group(apart, &UP_TO_DATE_HOSTS, &[writer]);
+        self.block_target_group_messages(apart, &UP_TO_DATE_HOSTS, &others);
+        self.block_target_group_messages(apart, &UP_TO_DATE_HOSTS, &[writer]);
         self.run_for_duration(100_000);
         let next = Endpoint::Compute(self.metadata.epoch.next());
-        self.partition_group(apart, &far, &[next]);
+        self.block_target_group_messages(apart, &far, &[next]);
         self.start_compute();
         self.run_for_duration(200_000);
         self.network.unblock(apart);

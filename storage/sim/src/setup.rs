@@ -119,7 +119,7 @@ impl World {
             (self.now_us, self.metadata.store.rollback_count() > 0);
         #[cfg(feature = "injected-bugs")]
         compute.inject_bug(self.injected_bug);
-        self.trace_major(&Endpoint::Compute(epoch), format_args!("begins to open the volume"));
+        self.trace_major_event(&Endpoint::Compute(epoch), format_args!("begins to open the volume"));
         self.computes.push(compute);
         self.partition_recovery(epoch);
         self.schedule(tick_us, Event::Tick { epoch });
@@ -129,7 +129,7 @@ impl World {
     /// Connects the writer of a newly opened volume to all running hosts and starts its workload.
     pub(crate) fn on_volume_opened(&mut self, at: usize) {
         let epoch = self.computes[at].epoch;
-        self.trace_major(&Endpoint::Compute(epoch), format_args!("has opened the volume"));
+        self.trace_major_event(&Endpoint::Compute(epoch), format_args!("has opened the volume"));
         #[cfg(feature = "injected-bugs")]
         if let Some(writer) = &mut self.computes[at].writer {
             writer.inject_bug(self.injected_bug);

@@ -44,7 +44,7 @@ type SlowRead = Pin<Box<dyn Future<Output = bool>>>;
 ///
 /// # Errors
 /// Describes the first violation found.
-pub fn run_store(seed: u64, bug: Option<StoreBug>) -> Result<EventCoverage, String> {
+pub fn run_page_store_simulation(seed: u64, bug: Option<StoreBug>) -> Result<EventCoverage, String> {
     let run = async {
         let mut run = StoreSimulation::new(seed, bug).await?;
         for step in 0..STEP_COUNT {

@@ -176,7 +176,7 @@ impl ThrottleSimulation {
     /// Requests admission from the throttle if `is_due` is set. Returns whether the session may append.
     fn try_admit(&mut self, session: &mut Session, is_due: bool) -> bool {
         if is_due && session.admission_ticket.is_none() {
-            let portion = session.writes.unadmitted_writes(self.now_us);
+            let portion = session.writes.writes_since_last_admission(self.now_us);
             session.admission_ticket = Some(self.throttle.request_admission(
                 self.now_us,
                 self.backlog(),

@@ -262,7 +262,7 @@ impl World {
     // Hosts.
 
     /// Traces a major event, one that a reader of the trace should see first.
-    pub(crate) fn trace_major(&self, who: &dyn std::fmt::Display, what: std::fmt::Arguments<'_>) {
+    pub(crate) fn trace_major_event(&self, who: &dyn std::fmt::Display, what: std::fmt::Arguments<'_>) {
         self.trace.record(self.now_us, true, who, what);
     }
 
@@ -281,7 +281,7 @@ impl World {
         place.host.inject_bug(self.injected_bug);
         place.start_count += 1;
         place.host.start(log_id, self.fault_plan.offloads_page_work);
-        self.trace_major(&Endpoint::Host(host), format_args!("starts"));
+        self.trace_major_event(&Endpoint::Host(host), format_args!("starts"));
         self.run_host(host);
     }
 
@@ -295,7 +295,7 @@ impl World {
         if let Err(ended) = result {
             self.on_host_exited(host, &ended);
         } else if !was_running && self.host_states[host].host.is_running() {
-            self.trace_major(&Endpoint::Host(host), format_args!("serves"));
+            self.trace_major_event(&Endpoint::Host(host), format_args!("serves"));
             self.connect_host(host);
         }
         self.ground_truth.check_segment_messages(messages.iter().map(|(_, message)| message));
@@ -333,7 +333,7 @@ impl World {
 
     /// Handles a process that exited on its own. Its machine restarts, losing all unflushed state.
     fn on_host_exited(&mut self, host: usize, ended: &ExitReason) {
-        self.trace_major(&Endpoint::Host(host), format_args!("ended: {ended:?}"));
+        self.trace_major_event(&Endpoint::Host(host), format_args!("ended: {ended:?}"));
         let place = &self.host_states[host];
         let has_failed_often = place.start_count > 400;
         let is_unusable = matches!(ended, ExitReason::Failed(redoubt_node::ShardError::Unusable(_)));
@@ -469,7 +469,7 @@ impl World {
             }
             MessageOutcome::Fenced => {
                 self.coverage.count_event("writer fenced");
-                self.trace_major(&Endpoint::Compute(epoch), format_args!("is fenced, and ends"));
+                self.trace_major_event(&Endpoint::Compute(epoch), format_args!("is fenced, and ends"));
                 self.computes[at].is_alive = false;
             }
             MessageOutcome::ReadVerified => self.coverage.count_event("page read and compared"),

@@ -30,12 +30,15 @@ fn page_store_bugs_are_caught() {
         SpaceFreedDuringRead,
         MigrationFreesEarly,
     ] {
-        assert!(SEEDS.into_iter().any(|seed| redoubt_sim::run_store(seed, Some(bug)).is_err()), "{bug:?}");
+        assert!(
+            SEEDS.into_iter().any(|seed| redoubt_sim::run_page_store_simulation(seed, Some(bug)).is_err()),
+            "{bug:?}"
+        );
     }
 }
 
 #[test]
-fn discard_bugs_are_caught() {
+fn the_simulator_catches_injected_page_discard_bugs() {
     for bug in [InjectedBug::PageDiscardedEarly, InjectedBug::TruncatedPageDiscardApplied] {
         let bugs = InjectedBugs { protocol: bug, flush: FlushBug::None };
         let options = Options { injected_bugs: bugs, has_page_discards: true, ..Options::default() };
@@ -56,7 +59,7 @@ fn a_pipelining_bug_is_caught() {
 fn read_balancing_bugs_are_caught() {
     for bug in [InjectedBug::SlowNodeNeverProbed, InjectedBug::OutstandingReadsIgnored] {
         let wrong = InjectedBugs { protocol: bug, flush: FlushBug::None };
-        assert!(redoubt_sim::run_read_balancing(0, wrong).is_err(), "{bug:?} is not caught");
+        assert!(redoubt_sim::run_read_balancing_simulation(0, wrong).is_err(), "{bug:?} is not caught");
     }
 }
 

@@ -134,7 +134,7 @@ impl CaseBuilder<'_> {
         let statement = self.paused_statement(access, point);
         self.add_third_session_steps(0, 1);
         if matches!(point, PausePoint::AfterUncommittedCommand | PausePoint::InsideCommand) {
-            self.add_steps_command_first(point, &statement);
+            self.add_steps_starting_with_command(point, &statement);
         } else {
             self.add_steps_worker_first(point, &statement);
         }
@@ -228,7 +228,7 @@ impl CaseBuilder<'_> {
         }
     }
 
-    fn add_steps_command_first(&mut self, point: PausePoint, statement: &str) {
+    fn add_steps_starting_with_command(&mut self, point: PausePoint, statement: &str) {
         let role = self.command_steps[0].role;
         if point == PausePoint::InsideCommand {
             self.add_step(SessionRole::Setup, "CREATE INDEX ON <target> (stop_in_index(id = <id>))");

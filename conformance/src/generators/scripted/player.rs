@@ -227,7 +227,7 @@ impl ScriptRun<'_> {
         // A statement that visits rows in any order may fail at one of them before it would wait for another.
         if waits.iter().any(Option::is_none) && !step.ignores_row_order() {
             for (server, blockers) in servers.iter_mut().zip(waits) {
-                if !server.ends_within(step.session, BLOCKED_GRACE_PERIOD)? {
+                if !server.request_finishes_within(step.session, BLOCKED_GRACE_PERIOD)? {
                     let detail = format!("{step}, for {:?}", blockers.unwrap_or_default());
                     return Err(Failure::new(&format!("only {} waits", server.name), &detail).into());
                 }

@@ -63,7 +63,7 @@ impl ScriptServer {
             // Polling costs the server time, so a long statement is polled less often.
             let patience =
                 if earlier.is_empty() { POLL_INTERVAL + started.elapsed() / 2 } else { Duration::ZERO };
-            if self.ends_within(name, patience)? {
+            if self.request_finishes_within(name, patience)? {
                 return Ok(None);
             }
             let pids = query_rows(&mut self.observer, &question)?;
@@ -76,7 +76,7 @@ impl ScriptServer {
         Err(format!("in {}, session {name} has neither ended nor waited for {HANG_TIMEOUT:?}", self.name))
     }
 
-    pub(super) fn ends_within(&mut self, name: &str, limit: Duration) -> Result<bool, String> {
+    pub(super) fn request_finishes_within(&mut self, name: &str, limit: Duration) -> Result<bool, String> {
         self.session(name).finishes_within(limit)
     }
 
@@ -89,11 +89,11 @@ impl ScriptServer {
 
     /// Cancels the session's request, unless it has already finished.
     pub(super) fn cancel(&mut self, name: &str) -> Result<(), String> {
-        if !self.ends_within(name, Duration::ZERO)? {
+        if !self.request_finishes_within(name, Duration::ZERO)? {
             let request = format!("SELECT pg_cancel_backend({})", self.session(name).pid);
             query_rows(&mut self.observer, &request)?;
         }
-        if self.ends_within(name, HANG_TIMEOUT)? {
+        if self.request_finishes_within(name, HANG_TIMEOUT)? {
             Ok(())
         } else {
             Err(format!("in {}, session {name} ignores a cancel", self.name))

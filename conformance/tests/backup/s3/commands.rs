@@ -22,7 +22,7 @@ fn create_stopped_cluster(url: &Path) -> DataDir {
 }
 
 #[test]
-fn a_backtrack_that_is_denied_ends_and_can_be_repeated() {
+fn a_backtrack_denied_by_s3_fails_and_can_be_retried() {
     let Some(store) = &S3Server::start() else { return };
     let (url, link) = store.proxied_url("denied");
     let home = create_stopped_cluster(&url);
@@ -36,7 +36,7 @@ fn a_backtrack_that_is_denied_ends_and_can_be_repeated() {
 }
 
 #[test]
-fn a_promotion_sees_the_end_of_a_backtrack_through_a_slow_store() {
+fn promotion_sees_a_completed_backtrack_despite_a_slow_object_store() {
     let Some(store) = &S3Server::start() else { return };
     let (url, link) = store.proxied_url("delayed");
     let (home, there) = (create_stopped_cluster(&url), DataDir::new("standby"));
@@ -77,7 +77,7 @@ fn start_etcd_cluster(dir: &Path) -> (Daemon, String) {
 }
 
 #[test]
-fn machines_wait_for_a_backtrack_that_was_denied() {
+fn instances_stay_stopped_until_a_backtrack_denied_by_s3_is_finished() {
     let Some(store) = &S3Server::start() else { return };
     let ((url, link), home) = (store.proxied_url("machines"), DataDir::new("machines"));
     let (_etcd, join) = start_etcd_cluster(&home.0.with_file_name("etcd"));

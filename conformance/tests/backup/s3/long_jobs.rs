@@ -18,7 +18,7 @@ fn long_jobs_survive_failures_of_seaweedfs() {
     let Some(store) = &S3Server::start() else { return };
     std::thread::scope(|scope| {
         for test in [
-            a_restore_waits_for_a_store_that_throttles,
+            check_restore_waits_for_throttling_store,
             a_download_may_take_longer_than_a_request,
             a_restore_resumes_with_the_objects_it_has_fetched,
             check_upload_may_exceed_request_timeout,
@@ -51,7 +51,7 @@ fn begin_restore(url: &Path, home: &DataDir) -> Child {
     child
 }
 
-fn a_restore_waits_for_a_store_that_throttles(store: &S3Server) {
+fn check_restore_waits_for_throttling_store(store: &S3Server) {
     let (url, link) = store.proxied_url("waiting");
     fill_archive(&url);
     for fault in [THROTTLE_LOG_REQUESTS, ProxyMode::RejectMatching("list-type", "503 Slow Down")] {

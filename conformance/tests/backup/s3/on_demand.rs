@@ -140,7 +140,7 @@ fn origin_cache_size_mb(server: &Server) -> u64 {
 }
 
 #[test]
-fn the_head_of_a_large_volume_follows_writes_to_few_parts_closely() {
+fn the_archive_head_of_a_large_volume_keeps_up_with_localized_writes() {
     let Some(store) = S3Server::start() else { return };
     let (home, (url, _link)) = (DataDir::new("parent"), store.proxied_url("head"));
     let parent = start_parent(&home, &url);

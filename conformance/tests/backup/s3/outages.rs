@@ -54,7 +54,7 @@ pub(super) fn check_bulk_load_waits_for_slow_store(store: &S3Server) {
     server.kill();
 }
 
-pub(super) fn a_store_without_conditional_writes_works(store: &S3Server) {
+pub(super) fn check_store_without_conditional_writes(store: &S3Server) {
     let (home, (url, link)) = (DataDir::new("unconditional"), store.proxied_url("unconditional"));
     link(ProxyMode::NoConditionalWrites);
     for statement in ["CREATE TABLE t ()", "INSERT INTO t DEFAULT VALUES"] {

@@ -12,7 +12,7 @@ const CREATE_PEOPLE_SQL: &str = "
          unnest('{1,11,1-1,12}'::text[]) n, unnest('{%s %s,%s.%s%s@example.com,/home/%s/%3$s_%2$s.txt,%3$s%1$s}'::text[]) form";
 
 #[test]
-fn the_sort_order_is_selected_and_verified() {
+fn import_selects_and_verifies_the_collation_sort_order() {
     let (mut servers, mut admin, _) =
         Servers::start_with(Postgres::start_with_en_us_locale(), "--postgres-version=15");
     admin.run("CREATE DATABASE english TEMPLATE template0 LOCALE 'en_US.UTF-8'");

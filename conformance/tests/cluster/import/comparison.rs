@@ -38,7 +38,7 @@ fn reformatted_definitions_are_equal_across_versions_and_changed_ones_are_not() 
 }
 
 #[test]
-fn only_padding_is_ignored_for_an_sql_ascii_source() {
+fn import_comparison_ignores_only_char_padding_for_an_sql_ascii_source() {
     let (mut servers, mut old, mut new) = Servers::start();
     old.run("CREATE DATABASE shop TEMPLATE template0 ENCODING SQL_ASCII LOCALE 'C'");
     servers.source_uri = uri(servers.postgres.target.port, "shop");
@@ -82,7 +82,7 @@ fn owner_settings_apply_and_objects_missing_from_dumps_are_reported() {
 }
 
 #[test]
-fn a_modules_own_settings_are_not_shown_on_the_target() {
+fn role_settings_for_a_source_only_module_are_not_imported() {
     let (servers, old, mut new) = Servers::start();
     old.with_setup_sql("LOAD 'auth_delay'; ALTER ROLE postgres SET session_preload_libraries = auth_delay")
         .run("ALTER SYSTEM SET auth_delay.milliseconds = 1");

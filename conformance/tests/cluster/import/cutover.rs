@@ -58,7 +58,7 @@ fn a_cutover_reports_every_difference() {
 }
 
 #[test]
-fn users_code_runs_under_the_databases_settings() {
+fn import_runs_user_code_with_the_source_database_settings() {
     let (servers, old, mut new) = Servers::start();
     let mut old = old
         .with_setup_sql("ALTER SYSTEM SET timezone = 'America/Los_Angeles'")
@@ -95,7 +95,7 @@ fn money_keeps_its_units_under_the_targets_locale() {
 }
 
 #[test]
-fn definitions_keep_their_operators_and_functions() {
+fn imported_views_resolve_to_the_same_operators_and_functions() {
     let (servers, mut old, mut new) = Servers::start();
     old.run(
         "CREATE SCHEMA ext; CREATE EXTENSION citext SCHEMA ext; SET search_path = public, ext;
@@ -108,7 +108,7 @@ fn definitions_keep_their_operators_and_functions() {
 }
 
 #[test]
-fn the_sources_event_triggers_find_their_tables() {
+fn import_works_with_source_event_triggers_that_use_unqualified_tables() {
     let (servers, mut old, mut new) = Servers::start();
     old.run(
         "CREATE TABLE ddl_log (id serial PRIMARY KEY, tag text CONSTRAINT frozen CHECK (tag <> 'DROP PUBLICATION'));
@@ -127,7 +127,7 @@ fn the_sources_event_triggers_find_their_tables() {
 }
 
 #[test]
-fn new_partitions_are_imported_regardless_of_their_references() {
+fn new_partitions_are_imported_regardless_of_their_foreign_keys() {
     let (servers, mut old, _) = Servers::start();
     old.run(
         "CREATE TABLE orders (id int PRIMARY KEY, twin int REFERENCES orders) PARTITION BY LIST (id);
@@ -147,7 +147,7 @@ fn new_partitions_are_imported_regardless_of_their_references() {
 }
 
 #[test]
-fn an_sql_ascii_source_is_imported_or_rejected_by_the_check() {
+fn an_sql_ascii_database_is_imported_unless_the_check_rejects_it() {
     let (mut servers, mut old, _) = Servers::start();
     old.run("CREATE DATABASE shop TEMPLATE template0 ENCODING SQL_ASCII LOCALE 'C'");
     servers.source_uri = uri(servers.postgres.target.port, "shop");
@@ -266,7 +266,7 @@ fn reverse_replication_handles_tables_without_keys() {
 }
 
 #[test]
-fn reverse_replication_can_be_aborted_started_later_and_cut_over_while_stuck() {
+fn reverse_replication_supports_abort_late_start_and_switching_back_while_stuck() {
     let (servers, mut old, mut new) = Servers::start();
     old.run("CREATE TABLE t (n int PRIMARY KEY); CREATE TABLE kept (n int PRIMARY KEY)");
     servers.assert_succeeds(&["--cutover", "--way-back"], &[]);
@@ -296,7 +296,7 @@ fn a_database_that_sets_a_role_is_imported() {
 }
 
 #[test]
-fn a_second_attempt_recreates_the_roles_of_the_first() {
+fn a_second_import_recreates_the_roles_that_the_first_created() {
     const ROLES_QUERY: &str = "
         SELECT rolname, rolcanlogin, rolcreatedb, rolconnlimit, rolpassword, shobj_description(a.oid, 'pg_authid'),
             (SELECT rolconfig FROM pg_roles WHERE oid = a.oid),

@@ -28,7 +28,7 @@ fn wait_for_status(dir: &Path, copies: usize, missing: i32, tolerated: i32) {
 }
 
 #[test]
-fn restores_and_clones_choose_their_own_copies() {
+fn restores_and_clones_can_use_a_different_copy_count() {
     let site = LoopbackCluster::new();
     let start =
         |name: &str, words: &[&str]| Server::start_with(&site.root_dir.join(name), site.port(1), words);
@@ -88,7 +88,7 @@ fn three_node_processes_tolerate_losing_one_and_repair_it() {
 }
 
 #[test]
-fn machines_with_fewer_copies_move_segments_and_restart() {
+fn clusters_with_one_or_three_copies_can_move_segments_and_restart() {
     for (copies, zones, nodes) in [(3, "abc", "n1 n2 n3"), (1, "a", "n1")] {
         let mut site = LoopbackCluster::new();
         site.zones = zones;

@@ -68,7 +68,7 @@ fn a_configuration_is_replaced_whole_or_not_at_all() {
 }
 
 #[test]
-fn members_are_replaced_under_their_names() {
+fn a_replacement_node_or_instance_keeps_the_name_of_the_old_one() {
     let mut site = single_node_cluster();
     site.start("i1");
     site.run_sql("CREATE TABLE IF NOT EXISTS t AS SELECT 42");

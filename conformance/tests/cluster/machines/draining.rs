@@ -34,7 +34,7 @@ fn wait_for_reader(site: &LoopbackCluster, who: &str) {
 }
 
 #[test]
-fn transactions_end_before_their_machine_stops() {
+fn a_stopping_machine_waits_for_open_transactions() {
     let mut site = start_two_machines(600);
     // After the failover, the second session is routed from machine 2 through machine 1 and back.
     let [moved, returned] = [1, 2].map(|id| Client::connect(site.port(id)));

@@ -27,7 +27,7 @@ fn a_copy_of_a_cluster_does_not_connect_to_the_nodes_of_the_original() {
 }
 
 #[test]
-fn a_member_cannot_run_twice() {
+fn a_second_copy_of_a_running_node_or_instance_cannot_start() {
     let mut site = LoopbackCluster::new();
     site.start("etcd");
     let token = site

@@ -56,7 +56,7 @@ fn a_full_etcd_is_reported_and_the_writer_keeps_running() {
 }
 
 #[test]
-fn renewed_certificates_for_etcd_are_read() {
+fn renewed_etcd_certificates_are_reloaded() {
     let mut site = LoopbackCluster::new();
     make_certificates(&site);
     site.has_tls = true;
@@ -121,7 +121,7 @@ fn members_restart_at_other_addresses() {
 }
 
 #[test]
-fn a_stopped_spare_does_not_block_a_volume_with_one_copy() {
+fn a_stopped_spare_node_does_not_block_a_single_copy_volume() {
     let mut site = LoopbackCluster::new();
     let _metric = start_etcd_and_members(&mut site);
     site.start("n2");
@@ -139,7 +139,7 @@ fn a_stopped_spare_does_not_block_a_volume_with_one_copy() {
 
 #[test]
 fn a_member_whose_clock_is_ahead_revokes_no_join_token() {
-    let mut site = LoopbackCluster::new_initialised();
+    let mut site = LoopbackCluster::new_initialized();
     site.start("n1");
     site.stop("n1");
     site.clock.insert(ShiftedClock::unshifted()).shift(30 * 86_400);

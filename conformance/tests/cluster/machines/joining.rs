@@ -12,7 +12,7 @@ const JOIN_COMMAND: &str = "node -D new --zone a";
 
 #[test]
 fn expired_tokens_and_removed_members_are_rejected() {
-    let mut site = LoopbackCluster::new_initialised();
+    let mut site = LoopbackCluster::new_initialized();
     let decoded = site.run_shell("echo $REDOUBT_JOIN== | basenc -d --base64url; true").expect("decoded");
     assert!(decoded.contains("expires_s") && !decoded.contains("PRIVATE KEY"), "{decoded}");
     site.start("n1");

@@ -51,7 +51,7 @@ impl LoopbackCluster {
     }
 
     /// Starts etcd and initializes the cluster, without starting any member.
-    pub fn new_initialised() -> Self {
+    pub fn new_initialized() -> Self {
         let mut site = Self::new();
         site.start("etcd");
         site.init_cluster(site.etcd_port());

@@ -34,7 +34,7 @@ fn run_with_etcd_stopped(site: &mut LoopbackCluster, line: &str) {
 
 #[test]
 fn an_old_backup_of_etcd_is_brought_up_to_date() {
-    let mut site = LoopbackCluster::new_initialised();
+    let mut site = LoopbackCluster::new_initialized();
     site.start(NODE_NAMES);
     run_with_etcd_stopped(&mut site, "cp -a etcd before-the-volume");
     site.start("i1");
@@ -70,7 +70,7 @@ fn an_old_backup_of_etcd_is_brought_up_to_date() {
 
 #[test]
 fn logins_survive_the_loss_of_etcd_and_one_command_rebuilds_it() {
-    let mut site = LoopbackCluster::new_initialised();
+    let mut site = LoopbackCluster::new_initialized();
     site.start(&format!("{NODE_NAMES} i1"));
     site.run_sql(&create_large_table_sql("a"));
     site.try_sql(1, "CREATE ROLE app LOGIN").expect("made");

@@ -13,7 +13,7 @@ const DIGEST_QUERY: &str = "SELECT count(*), sum(hashtext(n || noise::text)) FRO
 
 /// Starts three storage nodes that have no volume yet, and a parent cluster named `old`. Each row of the parent has its
 /// own page. The parent's last change exists only in the log.
-fn start_nodes_and_parent(archive: &str, rows: u32) -> (LoopbackCluster, Server) {
+fn start_nodes_and_parent_cluster(archive: &str, rows: u32) -> (LoopbackCluster, Server) {
     let mut site = LoopbackCluster::new();
     site.zones = "abc";
     site.start("etcd");
@@ -72,7 +72,7 @@ fn query_instance(site: &LoopbackCluster, instance: u16, sql: &str) -> Result<St
     Client::connect_at(loopback_address(site.port(instance) + 2), "postgres")?.try_run(sql)
 }
 
-fn wait_for_same_rows(site: &LoopbackCluster, instance: u16, old: &Server) {
+fn wait_until_rows_match_parent(site: &LoopbackCluster, instance: u16, old: &Server) {
     let expected = Ok(old.psql(DIGEST_QUERY));
     wait("an instance has the parent's rows", || query_instance(site, instance, DIGEST_QUERY) == expected);
 }
@@ -100,7 +100,8 @@ fn two_instances_serve_queries_at_the_same_cost_with_ten_times_the_data() {
     let Some(store) = S3Server::start() else { return };
     let [small, large] = [3000, 30_000].map(|rows: u32| {
         let prefix = format!("{rows}-rows");
-        let (mut site, _old) = start_nodes_and_parent(&store.proxied_url(&prefix).0.to_string_lossy(), rows);
+        let (mut site, _old) =
+            start_nodes_and_parent_cluster(&store.proxied_url(&prefix).0.to_string_lossy(), rows);
         let (url, link) = store
             .proxied_url_with_shared_mode(TcpListener::bind(loopback_address(0)).expect("a port"), &prefix);
         *link.lock().expect("no panic") = ProxyMode::CountTraffic(TrafficCounts::default());
@@ -121,7 +122,7 @@ fn two_instances_serve_queries_at_the_same_cost_with_ten_times_the_data() {
 
 #[test]
 fn a_clone_survives_kills_and_its_parents_retention_time() {
-    let (mut site, old) = start_nodes_and_parent("archive", 3000);
+    let (mut site, old) = start_nodes_and_parent_cluster("archive", 3000);
     let exists = |site: &LoopbackCluster, pattern: &str| site.run_shell(&format!("ls -d {pattern}")).is_ok();
     let base = site.run_shell("ls old/archive/*/bases/* | tail -1").expect("a base backup");
     set_and_reload(&old, "redoubt.archive_head_lag = '64kB'");
@@ -146,12 +147,12 @@ fn a_clone_survives_kills_and_its_parents_retention_time() {
     site.start("i1");
     run_on_parent_and_clone(&site, 1, &old, "DELETE FROM t WHERE n % 100 = 1");
     site.start("i2");
-    wait_for_same_rows(&site, 2, &old);
+    wait_until_rows_match_parent(&site, 2, &old);
     site.kill("i1");
     run_on_parent_and_clone(&site, 2, &old, "DELETE FROM t WHERE n % 100 = 2");
     site.run_shell("rm i1/origin/index/*").expect("an instance loses its index");
     site.start("i1");
-    wait_for_same_rows(&site, 1, &old);
+    wait_until_rows_match_parent(&site, 1, &old);
     assert!(!exists(&site, "i?/origin/images") && !exists(&site, "old/archive/*/snapshots/*"));
 
     let held = site.run_shell("ls old/archive/*/images/*-19-0 | head -1").expect("images");
@@ -160,14 +161,14 @@ fn a_clone_survives_kills_and_its_parents_retention_time() {
         wait(pattern, || !exists(&site, pattern));
     }
     site.start("i3");
-    (1..=3).for_each(|instance| wait_for_same_rows(&site, instance, &old));
+    (1..=3).for_each(|instance| wait_until_rows_match_parent(&site, instance, &old));
 }
 
 /// Checks that a clone's retention hold can be released by giving the clone's name. The hold keeps the parent's archive
 /// from expiring data that the clone needs. The Kubernetes operator releases it this way when the clone is deleted.
 #[test]
 fn a_retention_hold_is_released_by_the_clones_name() {
-    let (site, _old) = start_nodes_and_parent("archive", 10);
+    let (site, _old) = start_nodes_and_parent_cluster("archive", 10);
     site.run(&clone_command(&site, "old")).expect("cloned");
     let list = site.run("ctl backup list -D old").expect("a list");
     let name = &list[list.find("clone-").expect("the clone's name")..][.."clone-".len() + 16];
@@ -180,8 +181,8 @@ fn a_retention_hold_is_released_by_the_clones_name() {
 }
 
 #[test]
-fn a_damaged_head_that_a_clone_retains_is_rebuilt_once() {
-    let (site, old) = start_nodes_and_parent("archive", 3000);
+fn a_damaged_archive_head_retained_by_a_clone_is_rebuilt_only_once() {
+    let (site, old) = start_nodes_and_parent_cluster("archive", 3000);
     let checkpoint = || site.run_shell("ls old/archive/*/head/*/index/* | head -1").unwrap_or_default();
     // Each scrub pass reports an object once.
     let passes = || {
@@ -209,7 +210,7 @@ fn a_damaged_head_that_a_clone_retains_is_rebuilt_once() {
 
 #[test]
 fn a_full_restore_does_not_resume_an_on_demand_restore() {
-    let (mut site, old) = start_nodes_and_parent("archive", 100);
+    let (mut site, old) = start_nodes_and_parent_cluster("archive", 100);
     let whole = "restore --if-missing -D i1 --from old";
     let on_demand = format!("{whole} --on-demand");
     let mut killed = run_until_step(&mut site, "volume-filled", |site| {
@@ -219,12 +220,12 @@ fn a_full_restore_does_not_resume_an_on_demand_restore() {
     assert_fails_with(site.run(whole), "--on-demand has begun");
     site.run(&on_demand).expect("restored");
     site.start("i1");
-    wait_for_same_rows(&site, 1, &old);
+    wait_until_rows_match_parent(&site, 1, &old);
 }
 
 #[test]
 fn objects_written_by_root_belong_to_the_owner_of_the_archive() {
-    let (site, old) = start_nodes_and_parent("archive", 100);
+    let (site, old) = start_nodes_and_parent_cluster("archive", 100);
     old.kill();
     if site.run_shell("chown -R 65534 old/archive").is_err() {
         return report_skipped("a clone of root's", "it needs root");
@@ -237,7 +238,7 @@ fn objects_written_by_root_belong_to_the_owner_of_the_archive() {
 /// 0.4.0 create such copies.
 #[test]
 fn a_complete_local_copy_of_the_clone_base_is_kept() {
-    let (mut site, old) = start_nodes_and_parent("archive", 100);
+    let (mut site, old) = start_nodes_and_parent_cluster("archive", 100);
     let expected = old.psql(DIGEST_QUERY);
     old.kill();
     site.run(&clone_command(&site, "old/archive")).expect("cloned");
@@ -249,8 +250,8 @@ fn a_complete_local_copy_of_the_clone_base_is_kept() {
 }
 
 #[test]
-fn a_lost_object_is_reported_by_name() {
-    let (mut site, old) = start_nodes_and_parent("archive", 3000);
+fn a_missing_archive_object_is_named_in_the_error() {
+    let (mut site, old) = start_nodes_and_parent_cluster("archive", 3000);
     site.run(&clone_command(&site, "old")).expect("cloned");
     // The catalogs occupy the first 16 parts.
     let path = site.run_shell("ls old/archive/*/images/*-19-0 | tail -1").expect("images");
@@ -276,13 +277,14 @@ fn a_lost_object_is_reported_by_name() {
 #[test]
 fn a_restore_continues_filling_its_nodes_after_a_failover() {
     let Some(store) = S3Server::start() else { return };
-    let (mut site, old) = start_nodes_and_parent(&store.proxied_url("restored").0.to_string_lossy(), 3000);
+    let (mut site, old) =
+        start_nodes_and_parent_cluster(&store.proxied_url("restored").0.to_string_lossy(), 3000);
     let (url, link) = store.proxied_url("restored");
     site.run(&format!("restore --on-demand -D i1 --from {}", url.display())).expect("restored");
     run_until_step(&mut site, "clone-partly-detached", |site| site.start("i1"));
     run_on_parent_and_clone(&site, 1, &old, "DELETE FROM t WHERE n % 100 = 1");
     site.start("i2");
-    wait_for_same_rows(&site, 2, &old);
+    wait_until_rows_match_parent(&site, 2, &old);
     fs::write(site.root_dir.join("clone-detached"), "").expect("written");
     site.kill("i1");
     run_on_parent_and_clone(&site, 2, &old, "DELETE FROM t WHERE n % 100 = 2");
@@ -293,5 +295,5 @@ fn a_restore_continues_filling_its_nodes_after_a_failover() {
     wait("the third releases the hold", || retention_hold_count(&site) == 0);
     link(ProxyMode::Down);
     site.start("i2");
-    (1..=2).for_each(|instance| wait_for_same_rows(&site, instance, &old));
+    (1..=2).for_each(|instance| wait_until_rows_match_parent(&site, instance, &old));
 }

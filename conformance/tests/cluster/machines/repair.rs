@@ -18,7 +18,7 @@ const PROCESS_MODE_ARGS: [&str; 4] =
     ["--segment-pages=1024", "--processes", "-credoubt.shards=1", "-crestart_after_crash=off"];
 
 fn start_filled_cluster() -> LoopbackCluster {
-    let mut site = LoopbackCluster::new_initialised();
+    let mut site = LoopbackCluster::new_initialized();
     site.start(NODE_NAMES);
     site.start("i1");
     site.run_sql(FILL_GROUPS_SQL);
@@ -127,7 +127,7 @@ fn spares_replace_three_nodes_and_an_added_node_takes_its_share() {
 }
 
 #[test]
-fn a_writer_starts_with_its_spares_and_a_zone_down_and_reads_with_three_nodes() {
+fn a_writer_starts_without_its_spares_and_one_zone_and_serves_reads_from_three_nodes() {
     let mut site = start_filled_cluster();
     site.start("n7 n8");
     site.stop("i1 n7 n8 n3 n4");
@@ -211,14 +211,14 @@ fn check_salvaged(site: &LoopbackCluster, new: &str, expect: &str) {
 }
 
 #[test]
-fn the_two_nodes_of_a_zone_are_salvaged() {
+fn a_volume_is_salvaged_from_the_two_nodes_of_the_surviving_zone() {
     let site = LoopbackCluster::new();
     lose_two_zones(&site, &PROCESS_MODE_ARGS);
     check_salvaged(&site, "two", "1124249");
 }
 
 #[test]
-fn the_full_segment_of_a_single_group_is_salvaged() {
+fn a_single_group_volume_is_salvaged_from_its_remaining_full_segment() {
     let site = LoopbackCluster::new();
     lose_two_zones(&site, &PROCESS_MODE_ARGS[1..]);
     site.run_shell("rm -r data/node-2").expect("removed");

@@ -33,8 +33,8 @@ fn wait_for_reader_dir(site: &LoopbackCluster) -> &'static str {
 }
 
 #[test]
-fn a_restore_fills_a_new_cluster_which_is_backed_up_from_any_machine() {
-    let mut site = LoopbackCluster::new_initialised();
+fn a_backup_restores_into_a_new_cluster_that_any_machine_can_back_up() {
+    let mut site = LoopbackCluster::new_initialized();
     let old = start_single_machine_server(&site);
     old.psql("DELETE FROM t WHERE n > 4000");
     assert_eq!(old.stop(), Some(0));
@@ -85,8 +85,8 @@ fn a_restore_fills_a_new_cluster_which_is_backed_up_from_any_machine() {
 }
 
 #[test]
-fn one_machine_grows_to_several_by_a_standby_and_shrinks_again() {
-    let mut site = LoopbackCluster::new_initialised();
+fn a_cluster_moves_from_one_machine_to_several_and_back_through_standbys() {
+    let mut site = LoopbackCluster::new_initialized();
     let old = start_single_machine_server(&site);
     site.run("restore --standby --from old -D i1").expect("a standby");
     site.start(&format!("i1 i2 {NODE_NAMES}"));
@@ -113,8 +113,8 @@ fn one_machine_grows_to_several_by_a_standby_and_shrinks_again() {
 }
 
 #[test]
-fn a_clone_runs_on_several_machines_and_is_detached_from_any() {
-    let mut site = LoopbackCluster::new_initialised();
+fn a_clone_runs_on_several_machines_and_any_of_them_can_detach_it() {
+    let mut site = LoopbackCluster::new_initialized();
     let old = start_single_machine_server(&site);
     old.psql("DELETE FROM t WHERE n > 4000");
     // This LSN is in the middle of an archived object.
@@ -149,7 +149,7 @@ fn a_clone_runs_on_several_machines_and_is_detached_from_any() {
 
 #[test]
 fn instances_that_do_not_share_their_archive_warn_and_keep_running() {
-    let mut site = LoopbackCluster::new_initialised();
+    let mut site = LoopbackCluster::new_initialized();
     site.start(&format!("{NODE_NAMES} i1"));
     site.run_sql("ALTER SYSTEM SET archive_mode = on");
     site.stop("i1");

@@ -40,7 +40,7 @@ impl Drop for Pgbench {
 }
 
 #[test]
-fn every_build_under_pgbench_agrees_with_its_table() {
+fn indexes_built_under_pgbench_load_match_their_table() {
     let server = Server::start(&scratch_dir("index-builds").join("data"));
     let mut client = Client::connect(server.port).with_setup_sql(CREATE_TABLE_SQL);
     let mut load: Vec<Pgbench> =

@@ -261,7 +261,7 @@ impl Fixture {
     }
 
     /// Kills the servers, members and commands whose command line names the target directory.
-    pub fn kill_all_in_target(&self) {
+    pub fn kill_processes_using_target_dir(&self) {
         let target = self.target_dir.to_str().expect("UTF-8");
         let is_meant = |pid: &u32| {
             fs::read_to_string(format!("/proc/{pid}/cmdline"))
@@ -288,7 +288,7 @@ impl Fixture {
 impl Drop for Fixture {
     fn drop(&mut self) {
         if !std::thread::panicking() {
-            self.kill_all_in_target();
+            self.kill_processes_using_target_dir();
             self.standby = None;
             fs::remove_dir_all(&self.root_dir).expect("removed");
         }

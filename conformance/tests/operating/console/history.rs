@@ -85,7 +85,7 @@ fn statements_and_plans_survive_a_restart() {
 }
 
 #[test]
-fn calls_of_open_and_ended_sessions_add_up() {
+fn statement_call_counts_include_open_and_ended_sessions() {
     let console = Console::start_in(&scratch_dir("history").join("data"), &[], 1);
     let calls =
         |name| String::from_iter((8..11).map(|n| format!("WITH {name} AS (SELECT {n}, '{n}') SELECT;")));
@@ -115,7 +115,7 @@ fn printing_a_plan_waits_for_no_transaction() {
 }
 
 #[test]
-fn the_next_writer_saves_the_history_of_a_killed_one() {
+fn console_statement_history_survives_a_killed_writer() {
     let dir = scratch_dir("history").join("data");
     let console = Console::start_in(&dir, &["--processes", "--copies=1", "--readers=1"], 2);
     console.server.psql("SELECT pg_sleep(2)");
@@ -134,7 +134,7 @@ fn the_next_writer_saves_the_history_of_a_killed_one() {
 }
 
 #[test]
-fn a_cluster_pauses_and_keeps_its_history() {
+fn load_history_survives_a_cluster_pause() {
     let dir = scratch_dir("history").join("data");
     let console = Console::start_in(
         &dir,

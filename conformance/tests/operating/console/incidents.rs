@@ -9,7 +9,7 @@ const UNCLEAN_STOP_MESSAGE: &str = "the previous writer ended without a clean st
 
 impl Console {
     /// Starts a cluster, and returns its console at the address that always leads to the current writer.
-    fn start_at_writer(dir: &Path, arguments: &[&str]) -> Console {
+    fn start_on_writer_port(dir: &Path, arguments: &[&str]) -> Console {
         let port = unused_port_range(21);
         let own = format!("-credoubt.console_address=127.0.0.1:{}", port + 18);
         let writers = format!("-credoubt.writer_console_port={}", port + 20);
@@ -40,7 +40,7 @@ impl Console {
 #[test]
 fn events_survive_a_stop_and_a_crash() {
     let dir = scratch_dir("events").join("data");
-    let start = || Console::start_at_writer(&dir, &["--copies=1", "-carchive_mode=on"]);
+    let start = || Console::start_on_writer_port(&dir, &["--copies=1", "-carchive_mode=on"]);
     let console = start();
     console.wait_for_event("backup, writer: a base backup is done");
     run_ctl(&console.server, "snapshot create first");
@@ -70,12 +70,12 @@ fn events_survive_a_stop_and_a_crash() {
 #[test]
 fn a_clone_of_a_running_server_lists_no_crash() {
     let home = scratch_dir("events");
-    let original = Console::start_at_writer(&home.join("data"), &["--copies=1", "-carchive_mode=on"]);
+    let original = Console::start_on_writer_port(&home.join("data"), &["--copies=1", "-carchive_mode=on"]);
     original.wait_for_event("backup, writer: a base backup is done");
     let dir = home.join("clone");
     assert_contains(&run_ctl(&original.server, &format!("clone {}", dir.display())), "cloned at");
 
-    let clone = Console::start_at_writer(&dir, &[]);
+    let clone = Console::start_on_writer_port(&dir, &[]);
     // Once a statement appears, the history thread has run at least once.
     clone.server.psql("SELECT 1 AS shown");
     clone.wait_for_statement("SELECT $1 AS shown", 1);
@@ -86,9 +86,9 @@ fn a_clone_of_a_running_server_lists_no_crash() {
 }
 
 #[test]
-fn one_address_follows_the_writer_and_lists_its_failovers() {
+fn the_console_address_follows_the_writer_and_lists_failovers() {
     let dir = scratch_dir("events").join("data");
-    let console = Console::start_at_writer(&dir, &["--processes", "--copies=1", "--readers=1"]);
+    let console = Console::start_on_writer_port(&dir, &["--processes", "--copies=1", "--readers=1"]);
     let wait_for_writer = |name: &str| {
         wait(|| {
             let about = console.request_as("postgres", json!({ "ask": "about" }));
@@ -116,14 +116,14 @@ fn one_address_follows_the_writer_and_lists_its_failovers() {
 #[test]
 fn a_server_without_a_router_or_metrics_lists_a_dead_node() {
     let dir = scratch_dir("events").join("data");
-    let console = Console::start_at_writer(&dir, &["--processes", "-crestart_after_crash=off"]);
+    let console = Console::start_on_writer_port(&dir, &["--processes", "-crestart_after_crash=off"]);
     members::send_signal(&dir, "node-3", "-KILL");
     console.wait_for_event("repair, writer: storage node 3 is down");
     console.server.stop();
 }
 
 #[test]
-fn the_writers_port_is_checked() {
+fn an_invalid_writer_console_port_is_rejected_at_startup() {
     let (dir, port) = (scratch_dir("events").join("data"), unused_port_range(20));
     let own = format!("-credoubt.console_address=127.0.0.1:{}", port + 18);
     let writers = format!("-credoubt.writer_console_port={}", port + 18);
@@ -136,7 +136,7 @@ fn the_writers_port_is_checked() {
 
 #[test]
 fn errors_connections_and_latencies_are_charted_and_statements_are_found() {
-    let console = Console::start_at_writer(&scratch_dir("events").join("data"), &["--copies=1"]);
+    let console = Console::start_on_writer_port(&scratch_dir("events").join("data"), &["--copies=1"]);
     let mut sessions = [(); 2].map(|()| PsqlSession::start(&console.server));
     assert_eq!(sessions[0].run("SELECT 1 / 0;"), "22012");
     assert_eq!(sessions[1].run("DO 'BEGIN RAISE deadlock_detected; END';"), "40P01");

@@ -56,7 +56,7 @@ fn a_lost_page_is_reported_until_it_is_resolved() {
 }
 
 #[test]
-fn check_findings_are_shown_safely_and_persist_until_repaired() {
+fn findings_of_ctl_check_are_escaped_and_persist_until_repaired() {
     let shell = Shell::new();
     let server = shell.start("data", "--copies=1");
     server.try_psql("DO $$BEGIN RAISE data_corrupted; END$$").expect_err("it is raised");
@@ -82,7 +82,7 @@ fn check_findings_are_shown_safely_and_persist_until_repaired() {
 }
 
 #[test]
-fn a_start_that_drops_options_is_reported() {
+fn options_omitted_since_the_previous_start_are_reported() {
     let shell = Shell::new();
     let server = shell.start("data", "--copies=1 -carchive_mode=on -cwork_mem=9MB -capp.key=hunter2");
     for words in ["status -w", "status -W -t 60", "reload -w", "-s -W reload", "reload -t 9"] {

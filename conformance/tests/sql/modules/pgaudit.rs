@@ -13,7 +13,7 @@ const CONFIGURATIONS: &[&[&str]] = &[
 ];
 
 #[test]
-fn entries_equal_those_of_debians_extension() {
+fn audit_log_entries_match_the_real_pgaudit_extension() {
     let Some(postgres) = start_postgres() else { return };
     let mut script = String::from("CREATE EXTENSION pgaudit; CREATE ROLE auditor;\n");
     for settings in CONFIGURATIONS {
@@ -27,7 +27,7 @@ fn entries_equal_those_of_debians_extension() {
 }
 
 #[test]
-fn a_user_can_neither_see_nor_avoid_the_log() {
+fn an_audited_user_can_neither_see_nor_disable_the_audit_log() {
     let server = start_redoubt(18);
     server.psql("CREATE EXTENSION pgaudit; CREATE ROLE app LOGIN; CREATE TABLE t AS SELECT 0 n; GRANT ALL ON t TO app;
          ALTER ROLE app SET pgaudit.log = 'read, role'; ALTER ROLE app SET pgaudit.log_rows = on");

@@ -310,7 +310,7 @@ impl BTree {
         loop {
             let mut mtr = self.pool().begin_mtr(1, mtr_bytes)?;
             let pages: Vec<LatchHandle> = found.iter().map(|leaf| mtr.latch(&leaf.pin)).collect();
-            if are_all_leaves_for_key(&mtr, found, &pages, key)? {
+            if leaves_exactly_cover_key(&mtr, found, &pages, key)? {
                 return Ok(LatchedLeaves { mtr, pages });
             }
             // Count the attempts, because a corrupt link to a leaf outside the tree would make every one fail.
@@ -346,7 +346,7 @@ impl BTree {
 }
 
 /// Whether these leaves are consecutive siblings, and are exactly those that can hold entries with this key.
-fn are_all_leaves_for_key(
+fn leaves_exactly_cover_key(
     mtr: &Mtr<'_>,
     found: &[FoundNode],
     pages: &[LatchHandle],

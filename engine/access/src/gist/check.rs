@@ -87,7 +87,8 @@ impl Gist {
                     return Err(corruption_error(&page, fault));
                 }
                 nodes.extend(
-                    node.sibling_split_after_lsn(downlink.parent_lsn).map(|right| (right, Some(downlink))),
+                    node.right_sibling_if_split_since(downlink.parent_lsn)
+                        .map(|right| (right, Some(downlink))),
                 );
             }
             for slot in (0..node.len()).filter(|_| !node.is_deleted()) {

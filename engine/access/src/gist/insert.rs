@@ -62,8 +62,9 @@ impl Gist {
         let page = mtr.latch(&leaf.pin);
         let node = Node::new(mtr.page(page))?;
         // A leaf that was split in the meantime may have a narrower key now. The root may have become an inner node.
-        let is_same =
-            !node.is_deleted() && node.is_leaf() && node.sibling_split_after_lsn(leaf.parent_lsn).is_none();
+        let is_same = !node.is_deleted()
+            && node.is_leaf()
+            && node.right_sibling_if_split_since(leaf.parent_lsn).is_none();
         if !is_same || !mtr.page(page).fits(item.len() + spare_bytes) {
             return Ok(false);
         }
@@ -82,7 +83,7 @@ impl Gist {
             let pin = self.pin(block)?;
             let page = pin.read();
             let node = Node::new(&page)?;
-            if node.is_deleted() || node.sibling_split_after_lsn(parent_lsn).is_some() {
+            if node.is_deleted() || node.right_sibling_if_split_since(parent_lsn).is_some() {
                 return Ok(None);
             }
             let links = node.header();

@@ -94,7 +94,7 @@ impl<'a> Node<'a> {
     }
 
     /// Returns the right sibling if it was split off after the parent was read, given the parent's LSN at that time.
-    pub(super) fn sibling_split_after_lsn(self, parent_lsn: u64) -> Option<BlockNo> {
+    pub(super) fn right_sibling_if_split_since(self, parent_lsn: u64) -> Option<BlockNo> {
         let links = self.header();
         (links.split_lsn > parent_lsn && links.right != NO_SIBLING).then_some(links.right)
     }

@@ -61,8 +61,9 @@ impl Traversal {
         key_filter: &mut dyn FnMut(&[u8]) -> bool,
     ) -> PgResult<Option<Node<'n>>> {
         let node = Node::new(page)?;
-        self.pending_nodes
-            .extend(node.sibling_split_after_lsn(visit.parent_lsn).map(|right| (right, visit.parent_lsn)));
+        self.pending_nodes.extend(
+            node.right_sibling_if_split_since(visit.parent_lsn).map(|right| (right, visit.parent_lsn)),
+        );
         if node.is_deleted() {
             return Ok(None);
         }

@@ -56,7 +56,7 @@ impl Gist {
         spare_bytes: usize,
     ) -> PgResult<()> {
         let mut blocks: Vec<(BlockNo, PinnedPage)> = Vec::new();
-        let done = self.insert_allocating_blocks(columns, (key, item, spare_bytes), &mut blocks);
+        let done = self.insert_with_block_allocation(columns, (key, item, spare_bytes), &mut blocks);
         let used = *done.as_ref().unwrap_or(&0);
         for (at, (block, _)) in blocks.iter().enumerate() {
             if at < used {
@@ -69,7 +69,7 @@ impl Gist {
     }
 
     /// Retries the insertion, adding to `blocks` until there are enough new blocks. Returns how many of them were used.
-    fn insert_allocating_blocks(
+    fn insert_with_block_allocation(
         &self,
         columns: &GistColumns,
         entry: NewEntry<'_>,

@@ -98,7 +98,7 @@ impl Gist {
         let mut deleted = 0;
         let mut inner = vec![ROOT_BLOCK];
         while let Some(block) = inner.pop() {
-            let _deferred = self.pool().throttle_now_then_exempt()?;
+            let _deferred = self.pool().throttle_and_begin_exemption()?;
             let _structure = match self.structure_lock.try_lock() {
                 Some(guard) => guard,
                 None => run_blocking(|| self.structure_lock.lock()),

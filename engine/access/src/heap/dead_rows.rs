@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn finds_its_rows_and_no_others() {
+    fn dead_row_set_contains_exactly_the_given_tids() {
         let blocks = [0, 1, 2, 5, 6, 1000, u32::MAX];
         let places = |block: u32| (1..60).map(move |slot| Tid::new(block, slot));
         for chosen in 0..1_u32 << blocks.len() {

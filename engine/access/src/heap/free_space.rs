@@ -237,7 +237,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn free_space_is_found_in_its_group_at_once_and_elsewhere_after_updating_maximums() {
+    fn free_space_in_other_groups_is_found_only_after_group_maximums_are_updated() {
         let free = FreeSpaceMap::default();
         free.record(9000, 500);
         free.record(3, 100);

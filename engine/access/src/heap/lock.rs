@@ -91,7 +91,7 @@ impl Heap {
         buf: &mut FetchBuf,
     ) -> PgResult<RowLockResult> {
         self.lock_latest_with_queue_entry(
-            RowLockQueueEntry::with_follow_updates(self, txn, tid, mode),
+            RowLockQueueEntry::following_updates(self, txn, tid, mode),
             wait,
             buf,
         )

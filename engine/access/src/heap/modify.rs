@@ -84,7 +84,7 @@ pub(super) fn satisfies_update(
         XidState::Committed(lsn) => depend_on_commit(txn, stamps.xmin, lsn),
         XidState::Running(backend) if backend == own && txn.resolve_cmin(stamps.command) < command => {
             // The row's values may have been computed from a commit that this transaction depends on.
-            txn.backend().depend_on_row_commit(txn.backend().observed_commit_lsn());
+            txn.backend().record_row_commit_dependency(txn.backend().observed_commit_lsn());
         }
         XidState::Running(_) | XidState::Aborted => {
             return Err(AttemptFailure::Permanent(TmResult::Invisible));
@@ -157,7 +157,7 @@ impl<'a> RowLockQueueEntry<'a> {
     /// caller can then handle [`TmResult::Updated`] by calling [`Heap::lock_latest_with_queue_entry`], without losing
     /// its position in the queue.
     #[inline]
-    pub fn with_follow_updates(heap: &'a Heap, txn: &'a Txn, tid: Tid, mode: RowLockMode) -> Self {
+    pub fn following_updates(heap: &'a Heap, txn: &'a Txn, tid: Tid, mode: RowLockMode) -> Self {
         // FOR KEY SHARE may be able to lock a version that was replaced.
         let follows_updates = txn.isolation() == Isolation::ReadCommitted && mode != RowLockMode::KeyShare;
         Self {
@@ -214,10 +214,10 @@ impl<'a> RowLockQueueEntry<'a> {
         } else if self.lock.held_tag() != Some(self.lock_tag()) {
             self.lock.release();
         }
-        self.wait_for_all(busy, action).map(|()| true)
+        self.wait_for_xids(busy, action).map(|()| true)
     }
 
-    fn wait_for_all(&self, busy: &[Xid], action: RowAction) -> PgResult<()> {
+    fn wait_for_xids(&self, busy: &[Xid], action: RowAction) -> PgResult<()> {
         let row = self.heap.row_wait_info(self.tid, action);
         self.txn.with_awaited_row(row, || busy.iter().try_for_each(|xid| self.txn.wait_for_xid(*xid)))
     }
@@ -256,7 +256,7 @@ impl Heap {
                 Err(AttemptFailure::LaterVersionBusy(_)) if wait == LockWait::NoWait => {
                     return Ok(Err(TmResult::WouldBlock));
                 }
-                Err(AttemptFailure::LaterVersionBusy(busy)) => queue.wait_for_all(&busy, action)?,
+                Err(AttemptFailure::LaterVersionBusy(busy)) => queue.wait_for_xids(&busy, action)?,
                 Err(AttemptFailure::MustWaitFor(busy)) => {
                     if !queue.wait(&busy, wait, action)? {
                         return Ok(Err(TmResult::WouldBlock));

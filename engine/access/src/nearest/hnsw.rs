@@ -58,7 +58,7 @@ impl GraphLocks {
 impl VectorIndex {
     pub(super) fn add_to_graph(&mut self, bytes: &[u8], row: Tid, m: usize, width: usize) -> PgResult<()> {
         let (tree, mut node) = (self.tree.clone(), hash_vector(bytes));
-        let _deferred = tree.pool().throttle_now_then_exempt()?;
+        let _deferred = tree.pool().throttle_and_begin_exemption()?;
         let locks = &tree.hnsw_graph_locks;
         let (shared, exclusive);
         self.nodes_being_removed =
@@ -149,7 +149,7 @@ impl VectorIndex {
             (0..).zip(self.nearest_nodes_per_level(vector, node_level(node, m), width)?)
         {
             candidates.retain(|candidate| candidate.1 != node);
-            let neighbours = self.select_neighbours(candidates, level, m)?;
+            let neighbours = self.select_neighbors(candidates, level, m)?;
             self.add_links(node, level, &neighbours, m, false)?;
             levels.push((level, neighbours));
         }
@@ -168,7 +168,7 @@ impl VectorIndex {
         drop_removed_links: bool,
     ) -> PgResult<()> {
         let tree = self.tree.clone();
-        let _deferred = tree.pool().throttle_now_then_exempt()?;
+        let _deferred = tree.pool().throttle_and_begin_exemption()?;
         let _alone = lock_node_stripe(&tree.hnsw_graph_locks.link_locks, from);
         let (version, old) = self.newest_links(from, level)?;
         let kept = old.iter().filter(|link| !(drop_removed_links && self.is_being_removed(**link)));

@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn decoded_units_equal_the_number() {
+    fn numerics_decode_to_the_expected_scaled_integers() {
         let check = |text: &str, expect: Option<(i128, u32)>| {
             let mut bytes = Vec::new();
             encode(&parse_numeric(text), &mut bytes).unwrap();
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn encoded_units_match_the_stored_number() {
+    fn encoding_a_scaled_integer_matches_encoding_the_same_numeric() {
         let check = |units: i128, scale: u32, text: &str| {
             let (mut expect, mut got) = (Vec::new(), Vec::new());
             encode(&parse_numeric(text), &mut expect).unwrap();

@@ -60,7 +60,7 @@ pub(crate) fn vacuum(
 }
 
 #[test]
-fn entries_of_all_sizes_in_all_orders() {
+fn inserts_of_any_size_and_order_match_the_model() {
     for (seed, max_len) in [(1u64, 8usize), (2, 40), (3, 700), (4, MAX_ENTRY_BYTES - 7)] {
         let (engine, volume, tree) = create_index();
         let mut dice = TestRng(seed);
@@ -101,7 +101,7 @@ fn oversized_entries_are_rejected() {
 }
 
 #[test]
-fn ranges_in_both_directions() {
+fn btree_range_scans_match_a_model_in_both_directions() {
     let (_, _, tree) = create_index();
     let mut model = BTreeSet::new();
     let mut dice = TestRng(77);
@@ -262,7 +262,7 @@ fn vacuum_removes_entries_and_empty_leaves_and_their_blocks_are_used_again() {
 }
 
 #[test]
-fn threads_insert_remove_and_scan() {
+fn concurrent_inserts_and_removals_do_not_make_scans_miss_entries() {
     const THREADS: u64 = 4;
     let (engine, volume, tree) = create_index();
     // Entries that are known to be present, which every scan must find.

@@ -129,7 +129,7 @@ fn scans_remove_scattered_entries_and_emptied_leaves() {
 }
 
 #[test]
-fn a_scan_from_before_a_vacuum_removes_nothing() {
+fn a_scan_started_before_a_vacuum_removes_no_index_entries() {
     let t = IndexedTable::new();
     let rows = t.insert_rows(0..40);
     t.delete(&rows);

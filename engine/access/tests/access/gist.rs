@@ -183,7 +183,7 @@ fn blocks_of_empty_leaves_are_used_again() {
 }
 
 #[test]
-fn threads_insert_remove_and_search() {
+fn concurrent_gist_inserts_and_removals_do_not_hide_entries_from_searches() {
     const THREADS: u64 = 4;
     const COORDINATE_RANGE: u64 = 300;
     let (engine, volume, tree) = create_index();

@@ -48,7 +48,7 @@ impl Bank {
     }
 
     /// Adds to a balance under REPEATABLE READ: fails if another transaction has updated the row.
-    fn add_repeatable_read(
+    fn add_to_balance_under_repeatable_read(
         &self,
         txn: &Txn,
         snapshot: &Snapshot,
@@ -100,7 +100,7 @@ impl Bank {
             let snapshot = txn.statement_snapshot()?;
             let long = rng.next_below(3) == 0;
             let outcome = if isolated {
-                self.add_repeatable_read(txn, &snapshot, account, sum, long)?
+                self.add_to_balance_under_repeatable_read(txn, &snapshot, account, sum, long)?
             } else {
                 self.add_read_committed(txn, &snapshot, account, sum, long)?
             };
@@ -132,7 +132,7 @@ impl Bank {
 }
 
 #[test]
-fn the_total_never_changes() {
+fn concurrent_transfers_preserve_the_total_balance() {
     let (engine, volume, heap) = create_table();
     let txn = begin(&engine);
     // Leave the pages mostly empty, so that the versions retained for open snapshots fit.

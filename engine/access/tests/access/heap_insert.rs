@@ -102,7 +102,7 @@ fn a_scan_can_reverse_direction_anywhere() {
 }
 
 #[test]
-fn fill_factor_and_size_limits() {
+fn heap_insert_respects_fillfactor_and_rejects_oversized_rows() {
     let (engine, _, heap) = create_table();
     let txn = begin(&engine);
     let half = InsertOptions { toast: None, fillfactor: 50, append_only: false };
@@ -120,7 +120,7 @@ fn fill_factor_and_size_limits() {
 }
 
 #[test]
-fn threads_insert_and_a_crash_keeps_what_was_committed() {
+fn committed_concurrent_inserts_survive_a_crash() {
     let (engine, volume, heap) = create_table();
     let committed = parking_lot::Mutex::new(Vec::new());
     thread::scope(|scope| {

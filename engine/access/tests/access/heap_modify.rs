@@ -14,7 +14,7 @@ fn update(heap: &Heap, txn: &Txn, tid: Tid, amount: i64) -> HeapUpdateResult {
 }
 
 #[test]
-fn an_update_makes_a_chain_that_index_entries_find() {
+fn hot_updates_form_a_chain_reachable_from_the_index_entry() {
     let (engine, volume, heap) = create_table();
     let txn = begin(&engine);
     let root = insert(&heap, &txn, 1, 0);
@@ -50,7 +50,7 @@ fn an_update_makes_a_chain_that_index_entries_find() {
 }
 
 #[test]
-fn deletion_by_command_and_by_transaction() {
+fn delete_result_reflects_earlier_commands_and_concurrent_transactions() {
     let (engine, _, heap) = create_table();
     let txn = begin(&engine);
     let tid = insert(&heap, &txn, 1, 0);
@@ -99,7 +99,7 @@ fn an_aborted_subtransaction_leaves_rows_unchanged() {
 }
 
 #[test]
-fn rows_that_do_not_fit_move() {
+fn an_updated_row_that_no_longer_fits_moves_to_another_page() {
     let (engine, volume, heap) = create_table();
     let txn = begin(&engine);
     let tids: Vec<Tid> = (0..40).map(|id| insert(&heap, &txn, id, 0)).collect();
@@ -259,7 +259,7 @@ fn a_key_share_lock_survives_updates_that_leave_the_key_alone() {
 }
 
 #[test]
-fn a_waiter_continues_with_the_latest_version() {
+fn a_row_lock_waiter_locks_the_latest_row_version() {
     let (engine, volume, heap) = create_table();
     let txn = begin(&engine);
     let tid = insert(&heap, &txn, 1, 0);

@@ -74,7 +74,7 @@ fn vacuum_points_below(engine: &Engine, tree: &Arc<BTree>, below: u32) -> usize 
 }
 
 #[test]
-fn any_number_of_workers_writes_the_same_graph_once() {
+fn an_hnsw_build_writes_the_same_log_with_any_number_of_workers() {
     let [alone, shared] = [0, 3].map(|workers| {
         let (engine, volume) = Engine::in_memory().unwrap();
         assert_eq!(count_missed(&build(&engine, 1200, workers), 0..150), 0);

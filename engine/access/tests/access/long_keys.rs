@@ -19,7 +19,7 @@ fn random_key(rng: &mut TestRng) -> Vec<u8> {
 }
 
 #[test]
-fn scans_agree_with_a_model() {
+fn btree_scans_over_long_keys_match_a_sorted_set() {
     let ((engine, volume, tree), mut dice, mut model) = (create_index(), TestRng(5), BTreeSet::new());
     for round in 0..3 {
         // Later rounds reuse the TIDs that vacuum has freed.

@@ -60,7 +60,7 @@ fn vacuum(engine: &Engine, heap: &Heap) {
 }
 
 #[test]
-fn values_of_every_length_come_back() {
+fn inline_and_toasted_values_of_every_length_round_trip() {
     let (engine, volume, heap) = create_table();
     let txn = begin(&engine);
     let lengths = [0, 100, 3900, 3990, 4100, 8000, 8090, 8099, 8100, 8101, 16_200, 100_000, 1_000_000];
@@ -177,7 +177,7 @@ fn failed_transactions_leave_toast_values_intact() {
 }
 
 #[test]
-fn writers_readers_and_vacuum_together() {
+fn toast_values_survive_concurrent_writers_readers_and_vacuum() {
     let (engine, volume, heap) = create_table();
     let txn = begin(&engine);
     let tids: Vec<Tid> = (0..6).map(|id| insert_note(&heap, &txn, id, &generate_text(0, 9000))).collect();
@@ -225,7 +225,7 @@ fn writers_readers_and_vacuum_together() {
 }
 
 #[test]
-fn concurrent_in_place_updates_of_one_row() {
+fn concurrent_in_place_updates_of_one_row_are_not_lost() {
     let (engine, volume, heap) = create_table();
     let txn = begin(&engine);
     let tid = insert_note(&heap, &txn, 1, "sequence");

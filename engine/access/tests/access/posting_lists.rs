@@ -46,7 +46,7 @@ fn check_range(tree: &Arc<BTree>, range: KeyRange, expect: &[Entry], rng: &mut T
 }
 
 #[test]
-fn lists_agree_with_a_model() {
+fn posting_lists_match_a_reference_model() {
     for seed in 0..std::env::var("POSTING_SEEDS").map_or(30, |seeds| seeds.parse().unwrap()) {
         let mut dice = TestRng(0x9e37_79b9 * (seed as u64 + 1));
         let (padding, count) = [(0, 1500), (20, 1000), (400, 300), (1315, 150), (2600, 30)][seed % 5];
@@ -120,7 +120,7 @@ fn duplicate_keys_take_only_a_few_bytes_per_row() {
 }
 
 #[test]
-fn scans_miss_and_repeat_nothing_while_lists_change() {
+fn scans_return_each_entry_once_while_posting_lists_change() {
     let (engine, volume) = Engine::in_memory().unwrap();
     let tree = engine.create_btree(INDEX_NODE, Xid::INVALID).unwrap();
     let fill = |slot| {

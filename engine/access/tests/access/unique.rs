@@ -111,7 +111,7 @@ fn deferred_checks_allow_duplicate_entries() {
 }
 
 #[test]
-fn many_dead_versions_of_one_key() {
+fn uniqueness_is_enforced_with_many_dead_versions_of_a_key() {
     let (engine, volume, heap, index) = create_table_with_unique_index();
     for id in 0..40 {
         let txn = begin(&engine);
@@ -141,7 +141,7 @@ fn many_dead_versions_of_one_key() {
 }
 
 #[test]
-fn races_leave_one_row_per_key() {
+fn concurrent_writes_to_a_unique_index_leave_one_row_per_key() {
     const KEY_COUNT: u64 = 30;
     let (engine, volume, heap, index) = create_table_with_unique_index();
     let running = AtomicBool::new(true);

@@ -204,7 +204,7 @@ fn an_empty_tail_is_truncated_and_the_table_grows_again() {
 }
 
 #[test]
-fn a_table_without_indexes_needs_one_pass() {
+fn vacuum_of_a_table_without_indexes_needs_one_pass() {
     let (engine, volume, heap) = crate::common::create_table();
     let txn = begin(&engine);
     let tids: Vec<Tid> = (0..500).map(|id| insert(&heap, &txn, id, 0)).collect();
@@ -221,7 +221,7 @@ fn a_table_without_indexes_needs_one_pass() {
 }
 
 #[test]
-fn free_space_is_known_to_the_next_writer() {
+fn free_space_reclaimed_by_vacuum_is_known_after_a_crash() {
     let (table, volume) = Table::create();
     let txn = begin(&table.engine);
     (0..2000).for_each(|id| table.insert_row(&txn, id, id));

@@ -146,7 +146,7 @@ fn small_values_are_stored_compactly() {
 }
 
 #[test]
-fn damaged_values_are_errors() {
+fn decoding_a_damaged_value_returns_an_error() {
     for datum in sample_values() {
         let bytes = encode_to_vec(&datum);
         for end in 0..bytes.len() {

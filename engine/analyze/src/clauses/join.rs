@@ -143,8 +143,10 @@ impl Analyzer<'_> {
         for name in using {
             let l = take_using_column(&mut left, &name.name, "left")?;
             let r = take_using_column(&mut right, &name.name, "right")?;
-            let (l, r) =
-                (self.raise_outer_expr_levels(l, 0, join.pos), self.raise_outer_expr_levels(r, 0, join.pos));
+            let (l, r) = (
+                self.increment_outer_expr_levels_up(l, 0, join.pos),
+                self.increment_outer_expr_levels_up(r, 0, join.pos),
+            );
             merged.push((
                 name.name.clone(),
                 self.make_merged_column(join.kind, l.clone(), r.clone(), name.pos)?,

@@ -181,7 +181,7 @@ impl Analyzer<'_> {
         Ok(SearchCycleColumn {
             name,
             initial_value,
-            next_value: with(self.make_call_with_arg_type(INT8INC_OID, vec![depth])?),
+            next_value: with(self.make_call_returning_first_arg_type(INT8INC_OID, vec![depth])?),
         })
     }
 
@@ -200,7 +200,7 @@ impl Analyzer<'_> {
             multidim: false,
             ty,
         };
-        let next_value = self.make_call_with_arg_type(
+        let next_value = self.make_call_returning_first_arg_type(
             ARRAY_CAT_OID,
             vec![make_term_column_var(at, ty), initial_value.clone()],
         )?;
@@ -208,7 +208,7 @@ impl Analyzer<'_> {
     }
 
     /// Builds a call whose result has the type of its first argument.
-    fn make_call_with_arg_type(&self, function: Oid, args: Vec<Expr>) -> PgResult<Expr> {
+    fn make_call_returning_first_arg_type(&self, function: Oid, args: Vec<Expr>) -> PgResult<Expr> {
         let (ty, arg_types) = (args[0].ty(), args.iter().map(|arg| arg.ty().type_oid).collect());
         Ok(Expr::Call(Box::new(Call {
             ty,

@@ -108,7 +108,7 @@ impl<'a> DeparseContext<'a> {
     /// Fails if a catalog lookup fails.
     pub fn constraint_definition(&self, constraint: &PgConstraint) -> PgResult<String> {
         let mut out = match constraint.contype {
-            'c' => self.check_constraint_definition(constraint)?,
+            'c' => self.deparse_check_constraint(constraint)?,
             'f' => self.foreign_key_definition(constraint)?,
             'p' | 'u' => self.key_definition(constraint)?,
             'n' if constraint.conrelid == 0 => "NOT NULL".to_string(),
@@ -136,7 +136,7 @@ impl<'a> DeparseContext<'a> {
         Ok(out)
     }
 
-    fn check_constraint_definition(&self, constraint: &PgConstraint) -> PgResult<String> {
+    fn deparse_check_constraint(&self, constraint: &PgConstraint) -> PgResult<String> {
         let table = match constraint.conrelid {
             0 => None,
             oid => Some(self.require_relation(oid)?),

@@ -38,7 +38,7 @@ impl Params {
     }
 
     /// Creates parameters with fixed types that can also be referenced by name.
-    pub fn with_named_types(types: Vec<Oid>, names: Arc<VariableNames>) -> Params {
+    pub fn with_types_and_names(types: Vec<Oid>, names: Arc<VariableNames>) -> Params {
         Params { types, infers_types: false, names: Some(names), ..Params::default() }
     }
 

@@ -51,7 +51,7 @@ impl Analyzer<'_> {
     }
 
     fn fields_of_var(&self, location: &QueryLocation<'_>, var: &Var) -> PgResult<Option<FieldList>> {
-        let owner = self.location_levels_out(location, var.levels_up);
+        let owner = self.outer_query_location(location, var.levels_up);
         let entry = &self.rtable_at(&owner)[var.rt];
         if var.attno == 0 {
             return Ok(Some(entry.column_names.iter().cloned().zip(entry.columns.iter().copied()).collect()));
@@ -66,7 +66,7 @@ impl Analyzer<'_> {
                 self.fields_of_column(&inner, query, var.attno)
             }
             RteKind::Cte { levels_up, index, self_reference: false, .. } => {
-                let mut inner = self.location_levels_out(&owner, *levels_up);
+                let mut inner = self.outer_query_location(&owner, *levels_up);
                 let Some(cte) = self.ctes_at_location(&inner).get(*index) else { return Ok(None) };
                 inner.queries.push(&cte.query);
                 self.fields_of_column(&inner, &cte.query, var.attno)
@@ -89,7 +89,7 @@ impl Analyzer<'_> {
     }
 
     /// The location `by` query levels further out.
-    fn location_levels_out<'q>(&self, location: &QueryLocation<'q>, by: usize) -> QueryLocation<'q> {
+    fn outer_query_location<'q>(&self, location: &QueryLocation<'q>, by: usize) -> QueryLocation<'q> {
         let kept = location.queries.len().saturating_sub(by);
         let beyond = by - (location.queries.len() - kept);
         QueryLocation { queries: location.queries[..kept].to_vec(), levels_up: location.levels_up + beyond }

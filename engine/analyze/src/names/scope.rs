@@ -439,7 +439,7 @@ impl Analyzer<'_> {
             ColumnNumber::User(index) => {
                 if let NamespaceColumns::Values(values) = &level.scope.items[item_index].columns {
                     let value = values[index].1.clone();
-                    return Ok(self.raise_outer_expr_levels(value, levels_up, position));
+                    return Ok(self.increment_outer_expr_levels_up(value, levels_up, position));
                 }
                 ((index + 1) as i16, level.rtable[rt].columns[index])
             }
@@ -450,7 +450,12 @@ impl Analyzer<'_> {
 
     /// Adjusts an expression that belongs to the query `up` levels above so that it can be used in the current query,
     /// by raising its `levels_up`. Also marks its columns as read.
-    pub(crate) fn raise_outer_expr_levels(&mut self, mut value: Expr, up: usize, position: usize) -> Expr {
+    pub(crate) fn increment_outer_expr_levels_up(
+        &mut self,
+        mut value: Expr,
+        up: usize,
+        position: usize,
+    ) -> Expr {
         let mut seen = Vec::new();
         visit::rewrite(&mut value, 0, &mut |node, depth| {
             if let Expr::Var(var) = node
@@ -473,8 +478,10 @@ impl Analyzer<'_> {
         let found = self.enclosing_level(up).scope.items[item].clone();
         if let NamespaceColumns::Values(values) = &found.columns {
             let (names, values): (Vec<_>, Vec<Expr>) = values.iter().cloned().unzip();
-            let fields =
-                values.into_iter().map(|value| self.raise_outer_expr_levels(value, up, position)).collect();
+            let fields = values
+                .into_iter()
+                .map(|value| self.increment_outer_expr_levels_up(value, up, position))
+                .collect();
             return Ok(Expr::Row { fields, ty: self.default_column_type(types::RECORD)?, names });
         }
         let entry = &self.enclosing_level(up).rtable[found.rt_index];
@@ -502,7 +509,7 @@ impl Analyzer<'_> {
             let values = values.to_vec();
             return values
                 .into_iter()
-                .map(|(name, value)| (name, self.raise_outer_expr_levels(value, up, position)))
+                .map(|(name, value)| (name, self.increment_outer_expr_levels_up(value, up, position)))
                 .collect();
         }
         let entry = &self.enclosing_level(up).rtable[found.rt_index];

@@ -118,7 +118,7 @@ impl Analyzer<'_> {
             relation,
         )?;
         check_action_can_join_statement(host, &statement, depth)?;
-        reject_new_from_multi_assign(host, &rows, depth + 1)?;
+        reject_new_refs_to_multi_assign_columns(host, &rows, depth + 1)?;
         visit::rewrite_query(host, 0, &mut |node, inner| rows.replace_reference(node, inner, depth + 1));
         mark_old_new_from_items_lateral(host);
         let entries = (host.rtable.len()..).zip(&statement.rtable);
@@ -199,18 +199,18 @@ pub(crate) fn insert_select_rt_index(query: &Query) -> Option<usize> {
 /// action that receives them. Also replaces any unresolved DEFAULT with NULL, because a view's rules do not see the
 /// defaults of its base table.
 fn renumber_range_table(statement: &mut Query, host: &Query) {
-    fn offset_from_item(item: &mut FromItem, by: usize) {
+    fn offset_rt_indexes_in_from_item(item: &mut FromItem, by: usize) {
         match item {
             FromItem::Rte(rt) => *rt += by,
             FromItem::Join { left, right, rt, .. } => {
                 *rt += by;
-                offset_from_item(left, by);
-                offset_from_item(right, by);
+                offset_rt_indexes_in_from_item(left, by);
+                offset_rt_indexes_in_from_item(right, by);
             }
         }
     }
     let by = host.rtable.len();
-    statement.jointree.items.iter_mut().for_each(|item| offset_from_item(item, by));
+    statement.jointree.items.iter_mut().for_each(|item| offset_rt_indexes_in_from_item(item, by));
     statement.result_relation = statement.result_relation.map(|rt| rt + by);
     visit::rewrite_query(statement, 0, &mut |node, depth| {
         match node {
@@ -254,7 +254,11 @@ fn check_action_can_join_statement(host: &Query, statement: &Query, depth: usize
     Ok(())
 }
 
-fn reject_new_from_multi_assign(host: &Query, rows: &OldNewReplacements, above: usize) -> PgResult<()> {
+fn reject_new_refs_to_multi_assign_columns(
+    host: &Query,
+    rows: &OldNewReplacements,
+    above: usize,
+) -> PgResult<()> {
     let reads_part = visit::any_node_in_query(host, &mut |node, depth| match node {
         Expr::Var(var) if var.levels_up == depth + above && var.rt == NEW_RT_INDEX && var.attno > 0 => {
             crate::statements::update::as_multi_assign_subquery(&rows.new_values[var.attno as usize - 1])

@@ -160,12 +160,17 @@ impl Analyzer<'_> {
 
     /// Builds the column's new value from its old value and the new value of a part.
     pub(crate) fn assign_part(&mut self, old: Expr, path: &AssignmentPath, new: Expr) -> PgResult<Expr> {
-        self.assign_along_steps(old, &path.steps, new)
+        self.build_nested_assignment(old, &path.steps, new)
     }
 
-    fn assign_along_steps(&mut self, old: Expr, steps: &[AssignmentPathStep], new: Expr) -> PgResult<Expr> {
+    fn build_nested_assignment(
+        &mut self,
+        old: Expr,
+        steps: &[AssignmentPathStep],
+        new: Expr,
+    ) -> PgResult<Expr> {
         let Some((step, rest)) = steps.split_first() else { return Ok(new) };
-        let new = self.assign_along_steps(Expr::CaseTest(step.ty), rest, new)?;
+        let new = self.build_nested_assignment(Expr::CaseTest(step.ty), rest, new)?;
         let (base, typmod) =
             self.catalog.base_type(step.container_type.type_oid, step.container_type.typmod)?;
         let ty = ColumnType { type_oid: base, typmod, collation: step.container_type.collation };

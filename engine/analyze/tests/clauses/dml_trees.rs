@@ -13,7 +13,7 @@ fn check_tree(sql: &str, expected: Expect) {
 }
 
 #[test]
-fn insert_trees() {
+fn insert_statements_produce_the_expected_query_trees() {
     check_tree(
         "insert into t (b, a) values ('x', $1) returning a + 1",
         expect![[r#"
@@ -185,7 +185,7 @@ fn insert_trees() {
 }
 
 #[test]
-fn update_and_delete_trees() {
+fn update_and_delete_are_analyzed_into_the_expected_query_trees() {
     check_tree(
         "update t set c = a, b = default where a = 1",
         expect![[r#"
@@ -237,7 +237,7 @@ fn update_and_delete_trees() {
 }
 
 #[test]
-fn row_locking_trees() {
+fn row_locking_clauses_produce_the_expected_query_trees() {
     check_tree(
         "select * from t, u for update of u nowait for share",
         expect![[r#"
@@ -285,7 +285,7 @@ fn row_locking_trees() {
 }
 
 #[test]
-fn errors_without_positions() {
+fn some_dml_errors_are_reported_without_a_position() {
     check_tree(
         "insert into sq values (1)",
         expect![[r#"

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 const INDENT: &str = "    ";
 
 #[test]
-fn results_match_postgresql() {
+fn analyzer_results_match_those_recorded_from_postgresql() {
     let directory = Path::new("tests/clauses/cases");
     let mut files: Vec<PathBuf> =
         std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();

@@ -13,7 +13,7 @@ fn check_tree(sql: &str, expected: Expect) {
 }
 
 #[test]
-fn plain_selects() {
+fn simple_selects_produce_the_expected_query_trees() {
     check_tree(
         "select a, b as x from t where a = 1 order by c",
         expect![[r#"
@@ -253,7 +253,7 @@ fn windows() {
 }
 
 #[test]
-fn set_operations() {
+fn set_operations_are_analyzed_into_the_expected_query_trees() {
     check_tree(
         "select a as x from t union select 'x'::text || 'y' from t where false",
         expect![[r#"
@@ -376,7 +376,7 @@ fn set_operations() {
 }
 
 #[test]
-fn with_queries() {
+fn ctes_are_analyzed_into_query_trees() {
     check_tree(
         "with w as (select a from t) select x.a, (select count(*) from w) from w x",
         expect![[r#"
@@ -437,7 +437,7 @@ fn with_queries() {
 }
 
 #[test]
-fn updatable_views() {
+fn dml_on_updatable_views_is_rewritten_to_the_base_tables() {
     check_tree(
         "insert into vw (b) values ('x') returning a, b",
         expect![[r#"
@@ -476,7 +476,7 @@ fn updatable_views() {
 }
 
 #[test]
-fn rows_assigned_from_subqueries() {
+fn multi_column_assignment_from_a_subquery_is_analyzed() {
     check_tree(
         "update t set (b, c) = (select u.b, u.e from u where u.a = t.a)",
         expect![[r#"
@@ -490,7 +490,7 @@ fn rows_assigned_from_subqueries() {
 }
 
 #[test]
-fn forward_references_to_ctes() {
+fn a_recursive_with_clause_may_reference_a_later_cte() {
     check_tree(
         "with recursive a as (select c.x from c), c(x) as (select 1 union all select x + 1 from c) select * from a",
         expect![[r#"

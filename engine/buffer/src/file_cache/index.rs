@@ -280,13 +280,13 @@ mod tests {
 
     fn full_index() -> Index {
         let mut index = Index::new(0, 1, CACHE_PAGES as usize / 2);
-        assert_eq!(hits_and_writes(&mut index, 0..CACHE_PAGES), (0, CACHE_PAGES));
+        assert_eq!(simulate_page_accesses(&mut index, 0..CACHE_PAGES), (0, CACHE_PAGES));
         index
     }
 
     /// For each page, simulates a buffer pool miss and the page's later eviction. Returns the file cache's numbers of
     /// hits and writes.
-    fn hits_and_writes(index: &mut Index, pages: impl Iterator<Item = u64>) -> (u64, u64) {
+    fn simulate_page_accesses(index: &mut Index, pages: impl Iterator<Item = u64>) -> (u64, u64) {
         let (mut hits, mut writes) = (0, 0);
         for id in pages.map(PageId::new) {
             if index.find_and_mark_read(id).is_some() {
@@ -309,31 +309,31 @@ mod tests {
     }
 
     #[test]
-    fn uniform_reads_of_more_than_fits_write_almost_nothing() {
+    fn uniform_reads_over_more_pages_than_fit_cause_few_cache_writes() {
         const READS: u64 = 100 * CACHE_PAGES;
         for times in [2, 4, 10] {
             let pages = random_pages(0..times * CACHE_PAGES, READS);
-            let (hits, writes) = hits_and_writes(&mut full_index(), pages);
+            let (hits, writes) = simulate_page_accesses(&mut full_index(), pages);
             assert!(hits > READS / times * 9 / 10 && writes < READS / 50, "{times}: {hits}, {writes}");
         }
     }
 
     #[test]
-    fn a_single_scan_does_not_enter_a_full_cache() {
-        let (_, writes) = hits_and_writes(&mut full_index(), CACHE_PAGES..10 * CACHE_PAGES);
+    fn a_one_time_scan_is_not_admitted_to_a_full_file_cache() {
+        let (_, writes) = simulate_page_accesses(&mut full_index(), CACHE_PAGES..10 * CACHE_PAGES);
         assert!(writes < 10, "{writes}");
     }
 
     #[test]
     fn a_new_working_set_replaces_the_old_one() {
         let (mut index, new) = (full_index(), 10 * CACHE_PAGES..10 * CACHE_PAGES + CACHE_PAGES / 2);
-        hits_and_writes(&mut index, random_pages(new.clone(), 10 * CACHE_PAGES));
-        let (hits, _) = hits_and_writes(&mut index, new);
+        simulate_page_accesses(&mut index, random_pages(new.clone(), 10 * CACHE_PAGES));
+        let (hits, _) = simulate_page_accesses(&mut index, new);
         assert!(hits > CACHE_PAGES / 2 * 9 / 10, "{hits}");
     }
 
     #[test]
     fn a_cache_without_blocks_admits_nothing() {
-        assert_eq!(hits_and_writes(&mut Index::new(0, 1, 0), [1; 100].into_iter()), (0, 0));
+        assert_eq!(simulate_page_accesses(&mut Index::new(0, 1, 0), [1; 100].into_iter()), (0, 0));
     }
 }

@@ -59,11 +59,7 @@ impl CopySlot {
 
     /// Counts a read of the latched `page`. Once the page has been read often enough, returns an immutable copy of it
     /// that can be read without a latch.
-    fn record_read_and_get_copy(
-        &self,
-        pool_and_page_id: (u64, PageId),
-        page: &Page,
-    ) -> Option<&Arc<PageCopy>> {
+    fn copy_if_read_often(&self, pool_and_page_id: (u64, PageId), page: &Page) -> Option<&Arc<PageCopy>> {
         let reads = self.read_count.load(Ordering::Relaxed);
         if reads < READS_BEFORE_IMMUTABLE_COPY {
             self.read_count.store(reads + 1, Ordering::Relaxed);
@@ -145,7 +141,7 @@ impl BufferPool {
     ) -> PgResult<T> {
         let pin = relation.read_stats.count_block_hit_or_read(|| self.pin(id))?;
         let page = pin.read();
-        if let Some(copy) = page.copy_slot().record_read_and_get_copy((self.inner.pool_id, id), &page) {
+        if let Some(copy) = page.copy_slot().copy_if_read_often((self.inner.pool_id, id), &page) {
             without_memory_accounting(|| PAGE_COPIES.with_borrow_mut(|known| known.add(copy)));
         }
         read(&page)

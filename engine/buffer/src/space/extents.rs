@@ -185,7 +185,7 @@ fn attach_extent(space: &Space, relation: &Relation, location: ExtentMapLocation
     for entry in &taking.map_entries[..missing] {
         let first = Space::extent_first_page(entry & !NEVER_WRITTEN_FLAG);
         new_maps.push(if entry & NEVER_WRITTEN_FLAG != 0 {
-            pool.pin_never_written(first)?
+            pool.pin_never_written_page(first)?
         } else {
             pool.pin(first)?
         });

@@ -48,7 +48,7 @@ impl BlockPair {
 }
 
 #[test]
-fn copy_is_invalidated_by_a_change_and_by_eviction() {
+fn a_cached_page_copy_is_invalidated_by_a_write_and_by_eviction() {
     let (pair, of_another_pool) = (BlockPair::new(1), BlockPair::new(7));
     pair.assert_reads_return(1);
     of_another_pool.assert_reads_return(7);
@@ -61,7 +61,7 @@ fn copy_is_invalidated_by_a_change_and_by_eviction() {
 }
 
 #[test]
-fn reads_of_a_copy_count_as_hits_and_as_use() {
+fn reading_a_page_copy_counts_as_a_buffer_hit_and_a_page_access() {
     let pair = BlockPair::new(1);
     let pool = pair.space.pool();
     pair.assert_reads_return(1);

@@ -81,7 +81,7 @@ fn creating_an_entry_does_not_read_full_pages() {
 }
 
 #[test]
-fn a_reader_reads_only_the_pages_that_have_changed() {
+fn a_reader_refreshes_only_the_changed_directory_pages() {
     let volume = MemVolume::new();
     let writer = space_with_many_relations(&volume);
     // The reader shares the writer's pool, whose pages are in the state that replay would produce.

@@ -43,7 +43,7 @@ impl TestRng {
 }
 
 #[test]
-fn prefetched_pages_are_cached_when_needed() {
+fn reading_prefetched_pages_needs_no_further_fetch() {
     let volume = MemVolume::new();
     let pool = new_pool(&volume, 64);
     (0..16).for_each(|id| init_counter_page(&pool, PageId::new(id)));
@@ -308,7 +308,7 @@ fn no_change_is_lost_through_a_file_cache_that_is_small_or_cannot_be_written() {
 }
 
 #[test]
-fn a_file_cache_that_exceeds_memory_takes_one_read_for_a_miss() {
+fn a_file_cache_larger_than_memory_needs_one_read_per_miss() {
     let [file, patches] = [(); 2].map(|()| tempfile::tempfile().expect("a file"));
     let (pool, ids) = pool_with_file_cache([&file, &patches], 13, 50);
     let change_all = || {

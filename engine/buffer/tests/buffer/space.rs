@@ -39,7 +39,7 @@ fn blocks_by_page(space: &Space) -> BTreeMap<PageId, (u32, u32)> {
 }
 
 /// Appends a block labelled with its relation and block number.
-fn append_labelled_block(space: &Space, node: u32) {
+fn append_labeled_block(space: &Space, node: u32) {
     let relation = space.existing_relation(key(node)).unwrap();
     let (block, pin) = space.extend(&relation, kinds::HEAP, &[]).unwrap();
     let mut mtr = space.pool().begin_mtr(1, 64).unwrap();
@@ -62,7 +62,7 @@ fn check_block_labels(space: &Space) {
 }
 
 #[test]
-fn relations_grow_through_every_level_of_the_map() {
+fn relations_grow_through_every_level_of_the_extent_map() {
     let volume = MemVolume::new();
     let space = open(&volume);
     for node in [1, 2] {
@@ -74,7 +74,7 @@ fn relations_grow_through_every_level_of_the_map() {
     for block in 0..target {
         assert_eq!(space.extend(&big, kinds::HEAP, &[]).unwrap().0, block);
         if block % 100 == 0 {
-            append_labelled_block(&space, 2);
+            append_labeled_block(&space, 2);
         }
     }
     let before = blocks_by_page(&space);
@@ -113,7 +113,7 @@ fn only_freed_extents_are_reused() {
     space.create_relation(key(4), 0).unwrap();
     assert_eq!(space.create_relation(key(4), 0).unwrap_err().code().as_str(), "58P02");
     for _ in 0..1150 * 16 {
-        append_labelled_block(&space, 4);
+        append_labeled_block(&space, 4);
     }
     check_block_labels(&space);
     // A mini-transaction allocates from only one page of the free list, so a map page may get a new extent.
@@ -131,12 +131,12 @@ fn a_truncated_relation_grows_again() {
     let volume = MemVolume::new();
     let space = open(&volume);
     space.create_relation(key(1), 0).unwrap();
-    (0..50).for_each(|_| append_labelled_block(&space, 1));
+    (0..50).for_each(|_| append_labeled_block(&space, 1));
     space.truncate(&space.existing_relation(key(1)).unwrap(), 5).unwrap();
     let space = open(&volume);
     assert_eq!(space.existing_relation(key(1)).unwrap().nblocks(), 5);
-    assert_only_blocks_have_rows(&space);
-    (0..60).for_each(|_| append_labelled_block(&space, 1));
+    assert_heap_pages_match_relation_blocks(&space);
+    (0..60).for_each(|_| append_labeled_block(&space, 1));
     check_block_labels(&space);
     volume.assert_pool_matches(space.pool());
 }
@@ -152,7 +152,7 @@ fn a_crash_anywhere_leaves_one_owner_per_extent() {
     };
     for node in 1..40 {
         space.create_relation(key(node), xid_of(node)).unwrap();
-        (0..node * 4).for_each(|_| append_labelled_block(&space, node));
+        (0..node * 4).for_each(|_| append_labeled_block(&space, node));
         if node % 3 == 0 {
             // The relation may already have been freed, if the transaction that created it aborted.
             let _ = space.drop_relation(key(node / 2 + 1), xid_of(node));
@@ -169,16 +169,16 @@ fn a_crash_anywhere_leaves_one_owner_per_extent() {
         check_block_labels(&space);
         space.free_dead_relations(&mut fate).unwrap();
         discard_all_free_extents(&space);
-        assert_only_blocks_have_rows(&space);
+        assert_heap_pages_match_relation_blocks(&space);
         space.create_relation(key(99), 0).unwrap();
-        (0..100).for_each(|_| append_labelled_block(&space, 99));
+        (0..100).for_each(|_| append_labeled_block(&space, 99));
         check_block_labels(&space);
         left.assert_pool_matches(space.pool());
     }
 }
 
 #[test]
-fn threads_extend_and_create_without_sharing_a_page() {
+fn concurrent_relation_creation_and_extension_never_allocate_a_page_twice() {
     let volume = MemVolume::new();
     let space = open(&volume);
     space.create_relation(key(1), 0).unwrap();
@@ -190,8 +190,8 @@ fn threads_extend_and_create_without_sharing_a_page() {
                     let own = 100 + thread * 100 + round;
                     space.create_relation(key(own), 0).unwrap();
                     for _ in 0..20 {
-                        append_labelled_block(space, own);
-                        append_labelled_block(space, 1);
+                        append_labeled_block(space, own);
+                        append_labeled_block(space, 1);
                     }
                     if round % 2 == 0 {
                         space.drop_relation(key(own), 5).unwrap();
@@ -216,7 +216,7 @@ fn concurrent_sweeps_free_a_relation_once() {
     let space = open(&volume);
     for node in 1..400 {
         space.create_relation(key(node), 0).unwrap();
-        (0..3).for_each(|_| append_labelled_block(&space, node));
+        (0..3).for_each(|_| append_labeled_block(&space, node));
         space.drop_relation(key(node), 5).unwrap();
         let start = Barrier::new(2);
         let sweep = || {
@@ -248,7 +248,7 @@ fn directory_can_span_many_pages() {
 }
 
 #[test]
-fn reserved_limits_are_logged_before_their_use() {
+fn reserved_id_limits_are_logged_before_use() {
     let volume = MemVolume::new();
     let space = open(&volume);
     assert_eq!(space.reserved_id_limit(ReservedIdKind::Xid), 3);
@@ -276,7 +276,7 @@ fn discard_all_free_extents(space: &Space) {
     while space.discard_free_extents().unwrap() {}
 }
 
-fn assert_only_blocks_have_rows(space: &Space) {
+fn assert_heap_pages_match_relation_blocks(space: &Space) {
     let end = redoubt_buffer::pages_in_use(&space.pool().pin(PageId::new(0)).unwrap().read());
     let has_rows = |id: &PageId| space.pool().pin(*id).unwrap().read().kind() == kinds::HEAP;
     assert!((0..end).map(PageId::new).filter(has_rows).eq(blocks_by_page(space).into_keys()));
@@ -287,15 +287,15 @@ fn free_extents_are_discarded_once_and_never_read() {
     let volume = MemVolume::new();
     let space = open(&volume);
     space.create_relation(key(1), 7).unwrap();
-    (0..800 * 16).for_each(|_| append_labelled_block(&space, 1));
+    (0..800 * 16).for_each(|_| append_labeled_block(&space, 1));
     space.free_dead_relations(&mut |_| Ok(TransactionOutcome::Aborted)).unwrap();
     // This is a two-page free list in the form that earlier releases left. Its first page is used up before anything is
     // discarded.
     let space = open(&volume);
     space.create_relation(key(2), 0).unwrap();
-    (0..200 * 16).for_each(|_| append_labelled_block(&space, 2));
+    (0..200 * 16).for_each(|_| append_labeled_block(&space, 2));
     discard_all_free_extents(&space);
-    (0..20 * 16 - 1).for_each(|_| append_labelled_block(&space, 2));
+    (0..20 * 16 - 1).for_each(|_| append_labeled_block(&space, 2));
     assert!(space.pool().stats().pages_fetched < 50, "{:?}", space.pool().stats());
     check_block_labels(&space);
     let end = volume.vdl();
@@ -304,6 +304,6 @@ fn free_extents_are_discarded_once_and_never_read() {
     space.drop_relation(key(2), 8).unwrap();
     space.free_dead_relations(&mut |_| Ok(TransactionOutcome::CommittedVisibleToAll)).unwrap();
     discard_all_free_extents(&space);
-    assert_only_blocks_have_rows(&space);
+    assert_heap_pages_match_relation_blocks(&space);
     volume.assert_pool_matches(space.pool());
 }

@@ -127,7 +127,7 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be written.
-    pub fn set_settings(&self, database: Oid, role: Oid, settings: &[Arc<str>]) -> PgResult<()> {
+    pub fn store_db_role_settings(&self, database: Oid, role: Oid, settings: &[Arc<str>]) -> PgResult<()> {
         let key = [Datum::Oid(database), Datum::Oid(role)];
         self.remove_all::<PgDbRoleSetting>(index::DB_ROLE_SETTING, &key)?;
         if settings.is_empty() {

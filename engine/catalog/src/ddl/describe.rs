@@ -14,7 +14,7 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
 
 /// Describes a catalog whose objects have names: what messages call such an object, and which columns name it.
-pub(super) struct NamedClass {
+pub(super) struct ClassNamingInfo {
     pub(super) class: Oid,
     pub(super) kind_name: &'static str,
     /// The catalog column that holds an object's name.
@@ -25,19 +25,19 @@ pub(super) struct NamedClass {
 
 /// Returns what messages call the objects of a class, and which catalog columns hold their name. Returns `None` if the
 /// class is not in `NAMED_CLASSES`.
-pub(super) fn class_naming_info(class: Oid) -> Option<&'static NamedClass> {
+pub(super) fn class_naming_info(class: Oid) -> Option<&'static ClassNamingInfo> {
     NAMED_CLASSES.iter().find(|named| named.class == class)
 }
 
 macro_rules! named {
     ($($class:ident, $word:literal, $name:literal $(, $schema:literal)?;)*) => {
-        &[$(NamedClass { class: class::$class, kind_name: $word, name_column: $name, schema_column: named!(@ $($schema)?) },)*]
+        &[$(ClassNamingInfo { class: class::$class, kind_name: $word, name_column: $name, schema_column: named!(@ $($schema)?) },)*]
     };
     (@ $schema:literal) => { Some($schema) };
     (@) => { None };
 }
 
-static NAMED_CLASSES: &[NamedClass] = named! {
+static NAMED_CLASSES: &[ClassNamingInfo] = named! {
     ROLE, "role", "rolname";
     DATABASE, "database", "datname";
     TABLESPACE, "tablespace", "spcname";
@@ -141,7 +141,7 @@ impl CatalogView<'_> {
             }
             class::AMOP | class::AMPROC => self.describe_family_member(object, path)?,
             class::USER_MAPPING | class::PUBLICATION_REL | class::PUBLICATION_NAMESPACE => {
-                self.describe_mapping_or_member(object, path)?
+                self.describe_user_mapping_or_pub_member(object, path)?
             }
             class::LARGE_OBJECT => format!("large object {oid}"),
             _ => self.describe_named_object(object, path)?,

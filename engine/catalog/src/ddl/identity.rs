@@ -128,7 +128,11 @@ impl CatalogView<'_> {
     }
 
     /// Describes a user mapping or a publication member.
-    pub(super) fn describe_mapping_or_member(&self, object: ObjectAddress, path: &[Oid]) -> PgResult<String> {
+    pub(super) fn describe_user_mapping_or_pub_member(
+        &self,
+        object: ObjectAddress,
+        path: &[Oid],
+    ) -> PgResult<String> {
         let ObjectIdentity { object_names: names, args, .. } =
             self.identify_existing(object.class, object.object)?;
         let member = match object.class {

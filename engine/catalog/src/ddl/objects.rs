@@ -1,7 +1,7 @@
 //! Generic DDL for objects that consist only of a catalog row and its dependencies: operators, casts, operator classes,
 //! collations, policies, extensions, text search objects, servers and publications.
 
-use super::describe::{NamedClass, class_naming_info, object_row};
+use super::describe::{ClassNamingInfo, class_naming_info, object_row};
 use super::{Ddl, DependencyKind, ObjectAddress, class};
 use crate::acl::{Acl, AclObjectKind, PARAMETER_OWNER_OID};
 use crate::rows::{CatalogRow, Field};
@@ -150,7 +150,7 @@ impl Ddl<'_> {
     fn catalog_and_name_columns(
         &self,
         object: ObjectAddress,
-    ) -> PgResult<(&'static SystemCatalog, &'static NamedClass)> {
+    ) -> PgResult<(&'static SystemCatalog, &'static ClassNamingInfo)> {
         let catalog = system_catalog(object.class);
         catalog
             .zip(class_naming_info(object.class))
@@ -165,7 +165,7 @@ impl Ddl<'_> {
     fn check_object_name(
         &self,
         catalog: &'static SystemCatalog,
-        named: &NamedClass,
+        named: &ClassNamingInfo,
         row: &[Datum],
         name: &str,
         schema: Option<Oid>,

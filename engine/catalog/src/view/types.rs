@@ -11,7 +11,7 @@ use crate::store::{Store, probe_one, probe_rows_without_ids};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::{self, ExtensionSymbol};
 use redoubt_functions::{
-    Datum, EnumValue, Oid, RangeType, TupleDesc, TypeInfo, TypeRef, builtin_type, type_read_or_written_by,
+    Datum, EnumValue, Oid, RangeType, TupleDesc, TypeInfo, TypeRef, builtin_type, type_of_io_function,
     types as t,
 };
 use redoubt_version::Behavior;
@@ -63,7 +63,7 @@ impl Type {
             modin: row.typmodin,
             modout: row.typmodout,
             collation: row.typcollation,
-            representation_type: input.and_then(type_read_or_written_by).unwrap_or(0),
+            representation_type: input.and_then(type_of_io_function).unwrap_or(0),
             extension: match input.and_then(extension::lookup_symbol) {
                 Some(ExtensionSymbol::Input(_, code)) => Some(code),
                 _ => None,

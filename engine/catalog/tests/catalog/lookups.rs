@@ -15,7 +15,7 @@ fn run_uncached_and_cached(ask: impl Fn(&CatalogView<'_>)) {
 }
 
 #[test]
-fn schemas_and_relations() {
+fn schemas_and_relations_are_found_in_the_catalog() {
     run_uncached_and_cached(|view| {
         assert_eq!(view.namespace_by_name("public").unwrap().unwrap().oid, PUBLIC_SCHEMA);
         assert!(view.namespace_by_name("nowhere").unwrap().is_none());
@@ -40,7 +40,7 @@ fn schemas_and_relations() {
 }
 
 #[test]
-fn index_lookups() {
+fn index_lookups_return_index_definitions() {
     run_uncached_and_cached(|view| {
         let class = view.relation_by_oid(1259).unwrap().unwrap();
         let indexes = view.relation_indexes(&class).unwrap();
@@ -64,7 +64,7 @@ fn index_lookups() {
 }
 
 #[test]
-fn functions_and_operators() {
+fn functions_and_operators_are_found_by_name_and_oid() {
     run_uncached_and_cached(|view| {
         let lower = view.procs_by_name("lower").unwrap();
         let mut arguments: Vec<_> = lower.iter().map(|p| p.proargtypes.clone()).collect();
@@ -95,7 +95,7 @@ fn sum_int4_aggregate(view: &CatalogView<'_>) -> std::sync::Arc<PgAggregate> {
 }
 
 #[test]
-fn type_lookups() {
+fn types_and_related_objects_are_found_by_name_and_oid() {
     run_uncached_and_cached(|view| {
         let int4 = view.type_by_name(PG_CATALOG, "int4").unwrap().unwrap();
         assert_eq!((int4.oid, int4.typlen, int4.info.array_type), (t::INT4, 4, t::INT4_ARRAY));
@@ -113,7 +113,7 @@ fn type_lookups() {
 }
 
 #[test]
-fn binary_coercions() {
+fn binary_coercible_types_are_recognized() {
     run_uncached_and_cached(|view| {
         for (source, target, expect) in [
             (t::VARCHAR, t::TEXT, true),

@@ -99,7 +99,7 @@ impl GroupTable {
     }
 
     /// Whether most rows of the last batch belong to recently created groups, as when keys are unique or clustered.
-    fn mostly_hits_recent_groups(&self) -> bool {
+    fn most_rows_are_in_recent_groups(&self) -> bool {
         let old = self.group_keys.len().saturating_sub(GROUPS_IN_CPU_CACHE);
         self.group_indices.iter().filter(|group| **group < old).count() * 2 < self.group_indices.len()
     }
@@ -195,7 +195,7 @@ impl SpillingAggregator {
             if self.table.group_keys.len() <= max_groups && self.try_reserve_table_memory() {
                 continue;
             }
-            if buckets.is_none() && self.table.mostly_hits_recent_groups() {
+            if buckets.is_none() && self.table.most_rows_are_in_recent_groups() {
                 max_groups = GROUPS_IN_CPU_CACHE;
             }
             self.spill(buckets.get_or_insert_with(|| {

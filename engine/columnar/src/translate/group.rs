@@ -241,7 +241,7 @@ impl Translator<'_> {
             grouping.add_first_value(*from, repr, *to);
         }
         for slot in other_sort_keys {
-            grouping.add_first_value(*slot, self.layout_or_encoded(*slot), *slot);
+            grouping.add_first_value(*slot, self.arrow_repr_or_default(*slot), *slot);
         }
         for (at, call) in aggregation.calls.iter().enumerate() {
             self.add_aggregate_call(id, at, call, &mut grouping)?;
@@ -292,11 +292,13 @@ impl Translator<'_> {
             let masks =
                 sets.grouping_calls.iter().map(|(keys, slot)| BatchOp::Set(*slot, Datum::Int4(mask(keys))));
             let work = absent.map(|(slot, _)| BatchOp::Set(*slot, Datum::Null)).chain(masks).collect();
-            let outputs =
-                slots.iter().map(|slot| OutputColumn::Slot(*slot, self.layout_or_encoded(*slot))).collect();
+            let outputs = slots
+                .iter()
+                .map(|slot| OutputColumn::Slot(*slot, self.arrow_repr_or_default(*slot)))
+                .collect();
             inputs.push(self.program_exec(groups, work, outputs));
         }
-        let columns = slots.iter().map(|slot| Some((*slot, self.layout_or_encoded(*slot)))).collect();
+        let columns = slots.iter().map(|slot| Some((*slot, self.arrow_repr_or_default(*slot)))).collect();
         Ok(TranslatedNode { exec: self.build_union(inputs)?, columns })
     }
 
@@ -309,7 +311,7 @@ impl Translator<'_> {
         }
         let (built, mut grouping) = (self.translate_node(node.child)?, AggregateBuilder::default());
         for key in &node.keys {
-            grouping.add_key(self.plan, key, self.layout_or_encoded(key.slot), key.slot)?;
+            grouping.add_key(self.plan, key, self.arrow_repr_or_default(key.slot), key.slot)?;
         }
         if node.is_all {
             return self.translate_set_op_all(node, built, grouping);
@@ -423,7 +425,7 @@ impl Translator<'_> {
         for key in sort_keys(call).iter().filter(|_| matches!(kind, AggregateKind::Call(..))) {
             let SortColumn { slot, order, .. } = SortColumn::from_sort_key(key)?;
             self.base_type_layout(order.type_oid)?;
-            args.push((slot, self.layout_or_encoded(slot)));
+            args.push((slot, self.arrow_repr_or_default(slot)));
         }
         let Ok(result_repr) = self.base_type_layout(call.result_type) else {
             return untranslatable(format!(
@@ -470,7 +472,7 @@ impl Translator<'_> {
         let built = self.translate_grouping_input(sort, !order.iter().all(|key| is_key(key.slot)))?;
         let mut grouping = AggregateBuilder::default();
         for key in keys {
-            grouping.add_key(self.plan, key, self.layout_or_encoded(key.slot), key.slot)?;
+            grouping.add_key(self.plan, key, self.arrow_repr_or_default(key.slot), key.slot)?;
         }
         for &(slot, repr) in built.columns.iter().flatten().filter(|(slot, _)| !is_key(*slot)) {
             grouping.add_first_value(slot, repr, slot);

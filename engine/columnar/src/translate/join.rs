@@ -74,8 +74,8 @@ impl Translator<'_> {
         let (table, probing) = (table.node.exec.clone(), probing.node.exec.clone());
         // The inner keys of a semi join's matching row are known, since they equal the outer keys.
         for (at, key) in join.keys.iter().enumerate().filter(|_| join.join_type == JoinType::Semi) {
-            let repr = self.layout_or_encoded(key.inner.slot);
-            if repr.is_integer() && repr == self.layout_or_encoded(key.outer.slot) {
+            let repr = self.arrow_repr_or_default(key.inner.slot);
+            if repr.is_integer() && repr == self.arrow_repr_or_default(key.outer.slot) {
                 outer.node.columns[outer.first_key_column + at] = Some((key.inner.slot, repr));
             }
         }

@@ -40,7 +40,7 @@ impl Translator<'_> {
 
     /// Like [`Translator::slot_arrow_repr`], but with a default for a value slot that is always NULL and so has no
     /// Arrow layout. The default is the layout of heap-encoded values.
-    pub(super) fn layout_or_encoded(&self, slot: Slot) -> ArrowRepr {
+    pub(super) fn arrow_repr_or_default(&self, slot: Slot) -> ArrowRepr {
         self.slot_arrow_repr(slot).unwrap_or(ArrowRepr::Encoded)
     }
 
@@ -50,7 +50,7 @@ impl Translator<'_> {
         if let Some(repr) = self.slot_arrow_repr(from) {
             self.set_layout(to, repr)?;
         }
-        Ok(self.layout_or_encoded(to))
+        Ok(self.arrow_repr_or_default(to))
     }
 
     /// Like [`type_layout`], but also accepts domain and enum types. Used for values that are only compared and passed
@@ -71,7 +71,7 @@ impl Translator<'_> {
     /// Checks that a compiled expression can be translated, and returns the Arrow layout of its result.
     pub(super) fn check_value_and_get_repr(&mut self, value: &CompiledValue) -> TranslateResult<ArrowRepr> {
         self.check_program(&value.program)?;
-        Ok(self.layout_or_encoded(value.slot))
+        Ok(self.arrow_repr_or_default(value.slot))
     }
 
     /// Checks that a program's steps can be translated, and records the layouts of the slots that it computes.

@@ -65,7 +65,8 @@ impl<'a> Translator<'a> {
         let work = self.filter_and_projection_ops(node, Vec::new())?;
         let wanted: SlotSet =
             node.live_slots.iter().copied().chain(keys.iter().map(|key| key.slot)).collect();
-        let columns: Vec<_> = wanted.iter().map(|slot| Some((slot, self.layout_or_encoded(slot)))).collect();
+        let columns: Vec<_> =
+            wanted.iter().map(|slot| Some((slot, self.arrow_repr_or_default(slot)))).collect();
         let outputs = columns.iter().flatten().map(|&(slot, repr)| OutputColumn::Slot(slot, repr)).collect();
         let exec = self.program_exec(built, work, outputs);
         self.translated_nodes.extend(needs_order.then(|| (sort, exec.clone())));
@@ -113,7 +114,7 @@ impl<'a> Translator<'a> {
         live: &[Slot],
     ) -> TranslateResult<TranslatedNode> {
         let wanted: Vec<(Slot, ArrowRepr)> =
-            live.iter().map(|slot| (*slot, self.layout_or_encoded(*slot))).collect();
+            live.iter().map(|slot| (*slot, self.arrow_repr_or_default(*slot))).collect();
         let mut outputs: Vec<OutputColumn> =
             wanted.iter().map(|&(slot, repr)| OutputColumn::Slot(slot, repr)).collect();
         let mut columns: Vec<Option<(Slot, ArrowRepr)>> = wanted.into_iter().map(Some).collect();
@@ -153,7 +154,7 @@ impl<'a> Translator<'a> {
     /// are sorted by their normalised key, which already encodes the direction and NULL ordering.
     pub(super) fn sort_column(&self, key: &SortColumn) -> (OutputColumn, SortOptions) {
         let &SortColumn { slot, order, descending, nulls_first } = key;
-        let repr = self.layout_or_encoded(slot);
+        let repr = self.arrow_repr_or_default(slot);
         if repr.is_natively_comparable() && order.type_oid != types::BPCHAR && order.collator.is_none() {
             return (OutputColumn::Slot(slot, repr), SortOptions { descending, nulls_first });
         }

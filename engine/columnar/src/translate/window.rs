@@ -107,7 +107,7 @@ impl Translator<'_> {
         }
         let (slot, type_oid) = (key.slot, key.equality.type_oid);
         Ok(if has_bytewise_equality(self.plan, key) {
-            OutputColumn::Slot(slot, self.layout_or_encoded(slot))
+            OutputColumn::Slot(slot, self.arrow_repr_or_default(slot))
         } else {
             OutputColumn::equality_key(slot, type_oid, false)
         })

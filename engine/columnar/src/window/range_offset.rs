@@ -24,7 +24,7 @@ pub(crate) struct RangeOffset {
 
 impl RangeOffset {
     /// Returns, for each peer group, the first row of its frame or, for an end bound, the row after its last.
-    pub(super) fn bound_rows(
+    pub(super) fn frame_bounds_per_peer_group(
         &self,
         keys: &ArrayRef,
         peers: &PeerGroups,

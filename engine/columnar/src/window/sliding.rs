@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_frame_has_its_rows_in_order() {
+    fn sliding_frames_aggregate_their_rows_in_order() {
         for (before, after) in (-3..=3).flat_map(|before| (-3..=3).map(move |after| (before, after))) {
             let edge = |row: i32| row.clamp(0, 12) as usize;
             let frames = (0..12).map(|row| edge(row - before)..edge(row + after + 1).max(edge(row - before)));

@@ -39,14 +39,14 @@ impl WindowExecution {
                 continue;
             };
             begun.push(batch.slice(0, start));
-            self.compute_and_write(
+            self.compute_and_spill_partitions(
                 std::mem::replace(&mut begun, vec![batch.slice(start, count - start)]),
                 &file,
             )
             .await?;
             bytes = 0;
         }
-        self.compute_and_write(begun, &file).await?;
+        self.compute_and_spill_partitions(begun, &file).await?;
         file.into_batches()
     }
 
@@ -71,7 +71,11 @@ impl WindowExecution {
         Ok(runs.last().and_then(|run| run.start.checked_sub(1)))
     }
 
-    async fn compute_and_write(&self, partitions: Vec<RecordBatch>, file: &BucketWriter) -> Result<()> {
+    async fn compute_and_spill_partitions(
+        &self,
+        partitions: Vec<RecordBatch>,
+        file: &BucketWriter,
+    ) -> Result<()> {
         file.add(self.compute_partitions(partitions, |_, all| Ok((0..all.num_rows() as u32).collect()))?, 0)
             .await
     }

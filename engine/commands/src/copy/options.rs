@@ -202,7 +202,7 @@ impl RawCopyOptions {
         };
         self.check_force_options(csv, is_from)?;
         let special = (delimiter, csv.then_some(quote));
-        check_marker(
+        check_null_or_default_string(
             &null_marker,
             "NULL",
             special,
@@ -280,7 +280,9 @@ impl RawCopyOptions {
                 code::FEATURE_NOT_SUPPORTED,
                 "NULL specification and DEFAULT specification cannot be the same",
             ),
-            Some(marker) => return check_marker(marker, "DEFAULT", special, code::FEATURE_NOT_SUPPORTED),
+            Some(marker) => {
+                return check_null_or_default_string(marker, "DEFAULT", special, code::FEATURE_NOT_SUPPORTED);
+            }
         };
         Err(PgError::new(code, message))
     }
@@ -317,7 +319,7 @@ fn to_option_keyword(name: &str) -> String {
 }
 
 /// Checks that COPY's NULL or DEFAULT string contains neither the delimiter nor the CSV quote character.
-fn check_marker(
+fn check_null_or_default_string(
     marker: &str,
     name: &str,
     (delimiter, quote): (u8, Option<u8>),

@@ -11,7 +11,7 @@ use crate::ddl::objects::named_object::{
 use crate::ddl::roles::owner::check_object_owner;
 use crate::remote::quote_remote_name;
 use options::SubscriptionOptions;
-pub(super) use privileges::check_may_redefine;
+pub(super) use privileges::check_may_set_expression;
 use publisher::connect_to_publisher_in_statement;
 pub use publisher::{connect, lock_local_table, publication_names_sql};
 use redoubt_catalog::ddl::{self, Ddl, ObjectAddress, ObjectDependencies, class};
@@ -126,7 +126,7 @@ pub(super) fn execute_statement(
     let (scope, address) = lock_owned_object(tx, ObjectType::Subscription, &unqualified_ref(name))?;
     let mut row: PgSubscription = scope.catalog().row_by_oid(address.object)?;
     if !matches!(action, Action::Drop { .. }) {
-        privileges::check_may_change(tx, &row)?;
+        privileges::check_may_modify_subscription(tx, &row)?;
     }
     match action {
         Action::Create { .. } => unreachable!("it has been carried out"),
@@ -177,7 +177,7 @@ fn set_subscription_options(
     options: &SubscriptionOptions<'_>,
 ) -> PgResult<()> {
     options.apply_to_row(scope.tx, row)?;
-    privileges::check_may_change(scope.tx, row)?;
+    privileges::check_may_modify_subscription(scope.tx, row)?;
     for name in ["two_phase", "failover"] {
         if options.flag(name)?.is_some() && row.subenabled {
             return Err(prerequisite_error(&format!(
@@ -254,7 +254,7 @@ fn create_subscription(
         tx.check_outside_block("CREATE SUBSCRIPTION ... WITH (create_slot = true)")?;
     }
     privileges::check_may_create(&scope)?;
-    privileges::check_may_change(tx, &row)?;
+    privileges::check_may_modify_subscription(tx, &row)?;
     check_name_available(&scope, class::SUBSCRIPTION, None, name, false)?;
     privileges::connection_info(&row, tx.session_info.is_superuser())?;
     change_publications(&mut row, ListAction::Set, publications)?;
@@ -275,7 +275,7 @@ fn create_subscription(
         created.map_err(|error| {
             // The publisher may still be waiting for transactions to end. Cancel the command so that the slot is not
             // created later.
-            let _is_given_up = remote.cancel_and_run("");
+            let _is_given_up = remote.cancel_query_and_run_cleanup("");
             error.context(format!("creating replication slot \"{slot}\" on publisher"))
         })?;
         tx.send_notice(

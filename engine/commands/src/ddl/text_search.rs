@@ -39,7 +39,7 @@ pub fn execute_text_search_ddl(
             crate::ddl::routines::handler::create_parser(tx, name, options)
         }
         TextSearchCommand::CreateTemplate(options) => {
-            crate::ddl::routines::handler::create_template(tx, name, options)
+            crate::ddl::routines::handler::create_text_search_template(tx, name, options)
         }
         TextSearchCommand::AlterDictionary(options) => {
             let (scope, address) = lock_owned_object(tx, ObjectType::TextSearchDictionary, &target)?;
@@ -62,7 +62,7 @@ pub(super) fn rename(
     let (scope, address) = lock_owned_object(tx, object, target)?;
     scope.check_may_create_in(owner_and_schema(&scope, address)?.1)?;
     if object == ObjectType::Subscription {
-        super::subscription::check_may_redefine(&scope, address.object)?;
+        super::subscription::check_may_set_expression(&scope, address.object)?;
     }
     Ddl::new(scope.store(), &scope.search_path).rename_object(address, name)
 }

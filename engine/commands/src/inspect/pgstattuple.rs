@@ -96,7 +96,7 @@ pub fn relation_pages(tx: Transaction<'_>, oid: Oid) -> PgResult<Datum> {
     })
 }
 
-fn index_checking_validity(target: &InspectedRelation<'_>) -> PgResult<Option<Arc<Index>>> {
+fn index_or_error_if_invalid(target: &InspectedRelation<'_>) -> PgResult<Option<Arc<Index>>> {
     match target.index()? {
         Some(index) if !index.row.indisvalid => Err(PgError::new(
             code::OBJECT_NOT_IN_PREREQUISITE_STATE,
@@ -107,7 +107,7 @@ fn index_checking_validity(target: &InspectedRelation<'_>) -> PgResult<Option<Ar
 }
 
 fn check_method(target: &InspectedRelation<'_>, method: Oid, word: &str) -> PgResult<()> {
-    if index_checking_validity(target)?
+    if index_or_error_if_invalid(target)?
         .is_some_and(|index| IndexMethod::implementation_oid(index.method) == method)
     {
         return Ok(());
@@ -120,7 +120,7 @@ fn check_method(target: &InspectedRelation<'_>, method: Oid, word: &str) -> PgRe
 
 fn collect_page_stats(target: &InspectedRelation<'_>) -> PgResult<RelationPageStats> {
     let engine = target.scope.engine();
-    match index_checking_validity(target)? {
+    match index_or_error_if_invalid(target)? {
         Some(_) if !target.relation.has_storage() => Ok(RelationPageStats::default()),
         Some(index)
             if matches!(

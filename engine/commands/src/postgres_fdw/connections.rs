@@ -81,7 +81,7 @@ impl RemoteConnections {
                 (_, true) => format!("RELEASE s{level}"),
                 (_, false) => format!("ROLLBACK TO s{level}; RELEASE s{level}"),
             };
-            connection.remote.take_if(|remote| remote.cancel_and_run(&sql).is_err());
+            connection.remote.take_if(|remote| remote.cancel_query_and_run_cleanup(&sql).is_err());
             connection.transaction_depth = level;
             if !commits {
                 self.first_cursor_since_rollback.set(self.cursor_counter.get());

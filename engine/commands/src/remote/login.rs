@@ -87,7 +87,7 @@ fn is_valid_challenge(client_first: &str, challenge: &str) -> bool {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn challenges_are_checked() {
+    fn invalid_scram_challenges_are_rejected() {
         let check =
             |challenge, expect| assert_eq!(super::is_valid_challenge("n,,n=,r=ab", challenge), expect);
         check("r=abc,s=AAAA,i=4096", true);

@@ -120,7 +120,7 @@ pub fn restore_attribute_stats(env: &Env<'_>, context: &CallContext<'_>, args: &
         row[at..].iter_mut().step_by(SLOT_COUNT).zip(slot).for_each(|(field, value)| *field = value);
     }
     Ddl::new(scope.store(), &scope.search_path).replace_statistics(&PgStatistic::from_datums(&row)?)?;
-    env.tx.txn().advance_command().map(|()| given.none_ignored_as_datum())
+    env.tx.txn().advance_command().map(|()| given.all_accepted_as_datum())
 }
 
 /// Implements `pg_clear_attribute_stats`.
@@ -159,7 +159,7 @@ fn set_relation_sizes(env: &Env<'_>, given: &Arguments<'_>) -> PgResult<Datum> {
             }
         }
     })?;
-    env.tx.txn().advance_command().map(|()| given.none_ignored_as_datum())
+    env.tx.txn().advance_command().map(|()| given.all_accepted_as_datum())
 }
 
 /// Locks the named relation in the same mode as ANALYZE. For an index, locks its table first.

@@ -284,7 +284,7 @@ impl HashJoinState {
             let fetched = if first {
                 self.fetch_and_hash_outer_row(x, &hash_join_plan(x, self.id).keys)?
             } else {
-                self.fetch_spilled_outer_row_and_hash(x)?
+                self.fetch_spilled_outer_row(x)?
             };
             let Some(hash) = fetched else { return Ok(false) };
             let Some(batches) = &mut self.batches else { break hash };
@@ -343,7 +343,7 @@ impl HashJoinState {
     }
 
     /// Like [`Self::fetch_and_hash_outer_row`], but reads the spilled outer rows of the current batch.
-    fn fetch_spilled_outer_row_and_hash(&mut self, x: &mut Exec<'_>) -> PgResult<Option<Option<u64>>> {
+    fn fetch_spilled_outer_row(&mut self, x: &mut Exec<'_>) -> PgResult<Option<Option<u64>>> {
         let slots = &x.plan.nodes[self.outer.id().index()].live_slots;
         let batches = self.batches.as_mut().expect("rows were kept");
         let keys = hash_join_plan(x, self.id).keys.len();

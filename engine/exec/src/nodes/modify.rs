@@ -114,11 +114,11 @@ impl TargetTable {
             gin_batch: None,
             batches_rows: None,
         });
-        target.declare_files_to_write_for_statement(x, node);
+        target.declare_files_written_by_statement(x, node);
         Ok(target)
     }
 
-    fn declare_files_to_write_for_statement(&self, x: &Exec<'_>, node: &ModifyTable) {
+    fn declare_files_written_by_statement(&self, x: &Exec<'_>, node: &ModifyTable) {
         let heap = &self.table.table.heap;
         let storage = node.indexes.iter().map(|index| RelNode(index.index.file_number));
         x.ctx.storage.txn.declare_relation_files_to_write(heap.table_id(), storage.chain([heap.rel_node()]));
@@ -282,7 +282,7 @@ impl Node for ModifyTableState {
             x.ctx.storage.txn.command_id_for_write();
             x.fire_before_statement(node)?;
             if let Some(kept) = &self.target {
-                kept.declare_files_to_write_for_statement(x, node);
+                kept.declare_files_written_by_statement(x, node);
             }
         }
         let _reuse = redoubt_access::compression::CompressionReuseGuard::begin();

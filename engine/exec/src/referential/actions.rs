@@ -137,7 +137,7 @@ impl AfterEventProcessor<'_> {
     }
 
     /// Whether the referenced table has a row that satisfies a condition on these values. Locks that row.
-    pub(super) fn find_referenced_by_query(
+    pub(super) fn find_and_lock_referenced_row(
         &mut self,
         key: &ForeignKey,
         condition: &str,

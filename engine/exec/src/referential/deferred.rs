@@ -25,12 +25,12 @@ pub struct DeferredEvents {
     savepoint_states: Vec<(usize, QueuePosition, DeferredEventsSavepoint)>,
     /// An entry for each running statement that is processing its events and has run a foreign key action, outermost
     /// first.
-    pub(super) action_events: Vec<ActionEvents>,
+    pub(super) action_events: Vec<ForeignKeyActionEvents>,
 }
 
 /// The events that foreign key actions have added to a statement's queue.
 #[derive(Default)]
-pub(super) struct ActionEvents {
+pub(super) struct ForeignKeyActionEvents {
     pub last_position_by_table: FxHashMap<Oid, QueuePosition>,
     /// The position of the event that is being processed.
     pub current_position: QueuePosition,
@@ -113,7 +113,7 @@ impl DeferredEvents {
     }
 
     /// Whether a foreign key action has changed this table, and a running statement has yet to process the events.
-    pub fn has_pending_from_action(&self, table: Oid) -> bool {
+    pub fn has_pending_fk_action_events(&self, table: Oid) -> bool {
         self.action_events.iter().any(|events| {
             events.last_position_by_table.get(&table).is_some_and(|last| *last >= events.current_position)
                 || events.statement_trigger_tables.contains(&table)

@@ -43,7 +43,7 @@ impl AfterEventProcessor<'_> {
     /// row FOR KEY SHARE.
     fn find_referenced_row(&mut self, key: &ForeignKey, values: &[Datum]) -> PgResult<bool> {
         match &key.condition_by_referencing_key {
-            Some(condition) => self.find_referenced_by_query(
+            Some(condition) => self.find_and_lock_referenced_row(
                 key,
                 condition,
                 &column_types(&key.referencing_relation.desc, &key.columns),
@@ -56,7 +56,7 @@ impl AfterEventProcessor<'_> {
     /// Whether another row of the referenced table now has the key that was removed.
     pub(super) fn key_still_exists(&mut self, key: &ForeignKey, old: &[Datum]) -> PgResult<bool> {
         match &key.lookup_sql_by_referenced_key {
-            Some(condition) => self.find_referenced_by_query(key, condition, &referenced_types(key), old),
+            Some(condition) => self.find_and_lock_referenced_row(key, condition, &referenced_types(key), old),
             None => self.find_in_index(key, old),
         }
     }

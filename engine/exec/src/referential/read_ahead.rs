@@ -49,7 +49,7 @@ impl AfterEventProcessor<'_> {
     /// Processes an event and, if it missed the buffer cache, prefetches pages for the following events. `position` is
     /// that of the next event in the statement's queue, or `None` if the event came from the transaction's deferred
     /// queue.
-    pub(super) fn fire_and_read_ahead(
+    pub(super) fn fire_event_and_prefetch(
         &mut self,
         event: &RowEvent,
         position: Option<QueuePosition>,

@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn sorts_in_any_amount_of_memory() {
+    fn external_sort_is_correct_under_any_memory_limit() {
         let directory = std::env::temp_dir().join(format!("redoubt-sort-{}", std::process::id()));
         let space = WorkSpace::new(directory.clone(), 1);
         let work = WorkLimits::with_defaults(&space);

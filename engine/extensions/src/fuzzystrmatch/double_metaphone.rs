@@ -34,7 +34,7 @@ struct WordCursor<'a> {
     is_slavo_germanic: bool,
 }
 
-fn same_primary_and_alternate(sound: &'static str, letters: usize) -> PhoneticCodes {
+fn same_code_for_primary_and_alternate(sound: &'static str, letters: usize) -> PhoneticCodes {
     (sound, sound, letters)
 }
 
@@ -72,52 +72,52 @@ impl WordCursor<'_> {
 
     fn encode_letter(&self) -> PhoneticCodes {
         match self.word[self.position] {
-            _ if self.matches_at_word_start("GN|KN|PN|WR|PS") => same_primary_and_alternate("", 1),
-            _ if self.matches_at_word_start(VOWELS) => same_primary_and_alternate("A", 1),
-            b'B' => same_primary_and_alternate("P", self.letters_to_consume("B")),
+            _ if self.matches_at_word_start("GN|KN|PN|WR|PS") => same_code_for_primary_and_alternate("", 1),
+            _ if self.matches_at_word_start(VOWELS) => same_code_for_primary_and_alternate("A", 1),
+            b'B' => same_code_for_primary_and_alternate("P", self.letters_to_consume("B")),
             b'C' if self.matches_here("CH") => self.encode_ch(),
             b'C' => self.encode_c(),
-            b'D' if self.matches_here("DGE|DGI|DGY") => same_primary_and_alternate("J", 3),
-            b'D' if self.matches_here("DG") => same_primary_and_alternate("TK", 2),
-            b'D' => same_primary_and_alternate("T", self.letters_to_consume("D|T")),
-            b'F' => same_primary_and_alternate("F", self.letters_to_consume("F")),
+            b'D' if self.matches_here("DGE|DGI|DGY") => same_code_for_primary_and_alternate("J", 3),
+            b'D' if self.matches_here("DG") => same_code_for_primary_and_alternate("TK", 2),
+            b'D' => same_code_for_primary_and_alternate("T", self.letters_to_consume("D|T")),
+            b'F' => same_code_for_primary_and_alternate("F", self.letters_to_consume("F")),
             b'G' if self.matches_here("GH") => self.encode_gh(),
             b'G' => self.encode_g(),
             b'H' if (self.position == 0 || self.matches_at_offset(-1, VOWELS))
                 && self.matches_at_offset(1, VOWELS) =>
             {
-                same_primary_and_alternate("H", 2)
+                same_code_for_primary_and_alternate("H", 2)
             }
             b'J' => self.encode_j(),
-            b'K' => same_primary_and_alternate("K", self.letters_to_consume("K")),
+            b'K' => same_code_for_primary_and_alternate("K", self.letters_to_consume("K")),
             b'L' if self.is_spanish_ll() => ("L", "", 2),
-            b'L' => same_primary_and_alternate("L", self.letters_to_consume("L")),
+            b'L' => same_code_for_primary_and_alternate("L", self.letters_to_consume("L")),
             b'M' if self.matches_at_offset(-1, "UMBER")
                 || self.matches_at_offset(-1, "UMB") && self.remaining_letters() == 2 =>
             {
-                same_primary_and_alternate("M", 2)
+                same_code_for_primary_and_alternate("M", 2)
             }
-            b'M' => same_primary_and_alternate("M", self.letters_to_consume("M")),
-            b'N' => same_primary_and_alternate("N", self.letters_to_consume("N")),
-            b'P' if self.matches_here("PH") => same_primary_and_alternate("F", 2),
-            b'P' => same_primary_and_alternate("P", self.letters_to_consume("B|P")),
-            b'Q' => same_primary_and_alternate("K", self.letters_to_consume("Q")),
+            b'M' => same_code_for_primary_and_alternate("M", self.letters_to_consume("M")),
+            b'N' => same_code_for_primary_and_alternate("N", self.letters_to_consume("N")),
+            b'P' if self.matches_here("PH") => same_code_for_primary_and_alternate("F", 2),
+            b'P' => same_code_for_primary_and_alternate("P", self.letters_to_consume("B|P")),
+            b'Q' => same_code_for_primary_and_alternate("K", self.letters_to_consume("Q")),
             b'R' if self.is_french_r() => ("", "R", 1),
-            b'R' => same_primary_and_alternate("R", self.letters_to_consume("R")),
+            b'R' => same_code_for_primary_and_alternate("R", self.letters_to_consume("R")),
             b'S' => self.encode_s(),
             b'T' => self.encode_t(),
-            b'V' => same_primary_and_alternate("F", self.letters_to_consume("V")),
+            b'V' => same_code_for_primary_and_alternate("F", self.letters_to_consume("V")),
             b'W' => self.encode_w(),
-            b'X' if self.position == 0 => same_primary_and_alternate("S", 1),
+            b'X' if self.position == 0 => same_code_for_primary_and_alternate("S", 1),
             b'X' if self.remaining_letters() == 1 && self.matches_at_offset(-2, "AU|OU") => {
-                same_primary_and_alternate("", 1)
+                same_code_for_primary_and_alternate("", 1)
             }
-            b'X' => same_primary_and_alternate("KS", self.letters_to_consume("C|X")),
+            b'X' => same_code_for_primary_and_alternate("KS", self.letters_to_consume("C|X")),
             b'Z' => self.encode_z(),
             // PostgreSQL treats these bytes as the Latin-1 letters Ç and Ñ, regardless of the encoding.
-            0xC7 => same_primary_and_alternate("S", 1),
-            0xD1 => same_primary_and_alternate("N", 1),
-            _ => same_primary_and_alternate("", 1),
+            0xC7 => same_code_for_primary_and_alternate("S", 1),
+            0xD1 => same_code_for_primary_and_alternate("N", 1),
+            _ => same_code_for_primary_and_alternate("", 1),
         }
     }
 
@@ -149,13 +149,13 @@ impl WordCursor<'_> {
         let closes_syllable = (self.position == 0 || self.matches_at_offset(-1, "A|E|O|U"))
             && self.matches_at_offset(2, "B|F|H|L|M|N|R|V|W| ");
         match self.position {
-            _ if is_german || self.matches_here("CHIA") => same_primary_and_alternate("K", 2),
+            _ if is_german || self.matches_here("CHIA") => same_code_for_primary_and_alternate("K", 2),
             1.. if self.matches_here("CHAE") => ("K", "X", 2),
             _ if is_greek || closes_syllable || self.is_germanic() || self.matches_here("CHS|CHT") => {
-                same_primary_and_alternate("K", 2)
+                same_code_for_primary_and_alternate("K", 2)
             }
-            0 => same_primary_and_alternate("X", 2),
-            _ if self.matches_at(Some(0), "MC") => same_primary_and_alternate("K", 2),
+            0 => same_code_for_primary_and_alternate("X", 2),
+            _ if self.matches_at(Some(0), "MC") => same_code_for_primary_and_alternate("K", 2),
             _ => ("X", "K", 2),
         }
     }
@@ -166,18 +166,20 @@ impl WordCursor<'_> {
         let is_ks = self.position == 1 && self.matches_at_offset(-1, "A")
             || self.matches_at_offset(-1, "UCCEE|UCCES");
         match self.word[self.position + 1] {
-            b'A' if self.matches_at_word_start("CAESAR") => same_primary_and_alternate("S", 2),
+            b'A' if self.matches_at_word_start("CAESAR") => same_code_for_primary_and_alternate("S", 2),
             b'Z' if !self.matches_at_offset(-2, "WI") => ("S", "X", 2),
-            b'C' if self.matches_here("CCIA") => same_primary_and_alternate("X", 3),
-            b'C' if is_soft_double => same_primary_and_alternate(if is_ks { "KS" } else { "X" }, 3),
-            b'C' => same_primary_and_alternate(
+            b'C' if self.matches_here("CCIA") => same_code_for_primary_and_alternate("X", 3),
+            b'C' if is_soft_double => same_code_for_primary_and_alternate(if is_ks { "KS" } else { "X" }, 3),
+            b'C' => same_code_for_primary_and_alternate(
                 "K",
                 if is_double || !self.matches_here("CCE|CCI") { 2 } else { 1 },
             ),
-            b'G' | b'K' | b'Q' => same_primary_and_alternate("K", 2),
+            b'G' | b'K' | b'Q' => same_code_for_primary_and_alternate("K", 2),
             b'I' if self.matches_here("CIA|CIE|CIO") => ("S", "X", 2),
-            b'E' | b'I' | b'Y' => same_primary_and_alternate("S", 2),
-            _ => same_primary_and_alternate("K", if self.matches_here("C C|C G|C Q") { 3 } else { 1 }),
+            b'E' | b'I' | b'Y' => same_code_for_primary_and_alternate("S", 2),
+            _ => {
+                same_code_for_primary_and_alternate("K", if self.matches_here("C C|C G|C Q") { 3 } else { 1 })
+            }
         }
     }
 
@@ -195,7 +197,7 @@ impl WordCursor<'_> {
             _ if self.matches_at_offset(-1, "I") => "",
             _ => "K",
         };
-        same_primary_and_alternate(sound, 2)
+        same_code_for_primary_and_alternate(sound, 2)
     }
 
     fn encode_g(&self) -> PhoneticCodes {
@@ -205,15 +207,17 @@ impl WordCursor<'_> {
                 && !self.matches_at_offset(-1, "E|I|OGY|RGY");
         let is_soft = self.matches_here("GE|GI|GY") || self.matches_at_offset(-1, "AGGI|OGGI");
         match self.word[self.position + 1] {
-            b'N' if self.is_slavo_germanic => same_primary_and_alternate("KN", 2),
+            b'N' if self.is_slavo_germanic => same_code_for_primary_and_alternate("KN", 2),
             b'N' if self.position == 1 && self.matches_at_offset(-1, VOWELS) => ("KN", "N", 2),
-            b'N' if self.matches_here("GNEY") => same_primary_and_alternate("KN", 2),
+            b'N' if self.matches_here("GNEY") => same_code_for_primary_and_alternate("KN", 2),
             b'N' => ("N", "KN", 2),
             b'L' if self.matches_here("GLI") && !self.is_slavo_germanic => ("KL", "L", 2),
             _ if may_be_hard => ("K", "J", 2),
-            _ if !is_soft => same_primary_and_alternate("K", self.letters_to_consume("G")),
-            _ if self.is_germanic() || self.matches_here("GET") => same_primary_and_alternate("K", 2),
-            _ if self.matches_here("GIER ") => same_primary_and_alternate("J", 2),
+            _ if !is_soft => same_code_for_primary_and_alternate("K", self.letters_to_consume("G")),
+            _ if self.is_germanic() || self.matches_here("GET") => {
+                same_code_for_primary_and_alternate("K", 2)
+            }
+            _ if self.matches_here("GIER ") => same_code_for_primary_and_alternate("J", 2),
             _ => ("J", "K", 2),
         }
     }
@@ -222,7 +226,7 @@ impl WordCursor<'_> {
         let letters = self.letters_to_consume("J");
         match self.position {
             _ if self.matches_at_word_start("JOSE ") || self.matches_at(Some(0), "SAN ") => {
-                same_primary_and_alternate("H", 1)
+                same_code_for_primary_and_alternate("H", 1)
             }
             _ if self.matches_here("JOSE") => ("J", "H", 1),
             0 => ("J", "A", letters),
@@ -234,17 +238,17 @@ impl WordCursor<'_> {
             }
             _ if self.remaining_letters() == 1 => ("J", "", 1),
             _ if self.matches_at_offset(1, "B|K|L|M|N|S|T|Z") || self.matches_at_offset(-1, "K|L|S") => {
-                same_primary_and_alternate("", letters)
+                same_code_for_primary_and_alternate("", letters)
             }
-            _ => same_primary_and_alternate("J", letters),
+            _ => same_code_for_primary_and_alternate("J", letters),
         }
     }
 
     fn encode_s(&self) -> PhoneticCodes {
         match self.word[self.position + 1] {
-            b'L' if self.matches_at_offset(-1, "I|Y") => same_primary_and_alternate("", 1),
+            b'L' if self.matches_at_offset(-1, "I|Y") => same_code_for_primary_and_alternate("", 1),
             b'U' if self.matches_at_word_start("SUGAR") => ("X", "S", 1),
-            b'H' => same_primary_and_alternate(
+            b'H' => same_code_for_primary_and_alternate(
                 if self.matches_here("SHEIM|SHOEK|SHOLM|SHOLZ") { "S" } else { "X" },
                 2,
             ),
@@ -252,27 +256,32 @@ impl WordCursor<'_> {
             b'L' | b'M' | b'N' | b'W' if self.position == 0 => ("S", "X", 1),
             b'Z' => ("S", "X", 2),
             b'C' if self.matches_here("SCHEN|SCHER") => ("X", "SK", 3),
-            b'C' if self.matches_here("SCHED|SCHEM|SCHOO|SCHUY") => same_primary_and_alternate("SK", 3),
+            b'C' if self.matches_here("SCHED|SCHEM|SCHOO|SCHUY") => {
+                same_code_for_primary_and_alternate("SK", 3)
+            }
             b'C' if self.matches_at_word_start("SCH")
                 && !self.matches_at_offset(3, VOWELS)
                 && !self.matches_here("SCHW") =>
             {
                 ("X", "S", 3)
             }
-            b'C' if self.matches_here("SCH") => same_primary_and_alternate("X", 3),
-            b'C' => same_primary_and_alternate(if self.matches_here("SCE|SCI|SCY") { "S" } else { "SK" }, 3),
+            b'C' if self.matches_here("SCH") => same_code_for_primary_and_alternate("X", 3),
+            b'C' => same_code_for_primary_and_alternate(
+                if self.matches_here("SCE|SCI|SCY") { "S" } else { "SK" },
+                3,
+            ),
             _ if self.remaining_letters() == 1 && self.matches_at_offset(-2, "AI|OI") => ("", "S", 1),
-            _ => same_primary_and_alternate("S", self.letters_to_consume("S")),
+            _ => same_code_for_primary_and_alternate("S", self.letters_to_consume("S")),
         }
     }
 
     fn encode_t(&self) -> PhoneticCodes {
         if self.matches_here("TCH|TIA|TION") {
-            same_primary_and_alternate("X", 3)
+            same_code_for_primary_and_alternate("X", 3)
         } else if self.matches_here("TH|TTH") {
             (if self.matches_at_offset(2, "AM|OM") || self.is_germanic() { "T" } else { "0" }, "T", 2)
         } else {
-            same_primary_and_alternate("T", self.letters_to_consume("D|T"))
+            same_code_for_primary_and_alternate("T", self.letters_to_consume("D|T"))
         }
     }
 
@@ -281,13 +290,13 @@ impl WordCursor<'_> {
             || self.matches_at_offset(-1, "EWSKI|EWSKY|OWSKI|OWSKY")
             || self.matches_at(Some(0), "SCH");
         match self.position {
-            _ if self.matches_here("WR") => same_primary_and_alternate("R", 2),
+            _ if self.matches_here("WR") => same_code_for_primary_and_alternate("R", 2),
             0 if self.matches_here("WICZ|WITZ") => ("ATS", "FFX", 4),
             0 if self.matches_at_offset(1, VOWELS) => ("A", "F", 1),
-            0 if self.matches_here("WH") => same_primary_and_alternate("A", 1),
+            0 if self.matches_here("WH") => same_code_for_primary_and_alternate("A", 1),
             _ if may_be_f => ("", "F", 1),
             _ if self.matches_here("WICZ|WITZ") => ("TS", "FX", 4),
-            _ => same_primary_and_alternate("", 1),
+            _ => same_code_for_primary_and_alternate("", 1),
         }
     }
 
@@ -295,7 +304,7 @@ impl WordCursor<'_> {
         let may_be_ts = self.matches_here("ZZA|ZZI|ZZO")
             || self.is_slavo_germanic && self.position > 0 && !self.matches_at_offset(-1, "T");
         if self.matches_here("ZH") {
-            same_primary_and_alternate("J", 2)
+            same_code_for_primary_and_alternate("J", 2)
         } else {
             ("S", if may_be_ts { "TS" } else { "S" }, self.letters_to_consume("Z"))
         }

@@ -63,7 +63,7 @@ impl Number {
                 found.name()
             )));
         }
-        let right = number.check_digit(form);
+        let right = number.check_digit_char(form);
         if given == right || given == '?' || !number.is_valid {
             Ok(number)
         } else if super::is_weak_mode(env)? {
@@ -106,7 +106,8 @@ impl Number {
     }
 
     pub(super) fn sort_key(self) -> i64 {
-        (self.leading_digits * 10 + self.check_digit_value(Kind::Ean13)) * 2 + i64::from(!self.is_valid)
+        (self.leading_digits * 10 + self.compute_check_digit_value(Kind::Ean13)) * 2
+            + i64::from(!self.is_valid)
     }
 
     fn hyphenated_text(self) -> String {
@@ -114,7 +115,7 @@ impl Number {
     }
 
     fn append_check_digit(self, mut text: String, form: Kind) -> String {
-        text.push(self.check_digit(form));
+        text.push(self.check_digit_char(form));
         text.extend((!self.is_valid).then_some('!'));
         text
     }
@@ -132,7 +133,7 @@ impl Number {
 
     /// Computes the check digit's value: the number that brings a weighted sum of the digits shown in the format `form`
     /// to a multiple of 10 or 11. Digit positions count from the right.
-    fn check_digit_value(self, form: Kind) -> i64 {
+    fn compute_check_digit_value(self, form: Kind) -> i64 {
         let digits = |places: std::ops::Range<u32>| {
             places.map(move |place| self.leading_digits / 10_i64.pow(place) % 10)
         };
@@ -149,8 +150,8 @@ impl Number {
         (-sum).rem_euclid(modulus)
     }
 
-    fn check_digit(self, form: Kind) -> char {
-        char::from_digit(self.check_digit_value(form) as u32, 10).unwrap_or('X')
+    fn check_digit_char(self, form: Kind) -> char {
+        char::from_digit(self.compute_check_digit_value(form) as u32, 10).unwrap_or('X')
     }
 }
 

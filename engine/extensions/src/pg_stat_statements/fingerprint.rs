@@ -41,7 +41,8 @@ impl<'a> Fingerprint<'a> {
         } else {
             tokens.mark_query_constants(0);
         }
-        let query_id = i64::from_le_bytes(*Sha256::digest(hash_input(&tokens, text.len())).first_chunk()?);
+        let query_id =
+            i64::from_le_bytes(*Sha256::digest(fingerprint_input_bytes(&tokens, text.len())).first_chunk()?);
         Some(Fingerprint { query_id, is_utility, text, text_range: start..end, tokens })
     }
 
@@ -71,7 +72,7 @@ impl<'a> Fingerprint<'a> {
     }
 }
 
-fn hash_input(tokens: &Tokens<'_>, capacity: usize) -> Vec<u8> {
+fn fingerprint_input_bytes(tokens: &Tokens<'_>, capacity: usize) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(capacity);
     for token in &tokens.tokens {
         match token.role {

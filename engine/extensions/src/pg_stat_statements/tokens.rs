@@ -148,7 +148,7 @@ impl<'a> Tokens<'a> {
             {
                 self.set_role(at + 1..self.bracket_contents(open).end, TokenRole::RetainedLiteral);
             } else {
-                for key in self.sort_or_group_keys(at) {
+                for key in self.sort_or_group_key_ranges(at) {
                     if key.len() == 1 && is_number(self.text(key.start)) {
                         self.set_role(key, TokenRole::RetainedLiteral);
                     }
@@ -209,7 +209,7 @@ impl<'a> Tokens<'a> {
             let own = self.top_level_token_indexes(select + 1..self.tokens.len());
             let own = Vec::from_iter(own.take_while(|at| !self.ends_select(*at)));
             // ORDER BY is resolved first, then GROUP BY, then DISTINCT ON.
-            for key in own.into_iter().rev().flat_map(|at| self.sort_or_group_keys(at)) {
+            for key in own.into_iter().rev().flat_map(|at| self.sort_or_group_key_ranges(at)) {
                 if known.iter().any(|column| self.repeats_output_column(&key, column)) {
                     repeated.push(key);
                 } else {
@@ -332,7 +332,7 @@ impl<'a> Tokens<'a> {
 
     /// Returns the key expressions of the GROUP BY, DISTINCT ON or query-level ORDER BY clause that starts at `at`, if
     /// there is one.
-    fn sort_or_group_keys(&self, at: usize) -> Vec<Range<usize>> {
+    fn sort_or_group_key_ranges(&self, at: usize) -> Vec<Range<usize>> {
         let is_of_query = || {
             self.tokens[at]
                 .enclosing_bracket

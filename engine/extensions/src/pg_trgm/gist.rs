@@ -20,15 +20,15 @@ const WHOLE_TEXT_DISTANCE_STRATEGY: i16 = DISTANCE_STRATEGY + 1;
 /// omits the count, because the signature alone may fill the index entry.
 const MAX_SIGNATURE_BYTES: usize = 512;
 
-pub(super) static TRIGRAM_GIST_CLASS: SignatureWithCountOpclass =
-    SignatureWithCountOpclass { signature_bytes: 128 };
+pub(super) static TRIGRAM_GIST_CLASS: CountedSignatureOpclass =
+    CountedSignatureOpclass { signature_bytes: 128 };
 
 #[derive(Debug)]
-pub(super) struct SignatureWithCountOpclass {
+pub(super) struct CountedSignatureOpclass {
     signature_bytes: usize,
 }
 
-impl SignatureWithCountOpclass {
+impl CountedSignatureOpclass {
     fn split_signature_and_count<'k>(&self, key: &'k [u8]) -> (&'k [u8], Option<u8>) {
         match key.split_last() {
             Some((count, signature)) if signature.len() == self.signature_bytes => (signature, Some(*count)),
@@ -41,11 +41,11 @@ fn split_gin_keys_and_count(query: &[u8]) -> (&[u8], usize) {
     query.split_last_chunk().map_or((query, 0), |(gin_keys, count)| (gin_keys, usize::from_ne_bytes(*count)))
 }
 
-impl GistClass for SignatureWithCountOpclass {
+impl GistClass for CountedSignatureOpclass {
     fn with_signature_len(&'static self, bytes: usize) -> Option<&'static dyn GistClass> {
-        static CLASSES_BY_SIGNATURE_SIZE: LazyLock<Vec<SignatureWithCountOpclass>> = LazyLock::new(|| {
+        static CLASSES_BY_SIGNATURE_SIZE: LazyLock<Vec<CountedSignatureOpclass>> = LazyLock::new(|| {
             (1..=MAX_SIGNATURE_BYTES)
-                .map(|signature_bytes| SignatureWithCountOpclass { signature_bytes })
+                .map(|signature_bytes| CountedSignatureOpclass { signature_bytes })
                 .collect()
         });
         match CLASSES_BY_SIGNATURE_SIZE.get(bytes.saturating_sub(1)) {
@@ -103,7 +103,7 @@ impl GistClass for SignatureWithCountOpclass {
         let shared = ((1.0 - missing_share) * sought as f64).round() as usize;
         // Round the same way as the operator does, so that a row can be returned before all rows with the same distance
         // have been found.
-        (1.0 - super::shared_fraction(shared, sought + usize::from(count).saturating_sub(shared))).into()
+        (1.0 - super::jaccard_similarity(shared, sought + usize::from(count).saturating_sub(shared))).into()
     }
 
     fn union_with(&self, key: &mut Vec<u8>, other: &[u8]) {
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn union_with_a_format_4_key_has_no_count() {
+    fn union_with_a_format_4_key_drops_the_trigram_count() {
         let (old, new) =
             (index_key(&TRIGRAM_GIN_KEY_CLASS, "ox"), index_key(&TRIGRAM_GIST_CLASS, "elephant"));
         for (mut union, other) in [(old.clone(), &new), (new.clone(), &old)] {

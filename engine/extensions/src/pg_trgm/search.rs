@@ -2,8 +2,8 @@
 //! pattern.
 
 use super::{
-    STRICT_THRESHOLD_SETTING, THRESHOLD_SETTING, Trigram, WORD_THRESHOLD_SETTING, shared_fraction, trigrams,
-    trigrams_of_part,
+    STRICT_THRESHOLD_SETTING, THRESHOLD_SETTING, Trigram, WORD_THRESHOLD_SETTING, jaccard_similarity,
+    trigrams, trigrams_of_part,
 };
 use crate::index::terms::{GinKey, GinKeyCondition, GinKeyOperatorClass};
 use redoubt_error::PgResult;
@@ -62,7 +62,7 @@ fn query_condition(value: &Datum, strategy: i16, env: &dyn Env) -> PgResult<GinK
     // Find the minimum number of shared trigrams by assuming the best case, in which a text has no other trigrams.
     let all = trigrams(text, letters)?;
     let too_few =
-        (0..=all.len()).take_while(|shared| f64::from(shared_fraction(*shared, all.len())) < threshold);
+        (0..=all.len()).take_while(|shared| f64::from(jaccard_similarity(*shared, all.len())) < threshold);
     Ok(GinKeyCondition::at_least(too_few.count(), trigrams_to_gin_keys(all)))
 }
 

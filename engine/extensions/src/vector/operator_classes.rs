@@ -60,9 +60,9 @@ static BIT_FORMAT: VectorFormat = VectorFormat {
     }),
 };
 
-static VECTOR_CLASSES: [NamedOperatorClass; 4] = distance_classes::<4>(&VECTOR_FORMAT);
-static HALFVEC_CLASSES: [NamedOperatorClass; 4] = distance_classes::<2>(&HALFVEC_FORMAT);
-static SPARSEVEC_CLASSES: [NamedOperatorClass; 4] = distance_classes::<8>(&SPARSEVEC_FORMAT);
+static VECTOR_CLASSES: [NamedOperatorClass; 4] = distance_operator_classes::<4>(&VECTOR_FORMAT);
+static HALFVEC_CLASSES: [NamedOperatorClass; 4] = distance_operator_classes::<2>(&HALFVEC_FORMAT);
+static SPARSEVEC_CLASSES: [NamedOperatorClass; 4] = distance_operator_classes::<8>(&SPARSEVEC_FORMAT);
 static BIT_CLASSES: [NamedOperatorClass; 2] = [
     (
         "hamming",
@@ -115,7 +115,7 @@ pub(super) fn define_objects(x: &mut ExtensionDefinition) {
 }
 
 /// Builds the four operator classes, one per distance metric, for a vector format that stores `N` bytes per component.
-const fn distance_classes<const N: usize>(format: &'static VectorFormat) -> [NamedOperatorClass; 4]
+const fn distance_operator_classes<const N: usize>(format: &'static VectorFormat) -> [NamedOperatorClass; 4]
 where
     [[u8; N]]: VectorComponents,
 {

@@ -84,7 +84,7 @@ impl Moments {
         } else if n2 != 0.0 {
             let count = n1 + n2;
             let sum = crate::float::ops::add::<f64, f64, f64>(s1, s2)?;
-            let squares = q1 + q2 + merge_correction(n1, n2, s1, s2, s1, s2);
+            let squares = q1 + q2 + merge_correction_term(n1, n2, s1, s2, s1, s2);
             check_merge_overflow(squares, q1, q2)?;
             self.0 = [count, sum, squares];
         }
@@ -108,7 +108,7 @@ impl Moments {
 
 /// Returns the term to add to a sum of products of deviations from the mean (such as Sxy) when the states of two groups
 /// of rows are merged.
-fn merge_correction(n1: f64, n2: f64, x1: f64, x2: f64, y1: f64, y2: f64) -> f64 {
+fn merge_correction_term(n1: f64, n2: f64, x1: f64, x2: f64, y1: f64, y2: f64) -> f64 {
     let (dx, dy) = (x1 / n1 - x2 / n2, y1 / n1 - y2 / n2);
     n1 * n2 * dx * dy / (n1 + n2)
 }
@@ -160,9 +160,9 @@ impl RegressionState {
         } else if n2 != 0.0 {
             let add = crate::float::ops::add::<f64, f64, f64>;
             let (sx, sy) = (add(sx1, sx2)?, add(sy1, sy2)?);
-            let sxx = sxx1 + sxx2 + merge_correction(n1, n2, sx1, sx2, sx1, sx2);
-            let syy = syy1 + syy2 + merge_correction(n1, n2, sy1, sy2, sy1, sy2);
-            let sxy = sxy1 + sxy2 + merge_correction(n1, n2, sx1, sx2, sy1, sy2);
+            let sxx = sxx1 + sxx2 + merge_correction_term(n1, n2, sx1, sx2, sx1, sx2);
+            let syy = syy1 + syy2 + merge_correction_term(n1, n2, sy1, sy2, sy1, sy2);
+            let sxy = sxy1 + sxy2 + merge_correction_term(n1, n2, sx1, sx2, sy1, sy2);
             check_merge_overflow(sxx, sxx1, sxx2)?;
             check_merge_overflow(syy, syy1, syy2)?;
             check_merge_overflow(sxy, sxy1, sxy2)?;

@@ -79,8 +79,8 @@ impl InlineTransition {
                 true
             }
             (_, state, Datum::Null) => !state.is_null(),
-            (Self::Min, AggState::Value(best), _) => try_keep_best(best, arg, Ordering::Less),
-            (Self::Max, AggState::Value(best), _) => try_keep_best(best, arg, Ordering::Greater),
+            (Self::Min, AggState::Value(best), _) => try_update_min_max(best, arg, Ordering::Less),
+            (Self::Max, AggState::Value(best), _) => try_update_min_max(best, arg, Ordering::Greater),
             _ => false,
         }
     }
@@ -96,7 +96,7 @@ fn try_add_integer(state: &mut AggState, value: i64) -> bool {
 /// Replaces `best` by `value` if `value` compares with it as `better`. Of two equal values that can be told apart, such
 /// as `1.0` and `1.00`, the later one is kept.
 #[inline(always)]
-fn try_keep_best(best: &mut Datum, value: &Datum, better: Ordering) -> bool {
+fn try_update_min_max(best: &mut Datum, value: &Datum, better: Ordering) -> bool {
     match (best, value) {
         (Datum::Int2(best), Datum::Int2(value)) => keep_best(best, *value, better),
         (Datum::Int4(best), Datum::Int4(value)) | (Datum::Date(best), Datum::Date(value)) => {

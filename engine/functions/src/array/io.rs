@@ -182,10 +182,10 @@ pub(crate) fn output(
         out.push(b'=');
     }
     let mut elems = array.elems.iter();
-    write_level(&array.dims, &mut elems, elem, env, out)
+    write_subarray(&array.dims, &mut elems, elem, env, out)
 }
 
-fn write_level(
+fn write_subarray(
     dims: &[Dimension],
     elems: &mut std::slice::Iter<'_, Datum>,
     elem: &ElementType,
@@ -198,7 +198,7 @@ fn write_level(
             out.push(elem.delim as u8);
         }
         if dims.len() > 1 {
-            write_level(&dims[1..], elems, elem, env, out)?;
+            write_subarray(&dims[1..], elems, elem, env, out)?;
         } else if let Some(datum) = elems.next() {
             write_element(datum, elem, env, out)?;
             crate::limits::check_and_reserve_string_growth(out.len())?;

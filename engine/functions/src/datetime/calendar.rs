@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn weekdays_and_iso_weeks() {
+    fn day_of_week_and_iso_week_are_correct_for_known_dates() {
         assert_eq!(day_of_week(to_julian(2024, 2, 29)), 4);
         assert_eq!(iso_week(2005, 1, 1), (2004, 53));
         assert_eq!(iso_week(2008, 12, 29), (2009, 1));

@@ -76,7 +76,7 @@ fn date_mi_interval(date: DateArg, span: Interval) -> PgResult<TimestampArg> {
 }
 
 /// The date part of a timestamp.
-fn date_part_of_timestamp(value: i64) -> PgResult<DateArg> {
+fn truncate_timestamp_to_date(value: i64) -> PgResult<DateArg> {
     match value {
         crate::datetime::timestamp::NEG_INFINITY => Ok(DateArg(date::NEG_INFINITY)),
         crate::datetime::timestamp::POS_INFINITY => Ok(DateArg(date::POS_INFINITY)),
@@ -87,12 +87,12 @@ fn date_part_of_timestamp(value: i64) -> PgResult<DateArg> {
 }
 
 fn timestamp_date(value: TimestampArg) -> PgResult<DateArg> {
-    date_part_of_timestamp(value.0)
+    truncate_timestamp_to_date(value.0)
 }
 
 fn timestamptz_date(ctx: &CallContext<'_>, value: TimestampTzArg) -> PgResult<DateArg> {
     if crate::datetime::timestamp::is_infinite(value.0) {
-        return date_part_of_timestamp(value.0);
+        return truncate_timestamp_to_date(value.0);
     }
     let (civil, _) = to_local(value.0, &ctx.env.settings().timezone);
     from_civil(&civil).map(DateArg).ok_or_else(crate::datetime::timestamp::out_of_range_error)

@@ -173,7 +173,7 @@ impl<'a> Decoder<'a> {
 
     /// Decodes a date or time written as digits without delimiters.
     fn decode_undelimited_number(&mut self, text: &str, mask: u32) -> Result<u32, DateTimeError> {
-        number::decode_undelimited(text, mask, &mut self.civil, &mut self.has_two_digit_year)
+        number::decode_undelimited_date_or_time(text, mask, &mut self.civil, &mut self.has_two_digit_year)
     }
 
     /// Decodes a field that contains delimiters. It is a date or, if a date has already been seen, a zone name or a

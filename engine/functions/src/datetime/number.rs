@@ -56,7 +56,7 @@ pub(crate) fn decode_single_field(
     if rest.starts_with('.') {
         // More than two digits before the point mean undelimited fields, or a year and a day of the year.
         if text.len() - rest.len() > 2 {
-            return decode_undelimited(
+            return decode_undelimited_date_or_time(
                 text,
                 context.seen_fields | seen::DATE_FIELDS_MASK,
                 civil,
@@ -93,7 +93,7 @@ pub(crate) fn decode_single_field(
         seen::DAY => seen::MONTH,
         DATE_WITHOUT_YEAR => seen::YEAR,
         seen::DATE_FIELDS_MASK => {
-            return decode_undelimited(text, context.seen_fields, civil, two_digit_year);
+            return decode_undelimited_date_or_time(text, context.seen_fields, civil, two_digit_year);
         }
         _ => return Err(DateTimeError::BadFormat),
     };
@@ -116,7 +116,7 @@ const DATE_WITHOUT_YEAR: u32 = seen::MONTH | seen::DAY;
 ///
 /// # Errors
 /// `BadFormat` if the number of digits matches none of these.
-pub(crate) fn decode_undelimited(
+pub(crate) fn decode_undelimited_date_or_time(
     text: &str,
     mask: u32,
     civil: &mut CivilTime,

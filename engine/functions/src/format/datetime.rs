@@ -182,7 +182,7 @@ impl ToCharFields {
             Field::Hh12 => {
                 let hour = if self.hour % 12 == 0 { 12 } else { self.hour % 12 };
                 // The width is chosen by the sign of the full hour.
-                Self::write_number_with_sign_in_width(piece, hour, if self.hour >= 0 { 2 } else { 3 }, out);
+                Self::write_number_with_total_width(piece, hour, if self.hour >= 0 { 2 } else { 3 }, out);
             }
             Field::Hh24 => Self::write_number(piece, self.hour, 2, out),
             Field::Mi => Self::write_number(piece, int(self.minute), 2, out),
@@ -195,7 +195,7 @@ impl ToCharFields {
             Field::Us => Self::write_fraction(piece, self.usec, 6, out),
             Field::Ssss => {
                 let seconds = self.hour * 3600 + int(self.minute) * 60 + int(self.second);
-                Self::write_number_with_sign_in_width(piece, seconds, 0, out);
+                Self::write_number_with_total_width(piece, seconds, 0, out);
             }
             Field::Tz | Field::Tzh | Field::Tzm | Field::Of => self.write_zone_field(piece, out)?,
             Field::Month | Field::Mon => {
@@ -213,32 +213,30 @@ impl ToCharFields {
                 if short { out.push_str(&name) } else { Self::write_padded(piece, &name, 9, out) }
             }
             Field::Mm => Self::write_number(piece, int(self.month), 2, out),
-            Field::Ddd => Self::write_number_with_sign_in_width(piece, int(self.day_of_year), 3, out),
-            Field::Dd => Self::write_number_with_sign_in_width(piece, int(self.day), 2, out),
+            Field::Ddd => Self::write_number_with_total_width(piece, int(self.day_of_year), 3, out),
+            Field::Dd => Self::write_number_with_total_width(piece, int(self.day), 2, out),
             Field::Ww => {
-                Self::write_number_with_sign_in_width(piece, int((self.day_of_year - 1) / 7 + 1), 2, out)
+                Self::write_number_with_total_width(piece, int((self.day_of_year - 1) / 7 + 1), 2, out)
             }
-            Field::W => Self::write_number_with_sign_in_width(piece, int((self.day - 1) / 7 + 1), 0, out),
+            Field::W => Self::write_number_with_total_width(piece, int((self.day - 1) / 7 + 1), 0, out),
             Field::D => {
                 self.reject_interval()?;
-                Self::write_number_with_sign_in_width(piece, int(self.day_of_week + 1), 0, out);
+                Self::write_number_with_total_width(piece, int(self.day_of_week + 1), 0, out);
             }
             Field::Id => {
                 self.reject_interval()?;
-                Self::write_number_with_sign_in_width(
+                Self::write_number_with_total_width(
                     piece,
                     int(if self.day_of_week == 0 { 7 } else { self.day_of_week }),
                     0,
                     out,
                 );
             }
-            Field::Iddd => {
-                Self::write_number_with_sign_in_width(piece, int(self.iso_date_fields()?.2), 3, out)
-            }
-            Field::Iw => Self::write_number_with_sign_in_width(piece, int(self.iso_date_fields()?.1), 2, out),
+            Field::Iddd => Self::write_number_with_total_width(piece, int(self.iso_date_fields()?.2), 3, out),
+            Field::Iw => Self::write_number_with_total_width(piece, int(self.iso_date_fields()?.1), 2, out),
             Field::Q => {
                 if self.month != 0 {
-                    Self::write_number_with_sign_in_width(piece, int((self.month - 1) / 3 + 1), 0, out);
+                    Self::write_number_with_total_width(piece, int((self.month - 1) / 3 + 1), 0, out);
                 }
             }
             Field::Cc => {
@@ -274,7 +272,7 @@ impl ToCharFields {
             Field::Rm => self.write_roman_month(piece, out),
             Field::J => {
                 let julian = crate::datetime::calendar::to_julian(self.year, self.month, self.day);
-                Self::write_number_with_sign_in_width(piece, int(julian), 0, out);
+                Self::write_number_with_total_width(piece, int(julian), 0, out);
             }
             Field::Fx => {}
         }
@@ -282,7 +280,7 @@ impl ToCharFields {
     }
 
     /// Like [`ToCharFields::write_number`], but `width` includes the sign.
-    fn write_number_with_sign_in_width(piece: &FieldPiece, value: i64, width: usize, out: &mut String) {
+    fn write_number_with_total_width(piece: &FieldPiece, value: i64, width: usize, out: &mut String) {
         let start = out.len();
         let width = if piece.is_fill_mode { 0 } else { width };
         write!(out, "{value:0width$}").expect("a String takes all writes");
@@ -294,7 +292,7 @@ impl ToCharFields {
 
     /// Writes fractional seconds, which are zero-padded even with FM.
     fn write_fraction(piece: &FieldPiece, value: i32, digits: usize, out: &mut String) {
-        Self::write_number_with_sign_in_width(
+        Self::write_number_with_total_width(
             &FieldPiece { is_fill_mode: false, ..*piece },
             i64::from(value),
             digits,

@@ -13,10 +13,10 @@ use redoubt_error::PgResult;
 use std::cmp::Ordering;
 
 /// The operator class for bounding boxes.
-pub(crate) static BOX_CLASS: BoxClass = BoxClass;
+pub(crate) static BOX_CLASS: BoxGistClass = BoxGistClass;
 
 #[derive(Debug)]
-pub(crate) struct BoxClass;
+pub(crate) struct BoxGistClass;
 
 #[derive(Clone, Copy, Debug)]
 struct BoundingBox {
@@ -114,7 +114,7 @@ fn may_contain(a: BoundingBox, b: BoundingBox) -> bool {
         .all(|&axis| may_be_at_most(b.high[axis], a.high[axis]) && may_be_at_most(a.low[axis], b.low[axis]))
 }
 
-impl GistClass for BoxClass {
+impl GistClass for BoxGistClass {
     fn stores_original_values(&self, class_type: crate::Oid) -> bool {
         matches!(class_type, crate::types::POINT | crate::types::BOX)
     }

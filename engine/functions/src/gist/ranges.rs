@@ -11,10 +11,10 @@ use crate::range::{PositionInTypeOrder, encode_position};
 use redoubt_error::PgResult;
 
 /// The operator class for ranges and multiranges.
-pub(crate) static RANGE_CLASS: RangeClass = RangeClass;
+pub(crate) static RANGE_CLASS: RangeGistClass = RangeGistClass;
 
 #[derive(Debug)]
-pub(crate) struct RangeClass;
+pub(crate) struct RangeGistClass;
 
 /// Flag: the key covers an empty range.
 const FLAG_HAS_EMPTY: u8 = 1;
@@ -113,7 +113,7 @@ fn endpoint_value(end: &[u8]) -> &[u8] {
     if end.len() > 1 { &end[..end.len() - 1] } else { end }
 }
 
-impl GistClass for RangeClass {
+impl GistClass for RangeGistClass {
     fn stores_original_values(&self, class_type: crate::Oid) -> bool {
         class_type == crate::types::ANYRANGE
     }

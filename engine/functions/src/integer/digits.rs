@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn digits_match_the_standard_library() {
+    fn zero_padded_integers_are_formatted_as_by_the_standard_library() {
         let edges = (0..20).flat_map(|power| [10u64.pow(power) - 1, 10u64.pow(power)]);
         for value in (0..10_000u64).flat_map(|part| [part, part * 10_001]).chain(edges).chain([u64::MAX]) {
             for width in [1, 4] {

@@ -72,7 +72,7 @@ fn void_output(_: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
 macro_rules! io_functions {
     ($($type:ident: $input:literal, $output:literal, $send:literal, $receive:literal;)*) => {
         /// The built-in type whose values a function reads or writes, by `pg_proc.prosrc`.
-        pub fn type_read_or_written_by(symbol: &str) -> Option<Oid> {
+        pub fn type_of_io_function(symbol: &str) -> Option<Oid> {
             match symbol {
                 $($input | $output | $send | $receive => Some(types::$type),)*
                 _ => None,

@@ -65,34 +65,34 @@ impl Node {
     }
 }
 
-fn parse_decoding_escapes(text: &str) -> PgResult<Node> {
+fn parse_and_unescape(text: &str) -> PgResult<Node> {
     parse(text, EscapeMode::Decode)
 }
 
 fn json_field(text: &str, key: &str) -> PgResult<Option<String>> {
-    Ok(parse_decoding_escapes(text)?.member(key).map(|node| node.source_text(text).to_owned()))
+    Ok(parse_and_unescape(text)?.member(key).map(|node| node.source_text(text).to_owned()))
 }
 
 fn json_field_text(text: &str, key: &str) -> PgResult<Option<String>> {
-    Ok(parse_decoding_escapes(text)?.member(key).and_then(|node| node.as_text(text)))
+    Ok(parse_and_unescape(text)?.member(key).and_then(|node| node.as_text(text)))
 }
 
 fn json_element(text: &str, index: i32) -> PgResult<Option<String>> {
-    Ok(parse_decoding_escapes(text)?.element(index.into()).map(|node| node.source_text(text).to_owned()))
+    Ok(parse_and_unescape(text)?.element(index.into()).map(|node| node.source_text(text).to_owned()))
 }
 
 fn json_element_text(text: &str, index: i32) -> PgResult<Option<String>> {
-    Ok(parse_decoding_escapes(text)?.element(index.into()).and_then(|node| node.as_text(text)))
+    Ok(parse_and_unescape(text)?.element(index.into()).and_then(|node| node.as_text(text)))
 }
 
 fn json_text_at_path(text: &str, steps: &ArrayValue) -> PgResult<Option<String>> {
     let Some(steps) = path_steps(steps)? else { return Ok(None) };
-    Ok(parse_decoding_escapes(text)?.at_path(&steps).map(|node| node.source_text(text).to_owned()))
+    Ok(parse_and_unescape(text)?.at_path(&steps).map(|node| node.source_text(text).to_owned()))
 }
 
 fn json_path_text(text: &str, steps: &ArrayValue) -> PgResult<Option<String>> {
     let Some(steps) = path_steps(steps)? else { return Ok(None) };
-    Ok(parse_decoding_escapes(text)?.at_path(&steps).and_then(|node| node.as_text(text)))
+    Ok(parse_and_unescape(text)?.at_path(&steps).and_then(|node| node.as_text(text)))
 }
 
 fn jsonb_field(value: &JsonbValue, key: &str) -> Option<Jsonb> {
@@ -198,12 +198,7 @@ fn json_strip_nulls(_: &crate::CallContext<'_>, args: &[Datum]) -> PgResult<Datu
         }
     }
     let (text, mut out) = (args[0].as_str()?, String::new());
-    write_without_nulls(
-        &parse_decoding_escapes(text)?,
-        text,
-        matches!(args, [_, Datum::Bool(true)]),
-        &mut out,
-    );
+    write_without_nulls(&parse_and_unescape(text)?, text, matches!(args, [_, Datum::Bool(true)]), &mut out);
     Ok(Datum::text(out))
 }
 
@@ -230,7 +225,7 @@ fn text_datum(text: Option<String>) -> Datum {
 }
 
 fn json_members(text: &str) -> PgResult<Vec<(String, Node)>> {
-    match parse_decoding_escapes(text)?.kind {
+    match parse_and_unescape(text)?.kind {
         NodeKind::Object(members) => Ok(members),
         NodeKind::Array(_) => Err(invalid_parameter_error("cannot deconstruct an array as an object")),
         _ => Err(invalid_parameter_error("cannot deconstruct a scalar")),
@@ -276,7 +271,7 @@ fn jsonb_each_text(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
 }
 
 fn json_object_keys(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    match parse_decoding_escapes(arg(args, 0)?)?.kind {
+    match parse_and_unescape(arg(args, 0)?)?.kind {
         NodeKind::Object(members) => collect_rows(members.into_iter().map(|(key, _)| Datum::text(key))),
         NodeKind::Array(_) => Err(invalid_parameter_error("cannot call json_object_keys on an array")),
         _ => Err(invalid_parameter_error("cannot call json_object_keys on a scalar")),
@@ -292,7 +287,7 @@ fn jsonb_object_keys(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
 }
 
 fn json_items(text: &str, function: &str) -> PgResult<Vec<Node>> {
-    match parse_decoding_escapes(text)?.kind {
+    match parse_and_unescape(text)?.kind {
         NodeKind::Array(items) => Ok(items),
         NodeKind::Object(_) => Err(invalid_parameter_error(format!("cannot call {function} on a non-array"))),
         _ => Err(invalid_parameter_error(format!("cannot call {function} on a scalar"))),

@@ -494,7 +494,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_match_postgres() {
+    fn json_syntax_errors_match_postgres() {
         for (text, expected) in [
             ("", "The input string ended unexpectedly. | JSON data, line 1: "),
             ("nul", "Token \"nul\" is invalid. | JSON data, line 1: nul"),
@@ -532,7 +532,7 @@ mod tests {
     }
 
     #[test]
-    fn depth_is_limited() {
+    fn json_nesting_depth_is_limited() {
         let deep = |depth: usize| "[".repeat(depth) + &"]".repeat(depth);
         assert!(parse(&deep(MAX_DEPTH), EscapeMode::ValidateOnly).is_ok());
         assert_eq!(parse(&deep(10_000), EscapeMode::ValidateOnly).unwrap_err().code().as_str(), "54001");

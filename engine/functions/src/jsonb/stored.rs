@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_are_found_without_decoding_the_whole() {
+    fn jsonb_fields_and_paths_are_read_without_decoding_the_whole_value() {
         let members: Vec<String> =
             (0..100).map(|at| format!("\"k{at}\": [{at}, {{\"x\": \"{at}\"}}]")).collect();
         let computed = JsonbValue::from(Jsonb::from_text(&format!("{{{}}}", members.join(","))).unwrap());

@@ -72,7 +72,7 @@ fn query_array<const TZ: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResul
 /// Copies an item's value, checking for interrupts. One result item can be nested in another, so copying them all can
 /// produce far more data than the document holds.
 fn copy_item(item: Item<'_>) -> PgResult<Jsonb> {
-    crate::interrupts::check_if_memory_use_is_large().map(|()| item.into_value())
+    crate::interrupts::check_interrupts_if_memory_use_is_high().map(|()| item.into_value())
 }
 
 fn query_first<const TZ: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {

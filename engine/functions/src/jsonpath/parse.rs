@@ -544,7 +544,7 @@ mod tests {
     }
 
     #[test]
-    fn printed_forms() {
+    fn parsed_jsonpaths_print_in_canonical_form() {
         for (text, expected) in [
             ("$", "$"),
             ("lax  $", "$"),

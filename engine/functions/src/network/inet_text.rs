@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn inet_forms() {
+    fn parses_abbreviated_and_full_inet_notation() {
         for (text, expected) in [
             ("192.168.1.226/24", "192.168.1.226/24"),
             ("192.168.1.226", "192.168.1.226/32"),
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn cidr_forms() {
+    fn parses_abbreviated_and_full_cidr_notation() {
         for (text, expected) in [
             ("192.168.1", "192.168.1.0/24"),
             ("192.168.1.0/26", "192.168.1.0/26"),
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn short_cidr_forms() {
+    fn cidr_values_are_printed_in_abbreviated_form() {
         for (text, expected) in [
             ("192.168.1.0/24", "192.168.1/24"),
             ("10.0.0.0/8", "10/8"),

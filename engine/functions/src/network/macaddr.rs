@@ -76,7 +76,8 @@ const MACADDR_NOTATIONS: [(usize, [&str; 5]); 7] = [
 ];
 
 fn parse(text: &str) -> PgResult<Mac> {
-    let found = MACADDR_NOTATIONS.iter().find_map(|(width, between)| scan_notation(text, *width, between));
+    let found =
+        MACADDR_NOTATIONS.iter().find_map(|(width, between)| parse_mac_in_notation(text, *width, between));
     let numbers = found.ok_or_else(|| invalid_syntax_error("macaddr", text))?;
     let mut value = Mac::default();
     for (byte, number) in value.iter_mut().zip(numbers) {
@@ -90,7 +91,7 @@ fn parse(text: &str) -> PgResult<Mac> {
 
 /// Scans a MAC address in one notation: six hexadecimal numbers of up to `width` digits, separated by the strings in
 /// `between`. Whitespace may precede each number, and only whitespace may follow the last.
-fn scan_notation(text: &str, width: usize, between: &[&str; 5]) -> Option<[u32; 6]> {
+fn parse_mac_in_notation(text: &str, width: usize, between: &[&str; 5]) -> Option<[u32; 6]> {
     let mut rest = text;
     let mut numbers = [0; 6];
     for (at, number) in numbers.iter_mut().enumerate() {
@@ -214,7 +215,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn macaddr_notations() {
+    fn only_valid_macaddr_notations_are_parsed() {
         for text in [
             "08:00:2b:01:02:03",
             "08-00-2b-01-02-03",
@@ -233,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn macaddr8_notations() {
+    fn macaddr8_parser_accepts_only_valid_notations() {
         let wide = [8, 0, 0x2b, 0xff, 0xfe, 1, 2, 3];
         for text in
             ["08:00:2b:01:02:03   ", "    08:00:2b:ff:fe:01:02:03", "08002b:010203", "0800.2bff.fe01.0203"]

@@ -5,7 +5,7 @@ use crate::integer::notation::{parse_radix_and_digits, parse_radix_digits};
 use crate::io::binary::BinaryReader;
 use crate::io::{TypeIo, invalid_syntax_error};
 use crate::numeric::{
-    BASE, DEC_DIGITS, Digits, Kind, MAX_PRECISION, MAX_STORED_SCALE, Numeric, format_overflow_error,
+    BASE, DEC_DIGITS, Digits, Kind, MAX_PRECISION, MAX_STORED_SCALE, Numeric, numeric_format_overflow_error,
 };
 use crate::text::is_c_space;
 use crate::{Datum, Env};
@@ -225,7 +225,7 @@ fn from_radix(digits: &[u8], radix: u32) -> PgResult<Numeric> {
     digits.chunks((CHUNK_BITS / radix.ilog2()) as usize).try_fold(Numeric::zero(), |value, chunk| {
         crate::interrupts::check()?;
         let shifted = value.multiply(&i128::from(radix).pow(chunk.len() as u32).into())?;
-        shifted.add(&parse_radix_digits(chunk, radix).ok_or_else(format_overflow_error)?.into())
+        shifted.add(&parse_radix_digits(chunk, radix).ok_or_else(numeric_format_overflow_error)?.into())
     })
 }
 
@@ -242,7 +242,7 @@ fn parse_digits(body: &[u8], negative: bool, text: &str) -> PgResult<Numeric> {
     }
     let exponent = parse_exponent(suffix).map_err(|fault| match fault {
         ExponentError::Malformed => malformed(),
-        ExponentError::TooLarge => format_overflow_error(),
+        ExponentError::TooLarge => numeric_format_overflow_error(),
     })?;
     let dscale = (fraction.len() as i64 - i64::from(exponent)).max(0);
     // Compute the decimal weight of the first digit, then its position within a base-10000 digit.
@@ -262,7 +262,7 @@ fn parse_digits(body: &[u8], negative: bool, text: &str) -> PgResult<Numeric> {
     if place > 0 {
         digits.push(digit * 10i16.pow(4 - place));
     }
-    let limit = |value: i64| i32::try_from(value).map_err(|_| format_overflow_error());
+    let limit = |value: i64| i32::try_from(value).map_err(|_| numeric_format_overflow_error());
     Numeric::from_parts(negative, limit(weight)?, limit(dscale)?, digits).check_limits()
 }
 

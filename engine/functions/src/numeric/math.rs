@@ -7,7 +7,7 @@
 use crate::integer::ops::division_by_zero;
 use crate::numeric::{
     DEC_DIGITS, Digits, Kind, MAX_PRECISION, MAX_WEIGHT, MIN_SIGNIFICANT_DIGITS, Numeric,
-    format_overflow_error,
+    numeric_format_overflow_error,
 };
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
@@ -157,7 +157,7 @@ impl Numeric {
         let approximate = self.to_f64_lossy();
         if approximate.abs() >= MAX_EXP_ARGUMENT {
             return if approximate > 0.0 {
-                Err(format_overflow_error())
+                Err(numeric_format_overflow_error())
             } else {
                 Ok(Self::zero_with_scale(scale))
             };
@@ -385,7 +385,7 @@ impl Numeric {
         }
         let weight = f64::from(exponent) * approximate_log10(self);
         if weight > f64::from(3 * MAX_WEIGHT * DEC_DIGITS) {
-            return Err(format_overflow_error());
+            return Err(numeric_format_overflow_error());
         }
         if weight + 1.0 < f64::from(-scale) || weight + 1.0 < f64::from(-MAX_PRECISION) {
             return Ok(Self::zero_with_scale(scale));
@@ -408,7 +408,7 @@ impl Numeric {
             bits >>= 1;
             if square.weight > MAX_WEIGHT || result.weight > MAX_WEIGHT {
                 return if exponent > 0 {
-                    Err(format_overflow_error())
+                    Err(numeric_format_overflow_error())
                 } else {
                     Ok(Self::zero_with_scale(scale))
                 };
@@ -431,7 +431,7 @@ impl Numeric {
         let rough = base.ln_rounded(rough_scale)?.mul_rounded(exponent, rough_scale).to_f64_lossy();
         if rough.abs() > MAX_EXP_ARGUMENT * 1.003_333 {
             return if rough > 0.0 {
-                Err(format_overflow_error())
+                Err(numeric_format_overflow_error())
             } else {
                 Ok(Self::zero_with_scale(MAX_PRECISION))
             };

@@ -6,7 +6,9 @@ use crate::float::math::check_bucket_count;
 use crate::float::{format_general, parse_float4, parse_float8};
 use crate::integer::ops::{invalid_frame_offset_error, out_of_range_error};
 use crate::numeric::io::parse;
-use crate::numeric::{DEC_DIGITS, Kind, MAX_STORED_SCALE, MAX_WEIGHT, Numeric, format_overflow_error};
+use crate::numeric::{
+    DEC_DIGITS, Kind, MAX_STORED_SCALE, MAX_WEIGHT, Numeric, numeric_format_overflow_error,
+};
 use crate::{CallContext, Datum};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
@@ -166,7 +168,7 @@ fn factorial(ctx: &CallContext<'_>, n: i64) -> PgResult<Numeric> {
         ));
     }
     if n > MAX_FACTORIAL {
-        return Err(format_overflow_error());
+        return Err(numeric_format_overflow_error());
     }
     let mut product = Numeric::one();
     for factor in 2..=n {

@@ -42,7 +42,7 @@ fn parse_options(text: &str) -> PgResult<Options> {
 }
 
 /// Parses the flags argument of a `regexp_*` function that does not support the `g` (global) flag.
-fn options_without_global(text: &str, function: &str) -> PgResult<Flags> {
+fn parse_flags_rejecting_global(text: &str, function: &str) -> PgResult<Flags> {
     let options = parse_options(text)?;
     if options.is_global {
         return Err(invalid_parameter_error(format!("{function} does not support the \"global\" option")));
@@ -216,7 +216,8 @@ fn regexp_replace_extended(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Da
 }
 
 fn regexp_like(ctx: &CallContext<'_>, text: &str, pattern: &str, options: &str) -> PgResult<bool> {
-    compile_for_call(ctx, text, pattern, options_without_global(options, "regexp_like()")?)?.is_match(text)
+    compile_for_call(ctx, text, pattern, parse_flags_rejecting_global(options, "regexp_like()")?)?
+        .is_match(text)
 }
 
 /// Converts a match to an array of its groups, or of the whole match if there are no groups.
@@ -295,7 +296,7 @@ fn regexp_matches(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
 /// Splits a text at the matches of a pattern, and returns the pieces between them.
 fn split_at_matches(ctx: &CallContext<'_>, args: &[Datum], function: &str) -> PgResult<Vec<Datum>> {
     let (text, pattern): (&str, &str) = (arg(args, 0)?, arg(args, 1)?);
-    let flags = options_without_global(if args.len() > 2 { arg(args, 2)? } else { "" }, function)?;
+    let flags = parse_flags_rejecting_global(if args.len() > 2 { arg(args, 2)? } else { "" }, function)?;
     let regex = compile_for_call(ctx, text, pattern, flags)?;
     let mut pieces = Vec::new();
     let mut start = 0;
@@ -321,7 +322,8 @@ fn split_to_table(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
 fn regexp_count(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (text, pattern): (&str, &str) = (arg(args, 0)?, arg(args, 1)?);
     let start = start_offset(text, if args.len() > 2 { arg(args, 2)? } else { 1 })?;
-    let flags = options_without_global(if args.len() > 3 { arg(args, 3)? } else { "" }, "regexp_count()")?;
+    let flags =
+        parse_flags_rejecting_global(if args.len() > 3 { arg(args, 3)? } else { "" }, "regexp_count()")?;
     let regex = compile_for_call(ctx, text, pattern, flags)?;
     let Some(from) = start else { return Ok(Datum::Int4(0)) };
     Ok(Datum::Int4(all_matches(text, &regex, from, true, false, false)?.len() as i32))
@@ -386,8 +388,10 @@ fn parse_match_selector(
     if group < 0 {
         return Err(invalid_value_error("subexpr", group));
     }
-    let flags =
-        options_without_global(if args.len() > flags_at { arg(args, flags_at)? } else { "" }, function)?;
+    let flags = parse_flags_rejecting_global(
+        if args.len() > flags_at { arg(args, flags_at)? } else { "" },
+        function,
+    )?;
     Ok(MatchSelector {
         regex: compile_for_call(ctx, text, pattern, flags)?,
         start_offset: start_offset(text, start)?,

@@ -99,7 +99,7 @@ mod tests {
     use regex_automata::meta;
 
     #[test]
-    fn search_agrees_with_the_library() {
+    fn interruptible_search_matches_the_regex_library() {
         let patterns =
             ["", "a", "^a", "b$", "(?m)^b", "(?m)a$", "a|ab|b+c", "é*", "[^a]+é", "a*?b", "$", "(a|b)*c"];
         let texts = ["", "a", "ab", "cab\nba\nb", "ééabé", "bbbc", "xyz", "a\n"];

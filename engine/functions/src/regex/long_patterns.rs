@@ -2,7 +2,7 @@
 
 use crate::Env;
 use crate::extension::cached_for_statement;
-use crate::interrupts::check_if_memory_use_is_large;
+use crate::interrupts::check_interrupts_if_memory_use_is_high;
 use crate::regex::parse::{Flags, Parser};
 use crate::regex::syntax_tree::MAX_NODES;
 use crate::regex::{MAX_CACHED_BYTES, MAX_CACHED_REGEXES, Regex};
@@ -51,6 +51,6 @@ impl Parser {
         if self.tree.nodes.len() > 2 * MAX_NODES {
             return Err(super::too_complex_error());
         }
-        if self.is_long_pattern { check_if_memory_use_is_large() } else { Ok(()) }
+        if self.is_long_pattern { check_interrupts_if_memory_use_is_high() } else { Ok(()) }
     }
 }

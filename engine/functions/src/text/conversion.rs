@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_input_is_rejected() {
+    fn encoding_conversion_rejects_invalid_input() {
         let check = |result: PgResult<()>, code: &str, message: &str| {
             let error = result.expect_err(message);
             assert_eq!((error.code().as_str(), error.message()), (code, message));

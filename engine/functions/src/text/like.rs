@@ -265,7 +265,7 @@ mod tests {
     use super::match_pattern;
 
     #[test]
-    fn percent_tries_every_position() {
+    fn like_percent_wildcard_backtracks_to_every_position() {
         for (text, pattern, expected) in [
             ("aaab", "%aab", [true, true]),
             ("xAaB", "%Ab%", [false, true]),

@@ -235,7 +235,7 @@ fn repeat(ctx: &crate::CallContext<'_>, text: &str, count: i32) -> PgResult<Stri
 }
 
 /// Returns the text truncated to `len` characters, and the padding needed to reach that length.
-fn truncate_and_padding<'a>(text: &'a str, len: i32, fill: &str) -> PgResult<(&'a str, String)> {
+fn truncated_text_and_padding<'a>(text: &'a str, len: i32, fill: &str) -> PgResult<(&'a str, String)> {
     let len = len.max(0) as usize;
     let kept = &text[..char_to_byte_offset(text, len)];
     let have = char_count(kept);
@@ -246,11 +246,11 @@ fn truncate_and_padding<'a>(text: &'a str, len: i32, fill: &str) -> PgResult<(&'
 }
 
 fn lpad(text: &str, len: i32, fill: &str) -> PgResult<String> {
-    truncate_and_padding(text, len, fill).map(|(kept, pad)| pad + kept)
+    truncated_text_and_padding(text, len, fill).map(|(kept, pad)| pad + kept)
 }
 
 fn rpad(text: &str, len: i32, fill: &str) -> PgResult<String> {
-    truncate_and_padding(text, len, fill).map(|(kept, pad)| [kept, &pad].concat())
+    truncated_text_and_padding(text, len, fill).map(|(kept, pad)| [kept, &pad].concat())
 }
 
 /// Returns a function that finds the first position of a character in `set`. A long set is hashed, so that the work

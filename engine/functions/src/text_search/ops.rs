@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn tsvector_text_forms() {
+    fn tsvector_input_is_normalized_or_rejected() {
         for (text, expected) in [
             ("1 2", "'1' '2'"),
             ("'1 \\'2' ' 3' 4 ", "' 3' '1 ''2' '4'"),

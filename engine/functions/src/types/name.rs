@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_built_in_types() {
+    fn built_in_type_names_are_formatted_with_their_typmods() {
         let check = |oid, typmod, expect: &str| {
             assert_eq!(builtin_type_name(oid, typmod).unwrap().as_deref(), Some(expect));
         };

@@ -194,17 +194,17 @@ impl Report {
 }
 
 #[test]
-fn text_formats() {
+fn text_input_and_output_match_postgres() {
     let Some(mut client) = connect() else { return };
     let mut report = Report::default();
     for setup in SETTINGS_TO_TEST {
         setup.apply(&mut client);
-        compare_texts(&mut client, &setup.env(), &mut report);
+        compare_type_input_and_output(&mut client, &setup.env(), &mut report);
     }
     report.finish();
 }
 
-fn compare_texts(client: &mut Client, env: &PlainEnv, report: &mut Report) {
+fn compare_type_input_and_output(client: &mut Client, env: &PlainEnv, report: &mut Report) {
     let only = std::env::var("REDOUBT_REFERENCE_ONLY").unwrap_or_default();
     for info in redoubt_functions::builtin_types().iter().filter(|info| info.name.contains(&only)) {
         let mut inputs: Vec<String> = pools::sample_inputs(info.oid).into_iter().map(str::to_owned).collect();
@@ -247,7 +247,7 @@ fn random_number_texts(type_oid: u32) -> Vec<String> {
 }
 
 #[test]
-fn binary_formats() {
+fn binary_send_and_recv_match_postgresql() {
     let Some(mut client) = connect() else { return };
     let env = env();
     let mut report = Report::default();

@@ -33,7 +33,7 @@ fn simple_types_round_trip() {
 }
 
 #[test]
-fn length_limits() {
+fn varchar_and_char_input_enforces_length_limits() {
     let check = |type_oid, limit: i32, text, expect: &str| {
         assert_eq!(round_trip(type_oid, limit + 4, text), expect, "{text}");
     };
@@ -44,7 +44,7 @@ fn length_limits() {
 }
 
 #[test]
-fn integer_operators_overflow() {
+fn integer_operators_report_overflow() {
     let env = PlainEnv::default();
     let ctx = CallContext::new(&env);
     let check = |name, args: &[Datum], expect: &str| {

@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_statement_fails() {
+    fn the_largest_statement_is_aborted_when_memory_runs_out() {
         assert_memory_decision(&[(10, Running)], 1, AbortStatement(0));
         assert_memory_decision(&[(10, Running), (200, Running), (50, Running)], 1, AbortStatement(1));
         assert_memory_decision(&[(200, Running), (10, Running)], 1, AbortStatement(0));
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn only_one_statement_fails_at_a_time() {
+    fn only_one_statement_is_aborted_for_memory_at_a_time() {
         assert_memory_decision(&[(10, Running), (200, Aborting), (50, Running)], 1, Wait);
         assert_memory_decision(&[(300, Running), (200, Aborting)], 100, Wait);
         assert_memory_decision(&[(10, Running), (200, Stuck), (50, Running)], 1, AbortStatement(2));

@@ -97,7 +97,7 @@ pub(super) fn report_cache_growth(account: &Arc<Account>, held_bytes: i64) {
             >= MEMORY_MEASUREMENT_INTERVAL_BYTES
         {
             UNCHECKED_GROWTH_BYTES.store(0, Relaxed);
-            check_total_cache_size(limit);
+            evict_caches_if_over_limit(limit);
         }
     });
 }
@@ -139,7 +139,7 @@ pub(super) fn request_evictions(own: &Arc<Account>, lacking_bytes: usize, evicti
     coming_bytes > 0
 }
 
-fn check_total_cache_size(limit: usize) {
+fn evict_caches_if_over_limit(limit: usize) {
     let accounts = registered_accounts();
     let candidates = eviction_candidates(&accounts);
     let cached_bytes: usize = candidates.iter().map(|(bytes, _)| bytes).sum();
@@ -207,7 +207,7 @@ mod tests {
     use std::hint::black_box;
 
     #[test]
-    fn sessions_cache_as_much_as_is_free() {
+    fn session_caches_are_evicted_only_when_larger_than_free_memory() {
         assert_eq!(bytes_to_evict(120, 200, 320), 0);
         assert_eq!(bytes_to_evict(121, 200, 320), 31);
         assert_eq!(bytes_to_evict(10, 400, 320), 0);

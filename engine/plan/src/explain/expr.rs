@@ -112,7 +112,7 @@ impl Printer<'_> {
         if self.layout.line_computes_own_output(self.line_index) || matches!(expr, Expr::Const { .. }) {
             return self.print_expr(expr, ColumnPrefix::IfMultipleRelations);
         }
-        Printer { line_index: self.layout.line_computing_output(self.line_index), ..*self }
+        Printer { line_index: self.layout.output_source_line(self.line_index), ..*self }
             .print_reference(expr, ColumnPrefix::IfMultipleRelations)
     }
 

@@ -141,7 +141,7 @@ impl<'a> ExplainLayout<'a> {
 
     /// Returns the EXPLAIN line that computes the output row of the line with index `at`. Lines that only pass their
     /// input's row on are skipped.
-    pub(super) fn line_computing_output(&self, mut at: usize) -> usize {
+    pub(super) fn output_source_line(&self, mut at: usize) -> usize {
         while self.lines[at].passes_input_row_through {
             at = self.lines[at].input_line_indexes[0];
         }

@@ -12,14 +12,14 @@ pub(crate) fn has_per_row_volatile_call(expr: &Expr) -> bool {
     let mut varies = false;
     visit::visit(expr, 0, &mut |node, _| {
         varies |= properties::calls_volatile(node);
-        !matches!(node, Expr::SubLink(link) if is_uncorrelated_scalar_or_array(link))
+        !matches!(node, Expr::SubLink(link) if is_uncorrelated_scalar_or_array_sublink(link))
     });
     varies
 }
 
 /// Whether a subquery is an uncorrelated scalar or ARRAY subquery. All copies of such a subquery share one plan and one
 /// value.
-pub(super) fn is_uncorrelated_scalar_or_array(link: &SubLink) -> bool {
+pub(super) fn is_uncorrelated_scalar_or_array_sublink(link: &SubLink) -> bool {
     matches!(link.kind, SubLinkKind::Expr | SubLinkKind::Array)
         && crate::planner::plan::sublink::outer_rt_indexes(&link.query).is_empty()
 }

@@ -169,7 +169,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn representation_is_canonical() {
+    fn relation_sets_with_the_same_members_compare_equal() {
         let all: RelSet = [1, 70, 200].into_iter().collect();
         let rest = all.difference(&RelSet::single(200));
         assert_eq!(rest, [70, 1].into_iter().collect());

@@ -201,7 +201,7 @@ impl BufferBuilder {
             _ if is_ring(path) => {
                 vec![self.ring_left_outline(path)?, self.ring_left_outline(&reversed(path))?]
             }
-            _ => vec![self.open_path_outline(path, [self.style.cap; 2])?],
+            _ => vec![self.outline_of_open_path(path, [self.style.cap; 2])?],
         };
         if has_dense_inner_loops(&outlines) {
             self.buffer_in_pieces(path)
@@ -210,7 +210,7 @@ impl BufferBuilder {
         }
     }
 
-    fn open_path_outline(&self, path: &[Coord], [first, last]: [Cap; 2]) -> PgResult<RawOffsetCurve> {
+    fn outline_of_open_path(&self, path: &[Coord], [first, last]: [Cap; 2]) -> PgResult<RawOffsetCurve> {
         let mut outline = self.new_outline();
         for (side, cap) in [(path, last), (&reversed(path), first)] {
             outline.append_joins(&self.skip_concavities(side))?;
@@ -236,7 +236,7 @@ impl BufferBuilder {
         for start in (0..path.len() - 1).step_by(SEGMENTS_PER_PIECE) {
             let end = path.len().min(start + SEGMENTS_PER_PIECE + 2);
             let caps = [start == 0, end == path.len()].map(|is_outer| if is_outer { outer } else { inner });
-            areas.extend(self.fill_outlines(vec![self.open_path_outline(&path[start..end], caps)?])?);
+            areas.extend(self.fill_outlines(vec![self.outline_of_open_path(&path[start..end], caps)?])?);
         }
         union_polygons(areas)
     }

@@ -61,7 +61,7 @@ pub fn compute_intersection_matrix(shapes: [&IndexedShape; 2], rule: BoundaryRul
             side.shape.parts.first_vertices().chain(side.boundary_points.iter().copied()).filter(is_apart)
         {
             found.record_intersection(
-                pair_by_position(own, side.location_on_outline(at), shapes[other].locate_point(at)),
+                pair_in_argument_order(own, side.location_on_outline(at), shapes[other].locate_point(at)),
                 ZeroDimensional,
             );
         }
@@ -69,7 +69,7 @@ pub fn compute_intersection_matrix(shapes: [&IndexedShape; 2], rule: BoundaryRul
         let starts = side.shape.parts.paths().filter(has_length).map(|path| path[0]).filter(is_apart);
         let across = [Inside, Outside].into_iter().filter(|_| do_cross && sides[other].is_area());
         for place in starts.map(|at| shapes[other].locate_point(at)).chain(across) {
-            found.add_edge_labels(pair_by_position(own, side.outline_label(true), [place; 3]));
+            found.add_edge_labels(pair_in_argument_order(own, side.outline_label(true), [place; 3]));
         }
     }
     found.0
@@ -83,7 +83,7 @@ pub fn line_boundary(lines: &[LineString], rule: BoundaryRule) -> Vec<Coord> {
     ends.chunk_by(|a, b| a == b).filter(|same| rule(same.len())).map(|same| same[0]).collect()
 }
 
-fn pair_by_position<T>(position: usize, own: T, other: T) -> [T; 2] {
+fn pair_in_argument_order<T>(position: usize, own: T, other: T) -> [T; 2] {
     if position == 0 { [own, other] } else { [other, own] }
 }
 

@@ -50,8 +50,8 @@ pub fn find_violation(parts: &PlanarParts, allow_inverted: bool) -> PgResult<Opt
         if a.path_index == b.path_index && (are_segments_adjacent(&all_rings, a, b) || !allow_inverted) {
             return (!are_segments_adjacent(&all_rings, a, b)).then_some(("Ring Self-intersection", at));
         }
-        let [before, after] = neighbouring_vertices(&all_rings, a, at)?;
-        let [enters, leaves] = neighbouring_vertices(&all_rings, b, at)?
+        let [before, after] = neighboring_vertices(&all_rings, a, at)?;
+        let [enters, leaves] = neighboring_vertices(&all_rings, b, at)?
             .map(|other| is_direction_between(at, after, other, before));
         if enters != leaves {
             return Some((SELF_INTERSECTION_MESSAGE, at));
@@ -104,7 +104,7 @@ fn are_segments_adjacent(paths: &[LineString], a: &Segment, later: &Segment) -> 
 
 /// Returns the ring's vertices before and after the point `at` on a segment. Returns `None` if `at` is the segment's
 /// end point, because that point is handled with the next segment.
-fn neighbouring_vertices(rings: &[LineString], segment: &Segment, at: Coord) -> Option<[Coord; 2]> {
+fn neighboring_vertices(rings: &[LineString], segment: &Segment, at: Coord) -> Option<[Coord; 2]> {
     let (ring, line) = (&rings[segment.path_index].0, segment.line);
     let previous = ring[segment.index_in_path.checked_sub(1).unwrap_or(ring.len() - 2)];
     (at != line.end).then_some([if at == line.start { previous } else { line.start }, line.end])

@@ -30,7 +30,7 @@ static SPHEROID: ExtensionType = ExtensionType {
 };
 
 pub fn define_objects(x: &mut ExtensionDefinition) {
-    x.text_only_type(&SPHEROID).storage = 'p';
+    x.define_text_only_type(&SPHEROID).storage = 'p';
 }
 
 impl Spheroid {

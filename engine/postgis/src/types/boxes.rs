@@ -51,8 +51,8 @@ const INVALID_BOX2D_MESSAGE: &str = "a box2d is written as BOX(x y,x y)";
 const INVALID_BOX3D_MESSAGE: &str = "a box3d is written as BOX3D(x y z,x y z), with or without z";
 
 pub(super) fn define_objects(x: &mut ExtensionDefinition) {
-    x.text_only_type(&BOX2D).storage = 'p';
-    x.text_only_type(&BOX3D).storage = 'p';
+    x.define_text_only_type(&BOX2D).storage = 'p';
+    x.define_text_only_type(&BOX3D).storage = 'p';
     x.function("box2d(geometry) box2d", scalar!(|g: StoredGeometry| g.bounds().map(BoxValue::box2d)))
         .implicit_cast();
     x.function("box3d(geometry) box3d", scalar!(|g: StoredGeometry| geometry_to_box3d(g))).implicit_cast();

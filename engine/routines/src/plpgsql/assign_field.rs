@@ -10,7 +10,7 @@ use std::sync::Arc;
 impl Machine<'_> {
     /// Like [`Machine::assign`], but faster for a field of a `record` variable.
     #[inline(always)]
-    pub fn assign_field_or_other(&mut self, target: &Target, value: TypedValue) -> PgResult<()> {
+    pub fn assign_with_field_fast_path(&mut self, target: &Target, value: TypedValue) -> PgResult<()> {
         // A row or an array needs a check of its nesting depth.
         let is_scalar = !matches!(value.datum, Datum::Record(_) | Datum::Array(_));
         let Some((at, ty)) = self.record_field(target).filter(|_| is_scalar) else {

@@ -300,7 +300,7 @@ impl Expression {
             oids.push(types::RECORD);
             names.push(VariableName::system_columns_record(row));
         }
-        Params::with_named_types(
+        Params::with_types_and_names(
             oids,
             Arc::new(VariableNames { names, conflict_resolution: self.variable_conflict, transition_tables }),
         )

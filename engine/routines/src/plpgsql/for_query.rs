@@ -64,7 +64,7 @@ struct PrefetchedRows {
 
 impl PrefetchedRows {
     /// Creates the prefetch buffer for a loop, or returns `None` if the rows can just as well be fetched one at a time.
-    fn for_loop(machine: &Machine<'_>, rows: &RowStream<'_>) -> PgResult<Option<PrefetchedRows>> {
+    fn new_if_needed(machine: &Machine<'_>, rows: &RowStream<'_>) -> PgResult<Option<PrefetchedRows>> {
         let RowStream::Running(running) = rows else { return Ok(None) };
         if !machine.prefetches_rows || running.statement.changes_rows() {
             return Ok(None);
@@ -176,7 +176,7 @@ impl<'s> Machine<'s> {
                 && self.caller.tx.strict_mode_rejects(Leniency::CommitInChangingLoop);
             running.begin_loop(self)?;
         }
-        let (columns, mut batches) = (rows.columns(), PrefetchedRows::for_loop(self, &rows)?);
+        let (columns, mut batches) = (rows.columns(), PrefetchedRows::new_if_needed(self, &rows)?);
         let mut rows = match rows {
             RowStream::Running(running) if body.may_end_transaction => {
                 LoopSource::SessionOwned(self.register_loop_query(running)?)

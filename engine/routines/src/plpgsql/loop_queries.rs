@@ -254,5 +254,5 @@ impl RunningLoopQuery {
 }
 
 fn owner_and_subtransaction_depths(tx: Transaction<'_>) -> (u32, usize) {
-    (tx.run_as_owner_depth(), tx.subtransaction_depth())
+    (tx.security_definer_nesting_depth(), tx.subtransaction_depth())
 }

@@ -155,7 +155,7 @@ impl<'s> Machine<'s> {
             return match (self.run_static_utility(utility, query)?, into) {
                 (Some(rows), Some(_)) => self.consume_rows(rows, into, ExecutedSql::Static(query)).map(drop),
                 (Some(_), None) => Err(no_destination_error()),
-                (None, Some(_)) => Err(into_without_rows_error()),
+                (None, Some(_)) => Err(into_clause_without_rows_error()),
                 (None, None) => Ok(()),
             };
         }
@@ -196,7 +196,7 @@ impl<'s> Machine<'s> {
         };
         let columns = rows.columns();
         if columns.is_empty() {
-            return Err(into_without_rows_error());
+            return Err(into_clause_without_rows_error());
         }
         // A data-modifying statement must not return more than one row, because INTO could not report the others. This
         // rule does not apply to EXECUTE.
@@ -280,7 +280,7 @@ impl<'s> Machine<'s> {
     ) -> PgResult<()> {
         let dynamic = self.parse_dynamic(query, using)?;
         let Some(rows) = self.start_dynamic(&dynamic)? else {
-            return if into.is_some() { Err(into_without_rows_error()) } else { Ok(()) };
+            return if into.is_some() { Err(into_clause_without_rows_error()) } else { Ok(()) };
         };
         self.consume_rows(rows, into, ExecutedSql::Execute(&dynamic)).map(drop)
     }
@@ -395,7 +395,7 @@ impl<'s> Machine<'s> {
             .collect();
         let params = match self.transition_tables.is_empty() {
             true => Params::with_fixed_types(oids),
-            false => Params::with_named_types(
+            false => Params::with_types_and_names(
                 oids,
                 Arc::new(VariableNames { transition_tables, ..VariableNames::default() }),
             ),
@@ -585,7 +585,7 @@ fn no_destination_error() -> PgError {
         .hint("If you want to discard the results of a SELECT, use PERFORM instead.")
 }
 
-fn into_without_rows_error() -> PgError {
+fn into_clause_without_rows_error() -> PgError {
     PgError::new(code::SYNTAX_ERROR, "INTO used with a command that cannot return data")
 }
 

@@ -82,7 +82,7 @@ impl Machine<'_> {
         value: TypedValue,
         of: &Expression,
     ) -> PgResult<()> {
-        self.assign_field_or_other(target, value).map_err(|error| {
+        self.assign_with_field_fast_path(target, value).map_err(|error| {
             // Such an error is about the field or subscript on the left-hand side, so quote the assignment's text.
             let is_about_part = !target.path.is_empty() && error.class() == ErrorClass::SyntaxOrAccessRule;
             if is_about_part { of.annotate_error(error) } else { error }

@@ -24,7 +24,7 @@ pub fn call_trigger(caller: Caller<'_>, mut trigger_data: TriggerData<'_>) -> Pg
     if let Some(function) = version.and_then(|version| caller.routines.find_trigger_function(key, version))
         && let Some(row) = &function.proc_row
     {
-        before_call(caller, row, &trigger_data)?;
+        flush_deferred_work_before_trigger(caller, row, &trigger_data)?;
         return run_nested_call(caller.tx, row, || run_trigger(caller, &function, &env, &mut trigger_data));
     }
     let row = scope.catalog().proc_by_oid(trigger_data.trigger.tgfoid)?;
@@ -42,7 +42,7 @@ pub fn call_trigger(caller: Caller<'_>, mut trigger_data: TriggerData<'_>) -> Pg
         let message = format!("trigger functions in language {name}, as {} is,", row.proname);
         return Err(PgError::unsupported(message));
     }
-    before_call(caller, &row, &trigger_data)?;
+    flush_deferred_work_before_trigger(caller, &row, &trigger_data)?;
     run_nested_call(caller.tx, &row, || {
         let shape = CallSignature {
             function: row.oid,
@@ -63,7 +63,11 @@ pub fn call_trigger(caller: Caller<'_>, mut trigger_data: TriggerData<'_>) -> Pg
 /// Before a trigger function is called, finishes work that the calling statements have deferred, such as storing
 /// buffered rows. That work must not run under the function's role or settings.
 #[inline]
-fn before_call(caller: Caller<'_>, row: &PgProc, trigger_data: &TriggerData<'_>) -> PgResult<()> {
+fn flush_deferred_work_before_trigger(
+    caller: Caller<'_>,
+    row: &PgProc,
+    trigger_data: &TriggerData<'_>,
+) -> PgResult<()> {
     if row.prosecdef || row.proconfig.is_some() {
         trigger_data.store_pending_rows()?;
     }

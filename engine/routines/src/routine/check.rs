@@ -53,7 +53,7 @@ pub fn check_sql_body(scope: &StatementScope<'_>, row: &PgProc) -> PgResult<()> 
     let outputs =
         output_parameter_types(row, &row.proargtypes, context(Params::with_fixed_types(Vec::new())))?;
     let shape = shape_of_result(&catalog, row, row.prorettype, outputs)?;
-    let params = Params::with_named_types(row.proargtypes.clone(), Arc::new(argument_names(row)));
+    let params = Params::with_types_and_names(row.proargtypes.clone(), Arc::new(argument_names(row)));
     let Some(last) = statements.len().checked_sub(1) else {
         return if row.prorettype == types::VOID {
             Ok(())

@@ -219,7 +219,7 @@ impl SqlFunction {
             statements: parse_body(env.tx, row)?,
             expected_columns: None,
             uses_backslash_escapes: uses_backslash_escapes(env.tx, Some(row)),
-            params: Params::with_named_types(call.argument_types.clone(), Arc::new(names)),
+            params: Params::with_types_and_names(call.argument_types.clone(), Arc::new(names)),
             result_shape: shape_of_result(&env.catalog, row, call.result_type, outputs)?,
             result_type_name: env.catalog.format_type(call.result_type, None, env.search_path)?,
             proc_row: row.clone(),

@@ -71,7 +71,7 @@ pub(super) fn connect(
     ignores_role_setting: bool,
 ) -> PgResult<Session> {
     let parameters = parameters.iter().map(|&(name, value)| (name.into(), value.into())).collect();
-    Session::start_as(
+    Session::start_client_or_worker(
         instance,
         SessionStart { parameters, ignores_role_setting, ..SessionStart::default() },
         true,

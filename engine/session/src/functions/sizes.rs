@@ -328,7 +328,7 @@ mod tests {
 
     /// Tests the output of `pg_size_pretty`. The expected values were taken from PostgreSQL 15.18.
     #[test]
-    fn sizes_are_written_with_units() {
+    fn pg_size_pretty_output_matches_postgresql() {
         let check = |size: i64, expect: &str| assert_eq!(format_size(i128::from(size)), expect, "{size}");
         check(10, "10 bytes");
         check(10239, "10239 bytes");

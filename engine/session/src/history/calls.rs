@@ -139,7 +139,7 @@ impl SessionCallStats {
     pub(crate) fn count_commit_wait(&mut self, wait: Duration) {
         let wait_us = wait.as_micros() as u64;
         self.add_to_last_statement([0, 0, 0, 1, wait_us]);
-        self.latencies.add_wait_to_last(wait_us);
+        self.latencies.add_wait_to_last_latency(wait_us);
     }
 
     /// Adds the session's counts to the instance's.
@@ -213,7 +213,7 @@ impl Session {
         if running.is_console_monitor {
             return;
         }
-        let mut known = self.registration.handle.statement_calls().lock();
+        let mut known = self.registration.handle.call_stats_mutex().lock();
         let counters = known.find_counters(&running, &self.instance.call_statistics);
         if counters.is_plan_requested.load(Relaxed) {
             counters.is_plan_requested.store(false, Relaxed);

@@ -52,7 +52,7 @@ impl SessionLatencies {
     }
 
     #[inline]
-    pub(super) fn add_wait_to_last(&mut self, wait_us: u64) {
+    pub(super) fn add_wait_to_last_latency(&mut self, wait_us: u64) {
         if let Some(last_us) = &mut self.last_latency_us {
             *last_us += wait_us;
         }
@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_is_near_the_middle_of_its_bucket() {
+    fn a_latency_is_near_the_midpoint_of_its_histogram_bucket() {
         for time_us in (0..5000).chain([1 << 40, u64::MAX]) {
             let mut latencies = LatencyHistogram::default();
             latencies.record(time_us);
@@ -93,7 +93,7 @@ mod tests {
         session.record(3);
         session.record(5);
         session.drain_into(&mut all, || true);
-        session.add_wait_to_last(1147);
+        session.add_wait_to_last_latency(1147);
         session.drain_into(&mut all, || false);
         session.drain_into(&mut all, || false);
         assert_eq!(Vec::from_iter(all.buckets()), [(3, 1), (1152, 1)]);

@@ -52,7 +52,7 @@ pub(super) fn hash_without_literals(text: &str, mut hasher: impl Hasher) -> u64 
 #[cfg(test)]
 mod tests {
     #[test]
-    fn only_literals_and_comments_may_differ() {
+    fn statements_have_the_same_shape_if_only_literals_and_comments_differ() {
         for (one, other, is_same) in [
             ("VALUES (1, 2.5, 'é', $1) /* a */", "VALUES (34, 5.67, '--', $1) /* b's */", true),
             ("ORDER BY 1 LIMIT 2", "ORDER BY 1 LIMIT 3", true),

@@ -105,7 +105,7 @@ impl Instance {
     }
 
     /// Cancels a statement in one of this instance's sessions, if `secret` matches. The request is not forwarded.
-    pub fn cancel_local(&self, process_id: i32, secret: CancelSecret) {
+    pub fn cancel_local_statement(&self, process_id: i32, secret: CancelSecret) {
         self.interrupt(process_id, Interrupt::Cancel, Some(secret));
     }
 

@@ -56,7 +56,7 @@ impl ResettableUsage {
 
 impl CumulativeStatistics {
     pub(super) fn collect_from_session(&mut self, activity: &SharedActivity, lifeline: &SessionHandle) {
-        let mut calls = lifeline.statement_calls().lock();
+        let mut calls = lifeline.call_stats_mutex().lock();
         calls.publish();
         let waits_for_commit = || matches!(lifeline.wait_state().get(), Some(crate::WaitEvent::QuorumCommit));
         calls.latencies.drain_into(&mut self.latencies_since_sample, waits_for_commit);

@@ -105,7 +105,7 @@ impl Session {
         for (name, bytes) in self.state.work_space.take_removed_files() {
             let report = make_log_report(format!("temporary file: path \"pgsql_tmp/{name}\", size {bytes}"));
             match self.has_client {
-                true => self.notice_for_statement(&report, &self.last_query_text()),
+                true => self.emit_notice_for_statement(&report, &self.last_query_text()),
                 false => self.log(&report, &self.last_query_text()),
             }
         }
@@ -152,8 +152,9 @@ impl Session {
         if is_logged {
             let idle = if self.is_between_transactions() { "idle" } else { "idle in transaction" };
             let report = self.statement_log_report("", text, bound);
-            self.log_context
-                .with_phase_label(bound.is_none().then_some(idle), || self.notice_for_statement(&report, ""));
+            self.log_context.with_phase_label(bound.is_none().then_some(idle), || {
+                self.emit_notice_for_statement(&report, "")
+            });
         }
         Ok(is_logged)
     }
@@ -181,22 +182,22 @@ impl Session {
                 && sample_at_rate(self.settings.real(Parameter::LogStatementSampleRate)));
         let duration = || format!("duration: {:.3} ms", took_us as f64 / 1e3);
         if is_chosen && !is_logged {
-            self.notice_for_statement(&with_text(&(duration() + "  ")), "");
+            self.emit_notice_for_statement(&with_text(&(duration() + "  ")), "");
         } else if is_chosen || self.settings.bool(Parameter::LogDuration) {
-            self.notice_for_statement(&make_log_report(duration()), "");
+            self.emit_notice_for_statement(&make_log_report(duration()), "");
         }
     }
 
     fn statement_log_report(&self, before: &str, text: &str, bound: Option<&BindLogInfo>) -> PgError {
         let (message, detail) = match bound {
-            None => (format!("{before}statement: {text}"), self.prepare_detail_for_execute(text)),
+            None => (format!("{before}statement: {text}"), self.execute_log_detail(text)),
             Some((name, parameters)) => (format!("{before}execute {name}: {text}"), parameters.clone()),
         };
         detail.into_iter().fold(make_log_report(message), PgError::detail)
     }
 
     /// Finds the first EXECUTE in `text`, and returns the text of the PREPARE that created the statement it runs.
-    fn prepare_detail_for_execute(&self, text: &str) -> Option<String> {
+    fn execute_log_detail(&self, text: &str) -> Option<String> {
         if text.len() > MAX_EXECUTE_SEARCH_BYTES {
             return None;
         }

@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn channels_are_read_in_the_order_of_sending() {
+    fn notifications_from_all_channels_are_read_in_the_order_sent() {
         let mut queue = NotificationQueue::default();
         for (process_id, channel) in [(1, "a"), (1, "b"), (1, "a"), (2, "b"), (2, "c")] {
             queue.listen(process_id, channel_key(channel));
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listener_that_arrives_gets_what_was_retained() {
+    fn a_new_listener_can_replay_retained_notifications() {
         let mut queue = NotificationQueue::default();
         queue.listen(1, channel_key("a"));
         push(&mut queue, "a", "0");

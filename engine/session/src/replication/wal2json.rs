@@ -138,7 +138,7 @@ impl OutputPlugin for Wal2Json {
             scope.tx.warn(code::WARNING, self.missing_identity_message(table, action));
             return Ok(());
         };
-        let (env, mut members) = (scope.env(), self.leading_table_json_members(action, table));
+        let (env, mut members) = (scope.env(), self.table_change_json_members(action, table));
         let writer =
             ColumnWriter { options, layout: self.layout, columns: &table.columns, details, env: &env };
         new.iter().try_for_each(|row| writer.add_column_list(&mut members, ColumnListKind::Row, row))?;
@@ -159,7 +159,7 @@ impl OutputPlugin for Wal2Json {
         if self.options.is_version_2 && self.options.action_letters.contains(&b'T') {
             let tables = change.tables.iter().filter_map(|oid| self.tables.get(oid));
             out.extend(
-                tables.map(|(table, _)| self.format_change(&self.leading_table_json_members(b'T', table))),
+                tables.map(|(table, _)| self.format_change(&self.table_change_json_members(b'T', table))),
             );
         }
         Ok(())
@@ -200,7 +200,7 @@ impl Wal2Json {
         members
     }
 
-    fn leading_table_json_members(&self, action: u8, table: &Table) -> JsonMembers {
+    fn table_change_json_members(&self, action: u8, table: &Table) -> JsonMembers {
         let mut members = self.common_change_members(action, self.change_lsn);
         members.add_if(self.options.include.schemas, "schema", || quote_json_string(&table.schema));
         members.add("table", quote_json_string(&table.name));

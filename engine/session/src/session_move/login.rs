@@ -13,7 +13,7 @@ pub(super) struct MovedLogin {
     system_user: Option<String>,
     client_address: Option<(IpAddr, u16)>,
     server_address: Option<(IpAddr, u16)>,
-    encryption: Option<MovedEncryption>,
+    encryption: Option<SerializedEncryptionInfo>,
     /// The OIDs of the database, the login user and the current user. The names may have been reassigned to other
     /// objects since the login.
     identity: [Oid; 3],
@@ -23,7 +23,7 @@ pub(super) struct MovedLogin {
 }
 
 #[derive(Serialize, Deserialize)]
-struct MovedEncryption(#[serde(with = "EncryptionJson")] EncryptionInfo);
+struct SerializedEncryptionInfo(#[serde(with = "EncryptionJson")] EncryptionInfo);
 
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "EncryptionInfo")]
@@ -73,7 +73,7 @@ impl MovedLogin {
             system_user: system_user.clone(),
             client_address: *client_address,
             server_address: *server_address,
-            encryption: encryption.as_deref().cloned().map(MovedEncryption),
+            encryption: encryption.as_deref().cloned().map(SerializedEncryptionInfo),
             identity: [*database, *login_oid, user_oid],
             session_user_oid: Some(session_user_oid),
             login_superuser: Some(*is_login_superuser),

@@ -117,7 +117,7 @@ fn replicate(
     let mut remote = subscription::connect(session.tx(), row, definition.owner_is_superuser)?;
     // Checking the owner's privileges may have begun a transaction.
     session.commit()?;
-    if session.txns().is_origin_branched(row.oid) {
+    if session.txns().is_origin_possibly_diverged(row.oid) {
         *is_copying = Some(false);
         return branch::resume_subscription(session, &mut remote, row);
     }

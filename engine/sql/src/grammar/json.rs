@@ -158,8 +158,8 @@ impl Cursor<'_> {
             let first = self.parse_expr()?;
             members.push(self.parse_json_member_rest(first, is_object)?);
         }
-        let absent_on_null = !self.eat_first_expect_rest(&["null", "on", "null"])?
-            && (self.eat_first_expect_rest(&["absent", "on", "null"])? || !is_object);
+        let absent_on_null = !self.eat_phrase_if_started(&["null", "on", "null"])?
+            && (self.eat_phrase_if_started(&["absent", "on", "null"])? || !is_object);
         let (unique_keys, returning) = (is_object && self.parse_unique_keys(), self.parse_json_returning()?);
         let constructor =
             JsonConstructor { is_object, members, absent_on_null, unique_keys, returning, aggregate };
@@ -243,7 +243,7 @@ impl Cursor<'_> {
         search.omits_quotes = self.eat("omit");
         if search.omits_quotes || self.eat("keep") {
             self.expect("quotes")?;
-            self.eat_first_expect_rest(&["on", "scalar", "string"])?;
+            self.eat_phrase_if_started(&["on", "scalar", "string"])?;
             search.kind = JsonPathQueryKind::Query;
         }
         Ok(())
@@ -286,7 +286,7 @@ impl Cursor<'_> {
             return Ok(make_path_query(self.parse_json_columns()?, name, Some(path), pos));
         }
         let name = Some(self.parse_col_id()?);
-        if self.eat_first_expect_rest(&["for", "ordinality"])? {
+        if self.eat_phrase_if_started(&["for", "ordinality"])? {
             return Ok(make_path_query(JsonPathQueryKind::Ordinality, name, None, pos));
         }
         let returning = self.parse_json_type()?;

@@ -82,7 +82,7 @@ impl Cursor<'_> {
                         c.expect_rparen()?;
                         return Ok(ParenContents::Query(query));
                     }
-                    inner => c.continue_after_parens(inner, pos)?,
+                    inner => c.parse_expr_after_parens(inner, pos)?,
                 }
             } else {
                 c.parse_expr()?
@@ -96,7 +96,7 @@ impl Cursor<'_> {
     }
 
     /// Continues an expression whose first operand is the parenthesized `inner`, which started at `pos`.
-    fn continue_after_parens(&mut self, inner: ParenContents, pos: usize) -> PgResult<Expr> {
+    fn parse_expr_after_parens(&mut self, inner: ParenContents, pos: usize) -> PgResult<Expr> {
         let operand = match inner {
             ParenContents::Query(query) => {
                 let link = SubLink { kind: SubLinkKind::Scalar, query, pos };

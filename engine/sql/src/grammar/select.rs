@@ -422,7 +422,7 @@ impl Cursor<'_> {
             };
             let wait = if self.eat("nowait") {
                 LockWait::Error
-            } else if self.eat_first_expect_rest(&["skip", "locked"])? {
+            } else if self.eat_phrase_if_started(&["skip", "locked"])? {
                 LockWait::Skip
             } else {
                 LockWait::Block
@@ -450,7 +450,7 @@ impl Cursor<'_> {
         self.expect("as")?;
         let materialized = if self.eat("materialized") {
             Some(true)
-        } else if self.eat_first_expect_rest(&["not", "materialized"])? {
+        } else if self.eat_phrase_if_started(&["not", "materialized"])? {
             Some(false)
         } else {
             None

@@ -109,7 +109,7 @@ impl Cursor<'_> {
                 behavior: DropBehavior::Restrict,
             })));
         }
-        if self.eat_first_expect_rest(&["owner", "to"])? {
+        if self.eat_phrase_if_started(&["owner", "to"])? {
             let new_owner = self.parse_role_spec()?;
             return Ok(Some(UtilityStatement::AlterOwner { object, target, new_owner }));
         }
@@ -219,7 +219,7 @@ impl Cursor<'_> {
         if let Some(statement) = self.parse_generic_alter_action(ObjectType::Database, target)? {
             return Ok(statement);
         }
-        if self.eat_first_expect_rest(&["refresh", "collation", "version"])? {
+        if self.eat_phrase_if_started(&["refresh", "collation", "version"])? {
             return Ok(UtilityStatement::CollationOrOpclass(
                 CollationOrOpclassStatement::RefreshDatabase(name).into(),
             ));

@@ -9,7 +9,7 @@ use sqlparser::tokenizer::Token;
 impl Cursor<'_> {
     /// Parses the commands of ALTER TABLE: a list of one or more, or a single ATTACH or DETACH PARTITION.
     pub(super) fn parse_alter_table_commands(&mut self) -> PgResult<Vec<AlterTableCommand>> {
-        if self.eat_first_expect_rest(&["attach", "partition"])? {
+        if self.eat_phrase_if_started(&["attach", "partition"])? {
             let partition = self.parse_qualified_name()?;
             // ALTER INDEX ... ATTACH PARTITION has no bound.
             let bound = match self.at_any(&["for", "default"]) {
@@ -18,7 +18,7 @@ impl Cursor<'_> {
             };
             return Ok(vec![AlterTableCommand::AttachPartition { partition, bound }]);
         }
-        if self.eat_first_expect_rest(&["detach", "partition"])? {
+        if self.eat_phrase_if_started(&["detach", "partition"])? {
             let partition = self.parse_qualified_name()?;
             let concurrently = self.eat("concurrently");
             let finalize = !concurrently && self.eat("finalize");
@@ -170,7 +170,7 @@ impl Cursor<'_> {
                 self.expect("generated")?;
                 let always = self.parse_always_or_by_default()?;
                 self.expect_seq(&["as", "identity"])?;
-                let options = self.parse_parenthesised_sequence_options()?;
+                let options = self.parse_parenthesized_sequence_options()?;
                 Ok(C::AddIdentity { name, always, options })
             }
             "restart" => {

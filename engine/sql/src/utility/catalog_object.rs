@@ -167,7 +167,7 @@ impl Cursor<'_> {
         self.expect_seq(&["all", "in", "tablespace"])?;
         let from = self.parse_col_id()?;
         let owners =
-            if self.eat_first_expect_rest(&["owned", "by"])? { self.parse_role_list()? } else { Vec::new() };
+            if self.eat_phrase_if_started(&["owned", "by"])? { self.parse_role_list()? } else { Vec::new() };
         self.expect_seq(&["set", "tablespace"])?;
         Ok(ObjectStatement::MoveAllInTablespace {
             object,

@@ -119,7 +119,7 @@ impl Cursor<'_> {
     fn parse_commented_constraint(&mut self) -> PgResult<(ObjectType, CommentTarget)> {
         let constraint = self.parse_col_id()?;
         self.expect("on")?;
-        if self.at("domain") && self.at_col_id_nth(1) {
+        if self.at("domain") && self.is_col_id_at_offset(1) {
             self.advance();
             let domain = TypeName::from_name(self.parse_any_name()?, Vec::new());
             return Ok((

@@ -44,7 +44,7 @@ impl Cursor<'_> {
                 Some(kind) => {
                     let no_inherit = matches!(kind, ColumnConstraintKind::NotNull)
                         && Behavior::NamedNotNull.is_enabled()
-                        && self.eat_first_expect_rest(&["no", "inherit"])?;
+                        && self.eat_phrase_if_started(&["no", "inherit"])?;
                     let attributes = ConstraintAttributes { no_inherit, ..Default::default() };
                     constraints.push(ColumnConstraint { name, kind, attributes, pos });
                 }
@@ -158,7 +158,7 @@ impl Cursor<'_> {
                 self.expect_lparen()?;
                 let expr = self.parse_expr()?;
                 self.expect_rparen()?;
-                K::Check { expr, no_inherit: self.eat_first_expect_rest(&["no", "inherit"])? }
+                K::Check { expr, no_inherit: self.eat_phrase_if_started(&["no", "inherit"])? }
             }
             Some("generated") => self.parse_generated_constraint()?,
             Some("unique") => {
@@ -183,7 +183,7 @@ impl Cursor<'_> {
         let always = self.parse_always_or_by_default()?;
         self.expect("as")?;
         if self.eat("identity") {
-            let options = self.parse_parenthesised_sequence_options()?;
+            let options = self.parse_parenthesized_sequence_options()?;
             return Ok(ColumnConstraintKind::Identity { always, options });
         }
         self.expect_lparen()?;
@@ -227,7 +227,7 @@ impl Cursor<'_> {
             }
             false => Vec::new(),
         };
-        let tablespace = match self.eat_first_expect_rest(&["using", "index", "tablespace"])? {
+        let tablespace = match self.eat_phrase_if_started(&["using", "index", "tablespace"])? {
             true => Some(self.parse_col_id()?),
             false => None,
         };
@@ -239,7 +239,7 @@ impl Cursor<'_> {
         self.expect_lparen()?;
         let (mut columns, mut period) = (vec![self.parse_col_id()?], false);
         while !period && self.eat_token(&Token::Comma) {
-            period = Behavior::TemporalKeys.is_enabled() && self.at_col_id_nth(1) && self.eat("period");
+            period = Behavior::TemporalKeys.is_enabled() && self.is_col_id_at_offset(1) && self.eat("period");
             columns.push(self.parse_col_id()?);
         }
         self.expect_rparen()?;
@@ -343,7 +343,7 @@ impl Cursor<'_> {
         let pos = self.pos();
         let name = if self.eat("constraint") { Some(self.parse_col_id()?) } else { None };
         let word =
-            match Behavior::NamedNotNull.is_enabled() && self.eat_first_expect_rest(&["not", "null"])? {
+            match Behavior::NamedNotNull.is_enabled() && self.eat_phrase_if_started(&["not", "null"])? {
                 true => "not",
                 false => self.expect_one_of(&["check", "unique", "primary", "foreign", "exclude"])?,
             };
@@ -397,7 +397,7 @@ impl Cursor<'_> {
         }
         let pos = self.pos();
         let name = if self.eat("constraint") { Some(self.parse_col_id()?) } else { None };
-        if self.eat_first_expect_rest(&["not", "null"])? {
+        if self.eat_phrase_if_started(&["not", "null"])? {
             self.parse_allowed_attributes("NOT NULL", &[])?;
             return Ok(AlterDomainCommand::AddNotNull(name));
         }
@@ -437,14 +437,14 @@ impl Cursor<'_> {
 
     /// Parses the key of a UNIQUE or PRIMARY KEY constraint: `(columns) INCLUDE ...` or `USING INDEX name`.
     fn parse_key_columns(&mut self) -> PgResult<(Vec<Ident>, IndexConstraint)> {
-        if self.eat_first_expect_rest(&["using", "index"])? {
+        if self.eat_phrase_if_started(&["using", "index"])? {
             let existing_index = Some(self.parse_col_id()?);
             return Ok((Vec::new(), IndexConstraint { existing_index, ..IndexConstraint::default() }));
         }
         self.expect_lparen()?;
         let columns = self.parse_comma_list(Self::parse_col_id)?;
         let without_overlaps =
-            Behavior::TemporalKeys.is_enabled() && self.eat_first_expect_rest(&["without", "overlaps"])?;
+            Behavior::TemporalKeys.is_enabled() && self.eat_phrase_if_started(&["without", "overlaps"])?;
         self.expect_rparen()?;
         let include = if self.eat("include") { self.parse_column_list()? } else { Vec::new() };
         Ok((columns, IndexConstraint { include, without_overlaps, ..self.parse_index_parameters()? }))
@@ -500,7 +500,7 @@ impl Cursor<'_> {
             } else if self.eat("initially") {
                 found.initially_deferred =
                     Some(self.expect_one_of(&["immediate", "deferred"])? == "deferred");
-            } else if self.eat_first_expect_rest(&["no", "inherit"])? {
+            } else if self.eat_phrase_if_started(&["no", "inherit"])? {
                 found.no_inherit = true;
             } else {
                 break;

@@ -8,7 +8,7 @@ use sqlparser::tokenizer::Token;
 impl Cursor<'_> {
     pub(super) fn parse_create(&mut self) -> PgResult<UtilityStatement> {
         self.expect("create")?;
-        let or_replace = self.eat_first_expect_rest(&["or", "replace"])?;
+        let or_replace = self.eat_phrase_if_started(&["or", "replace"])?;
         if self.eat("transform") {
             return self.parse_create_transform(or_replace);
         }
@@ -225,7 +225,7 @@ impl Cursor<'_> {
         let mut options = Vec::new();
         while matches!(self.peek(), Token::Word(_)) {
             let pos = self.pos();
-            let name = match self.eat_first_expect_rest(&["connection", "limit"])? {
+            let name = match self.eat_phrase_if_started(&["connection", "limit"])? {
                 true => Ident { name: "connection_limit".into(), pos },
                 false => self.parse_col_id()?,
             };

@@ -29,7 +29,7 @@ impl Cursor<'_> {
         if self.eat("of") {
             table.of_type = Some(TypeName::from_name(self.parse_any_name()?, Vec::new()));
             table.elements = self.parse_typed_table_elements()?;
-        } else if self.eat_first_expect_rest(&["partition", "of"])? {
+        } else if self.eat_phrase_if_started(&["partition", "of"])? {
             let parent = self.parse_qualified_name()?;
             table.elements = self.parse_typed_table_elements()?;
             table.partition_of = Some((parent, self.parse_partition_bound()?));
@@ -48,7 +48,7 @@ impl Cursor<'_> {
                 self.expect_rparen()?;
             }
         }
-        if self.eat_first_expect_rest(&["partition", "by"])? {
+        if self.eat_phrase_if_started(&["partition", "by"])? {
             table.partition_by = Some(self.parse_partition_spec()?);
         }
         self.parse_table_options(&mut table)?;
@@ -61,7 +61,7 @@ impl Cursor<'_> {
             table.access_method = Some(self.parse_col_id()?);
         }
         table.options = self.parse_with_reloptions()?;
-        if self.eat_first_expect_rest(&["on", "commit"])? {
+        if self.eat_phrase_if_started(&["on", "commit"])? {
             table.on_commit = match self.expect_one_of(&["drop", "delete", "preserve"])? {
                 "drop" => OnCommit::Drop,
                 word => {
@@ -83,7 +83,7 @@ impl Cursor<'_> {
             return true;
         }
         *self.peek() == Token::LParen
-            && self.at_col_id_nth(1)
+            && self.is_col_id_at_offset(1)
             && matches!(self.peek_nth(2), Token::Comma | Token::RParen)
     }
 
@@ -204,7 +204,7 @@ impl Cursor<'_> {
                 return Ok(TableElement::Constraint(c.parse_table_constraint()?));
             }
             let name = c.parse_col_id()?;
-            c.eat_first_expect_rest(&["with", "options"])?;
+            c.eat_phrase_if_started(&["with", "options"])?;
             let pos = name.pos;
             let (collation, constraints) = c.parse_column_qualifiers()?;
             let column = ColumnDef {

@@ -7,7 +7,7 @@ use redoubt_error::{PgError, PgResult, code};
 impl Cursor<'_> {
     pub(super) fn parse_create_foreign(&mut self) -> PgResult<UtilityStatement> {
         self.expect("foreign")?;
-        if self.eat_first_expect_rest(&["data", "wrapper"])? {
+        if self.eat_phrase_if_started(&["data", "wrapper"])? {
             let name = self.parse_col_id()?;
             return Ok(ObjectStatement::CreateWrapper(self.parse_foreign_data_wrapper(name, false)?).into());
         }
@@ -106,7 +106,7 @@ impl Cursor<'_> {
 
     pub(super) fn parse_import_foreign_schema(&mut self) -> PgResult<UtilityStatement> {
         self.expect_seq(&["import", "foreign", "schema"])?;
-        let (schema, is_limit_to) = (self.parse_col_id()?, self.eat_first_expect_rest(&["limit", "to"])?);
+        let (schema, is_limit_to) = (self.parse_col_id()?, self.eat_phrase_if_started(&["limit", "to"])?);
         let tables = if is_limit_to || self.eat("except") { self.parse_column_list()? } else { Vec::new() };
         self.expect_seq(&["from", "server"])?;
         let server = self.parse_col_id()?;

@@ -140,7 +140,7 @@ impl Cursor<'_> {
     }
 
     fn parse_granted_by_clause(&mut self) -> PgResult<Option<RoleSpec>> {
-        if !self.eat_first_expect_rest(&["granted", "by"])? {
+        if !self.eat_phrase_if_started(&["granted", "by"])? {
             return Ok(None);
         }
         self.parse_role_spec().map(Some)
@@ -193,7 +193,7 @@ impl Cursor<'_> {
         self.expect_seq(&["default", "privileges"])?;
         let (mut schemas, mut roles) = (Vec::new(), Vec::new());
         loop {
-            if self.eat_first_expect_rest(&["in", "schema"])? {
+            if self.eat_phrase_if_started(&["in", "schema"])? {
                 schemas = self.parse_comma_list(Self::parse_col_id)?;
             } else if self.eat("for") {
                 self.expect_one_of(&["role", "user"])?;
@@ -207,7 +207,7 @@ impl Cursor<'_> {
         let privileges = self.parse_privileges()?;
         self.expect("on")?;
         let object = if Behavior::LargeObjectDefaultPrivileges.is_enabled()
-            && self.eat_first_expect_rest(&["large", "objects"])?
+            && self.eat_phrase_if_started(&["large", "objects"])?
         {
             O::LargeObject
         } else {

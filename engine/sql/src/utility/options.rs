@@ -31,7 +31,7 @@ impl Cursor<'_> {
         if self.eat("with") {
             return self.parse_reloptions();
         }
-        self.eat_first_expect_rest(&["without", "oids"])?;
+        self.eat_phrase_if_started(&["without", "oids"])?;
         Ok(Vec::new())
     }
 

@@ -85,7 +85,7 @@ impl Cursor<'_> {
     pub(super) fn parse_deallocate(&mut self) -> PgResult<UtilityStatement> {
         self.expect("deallocate")?;
         // PREPARE is a noise word here, unless it is the statement's name.
-        if self.at("prepare") && (self.at_col_id_nth(1) || self.at_nth(1, "all")) {
+        if self.at("prepare") && (self.is_col_id_at_offset(1) || self.at_nth(1, "all")) {
             self.advance();
         }
         let name = if self.eat("all") { None } else { Some(self.parse_col_id()?) };
@@ -109,10 +109,10 @@ impl Cursor<'_> {
                 _ => break,
             }
         }
-        let hold = if self.eat_first_expect_rest(&["with", "hold"])? {
+        let hold = if self.eat_phrase_if_started(&["with", "hold"])? {
             true
         } else {
-            self.eat_first_expect_rest(&["without", "hold"])?;
+            self.eat_phrase_if_started(&["without", "hold"])?;
             false
         };
         self.expect("for")?;

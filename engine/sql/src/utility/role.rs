@@ -56,7 +56,7 @@ impl Cursor<'_> {
             });
         }
         let role = self.parse_role_spec()?;
-        if self.eat_first_expect_rest(&["rename", "to"])? {
+        if self.eat_phrase_if_started(&["rename", "to"])? {
             let RoleSpec::Name(name) = role else { return self.fail_unexpected() };
             return Ok(UtilityStatement::Rename(Rename {
                 object: ObjectType::Role,

@@ -60,7 +60,7 @@ impl Cursor<'_> {
         if self.at("return") {
             self.parse_body_statement(&mut body)?;
         } else {
-            if !self.eat_first_expect_rest(&["begin", "atomic"])? {
+            if !self.eat_phrase_if_started(&["begin", "atomic"])? {
                 return Ok(None);
             }
             body.is_atomic = true;

@@ -30,7 +30,7 @@ impl Cursor<'_> {
     }
 
     /// Parses a parenthesized list of sequence options, if a parenthesis is next.
-    pub(super) fn parse_parenthesised_sequence_options(&mut self) -> PgResult<Vec<SequenceOption>> {
+    pub(super) fn parse_parenthesized_sequence_options(&mut self) -> PgResult<Vec<SequenceOption>> {
         if !self.eat_token(&Token::LParen) {
             return Ok(Vec::new());
         }

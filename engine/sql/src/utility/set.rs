@@ -42,7 +42,7 @@ impl Cursor<'_> {
             return Ok(action);
         }
         let name = self.parse_setting_name()?;
-        if self.eat_first_expect_rest(&["from", "current"])? {
+        if self.eat_phrase_if_started(&["from", "current"])? {
             return Ok(SetAction::FromCurrent { name });
         }
         if !self.eat("to") {
@@ -199,10 +199,10 @@ impl Cursor<'_> {
 
     /// Parses the setting name of SHOW or RESET, including special forms such as TIME ZONE.
     fn parse_show_or_reset_name(&mut self) -> PgResult<String> {
-        if self.eat_first_expect_rest(&["time", "zone"])? {
+        if self.eat_phrase_if_started(&["time", "zone"])? {
             return Ok("timezone".into());
         }
-        if self.eat_first_expect_rest(&["transaction", "isolation", "level"])? {
+        if self.eat_phrase_if_started(&["transaction", "isolation", "level"])? {
             return Ok("transaction_isolation".into());
         }
         if self.eat_seq(&["session", "authorization"]) {

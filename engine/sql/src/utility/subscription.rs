@@ -16,7 +16,7 @@ impl Cursor<'_> {
     }
 
     pub(super) fn parse_alter_subscription(&mut self, name: Ident) -> PgResult<ObjectStatement> {
-        let action = if self.eat_first_expect_rest(&["refresh", "publication"])? {
+        let action = if self.eat_phrase_if_started(&["refresh", "publication"])? {
             Action::Refresh
         } else if self.at_nth(1, "publication") {
             let action = self.parse_add_set_or_drop()?;

@@ -36,7 +36,7 @@ impl Cursor<'_> {
             "rollback" if self.eat("prepared") => T::RollbackPrepared(self.parse_string()?),
             "commit" | "end" => {
                 self.skip_work_or_transaction();
-                T::Commit { chain: self.parse_and_chain()? }
+                T::Commit { chain: self.parse_chain_clause()? }
             }
             _ => {
                 self.skip_work_or_transaction();
@@ -44,7 +44,7 @@ impl Cursor<'_> {
                     self.skip_savepoint_keyword();
                     T::RollbackTo(self.parse_col_id()?)
                 } else {
-                    T::Rollback { chain: self.parse_and_chain()? }
+                    T::Rollback { chain: self.parse_chain_clause()? }
                 }
             }
         };
@@ -59,12 +59,12 @@ impl Cursor<'_> {
 
     /// Skips the noise word SAVEPOINT, unless it is the savepoint's name.
     fn skip_savepoint_keyword(&mut self) {
-        if self.at("savepoint") && self.at_col_id_nth(1) {
+        if self.at("savepoint") && self.is_col_id_at_offset(1) {
             self.advance();
         }
     }
 
-    fn parse_and_chain(&mut self) -> PgResult<bool> {
+    fn parse_chain_clause(&mut self) -> PgResult<bool> {
         if !self.eat("and") {
             return Ok(false);
         }

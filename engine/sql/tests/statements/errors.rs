@@ -72,7 +72,7 @@ const SYNTAX_ERROR_CASES: &[(&str, &str, usize, &str)] = &[
 ];
 
 #[test]
-fn syntax_errors() {
+fn syntax_errors_have_the_expected_sqlstate_position_and_message() {
     for (text, state, position, message) in SYNTAX_ERROR_CASES {
         let Err(error) = redoubt_sql::parse(text) else { panic!("accepted: {text}") };
         let found = error.fields().position.map_or(0, |at| text[..at].chars().count() + 1);

@@ -119,7 +119,7 @@ fn calls() {
 }
 
 #[test]
-fn special_syntaxes() {
+fn functions_with_special_sql_syntax_are_parsed() {
     check(
         "extract(epoch FROM x), extract('day' FROM x), position('a' IN b)",
         expect![["extract!(\"epoch\" x), extract!(\"day\" x), position!(b \"a\")"]],

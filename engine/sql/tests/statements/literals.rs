@@ -30,7 +30,7 @@ fn numbers() {
 }
 
 #[test]
-fn identifiers_and_comments() {
+fn lexer_handles_identifiers_and_comments() {
     check("ABC, \"A\"\"b\", U&\"d\\0061t\", été, a$1", expect![["abc, A\"b, dat, été, a$1"]]);
     check("1 /* a /* b */ c */ + -- x\n 2", expect![["(1 + 2)"]]);
     check("top, pivot, value, qualify", expect![["top, pivot, value, qualify"]]);

@@ -36,7 +36,7 @@ fn plain_values_become_parameters() {
 }
 
 #[test]
-fn literals_with_other_roles_stay_constants() {
+fn only_eligible_literals_become_parameters() {
     check("SELECT 1, 'a', f(2) FROM g(3) WHERE true GROUP BY 1 HAVING x > 5 ORDER BY 2", "");
     check("SELECT 1 FROM t WHERE f(1, 'a') AND x::numeric(10, 2) > 0 AND a[1] = b", "0");
     check("SELECT 1 FROM t WHERE d > date '2020-01-01' + interval '1 day' AND b LIKE 'a%'", "");

@@ -10,7 +10,7 @@ fn check(text: &str, want: Expect) {
 }
 
 #[test]
-fn select_clauses() {
+fn select_clauses_are_parsed() {
     check(
         "SELECT DISTINCT ON (a) a, b FROM t, ONLY u x (c, d) WHERE a = 1 GROUP BY DISTINCT a, ROLLUP (b, c), () \
          HAVING count(*) > 1 WINDOW w AS (PARTITION BY a) ORDER BY a DESC, b USING > LIMIT 1 OFFSET 2 ROWS",
@@ -40,7 +40,7 @@ fn select_clauses() {
 }
 
 #[test]
-fn from_items() {
+fn from_clause_items_parse_into_the_expected_trees() {
     check(
         "SELECT 1 FROM a JOIN b ON x JOIN c USING (y) AS z",
         expect![["select [1] from ((a inner b on x) inner c using(y) as z)"]],
@@ -82,7 +82,7 @@ fn from_items() {
 }
 
 #[test]
-fn set_operations_and_with() {
+fn set_operations_and_with_clauses_are_parsed() {
     check(
         "SELECT 1 UNION SELECT 2 INTERSECT SELECT 3 EXCEPT ALL SELECT 4",
         expect![["{{select [1]} union {{select [2]} intersect {select [3]}}} except-all {select [4]}"]],
@@ -106,7 +106,7 @@ fn set_operations_and_with() {
 }
 
 #[test]
-fn inserts() {
+fn insert_statements_are_parsed() {
     check("INSERT INTO t DEFAULT VALUES", expect![["insert t default"]]);
     check(
         "INSERT INTO s.t AS x (a[1], b.c) OVERRIDING SYSTEM VALUE VALUES (1, 2) RETURNING a, b AS c",
@@ -131,7 +131,7 @@ fn inserts() {
 }
 
 #[test]
-fn updates_and_deletes() {
+fn update_and_delete_statements_are_parsed() {
     check(
         "UPDATE ONLY t x SET a = 1, b[2].c = DEFAULT, (d, e) = ROW(1, 2) FROM u WHERE x.a = u.a RETURNING *",
         expect![[

@@ -110,7 +110,7 @@ fn create_table() {
 }
 
 #[test]
-fn alter_and_drop() {
+fn alter_and_drop_statements_are_parsed() {
     check(
         "ALTER TABLE IF EXISTS ONLY t ADD COLUMN IF NOT EXISTS a int, DROP b CASCADE, ALTER c TYPE text USING d",
         expect![
@@ -156,7 +156,7 @@ fn alter_and_drop() {
 }
 
 #[test]
-fn object_ddl() {
+fn ddl_for_indexes_views_and_other_objects_is_parsed() {
     check(
         "CREATE UNIQUE INDEX CONCURRENTLY i ON t USING btree (a DESC, (b + 1) NULLS FIRST, lower(c) text_ops) INCLUDE (d) WHERE e",
         expect![[
@@ -206,7 +206,7 @@ fn object_ddl() {
 }
 
 #[test]
-fn roles_and_privileges() {
+fn role_and_privilege_statements_are_parsed() {
     check(
         "CREATE USER u WITH PASSWORD 'x' NOSUPERUSER CONNECTION LIMIT -1",
         expect![[
@@ -240,7 +240,7 @@ fn roles_and_privileges() {
 }
 
 #[test]
-fn session_statements() {
+fn session_and_maintenance_statements_are_parsed() {
     check(
         "SET LOCAL search_path TO a, \"B\", 'c'",
         expect![[

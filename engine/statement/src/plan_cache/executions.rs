@@ -100,7 +100,7 @@ impl StatementScope<'_> {
     pub(crate) fn acquire_execution(&self, plan: &Arc<Plan>, params: &[Datum]) -> Box<Execution> {
         let mut generation = 0;
         if let Some(slot) = self.tx.state.execution_cache.borrow().slot_for_plan(plan)
-            && let now @ Some(_) = self.execution_conditions()
+            && let now @ Some(_) = self.executor_state_dependencies()
         {
             let mut slot = slot.lock();
             if slot.conditions != now {
@@ -130,7 +130,7 @@ impl StatementScope<'_> {
             return;
         };
         let mut slot = slot.lock();
-        let is_current = slot.conditions.is_some() && slot.conditions == self.execution_conditions();
+        let is_current = slot.conditions.is_some() && slot.conditions == self.executor_state_dependencies();
         if is_current && slot.conditions_generation == execution.cache_generation && execution.reset() {
             slot.idle_execution = Some(execution);
         }
@@ -139,7 +139,7 @@ impl StatementScope<'_> {
     /// Returns the current catalog state, user and settings, which cached executor state must match. Returns `None` if
     /// another transaction has changed the catalogs since the scope was created.
     #[inline]
-    fn execution_conditions(&self) -> Option<ExecutorStateDependencies> {
+    fn executor_state_dependencies(&self) -> Option<ExecutorStateDependencies> {
         Some(ExecutorStateDependencies {
             catalog_state: self.initial_catalog().state()?,
             user: self.session_info().user_oid(),
@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cached_node_count_is_bounded() {
+    fn the_executor_state_cache_limits_its_total_plan_node_count() {
         let mut kept = ExecutionCache::default();
         let slots: Vec<Arc<Mutex<PlanExecutorStateCache>>> = (0..1000).map(|_| Arc::default()).collect();
         for (at, slot) in slots.iter().enumerate() {

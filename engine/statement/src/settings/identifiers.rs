@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn identifier_lists() {
+    fn identifier_lists_are_split_at_commas_and_unquoted() {
         let check = |text: &str, expect: Option<&[&str]>| {
             let got = split_identifiers(text);
             assert_eq!(

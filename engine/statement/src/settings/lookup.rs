@@ -61,7 +61,7 @@ mod tests {
     use crate::settings::table::DEFINITIONS;
 
     #[test]
-    fn manual_lists_restricted_and_inert_parameters() {
+    fn the_settings_docs_list_the_restricted_and_no_effect_parameters() {
         let page = include_str!("../../../../docs/settings.md");
         let (_, lists) = page.split_once("## Restricted").expect("a heading");
         let (restricted, inert) = lists.split_once("## Without effect").expect("a heading");

@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn session_values_move_and_others_come_from_the_new_server() {
+    fn a_moved_session_keeps_its_own_settings_and_takes_the_rest_from_the_new_server() {
         let mut old = with_base_values(
             Settings::default(),
             &[
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn sources_are_inferred_for_an_earlier_release() {
+    fn setting_sources_are_inferred_for_a_session_moved_from_an_earlier_release() {
         let check = |login: &[(&str, &str, SettingSource)], was_set: bool, expect: Option<&str>| {
             let mut new = with_base_values(Settings::default(), login);
             let values = [("synchronous_commit".to_owned(), "off".to_owned(), was_set)];
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_former_default_gives_way_to_the_current_one() {
+    fn a_moved_session_uses_the_current_default_of_a_setting() {
         let mut new = Settings::default();
         let values = [("geqo".to_owned(), "off".to_owned(), false)];
         new.restore_from_legacy_form(&values, &[], false).expect("the session moves");

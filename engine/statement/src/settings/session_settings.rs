@@ -149,7 +149,7 @@ impl SessionSettings {
     }
 
     /// Returns all parameters that are reported to the client. See [`Settings::all_reported_settings`].
-    pub fn all_reports(&self) -> Vec<(&'static str, String)> {
+    pub fn current_reported_settings(&self) -> Vec<(&'static str, String)> {
         self.0.borrow().all_reported_settings()
     }
 

@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn few_values_are_all_most_common() {
+    fn a_low_cardinality_column_has_only_mcvs_and_no_histogram() {
         let values: Vec<Option<i32>> =
             (0..900).map(|i| if i % 3 == 0 { None } else { Some(i % 3) }).collect();
         let statistics = compute_for_values(&values, 90_000.0);
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn empty_and_all_null_samples() {
+    fn statistics_handle_empty_and_all_null_samples() {
         let nothing = compute_for_values(&[], 0.0);
         assert_eq!((nothing.null_fraction, nothing.n_distinct, nothing.histogram.len()), (0.0, 0.0, 0));
         let statistics = compute_for_values(&[None, None], 2.0);
@@ -312,7 +312,7 @@ mod tests {
     /// Tests that, for uniform draws from a known number of values, the estimated number of distinct values is within a
     /// factor of two.
     #[test]
-    fn distinct_values_of_uniform_draws() {
+    fn n_distinct_estimate_is_within_a_factor_of_two_for_uniform_samples() {
         let mut state = 42u64;
         let mut draw = |limit: u64| {
             state = state.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);

@@ -84,7 +84,7 @@ impl Transaction<'_> {
     /// # Errors
     /// `55006` if such events are pending.
     pub fn check_no_action_events(self, table: &Relation, statement: &str) -> PgResult<()> {
-        if self.state.triggers.deferred_events.borrow().has_pending_from_action(table.oid) {
+        if self.state.triggers.deferred_events.borrow().has_pending_fk_action_events(table.oid) {
             return Err(pending_events_error(table, statement));
         }
         Ok(())

@@ -62,7 +62,7 @@ impl TxnManager {
 
     /// Whether a subscription may have gone on applying changes in another branch of this volume's history, such as the
     /// cluster it was restored from. Set by [`TxnManager::mark_origin_possibly_diverged`].
-    pub fn is_origin_branched(&self, subscription: u32) -> bool {
+    pub fn is_origin_possibly_diverged(&self, subscription: u32) -> bool {
         self.inner.change_log.state.lock().origins.get(&subscription).is_some_and(|origin| origin.is_branched)
     }
 

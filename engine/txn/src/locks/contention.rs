@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wait_counts_until_a_limit_while_other_waits_keep_ending() {
+    fn a_lock_wait_counts_as_contention_until_it_stalls_or_hits_the_time_limit() {
         let (contention, start) = (LockContention::default(), Instant::now());
         for (others_end, after, counted) in
             [(true, STALL_TIMEOUT, 1), (false, STALL_TIMEOUT, 0), (true, MAX_COUNTED_WAIT, 0)]

@@ -106,7 +106,7 @@ impl HeldLocks {
     }
 
     /// Records that the fast-path locks on `tag` have moved to the shared lock table, and returns their modes.
-    pub(super) fn move_weak_to_shared_table(&mut self, tag: LockTag) -> LockModeSet {
+    pub(super) fn move_fast_path_locks_to_shared_table(&mut self, tag: LockTag) -> LockModeSet {
         let Some(held) = self.by_tag.get_mut(&tag) else { return LockModeSet::default() };
         let moved = held.modes().intersection(LockModeSet::WEAK_MODES).without(held.shared_table_modes);
         held.shared_table_modes = held.shared_table_modes.union(moved);
@@ -129,7 +129,11 @@ impl HeldLocks {
     }
 
     /// Releases one session-level acquisition. Returns `None` if the session does not hold the lock.
-    pub(super) fn release_session(&mut self, tag: LockTag, mode: LockMode) -> Option<LocalReleaseResult> {
+    pub(super) fn release_session_level_lock(
+        &mut self,
+        tag: LockTag,
+        mode: LockMode,
+    ) -> Option<LocalReleaseResult> {
         let held = self.by_tag.get_mut(&tag)?;
         let count = &mut held.session_counts[mode as usize];
         *count = count.checked_sub(1)?;

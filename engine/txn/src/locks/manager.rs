@@ -122,13 +122,13 @@ impl LockManager {
             if is_fast && self.strong_lock_slot(tag).strong_lock_count.load(Ordering::SeqCst) == 0 {
                 held.record_acquired(tag, mode, scope, false);
                 drop(held);
-                self.depend_on_releasing_commits(backend, tag, mode);
+                self.record_lock_commit_dependency(backend, tag, mode);
                 return Ok(LockOutcome::Acquired);
             }
         }
         let outcome = self.acquire_in_shared_table(backend, tag, mode, scope, wait);
         if matches!(outcome, Ok(LockOutcome::Acquired)) {
-            self.depend_on_releasing_commits(backend, tag, mode);
+            self.record_lock_commit_dependency(backend, tag, mode);
         }
         outcome
     }
@@ -152,7 +152,9 @@ impl LockManager {
                 // Later weak lockers see the count. Earlier weak locks are moved to the shared table here.
                 self.backends.for_each_possible_holder(HeldResourceKind::FastPathLocks, |other| {
                     let mut held = other.held_locks.lock();
-                    held.move_weak_to_shared_table(tag).iter().for_each(|weak| lock.grant(other, weak));
+                    held.move_fast_path_locks_to_shared_table(tag)
+                        .iter()
+                        .for_each(|weak| lock.grant(other, weak));
                     if !held.has_fast_path_locks() {
                         other.active_bitmap_handle.clear(HeldResourceKind::FastPathLocks);
                     }
@@ -358,7 +360,9 @@ impl LockManager {
 
     /// Releases one acquisition of a session-level lock. Returns whether the session held it.
     pub fn release_session_lock(&self, backend: &Arc<Backend>, tag: LockTag, mode: LockMode) -> bool {
-        let Some(released) = backend.held_locks.lock().release_session(tag, mode) else { return false };
+        let Some(released) = backend.held_locks.lock().release_session_level_lock(tag, mode) else {
+            return false;
+        };
         self.release_in_shared_lock_table(backend, tag, mode, released, backend.dependency_lsn());
         true
     }
@@ -380,7 +384,7 @@ impl LockManager {
     }
 
     /// Releases the locks of the aborted (sub)transactions deeper than `depth`.
-    pub(crate) fn release_aborted_deeper_than(&self, backend: &Arc<Backend>, depth: u32) {
+    pub(crate) fn release_aborted_locks_deeper_than(&self, backend: &Arc<Backend>, depth: u32) {
         self.release_deeper_than(backend, depth, Lsn::ZERO);
     }
 
@@ -443,7 +447,7 @@ impl LockManager {
     /// Makes a lock's new holder depend on the commits that released the lock. They may not be durable yet, because
     /// locks are released as soon as a commit record is appended. Releases of weak locks are not tracked, so the holder
     /// of a strong lock depends on all commits so far.
-    fn depend_on_releasing_commits(&self, backend: &Backend, tag: LockTag, mode: LockMode) {
+    fn record_lock_commit_dependency(&self, backend: &Backend, tag: LockTag, mode: LockMode) {
         let slot = self.strong_lock_slot(tag);
         let released = if mode == LockMode::AccessShare {
             &slot.access_exclusive_release_lsn

@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_of_format_6_has_its_row_locks() {
+    fn row_locks_are_read_from_a_format_6_prepare_record() {
         let json = r#"{"info": {"xid": 9, "gid": "g", "prepared_us": 0, "owner": 10, "database": 5, "changes_catalog": false},
             "xids": [9], "xmin": 8, "locks": [], "row_locks": [[7, 70, 6, "Update"], [7, 0, 1, "KeyShare"]],
             "tables_read": null, "changes": null}"#;

@@ -117,7 +117,7 @@ impl Txn {
         if let Some(&first) = failed.first() {
             inner.row_locks.release_locks_from_xid_onward(&self.backend, first, inner);
         }
-        inner.locks.release_aborted_deeper_than(&self.backend, self.nesting_depth());
+        inner.locks.release_aborted_locks_deeper_than(&self.backend, self.nesting_depth());
         inner.locks.wake_transaction_waiters(&failed);
     }
 

@@ -10,7 +10,7 @@ use crate::visibility::{begin, open};
 const XIDS_PER_PAGE: u64 = 32_000;
 
 /// Reopens the volume with its transaction ID counter advanced by `pages` status pages.
-fn open_skipping_pages(volume: &MemVolume, pages: u64) -> TxnManager {
+fn reopen_with_advanced_xid_counter(volume: &MemVolume, pages: u64) -> TxnManager {
     let txns = open(volume);
     txns.space()
         .raise_reserved_limit(
@@ -59,7 +59,7 @@ fn truncate_fully(txns: &TxnManager) -> u32 {
 fn a_hundred_million_transactions_take_few_pages() {
     let (volume, mut outcomes) = (MemVolume::new(), Vec::new());
     for round in 0..80 {
-        let txns = open_skipping_pages(&volume, 40);
+        let txns = reopen_with_advanced_xid_counter(&volume, 40);
         outcomes.extend(run_transactions(&txns, if round % 20 == 0 { 8000 } else { 50 }));
         assert_eq!(truncate_fully(&txns), 3);
     }
@@ -76,12 +76,12 @@ fn a_crash_anywhere_in_a_truncation_loses_no_outcome() {
     let volume = MemVolume::new();
     let outcomes: Vec<_> = [8000, 8000, 8000, 20, 20]
         .iter()
-        .flat_map(|count| run_transactions(&open_skipping_pages(&volume, 8), *count))
+        .flat_map(|count| run_transactions(&reopen_with_advanced_xid_counter(&volume, 8), *count))
         .step_by(5)
         .collect();
     let start = volume.vdl();
     truncate_fully(&open(&volume));
-    run_transactions(&open_skipping_pages(&volume, 12), 1);
+    run_transactions(&reopen_with_advanced_xid_counter(&volume, 12), 1);
     for cpl in volume.consistency_points().into_iter().filter(|cpl| *cpl > start) {
         let left = volume.simulate_crash(cpl);
         let txns = open(&left);
@@ -94,7 +94,7 @@ fn a_crash_anywhere_in_a_truncation_loses_no_outcome() {
 #[test]
 fn a_running_transaction_holds_back_the_watermark() {
     let volume = MemVolume::new();
-    let txns = open_skipping_pages(&volume, 1);
+    let txns = reopen_with_advanced_xid_counter(&volume, 1);
     let old = begin(&txns);
     let xid = old.xid().unwrap();
     run_transactions(&txns, 2 * XIDS_PER_PAGE as usize + 10);

@@ -65,7 +65,7 @@ fn conflicting_modes_exclude_each_other() {
 }
 
 #[test]
-fn locks_end_with_their_subtransaction() {
+fn aborting_a_subtransaction_releases_its_locks() {
     let txns = open(&MemVolume::new());
     let (a, b) = (begin(&txns, 1), begin(&txns, 2));
     lock(&a, table_tag(1), LockMode::Share).unwrap();
@@ -168,7 +168,7 @@ fn timeouts_and_interrupts_end_a_wait() {
 }
 
 #[test]
-fn a_deadlock_ends_one_of_its_members() {
+fn a_two_table_deadlock_aborts_one_transaction() {
     let txns = open(&MemVolume::new());
     let (a, b) = (begin(&txns, 11), begin(&txns, 22));
     lock(&a, table_tag(1), LockMode::AccessExclusive).unwrap();
@@ -212,7 +212,7 @@ fn a_lock_upgrade_deadlock_is_detected_immediately() {
 }
 
 #[test]
-fn a_deadlock_over_rows_and_tables() {
+fn a_deadlock_between_row_and_table_locks_is_detected() {
     let txns = open(&MemVolume::new());
     let (a, b) = (begin(&txns, 11), begin(&txns, 22));
     let (xid_a, _) = (a.xid().unwrap(), b.xid().unwrap());
@@ -265,7 +265,7 @@ fn a_soft_deadlock_is_resolved_by_reordering() {
 
 /// PostgreSQL's isolation test `deadlock-soft-2`: one waiter has to move ahead of two others in the queue.
 #[test]
-fn a_soft_deadlock_that_takes_two_reversals() {
+fn a_soft_deadlock_is_resolved_by_moving_a_waiter_ahead_of_two_others() {
     let txns = open(&MemVolume::new());
     let [s1, s2, s3, s4] = [1, 2, 3, 4].map(|pid| begin(&txns, pid));
     for txn in [&s2, &s3, &s4] {
@@ -321,7 +321,7 @@ fn a_hard_deadlock_is_found_behind_a_soft_one() {
 }
 
 #[test]
-fn acquiring_a_lock_depends_on_the_commit_that_released_it() {
+fn acquiring_a_lock_adds_a_durability_dependency_on_the_commit_that_released_it() {
     let volume = MemVolume::new();
     let txns = open(&volume);
     let (a, b, c) = (begin(&txns, 1), begin(&txns, 2), begin(&txns, 3));
@@ -341,7 +341,7 @@ fn acquiring_a_lock_depends_on_the_commit_that_released_it() {
 /// Tests that a row lock's next holder sees the previous holder's commit. A row may be locked to protect other rows,
 /// such as a parent row for its children, and the next holder must see the changes to those rows.
 #[test]
-fn acquiring_a_row_lock_depends_on_the_commit_that_released_it() {
+fn the_next_holder_of_a_row_lock_sees_the_previous_holders_commit() {
     let volume = MemVolume::new();
     let txns = open(&volume);
     let rows = txns.row_locks();
@@ -362,7 +362,7 @@ fn acquiring_a_row_lock_depends_on_the_commit_that_released_it() {
 }
 
 #[test]
-fn rows_are_locked_by_mode_and_followed_to_their_successors() {
+fn row_locks_conflict_by_mode_and_carry_over_to_new_row_versions() {
     let txns = open(&MemVolume::new());
     let (a, b, c) = (begin(&txns, 1), begin(&txns, 2), begin(&txns, 3));
     let [xid_a, xid_b, xid_c] = [&a, &b, &c].map(|txn| txn.xid().unwrap());

@@ -135,7 +135,7 @@ fn a_pruned_version_leaves_its_slot_unlocked() {
 /// Tests the foreign key case in which a child row's commit is not durable yet. A transaction that deletes the parent
 /// row must see that child row, even if the parent was updated in between.
 #[test]
-fn the_release_of_a_key_share_lock_carries_over_to_the_next_version() {
+fn a_released_key_share_lock_leaves_a_commit_dependency_on_the_next_row_version() {
     let volume = MemVolume::new();
     let txns = open(&volume);
     let (child, parent) = (begin(&txns, 1), begin(&txns, 2));
@@ -152,7 +152,7 @@ fn the_release_of_a_key_share_lock_carries_over_to_the_next_version() {
 /// One transaction keeps copying a row's locks to new row versions, while the locks' holder releases, rolls back and
 /// commits its subtransactions. The mutex simulates the page's latch.
 #[test]
-fn locks_follow_a_row_while_their_subtransactions_end() {
+fn row_locks_are_copied_to_new_versions_while_the_holders_subtransactions_end() {
     let txns = open(&MemVolume::new());
     let (version, is_done) = (std::sync::Mutex::new(0), AtomicBool::new(false));
     let row = |version: u32| row_key(version % 1000 * 16, 1);

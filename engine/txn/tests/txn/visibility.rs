@@ -56,7 +56,7 @@ fn a_snapshot_sees_what_is_durable_and_no_more() {
 }
 
 #[test]
-fn a_borrowed_snapshot_is_valid_until_its_lsn_is_no_longer_borrowable() {
+fn a_remote_snapshot_is_valid_until_the_minimum_snapshot_lsn_passes_it() {
     let txns = open(&MemVolume::new());
     let (early, late) = (begin(&txns), begin(&txns));
     let xids = [early.xid().unwrap(), late.xid().unwrap()];
@@ -139,7 +139,7 @@ fn a_non_durable_snapshot_waits_for_a_commit_still_being_appended() {
     volume.fence();
     reader.add_commit_dependency(xid);
     assert_eq!(reader.statement_snapshot().unwrap().lsn(), lsn);
-    reader.backend().depend_on_row_commit(lsn.next());
+    reader.backend().record_row_commit_dependency(lsn.next());
     assert!(reader.statement_snapshot().is_err(), "its subtransactions may not be in the table yet");
 }
 

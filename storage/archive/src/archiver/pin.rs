@@ -73,7 +73,7 @@ struct PinLimits {
 }
 
 impl PinLimits {
-    fn may_pin_fill_log(&self, after: Lsn, vdl: Lsn) -> bool {
+    fn exceeds_unarchived_record_limit(&self, after: Lsn, vdl: Lsn) -> bool {
         let earlier = self.lsns_skipped_by_recovery.start.saturating_sub(after.get());
         earlier + vdl.get().saturating_sub(after.get().max(self.lsns_skipped_by_recovery.end))
             > self.max_unarchived_records
@@ -96,7 +96,7 @@ fn run_log_retention_loop(
         follower.release_up_to(after);
         // A clone can detach from its origin only after the read floor has passed all its pages.
         let must_yield = follower.retained_bytes() >= limits.max_pinned_bytes
-            || moved.elapsed() >= WRITE_STALL_TIMEOUT && limits.may_pin_fill_log(after, vdl)
+            || moved.elapsed() >= WRITE_STALL_TIMEOUT && limits.exceeds_unarchived_record_limit(after, vdl)
             || moved.elapsed() >= STALL_TIMEOUT_TO_UNPIN
             || follower.is_disk_low()
             || volume.base_image_lsn().is_some();

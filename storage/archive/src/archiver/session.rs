@@ -550,7 +550,9 @@ impl<'a> ArchiveSession<'a> {
                 return Ok(());
             }
             if !self.catalog_includes_orphans {
-                self.folder.catalog.merge_from(self.folder.store.list_kinds(&[ObjectKind::PageImages])?);
+                self.folder
+                    .catalog
+                    .merge_from(self.folder.store.list_objects_of_kinds(&[ObjectKind::PageImages])?);
                 self.catalog_includes_orphans = true;
             }
             self.folder.delete(&expired)?;

@@ -69,11 +69,11 @@ pub(crate) fn verify(archive: &Store) -> Result<Vec<ArchiveError>> {
     let mut errors = Vec::new();
     for page_sorted_log in open_page_sorted_logs(archive)? {
         let failed: Vec<_> = page_sorted_log
-            .list_kinds(&PAGE_SORTED_LOG_OBJECT_KINDS)?
+            .list_objects_of_kinds(&PAGE_SORTED_LOG_OBJECT_KINDS)?
             .names()
             .filter_map(|name| Some((*name, page_sorted_log.get(name).err()?)))
             .collect();
-        let now = page_sorted_log.list_kinds(&PAGE_SORTED_LOG_OBJECT_KINDS)?;
+        let now = page_sorted_log.list_objects_of_kinds(&PAGE_SORTED_LOG_OBJECT_KINDS)?;
         errors.extend(failed.into_iter().filter(|(name, _)| now.contains(name)).map(|(_, error)| error));
     }
     Ok(errors)
@@ -228,7 +228,7 @@ impl PageSortedLogUpdate {
         };
         let reviews = || -> Result<usize> {
             let listed = Store::open_if_exists(newest.clone())?
-                .map(|page_sorted_log| page_sorted_log.list_kinds(&[ObjectKind::BaseImageIndex]))
+                .map(|page_sorted_log| page_sorted_log.list_objects_of_kinds(&[ObjectKind::BaseImageIndex]))
                 .transpose()?;
             Ok(listed.map_or(0, |listed| listed.names().len()) / CHECKPOINTS_PER_PAGE_SORTED_LOG_SIZE_CHECK)
         };
@@ -284,7 +284,7 @@ impl PageSortedLogUpdate {
         if page_sorted_logs
             .iter()
             .map(|page_sorted_log| {
-                Ok(page_sorted_log.list_kinds(&PAGE_SORTED_LOG_OBJECT_KINDS)?.total_bytes())
+                Ok(page_sorted_log.list_objects_of_kinds(&PAGE_SORTED_LOG_OBJECT_KINDS)?.total_bytes())
             })
             .sum::<Result<u64>>()?
             <= self.max_total_bytes
@@ -315,7 +315,7 @@ fn can_repair_by_removing_page_sorted_log(
     if !held.contains(object) {
         return page_sorted_log.has_object(object);
     }
-    for index in page_sorted_log.list_kinds(&[ObjectKind::BaseImageIndex])?.names() {
+    for index in page_sorted_log.list_objects_of_kinds(&[ObjectKind::BaseImageIndex])?.names() {
         if page_sorted_log.get_json::<BaseImageIndex>(index)?.objects().any(|needed| needed == *object) {
             return Ok(true);
         }
@@ -338,7 +338,7 @@ fn prune_checkpoints(archive: &Store, page_sorted_log: &Store, keep: impl Fn(usi
     if objects_held_by_clones(archive, page_sorted_log)?.is_none() {
         return Ok(());
     }
-    let all = page_sorted_log.list_kinds(&PAGE_SORTED_LOG_OBJECT_KINDS)?;
+    let all = page_sorted_log.list_objects_of_kinds(&PAGE_SORTED_LOG_OBJECT_KINDS)?;
     let kept: Vec<_> = all
         .names_of_kind(ObjectKind::BaseImageIndex)
         .rev()

@@ -30,7 +30,7 @@ impl BaseImage {
         let is_needed = |name: &ArchiveObjectName| {
             needed.contains(name) || name.kind == ObjectKind::Log && name.upto_lsn >= index.upto_lsn
         };
-        let all = self.store.list_kinds(&[
+        let all = self.store.list_objects_of_kinds(&[
             ObjectKind::BaseImageIndex,
             ObjectKind::PageImages,
             ObjectKind::Changes,

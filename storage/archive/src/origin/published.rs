@@ -52,7 +52,11 @@ impl BaseImage {
         let Some(held) = index.held.take() else { return Ok(None) };
         let (archive, here) = (
             held.open_store()?,
-            self.store.list_kinds(&[ObjectKind::BaseBackup, ObjectKind::PageImages, ObjectKind::Changes])?,
+            self.store.list_objects_of_kinds(&[
+                ObjectKind::BaseBackup,
+                ObjectKind::PageImages,
+                ObjectKind::Changes,
+            ])?,
         );
         let folder = Store::create(published_location(&archive, &held.hold))?;
         let share = |names: &[ArchiveObjectName]| {
@@ -99,7 +103,10 @@ impl RetentionHoldRef {
         let folder = Store::open(published_location(&self.open_store()?, &self.hold))?;
         BaseImageIndex::read_newest(&folder)?;
         let names = Vec::from_iter(
-            folder.list_kinds(&[ObjectKind::BaseBackup, ObjectKind::BaseImageIndex])?.names().copied(),
+            folder
+                .list_objects_of_kinds(&[ObjectKind::BaseBackup, ObjectKind::BaseImageIndex])?
+                .names()
+                .copied(),
         );
         folder.link_or_copy(&names, &Store::create(directory.to_owned().into())?)
     }
@@ -137,7 +144,7 @@ pub(crate) fn verify_clone_objects(archive: &Store, hold: &ArchiveObjectName) ->
 pub(crate) fn remove_clone_objects(archive: &Store, hold: &ArchiveObjectName) -> Result<()> {
     let Some(folder) = Store::open_if_exists(published_location(archive, hold))? else { return Ok(()) };
     for kind in head::PAGE_SORTED_LOG_OBJECT_KINDS {
-        folder.delete(&Vec::from_iter(folder.list_kinds(&[kind])?.names().copied()))?;
+        folder.delete(&Vec::from_iter(folder.list_objects_of_kinds(&[kind])?.names().copied()))?;
     }
     folder.destroy()
 }
@@ -145,7 +152,7 @@ pub(crate) fn remove_clone_objects(archive: &Store, hold: &ArchiveObjectName) ->
 fn read_index(archive: &Store, hold: &ArchiveObjectName) -> Result<Option<BaseImageIndex>> {
     let Some(folder) = Store::open_if_exists(published_location(archive, hold))? else { return Ok(None) };
     folder
-        .list_kinds(&[ObjectKind::BaseImageIndex])?
+        .list_objects_of_kinds(&[ObjectKind::BaseImageIndex])?
         .names()
         .last()
         .map(|name| folder.get_json(name))

@@ -91,7 +91,7 @@ impl BaseImageSource {
         let is_before = |name: &&ArchiveObjectName| {
             !plan.is_beyond_target(name.upto_lsn, Some(Time(name.serial.cast_signed())))
         };
-        let all = page_sorted_log.list_kinds(&[ObjectKind::BaseImageIndex]).ok()?;
+        let all = page_sorted_log.list_objects_of_kinds(&[ObjectKind::BaseImageIndex]).ok()?;
         let read = |name: &ArchiveObjectName| {
             Some((page_sorted_log.get_json::<BaseImageIndex>(name).ok()?, name.upto_lsn))
         };
@@ -107,7 +107,7 @@ impl BaseImageSource {
     pub(super) fn has_all_objects(&self, index: &BaseImageIndex) -> bool {
         let listed = self
             .page_sorted_log_or_archive_store()
-            .list_kinds(&[ObjectKind::PageImages, ObjectKind::Changes]);
+            .list_objects_of_kinds(&[ObjectKind::PageImages, ObjectKind::Changes]);
         listed.is_ok_and(|listed| {
             index.objects().all(|name| name.is_base_backup_images() || listed.contains(&name))
         })
@@ -134,11 +134,11 @@ impl BaseImageSource {
         &self,
         objects: impl Iterator<Item = ArchiveObjectName>,
     ) -> Result<Vec<ArchiveObjectName>> {
-        let mut listed = self.archive.list_kinds(&[ObjectKind::PageImages])?;
+        let mut listed = self.archive.list_objects_of_kinds(&[ObjectKind::PageImages])?;
         for store in
             self.page_sorted_log_store.iter().chain(self.published_objects.iter().map(|(folder, _)| folder))
         {
-            listed.merge_from(store.list_kinds(&[ObjectKind::PageImages, ObjectKind::Changes])?);
+            listed.merge_from(store.list_objects_of_kinds(&[ObjectKind::PageImages, ObjectKind::Changes])?);
         }
         Ok(objects.filter(|name| !listed.contains(name)).collect())
     }
@@ -168,8 +168,10 @@ impl BaseImage {
         let Some(store) = Store::open_if_exists(directory.to_owned().into())? else { return Ok(false) };
         let (mut index, _) = BaseImageIndex::read_newest(&store)?;
         let Some(held) = index.held.take() else { return Ok(false) };
-        let (source, here) =
-            (held.open_source()?, store.list_kinds(&[ObjectKind::PageImages, ObjectKind::Changes])?);
+        let (source, here) = (
+            held.open_source()?,
+            store.list_objects_of_kinds(&[ObjectKind::PageImages, ObjectKind::Changes])?,
+        );
         source.link_or_copy(index.objects().filter(|name| !here.contains(name)).collect(), &store)?;
         held.release()?;
         index.write_as_newest(&store).map(|_| true)

@@ -57,8 +57,9 @@ impl OwnedFolder {
             return Ok(());
         }
         self.confirm_ownership()?;
-        self.store
-            .delete(&Vec::from_iter(self.store.list_kinds(&[ObjectKind::SavedListing])?.names().copied()))?;
+        self.store.delete(&Vec::from_iter(
+            self.store.list_objects_of_kinds(&[ObjectKind::SavedListing])?.names().copied(),
+        ))?;
         let name = ArchiveObjectName { after_lsn: end, upto_lsn: end, ..name };
         // A write that reports failure may still have taken effect.
         self.saved_listing = Some(name);

@@ -14,7 +14,7 @@ use crate::{holds, snapshot};
 /// When a clone has a retention hold on the archive, `is_clone_snapshot` is true for a snapshot's name, there are
 /// several volumes, or the store fails.
 pub fn destroy_archive(location: Location, is_clone_snapshot: impl Fn(&str) -> bool) -> Result<bool> {
-    let found = Store::open_if_exists(location)?.map(Store::into_only_volume_store).transpose()?;
+    let found = Store::open_if_exists(location)?.map(Store::resolve_single_volume_store).transpose()?;
     let Some(store) = found.filter(Store::is_volume_folder) else { return Ok(false) };
     ensure_no_holds(&store)?;
     for name in store.list_subfolders(snapshot::SNAPSHOTS_FOLDER)? {

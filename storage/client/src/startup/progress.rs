@@ -52,7 +52,7 @@ mod tests {
     use redoubt_protocol::{Address, AppendAck};
 
     #[test]
-    fn only_a_higher_position_counts_as_progress() {
+    fn only_a_higher_scl_counts_as_progress() {
         let mut now = Instant::now();
         let mut headway = ProgressTracker::new(now);
         for (segment, scl, is_news) in

@@ -10,7 +10,7 @@ use redoubt_page::{Lsn, PageId};
 use crate::model::{Model, small_options};
 
 #[test]
-fn what_was_appended_is_read_back_after_reopening() {
+fn appended_records_are_read_back_after_reopening() {
     let storage = CrashSimStorage::new();
     let mut model = Model::default();
     let (volume, cluster) =

@@ -98,7 +98,7 @@ fn try_reserve_fails_for_a_writer_that_bypasses_the_throttle() {
 }
 
 #[test]
-fn the_log_is_followed_across_groups_and_writers() {
+fn a_follower_reads_the_log_across_protection_groups_and_writer_restarts() {
     let (storage, mut model) = (CrashSimStorage::new(), Model::default());
     let options = EmbeddedOptions { base_lsn: Lsn::new(1 << 40), ..small_options() };
     let (volume, cluster) =

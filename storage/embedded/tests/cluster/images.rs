@@ -51,7 +51,7 @@ fn a_hot_page_is_written_to_three_stores_once_per_coalescing_round() {
 }
 
 #[test]
-fn pages_that_are_read_again_and_again_get_images() {
+fn frequently_read_pages_are_materialized_as_images() {
     let ((volume, cluster), mut model) = (start_cluster(), Model::default());
     change_all_pages(&mut model, &volume);
     let deadline = Instant::now() + Duration::from_secs(60);
@@ -67,7 +67,7 @@ fn pages_that_are_read_again_and_again_get_images() {
 }
 
 #[test]
-fn pages_with_dozens_of_records_get_images_from_reads_under_writes_too() {
+fn reads_materialize_pages_with_many_records_even_during_writes() {
     let ((volume, cluster), mut model) = (start_cluster(), Model::default());
     let pages: Vec<PageId> = (0..PAGES).map(PageId::new).collect();
     for turn in 0..40 {
@@ -197,7 +197,7 @@ fn idle_log_releases_its_files_and_grows_again() {
 }
 
 #[test]
-fn discards_free_a_full_disk_once_the_read_floor_has_passed_them() {
+fn discarded_pages_free_a_full_disk_once_the_read_floor_passes_them() {
     const PAGE_COUNT: u64 = 1500;
     let (storage, mut random, mut model) = (CrashSimStorage::new(), SeededRng::new(2), Model::default());
     let options = EmbeddedOptions { segment_pages: 2048, ..small_options() };
@@ -234,7 +234,7 @@ fn discards_free_a_full_disk_once_the_read_floor_has_passed_them() {
 }
 
 #[test]
-fn one_busy_group_uses_all_shards() {
+fn idle_shards_steal_page_jobs_from_one_busy_protection_group() {
     let (storage, mut random, mut model) = (CrashSimStorage::new(), SeededRng::new(2), Model::default());
     let options = EmbeddedOptions { shard_count: 3, segment_pages: 256, ..small_options() };
     let (volume, cluster) =

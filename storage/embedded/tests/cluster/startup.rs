@@ -29,7 +29,7 @@ const INDEXING_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_READ_BYTES_PER_FULL_CHUNK: u64 = 4096 + (20 << 10) + 512 + (48 << 10);
 
 /// Returns options under which `coalesce_threshold_chunks` chunks may fill up before they are coalesced into images.
-fn options_with_threshold(coalesce_threshold_chunks: usize) -> EmbeddedOptions {
+fn options_with_coalesce_threshold(coalesce_threshold_chunks: usize) -> EmbeddedOptions {
     let shard_options = ShardOptions {
         log_bytes: 4 * (coalesce_threshold_chunks * CHUNK_BYTES) as u64,
         chunk_bytes: CHUNK_BYTES,
@@ -91,7 +91,7 @@ struct StartupCost {
 
 /// Fills `chunks` log chunks, simulates a crash, and measures the cost of restarting.
 fn measure_startup(chunks: u64) -> StartupCost {
-    let options = options_with_threshold(chunks as usize + 8);
+    let options = options_with_coalesce_threshold(chunks as usize + 8);
     let (counting, mut model) = (CountingStorage::default(), Model::default());
     let (volume, cluster) =
         EmbeddedCluster::create_on_storage(counting.clone(), options).expect("a new cluster");

@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_is_written_from_the_reserve() {
+    fn a_write_to_a_full_disk_uses_the_reserved_space() {
         let check = |free_bytes: u64, reserve_bytes: u64, expected: Option<(u64, u64)>| {
             let disk = std::cell::RefCell::new(MockDisk { free_bytes, reserve_bytes });
             struct SharedMockDisk<'a>(&'a std::cell::RefCell<MockDisk>);

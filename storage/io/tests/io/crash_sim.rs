@@ -115,7 +115,7 @@ fn flushed_data_is_never_lost() {
 }
 
 #[test]
-fn open_devices_fail_after_a_kill() {
+fn open_device_handles_fail_after_a_simulated_kill() {
     let storage = CrashSimStorage::new();
     block_on(async {
         let log = storage.open_log("log", 4096).await.expect("creates");
@@ -130,7 +130,7 @@ fn open_devices_fail_after_a_kill() {
 }
 
 #[test]
-fn growth_may_be_lost_until_it_is_flushed() {
+fn file_growth_may_be_lost_until_it_is_flushed() {
     let mut lengths = BTreeSet::new();
     for seed in 0..100 {
         let storage = CrashSimStorage::new();
@@ -173,7 +173,7 @@ fn a_flush_covers_only_what_was_written_before_it_began() {
 }
 
 #[test]
-fn a_kill_during_a_flush_fails_it() {
+fn a_pending_flush_fails_when_the_process_is_killed() {
     let storage = CrashSimStorage::new();
     let mut contents = BTreeSet::new();
     for seed in 0..40 {
@@ -212,7 +212,7 @@ fn a_flush_that_failed_cannot_be_repaired_by_another() {
 }
 
 #[test]
-fn injected_faults_happen_once() {
+fn each_injected_fault_fails_only_one_operation() {
     let storage = CrashSimStorage::new();
     block_on(async {
         let log = storage.open_log("log", 1024).await.expect("creates");

@@ -20,7 +20,7 @@ pub fn available_backends() -> Vec<IoBackend> {
 }
 
 #[test]
-fn every_backend_meets_the_contract() {
+fn every_io_backend_passes_the_storage_contract_checks() {
     for device in available_backends() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let storage = open(directory.path(), device);

@@ -69,7 +69,7 @@ fn temporary_files_left_by_a_crash_are_removed() {
 }
 
 #[test]
-fn a_log_occupies_its_blocks_from_the_start() {
+fn a_new_log_file_is_fully_preallocated() {
     use std::os::unix::fs::MetadataExt;
     let directory = tempfile::tempdir().expect("a temporary directory");
     block_on(open(directory.path()).open_log("log", 3_000_000)).expect("creates");

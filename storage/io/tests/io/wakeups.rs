@@ -227,7 +227,7 @@ fn a_dropped_write_keeps_its_buffer_and_a_full_queue_loses_nothing() {
 }
 
 #[test]
-fn lent_threads_perform_writes_and_lose_no_wakeups() {
+fn waking_threads_perform_writes_inline_and_lose_no_wakeups() {
     for device in available_backends() {
         let ended = run_with_timeout(device, move |storage| async move {
             let log = storage.open_log("log", 4096).await.expect("a log");

@@ -73,7 +73,7 @@ impl ActiveIndex {
     }
 
     /// Links the next batch of index entries into the per-page lists. Returns whether unlinked entries remain.
-    pub fn link_next_entries_into_page_lists(&self) -> bool {
+    pub fn link_next_entry_batch(&self) -> bool {
         let EntryListsByPage { newest_entry_by_page: newest_entry, previous_entry } =
             &mut *self.page_lists.borrow_mut();
         for entry in self.entries[previous_entry.len()..].iter().take(ENTRIES_LINKED_PER_STEP) {
@@ -85,7 +85,7 @@ impl ActiveIndex {
 
     /// Calls `visit` for each entry of the page, newest first.
     pub fn for_each_page_entry(&self, page: PageId, mut visit: impl FnMut(&IndexEntry)) {
-        while self.link_next_entries_into_page_lists() {}
+        while self.link_next_entry_batch() {}
         let EntryListsByPage { newest_entry_by_page: newest_entry, previous_entry } =
             &*self.page_lists.borrow();
         let mut place = newest_entry.get(&page).copied().unwrap_or(END_OF_LIST);

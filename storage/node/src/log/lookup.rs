@@ -78,7 +78,7 @@ impl<S: Storage> Log<S> {
         let wanted = |entry: &IndexEntry| entry.page == page && entry.lsn > above && entry.lsn <= upto;
         let (mut found, mut blocks) = (Vec::new(), Vec::new());
         for chunk in self.chunks_overlapping(pg, above, upto) {
-            while chunk.active_index().is_some_and(|index| index.link_next_entries_into_page_lists()) {
+            while chunk.active_index().is_some_and(|index| index.link_next_entry_batch()) {
                 yield_if_time_slice_used().await;
             }
             match &*chunk.index.borrow() {

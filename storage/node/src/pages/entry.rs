@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_round_trips_and_damaged_input_does_not_panic() {
+    fn a_page_entry_list_round_trips_and_damaged_input_does_not_panic() {
         let blob = BlobRef { offset: u64::MAX, len: 9, checksum: 7, encoding: Encoding::Zstd };
         let both = PageEntry { lsn: Lsn::MAX, image: Some(blob), delta: Some(blob) };
         let list = vec![

@@ -102,7 +102,7 @@ impl CoalesceState {
 
     /// Returns whether coalescing has been blocked since the last call. If so, the caller must wake the background
     /// loop.
-    pub(super) fn take_was_blocked(&self) -> bool {
+    pub(super) fn take_blocked_flag(&self) -> bool {
         self.is_blocked.take()
     }
 
@@ -218,14 +218,14 @@ impl<S: Storage> Shard<S> {
         // When idle, coalesce so that reads and the next startup have fewer records to apply.
         match self.nodes.len() {
             _ if full <= 1 || !self.handle.is_idle() => None,
-            1 => self.remaining_idle_page_images().map(CoalesceReason::Opportunistic),
+            1 => self.remaining_idle_image_budget().map(CoalesceReason::Opportunistic),
             _ => Some(CoalesceReason::Opportunistic(usize::MAX)),
         }
     }
 
     /// Returns how many more page images may be written by coalescing while idle, before the next periodic tick.
     /// Applies only to a node that is alone in its shard.
-    fn remaining_idle_page_images(&self) -> Option<usize> {
+    fn remaining_idle_image_budget(&self) -> Option<usize> {
         let ticks = self.handle.periodic_ticks();
         if self.coalesce_state.idle_tick_and_image_budget.get().0 != ticks {
             self.coalesce_state.idle_tick_and_image_budget.set((ticks, IDLE_PAGE_IMAGES_PER_TICK));
@@ -278,7 +278,7 @@ impl<S: Storage> Shard<S> {
                 self.coalesce_state.is_blocked.set(true);
                 self.handle.request_vdl_and_read_floor(lsn);
                 if self.writes.is_waiting_for_space() {
-                    self.persist_received_positions();
+                    self.persist_received_vdl_and_read_floor();
                 }
                 return Ok(false);
             }
@@ -353,7 +353,7 @@ impl<S: Storage> Shard<S> {
 
     /// Persists the VDL and read floor that came with batches still waiting for log space, without waiting to write
     /// those batches' records. The newer values may allow log space to be freed.
-    fn persist_received_positions(&self) {
+    fn persist_received_vdl_and_read_floor(&self) {
         for (slot, node) in self.nodes.iter().enumerate() {
             for core in node.segments.borrow_mut().values_mut() {
                 core.persist_vdl_and_read_floor();

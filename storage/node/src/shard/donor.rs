@@ -77,13 +77,13 @@ impl<S: Storage> Shard<S> {
     ) -> Result<(), ShardError> {
         let id = TransferId::from_message(&request);
         if let Some(slot) = self.slot_of_segment(request.from) {
-            self.send_and_read_ahead(slot, to, request).await?;
+            self.send_images_and_read_ahead(slot, to, request).await?;
         }
         self.handle_catch_up_event(CatchUpEvent::ServePagesFinished(id));
         Ok(())
     }
 
-    async fn send_and_read_ahead(
+    async fn send_images_and_read_ahead(
         &self,
         slot: usize,
         to: SenderId,

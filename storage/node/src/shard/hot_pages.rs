@@ -97,7 +97,7 @@ impl HotPages {
 impl<S: Storage> Shard<S> {
     /// Notes that a read applied `records` log records to a page. If there were many, schedules a new image of the
     /// page, so that the next read need not apply them again.
-    pub(super) fn on_page_materialised(&self, image: &Page, records: usize) {
+    pub(super) fn on_page_materialized(&self, image: &Page, records: usize) {
         let page = image.page_id();
         self.update_counters(|counters| counters.records_applied += records as u64);
         if records >= RECORDS_BEFORE_NEW_IMAGE as usize {
@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_chain_is_reported_once_until_the_next_image() {
+    fn a_page_with_a_long_record_chain_is_reported_once_until_its_next_image() {
         let (mut chains, page) = (HotPages::default(), PageId::new(7));
         chains.add_records(page, RECORDS_BEFORE_NEW_IMAGE - 1);
         assert!(chains.take_long_chain_pages().is_empty());

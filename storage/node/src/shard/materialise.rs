@@ -73,7 +73,7 @@ impl<S: Storage> Shard<S> {
     ) -> Result<Page, MaterialiseError> {
         loop {
             let contained = self.applied_lsn(slot, pg);
-            let made = self.try_materialise_page(work, slot, pg, page, upto, contained).await;
+            let made = self.try_materialize_page(work, slot, pg, page, upto, contained).await;
             // The other nodes continue without a node whose store is lost, and drop records that its old images lack.
             if self.nodes[slot].needs_rebuild.get() {
                 return Err(MaterialiseError::LostStore);
@@ -88,7 +88,7 @@ impl<S: Storage> Shard<S> {
                 // A page that needed no records is not copied into the cache, because the kernel's page cache has its
                 // image.
                 if records > 0 {
-                    self.on_page_materialised(&made, records);
+                    self.on_page_materialized(&made, records);
                     self.reads.cache_page(page, &made, upto);
                 }
                 return Ok(made);
@@ -104,7 +104,7 @@ impl<S: Storage> Shard<S> {
         segment.map_or(Lsn::ZERO, |segment| node.store.borrow().applied_lsn(segment))
     }
 
-    async fn try_materialise_page(
+    async fn try_materialize_page(
         &self,
         work: &PageJobPool,
         slot: usize,

@@ -122,14 +122,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_fill_rises_linearly_beyond_the_coalescing_threshold() {
+    fn reported_log_fill_rises_linearly_above_the_coalescing_threshold() {
         let fills = [0, 32, 33, 34, 80, 125].map(|full| fill_permille(full, 127 - full, 32));
         assert_eq!(fills, [0, 0, 0, 10, 505, 989]);
         assert_eq!(fill_permille(0, 0, 0), 0);
     }
 
     #[test]
-    fn large_changes_are_reported_at_once_and_a_backlog_at_each_tick() {
+    fn large_log_fill_changes_are_reported_at_once_and_a_backlog_every_tick() {
         let is_due = |(fill_permille, tick), last| {
             LogFillReport { fill_permille, tick }.should_send(LogFillReport { fill_permille: last, tick: 0 })
         };
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn the_pause_grows_with_the_fill_and_the_write() {
+    fn coalescing_pause_grows_with_log_fill_and_write_size() {
         assert_eq!(pause_duration(500, 1 << 20), Duration::ZERO);
         assert_eq!(pause_duration(1000, 0), Duration::ZERO);
         assert_eq!(pause_duration(750, 1 << 20), MAX_COALESCING_PAUSE / 4);

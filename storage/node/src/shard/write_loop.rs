@@ -106,7 +106,7 @@ impl<S: Storage> Shard<S> {
                 || is_tick
                     && (self.coalesce_state.hot_pages.borrow().has_materialised_pages()
                         || self.pages_due_for_scrub() > 0);
-            if self.coalesce_state.take_was_blocked() | self.writes.is_waiting_for_space() | is_idle {
+            if self.coalesce_state.take_blocked_flag() | self.writes.is_waiting_for_space() | is_idle {
                 self.background_loop_wakeup.set();
             }
             if self.is_reclaim_due() || self.has_bulk_loaded_pages_to_store() {

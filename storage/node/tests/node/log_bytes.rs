@@ -130,7 +130,7 @@ fn lsns_upto(count: u64) -> BTreeSet<u64> {
 }
 
 #[test]
-fn records_are_found_while_scanned_and_when_sealed() {
+fn log_records_are_readable_before_and_after_chunks_are_sealed() {
     let storage = CrashSimStorage::new();
     let log = create(&storage);
     fill(&log, 1, 1500);
@@ -152,7 +152,7 @@ fn records_are_found_while_scanned_and_when_sealed() {
 /// Checks that compressed records, like those of a bulk load, can be found. However the index was built, it must hold
 /// offsets into the uncompressed records.
 #[test]
-fn compressed_records_are_found_like_others() {
+fn compressed_log_records_are_readable_through_the_index() {
     let storage = CrashSimStorage::new();
     let log = create(&storage);
     let groups = [

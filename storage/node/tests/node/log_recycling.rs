@@ -43,14 +43,14 @@ fn a_lagging_node_does_not_cause_later_records_to_be_lost() {
 /// images were written, because the first store already had them. The second store was wrongly marked as having them
 /// too, and the records were dropped.
 #[test]
-fn a_store_that_missed_a_commit_gets_the_images() {
+fn a_page_store_that_missed_a_commit_gets_its_page_images_after_restart() {
     check_after_restart(harness_with_missed_commit());
 }
 
 /// Tests that an unusable page store can be rebuilt from another node's store, even if a crash made that store miss its
 /// last commit.
 #[test]
-fn a_store_is_rebuilt_from_one_that_missed_a_commit() {
+fn a_page_store_is_rebuilt_from_a_peer_store_that_missed_a_commit() {
     let nodes = harness_with_missed_commit();
     let store = store_file(&nodes, 0);
     let len_bytes = nodes.storage.durable_contents(&store).expect("it exists").len();
@@ -127,7 +127,7 @@ fn a_full_log_is_recycled_although_one_node_lacks_its_records() {
 /// these positions only together with the records. The node must persist the positions although it has no space for the
 /// records.
 #[test]
-fn a_full_log_persists_the_positions_of_records_that_do_not_fit() {
+fn a_full_log_still_persists_the_vdl_and_read_floor_of_records_that_do_not_fit() {
     let mut nodes = ShardHarness::new(6);
     nodes.omits_vdl = true;
     while nodes.scl(0) == nodes.last_lsn {
@@ -184,7 +184,7 @@ fn a_gap_longer_than_the_log_is_filled() {
 /// Tests a batch of which only the first part fits in the log. The log chunk with that part must not be recycled,
 /// because the whole batch is acknowledged once the rest is written.
 #[test]
-fn the_start_of_a_batch_that_waits_for_space_is_not_recycled() {
+fn a_log_chunk_holding_a_partly_written_batch_is_not_recycled() {
     let mut nodes = ShardHarness::new(6);
     nodes.append_record(0, LONG_ITEM_BYTES, &all_nodes(), true);
     nodes.append_batch(400, LONG_ITEM_BYTES);
@@ -196,7 +196,7 @@ fn the_start_of_a_batch_that_waits_for_space_is_not_recycled() {
 /// A transfer of pages to a peer stops coalescing at the transfer's LSN, and a peer without disk space restarts its
 /// transfer repeatedly. Each restart must release the previous LSN, or a DROP could never free space.
 #[test]
-fn a_restarted_transfer_releases_its_old_pin() {
+fn a_restarted_page_transfer_does_not_block_log_recycling() {
     let mut nodes = ShardHarness::new(12);
     (0..3).for_each(|page| nodes.append_record(page, LONG_ITEM_BYTES, &all_nodes(), true));
     let peers = [1, 2];

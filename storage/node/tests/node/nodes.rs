@@ -398,7 +398,7 @@ fn a_sealed_newest_chunk_is_not_treated_as_damage() {
 }
 
 #[test]
-fn a_new_group_does_not_replace_one_with_records() {
+fn creating_a_segment_does_not_replace_one_that_has_records() {
     let mut nodes = ShardHarness::new(6);
     nodes.append_record(1, 100, &all_nodes(), false);
     let member = GroupMember { segment: SegmentId::new(99), ..nodes.membership.members()[0] };

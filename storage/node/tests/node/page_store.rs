@@ -145,14 +145,14 @@ fn run(seed: u64) {
 }
 
 #[test]
-fn a_commit_is_atomic() {
+fn a_page_store_commit_is_atomic_across_crashes() {
     for seed in 0..40 {
         run(seed);
     }
 }
 
 #[test]
-fn the_file_stops_growing() {
+fn the_page_file_stops_growing_under_repeated_overwrites() {
     let storage = CrashSimStorage::new();
     let device = block_on(storage.open_pages(STORE_FILE_NAME)).expect("created");
     let store = block_on(PageStore::create(device, STORE_ID, options(4))).expect("created");
@@ -246,7 +246,7 @@ fn a_lost_write_is_detected() {
 }
 
 #[test]
-fn without_superblocks_a_store_is_lost_and_not_empty() {
+fn a_page_store_without_a_valid_superblock_is_reported_as_lost() {
     let storage = CrashSimStorage::new();
     let device = block_on(storage.open_pages(STORE_FILE_NAME)).expect("created");
     drop(block_on(PageStore::create(device, STORE_ID, options(0))).expect("created"));

@@ -49,7 +49,7 @@ const ITEMS: [&[u8]; 6] =
     [&[8, 8, 1, 0xff, 2, 1, 1], &[8, 8, 1, 5], &[8, 8, 0], &[3], &[8, 8, 9, 1, 7], &[8, 8]];
 
 #[test]
-fn rows_are_dropped_only_if_they_definitely_fail() {
+fn a_page_filter_drops_only_rows_that_definitely_fail_its_condition() {
     let (filter, mut rows) = (below_five_filter(KEEP_ROW_JUMP_TARGET).expect("sound"), Vec::new());
     assert!(!filter.filter_page(&page(&[ITEMS[0], &[8, 8, 4, 1]]), &mut rows), "a field is cut short");
     assert!(!filter.filter_page(&Page::never_written(PageId::new(1)), &mut rows));
@@ -60,7 +60,7 @@ fn rows_are_dropped_only_if_they_definitely_fail() {
 }
 
 #[test]
-fn damaged_programs_and_responses_never_panic() {
+fn damaged_row_filters_and_responses_cause_no_panic() {
     let (mut seeded, mut program, page) = (SeededRng::new(1), Vec::new(), page(&ITEMS));
     below_five_filter(KEEP_ROW_JUMP_TARGET).expect("sound").encode(&mut program);
     assert_eq!(RowFilter::decode(&program), below_five_filter(KEEP_ROW_JUMP_TARGET));
@@ -108,7 +108,7 @@ fn aggregate_rows(role: FieldRole, flags: u8, fields: &[&[u8]]) -> Option<Vec<Ve
 }
 
 #[test]
-fn groups_keep_count_sum_minimum_and_maximum() {
+fn pushed_down_aggregation_computes_count_sum_min_and_max_per_group() {
     let check = |role, fields: &[&[u8]], expect: &[&[i64]]| {
         assert_eq!(aggregate_rows(role, 3, fields).expect("folded"), expect);
         assert_eq!(aggregate_rows(role, 1, fields), None, "without the flag");

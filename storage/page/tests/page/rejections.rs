@@ -152,7 +152,7 @@ fn damaged_records_are_rejected() {
 }
 
 #[test]
-fn operations_at_the_limits() {
+fn page_operations_are_accepted_up_to_the_size_limits_and_rejected_beyond() {
     let mut page = Page::never_written(PAGE_ID);
     assert!(!page.fits(0));
     assert_eq!(apply_op(&mut page, &Op::Compact), Err(ApplyError::NotInitialised));

@@ -269,7 +269,7 @@ impl MembershipCore {
             RepairProgress::Published(target) => {
                 if core::mem::replace(&mut change.step, ChangeStep::Installing) == ChangeStep::Publishing {
                     writer.begin_membership_repair(pg, target);
-                    self.queue_send_pending(writer, pg);
+                    self.request_send_of_pending_messages(writer, pg);
                 }
             }
         }

@@ -226,7 +226,7 @@ impl SegmentCore {
     /// The SCL that the segment would have after applying a later truncation history, or `None` if that history
     /// truncates records that this segment can no longer undo.
     pub fn scl_after_truncation(&self, history: &crate::history::TruncationHistory) -> Option<Lsn> {
-        crate::recovery_decision::untruncated_scl(&self.seal_report(RequestId::new(0)), history)
+        crate::recovery_decision::reported_scl_after_truncation(&self.seal_report(RequestId::new(0)), history)
     }
 
     /// The segment's current state, as reported to a recovery.

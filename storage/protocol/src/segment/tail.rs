@@ -60,7 +60,7 @@ enum SubstitutionState {
 impl SubstitutionState {
     /// Advances the stalled tail segment's timer to `now_ms`. If it is time to ask a peer for pages, returns that
     /// peer's round-robin index.
-    fn poll_peer_to_request(&mut self, now_ms: u64) -> Option<usize> {
+    fn poll_next_peer_to_ask(&mut self, now_ms: u64) -> Option<usize> {
         let turn = match *self {
             SubstitutionState::TimerNotStarted => {
                 *self = SubstitutionState::WaitingForFullSegments {
@@ -169,7 +169,7 @@ impl SegmentCore {
     pub(crate) fn take_tail_requests(&mut self, now_ms: u64) -> Vec<(Option<SenderId>, Message)> {
         self.tail_state.stall = self.tail_state.stall.filter(|_| self.is_tail_segment_stalled());
         let turn =
-            self.tail_state.stall.as_mut().and_then(|stuck| stuck.substitution.poll_peer_to_request(now_ms));
+            self.tail_state.stall.as_mut().and_then(|stuck| stuck.substitution.poll_next_peer_to_ask(now_ms));
         if !self.must_query_full_segments() {
             return Vec::new();
         }

@@ -185,7 +185,7 @@ fn local_peers_are_queried_until_the_group_is_in_sync() {
 }
 
 #[test]
-fn an_embedded_transfer_is_retried_and_then_replaced() {
+fn a_stalled_page_transfer_is_retried_and_then_falls_back_to_a_local_peer() {
     let table = vec![
         (0, Step::Pages(pages_message(3, 40, 0, Some(50))), "stage anew 0, ask@2 0..50 at 40"),
         (0, Step::Event(CatchUpEvent::BackgroundPassFinished), ""),
@@ -209,7 +209,7 @@ fn a_donor_without_a_connection_is_abandoned_at_once() {
 }
 
 #[test]
-fn a_transfer_counts_once_its_commit_is_durable() {
+fn a_page_transfer_takes_effect_only_once_its_commit_is_durable() {
     let committed = |token| Step::Event(CatchUpEvent::PagesCommitted(address(), ControlToken::new(token)));
     let mut process = networked_shard();
     let table = vec![
@@ -268,7 +268,7 @@ fn a_donor_serves_one_message_at_a_time_and_resends_with_backoff() {
 }
 
 #[test]
-fn a_pin_lasts_while_pages_are_requested_or_read() {
+fn a_donor_keeps_its_lsn_pinned_while_pages_are_requested_or_read() {
     let out_of_space = || Step::Event(CatchUpEvent::OutOfSpace);
     let mut shard = embedded_shard();
     let table = vec![

@@ -336,7 +336,7 @@ fn a_frame_is_its_header_followed_by_the_shared_bytes() {
 }
 
 #[test]
-fn frames_are_checked() {
+fn decoding_rejects_malformed_frames() {
     let frame = |bytes: &[u8]| Message::decode(&SharedBytes::from(bytes.to_vec())).map(|_| ());
     let good = Message::StatusRequest(StatusRequest { to: address(), request: request_id() }).to_bytes();
     let changed = |at: usize, to: u8| {

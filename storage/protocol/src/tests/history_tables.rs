@@ -16,7 +16,7 @@ fn range(after: u64, upto: u64, by: u64) -> TruncatedRange {
 }
 
 #[test]
-fn ranges_are_checked() {
+fn truncation_history_rejects_empty_and_out_of_order_ranges() {
     let table = [
         (5, alloc::vec![], Ok(())),
         (5, alloc::vec![range(10, 20, 2), range(30, 40, 5)], Ok(())),
@@ -60,7 +60,7 @@ fn truncated_lsns_are_identified() {
 }
 
 #[test]
-fn histories_are_extended() {
+fn extending_a_truncation_history_appends_or_replaces_ranges() {
     let history = TruncationHistory::from_ranges(epoch(3), alloc::vec![range(10, 20, 2), range(30, 40, 3)])
         .expect("a history");
     let table = [
@@ -85,7 +85,7 @@ fn histories_are_extended() {
 /// Adds random truncated ranges to a truncation history, and compares it with a model that is a plain set of truncated
 /// LSNs.
 #[test]
-fn extensions_agree_with_a_model() {
+fn truncation_history_matches_a_model() {
     let mut rng = Rng::new(3);
     for _ in 0..300 {
         let mut history = TruncationHistory::new(epoch(1));

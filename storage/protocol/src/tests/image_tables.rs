@@ -88,7 +88,7 @@ fn partly_coalesced_segment() -> SegmentCore {
 }
 
 #[test]
-fn a_late_first_message_gives_the_next_source_more_time() {
+fn a_late_transfer_offer_extends_the_timeout_for_the_next_source() {
     let mut core = partly_coalesced_segment();
     core.on_message(OTHER_SENDER, transfer_offer_message(3, 9, 40));
     (0..6).for_each(|_| drop(core.retry_image_requests()));
@@ -151,7 +151,7 @@ fn donors_share_the_pages_and_take_over_from_an_unresponsive_one() {
 }
 
 #[test]
-fn waiting_records_are_dropped_to_make_space_for_the_gap() {
+fn records_above_a_gap_are_dropped_to_make_room_for_the_missing_ones() {
     let mut core = segment();
     append(&mut core, 5, 6, 9);
     complete_flush(&mut core, 1);
@@ -171,7 +171,7 @@ fn waiting_records_are_dropped_to_make_space_for_the_gap() {
 }
 
 #[test]
-fn a_gap_closes_even_when_the_waiting_list_is_full() {
+fn a_record_that_fills_a_gap_is_accepted_even_at_the_gap_limit() {
     let (mut core, most) = (segment(), crate::links::MAX_WAITING_EXTENTS as u64);
     (10..10 + most).for_each(|record| append(&mut core, record - 1, record, record));
     complete_flush(&mut core, most);

@@ -100,7 +100,7 @@ fn a_node_that_returns_keeps_its_segment() {
 }
 
 #[test]
-fn few_segments_of_an_absent_node_are_replaced_at_a_time() {
+fn concurrent_segment_replacements_for_an_absent_node_are_limited() {
     let mut cluster = Cluster::new(&[1, 2, 3, 4, 5, 6], &[7]);
     (1..40).for_each(|_| _ = cluster.writer.add_group(six_members(1)));
     cluster.tick_and_list_nodes(0, &[1]);
@@ -109,7 +109,7 @@ fn few_segments_of_an_absent_node_are_replaced_at_a_time() {
 }
 
 #[test]
-fn time_in_which_the_writer_is_partitioned_does_not_count() {
+fn time_while_the_writer_is_partitioned_does_not_count_toward_replacing_a_node() {
     let mut cluster = Cluster::new(&[1, 2, 3, 4, 5, 6], &[7]);
     cluster.tick_and_list_nodes(0, &[1, 2, 3, 4, 5, 6, 7]);
     cluster.tick_and_list_nodes(REPLACE_AFTER_MS, &[1, 2, 3, 4, 5, 6, 7]);
@@ -118,7 +118,7 @@ fn time_in_which_the_writer_is_partitioned_does_not_count() {
 }
 
 #[test]
-fn draining_the_destination_reverts_a_move() {
+fn draining_the_destination_node_reverts_a_segment_move() {
     let mut cluster = Cluster::new(&[2, 3, 4, 5, 6, 7], &[]);
     assert_eq!(cluster.tick_and_list_nodes(0, &[]), [1, 2, 3, 4, 5, 6, 7]);
     cluster.set_pool(&[1, 2, 3, 4, 5, 6], &[]);

@@ -24,7 +24,7 @@ fn is_met_by(quorum: &QuorumSet, subset: u32) -> bool {
 }
 
 #[test]
-fn malformed_expressions_are_rejected() {
+fn malformed_quorum_expressions_are_rejected() {
     let mut deep = at_least(1, &[1]);
     for _ in 0..8 {
         deep = QuorumSet::And(vec![deep]);
@@ -69,7 +69,7 @@ fn overlaps_brute_force(first: &QuorumSet, second: &QuorumSet, segments: u32) ->
 }
 
 #[test]
-fn overlap_agrees_with_brute_force() {
+fn quorum_intersection_check_agrees_with_brute_force() {
     let all = [1, 2, 3, 4, 5, 6];
     let replaced = [1, 2, 3, 4, 5, 7];
     let nested_write =
@@ -95,7 +95,7 @@ fn overlap_agrees_with_brute_force() {
 }
 
 #[test]
-fn overlap_is_checked_when_a_membership_is_made() {
+fn creating_a_membership_checks_that_its_quorums_overlap() {
     let members = |n: u64| (1..=n).map(|s| member(s, 0)).collect::<Vec<_>>();
     let make = |n: u64, write: QuorumSet, read: QuorumSet| {
         Membership::new(MembershipEpoch::new(1), members(n), vec![ReadWriteQuorums { write, read }])
@@ -118,7 +118,7 @@ fn overlap_is_checked_when_a_membership_is_made() {
 }
 
 #[test]
-fn uniform_memberships_are_majorities() {
+fn default_write_quorum_is_a_majority_and_overlaps_the_read_quorum() {
     for n in 1_u64..=12 {
         let members = (1..=n).map(|s| member(s, 0)).collect();
         let membership =
@@ -133,7 +133,7 @@ fn uniform_memberships_are_majorities() {
 }
 
 #[test]
-fn full_and_tail_segments() {
+fn tail_segments_count_for_writes_but_cannot_form_a_read_quorum_alone() {
     let members = (1..=6).map(|s| crate::GroupMember { zone: crate::Zone::new(s as u8 % 3), ..member(s, 0) });
     let membership =
         Membership::with_tail_segments(MembershipEpoch::new(1), members.collect()).expect("overlaps");
@@ -188,14 +188,17 @@ fn replacements_can_nest_and_complete_or_revert() {
             membership = membership.without_segment(SegmentId::new(*segment)).expect("an outcome");
         }
         assert_eq!(membership.quorum_alternatives().len(), 1);
-        assert_eq!(*membership.write_quorum(), at_least_in_same_order(4, membership.write_quorum(), left));
+        assert_eq!(
+            *membership.write_quorum(),
+            at_least_quorum_ordered_like(4, membership.write_quorum(), left)
+        );
         assert_eq!(membership.epoch(), MembershipEpoch::new(5), "every step is a new epoch");
     }
 }
 
 /// Builds the quorum expression "at least `min_count` of the segments in `expected`", listing the segments in the same
 /// order as `found` does.
-fn at_least_in_same_order(min_count: u8, found: &QuorumSet, expected: &[u64]) -> QuorumSet {
+fn at_least_quorum_ordered_like(min_count: u8, found: &QuorumSet, expected: &[u64]) -> QuorumSet {
     let QuorumSet::AtLeast { segments, .. } = found else { panic!("one term, not {found:?}") };
     let mut sorted = segments.clone();
     sorted.sort_unstable();
@@ -204,7 +207,7 @@ fn at_least_in_same_order(min_count: u8, found: &QuorumSet, expected: &[u64]) ->
 }
 
 #[test]
-fn impossible_changes_are_rejected() {
+fn impossible_membership_changes_are_rejected() {
     let old = six_members(1);
     let table = [(9, 10), (6, 3)];
     for (failed, joining) in table {

@@ -81,7 +81,7 @@ fn decide_for_one_group(reports: &[(u64, u64, u64)]) -> RecoveryDecision {
 }
 
 #[test]
-fn the_highest_scl_of_a_group_counts() {
+fn recovery_derives_vcl_and_vdl_from_the_highest_scl_in_a_group() {
     // Each case has the reports, then the expected VCL and VDL.
     let table: [(LsnRuns<'_>, u64, u64); 5] = [
         (&[(0, 0, 0), (0, 0, 0), (0, 0, 0), (0, 0, 0)], 0, 0),
@@ -113,7 +113,7 @@ fn four_identical_reports(first: SealReport) -> Vec<SealReport> {
 }
 
 #[test]
-fn the_volume_chain_is_walked_across_groups() {
+fn recovery_follows_the_record_chain_across_protection_groups() {
     let one = seal_report(1, 0, 0, &[(0, 1, 2), (4, 5, 6), (8, 9, 9)], &[2, 6]);
     // Each case has the other group's records, then the expected VCL, VDL and tails.
     type Row<'a> = (LsnRuns<'a>, &'a [u64], u64, u64, [u64; 2]);
@@ -137,7 +137,7 @@ fn the_volume_chain_is_walked_across_groups() {
 /// Tests that segments may rely on a VDL they have persisted even before the recovery has finished copying records. A
 /// VDL that was acknowledged to a writer stays durable.
 #[test]
-fn the_persisted_vdl_is_final_before_the_copies_finish() {
+fn the_persisted_vdl_is_final_before_recovery_finishes_copying_records() {
     // One group has no persisted VDL, and the other has one between its records. Each case has that VDL and the
     // expected tails at it.
     let one = seal_report(1, 0, 0, &[(0, 1, 2), (4, 5, 6), (8, 9, 9)], &[2, 6]);
@@ -159,7 +159,7 @@ fn the_persisted_vdl_is_final_before_the_copies_finish() {
 
 /// The volume chain continues above a truncated range.
 #[test]
-fn the_chain_crosses_truncated_ranges() {
+fn recovery_follows_the_record_chain_across_truncated_ranges() {
     let lived = history(2, &[(5, 50, 2)]);
     let with = |mut r: SealReport| {
         r.history = Arc::clone(&lived);
@@ -240,7 +240,7 @@ fn the_history_of_an_incomplete_recovery_is_ignored() {
 }
 
 #[test]
-fn insufficient_reports_give_no_decision() {
+fn recovery_makes_no_decision_from_insufficient_seal_reports() {
     let whole = || four_identical_reports(seal_report(1, 0, 0, &[(0, 1, 3)], &[3]));
     let spoiled = |spoil: fn(&mut SealReport), count: usize| {
         let mut reports = whole();
@@ -289,7 +289,7 @@ fn insufficient_reports_give_no_decision() {
 /// Incorrect segment reports can exhaust the LSN space, so that a new writer could not allocate a single LSN. The
 /// recovery must reject them.
 #[test]
-fn lsn_exhaustion_is_rejected() {
+fn recovery_rejects_reports_that_would_exhaust_the_lsn_space() {
     for (persisted_vdl, decided) in [(u64::MAX - 101, true), (u64::MAX - 100, false), (u64::MAX, false)] {
         let reports = four_identical_reports(seal_report(1, persisted_vdl, 0, &[], &[]));
         assert_eq!(
@@ -301,7 +301,7 @@ fn lsn_exhaustion_is_rejected() {
 }
 
 #[test]
-fn a_newer_membership_requires_a_restart() {
+fn recovery_restarts_when_a_segment_reports_a_newer_membership() {
     let next: Arc<Membership> =
         Arc::new(six_members(1).with_replacement(SegmentId::new(6), member(20, 0)).expect("a change"));
     let mut reports = four_identical_reports(seal_report(1, 0, 0, &[], &[]));

@@ -163,7 +163,7 @@ fn epoch_fence_survives_restart(bug: InjectedBug) {
 /// Scenario: like `flush_completes_after_seal`, but segment A flushes its log before its new epoch. The state that A
 /// reports to the recovery must be as of the moment the epoch became durable. A must not acknowledge a record that this
 /// report omits.
-fn report_is_taken_after_promise(bug: InjectedBug) {
+fn segment_reports_after_epoch_is_durable(bug: InjectedBug) {
     let mut world = world(bug);
     append_and_deliver(&mut world, 0, &[NODE_A, NODE_D, NODE_E, NODE_F]);
     flush_nodes(&mut world, &[NODE_D, NODE_E, NODE_F]);
@@ -212,7 +212,7 @@ fn late_gossip_restores_no_truncated_record(bug: InjectedBug) {
 
 /// Scenario: segments A, B, C and F acknowledge a record. Then the empty G starts to replace F, and the next recovery
 /// reaches only D, E and G.
-fn joining_segment_counts_after_catch_up(bug: InjectedBug) {
+fn joining_segment_scenario(bug: InjectedBug) {
     let mut world = world(bug);
     append_and_deliver(&mut world, 0, &[NODE_A, NODE_B, NODE_C, NODE_F]);
     flush_nodes(&mut world, &[NODE_A, NODE_B, NODE_C, NODE_F]);
@@ -227,7 +227,7 @@ fn joining_segment_counts_after_catch_up(bug: InjectedBug) {
 /// Scenario: segment G is about to replace F, and must catch up to the current PGCL. Before the change is installed, A,
 /// B, C and F accept another record. G catches up to the old PGCL from D and E, and so counts in quorums. The next
 /// recovery reaches only D, E and G.
-fn record_written_during_replacement(bug: InjectedBug) {
+fn write_record_during_replacement(bug: InjectedBug) {
     let mut world = world(bug);
     append_and_deliver(&mut world, 0, &[NODE_A, NODE_B, NODE_C, NODE_D, NODE_E, NODE_F]);
     flush_nodes(&mut world, &[NODE_A, NODE_B, NODE_C, NODE_D, NODE_E, NODE_F]);
@@ -347,7 +347,7 @@ fn check_scenario_detects_bug(bug: InjectedBug, script: fn(InjectedBug)) {
 }
 
 #[test]
-fn a_read_quorum_of_acknowledgements_is_too_few() {
+fn treating_a_read_quorum_as_a_write_quorum_is_detected() {
     check_scenario_detects_bug(
         InjectedBug::ReadQuorumTreatedAsWriteQuorum,
         three_acks_are_not_a_write_quorum,
@@ -355,33 +355,33 @@ fn a_read_quorum_of_acknowledgements_is_too_few() {
 }
 
 #[test]
-fn flushes_after_a_seal_do_not_count() {
+fn counting_a_flush_that_completes_after_a_seal_is_detected() {
     check_scenario_detects_bug(InjectedBug::EpochCheckedOnlyAtReceipt, flush_completes_after_seal);
 }
 
 #[test]
-fn promises_survive_restarts() {
+fn the_epoch_fence_is_persisted_across_restarts() {
     check_scenario_detects_bug(InjectedBug::EpochNotPersisted, epoch_fence_survives_restart);
 }
 
 #[test]
-fn reports_are_taken_after_the_promise() {
-    check_scenario_detects_bug(InjectedBug::ReportBeforeSeal, report_is_taken_after_promise);
+fn a_segment_reports_its_state_to_recovery_only_after_it_is_sealed() {
+    check_scenario_detects_bug(InjectedBug::ReportBeforeSeal, segment_reports_after_epoch_is_durable);
 }
 
 #[test]
-fn late_gossip_is_rejected() {
+fn late_gossip_does_not_restore_truncated_records() {
     check_scenario_detects_bug(InjectedBug::StaleGossipAccepted, late_gossip_restores_no_truncated_record);
 }
 
 #[test]
-fn a_joining_segment_does_not_vote() {
-    check_scenario_detects_bug(InjectedBug::JoiningSegmentCountsEarly, joining_segment_counts_after_catch_up);
+fn a_joining_segment_counts_toward_quorums_only_after_catching_up() {
+    check_scenario_detects_bug(InjectedBug::JoiningSegmentCountsEarly, joining_segment_scenario);
 }
 
 #[test]
 fn records_past_the_join_point_need_the_new_write_quorum() {
-    check_scenario_detects_bug(InjectedBug::PgclPassesJoinLsn, record_written_during_replacement);
+    check_scenario_detects_bug(InjectedBug::PgclPassesJoinLsn, write_record_during_replacement);
 }
 
 #[test]

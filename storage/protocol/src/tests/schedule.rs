@@ -328,7 +328,7 @@ fn seed_count() -> u64 {
 }
 
 #[test]
-fn schedules_lose_nothing() {
+fn random_event_schedules_lose_no_acknowledged_records() {
     let first = std::env::var("REDOUBT_SEED").ok().and_then(|s| s.parse().ok()).unwrap_or(1);
     let mut total = Outcome {
         acknowledged_records: 0,

@@ -16,7 +16,7 @@ use crate::rejection::RejectReason;
 use crate::segment::{SegmentCore, SegmentOutput, SegmentStartLsns};
 
 #[test]
-fn an_acknowledgement_follows_the_flush() {
+fn records_are_acknowledged_only_after_they_are_flushed() {
     let mut core = segment();
     append(&mut core, 0, 1, 5);
     assert_outputs(&mut core, "log 1: 1..5");
@@ -90,7 +90,7 @@ fn conflicting_records_are_rejected() {
 }
 
 #[test]
-fn positions_without_records_are_persisted_only_if_new() {
+fn an_append_without_records_is_persisted_only_if_its_vdl_is_new() {
     let mut core = segment();
     append(&mut core, 0, 1, 5);
     complete_flush(&mut core, 1);
@@ -130,7 +130,7 @@ fn a_seal_fences_records_that_are_not_durable_yet() {
 }
 
 #[test]
-fn a_superseded_promise_is_not_reported() {
+fn a_seal_superseded_by_a_newer_epoch_is_rejected_as_fenced() {
     let mut core = segment();
     seal(&mut core, 4);
     seal(&mut core, 5);
@@ -141,7 +141,7 @@ fn a_superseded_promise_is_not_reported() {
 }
 
 #[test]
-fn reports_list_the_chain_above_the_persisted_vdl() {
+fn seal_reports_list_the_record_chain_above_the_persisted_vdl() {
     let mut core = segment();
     append(&mut core, 0, 1, 5);
     core.on_append(WRITER, append_message(3, 3, Some(consecutive_batch(5, 6, 9))));
@@ -163,7 +163,7 @@ fn reports_list_the_chain_above_the_persisted_vdl() {
 }
 
 #[test]
-fn a_history_truncates_the_records_in_its_ranges() {
+fn a_truncation_history_removes_the_records_in_its_ranges() {
     let mut core = segment();
     append(&mut core, 0, 1, 5);
     append(&mut core, 5, 6, 9);
@@ -192,7 +192,7 @@ fn a_history_truncates_the_records_in_its_ranges() {
 /// A segment accepts an older truncation history only if a newer recovery writes it to replace the history of a
 /// recovery that never completed.
 #[test]
-fn histories_are_ordered_by_their_writer_first() {
+fn an_older_truncation_history_is_accepted_only_from_a_newer_recovery() {
     let mut core = segment();
     let unopened =
         TruncationHistory::new(epoch(3)).with_truncation(epoch(4), lsn(7), lsn(100)).expect("a history");
@@ -361,7 +361,7 @@ fn a_failed_flush_disables_the_segment() {
 }
 
 #[test]
-fn a_full_disk_rejects_records_but_still_persists_promises() {
+fn a_full_disk_rejects_records_but_still_persists_a_new_epoch() {
     let mut core = segment();
     core.set_out_of_space(true);
     append(&mut core, 0, 1, 5);
@@ -373,7 +373,7 @@ fn a_full_disk_rejects_records_but_still_persists_promises() {
 }
 
 #[test]
-fn a_joining_segment_counts_once_it_has_caught_up() {
+fn a_joining_segment_counts_toward_quorum_only_after_catching_up() {
     let next = six_members(1).with_replacement(SegmentId::new(6), member(7, 5)).expect("a change");
     let to = Address { segment: SegmentId::new(7), ..address() };
     let create = CreateSegment { to, ..create_request(3, Arc::new(next)) };

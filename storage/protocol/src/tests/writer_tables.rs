@@ -112,7 +112,7 @@ fn sent_ranges(core: &mut WriterCore, segment: u64) -> Vec<(u64, u64)> {
 }
 
 #[test]
-fn records_are_numbered_and_linked() {
+fn appended_records_get_consecutive_lsns_and_backlinks() {
     let mut core = writer();
     assert_eq!(append(&mut core, &[1, 150, 2]), (51, 53), "above everything voided");
     assert_eq!(append(&mut core, &[160]), (54, 54));
@@ -172,7 +172,7 @@ fn a_write_needs_four_of_six_acknowledgements() {
 }
 
 #[test]
-fn invalid_acknowledgements_are_not_counted() {
+fn invalid_acknowledgments_are_not_counted() {
     let mut core = writer();
     append(&mut core, &[1]);
     let from = segment_address(1);
@@ -191,7 +191,7 @@ fn invalid_acknowledgements_are_not_counted() {
 }
 
 #[test]
-fn allocation_is_limited() {
+fn lsn_allocation_stops_at_the_allocation_limit() {
     let mut core = writer();
     // The allocation base is 50, the end of the truncated range, although VDL is 9. So LSNs 51 to 150 may be allocated.
     assert!(core.can_allocate(100, 0) && !core.can_allocate(101, 0));
@@ -228,7 +228,7 @@ fn unacknowledged_bytes_are_limited() {
 }
 
 #[test]
-fn a_batch_fills_until_it_is_sent() {
+fn records_accumulate_in_one_batch_until_it_is_sent() {
     let mut core = writer();
     append(&mut core, &[1]);
     append(&mut core, &[2]);
@@ -260,7 +260,7 @@ fn lost_batches_are_resent() {
 }
 
 #[test]
-fn nothing_is_sent_again_to_a_segment_that_needs_its_peers_first() {
+fn batches_are_not_resent_to_a_segment_until_it_fills_an_earlier_gap() {
     let mut core = writer();
     append(&mut core, &[1]);
     (1..=6).for_each(|s| _ = sent_appends(&mut core, s));
@@ -275,7 +275,7 @@ fn nothing_is_sent_again_to_a_segment_that_needs_its_peers_first() {
 }
 
 #[test]
-fn batches_wait_for_slower_segments_within_bounds() {
+fn batches_are_kept_for_slow_segments_up_to_the_straggler_limit() {
     for (max_straggler_bytes, expected) in [(0, vec![]), (1 << 20, vec![(51, 51)])] {
         let mut core = WriterCore::open(WriterStart { max_straggler_bytes, ..writer_start() });
         (1..=6).for_each(|s| connect(&mut core, s, 9));
@@ -326,7 +326,7 @@ fn a_segment_that_missed_the_recovery_gets_the_history_first() {
 }
 
 #[test]
-fn rejections_are_handled() {
+fn the_writer_maps_each_reject_reason_to_the_expected_event() {
     let refused =
         |reason| Message::Rejected(Rejected { from: segment_address(1), request: RequestId::new(0), reason });
     let table = [
@@ -364,7 +364,7 @@ fn rejections_are_handled() {
 }
 
 #[test]
-fn positions_are_announced_without_records() {
+fn vdl_and_read_floor_are_announced_without_log_records() {
     let mut core = writer();
     append(&mut core, &[1]);
     (1..=6).for_each(|s| _ = sent_appends(&mut core, s));
@@ -422,7 +422,7 @@ fn a_membership_change_needs_both_write_quorums() {
 }
 
 #[test]
-fn a_volume_grows() {
+fn the_writer_appends_to_a_newly_added_protection_group() {
     let mut core = writer();
     assert_eq!(core.add_group(six_members(13)), PgId::new(2));
     (13..=18).for_each(|s| connect(&mut core, s, 0));
@@ -435,7 +435,7 @@ fn a_volume_grows() {
 
 /// Checks PGCL, VCL and VDL against their definitions, under random acknowledgements.
 #[test]
-fn positions_agree_with_their_definitions() {
+fn pgcl_vcl_and_vdl_match_their_definitions_under_random_acks() {
     let mut rng = Rng::new(21);
     for _ in 0..200 {
         let mut core = writer();
@@ -478,7 +478,7 @@ fn positions_agree_with_their_definitions() {
 }
 
 #[test]
-fn one_batch_at_a_time_goes_to_the_fastest_quorum_and_the_others_follow() {
+fn batches_go_to_the_fastest_quorum_first_and_to_the_other_segments_later() {
     let mut core = WriterCore::open(WriterStart { max_straggler_bytes: 1 << 20, ..writer_start() });
     (1..=6).for_each(|s| connect(&mut core, s, 9));
     let check = |core: &mut WriterCore, pace: SendPacing, expect: [usize; 6], why: &str| {
@@ -523,7 +523,7 @@ fn one_batch_at_a_time_goes_to_the_fastest_quorum_and_the_others_follow() {
 }
 
 #[test]
-fn several_batches_go_to_all_segments_and_count_in_order() {
+fn pipelined_batches_go_to_all_segments_and_advance_the_vdl_in_order() {
     let mut core = WriterCore::open(WriterStart { max_straggler_bytes: 1 << 20, ..writer_start() });
     (1..=6).for_each(|s| connect(&mut core, s, 9));
     let commit = |core: &mut WriterCore| {

@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_rate_falls_gradually_to_its_minimum() {
+    fn the_write_rate_falls_gradually_to_its_minimum_as_archive_lag_grows() {
         let rate = NonZeroU64::new(4 << 20).expect("not zero");
         let time_us = |lag_mb: u64| {
             Pressure::from_archive_lag(lag_mb << 20, 64 << 20, rate).map(|p| p.write_time_us(4 << 20))

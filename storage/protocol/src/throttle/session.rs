@@ -64,7 +64,7 @@ impl RecentWrites {
     }
 
     /// Summarizes what the session has written since the write throttle last let it continue.
-    pub fn unadmitted_writes(self, now_us: u64) -> WritesSinceAdmission {
+    pub fn writes_since_last_admission(self, now_us: u64) -> WritesSinceAdmission {
         let elapsed_ms =
             ((now_us / 1000) as u32).wrapping_sub(self.last_admission_time_and_flag >> 1) & TIME_MS_MASK;
         WritesSinceAdmission {
@@ -121,7 +121,7 @@ mod tests {
             let writes = RecentWrites::after_admission(admitted_us);
             let writes = if has_committed { writes.after_transaction() } else { writes };
             let writes = RecentWrites::from_bits(writes.with_appended_bytes(BYTES_PER_ADMISSION).to_bits());
-            let portion = writes.unadmitted_writes(admitted_us + after_ms * 1000);
+            let portion = writes.writes_since_last_admission(admitted_us + after_ms * 1000);
             assert_eq!(portion.is_bulk_write(1 << 10), is_heavy, "{admitted_us} + {after_ms}");
         }
     }

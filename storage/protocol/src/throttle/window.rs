@@ -215,7 +215,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_window_reopens_with_and_without_a_backlog() {
+    fn bulk_write_window_reopens_with_or_without_a_backlog() {
         for bytes in [1000, 0] {
             let (mut window, bugs) = (BulkWriteWindow::new(1 << 20), BugInjection::default());
             for step in 1..10 {

@@ -37,7 +37,7 @@ impl GroupRecoveryProgress {
     pub(super) fn apply_base_history(&mut self, decision: &RecoveryDecision) {
         for candidate in &mut self.segments {
             let report = self.reports.reports.iter().find(|r| r.from.segment == candidate.segment);
-            candidate.scl = report.and_then(|r| untruncated_scl(r, &decision.base_history));
+            candidate.scl = report.and_then(|r| reported_scl_after_truncation(r, &decision.base_history));
         }
     }
 

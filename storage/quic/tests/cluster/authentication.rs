@@ -77,7 +77,7 @@ fn node_missing_from_the_allowlist_is_not_used() {
 
 /// A node's certificate does not allow acting as a writer: no segment accepts its attempt to open the volume.
 #[test]
-fn a_node_cannot_write() {
+fn a_node_certificate_cannot_open_the_volume_as_a_writer() {
     let nodes = TestNodes::start();
     let volume = nodes.create_volume();
     let identity = nodes.identity(MemberName::Node(NodeId::new(2)));

@@ -64,7 +64,7 @@ fn damage_images(nodes: &TestNodes) -> usize {
 }
 
 #[test]
-fn damaged_pages_do_not_need_a_repair_pass_each() {
+fn many_damaged_pages_are_repaired_in_few_passes() {
     const PAGES: u64 = 256;
     let nodes = start();
     let (volume, mut model) = (nodes.create_volume(), Model::default());

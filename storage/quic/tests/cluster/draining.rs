@@ -12,7 +12,7 @@ use crate::nodes::{SPARE_NODE, TestNodes, eventually};
 use crate::wiped::write_rounds;
 
 #[test]
-fn segments_return_to_a_node_that_they_have_left() {
+fn segments_can_move_back_to_a_drained_node() {
     let options = ShardOptions { log_bytes: 6 << 20, chunk_bytes: 1 << 20, ..ShardOptions::default() };
     let (mut nodes, mut model, home) =
         (TestNodes::start_with_options(options), Model::default(), NodeId::new(2));

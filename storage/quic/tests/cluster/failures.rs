@@ -19,7 +19,7 @@ fn write_rounds(model: &mut Model, volume: &redoubt_client::Volume, rounds: std:
 }
 
 #[test]
-fn what_was_written_is_read_back_and_survives_another_writer() {
+fn written_pages_are_readable_before_and_after_a_writer_takeover() {
     let nodes = TestNodes::start();
     let mut model = Model::default();
     let volume = nodes.create_volume();
@@ -41,7 +41,7 @@ fn what_was_written_is_read_back_and_survives_another_writer() {
 }
 
 #[test]
-fn losing_a_zone_is_tolerated_and_a_third_node_stops_only_writes() {
+fn losing_a_zone_is_tolerated_and_losing_a_third_node_stops_only_writes() {
     let mut nodes = TestNodes::start();
     let mut model = Model::default();
     let volume = nodes.create_volume();

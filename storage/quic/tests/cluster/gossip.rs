@@ -7,7 +7,7 @@ use crate::model::Model;
 use crate::nodes::{TestNodes, eventually};
 
 #[test]
-fn missed_records_come_from_peers() {
+fn a_node_gets_missed_records_from_its_peers() {
     let mut nodes = TestNodes::start();
     let mut model = Model::default();
     let volume = nodes.create_volume();
@@ -51,7 +51,7 @@ fn missed_records_come_from_peers() {
 }
 
 #[test]
-fn a_long_gap_costs_its_peer_one_pass_over_the_index() {
+fn filling_a_long_gap_scans_the_peers_log_index_once() {
     const RECORDS: u64 = 8000;
     let (mut nodes, mut model, absent) = (TestNodes::start(), Model::default(), NodeId::new(6));
     let volume = nodes.create_volume();

@@ -27,7 +27,7 @@ fn wait_until_segments_are_complete(volume: &Volume) {
 }
 
 #[test]
-fn segments_stay_in_their_shards_whatever_the_count() {
+fn segments_stay_in_their_shards_when_the_shard_count_changes() {
     let (mut nodes, mut model) = (TestNodes::start(), Model::default());
     let volume = nodes.create_volume();
     let mut check = |shards: usize, groups_before: u64, expect: &[&[u32]]| {
@@ -70,7 +70,7 @@ fn node_rejects_connections_meant_for_an_earlier_incarnation() {
 }
 
 #[test]
-fn records_and_reads_may_exceed_windows_and_queues() {
+fn writes_and_reads_larger_than_flow_control_windows_and_queues_succeed() {
     let (nodes, mut model) = (TestNodes::start(), Model::default());
     let volume = nodes.create_volume();
     let pages: Vec<PageId> = (0..8000).map(|round| PageId::new(round % 3)).collect();

@@ -7,7 +7,7 @@ use crate::model::Model;
 use crate::nodes::{SEGMENT_PAGES, TestNodes, all_node_ids};
 
 #[test]
-fn batches_are_compressed_and_pages_come_in_ranges() {
+fn record_batches_are_compressed_and_consecutive_pages_are_read_in_one_request() {
     let mut nodes = TestNodes::start();
     let (volume, mut model) = (nodes.create_volume(), Model::default());
     let pages: Vec<PageId> = (0..2 * SEGMENT_PAGES).map(PageId::new).collect();

@@ -117,7 +117,7 @@ fn wipe_one_node_while_two_lag(options: ShardOptions, wraps_logs: bool) {
 }
 
 #[test]
-fn a_wiped_node_while_two_lag_loses_nothing() {
+fn wiping_one_node_while_two_others_lag_loses_no_data() {
     wipe_one_node_while_two_lag(small_log_options(), false);
 }
 

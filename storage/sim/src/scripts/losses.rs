@@ -58,7 +58,7 @@ impl World {
     /// Abandons a host as an administrator would: adds another host in its zone, and drains the abandoned host of its
     /// segments.
     fn drain_host(&mut self, host: usize) {
-        self.trace_major(&"operator", format_args!("drains host {host}"));
+        self.trace_major_event(&"operator", format_args!("drains host {host}"));
         self.metadata.node_pool.active_nodes.extend([node_of_host(host + INITIAL_HOSTS)]);
         self.metadata.node_pool.active_nodes.remove(&node_of_host(host).0);
     }
@@ -170,7 +170,7 @@ impl World {
         self.network.unblock(id);
     }
 
-    pub(super) fn three_abandoned_nodes_return(&mut self) {
+    pub(super) fn run_three_abandoned_nodes_return_script(&mut self) {
         let (away, left) = self.pick_one_zone_and_extra_host();
         let (backup, pool) = (self.metadata.store.backup(), self.metadata.node_pool.clone());
         let apart = self.isolate_hosts(&away);
@@ -188,7 +188,7 @@ impl World {
         self.expect_commit(EVENT_TIMEOUT_US);
         self.run_for_random_duration(100_000);
         if self.fault_rng.chance_permille(750) {
-            self.trace_major(&"store", format_args!("goes back"));
+            self.trace_major_event(&"store", format_args!("goes back"));
             self.metadata.store.restore(backup);
             self.metadata.sync_from_store();
             // Provide enough nodes for a second repair, which would start from the wrong three segments.
@@ -238,7 +238,7 @@ impl World {
         self.expect_commit(EVENT_TIMEOUT_US);
     }
 
-    pub(super) fn run_spares_take_over_script(&mut self) {
+    pub(super) fn run_spare_takeover_script(&mut self) {
         let (away, _) = self.pick_one_zone_and_extra_host();
         let away = &away[self.fault_rng.next_below(3)..];
         self.metadata.store.faults = StoreFaults::UNRELIABLE;

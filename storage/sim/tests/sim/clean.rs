@@ -7,7 +7,7 @@ use redoubt_sim::{EventCoverage, Options, REQUIRED_EVENTS, Script, Trace, run};
 
 /// Runs a few seeds of each kind of simulation. `make test` runs this instead of the long seed ranges.
 #[test]
-fn a_few_seeds_of_each_kind_pass() {
+fn a_few_seeds_of_each_simulation_kind_pass() {
     for seed in 0..2 {
         for options in [
             Options::default(),
@@ -25,7 +25,7 @@ fn a_few_seeds_of_each_kind_pass() {
         ] {
             assert_eq!(run(seed, &options, Trace::Off).failure, None, "seed {seed}, {options:?}");
         }
-        assert_eq!(redoubt_sim::run_store(seed, None).err(), None, "seed {seed}");
+        assert_eq!(redoubt_sim::run_page_store_simulation(seed, None).err(), None, "seed {seed}");
     }
 }
 
@@ -53,7 +53,11 @@ fn pipelined_batches_lose_no_data() {
 #[test]
 fn reads_go_to_the_best_node() {
     for seed in 0..4 {
-        assert_eq!(redoubt_sim::run_read_balancing(seed, Default::default()), Ok(()), "seed {seed}");
+        assert_eq!(
+            redoubt_sim::run_read_balancing_simulation(seed, Default::default()),
+            Ok(()),
+            "seed {seed}"
+        );
     }
 }
 
@@ -86,7 +90,7 @@ fn a_seed_replays_deterministically() {
 }
 
 #[test]
-fn tail_segments_lose_nothing() {
+fn clusters_with_tail_segments_lose_no_data() {
     let mut total = EventCoverage::default();
     let wiped = (0..4).map(|seed| (seed, Some(Script::NodeWipedWhileTwoLag)));
     for (seed, script) in (0..20).map(|seed| (seed, None)).chain(wiped) {
@@ -101,7 +105,7 @@ fn tail_segments_lose_nothing() {
 }
 
 #[test]
-fn discards_lose_no_other_data() {
+fn page_discards_lose_no_other_data() {
     let mut total = EventCoverage::default();
     for (seed, has_tail_segments) in (0..60).map(|seed| (seed, seed >= 50)) {
         let outcome = run(
@@ -128,7 +132,7 @@ fn volumes_with_one_or_three_copies_lose_no_data() {
 }
 
 #[test]
-fn a_shared_log_merges_and_discards_under_all_faults_of_its_disk() {
+fn a_shared_log_with_page_discards_survives_all_disk_faults() {
     let mut total = EventCoverage::default();
     for copies in [CopyCount::One, CopyCount::Three, CopyCount::Six] {
         for seed in 0..8 {
@@ -150,7 +154,7 @@ fn a_shared_log_merges_and_discards_under_all_faults_of_its_disk() {
 }
 
 #[test]
-fn growth_and_surveys_survive_a_failing_store() {
+fn volume_growth_and_layout_surveys_survive_metadata_store_failures() {
     // In seed 598, the store hands a repair the segment IDs of a new group.
     for seed in (0..400).chain([598]) {
         assert_eq!(redoubt_sim::run_growth(seed, Default::default()), Ok(()), "seed {seed}");
@@ -162,7 +166,7 @@ fn growth_and_surveys_survive_a_failing_store() {
 fn page_stores_lose_nothing() {
     let (mut total, mut failed) = (EventCoverage::default(), Vec::new());
     for seed in 0..std::env::var("STORE_SEEDS").map_or(40, |seeds| seeds.parse().expect("a number")) {
-        match redoubt_sim::run_store(seed, None) {
+        match redoubt_sim::run_page_store_simulation(seed, None) {
             Ok(coverage) => total.merge(&coverage),
             Err(error) => failed.push((seed, error)),
         }

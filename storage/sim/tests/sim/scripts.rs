@@ -42,7 +42,7 @@ fn images_for_peers_use_the_bulk_read_path() {
 }
 
 #[test]
-fn survives_a_three_three_partition() {
+fn survives_a_three_vs_three_network_split() {
     assert_eq!(first_failure(Script::ThreeVsThreeNetworkSplit, 0..20), None);
 }
 

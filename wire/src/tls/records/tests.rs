@@ -64,7 +64,7 @@ fn no_key_is_used_beyond_its_limit() {
 }
 
 #[test]
-fn a_changed_or_repeated_record_gives_no_data() {
+fn a_tampered_or_replayed_tls_record_is_rejected() {
     for suite in [TLS12, TLS13] {
         let [mut client, mut server] = connected_pair(suite, 0);
         client.write(b"once").expect("sealed");
@@ -110,7 +110,7 @@ fn invalid_records_and_fatal_alerts_end_a_connection() {
 }
 
 #[test]
-fn a_header_alone_can_end_a_connection() {
+fn an_invalid_tls_record_header_ends_the_connection_before_the_body_arrives() {
     for (suite, header, expect) in [
         (TLS13, [23, 3, 3, 0x41, 0], None),
         (TLS13, [23, 3, 3, 0x41, 1], Some(RecordOverflow)),
@@ -128,7 +128,7 @@ fn a_header_alone_can_end_a_connection() {
 }
 
 #[test]
-fn padding_is_removed() {
+fn tls_record_padding_is_removed() {
     let [mut client, mut server] = connected_pair(TLS13, 0);
     // The type that is appended here is the last byte of the padding.
     client.encrypt_record(ContentType::Unknown(0), b"da\0ta\x17\0\0").expect("sealed");
@@ -136,7 +136,7 @@ fn padding_is_removed() {
 }
 
 #[test]
-fn any_number_of_records_may_carry_no_data() {
+fn data_is_received_after_many_tls_records_without_data() {
     let check = |suite, send: fn(&mut MovableRecordLayer) -> io::Result<()>| {
         let [mut client, mut server] = connected_pair(suite, 0);
         (0..1000).try_for_each(|_| send(&mut client)).and_then(|()| client.write(b"data")).expect("sealed");

@@ -147,7 +147,7 @@ impl<'a> GraphBuilder<'a> {
                     graph.nearest_nodes_per_level(vectors[node], node_level(numbers[node], m), width)?;
                 (0..)
                     .zip(levels)
-                    .map(|(level, candidates)| graph.select_neighbours(candidates, level, m))
+                    .map(|(level, candidates)| graph.select_neighbors(candidates, level, m))
                     .collect()
             })?;
             let mut back: BTreeMap<(u64, u8), Vec<u64>> = BTreeMap::new();
@@ -188,7 +188,7 @@ mod tests {
     };
 
     #[test]
-    fn links_go_in_all_directions_and_then_to_the_nearest() {
+    fn link_pruning_prefers_diverse_neighbors_and_fills_up_with_the_nearest() {
         let vectors = Vec::from_iter([50, 51, 52, 53, 54, 55, 56, 57, 58, 0].chunks(1));
         let mut graph = InMemoryGraph { class: &ONE_DIMENSIONAL_CLASS, vectors: &vectors, links: &[] };
         let mut kept = |level| graph.prune_links(0, level, (1..10).collect(), 4).expect("no error");

@@ -110,7 +110,7 @@ pub(super) trait Graph {
     ///
     /// The list is then filled to three quarters of its capacity with the nearest skipped candidates. That improves
     /// recall, and leaves space for links added by later nodes.
-    fn select_neighbours(
+    fn select_neighbors(
         &mut self,
         mut candidates: Vec<Candidate>,
         level: u8,
@@ -146,7 +146,7 @@ pub(super) trait Graph {
             .iter()
             .filter_map(|link| self.make_candidate(*link, &own).transpose())
             .collect::<PgResult<_>>()?;
-        self.select_neighbours(candidates, level, m)
+        self.select_neighbors(candidates, level, m)
     }
 }
 

@@ -142,7 +142,7 @@ impl VectorIndex {
                 }
             }
         }
-        let chosen = self.select_neighbours(candidates, level, m)?;
+        let chosen = self.select_neighbors(candidates, level, m)?;
         self.add_links(node, level, &chosen, m, true)?;
         chosen.iter().try_for_each(|from| self.add_links(*from, level, &[node], m, false))
     }

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn table_descriptor_has_all_its_parts() {
+fn table_descriptor_includes_constraints_defaults_and_indexes() {
     let made = create_sample_schema();
     let table = made.relation(made.table_t);
     assert_eq!((&*table.name, table.kind, table.class.relnatts, table.class.relchecks), ("t", 'r', 4, 1));
@@ -32,7 +32,7 @@ fn table_descriptor_has_all_its_parts() {
 }
 
 #[test]
-fn names_collide_as_in_postgresql() {
+fn duplicate_object_names_fail_as_in_postgresql() {
     let made = create_sample_schema();
     let ddl = made.ddl();
     let table = |name: &str, columns| NewRelation {
@@ -195,7 +195,7 @@ fn roles_and_databases() {
 }
 
 #[test]
-fn generic_object_ddl_works() {
+fn catalog_objects_can_be_renamed_moved_reassigned_and_dropped() {
     let made = create_sample_schema();
     let ddl = made.ddl();
     let view = made.catalog.view();

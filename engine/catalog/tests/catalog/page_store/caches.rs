@@ -92,7 +92,7 @@ fn scan_tables_uncached(store: &PageStore<'_>) -> Vec<(String, Oid, i16)> {
 /// Runs random DDL in three interleaved sessions, some of which hold an old snapshot and only read. After each step,
 /// every session's lookups are compared with the rows visible to its own snapshot.
 #[test]
-fn lookups_always_agree_with_the_pages() {
+fn cached_catalog_lookups_match_the_rows_visible_to_each_snapshot() {
     const TABLE_NAMES: [&str; 4] = ["a", "b", "c", "d"];
     let server = Server::new();
     let mut random = 0x9e37_79b9_7f4a_7c15_u64;

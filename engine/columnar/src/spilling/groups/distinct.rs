@@ -32,7 +32,7 @@ impl DistinctSpills {
     /// Spills the DISTINCT values seen so far, unless they take little memory.
     pub(super) fn spill(&mut self, operator: &SpillingNodeContext, table: &mut GroupTable) -> Result<()> {
         if distinct_accumulators(table).map(|counts| counts.seen_pairs_bytes()).sum::<usize>()
-            <= operator.always_in_memory_table_bytes()
+            <= operator.never_spill_threshold_bytes()
         {
             return Ok(());
         }

@@ -129,7 +129,7 @@ impl AggregationPass {
 
     /// Tries to reserve memory for the table, spilling DISTINCT values if necessary.
     fn try_reserve_table_memory(&mut self) -> Result<bool> {
-        if self.memory_bytes() <= self.operator.always_in_memory_table_bytes() {
+        if self.memory_bytes() <= self.operator.never_spill_threshold_bytes() {
             self.memory.resize(self.memory_bytes());
             return Ok(true);
         }
@@ -151,7 +151,7 @@ impl AggregationPass {
     async fn spill_new_groups(&mut self, rest: BatchStream) -> Result<Vec<SpilledBucket>> {
         let known: HashSet<u64> = self.group_hashes.iter().copied().collect();
         // This much is granted even if memory is exhausted.
-        let granted_bytes = 2 * self.memory_bytes() + self.operator.always_in_memory_table_bytes();
+        let granted_bytes = 2 * self.memory_bytes() + self.operator.never_spill_threshold_bytes();
         self.memory.resize(self.memory_bytes());
         let (buckets, buffer_bytes) = (
             BucketWriter::new(self.row_spec.clone(), self.partition_depth, SPILL_BUCKET_COUNT),

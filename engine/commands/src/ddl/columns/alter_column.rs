@@ -64,7 +64,7 @@ pub(crate) fn add_table_column(
         }
     }
     check_not_self_containing(&scope, &relation, new.type_oid)?;
-    crate::ddl::tables::row_type::check_domain_with_stored_row_type(&scope, &relation, new.type_oid)?;
+    crate::ddl::tables::row_type::check_new_column_domain_allows_null(&scope, &relation, new.type_oid)?;
     let may_need_toast =
         relation.class.reltoastrelid == 0 && scope.catalog().require_type_info(new.type_oid)?.len < 0;
     let attnum = super::reshape::with_row_type_update(tx, &[table], || {
@@ -74,7 +74,7 @@ pub(crate) fn add_table_column(
     add_serials(tx, table, &constraints.serial_columns, &[])?;
     add_identities(tx, table, &constraints.identities)?;
     add_defaults(tx, table, &constraints.defaults).map_err(redoubt_analyze::without_position)?;
-    crate::ddl::tables::row_type::check_default_allowed_by_row_type_uses(tx, table, attnum)?;
+    crate::ddl::tables::row_type::check_no_default_in_stored_row_type(tx, table, attnum)?;
     if has_rows && computed {
         fill_new_column(tx, table, attnum)?;
     } else if new.not_null && new.missing_value.is_none() {
@@ -170,7 +170,7 @@ pub(crate) fn drop_constraint(
 
 fn drop_subobject(tx: Transaction<'_>, part: ObjectAddress, behavior: DropBehavior) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let dropped = crate::ddl::objects::drop::drop_checking_not_in_use(&scope, |ddl| {
+    let dropped = crate::ddl::objects::drop::drop_objects_unless_in_use(&scope, |ddl| {
         ddl.drop_objects(&[part], to_catalog_behavior(behavior))
     })?;
     dropped.notices.into_iter().for_each(|notice| tx.notice(notice));

@@ -40,7 +40,7 @@ pub(crate) fn set_expression(
         crate::ddl::tables::truncate::check_not_in_use(tx, &relation, "ALTER TABLE")?;
         let scope = StatementScope::current(tx)?;
         if column.is_virtual() {
-            check_may_redefine(&scope, &relation, name)?;
+            check_may_set_expression(&scope, &relation, name)?;
         }
         keys.extend(lock_foreign_key_tables(&scope, ObjectAddress::column(oid, attnum))?);
         let ddl = Ddl::new(scope.store(), &scope.search_path);
@@ -93,7 +93,7 @@ fn lock_foreign_key_tables(scope: &StatementScope<'_>, column: ObjectAddress) ->
     Ok(keys)
 }
 
-fn check_may_redefine(scope: &StatementScope<'_>, table: &Relation, name: &Ident) -> PgResult<()> {
+fn check_may_set_expression(scope: &StatementScope<'_>, table: &Relation, name: &Ident) -> PgResult<()> {
     let published: Vec<PgPublicationRel> =
         scope.catalog().probe(index_oids::PUBLICATION_REL_PRRELID, &[Datum::Oid(table.oid)])?;
     let place = match table.check_constraints().next() {

@@ -105,7 +105,7 @@ impl ObjectsToRecreate {
         for (row, ..) in &self.constraints {
             tx.lock_relation(&scope, row.conrelid, LockMode::AccessExclusive)?;
         }
-        crate::ddl::objects::drop::drop_checking_not_in_use(&scope, |ddl| {
+        crate::ddl::objects::drop::drop_objects_unless_in_use(&scope, |ddl| {
             ddl.drop_objects(&self.addresses, DeletionBehavior::Restrict)
         })?;
         Ok(())

@@ -4,7 +4,8 @@
 use crate::ddl::tables::alter_table::load_relation;
 use crate::ddl::tables::rewrite::{VersionsToCopy, rebuild_index, rebuild_indexes, rewrite_rows};
 use crate::ddl::tables::row_type::{
-    columns_storing_row_type, indexes_on_row_type, lock_row_types, unique_indexes_using_text_form,
+    columns_storing_row_type, indexes_on_row_type, lock_types_containing_row_type,
+    unique_indexes_using_text_form,
 };
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
@@ -41,7 +42,7 @@ pub(crate) fn convert_row_values_after_drop(tx: Transaction<'_>, dropped: &[Obje
 }
 
 fn convert_stored_row_values(tx: Transaction<'_>, before: &Relation) -> PgResult<()> {
-    lock_row_types(tx, before)?;
+    lock_types_containing_row_type(tx, before)?;
     let (scope, mut tables) = (StatementScope::current(tx)?, BTreeSet::new());
     scope.lock_relations_until_list_stable(LockMode::AccessExclusive, || {
         Ok(columns_storing_row_type(&scope, before)?.iter().map(|(table, _)| table.oid).collect())

@@ -19,7 +19,7 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_version::{Behavior, Leniency};
 
 /// Implements ADD CONSTRAINT. A CHECK constraint is also added to the table's descendants.
-pub(crate) fn add_constraint_to_tree(
+pub(crate) fn add_constraint_recursively(
     tx: Transaction<'_>,
     table: Oid,
     constraint: &TableConstraint,
@@ -119,7 +119,7 @@ pub(crate) fn drop_constraint_in_tree(
     collect_constraints_to_drop(tx, constraint, only, &mut found)?;
     let scope = StatementScope::current(tx)?;
     // Drop the children's copies explicitly, because no dependency cascades to them.
-    let dropped = crate::ddl::objects::drop::drop_checking_not_in_use(&scope, |ddl| {
+    let dropped = crate::ddl::objects::drop::drop_objects_unless_in_use(&scope, |ddl| {
         ddl.drop_objects(&found, to_catalog_behavior(behavior))
     })?;
     dropped.notices.into_iter().for_each(|notice| tx.notice(notice));
@@ -155,7 +155,7 @@ fn collect_constraints_to_drop(
     for child in lock_children(tx, constraint.conrelid)? {
         // Reload the child, which may have been changed through a sibling in the meantime.
         let child = load_relation(tx, child.oid)?;
-        let own = child.constraint_matching_ancestor(&table, constraint).ok_or_else(|| {
+        let own = child.find_inherited_constraint(&table, constraint).ok_or_else(|| {
             let message = format!(
                 "constraint \"{}\" of relation \"{}\" does not exist",
                 constraint.conname, child.name
@@ -194,7 +194,7 @@ pub(crate) fn validate_constraint_in_tree(
     }
     tree.iter().try_for_each(|(oid, _)| {
         let table = load_relation(tx, *oid)?;
-        let name = table.constraint_matching_ancestor(&relation, row).unwrap_or(row).conname.clone();
+        let name = table.find_inherited_constraint(&relation, row).unwrap_or(row).conname.clone();
         validate_constraint(tx, *oid, &Ident { name, pos: 0 })
     })
 }

@@ -9,7 +9,7 @@ use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::{PgProc, PgType};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension;
-use redoubt_functions::{Oid, type_read_or_written_by, types};
+use redoubt_functions::{Oid, type_of_io_function, types};
 use redoubt_sql::tree::{DefElem, DefValue, ObjectName, Persistence};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
@@ -295,7 +295,7 @@ fn check_same_representation(functions: &[Option<&Arc<PgProc>>]) -> PgResult<()>
     }
     let mut known = None;
     for function in functions.iter().flatten() {
-        let Some(read) = type_read_or_written_by(&function.prosrc) else {
+        let Some(read) = type_of_io_function(&function.prosrc) else {
             let what = format!("a base type over function {}", function.prosrc);
             return Err(PgError::unsupported(what));
         };

@@ -160,7 +160,7 @@ fn find_type_and_check_owner(
 }
 
 /// Implements the RENAME forms of ALTER TYPE and ALTER DOMAIN.
-pub fn rename_in_type(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
+pub fn execute_type_or_domain_rename(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
     let name = &rename.target.name;
     match (rename.object, &rename.subname) {
         (ObjectType::Column, Some(old)) => rename_attribute(

@@ -104,7 +104,7 @@ fn store_setting(
     if database == 0 && !RdsRole::has_marker_setting(&kept) {
         crate::ddl::roles::rds_roles::check_may_remove_rds_role(scope, role)?;
     }
-    Ddl::new(scope.store(), &scope.search_path).set_settings(database, role, &kept)
+    Ddl::new(scope.store(), &scope.search_path).store_db_role_settings(database, role, &kept)
 }
 
 /// Applies a SET or RESET to a `name=value` list, as stored in `pg_db_role_setting` and `pg_proc.proconfig`, and

@@ -35,7 +35,7 @@ pub fn execute_collation_or_opclass_ddl(
         }
         S::RefreshCollation(name) => collation::refresh_collation_version(scope, name),
         S::RefreshDatabase(name) => collation::refresh_database_version(scope, name.as_str()),
-        S::CreateClass(create) => create_class(scope, create),
+        S::CreateClass(create) => define_operator_class(scope, create),
         S::CreateFamily(target) => {
             let (namespace, method) = (
                 creation_target(scope, &target.name, Persistence::Permanent)?.namespace,
@@ -205,7 +205,7 @@ fn create_family(
     Ok(oid)
 }
 
-fn create_class(scope: &StatementScope<'_>, create: &CreateOperatorClass) -> PgResult<()> {
+fn define_operator_class(scope: &StatementScope<'_>, create: &CreateOperatorClass) -> PgResult<()> {
     let name = &create.class.name;
     let (namespace, method) = (
         creation_target(scope, name, Persistence::Permanent)?.namespace,

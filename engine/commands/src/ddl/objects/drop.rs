@@ -61,13 +61,13 @@ pub(crate) fn drop_and_report(
     behavior: DropBehavior,
 ) -> PgResult<()> {
     let dropped =
-        drop_checking_not_in_use(scope, |ddl| ddl.drop_objects(objects, to_catalog_behavior(behavior)))?;
+        drop_objects_unless_in_use(scope, |ddl| ddl.drop_objects(objects, to_catalog_behavior(behavior)))?;
     dropped.notices.into_iter().for_each(|notice| scope.tx.notice(notice));
     crate::ddl::columns::reshape::convert_row_values_after_drop(scope.tx, &dropped.objects)
 }
 
 /// Drops objects, and fails if they included a table or index that a query of this session is still using.
-pub(crate) fn drop_checking_not_in_use(
+pub(crate) fn drop_objects_unless_in_use(
     scope: &StatementScope<'_>,
     drop: impl FnOnce(Ddl<'_>) -> PgResult<DropResult>,
 ) -> PgResult<DropResult> {

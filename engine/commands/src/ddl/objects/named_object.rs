@@ -283,7 +283,7 @@ pub(crate) fn transfer_ownership(
     let catalog = scope.catalog();
     let reserved = match address.class {
         class::SUBSCRIPTION if redoubt_version::Behavior::UnprivilegedSubscriptions.is_enabled() => {
-            crate::ddl::subscription::check_may_redefine(scope, address.object).map(|()| None)?
+            crate::ddl::subscription::check_may_set_expression(scope, address.object).map(|()| None)?
         }
         class::SUBSCRIPTION => Some("a subscription"),
         class::EVENT_TRIGGER => Some("an event trigger"),

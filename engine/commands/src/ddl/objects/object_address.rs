@@ -111,7 +111,7 @@ fn resolve_user_mapping(
     args: &[&str],
 ) -> PgResult<ObjectAddress> {
     let catalog = scope.catalog();
-    let ([user], [server]) = (expect_length(names, "name")?, expect_length(args, "argument")?);
+    let ([user], [server]) = (expect_list_length(names, "name")?, expect_list_length(args, "argument")?);
     let role = if user == "public" { Some(0) } else { catalog.role_by_name(user)?.map(|role| role.oid) };
     let mut found = Vec::<PgUserMapping>::new();
     if let Some(role) = role {
@@ -126,7 +126,7 @@ fn resolve_user_mapping(
 /// Finds a `pg_default_acl` entry. `names` gives the user and optionally a schema, and `args` gives the object type.
 fn resolve_default_acl(scope: &StatementScope<'_>, names: &[&str], args: &[&str]) -> PgResult<ObjectAddress> {
     let catalog = scope.catalog();
-    let ([objects], user) = (expect_length(args, "argument")?, expect_min_length(names, 1)?[0]);
+    let ([objects], user) = (expect_list_length(args, "argument")?, expect_min_length(names, 1)?[0]);
     let letter = objects.chars().next().unwrap_or(' ');
     if !Behavior::LargeObjectDefaultPrivileges.select_if_enabled("rSfTnL", "rSfTn").contains(letter) {
         return Err(invalid_parameter_error(format!("unrecognized default ACL object type \"{letter}\"")));
@@ -153,9 +153,9 @@ fn resolve_publication_member(
 ) -> PgResult<ObjectAddress> {
     let catalog = scope.catalog();
     if kind == "publication namespace" {
-        expect_length::<1>(names, "name")?;
+        expect_list_length::<1>(names, "name")?;
     }
-    let ([name], names) = (expect_length(args, "argument")?, expect_min_length(names, 1)?);
+    let ([name], names) = (expect_list_length(args, "argument")?, expect_min_length(names, 1)?);
     let publication = || find_row_by_name::<PgPublication>(scope, &synthetic_ident(name)).map(|row| row.oid);
     let what = format!("{kind} \"{}\" in publication \"{name}\"", names.join("."));
     if kind == "publication relation" {
@@ -177,8 +177,8 @@ fn resolve_named_object(
 ) -> PgResult<ObjectAddress> {
     use ObjectType as O;
     let (name, argument) = (
-        || expect_length(names, "name").map(|[name]| name),
-        || expect_length(args, "argument").map(|[arg]| arg),
+        || expect_list_length(names, "name").map(|[name]| name),
+        || expect_list_length(args, "argument").map(|[arg]| arg),
     );
     let mut target = ObjectRef::from_name(object_name(expect_min_length(names, 1)?));
     let special =
@@ -226,7 +226,7 @@ fn resolve_named_object(
         | O::Tablespace => name().map(drop)?,
         O::Function | O::Procedure | O::Aggregate | O::Operator => {
             if object == O::Operator {
-                expect_length::<2>(args, "argument")?;
+                expect_list_length::<2>(args, "argument")?;
             }
             target.args = Some(args.iter().copied().map(parameter_of_type).collect::<PgResult<_>>()?);
         }
@@ -253,7 +253,7 @@ fn resolve_opfamily_member(
     args: &[&str],
 ) -> PgResult<ObjectAddress> {
     let ((family, number), [left, right]) =
-        (expect_min_length(names, 3)?.split_at(names.len() - 1), expect_length(args, "argument")?);
+        (expect_min_length(names, 3)?.split_at(names.len() - 1), expect_list_length(args, "argument")?);
     let (catalog, family) =
         (scope.catalog(), resolve_named_object(scope, ObjectType::OperatorFamily, family, &[])?);
     let number: i16 = number[0].parse().unwrap_or(0);
@@ -284,7 +284,7 @@ fn require_found(class: Oid, oid: Option<Oid>, what: &str) -> PgResult<ObjectAdd
     Ok(ObjectAddress::new(class, oid.ok_or_else(missing)?))
 }
 
-fn expect_length<'a, const N: usize>(list: &[&'a str], of: &str) -> PgResult<[&'a str; N]> {
+fn expect_list_length<'a, const N: usize>(list: &[&'a str], of: &str) -> PgResult<[&'a str; N]> {
     list.try_into().map_err(|_| invalid_parameter_error(format!("{of} list length must be exactly {N}")))
 }
 

@@ -93,7 +93,7 @@ pub(crate) fn set_partition_key(tx: Transaction<'_>, table: Oid, spec: &Partitio
         ddl.record_dependency(column, ObjectAddress::relation(table), DependencyKind::Internal)?;
     }
     ddl.record_dependencies(ObjectAddress::relation(table), &objects, DependencyKind::Normal)?;
-    crate::ddl::upgrades::older_formats::choose_jsonb_partition_hash(tx, table)
+    crate::ddl::upgrades::older_formats::apply_legacy_jsonb_hash_if_restoring(tx, table)
 }
 
 /// Rejects a change to a column that is part of the table's partition key.

@@ -84,7 +84,7 @@ fn inherit_trigger(
 }
 
 /// Calls `change` for each copy of a trigger on the table's partitions, at all levels.
-pub(crate) fn for_each_clone(
+pub(crate) fn for_each_trigger_clone(
     tx: Transaction<'_>,
     table: Oid,
     trigger: Oid,
@@ -93,7 +93,7 @@ pub(crate) fn for_each_clone(
     for partition in lock_children_in_mode(tx, table, LockMode::ShareRowExclusive)? {
         let Some(own) = partition.triggers.iter().find(|own| own.tgparentid == trigger) else { continue };
         change(&partition, own)?;
-        for_each_clone(tx, partition.oid, own.oid, change)?;
+        for_each_trigger_clone(tx, partition.oid, own.oid, change)?;
     }
     Ok(())
 }

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn the_owners_members_grant_as_the_owner() {
+    fn members_of_the_owning_role_grant_as_the_owner() {
         let acl = Acl(parse_items("10=rw/10 11=r*/10 12=r*w*/10").into());
         let wanted = Privileges::SELECT.union(Privileges::UPDATE);
         assert_eq!(select_best_grantor(&acl, 10, &[13, 11], true, wanted), (10, wanted));

@@ -40,7 +40,7 @@ pub fn alter_default_privileges(tx: Transaction<'_>, alter: &AlterDefaultPrivile
         return Err(invalid("default privileges cannot be set for columns"));
     }
     let privileges = if wanted.is_all_privileges {
-        kind.all_for_grant_or_revoke(grant.is_grant)
+        kind.privileges_for_all_keyword(grant.is_grant)
     } else {
         wanted.privileges
     };

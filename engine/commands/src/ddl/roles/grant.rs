@@ -192,7 +192,7 @@ fn grant_on_relation(
     let is_sequence = row.relkind == 'S';
     let kind = if is_sequence { AclObjectKind::Sequence } else { AclObjectKind::Table };
     let mut privileges = if wanted.is_all_privileges {
-        kind.all_for_grant_or_revoke(change.is_grant)
+        kind.privileges_for_all_keyword(change.is_grant)
     } else {
         wanted.privileges
     };

@@ -192,7 +192,7 @@ fn create_rds_role(tx: Transaction<'_>, role: RdsRole) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.search_path);
     let oid = ddl.create_role(&NewRole::new(role.name()))?;
-    ddl.set_settings(0, oid, &[format!("{}=on", RdsRole::MARKER_SETTING).into()])?;
+    ddl.store_db_role_settings(0, oid, &[format!("{}=on", RdsRole::MARKER_SETTING).into()])?;
     for name in RDS_SUPERUSER_MEMBERSHIPS.iter().filter(|_| role == RdsRole::Superuser) {
         let scope = StatementScope::current(tx)?;
         if let Some(predefined) = scope.catalog().role_by_name(name)? {

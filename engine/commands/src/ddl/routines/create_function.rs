@@ -313,7 +313,8 @@ fn analyze_sql_body(scope: &StatementScope<'_>, sql: &SqlBody, row: &PgProc) -> 
         let message = "SQL function with unquoted function body cannot have polymorphic arguments";
         return Err(invalid_function_definition(message));
     }
-    let params = Params::with_named_types(row.proargtypes.clone(), Arc::new(routine::argument_names(row)));
+    let params =
+        Params::with_types_and_names(row.proargtypes.clone(), Arc::new(routine::argument_names(row)));
     loop {
         let (scope, params) = (&StatementScope::current(scope.tx)?, params.clone());
         let analyze = || {

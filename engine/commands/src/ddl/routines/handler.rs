@@ -142,7 +142,11 @@ pub(crate) fn create_parser(tx: Transaction<'_>, name: &ObjectName, options: &[D
     })
 }
 
-pub(crate) fn create_template(tx: Transaction<'_>, name: &ObjectName, options: &[DefElem]) -> PgResult<()> {
+pub(crate) fn create_text_search_template(
+    tx: Transaction<'_>,
+    name: &ObjectName,
+    options: &[DefElem],
+) -> PgResult<()> {
     const TEMPLATE_HANDLERS: [SupportFunctionRequirements; 2] =
         [("init", &[INTERNAL], "_init"), ("lexize", &[INTERNAL; 4], "_lexize")];
     let scope = scope_after_superuser_check(tx, "text search templates")?;

@@ -25,7 +25,7 @@ pub(super) fn check_may_create(scope: &StatementScope<'_>) -> PgResult<()> {
     check_may_create_in_database(scope)
 }
 
-pub(super) fn check_may_change(tx: Transaction<'_>, row: &PgSubscription) -> PgResult<()> {
+pub(super) fn check_may_modify_subscription(tx: Transaction<'_>, row: &PgSubscription) -> PgResult<()> {
     if row.subpasswordrequired || tx.session_info.is_superuser() {
         return Ok(());
     }
@@ -35,11 +35,11 @@ pub(super) fn check_may_change(tx: Transaction<'_>, row: &PgSubscription) -> PgR
 }
 
 /// Checks the privileges needed for RENAME TO and OWNER TO.
-pub(in crate::ddl) fn check_may_redefine(scope: &StatementScope<'_>, oid: Oid) -> PgResult<()> {
+pub(in crate::ddl) fn check_may_set_expression(scope: &StatementScope<'_>, oid: Oid) -> PgResult<()> {
     if !Behavior::UnprivilegedSubscriptions.is_enabled() {
         return Ok(());
     }
-    check_may_change(scope.tx, &scope.catalog().row_by_oid(oid)?)?;
+    check_may_modify_subscription(scope.tx, &scope.catalog().row_by_oid(oid)?)?;
     check_may_create_in_database(scope)
 }
 

@@ -82,7 +82,7 @@ pub(crate) fn required_lock_mode(command: &C) -> LockMode {
 /// # Errors
 /// `42809` if it does not.
 pub(crate) fn check_relkind(command: &C, relation: &Relation) -> PgResult<()> {
-    let (name, kinds) = name_and_relkinds(command);
+    let (name, kinds) = subcommand_name_and_relkinds(command);
     if kinds.is_empty() || kinds.contains(relation.kind) {
         return match relation.kind {
             'f' => super::foreign_table::check_command_supported(command),
@@ -118,7 +118,7 @@ pub(crate) fn check_relkind(command: &C, relation: &Relation) -> PgResult<()> {
 }
 
 /// Returns a subcommand's name for messages, and the relation kinds that it applies to. An empty list means all kinds.
-pub(crate) fn name_and_relkinds(command: &C) -> (&'static str, &'static str) {
+pub(crate) fn subcommand_name_and_relkinds(command: &C) -> (&'static str, &'static str) {
     match command {
         C::AddColumn { .. } => ("ADD COLUMN", "rpfc"),
         C::DropColumn { .. } => ("DROP COLUMN", "rpfc"),

@@ -1,7 +1,9 @@
 //! ALTER TABLE, and the subcommands that ALTER INDEX, VIEW, SEQUENCE and MATERIALIZED VIEW share with it.
 
 use super::alter_actions::AlterTablePass;
-use super::alter_actions::{check_relkind, name_and_relkinds, pass_for_command, required_lock_mode};
+use super::alter_actions::{
+    check_relkind, pass_for_command, required_lock_mode, subcommand_name_and_relkinds,
+};
 use super::alter_settings::{
     drop_expression, set_column_options, set_persistence, set_relation_options, set_statistics_target,
 };
@@ -19,7 +21,9 @@ use crate::ddl::columns::column_storage;
 use crate::ddl::columns::identity::{add_identity, change_identity_in_tree, drop_identity, set_identity};
 use crate::ddl::columns::inherited_columns::add_column_to_tree;
 use crate::ddl::constraints::alter_constraint::alter_constraint;
-use crate::ddl::constraints::inherited_constraints::{add_constraint_to_tree, validate_constraint_in_tree};
+use crate::ddl::constraints::inherited_constraints::{
+    add_constraint_recursively, validate_constraint_in_tree,
+};
 use crate::ddl::constraints::not_null;
 use crate::ddl::objects::move_object::alter_relation_owner;
 use crate::ddl::objects::rename::lock_relation_for_alter;
@@ -251,7 +255,9 @@ fn alter_property(tx: Transaction<'_>, oid: Oid, command: &AlterTableCommand, on
         C::ForceRowSecurity { force } => set_row_security(tx, oid, |row| row.relforcerowsecurity = *force),
         C::SetLogged => set_persistence(tx, oid, 'p'),
         C::SetUnlogged => set_persistence(tx, oid, 'u'),
-        other => Err(PgError::unsupported(format!("ALTER TABLE ... {}", name_and_relkinds(other).0))),
+        other => {
+            Err(PgError::unsupported(format!("ALTER TABLE ... {}", subcommand_name_and_relkinds(other).0)))
+        }
     }
 }
 
@@ -302,10 +308,10 @@ fn add_constraint_with_not_null(
         if only && let TableConstraintKind::PrimaryKey { columns, .. } = &constraint.kind {
             not_null::check_children_support_primary_key(tx, table, columns)?;
         }
-        return add_constraint_to_tree(tx, table, constraint, only);
+        return add_constraint_recursively(tx, table, constraint, only);
     }
     let had_key = load_relation(tx, table)?.primary_key.is_some();
-    add_constraint_to_tree(tx, table, constraint, only)?;
+    add_constraint_recursively(tx, table, constraint, only)?;
     let relation = load_relation(tx, table)?;
     let indexes = StatementScope::current(tx)?.catalog().relation_indexes(&relation)?;
     let Some(key) = indexes.iter().find(|index| index.row.indisprimary && !had_key) else { return Ok(()) };

@@ -222,7 +222,7 @@ fn check_no_parameters(tx: Transaction<'_>, create: &CreateTableAs, bound: Bound
     for (at, (table, _)) in names.transition_tables.iter().enumerate() {
         let mut others = (*names).clone();
         others.transition_tables.remove(at);
-        if !is_valid(Params::with_named_types(bound.types.to_vec(), Arc::new(others))) {
+        if !is_valid(Params::with_types_and_names(bound.types.to_vec(), Arc::new(others))) {
             let message = format!("transition table \"{table}\" cannot be referenced in a persistent object");
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }

@@ -169,7 +169,7 @@ pub(crate) fn merge_constraints_into_existing(
     let ddl = Ddl::new(scope.store(), &scope.search_path);
     for row in parent.inheritable_constraints() {
         let name = &row.conname;
-        let Some(own) = child.constraint_matching_ancestor(parent, row) else {
+        let Some(own) = child.find_inherited_constraint(parent, row) else {
             let message = format!("child table is missing constraint \"{name}\"");
             return Err(PgError::new(code::DATATYPE_MISMATCH, message));
         };
@@ -224,9 +224,7 @@ pub(crate) fn remove_parent(tx: Transaction<'_>, child: &Relation, name: &Object
         }
     }
     for other in parent.inheritable_constraints() {
-        if let Some(row) =
-            child.constraint_matching_ancestor(&parent, other).filter(|row| row.coninhcount > 0)
-        {
+        if let Some(row) = child.find_inherited_constraint(&parent, other).filter(|row| row.coninhcount > 0) {
             ddl.change_constraint(row.oid, |row| {
                 row.coninhcount -= 1;
                 row.conislocal |= row.coninhcount == 0;

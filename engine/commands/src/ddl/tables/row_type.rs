@@ -41,7 +41,7 @@ pub(crate) fn check_row_type_not_indexed(scope: &StatementScope<'_>, table: &Rel
 
 /// Rejects a default for a new column if other tables store values of this table's row type. Those stored values would
 /// not get the default.
-pub(crate) fn check_default_allowed_by_row_type_uses(
+pub(crate) fn check_no_default_in_stored_row_type(
     tx: Transaction<'_>,
     table: Oid,
     attnum: i16,
@@ -73,7 +73,7 @@ fn row_type_in_use_error(table: &Relation, other: &Relation, at: usize) -> PgErr
 
 /// Checks that a new column's domain allows NULL, if other tables store values of this table's row type. In those
 /// stored values, the new column is NULL.
-pub(crate) fn check_domain_with_stored_row_type(
+pub(crate) fn check_new_column_domain_allows_null(
     scope: &StatementScope<'_>,
     table: &Relation,
     type_oid: Oid,
@@ -94,7 +94,7 @@ pub(crate) fn check_domain_with_stored_row_type(
 
 /// Locks the types that contain `table`'s row type. This waits for open transactions that have used those types in a
 /// new column or type, and blocks further such uses.
-pub(crate) fn lock_row_types(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
+pub(crate) fn lock_types_containing_row_type(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     loop {
         let mut any_new = false;
         for oid in row_type_dependents(&StatementScope::current(tx)?, table)?

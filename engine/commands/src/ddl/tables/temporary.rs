@@ -1,7 +1,7 @@
 //! Drops and truncates temporary objects for ON COMMIT and DISCARD TEMP, and cleans up those left behind by a crash.
 
 use super::truncate::{referencing_tables, truncate_storage};
-use crate::ddl::objects::drop::drop_checking_not_in_use;
+use crate::ddl::objects::drop::drop_objects_unless_in_use;
 use redoubt_catalog::ddl::{Ddl, DeletionBehavior, ObjectAddress, class};
 use redoubt_catalog::rows::PgNamespace;
 use redoubt_error::{PgError, PgResult, code};
@@ -77,7 +77,7 @@ pub fn discard_temporary(tx: Transaction<'_>) -> PgResult<()> {
     let Some(row) = scope.catalog().namespace_by_name(&name)? else { return Ok(()) };
     let schema = ObjectAddress::new(class::NAMESPACE, row.oid);
     let dropped =
-        drop_checking_not_in_use(&scope, |ddl| ddl.drop_dependents(schema, DeletionBehavior::Cascade))?;
+        drop_objects_unless_in_use(&scope, |ddl| ddl.drop_dependents(schema, DeletionBehavior::Cascade))?;
     crate::ddl::columns::reshape::convert_row_values_after_drop(tx, &dropped.objects)
 }
 

@@ -1,7 +1,7 @@
 //! CREATE TRIGGER, and renaming, enabling and disabling triggers (PostgreSQL's src/backend/commands/trigger.c).
 
 use crate::ddl::objects::lookup::{check_owner, lock_existing_relation};
-use crate::ddl::partitions::partition_trigger::{for_each_clone, propagate_trigger};
+use crate::ddl::partitions::partition_trigger::{for_each_trigger_clone, propagate_trigger};
 use crate::ddl::tables::inheritance::lock_children_in_mode;
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{DeparseContext, deparse_with_row_params, expr_references, visit};
@@ -32,12 +32,12 @@ pub fn create_trigger(tx: Transaction<'_>, create: &CreateTrigger) -> PgResult<(
     let table = lock_existing_relation(tx, &create.relation, LockMode::ShareRowExclusive)?;
     let scope = StatementScope::current(tx)?;
     check_table_allows_trigger(create, &table)?;
-    check_may_trigger(&scope, &table)?;
+    check_trigger_privilege(&scope, &table)?;
     let referenced = match &create.referenced_relation {
         None => 0,
         Some(name) => {
             let other = lock_existing_relation(tx, name, LockMode::AccessShare)?;
-            check_may_trigger(&scope, &other)?;
+            check_trigger_privilege(&scope, &other)?;
             other.oid
         }
     };
@@ -93,7 +93,7 @@ pub fn create_trigger(tx: Transaction<'_>, create: &CreateTrigger) -> PgResult<(
 }
 
 /// Checks that the current role has the TRIGGER privilege on the table.
-fn check_may_trigger(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
+fn check_trigger_privilege(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
     crate::ddl::objects::lookup::check_not_system(table)?;
     let held = scope.catalog().privileges_on_relation(scope.session_info().user_oid(), table)?;
     if scope.session_info().is_superuser() || held.contains(Privileges::TRIGGER) {
@@ -223,7 +223,7 @@ pub(crate) fn rename_trigger(tx: Transaction<'_>, target: &ObjectRef, new_name: 
         ddl.change_trigger(trigger.oid, |row| row.tgname = new_name.into())
     };
     rename(&table, trigger)?;
-    for_each_clone(tx, table.oid, trigger.oid, &rename)
+    for_each_trigger_clone(tx, table.oid, trigger.oid, &rename)
 }
 
 /// Implements `ALTER TABLE ... ENABLE TRIGGER` and its variants. With `only`, partitions are left unchanged.
@@ -258,14 +258,14 @@ pub(crate) fn enable_triggers(
     }
     match target {
         TriggerTarget::Named(name) if chosen.is_empty() => Err(undefined_trigger_error(name.as_str(), table)),
-        _ => set_enabled(tx, table.oid, chosen, letter, only),
+        _ => set_trigger_enabled_state(tx, table.oid, chosen, letter, only),
     }
 }
 
 /// Sets the enabled state of these triggers and of their clones on partitions. All of a table's triggers are changed
 /// before its partitions are visited. This avoids repeated reloads: each change invalidates the table's cached
 /// definition, and a reload reads all of the table's triggers.
-fn set_enabled(
+fn set_trigger_enabled_state(
     tx: Transaction<'_>,
     table: Oid,
     mut triggers: Vec<Oid>,
@@ -283,7 +283,7 @@ fn set_enabled(
     triggers.sort_unstable();
     for partition in lock_children_in_mode(tx, table, LockMode::ShareRowExclusive)? {
         let own = partition.triggers.iter().filter(|own| triggers.binary_search(&own.tgparentid).is_ok());
-        set_enabled(tx, partition.oid, own.map(|own| own.oid).collect(), letter, false)?;
+        set_trigger_enabled_state(tx, partition.oid, own.map(|own| own.oid).collect(), letter, false)?;
     }
     Ok(())
 }

@@ -106,7 +106,7 @@ impl DefinitionBinder<'_> {
         sql: Option<&str>,
         bind: impl FnMut(&SqlDefinition<'_>) -> PgResult<()>,
     ) -> PgResult<()> {
-        self.bind_if_sql_with_path(LegacySearchPath::PgCatalogOnly, holder, table, sql, bind)
+        self.bind_if_sql_text_using_search_path(LegacySearchPath::PgCatalogOnly, holder, table, sql, bind)
     }
 
     /// Returns the schemas of the `=` operators that a definition depends on. The definition's SQL text may not show
@@ -121,7 +121,7 @@ impl DefinitionBinder<'_> {
         Ok(schemas)
     }
 
-    fn bind_if_sql_with_path(
+    fn bind_if_sql_text_using_search_path(
         &self,
         path: LegacySearchPath,
         (class, oid): (Oid, Oid),
@@ -219,7 +219,7 @@ impl DefinitionBinder<'_> {
             } else {
                 LegacySearchPath::PgCatalogOnly
             };
-            self.bind_if_sql_with_path(
+            self.bind_if_sql_text_using_search_path(
                 path,
                 (class::ATTRDEF, row.oid),
                 row.adrelid,
@@ -371,7 +371,7 @@ impl DefinitionBinder<'_> {
             } else {
                 LegacySearchPath::PgCatalogOnly
             };
-            self.bind_if_sql_with_path(
+            self.bind_if_sql_text_using_search_path(
                 path,
                 (class::REWRITE, row.oid),
                 row.ev_class,

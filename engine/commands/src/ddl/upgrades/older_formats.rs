@@ -103,7 +103,7 @@ fn preserve_jsonb_partition_hashes(tx: Transaction<'_>) -> PgResult<()> {
 
 /// Gives a new hash-partitioned table the `jsonb` hash function of storage format 4, if it is being restored from an
 /// older dump. A dump loads each partition by name, so rows must be routed as in the original table.
-pub(crate) fn choose_jsonb_partition_hash(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
+pub(crate) fn apply_legacy_jsonb_hash_if_restoring(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     if tx.settings.bool(Parameter::Format4Partitions) {
         preserve_jsonb_partition_hash(tx, table)
     } else {

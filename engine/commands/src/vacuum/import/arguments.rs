@@ -144,7 +144,7 @@ impl<'a> Arguments<'a> {
         None
     }
 
-    pub(super) fn none_ignored_as_datum(&self) -> Datum {
+    pub(super) fn all_accepted_as_datum(&self) -> Datum {
         Datum::Bool(!self.has_ignored_argument.get())
     }
 }

@@ -72,7 +72,7 @@ impl JoinHashTable {
                 }
             }
         }
-        self.rows.take_row(values);
+        self.rows.push_row_by_move(values);
         self.hashes.push(hash);
         self.is_row_matched.push(false);
         self.chain_links.push(previous);

@@ -84,7 +84,7 @@ impl ModifyTableState {
             _ if node.write_info.relation.kind == 'f' => super::foreign::change_foreign_row(x, node, action),
             (Some(routing), _) if action == CommandType::Insert => self.route_and_insert(x, node, routing),
             (_, Some(tree)) if action != CommandType::Insert => {
-                self.change_inheritance_row(x, node, tree, action)
+                self.modify_child_table_row(x, node, tree, action)
             }
             _ => {
                 let mut target = self.target.take().map_or_else(|| TargetTable::open(x, node), Ok)?;

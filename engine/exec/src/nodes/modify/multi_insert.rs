@@ -115,17 +115,17 @@ fn add_row<'a>(
     let tuple = batch.next_tuple_buffer();
     form_tuple(&target.table.desc, &x.detoasted_row(node, node.new_row)?, tuple)?;
     if tuple.len() > MAX_BATCHED_ROW_BYTES {
-        return store_alone(x, node, target, batch);
+        return store_row_unbatched(x, node, target, batch);
     }
     if let Err(error) = propagate_transient_error(batch.push(x, node, target))? {
         // One index cannot compute its key, but an earlier index may reject the row first.
-        return store_alone(x, node, target, batch).and(Err(error));
+        return store_row_unbatched(x, node, target, batch).and(Err(error));
     }
     if batch.is_full() { flush(x, node, target, batch) } else { Ok(()) }
 }
 
 /// Stores the pending rows, and then the row in the batch's next tuple buffer.
-fn store_alone<'a>(
+fn store_row_unbatched<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
     target: &mut TargetTable,

@@ -17,7 +17,7 @@ impl ModifyTableState {
         tree: &'a InheritanceTargets,
     ) -> PgResult<bool> {
         while self.next_source_row(x)? {
-            if self.change_inheritance_row(x, node, tree, node.operation)? && finish_row(x, node)? {
+            if self.modify_child_table_row(x, node, tree, node.operation)? && finish_row(x, node)? {
                 return Ok(true);
             }
         }
@@ -25,7 +25,7 @@ impl ModifyTableState {
     }
 
     /// Updates or deletes the child's current row. Returns whether it was changed.
-    pub(super) fn change_inheritance_row<'a>(
+    pub(super) fn modify_child_table_row<'a>(
         &mut self,
         x: &mut Exec<'a>,
         node: &'a ModifyTable,

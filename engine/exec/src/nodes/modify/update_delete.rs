@@ -70,7 +70,7 @@ impl ModifyTableState {
             let origin = RowOrigin::Update { key_changed: options.key_changed };
             let heap = &target.table.table.heap;
             let mut queue =
-                RowLockQueueEntry::with_follow_updates(heap, x.ctx.storage.txn, tid, options.lock_mode());
+                RowLockQueueEntry::following_updates(heap, x.ctx.storage.txn, tid, options.lock_mode());
             let updated =
                 heap.update_with_queue_entry(&mut queue, &mut target.tuple_buf, options, LockWait::Block)?;
             if updated.result == TmResult::Ok {
@@ -122,7 +122,7 @@ impl ModifyTableState {
         }
         let heap = &target.table.table.heap;
         let mut queue =
-            RowLockQueueEntry::with_follow_updates(heap, x.ctx.storage.txn, tid, RowLockMode::Update);
+            RowLockQueueEntry::following_updates(heap, x.ctx.storage.txn, tid, RowLockMode::Update);
         let result = heap.delete_for_partition_move(&mut queue, LockWait::Block)?;
         if result == TmResult::Ok {
             check_crosscheck_snapshot(x, heap, tid)?;
@@ -159,7 +159,7 @@ impl ModifyTableState {
             }
             let heap = &target.table.table.heap;
             let mut queue =
-                RowLockQueueEntry::with_follow_updates(heap, x.ctx.storage.txn, tid, RowLockMode::Update);
+                RowLockQueueEntry::following_updates(heap, x.ctx.storage.txn, tid, RowLockMode::Update);
             let result = heap.delete_with_queue_entry(&mut queue, LockWait::Block)?;
             if result == TmResult::Ok {
                 drop(queue);
@@ -209,7 +209,7 @@ impl ModifyTableState {
             update_lock_mode(node, &node.assigned_columns)
         };
         let heap = &target.table.table.heap;
-        let mut queue = RowLockQueueEntry::with_follow_updates(heap, x.ctx.storage.txn, tid, mode);
+        let mut queue = RowLockQueueEntry::following_updates(heap, x.ctx.storage.txn, tid, mode);
         match heap.lock_with_queue_entry(&mut queue, LockWait::Block, &mut target.locked_tuple_buf)? {
             TmResult::Ok => Ok(None),
             // PostgreSQL's message says "updated" for both events here.

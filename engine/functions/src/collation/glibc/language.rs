@@ -51,7 +51,7 @@ impl Language {
 
     /// Returns the characters that the locale defines, as a regular expression class. All other characters are ignored
     /// in comparisons.
-    pub(super) fn defined_chars_class(self) -> &'static str {
+    pub(super) fn defined_chars_regex_class(self) -> &'static str {
         if self.is_before_glibc_2_28() && self.alphabet != "th" {
             r"[[\p{L}\p{N}\p{M}&&\p{Age=5.1}&&[
                 0-z\xAA-\xFF\u0100-\u017F\u01C4-\u021F\u0224-\u0233\u1E00-\u1E9B\u1EA0-\u1EF9

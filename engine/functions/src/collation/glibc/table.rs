@@ -309,7 +309,7 @@ fn weight_bytes_for_rank(class: u8, rank: u16) -> SmallVec<[u8; 8]> {
 fn compute_element_weights(language: Language) -> Vec<(String, Weights)> {
     let (weigher, mut known) = (
         WeightCalculator::new(language),
-        BTreeSet::from_iter(chars_in_class(language.defined_chars_class())),
+        BTreeSet::from_iter(chars_in_class(language.defined_chars_regex_class())),
     );
     if language.is_before_glibc_2_28() {
         known.extend(chars_in_class(r"[\p{Cc}\u05B0-\u05C3\u060C\u061B\u061F\u0640\u064B-\u0652--\x00\x01]"));

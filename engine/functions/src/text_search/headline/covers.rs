@@ -48,7 +48,7 @@ fn required_positions(text: &[HeadlineToken<'_>], node: &Node) -> PgResult<Optio
         Node::Binary(join @ (BinaryOperator::And | BinaryOperator::Or), left, right) => {
             match (join, required_positions(text, left)?, required_positions(text, right)?) {
                 (BinaryOperator::Or, Some(left), Some(right)) if !left.is_empty() && !right.is_empty() => {
-                    Some(pairwise_unions(&left, &right)?)
+                    Some(union_positions_of_each_pair(&left, &right)?)
                 }
                 (_, Some(left), Some(right)) => Some(left.into_iter().chain(right).collect()),
                 (BinaryOperator::Or, left, right) => left.or(right),
@@ -62,7 +62,10 @@ fn required_positions(text: &[HeadlineToken<'_>], node: &Node) -> PgResult<Optio
     })
 }
 
-fn pairwise_unions(left: &[MatchPositions], right: &[MatchPositions]) -> PgResult<Vec<MatchPositions>> {
+fn union_positions_of_each_pair(
+    left: &[MatchPositions],
+    right: &[MatchPositions],
+) -> PgResult<Vec<MatchPositions>> {
     let bytes = |terms: &[MatchPositions]| {
         size_of_val(terms) + terms.iter().map(|term| size_of_val(&term.positions[..])).sum::<usize>()
     };

@@ -112,7 +112,7 @@ fn run(
 }
 
 #[test]
-fn aggregate_calls() {
+fn aggregate_results_match_postgresql() {
     let Some(mut client) = connect() else { return };
     let env = env();
     let mut report = Report::default();
@@ -210,7 +210,7 @@ fn aggregate_query_sql(aggregate: &Aggregate, args: &[u32], rows: &[Vec<Option<&
 }
 
 #[test]
-fn set_returning_calls() {
+fn set_returning_function_results_match_postgresql() {
     let Some(mut client) = connect() else { return };
     let env = env();
     let mut report = Report::default();

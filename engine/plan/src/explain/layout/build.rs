@@ -122,11 +122,7 @@ impl<'a> ExplainLayout<'a> {
                 if self.needs_no_projection(&request, range, &targets, below) =>
             {
                 let top = self.add_query_level(below, targets.clone())?;
-                self.record_column_source(
-                    range,
-                    self.line_computing_output(top),
-                    ColumnSource::Values(targets),
-                );
+                self.record_column_source(range, self.output_source_line(top), ColumnSource::Values(targets));
                 Ok(top)
             }
             ProjectionKind::Subquery { range, .. } => {
@@ -173,7 +169,7 @@ impl<'a> ExplainLayout<'a> {
     ) -> PgResult<usize> {
         request.row.iter_mut().for_each(|expr| replace_columns_with_values(expr, range, &values));
         let top = self.add_projected_node(stage, ChildOutputRequest { leading_columns: None, ..request })?;
-        self.record_column_source(range, self.line_computing_output(top), ColumnSource::Values(values));
+        self.record_column_source(range, self.output_source_line(top), ColumnSource::Values(values));
         Ok(top)
     }
 
@@ -198,7 +194,7 @@ impl<'a> ExplainLayout<'a> {
         request: ChildOutputRequest,
     ) -> PgResult<usize> {
         let plan = self.plan;
-        let (kind, own) = (&plan.nodes[node.index()].kind, self.computed_rt_index(node));
+        let (kind, own) = (&plan.nodes[node.index()].kind, self.rt_index_of_computed_columns(node));
         let is_own = |expr: &Expr| matches!(expr, Expr::Var(var) if Some(var.rt) == own);
         let mut computed = request.row.iter().filter(|expr| !is_column(plan, expr));
         let needs_result = match kind {

@@ -81,7 +81,7 @@ impl ExplainLayout<'_> {
                 if let NodeKind::ForeignScan(scan) = kind {
                     ranges.extend(scan.source.table_rt_indexes());
                 }
-                ranges.extend(self.computed_rt_index(id));
+                ranges.extend(self.rt_index_of_computed_columns(id));
                 open.extend(
                     children(kind)
                         .into_iter()
@@ -94,7 +94,7 @@ impl ExplainLayout<'_> {
     }
 
     /// Returns the range-table entry for the aggregates, window functions or set-returning calls that a node computes.
-    pub(super) fn computed_rt_index(&self, node: NodeId) -> Option<usize> {
+    pub(super) fn rt_index_of_computed_columns(&self, node: NodeId) -> Option<usize> {
         let slot = match &self.plan.nodes[node.index()].kind {
             NodeKind::Aggregate(node) => {
                 let moved =
@@ -112,7 +112,7 @@ impl ExplainLayout<'_> {
     /// Returns the synthetic range-table entry for the values that a node computes, and its columns as expressions over
     /// the node's input.
     pub(super) fn computed_values(&self, node: NodeId) -> Option<(usize, Vec<Expr>)> {
-        let range = self.computed_rt_index(node)?;
+        let range = self.rt_index_of_computed_columns(node)?;
         let RangeKind::Computed(mut values) = self.plan.ranges[range].kind.clone() else { return None };
         if let NodeKind::Aggregate(node) = &self.plan.nodes[node.index()].kind {
             for (key, out) in node.keys.iter().zip(&node.key_output_slots) {

@@ -55,7 +55,7 @@ impl ExplainLayout<'_> {
                 )]
             }
             NodeKind::NestedLoop(_) | NodeKind::HashJoin(_) | NodeKind::MergeJoin(_) => {
-                self.join_requests(id, &inputs, request)
+                self.join_child_output_requests(id, &inputs, request)
             }
             NodeKind::ModifyTable(modify) => {
                 let mut row = self.modify_table_input_row(modify, &request.row);
@@ -100,7 +100,7 @@ impl ExplainLayout<'_> {
 
     /// Returns the output rows that a join requests from its inputs. Columns are grouped by FROM item: first those that
     /// the query level returns, then those used in conditions.
-    fn join_requests(
+    fn join_child_output_requests(
         &self,
         id: NodeId,
         inputs: &[NodeId],

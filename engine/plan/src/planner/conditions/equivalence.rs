@@ -170,8 +170,8 @@ impl LevelPlanner<'_, '_> {
         let left_member = self.make_member(left, equality.left_type);
         let right_member = self.make_member(right, equality.right_type);
         if below_outer
-            && (self.may_survive_null_extension(&left_member)
-                || self.may_survive_null_extension(&right_member))
+            && (self.may_be_non_null_after_outer_join(&left_member)
+                || self.may_be_non_null_after_outer_join(&right_member))
         {
             return Ok(false);
         }
@@ -210,7 +210,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Whether a member can be non-NULL after an outer join has set its columns to NULL, as `coalesce(x, 0)` can. Rows
     /// sorted by such a member are not necessarily sorted by the other members of its class.
-    fn may_survive_null_extension(&self, member: &EquivalenceMember) -> bool {
+    fn may_be_non_null_after_outer_join(&self, member: &EquivalenceMember) -> bool {
         let is_local = |leaf: &Expr| matches!(leaf, Expr::Var(var) if self.local_rt_indexes.contains(var.rt));
         !member.is_constant && !crate::planner::inspect::is_null_on_null_input(&member.expr, &is_local)
     }

@@ -100,7 +100,7 @@ impl LevelPlanner<'_, '_> {
         for constraint in constraints {
             let mut parts = Vec::new();
             split_conjuncts(rebind_index_expr(&constraint.expr, range), &mut parts);
-            parts.retain(|part| holds_for_stored_rows(self.builder, part));
+            parts.retain(|part| is_still_true_for_stored_rows(self.builder, part));
             for part in parts {
                 let expr = expand_array_ops(self.builder, &part)?;
                 if self.is_refuted_by_hash_bound(&expr, &wanted)? {
@@ -246,7 +246,7 @@ impl LevelPlanner<'_, '_> {
 
 /// Whether a constraint is certain to still be true for the stored rows that once passed it. For example,
 /// `expires > now()` is not.
-fn holds_for_stored_rows(builder: &Builder<'_>, constraint: &Expr) -> bool {
+fn is_still_true_for_stored_rows(builder: &Builder<'_>, constraint: &Expr) -> bool {
     let is_exact =
         |var: &Var| matches!(nests_bpchar_or_oidvector_domain(builder.ctx.env, var.type_oid), Ok(false));
     matches!(properties::is_reproducible(constraint, builder.ctx.env), Ok(true))
@@ -377,7 +377,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn strategies_exclude_matches_brute_force() {
+    fn contradiction_check_for_btree_strategies_matches_brute_force() {
         let holds = |strategy: u8, x: i32, bound: i32| match strategy {
             1 => x < bound,
             2 => x <= bound,

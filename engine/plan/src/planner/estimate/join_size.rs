@@ -38,8 +38,8 @@ impl LevelPlanner<'_, '_> {
         let pushed_selectivity = self.clauses_selectivity(&pushed)?;
         let matches = || {
             let by_keys = [
-                self.independent_matches_per_key(&own, outer, inner)?,
-                self.independent_matches_per_key(&own, inner, outer)?,
+                self.matches_per_row_assuming_independence(&own, outer, inner)?,
+                self.matches_per_row_assuming_independence(&own, inner, outer)?,
             ];
             let too_few =
                 by_keys.into_iter().flatten().reduce(f64::max).filter(|most| 0.0 < *most && *most < 1.0);
@@ -63,7 +63,7 @@ impl LevelPlanner<'_, '_> {
     /// Finds the multi-column unique keys of the tables in `keyed` whose columns are all joined to one table in
     /// `other`. For each key, returns the estimated matches per row if the key's columns were independent. They seldom
     /// are, so one match per row is the better estimate.
-    fn independent_matches_per_key(
+    fn matches_per_row_assuming_independence(
         &self,
         clauses: &[Rc<Clause>],
         keyed: &RelSet,

@@ -27,7 +27,7 @@ impl LevelPlanner<'_, '_> {
         let mut targets = self.query.target_list.clone();
         let mut parts = self.partitionwise_grouping_inputs(&group_by, &keys)?;
         if !computed.is_empty() {
-            let (with_keys, range) = self.compute_values(paths, computed)?;
+            let (with_keys, range) = self.project_expressions(paths, computed)?;
             paths = with_keys;
             parts =
                 parts.into_iter().map(|part| self.add_projection(part, range)).collect::<PgResult<_>>()?;

@@ -2,7 +2,7 @@
 
 use super::index_bounds::implied_bounds;
 use super::order::DISABLE_COST;
-use super::parameterization::with_pairwise_unions;
+use super::parameterization::outer_rel_sets_with_pairwise_unions;
 use super::parameterized_subquery::enclosing_loop_count;
 use crate::builder::Builder;
 use crate::equal::exprs_equal;
@@ -289,7 +289,7 @@ impl LevelPlanner<'_, '_> {
         paths: &mut Vec<Rc<Path>>,
     ) -> PgResult<()> {
         let others = |condition: &IndexClause| condition.clause.relids.difference(&RelSet::single(range));
-        for outer in with_pairwise_unions(&Vec::from_iter(joins.iter().map(others))) {
+        for outer in outer_rel_sets_with_pairwise_unions(&Vec::from_iter(joins.iter().map(others))) {
             let mut conditions = own.to_vec();
             conditions.extend(joins.iter().filter(|join| others(join).is_subset_of(&outer)).cloned());
             conditions.sort_by_key(|condition| condition.column);

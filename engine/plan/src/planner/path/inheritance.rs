@@ -358,7 +358,9 @@ impl LevelPlanner<'_, '_> {
         live: &[usize],
         paths: &mut Vec<Rc<Path>>,
     ) -> PgResult<()> {
-        for outer in super::parameterization::with_pairwise_unions(&self.joinable_rel_sets(range)) {
+        for outer in
+            super::parameterization::outer_rel_sets_with_pairwise_unions(&self.joinable_rel_sets(range))
+        {
             let tested = self.parameterized_clauses(range, &outer)?;
             let mut children = Vec::with_capacity(live.len());
             let mut indexed = false;
@@ -387,7 +389,9 @@ impl LevelPlanner<'_, '_> {
     /// Whether a partition or inheritance child has a parameterized index scan that carries no cost penalty for being
     /// disabled.
     pub(crate) fn has_enabled_parameterized_scan(&mut self, range: usize, member: usize) -> PgResult<bool> {
-        for outer in super::parameterization::with_pairwise_unions(&self.joinable_rel_sets(range)) {
+        for outer in
+            super::parameterization::outer_rel_sets_with_pairwise_unions(&self.joinable_rel_sets(range))
+        {
             let tested = self.parameterized_clauses(range, &outer)?;
             let joins = self.translate_clauses_to_member(&tested, range, member)?;
             let (scan, by_index) = self.parameterized_scan(member, &joins, &outer)?;

@@ -133,7 +133,7 @@ impl LevelPlanner<'_, '_> {
         }
         let left_paths = self.join_rels[left].paths.clone();
         let unique = vec![unique];
-        self.add_paths_from_inputs(
+        self.add_join_paths_for_inputs(
             left,
             right,
             JoinType::Inner,
@@ -141,7 +141,7 @@ impl LevelPlanner<'_, '_> {
             left_paths.clone(),
             unique.clone(),
         )?;
-        self.add_paths_from_inputs(right, left, JoinType::Inner, clauses, unique, left_paths)
+        self.add_join_paths_for_inputs(right, left, JoinType::Inner, clauses, unique, left_paths)
     }
 
     /// Returns a path for the right side of a semi join with duplicates removed (`create_unique_path`).
@@ -207,10 +207,10 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<()> {
         let outer_paths = self.join_rels[outer].paths.clone();
         let inner_paths = self.join_rels[inner].paths.clone();
-        self.add_paths_from_inputs(outer, inner, join, clauses, outer_paths, inner_paths)
+        self.add_join_paths_for_inputs(outer, inner, join, clauses, outer_paths, inner_paths)
     }
 
-    fn add_paths_from_inputs(
+    fn add_join_paths_for_inputs(
         &mut self,
         outer: &RelSet,
         inner: &RelSet,

@@ -103,7 +103,7 @@ impl LevelPlanner<'_, '_> {
                 if old.overlaps(other) {
                     continue;
                 }
-                if !connected || self.have_reason_to_join(old, other)? {
+                if !connected || self.has_join_clause_or_order_restriction(old, other)? {
                     self.try_join(old, other, made)?;
                 }
             }
@@ -116,7 +116,7 @@ impl LevelPlanner<'_, '_> {
                 }
                 let others = if small == large { &levels[large][at + 1..] } else { &levels[large][..] };
                 for other in others {
-                    if !old.overlaps(other) && self.have_reason_to_join(old, other)? {
+                    if !old.overlaps(other) && self.has_join_clause_or_order_restriction(old, other)? {
                         self.try_join(old, other, made)?;
                     }
                 }
@@ -145,7 +145,8 @@ impl LevelPlanner<'_, '_> {
                     for right in left + 1..sets.len() {
                         let joined = sets[left].union(&sets[right]);
                         if tried.insert((joined.clone(), connected_only))
-                            && (!connected_only || self.have_reason_to_join(&sets[left], &sets[right])?)
+                            && (!connected_only
+                                || self.has_join_clause_or_order_restriction(&sets[left], &sets[right])?)
                         {
                             self.try_join(&sets[left], &sets[right], &mut Vec::new())?;
                             if connected_only {
@@ -204,7 +205,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Whether a clause joins the two sets, or an outer join or lateral reference forces them together.
-    fn have_reason_to_join(&self, left: &RelSet, right: &RelSet) -> PgResult<bool> {
+    fn has_join_clause_or_order_restriction(&self, left: &RelSet, right: &RelSet) -> PgResult<bool> {
         let by_clause = self.external_join_clauses(left).any(|clause| clause.required_relids.overlaps(right));
         let by_class = self.equivalence_classes.iter().any(|class| {
             class.merged_into.is_none()

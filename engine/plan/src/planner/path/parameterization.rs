@@ -58,7 +58,7 @@ impl LevelPlanner<'_, '_> {
 /// Returns each set of outer relations in `singles`, followed by its unions with the later sets. The result has at most
 /// `MAX_PARAMETERIZATIONS` entries. If many relations share a join key, this limit drops most of `singles`. That is
 /// intended, because a path for each would make the join search several times slower.
-pub(crate) fn with_pairwise_unions(singles: &[RelSet]) -> Vec<RelSet> {
+pub(crate) fn outer_rel_sets_with_pairwise_unions(singles: &[RelSet]) -> Vec<RelSet> {
     let with_later = |at: usize| singles[at..].iter().map(move |second| singles[at].union(second));
     first_distinct_sets((0..singles.len()).flat_map(with_later))
 }

@@ -158,7 +158,7 @@ impl LevelPlanner<'_, '_> {
         let mut singles = self.joinable_rel_sets(range);
         singles.sort_by(|a, b| self.loop_count(a).total_cmp(&self.loop_count(b)));
         singles.truncate(MAX_OUTER_CANDIDATES);
-        let mut drivers = super::parameterization::with_pairwise_unions(&singles);
+        let mut drivers = super::parameterization::outer_rel_sets_with_pairwise_unions(&singles);
         drivers.sort_by_key(|outer| !singles.contains(outer));
         drivers
     }

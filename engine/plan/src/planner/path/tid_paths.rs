@@ -43,7 +43,7 @@ impl LevelPlanner<'_, '_> {
         }
         let bound = |clause: &Rc<Clause>| {
             Some((
-                self.tid_test(range, &clause.expr).filter(|found| found.1.is_range_bound())?,
+                self.match_ctid_comparison(range, &clause.expr).filter(|found| found.1.is_range_bound())?,
                 clause.clone(),
             ))
         };
@@ -127,7 +127,7 @@ impl LevelPlanner<'_, '_> {
         })
     }
 
-    fn tid_test(&self, range: usize, expr: &Expr) -> Option<(Expr, TidTest)> {
+    fn match_ctid_comparison(&self, range: usize, expr: &Expr) -> Option<(Expr, TidTest)> {
         let (call, operator) = as_binary_operator(expr)?;
         let (_, tests) = TID_COMPARISON_OPERATORS.iter().find(|(known, _)| *known == operator)?;
         let side = call.args.iter().position(|arg| is_ctid(range, arg))?;
@@ -161,7 +161,7 @@ impl LevelPlanner<'_, '_> {
                 Some((tids.concat(), Expr::Or(parts)))
             }
             _ => self
-                .tid_test(range, expr)
+                .match_ctid_comparison(range, expr)
                 .filter(|found| !found.1.is_range_bound())
                 .map(|found| (vec![found], expr.clone())),
         }

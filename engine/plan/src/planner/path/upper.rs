@@ -121,7 +121,7 @@ impl LevelPlanner<'_, '_> {
             return Ok(paths);
         }
         let values: Vec<Expr> = targets.iter().map(|&at| self.query.target_list[at].expr.clone()).collect();
-        let (paths, range) = self.compute_values(paths, values)?;
+        let (paths, range) = self.project_expressions(paths, values)?;
         for (index, &at) in targets.iter().enumerate() {
             self.query.target_list[at].expr = self.builder.computed_var(range, index);
         }
@@ -129,7 +129,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Computes values over each path's rows.
-    pub(crate) fn compute_values(
+    pub(crate) fn project_expressions(
         &mut self,
         paths: Vec<Rc<Path>>,
         values: Vec<Expr>,

@@ -22,7 +22,7 @@ impl Builder<'_> {
     /// several times: as an index condition and as its recheck, or for each partition. All copies get the same plan,
     /// and so see the same value.
     pub(crate) fn plan_sublink(&mut self, link: &SubLink) -> PgResult<SubPlanId> {
-        let key = self.with_parent_columns(link);
+        let key = self.map_child_columns_to_parent(link);
         let mut planned = self.planned_sublinks.get(&link.identity).into_iter().flatten();
         let id = match planned.find(|(known, _)| *known == key) {
             Some((_, id)) => *id,
@@ -38,7 +38,7 @@ impl Builder<'_> {
 
     /// Returns a copy of the subquery in which references to columns of partitions and child tables refer to the parent
     /// table's columns instead. Parent and child share the same value slots in the plan.
-    fn with_parent_columns(&self, link: &SubLink) -> SubLink {
+    fn map_child_columns_to_parent(&self, link: &SubLink) -> SubLink {
         let mut link = link.clone();
         let mut rename = |node: &mut Expr, _: usize| {
             if let Expr::Var(var) = node
@@ -113,7 +113,7 @@ impl Builder<'_> {
         let is_read_again = matches!(kind, SubPlanKind::Quantified { .. } | SubPlanKind::RowCompare { .. });
         let is_volatile = properties::is_volatile_query(&link.query);
         if is_volatile && correlated {
-            self.depend_on_outer_sort_keys(root, &link.query)?;
+            self.add_outer_sort_key_dependencies(root, &link.query)?;
         }
         let root = if is_read_again && !correlated { self.materialize_node(root, is_volatile) } else { root };
         let assigned_column_count = match link.query.target_list.first().map(|entry| &entry.expr) {
@@ -144,7 +144,7 @@ impl Builder<'_> {
 
     /// Makes a subplan depend on the outer columns among its sort keys. The Sort node omits such keys, because they are
     /// constant within one run. A subquery with `ORDER BY random(), outer.id` must still run again for each outer row.
-    fn depend_on_outer_sort_keys(&mut self, root: NodeId, query: &Query) -> PgResult<()> {
+    fn add_outer_sort_key_dependencies(&mut self, root: NodeId, query: &Query) -> PgResult<()> {
         let (outside, mut read) = (outer_rt_indexes(query), Vec::new());
         visit::for_each_query(&mut query.clone(), 0, &mut |query, _| {
             for key in query.sort.iter().chain(&query.group_by) {
@@ -407,13 +407,13 @@ pub(crate) fn outer_columns(query: &Query) -> Vec<Expr> {
 
 /// Collects the range-table entries of a query and of the queries nested in it.
 fn collect_query_ranges(query: &Query, into: &mut RelSet) {
-    fn collect_from_item(item: &FromItem, into: &mut RelSet) {
+    fn collect_from_item_ranges(item: &FromItem, into: &mut RelSet) {
         match item {
             FromItem::Rte(range) => into.insert(*range),
             FromItem::Join { left, right, rt, .. } => {
                 into.insert(*rt);
-                collect_from_item(left, into);
-                collect_from_item(right, into);
+                collect_from_item_ranges(left, into);
+                collect_from_item_ranges(right, into);
             }
         }
     }
@@ -426,7 +426,7 @@ fn collect_query_ranges(query: &Query, into: &mut RelSet) {
             }
         }
     }
-    query.jointree.items.iter().for_each(|item| collect_from_item(item, into));
+    query.jointree.items.iter().for_each(|item| collect_from_item_ranges(item, into));
     query.result_relation.iter().for_each(|range| into.insert(*range));
     if let Some(tree) = &query.set_operation {
         collect_set_operation_leaves(tree, into);

@@ -54,7 +54,7 @@ fn inline_call(call: &Call, ctx: &PlannerContext<'_>) -> PgResult<Option<Expr>> 
     if (needs_guard || !simple) && call.args.iter().any(inspect::returns_set) {
         return Ok(None);
     }
-    if call.args.iter().any(|arg| inlined_calls_nest_at_least(arg, MAX_INLINING_DEPTH))
+    if call.args.iter().any(|arg| has_inlined_call_depth_at_least(arg, MAX_INLINING_DEPTH))
         && (needs_guard || parameter_use_counts(call, &body).into_iter().any(|uses| uses > 1))
     {
         return Ok(None);
@@ -94,11 +94,11 @@ fn inline_call(call: &Call, ctx: &PlannerContext<'_>) -> PgResult<Option<Expr>> 
 }
 
 /// Whether at least `depth` inlinable calls are nested inside one another.
-fn inlined_calls_nest_at_least(expr: &Expr, depth: usize) -> bool {
+fn has_inlined_call_depth_at_least(expr: &Expr, depth: usize) -> bool {
     let mut found = depth == 0;
     visit::visit(expr, 0, &mut |node, _| match node {
         Expr::Call(call) if call.function.is_none() => {
-            found = found || call.args.iter().any(|arg| inlined_calls_nest_at_least(arg, depth - 1));
+            found = found || call.args.iter().any(|arg| has_inlined_call_depth_at_least(arg, depth - 1));
             false
         }
         _ => !found,

@@ -42,7 +42,7 @@ pub(crate) fn with_join_conditions<'a>(
         || is_plain_select(written) && written.distinct.is_none() && written.sort.is_empty();
     let (mut query, mut has_moved) = (written.clone(), false);
     for JoinCondition { expr, is_equality } in joins {
-        if is_simple && tests_columns_directly(expr, &RelSet::single(range))
+        if is_simple && uses_only_bare_columns(expr, &RelSet::single(range))
             || is_equality
             || builder.is_leakproof(expr)
         {
@@ -210,11 +210,11 @@ impl Builder<'_> {
 }
 
 /// Whether a condition tests the columns of the relations in `of` directly, without computing anything from them first.
-fn tests_columns_directly(condition: &Expr, of: &RelSet) -> bool {
+fn uses_only_bare_columns(condition: &Expr, of: &RelSet) -> bool {
     let is_bare =
         |arg: &Expr| matches!(strip_relabel(arg), Expr::Var(_)) || !inspect::references_any_range(arg, of);
     match condition {
-        Expr::And(parts) | Expr::Or(parts) => parts.iter().all(|part| tests_columns_directly(part, of)),
+        Expr::And(parts) | Expr::Or(parts) => parts.iter().all(|part| uses_only_bare_columns(part, of)),
         Expr::Call(call) => call.args.iter().all(is_bare),
         Expr::ScalarArrayOp { call, .. } => call.args.iter().all(is_bare),
         Expr::IsNull { arg, .. } => is_bare(arg),

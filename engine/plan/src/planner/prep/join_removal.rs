@@ -250,7 +250,7 @@ mod tests {
     use crate::planner::fixture::check_join_trees;
 
     #[test]
-    fn unread_joins_to_a_unique_key_are_removed() {
+    fn unused_left_joins_on_a_unique_key_are_removed() {
         let cases = [
             ("SELECT a.x FROM $a LEFT JOIN $b ON b.id = a.x", "a"),
             ("SELECT b.x FROM $a LEFT JOIN $b ON b.id = a.x", "(a Left b)"),

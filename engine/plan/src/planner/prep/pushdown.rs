@@ -225,7 +225,7 @@ fn is_safe_to_evaluate_twice(expr: &Expr) -> bool {
         && !inspect::returns_set(expr)
         && !visit::any_node(expr, &mut |node, depth| {
             depth == 0
-                && matches!(node, Expr::SubLink(link) if !inspect::is_uncorrelated_scalar_or_array(link))
+                && matches!(node, Expr::SubLink(link) if !inspect::is_uncorrelated_scalar_or_array_sublink(link))
         })
 }
 

@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn fallible_conditions_are_hashed_only_for_many_rows() {
+    fn exists_with_a_condition_that_may_fail_is_hashed_only_for_many_outer_rows() {
         for value in ["t.x::int", "1 / t.i", "mod(1, t.i)"] {
             let condition = format!("t.i = o.i AND {value} > 0");
             assert_eq!(

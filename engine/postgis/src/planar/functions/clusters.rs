@@ -86,7 +86,7 @@ impl NeighbourIndex {
         }
     }
 
-    fn has_neighbours(&self, member: usize, wanted: usize) -> PgResult<bool> {
+    fn has_enough_neighbors(&self, member: usize, wanted: usize) -> PgResult<bool> {
         interrupts::check()?;
         let (mut found, mut others) = (1, self.neighbour_candidates(member).filter(|other| *other != member));
         while found < wanted
@@ -101,7 +101,7 @@ impl NeighbourIndex {
     fn dbscan_labels(&self, least: usize) -> PgResult<Vec<Option<usize>>> {
         let all = 0..self.members.len();
         let is_core: Vec<bool> =
-            all.clone().map(|member| self.has_neighbours(member, least)).collect::<PgResult<_>>()?;
+            all.clone().map(|member| self.has_enough_neighbors(member, least)).collect::<PgResult<_>>()?;
         let (mut sets, mut is_placed) = (UnionFind::new(all.len()), is_core.clone());
         for core in all.clone().filter(|member| is_core[*member]) {
             interrupts::check()?;

@@ -125,7 +125,9 @@ impl ArchiveSession<'_> {
         let Some(store) = self.open_folder_store(&folder)? else { return Ok(()) };
         let catalog = match folder {
             ScrubFolder::Archive => self.folder.catalog.clone(),
-            ScrubFolder::PageSortedLog(_) => store.list_kinds(&head::PAGE_SORTED_LOG_OBJECT_KINDS)?,
+            ScrubFolder::PageSortedLog(_) => {
+                store.list_objects_of_kinds(&head::PAGE_SORTED_LOG_OBJECT_KINDS)?
+            }
             ScrubFolder::Snapshot(_) => self.list_snapshot(&store)?,
         };
         scrub.unrepaired_objects.entry(folder.clone()).or_default().retain(|name| catalog.contains(name));
@@ -140,7 +142,7 @@ impl ArchiveSession<'_> {
     /// range.
     fn list_snapshot(&self, store: &Store) -> Result<ArchiveCatalog> {
         let mut catalog = store.catalog_from_manifests()?;
-        catalog.merge_from(store.list_kinds(&[ObjectKind::Log])?);
+        catalog.merge_from(store.list_objects_of_kinds(&[ObjectKind::Log])?);
         let Some(base) = catalog.names_of_kind(ObjectKind::BaseBackup).next().copied() else {
             return Ok(catalog);
         };

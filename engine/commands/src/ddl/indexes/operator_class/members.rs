@@ -172,7 +172,7 @@ impl OperatorFamily<'_, '_> {
     fn store_member(&self, slot: FamilyMemberKey, object: Oid, member: &FamilyMember) -> PgResult<()> {
         let ddl = Ddl::new(self.scope.store(), &self.scope.search_path);
         if let Some(occupant) = self.existing_member(slot)? {
-            if !self.is_new_class_only_one_for_type()?
+            if !self.is_creating_only_opclass_for_type()?
                 || self.scope.tx.strict_mode_rejects(Leniency::LeftoverFamilyMembers)
             {
                 return Err(PgError::new(
@@ -245,7 +245,7 @@ impl OperatorFamily<'_, '_> {
     }
 
     /// Whether an operator class is being created and is the family's only class for its input type.
-    fn is_new_class_only_one_for_type(&self) -> PgResult<bool> {
+    fn is_creating_only_opclass_for_type(&self) -> PgResult<bool> {
         let Some(new) = self.new_class.filter(|_| !is_built_in(self.oid)) else { return Ok(false) };
         let classes = self.scope.catalog().opclasses_of_method(self.method.oid)?;
         Ok(classes

@@ -125,7 +125,7 @@ fn overlapping_parts(
     for left in &sides[0].keys {
         for right in &sides[1].keys {
             if are_keys_equated(builder, left, right, &clauses)?
-                && let Some(pairs) = left.info.lookup.overlapping_pairs(&right.info.lookup)
+                && let Some(pairs) = left.info.lookup.overlapping_partition_pairs(&right.info.lookup)
             {
                 return Ok(pairs
                     .into_iter()

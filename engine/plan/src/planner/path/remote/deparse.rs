@@ -167,7 +167,7 @@ impl Deparser<'_> {
                     self.may_send_outer_columns_as_values && !self.local_ranges.contains(var.rt)
                 }
                 _ if self.is_conditionally_evaluated => false,
-                Expr::SubLink(link) => inspect::is_uncorrelated_scalar_or_array(link),
+                Expr::SubLink(link) => inspect::is_uncorrelated_scalar_or_array_sublink(link),
                 Expr::Call(call) => {
                     !call.returns_set && (call.properties.is_immutable() || call.is_safe_to_evaluate_early())
                 }

@@ -23,7 +23,7 @@ fn assert_pushdown(subquery: &str, condition: &str, source: ConditionSource, exp
 }
 
 #[test]
-fn restriction_is_pushed_if_on_keys_and_not_volatile() {
+fn only_nonvolatile_restrictions_on_distinct_on_keys_are_pushed_down() {
     let latest = "SELECT DISTINCT ON (i) * FROM t";
     assert_pushdown(latest, "s.i + 1 = 2", ConditionSource::Restriction, PushdownResult::FullyPushed);
     assert_pushdown(latest, "s.n = 2", ConditionSource::Restriction, PushdownResult::NotPushed);

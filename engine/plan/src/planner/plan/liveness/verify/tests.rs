@@ -111,7 +111,7 @@ fn a_row_mark_survives_duplicate_removal_but_not_a_grouping() {
 }
 
 #[test]
-fn a_scan_below_a_lock_needs_a_row_mark() {
+fn a_scan_below_lock_rows_needs_a_row_mark() {
     assert_eq!(verify_node_chain(vec![lock_rows_node(0, false)]), "invalid plan: node 0 has no row mark");
 }
 
