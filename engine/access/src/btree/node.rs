@@ -219,6 +219,7 @@ impl<'a> Node<'a> {
     pub(super) fn lower_bound(self, key: &[u8]) -> u16 {
         let key = AbbreviatedKey::new(key);
         if self.level() == 0 {
+            self.page.prefetch_slots();
             self.partition_point(FIRST_SLOT, |slot| AbbreviatedKey::new(self.leaf_key(slot)).is_below(key))
         } else {
             self.partition_point(FIRST_SLOT, |slot| AbbreviatedKey::new(self.child_bound(slot)).is_below(key))
