@@ -12,6 +12,7 @@ pub(crate) mod events;
 pub(crate) mod group_commit;
 pub(crate) mod health;
 pub(crate) mod history;
+mod huge_pages;
 mod metadata_watch;
 pub(crate) mod metrics;
 pub(crate) mod node;

@@ -145,6 +145,7 @@ impl BoundServer {
             settings.set_internal(Parameter::InstanceName, self.settings.text(Parameter::InstanceName));
             self.settings = settings;
         }
+        super::huge_pages::apply(&mut self.settings);
         redoubt_functions::memory::set_machine_limit(settings::max_memory_bytes(start));
         engine.pool().set_redo_check_enabled(is_redo_check_enabled(&self.settings));
         let _caches =

@@ -19,6 +19,7 @@ mod encryption;
 mod flushes;
 mod groups;
 mod handshake;
+mod huge_pages;
 mod inspect;
 mod memory;
 mod memory_limit;

@@ -1,4 +1,4 @@
-//! Access to jemalloc's per-thread counters, and purging of freed memory. This is the only `unsafe` code in the engine.
+//! Access to jemalloc's per-thread counters, and purging of freed memory.
 
 #![allow(unsafe_code)]
 

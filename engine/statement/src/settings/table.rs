@@ -186,7 +186,7 @@ parameters! {
     HotStandby "hot_standby" ParameterKind::Bool, "on", Postmaster, [NoEffect], "Replication / Standby Servers", REPLICATION_NO_EFFECT_NOTE;
     HotStandbyFeedback "hot_standby_feedback" ParameterKind::Bool, "off", Sighup, [NoEffect], "Replication / Standby Servers", REPLICATION_NO_EFFECT_NOTE;
     HugePageSize "huge_page_size" ParameterKind::Int(0, MAX_INT, Unit::KB), "0", Postmaster, [NoEffect], "Resource Usage / Memory", SHARED_MEMORY_NO_EFFECT_NOTE;
-    HugePages "huge_pages" ParameterKind::Enum(&["off", "on", "try"]), "try", Postmaster, [NoEffect], "Resource Usage / Memory", SHARED_MEMORY_NO_EFFECT_NOTE;
+    HugePages "huge_pages" ParameterKind::Enum(&["off", "on", "try"]), "try", Postmaster, [], "Resource Usage / Memory", "Whether the server uses transparent huge pages; try leaves that to the kernel.";
     IdentFile "ident_file" ParameterKind::Text, "pg_ident.conf", Postmaster, [SuperuserOnly], "File Locations", "Maps names in certificates to roles; from the data directory if relative.";
     IdleInTransactionSessionTimeout "idle_in_transaction_session_timeout" ParameterKind::Int(0, MAX_INT, Unit::Ms), "0", User, [], "Client Connection Defaults / Statement Behavior", "Longest idle time inside a transaction; 0 is no limit.";
     IdleSessionTimeout "idle_session_timeout" ParameterKind::Int(0, MAX_INT, Unit::Ms), "0", User, [], "Client Connection Defaults / Statement Behavior", "Longest idle time outside a transaction; 0 is no limit.";
@@ -554,7 +554,7 @@ parameters! {
     FileCopyMethod "file_copy_method" ParameterKind::Enum(&["copy", "clone"]), "copy", User, [NoEffect AddedIn18], "Resource Usage / Disk", WAL_NO_EFFECT_NOTE;
     FileExtendMethod "file_extend_method" ParameterKind::Enum(&["posix_fallocate", "write_zeros"]), "posix_fallocate", Sighup, [NoEffect AddedIn18], "Resource Usage / Disk", WAL_NO_EFFECT_NOTE;
     GssAcceptDelegation "gss_accept_delegation" ParameterKind::Bool, "off", Sighup, [NoEffect AddedIn18], "Connections and Authentication / Authentication", MISSING_FEATURE_NO_EFFECT_NOTE;
-    HugePagesStatus "huge_pages_status" ParameterKind::Enum(&["off", "on", "unknown"]), "off", Internal, [NotInSample NoEffect AddedIn18], "Preset Options", SHARED_MEMORY_NO_EFFECT_NOTE;
+    HugePagesStatus "huge_pages_status" ParameterKind::Enum(&["off", "on", "unknown"]), "off", Internal, [NotInSample AddedIn18], "Preset Options", "Whether the server may get transparent huge pages.";
     IcuValidationLevel "icu_validation_level" ParameterKind::Enum(&["disabled", "debug5", "debug4", "debug3", "debug2", "debug1", "log", "notice", "warning", "error"]), "warning", User, [AddedIn18], "Client Connection Defaults / Locale and Formatting", "Severity of the report about an unknown ICU locale.";
     IdleReplicationSlotTimeout "idle_replication_slot_timeout" ParameterKind::RestrictedTo(&ParameterKind::Int(0, MAX_INT, Unit::S), &["0"]), "0", Sighup, [AddedIn18], "Replication / Sending Servers", "Idle time after which a replication slot is invalidated.";
     IoCombineLimit "io_combine_limit" ParameterKind::Int(1, 128, Unit::Pages), "16", User, [NoEffect AddedIn18], "Resource Usage / I/O", WAL_NO_EFFECT_NOTE;
