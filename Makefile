@@ -41,7 +41,7 @@ help:
 	@echo "make test-console   the console in headless Chromium  (SCREENSHOTS=directory)"
 	@echo "make test-kubernetes the operator, its manual, and accidents under load, on a Kubernetes of three zones; needs root  (ONLY=test_manual)"
 	@echo "make growth         time and memory of jobs at n and 10 n, catalog queries, small jobs beside many objects  (GROWTH=\"--only rows\")"
-	@echo "make bench          side by side with PostgreSQL, in one run  (QUICK=1, ONLY=tpcb/simple/8,pg-single; ONLY=archive, costs, readers, serverless, storage, volume or zones measures that feature)"
+	@echo "make bench          side by side with PostgreSQL, in one run  (QUICK=1, ONLY=tpcb/simple/8,pg-single; ONLY=archive, cores, costs, readers, serverless, storage, volume or zones measures that feature)"
 	@echo "make cost           instructions of each load beside PostgreSQL's, against their ceilings  (ONLY=core; ONLY=upsert lists its functions; ACCEPT=1)"
 	@echo "make tenants        instructions of small jobs beside 100 tables, and beside 100,000 in 1,000 schemas"
 	@echo "make opening        how long a server takes to answer after kill -9 with 2 GiB of log that is not in images, five times"

@@ -5,17 +5,20 @@
 //! between rounds than within one. See `bench/README.md`.
 
 mod accounting;
+mod affinity;
 mod analytics;
 mod balloon;
 mod cell;
 mod chart;
 mod clickbench;
 mod duckdb;
+mod floor;
 mod idle;
 mod io_methods;
 mod measurement;
 mod peer;
 mod pgbench;
+mod pgbouncer;
 mod postgres;
 mod processes;
 mod recovery;
@@ -53,8 +56,8 @@ struct Arguments {
     quick: bool,
     /// Run only the benchmark cases and servers whose names contain one of these comma-separated words:
     /// `tpcb/simple/8`, `select`, `redoubt-embedded`; or the case sets `headline` and `contended`. If no server is
-    /// named, all servers run. The scenarios `archive`, `bulk`, `costs`, `hnsw`, `import`, `mixed`, `postgis`,
-    /// `readers`, `serverless`, `storage`, `volume` and `zones` run only if they are named here.
+    /// named, all servers run. The scenarios `archive`, `bulk`, `cores`, `costs`, `hnsw`, `import`, `mixed`,
+    /// `postgis`, `readers`, `serverless`, `storage`, `volume` and `zones` run only if they are named here.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// Duration in seconds of one round of one benchmark case on one server.

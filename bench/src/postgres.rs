@@ -141,10 +141,7 @@ impl Postgres {
 
     /// Returns a command for a PostgreSQL server program. It runs as the user `nobody` if the benchmark is root.
     fn program_command(&self, name: &str) -> Command {
-        let mut command = kill_on_parent_exit_command();
-        if is_root() {
-            command.args(["--reuid", UNPRIVILEGED_UID, "--regid", UNPRIVILEGED_UID, "--clear-groups"]);
-        }
+        let mut command = unprivileged_command();
         command.arg(self.suite.bin_dir().join(name));
         self.suite.clean_environment(&mut command);
         command.current_dir(&self.home);
@@ -161,6 +158,16 @@ pub fn make_programs_accessible(suite: Suite, home: &Path) -> Result<Suite, Stri
     let copy = home.join("suite");
     command_output(Command::new("cp").arg("-R").arg(&suite.root).arg(&copy))?;
     Ok(suite.with_root(copy))
+}
+
+/// Returns a command prefix like `kill_on_parent_exit_command`, which also changes to the user `nobody` if the
+/// benchmark is root.
+pub fn unprivileged_command() -> Command {
+    let mut command = kill_on_parent_exit_command();
+    if is_root() {
+        command.args(["--reuid", UNPRIVILEGED_UID, "--regid", UNPRIVILEGED_UID, "--clear-groups"]);
+    }
+    command
 }
 
 fn is_root() -> bool {

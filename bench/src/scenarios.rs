@@ -3,6 +3,7 @@
 
 mod archive;
 mod bulk;
+mod cores;
 mod costs;
 mod hnsw;
 mod import;
@@ -27,9 +28,10 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// All scenarios.
-pub const SCENARIOS: [Scenario; 12] = [
+pub const SCENARIOS: [Scenario; 13] = [
     archive::SCENARIO,
     bulk::SCENARIO,
+    cores::SCENARIO,
     costs::SCENARIO,
     hnsw::SCENARIO,
     import::SCENARIO,
@@ -75,6 +77,9 @@ pub struct ScenarioResults {
     /// The values of each metric, whose name ends with its unit. A metric that was measured several times has several
     /// values.
     figures: Vec<(String, Vec<f64>)>,
+    /// The measurements that could not be taken, each with the reason.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    skipped: Vec<String>,
 }
 
 impl Scenario {
@@ -87,12 +92,18 @@ impl Scenario {
         server_kinds: &[ServerKind],
     ) -> Result<ScenarioResults, String> {
         println!("{}: scale {}, {} rounds, loads of {} s", self.name, size.scale, size.rounds, size.seconds);
-        let mut run =
-            ScenarioRun { suite, home: &home.join(self.name), size, server_kinds, metrics: Vec::new() };
+        let mut run = ScenarioRun {
+            suite,
+            home: &home.join(self.name),
+            size,
+            server_kinds,
+            metrics: Vec::new(),
+            skipped: Vec::new(),
+        };
         create_dir(run.home)?;
         (self.measure)(&mut run)?;
         remove_dir(run.home)?;
-        Ok(ScenarioResults { scenario: self.name.into(), size, figures: run.metrics })
+        Ok(ScenarioResults { scenario: self.name.into(), size, figures: run.metrics, skipped: run.skipped })
     }
 }
 
@@ -103,6 +114,7 @@ struct ScenarioRun<'a> {
     server_kinds: &'a [ServerKind],
     size: ScenarioSize,
     metrics: Vec<(String, Vec<f64>)>,
+    skipped: Vec<String>,
 }
 
 impl ScenarioRun<'_> {
@@ -113,6 +125,11 @@ impl ScenarioRun<'_> {
             .collect();
         println!("  {name}: {}", shown.join("; "));
         self.metrics.push((name.into(), values.to_vec()));
+    }
+
+    fn record_skipped(&mut self, what: &str, reason: &str) {
+        println!("  SKIPPED: {what}: {reason}");
+        self.skipped.push(format!("{what}: {reason}"));
     }
 
     fn record_percentiles(&mut self, name: &str, mut samples_us: Vec<u64>) {
