@@ -132,7 +132,7 @@ pub(crate) fn open(place: &str, source: ArchiveListingSource) -> Result<Archive>
         Some(folder) => Location::parse(&folder, directory),
         None if directory::ProcessMode::detect(directory).is_some() => {
             return Err(format!(
-                "directory \"{place}\" has no archive; a server keeps one with archive_mode=on"
+                "directory \"{place}\" has no archive; a server keeps one with archive_mode=on, and if that is set, redoubt status shows why archiving fails"
             )
             .into());
         }
