@@ -10,6 +10,7 @@ pub(crate) mod check;
 mod cleanup;
 mod descend;
 mod insert;
+mod interpolation;
 mod item;
 mod leaf_hint;
 mod long_keys;

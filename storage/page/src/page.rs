@@ -189,15 +189,6 @@ impl Page {
         if offset < PAGE_HEADER_BYTES { None } else { self.bytes.get(offset..offset + len) }
     }
 
-    /// Loads the slot array into the processor's cache. These loads overlap, whereas a binary search would wait for
-    /// them one after another.
-    #[inline]
-    pub fn prefetch_slots(&self) {
-        const CACHE_LINE_BYTES: usize = 64;
-        let lines = self.slots().as_flattened().as_chunks::<CACHE_LINE_BYTES>().0;
-        core::hint::black_box(lines.iter().fold(0, |sum, line| sum ^ line[CACHE_LINE_BYTES - 1]));
-    }
-
     /// The items in slot order, with their slots; unused slots are skipped.
     #[inline]
     pub fn items(&self) -> impl Iterator<Item = (u16, &[u8])> {

@@ -10,12 +10,14 @@
 //! Every key on a node is at or above the node's lower bound and below its high key. Bounds are truncated to the fewest
 //! bytes that separate the two sides.
 
+use super::interpolation::narrow_search;
 use redoubt_buffer::fields::u64_at;
 use redoubt_buffer::{BlockNo, LatchHandle, Mtr, kinds};
 use redoubt_error::PgResult;
 use redoubt_functions::key::leading_u64;
 use redoubt_page::{Op, Page, PatchTarget};
 use redoubt_txn::Xid;
+use std::ops::Range;
 
 use crate::btree::corruption_error;
 use crate::btree::item::{LeafItem, first_full_key, single_tid};
@@ -217,12 +219,12 @@ impl<'a> Node<'a> {
 
     /// Returns the first slot whose key is at or above `key`, or [`Node::end_slot`] if all keys are below it.
     pub(super) fn lower_bound(self, key: &[u8]) -> u16 {
-        let key = AbbreviatedKey::new(key);
+        let (wanted, slots) = (AbbreviatedKey::new(key), FIRST_SLOT..self.end_slot());
         if self.level() == 0 {
-            self.page.prefetch_slots();
-            self.partition_point(FIRST_SLOT, |slot| AbbreviatedKey::new(self.leaf_key(slot)).is_below(key))
+            let is_below = |slot| AbbreviatedKey::new(self.leaf_key(slot)).is_below(wanted);
+            partition_point(narrow_search(slots, key, |slot| self.leaf_key(slot), is_below), is_below)
         } else {
-            self.partition_point(FIRST_SLOT, |slot| AbbreviatedKey::new(self.child_bound(slot)).is_below(key))
+            partition_point(slots, |slot| AbbreviatedKey::new(self.child_bound(slot)).is_below(wanted))
         }
     }
 
@@ -234,24 +236,10 @@ impl<'a> Node<'a> {
         near.clone().find(|slot| !is_before(*slot)).unwrap_or_else(|| self.lower_bound(key).max(near.end))
     }
 
-    #[inline(always)]
-    fn partition_point(self, from: u16, is_before: impl Fn(u16) -> bool) -> u16 {
-        let (mut low, mut high) = (from, self.end_slot());
-        while low < high {
-            let middle = ((u32::from(low) + u32::from(high)) / 2) as u16;
-            if is_before(middle) {
-                low = middle.wrapping_add(1);
-            } else {
-                high = middle;
-            }
-        }
-        low
-    }
-
     /// Returns the slot of the child whose range contains `key`: the last child whose bound is at or below `key`.
     pub(super) fn child_slot(self, key: &[u8]) -> u16 {
         let key = AbbreviatedKey::new(key);
-        self.partition_point(FIRST_SLOT + 1, |slot| {
+        partition_point(FIRST_SLOT + 1..self.end_slot(), |slot| {
             !key.is_below(AbbreviatedKey::new(self.child_bound(slot)))
         }) - 1
     }
@@ -260,6 +248,21 @@ impl<'a> Node<'a> {
     pub(super) fn child_slot_before_key(self, key: &[u8]) -> u16 {
         self.lower_bound(key).saturating_sub(1).max(FIRST_SLOT)
     }
+}
+
+/// Returns the first of `slots` for which `is_before` is false, or their end.
+#[inline(always)]
+fn partition_point(slots: Range<u16>, is_before: impl Fn(u16) -> bool) -> u16 {
+    let (mut low, mut high) = (slots.start, slots.end);
+    while low < high {
+        let middle = ((u32::from(low) + u32::from(high)) / 2) as u16;
+        if is_before(middle) {
+            low = middle.wrapping_add(1);
+        } else {
+            high = middle;
+        }
+    }
+    low
 }
 
 /// Computes `left < right`, usually without calling `memcmp`.
