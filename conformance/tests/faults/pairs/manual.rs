@@ -1,6 +1,6 @@
 //! Extracts the operator's commands from the manual.
 
-const MANUAL_PAGES: [&str; 2] = ["cluster.md", "backup.md"];
+const MANUAL_PAGES: [&str; 3] = ["cluster.md", "backup.md", "operations.md"];
 
 /// Returns the manual's command line for a command, with `values` substituted for its example values. The line must
 /// begin with `name` and have exactly the options in `values`, apart from optional ones in brackets. The option `N`
@@ -34,7 +34,7 @@ fn manual_text() -> String {
 /// Returns the arguments of each `redoubt` command in a document's code blocks and inline code, without any trailing
 /// remark.
 fn command_lines(text: &str) -> impl Iterator<Item = &str> {
-    text.split(['`', '\n']).filter_map(|part| part.strip_prefix("redoubt ")?.split("  ").next())
+    text.split(['`', '\n']).filter_map(|part| part.trim_start().strip_prefix("redoubt ")?.split("  ").next())
 }
 
 fn fill_command_line(line: &str, name: &str, values: &[(&str, &str)]) -> Option<String> {
@@ -48,4 +48,32 @@ fn fill_command_line(line: &str, name: &str, values: &[(&str, &str)]) -> Option<
         });
     }
     (filled.len() == values.len() + 1).then(|| filled.join(" "))
+}
+
+/// The test of fault pairs is a long one, so this test tells the manual's editors sooner if they remove what it needs.
+#[test]
+fn the_manual_has_the_commands_for_fault_pairs() {
+    let needed: [(&[&str], &[&str]); 6] = [
+        (&["cluster init"], &["--metadata"]),
+        (&["node"], &["-D", "--zone"]),
+        (&["start"], &["-D", "--listen"]),
+        (&["restore"], &["--from", "-D"]),
+        (
+            &["start", "cluster rebuild", "ctl status", "ctl failover", "ctl upgrade", "ctl node list"],
+            &["-D"],
+        ),
+        (
+            &["ctl backup drill", "ctl backup verify", "ctl snapshot create may", "ctl snapshot drop NAME"],
+            &["-D"],
+        ),
+    ];
+    for (names, options) in needed {
+        let values = Vec::from_iter(options.iter().map(|option| (*option, "value")));
+        names.iter().for_each(|name| assert!(documented_command(name, &values).starts_with(name)));
+    }
+    let steps = documented_steps("A machine is gone for good");
+    assert_eq!(
+        Vec::from_iter(steps.iter().map(|(name, subject)| format!("{name}: {subject}"))),
+        ["ctl node add: new node", "ctl node drain: lost node", "ctl node remove: lost node"]
+    );
 }
