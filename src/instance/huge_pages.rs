@@ -1,21 +1,33 @@
 //! Applies the setting `huge_pages`, and sets `huge_pages_status`.
 
-use redoubt_functions::memory::set_heap_uses_huge_pages;
+use crate::program::memory_ulimits;
+use redoubt_functions::memory::enable_huge_pages;
 use redoubt_session::settings::{Parameter, Settings};
+use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled};
 
 /// The file that lists the kernel's policies for transparent huge pages, with the current one in brackets.
 const KERNEL_POLICY_PATH: &str = "/sys/kernel/mm/transparent_hugepage/enabled";
 
-/// With `on` or `off`, advises the kernel about the heap. With `try`, the kernel's policy decides.
+/// `on` requests huge pages for the buffer pool, and `off` forbids them for the whole process. With `try`, the kernel's
+/// policy decides.
 pub(super) fn apply(settings: &mut Settings) {
     let policy = std::fs::read_to_string(KERNEL_POLICY_PATH).unwrap_or_default();
     let setting = settings.text(Parameter::HugePages);
-    let is_used = uses_huge_pages(setting, &policy);
-    if setting != "try" {
-        set_heap_uses_huge_pages(setting == "on");
+    // The prohibition survives `exec`, so `on` lifts that of an earlier run.
+    if setting != "try"
+        && let Err(error) = disable_transparent_huge_pages(setting == "off")
+    {
+        tracing::warn!(%error, "could not apply huge_pages");
     }
-    if setting == "on" && !is_used {
-        tracing::warn!("huge_pages is on, but the kernel does not provide transparent huge pages");
+    // Under these limits jemalloc maps memory in pieces that are smaller than a huge page.
+    let is_allowed = memory_ulimits() == [None; 2] && transparent_huge_pages_are_disabled() == Ok(false);
+    let is_used = is_allowed && uses_huge_pages(setting, &policy);
+    match (setting, is_used) {
+        ("on", true) => enable_huge_pages(),
+        ("on", false) => tracing::warn!(
+            "huge_pages is on, but the kernel's policy or ulimit -d or -v prevents transparent huge pages"
+        ),
+        _ => {}
     }
     settings.set_internal(Parameter::HugePagesStatus, if is_used { "on" } else { "off" });
 }

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 use redoubt_error::PgResult;
-use redoubt_interrupts::memory::without_memory_accounting;
+use redoubt_interrupts::memory::{request_huge_pages_for_thread, without_memory_accounting};
 use redoubt_page::{Lsn, Page, PageId};
 use rustc_hash::FxHashMap;
 
@@ -557,6 +557,7 @@ impl BufferPool {
 }
 
 fn new_frame(page: Page) -> Frame {
+    request_huge_pages_for_thread();
     Arc::new(RwLock::new(FrameContents { page, copy_slot: CopySlot::default() }))
 }
 

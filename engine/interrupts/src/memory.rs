@@ -22,7 +22,7 @@ mod mappings;
 pub use account::{Account, AccountOwner, AccountUsage};
 pub use budget::{out_of_memory, set_limit, set_wait_hook};
 pub use headroom::{mark_reservation_idle, set_machine_limit};
-pub use huge_pages::set_heap_uses_huge_pages;
+pub use huge_pages::{enable_huge_pages, request_huge_pages_for_thread};
 pub use interner::Interner;
 pub use mappings::{can_map_call_stack, can_map_stack, set_address_space_limits};
 
