@@ -1,4 +1,4 @@
--- A trigger cannot alter a table while a foreign key action's change of that table has pending events.
+-- A trigger cannot extend, rewrite or drop a table while a foreign key action's change of that table has pending events.
 create table parent (id int primary key);
 create table child (id int, ref int references parent on delete set null);
 create index child_id on child (id);
@@ -15,7 +15,6 @@ exception when object_in_use then
 end $$;
 create trigger report after update on child for each row execute function report();
 create trigger run_ddl after delete on parent execute function run_ddl();
-begin; set local test.ddl = 'alter table child drop id'; delete from parent where id = 1; rollback;
 begin; set local test.ddl = 'alter table child alter id type bigint'; delete from parent where id = 1; rollback;
 begin; set local test.ddl = 'drop table child'; delete from parent where id = 1; rollback;
 begin; set local test.ddl = 'truncate child'; delete from parent where id = 1; rollback;
@@ -23,6 +22,11 @@ begin; set local test.ddl = 'cluster child using child_id'; delete from parent w
 begin; set local test.ddl = 'alter table child add extra int'; delete from parent where id = 1; rollback;
 begin; create table ancestor (id int); alter table child inherit ancestor;
 set local test.ddl = 'alter table ancestor add extra int'; delete from parent where id = 1; rollback;
+begin; create table ancestor (id int); alter table child inherit ancestor; set local client_min_messages = warning;
+set local test.ddl = 'drop table ancestor cascade'; delete from parent where id = 1; select count(*) from child; rollback;
+-- A trigger that has been dropped meanwhile does not fire.
+begin; set local test.ddl = 'drop trigger report on child'; delete from parent where id = 1; rollback;
+begin; set local test.ddl = 'drop function report cascade'; delete from parent where id = 1; rollback;
 -- An action that changes no row leaves no events, and neither does a statement that has ended.
 begin; set local test.ddl = 'truncate child'; delete from parent where id = 2; select count(*) from child; rollback;
 begin; set local test.ddl = 'select'; delete from parent where id = 1; truncate child; rollback;

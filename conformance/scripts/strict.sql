@@ -151,12 +151,13 @@ CREATE TABLE crate (extent cube);
 ALTER TABLE crate ALTER extent SET STORAGE MAIN;
 -- DDL under the pending events of a foreign key action.
 CREATE TABLE owner (id int PRIMARY KEY);
-CREATE TABLE pet (owner int REFERENCES owner ON DELETE SET NULL);
+CREATE TABLE pet (name text, owner int REFERENCES owner ON DELETE SET NULL);
 INSERT INTO owner VALUES (1);
-INSERT INTO pet VALUES (1);
+INSERT INTO pet VALUES ('Rex', 1);
 CREATE FUNCTION runs_ddl() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN EXECUTE current_setting('app.ddl'); RETURN NULL; END$$;
 CREATE TRIGGER passes AFTER UPDATE ON pet FOR EACH ROW EXECUTE FUNCTION pass();
 CREATE TRIGGER runs_ddl AFTER DELETE ON owner EXECUTE FUNCTION runs_ddl();
 BEGIN; SET LOCAL app.ddl = 'CREATE INDEX ON pet (owner)'; DELETE FROM owner; ROLLBACK;
 BEGIN; SET LOCAL app.ddl = 'ALTER TABLE pet DISABLE TRIGGER passes'; DELETE FROM owner; ROLLBACK;
 BEGIN; SET LOCAL app.ddl = 'ALTER TABLE pet ALTER owner SET DEFAULT 1, ADD CHECK (owner > 0)'; DELETE FROM owner; ROLLBACK;
+BEGIN; SET LOCAL app.ddl = 'ALTER TABLE pet ADD IF NOT EXISTS owner int, DROP name'; DELETE FROM owner; ROLLBACK;

@@ -122,6 +122,12 @@ impl Transaction<'_> {
     ) -> PgResult<Option<Vec<Datum>>> {
         let trigger = fired.trigger;
         let table = self.trigger_table(scope, trigger.tgrelid)?;
+        // An earlier trigger of the statement may have dropped this one.
+        if !table.triggers.iter().any(|current| current.oid == trigger.oid)
+            && trigger.timing() == TriggerTiming::After
+        {
+            return Ok(None);
+        }
         let old = row_datum(&table, fired.old.map(Box::from));
         let new = row_datum(&table, new.map(Vec::into_boxed_slice).or_else(|| fired.new.map(Box::from)));
         let mut transition_tables = Vec::new();

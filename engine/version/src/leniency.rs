@@ -137,8 +137,8 @@ leniencies! {
         /// before the first utility statement, block with EXCEPTION, or routine with SECURITY DEFINER or SET. If its
         /// query locks rows or calls volatile or user-defined functions, it stores all rows before the first iteration.
         DdlUnderInnerQuery,
-        /// DDL in a trigger on a table whose events from a foreign key action are still pending, unless it adds, drops
-        /// or retypes a column, or rewrites, truncates or drops the table.
+        /// DDL in a trigger on a table whose events from a foreign key action are still pending, unless it adds a
+        /// column, or rewrites, truncates or drops the table.
         DdlUnderActionEvents,
         /// DDL on a table of the unnamed portal's query, before its first Execute or after its last. The query is
         /// planned again.

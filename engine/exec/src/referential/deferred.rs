@@ -120,6 +120,15 @@ impl DeferredEvents {
         })
     }
 
+    /// Returns the tables for which [`Self::has_pending_fk_action_events`] holds, possibly more than once.
+    pub fn tables_with_fk_action_events(&self) -> impl Iterator<Item = Oid> {
+        let tables = self
+            .action_events
+            .iter()
+            .flat_map(|events| events.last_position_by_table.keys().chain(&events.statement_trigger_tables));
+        tables.copied().filter(|table| self.has_pending_fk_action_events(*table))
+    }
+
     /// Forbids deferring events while a security-restricted operation runs, or allows it again. Returns the previous
     /// setting.
     pub fn set_security_restricted(&mut self, is_restricted: bool) -> bool {

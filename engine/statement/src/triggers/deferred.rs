@@ -78,7 +78,7 @@ impl Transaction<'_> {
     }
 
     /// Fails if a foreign key action has changed a table, and the events of that change are still pending. Commands
-    /// that change the table's TIDs or columns call this, because [`Self::check_no_pending_events`] counts these events
+    /// that add a column, or replace or drop the table's storage, call this, because [`Self::check_no_pending_events`] counts these events
     /// only with `redoubt.strict`.
     ///
     /// # Errors
@@ -88,6 +88,11 @@ impl Transaction<'_> {
             return Err(pending_events_error(table, statement));
         }
         Ok(())
+    }
+
+    /// Returns the tables for which [`Self::check_no_action_events`] fails.
+    pub fn tables_with_action_events(self) -> Vec<Oid> {
+        self.state.triggers.deferred_events.borrow().tables_with_fk_action_events().collect()
     }
 
     /// Returns the constraints and triggers that currently apply to a table's rows, or `None` if the table has been

@@ -44,6 +44,8 @@ pub(crate) fn add_table_column(
         tx.send_notice(code::DUPLICATE_COLUMN, message);
         return Ok(());
     }
+    // The rows of pending events would lack the new column.
+    tx.check_no_action_events(&relation, "ALTER TABLE")?;
     let at = relation.desc.len();
     let mut constraints = CollectedConstraints::default();
     let mut new = new_column(&scope, column, at, &relation.name, &mut constraints)?;

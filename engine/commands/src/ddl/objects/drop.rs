@@ -66,7 +66,8 @@ pub(crate) fn drop_and_report(
     crate::ddl::columns::reshape::convert_row_values_after_drop(scope.tx, &dropped.objects)
 }
 
-/// Drops objects, and fails if they included a table or index that a query of this session is still using.
+/// Drops objects, and fails if they included a table or index that a query of this session is still using, or
+/// a table with pending events of a foreign key action.
 pub(crate) fn drop_objects_unless_in_use(
     scope: &StatementScope<'_>,
     drop: impl FnOnce(Ddl<'_>) -> PgResult<DropResult>,
@@ -75,7 +76,16 @@ pub(crate) fn drop_objects_unless_in_use(
     for oid in scope.tx.relations_in_use() {
         used.extend(scope.catalog().relation_by_oid(oid)?);
     }
+    let mut with_events = Vec::new();
+    for oid in scope.tx.tables_with_action_events() {
+        with_events.extend(scope.catalog().relation_by_oid(oid)?);
+    }
     let dropped = drop(Ddl::new(scope.store(), &scope.search_path))?;
+    for table in
+        with_events.iter().filter(|table| dropped.objects.contains(&ObjectAddress::relation(table.oid)))
+    {
+        scope.tx.check_no_action_events(table, "DROP TABLE")?;
+    }
     let find = |object: &ObjectAddress| used.iter().find(|used| ObjectAddress::relation(used.oid) == *object);
     match dropped.objects.iter().find_map(find) {
         Some(used) => {

@@ -76,9 +76,6 @@ pub fn alter_table(tx: Transaction<'_>, alter: &AlterTable) -> PgResult<()> {
         Vec::new()
     };
     let (only, roots) = (!alter.relation.inherit, [&[relation.oid][..], &typed].concat());
-    if commands.iter().any(|command| changes_columns(command)) {
-        roots.iter().try_for_each(|root| check_tree_has_no_action_events(tx, *root))?;
-    }
     let (mut types, mut others) = (TypeChanges::default(), Vec::new());
     for command in commands {
         if !types.add(tx, &roots, command, only)? {
@@ -104,23 +101,6 @@ pub fn alter_table(tx: Transaction<'_>, alter: &AlterTable) -> PgResult<()> {
     } else {
         Ok(())
     }
-}
-
-fn changes_columns(command: &AlterTableCommand) -> bool {
-    use AlterTableCommand as C;
-    matches!(command, C::AddColumn { .. } | C::DropColumn { .. } | C::AlterType { .. })
-}
-
-/// Fails if a table or one of its descendants has pending events of a foreign key action.
-fn check_tree_has_no_action_events(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
-    let scope = StatementScope::current(tx)?;
-    for (oid, _) in scope.catalog().all_inheritors(table)? {
-        // The descendants are not locked yet, so another session may have dropped one.
-        if let Some(relation) = scope.catalog().relation_by_oid(oid)? {
-            tx.check_no_action_events(&relation, "ALTER TABLE")?;
-        }
-    }
-    Ok(())
 }
 
 /// Executes one subcommand. With `only`, the table's descendants are left unchanged where possible.
