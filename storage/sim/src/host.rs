@@ -22,6 +22,9 @@ use redoubt_protocol::InjectedBug;
 use crate::disk::SimDisk;
 use crate::party::Endpoint;
 
+/// Virtual time stands still while a host runs, so a host that exceeds this many polls is in an endless loop.
+const MAX_POLLS_WITHOUT_BLOCKING: u32 = 100_000;
+
 /// The messages that a host's nodes have queued for sending, in order.
 type Outbox = Rc<RefCell<Vec<(SenderId, Message)>>>;
 
@@ -247,7 +250,10 @@ impl Host {
         let mut context = Context::from_waker(&waker);
         let mut result = Ok(());
         self.wake_flag.0.store(true, Ordering::Relaxed);
+        let mut poll_count = 0;
         while self.wake_flag.0.swap(false, Ordering::Relaxed) {
+            poll_count += 1;
+            assert!(poll_count < MAX_POLLS_WITHOUT_BLOCKING, "the host spins without waiting for anything");
             match &mut self.process {
                 ProcessState::Down => break,
                 ProcessState::Starting(opening) => match opening.as_mut().poll(&mut context) {

@@ -19,6 +19,7 @@ use crate::log::batch_directory::BlockBatch;
 use crate::log::entry::CopyHolderSet;
 use crate::log::error::LogError;
 use crate::log::lookup::RecordLocation;
+use crate::log::position::LogGeneration;
 use crate::log::ring::chunk_name;
 use crate::pages::error::StoreError;
 use crate::pages::staging::StagedUpdates;
@@ -39,6 +40,7 @@ pub(super) struct RepairState {
     /// quorum without this shard.
     pub(super) shard_reset_signal: Signal,
     damage: RefCell<UnrepairedDamage>,
+    found_by_coalescing: RefCell<RecentDamage>,
     are_stores_checked: Cell<bool>,
     are_all_segments_clean: Cell<bool>,
 }
@@ -77,7 +79,39 @@ impl UnrepairedDamage {
     }
 }
 
+/// The damage that coalescing has found during one periodic tick.
+#[derive(Default)]
+struct RecentDamage {
+    tick: u64,
+    /// The node's index, the page, and for a log block its chunk's generation and its first sector.
+    places: BTreeSet<(usize, PageId, Option<(LogGeneration, u32)>)>,
+}
+
 impl<S: Storage> Shard<S> {
+    /// Like [`Self::record_damage`], but at most once per periodic tick for the same damage. Recording wakes the
+    /// background loop, which coalesces again. So the loop would never sleep while coalescing cannot get past the damage,
+    /// for example on a full disk.
+    pub(super) fn record_damage_found_by_coalescing(
+        &self,
+        slot: usize,
+        pg: PgId,
+        page: PageId,
+        damage: MaterialiseError,
+    ) {
+        let block = match &damage {
+            MaterialiseError::DamagedBlock(found) => Some((found.chunk.generation, found.entry.first_sector)),
+            _ => None,
+        };
+        let (mut recent, tick) =
+            (self.repairs.found_by_coalescing.borrow_mut(), self.handle.periodic_ticks());
+        if recent.tick != tick {
+            *recent = RecentDamage { tick, places: BTreeSet::new() };
+        }
+        if recent.places.insert((slot, page, block)) {
+            self.record_damage(slot, pg, page, damage);
+        }
+    }
+
     /// Records that a storage node's copy of a page, or of its log records, is damaged, so that the background loop
     /// repairs it. `slot` is the node's index in the shard.
     pub(super) fn record_damage(&self, slot: usize, pg: PgId, page: PageId, damage: MaterialiseError) {
@@ -142,6 +176,10 @@ impl<S: Storage> Shard<S> {
     async fn repair_block(&self, slot: usize, pg: PgId, found: &RecordLocation) -> Result<(), ShardError> {
         if self.nodes.len() == 1 {
             return self.queue_block_peer_repair(pg, found).await;
+        }
+        // The records could not be written, and would only pile up in memory. The damage will be found again.
+        if self.disk_space.is_store_full() && self.writes.is_waiting_for_space() {
+            return Ok(());
         }
         for other in found.entry.copies.slots().filter(|other| *other != slot) {
             let copy = match self.log.read_copy(&found.chunk, &found.entry, other).await {

@@ -131,6 +131,13 @@ fn volumes_with_one_or_three_copies_lose_no_data() {
     }
 }
 
+/// In this seed coalescing meets a damaged log block while the page stores cannot grow.
+#[test]
+fn a_host_with_damage_and_a_full_disk_does_not_spin() {
+    let options = Options { nodes_share_one_log: true, ..Options::default() };
+    assert_eq!(run(2_001_094, &options, Trace::Off).failure, None);
+}
+
 #[test]
 fn a_shared_log_with_page_discards_survives_all_disk_faults() {
     let mut total = EventCoverage::default();
