@@ -24,8 +24,8 @@ begin; create table ancestor (id int); alter table child inherit ancestor;
 set local test.ddl = 'alter table ancestor add extra int'; delete from parent where id = 1; rollback;
 begin; create table ancestor (id int); alter table child inherit ancestor; set local client_min_messages = warning;
 set local test.ddl = 'drop table ancestor cascade'; delete from parent where id = 1; select count(*) from child; rollback;
--- A trigger that has been dropped meanwhile does not fire.
-begin; set local test.ddl = 'drop trigger report on child'; delete from parent where id = 1; rollback;
+-- A trigger that has been replaced meanwhile still fires, but not one whose function is gone.
+begin; set local test.ddl = 'create or replace trigger report after update on child for each row execute function report()'; delete from parent where id = 1; rollback;
 begin; set local test.ddl = 'drop function report cascade'; delete from parent where id = 1; rollback;
 -- An action that changes no row leaves no events, and neither does a statement that has ended.
 begin; set local test.ddl = 'truncate child'; delete from parent where id = 2; select count(*) from child; rollback;

@@ -122,9 +122,10 @@ impl Transaction<'_> {
     ) -> PgResult<Option<Vec<Datum>>> {
         let trigger = fired.trigger;
         let table = self.trigger_table(scope, trigger.tgrelid)?;
-        // An earlier trigger of the statement may have dropped this one.
+        // An earlier trigger of the statement may have dropped this one together with its function.
         if !table.triggers.iter().any(|current| current.oid == trigger.oid)
             && trigger.timing() == TriggerTiming::After
+            && scope.catalog().proc_by_oid(trigger.tgfoid)?.is_none()
         {
             return Ok(None);
         }
