@@ -360,6 +360,10 @@ impl<S: Storage> Shard<S> {
     /// Tells each segment its new applied LSN: its durable page images now contain all records up to that LSN. The
     /// images may have been built from another node's copies of the records.
     pub(super) fn notify_applied_lsns(&self, applied: Vec<(SegmentId, Lsn)>) {
+        // A write loop that waits for space wakes coalescing in turn, so waking it without progress would never end.
+        if applied.is_empty() {
+            return;
+        }
         for (segment, lsn) in applied {
             let Some(slot) = self.slot_of_segment(segment) else { continue };
             let mut segments = self.nodes[slot].segments.borrow_mut();
