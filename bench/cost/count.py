@@ -16,7 +16,9 @@ from servers import Cluster, PostgreSQL, Redoubt, Server, run
 
 HERE = Path(__file__).resolve().parent
 CEILINGS = HERE / "ceilings.json"
-SETS = ("core", "application", "tpcc", "locale", "cluster")
+SETS = ("core", "application", "tpcc", "locale", "memory", "cluster")
+# This set counts simulated cache misses instead of instructions.
+CACHE_MISS_SET = "memory"
 WRITING = ("update", "update_key", "insert_child", "upsert", "tpcb")
 # Background work makes the counts vary.
 HEADROOM = 1.15
@@ -44,6 +46,9 @@ def count_load(server: Server, load: Load, reports: Path) -> Counts:
     """Connecting and planning drop out of the difference between a long and a short run."""
     few = max(load.transactions // 8, 10)
     short, long = ([*load.options, f"--transactions={n}"] for n in (few, few + load.transactions))
+    if server.counts_cache_misses():
+        # With the same seed, the long run would begin with the rows that the short one has left in the cache.
+        short.append("--random-seed=2")
     server.pgbench(*long)
     counts: Counts = {}
     for part in sorted(set(server.processes().values())):
@@ -65,7 +70,11 @@ def count_set(new_server: Callable[[Path], Server], directory: Path, loads: list
             if any(load.name == "tpcb" for load in loads):
                 server.pgbench("--initialize", "--scale=2")
             server.psql("-c", "VACUUM ANALYZE")
+        if directory.name == CACHE_MISS_SET:
+            server.simulate_caches()
         with server.running(is_counted=True):
+            if (directory / "warm.psql").exists():
+                server.psql("-f", directory / "warm.psql")
             return {name: count for load in loads for name, count in count_load(server, load, reports).items()}
 
 
@@ -93,7 +102,7 @@ def show(title: str, theirs: Counts, ours: Counts) -> None:
 def check_ceilings(counts: Counts, accept: bool) -> None:
     ceilings = json.loads(CEILINGS.read_text())
     if accept:
-        ceilings |= {name: int(round(count * HEADROOM, -2)) for name, count in counts.items()}
+        ceilings |= {name: int(round(count * HEADROOM, -2 if count > 1000 else 0)) for name, count in counts.items()}
         CEILINGS.write_text(json.dumps(ceilings, indent=2) + "\n")
     if above := [name for name, count in counts.items() if count > ceilings.get(name, 0)]:
         raise SystemExit(f"above their ceilings: {', '.join(above)}")

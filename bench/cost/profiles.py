@@ -7,6 +7,8 @@ from pathlib import Path
 
 Call = tuple[str, str]
 LEAST_INSTRUCTIONS = 15
+# Reads and writes of data that miss the simulated last-level cache.
+CACHE_MISS_EVENTS = ("DLmr", "DLmw")
 
 
 @dataclass
@@ -33,7 +35,7 @@ class Profile:
 
     def report(self, transactions: int) -> str:
         """The dearest functions, then each function with those that it calls."""
-        least = LEAST_INSTRUCTIONS * transactions
+        least = min(LEAST_INSTRUCTIONS * transactions, self.total() // 200)
         inclusive = self.own.copy()
         called: Counter[str] = Counter()
         callees: dict[str, Counter[str]] = defaultdict(Counter)
@@ -43,7 +45,7 @@ class Profile:
             callees[caller][callee] = count
 
         def line(count: int, calls: int, name: str) -> str:
-            return f"{count / transactions:9.0f} {calls / transactions:8.1f}  {name.replace('redoubt_', '')}"
+            return f"{count / transactions:9.1f} {calls / transactions:8.1f}  {name.replace('redoubt_', '')}"
 
         lines = ["      own    calls"]
         lines += [line(count, called[name], name) for name, count in self.own.most_common(100) if count >= least]
@@ -57,13 +59,16 @@ class Profile:
 
 
 def read(path: Path) -> Profile:
-    profile = Profile()
+    """Counts cache misses if the file has them, and otherwise instructions."""
+    profile, columns = Profile(), [1]
     names: dict[str, str] = {}
     current = {"fn": "", "cfn": ""}
     follows_call = False
     for line in path.read_text(errors="replace").splitlines():
         if line and line[0] in "0123456789+-*":
-            count = int(line.partition(" ")[2] or 0)
+            # A line omits trailing zeros.
+            fields = line.split()
+            count = sum(int(fields[column]) for column in columns if column < len(fields))
             if follows_call:
                 profile.below[current["fn"], current["cfn"]] += count
             else:
@@ -71,6 +76,8 @@ def read(path: Path) -> Profile:
             follows_call = False
         elif named := re.match(r"(c?fn)=(\(\d+\)) ?(.*)", line):
             current[named[1]] = names.setdefault(named[2], named[3])
+        elif line.startswith("events:"):
+            columns = [column for column, event in enumerate(line.split()) if event in CACHE_MISS_EVENTS] or [1]
         elif line.startswith("calls="):
             profile.calls[current["fn"], current["cfn"]] += int(line[6:].split()[0])
             follows_call = True

@@ -76,6 +76,13 @@ class Server(ABC):
     def pgbench(self, *arguments: str) -> None:
         run(self.programs / "pgbench", *arguments, self.address)
 
+    def simulate_caches(self) -> None:
+        """Makes profiles count misses of the last-level cache. The sizes are fixed, so that machines agree."""
+        self.callgrind += ["--cache-sim=yes", "--I1=32768,8,64", "--D1=32768,8,64", "--LL=2097152,16,64"]
+
+    def counts_cache_misses(self) -> bool:
+        return "--cache-sim=yes" in self.callgrind
+
     def processes(self) -> dict[int, str]:
         """Each one's part. Parts are counted apart, and their names are appended to the load's."""
         return {self.pid: ""}
