@@ -403,10 +403,22 @@ impl<S: Storage> Log<S> {
     /// # Errors
     /// `Full` when the log is at its size limit or the device is full.
     pub async fn grow(&self) -> Result<(), LogError> {
+        self.grow_within(self.config.max_chunks).await
+    }
+
+    /// Like [`Log::grow`], but ignores the log's size limit.
+    ///
+    /// # Errors
+    /// `Full` when the device is full.
+    pub async fn grow_beyond_limit(&self) -> Result<(), LogError> {
+        self.grow_within(u32::MAX).await
+    }
+
+    async fn grow_within(&self, max_chunks: u32) -> Result<(), LogError> {
         let place = {
             let mut ring = self.ring.borrow_mut();
-            let unused = (0..self.config.max_chunks).find(|place| !ring.devices.contains_key(place));
-            let place = unused.filter(|_| ring.devices.len() < self.config.max_chunks as usize);
+            let unused = (0..max_chunks).find(|place| !ring.devices.contains_key(place));
+            let place = unused.filter(|_| ring.devices.len() < max_chunks as usize);
             ring.file_creation_count += usize::from(place.is_some());
             place.ok_or(LogError::Full)?
         };
