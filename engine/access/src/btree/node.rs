@@ -221,11 +221,22 @@ impl<'a> Node<'a> {
     pub(super) fn lower_bound(self, key: &[u8]) -> u16 {
         let (wanted, slots) = (AbbreviatedKey::new(key), FIRST_SLOT..self.end_slot());
         if self.level() == 0 {
-            let is_below = |slot| AbbreviatedKey::new(self.leaf_key(slot)).is_below(wanted);
-            partition_point(narrow_search(slots, key, |slot| self.leaf_key(slot), is_below), is_below)
+            let slots = narrow_search(
+                slots,
+                key,
+                |slot| self.leaf_key(slot),
+                #[inline(always)]
+                |slot| self.is_leaf_key_below(slot, wanted),
+            );
+            partition_point(slots, |slot| self.is_leaf_key_below(slot, wanted))
         } else {
             partition_point(slots, |slot| AbbreviatedKey::new(self.child_bound(slot)).is_below(wanted))
         }
+    }
+
+    #[inline(always)]
+    fn is_leaf_key_below(self, slot: u16, key: AbbreviatedKey<'_>) -> bool {
+        AbbreviatedKey::new(self.leaf_key(slot)).is_below(key)
     }
 
     /// Like [`Node::lower_bound`] on a leaf, but searches only from slot `from` onwards. Tries `from` and the next slot
