@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use redoubt_buffer::{AccessHint, BlockNo, LatchHandle, Mtr};
 use redoubt_error::PgResult;
-use redoubt_page::{Op, Page};
+use redoubt_page::{Lsn, Op, Page};
 use redoubt_txn::progress::ProgressParam;
 use redoubt_txn::{Backend, Horizon, StatusPageMissing};
 
@@ -213,23 +213,24 @@ impl Heap {
         Ok(end - first)
     }
 
-    /// Removes up to `max_blocks` empty blocks from the end of the table, and returns how many. The caller must hold an
-    /// exclusive lock on the table, and call [`Heap::save_free_space`] after the last truncation.
+    /// Removes up to `max_blocks` empty blocks from the end of the table, and returns how many, with the LSN of the
+    /// last record. The caller must hold an exclusive lock on the table, wait for that LSN once it has released the
+    /// lock, and call [`Heap::save_free_space`] after the last truncation.
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn truncate_empty_tail(&self, max_blocks: u32) -> PgResult<u32> {
+    pub fn truncate_empty_tail(&self, max_blocks: u32) -> PgResult<(u32, Lsn)> {
         let before = self.nblocks();
         let end = before - self.count_empty_tail_blocks(max_blocks)?;
-        if end < before {
-            self.load_free_space()?;
-            // Clear the bits first, so that a block that is added later does not inherit a set bit.
-            self.clear_visibility_bits(end, before)?;
-            let truncated = self.space.truncate(&self.main_fork, end);
-            self.free_space.truncate(self.nblocks());
-            truncated?;
+        if end == before {
+            return Ok((0, Lsn::ZERO));
         }
-        Ok(before - end)
+        self.load_free_space()?;
+        // Clear the bits first, so that a block that is added later does not inherit a set bit.
+        self.clear_visibility_bits(end, before)?;
+        let truncated = self.space.truncate(&self.main_fork, end);
+        self.free_space.truncate(self.nblocks());
+        Ok((before - end, truncated?))
     }
 }
 

@@ -191,8 +191,8 @@ fn an_empty_tail_is_truncated_and_the_table_grows_again() {
     let stats = table.vacuum();
     assert!(stats.empty_tail_pages > blocks / 2, "{stats:?}");
     assert_eq!(table.heap.count_empty_tail_blocks(u32::MAX).unwrap(), stats.empty_tail_pages);
-    assert_eq!(table.heap.truncate_empty_tail(2).unwrap(), 2);
-    assert_eq!(table.heap.truncate_empty_tail(u32::MAX).unwrap(), stats.empty_tail_pages - 2);
+    assert_eq!(table.heap.truncate_empty_tail(2).unwrap().0, 2);
+    assert_eq!(table.heap.truncate_empty_tail(u32::MAX).unwrap().0, stats.empty_tail_pages - 2);
     assert_eq!(table.heap.nblocks(), blocks - stats.empty_tail_pages);
     assert_eq!(table.heap.all_visible_blocks().unwrap(), table.heap.nblocks());
     let txn = begin(&table.engine);

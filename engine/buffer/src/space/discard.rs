@@ -45,25 +45,21 @@ impl Space {
     }
 
     /// Truncates a relation to `nblocks` blocks. The removed blocks are discarded, but the relation keeps its extents.
-    /// The caller must ensure that the blocks are not in use.
+    /// The caller must ensure that the blocks are not in use. Their pages stay in the buffer pool until the returned LSN
+    /// is durable, so a caller removes a limited number, and waits for that LSN after releasing its locks.
     ///
     /// # Errors
     /// Fails if the volume cannot be read or written. Some of the blocks may have been removed by then.
-    pub fn truncate(&self, relation: &Relation, nblocks: BlockNo) -> PgResult<()> {
+    pub fn truncate(&self, relation: &Relation, nblocks: BlockNo) -> PgResult<Lsn> {
         let _tail = relation.extension_lock.lock();
-        let mut mtrs = 0_usize;
+        let mut end = Lsn::ZERO;
         while relation.nblocks() > nblocks {
             let first = relation.nblocks().saturating_sub(PAGES_PER_MTR).max(nblocks);
             let length = relation.encode_length(first);
-            let end =
-                self.discard_blocks(relation, first..relation.nblocks(), NBLOCKS_OFFSET, &length)?.commit();
+            end = self.discard_blocks(relation, first..relation.nblocks(), NBLOCKS_OFFSET, &length)?.commit();
             relation.set_length(first);
-            mtrs += 1;
-            if mtrs.is_multiple_of(MTRS_PER_DURABILITY_WAIT) || first == nblocks {
-                self.pool.wait_durable(end)?;
-            }
         }
-        Ok(())
+        Ok(end)
     }
 
     /// Removes the blocks below `end` from a relation, which must never be dropped or truncated at its end. The freed

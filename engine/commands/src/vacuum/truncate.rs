@@ -43,12 +43,14 @@ pub(super) fn truncate_tail(
         if outcome == LockOutcome::NotAvailable {
             break;
         }
-        let cut = heap.truncate_empty_tail(batch)?;
+        let (cut, lsn) = heap.truncate_empty_tail(batch)?;
         // Release the lock early, because readers take every lock that is still held at commit. They do not need this
         // one: the blocks stay readable there, and contain no row visible to their snapshots.
         if outcome == LockOutcome::Acquired {
             txn.manager().locks().release_before_txn_end(txn.backend(), tag, LockMode::AccessExclusive);
         }
+        // Wait only now, so that queries can read the table even while there is no write quorum.
+        txn.manager().space().pool().wait_durable(lsn)?;
         removed += cut;
         if cut < MAX_PAGES_PER_LOCK {
             break;
