@@ -90,6 +90,9 @@ await divideBy('Application', `${HOSTILE} app`, '__proto__');
 await divideBy('Client', '127.0.0.1');
 await divideBy('Instance', 'instance-1', 'instance-2');
 await divideBy('Wait', 'Lock:transactionid');
+// A chart's caption shows only the latest seconds, so statements must keep finishing.
+psql('CREATE TABLE ticks ()');
+background('psql', ['-X'], 'INSERT INTO ticks DEFAULT VALUES \\watch 0.2\n');
 for (const reading of [/Memory[\d.]+ [MG]B/, /Reader lag[\d.]+ m?s/, /Free disk[\d.]+ [MGT]B/]) await see(reading, 'figure');
 for (const chart of ['Commits per second', 'Statement latency', 'Commit latency', 'Processor', 'Cache hits', 'Storage reads per second',
   'Connections', 'Errors per second', 'Deadlocks per second']) {
@@ -97,6 +100,7 @@ for (const chart of ['Commits per second', 'Statement latency', 'Commit latency'
 }
 await see(/Latency percentilesp50 [\d.]+ m?sp95 [\d.]+ m?sp99 [\d.]+ m?s/, 'figure');
 await picture('load');
+children.pop().kill();
 
 const topSql = page.locator('section', { has: page.getByRole('heading', { name: 'Top SQL' }) });
 const seeFirst = hasText => topSql.locator('tr:nth-child(2)', { hasText }).waitFor();
