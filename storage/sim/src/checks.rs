@@ -83,6 +83,9 @@ impl World {
             // Restart the host, to clear injected faults that have not triggered yet.
             if self.host_states[host].host.is_up() {
                 self.kill_host(host);
+            } else {
+                // Faults are also injected while a host is down. Its disk has no unflushed writes, so any seed will do.
+                self.host_states[host].host.kill(0);
             }
             self.start_host(host);
         }
