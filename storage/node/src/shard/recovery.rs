@@ -36,14 +36,6 @@ pub(crate) struct RecoveredNode {
     pub(crate) state_log_generation: Option<LogGeneration>,
 }
 
-/// The log chunks that matter for making room at startup.
-pub(super) struct StartupChunks {
-    /// The generation of the oldest chunk that holds part of the shard's state.
-    oldest_needed: LogGeneration,
-    /// The newest chunk, if its first write was torn. It repeats part of the state and holds nothing else.
-    torn: Option<LogGeneration>,
-}
-
 impl<S: Storage> Shard<S> {
     /// Opens a shard. No records are replayed: page images, indexes and saved LSNs are used as they are, and the
     /// volume's recovery decides which of the newest records are valid.
@@ -56,22 +48,23 @@ impl<S: Storage> Shard<S> {
         handle: ShardHandle,
         outbound: Box<dyn OutboundTransport>,
     ) -> Result<Self, ShardError> {
-        let (shard, chunks) = Self::load(storage, options, handle, outbound).await?;
+        let (shard, oldest_needed) = Self::load(storage, options, handle, outbound).await?;
         shard.check_unreplicated_segments()?;
-        shard.free_chunk_for_startup(&chunks).await?;
+        shard.free_chunk_for_startup(oldest_needed).await?;
         shard.start_new_log_chunk().await?;
         shard.handle_lost_stores().await?;
         shard.publish_statuses();
         Ok(shard)
     }
 
-    /// Reads a shard's state from disk.
+    /// Reads a shard's state from disk. Also returns the generation (sequence number) of the oldest log chunk that
+    /// holds part of that state.
     pub(super) async fn load(
         storage: Rc<S>,
         options: ShardOptions,
         handle: ShardHandle,
         outbound: Box<dyn OutboundTransport>,
-    ) -> Result<(Self, StartupChunks), ShardError> {
+    ) -> Result<(Self, LogGeneration), ShardError> {
         let identity = ShardIdentity::read(&*storage).await?.ok_or(ShardError::NotFound)?;
         let (log, mut scanned) = Log::open(Rc::clone(&storage), identity.log_config(&options)).await?;
         let checkpoint = Checkpoint::read(&*storage, identity.log_id, options.cipher).await?;
@@ -102,17 +95,7 @@ impl<S: Storage> Shard<S> {
         }
         shard.checkpoint.replace(checkpoint);
         scanned.iter().for_each(|chunk| shard.rewrite_damaged_blocks(chunk));
-        let is_torn = |chunk: &&ScannedChunk| {
-            chunk.generation > oldest_needed
-                && shard
-                    .log
-                    .chunks()
-                    .last()
-                    .is_some_and(|newest| newest.generation == chunk.generation && !newest.is_sealed())
-                && chunk.scan.blocks.iter().all(|block| block.header.kind == BlockKind::NodeState)
-        };
-        let torn = scanned.last().filter(is_torn).map(|chunk| chunk.generation);
-        Ok((shard, StartupChunks { oldest_needed, torn }))
+        Ok((shard, oldest_needed))
     }
 
     /// Fails if a protection group has only one segment and that segment is damaged. No peer can repair it. Startup
@@ -183,10 +166,10 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Frees log space so that a new log chunk can be started. The chunks that hold the storage nodes' state must stay
-    /// until then.
-    async fn free_chunk_for_startup(&self, chunks: &StartupChunks) -> Result<(), ShardError> {
-        let may_go = |chunk: &crate::log::ring::Chunk| chunk.generation < chunks.oldest_needed;
+    /// Frees log space so that a new log chunk can be started. Chunks of generation `keep` or later hold the storage
+    /// nodes' state, so they must stay until the new chunk has been started.
+    async fn free_chunk_for_startup(&self, keep: LogGeneration) -> Result<(), ShardError> {
+        let may_go = |chunk: &crate::log::ring::Chunk| chunk.generation < keep;
         for chunk in self.log.full_chunks() {
             let (generation, is_done) = (chunk.generation, may_go(&chunk) && self.is_fully_coalesced(&chunk));
             drop(chunk);
@@ -200,12 +183,9 @@ impl<S: Storage> Shard<S> {
             if !oldest.is_some_and(|chunk| may_go(&chunk))
                 || !self.coalesce_oldest_chunk(CoalesceReason::LogPressure).await?
             {
-                // A startup that was interrupted may have taken the last chunk of the reserve.
-                if chunks.torn.is_some_and(|torn| self.log.recycle(torn)) {
-                    break;
-                }
                 // Every startup takes a chunk, so a few in a row use up the reserve. Only a running shard can learn the
-                // newer VDL or read floor that lets it free the others.
+                // newer VDL or read floor that lets it free the others. Even a chunk whose first write was torn must
+                // stay, because its block counts may be the only evidence of corruption in the chunk before it.
                 return match self.log.grow_beyond_limit().await {
                     Err(LogError::Full) => Err(ShardError::Unusable(
                         "its log and its disk are full; free some disk space".into(),
