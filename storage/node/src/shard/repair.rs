@@ -83,9 +83,11 @@ impl UnrepairedDamage {
 #[derive(Default)]
 struct RecentDamage {
     tick: u64,
-    /// The node's index, the page, and for a log block its chunk's generation and its first sector.
-    places: BTreeSet<(usize, PageId, Option<(LogGeneration, u32)>)>,
+    places: BTreeSet<DamagedPlace>,
 }
+
+/// A node's index, a page, and for a log block its chunk's generation and its first sector.
+type DamagedPlace = (usize, PageId, Option<(LogGeneration, u32)>);
 
 impl<S: Storage> Shard<S> {
     /// Like [`Self::record_damage`], but at most once per periodic tick for the same damage. Recording wakes the
