@@ -354,13 +354,16 @@ impl<S: Storage> Shard<S> {
     /// Persists the VDL and read floor that came with batches still waiting for log space, without waiting to write
     /// those batches' records. The newer values may allow log space to be freed.
     fn persist_received_vdl_and_read_floor(&self) {
+        // The write loop has already been woken for earlier urgent writes. If they do not fit, it wakes this loop, so
+        // waking it again would keep both running without progress.
+        let had_urgent_writes = self.writes.pending_writes.borrow().has_urgent_writes();
         for (slot, node) in self.nodes.iter().enumerate() {
             for core in node.segments.borrow_mut().values_mut() {
                 core.persist_vdl_and_read_floor();
                 self.process_outputs(slot, core);
             }
         }
-        if self.writes.pending_writes.borrow().has_urgent_writes() {
+        if !had_urgent_writes && self.writes.pending_writes.borrow().has_urgent_writes() {
             self.writes.wake();
         }
     }
