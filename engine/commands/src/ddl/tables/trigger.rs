@@ -1,5 +1,6 @@
 //! CREATE TRIGGER, and renaming, enabling and disabling triggers (PostgreSQL's src/backend/commands/trigger.c).
 
+use crate::ddl::columns::recreate::find_comment;
 use crate::ddl::objects::lookup::{check_owner, lock_existing_relation};
 use crate::ddl::partitions::partition_trigger::{for_each_trigger_clone, propagate_trigger};
 use crate::ddl::tables::inheritance::lock_children_in_mode;
@@ -74,6 +75,7 @@ pub fn create_trigger(tx: Transaction<'_>, create: &CreateTrigger) -> PgResult<(
         tgnewtable: new_table,
     };
     let ddl = Ddl::new(scope.store(), &scope.search_path);
+    let comments = replaced_trigger_comments(tx, create, &table)?;
     drop_replaced_trigger(tx, create, &table)?;
     if create.is_constraint {
         let new = NewConstraint::new('t', table.namespace, table.oid, create.name.name.clone());
@@ -86,10 +88,42 @@ pub fn create_trigger(tx: Transaction<'_>, create: &CreateTrigger) -> PgResult<(
     }
     row.oid = ddl.create_trigger(&row, &depends)?;
     drop(scope);
-    match table.kind == 'p' && create.for_each_row {
-        true => propagate_trigger(tx, &table, &row),
-        false => Ok(()),
+    if table.kind == 'p' && create.for_each_row {
+        propagate_trigger(tx, &table, &row)?;
     }
+    for (commented_table, comment) in comments {
+        let scope = StatementScope::current(tx)?;
+        if let Some(trigger) = trigger_address(&*scope.relation(commented_table)?, &row.tgname) {
+            Ddl::new(scope.store(), &scope.search_path).set_comment(trigger, Some(&comment))?;
+        }
+    }
+    Ok(())
+}
+
+fn trigger_address(table: &Relation, name: &str) -> Option<ObjectAddress> {
+    let trigger = table.triggers.iter().find(|trigger| *trigger.tgname == *name)?;
+    Some(ObjectAddress::new(class::TRIGGER, trigger.oid))
+}
+
+/// For OR REPLACE, returns the comments on the triggers that will be replaced, each with its table.
+fn replaced_trigger_comments(
+    tx: Transaction<'_>,
+    create: &CreateTrigger,
+    table: &Relation,
+) -> PgResult<Vec<(Oid, Arc<str>)>> {
+    let mut comments = Vec::new();
+    if !create.or_replace {
+        return Ok(comments);
+    }
+    if let Some(old) = trigger_address(table, &create.name.name) {
+        comments.extend(find_comment(&StatementScope::current(tx)?, old)?.map(|text| (table.oid, text)));
+    }
+    if table.kind == 'p' && create.for_each_row {
+        for partition in lock_children_in_mode(tx, table.oid, LockMode::ShareRowExclusive)? {
+            comments.extend(replaced_trigger_comments(tx, create, &partition)?);
+        }
+    }
+    Ok(comments)
 }
 
 /// Checks that the current role has the TRIGGER privilege on the table.
@@ -191,10 +225,7 @@ pub(crate) fn find_trigger(scope: &StatementScope<'_>, target: &ObjectRef) -> Pg
     let of = target.parent.as_ref().ok_or_else(|| PgError::internal("a trigger is named with its table"))?;
     let table = scope.require_relation_by_name(of)?;
     let name = target.name.last_part();
-    match table.triggers.iter().find(|trigger| *trigger.tgname == *name.name) {
-        Some(trigger) => Ok(ObjectAddress::new(class::TRIGGER, trigger.oid)),
-        None => Err(undefined_trigger_error(name.as_str(), &table)),
-    }
+    trigger_address(&table, &name.name).ok_or_else(|| undefined_trigger_error(name.as_str(), &table))
 }
 
 /// Implements `ALTER TRIGGER ... RENAME TO`.
