@@ -215,7 +215,7 @@ impl<S: Storage> Shard<S> {
                 Err(MaterialiseError::Shard(error)) => return Err(error),
                 Err(damage) => {
                     any_damage = true;
-                    self.record_damage_found_by_coalescing(slot, pg, page, damage);
+                    self.record_damage(slot, pg, page, damage);
                 }
             }
         }

@@ -40,7 +40,7 @@ pub(super) struct RepairState {
     /// quorum without this shard.
     pub(super) shard_reset_signal: Signal,
     damage: RefCell<UnrepairedDamage>,
-    found_by_coalescing: RefCell<RecentDamage>,
+    recent_damage: RefCell<RecentDamage>,
     are_stores_checked: Cell<bool>,
     are_all_segments_clean: Cell<bool>,
 }
@@ -79,7 +79,7 @@ impl UnrepairedDamage {
     }
 }
 
-/// The damage that coalescing has found during one periodic tick.
+/// The damage that has been found during one periodic tick.
 #[derive(Default)]
 struct RecentDamage {
     tick: u64,
@@ -90,28 +90,15 @@ struct RecentDamage {
 type DamagedPlace = (usize, PageId, Option<(LogGeneration, u32)>);
 
 impl<S: Storage> Shard<S> {
-    /// Like [`Self::record_damage`], but at most once per periodic tick for the same damage. Recording wakes the
-    /// background loop, which coalesces again. So the loop would never sleep while coalescing cannot get past the damage,
-    /// for example on a full disk.
-    pub(super) fn record_damage_found_by_coalescing(
-        &self,
-        slot: usize,
-        pg: PgId,
-        page: PageId,
-        damage: MaterialiseError,
-    ) {
-        let block = match &damage {
-            MaterialiseError::DamagedBlock(found) => Some((found.chunk.generation, found.entry.first_sector)),
-            _ => None,
-        };
-        let (mut recent, tick) =
-            (self.repairs.found_by_coalescing.borrow_mut(), self.handle.periodic_ticks());
+    /// Returns true only the first time that a place is found damaged in a periodic tick. Recording damage wakes the
+    /// background loop, whose coalescing and catch-up read the same place again. Without this limit, the loop would not
+    /// sleep while a repair is waiting for a flush or for space.
+    fn is_first_report_in_tick(&self, place: DamagedPlace) -> bool {
+        let (mut recent, tick) = (self.repairs.recent_damage.borrow_mut(), self.handle.periodic_ticks());
         if recent.tick != tick {
             *recent = RecentDamage { tick, places: BTreeSet::new() };
         }
-        if recent.places.insert((slot, page, block)) {
-            self.record_damage(slot, pg, page, damage);
-        }
+        recent.places.insert(place)
     }
 
     /// Records that a storage node's copy of a page, or of its log records, is damaged, so that the background loop
@@ -129,18 +116,19 @@ impl<S: Storage> Shard<S> {
         let mut noted = self.repairs.damage.borrow_mut();
         let is_new = match damage {
             MaterialiseError::DamagedImage | MaterialiseError::BrokenChain => {
-                noted.images.insert((slot, pg, page))
+                self.is_first_report_in_tick((slot, page, None)) && noted.images.insert((slot, pg, page))
             }
             MaterialiseError::DamagedBlock(found) => {
-                let known = noted.blocks.iter().any(|(other, _, known)| {
-                    *other == slot
-                        && known.chunk.generation == found.chunk.generation
-                        && known.entry.first_sector == found.entry.first_sector
-                });
-                if !known {
+                let position = |block: &RecordLocation| (block.chunk.generation, block.entry.first_sector);
+                let is_queued = |(other, _, queued): &(usize, PgId, RecordLocation)| {
+                    *other == slot && position(queued) == position(&found)
+                };
+                let is_new = !noted.blocks.iter().any(is_queued)
+                    && self.is_first_report_in_tick((slot, page, Some(position(&found))));
+                if is_new {
                     noted.blocks.push((slot, pg, *found));
                 }
-                !known
+                is_new
             }
             MaterialiseError::ImageTooNew(_) | MaterialiseError::RecordsTrimmed => false,
             // A lost store was already counted when it was marked lost.

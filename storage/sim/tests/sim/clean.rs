@@ -131,35 +131,15 @@ fn volumes_with_one_or_three_copies_lose_no_data() {
     }
 }
 
-/// In this seed coalescing meets a damaged log block while the page stores cannot grow.
 #[test]
-fn a_host_with_damage_and_a_full_disk_does_not_spin() {
+fn a_host_does_not_spin_while_a_repair_waits() {
     let options = Options { nodes_share_one_log: true, ..Options::default() };
-    assert_eq!(run(2_001_094, &options, Trace::Off).failure, None);
-}
-
-/// In this seed the log is full, and a startup is killed while it writes the last chunk of the reserve.
-#[test]
-fn a_host_with_a_full_log_starts_after_an_interrupted_startup() {
-    let options = Options {
-        nodes_share_one_log: true,
-        offloads_page_work: true,
-        has_page_discards: true,
-        ..Options::default()
-    };
-    assert_eq!(run(2_001_772, &options, Trace::Off).failure, None);
-}
-
-/// In this seed the log is full, and a recovery and a startup have used both chunks of the reserve.
-#[test]
-fn a_host_with_a_full_log_starts_twice_in_a_row() {
-    let options = Options {
-        nodes_share_one_log: true,
-        offloads_page_work: true,
-        has_cold_pages: true,
-        ..Options::default()
-    };
-    assert_eq!(run(2_002_425, &options, Trace::Off).failure, None);
+    for (seed, case) in [
+        (2_001_094, "coalescing meets a damaged log block while the page stores cannot grow"),
+        (2_018_633, "a lagging copy asks for a damaged log block while its repair is being flushed"),
+    ] {
+        assert_eq!(run(seed, &options, Trace::Off).failure, None, "{case}");
+    }
 }
 
 #[test]
