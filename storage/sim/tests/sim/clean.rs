@@ -142,6 +142,30 @@ fn a_host_does_not_spin_while_a_repair_waits() {
     }
 }
 
+/// In this seed the log is full, and a startup is killed while it writes the last chunk of the reserve.
+#[test]
+fn a_host_with_a_full_log_starts_after_an_interrupted_startup() {
+    let options = Options {
+        nodes_share_one_log: true,
+        offloads_page_work: true,
+        has_page_discards: true,
+        ..Options::default()
+    };
+    assert_eq!(run(2_001_772, &options, Trace::Off).failure, None);
+}
+
+/// In this seed the log is full, and a recovery and a startup have used both chunks of the reserve.
+#[test]
+fn a_host_with_a_full_log_starts_twice_in_a_row() {
+    let options = Options {
+        nodes_share_one_log: true,
+        offloads_page_work: true,
+        has_cold_pages: true,
+        ..Options::default()
+    };
+    assert_eq!(run(2_002_425, &options, Trace::Off).failure, None);
+}
+
 #[test]
 fn a_shared_log_with_page_discards_survives_all_disk_faults() {
     let mut total = EventCoverage::default();
