@@ -136,6 +136,9 @@ pub struct CatchUp {
     /// For each protection group in which a segment may be receiving pages from a peer, the time at which its page
     /// requests are next retried.
     retry_at_ms: BTreeMap<PgId, u64>,
+    /// For each protection group in which storing received pages has failed, the time until which its segments ask no
+    /// local peer. The cause, such as a full disk, would make an immediate retry fail in the same way.
+    backoff_until_ms: BTreeMap<PgId, u64>,
     donor: OutgoingTransfers,
     /// Whether records have arrived since the last `Tick`.
     has_received_records: bool,
@@ -152,6 +155,7 @@ impl CatchUp {
             unsynced_groups: BTreeSet::new(),
             next_segment_comparison_ms: None,
             retry_at_ms: BTreeMap::new(),
+            backoff_until_ms: BTreeMap::new(),
             donor: OutgoingTransfers::default(),
             has_received_records: false,
             bugs: BugInjection::default(),
@@ -195,6 +199,7 @@ impl CatchUp {
                 with_segment(at, local, &mut actions, |core| core.on_images_committed(token));
             }
             CatchUpEvent::StagingFailed(at) => {
+                self.backoff_until_ms.insert(at.pg, now_ms + RETRY_INTERVAL_MS);
                 with_segment(at, local, &mut actions, SegmentCore::abandon_page_transfer);
             }
             CatchUpEvent::PagesRequested { to, response } => {
@@ -300,7 +305,11 @@ impl CatchUp {
         local: &dyn LocalSegments,
         actions: &mut Vec<CatchUpAction>,
     ) {
+        self.backoff_until_ms.retain(|_, until_ms| *until_ms > now_ms);
         self.unsynced_groups.retain(|pg| {
+            if self.backoff_until_ms.contains_key(pg) {
+                return true;
+            }
             let mut best: Option<(Lsn, Address)> = None;
             local.visit_group(*pg, &mut |core| {
                 if best.is_none_or(|(scl, _)| core.scl() > scl) {

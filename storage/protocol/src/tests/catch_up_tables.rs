@@ -200,6 +200,19 @@ fn a_stalled_page_transfer_is_retried_and_then_falls_back_to_a_local_peer() {
 }
 
 #[test]
+fn a_transfer_whose_pages_cannot_be_stored_restarts_only_after_a_pause() {
+    let pass = || Step::Event(CatchUpEvent::BackgroundPassFinished);
+    let table = vec![
+        (0, Step::Pages(pages_message(3, 40, 0, Some(50))), "stage anew 0, ask@2 0..50 at 40"),
+        (0, Step::Event(CatchUpEvent::StagingFailed(address())), ""),
+        (0, pass(), ""),
+        (2_000, TICK, "neighbour 3 above 0"),
+        (2_000, pass(), "neighbour 3 above 0"),
+    ];
+    run_table(&mut embedded_shard(), table);
+}
+
+#[test]
 fn a_donor_without_a_connection_is_abandoned_at_once() {
     let table = vec![
         (0, Step::Pages(pages_message(4, 40, 0, Some(50))), "stage anew 0, ask@2 0..50 at 40"),
