@@ -57,6 +57,7 @@ impl WorldConfig {
             _ => vec![(0..copies).map(node).collect()],
         };
         let is_tight = plan.has_small_logs;
+        let has_one_small_log = is_tight && nodes_by_host.len() == 1;
         let is_busy = is_tight && plan.strength(Fault::DiskFull) == 0;
         WorldConfig {
             nodes_by_host,
@@ -65,7 +66,8 @@ impl WorldConfig {
             lsn_allocation_limit: if plan.nodes_share_one_log {
                 SHARED_LOG_ALLOCATION_LIMIT
             } else {
-                [150, 600, 5000][rng.next_below(3)]
+                let drawn = [150, 600, 5000][rng.next_below(3)];
+                if has_one_small_log { SHARED_LOG_ALLOCATION_LIMIT } else { drawn }
             },
             log_chunk_count: match is_tight {
                 // Every start of a host begins a new chunk, and a recovery has to copy records before any chunk is

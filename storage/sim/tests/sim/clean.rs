@@ -166,6 +166,15 @@ fn a_host_with_a_full_log_starts_twice_in_a_row() {
     assert_eq!(run(2_002_425, &options, Trace::Off).failure, None);
 }
 
+/// These seeds put all nodes on one host with a small log, without `nodes_share_one_log`. A higher LSN allocation limit
+/// would let records above VDL fill that log, and leave a recovery no space for its copies.
+#[test]
+fn a_drawn_layout_with_one_small_log_limits_the_writer() {
+    for seed in [3_010_334, 3_012_468, 3_013_190] {
+        assert_eq!(run(seed, &Options::default(), Trace::Off).failure, None, "seed {seed}");
+    }
+}
+
 #[test]
 fn a_shared_log_with_page_discards_survives_all_disk_faults() {
     let mut total = EventCoverage::default();
