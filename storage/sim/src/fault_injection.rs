@@ -222,9 +222,9 @@ impl World {
         self.host_states[host].is_damaged = true;
         self.coverage.count_event("sector rotted");
         self.trace_major_event(&Endpoint::Host(host), format_args!("rots: {name} at {offset}"));
-        for address in self.segments_on_host(host) {
-            self.ground_truth.mark_damaged(address.segment);
-        }
+        let mut segments = self.host_states[host].host.requested_segments();
+        segments.extend(self.segments_on_host(host).iter().map(|address| address.segment));
+        segments.into_iter().for_each(|segment| self.ground_truth.mark_damaged(segment));
     }
 
     fn fill_disk(&mut self, host: usize, for_us: u64) {

@@ -1,6 +1,7 @@
 //! A simulated host: one disk that loses unflushed writes in a crash, and one shard of real storage nodes on it.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -14,7 +15,7 @@ use redoubt_io::Storage;
 use redoubt_node::{
     OutboundTransport, PageJobPool, Shard, ShardError, ShardHandle, ShardIdentity, ShardOptions,
 };
-use redoubt_protocol::{CATCH_UP_TICK_MS, Message, NodeId, SenderId};
+use redoubt_protocol::{CATCH_UP_TICK_MS, Message, NodeId, SegmentId, SenderId};
 
 #[cfg(feature = "injected-bugs")]
 use redoubt_protocol::InjectedBug;
@@ -91,6 +92,8 @@ pub struct Host {
     pub nodes: Vec<NodeId>,
     /// The nodes of every host, including this one.
     nodes_by_host: Rc<Vec<Vec<NodeId>>>,
+    /// The segments that this host has been asked to create.
+    requested_segments: RefCell<BTreeSet<SegmentId>>,
     options: ShardOptions,
     process: ProcessState,
     handle: ShardHandle,
@@ -114,6 +117,7 @@ impl Host {
             storage: disk.inner().clone(),
             disk: Rc::new(disk),
             nodes,
+            requested_segments: RefCell::default(),
             options,
             process: ProcessState::Down,
             handle: ShardHandle::new(),
@@ -193,7 +197,16 @@ impl Host {
 
     /// Delivers a message to the process.
     pub fn deliver(&self, from: SenderId, message: Message) {
+        if let Message::CreateSegment(create) = &message {
+            self.requested_segments.borrow_mut().insert(create.to.segment);
+        }
         self.handle.send(from, message);
+    }
+
+    /// Returns the segments that this host has been asked to create. A replacement segment is among them before the
+    /// metadata lists it.
+    pub fn requested_segments(&self) -> BTreeSet<SegmentId> {
+        self.requested_segments.borrow().clone()
     }
 
     /// Returns the nodes of every host.

@@ -175,6 +175,14 @@ fn a_drawn_layout_with_one_small_log_limits_the_writer() {
     }
 }
 
+/// In this seed a disk is corrupted after a replacement segment was created on it, and before the metadata lists that
+/// segment.
+#[test]
+fn a_segment_that_is_not_published_yet_counts_as_damaged_with_its_disk() {
+    let options = Options { has_tail_segments: true, ..Options::default() };
+    assert_eq!(run(3_021_237, &options, Trace::Off).failure, None);
+}
+
 #[test]
 fn a_shared_log_with_page_discards_survives_all_disk_faults() {
     let mut total = EventCoverage::default();
