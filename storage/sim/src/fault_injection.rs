@@ -1,7 +1,7 @@
 //! Injects faults into a running simulation.
 
 use redoubt_crash_sim::Fault as DiskFault;
-use redoubt_page::PgId;
+use redoubt_page::{Lsn, PgId};
 use redoubt_protocol::NodeId;
 
 use crate::disk::SimDisk;
@@ -174,13 +174,23 @@ impl World {
         (self.fault_plan.copy_count.count() - 1) / 2
     }
 
-    /// Returns the number of hosts that are damaged, or were wiped and are not fully repaired yet.
+    /// Returns the number of hosts that are damaged, or were wiped and are not refilled yet.
     fn damaged_host_count(&self) -> usize {
         let is_hurt = |host: &usize| {
             let place = &self.host_states[*host];
-            place.is_damaged || !self.is_repaired(*host)
+            place.is_damaged || !self.is_repaired(*host) || self.has_unfilled_segment(*host)
         };
         (0..self.host_states.len()).filter(is_hurt).count()
+    }
+
+    /// Whether a host has a new segment that has not caught up yet. A repair makes such segments members in one step,
+    /// while they are still empty.
+    fn has_unfilled_segment(&self, host: usize) -> bool {
+        let nodes = &self.host_states[host].host.nodes;
+        let members = self.metadata.memberships.iter().flat_map(|membership| membership.members());
+        members
+            .filter(|member| nodes.contains(&member.node) && member.join_lsn > Lsn::ZERO)
+            .any(|member| !self.statuses.get(&member.segment).is_some_and(|status| status.has_caught_up_once))
     }
 
     /// Whether all segments that a host lost in a wipe have been replaced. True if it was never wiped.

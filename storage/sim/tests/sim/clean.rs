@@ -183,6 +183,14 @@ fn a_segment_that_is_not_published_yet_counts_as_damaged_with_its_disk() {
     assert_eq!(run(3_021_237, &options, Trace::Off).failure, None);
 }
 
+/// In this seed a recovery replaces two wiped full segments and stalls before it fills them. Damage to the third full
+/// segment would then destroy the only copy of the group's pages.
+#[test]
+fn a_host_counts_as_damaged_until_its_new_segments_have_caught_up() {
+    let options = Options { has_tail_segments: true, ..Options::default() };
+    assert_eq!(run(3_040_502, &options, Trace::Off).failure, None);
+}
+
 #[test]
 fn a_shared_log_with_page_discards_survives_all_disk_faults() {
     let mut total = EventCoverage::default();
