@@ -3,7 +3,7 @@
 use redoubt_client::WriterOptions;
 use redoubt_io::{IO_ALIGNMENT, IoBackend};
 use redoubt_node::log::ring::MIN_CHUNK_BYTES;
-use redoubt_node::{MAX_SHARDS, ShardOptions};
+use redoubt_node::{MAX_SHARDS, RESERVED_CHUNKS, ShardOptions};
 use redoubt_page::Lsn;
 use redoubt_protocol::{CopyCount, LSN_ALLOCATION_LIMIT, MIN_UNACKED_LIMIT_BYTES, VolumeGeometry};
 
@@ -35,7 +35,7 @@ pub struct EmbeddedOptions {
     pub shard_options: ShardOptions,
     /// The number of node threads, each of which runs one shard.
     pub shard_count: usize,
-    /// The writer's back-pressure limits.
+    /// The writer's back-pressure limits. A small log lowers them.
     pub writer_options: WriterOptions,
     /// The I/O backend. `redoubt_io::IoMethod` detects which ones are available.
     pub io_backend: IoBackend,
@@ -49,6 +49,21 @@ pub struct EmbeddedOptions {
 pub const MIN_LOG_BYTES: u64 = 64 << 20;
 
 impl EmbeddedOptions {
+    /// Returns the writer's limits, lowered to what the log has room for.
+    ///
+    /// The shard takes records from the groups in turn, so a record can overtake all others above VDL. Its chunk cannot
+    /// be recycled until those are in the log too, and meanwhile the writer may add as many again. The chunks after it
+    /// must hold both in every copy. Another factor of two allows for headers, indexes and padding.
+    pub(crate) fn writer_options_for_log(&self) -> WriterOptions {
+        let ShardOptions { log_bytes, chunk_bytes, .. } = self.shard_options;
+        let usable_bytes = log_bytes.saturating_sub(((RESERVED_CHUNKS + 1) * chunk_bytes) as u64);
+        let limit_bytes = (usable_bytes / (4 * self.copies.count() as u64)).max(MIN_UNACKED_LIMIT_BYTES);
+        WriterOptions {
+            max_unacked_bytes: self.writer_options.max_unacked_bytes.min(limit_bytes),
+            ..self.writer_options
+        }
+    }
+
     /// Checks that a cluster can work with these options.
     ///
     /// # Errors

@@ -25,4 +25,7 @@ pub use inbox::{BatchSource, OutboundTransport, ShardCounters, ShardHandle};
 pub use inspect::{Inspector, image_offsets};
 pub use page_work::PageJobPool;
 pub use placement::{MAX_SHARDS, ShardPlacement};
-pub use shard::{SalvageError, SalvagedShard, SalvagedVolume, Scheduler, Shard, ShardIdentity, ShardOptions};
+pub use shard::{
+    RESERVED_CHUNKS, SalvageError, SalvagedShard, SalvagedVolume, Scheduler, Shard, ShardIdentity,
+    ShardOptions,
+};

@@ -121,7 +121,7 @@ impl ShardOptions {
 
 /// The number of log chunks that are not available for the writers' records. They are kept free because a restarting
 /// node and the volume's recovery have to write to the log before any space can be freed.
-const RESERVED_CHUNKS: usize = 2;
+pub const RESERVED_CHUNKS: usize = 2;
 
 /// The placeholder address used as both sender and destination for messages between storage nodes of the same shard.
 const LOCAL_PEERS_ADDRESS: SenderId = SenderId::new(u64::MAX);

@@ -9,9 +9,8 @@ use redoubt_protocol::NodeId;
 pub(super) const LARGE_LOG_CHUNKS: u64 = 100;
 
 /// How many LSNs a writer may allocate beyond the durable ones when all nodes share one small log. The limit is low
-/// because that log must hold six copies of every record that is not durable yet. A real volume does not need such a
-/// low limit, because its shard takes only a few records at a time from the writer, with all six copies together. The
-/// simulation instead sends to each segment separately.
+/// because that log must hold six copies of every record that is not durable yet. An embedded cluster limits their
+/// bytes for the same reason (`EmbeddedOptions::writer_options_for_log`).
 const SHARED_LOG_ALLOCATION_LIMIT: u64 = 60;
 
 /// The cluster and workload parameters that a seed chooses, apart from its faults.
