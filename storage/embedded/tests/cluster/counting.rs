@@ -4,6 +4,8 @@ use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use futures_channel::oneshot;
+use parking_lot::Mutex;
 use redoubt_crash_sim::{CrashSimLog, CrashSimPages, CrashSimStorage};
 use redoubt_io::{IoBuf, LogDevice, PageDevice, Storage};
 
@@ -17,6 +19,14 @@ pub struct CountingStorage {
     pub page_bytes: Arc<AtomicU64>,
     /// Called on the shard's thread before a page file is flushed.
     pub on_page_file_flush: FlushHook,
+    /// Taken by the read that it delays.
+    pub log_read_delay: Arc<Mutex<Option<ReadDelay>>>,
+}
+
+/// Delays the first read whose result contains `text`, until the sender of `release` is dropped.
+pub struct ReadDelay {
+    pub text: Vec<u8>,
+    pub release: oneshot::Receiver<()>,
 }
 
 pub struct CountingDevice<D> {
@@ -66,7 +76,13 @@ impl LogDevice for CountingDevice<CrashSimLog> {
 
     async fn read_at(&self, offset: u64, len: usize) -> io::Result<IoBuf> {
         self.counters.log_bytes.fetch_add(len as u64, Ordering::Relaxed);
-        self.device.read_at(offset, len).await
+        let bytes = self.device.read_at(offset, len).await?;
+        let is_match = |delay: &mut ReadDelay| bytes.windows(delay.text.len()).any(|text| text == delay.text);
+        let delay = self.counters.log_read_delay.lock().take_if(is_match);
+        if let Some(delay) = delay {
+            delay.release.await.ok();
+        }
+        Ok(bytes)
     }
 
     fn len_bytes(&self) -> u64 {

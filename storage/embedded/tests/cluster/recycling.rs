@@ -1,15 +1,21 @@
 //! Tests of log wraparound: records are coalesced into page images, log chunks are recycled, and files stop growing.
 
-use redoubt_crash_sim::CrashSimStorage;
-use redoubt_embedded::EmbeddedCluster;
-use redoubt_page::{Lsn, PageId};
+use std::time::{Duration, Instant};
 
+use futures_channel::oneshot;
+use redoubt_client::{DeferThrottleGuard, Volume};
+use redoubt_crash_sim::CrashSimStorage;
+use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions};
+use redoubt_page::{Lsn, PageId};
+use redoubt_protocol::CopyCount;
+
+use crate::counting::{CountingStorage, ReadDelay};
 use crate::kills::SeededRng;
 use crate::model::{Model, small_options};
 use crate::storage_size;
 
 /// Appends until the node's circular log has wrapped around several times.
-fn fill_log(volume: &redoubt_client::Volume, model: &mut Model, random: &mut SeededRng, count: u64) -> Lsn {
+fn fill_log(volume: &Volume, model: &mut Model, random: &mut SeededRng, count: u64) -> Lsn {
     let mut last = volume.vdl();
     for step in 0..count {
         let text = vec![b'a' + (step % 26) as u8; 1 + random.random_below(900) as usize];
@@ -23,6 +29,19 @@ fn fill_log(volume: &redoubt_client::Volume, model: &mut Model, random: &mut See
     }
     volume.wait_durable_blocking(last).expect("durable");
     last
+}
+
+/// Polls `condition`, and fails if the cluster stalls before it holds.
+fn wait_until(what: &str, condition: impl Fn() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !condition() {
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
+        std::thread::yield_now();
+    }
+}
+
+fn incompressible_text(random: &mut SeededRng) -> Vec<u8> {
+    (0..4000).map(|_| random.random_below(256) as u8).collect()
 }
 
 #[test]
@@ -101,8 +120,7 @@ fn full_log_blocks_writers_and_loses_nothing() {
     let (storage, mut model, mut random) = (CrashSimStorage::new(), Model::default(), SeededRng::new(3));
     let mut options = small_options();
     options.lsn_allocation_limit = 10_000_000;
-    // The log is large enough for two fetches of the largest batches, but smaller than the limit on unacknowledged
-    // bytes.
+    // The log is large enough for two fetches of the largest batches.
     options.shard_options.log_bytes = 24 << 20;
     let (volume, cluster) =
         EmbeddedCluster::create_on_storage(storage.clone(), options).expect("a new cluster");
@@ -110,7 +128,7 @@ fn full_log_blocks_writers_and_loses_nothing() {
     volume.wait_durable_blocking(last).expect("durable");
     // The read floor stays here, which prevents coalescing, until the writer is blocked.
     let read_floor = last;
-    let _unthrottled = redoubt_client::DeferThrottleGuard::begin();
+    let _unthrottled = DeferThrottleGuard::begin();
     while let Some(_room) = volume.try_reserve(2, 8000).expect("not fenced") {
         drop(_room);
         let text = vec![b'x'; 1 + random.random_below(900) as usize];
@@ -128,5 +146,77 @@ fn full_log_blocks_writers_and_loses_nothing() {
     volume.wait_durable_blocking(next).expect("durable");
     model.check_all(&volume, next);
     assert!(cluster.counters().chunks_recycled > 0);
+    cluster.shutdown().expect("a clean end");
+}
+
+/// The shard takes records from the groups in turn, so the last record is written first. Its chunk can be recycled
+/// only after the whole backlog of the other group is in the log.
+#[test]
+fn a_record_that_overtakes_the_backlog_of_another_group_does_not_fill_the_log() {
+    let (storage, mut model, mut random) = (CrashSimStorage::new(), Model::default(), SeededRng::new(5));
+    let mut options = small_options();
+    (options.lsn_allocation_limit, options.shard_options.log_bytes) = (10_000_000, 32 << 20);
+    let (volume, cluster) =
+        EmbeddedCluster::create_on_storage(storage.clone(), options).expect("a new cluster");
+    let first = model.append_text(&volume, &[PageId::new(0), PageId::new(16)], b"first");
+    volume.wait_durable_blocking(first).expect("durable");
+    storage.pause_flushes();
+    let _unthrottled = DeferThrottleGuard::begin();
+    let has_room = || volume.try_reserve(2, 16_000).expect("not fenced").is_some();
+    for page in (0..16).cycle().take(2000).take_while(|_| has_room()) {
+        model.append_text(&volume, &[PageId::new(page)], &incompressible_text(&mut random));
+    }
+    let last = model.append_text(&volume, &[PageId::new(16)], b"last");
+    storage.resume_flushes();
+    wait_until("the backlog is durable", || {
+        volume.set_read_floor(volume.vdl());
+        volume.vdl() >= last
+    });
+    model.check_all(&volume, last);
+    cluster.shutdown().expect("a clean end");
+}
+
+#[test]
+fn a_slow_read_in_the_oldest_chunk_does_not_stop_recycling() {
+    let (counting, mut model, mut random) = (CountingStorage::default(), Model::default(), SeededRng::new(6));
+    // With more copies, the client would send the slow read to another node.
+    let options = EmbeddedOptions { copies: CopyCount::One, ..small_options() };
+    let (volume, cluster) =
+        EmbeddedCluster::create_on_storage(counting.clone(), options).expect("a new cluster");
+    let cold_page = PageId::new(15);
+    model.append_text(&volume, &[cold_page], b"in the oldest chunk");
+    // The read floor stays at zero, so nothing is coalesced, and only the read below reads the log.
+    while cluster.counters().chunks_in_use < 5 {
+        let last = model.append_text(&volume, &[PageId::new(0)], &incompressible_text(&mut random));
+        volume.wait_durable_blocking(last).expect("durable");
+    }
+    let read_floor = volume.vdl();
+    // The read waits for this record in the newest chunk, and meanwhile holds the oldest chunk too.
+    let text = incompressible_text(&mut random);
+    let read_point = model.append_text(&volume, &[cold_page], &text);
+    volume.wait_durable_blocking(read_point).expect("durable");
+    let last = model.append_text(&volume, &[PageId::new(0)], &incompressible_text(&mut random));
+    volume.wait_durable_blocking(last).expect("durable");
+    std::thread::scope(|scope| {
+        let (release, released) = oneshot::channel();
+        *counting.log_read_delay.lock() = Some(ReadDelay { text, release: released });
+        let read = scope.spawn(|| volume.read_page(cold_page, read_point));
+        wait_until("the read reaches the log", || counting.log_read_delay.lock().is_none());
+        // Coalescing must not need the delayed record itself.
+        volume.set_read_floor(read_floor);
+        model.append_text(&volume, &[PageId::new(0)], b"carries the read floor");
+        wait_until("later chunks are recycled", || cluster.counters().chunks_recycled >= 2);
+        // These records go into the recycled chunks, and must not overwrite the one that is being read.
+        let chunks_in_use = cluster.counters().chunks_in_use;
+        while cluster.counters().chunks_in_use < chunks_in_use + 2 {
+            let last = model.append_text(&volume, &[PageId::new(0)], &incompressible_text(&mut random));
+            wait_until("a later write is durable", || volume.vdl() >= last);
+        }
+        drop(release);
+        let page = read.join().expect("no panic").expect("the page can be read");
+        assert!(page == model.page_at(cold_page, read_point));
+    });
+    model.check_all(&volume, volume.vdl());
+    assert_eq!(cluster.counters().damage_found_count, 0);
     cluster.shutdown().expect("a clean end");
 }

@@ -117,6 +117,7 @@ impl<S: Storage> Log<S> {
         );
         let ring = ChunkRing {
             chunks: std::collections::VecDeque::new(),
+            retired_chunks: Vec::new(),
             free_files: Vec::new(),
             devices: Default::default(),
             file_creation_count: 0,

@@ -1,9 +1,12 @@
 //! Log operations for reclaiming disk space.
 
-use redoubt_io::Storage;
+use std::rc::Rc;
+
+use redoubt_io::{LogDevice, Storage};
 use redoubt_page::{Lsn, PageId, PgId};
 
 use super::error::LogError;
+use super::position::LogGeneration;
 use super::ring::{ChunkIndex, Log, chunk_name};
 
 impl<S: Storage> Log<S> {
@@ -17,6 +20,27 @@ impl<S: Storage> Log<S> {
             }
         }
         discards
+    }
+
+    /// Takes a full chunk out of the log, so that no later read finds it. The caller guarantees that durable page
+    /// images include all of the chunk's records. [`Self::recycle_retired_chunks`] then frees its file.
+    pub fn retire(&self, generation: LogGeneration) {
+        let mut ring = self.ring.borrow_mut();
+        let full = ring.chunks.len() - usize::from(ring.is_writable);
+        let found = ring.chunks.iter().take(full).position(|chunk| chunk.generation == generation);
+        let chunk = found.and_then(|at| ring.chunks.remove(at));
+        ring.retired_chunks.extend(chunk);
+    }
+
+    /// Frees the files of the retired chunks that no read uses any more, and returns their number.
+    pub fn recycle_retired_chunks(&self) -> usize {
+        let ring = &mut *self.ring.borrow_mut();
+        let free_before = ring.free_files.len();
+        for chunk in ring.retired_chunks.extract_if(.., |chunk| Rc::strong_count(chunk) == 1) {
+            ring.devices[&chunk.file_number].discard_cached_data();
+            ring.free_files.push(chunk.file_number);
+        }
+        ring.free_files.len() - free_before
     }
 
     /// Removes the highest-numbered log chunk file that is not in use. Returns whether a file was removed.

@@ -128,6 +128,8 @@ pub(super) struct ChunkRing<D> {
     /// The log chunks in use, oldest first. The last one is being written, unless no chunk has been started since the
     /// log was opened.
     pub chunks: VecDeque<Rc<Chunk>>,
+    /// The chunks that have left the log, and whose files are not free yet because earlier reads still use them.
+    pub retired_chunks: Vec<Rc<Chunk>>,
     /// The numbers of the files that are free for reuse.
     pub free_files: Vec<u32>,
     /// The files, by number.
@@ -562,22 +564,6 @@ impl<S: Storage> Log<S> {
             }
         }
         Ok(true)
-    }
-
-    /// Frees a full chunk's file for reuse, unless a reader is still using the chunk. The caller guarantees that
-    /// durable page images include all of the chunk's records. Returns whether the chunk was freed.
-    pub fn recycle(&self, generation: LogGeneration) -> bool {
-        let mut ring = self.ring.borrow_mut();
-        let full = ring.chunks.len() - usize::from(ring.is_writable);
-        let found = ring.chunks.iter().take(full).position(|chunk| chunk.generation == generation);
-        let Some(at) = found else { return false };
-        if Rc::strong_count(&ring.chunks[at]) > 1 {
-            return false;
-        }
-        let chunk = ring.chunks.remove(at).expect("it was just found");
-        ring.devices[&chunk.file_number].discard_cached_data();
-        ring.free_files.push(chunk.file_number);
-        true
     }
 
     pub(super) fn device(&self, chunk: &Chunk) -> Rc<S::Log> {

@@ -80,8 +80,8 @@ pub(super) struct CoalesceState {
     /// VDL and read floor as soon as they reach this LSN.
     pub(super) vdl_requested_at_lsn: Cell<Lsn>,
     is_active: Cell<bool>,
-    /// Whether coalescing is waiting for a newer VDL or read floor to be persisted, for a segment to receive missing
-    /// records, or for a read to release the log chunk that is to be coalesced.
+    /// Whether coalescing is waiting for a newer VDL or read floor to be persisted, or for a segment to receive missing
+    /// records.
     is_blocked: Cell<bool>,
     has_yielded: Cell<bool>,
     /// Whether the shard rejects records that arrive after a gap in their segment's log. Set when such records had to
@@ -239,27 +239,28 @@ impl<S: Storage> Shard<S> {
     fn recycle_obsolete_chunks(&self) {
         let mut full = self.log.full_chunks();
         full.pop();
-        for chunk in full {
-            let (generation, is_done) = (chunk.generation, self.is_fully_coalesced(&chunk));
-            drop(chunk);
-            if is_done && self.log.recycle(generation) {
-                self.on_chunk_recycled();
-            }
+        for chunk in full.into_iter().filter(|chunk| self.is_fully_coalesced(chunk)) {
+            self.log.retire(chunk.generation);
         }
+        self.recycle_retired_chunks();
     }
 
-    /// Updates the counters and wakes the write loop after a chunk has been recycled.
-    fn on_chunk_recycled(&self) {
+    /// Frees the retired log chunks that no read uses any more, and wakes the write loop if there were any.
+    pub(super) fn recycle_retired_chunks(&self) {
+        let count = self.log.recycle_retired_chunks() as u64;
+        if count == 0 {
+            return;
+        }
         self.resume_out_of_order_records();
         let in_use = self.log.chunks().len() as u64;
         self.update_counters(|counters| {
-            counters.chunks_recycled += 1;
+            counters.chunks_recycled += count;
             counters.chunks_in_use = in_use;
         });
         self.writes.wake();
     }
 
-    /// Coalesces all records in the oldest full chunk, and recycles it. Returns false if that is not possible yet.
+    /// Coalesces all records in the oldest full chunk, and retires it. Returns false if that is not possible yet.
     pub(super) async fn coalesce_oldest_chunk(&self, reason: CoalesceReason) -> Result<bool, ShardError> {
         let Some(chunk) = self.log.full_chunks().into_iter().next() else { return Ok(false) };
         let mut limits = self.coalescible_lsns_by_group(&chunk, OutOfOrderRecords::Retained);
@@ -303,14 +304,9 @@ impl<S: Storage> Shard<S> {
         }
         self.disk_space.set_store_full(false);
         self.log_page_store_commit_numbers().await;
-        let is_free = self.log.recycle(generation);
-        if is_free {
-            self.on_chunk_recycled();
-        } else {
-            // A read is still using the chunk. The next write triggers a retry.
-            self.coalesce_state.is_blocked.set(true);
-        }
-        Ok(is_free)
+        self.log.retire(generation);
+        self.recycle_retired_chunks();
+        Ok(true)
     }
 
     /// Whether aborting all page transfers to peers might free log space. Aborting does not help if the log is full

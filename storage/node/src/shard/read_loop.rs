@@ -215,6 +215,7 @@ impl<S: Storage> Shard<S> {
             ReadJob::Images { to, response } => self.serve_page_images(to, response).await?,
         }
         self.deliver_outgoing();
+        self.recycle_retired_chunks();
         Ok(())
     }
 

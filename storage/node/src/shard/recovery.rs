@@ -171,12 +171,11 @@ impl<S: Storage> Shard<S> {
     async fn free_chunk_for_startup(&self, keep: LogGeneration) -> Result<(), ShardError> {
         let may_go = |chunk: &crate::log::ring::Chunk| chunk.generation < keep;
         for chunk in self.log.full_chunks() {
-            let (generation, is_done) = (chunk.generation, may_go(&chunk) && self.is_fully_coalesced(&chunk));
-            drop(chunk);
-            if is_done {
-                self.log.recycle(generation);
+            if may_go(&chunk) && self.is_fully_coalesced(&chunk) {
+                self.log.retire(chunk.generation);
             }
         }
+        self.log.recycle_retired_chunks();
         while self.log.available_chunk_count() == 0 {
             self.compute_store_free_space().await?;
             let oldest = self.log.full_chunks().into_iter().next();

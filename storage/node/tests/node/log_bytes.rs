@@ -335,9 +335,11 @@ fn a_reused_chunk_exposes_no_old_records() {
     let old = log.full_chunks();
     let place = old[0].file_number;
     let generation = old[0].generation;
-    assert!(!log.recycle(generation), "someone may still be reading in it");
+    log.retire(generation);
+    assert!(!readable_lsns(&log, 2).contains(&1), "new reads do not find a retired chunk");
+    assert_eq!(log.recycle_retired_chunks(), 0, "someone may still be reading in it");
     drop(old);
-    assert!(log.recycle(generation));
+    assert_eq!(log.recycle_retired_chunks(), 1);
     // Start a generation in the same file, and stop after one record.
     expect_ready(log.begin_generation(&node_states())).expect("begun");
     assert_eq!(log.chunks().last().expect("a chunk").file_number, place);
@@ -361,7 +363,8 @@ fn a_torn_index_is_not_mixed_with_an_earlier_generations_index() {
         fill(&log, 1, 600);
         while expect_ready(log.seal_oldest_chunk()).expect("sealed").is_some() {}
         let oldest = log.full_chunks()[0].generation;
-        assert!(log.recycle(oldest), "nobody reads in it");
+        log.retire(oldest);
+        assert_eq!(log.recycle_retired_chunks(), 1, "nobody reads in it");
         expect_ready(log.begin_generation(&node_states())).expect("begun");
         while expect_ready(log.seal_oldest_chunk()).expect("sealed").is_some() {}
         // Write as many records again, on the same pages, so that the new index is about as long as the old one.
