@@ -37,7 +37,7 @@ static WATCHER_THREAD: OnceLock<Thread> = OnceLock::new();
 pub(super) fn start_damage_recording(dir: &Path) -> Result<()> {
     *DAMAGE_RECORD.lock() =
         Some(DamageRecordLocation::open(dir, &Topology::for_start(dir, ProcessMode::default())?)?);
-    redoubt_session::corruption::set_observer(|error, database| {
+    redoubt_error::corruption::set_observer(|error, database| {
         record_damage(|| Damage {
             problem: error.message().into(),
             database: database.map(String::from),

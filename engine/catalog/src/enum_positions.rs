@@ -48,7 +48,7 @@ pub(crate) fn positions_from_rows(rows: &[PgSeclabel]) -> PgResult<Vec<EnumValue
         Some(EnumValue { oid: oid.parse().ok()?, sort_order: sort.parse().ok()? })
     };
     let members: Option<_> = rows.iter().flat_map(|row| row.label.split(' ')).map(read).collect();
-    members.ok_or_else(|| PgError::internal("the positions of an enum's labels are damaged"))
+    members.ok_or_else(|| PgError::data_corrupted("the positions of an enum's labels are damaged"))
 }
 
 /// Returns a sort position between two neighbors, or `None` if a float cannot represent one.

@@ -2,6 +2,7 @@
 
 use arrow::error::ArrowError;
 use datafusion_common::DataFusionError;
+use redoubt_error::corruption::report_if_corruption;
 use redoubt_error::{PgError, SqlState, code};
 use serde::{Deserialize, Serialize};
 
@@ -38,8 +39,10 @@ impl SerializedError {
 
 /// Encodes a task's error so that gRPC can carry it and [`from_datafusion`] can recover it.
 pub(crate) fn encode_for_coordinator(error: &DataFusionError) -> DataFusionError {
-    let sent = serde_json::to_string(&SerializedError::from_error(&from_datafusion(error)))
-        .expect("errors are JSON");
+    let error = from_datafusion(error);
+    // The coordinator does not report a received error, because it recovers that from text that a user can influence.
+    report_if_corruption(&error, None);
+    let sent = serde_json::to_string(&SerializedError::from_error(&error)).expect("errors are JSON");
     DataFusionError::Execution(format!("{SERIALIZED_ERROR_MARKER}{sent}"))
 }
 
@@ -98,4 +101,23 @@ fn from_arrow(error: &ArrowError) -> PgError {
 fn from_io(error: &std::io::Error) -> PgError {
     let ours = error.get_ref().and_then(|inner| inner.downcast_ref::<PgError>());
     ours.cloned().unwrap_or_else(|| PgError::new(code::IO_ERROR, error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::cell::Cell;
+
+    thread_local! {
+        static REPORT_COUNT: Cell<u32> = Cell::default();
+    }
+
+    #[test]
+    fn corruption_is_reported_by_the_instance_that_finds_it() {
+        redoubt_error::corruption::set_observer(|_, _| REPORT_COUNT.set(REPORT_COUNT.get() + 1));
+        let sent = encode_for_coordinator(&to_datafusion(PgError::data_corrupted("row")));
+        assert_eq!(REPORT_COUNT.get(), 1);
+        let received = from_datafusion(&sent);
+        assert_eq!((received.code(), received.fields().is_corruption), (code::DATA_CORRUPTED, false));
+    }
 }

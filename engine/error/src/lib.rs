@@ -6,6 +6,7 @@
 //! any other part of the engine.
 
 mod class;
+pub mod corruption;
 mod sqlstate;
 
 pub use class::{ErrorClass, propagate_transient_error};

@@ -170,7 +170,7 @@ fn lookup_role(name: &str, env: &dyn Env) -> PgResult<Oid> {
 
 /// Writes a stored `aclitem` as text, replacing role OIDs with names.
 fn write_acl_item(stored: &str, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
-    let damaged = || PgError::internal(format!("damaged aclitem: {stored}"));
+    let damaged = || PgError::data_corrupted(format!("damaged aclitem: {stored}"));
     let (grantee, rest) = stored.split_once('=').ok_or_else(damaged)?;
     let (letters, grantor) = rest.split_once('/').ok_or_else(damaged)?;
     if !grantee.is_empty() {
@@ -185,7 +185,7 @@ fn write_acl_item(stored: &str, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()
 /// Returns the input of PostgreSQL's `aclitem` hash: the sum of the privilege bits, the grantee and the grantor. Each
 /// privilege has one bit, in the order of [`PRIVILEGE_LETTERS`], and its grant option is 16 bits higher.
 pub(crate) fn acl_hash_input(stored: &str) -> PgResult<u32> {
-    let damaged = || PgError::internal(format!("damaged aclitem: {stored}"));
+    let damaged = || PgError::data_corrupted(format!("damaged aclitem: {stored}"));
     let (grantee, rest) = stored.split_once('=').ok_or_else(damaged)?;
     let (letters, grantor) = rest.split_once('/').ok_or_else(damaged)?;
     let role = |text: &str| if text.is_empty() { Ok(0) } else { text.parse::<Oid>().map_err(|_| damaged()) };

@@ -105,7 +105,7 @@ impl SnapshotValue {
 
 fn snapshot_from_datum(datum: &Datum) -> PgResult<SnapshotValue> {
     let text = datum.as_str()?;
-    SnapshotValue::parse(text).ok_or_else(|| PgError::internal(format!("damaged pg_snapshot: {text}")))
+    SnapshotValue::parse(text).ok_or_else(|| PgError::data_corrupted(format!("damaged pg_snapshot: {text}")))
 }
 
 /// Converts a transaction ID to the function's result type: `bigint` for the `txid` functions, and otherwise `xid8`.

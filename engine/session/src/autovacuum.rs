@@ -127,7 +127,7 @@ impl Instance {
             if instance.settings().bool(Parameter::Autovacuum)
                 && let Err(error) = run_launcher_round(instance)
             {
-                crate::corruption::report_if_corruption(&error, None);
+                redoubt_error::corruption::report_if_corruption(&error, None);
                 tracing::warn!(error = error.message(), "autovacuum aborted a round");
             }
         })
@@ -264,7 +264,7 @@ fn run_worker(instance: &Arc<Instance>) {
     while let Some(table) = instance.autovacuum.next_table() {
         // A panic has already been logged, and must not permanently use up a worker slot.
         if let Ok(Err(error)) = catch_unwind(AssertUnwindSafe(|| process_table(instance, table))) {
-            crate::corruption::report_if_corruption(&error, None);
+            redoubt_error::corruption::report_if_corruption(&error, None);
             tracing::warn!(error = error.message(), "autovacuum skipped a table");
         }
         instance.autovacuum.queue.lock().queued_or_running.remove(&table);
@@ -300,7 +300,7 @@ fn process_table(instance: &Arc<Instance>, table: TableKey) -> PgResult<()> {
         Ok(summary) => summary,
         Err(error) => {
             session.abort();
-            crate::corruption::report_if_corruption(&error, Some(&*session.info.database_name));
+            redoubt_error::corruption::report_if_corruption(&error, Some(&*session.info.database_name));
             tracing::warn!(table = &*relation.name, error = error.message(), "automatic vacuum failed");
             return Ok(());
         }

@@ -17,7 +17,6 @@ pub mod cluster;
 mod column_cache;
 mod commit;
 mod configuration_files;
-pub mod corruption;
 mod cron;
 mod cursor;
 mod event_triggers;

@@ -96,7 +96,7 @@ impl Session {
         redoubt_buffer::UsageCounter::Deadlocks
             .record((error.code() == redoubt_error::code::T_R_DEADLOCK_DETECTED).into());
         self.count_error(&error);
-        crate::corruption::report_if_corruption(&error, Some(&*self.info.database_name));
+        redoubt_error::corruption::report_if_corruption(&error, Some(&*self.info.database_name));
         let is_fatal =
             error.fields().severity >= Severity::Fatal || self.settings.bool(Parameter::ExitOnError);
         if !is_fatal {

@@ -206,7 +206,7 @@ impl Instance {
 
     fn run_worker(self: Arc<Self>, row: &PgSubscription) {
         let has_failed = worker::run(&self, row).unwrap_or_else(|error| {
-            crate::corruption::report_if_corruption(&error, None);
+            redoubt_error::corruption::report_if_corruption(&error, None);
             tracing::warn!(subscription = &*row.subname, error = error.message(), "its worker has failed");
             true
         });

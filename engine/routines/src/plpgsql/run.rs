@@ -4,6 +4,7 @@ use super::expression::{Expression, ResultColumns, TypedValue};
 use super::machine::Machine;
 use super::program::*;
 use redoubt_analyze::query::ColumnType;
+use redoubt_error::corruption::report_if_corruption;
 use redoubt_error::{ErrorClass, PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, types};
 use redoubt_sql::plpgsql::tree::DiagnosticsItem;
@@ -301,6 +302,7 @@ impl Machine<'_> {
         let Some((_, body)) = handlers.clauses.iter().find(catches).filter(|_| !is_fatal) else {
             return Err(error);
         };
+        report_if_corruption(&error, Some(&self.caller.tx.session_info.database_name));
         self.error_has_context = false;
         self.set_line_and_activity(before);
         self.values[handlers.sqlstate] = Datum::text(error.code().as_str());

@@ -64,7 +64,7 @@ pub(super) fn run(instance: &Arc<Instance>, row: &PgSubscription) -> PgResult<bo
         return Ok(false);
     };
     session.log(&error, "");
-    crate::corruption::report_if_corruption(&error, Some(&*session.info.database_name));
+    redoubt_error::corruption::report_if_corruption(&error, Some(&*session.info.database_name));
     session.abort();
     if error.fields().severity >= Severity::Fatal {
         return Ok(true);

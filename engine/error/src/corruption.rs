@@ -3,7 +3,7 @@
 //! These are the errors created by [`PgError::data_corrupted`] and [`PgError::index_corrupted`]. Pages that storage
 //! cannot deliver are detected where they are read.
 
-use redoubt_error::PgError;
+use crate::PgError;
 use std::sync::OnceLock;
 
 /// A callback that receives an error that reports data corruption, and the database name if it is known.
@@ -16,8 +16,9 @@ pub fn set_observer(observer: CorruptionObserver) {
     CORRUPTION_OBSERVER.get_or_init(|| observer);
 }
 
-/// Passes an error that ended a statement or a background task to the observer, if it indicates corruption.
-pub(crate) fn report_if_corruption(error: &PgError, database: Option<&str>) {
+/// Passes an error to the observer, if it indicates corruption. Call this wherever an error is consumed: at the end of
+/// a statement or a background task, in an exception handler, and before the error is sent to another instance.
+pub fn report_if_corruption(error: &PgError, database: Option<&str>) {
     if error.fields().is_corruption
         && let Some(observer) = CORRUPTION_OBSERVER.get()
     {
@@ -28,21 +29,19 @@ pub(crate) fn report_if_corruption(error: &PgError, database: Option<&str>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use parking_lot::Mutex;
-    use redoubt_error::code;
+    use crate::code;
+    use std::cell::RefCell;
+
+    thread_local! {
+        static REPORTED_MESSAGES: RefCell<Vec<String>> = RefCell::default();
+    }
 
     #[test]
     fn only_errors_about_stored_data_are_reported_as_corruption() {
-        const TEST_DATABASE: Option<&str> = Some("observed");
-        static SEEN_CORRUPTION_MESSAGES: Mutex<Vec<String>> = Mutex::new(Vec::new());
-        set_observer(|error, database| {
-            SEEN_CORRUPTION_MESSAGES
-                .lock()
-                .extend((database == TEST_DATABASE).then(|| error.message().into()))
-        });
-        report_if_corruption(&PgError::data_corrupted("row").context("in a function"), TEST_DATABASE);
-        report_if_corruption(&PgError::new(code::DATA_CORRUPTED, "raised"), TEST_DATABASE);
-        report_if_corruption(&PgError::index_corrupted("key"), TEST_DATABASE);
-        assert_eq!(*SEEN_CORRUPTION_MESSAGES.lock(), ["row", "key"]);
+        set_observer(|error, _| REPORTED_MESSAGES.with_borrow_mut(|all| all.push(error.message().into())));
+        report_if_corruption(&PgError::data_corrupted("row").context("in a function"), None);
+        report_if_corruption(&PgError::new(code::DATA_CORRUPTED, "raised"), None);
+        report_if_corruption(&PgError::index_corrupted("key"), None);
+        assert_eq!(REPORTED_MESSAGES.take(), ["row", "key"]);
     }
 }
