@@ -5,6 +5,7 @@ use crate::datadir::directory::{self, DirectoryState, ProcessMode};
 use crate::datadir::options::ServerOptions;
 use crate::datadir::process_discovery::{self, Process, ProcessKind};
 use crate::datadir::settings;
+use crate::datadir::supervisor_socket::{self, Request, SupervisorInfo};
 use crate::datadir::topology::Topology;
 use crate::error::{Context, Error, Result};
 use redoubt_quic::MemberName;
@@ -80,7 +81,7 @@ pub(crate) fn reload(dir: &Path, limit: Duration) -> Result<()> {
         std::thread::park_timeout(POLL_INTERVAL);
     }
     servers.iter().try_for_each(|server| server.signal(Signal::HUP))?;
-    let status = Status::query_dir(dir).unwrap_or_default();
+    let status = query_status_unless_hung(dir).context("the signal was sent, but has had no effect yet")?;
     let loaded = load_settings(dir, &status);
     loaded
         .context("the server keeps its current settings")?
@@ -90,6 +91,16 @@ pub(crate) fn reload(dir: &Path, limit: Duration) -> Result<()> {
         tracing::warn!("parameter \"{name}\" cannot be changed without restarting the server");
     }
     Ok(())
+}
+
+/// Returns the cluster's status, which is empty if the server is still starting. Fails if the server hangs.
+fn query_status_unless_hung(dir: &Path) -> Result<Status> {
+    let description = supervisor_socket::send_supervisor_request::<SupervisorInfo>(dir, &Request::Describe);
+    if let Err(error @ Error::NoResponse(_)) = description {
+        return Err(error);
+    }
+    let status = Status::query_dir(dir).unwrap_or_default();
+    if status.router_hangs { Err(Error::NoResponse("the router")) } else { Ok(status) }
 }
 
 /// Returns the settings that the directory's server would have after a reload, or `None` if no server is running. Only
