@@ -219,6 +219,29 @@ await press('5 min');
 await see('5 min', '[aria-pressed=true]');
 await picture('after-failover');
 
+psql(`CREATE TABLE bulk AS SELECT g, md5(g::text) FROM generate_series(1, 2000) g`);
+background('psql', ['-X'], 'BEGIN \\; CREATE TABLE copied AS SELECT a.* FROM bulk a, bulk b \\; ROLLBACK \\watch 0.01\n');
+await open('Events');
+await press('Throttling');
+await see(/Throttlinginstance-2writes are throttled/, 'tr');
+children.pop().kill();
+
+// The index no longer matches its table once the function changes.
+const defineKey = value => psql(`CREATE OR REPLACE FUNCTION key(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN ${value}; END'`);
+defineKey(1);
+psql(`CREATE EXTENSION amcheck; CREATE INDEX "${HOSTILE} damaged" ON counted (key(v))`);
+defineKey(2);
+psql(`DO $$BEGIN PERFORM bt_index_check('"${HOSTILE} damaged"', true); EXCEPTION WHEN data_corrupted THEN END$$`);
+await open('Load');
+await see(/StorageDamaged/, 'a');
+await open('Cluster');
+await see(`lacks matching index tuple within index "${HOSTILE} damaged"`, 'td');
+assert.equal(await page.locator('img').count(), 0);
+await picture('damaged');
+psql(`DROP INDEX "${HOSTILE} damaged"`);
+execFileSync(REDOUBT_BIN, ['ctl', 'check', '-D', `${WORK}/data`]);
+await page.getByRole('heading', { name: 'Damaged data' }).waitFor({ state: 'detached' });
+
 assert.deepEqual(problems, []);
 await browser.close();
 console.log('ok');

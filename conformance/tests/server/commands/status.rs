@@ -82,6 +82,40 @@ fn findings_of_ctl_check_are_escaped_and_persist_until_repaired() {
 }
 
 #[test]
+fn a_damaged_index_is_reported_whether_or_not_a_function_catches_the_error() {
+    let shell = Shell::new();
+    let server = shell.start("data", "--copies=1");
+    server.psql(
+        "CREATE EXTENSION amcheck;
+         CREATE FUNCTION f(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN $1; END';
+         CREATE TABLE t AS SELECT 1 AS a; CREATE INDEX i ON t (f(a))",
+    );
+    let cases = [
+        ("SELECT bt_index_check('i', true)", false),
+        ("DO $$BEGIN PERFORM bt_index_check('i', true); EXCEPTION WHEN OTHERS THEN END$$", true),
+    ];
+    for (shift, (statement, succeeds)) in (1..).zip(cases) {
+        server.psql(&format!(
+            "CREATE OR REPLACE FUNCTION f(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN $1 + {shift}; END'"
+        ));
+        assert_eq!(server.try_psql(statement).is_ok(), succeeds, "{statement}");
+        let status = shell.wait_for("redoubt status", "data are damaged in database postgres");
+        assert!(status.starts_with("degraded") && status.contains("lacks matching index tuple"), "{status}");
+        server.psql("REINDEX INDEX i");
+        shell.check("redoubt ctl check -d postgres && redoubt status", 0, "\nhealthy");
+    }
+}
+
+#[test]
+fn a_start_without_the_earlier_readers_is_reported() {
+    let shell = Shell::new();
+    assert_eq!(shell.start("data", "--copies=1 --processes --readers=1").stop(), Some(0));
+    let _server = shell.start("data", "--processes");
+    let status = shell.wait_for("redoubt status", "options that an earlier start had: --readers 1\n");
+    assert!(status.starts_with("degraded"), "{status}");
+}
+
+#[test]
 fn options_omitted_since_the_previous_start_are_reported() {
     let shell = Shell::new();
     let server = shell.start("data", "--copies=1 -carchive_mode=on -cwork_mem=9MB -capp.key=hunter2");
@@ -116,18 +150,26 @@ fn commands_return_when_the_router_hangs() {
     let shell = Shell::new();
     let server = shell.start("data", OPTIONS_WITH_ROUTER);
     shell.wait_for("redoubt status", "healthy");
-    shell.check(&format!("kill -STOP {}", server.pid()), 0, "");
-    members::wait_until_stopped(&server.pid().to_string());
+    let embedded = shell.start("embedded", "--copies=1");
+    for pid in [server.pid(), embedded.pid()] {
+        shell.check(&format!("kill -STOP {pid}"), 0, "");
+        members::wait_until_stopped(&pid.to_string());
+    }
     std::thread::scope(|scope| {
         let shell = &shell;
-        for words in ["backup", "ctl check", "ctl failover", "ctl failover --if-writer", "ctl upgrade"] {
+        for words in
+            ["backup", "reload", "ctl check", "ctl failover", "ctl failover --if-writer", "ctl upgrade"]
+        {
             let line = format!("redoubt --detailed-exit-codes {words}");
             scope.spawn(move || shell.check(&line, 10, "does not answer"));
         }
+        scope.spawn(move || {
+            shell.check("redoubt --detailed-exit-codes reload -D embedded", 10, "does not answer")
+        });
         shell.check("redoubt status -t 1", 4, "not complete after 1 s");
         assert!(shell.check("redoubt status", 0, "the router in redoubt start").starts_with("unavailable"));
     });
-    shell.check(&format!("kill -CONT {}", server.pid()), 0, "");
+    shell.check(&format!("kill -CONT {} {}", server.pid(), embedded.pid()), 0, "");
     shell.wait_for("redoubt status", "healthy");
 
     // Even a request without a time limit returns when the writer hangs.
@@ -186,6 +228,10 @@ fn maintenance_works_with_each_instance_as_the_writer() {
             "ctl backup list",
             "ctl backup drill",
             "ctl backup verify",
+            "ctl backup claim",
+            "ctl check --copies",
+            "ctl repair",
+            "ctl config status",
             "ctl snapshot create s",
             "ctl snapshot list",
             "ctl snapshot drop s",
@@ -207,6 +253,25 @@ fn maintenance_works_with_each_instance_as_the_writer() {
         server.psql("SELECT current_setting('server_version_num')::int / 10000 FROM t1, t2, t3"),
         "18"
     );
+}
+
+#[test]
+fn a_backtrack_works_while_an_added_reader_is_the_writer() {
+    let shell = Shell::new();
+    let server = shell.start("data", OPTIONS_WITH_ROUTER);
+    let added = MemberProcess::run(&server.dir, &["reader", "--id=3"]);
+    shell.check("redoubt backup", 0, "");
+    shell.wait_for("redoubt ctl failover --to 3", "instance-3 is the writer");
+    server.psql("CREATE TABLE t AS SELECT 1 AS a");
+    shell.check("redoubt ctl snapshot create s", 0, "");
+    server.psql("UPDATE t SET a = 2");
+    shell.check("redoubt backtrack --snapshot s", 0, "");
+    assert_eq!(server.psql("SELECT a FROM t"), "1");
+    // The added instance has exited, and can be started again.
+    assert!(!shell.wait_for("redoubt status", "healthy").contains("instance-3"));
+    drop(added);
+    let _added = MemberProcess::run(&server.dir, &["reader", "--id=3"]);
+    shell.wait_for("redoubt status | grep -c '^instance-.  *reader'", "2");
 }
 
 #[test]
