@@ -35,6 +35,7 @@ mod scrub;
 mod segment_lookup;
 mod serving;
 mod states;
+mod store_commits;
 mod tail_trim;
 mod write_loop;
 
@@ -141,6 +142,8 @@ struct Node<S: Storage> {
     logged_histories: RefCell<BTreeMap<VolumeEpoch, Arc<TruncationHistory>>>,
     /// Whether the page store is damaged beyond use, so that all its pages must be fetched from peers.
     needs_rebuild: Rc<Cell<bool>>,
+    /// While the page store is lost, the commit that it would need in order to be trusted after a restart.
+    lost_store_sequence: Rc<Cell<u64>>,
     /// Whether the page store's free space has been determined, which is required before changing it.
     is_free_space_known: Rc<Cell<bool>>,
 }

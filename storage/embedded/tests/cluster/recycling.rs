@@ -207,11 +207,9 @@ fn a_slow_read_in_the_oldest_chunk_does_not_stop_recycling() {
         model.append_text(&volume, &[PageId::new(0)], b"carries the read floor");
         wait_until("later chunks are recycled", || cluster.counters().chunks_recycled >= 2);
         // These records go into the recycled chunks, and must not overwrite the one that is being read.
-        let chunks_in_use = cluster.counters().chunks_in_use;
-        while cluster.counters().chunks_in_use < chunks_in_use + 2 {
-            let last = model.append_text(&volume, &[PageId::new(0)], &incompressible_text(&mut random));
-            wait_until("a later write is durable", || volume.vdl() >= last);
-        }
+        let append = |_| model.append_text(&volume, &[PageId::new(0)], &incompressible_text(&mut random));
+        let last = (0..450).map(append).max().expect("records were appended");
+        wait_until("the later records are durable", || volume.vdl() >= last);
         drop(release);
         let page = read.join().expect("no panic").expect("the page can be read");
         assert!(page == model.page_at(cold_page, read_point));

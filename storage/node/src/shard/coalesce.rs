@@ -21,7 +21,6 @@ use crate::error::ShardError;
 use crate::log::ring::Chunk;
 use crate::pages::error::StoreError;
 use crate::signal::yield_now;
-use crate::state::put_page_store_item;
 use crate::time_slice::yield_if_time_slice_used;
 
 /// For each protection group with records in a log chunk, the highest LSN up to which they may be coalesced into page
@@ -147,7 +146,8 @@ impl<S: Storage> Shard<S> {
             self.handle_catch_up_event(CatchUpEvent::BackgroundPassFinished);
             self.deliver_outgoing();
             self.trim_tail_segments().await?;
-            self.recycle_obsolete_chunks();
+            self.retire_obsolete_chunks().await;
+            self.recycle_retired_chunks();
             self.reclaim_space().await?;
             self.store_bulk_loaded_pages().await?;
             self.coalesce_if_due().await?;
@@ -233,16 +233,16 @@ impl<S: Storage> Shard<S> {
         Some(self.coalesce_state.idle_tick_and_image_budget.get().1).filter(|left| *left > 0)
     }
 
-    /// Recycles the full log chunks whose contents are all stored elsewhere, such as those left by a short-lived
+    /// Retires the full log chunks whose contents are all stored elsewhere, such as those left by a short-lived
     /// process. The newest full chunk is kept: it has a second copy of the storage nodes' state, in case the one in the
     /// current chunk becomes corrupt.
-    fn recycle_obsolete_chunks(&self) {
-        let mut full = self.log.full_chunks();
-        full.pop();
-        for chunk in full.into_iter().filter(|chunk| self.is_fully_coalesced(chunk)) {
-            self.log.retire(chunk.generation);
+    async fn retire_obsolete_chunks(&self) {
+        let mut obsolete = self.log.full_chunks();
+        obsolete.pop();
+        obsolete.retain(|chunk| self.is_fully_coalesced(chunk));
+        if !obsolete.is_empty() && self.abandon_lost_stores().await {
+            obsolete.iter().for_each(|chunk| self.log.retire(chunk.generation));
         }
-        self.recycle_retired_chunks();
     }
 
     /// Frees the retired log chunks that no read uses any more, and wakes the write loop if there were any.
@@ -303,6 +303,9 @@ impl<S: Storage> Shard<S> {
             return Ok(false);
         }
         self.disk_space.set_store_full(false);
+        if !self.abandon_lost_stores().await {
+            return Ok(false);
+        }
         self.log_page_store_commit_numbers().await;
         self.log.retire(generation);
         self.recycle_retired_chunks();
@@ -544,24 +547,6 @@ impl<S: Storage> Shard<S> {
         let (by_group, segments) = (node.segment_by_group.borrow(), node.segments.borrow());
         let core = by_group.get(&pg).and_then(|segment| segments.get(segment));
         core.map_or(Lsn::ZERO, SegmentCore::scl)
-    }
-
-    /// Writes the sequence number of each page store's latest commit to the log, and waits until that is durable. This
-    /// must precede recycling a log chunk. If a store later falls back to an older superblock, the logged number
-    /// reveals that it lacks that chunk's records.
-    pub(super) async fn log_page_store_commit_numbers(&self) {
-        if !self.is_running.get() || self.is_closed.get() {
-            // The state at the start of the next generation will record them.
-            return;
-        }
-        for (slot, node) in self.nodes.iter().enumerate() {
-            let store = node.store.borrow();
-            let mut items = Vec::new();
-            put_page_store_item(&mut items, (store.store_id(), store.commit_sequence()));
-            self.writes.pending_writes.borrow_mut().push_store_commit(slot, items);
-        }
-        self.writes.wake();
-        self.writes.wait_for_store_commits().await;
     }
 
     pub(super) fn pg_of_page(&self, page: PageId) -> Option<PgId> {

@@ -203,6 +203,7 @@ impl<S: Storage> Node<S> {
             segment_by_group: Default::default(),
             logged_histories: Default::default(),
             needs_rebuild: Default::default(),
+            lost_store_sequence: Default::default(),
             is_free_space_known: Default::default(),
         }
     }
@@ -220,6 +221,7 @@ impl<S: Storage> Node<S> {
                 segment_by_group: Default::default(),
                 logged_histories: Default::default(),
                 needs_rebuild: Rc::clone(&keeper.needs_rebuild),
+                lost_store_sequence: Rc::clone(&keeper.lost_store_sequence),
                 is_free_space_known: Rc::clone(&keeper.is_free_space_known),
             });
         }

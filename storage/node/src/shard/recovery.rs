@@ -12,6 +12,7 @@ use redoubt_protocol::{
 
 use super::coalesce::CoalesceReason;
 use super::create::store_file_name;
+use super::store_commits::required_sequence;
 use super::{Node, Shard, ShardIdentity, ShardOptions};
 use crate::checkpoint::Checkpoint;
 use crate::error::ShardError;
@@ -171,7 +172,7 @@ impl<S: Storage> Shard<S> {
     async fn free_chunk_for_startup(&self, keep: LogGeneration) -> Result<(), ShardError> {
         let may_go = |chunk: &crate::log::ring::Chunk| chunk.generation < keep;
         for chunk in self.log.full_chunks() {
-            if may_go(&chunk) && self.is_fully_coalesced(&chunk) {
+            if may_go(&chunk) && self.is_fully_coalesced(&chunk) && self.abandon_lost_stores().await {
                 self.log.retire(chunk.generation);
             }
         }
@@ -321,21 +322,19 @@ async fn open_node<S: Storage>(
     let (id, store_id) = identity.nodes[slot];
     let device = storage.open_pages(&store_file_name(id, store_id)).await?;
     let opened = PageStore::open(device, store_id, options.store_options()).await;
-    let known = recovered
-        .iter()
-        .skip(slot)
-        .step_by(identity.store_count)
-        .map(|memory| memory.state.store_id_and_sequence);
-    let known_sequence =
-        known.filter(|(known_id, _)| *known_id == store_id).map(|(_, sequence)| sequence).max();
+    let users = recovered.iter().skip(slot).step_by(identity.store_count);
+    let logged = users.filter(|user| user.state_log_generation.is_some());
+    let required =
+        required_sequence(store_id, &Vec::from_iter(logged.map(|user| user.state.store_id_and_sequence)));
     match opened {
-        Ok(store) if Some(store.commit_sequence()) >= known_sequence => Ok(Node::new(id, slot, store)),
+        Ok(store) if store.commit_sequence() >= required => Ok(Node::new(id, slot, store)),
         Ok(_) | Err(StoreError::Lost(_)) => {
             // This is only a placeholder. The real replacement is copied from a peer's store, under a new ID.
             let device = storage.open_pages(&format!("pages/lost-{}", id.get())).await?;
             let store = PageStore::create(device, store_id, options.store_options()).await?;
             let node = Node::new(id, slot, store);
             node.needs_rebuild.set(true);
+            node.lost_store_sequence.set(required);
             Ok(node)
         }
         Err(error) => Err(error.into()),

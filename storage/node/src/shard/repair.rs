@@ -327,6 +327,7 @@ impl<S: Storage> Shard<S> {
         identity.write(&*self.storage).await?;
         *self.identity.borrow_mut() = identity;
         *self.nodes[slot].store.borrow_mut() = Rc::new(store);
+        self.nodes[slot].lost_store_sequence.set(0);
         self.notify_applied_lsns(applied);
         self.deliver_outgoing();
         self.nodes[slot].needs_rebuild.set(false);

@@ -73,7 +73,7 @@ impl<S: Storage> Shard<S> {
     fn encode_changes_since_checkpoint(&self) -> (Vec<Vec<Vec<u8>>>, usize) {
         let (checkpoint, mut changed) = (self.checkpoint.borrow(), 0);
         let state = |(slot, node): (usize, &Node<S>)| {
-            let (store, segments) = (node.store.borrow(), node.segments.borrow());
+            let segments = node.segments.borrow();
             let items = segments.iter().map(|(segment, core)| {
                 let kept = checkpoint.nodes.get(slot).and_then(|node| node.segments.get(segment));
                 let (control, point) = (core.control_state(), core.start_lsns());
@@ -81,7 +81,7 @@ impl<S: Storage> Shard<S> {
                 changed += usize::from(differs);
                 (control, differs.then_some(point))
             });
-            encode_state((store.store_id(), store.commit_sequence()), checkpoint.sequence_number, items)
+            encode_state(node.store_commit_to_log(), checkpoint.sequence_number, items)
         };
         (self.nodes.iter().enumerate().map(state).collect(), changed)
     }

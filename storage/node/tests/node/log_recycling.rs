@@ -8,7 +8,7 @@ use crate::nodes::{ShardHarness, all_nodes};
 use crate::poll::expect_ready;
 
 /// An item size at which a log chunk holds about sixty records, each stored in six copies.
-const LONG_ITEM_BYTES: usize = 2500;
+pub const LONG_ITEM_BYTES: usize = 2500;
 
 /// Regression test. A recovery wrote its truncation history to five of six nodes, so the sixth could not accept
 /// records. The chunk was coalesced only up to the sixth node's position, but recycled as a whole, which lost the later
@@ -58,7 +58,8 @@ fn a_page_store_is_rebuilt_from_a_peer_store_that_missed_a_commit() {
     assert_ne!(store_file(&check_after_restart(nodes), 0), store);
 }
 
-fn store_file(nodes: &ShardHarness, node: usize) -> String {
+/// Returns the name of a node's page store.
+pub fn store_file(nodes: &ShardHarness, node: usize) -> String {
     let names = expect_ready(nodes.storage.list_names()).expect("names are known");
     names.into_iter().find(|name| name.starts_with(&format!("pages/node-{node}-"))).expect("it has a store")
 }

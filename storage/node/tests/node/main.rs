@@ -4,6 +4,7 @@
 mod control_state;
 mod log_bytes;
 mod log_recycling;
+mod lost_stores;
 mod nodes;
 mod page_store;
 mod poll;

@@ -166,6 +166,18 @@ fn a_host_with_a_full_log_starts_twice_in_a_row() {
     assert_eq!(run(2_002_425, &options, Trace::Off).failure, None);
 }
 
+/// In this seed a superblock is corrupted, and the host is killed again while it rebuilds that page store.
+#[test]
+fn a_page_store_stays_lost_across_a_kill_during_its_rebuild() {
+    let options = Options {
+        nodes_share_one_log: true,
+        offloads_page_work: true,
+        has_cold_pages: true,
+        ..Options::default()
+    };
+    assert_eq!(run(6_002_916, &options, Trace::Off).failure, None);
+}
+
 /// These seeds put all nodes on one host with a small log, without `nodes_share_one_log`. A higher LSN allocation limit
 /// would let records above VDL fill that log, and leave a recovery no space for its copies.
 #[test]

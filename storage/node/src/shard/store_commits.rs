@@ -1,0 +1,72 @@
+//! Records in the log the oldest commit at which each page store may be opened (README, rule 11). A store at an older
+//! commit lacks records that have been recycled, so startup treats it as lost.
+
+use redoubt_io::Storage;
+use redoubt_protocol::SegmentCore;
+
+use super::{Node, Shard};
+use crate::state::put_page_store_item;
+
+/// The commit required of a lost store once the log has dropped records without it. No store reaches this commit.
+const ABANDONED_SEQUENCE: u64 = u64::MAX;
+/// The commit that fills a rebuilt store. Before it, the store is empty.
+const REBUILD_SEQUENCE: u64 = 1;
+
+/// Returns the commit that a page store must have reached, given the store IDs and commits that its nodes have logged.
+pub(super) fn required_sequence(store_id: u64, logged: &[(u64, u64)]) -> u64 {
+    let own = logged.iter().filter(|(id, _)| *id == store_id).map(|(_, sequence)| *sequence).max();
+    // A rebuilt store gets a new ID, which reaches the log only later.
+    own.unwrap_or(if logged.is_empty() { 0 } else { REBUILD_SEQUENCE })
+}
+
+impl<S: Storage> Node<S> {
+    /// Returns the store ID and the commit that the log records for this node.
+    pub(super) fn store_commit_to_log(&self) -> (u64, u64) {
+        let store = self.store.borrow();
+        (store.store_id(), store.commit_sequence().max(self.lost_store_sequence.get()))
+    }
+}
+
+impl<S: Storage> Shard<S> {
+    /// Writes the sequence number of each page store's latest commit to the log, and waits until that is durable. This
+    /// must precede recycling a log chunk. If a store later falls back to an older superblock, the logged number
+    /// reveals that it lacks that chunk's records.
+    pub(super) async fn log_page_store_commit_numbers(&self) {
+        if !self.is_running.get() || self.is_closed.get() {
+            // The state at the start of the next generation will record them.
+            return;
+        }
+        for (slot, node) in self.nodes.iter().enumerate() {
+            let mut items = Vec::new();
+            put_page_store_item(&mut items, node.store_commit_to_log());
+            self.writes.pending_writes.borrow_mut().push_store_commit(slot, items);
+        }
+        self.writes.wake();
+        self.writes.wait_for_store_commits().await;
+    }
+
+    /// Makes the loss of page stores permanent, which must precede retiring a chunk whose records they may lack.
+    /// Otherwise a store that is readable again after a restart would serve outdated pages.
+    ///
+    /// Returns false if no other copy of the pages exists. The chunk must then stay in the log, so that nothing is lost
+    /// if the device recovers.
+    pub(super) async fn abandon_lost_stores(&self) -> bool {
+        let is_lost = |node: &&Node<S>| node.needs_rebuild.get();
+        let has_peers = |core: &SegmentCore| core.control_state().membership.members().len() > 1;
+        let has_other_copy = match self.nodes.as_slice() {
+            [node] if is_lost(&node) => node.segments.borrow().values().all(has_peers),
+            nodes => nodes.iter().any(|node| !is_lost(&node)),
+        };
+        if !has_other_copy {
+            return false;
+        }
+        let mut has_changed = false;
+        for node in self.nodes.iter().filter(is_lost) {
+            has_changed |= node.lost_store_sequence.replace(ABANDONED_SEQUENCE) != ABANDONED_SEQUENCE;
+        }
+        if has_changed {
+            self.log_page_store_commit_numbers().await;
+        }
+        true
+    }
+}

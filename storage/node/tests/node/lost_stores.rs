@@ -1,0 +1,109 @@
+//! Tests that a page store which lacks recycled records is never trusted again, however often the shard restarts.
+
+use redoubt_io::block_on;
+use redoubt_node::image_offsets;
+
+use crate::log_recycling::{LONG_ITEM_BYTES, store_file};
+use crate::nodes::{ShardHarness, all_nodes};
+
+const SUPERBLOCK_BYTES: usize = 8192;
+
+/// Changes `page` once, and then other pages until that record has left the log and its file has been reused.
+fn change_page_and_wrap_log(nodes: &mut ShardHarness, page: u64) {
+    nodes.append_record(page, 100, &all_nodes(), true);
+    let recycled_before = nodes.counters().chunks_recycled;
+    for n in 0..600 {
+        nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), true);
+    }
+    nodes.send_vdl_and_read_floor(&all_nodes());
+    assert!(nodes.counters().chunks_recycled >= recycled_before + 8, "{:?}", nodes.counters());
+}
+
+fn restart_with_new_epoch(nodes: &mut ShardHarness, epoch: u64) {
+    nodes.restart(epoch);
+    nodes.seal(epoch, &all_nodes());
+    nodes.write_history(&all_nodes());
+}
+
+fn restart_and_check_page(nodes: &mut ShardHarness, epoch: u64, page: u64) {
+    restart_with_new_epoch(nodes, epoch);
+    nodes.send_vdl_and_read_floor(&all_nodes());
+    all_nodes().into_iter().for_each(|node| nodes.check_page(node, page));
+}
+
+#[test]
+fn an_outdated_store_is_still_lost_after_a_second_restart() {
+    let mut nodes = ShardHarness::new(6);
+    change_page_and_wrap_log(&mut nodes, 7);
+    let file = store_file(&nodes, 1);
+    let outdated = nodes.storage.durable_contents(&file).expect("it exists");
+    change_page_and_wrap_log(&mut nodes, 7);
+    nodes.storage.kill(0);
+    nodes.storage.damage(&file, 0, &outdated);
+    // The disk has room for the lost store's placeholder, but not for its rebuild.
+    nodes.storage.set_capacity_bytes(Some(nodes.storage.used_bytes() + 2 * SUPERBLOCK_BYTES as u64));
+    restart_with_new_epoch(&mut nodes, 3);
+    assert_eq!(nodes.counters().unreadable_stores, 1);
+    nodes.storage.set_capacity_bytes(None);
+    restart_and_check_page(&mut nodes, 4, 7);
+}
+
+#[test]
+fn a_store_that_is_readable_again_is_not_trusted_if_the_log_has_moved_on() {
+    let mut nodes = ShardHarness::new(6);
+    change_page_and_wrap_log(&mut nodes, 6);
+    nodes.storage.kill(0);
+    // The store cannot be rebuilt, because neither of the others has an intact image of this page.
+    for file in [0, 2].map(|node| store_file(&nodes, node)) {
+        let images = block_on(image_offsets(&nodes.storage, &file)).expect("the index is intact");
+        let (_, offset) = images.into_iter().find(|(page, _)| page.get() == 6).expect("it has an image");
+        nodes.storage.damage(&file, offset, &[0x77; 8]);
+    }
+    let file = store_file(&nodes, 1);
+    let intact = nodes.storage.durable_contents(&file).expect("it exists");
+    nodes.storage.damage(&file, 0, &[0x77; 2 * SUPERBLOCK_BYTES]);
+    restart_with_new_epoch(&mut nodes, 3);
+    change_page_and_wrap_log(&mut nodes, 7);
+    assert_eq!(nodes.counters().unreadable_stores, 1);
+    nodes.storage.damage(&file, 0, &intact);
+    restart_with_new_epoch(&mut nodes, 4);
+    assert_eq!(nodes.counters().unreadable_stores, 1);
+    nodes.check_page(0, 7);
+}
+
+#[test]
+fn stores_that_are_all_unreadable_for_a_while_lose_nothing() {
+    let mut nodes = ShardHarness::new(6);
+    change_page_and_wrap_log(&mut nodes, 7);
+    nodes.append_record(7, 200, &all_nodes(), false);
+    nodes.storage.kill(0);
+    let files = [0, 1, 2].map(|node| store_file(&nodes, node));
+    let intact = files.clone().map(|file| nodes.storage.durable_contents(&file).expect("it exists"));
+    files.iter().for_each(|file| nodes.storage.damage(file, 0, &[0x77; 2 * SUPERBLOCK_BYTES]));
+    restart_with_new_epoch(&mut nodes, 3);
+    assert_eq!(nodes.counters().unreadable_stores, 3);
+    for n in 0..600 {
+        nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), true);
+    }
+    files.iter().zip(&intact).for_each(|(file, bytes)| nodes.storage.damage(file, 0, bytes));
+    restart_and_check_page(&mut nodes, 4, 7);
+}
+
+/// The older superblock of a rebuilt store describes an empty store.
+#[test]
+fn a_rebuilt_store_does_not_fall_back_to_being_empty() {
+    let mut nodes = ShardHarness::new(6);
+    change_page_and_wrap_log(&mut nodes, 7);
+    // The read floor stays behind these records, so that no coalescing follows the rebuild.
+    for n in 0..130 {
+        nodes.append_record(n % 3, LONG_ITEM_BYTES, &all_nodes(), false);
+    }
+    nodes.storage.kill(0);
+    let lost = store_file(&nodes, 1);
+    nodes.storage.damage(&lost, 0, &[0x77; 2 * SUPERBLOCK_BYTES]);
+    nodes.restart(1);
+    let rebuilt = store_file(&nodes, 1);
+    assert_ne!(rebuilt, lost);
+    nodes.storage.damage(&rebuilt, SUPERBLOCK_BYTES as u64, &[0x77; SUPERBLOCK_BYTES]);
+    restart_and_check_page(&mut nodes, 3, 7);
+}
