@@ -58,7 +58,7 @@ fn cmp_slow_path(type_oid: Oid, a: &Datum, b: &Datum) -> Ordering {
         (Datum::Bit(a), Datum::Bit(b)) => a.bytes.cmp(&b.bytes).then(a.len_bits.cmp(&b.len_bits)),
         (Datum::Jsonb(a), Datum::Jsonb(b)) => a.compare(b),
         // These types have no ordering in SQL, but the planner tests whether two constants are identical.
-        (Datum::JsonPath(a), Datum::JsonPath(b)) => a.to_string().cmp(&b.to_string()),
+        (Datum::JsonPath(a), Datum::JsonPath(b)) => a.to_exact_text().cmp(&b.to_exact_text()),
         (Datum::Geometry(a), Datum::Geometry(b)) => a.bitwise_key().cmp(&b.bitwise_key()),
         (Datum::TsVector(a), Datum::TsVector(b)) => a.compare(b),
         (Datum::TsQuery(a), Datum::TsQuery(b)) => a.compare(b),

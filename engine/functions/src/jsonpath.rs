@@ -9,11 +9,11 @@ pub(crate) mod lex;
 mod mutability;
 pub(crate) mod parse;
 pub(crate) mod predicate;
+mod print;
 pub(crate) mod regex;
 
 use crate::io::TypeIo;
 use crate::io::binary::{BinaryReader, validate_client_text};
-use crate::json::text::write_string;
 use crate::jsonpath::parse::parse;
 use crate::numeric::Numeric;
 use crate::{Datum, Env};
@@ -193,15 +193,6 @@ impl Method {
     }
 }
 
-/// Returns a step's precedence for printing. Operands that bind no tighter than their operator are parenthesized.
-fn step_precedence(step: &Step) -> u8 {
-    match step {
-        Step::Binary(operator, ..) => operator.precedence(),
-        Step::Unary(UnaryOp::Plus | UnaryOp::Minus, _) => 5,
-        _ => 6,
-    }
-}
-
 impl JsonPath {
     /// Returns the path `$."key"`.
     pub fn for_member(key: &str) -> Self {
@@ -214,162 +205,5 @@ impl JsonPath {
     /// `42601` and `22P02` for malformed text.
     pub fn parse(text: &str) -> PgResult<Self> {
         parse(text)
-    }
-}
-
-impl std::fmt::Display for JsonPath {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let mut out = String::new();
-        if !self.is_lax {
-            out.push_str("strict ");
-        }
-        write_chain(&self.expr, true, &mut out);
-        f.write_str(&out)
-    }
-}
-
-/// Writes the text of a `jsonpath` expression. If `parentheses` is set and the expression applies an operator, it is
-/// enclosed in parentheses.
-#[recursive::recursive]
-fn write_chain(chain: &StepChain, parentheses: bool, out: &mut String) {
-    for (at, step) in chain.0.iter().enumerate() {
-        write_step(step, at > 0, at + 1 < chain.0.len(), parentheses || at > 0, out);
-    }
-}
-
-fn write_operand(operand: &StepChain, of: &Step, out: &mut String) {
-    write_chain(operand, step_precedence(&operand.0[0]) <= step_precedence(of), out);
-}
-
-fn write_step(step: &Step, in_key: bool, has_next: bool, parentheses: bool, out: &mut String) {
-    let open = |out: &mut String| {
-        if parentheses {
-            out.push('(');
-        }
-    };
-    let close = |out: &mut String| {
-        if parentheses {
-            out.push(')');
-        }
-    };
-    let dot = |out: &mut String| out.extend(in_key.then_some('.'));
-    match step {
-        Step::Null => out.push_str("null"),
-        Step::Bool(value) => out.push_str(if *value { "true" } else { "false" }),
-        Step::Number(value) if has_next => out.push_str(&format!("({value})")),
-        Step::Number(value) => out.push_str(&value.to_string()),
-        Step::String(value) => write_string(value, out),
-        Step::Variable(name) => {
-            out.push('$');
-            write_string(name, out);
-        }
-        Step::Root => out.push('$'),
-        Step::CurrentItem => out.push('@'),
-        Step::LastIndex => out.push_str("last"),
-        Step::Binary(operator, left, right) => {
-            open(out);
-            write_operand(left, step, out);
-            out.push_str(&format!(" {} ", operator.text()));
-            write_operand(right, step, out);
-            close(out);
-        }
-        Step::LikeRegex { expr, pattern, flags } => {
-            open(out);
-            write_operand(expr, step, out);
-            out.push_str(" like_regex ");
-            write_string(pattern, out);
-            write_flags(*flags, out);
-            close(out);
-        }
-        Step::Unary(operator @ (UnaryOp::Plus | UnaryOp::Minus), operand) => {
-            open(out);
-            out.push(if *operator == UnaryOp::Plus { '+' } else { '-' });
-            write_operand(operand, step, out);
-            close(out);
-        }
-        Step::Unary(operator, operand) => {
-            out.push_str(match operator {
-                UnaryOp::Not => "!(",
-                UnaryOp::Exists => "exists (",
-                _ => "(",
-            });
-            write_chain(operand, false, out);
-            out.push_str(if *operator == UnaryOp::IsUnknown { ") is unknown" } else { ")" });
-        }
-        Step::Key(name) => {
-            dot(out);
-            write_string(name, out);
-        }
-        Step::AnyKey => {
-            dot(out);
-            out.push('*');
-        }
-        Step::AnyElement => out.push_str("[*]"),
-        Step::Subscripts(subscripts) => write_subscripts(subscripts, out),
-        Step::AnyDescendant { first_level, last_level } => {
-            dot(out);
-            write_recursive_wildcard(*first_level, *last_level, out);
-        }
-        Step::Filter(predicate) => {
-            out.push_str("?(");
-            write_chain(predicate, false, out);
-            out.push(')');
-        }
-        Step::Method(method) => write_call(method.name(), &[], out),
-        Step::Convert(method, modifiers) => write_call(method.name, modifiers, out),
-        Step::Datetime(template) => {
-            out.push_str(".datetime(");
-            if let Some(template) = template {
-                write_string(template, out);
-            }
-            out.push(')');
-        }
-    }
-}
-
-fn write_call(method: &str, modifiers: &[Numeric], out: &mut String) {
-    let modifiers: Vec<String> = modifiers.iter().map(Numeric::to_string).collect();
-    out.push_str(&format!(".{method}({})", modifiers.join(",")));
-}
-
-fn write_flags(flags: RegexFlags, out: &mut String) {
-    let all = [
-        (flags.ignore_case, 'i'),
-        (flags.dot_all, 's'),
-        (flags.multi_line, 'm'),
-        (flags.ignore_whitespace, 'x'),
-        (flags.is_literal, 'q'),
-    ];
-    let letters: String = all.iter().filter(|(set, _)| *set).map(|(_, letter)| *letter).collect();
-    if !letters.is_empty() {
-        out.push_str(&format!(" flag \"{letters}\""));
-    }
-}
-
-fn write_subscripts(subscripts: &[(StepChain, Option<StepChain>)], out: &mut String) {
-    out.push('[');
-    for (at, (from, to)) in subscripts.iter().enumerate() {
-        if at > 0 {
-            out.push(',');
-        }
-        write_chain(from, false, out);
-        if let Some(to) = to {
-            out.push_str(" to ");
-            write_chain(to, false, out);
-        }
-    }
-    out.push(']');
-}
-
-fn write_recursive_wildcard(first: u32, last: u32, out: &mut String) {
-    let level = |level: u32| if level == u32::MAX { "last".to_owned() } else { level.to_string() };
-    out.push_str("**");
-    if (first, last) == (0, u32::MAX) {
-        return;
-    }
-    if first == last {
-        out.push_str(&format!("{{{}}}", level(first)));
-    } else {
-        out.push_str(&format!("{{{} to {}}}", level(first), level(last)));
     }
 }

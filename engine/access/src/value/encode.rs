@@ -126,7 +126,7 @@ pub(super) fn encode_body(datum: &Datum, body: &mut Vec<u8>, depth: u32) -> PgRe
             Ok(TAG_TSQUERY)
         }
         Datum::JsonPath(path) => {
-            body.extend(path.to_string().into_bytes());
+            body.extend(path.to_exact_text().into_bytes());
             Ok(TAG_JSONPATH)
         }
         Datum::Geometry(value) => {
