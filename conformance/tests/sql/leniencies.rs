@@ -18,6 +18,30 @@ fn select_into_assigns_a_whole_row_of_the_variables_type() {
 }
 
 #[test]
+fn unnested_records_are_converted_to_the_column_definition_list() {
+    let server = Server::start(&scratch_dir("leniency").join("data"));
+    let unnest = |row: &str, columns: &str| format!("SELECT * FROM unnest(ARRAY[ROW({row})]) x({columns})");
+    let mismatches = [
+        ("'a', 1", "a text, b int", Ok("a|1")),
+        ("'a'::varchar, 1", "a text, b bigint", Ok("a|1")),
+        ("'a'::text, 1", "a text", Ok("a")),
+        ("NULL, 1", "a int, b int, c int", Ok("|1|")),
+        ("'junk'::text, 1", "a pg_snapshot, b int", Err("invalid input syntax for type pg_snapshot")),
+    ];
+    for (row, columns, expected) in mismatches {
+        let sql = unnest(row, columns);
+        match expected {
+            Ok(rows) => assert_eq!(server.psql(&sql), rows),
+            Err(message) => assert!(server.try_psql(&sql).expect_err(&sql).contains(message), "{sql}"),
+        }
+        let error = server.try_psql(&format!("SET redoubt.strict = on; {sql}")).expect_err(&sql);
+        assert!(error.contains("function return row and query-specified return row do not match"), "{error}");
+    }
+    let matching = unnest("'a'::text, 1", "a text, b int");
+    assert!(server.psql(&format!("SET redoubt.strict = on; {matching}")).ends_with("a|1"));
+}
+
+#[test]
 fn a_dropped_operator_class_can_be_recreated() {
     let create = "CREATE OPERATOR CLASS seeded FOR TYPE int USING hash AS OPERATOR 1 =, FUNCTION 2 hashint4extended(int, bigint)";
     let count =

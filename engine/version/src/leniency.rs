@@ -67,6 +67,9 @@ leniencies! {
         /// RETURNING `xmin`, `xmax`, `cmin` or `cmax` of a row that is routed to a partition with the same column order
         /// as its parent.
         RoutedSystemColumns,
+        /// A column definition list for `unnest` of records that differs from the records' fields. Fields of another
+        /// type are converted through their text.
+        MismatchedUnnestedRecords,
         /// An uncommitted label as a result of `enum_first`, `enum_last` or `enum_range`.
         UncommittedEnumResults,
         /// COPY FREEZE while a cursor is open, into a partitioned table, or into a table that the current

@@ -5,9 +5,10 @@ use crate::node::Node;
 use crate::spill::tuple_store::TupleStore;
 use crate::transition_table::TransitionTable;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::{Datum, RecordValue, Rows};
+use redoubt_functions::{Datum, RecordValue, Rows, io};
 use redoubt_plan::scan::{ScanCall, ScanFunction};
 use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
+use redoubt_version::Leniency;
 
 pub(crate) struct FunctionScanState {
     id: NodeId,
@@ -154,6 +155,13 @@ fn write_columns(x: &mut Exec<'_>, function: &ScanFunction, mut value: Option<Da
         row.convert_to_current_row_types(x.ctx.env)?;
     }
     match value {
+        Some(Datum::Record(record))
+            if function.unnests_records
+                && !function.expected_types.is_empty()
+                && !x.ctx.env.strict_mode_rejects(Leniency::MismatchedUnnestedRecords) =>
+        {
+            write_converted_fields(x, function, &record)?
+        }
         Some(Datum::Record(record)) if function.is_composite => {
             check_record_type(x, function, &record)?;
             // A named composite type keeps its column positions when a column is dropped. An anonymous record has only
@@ -174,6 +182,24 @@ fn write_columns(x: &mut Exec<'_>, function: &ScanFunction, mut value: Option<Da
         }
         // There are no more rows, or the composite value is NULL.
         _ => function.columns.iter().flatten().for_each(|slot| x.set(*slot, Datum::Null)),
+    }
+    Ok(())
+}
+
+/// Writes a record's fields into the output columns, converted to the types that the query expects. Surplus fields are
+/// ignored, and missing ones are NULL.
+fn write_converted_fields(x: &mut Exec<'_>, function: &ScanFunction, record: &RecordValue) -> PgResult<()> {
+    let mut fields = record.fields.iter().zip(record.desc.attrs.iter()).filter(|(_, attr)| !attr.dropped);
+    for (slot, expected) in function.columns.iter().zip(&function.expected_types) {
+        let (field, Some(slot)) = (fields.next(), slot) else { continue };
+        let value = match field {
+            None | Some((Datum::Null, _)) => Datum::Null,
+            Some((value, attr)) if attr.type_oid == *expected => value.clone(),
+            Some((value, attr)) => {
+                io::input(*expected, -1, &io::output_text(value, attr.type_oid, x.ctx.env)?, x.ctx.env)?
+            }
+        };
+        x.set(*slot, value);
     }
     Ok(())
 }

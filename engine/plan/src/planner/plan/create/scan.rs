@@ -312,8 +312,12 @@ impl Builder<'_> {
                 let desc = expected_row_desc(names, &function.columns);
                 self.call_sites.last_mut().expect("a call was compiled").result_desc = Some(desc);
             }
-            // User-defined functions may return rows of any type, whereas those of built-in functions are known.
-            let unknown = matches!(call, ScanCall::Scalar(_))
+            // User-defined functions may return rows of any type. So may a built-in function that is given records.
+            let unnests_records = matches!(&function.call, Expr::Call(call) if call.returns_set
+                && is_built_in(call.proc_oid)
+                && call.args.iter().any(|arg| arg.ty().type_oid == types::RECORD_ARRAY));
+            let unknown = unnests_records
+                || matches!(call, ScanCall::Scalar(_))
                 || matches!(&function.call, Expr::Call(call) if !is_built_in(call.proc_oid));
             let expected_types = match unknown && returned == types::RECORD {
                 true => function.columns.iter().map(|column| column.type_oid).collect(),
@@ -324,6 +328,7 @@ impl Builder<'_> {
                 columns,
                 is_composite,
                 expected_types,
+                unnests_records,
                 expr: function.call.clone(),
                 is_volatile: is_volatile(&function.call),
                 is_correlated: redoubt_analyze::visit::any_node(&function.call, &mut |node, _| {
