@@ -1,12 +1,13 @@
 //! `redoubt stop` and `reload`: sends signals to the processes that run in a data directory.
 
 use crate::admin::status::Status;
+use crate::datadir::control;
 use crate::datadir::directory::{self, DirectoryState, ProcessMode};
 use crate::datadir::options::ServerOptions;
 use crate::datadir::process_discovery::{self, Process, ProcessKind};
 use crate::datadir::settings;
 use crate::datadir::supervisor_socket::{self, Request, SupervisorInfo};
-use crate::datadir::topology::Topology;
+use crate::datadir::topology::{DataDirectory, Topology};
 use crate::error::{Context, Error, Result};
 use redoubt_quic::MemberName;
 use redoubt_session::settings::Settings;
@@ -93,14 +94,24 @@ pub(crate) fn reload(dir: &Path, limit: Duration) -> Result<()> {
     Ok(())
 }
 
-/// Returns the cluster's status, which is empty if the server is still starting. Fails if the server hangs.
+/// Returns the cluster's status, which is empty if the server is still starting. Fails if the writer or the standby
+/// hangs, or a process that passes the signal on to it.
 fn query_status_unless_hung(dir: &Path) -> Result<Status> {
-    let description = supervisor_socket::send_supervisor_request::<SupervisorInfo>(dir, &Request::Describe);
-    if let Err(error @ Error::NoResponse(_)) = description {
-        return Err(error);
+    let Ok(directory) = DataDirectory::read(dir) else { return Ok(Status::default()) };
+    let status = match Status::query(&directory) {
+        Err(error @ Error::NoResponse(_)) => return Err(error),
+        status => status.unwrap_or_default(),
+    };
+    if status.router_hangs {
+        return Err(Error::NoResponse("the router"));
     }
-    let status = Status::query_dir(dir).unwrap_or_default();
-    if status.router_hangs { Err(Error::NoResponse("the router")) } else { Ok(status) }
+    if status.writer.is_none() && control::is_hung(&directory.member_dir(MemberName::Writer)) {
+        return Err(Error::NoResponse("the writer"));
+    }
+    match supervisor_socket::send_supervisor_request::<SupervisorInfo>(dir, &Request::Describe) {
+        Err(error @ Error::NoResponse(_)) => Err(error),
+        _ => Ok(status),
+    }
 }
 
 /// Returns the settings that the directory's server would have after a reload, or `None` if no server is running. Only

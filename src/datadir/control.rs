@@ -75,6 +75,15 @@ pub(crate) fn query_member_status<T: DeserializeOwned>(directory: &Path) -> Opti
     serde_json::from_str(&text).ok()
 }
 
+/// Returns whether a member has a control socket, but does not report its status in time.
+pub(crate) fn is_hung(directory: &Path) -> bool {
+    let report = requests::connect_to(&directory.join(SOCKET_NAME)).and_then(|mut stream| {
+        stream.set_read_timeout(Some(SOCKET_TIMEOUT))?;
+        stream.read_to_end(&mut Vec::new())
+    });
+    report.is_err_and(|error| requests::is_timeout(&error))
+}
+
 /// Returns whether a member is listening on its control socket, which it does once it is ready.
 pub(crate) fn is_listening(directory: &Path) -> bool {
     requests::indicates_process_is_listening(requests::connect_to(&directory.join(SOCKET_NAME)))

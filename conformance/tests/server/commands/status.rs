@@ -150,11 +150,8 @@ fn commands_return_when_the_router_hangs() {
     let shell = Shell::new();
     let server = shell.start("data", OPTIONS_WITH_ROUTER);
     shell.wait_for("redoubt status", "healthy");
-    let embedded = shell.start("embedded", "--copies=1");
-    for pid in [server.pid(), embedded.pid()] {
-        shell.check(&format!("kill -STOP {pid}"), 0, "");
-        members::wait_until_stopped(&pid.to_string());
-    }
+    shell.check(&format!("kill -STOP {}", server.pid()), 0, "");
+    members::wait_until_stopped(&server.pid().to_string());
     std::thread::scope(|scope| {
         let shell = &shell;
         for words in
@@ -163,13 +160,10 @@ fn commands_return_when_the_router_hangs() {
             let line = format!("redoubt --detailed-exit-codes {words}");
             scope.spawn(move || shell.check(&line, 10, "does not answer"));
         }
-        scope.spawn(move || {
-            shell.check("redoubt --detailed-exit-codes reload -D embedded", 10, "does not answer")
-        });
         shell.check("redoubt status -t 1", 4, "not complete after 1 s");
         assert!(shell.check("redoubt status", 0, "the router in redoubt start").starts_with("unavailable"));
     });
-    shell.check(&format!("kill -CONT {} {}", server.pid(), embedded.pid()), 0, "");
+    shell.check(&format!("kill -CONT {}", server.pid()), 0, "");
     shell.wait_for("redoubt status", "healthy");
 
     // Even a request without a time limit returns when the writer hangs.
@@ -177,6 +171,31 @@ fn commands_return_when_the_router_hangs() {
     let (code, said) = shell.run("redoubt backup");
     members::send_signal(&server.dir, "writer", "-CONT");
     assert!(code == Some(1) && said.contains("does not answer"), "{said}");
+}
+
+#[test]
+fn a_reload_fails_if_the_server_hangs() {
+    let shell = Shell::new();
+    let embedded = shell.start("data", "--copies=1 --init-archive");
+    shell.check("redoubt backup && redoubt restore --from data -D standby --standby --copies 1", 0, "");
+    let standby = shell.start("standby", "");
+    let [supervisor, writer] =
+        ["supervisor", "writer"].map(|name| shell.start(name, "--copies=1 --processes"));
+    let pids = [&embedded, &standby, &supervisor].map(|server| server.pid().to_string());
+    let pids = [&pids[..], &[members::member_pid(&writer.dir, "writer")]].concat();
+    shell.check(&format!("kill -STOP {}", pids.join(" ")), 0, "");
+    pids.iter().for_each(|pid| members::wait_until_stopped(pid));
+    let outcomes = std::thread::scope(|scope| {
+        let reloads = ["data", "standby", "supervisor", "writer"].map(|dir| {
+            let shell = &shell;
+            scope.spawn(move || (dir, shell.run(&format!("redoubt --detailed-exit-codes reload -D {dir}"))))
+        });
+        reloads.map(|reload| reload.join().expect("no panic"))
+    });
+    shell.check(&format!("kill -CONT {}", pids.join(" ")), 0, "");
+    for (dir, (code, said)) in outcomes {
+        assert!(code == Some(10) && said.contains("does not answer"), "{dir}: {code:?} {said}");
+    }
 }
 
 /// Fails over to each of `writers` in turn, and runs maintenance commands after each failover. Then calls `stop`. To
