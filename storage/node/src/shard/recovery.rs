@@ -171,12 +171,16 @@ impl<S: Storage> Shard<S> {
     /// nodes' state, so they must stay until the new chunk has been started.
     async fn free_chunk_for_startup(&self, keep: LogGeneration) -> Result<(), ShardError> {
         let may_go = |chunk: &crate::log::ring::Chunk| chunk.generation < keep;
-        for chunk in self.log.full_chunks() {
-            if may_go(&chunk) && self.is_fully_coalesced(&chunk) && self.abandon_lost_stores().await {
-                self.log.retire(chunk.generation);
+        let recycle_obsolete_chunks = async |is_log_full| {
+            for chunk in self.log.full_chunks() {
+                let is_obsolete = may_go(&chunk) && self.is_fully_coalesced(&chunk);
+                if is_obsolete && self.prepare_to_retire_chunks(is_log_full).await {
+                    self.log.retire(chunk.generation);
+                }
             }
-        }
-        self.log.recycle_retired_chunks();
+            self.log.recycle_retired_chunks()
+        };
+        recycle_obsolete_chunks(false).await;
         while self.log.available_chunk_count() == 0 {
             self.compute_store_free_space().await?;
             let oldest = self.log.full_chunks().into_iter().next();
@@ -187,6 +191,7 @@ impl<S: Storage> Shard<S> {
                 // newer VDL or read floor that lets it free the others. Even a chunk whose first write was torn must
                 // stay, because its block counts may be the only evidence of corruption in the chunk before it.
                 return match self.log.grow_beyond_limit().await {
+                    Err(LogError::Full) if recycle_obsolete_chunks(true).await > 0 => Ok(()),
                     Err(LogError::Full) => Err(ShardError::Unusable(
                         "its log and its disk are full; free some disk space".into(),
                     )),

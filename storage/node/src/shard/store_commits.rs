@@ -45,28 +45,31 @@ impl<S: Storage> Shard<S> {
         self.writes.wait_for_store_commits().await;
     }
 
-    /// Makes the loss of page stores permanent, which must precede retiring a chunk whose records they may lack.
-    /// Otherwise a store that is readable again after a restart would serve outdated pages.
+    /// Logs what a restart must know before a chunk's records leave the log, and returns whether they may leave it.
     ///
-    /// Returns false if no other copy of the pages exists. The chunk must then stay in the log, so that nothing is lost
-    /// if the device recovers.
-    pub(super) async fn abandon_lost_stores(&self) -> bool {
-        let is_lost = |node: &&Node<S>| node.needs_rebuild.get();
-        let has_peers = |core: &SegmentCore| core.control_state().membership.members().len() > 1;
-        let has_other_copy = match self.nodes.as_slice() {
-            [node] if is_lost(&node) => node.segments.borrow().values().all(has_peers),
-            nodes => nodes.iter().any(|node| !is_lost(&node)),
-        };
-        if !has_other_copy {
+    /// That includes making the loss of any page store permanent. Otherwise a store that is readable again after a
+    /// restart would serve outdated pages. `is_log_full` says that the shard cannot go on without the chunk's space.
+    pub(super) async fn prepare_to_retire_chunks(&self, is_log_full: bool) -> bool {
+        let lost = || self.nodes.iter().filter(|node| node.needs_rebuild.get());
+        if lost().next().is_some() && !self.may_abandon_lost_stores(is_log_full) {
             return false;
         }
-        let mut has_changed = false;
-        for node in self.nodes.iter().filter(is_lost) {
-            has_changed |= node.lost_store_sequence.replace(ABANDONED_SEQUENCE) != ABANDONED_SEQUENCE;
+        lost().for_each(|node| node.lost_store_sequence.set(ABANDONED_SEQUENCE));
+        self.log_page_store_commit_numbers().await;
+        !self.is_closed.get()
+    }
+
+    /// Whether the log may drop records that a lost page store still needs. Keeping them loses nothing if the device
+    /// recovers.
+    fn may_abandon_lost_stores(&self, is_log_full: bool) -> bool {
+        let has_peers = |core: &SegmentCore| core.control_state().membership.members().len() > 1;
+        match self.nodes.as_slice() {
+            // The peers may have lost their stores at the same time.
+            [node] => is_log_full && node.segments.borrow().values().all(has_peers),
+            // During startup, the loss is logged only by the write that overwrites a retired chunk.
+            nodes => {
+                (is_log_full || self.is_running.get()) && nodes.iter().any(|node| !node.needs_rebuild.get())
+            }
         }
-        if has_changed {
-            self.log_page_store_commit_numbers().await;
-        }
-        true
     }
 }

@@ -107,3 +107,29 @@ fn a_rebuilt_store_does_not_fall_back_to_being_empty() {
     nodes.storage.damage(&rebuilt, SUPERBLOCK_BYTES as u64, &[0x77; SUPERBLOCK_BYTES]);
     restart_and_check_page(&mut nodes, 3, 7);
 }
+
+/// The node's peers may have the same fault, so the node keeps its log for as long as it has space.
+#[test]
+fn a_lone_node_gives_up_its_store_only_when_its_log_is_full() {
+    for (record_count, stays_lost) in [(300, false), (6000, true)] {
+        let mut nodes = ShardHarness::with_local_nodes(12, 1);
+        nodes.append_record(7, 100, &[0], true);
+        (0..1000).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &[0], true));
+        assert!(nodes.counters().chunks_recycled > 0);
+        nodes.storage.kill(0);
+        let file = store_file(&nodes, 0);
+        let intact = nodes.storage.durable_contents(&file).expect("it exists");
+        nodes.storage.damage(&file, 0, &[0x77; 2 * SUPERBLOCK_BYTES]);
+        restart_with_new_epoch(&mut nodes, 3);
+        assert_eq!(nodes.counters().unreadable_stores, 1);
+        nodes.append_record(7, 200, &[0], true);
+        (0..record_count).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &[0], true));
+        assert_eq!(nodes.scl(0), nodes.last_lsn, "the node still accepts records");
+        nodes.storage.damage(&file, 0, &intact);
+        restart_with_new_epoch(&mut nodes, 4);
+        assert_eq!(nodes.counters().unreadable_stores, u64::from(stays_lost));
+        if !stays_lost {
+            nodes.check_page(0, 7);
+        }
+    }
+}

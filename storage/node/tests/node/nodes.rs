@@ -55,6 +55,7 @@ impl OutboundTransport for CollectingOutbound {
 pub struct ShardHarness {
     pub storage: CrashSimStorage,
     options: ShardOptions,
+    local_node_count: u16,
     handle: ShardHandle,
     outbound: CollectingOutbound,
     shard_future: ShardFuture,
@@ -87,6 +88,11 @@ fn address(node: usize) -> Address {
 impl ShardHarness {
     /// Creates nodes with one protection group of eight pages, and a log of `chunks` chunks of 1 MiB.
     pub fn new(chunks: u64) -> ShardHarness {
+        Self::with_local_nodes(chunks, NODES)
+    }
+
+    /// Like `new`, but only the first `local_node_count` nodes are in the shard. The others are unreachable.
+    pub fn with_local_nodes(chunks: u64, local_node_count: u16) -> ShardHarness {
         let options = ShardOptions {
             log_bytes: chunks << 20,
             chunk_bytes: 1 << 20,
@@ -110,6 +116,7 @@ impl ShardHarness {
         let mut nodes = ShardHarness {
             storage: CrashSimStorage::new(),
             options,
+            local_node_count,
             handle: ShardHandle::new(),
             outbound: CollectingOutbound::default(),
             shard_future: Box::pin(async { Ok(()) }),
@@ -147,9 +154,11 @@ impl ShardHarness {
         let outbound = Box::new(self.outbound.clone());
         let identity = ShardIdentity {
             log_id: 5,
-            store_count: 3,
+            store_count: usize::from(self.local_node_count).min(3),
             log_chunk_bytes: options.chunk_bytes,
-            nodes: (0..NODES).map(|node| (NodeId::new(node), 100 * u64::from(node + 1))).collect(),
+            nodes: (0..self.local_node_count)
+                .map(|node| (NodeId::new(node), 100 * u64::from(node + 1)))
+                .collect(),
         };
         self.shard_future = Box::pin(async move {
             let shard = match is_new {
@@ -209,6 +218,8 @@ impl ShardHarness {
     /// Returns the LSN that a write quorum has acknowledged. In these tests every record ends a mini-transaction.
     pub fn vdl(&self) -> Lsn {
         let mut scls = self.scls;
+        // The nodes outside the shard count as keeping up with the first.
+        scls[usize::from(self.local_node_count)..].fill(self.scls[0]);
         scls.sort_unstable();
         scls[2]
     }
