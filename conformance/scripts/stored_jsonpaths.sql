@@ -11,3 +11,6 @@ TABLE product;
 TRUNCATE paths;
 INSERT INTO paths (path) SELECT ('1' || repeat(' + 1', 1500))::jsonpath;
 SELECT length(path::text), jsonb_path_query('0', path) FROM paths;
+TRUNCATE paths;
+INSERT INTO paths (path) SELECT ('$' || repeat('?(!exists(@', 400) || repeat('))', 400))::jsonpath;
+SELECT length(path::text), jsonb_path_exists('0', path) FROM paths;

@@ -206,4 +206,12 @@ impl JsonPath {
     pub fn parse(text: &str) -> PgResult<Self> {
         parse(text)
     }
+
+    /// Reads the result of [`Self::to_exact_text`].
+    ///
+    /// # Errors
+    /// Like [`Self::parse`].
+    pub fn from_exact_text(text: &str) -> PgResult<Self> {
+        parse::parse_stored(text)
+    }
 }

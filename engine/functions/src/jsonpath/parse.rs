@@ -17,10 +17,21 @@ const MAX_OPERATORS: usize = 10_000;
 /// # Errors
 /// `42601` and `22P02` for malformed text, with PostgreSQL's messages.
 pub(crate) fn parse(text: &str) -> PgResult<JsonPath> {
+    parse_with_max_depth(text, MAX_DEPTH)
+}
+
+/// Parses the text of a stored path. Printing can add parentheses at each level, and earlier releases added them around
+/// each operator.
+pub(super) fn parse_stored(text: &str) -> PgResult<JsonPath> {
+    parse_with_max_depth(text, 4 * MAX_DEPTH + MAX_OPERATORS)
+}
+
+fn parse_with_max_depth(text: &str, max_depth: usize) -> PgResult<JsonPath> {
     let mut parser = Parser {
         lexer: Lexer::new(text),
         lookahead: Lexeme { token: Token::End, error_text: String::new() },
         depth: 0,
+        max_depth,
         operator_count: 0,
     };
     parser.advance()?;
@@ -65,6 +76,7 @@ struct Parser<'a> {
     lexer: Lexer<'a>,
     lookahead: Lexeme,
     depth: usize,
+    max_depth: usize,
     operator_count: usize,
 }
 
@@ -146,9 +158,10 @@ impl Parser<'_> {
         if operand.is_predicate == is_predicate { Ok(()) } else { Err(self.unexpected_token_error()) }
     }
 
+    #[recursive::recursive]
     fn parse_or(&mut self) -> PgResult<ParsedExpr> {
         self.depth += 1;
-        if self.depth > MAX_DEPTH {
+        if self.depth > self.max_depth {
             return Err(stack_depth_error());
         }
         let mut left = self.parse_and()?;
@@ -279,6 +292,7 @@ impl Parser<'_> {
         }
     }
 
+    #[recursive::recursive]
     fn parse_unary(&mut self) -> PgResult<ParsedExpr> {
         let operator = match self.lookahead.token {
             Token::Symbol("+") => UnaryOp::Plus,
@@ -287,7 +301,7 @@ impl Parser<'_> {
             _ => return self.parse_accessor_expr(),
         };
         self.depth += 1;
-        if self.depth > MAX_DEPTH {
+        if self.depth > self.max_depth {
             return Err(stack_depth_error());
         }
         self.advance()?;

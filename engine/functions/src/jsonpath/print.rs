@@ -9,7 +9,7 @@ use crate::numeric::Numeric;
 enum Style {
     /// Where PostgreSQL prints them. That text may not parse, or may parse as another path.
     Postgres,
-    /// Only where they are needed, so that the text parses as the same path and is nested no deeper than the original.
+    /// Where they are needed, so that the text parses as the same path.
     Exact,
 }
 
@@ -21,7 +21,7 @@ enum Side {
 }
 
 impl JsonPath {
-    /// Returns a text that [`JsonPath::parse`] reads as this same path. The text for clients does not guarantee that.
+    /// Returns a text that [`Self::from_exact_text`] reads as this same path. The text for clients may differ.
     pub fn to_exact_text(&self) -> String {
         self.to_text(Style::Exact)
     }
@@ -247,7 +247,8 @@ mod tests {
         for text in paths {
             let path = JsonPath::parse(&text).expect("it was parsed before");
             let exact = path.to_exact_text();
-            let again = JsonPath::parse(&exact).unwrap_or_else(|_| panic!("{text} is printed as {exact}"));
+            let again =
+                JsonPath::from_exact_text(&exact).unwrap_or_else(|_| panic!("{text} is printed as {exact}"));
             assert_eq!(format!("{again:?}"), format!("{path:?}"), "{text} is printed as {exact}");
         }
     }
