@@ -37,8 +37,10 @@ fn unnested_records_are_converted_to_the_column_definition_list() {
         let error = server.try_psql(&format!("SET redoubt.strict = on; {sql}")).expect_err(&sql);
         assert!(error.contains("function return row and query-specified return row do not match"), "{error}");
     }
-    let matching = unnest("'a'::text, 1", "a text, b int");
-    assert!(server.psql(&format!("SET redoubt.strict = on; {matching}")).ends_with("a|1"));
+    let coercible = unnest("'a'::varchar, 'pg_class'::regclass, 7, 1", "a text, b oid, c oid, d int");
+    for strict in ["on", "off"] {
+        assert!(server.psql(&format!("SET redoubt.strict = {strict}; {coercible}")).ends_with("a|1259|7|1"));
+    }
 }
 
 #[test]

@@ -175,6 +175,14 @@ pub trait Env {
         Collation::resolve_without_catalog(oid, self.settings().collation)
     }
 
+    /// Whether `source` values can be used as `target` values without conversion.
+    ///
+    /// # Errors
+    /// Fails if the catalog cannot be read.
+    fn is_binary_coercible(&self, source: Oid, target: Oid) -> PgResult<bool> {
+        Ok(source == target)
+    }
+
     /// Returns the columns of a composite type.
     ///
     /// # Errors

@@ -17,8 +17,8 @@ pub fn relabel_keeps_datum(from: Oid, to: Oid) -> bool {
     conversion_function(from, to).is_none()
 }
 
-/// Relabels a constant as another type.
-pub(crate) fn relabel(value: Datum, to: Oid) -> Datum {
+/// Relabels a value as a binary-compatible type.
+pub fn relabel(value: Datum, to: Oid) -> Datum {
     by_value_bits(&value).and_then(|bits| from_bits(to, bits)).unwrap_or(value)
 }
 

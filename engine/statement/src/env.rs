@@ -117,6 +117,10 @@ impl Env for StatementEnv<'_> {
         }
     }
 
+    fn is_binary_coercible(&self, source: Oid, target: Oid) -> PgResult<bool> {
+        self.catalog.is_binary_coercible(source, target)
+    }
+
     fn composite_desc(&self, type_oid: Oid) -> PgResult<TupleDesc> {
         self.catalog.composite_desc(type_oid)
     }

@@ -68,7 +68,7 @@ leniencies! {
         /// as its parent.
         RoutedSystemColumns,
         /// A column definition list for `unnest` of records that differs from the records' fields. Fields of another
-        /// type are converted through their text.
+        /// type are converted through their text, surplus fields are dropped, and missing ones are NULL.
         MismatchedUnnestedRecords,
         /// An uncommitted label as a result of `enum_first`, `enum_last` or `enum_range`.
         UncommittedEnumResults,

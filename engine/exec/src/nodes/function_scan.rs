@@ -7,7 +7,7 @@ use crate::transition_table::TransitionTable;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, RecordValue, Rows, io};
 use redoubt_plan::scan::{ScanCall, ScanFunction};
-use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
+use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet, relabel};
 use redoubt_version::Leniency;
 
 pub(crate) struct FunctionScanState {
@@ -155,21 +155,16 @@ fn write_columns(x: &mut Exec<'_>, function: &ScanFunction, mut value: Option<Da
         row.convert_to_current_row_types(x.ctx.env)?;
     }
     match value {
-        Some(Datum::Record(record))
-            if function.unnests_records
-                && !function.expected_types.is_empty()
-                && !x.ctx.env.strict_mode_rejects(Leniency::MismatchedUnnestedRecords) =>
-        {
-            write_converted_fields(x, function, &record)?
+        Some(Datum::Record(record)) if !function.expected_types.is_empty() => {
+            if !function.unnests_records || x.ctx.env.strict_mode_rejects(Leniency::MismatchedUnnestedRecords)
+            {
+                check_record_type(x, function, &record)?;
+            }
+            write_converted_fields(x, function, &record)?;
         }
         Some(Datum::Record(record)) if function.is_composite => {
-            check_record_type(x, function, &record)?;
-            // A named composite type keeps its column positions when a column is dropped. An anonymous record has only
-            // its visible columns.
-            let keeps_places = function.expected_types.is_empty();
-            let fields = record.fields.iter().zip(record.desc.attrs.iter());
-            let fields = fields.filter(|(_, attr)| keeps_places || !attr.dropped);
-            for ((field, _), slot) in fields.zip(&function.columns) {
+            // A named composite type keeps its column positions when a column is dropped.
+            for (field, slot) in record.fields.iter().zip(&function.columns) {
                 if let Some(slot) = slot {
                     x.set(*slot, field.clone());
                 }
@@ -195,6 +190,9 @@ fn write_converted_fields(x: &mut Exec<'_>, function: &ScanFunction, record: &Re
         let value = match field {
             None | Some((Datum::Null, _)) => Datum::Null,
             Some((value, attr)) if attr.type_oid == *expected => value.clone(),
+            Some((value, attr)) if x.ctx.env.is_binary_coercible(attr.type_oid, *expected)? => {
+                relabel(value.clone(), *expected)
+            }
             Some((value, attr)) => {
                 io::input(*expected, -1, &io::output_text(value, attr.type_oid, x.ctx.env)?, x.ctx.env)?
             }
@@ -206,9 +204,6 @@ fn write_converted_fields(x: &mut Exec<'_>, function: &ScanFunction, record: &Re
 
 /// Checks that an anonymous record matches the row type that the query expects (`tupledesc_match`).
 fn check_record_type(x: &Exec<'_>, function: &ScanFunction, record: &RecordValue) -> PgResult<()> {
-    if function.expected_types.is_empty() {
-        return Ok(());
-    }
     let mismatch = |detail: String| {
         let message = "function return row and query-specified return row do not match";
         Err(PgError::new(code::DATATYPE_MISMATCH, message).detail(detail))
@@ -223,7 +218,7 @@ fn check_record_type(x: &Exec<'_>, function: &ScanFunction, record: &RecordValue
         ));
     }
     for (at, (attr, expected)) in live.iter().zip(&function.expected_types).enumerate() {
-        if attr.type_oid != *expected {
+        if attr.type_oid != *expected && !x.ctx.env.is_binary_coercible(attr.type_oid, *expected)? {
             return mismatch(format!(
                 "Returned type {} at ordinal position {}, but query expects {}.",
                 x.ctx.env.type_name(attr.type_oid, -1)?,
