@@ -337,7 +337,9 @@ impl World {
         let place = &self.host_states[host];
         let has_failed_often = place.start_count > 400;
         let is_unusable = matches!(ended, ExitReason::Failed(redoubt_node::ShardError::Unusable(_)));
-        assert!(place.is_damaged || !is_unusable, "host {host} cannot be opened: {ended:?}");
+        // A start needs a new log chunk, so a full disk may refuse it. The host must start once it has space again.
+        let may_be_unusable = place.is_damaged || place.is_disk_full;
+        assert!(may_be_unusable || !is_unusable, "host {host} cannot be opened: {ended:?}");
         self.coverage.count_event("host process ended by a failure");
         self.kill_host(host);
         if self.host_states[host].is_damaged && (is_unusable || has_failed_often) {

@@ -166,6 +166,15 @@ fn a_host_with_a_full_log_starts_twice_in_a_row() {
     assert_eq!(run(2_002_425, &options, Trace::Off).failure, None);
 }
 
+/// In this seed three starts in quick succession use up the log's reserve while the disk is full.
+#[test]
+fn a_host_that_cannot_start_on_a_full_disk_starts_once_space_is_freed() {
+    let options = Options { nodes_share_one_log: true, ..Options::default() };
+    let outcome = run(10_006_779, &options, Trace::Off);
+    assert_eq!(outcome.failure, None);
+    assert!(outcome.coverage.event_count("host process ended by a failure") > 1);
+}
+
 /// In this seed a superblock is corrupted, and the host is killed again while it rebuilds that page store.
 #[test]
 fn a_page_store_stays_lost_across_a_kill_during_its_rebuild() {
