@@ -8,9 +8,9 @@ use redoubt_protocol::NodeId;
 /// The number of chunks in a log that is so large that no simulated run has to recycle a chunk.
 pub(super) const LARGE_LOG_CHUNKS: u64 = 100;
 
-/// How many LSNs a writer may allocate beyond the durable ones when all nodes share one small log. The limit is low
-/// because that log must hold six copies of every record that is not durable yet. An embedded cluster limits their
-/// bytes for the same reason (`EmbeddedOptions::writer_options_for_log`).
+/// How many LSNs a writer may allocate beyond the durable ones when several nodes share a small log. The limit is low
+/// because that log must hold each node's copy of every record that is not durable yet. An embedded cluster limits
+/// their bytes for the same reason (`EmbeddedOptions::writer_options_for_log`).
 const SHARED_LOG_ALLOCATION_LIMIT: u64 = 60;
 
 /// The cluster and workload parameters that a seed chooses, apart from its faults.
@@ -56,7 +56,7 @@ impl WorldConfig {
             _ => vec![(0..copies).map(node).collect()],
         };
         let is_tight = plan.has_small_logs;
-        let has_one_small_log = is_tight && nodes_by_host.len() == 1;
+        let shares_small_log = is_tight && (nodes_by_host.len() == 1 || nodes_by_host[0].len() > 1);
         let is_busy = is_tight && plan.strength(Fault::DiskFull) == 0;
         WorldConfig {
             nodes_by_host,
@@ -66,7 +66,7 @@ impl WorldConfig {
                 SHARED_LOG_ALLOCATION_LIMIT
             } else {
                 let drawn = [150, 600, 5000][rng.next_below(3)];
-                if has_one_small_log { SHARED_LOG_ALLOCATION_LIMIT } else { drawn }
+                if shares_small_log { SHARED_LOG_ALLOCATION_LIMIT } else { drawn }
             },
             log_chunk_count: match is_tight {
                 // Every start of a host begins a new chunk, and a recovery has to copy records before any chunk is

@@ -187,11 +187,11 @@ fn a_page_store_stays_lost_across_a_kill_during_its_rebuild() {
     assert_eq!(run(6_002_916, &options, Trace::Off).failure, None);
 }
 
-/// These seeds put all nodes on one host with a small log, without `nodes_share_one_log`. A higher LSN allocation limit
-/// would let records above VDL fill that log, and leave a recovery no space for its copies.
+/// These seeds put six nodes on one small log (the last seed two), without `nodes_share_one_log`. A higher LSN
+/// allocation limit would let records above VDL fill that log, and leave a recovery no space for its copies.
 #[test]
-fn a_drawn_layout_with_one_small_log_limits_the_writer() {
-    for seed in [3_010_334, 3_012_468, 3_013_190] {
+fn a_drawn_layout_with_a_shared_small_log_limits_the_writer() {
+    for seed in [3_010_334, 3_012_468, 3_013_190, 9_005_446] {
         assert_eq!(run(seed, &Options::default(), Trace::Off).failure, None, "seed {seed}");
     }
 }
