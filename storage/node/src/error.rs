@@ -24,6 +24,9 @@ pub enum ShardError {
     /// The storage already contains a shard.
     #[error("a shard exists here already")]
     AlreadyExists,
+    /// Startup needs a new log chunk, and can neither free one nor create one.
+    #[error("the shard cannot be opened: its log and its disk are full; free some disk space")]
+    DiskFull,
     /// The shard's identity or its nodes' persisted state is damaged or has an unsupported version.
     #[error("the shard cannot be opened: {0}")]
     Unusable(String),

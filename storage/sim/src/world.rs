@@ -9,7 +9,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::rc::Rc;
 
-use redoubt_node::ShardOptions;
+use redoubt_node::log::error::LogError;
+use redoubt_node::{ShardError, ShardOptions};
 use redoubt_page::{PageId, PgId, VolumeEpoch};
 use redoubt_protocol::{Address, Message, NodeId, SegmentId, SendPacing, SenderId, VolumeGeometry, VolumeId};
 
@@ -336,10 +337,15 @@ impl World {
         self.trace_major_event(&Endpoint::Host(host), format_args!("ended: {ended:?}"));
         let place = &self.host_states[host];
         let has_failed_often = place.start_count > 400;
-        let is_unusable = matches!(ended, ExitReason::Failed(redoubt_node::ShardError::Unusable(_)));
-        // A start needs a new log chunk, so a full disk may refuse it. The host must start once it has space again.
-        let may_be_unusable = place.is_damaged || place.is_disk_full;
-        assert!(may_be_unusable || !is_unusable, "host {host} cannot be opened: {ended:?}");
+        let is_unusable = matches!(ended, ExitReason::Failed(ShardError::Unusable(_)));
+        let is_allowed = match ended {
+            ExitReason::Failed(ShardError::Unusable(_)) => place.is_damaged,
+            // A start needs a new log chunk, so a full disk may refuse it. The host must start once it has space again.
+            ExitReason::Failed(ShardError::DiskFull) => place.is_disk_full,
+            ExitReason::Failed(ShardError::Log(LogError::Full)) => false,
+            _ => true,
+        };
+        assert!(is_allowed, "host {host} must not exit with {ended:?}");
         self.coverage.count_event("host process ended by a failure");
         self.kill_host(host);
         if self.host_states[host].is_damaged && (is_unusable || has_failed_often) {

@@ -240,7 +240,7 @@ impl<S: Storage> Shard<S> {
         let mut obsolete = self.log.full_chunks();
         obsolete.pop();
         obsolete.retain(|chunk| self.is_fully_coalesced(chunk));
-        if !obsolete.is_empty() && self.prepare_to_retire_chunks(self.writes.is_waiting_for_space()).await {
+        if !obsolete.is_empty() && self.prepare_to_retire_chunks(self.is_log_full()).await {
             obsolete.iter().for_each(|chunk| self.log.retire(chunk.generation));
         }
     }
@@ -303,7 +303,7 @@ impl<S: Storage> Shard<S> {
             return Ok(false);
         }
         self.disk_space.set_store_full(false);
-        if !self.prepare_to_retire_chunks(self.writes.is_waiting_for_space()).await {
+        if !self.prepare_to_retire_chunks(self.is_log_full()).await {
             return Ok(false);
         }
         self.log.retire(generation);

@@ -58,6 +58,15 @@ impl<S: Storage> Shard<S> {
         )
     }
 
+    /// Whether records wait for space that only a recycled chunk can provide. They may also wait briefly while a log
+    /// file is created.
+    pub(super) fn is_log_full(&self) -> bool {
+        self.writes.is_waiting_for_space()
+            && (self.log.available_chunk_count() <= RESERVED_CHUNKS
+                || self.log.is_device_full()
+                || self.is_reserved_disk_space_in_use())
+    }
+
     /// Reports to writers how full the log is, so that they can throttle themselves. Reports zero while throttling
     /// would not help: when coalescing is blocked, or the disk is low on space.
     pub(super) fn report_log_fill(&self) {

@@ -42,7 +42,7 @@ impl<S: Storage> Shard<S> {
     /// volume's recovery decides which of the newest records are valid.
     ///
     /// # Errors
-    /// `NotFound`, or when the storage fails or is so damaged that no node's state can be read.
+    /// `NotFound`, `DiskFull`, or when the storage fails or is so damaged that no node's state can be read.
     pub async fn open(
         storage: Rc<S>,
         options: ShardOptions,
@@ -171,17 +171,19 @@ impl<S: Storage> Shard<S> {
     /// nodes' state, so they must stay until the new chunk has been started.
     async fn free_chunk_for_startup(&self, keep: LogGeneration) -> Result<(), ShardError> {
         let may_go = |chunk: &crate::log::ring::Chunk| chunk.generation < keep;
-        let recycle_obsolete_chunks = async |is_log_full| {
-            for chunk in self.log.full_chunks() {
-                let is_obsolete = may_go(&chunk) && self.is_fully_coalesced(&chunk);
-                if is_obsolete && self.prepare_to_retire_chunks(is_log_full).await {
+        let recycle_obsolete_chunks = async |max_count, is_log_full| {
+            let chunks = self.log.full_chunks().into_iter();
+            for chunk in
+                chunks.filter(|chunk| may_go(chunk) && self.is_fully_coalesced(chunk)).take(max_count)
+            {
+                if self.prepare_to_retire_chunks(is_log_full).await {
                     self.log.retire(chunk.generation);
                 }
             }
             self.log.recycle_retired_chunks()
         };
-        recycle_obsolete_chunks(false).await;
-        while self.log.available_chunk_count() == 0 {
+        recycle_obsolete_chunks(usize::MAX, false).await;
+        while !self.log.ensure_free_chunks(1).await? {
             self.compute_store_free_space().await?;
             let oldest = self.log.full_chunks().into_iter().next();
             if !oldest.is_some_and(|chunk| may_go(&chunk))
@@ -191,10 +193,9 @@ impl<S: Storage> Shard<S> {
                 // newer VDL or read floor that lets it free the others. Even a chunk whose first write was torn must
                 // stay, because its block counts may be the only evidence of corruption in the chunk before it.
                 return match self.log.grow_beyond_limit().await {
-                    Err(LogError::Full) if recycle_obsolete_chunks(true).await > 0 => Ok(()),
-                    Err(LogError::Full) => Err(ShardError::Unusable(
-                        "its log and its disk are full; free some disk space".into(),
-                    )),
+                    // The oldest chunk is the least likely to hold records that a lost store lacks.
+                    Err(LogError::Full) if recycle_obsolete_chunks(1, true).await > 0 => Ok(()),
+                    Err(LogError::Full) => Err(ShardError::DiskFull),
                     grown => Ok(grown?),
                 };
             }

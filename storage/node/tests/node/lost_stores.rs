@@ -48,6 +48,22 @@ fn an_outdated_store_is_still_lost_after_a_second_restart() {
     restart_and_check_page(&mut nodes, 4, 7);
 }
 
+/// Every start takes a log file. The log is far below its size limit, but the disk has no room for another file.
+#[test]
+fn a_shard_with_a_lost_store_starts_repeatedly_on_a_full_disk() {
+    let mut nodes = ShardHarness::new(64);
+    change_page_and_wrap_log(&mut nodes, 7);
+    nodes.storage.kill(0);
+    nodes.storage.damage(&store_file(&nodes, 1), 0, &[0x77; 2 * SUPERBLOCK_BYTES]);
+    nodes.storage.set_capacity_bytes(Some(nodes.storage.used_bytes() + 2 * SUPERBLOCK_BYTES as u64));
+    for epoch in 3..10 {
+        restart_with_new_epoch(&mut nodes, epoch);
+        assert_eq!(nodes.counters().unreadable_stores, 1);
+    }
+    nodes.storage.set_capacity_bytes(None);
+    restart_and_check_page(&mut nodes, 10, 7);
+}
+
 #[test]
 fn a_store_that_is_readable_again_is_not_trusted_if_the_log_has_moved_on() {
     let mut nodes = ShardHarness::new(6);
@@ -132,4 +148,43 @@ fn a_lone_node_gives_up_its_store_only_when_its_log_is_full() {
             nodes.check_page(0, 7);
         }
     }
+}
+
+/// After a restart, records wait briefly while the reserve of log files is replenished. The log is not full then.
+#[test]
+fn a_lone_node_keeps_its_store_while_records_wait_for_a_new_log_file() {
+    let mut nodes = ShardHarness::with_local_nodes(64, 1);
+    nodes.append_record(7, 100, &[0], true);
+    (0..1000).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &[0], true));
+    nodes.storage.kill(0);
+    let file = store_file(&nodes, 0);
+    let intact = nodes.storage.durable_contents(&file).expect("it exists");
+    nodes.storage.damage(&file, 0, &[0x77; 2 * SUPERBLOCK_BYTES]);
+    for _ in 0..3 {
+        nodes.is_paused = true;
+        nodes.restart(0);
+        nodes.send_vdl_and_read_floor(&[0]);
+        nodes.is_paused = false;
+        nodes.append_record(7, 200, &[0], true);
+        nodes.send_vdl_and_read_floor(&[0]);
+        assert_eq!((nodes.scl(0), nodes.counters().unreadable_stores), (nodes.last_lsn, 1));
+    }
+    nodes.storage.damage(&file, 0, &intact);
+    restart_with_new_epoch(&mut nodes, 3);
+    assert_eq!(nodes.counters().unreadable_stores, 0);
+    nodes.check_page(0, 7);
+}
+
+#[test]
+fn a_lone_node_that_starts_on_a_full_disk_drops_only_one_chunk() {
+    let mut nodes = ShardHarness::with_local_nodes(64, 1);
+    (0..1000).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &[0], false));
+    nodes.storage.kill(0);
+    nodes.storage.damage(&store_file(&nodes, 0), 0, &[0x77; 2 * SUPERBLOCK_BYTES]);
+    nodes.storage.set_capacity_bytes(Some(nodes.storage.used_bytes() + 2 * SUPERBLOCK_BYTES as u64));
+    let chunks_in_use = Vec::from_iter((0..6).map(|_| {
+        nodes.restart(0);
+        nodes.counters().chunks_in_use
+    }));
+    assert!(chunks_in_use.is_sorted() && chunks_in_use[4] == chunks_in_use[5], "{chunks_in_use:?}");
 }

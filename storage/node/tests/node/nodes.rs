@@ -69,6 +69,8 @@ pub struct ShardHarness {
     pub last_lsn: Lsn,
     /// Whether the writer omits the VDL from its messages.
     pub omits_vdl: bool,
+    /// Whether the shard is kept from running, so that messages queue up for it.
+    pub is_paused: bool,
     /// The SCL that each segment has acknowledged.
     scls: [Lsn; NODES as usize],
     responses: Vec<Message>,
@@ -126,6 +128,7 @@ impl ShardHarness {
             records: Vec::new(),
             last_lsn: Lsn::ZERO,
             omits_vdl: false,
+            is_paused: false,
             scls: [Lsn::ZERO; NODES as usize],
             responses: Vec::new(),
             exit_error: None,
@@ -182,6 +185,7 @@ impl ShardHarness {
         // The waker is a no-op, so just poll a few more times than any work can need.
         for _ in 0..300 {
             if self.exit_error.is_none()
+                && !self.is_paused
                 && let Poll::Ready(ended) = poll_once(self.shard_future.as_mut())
             {
                 self.exit_error = Some(ended.expect_err("nobody closed the nodes"));
