@@ -137,6 +137,12 @@ fn deep_nesting_never_overflows_the_stack() {
     );
     check("SELECT length(('$' || repeat('+1', 10000))::jsonpath::text)", "60001");
     check("SELECT jsonb_path_query('0', ('$' || repeat('+1', 10000))::jsonpath)", "10000");
+    check("SELECT jsonb_path_query('0', ('$' || repeat('+1', 10000))::jsonpath::text::jsonpath)", "10000");
+    check(
+        "SELECT jsonb_path_query('0', (repeat('1+(', 10000) || '$' || repeat(')', 10000))::jsonpath)",
+        "10000",
+    );
+    check("SELECT repeat('(', 1000000)::jsonpath", STACK_DEPTH_ERROR);
     check("SELECT ('$' || repeat('+1', 1000000))::jsonpath", STACK_DEPTH_ERROR);
     check("SELECT jsonb_path_exists('{}', ('$' || repeat('[*]', 1000000))::jsonpath)", STACK_DEPTH_ERROR);
     check("DO 'DECLARE r record = row(1); BEGIN LOOP r := row(r); END LOOP; END'", STACK_DEPTH_ERROR);

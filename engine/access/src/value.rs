@@ -193,7 +193,7 @@ impl<'a> ValueReader<'a> {
             TAG_JSONPATH => {
                 let text = std::str::from_utf8(self.read_length_prefixed()?)
                     .map_err(|_| corrupt_value_error("a jsonpath"))?;
-                let path = redoubt_error::propagate_transient_error(JsonPath::from_exact_text(text))?;
+                let path = redoubt_error::propagate_transient_error(JsonPath::parse(text))?;
                 Datum::JsonPath(Arc::new(path.map_err(|_| corrupt_value_error("a jsonpath"))?))
             }
             TAG_GEOMETRY => decode_geometry(self.read_length_prefixed()?)?,

@@ -169,6 +169,10 @@ impl BinaryOp {
         }
     }
 
+    fn is_comparison(self) -> bool {
+        self.precedence() == BinaryOp::Equal.precedence()
+    }
+
     fn precedence(self) -> u8 {
         match self {
             BinaryOp::Or => 0,
@@ -205,13 +209,5 @@ impl JsonPath {
     /// `42601` and `22P02` for malformed text.
     pub fn parse(text: &str) -> PgResult<Self> {
         parse(text)
-    }
-
-    /// Reads the result of [`Self::to_exact_text`].
-    ///
-    /// # Errors
-    /// Like [`Self::parse`].
-    pub fn from_exact_text(text: &str) -> PgResult<Self> {
-        parse::parse_stored(text)
     }
 }

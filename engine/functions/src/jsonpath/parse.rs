@@ -7,31 +7,24 @@ use crate::jsonpath::lex::{Lexeme, Lexer, Token, invalid_input_error, syntax_err
 use crate::jsonpath::{BinaryOp, JsonPath, Method, RegexFlags, Step, StepChain, UnaryOp};
 use redoubt_error::{PgError, PgResult, code};
 
-/// How deeply parentheses, filters and subscripts may nest.
-const MAX_DEPTH: usize = 1000;
+/// How deeply filters, subscripts, signs and predicates may nest. Parentheses that only group do not count, because
+/// printing adds some, and a printed path must parse again.
+const MAX_LEVELS: usize = 1000;
 /// The maximum number of operators. A chain of operators produces a tree as deep as the chain is long.
 const MAX_OPERATORS: usize = 10_000;
+/// How deeply the text may nest, with all parentheses. No path within the other limits is printed deeper.
+const MAX_TEXT_DEPTH: usize = 4 * MAX_LEVELS + MAX_OPERATORS;
 
 /// Parses a path.
 ///
 /// # Errors
 /// `42601` and `22P02` for malformed text, with PostgreSQL's messages.
 pub(crate) fn parse(text: &str) -> PgResult<JsonPath> {
-    parse_with_max_depth(text, MAX_DEPTH)
-}
-
-/// Parses the text of a stored path. Printing can add parentheses at each level, and earlier releases added them around
-/// each operator.
-pub(super) fn parse_stored(text: &str) -> PgResult<JsonPath> {
-    parse_with_max_depth(text, 4 * MAX_DEPTH + MAX_OPERATORS)
-}
-
-fn parse_with_max_depth(text: &str, max_depth: usize) -> PgResult<JsonPath> {
     let mut parser = Parser {
         lexer: Lexer::new(text),
         lookahead: Lexeme { token: Token::End, error_text: String::new() },
-        depth: 0,
-        max_depth,
+        text_depth: 0,
+        levels: 0,
         operator_count: 0,
     };
     parser.advance()?;
@@ -75,8 +68,9 @@ fn predicate_expr(step: Step) -> ParsedExpr {
 struct Parser<'a> {
     lexer: Lexer<'a>,
     lookahead: Lexeme,
-    depth: usize,
-    max_depth: usize,
+    text_depth: usize,
+    /// The most levels that any finished part of the current nested expression has.
+    levels: usize,
     operator_count: usize,
 }
 
@@ -132,6 +126,10 @@ impl Parser<'_> {
         matches!(self.lookahead.token, Token::Symbol(found) if found == symbol)
     }
 
+    fn next_is_accessor(&self) -> bool {
+        [".", "[", "?"].iter().any(|symbol| self.next_is_symbol(symbol))
+    }
+
     fn take_symbol(&mut self, symbol: &str) -> PgResult<bool> {
         let found = self.next_is_symbol(symbol);
         if found {
@@ -158,12 +156,30 @@ impl Parser<'_> {
         if operand.is_predicate == is_predicate { Ok(()) } else { Err(self.unexpected_token_error()) }
     }
 
+    /// Parses a nested expression, and enforces the limits on nesting. `is_level` says whether the expression that was
+    /// just parsed counts toward [`MAX_LEVELS`].
     #[recursive::recursive]
-    fn parse_or(&mut self) -> PgResult<ParsedExpr> {
-        self.depth += 1;
-        if self.depth > self.max_depth {
+    fn parse_nested(
+        &mut self,
+        parse: fn(&mut Self) -> PgResult<ParsedExpr>,
+        is_level: fn(&Self, &[Step]) -> bool,
+    ) -> PgResult<ParsedExpr> {
+        self.text_depth += 1;
+        if self.text_depth > MAX_TEXT_DEPTH {
             return Err(stack_depth_error());
         }
+        let levels_before = std::mem::take(&mut self.levels);
+        let parsed = parse(self)?;
+        self.levels = levels_before.max(self.levels + usize::from(is_level(self, &parsed.chain.0)));
+        self.text_depth -= 1;
+        if self.levels > MAX_LEVELS { Err(stack_depth_error()) } else { Ok(parsed) }
+    }
+
+    fn parse_next_level(&mut self) -> PgResult<ParsedExpr> {
+        self.parse_nested(Self::parse_or, |_, _| true)
+    }
+
+    fn parse_or(&mut self) -> PgResult<ParsedExpr> {
         let mut left = self.parse_and()?;
         while self.next_is_symbol("||") {
             self.check_operand_kind(&left, true)?;
@@ -172,7 +188,6 @@ impl Parser<'_> {
             self.check_operand_kind(&right, true)?;
             left = predicate_expr(Step::Binary(BinaryOp::Or, left.chain, right.chain));
         }
-        self.depth -= 1;
         Ok(left)
     }
 
@@ -292,7 +307,6 @@ impl Parser<'_> {
         }
     }
 
-    #[recursive::recursive]
     fn parse_unary(&mut self) -> PgResult<ParsedExpr> {
         let operator = match self.lookahead.token {
             Token::Symbol("+") => UnaryOp::Plus,
@@ -300,14 +314,9 @@ impl Parser<'_> {
             Token::Symbol("!") => return self.parse_negation(),
             _ => return self.parse_accessor_expr(),
         };
-        self.depth += 1;
-        if self.depth > self.max_depth {
-            return Err(stack_depth_error());
-        }
         self.advance()?;
-        let operand = self.parse_unary()?;
+        let operand = self.parse_nested(Self::parse_unary, |_, _| true)?;
         self.check_operand_kind(&operand, false)?;
-        self.depth -= 1;
         // A sign before a literal is part of it.
         if let [Step::Number(number)] = &operand.chain.0[..] {
             let number = if operator == UnaryOp::Minus { number.clone().negated() } else { number.clone() };
@@ -323,7 +332,10 @@ impl Parser<'_> {
             self.parse_exists()?
         } else {
             self.expect_symbol("(")?;
-            let operand = self.parse_or()?;
+            // `!exists (...)` is printed with these parentheses.
+            let operand = self.parse_nested(Self::parse_or, |_, steps| {
+                !matches!(steps, [Step::Unary(UnaryOp::Exists, _)])
+            })?;
             self.check_operand_kind(&operand, true)?;
             self.expect_symbol(")")?;
             operand
@@ -334,7 +346,7 @@ impl Parser<'_> {
     fn parse_exists(&mut self) -> PgResult<ParsedExpr> {
         self.advance()?;
         self.expect_symbol("(")?;
-        let operand = self.parse_or()?;
+        let operand = self.parse_next_level()?;
         self.check_operand_kind(&operand, false)?;
         self.expect_symbol(")")?;
         Ok(predicate_expr(Step::Unary(UnaryOp::Exists, operand.chain)))
@@ -343,8 +355,7 @@ impl Parser<'_> {
     /// Parses an operand and the accessors that follow it.
     fn parse_accessor_expr(&mut self) -> PgResult<ParsedExpr> {
         let mut parsed = self.parse_primary()?;
-        let starts = |parser: &Self| [".", "[", "?"].iter().any(|symbol| parser.next_is_symbol(symbol));
-        while starts(self) {
+        while self.next_is_accessor() {
             let accessor = self.parse_accessor()?;
             parsed.chain.0.push(accessor);
             parsed.is_predicate = false;
@@ -352,10 +363,27 @@ impl Parser<'_> {
         Ok(parsed)
     }
 
+    fn parse_to_closing_parenthesis(&mut self) -> PgResult<ParsedExpr> {
+        let inner = self.parse_or()?;
+        self.expect_symbol(")")?;
+        Ok(inner)
+    }
+
+    /// Whether the parentheses around `inner`, which were just closed, make it the operand of `is unknown`, or turn a
+    /// comparison into a value. No other limit bounds how deeply those can nest.
+    fn are_parentheses_a_level(&self, inner: &[Step]) -> bool {
+        let is_comparison = match inner {
+            [Step::Binary(operator, ..)] => operator.is_comparison(),
+            [Step::LikeRegex { .. }] => true,
+            _ => false,
+        };
+        self.peek_keyword() == Some("is") || is_comparison && self.next_is_accessor()
+    }
+
     fn parse_primary(&mut self) -> PgResult<ParsedExpr> {
         if self.take_symbol("(")? {
-            let inner = self.parse_or()?;
-            self.expect_symbol(")")?;
+            let inner =
+                self.parse_nested(Self::parse_to_closing_parenthesis, Self::are_parentheses_a_level)?;
             if inner.is_predicate && self.peek_keyword() == Some("is") {
                 self.advance()?;
                 self.expect_keyword("unknown")?;
@@ -387,7 +415,7 @@ impl Parser<'_> {
     fn parse_accessor(&mut self) -> PgResult<Step> {
         if self.take_symbol("?")? {
             self.expect_symbol("(")?;
-            let filter = self.parse_or()?;
+            let filter = self.parse_next_level()?;
             self.check_operand_kind(&filter, true)?;
             self.expect_symbol(")")?;
             return Ok(Step::Filter(filter.chain));
@@ -469,11 +497,11 @@ impl Parser<'_> {
         }
         let mut subscripts = Vec::new();
         loop {
-            let from = self.parse_or()?;
+            let from = self.parse_next_level()?;
             self.check_operand_kind(&from, false)?;
             let to = if self.peek_keyword() == Some("to") {
                 self.advance()?;
-                let to = self.parse_or()?;
+                let to = self.parse_next_level()?;
                 self.check_operand_kind(&to, false)?;
                 Some(to.chain)
             } else {

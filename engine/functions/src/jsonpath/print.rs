@@ -21,7 +21,7 @@ enum Side {
 }
 
 impl JsonPath {
-    /// Returns a text that [`Self::from_exact_text`] reads as this same path. The text for clients may differ.
+    /// Returns a text that [`Self::parse`] reads as this same path. The text for clients may differ.
     pub fn to_exact_text(&self) -> String {
         self.to_text(Style::Exact)
     }
@@ -247,9 +247,41 @@ mod tests {
         for text in paths {
             let path = JsonPath::parse(&text).expect("it was parsed before");
             let exact = path.to_exact_text();
-            let again =
-                JsonPath::from_exact_text(&exact).unwrap_or_else(|_| panic!("{text} is printed as {exact}"));
+            let again = JsonPath::parse(&exact).unwrap_or_else(|_| panic!("{text} is printed as {exact}"));
             assert_eq!(format!("{again:?}"), format!("{path:?}"), "{text} is printed as {exact}");
         }
+    }
+
+    /// The cases are the text before and after the innermost operand, and how often they may be repeated.
+    const DEEPEST_PATHS: [(&str, &str, &str, usize); 11] = [
+        ("", "$", " + 1", 10_000),
+        ("1 - (", "$", ")", 10_000),
+        ("(", "$", " + 1).abs()", 10_000),
+        ("", "$ == 1", " || $ == 1", 10_000),
+        ("-", "$", "", 1000),
+        ("$[", "0", "]", 1000),
+        ("$?(", "$", " == 1)", 1000),
+        ("$?(!exists(", "$", "))", 500),
+        ("exists(", "$", ").type()", 1000),
+        ("(", "$ == 1", ") is unknown", 1000),
+        ("(", "$", " == 1).type()", 1000),
+    ];
+
+    #[test]
+    fn the_deepest_paths_can_be_read_again() {
+        let check = || {
+            for (before, operand, after, count) in DEEPEST_PATHS {
+                let parse = |count| {
+                    JsonPath::parse(&format!("{}{operand}{}", before.repeat(count), after.repeat(count)))
+                };
+                let path = parse(count).unwrap_or_else(|error| panic!("{before} {after}: {error:?}"));
+                for text in [path.to_exact_text(), path.to_string()] {
+                    assert!(JsonPath::parse(&text).is_ok(), "{before} {after}");
+                }
+                assert!(parse(count + 1).is_err(), "{before} {after}");
+            }
+        };
+        let thread = std::thread::Builder::new().stack_size(8 << 20).spawn(check);
+        thread.expect("a thread starts").join().expect("the checks pass");
     }
 }
