@@ -540,6 +540,11 @@ impl<S: Storage> Log<S> {
         self.ring.borrow().free_files.len()
     }
 
+    /// Whether a generation has been started since the log was opened.
+    pub fn is_writable(&self) -> bool {
+        self.ring.borrow().is_writable
+    }
+
     /// Whether the last attempt to create a file failed for lack of space.
     pub fn is_device_full(&self) -> bool {
         self.ring.borrow().is_device_full

@@ -174,6 +174,10 @@ impl<S: Storage> Shard<S> {
 
     /// Writes the indexes of full chunks, and keeps a spare chunk file ready.
     pub(super) async fn seal_and_preallocate_chunks(&self) -> Result<(), ShardError> {
+        if !self.log.is_writable() {
+            // During startup, the newest chunk's first write may be torn. An index would make that look like corruption.
+            return Ok(());
+        }
         loop {
             self.queue_page_discards();
             let Some(busy) = self.log.seal_oldest_chunk().await? else { break };
@@ -240,7 +244,7 @@ impl<S: Storage> Shard<S> {
         let mut obsolete = self.log.full_chunks();
         obsolete.pop();
         obsolete.retain(|chunk| self.is_fully_coalesced(chunk));
-        if !obsolete.is_empty() && self.prepare_to_retire_chunks(self.is_log_full()).await {
+        if !obsolete.is_empty() && self.prepare_to_retire_chunks().await {
             obsolete.iter().for_each(|chunk| self.log.retire(chunk.generation));
         }
     }
@@ -303,7 +307,7 @@ impl<S: Storage> Shard<S> {
             return Ok(false);
         }
         self.disk_space.set_store_full(false);
-        if !self.prepare_to_retire_chunks(self.is_log_full()).await {
+        if !self.prepare_to_retire_chunks().await {
             return Ok(false);
         }
         self.log.retire(generation);

@@ -100,7 +100,8 @@ impl<S: Storage> Shard<S> {
             && max_images == usize::MAX
             && self.log_fill_permille() < MAX_LOG_FILL_PERMILLE_FOR_LOOK_AHEAD
             && !self.disk_space.is_low()
-            && !self.disk_space.is_store_full();
+            && !self.disk_space.is_store_full()
+            && !self.log.is_device_full();
         let mut ahead = Vec::from_iter(self.log.full_chunks().into_iter().skip(1).take(if is_for_room {
             LOOK_AHEAD_CHUNKS
         } else {

@@ -171,18 +171,12 @@ impl<S: Storage> Shard<S> {
     /// nodes' state, so they must stay until the new chunk has been started.
     async fn free_chunk_for_startup(&self, keep: LogGeneration) -> Result<(), ShardError> {
         let may_go = |chunk: &crate::log::ring::Chunk| chunk.generation < keep;
-        let recycle_obsolete_chunks = async |max_count, is_log_full| {
-            let chunks = self.log.full_chunks().into_iter();
-            for chunk in
-                chunks.filter(|chunk| may_go(chunk) && self.is_fully_coalesced(chunk)).take(max_count)
-            {
-                if self.prepare_to_retire_chunks(is_log_full).await {
-                    self.log.retire(chunk.generation);
-                }
+        for chunk in self.log.full_chunks() {
+            if may_go(&chunk) && self.is_fully_coalesced(&chunk) && self.prepare_to_retire_chunks().await {
+                self.log.retire(chunk.generation);
             }
-            self.log.recycle_retired_chunks()
-        };
-        recycle_obsolete_chunks(usize::MAX, false).await;
+        }
+        self.log.recycle_retired_chunks();
         while !self.log.ensure_free_chunks(1).await? {
             self.compute_store_free_space().await?;
             let oldest = self.log.full_chunks().into_iter().next();
@@ -193,8 +187,6 @@ impl<S: Storage> Shard<S> {
                 // newer VDL or read floor that lets it free the others. Even a chunk whose first write was torn must
                 // stay, because its block counts may be the only evidence of corruption in the chunk before it.
                 return match self.log.grow_beyond_limit().await {
-                    // The oldest chunk is the least likely to hold records that a lost store lacks.
-                    Err(LogError::Full) if recycle_obsolete_chunks(1, true).await > 0 => Ok(()),
                     Err(LogError::Full) => Err(ShardError::DiskFull),
                     grown => Ok(grown?),
                 };

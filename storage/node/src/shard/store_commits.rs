@@ -48,10 +48,11 @@ impl<S: Storage> Shard<S> {
     /// Logs what a restart must know before a chunk's records leave the log, and returns whether they may leave it.
     ///
     /// That includes making the loss of any page store permanent. Otherwise a store that is readable again after a
-    /// restart would serve outdated pages. `is_log_full` says that the shard cannot go on without the chunk's space.
-    pub(super) async fn prepare_to_retire_chunks(&self, is_log_full: bool) -> bool {
+    /// restart would serve outdated pages.
+    pub(super) async fn prepare_to_retire_chunks(&self) -> bool {
         let lost = || self.nodes.iter().filter(|node| node.needs_rebuild.get());
-        if lost().next().is_some() && !self.may_abandon_lost_stores(is_log_full) {
+        let are_abandoned = lost().all(|node| node.lost_store_sequence.get() == ABANDONED_SEQUENCE);
+        if !are_abandoned && !self.may_abandon_lost_stores() {
             return false;
         }
         lost().for_each(|node| node.lost_store_sequence.set(ABANDONED_SEQUENCE));
@@ -61,15 +62,14 @@ impl<S: Storage> Shard<S> {
 
     /// Whether the log may drop records that a lost page store still needs. Keeping them loses nothing if the device
     /// recovers.
-    fn may_abandon_lost_stores(&self, is_log_full: bool) -> bool {
+    fn may_abandon_lost_stores(&self) -> bool {
         let has_peers = |core: &SegmentCore| core.control_state().membership.members().len() > 1;
         match self.nodes.as_slice() {
+            // Startup could log the loss only with the write that overwrites a retired chunk, which may be torn.
+            _ if !self.is_running.get() => false,
             // The peers may have lost their stores at the same time.
-            [node] => is_log_full && node.segments.borrow().values().all(has_peers),
-            // During startup, the loss is logged only by the write that overwrites a retired chunk.
-            nodes => {
-                (is_log_full || self.is_running.get()) && nodes.iter().any(|node| !node.needs_rebuild.get())
-            }
+            [node] => self.is_log_full() && node.segments.borrow().values().all(has_peers),
+            nodes => nodes.iter().any(|node| !node.needs_rebuild.get()),
         }
     }
 }

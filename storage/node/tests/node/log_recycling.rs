@@ -229,3 +229,34 @@ fn a_full_log_aborts_a_transfer_only_if_that_frees_space() {
     (0..10).for_each(|_| nodes.send_vdl_and_read_floor(&all_nodes()));
     assert_eq!(nodes.scl(0), nodes.last_lsn);
 }
+
+/// The newest chunk's first write may be torn. An index on that chunk would make the tear look like corruption.
+#[test]
+fn a_start_that_a_full_disk_refuses_seals_no_chunk() {
+    let mut nodes = ShardHarness::new(64);
+    (0..200).for_each(|n| nodes.append_record(n % 8, LONG_ITEM_BYTES, &all_nodes(), false));
+    nodes.storage.set_capacity_bytes(Some(nodes.storage.used_bytes()));
+    nodes.send_vdl_and_read_floor(&all_nodes());
+    let footers = |nodes: &ShardHarness| {
+        let files =
+            (0..64).filter_map(|number| nodes.storage.durable_contents(&format!("log/chunk-{number:05}")));
+        Vec::from_iter(files.map(|bytes| bytes[bytes.len() - 4096..].to_vec()))
+    };
+    let footers_before = footers(&nodes);
+    // Starts that are killed during their first write use up the free files.
+    let is_refused = (0..200).any(|seed| {
+        nodes.is_paused = true;
+        nodes.restart(seed);
+        nodes.storage.pause_flushes();
+        nodes.is_paused = false;
+        nodes.send_vdl_and_read_floor(&all_nodes());
+        matches!(nodes.exit_error, Some(redoubt_node::ShardError::DiskFull))
+    });
+    assert!(is_refused);
+    assert!(footers(&nodes) == footers_before);
+    nodes.storage.set_capacity_bytes(None);
+    nodes.restart(0);
+    for node in all_nodes() {
+        (0..8).for_each(|page| nodes.check_page(node, page));
+    }
+}

@@ -1,7 +1,7 @@
 //! Tests that a page store which lacks recycled records is never trusted again, however often the shard restarts.
 
 use redoubt_io::block_on;
-use redoubt_node::image_offsets;
+use redoubt_node::{ShardError, image_offsets};
 
 use crate::log_recycling::{LONG_ITEM_BYTES, store_file};
 use crate::nodes::{ShardHarness, all_nodes};
@@ -175,16 +175,22 @@ fn a_lone_node_keeps_its_store_while_records_wait_for_a_new_log_file() {
     nodes.check_page(0, 7);
 }
 
+/// Startup could log the loss only with the write that overwrites a chunk, and that write may be torn.
 #[test]
-fn a_lone_node_that_starts_on_a_full_disk_drops_only_one_chunk() {
+fn startup_never_gives_up_a_store() {
     let mut nodes = ShardHarness::with_local_nodes(64, 1);
+    nodes.append_record(7, 100, &[0], false);
     (0..1000).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &[0], false));
     nodes.storage.kill(0);
-    nodes.storage.damage(&store_file(&nodes, 0), 0, &[0x77; 2 * SUPERBLOCK_BYTES]);
+    let file = store_file(&nodes, 0);
+    let intact = nodes.storage.durable_contents(&file).expect("it exists");
+    nodes.storage.damage(&file, 0, &[0x77; 2 * SUPERBLOCK_BYTES]);
     nodes.storage.set_capacity_bytes(Some(nodes.storage.used_bytes() + 2 * SUPERBLOCK_BYTES as u64));
-    let chunks_in_use = Vec::from_iter((0..6).map(|_| {
-        nodes.restart(0);
-        nodes.counters().chunks_in_use
-    }));
-    assert!(chunks_in_use.is_sorted() && chunks_in_use[4] == chunks_in_use[5], "{chunks_in_use:?}");
+    (0..6).for_each(|_| nodes.restart(0));
+    assert!(matches!(nodes.exit_error, Some(ShardError::DiskFull)), "{:?}", nodes.exit_error);
+    nodes.storage.set_capacity_bytes(None);
+    nodes.storage.damage(&file, 0, &intact);
+    restart_with_new_epoch(&mut nodes, 3);
+    assert_eq!(nodes.counters().unreadable_stores, 0);
+    nodes.check_page(0, 7);
 }
