@@ -143,6 +143,19 @@ fn deep_nesting_never_overflows_the_stack() {
         "10000",
     );
     check("SELECT repeat('(', 1000000)::jsonpath", STACK_DEPTH_ERROR);
+    // Dropping a tree and compiling a pattern must have enough stack at every depth of the parser and the evaluation.
+    for depth in (5000..10_000).step_by(250) {
+        let pattern = "repeat('(', 999) || 'a' || repeat(')', 999)";
+        let filter = format!("'?(@ like_regex \"{depth}|' || {pattern} || '\")'");
+        check(
+            &format!("SELECT (repeat('(', {depth}) || '$' || repeat('+1', 10001))::jsonpath"),
+            STACK_DEPTH_ERROR,
+        );
+        let path = format!(
+            "repeat('(', {depth}) || '$' || repeat('[*]', 2 * {depth}) || {filter} || repeat(')', {depth})"
+        );
+        check(&format!("SELECT jsonb_path_exists('\"a\"', ({path})::jsonpath)"), "t");
+    }
     check("SELECT ('$' || repeat('+1', 1000000))::jsonpath", STACK_DEPTH_ERROR);
     check("SELECT jsonb_path_exists('{}', ('$' || repeat('[*]', 1000000))::jsonpath)", STACK_DEPTH_ERROR);
     check("DO 'DECLARE r record = row(1); BEGIN LOOP r := row(r); END LOOP; END'", STACK_DEPTH_ERROR);

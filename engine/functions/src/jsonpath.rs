@@ -31,6 +31,19 @@ pub struct JsonPath {
 #[derive(Clone, Debug)]
 pub(crate) struct StepChain(pub(crate) Vec<Step>);
 
+impl Drop for StepChain {
+    #[recursive::recursive]
+    fn drop(&mut self) {
+        self.0.clear();
+    }
+}
+
+/// Runs one level of a recursion over a path, on a new stack segment if the stack is low. The reserve is large because
+/// the innermost level may compile a regular expression or compare documents, which recurse without a check.
+fn with_stack_reserve<T>(run: impl FnOnce() -> T) -> T {
+    stacker::maybe_grow(4 << 20, 16 << 20, run)
+}
+
 /// One item of a path.
 #[derive(Clone, Debug)]
 pub(crate) enum Step {

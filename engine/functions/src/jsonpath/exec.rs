@@ -154,7 +154,6 @@ impl<'a> Evaluation<'a, '_> {
         Ok(true)
     }
 
-    #[recursive::recursive]
     fn execute_with_depth_check(
         &mut self,
         steps: &[Step],
@@ -166,7 +165,7 @@ impl<'a> Evaluation<'a, '_> {
         let outcome = if self.depth > MAX_DEPTH {
             Err(crate::json::parse::stack_depth_error().into())
         } else {
-            self.execute_unwrapping(steps, item, found, unwrap)
+            super::with_stack_reserve(|| self.execute_unwrapping(steps, item, found, unwrap))
         };
         self.depth -= 1;
         outcome

@@ -4,7 +4,7 @@ use crate::io::invalid_syntax_error;
 use crate::json::parse::stack_depth_error;
 use crate::jsonpath::convert::Conversion;
 use crate::jsonpath::lex::{Lexeme, Lexer, Token, invalid_input_error, syntax_error_at};
-use crate::jsonpath::{BinaryOp, JsonPath, Method, RegexFlags, Step, StepChain, UnaryOp};
+use crate::jsonpath::{BinaryOp, JsonPath, Method, RegexFlags, Step, StepChain, UnaryOp, with_stack_reserve};
 use redoubt_error::{PgError, PgResult, code};
 
 /// How deeply filters, subscripts, signs and predicates may nest. Parentheses that only group do not count, because
@@ -158,7 +158,6 @@ impl Parser<'_> {
 
     /// Parses a nested expression, and enforces the limits on nesting. `is_level` says whether the expression that was
     /// just parsed counts toward [`MAX_LEVELS`].
-    #[recursive::recursive]
     fn parse_nested(
         &mut self,
         parse: fn(&mut Self) -> PgResult<ParsedExpr>,
@@ -169,7 +168,7 @@ impl Parser<'_> {
             return Err(stack_depth_error());
         }
         let levels_before = std::mem::take(&mut self.levels);
-        let parsed = parse(self)?;
+        let parsed = with_stack_reserve(|| parse(self))?;
         self.levels = levels_before.max(self.levels + usize::from(is_level(self, &parsed.chain.0)));
         self.text_depth -= 1;
         if self.levels > MAX_LEVELS { Err(stack_depth_error()) } else { Ok(parsed) }

@@ -11,8 +11,11 @@ type TruthValue = Option<bool>;
 
 impl<'a> Evaluation<'a, '_> {
     /// Evaluates a predicate for an item.
-    #[recursive::recursive]
     pub(crate) fn evaluate_predicate(&mut self, step: &Step, item: &Item<'a>) -> PathResult<TruthValue> {
+        super::with_stack_reserve(|| self.evaluate_predicate_step(step, item))
+    }
+
+    fn evaluate_predicate_step(&mut self, step: &Step, item: &Item<'a>) -> PathResult<TruthValue> {
         let truth_of = |this: &mut Self, chain: &StepChain| this.evaluate_predicate(&chain.0[0], item);
         Ok(match step {
             Step::Binary(BinaryOp::And, left, right) => match truth_of(self, left)? {

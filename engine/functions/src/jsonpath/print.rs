@@ -253,11 +253,12 @@ mod tests {
     }
 
     /// The cases are the text before and after the innermost operand, and how often they may be repeated.
-    const DEEPEST_PATHS: [(&str, &str, &str, usize); 11] = [
+    const DEEPEST_PATHS: [(&str, &str, &str, usize); 12] = [
         ("", "$", " + 1", 10_000),
         ("1 - (", "$", ")", 10_000),
         ("(", "$", " + 1).abs()", 10_000),
         ("", "$ == 1", " || $ == 1", 10_000),
+        ("(", "$", " == 1 && $ == 1).a", 10_000),
         ("-", "$", "", 1000),
         ("$[", "0", "]", 1000),
         ("$?(", "$", " == 1)", 1000),
@@ -269,19 +270,14 @@ mod tests {
 
     #[test]
     fn the_deepest_paths_can_be_read_again() {
-        let check = || {
-            for (before, operand, after, count) in DEEPEST_PATHS {
-                let parse = |count| {
-                    JsonPath::parse(&format!("{}{operand}{}", before.repeat(count), after.repeat(count)))
-                };
-                let path = parse(count).unwrap_or_else(|error| panic!("{before} {after}: {error:?}"));
-                for text in [path.to_exact_text(), path.to_string()] {
-                    assert!(JsonPath::parse(&text).is_ok(), "{before} {after}");
-                }
-                assert!(parse(count + 1).is_err(), "{before} {after}");
+        for (before, operand, after, count) in DEEPEST_PATHS {
+            let parse =
+                |count| JsonPath::parse(&format!("{}{operand}{}", before.repeat(count), after.repeat(count)));
+            let path = parse(count).unwrap_or_else(|error| panic!("{before} {after}: {error:?}"));
+            for text in [path.to_exact_text(), path.to_string()] {
+                assert!(JsonPath::parse(&text).is_ok(), "{before} {after}");
             }
-        };
-        let thread = std::thread::Builder::new().stack_size(8 << 20).spawn(check);
-        thread.expect("a thread starts").join().expect("the checks pass");
+            assert!(parse(count + 1).is_err(), "{before} {after}");
+        }
     }
 }
