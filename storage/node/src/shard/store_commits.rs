@@ -51,8 +51,13 @@ impl<S: Storage> Shard<S> {
     /// restart would serve outdated pages.
     pub(super) async fn prepare_to_retire_chunks(&self) -> bool {
         let lost = || self.nodes.iter().filter(|node| node.needs_rebuild.get());
-        let are_abandoned = lost().all(|node| node.lost_store_sequence.get() == ABANDONED_SEQUENCE);
-        if !are_abandoned && !self.may_abandon_lost_stores() {
+        let may_retire = if self.is_running.get() {
+            lost().next().is_none() || self.may_abandon_lost_stores()
+        } else {
+            // Startup could log a new loss only with the write that overwrites a retired chunk, which may be torn.
+            lost().all(|node| node.lost_store_sequence.get() == ABANDONED_SEQUENCE)
+        };
+        if !may_retire {
             return false;
         }
         lost().for_each(|node| node.lost_store_sequence.set(ABANDONED_SEQUENCE));
@@ -65,8 +70,6 @@ impl<S: Storage> Shard<S> {
     fn may_abandon_lost_stores(&self) -> bool {
         let has_peers = |core: &SegmentCore| core.control_state().membership.members().len() > 1;
         match self.nodes.as_slice() {
-            // Startup could log the loss only with the write that overwrites a retired chunk, which may be torn.
-            _ if !self.is_running.get() => false,
             // The peers may have lost their stores at the same time.
             [node] => self.is_log_full() && node.segments.borrow().values().all(has_peers),
             nodes => nodes.iter().any(|node| !node.needs_rebuild.get()),

@@ -141,6 +141,13 @@ fn a_lone_node_gives_up_its_store_only_when_its_log_is_full() {
         nodes.append_record(7, 200, &[0], true);
         (0..record_count).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &[0], true));
         assert_eq!(nodes.scl(0), nodes.last_lsn, "the node still accepts records");
+        if stays_lost {
+            let chunks_in_use = (0..1000).map(|n| {
+                nodes.append_record(n % 3, LONG_ITEM_BYTES, &[0], true);
+                nodes.counters().chunks_in_use
+            });
+            assert!(chunks_in_use.max() > Some(3), "the node keeps records for its peers");
+        }
         nodes.storage.damage(&file, 0, &intact);
         restart_with_new_epoch(&mut nodes, 4);
         assert_eq!(nodes.counters().unreadable_stores, u64::from(stays_lost));
