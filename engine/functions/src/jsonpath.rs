@@ -16,7 +16,7 @@ use crate::io::TypeIo;
 use crate::io::binary::{BinaryReader, validate_client_text};
 use crate::jsonpath::parse::parse;
 use crate::numeric::Numeric;
-use crate::{Datum, Env};
+use crate::{Datum, Env, memory};
 use redoubt_error::{PgError, PgResult};
 
 /// A parsed `jsonpath` expression.
@@ -39,9 +39,15 @@ impl Drop for StepChain {
 }
 
 /// Runs one level of a recursion over a path, on a new stack segment if the stack is low. The reserve is large because
-/// the innermost level may compile a regular expression or compare documents, which recurse without a check.
-fn with_stack_reserve<T>(run: impl FnOnce() -> T) -> T {
-    stacker::maybe_grow(4 << 20, 16 << 20, run)
+/// the innermost level may compile a regular expression or walk a document, which recurse without a check.
+fn with_stack_reserve<T, E: From<PgError>>(run: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
+    const RESERVE_BYTES: usize = 4 << 20;
+    const SEGMENT_BYTES: usize = 16 << 20;
+    match stacker::remaining_stack() {
+        Some(RESERVE_BYTES..) => run(),
+        _ if memory::can_map_call_stack(SEGMENT_BYTES) => stacker::grow(SEGMENT_BYTES, run),
+        _ => Err(memory::out_of_memory().into()),
+    }
 }
 
 /// One item of a path.
