@@ -195,11 +195,14 @@ impl World {
 
     /// Whether all segments that a host lost in a wipe have been replaced. True if it was never wiped.
     pub(crate) fn is_repaired(&self, host: usize) -> bool {
-        let wiped_before = self.host_states[host].next_segment_id_at_wipe;
+        let place = &self.host_states[host];
+        if !place.was_wiped {
+            return true;
+        }
+        let on_new_disk = place.host.requested_segments();
         let is_settled =
             |pg: PgId| self.metadata.memberships[pg.get() as usize].quorum_alternatives().len() == 1;
-        wiped_before == 0
-            || self.segments_on_host(host).iter().all(|a| a.segment.get() >= wiped_before && is_settled(a.pg))
+        self.segments_on_host(host).iter().all(|a| on_new_disk.contains(&a.segment) && is_settled(a.pg))
     }
 
     fn corrupt_sector(&mut self, host: usize) {
@@ -288,7 +291,7 @@ impl World {
         let disk = SimDisk::new(self.flush_bug);
         disk.inner().pause_flushes();
         self.host_states[host].host = Host::new(disk, host, hosts, options);
-        self.host_states[host].next_segment_id_at_wipe = self.metadata.next_segment_id;
+        self.host_states[host].was_wiped = true;
         let away_us = self.fault_rng.next_between(1_000, 50_000);
         self.schedule(away_us, Event::StartHost { host });
     }

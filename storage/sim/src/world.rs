@@ -82,9 +82,8 @@ pub(crate) struct HostState {
     pub(crate) is_paused: bool,
     /// Whether part of the host's disk was corrupted, so that the host may never serve again.
     pub(crate) is_damaged: bool,
-    /// The next unassigned segment ID at the time when the host's disk was wiped. The host's segments with lower IDs
-    /// are lost.
-    pub(crate) next_segment_id_at_wipe: u64,
+    /// Whether the host has ever lost its disk.
+    pub(crate) was_wiped: bool,
     pub(crate) is_disk_full: bool,
     /// Whether the host can no longer be started.
     pub(crate) is_dead: bool,
@@ -148,7 +147,7 @@ impl World {
             flush_slowdown_factor: 1,
             is_paused: false,
             is_damaged: false,
-            next_segment_id_at_wipe: 0,
+            was_wiped: false,
             is_disk_full: false,
             is_dead: false,
             start_count: 0,

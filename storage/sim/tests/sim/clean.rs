@@ -212,6 +212,13 @@ fn a_host_counts_as_damaged_until_its_new_segments_have_caught_up() {
     assert_eq!(run(3_040_502, &options, Trace::Off).failure, None);
 }
 
+/// In this seed a writer obtains a segment ID before a disk is wiped, and uses it for a replacement on the new disk.
+#[test]
+fn a_segment_on_a_new_disk_is_not_lost_even_if_its_id_is_older() {
+    let options = Options { has_tail_segments: true, ..Options::default() };
+    assert_eq!(run(15_000_394, &options, Trace::Off).failure, None);
+}
+
 #[test]
 fn a_shared_log_with_page_discards_survives_all_disk_faults() {
     let mut total = EventCoverage::default();
