@@ -68,15 +68,9 @@ impl WorldConfig {
                 let drawn = [150, 600, 5000][rng.next_below(3)];
                 if shares_small_log { SHARED_LOG_ALLOCATION_LIMIT } else { drawn }
             },
-            log_chunk_count: match is_tight {
-                // Every start of a host begins a new chunk, and a recovery has to copy records before any chunk is
-                // freed.
-                true if plan.nodes_share_one_log => [8, 10, 12][rng.next_below(3)],
-                // A real log never has fewer than eight chunks. In runs where no host is killed, fewer must suffice.
-                true if plan.is_scripted || plan.has_tail_segments => [8, 10, 12][rng.next_below(3)],
-                true => [5, 8, 12][rng.next_below(3)],
-                false => LARGE_LOG_CHUNKS,
-            },
+            // A real log never has fewer than eight chunks. After a restart, four can be unavailable for the records
+            // above VDL: the reserve of two, the new chunk, and the one before it.
+            log_chunk_count: if is_tight { [8, 10, 12][rng.next_below(3)] } else { LARGE_LOG_CHUNKS },
             max_padding_bytes: if is_busy { 3500 } else { [20, 400][rng.next_below(2)] },
             mtr_interval_us: if is_busy { 400 } else { [500, 1000, 3000][rng.next_below(3)] },
             flush_us: [100, 300, 1000][rng.next_below(3)] * plan.slowdown_factor,

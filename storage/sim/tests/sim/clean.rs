@@ -196,6 +196,14 @@ fn a_drawn_layout_with_a_shared_small_log_limits_the_writer() {
     }
 }
 
+/// In this seed the records above VDL lie in two chunks when the host restarts. A log of five chunks would have no room
+/// for the recovery's copies.
+#[test]
+fn a_small_log_has_room_for_a_recovery_after_a_restart() {
+    let options = Options { has_cold_pages: true, has_page_discards: true, ..Options::default() };
+    assert_eq!(run(16_002_601, &options, Trace::Off).failure, None);
+}
+
 /// In this seed a disk is corrupted after a replacement segment was created on it, and before the metadata lists that
 /// segment.
 #[test]
