@@ -213,6 +213,9 @@ impl World {
         let at = self.computes.len() - 1;
         let epoch = self.computes[at].epoch;
         let vdl = self.computes[at].writer.as_ref().expect("it is open").vdl();
+        // The workload also reads from hosts that are lost, which never respond. Its reads must not be awaited, and
+        // their responses must not make up for a refused read.
+        self.is_reading_all_pages = true;
         self.computes[at].abandon_reads();
         let before = self.coverage.event_count("page read and compared");
         let mut asked = 0;
@@ -233,6 +236,6 @@ impl World {
             self.run_until(self.now_us + 10_000);
         }
         let compared = self.coverage.event_count("page read and compared") - before;
-        assert!(compared >= asked, "{} of {asked} reads were refused at the end", asked - compared);
+        assert!(compared == asked, "{} of {asked} reads were refused at the end", asked - compared);
     }
 }

@@ -192,7 +192,7 @@ impl World {
                 );
             }
         }
-        if self.rng.chance_permille(300) {
+        if !self.is_reading_all_pages && self.rng.chance_permille(300) {
             self.read_random_page(at);
         }
         self.send_writer_messages(epoch);

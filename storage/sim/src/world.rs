@@ -114,6 +114,8 @@ pub struct World {
     /// The number of events handled so far.
     pub events_handled: u64,
     pub(crate) is_in_fault_free_phase: bool,
+    /// Whether the final check is reading every page. The workload sends no reads then.
+    pub(crate) is_reading_all_pages: bool,
     pub(crate) flush_bug: FlushBug,
     /// The last status that each segment reported to the simulation.
     pub(crate) statuses: BTreeMap<SegmentId, redoubt_protocol::Status>,
@@ -177,6 +179,7 @@ impl World {
             trace,
             events_handled: 0,
             is_in_fault_free_phase: false,
+            is_reading_all_pages: false,
             flush_bug,
             statuses: BTreeMap::new(),
             fault_plan: plan,
