@@ -244,6 +244,9 @@ impl<S: Storage> Shard<S> {
         let mut obsolete = self.log.full_chunks();
         obsolete.pop();
         obsolete.retain(|chunk| self.is_fully_coalesced(chunk));
+        if self.are_all_stores_lost() {
+            obsolete.truncate(1);
+        }
         if !obsolete.is_empty() && self.prepare_to_retire_chunks().await {
             obsolete.iter().for_each(|chunk| self.log.retire(chunk.generation));
         }

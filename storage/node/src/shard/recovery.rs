@@ -172,6 +172,12 @@ impl<S: Storage> Shard<S> {
     async fn free_chunk_for_startup(&self, keep: LogGeneration) -> Result<(), ShardError> {
         let may_go = |chunk: &crate::log::ring::Chunk| chunk.generation < keep;
         for chunk in self.log.full_chunks() {
+            if self.are_all_stores_lost() {
+                self.log.recycle_retired_chunks();
+                if self.log.ensure_free_chunks(1).await? {
+                    break;
+                }
+            }
             if may_go(&chunk) && self.is_fully_coalesced(&chunk) && self.prepare_to_retire_chunks().await {
                 self.log.retire(chunk.generation);
             }

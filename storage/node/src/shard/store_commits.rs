@@ -65,6 +65,12 @@ impl<S: Storage> Shard<S> {
         !self.is_closed.get()
     }
 
+    /// Whether the log holds the shard's only copy of its records. A peer that lags may need any of them, so a chunk is
+    /// then retired only when its space is needed.
+    pub(super) fn are_all_stores_lost(&self) -> bool {
+        self.nodes.iter().all(|node| node.needs_rebuild.get())
+    }
+
     /// Whether the log may drop records that a lost page store still needs. Keeping them loses nothing if the device
     /// recovers.
     fn may_abandon_lost_stores(&self) -> bool {
@@ -72,7 +78,7 @@ impl<S: Storage> Shard<S> {
         match self.nodes.as_slice() {
             // The peers may have lost their stores at the same time.
             [node] => self.is_log_full() && node.segments.borrow().values().all(has_peers),
-            nodes => nodes.iter().any(|node| !node.needs_rebuild.get()),
+            _ => !self.are_all_stores_lost(),
         }
     }
 }

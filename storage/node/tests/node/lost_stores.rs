@@ -141,13 +141,6 @@ fn a_lone_node_gives_up_its_store_only_when_its_log_is_full() {
         nodes.append_record(7, 200, &[0], true);
         (0..record_count).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &[0], true));
         assert_eq!(nodes.scl(0), nodes.last_lsn, "the node still accepts records");
-        if stays_lost {
-            let chunks_in_use = (0..1000).map(|n| {
-                nodes.append_record(n % 3, LONG_ITEM_BYTES, &[0], true);
-                nodes.counters().chunks_in_use
-            });
-            assert!(chunks_in_use.max() > Some(3), "the node keeps records for its peers");
-        }
         nodes.storage.damage(&file, 0, &intact);
         restart_with_new_epoch(&mut nodes, 4);
         assert_eq!(nodes.counters().unreadable_stores, u64::from(stays_lost));
@@ -155,6 +148,26 @@ fn a_lone_node_gives_up_its_store_only_when_its_log_is_full() {
             nodes.check_page(0, 7);
         }
     }
+}
+
+/// The node still counts toward write quorums, so a peer that lags may need any of its recent records.
+#[test]
+fn a_lone_node_without_a_store_drops_only_the_chunks_whose_space_it_needs() {
+    let mut nodes = ShardHarness::with_local_nodes(12, 1);
+    (0..1000).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &[0], true));
+    nodes.storage.kill(0);
+    nodes.storage.damage(&store_file(&nodes, 0), 0, &[0x77; 2 * SUPERBLOCK_BYTES]);
+    restart_with_new_epoch(&mut nodes, 3);
+    (0..6000).for_each(|n| nodes.append_record(n % 3, LONG_ITEM_BYTES, &[0], true));
+    let chunks_in_use = (0..3000).map(|n| {
+        nodes.append_record(n % 3, LONG_ITEM_BYTES, &[0], true);
+        nodes.counters().chunks_in_use
+    });
+    let fewest_while_running = chunks_in_use.min().expect("records were appended");
+    restart_with_new_epoch(&mut nodes, 4);
+    assert_eq!((nodes.scl(0), nodes.counters().unreadable_stores), (nodes.last_lsn, 1));
+    let after_restart = nodes.counters().chunks_in_use;
+    assert!(fewest_while_running.min(after_restart) >= 8, "{fewest_while_running}, then {after_restart}");
 }
 
 /// After a restart, records wait briefly while the reserve of log files is replenished. The log is not full then.
