@@ -56,7 +56,8 @@ impl EmbeddedOptions {
     /// must hold both in every copy. Another factor of two allows for headers, indexes and padding.
     pub(crate) fn writer_options_for_log(&self) -> WriterOptions {
         let ShardOptions { log_bytes, chunk_bytes, .. } = self.shard_options;
-        let usable_bytes = log_bytes.saturating_sub(((RESERVED_CHUNKS + 1) * chunk_bytes) as u64);
+        // Besides the reserve, a restart takes a new chunk and keeps the one before it.
+        let usable_bytes = log_bytes.saturating_sub(((RESERVED_CHUNKS + 2) * chunk_bytes) as u64);
         let limit_bytes = (usable_bytes / (4 * self.copies.count() as u64)).max(MIN_UNACKED_LIMIT_BYTES);
         WriterOptions {
             max_unacked_bytes: self.writer_options.max_unacked_bytes.min(limit_bytes),
@@ -105,6 +106,20 @@ impl Default for EmbeddedOptions {
             writer_options: WriterOptions::default(),
             io_backend: IoBackend::Portable,
             on_failure: FailureAction::StopProcess,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_small_log_lowers_the_limit_on_unacknowledged_bytes() {
+        for (log_mb, limit_kb) in [(128, 2730), (816, 32_085), (832, 32_768), (2048, 32_768)] {
+            let mut options = EmbeddedOptions::default();
+            options.shard_options.log_bytes = log_mb << 20;
+            assert_eq!(options.writer_options_for_log().max_unacked_bytes >> 10, limit_kb, "{log_mb} MB");
         }
     }
 }
