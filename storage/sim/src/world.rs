@@ -114,7 +114,7 @@ pub struct World {
     /// The number of events handled so far.
     pub events_handled: u64,
     pub(crate) is_in_fault_free_phase: bool,
-    /// Whether the final check is reading every page. The workload sends no reads then.
+    /// Whether the final check has begun to read every page. The workload sends no more reads after that.
     pub(crate) is_reading_all_pages: bool,
     pub(crate) flush_bug: FlushBug,
     /// The last status that each segment reported to the simulation.
