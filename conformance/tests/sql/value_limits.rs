@@ -111,30 +111,18 @@ fn generated_statement(head: &str, part: &str, n: u32, tail: &str) -> String {
     format!("DO $$ BEGIN EXECUTE '{head}' || ({parts}) || '{tail}'; END $$")
 }
 
+const STACK_DEPTH_ERROR: &str = "stack depth";
+
+/// Checks that a statement returns `expect`, or fails with a message that contains it.
+fn check_result_or_error(server: &Server, statement: &str, expect: &str) {
+    let (Ok(answer) | Err(answer)) = server.try_psql(&format!("SET statement_timeout = '60s'; {statement}"));
+    assert!(answer == expect || expect.len() > 8 && answer.contains(expect), "{statement}: {answer}");
+}
+
 #[test]
-fn deep_nesting_never_overflows_the_stack() {
-    const STACK_DEPTH_ERROR: &str = "stack depth";
-    const TOO_COMPLEX_ERROR: &str = "too complex";
-    let server = Server::start(&scratch_dir("deep").join("data"));
-    let check = |statement: &str, expect: &str| {
-        let (Ok(answer) | Err(answer)) =
-            server.try_psql(&format!("SET statement_timeout = '60s'; {statement}"));
-        assert!(answer == expect || expect.len() > 8 && answer.contains(expect), "{statement}: {answer}");
-    };
-    check("SELECT regexp_match(repeat('ab', 200000) || 'c', '(.)*')", "{c}");
-    check(r"SELECT repeat('a', 200000) ~ '^(a)\1*$'", "t");
-    check("SELECT repeat('a', 200000) LIKE repeat('%a', 200000)", "t");
-    check("SELECT regexp_match('a', repeat('(?:', 999) || '(a)' || repeat(')?', 999))", "{a}");
-    check("SELECT 'a' ~ (repeat('(', 1000000) || 'a' || repeat(')', 1000000))", TOO_COMPLEX_ERROR);
-    check(
-        r"SELECT 'a' ~ ('(?b)' || repeat('\(', 1000000) || 'a' || repeat('\)', 1000000))",
-        TOO_COMPLEX_ERROR,
-    );
-    check("SELECT 'a' ~ (repeat('(', 40) || 'a' || repeat(')+', 40))", TOO_COMPLEX_ERROR);
-    check(
-        r"SELECT 'a' ~ ('(a)' || string_agg(format('(\%s\%1$s)', i), '')) FROM generate_series(1, 40) i",
-        TOO_COMPLEX_ERROR,
-    );
+fn deep_jsonpaths_never_overflow_the_stack() {
+    let server = Server::start(&scratch_dir("deep-jsonpaths").join("data"));
+    let check = |statement: &str, expect: &str| check_result_or_error(&server, statement, expect);
     check("SELECT length(('$' || repeat('+1', 10000))::jsonpath::text)", "60001");
     check("SELECT jsonb_path_query('0', ('$' || repeat('+1', 10000))::jsonpath)", "10000");
     check("SELECT jsonb_path_query('0', ('$' || repeat('+1', 10000))::jsonpath::text::jsonpath)", "10000");
@@ -158,6 +146,27 @@ fn deep_nesting_never_overflows_the_stack() {
     }
     check("SELECT ('$' || repeat('+1', 1000000))::jsonpath", STACK_DEPTH_ERROR);
     check("SELECT jsonb_path_exists('{}', ('$' || repeat('[*]', 1000000))::jsonpath)", STACK_DEPTH_ERROR);
+}
+
+#[test]
+fn deep_nesting_never_overflows_the_stack() {
+    const TOO_COMPLEX_ERROR: &str = "too complex";
+    let server = Server::start(&scratch_dir("deep").join("data"));
+    let check = |statement: &str, expect: &str| check_result_or_error(&server, statement, expect);
+    check("SELECT regexp_match(repeat('ab', 200000) || 'c', '(.)*')", "{c}");
+    check(r"SELECT repeat('a', 200000) ~ '^(a)\1*$'", "t");
+    check("SELECT repeat('a', 200000) LIKE repeat('%a', 200000)", "t");
+    check("SELECT regexp_match('a', repeat('(?:', 999) || '(a)' || repeat(')?', 999))", "{a}");
+    check("SELECT 'a' ~ (repeat('(', 1000000) || 'a' || repeat(')', 1000000))", TOO_COMPLEX_ERROR);
+    check(
+        r"SELECT 'a' ~ ('(?b)' || repeat('\(', 1000000) || 'a' || repeat('\)', 1000000))",
+        TOO_COMPLEX_ERROR,
+    );
+    check("SELECT 'a' ~ (repeat('(', 40) || 'a' || repeat(')+', 40))", TOO_COMPLEX_ERROR);
+    check(
+        r"SELECT 'a' ~ ('(a)' || string_agg(format('(\%s\%1$s)', i), '')) FROM generate_series(1, 40) i",
+        TOO_COMPLEX_ERROR,
+    );
     check("DO 'DECLARE r record = row(1); BEGIN LOOP r := row(r); END LOOP; END'", STACK_DEPTH_ERROR);
     check(
         "DO 'DECLARE r record = row(1); BEGIN LOOP SELECT r AS f, 1 INTO r; END LOOP; END'",
