@@ -106,9 +106,9 @@ test-install:
 	cargo install --locked --git file://$(CURDIR) --rev $$(git rev-parse HEAD) --root $$root --target-dir $(CARGO_TARGET_DIR) redoubt; \
 	REDOUBT_BIN=$$root/bin/redoubt cargo test --workspace --test server package::
 
-LAST_RELEASE := d0082faa
+LAST_RELEASE := 8fe98e04
 # The releases of the other PREVIOUS_RELEASE_FORMATS in src/admin/upgrade.rs.
-EARLIER_RELEASES := 0ded7d1c c1547efa
+EARLIER_RELEASES := d0082faa 0ded7d1c c1547efa
 .PHONY: test-upgrade
 test-upgrade: build
 	@tools/install-client

@@ -50,12 +50,13 @@ struct RollingUpgrade<'a> {
     on_event: &'a dyn Fn(UpgradeEvent<'_>) -> Result<()>,
 }
 
-/// The format and protocol versions of releases 0.3.0 to 0.5.0. This binary can upgrade clusters of those releases one
+/// The format and protocol versions of releases 0.3.0 to 0.6.0. This binary can upgrade clusters of those releases one
 /// member at a time.
-const PREVIOUS_RELEASE_FORMATS: [&str; 3] = [
+const PREVIOUS_RELEASE_FORMATS: [&str; 4] = [
     "directory 4, catalog 3, storage protocol 3, instance protocol 3",
     "directory 5, catalog 4, storage protocol 3, instance protocol 3",
     "directory 6, catalog 5, storage protocol 3, instance protocol 3",
+    "directory 7, catalog 6, storage protocol 3, instance protocol 3",
 ];
 
 /// Returns the format and protocol versions of the clusters that this binary can join, one set per line. If `all` is

@@ -33,8 +33,8 @@ use std::path::{Path, PathBuf};
 
 /// The directory format version that this binary writes. Since version 3 a node may have several shards, and nodes may
 /// share page stores. Since 4 the catalogs store definitions as trees. Since 5 `jsonb` uses PostgreSQL's hash. Since 6
-/// a row may contain compressed values. Version 7 covers all changes since release 0.5.0.
-pub const FORMAT_VERSION: u32 = 7;
+/// a row may contain compressed values. Release 0.6.0 wrote version 7, and 8 covers all changes since.
+pub const FORMAT_VERSION: u32 = 8;
 /// The oldest format version that this binary reads.
 const OLDEST_FORMAT_VERSION: u32 = 2;
 pub(crate) const VERSION_FILE: &str = "REDOUBT_VERSION";

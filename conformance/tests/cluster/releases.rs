@@ -98,7 +98,7 @@ fn every_process_layout_upgrades_from_the_last_release_under_load() {
             command_output(Command::new(&binary).args(Server::command(&dir, port, mode).get_args()))
                 .expect_err("refused")
         };
-        assert!(start_old().contains("has format version 7"));
+        assert!(start_old().contains("has format version 8"));
         if mode.is_empty() {
             // Simulate a machine that missed the upgrade.
             fs::write(dir.join("REDOUBT_VERSION"), "4\n").expect("written");

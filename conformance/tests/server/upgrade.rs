@@ -58,7 +58,7 @@ fn check_old_directory(name: &str, arguments: &[&str]) {
     assert_eq!(server.psql("SELECT count(name) FROM shop.spending"), "40", "the view is bound");
     assert_eq!(server.stop(), Some(0));
     let version = fs::read_to_string(dir.join("REDOUBT_VERSION")).expect("a cluster");
-    assert!(version.starts_with("7\n"), "an older server must refuse it now: {version}");
+    assert!(version.starts_with("8\n"), "an older server must refuse it now: {version}");
     let more = ["-c", "redoubt.shards=2", "-c", "redoubt.log_lazy_size=16MB"];
     let server = Server::start_with(&dir, unused_port(), &[arguments, &more].concat());
     assert_eq!(server.psql("SELECT count(*) FROM shop.customers"), "41");
@@ -207,7 +207,7 @@ fn a_format_3_standby_updates_its_version_file_and_reads_unbound_definitions() {
     let standby = Server::start(&new);
     assert_eq!(standby.psql("SELECT n FROM lists WHERE pg_catalog.cardinality(a) = 1"), "1");
     standby.assert_integrity();
-    assert_eq!(fs::read_to_string(version).expect("a cluster"), "7\nembedded\n");
+    assert_eq!(fs::read_to_string(version).expect("a cluster"), "8\nembedded\n");
 }
 
 #[test]

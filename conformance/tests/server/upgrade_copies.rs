@@ -105,7 +105,7 @@ fn a_standby_from_an_old_release_serves_queries_and_can_be_promoted() {
     for copies in FIXTURES.map(CopiesFixture::from_fixture) {
         let server = copies.start("standby", &[]);
         let version = fs::read_to_string(copies.0.join("standby/REDOUBT_VERSION")).expect("a cluster");
-        assert_eq!(version, "7\nembedded\n");
+        assert_eq!(version, "8\nembedded\n");
         wait_until("its own log is replayed", || server.psql("SELECT count(*) FROM steps") == "3");
         check_applied_steps(&server, "parent snapshot standby");
         copies.run_redoubt("ctl promote --allow-data-loss -D standby");

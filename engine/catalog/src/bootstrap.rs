@@ -15,7 +15,7 @@ use redoubt_txn::{Isolation, Txn};
 
 /// The catalog version that a binary must support to write a volume or to replicate from its writer. A binary refuses
 /// to open a volume with a later version. Changes to the initial data do not need a new version.
-pub const CATALOG_VERSION: u64 = 6;
+pub const CATALOG_VERSION: u64 = 7;
 /// The oldest catalog version that this binary can open. Volumes up to format 4 have this version. The catalog layout
 /// has not changed since. The version was raised because the binaries that wrote those volumes would misread the data
 /// that is written now.
