@@ -99,10 +99,10 @@ COPY t (a, b) FROM stdin WHERE a % 2 = 0 AND b <> 'skip';
 24	yes
 \.
 SELECT a, b FROM t WHERE a >= 20 ORDER BY a;
-COPY t FROM stdin WHERE x > 1;
-COPY t FROM stdin WHERE a;
-COPY t FROM stdin WHERE a IN (SELECT 1);
-COPY t FROM stdin WHERE sum(a) > 1;
+\copy t FROM '/dev/null' WHERE x > 1
+\copy t FROM '/dev/null' WHERE a
+\copy t FROM '/dev/null' WHERE a IN (SELECT 1)
+\copy t FROM '/dev/null' WHERE sum(a) > 1
 
 -- Generated columns and identity
 CREATE TABLE g (a int);
@@ -112,9 +112,9 @@ COPY g FROM stdin;
 \.
 SELECT * FROM g ORDER BY a;
 COPY g TO stdout;
-COPY g (b) FROM stdin;
+\copy g (b) FROM '/dev/null'
 COPY g (b) TO stdout;
-COPY g FROM stdin WHERE b > 1;
+\copy g FROM '/dev/null' WHERE b > 1
 
 -- Foreign keys
 CREATE TABLE parent (id int);
@@ -132,29 +132,29 @@ COPY child FROM stdin;
 SELECT * FROM child ORDER BY id;
 
 -- Options that do not fit
-COPY t FROM stdin (FORMAT 'x');
-COPY t FROM stdin (DELIMITER 'ab');
-COPY t FROM stdin (FORMAT csv, FORMAT csv);
-COPY t FROM stdin (bogus 1);
-COPY t FROM stdin (HEADER 3);
-COPY t FROM stdin (HEADER match, FORMAT binary);
+\copy t FROM '/dev/null' (FORMAT 'x')
+\copy t FROM '/dev/null' (DELIMITER 'ab')
+\copy t FROM '/dev/null' (FORMAT csv, FORMAT csv)
+\copy t FROM '/dev/null' (bogus 1)
+\copy t FROM '/dev/null' (HEADER 3)
+\copy t FROM '/dev/null' (HEADER match, FORMAT binary)
 COPY t TO stdout (HEADER match);
-COPY t FROM stdin (FORCE_QUOTE (a));
-COPY t FROM stdin (FORMAT csv, QUOTE 'xy');
-COPY t FROM stdin (ESCAPE 'x');
+\copy t FROM '/dev/null' (FORCE_QUOTE (a))
+\copy t FROM '/dev/null' (FORMAT csv, QUOTE 'xy')
+\copy t FROM '/dev/null' (ESCAPE 'x')
 COPY t TO stdout (FORMAT csv, FORCE_NULL (a));
-COPY t FROM stdin (FORMAT binary, DELIMITER 'x');
-COPY t FROM stdin (DELIMITER 'a');
-COPY t FROM stdin (NULL E'\n');
-COPY t FROM stdin (NULL 'a,', FORMAT csv);
-COPY t FROM stdin (DELIMITER '"', FORMAT csv);
-COPY t FROM stdin (ENCODING 'foo');
-COPY t FROM stdin (FORMAT csv, FORCE_NULL a);
-COPY t FROM stdin (FORMAT csv, FORCE_NULL (z));
-COPY t (a) FROM stdin (FORMAT csv, FORCE_NULL (b));
-COPY t (a, a) FROM stdin;
-COPY t (z) FROM stdin;
-COPY nope FROM stdin;
+\copy t FROM '/dev/null' (FORMAT binary, DELIMITER 'x')
+\copy t FROM '/dev/null' (DELIMITER 'a')
+\copy t FROM '/dev/null' (NULL E'\n')
+\copy t FROM '/dev/null' (NULL 'a,', FORMAT csv)
+\copy t FROM '/dev/null' (DELIMITER '"', FORMAT csv)
+\copy t FROM '/dev/null' (ENCODING 'foo')
+\copy t FROM '/dev/null' (FORMAT csv, FORCE_NULL a)
+\copy t FROM '/dev/null' (FORMAT csv, FORCE_NULL (z))
+\copy t (a) FROM '/dev/null' (FORMAT csv, FORCE_NULL (b))
+\copy t (a, a) FROM '/dev/null'
+\copy t (z) FROM '/dev/null'
+\copy nope FROM '/dev/null'
 COPY nope.nope TO stdout;
 COPY (INSERT INTO t VALUES (1)) TO stdout;
 COPY t TO 'relative';
@@ -173,6 +173,6 @@ SELECT count(*) FROM parent;
 ROLLBACK;
 SELECT count(*) FROM parent;
 BEGIN READ ONLY;
-COPY parent FROM stdin;
+\copy parent FROM '/dev/null'
 ROLLBACK;
 SELECT 1 \; COPY parent TO stdout \; SELECT 2;

@@ -39,7 +39,7 @@ select id from doc for update;
 -- One cached plan must not serve two users.
 select ids(), owners_ids(), ids();
 copy doc (id) to stdout;
-copy doc (id) from stdin;
+\copy doc (id) from '/dev/null'
 -- Only leakproof conditions may use an index.
 set enable_seqscan = off;
 set role rls_owner;
