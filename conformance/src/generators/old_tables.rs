@@ -13,8 +13,14 @@ use std::io::Write;
 use std::process::Stdio;
 
 /// One archived data directory of each storage format, in `conformance/upgrade`. All are for PostgreSQL version 15.
-pub const OLD_DIRECTORIES: &[&str] =
-    &["format-6-aged", "format-5-aged", "format-4-keys", "format-3-embedded", "format-2-embedded"];
+pub const OLD_DIRECTORIES: &[&str] = &[
+    "format-7-aged",
+    "format-6-aged",
+    "format-5-aged",
+    "format-4-keys",
+    "format-3-embedded",
+    "format-2-embedded",
+];
 
 const STEPS_PER_TABLE: usize = 16;
 

@@ -390,8 +390,17 @@ fn nodes_of_the_last_release_are_reported_and_keep_serving() {
     fs::write(home.dir.join("REDOUBT_VERSION"), format!("{} processes\n", storage_format(&old)))
         .expect("written");
     let _node = home.restart_node(&old, 3);
-    for (words, exit_code) in [("check --copies", 1), ("check", 0)] {
-        home.assert_ctl_output(words, exit_code, "NOT COMPARED: node 3: it runs release 0.5.0 or earlier");
+    // Release 0.6.0, which has format 7, was the first to compare copies.
+    if storage_format(&old).parse::<u32>().expect("a number") >= 7 {
+        assert!(!home.run_ctl("check --copies", 0).contains("NOT COMPARED"));
+    } else {
+        for (words, exit_code) in [("check --copies", 1), ("check", 0)] {
+            home.assert_ctl_output(
+                words,
+                exit_code,
+                "NOT COMPARED: node 3: it runs release 0.5.0 or earlier",
+            );
+        }
     }
     home.kill_node(1);
     home.kill_node(5);

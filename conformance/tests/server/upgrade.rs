@@ -85,6 +85,29 @@ fn format_6_directories_open() {
 }
 
 #[test]
+fn format_7_directories_open() {
+    check_old_directory("format-7-embedded", &[]);
+    check_old_directory("format-7-processes", &["--processes"]);
+}
+
+#[test]
+fn the_archive_of_format_7_is_restored_whole_and_writable() {
+    let dir = unpack_old_directory("format-7-definitions");
+    let new = dir.with_file_name("new");
+    let mut restore = Command::new(redoubt_conformance::redoubt_binary());
+    restore.args(["restore", "--from"]).arg(&dir).arg("-D").arg(&new);
+    assert!(restore.status().expect("the binary starts").success());
+    let servers = [dir, new].map(|dir| Server::start(&dir));
+    assert_eq!(dump(&servers[0]), dump(&servers[1]));
+    for server in servers {
+        let error = server.try_psql("INSERT INTO lists VALUES ('{2}')").expect_err("the index has its keys");
+        assert!(error.contains("one_of_each_length"), "{error}");
+        assert_eq!(server.psql("UPDATE lists SET a = '{2}' RETURNING a"), "{2}");
+        server.assert_integrity();
+    }
+}
+
+#[test]
 fn views_of_format_6_keep_their_rows_when_they_are_restored() {
     let server = Server::start(&unpack_old_directory("format-6-views"));
     let restored = Server::start(&scratch_dir("restored-views").join("data"));
