@@ -66,6 +66,23 @@ fn check_script_group(name: &str) {
     check_scripts(dealt.filter(|(_, part)| **part == name).map(|(script, _)| script).collect(), &[]);
 }
 
+/// After a refused COPY FROM STDIN, psql 15.20 skips the script up to the next `\.`, and 15.18 does not.
+#[test]
+fn every_copy_from_stdin_has_its_end_marker() {
+    for script in script_paths() {
+        let text =
+            String::from_utf8_lossy(&fs::read(&script).expect("the script can be read")).to_lowercase();
+        let copies =
+            text.lines().filter(|line| !line.starts_with("--") && line.contains("from stdin")).count();
+        let markers = text.lines().filter(|line| line.starts_with("\\.")).count();
+        assert!(
+            copies <= markers,
+            "{}: for a COPY that is refused, use \\copy from '/dev/null'",
+            script.display()
+        );
+    }
+}
+
 #[test]
 fn rechecking_every_row_and_looking_ahead_do_not_change_results() {
     const SETTINGS: &[&str] = &["-c", "redoubt.recheck_all_rows=on", "-c", "redoubt.always_look_ahead=on"];
