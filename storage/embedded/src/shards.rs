@@ -131,7 +131,10 @@ impl RunningShards {
                     let Either::Left((ended, _)) = select(shards, work).await;
                     ended
                 };
-                let driven = pinned.and_then(|()| storage.drive(life));
+                // SAFETY: the future creates all its `Rc`s and cells itself, and keeps them to itself. The thread-locals
+                // of the nodes and the transports are scratch space or flags that no poll leaves borrowed.
+                #[expect(unsafe_code, reason = "a committing session may poll the shards")]
+                let driven = pinned.and_then(|()| unsafe { storage.drive(life) });
                 let result = driven.unwrap_or_else(|error| Err(error.into()));
                 on_end(&result);
                 result

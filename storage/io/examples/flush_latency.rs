@@ -44,7 +44,10 @@ fn main() {
                 }
                 taken_us
             };
-            taken_us[at].extend(storage.drive(turn).expect("an executor"));
+            // SAFETY: the future shares nothing with a thread-local.
+            #[expect(unsafe_code, reason = "the future may change threads")]
+            let taken = unsafe { storage.drive(turn) };
+            taken_us[at].extend(taken.expect("an executor"));
             busy_us[at] += cpu_time_us() - before_us;
         }
     }

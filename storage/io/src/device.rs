@@ -201,12 +201,17 @@ pub trait Storage {
     async fn list_names(&self) -> io::Result<Vec<String>>;
 
     /// Runs a future to completion on this thread, using the executor that the devices require. Logs and page files
-    /// must be opened and used from that future; control files, listing and removal work under any executor. The future
-    /// must not share state with thread-locals, because [`crate::wake_and_poll_inline`] may poll it on another thread.
+    /// must be opened and used from that future; control files, listing and removal work under any executor.
+    ///
+    /// # Safety
+    /// [`crate::wake_and_poll_inline`] may poll the future on another thread, although it is not `Send`. So between two
+    /// polls, the future must hold nothing that is bound to a thread or shared with a thread-local, such as an `Rc`.
+    /// This crate's own files and sockets are exempt.
     ///
     /// # Errors
     /// When the operating system cannot provide the executor's resources.
-    fn drive<F>(&self, future: F) -> io::Result<F::Output>
+    #[expect(unsafe_code, reason = "the future may change threads")]
+    unsafe fn drive<F>(&self, future: F) -> io::Result<F::Output>
     where
         F: Future + 'static,
         F::Output: 'static,

@@ -208,7 +208,8 @@ impl Storage for DiskStorage {
         self.portable.list_names().await
     }
 
-    fn drive<F>(&self, future: F) -> io::Result<F::Output>
+    #[expect(unsafe_code, reason = "the future may change threads")]
+    unsafe fn drive<F>(&self, future: F) -> io::Result<F::Output>
     where
         F: Future + 'static,
         F::Output: 'static,

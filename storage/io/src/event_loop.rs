@@ -97,7 +97,7 @@ pub(crate) fn run<F: Future>(future: F, sleep: &mut impl EventWaiter) -> io::Res
 /// Sleeps on an io_uring that has no operations in flight. Meanwhile, other threads may poll the future through
 /// `wake_and_poll_inline`. If the future finishes or panics on such a thread, its output is returned or its panic
 /// resumed here.
-#[expect(unsafe_code, reason = "see the module `lending`")]
+#[expect(unsafe_code, reason = "see the module `inline_poll`")]
 fn sleep_allowing_inline_poll<F: Future>(
     mut ring: Ring,
     loop_waker: &LoopWaker,
@@ -117,7 +117,8 @@ fn sleep_allowing_inline_poll<F: Future>(
         })
     };
     // SAFETY: sleeping touches only the ring's queues, not even its reference count. The future has no request in them,
-    // and `Ring::run` makes none on a thread that is lent.
+    // and `Ring::run` makes none on a thread that is lent. Only `Storage::drive` runs a future on a ring, and its
+    // caller guarantees that the future may change threads.
     unsafe {
         loop_waker
             .poll_slot

@@ -116,8 +116,8 @@ impl PollFnSlot {
     /// Calls the poll function that the event loop lends to other threads while it sleeps. Returns false if it is not
     /// lending one now.
     pub(crate) fn call_poll_fn(&self) -> bool {
-        // SAFETY: while the pointer is in the slot, `share` has the function borrowed; the lock makes this the only
-        // call.
+        // SAFETY: while the pointer is in the slot, `share_while_sleeping` has the function borrowed; the lock makes
+        // this the only call.
         self.lock().as_mut().is_some_and(|pointer| unsafe { pointer.0.as_mut()() })
     }
 

@@ -60,11 +60,13 @@ impl<S: Storage> Storage for PrefixedStorage<S> {
         Ok(all.iter().filter_map(|name| name.strip_prefix(&self.prefix)).map(str::to_owned).collect())
     }
 
-    fn drive<F>(&self, future: F) -> io::Result<F::Output>
+    #[expect(unsafe_code, reason = "the future may change threads")]
+    unsafe fn drive<F>(&self, future: F) -> io::Result<F::Output>
     where
         F: Future + 'static,
         F::Output: 'static,
     {
-        self.storage.drive(future)
+        // SAFETY: the caller has the same obligations.
+        unsafe { self.storage.drive(future) }
     }
 }

@@ -25,7 +25,7 @@ fn every_io_backend_passes_the_storage_contract_checks() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let storage = open(directory.path(), device);
         let checked = storage.clone();
-        storage.drive(async move { contract::check_all(&checked).await }).expect("an executor");
+        crate::drive(&storage, async move { contract::check_all(&checked).await }).expect("an executor");
     }
 }
 
@@ -49,7 +49,7 @@ fn bulk_reads_use_their_own_ring_with_every_backend() {
             pages.read_ranges(&[FileRange { offset: 0, len: 8192 }]).await.expect("reads");
             count_threads_named("redoubt-ship")
         };
-        let threads = storage.drive(read).expect("an executor");
+        let threads = crate::drive(&storage, read).expect("an executor");
         if !is_refused {
             assert_eq!(storage.describe_bulk_reader(), "tokio-uring");
             assert!(threads >= 1, "{device:?}: the thread of tokio-uring reads");
@@ -76,7 +76,7 @@ fn each_backend_reads_files_written_by_the_others() {
             pages.write_at(0, IoBuf::from_slice(&[turn; 8192])).await.expect("writes");
             pages.flush().await.expect("flushes");
         };
-        storage.drive(run).expect("an executor");
+        crate::drive(&storage, run).expect("an executor");
     }
 }
 

@@ -45,7 +45,7 @@ fn falls_back_to_a_working_portable_backend_and_reports_why() {
             let checked = storage.clone();
             let reader = storage.describe_bulk_reader();
             assert!(reader.starts_with(&expected), "{reader}");
-            storage.drive(async move { contract::check_all(&checked).await }).expect("driven");
+            crate::drive(&storage, async move { contract::check_all(&checked).await }).expect("driven");
         });
         limited.join().expect("no panic");
     }

@@ -31,7 +31,7 @@ where
         let directory = tempfile::tempdir().expect("a temporary directory");
         let storage = DiskStorage::open(directory.path(), device, PortableOptions::default()).expect("opens");
         let future = make(storage.clone());
-        let _ = done.send(storage.drive(future).expect("an executor"));
+        let _ = done.send(crate::drive(&storage, future).expect("an executor"));
     });
     wait_done.recv_timeout(LOST_WAKEUP_TIMEOUT).ok()
 }
@@ -103,7 +103,8 @@ fn every_request_of_many_threads_is_answered() {
             let directory = tempfile::tempdir().expect("a temporary directory");
             let options = PortableOptions::default();
             let storage = DiskStorage::open(directory.path(), device, options).expect("opens");
-            done.send(storage.drive(Inbox::serve(inbox)).expect("an executor")).expect("the test waits");
+            done.send(crate::drive(&storage, Inbox::serve(inbox)).expect("an executor"))
+                .expect("the test waits");
         });
         closer.join().expect("every request is answered");
         let served = wait_done.recv_timeout(LOST_WAKEUP_TIMEOUT).expect("the task hears that it is over");
