@@ -107,6 +107,21 @@ fn settings_can_be_printed_without_starting_the_server() {
 }
 
 #[test]
+fn the_default_of_log_lazy_size_follows_the_size_of_the_log() {
+    let dir = scratch_dir("lazy").join("data");
+    for (arguments, kilobytes) in [
+        (&[][..], "524288"),
+        (&["-credoubt.log_size=256MB"], "65536"),
+        (&["-credoubt.log_size=128MB", "-credoubt.log_size=8GB"], "524288"),
+        (&["-credoubt.log_lazy_size=16MB", "-credoubt.log_size=256MB"], "16384"),
+    ] {
+        assert_eq!(printed_setting(&dir, "redoubt.log_lazy_size", arguments), kilobytes, "{arguments:?}");
+    }
+    let server = Server::start_with(&dir, unused_port(), &["-credoubt.log_size=256MB"]);
+    assert_eq!(server.psql("SHOW redoubt.log_lazy_size"), "64MB");
+}
+
+#[test]
 fn an_unusable_setting_is_refused() {
     let dir = scratch_dir("setting").join("data");
     let exit = Server::start_expecting_failure(&dir, unused_port(), &["-c", "archive_mode=always"]);

@@ -164,7 +164,20 @@ impl Settings {
         self.reset_values[parameter as usize] = (value.clone(), source);
         self.values[parameter as usize] = (value, source);
         self.refresh_after_base_change();
-        if parameter == Parameter::SharedPreloadLibraries { self.check_placeholder_values() } else { Ok(()) }
+        match parameter {
+            Parameter::SharedPreloadLibraries => self.check_placeholder_values(),
+            Parameter::LogSize => self.derive_log_lazy_size(),
+            _ => Ok(()),
+        }
+    }
+
+    /// Gives `redoubt.log_lazy_size` its default for the size of the log, a quarter up to 512 MB, unless it was set.
+    fn derive_log_lazy_size(&mut self) -> PgResult<()> {
+        if self.values[Parameter::LogLazySize as usize].1 != SettingSource::Default {
+            return Ok(());
+        }
+        let kilobytes = (self.int(Parameter::LogSize) / 4).min(512 << 10);
+        self.set_base_value("redoubt.log_lazy_size", &kilobytes.to_string(), SettingSource::Default)
     }
 
     /// Sets a parameter's base value, which RESET restores, from a client's startup packet. The client needs the same
