@@ -99,13 +99,15 @@ fn check_same_branch(dir: &Path, source: &Location) -> Result<()> {
     else {
         return Ok(());
     };
-    match fs::read_to_string(dir.join(PRIMARY_VOLUME_FILE)) {
+    let path = dir.join(PRIMARY_VOLUME_FILE);
+    match fs::read_to_string(&path) {
         Ok(known) if known == folder => Ok(()),
         Ok(known) => Err(format!(
             "{PRIMARY_ARCHIVE_FILE} names {folder}, which is on another branch, not {known}; recreate this standby"
         )
         .into()),
-        Err(_) => Ok(directory::write_durably(&dir.join(PRIMARY_VOLUME_FILE), folder)?),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(directory::write_durably(&path, folder)?),
+        Err(error) => Err(format!("could not read \"{}\": {error}", path.display()).into()),
     }
 }
 

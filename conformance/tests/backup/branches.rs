@@ -222,4 +222,7 @@ fn a_standby_does_not_follow_a_primary_whose_history_diverged() {
     fs::write(there.0.join("primary_archive"), archive_folder(&restored.0).to_str().expect("UTF-8"))
         .expect("written");
     assert!(Server::start_expecting_failure(&there.0, unused_port(), &[]).stderr.contains("another branch"));
+    // A record of the branch that cannot be read is not taken for a first start.
+    fs::write(there.0.join("primary_volume"), b"\xff").expect("written");
+    assert!(Server::start_expecting_failure(&there.0, unused_port(), &[]).stderr.contains("could not read"));
 }
