@@ -82,3 +82,18 @@ begin; select from every_note; select mode from pg_locks where relation = 'every
 begin isolation level repeatable read; reset transaction isolation level; show transaction_isolation; commit;
 do $$ begin set transaction isolation level repeatable read; end $$;
 set role pg_monitor; set local role none; select current_user;
+-- A BEGIN whose modes are refused opens no block, and its transaction is rolled back.
+RESET SESSION AUTHORIZATION;
+RESET ROLE;
+CREATE TABLE refused_begin (i int);
+INSERT INTO refused_begin VALUES (1) \; BEGIN ISOLATION LEVEL SERIALIZABLE;
+SELECT count(*) FROM refused_begin;
+SET default_transaction_read_only = on;
+SELECT 1 \; START TRANSACTION READ WRITE;
+RESET default_transaction_read_only;
+-- Within a block, it fails that block.
+BEGIN;
+SELECT 1;
+BEGIN ISOLATION LEVEL SERIALIZABLE;
+SELECT 1;
+ROLLBACK;

@@ -433,10 +433,12 @@ impl Session {
                 self.begin_subtransaction()?;
             }
         }
-        if let Some(modes) = modes.or(chained.as_ref()) {
-            self.set_modes(modes)?;
+        let modes_set = modes.or(chained.as_ref()).map_or(Ok(()), |modes| self.set_modes(modes));
+        // A refused BEGIN opens no block, so the error ends the transaction.
+        if modes_set.is_err() && outcome.action == TransactionAction::Start {
+            self.transaction_block.reset();
         }
-        Ok(outcome.tag.to_string())
+        modes_set.map(|()| outcome.tag.to_string())
     }
 
     /// Executes CHECKPOINT. Redoubt has no checkpoints and nothing to flush, so this only checks the privilege.
