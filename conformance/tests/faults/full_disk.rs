@@ -4,6 +4,7 @@ use crate::{CREATE_INCOMPRESSIBLE_DATA_SQL, TestFileSystem, wait_until};
 use redoubt_conformance::{PsqlSession, Server, members, read_metrics, unused_port};
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::process::Command;
 
 const FILL_DISK_SQL: &str = "INSERT INTO ballast SELECT bytes FROM noise, generate_series(1, 2000);";
 const SPILLING_QUERY: &str =
@@ -146,4 +147,29 @@ fn truncate_frees_space_in_multi_process_mode() {
     TestFileSystem::with_size("3G").inspect(|disk| {
         check_freeing_space_resumes_writes(disk, &["--processes"], "BEGIN; TRUNCATE ballast; COMMIT;")
     });
+}
+
+/// btrfs needs new space to overwrite a file, unless the file has copy-on-write turned off.
+#[test]
+fn a_server_on_btrfs_survives_a_disk_that_another_file_has_filled() {
+    let Some(disk) = TestFileSystem::made_by("mkfs.btrfs -qf", "600M") else { return };
+    let small = ["-credoubt.log_size=128MB", "-credoubt.shards=1"];
+    let mut server = start(&disk, 1, &small);
+    server.psql("CREATE TABLE t (s text)");
+    for has_old_log_files in [false, true] {
+        if has_old_log_files {
+            assert_eq!(server.stop(), Some(0));
+            // Release 0.6.0 made its files copy-on-write, as `cat` does.
+            let copy = r#"find "$0" -name 'chunk-*' | while read -r f; do cat "$f" >"$f.new" && mv "$f.new" "$f"; done"#;
+            assert!(Command::new("sh").args(["-c", copy]).arg(&disk.0).status().expect("sh runs").success());
+            server = start(&disk, 1, &small);
+        }
+        let filling = disk.fill_leaving_free(0);
+        let insert = "INSERT INTO t SELECT md5(random()::text) FROM generate_series(1, 10000)";
+        while server.try_psql(insert).is_ok() {}
+        assert_eq!(server.psql("SELECT count(*) % 10000 FROM t WHERE s <> 'later'"), "0");
+        drop(filling);
+        wait_until("writes resume", || server.try_psql("INSERT INTO t VALUES ('later')").is_ok());
+    }
+    server.assert_integrity();
 }

@@ -1,6 +1,7 @@
 //! Fault injection tests with real processes on a small file system: full disks, and all other faults in sequence.
 
 mod full_disk;
+mod full_disk_recovery;
 #[path = "../cluster/network.rs"]
 mod network;
 mod pairs;
@@ -14,19 +15,24 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 const DISK_ENV_VAR: &str = "REDOUBT_TEST_DISK";
-/// A shell script that mounts a file system of `$1` bytes on `$0`, and sets up networking so that routing rules apply
-/// before local routes.
-const NAMESPACE_SETUP_SCRIPT: &str = r#"truncate -s "$1" "$0.image" && mkfs.ext4 -qF -m0 "$0.image" && mkdir -p "$0" && mount -o loop "$0.image" "$0" &&
-    rm "$0.image" && rmdir "$0/lost+found" && ip link set lo up && ip rule add pref 100 lookup local && ip rule del pref 0 &&
-    shift && exec "$@""#;
+/// A shell script that makes a file system of `$1` bytes with the command `$2` and mounts it on `$0`, and sets up
+/// networking so that routing rules apply before local routes.
+const NAMESPACE_SETUP_SCRIPT: &str = r#"truncate -s "$1" "$0.image" && $2 "$0.image" >/dev/null && mkdir -p "$0" && mount -o loop "$0.image" "$0" &&
+    rm "$0.image" && rm -df "$0/lost+found" && ip link set lo up && ip rule add pref 100 lookup local && ip rule del pref 0 &&
+    shift 2 && exec "$@""#;
 
 /// A private file system for one test, which is also its data directory.
 struct TestFileSystem(PathBuf);
 
 impl TestFileSystem {
+    /// Returns an ext4 file system. See [`Self::made_by`].
+    fn with_size(size: &str) -> Option<TestFileSystem> {
+        Self::made_by("mkfs.ext4 -qF -m0", size)
+    }
+
     /// Runs the calling test again as a child process in private namespaces, so that its mounts, network and processes
     /// are cleaned up automatically. Returns the disk in the child process, and `None` in the parent.
-    fn with_size(size: &str) -> Option<TestFileSystem> {
+    fn made_by(mkfs: &str, size: &str) -> Option<TestFileSystem> {
         if let Some(path) = std::env::var_os(DISK_ENV_VAR) {
             return Some(TestFileSystem(path.into()));
         }
@@ -37,14 +43,14 @@ impl TestFileSystem {
             command
                 .args(["-mnpf", "--mount-proc", "--kill-child", "sh", "-c", NAMESPACE_SETUP_SCRIPT])
                 .arg(&path)
-                .arg(size)
+                .args([size, mkfs])
                 // Scratch directories are named after the process ID, which is always 1 inside the namespace.
                 .env("TMPDIR", path.parent().expect("a scratch directory"))
                 .env(DISK_ENV_VAR, &path);
             command
         };
         if !inside().arg("true").status().is_ok_and(|status| status.success()) {
-            report_skipped(&test, "it needs namespaces and a loop device");
+            report_skipped(&test, &format!("it needs namespaces, a loop device and {mkfs}"));
             return None;
         }
         let status = inside()

@@ -6,6 +6,7 @@
 
 mod control;
 mod file;
+mod in_place;
 mod thread_pool;
 
 use std::fs::{self, File};

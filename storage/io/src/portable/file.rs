@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use rustix::fs::{Advice, FallocateFlags, OFlags, fadvise, fallocate};
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
 
+use super::in_place::{convert_log, overwrite_in_place};
 use super::thread_pool::IoThreadPool;
 use super::{create_atomically, create_directories, sync_parent};
 use crate::buffer::{IO_ALIGNMENT, IoBuf};
@@ -168,6 +169,9 @@ impl FileCore {
             create_directories(parent)?;
         }
         let file = File::options().read(true).write(true).create(true).truncate(false).open(path)?;
+        if file.metadata()?.len() == 0 {
+            overwrite_in_place(&file)?;
+        }
         // Flush the directory even if the file existed, because its creator may have crashed before the entry was
         // durable.
         sync_parent(path)?;
@@ -358,7 +362,13 @@ fn create_log(path: &Path, make: impl FnOnce(&File, &Path) -> io::Result<()>) ->
     // Concurrent attempts to create the same file must end up with the same file.
     static CREATION_LOCK: Mutex<()> = Mutex::new(());
     let _one_at_a_time = CREATION_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
-    if path.try_exists()? { Ok(()) } else { create_atomically(path, make) }
+    if path.try_exists()? {
+        return convert_log(path);
+    }
+    create_atomically(path, |file, temporary| {
+        overwrite_in_place(file)?;
+        make(file, temporary)
+    })
 }
 
 /// Allocates disk space for a hole, or for a range at the end of a file. The range then reads as zeroes. Returns

@@ -1,14 +1,20 @@
 //! Tracks free disk space. Notifies writers, and logs a message, when records are blocked because the disk is full.
 
 use std::cell::Cell;
+use std::time::Duration;
 
 use redoubt_io::Storage;
+use redoubt_page::VolumeEpoch;
 use redoubt_protocol::{
     Address, DISK_FULL_NOTICE_ID, DISK_LOW_NOTICE_ID, DISK_RESERVE_USE_DURATION, Message, RejectReason,
     Rejected, RequestId, USE_DISK_RESERVE_REQUEST_ID,
 };
 
 use super::Shard;
+
+/// How long a recovery may use the disk's reserved space before it must be unlocked again. The time is short, because
+/// the new writer's ordinary records must not follow the recovery's copies into it.
+const RECOVERY_RESERVE_USE_DURATION: Duration = Duration::from_millis(1200);
 
 /// What the shard knows about free disk space, and what it has told writers about it.
 #[derive(Default)]
@@ -22,6 +28,8 @@ pub(super) struct DiskSpaceState {
     /// The periodic tick at which a writer last asked to use reserved space. A writer asks in order to write records
     /// that will free space.
     last_disk_reserve_request_tick: Cell<Option<u64>>,
+    /// The periodic tick at which the recovery in progress was last given reserved space, if it has needed any.
+    recovery_reserve_tick: Cell<Option<u64>>,
 }
 
 impl DiskSpaceState {
@@ -60,7 +68,9 @@ impl<S: Storage> Shard<S> {
         if !is_full && self.disk_space.last_disk_full_notice_tick.take().is_some() {
             tracing::info!("the disk has free space again");
         }
-        if !is_full || !self.writes.is_waiting_for_space() || self.will_space_be_freed() {
+        let is_blocked = is_full && self.writes.is_waiting_for_space() && !self.will_space_be_freed();
+        self.allow_reserved_space_for_recovery(is_blocked);
+        if !is_blocked {
             return;
         }
         match self.disk_space.last_disk_full_notice_tick.replace(Some(ticks)) {
@@ -91,12 +101,53 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Whether a writer has recently asked to use reserved space. The writer's records may then fill most of one of the
-    /// log chunks that are normally kept free.
+    /// Lets a recovery that `is_blocked` by a full disk use reserved space, until the recovery ends.
+    ///
+    /// A recovery must copy the last writer's unacknowledged records to a write quorum, and until it has, no writer can
+    /// free space. Those records are few, and no others arrive meanwhile. The shard does not wait to be asked, because
+    /// writers of release 0.6.0 do not ask.
+    fn allow_reserved_space_for_recovery(&self, is_blocked: bool) {
+        let allowed_at = &self.disk_space.recovery_reserve_tick;
+        if !is_blocked && allowed_at.get().is_none() {
+            return;
+        }
+        if !self.is_recovery_in_progress() {
+            return allowed_at.set(None);
+        }
+        let now = self.handle.periodic_ticks();
+        if !is_blocked || allowed_at.get() == Some(now) {
+            return;
+        }
+        // As for a writer's request, the log's reserved chunks are used first.
+        if allowed_at.replace(Some(now)).is_some()
+            && let Some(reserve) = self.storage.disk_reserve()
+        {
+            reserve.unlock_temporarily(RECOVERY_RESERVE_USE_DURATION);
+            self.background_loop_wakeup.set();
+        }
+        self.writes.wake();
+    }
+
+    /// Whether a segment has been sealed in an epoch whose history no segment has yet. A recovery writes its history
+    /// after its last copy.
+    fn is_recovery_in_progress(&self) -> bool {
+        let mut sealed = VolumeEpoch::ZERO;
+        let mut opened = VolumeEpoch::ZERO;
+        for node in &self.nodes {
+            for core in node.segments.borrow().values() {
+                sealed = sealed.max(core.control_state().volume_epoch);
+                opened = opened.max(core.control_state().history.epoch());
+            }
+        }
+        sealed > opened
+    }
+
+    /// Whether a writer has recently asked to use reserved space, or a recovery needs it. Their records may then fill
+    /// most of one of the log chunks that are normally kept free.
     pub(super) fn is_log_reserve_unlocked(&self) -> bool {
-        let asked_at = self.disk_space.last_disk_reserve_request_tick.get();
-        asked_at
-            .is_some_and(|nudge| self.handle.periodic_ticks() < nudge + DISK_RESERVE_USE_DURATION.as_secs())
+        let is_recent = |tick: u64| self.handle.periodic_ticks() < tick + DISK_RESERVE_USE_DURATION.as_secs();
+        self.disk_space.last_disk_reserve_request_tick.get().is_some_and(is_recent)
+            || self.disk_space.recovery_reserve_tick.get().is_some()
     }
 
     /// Whether the page files have grown into the disk space that is normally kept free. Free log chunks must then be
